@@ -141,7 +141,8 @@ func CheckTokenName(name string) error {
 	return nil
 }
 
-// LaunchKey records which cluster key is used for launches, from a given launch ID onward.
+// LaunchKey records which of the cluster's keys is used for the launches with ID From and later. A launch starts one
+// batch of a run's machines, and its credentials are derived from that key.
 type LaunchKey struct {
 	_    struct{} `cbor:",toarray"`
 	From LaunchID

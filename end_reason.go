@@ -1,7 +1,8 @@
 package saltpeter
 
-// EndReason explains why a run or a target ended, in the cases where its state alone is ambiguous. Programs check the
-// reason, and show the accompanying text to users. The zero value means that no reason was recorded.
+// EndReason says why a run or a target (one machine of a run) ended, in the cases where its state alone is ambiguous.
+// It is meant for programs to check; users are shown the text that is stored with it. The zero value means that no
+// reason was recorded.
 type EndReason uint8
 
 // The end reasons. Their values are stored in snapshots, so add new reasons only at the end.

@@ -231,8 +231,9 @@ const (
 // ReaderOfChannel returns the name of the change feed reader that delivers events to the named channel.
 func ReaderOfChannel(name string) string { return channelReaderPrefix + name }
 
-// OutputReaderOfChannel returns the name of the change feed reader that delivers [EventOutput] to the named channel.
-// Output has its own reader so that it never delays an alert. The reader exists from the channel's first output on.
+// OutputReaderOfChannel returns the name of the change feed reader that delivers job output ([EventOutput]) to the
+// named notification channel. Output has its own reader so that it never delays an alert. That reader is created when
+// the channel first has output to deliver.
 func OutputReaderOfChannel(name string) string { return ReaderOfChannel(name) + outputReaderSuffix }
 
 // ChannelOfReader returns the name of the notification channel that a change feed reader delivers to. It is the inverse
@@ -266,7 +267,8 @@ type FeedReader struct {
 	NotTold RecentNumbers `cbor:"10,keyasint,omitempty" since:"38,what a place refused"`
 }
 
-// RecentNumbers is a size-limited list of the most recently added numbers, encoded as a string such as "7 12 ".
+// RecentNumbers is a list of numbers that drops its oldest entries when it gets too long. It is stored as a string in
+// which each number is followed by a space, such as "7 12 ".
 type RecentNumbers string
 
 // maxRecentNumbersBytes is the maximum length of a [RecentNumbers] string.
@@ -295,8 +297,8 @@ const (
 	ReaderHeartbeat = "heartbeat"
 )
 
-// JobProblems maps job names to descriptions of delivery problems. Change feed readers that handle each job separately
-// store the map as text in [FeedReader.Problem].
+// JobProblems maps a job's name to a description of why its events can't be delivered. It is used by change feed
+// readers that deliver each job's events separately. They store the map as text in [FeedReader.Problem].
 type JobProblems map[string]string
 
 // maxJobProblemsBytes is the maximum length of the text form of [JobProblems]. Change feed readers don't store longer

@@ -324,9 +324,9 @@ const (
 	PackagedWrapperPath = "/usr/bin/sp_wrapper"
 )
 
-// WrapperSearchPaths returns the two paths at which to look for a job's wrapper. The first is always configuredPath.
-// There are two standard locations; if configuredPath is one of them, the second path is the other. Otherwise both
-// paths are the same.
+// WrapperSearchPaths returns the two paths at which to look for a job's wrapper binary. The first is always
+// configuredPath. If that is one of the two standard install locations, the second is the other location. Otherwise the
+// second is configuredPath too.
 func WrapperSearchPaths(configuredPath string) (first, second string) {
 	switch configuredPath {
 	case WrapperPath:
@@ -345,8 +345,9 @@ func (j *Job) SplayDelay(machine string) time.Duration {
 	return time.Duration(delay) //nolint:gosec // less than Splay
 }
 
-// SplayProgress tracks which machines of a run have finished their staggered start delay (see [Job.Splay]). The Due and
-// BatchEnd fields are indexes into the run's targets.
+// SplayProgress tracks the staggered start of a run's machines, each of which waits for its own delay (see
+// [Job.Splay]). It records whose delay is over, and when the next delay ends. The Due and BatchEnd fields are indexes
+// into the run's targets.
 type SplayProgress struct {
 	BeganMillis int64  `cbor:"1,keyasint,omitempty"` // when the current batch's delays began
 	NextMillis  int64  `cbor:"2,keyasint,omitempty"` // when the next delay ends; 0 if the batch has none left

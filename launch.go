@@ -40,7 +40,7 @@ func ParseLaunchID(s string) (LaunchID, error) {
 	return LaunchID(t.UnixMicro() + int64(micros)), nil
 }
 
-// Launch tells a launcher on which machines to start one batch of a run.
+// Launch is a request to a launcher to start a run's job on one batch of machines.
 type Launch struct {
 	ID       LaunchID
 	Run      uint64

@@ -184,7 +184,9 @@ func (r *Run) TriggeringRunID() string {
 	return r.After
 }
 
-// Variables returns the environment variables that a run adds to those of its job: its parameters and SP_AFTER.
+// Variables returns the environment variables that a run adds to those of its job. These are the run's parameters and,
+// if another job triggered the run, SP_AFTER. SP_AFTER holds the ID of the triggering run, or "" if there was no such
+// run.
 func (r *Run) Variables() map[string]string {
 	after := r.TriggeringRunID()
 	if after == "" && r.Cause != CauseAfter {
@@ -196,7 +198,7 @@ func (r *Run) Variables() map[string]string {
 	return variables
 }
 
-// RunBatch records one launched batch of a run.
+// RunBatch records one batch of a run: a group of the run's targets that were launched together.
 type RunBatch struct {
 	_       struct{} `cbor:",toarray"`
 	Launch  LaunchID
@@ -366,8 +368,8 @@ func (r *Run) TriedAgain() bool {
 	return r.Attempt != nil && (r.Attempt.RetryMillis != 0 || r.Attempt.Next != "")
 }
 
-// CumulativeCounts returns the number of targets in each state, across this run and its earlier attempts. A machine
-// that this run does not retry is counted with its earlier outcome.
+// CumulativeCounts returns the number of targets in each state, across this run and its earlier attempts. A retry runs
+// only on some of the machines; the others are counted with their outcome from an earlier attempt.
 func (r *Run) CumulativeCounts() Counts {
 	counts := r.Counts
 	if r.Attempt != nil {

@@ -210,11 +210,12 @@ func (s *Settings) IsSet(key string) bool {
 	return json.Unmarshal(s.Written, &written) == nil && written[key] != nil
 }
 
-// WithMonthOfHistory returns a copy of the settings that keeps about a month of history. It raises only the limits that
-// the configuration files don't set.
+// WithMonthOfHistory returns a copy of the settings in which the history limits are raised to keep about a month of
+// runs. Limits that the configuration files set are left unchanged.
 //
-// All nodes must delete the same runs, even if their releases differ. The raised values are therefore part of
-// fsm.Rules4, and changing them requires a new rules version.
+// The limits decide which runs are deleted, and all nodes must delete the same runs even if their releases differ. The
+// raised values are therefore fixed by version 4 of the state machine's rules (fsm.Rules4). Changing them requires a
+// new rules version.
 func (s Settings) WithMonthOfHistory() Settings {
 	defaults := DefaultSettings()
 	if s.HistoryAge == defaults.HistoryAge && !s.IsSet("history_age") {

@@ -221,6 +221,7 @@ type Target struct {
 	EndReason EndReason
 }
 
-// WasOnlyNamed reports whether a user named the machine for a run, but the job's targets didn't match it. Such a name
-// may be mistyped, so it doesn't show that the machine exists.
+// WasOnlyNamed reports whether the machine is in the run only because a user asked for it by name, although the job's
+// targets did not match it. The user may have mistyped the name, so such a target is no evidence that the machine
+// exists.
 func (t *Target) WasOnlyNamed() bool { return t.State == NotStarted && t.EndReason == ReasonNotMatched }

@@ -131,9 +131,10 @@ const TooOldCommand = "echo 'sp_wrapper on this machine is too old for this job:
 // MaxExecWithin is the maximum time between a grant request and the start of the command, regardless of lost_after.
 const MaxExecWithin = 20 * time.Second
 
-// GrantTTL returns how long a wrapper has to start the command, measured from its request for permission (a grant). It
-// is a third of lostAfter, capped at [MaxExecWithin]. This ensures that no command starts after its target was recorded
-// as lost.
+// GrantTTL returns how long a wrapper has to start the command, measured from its request for permission (a grant).
+//
+// lostAfter is how long a wrapper may be silent before its target is recorded as lost. The result is a third of that,
+// capped at [MaxExecWithin], so that no command starts after its target was recorded as lost.
 func GrantTTL(lostAfter time.Duration) time.Duration { return min(MaxExecWithin, lostAfter/3) }
 
 // StartTimeout returns how long the wrapper has to start the command, measured from its request for permission.
@@ -144,8 +145,8 @@ func (s *CommandSpec) StartTimeout() time.Duration {
 	return MaxExecWithin
 }
 
-// ResumeRequest is a wrapper's request to continue with a target after it has reconnected. The gateway computes Nonce
-// from the secret that the wrapper presented.
+// ResumeRequest is a wrapper's request, after it has reconnected, to continue its work on a target. The wrapper
+// identifies itself to the gateway with its secret, and the gateway sets Nonce to the hash of that secret.
 type ResumeRequest struct {
 	Ref   TargetRef `cbor:"1,keyasint"`
 	Nonce Nonce     `cbor:"2,keyasint"`

@@ -119,8 +119,8 @@ type (
 	}
 )
 
-// ConfigFiles is a list of files in a request body. It rejects unknown JSON keys, so that a misspelled key can't result
-// in an empty file.
+// ConfigFiles is a list of configuration files in a request body. Decoding it rejects unknown JSON keys. Otherwise a
+// typo in a key could silently leave a file's content empty.
 type ConfigFiles []ConfigFile
 
 // UnmarshalJSON decodes a list of files and rejects any key that [ConfigFile] does not have.

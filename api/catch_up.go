@@ -1,6 +1,7 @@
 package api
 
-// CatchUpStatus describes how a job with catch_up catches up on the machines that a scheduled run did not reach.
+// CatchUpStatus reports on the machines that were unreachable in a scheduled run. If the job has the catch_up setting,
+// they run the job late (catch up) when they come back in time.
 type CatchUpStatus struct {
 	// Run is the ID of the scheduled run. Killing it ends the wait.
 	Run string `json:"run"`
@@ -16,5 +17,5 @@ type CatchUpStatus struct {
 	RunCount int      `json:"run_count"`
 }
 
-// IsWaiting reports whether any machine is still awaited. c may be nil.
+// IsWaiting reports whether the job is still waiting for an unreachable machine to come back and run it. c may be nil.
 func (c *CatchUpStatus) IsWaiting() bool { return c != nil && c.AwaitedCount > 0 }

@@ -27,10 +27,11 @@ const (
 	shortLivedCertThreshold = 60 * 24 * time.Hour
 )
 
-// expiryWarningPeriodFor returns how long before a certificate expires the warnings about it begin.
+// expiryWarningPeriodFor returns how long before cert's expiry the warnings should begin. That is normally
+// expiryWarningPeriod.
 //
-// For a short-lived certificate from a CA, the period is a tenth of its lifetime, because automatic renewal happens
-// before then. Self-signed certificates always get the full period, because they are probably renewed by hand.
+// A short-lived certificate from a CA gets only a tenth of its lifetime, so that it is renewed automatically before the
+// warnings begin. This does not apply to self-signed certificates, because they are probably renewed by hand.
 func expiryWarningPeriodFor(cert *x509.Certificate) time.Duration {
 	lifetime := cert.NotAfter.Sub(cert.NotBefore)
 	selfSigned := bytes.Equal(cert.RawIssuer, cert.RawSubject)
@@ -75,8 +76,9 @@ func CertificateOf(pair *tls.Certificate, now time.Time) Certificate {
 
 func formatUTC(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
 
-// firstCertToExpire returns the leaf certificate or its issuer, whichever expires first, and a label for it to use in
-// messages. The issuer matters because clients need both to be valid. It is ignored if the chain does not include it.
+// firstCertToExpire returns the leaf certificate or its issuer's certificate, whichever expires first, because clients
+// need both to be valid. If the chain does not include the issuer, it returns the leaf. The label names the returned
+// certificate in messages.
 func firstCertToExpire(pair *tls.Certificate) (first *x509.Certificate, label string) {
 	var issuer *x509.Certificate
 	for _, raw := range pair.Certificate[1:] {

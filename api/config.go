@@ -24,8 +24,8 @@ type FilesRead struct {
 	Others []string `json:"others,omitempty"`
 }
 
-// OwnFiles describes a node's own configuration files when they differ from the active configuration, and lists what
-// activating them would change.
+// OwnFiles lists what would change if the configuration files on a node's disk were activated. It is used only when
+// those files differ from the cluster's active configuration.
 type OwnFiles struct {
 	Node string `json:"node"`
 	// Valid reports whether the files have no errors. If they have errors, the changes are unknown.
@@ -114,7 +114,8 @@ func (c *ConfigChanges) String() string {
 	return strings.Join(parts, "; ")
 }
 
-// ConfigDetail describes the active configuration, the problems in the responding node's files, and recent revisions.
+// ConfigDetail describes the active configuration and its recent revisions. It also lists the problems found in the
+// configuration files of the node that responded.
 type ConfigDetail struct {
 	ConfigInfo
 	// Texts has one entry for each of Problems. It shows the problem with the offending line, as spctl config check

@@ -6,7 +6,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// Deletion is an estimate of how much history a change deletes.
+// Deletion estimates how many past runs, and how much of their output, a change would delete.
 type Deletion struct {
 	Runs   int   `json:"runs"`
 	Output int64 `json:"output"` // in bytes

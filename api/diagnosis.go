@@ -1,7 +1,7 @@
 package api
 
 // Diagnosis is the result of checking whether a node can reach machines through Salt. The fields other than [Health]
-// are set only when all machines are checked.
+// are for paging. They are set only if the request was for all machines, not for named ones.
 type Diagnosis struct {
 	Health
 	Machines int `json:"machines,omitempty"` // number of machines checked for this response

@@ -6,7 +6,8 @@ type FailedRuns struct {
 	Groups []FailedRunGroup `json:"groups"`
 }
 
-// FailedRunGroup describes the failed runs of one job whose most frequent messages are similar.
+// FailedRunGroup describes failed runs of one job that have a similar error message. If a run has several messages, it
+// is grouped by the most frequent one.
 type FailedRunGroup struct {
 	Job string `json:"job"`
 	// JobState is the job's current state: "failing", "known" (failing, and marked as known), "removed", or else the

@@ -1,7 +1,10 @@
 package api
 
-// FilterNotes explains why a filtered list may lack what the caller is looking for. Responses omit it if there is
-// nothing to explain. Names are checked only on a first page, and only if it is empty or a filter lists several names.
+// FilterNotes explains why a filtered list may lack what the caller is looking for, for example because a job name is
+// mistyped. Responses omit it if there is nothing to explain.
+//
+// The names in the filters are checked only for the first page, and only if that page is empty or a filter lists
+// several names.
 type FilterNotes struct {
 	// Unknown lists up to 10 names and patterns from the filters that match nothing, so they may be mistyped.
 	Unknown []UnknownName `json:"unknown,omitempty"`

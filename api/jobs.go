@@ -130,7 +130,8 @@ type NextStarts struct {
 	Off   []DayOff `json:"off,omitempty"`
 }
 
-// DayOff is a day that matches a job's schedule but is excluded, so that the job is not due.
+// DayOff is a day on which a job does not run although its schedule matches, because an exception such as a calendar
+// excludes the day.
 type DayOff struct {
 	Day string `json:"day"` // the date, in the job's time zone
 	// For is the reason for the exclusion: a calendar name, the date itself, or a recurrence such as "every 2 weeks

@@ -1,6 +1,6 @@
 package api
 
-// MachineList summarizes the machines that took part in the runs in the history.
+// MachineList summarizes all machines that appear in the run history.
 type MachineList struct {
 	Total int `json:"total"` // number of machines that match the query
 	// Counts maps each state to the number of machines in it. In addition, "failed" counts machines with a recent

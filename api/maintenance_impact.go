@@ -35,8 +35,8 @@ type WindowDetail struct {
 	NextSkipped Time `json:"next_skipped"` // time of the next start that will be skipped, or null
 }
 
-// Covers describes the machines, jobs and runs that a new maintenance window affects at the time it is set. A window
-// with a pattern also affects matching jobs and machines that are added later.
+// Covers describes the machines, jobs and runs that a new maintenance window affects. It reflects only the moment when
+// the window is set: a window with a wildcard pattern also affects matching jobs and machines that are added later.
 type Covers struct {
 	Machines int `json:"machines"` // number of known machines that are covered
 	Jobs     int `json:"jobs"`     // number of jobs that are due during the window

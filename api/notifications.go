@@ -16,7 +16,8 @@ type Notifications struct {
 	Heartbeats []Heartbeat `json:"heartbeats,omitempty"`
 }
 
-// Heartbeat reports that the calls to a job's heartbeat_url are failing. The URL is called after each successful run.
+// Heartbeat describes a job whose heartbeat calls are failing. A heartbeat call is the request that is sent to the
+// job's heartbeat_url after each successful run.
 type Heartbeat struct {
 	Job     string `json:"job"`
 	Problem string `json:"problem"`
@@ -62,8 +63,9 @@ type Alert struct {
 	Channels []string `json:"channels"`
 }
 
-// Notification reports that an alert was raised or has ended, together with the delivery status for each channel. The
-// kinds "output" and "start-dropped" are not alerts, and never end.
+// Notification describes a message to users, and its delivery status on each channel. Most notifications say that an
+// alert was raised or has ended. Those of the kinds "output" and "start-dropped" report one-time events instead, so no
+// notification about their end follows.
 type Notification struct {
 	Time Time `json:"time"`
 	// Over is true if the alert ended, and false if it was raised.

@@ -2,8 +2,8 @@ package api
 
 import "github.com/syscollective/saltpeter/internal/units"
 
-// Minutes counts starts per minute for the past hour, the current minute and the next hour. All lists have the same
-// length.
+// Minutes holds per-minute counts of job starts, from one hour ago to one hour ahead. Each slice has one element for
+// each minute, including the current one.
 type Minutes struct {
 	From    Time  `json:"from"`    // start of the first minute
 	OK      []int `json:"ok"`      // runs that started in each minute and did not fail, including unfinished ones

@@ -63,7 +63,8 @@ const (
 	CollisionMachine  = "machine"  // runs share a machine for a minute or longer
 )
 
-// Collision is a predicted conflict between runs in a [Plan].
+// Collision is a conflict that a [Plan] predicts. Either a run is still in progress when its job is due again, or runs
+// need more slots than a resource has, or runs share a machine.
 type Collision struct {
 	Kind     string   `json:"kind"` // "overrun", "resource" or "machine"
 	At       Time     `json:"at"`

@@ -37,7 +37,8 @@ type PlannedManualStart struct {
 // IsPending reports whether the start is still waiting for its time.
 func (p *PlannedManualStart) IsPending() bool { return p.State == saltpeter.StartPlanned }
 
-// StartAccepted is the response to a request that plans a start. A repeated request gets the start's current state.
+// StartAccepted is the response to a request that schedules a manual run for a later time. If the request is repeated
+// with the same idempotency key, the response has the current state of the start that was already planned.
 type StartAccepted struct {
 	PlannedStart PlannedManualStart `json:"planned_start"`
 }

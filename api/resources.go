@@ -1,6 +1,7 @@
 package api
 
-// ResourceUse lists the runs that hold slots of a resource and the runs that wait for slots.
+// ResourceUse lists the runs that use a shared resource, and those that wait for it. A resource has a number of slots,
+// which limits how many commands may use it at the same time.
 type ResourceUse struct {
 	Name string `json:"name"` // "*" is the resource that all jobs use
 	// Most is the number of slots. If PerMachine is set, each machine has that many.

@@ -73,8 +73,8 @@ type MachineGroup struct {
 	SilentMillis int64 `json:"silent_ms"`
 }
 
-// NewLines lists the lines of a machine's output that the job's last successful run did not print. The comparison
-// ignores numbers, IDs and times.
+// NewLines lists the lines in a machine's output that did not appear in the output of the job's last successful run.
+// The comparison ignores numbers, IDs and times.
 type NewLines struct {
 	// Run and Machine identify the successful output that was used for the comparison. They are empty if the history
 	// has no earlier success with stored output.

@@ -87,7 +87,8 @@ type ExecRequest struct {
 	AtOnce int `json:"at_once,omitempty"`
 }
 
-// TargetsText returns the targets as a user types them, with their type unless that is glob or list.
+// TargetsText returns the targets as one comma-separated string, as a user would type them. It puts the target type in
+// front, unless the type is "glob" or "list".
 func (e *ExecRequest) TargetsText() string {
 	text := strings.Join(e.Targets, ",")
 	if e.TargetType == "glob" || e.TargetType == "list" {
@@ -96,8 +97,8 @@ func (e *ExecRequest) TargetsText() string {
 	return e.TargetType + " " + text
 }
 
-// Attempt is a run's position among the original run and its automatic retries. The last attempt decides the overall
-// result.
+// Attempt describes a run's place in a chain that consists of an original run and its automatic retries. The last run
+// in the chain decides the overall result.
 type Attempt struct {
 	Number int    `json:"number"` // 0 for the first run, 1 for the first retry, and so on
 	First  string `json:"first"`  // ID of the first run in the chain
@@ -113,8 +114,12 @@ func (r *Run) TriedAgain() bool { return r.Retry != nil && (r.Retry.At != 0 || r
 // AwaitsRetry reports whether the run failed, and its retry has not started yet.
 func (r *Run) AwaitsRetry() bool { return r.Retry != nil && r.Retry.At != 0 }
 
-// CountsAsFailed reports whether the run has ended without success, and no retry is pending. A catch-up run whose
-// machines were unavailable again is no new failure, and neither is a run that maintenance kept off all machines.
+// CountsAsFailed reports whether the run has ended without success and should be treated as a failure. It returns false
+// for these unsuccessful runs:
+//
+//   - a run that is waiting to be retried
+//   - a catch-up run (a late run for machines that missed a scheduled one) whose machines were unavailable again
+//   - a run that started on no machine because of maintenance
 func (r *Run) CountsAsFailed() bool {
 	isEmptyCatchUp := r.Cause == saltpeter.CauseCatchUp && r.State == saltpeter.RunNoTargets.String()
 	isUnsuccessful := r.Final() && r.State != saltpeter.RunOK.String()

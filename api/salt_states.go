@@ -26,7 +26,7 @@ type SaltStates struct {
 	SearchEnd
 }
 
-// SaltState is one result of one Salt state, with all machines that had it.
+// SaltState groups the machines on which one Salt state had the same result, such as "changed" or "failed".
 type SaltState struct {
 	Result string `json:"result"`
 	// Function and ID identify the state, such as "file.managed" and "nginx-conf". They are empty for an error.
@@ -46,7 +46,8 @@ type SaltState struct {
 	LastRun string `json:"last_run"`
 }
 
-// CauseText returns the cause for display. It says so if the cause doesn't hold for all machines and runs.
+// CauseText returns s.Cause for display. If the cause differs between machines or runs, it appends a note such as "(on
+// web-1; the cause varies)".
 func (s SaltState) CauseText() string {
 	if s.CauseMachine == "" {
 		return s.Cause

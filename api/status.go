@@ -4,7 +4,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Reader is the delivery status of a destination for the change feed, such as a search server.
+// Reader reports how far the cluster's events have been delivered to one destination, such as an Elasticsearch server.
 type Reader struct {
 	Name   string `json:"name"`   // "elasticsearch" or "opensearch"
 	Next   uint64 `json:"next"`   // number of the first undelivered event

@@ -1,6 +1,7 @@
 package api
 
-// KnownJob is the response to marking a job's failure as known, or to clearing that mark.
+// KnownJob is the response when a user acknowledges a job's failure as a known problem, or withdraws that
+// acknowledgement.
 type KnownJob struct {
 	Job   string `json:"job"`
 	Known *Known `json:"known"` // null if the failure is not marked as known

@@ -86,8 +86,8 @@ func (b apiBackend) CancelPlannedStart(ctx context.Context, actor saltpeter.Acto
 	return err
 }
 
-// Exec starts a run of a one-off command. The command gets the same wrapper defaults as the jobs in the configuration
-// files.
+// Exec starts a run of a one-off command, which def describes. The settings for the wrapper (the program that runs the
+// command on a machine) get the same defaults as for a configured job.
 func (b apiBackend) Exec(
 	ctx context.Context, actor saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest,
 ) (*saltpeter.Run, error) {
@@ -123,10 +123,10 @@ func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm
 	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "run %s is no longer in the history", result.RunID)
 }
 
-// checkLauncherAvailable rejects a manual run if there is no way to start commands, such as a Salt master. The run
-// would otherwise wait in vain, whereas a scheduled run is skipped.
+// checkLauncherAvailable rejects a manual run if nothing can start its commands, for example because there is no Salt
+// master. Unlike a scheduled run, which is skipped in that case, a manual run would wait in vain.
 //
-// A repeated request is accepted if its run already exists, so that the caller gets that run.
+// It accepts a repeated request whose run already exists, so that the caller gets that run.
 func (b apiBackend) checkLauncherAvailable(ctx context.Context, req *saltpeter.StartRequest) error {
 	if b.launcherFor(b.state.View().Settings()) != nil {
 		return nil
@@ -159,8 +159,8 @@ func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64,
 	return result.Ended + result.Pending, err
 }
 
-// countKilledTargets counts the killed targets of a run, on the given machines or, if none are given, on all. wasKilled
-// reports whether anything was killed: a counted target or, if no machines are given, the run itself.
+// countKilledTargets counts the machines on which a run was killed. If machines is not empty, it counts only those.
+// wasKilled is true if the count is above 0, or if machines is empty and the run as a whole was killed.
 func countKilledTargets(view *fsm.View, run uint64, machines []string) (count int, wasKilled bool) {
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
 		if t.State == saltpeter.Killed && (len(machines) == 0 || slices.Contains(machines, t.Machine)) {
@@ -212,8 +212,8 @@ func (b apiBackend) PutToken(ctx context.Context, actor saltpeter.Actor, t saltp
 
 // RevokeToken revokes an API token, and cancels the starts that were planned with it.
 //
-// It notifies no other node, because nodes catch up with the leader before they accept a token. Only a read on a node
-// without leader contact skips that step.
+// The other nodes need no notification, because a node catches up with the leader before it accepts a token. The one
+// exception is a read request on a node that has no contact with the leader.
 func (b apiBackend) RevokeToken(
 	ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
 ) (saltpeter.Token, error) {
@@ -299,8 +299,8 @@ func (b apiBackend) PushConfig(ctx context.Context, actor saltpeter.Actor, p api
 	return files.Pusher{Files: b.files, Peers: b.peers, State: b.state}.Push(ctx, actor, p)
 }
 
-// UseFiles switches from a configuration that a user pushed back to the leader's configuration files. The result
-// lists the nodes whose files differ from the leader's.
+// UseFiles makes the leader's configuration files the active configuration again, in place of one that a user pushed.
+// The result lists the nodes whose files differ from the leader's.
 func (b apiBackend) UseFiles(
 	ctx context.Context, actor saltpeter.Actor, baseRevision uint64, dryRun bool,
 ) (api.FilesRead, error) {

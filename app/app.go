@@ -108,7 +108,8 @@ type App struct {
 	deletionAnnouncer retention.DeletionWarner
 }
 
-// listeners holds the listeners of the API and the gateway. A nil listener is not served.
+// listeners holds the node's network listeners: those of the API, and that of the gateway, to which wrappers on the
+// machines connect. A field is nil if the node does not listen there.
 type listeners struct {
 	socket  net.Listener
 	api     []net.Listener
@@ -247,9 +248,9 @@ func (a *App) Close() error {
 	return errors.Join(errs...)
 }
 
-// newDocumentWriters returns the writers that deliver events to the configured search servers and notification
+// newEventForwarder returns the component that delivers events to the configured search servers and notification
 // channels.
-func (a *App) newDocumentWriters() *documents.EventForwarder {
+func (a *App) newEventForwarder() *documents.EventForwarder {
 	return &documents.EventForwarder{
 		Cluster: a.membership.ClusterID,
 		Node:    a.opts.Node.Name,

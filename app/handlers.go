@@ -37,7 +37,7 @@ func (a *App) newPeerHandlers() peer.Handlers {
 		peer.ListStandbys:    peer.NewNodeHandler(a.localStandbys.FullUpdate),
 		peer.DispatchLaunch:  peer.NewNodeHandler(a.localStandbys.Deliver),
 		peer.Salt:            a.salt.Serve,
-		peer.TestChannel:     a.newDocumentWriters().HandleChannelTest,
+		peer.TestChannel:     a.newEventForwarder().HandleChannelTest,
 		peer.SaltMasters: peer.NewNodeHandler(func(struct{}) ([]api.SaltMaster, error) {
 			return a.salt.Status(), nil
 		}),

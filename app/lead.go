@@ -106,7 +106,7 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 	g.Go(func() error { return a.runHousekeeping(ctx, leadership) })
 	g.Go(func() error { return a.clocks.Watch(ctx) })
 	g.Go(func() error { return a.diskGuard.TransferIfNearlyFull(ctx, a.voters) })
-	g.Go(func() error { return a.newDocumentWriters().Lead(ctx, leadership) })
+	g.Go(func() error { return a.newEventForwarder().Lead(ctx, leadership) })
 	g.Go(func() error {
 		watcher := alerts.Watcher{
 			State:     a.state,

@@ -129,7 +129,8 @@ func (c stateCollector) Collect(out chan<- prometheus.Metric) {
 	emit(configErrorsDesc, prometheus.GaugeValue, float64(countConfigErrors(c.problems())))
 }
 
-// workingChannelGauges returns 1 for each notification channel whose readers all work, and 0 for the other channels.
+// workingChannelGauges returns a gauge value for each notification channel, by name. The value is 0 if a feed reader
+// that delivers events to the channel reports a problem, and 1 otherwise.
 func workingChannelGauges(readers []saltpeter.FeedReader) map[string]float64 {
 	gauges := make(map[string]float64)
 	for _, reader := range readers {
@@ -146,9 +147,11 @@ func workingChannelGauges(readers []saltpeter.FeedReader) map[string]float64 {
 	return gauges
 }
 
-// hasFailedOrSkipped reports whether the job's status is not ok, or one of its starts was skipped. If such a job never
-// succeeded, its last success is exported as 0, so that alerts on its age fire. A new job that is still waiting for its
-// first start has no value, so that they don't.
+// hasFailedOrSkipped reports whether the job's status shows an unsuccessful run or a skipped start.
+//
+// It decides the last-success metric of a job that has never succeeded. If the result is true, the metric is exported
+// as 0, so that alerts on the time since the last success fire. Otherwise the metric is omitted, so that a new job that
+// is waiting for its first start raises no alert.
 func hasFailedOrSkipped(status *saltpeter.JobStatus) bool {
 	endedBadly := status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK
 	return endedBadly || status.Failures > 0 || status.Skipped > 0

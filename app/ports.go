@@ -225,8 +225,9 @@ func (a *App) openGateway() error {
 	return nil
 }
 
-// checkPeerPortAvailable returns an error if the port for traffic between nodes can't be opened. Call it before
-// anything depends on that port, because a standalone node may be using the port for another listener.
+// checkPeerPortAvailable returns an error if the port for traffic between nodes can't be opened. Call it before a
+// standalone node restarts as a cluster member. A standalone node does not open that port, so another of its listeners
+// may be using the same number.
 func (a *App) checkPeerPortAvailable() error {
 	if err := a.listenAddrs.Check(false); err != nil {
 		return err

@@ -100,7 +100,7 @@ func (h *socketKeeper) closeUnused() {
 	}
 }
 
-// closeTCPExcept closes all held TCP ports except those with the given addresses.
+// closeTCPExcept closes the TCP sockets that are being kept open, except those whose address is in keptAddrs.
 func (h *socketKeeper) closeTCPExcept(keptAddrs []string) {
 	if h == nil {
 		return

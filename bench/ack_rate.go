@@ -19,23 +19,25 @@ const (
 	ackWindow        = 16
 )
 
-// measureAckRate runs the "words" measurement: how many output chunks from 1,000 sessions a node acknowledges per
-// second. The baseline is a bare prototype that has WebSockets, Raft and acks, but no state machine. The node and the
+// measureAckRate measures how many output chunks per second a node acknowledges from 1,000 wrapper sessions. Its name
+// on the command line is "words".
+//
+// The baseline is a minimal prototype server that has WebSockets, Raft and acks, but no state machine. The node and the
 // prototype take turns, so that other load on the host affects them equally.
 func measureAckRate(ctx context.Context, b *bench) error {
 	n, nodeFleet, err := b.startNodeWithSessions(ctx)
 	if err != nil {
 		return err
 	}
-	bareFleet, err := b.openBareSessions(ctx, 1)
+	bareFleet, err := b.openBaselineSessions(ctx, 1)
 	if err != nil {
 		return err
 	}
 	return b.compareAckRate(n, nodeFleet, bareFleet)
 }
 
-// measureClusterAckRate is like measureAckRate, but uses three nodes, and the sessions connect to their gateways in
-// turn. The baseline is a bare prototype with three voters, where all sessions connect to the leader.
+// measureClusterAckRate is like measureAckRate, but spreads the sessions evenly over the gateways of three nodes. The
+// baseline is a minimal prototype server with three Raft voters, where all sessions connect to the leader.
 func measureClusterAckRate(ctx context.Context, b *bench) error {
 	c, err := b.startCluster(ctx, "words", clusterNodes, ackRateConfig(), 1, rig.NodeSpec{Publish: rig.PublishAsEvent})
 	if err != nil {
@@ -45,7 +47,7 @@ func measureClusterAckRate(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	bareFleet, err := b.openBareSessions(ctx, clusterNodes)
+	bareFleet, err := b.openBaselineSessions(ctx, clusterNodes)
 	if err != nil {
 		return err
 	}
@@ -55,9 +57,11 @@ func measureClusterAckRate(ctx context.Context, b *bench) error {
 	return b.compareAckRate(c, nodeFleet, bareFleet)
 }
 
-// compareAckLatency makes every session send five chunks per second and compares the ack latency of the two fleets,
-// which take turns. It uses the median of the rounds, because in any single round other load on the host can delay one
-// percent of the chunks.
+// compareAckLatency compares the ack latency of real nodes with that of the baseline prototype. Each has its own fleet
+// of simulated wrappers. The fleets take turns for several rounds, in which every session sends five chunks per second.
+//
+// It reports the median of the rounds, because other load on the host can distort the 99th percentile of any single
+// round.
 func (b *bench) compareAckLatency(nodeFleet, bareFleet *rig.Proc) error {
 	var rounds [2][]rig.PushStats
 	for range ackRounds {
@@ -98,8 +102,9 @@ func (b *bench) compareAckLatency(nodeFleet, bareFleet *rig.Proc) error {
 	return nil
 }
 
-// compareAckRate makes the two fleets take turns sending output as fast as they can, and compares their ack rates. Then
-// it stops nodeFleet and system.
+// compareAckRate compares how many output chunks per second the system under test and the baseline prototype
+// acknowledge. Each has its own fleet of simulated wrappers, and the fleets take turns sending as fast as they can. At
+// the end, it stops nodeFleet and the system under test.
 func (b *bench) compareAckRate(system systemUnderTest, nodeFleet, bareFleet *rig.Proc) error {
 	stopProfile := system.startProfile("words")
 	var nodeRates, bareRates []float64
@@ -153,8 +158,8 @@ func (b *bench) startNodeWithSessions(ctx context.Context) (*benchNode, *rig.Pro
 	return n, fleet, n.withLogTail(err)
 }
 
-// openGrantedSessions launches the job and starts a fleet with one session for each machine. It returns once every
-// session has its grant.
+// openGrantedSessions launches the benchmark's job and starts a fleet of simulated wrappers, with one session for each
+// machine. It returns the fleet once every wrapper has been granted permission to start its command.
 func (b *bench) openGrantedSessions(ctx context.Context, system systemUnderTest) (*rig.Proc, error) {
 	launch, err := system.launchJob(ctx, "job")
 	if err != nil {
@@ -167,9 +172,9 @@ func (b *bench) openGrantedSessions(ctx context.Context, system systemUnderTest)
 	return fleet, fleet.Call("win", rig.OpenSessionsRequest{LaunchInfo: launch, Parallel: maxConcurrentDials}, nil)
 }
 
-// openBareSessions starts a bare prototype with the given number of voters, and returns a fleet whose sessions are
-// connected to its leader.
-func (b *bench) openBareSessions(ctx context.Context, voters int) (*rig.Proc, error) {
+// openBaselineSessions starts the baseline, a minimal prototype server, with the given number of Raft voters. It
+// returns a fleet of simulated wrappers whose sessions are connected to the prototype's leader.
+func (b *bench) openBaselineSessions(ctx context.Context, voters int) (*rig.Proc, error) {
 	var specs []rig.BareSpec
 	for i := range voters {
 		spec := rig.BareSpec{Dir: filepath.Join(b.dir, fmt.Sprintf("bare-%d", i))}

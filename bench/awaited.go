@@ -14,10 +14,12 @@ const (
 	awaitedDuration = 2 * time.Minute
 )
 
-// measureAwaited measures a leader that awaits 2,000 machines for catch_up, none of which returns. The baseline is a
-// node that missed the same machines at the same time, in a job without catch_up. Both use the real Salt client with a
-// fake master.
-func measureAwaited(ctx context.Context, b *bench) error {
+// measureCatchUpWaiting measures what it costs a leader to wait for 2,000 offline machines that missed a run. The job
+// has the catch_up setting, so the leader keeps pinging the machines, but none comes back.
+//
+// The baseline is a node whose job missed the same machines at the same time, but without catch_up. Both nodes use the
+// real Salt client with a fake master.
+func measureCatchUpWaiting(ctx context.Context, b *bench) error {
 	tick := time.Now().UTC().Add(20 * time.Second)
 	awaiting, err := b.startNodeWithOfflineMinions(ctx, "awaiting", tick, "24h")
 	if err != nil {
@@ -72,8 +74,8 @@ func measureAwaited(ctx context.Context, b *bench) error {
 	return nil
 }
 
-// startNodeWithOfflineMinions starts a node whose only job is due once, at tick, on minions that are all switched off.
-// catchUp is the job's catch_up value.
+// startNodeWithOfflineMinions starts a node whose Salt minions are all switched off. The node has a single job, which
+// is due once, at the time given by tick. catchUp is the value of the job's catch_up setting.
 func (b *bench) startNodeWithOfflineMinions(
 	ctx context.Context, name string, tick time.Time, catchUp string,
 ) (*benchNode, error) {
@@ -83,7 +85,8 @@ func (b *bench) startNodeWithOfflineMinions(
 	return b.startNodeWithSpec(ctx, name, config, 1, rig.NodeSpec{OfflineMinions: awaitedMachines})
 }
 
-// idleCost describes what a node did during a measurement.
+// idleCost is the work that an idle node did during a measurement: its CPU use, the log entries it wrote and the
+// machines it pinged.
 type idleCost struct {
 	load    float64 // fraction of a core
 	entries int64   // log entries

@@ -158,7 +158,7 @@ func (c *benchCluster) waitForLeader(ctx context.Context) (*benchNode, error) {
 	}
 }
 
-// startFleet starts a process of simulated wrappers, which connect to all nodes in turn.
+// startFleet starts a process that simulates wrappers. Their connections are spread evenly over all nodes.
 func (c *benchCluster) startFleet(ctx context.Context, machines, maxWrappers int) (*rig.Proc, error) {
 	spec, err := c.prepareFleet(machines, maxWrappers)
 	if err != nil {
@@ -167,7 +167,8 @@ func (c *benchCluster) startFleet(ctx context.Context, machines, maxWrappers int
 	return c.bench.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr)
 }
 
-// startInProcessFleets makes every node simulate the wrappers of its own launches. The nodes must use PublishPlay.
+// startInProcessFleets makes every node simulate the wrappers for its launches inside its own process. The nodes must
+// have been started with rig.PublishInProcessFleet.
 func (c *benchCluster) startInProcessFleets(machines, maxWrappers int) error {
 	spec, err := c.prepareFleet(machines, maxWrappers)
 	if err != nil {
@@ -181,7 +182,7 @@ func (c *benchCluster) startInProcessFleets(machines, maxWrappers int) error {
 	return nil
 }
 
-// wrapperCounts returns the total counts of the wrappers that the nodes simulate.
+// wrapperCounts returns how many simulated wrappers are done, failed or still active, summed over all nodes.
 func (c *benchCluster) wrapperCounts() (sum rig.WrapperCounts, err error) {
 	for _, n := range c.nodes {
 		var counts rig.WrapperCounts
@@ -198,8 +199,8 @@ func (c *benchCluster) wrapperCounts() (sum rig.WrapperCounts, err error) {
 	return sum, nil
 }
 
-// prepareFleet creates an accepted key for the machines, and returns the spec of a fleet that connects to all nodes in
-// turn.
+// prepareFleet returns the spec for a fleet of simulated wrappers whose connections are spread over all nodes. It also
+// creates a key for the simulated machines and makes the cluster accept it.
 func (c *benchCluster) prepareFleet(machines, maxWrappers int) (rig.FleetSpec, error) {
 	spec := rig.FleetSpec{MaxWrappers: maxWrappers}
 	for _, n := range c.nodes {
@@ -228,7 +229,8 @@ func (c *benchCluster) launchJob(ctx context.Context, job string) (rig.LaunchInf
 	return leader.launchJob(ctx, job)
 }
 
-// claimsDuring returns the claims that were committed while f ran, regardless of which node was the leader.
+// claimsDuring calls f and returns statistics on the claims (log entries that create runs) that were committed
+// meanwhile. It sums over all nodes, so it does not matter which one was the leader.
 func (c *benchCluster) claimsDuring(f func() error) (total rig.ClaimStats, err error) {
 	for _, n := range c.nodes {
 		if err := n.Call("claims", nil, nil); err != nil {

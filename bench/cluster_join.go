@@ -38,7 +38,7 @@ func measureClusterJoin(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	run, err := c.writeOutput(ctx)
+	run, err := c.runOutputJob(ctx)
 	if err != nil {
 		return err
 	}
@@ -102,9 +102,9 @@ func measureClusterJoin(ctx context.Context, b *bench) error {
 	return c.stop()
 }
 
-// writeOutput runs the job that produces the output, waits for the run to end, and returns its ID. It adds the write
-// throughput to the table.
-func (c *benchCluster) writeOutput(ctx context.Context) (string, error) {
+// runOutputJob fills the cluster with job output. It runs rig.OutputJob, waits for the run to end, and returns the
+// run's ID. It also adds the write throughput to the results table.
+func (c *benchCluster) runOutputJob(ctx context.Context) (string, error) {
 	leader, err := c.waitForLeader(ctx)
 	if err != nil {
 		return "", err

@@ -92,8 +92,8 @@ func measureClusterPages(ctx context.Context, b *bench) error {
 	return c.stop()
 }
 
-// pagesPerSecond returns how many times per second pagesReaders concurrent readers can fetch url over persistent
-// connections.
+// pagesPerSecond fetches url repeatedly over persistent connections, and returns the number of responses per second.
+// The constant pagesReaders sets how many requests run concurrently.
 func pagesPerSecond(ctx context.Context, url string) (float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, pagesDuration)
 	defer cancel()

@@ -17,11 +17,12 @@ const (
 	clusterSlices         = 10
 )
 
-// measureClusterRuns measures the throughput of runs on three nodes, from claim to result. The leader's process
-// simulates the wrappers, which connect to the gateways of all three nodes in turn.
+// measureClusterRuns measures how many runs per second a three-node cluster takes from their creation to their result.
+// The wrappers are simulated in the leader's process, and their connections are spread over the gateways of all three
+// nodes.
 //
-// The wrappers don't use TLS, because the same two cores would have to pay for both ends of it. Another measurement
-// covers the cost of TLS.
+// The wrappers don't use TLS, because both ends of each connection would do their TLS work on the same two cores.
+// Another measurement covers the cost of TLS.
 func measureClusterRuns(ctx context.Context, b *bench) error {
 	offered := runsOffered
 	if b.count > 0 {
@@ -140,8 +141,8 @@ func (b *bench) addClusterRunRows(filling timeSlice, slices []timeSlice, sliceDu
 	})
 }
 
-// formatLateness lists the p99 lateness of each slice in milliseconds. The list shows whether an outlier is part of a
-// trend.
+// formatLateness lists, for each time slice of a measurement, how late runs were created (99th percentile, in
+// milliseconds). The list shows whether an outlier is part of a trend.
 func formatLateness(slices []timeSlice) string {
 	var list strings.Builder
 	for _, s := range slices {

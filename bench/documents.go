@@ -19,9 +19,10 @@ const (
 	documentsPairs          = 3   // pairs of slices, without and with a search server
 )
 
-// measureDocuments measures how late claims are with and without a search server that every run is written to. Slices
-// of the two kinds alternate, so that other load on the host affects them equally.
-func measureDocuments(ctx context.Context, b *bench) error {
+// measureSearchServerExport measures whether writing every run to a search server, such as Elasticsearch, delays the
+// creation of scheduled runs. It alternates between periods with and without the server, so that other load on the host
+// affects both equally.
+func measureSearchServerExport(ctx context.Context, b *bench) error {
 	offered, server := runsOffered, b.searchAddr
 	var receiver *rig.Proc
 	if server == "" {

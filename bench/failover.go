@@ -55,9 +55,9 @@ func measureFailover(ctx context.Context, b *bench) error {
 	start := time.Now()
 	badTicksTotal := 0
 	for trial := 1; len(results[trialStopped]) < want || len(results[trialKilled]) < want; trial++ {
-		kind, measure := trialKilled, c.killTrial
+		kind, measure := trialKilled, c.measureCrashFailover
 		if len(results[trialStopped]) <= len(results[trialKilled]) {
-			kind, measure = trialStopped, c.stopTrial
+			kind, measure = trialStopped, c.measureGracefulFailover
 		}
 		elapsed, badTicks, err := c.runTrial(ctx, trial, measure)
 		if err != nil {
@@ -99,8 +99,9 @@ func (b *bench) addFailoverRows(results map[string][]time.Duration, badTicksTota
 	})
 }
 
-// runTrial calls measure, which stops or kills the leader, and then restarts that node. It returns the measured time
-// and the number of ticks during the trial that don't have exactly one run.
+// runTrial runs one failover trial. It calls the measure function, which stops or kills the leader. Then it restarts
+// that node and waits until the cluster is healthy. It returns the duration that was measured, and the number of
+// scheduled times during the trial that don't have exactly one run.
 func (c *benchCluster) runTrial(
 	ctx context.Context,
 	number int,
@@ -129,9 +130,9 @@ func (c *benchCluster) runTrial(
 	return elapsed, badTicks, err
 }
 
-// stopTrial shuts the leader down gracefully while the followers keep committing entries. It returns the longest gap
-// between two commits.
-func (c *benchCluster) stopTrial(
+// measureGracefulFailover shuts the leader down gracefully while the followers keep committing entries. It returns the
+// longest gap between two commits.
+func (c *benchCluster) measureGracefulFailover(
 	ctx context.Context, _ int, leader *benchNode, followers []*benchNode,
 ) (time.Duration, error) {
 	commitsByNode := make([][]int64, len(followers))
@@ -160,9 +161,9 @@ func (c *benchCluster) stopTrial(
 	return time.Duration(longestGap), nil
 }
 
-// killTrial kills the leader and requests a manual run from each follower. It returns the time from the kill to the
-// first start.
-func (c *benchCluster) killTrial(
+// measureCrashFailover kills the leader and requests a manual run through each follower. It returns the time from the
+// kill until the first of these runs starts its command.
+func (c *benchCluster) measureCrashFailover(
 	ctx context.Context, number int, leader *benchNode, followers []*benchNode,
 ) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, firstStartTimeout)
@@ -215,7 +216,8 @@ func startProbeRun(ctx context.Context, n *benchNode, key string) (time.Time, er
 	}
 }
 
-// waitForHealthy waits until the node via reports that the cluster is healthy and that all nodes are voters.
+// waitForHealthy waits until the cluster is healthy and all nodes are voters. It polls the cluster's status through the
+// API of the given node.
 func (c *benchCluster) waitForHealthy(ctx context.Context, via *benchNode) error {
 	api, err := via.newClient()
 	if err != nil {
@@ -232,8 +234,8 @@ func (c *benchCluster) waitForHealthy(ctx context.Context, via *benchNode) error
 	}
 }
 
-// countBadTicks returns the number of seconds between from and to in which the job "tick" does not have exactly one
-// run.
+// countBadTicks returns how many seconds in the given period have no run, or several runs, of the job named "tick".
+// That job is due every second.
 func countBadTicks(ctx context.Context, n *benchNode, from, to time.Time) (badTicks int, err error) {
 	api, err := n.newClient()
 	if err != nil {

@@ -95,9 +95,9 @@ func measureFlood(ctx context.Context, b *bench) error {
 	return n.stop()
 }
 
-// runFloodJob starts the job and waits for it to end. It returns the final output counts and the peak rate at which
-// output was stored, in bytes per second. The rate only covers the time from when half of the output limit was stored
-// until the command ended.
+// runFloodJob starts the job that floods the node with output, and waits for it to end. It returns the final output
+// counts and the peak rate at which output was stored, in bytes per second. The rate is sampled only after the stored
+// output has reached half of its limit.
 func (n *benchNode) runFloodJob(ctx context.Context) (out rig.TargetOutput, peakRate float64, err error) {
 	var run uint64
 	if err := n.Call("start", "job", &run); err != nil {

@@ -142,8 +142,8 @@ func (n *benchNode) restoreMonth(ctx context.Context, m monthHistory) error {
 	return err
 }
 
-// addAPIPageRows times HTTP requests for pages from the middle of the history. The baseline is the node's smallest
-// response, its version.
+// addAPIPageRows times API requests for pages from the middle of the history, and adds the times to the results table.
+// The baseline is a request for the node's version, which has the smallest response.
 func (n *benchNode) addAPIPageRows(ctx context.Context, m monthHistory) error {
 	untilMidMonth := "until=" + time.Now().AddDate(0, 0, -15).UTC().Format(time.RFC3339)
 	baseURL := "http://" + n.API + "/api/v1/"
@@ -202,7 +202,8 @@ func (n *benchNode) addWebPageRows(ctx context.Context) error {
 	return nil
 }
 
-// medianRequestTime returns the median time of 300 stale reads of url, which must end in "?" or "&".
+// medianRequestTime requests url 300 times and returns the median response time. It appends the query parameter
+// consistency=stale, so url must end in "?" or "&".
 func medianRequestTime(ctx context.Context, url string) (time.Duration, error) {
 	times := make([]time.Duration, 300)
 	for i := range times {

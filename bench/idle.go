@@ -18,11 +18,11 @@ const idleDuration = 30 * time.Second
 // measureIdle measures the CPU use of a node with 10,000 jobs, none of which is due. The baseline is a node with one
 // job.
 func measureIdle(ctx context.Context, b *bench) error {
-	oneJobLoad, err := b.idleLoad(ctx, 1, idleDuration/2)
+	oneJobLoad, err := b.measureIdleCPULoad(ctx, 1, idleDuration/2)
 	if err != nil {
 		return err
 	}
-	manyJobsLoad, err := b.idleLoad(ctx, 10_000, idleDuration)
+	manyJobsLoad, err := b.measureIdleCPULoad(ctx, 10_000, idleDuration)
 	if err != nil {
 		return err
 	}
@@ -142,8 +142,8 @@ func idleJobsConfig(jobs int) string {
 	return config.String()
 }
 
-// idleLoad starts a node with the given number of idle jobs and returns the fraction of a core that it uses.
-func (b *bench) idleLoad(ctx context.Context, jobs int, duration time.Duration) (float64, error) {
+// measureIdleCPULoad starts a node with the given number of idle jobs and returns the fraction of a core that it uses.
+func (b *bench) measureIdleCPULoad(ctx context.Context, jobs int, duration time.Duration) (float64, error) {
 	n, err := b.startNode(ctx, fmt.Sprintf("idle-%d", jobs), baseConfig(1)+idleJobsConfig(jobs), jobs,
 		rig.PublishNothing, 0)
 	if err != nil {

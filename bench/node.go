@@ -34,8 +34,8 @@ func baseConfig(machines int, extra ...string) string {
 		strings.Join(names, ", ") + "]\n  " + strings.Join(extra, "\n  ") + "\n"
 }
 
-// startProcess starts a child process in the given role. If the process is still running when the measurement ends,
-// runMeasurement kills it.
+// startProcess starts a child process that runs in the named role, such as "node" or "fleet". The parameters are those
+// of [rig.Start]. If the process is still running when the measurement ends, runMeasurement kills it.
 func (b *bench) startProcess(
 	ctx context.Context, role string, spec, ready any, onEvent func(string, json.RawMessage), log *os.File,
 ) (*rig.Proc, error) {
@@ -57,8 +57,9 @@ type benchNode struct {
 	launches chan rig.LaunchInfo // receives the node's launches in PublishTell mode
 }
 
-// startNode starts a standalone node with the given configuration in a new directory. It waits until the node leads and
-// has the given number of active jobs.
+// startNode starts a standalone node with the given configuration in a new directory. It waits until the node is the
+// leader and has the given number of active jobs. The publish and outputBytes parameters set the Publish and Output
+// fields of its [rig.NodeSpec].
 func (b *bench) startNode(
 	ctx context.Context, name, config string, jobs int, publish string, outputBytes int,
 ) (*benchNode, error) {
@@ -146,7 +147,8 @@ func (n *benchNode) waitForState(ctx context.Context, description string, condit
 	}
 }
 
-// launchJob starts a manual run of a job and waits for its launch.
+// launchJob starts a manual run of a job and waits until the node sends a launch event for that job. It returns the
+// launch, which holds what simulated wrappers need to connect.
 func (n *benchNode) launchJob(ctx context.Context, job string) (rig.LaunchInfo, error) {
 	if err := n.Call("start", job, nil); err != nil {
 		return rig.LaunchInfo{}, n.withLogTail(err)
@@ -192,7 +194,8 @@ func (n *benchNode) startFleet(ctx context.Context, machines, maxWrappers int) (
 	return n.bench.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr)
 }
 
-// startBareFleet starts a process of simulated wrappers that connect to a bare prototype server.
+// startBareFleet starts a process of simulated wrappers that connect to a bare server. That is a minimal server that
+// takes the place of a node to measure a baseline.
 func (b *bench) startBareFleet(ctx context.Context, server rig.BareEndpoint) (*rig.Proc, error) {
 	spec := rig.FleetSpec{Addrs: []string{server.Addr}, Pin: server.Pin, Bare: true, MaxWrappers: runsMaxWrappers}
 	return b.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr)

@@ -16,8 +16,9 @@ const (
 	outputBytesPerTarget = 1 << 20
 )
 
-// measureOutlog measures the restart of a node that stores 2 GiB of output.
-func measureOutlog(ctx context.Context, b *bench) error {
+// measureRestartWithOutput runs the "outlog" measurement. It measures the restart of a node that stores 2 GiB of
+// output.
+func measureRestartWithOutput(ctx context.Context, b *bench) error {
 	emptyRestartTime, err := b.timeEmptyRestart(ctx)
 	if err != nil {
 		return err

@@ -26,9 +26,9 @@ type systemUnderTest interface {
 	stop() error
 }
 
-// measurePush measures how late ticks are claimed while wrappers send output as fast as the node accepts it. The
-// baseline is the same node before the output starts.
-func measurePush(ctx context.Context, b *bench) error {
+// measureOutputFlood runs the "push" measurement. It measures how late scheduled runs are claimed while wrappers send
+// output as fast as the node accepts it. The baseline is the same node before the output starts.
+func measureOutputFlood(ctx context.Context, b *bench) error {
 	n, err := b.startNode(ctx, "push", pushConfig(), pushJobs+1, rig.PublishAsEvent, 0)
 	if err != nil {
 		return err
@@ -36,8 +36,9 @@ func measurePush(ctx context.Context, b *bench) error {
 	return b.runPush(ctx, n)
 }
 
-// measureClusterPush is like measurePush, but uses three nodes. The wrappers connect to their gateways in turn.
-func measureClusterPush(ctx context.Context, b *bench) error {
+// measureClusterOutputFlood is like measureOutputFlood, but uses three nodes. The wrappers' connections are spread over
+// the nodes in round-robin order.
+func measureClusterOutputFlood(ctx context.Context, b *bench) error {
 	c, err := b.startCluster(ctx, "push", clusterNodes, pushConfig(), pushJobs+1,
 		rig.NodeSpec{Publish: rig.PublishAsEvent})
 	if err != nil {

@@ -30,7 +30,8 @@ type readChecker struct {
 }
 
 // measureReads checks that reads are consistent across nodes while leaders are being killed. Once a node has
-// acknowledged a write, a later read on another node must see it, even though the read passes no log index.
+// acknowledged a write, a later read on another node must see it, even if the client does not tell that node which log
+// index to wait for.
 func measureReads(ctx context.Context, b *bench) error {
 	checker := &readChecker{wantPairs: defaultReadPairs}
 	if b.count > 0 {
@@ -87,8 +88,8 @@ func measureReads(ctx context.Context, b *bench) error {
 	return nil
 }
 
-// runWorker performs write-read pairs until wantPairs have been started. Each write pauses the job with a new reason,
-// which the read must return.
+// runWorker repeatedly writes on one node and reads on another, until all workers together have started r.wantPairs
+// such pairs. Each write pauses the job with a new pause reason, and the read must return that reason.
 func (r *readChecker) runWorker(ctx context.Context, apis []*client.Client, job string) {
 	for i := 0; ctx.Err() == nil && r.started.Add(1) <= r.wantPairs; i++ {
 		reason := fmt.Sprintf("%s %d", job, i)

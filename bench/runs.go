@@ -27,9 +27,9 @@ type timeSlice struct {
 	rss           int64   // bytes, for the node that uses the most
 }
 
-// measureRuns measures the throughput of runs on one node, from claim to result. First, simulated wrappers connect,
-// request their grants and report results. Then the node's own process produces the grants and results, without the
-// gateway.
+// measureRuns measures how many runs per second one node can process, from claim to result. It measures twice. The
+// first time, simulated wrappers connect to the node's gateway, request permission to start, and report results. The
+// second time, the node's own process commits those permissions and results directly, without the gateway.
 func measureRuns(ctx context.Context, b *bench) error {
 	acceptRate, err := b.bareAcceptRate(ctx)
 	if err != nil {
@@ -115,8 +115,9 @@ func (b *bench) bareAcceptRate(ctx context.Context) (float64, error) {
 	return count / elapsed.Seconds(), errors.Join(fleet.Stop(), server.Stop())
 }
 
-// sampleRuns starts a node with the given publish mode and measures it for runsSlices time slices. It also returns the
-// number of runs that were unfinished at the end.
+// sampleRuns starts a node and measures it for a fixed number of consecutive intervals (runsSlices). It returns the
+// statistics for each interval, and the number of runs that were unfinished at the end. The publish parameter is one of
+// the rig.Publish constants, which select how wrappers are simulated.
 func (b *bench) sampleRuns(ctx context.Context, publish string) (slices []timeSlice, unfinished int, err error) {
 	var config strings.Builder
 	config.WriteString(baseConfig(runsMachines, fmt.Sprintf("history_targets: %d", runsHistoryTargets)))

@@ -13,8 +13,9 @@ const (
 	largeStateRuns     = 100
 )
 
-// measureLargeState runs the "record" measurement. It measures a node whose replicated state has a million targets,
-// each with a grant holder and a result.
+// measureLargeState runs the "record" measurement. It measures the memory use, snapshots and restart time of a node
+// whose replicated state has a million finished targets. A target is one machine's part of a run. Each one records its
+// result and the wrapper that was allowed to start it.
 func measureLargeState(ctx context.Context, b *bench) error {
 	emptyRestartTime, err := b.timeEmptyRestart(ctx)
 	if err != nil {

@@ -72,8 +72,8 @@ func measureTicks(ctx context.Context, b *bench) error {
 	return nil
 }
 
-// collectTickClaims runs a node on which the given number of jobs are all due in the same second, ticksRounds times. It
-// returns the node's claims.
+// collectTickClaims runs a node with the given number of jobs, which are all due in the same second. They become due
+// ticksRounds times in total. It returns statistics on the claims that the node committed for them.
 func (b *bench) collectTickClaims(ctx context.Context, jobs int) (claims rig.ClaimStats, err error) {
 	intervalSeconds := int(ticksRoundInterval / time.Second)
 	var due []string
@@ -135,8 +135,9 @@ func joinKeys(set map[string]bool) string {
 	return strings.Join(list, ",")
 }
 
-// bareCommitTime returns how long bare Raft takes to commit entries of the same sizes as commands, one after another.
-// The result is the median over the rounds.
+// bareCommitTime returns how long Raft alone takes to commit one round of the given commands, as a baseline. It splits
+// the commands into ticksRounds rounds, commits a random entry of the same size for each command, one at a time, and
+// returns the median duration of a round.
 func (b *bench) bareCommitTime(name string, commands []rig.ClaimCommand) (time.Duration, error) {
 	dir := filepath.Join(b.dir, name)
 	if err := os.Mkdir(dir, 0o700); err != nil {

@@ -75,8 +75,8 @@ func (b *addressBook) saveAddressOverride(id, addr string) error {
 	return b.saveLocked(next)
 }
 
-// pruneExpiredOverrides deletes the address overrides that are obsolete, because the member's address in the Raft
-// configuration has changed since the override was saved.
+// pruneExpiredOverrides deletes the address overrides that have expired. An override expires when the member's address
+// in the Raft configuration changes.
 func (b *addressBook) pruneExpiredOverrides() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -97,8 +97,9 @@ func (n *Node) addrInRaftConfig(id string) string {
 	return ""
 }
 
-// isOwnAddressConfirmed reports whether this node advertises either its address in the Raft configuration or a
-// confirmed new one. A node that is not in the configuration, or has no other voters to ask, counts as confirmed.
+// isOwnAddressConfirmed reports whether this node's advertised address is confirmed. It is if it matches the Raft
+// configuration, or if it is a new address that the other voters have approved. The result is also true if this node is
+// not in the configuration, or has no other voters to ask.
 func (n *Node) isOwnAddressConfirmed() bool {
 	addr := n.addrInRaftConfig(n.cfg.ID)
 	return addr == "" || len(n.otherVoters()) == 0 || n.addressBook.resolve(n.cfg.ID, addr) == n.cfg.Advertise
@@ -168,8 +169,9 @@ func (p addressApprovalPoll) allApprove(others []Member) bool {
 
 // requiredApprovals returns how many other voters must approve this node's new address.
 //
-// Normally, the remaining voters must be too few to form a majority with a process that still runs at the old address.
-// If an operator forces the change, a simple majority including this node is enough.
+// Normally, so many must approve that the rest can't form a majority with a process that may still run at the old
+// address. For example, both of the other voters must approve in a cluster of three. If an operator forces the change,
+// a simple majority including this node is enough.
 func (p addressApprovalPoll) requiredApprovals(forced bool) int {
 	quorum := p.voters/2 + 1
 	if forced {
@@ -192,9 +194,9 @@ func (p addressApprovalPoll) rejectionReason() string {
 	return ""
 }
 
-// findUnderreplicatedCommit returns the highest commit index that any voter reported, and whether that entry is missing
-// from too many logs to form a majority. If it is, some data directories must be older copies. Voters that did not
-// respond are assumed to have the entry.
+// findUnderreplicatedCommit returns the highest commit index that any voter reported. The result missing is true if
+// fewer than a majority of the voters have that entry in their logs. A majority once stored every committed entry, so
+// some data directories must then be older copies. Voters that did not respond are assumed to have the entry.
 func (p addressApprovalPoll) findUnderreplicatedCommit(ownLastIndex uint64) (commitIndex uint64, missing bool) {
 	for _, resp := range p.responses {
 		commitIndex = max(commitIndex, resp.Commit)
@@ -287,8 +289,8 @@ func (n *Node) unconfirmedAddressReason(poll addressApprovalPoll) string {
 // confirmOwnAddress asks the other voters to save this node's new address, and then saves it locally. It returns the
 // reason for a failure, or "" on success.
 //
-// Although the caller has already polled the voters, their responses are checked again. Another node with the same ID
-// may have asked them in the meantime.
+// The caller has already polled the voters, but another node with the same ID may have contacted them since. So their
+// new responses are checked too: none may object and, unless alreadyConfirmed is set, enough must approve.
 func (n *Node) confirmOwnAddress(ctx context.Context, alreadyConfirmed bool) (reason string) {
 	poll := n.pollVotersAboutAddress(ctx, true)
 	if reason := poll.rejectionReason(); reason != "" {
@@ -303,8 +305,9 @@ func (n *Node) confirmOwnAddress(ctx context.Context, alreadyConfirmed bool) (re
 	return ""
 }
 
-// pollVotersAboutAddress asks all other voters to check this node's address. It tries their known addresses and those
-// from Config.Elsewhere. If confirm is true, the voters also save this node's new address.
+// pollVotersAboutAddress asks all other voters to check this node's address. It looks for the voters at their known
+// addresses, and at the additional addresses that Config.Elsewhere returns. If confirm is true, the voters also save
+// this node's new address.
 func (n *Node) pollVotersAboutAddress(ctx context.Context, confirm bool) addressApprovalPoll {
 	// Get these addresses first, so that slow DNS lookups don't use up the timeout for the queries.
 	var extraAddrs []string

@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// JoinRequest is sent by a node that wants to join the cluster, or to check that it is still a member. If the Returns
-// field is true, the request is only a query and never changes the membership.
+// JoinRequest is sent by a node that wants to join the cluster, or to check that it is still a member. A JoinRequest
+// can also be a mere query, which never changes the membership. The field named Returns marks such a query.
 type JoinRequest struct {
 	ID, Name  string
 	Addr      string // address of the sender's node port
@@ -110,16 +110,16 @@ func (n *Node) Who(ctx context.Context, addr string) (JoinResponse, error) {
 // the same data directory.
 func (n *Node) Instance() string { return n.addrState.instance }
 
-// Outdated checks whether this node's data directory is an older copy, by asking the other members whether its log was
-// once longer. Such a node would vote without entries that it has acknowledged. Call Outdated before Run, while Raft is
-// not yet contacting other nodes.
+// Outdated checks whether this node's data directory is an older copy, and returns the reason if it is. A node with
+// such a directory would vote without entries that it has acknowledged. Call Outdated before Run, while Raft is not yet
+// contacting other nodes.
 //
-// The first member that reports the problem supplies the results. originalAddr is the address of the process that runs
-// on the newer directory, if known. If no member reports it before ctx ends, both results are empty, because a node
-// that may be healthy must not be locked out.
+// It asks the other members whether this node's log was once longer, and uses the first response that says so.
+// originalAddr is the address of the process that runs on the newer directory, if known. If no such response arrives
+// before ctx ends, both results are empty, because a node that may be healthy must not be locked out.
 //
-// The check is skipped if this node's address has changed. It is then part of confirming the new address (see
-// address_change.go).
+// Outdated does nothing if this node has a new address that is not confirmed yet. Confirming the address includes the
+// same check (see address_change.go).
 func (n *Node) Outdated(ctx context.Context) (reason, originalAddr string) {
 	if !n.isOwnAddressConfirmed() {
 		return "", ""
@@ -228,8 +228,8 @@ func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) erro
 	return err
 }
 
-// handleMembershipQuery answers a read-only JoinRequest, which never changes the membership. It checks whether the
-// sender's log has lost entries. If the request's Where flag is set, it also checks the sender's address.
+// handleMembershipQuery answers a JoinRequest that is only a query and never changes the membership. It checks whether
+// the sender's log has lost entries. If req.Where is set, it also checks the sender's address (see checkMemberAddress).
 func (n *Node) handleMembershipQuery(ctx context.Context, req JoinRequest) JoinResponse {
 	resp := n.addOwnIdentityToResponse(JoinResponse{Outcome: Admitted})
 	if req.ClusterID != n.cfg.ClusterID || req.ClusterID == "" {

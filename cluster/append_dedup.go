@@ -13,9 +13,11 @@ import (
 // sent anyway, in case the follower missed something.
 const maxRedundantAppendDelay = 250 * time.Millisecond
 
-// redundantAppendDelayer delays AppendEntries requests that contain nothing new for the follower. Raft resends the
-// commit index every commitTimeout so that followers learn of commits quickly, and these requests would be most of an
-// idle cluster's work. When a new entry is stored, it is added to the delayed request, which is then sent at once.
+// redundantAppendDelayer delays AppendEntries requests that contain nothing new for the follower. Raft sends such a
+// request every commitTimeout, so that followers learn of commits quickly. Without the delay, these requests would be
+// most of an idle cluster's work.
+//
+// If a new entry is stored during the delay, it is added to the request, which is then sent at once.
 type redundantAppendDelayer struct {
 	store *checksumStore
 	gate  *downFollowerGate
@@ -34,8 +36,8 @@ func followerLogPositionAfter(args *raft.AppendEntriesRequest) followerLogPositi
 	return followerLogPosition{args.Term, args.PrevLogEntry + uint64(len(args.Entries)), args.LeaderCommitIndex}
 }
 
-// recordResult records the follower's log position after an accepted request. After any other request it forgets the
-// position, because an unreachable follower may have restarted.
+// recordResult records the follower's log position if the follower accepted the request. If the request failed or was
+// rejected, it forgets the position, because an unreachable follower may have restarted.
 func (d *redundantAppendDelayer) recordResult(id raft.ServerID, args *raft.AppendEntriesRequest, accepted bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

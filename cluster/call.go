@@ -121,8 +121,8 @@ func wrapAsNotLeader(err error) error {
 
 // callLeader makes one attempt to send a request frame to the leader, and returns the response payload.
 //
-// Both callbacks may be nil. The handleLocally callback replaces handleFrame when this node is the leader. The encode
-// callback supplies a missing payload when the leader is another node.
+// If this node is the leader, it calls handleLocally, or handleFrame if handleLocally is nil. If another node is the
+// leader and f has no payload yet, it calls encode to create the payload, unless encode is nil.
 func (n *Node) callLeader(
 	ctx context.Context, f *frame, encode func() ([]byte, error), handleLocally func(context.Context) error,
 ) ([]byte, error) {
@@ -326,8 +326,8 @@ func (p *peerLinkPool) getOrDial(peer Member) (*peerLink, error) {
 	return l, nil
 }
 
-// drainAllLinksExcept starts closing the links to all nodes except keepID. Otherwise, calls to a disconnected former
-// leader would wait for that node to come back.
+// drainAllLinksExcept makes the links to all nodes except keepID stop accepting calls and close. It is called when the
+// leader changes, so that calls to a disconnected former leader don't wait for that node to come back.
 func (p *peerLinkPool) drainAllLinksExcept(keepID string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

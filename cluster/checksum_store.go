@@ -170,7 +170,7 @@ func (s *checksumStore) DeleteRange(first, last uint64) error {
 	return s.runStoreOp("delete entries", func() error { return s.log.DeleteRange(first, last) })
 }
 
-// addChecksum returns a copy of log with its checksum appended to the extensions.
+// addChecksum returns a copy of the log entry with the entry's checksum appended to its Extensions field.
 func addChecksum(log *raft.Log) *raft.Log {
 	out := *log
 	out.Extensions = binary.BigEndian.AppendUint32(log.Extensions[:len(log.Extensions):len(log.Extensions)],
@@ -261,9 +261,11 @@ func (s *checksumStore) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(value), nil
 }
 
-// verifyLog reads the log backward, from its end to the nearest gap, so that damage causes an error at startup instead
-// of a later panic in Raft. It returns the first and last index that it read, or zeros for an empty log. A gap is not
-// damage, because installing a snapshot leaves one.
+// verifyLog reads the log at startup, so that damage causes an error now instead of a later panic in Raft. It reads
+// backward from the newest entry, and stops at the start of the log or at the first gap. A gap is not damage, because
+// installing a snapshot leaves one.
+//
+// It returns the lowest and highest index that it read, or zeros for an empty log.
 func (s *checksumStore) verifyLog() (first, last uint64, err error) {
 	oldest, err := s.FirstIndex()
 	if err != nil {

@@ -33,8 +33,8 @@ const (
 	numPriorities
 )
 
-// Handler handles a request sent with Call. It runs on the leader, and may be called before Lead has started. ctx is
-// canceled when the caller's context or the leadership ends.
+// Handler handles a request sent with Call. It runs on the leader, and may be called before the Config.Lead function
+// has started. ctx is canceled when the caller's context or the leadership ends.
 //
 // Concurrent requests are not ordered, and a request may arrive twice if its sender did not learn the first outcome. A
 // Handler must return ErrNotLeader only if it did nothing, because Call then retries.
@@ -43,10 +43,11 @@ const (
 // from this node, req is the value that was passed to Call.
 type Handler func(ctx context.Context, kind byte, req any) (any, error)
 
-// LeaderFunc is the function that runs while this node is the leader. It starts once the node has committed and applied
-// a barrier in the new term. It must return when ctx ends, which happens when leadership is lost or uncertain.
+// LeaderFunc is the type of Config.Lead, the function that runs while this node is the leader. The function starts once
+// the node has committed and applied an entry in the new term. It must return when ctx ends, which happens when
+// leadership is lost or uncertain.
 //
-// If Lead returns before ctx ends, with or without an error, the node transfers leadership. If no other node can take
+// If it returns before ctx ends, with or without an error, the node transfers leadership. If no other node can take
 // over, the node fails.
 type LeaderFunc func(ctx context.Context, term uint64) error
 

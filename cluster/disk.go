@@ -141,8 +141,9 @@ func checkBoltFileLength(path string) error {
 	return nil
 }
 
-// possibleMetaPageOffsets returns all offsets at which a bbolt file may have one of its two meta pages. The first is at
-// offset 0. The second has a candidate for every page size, because the page size recorded in the first may be damaged.
+// possibleMetaPageOffsets returns all offsets at which a bbolt file may have one of its two meta pages. The first meta
+// page is at offset 0, and the second is one page later. The page size that the file records may be damaged, so the
+// result has an offset for every possible page size.
 func possibleMetaPageOffsets() []int64 {
 	offsets := []int64{0}
 	for size := int64(minPageSize); size <= maxPageSize; size *= 2 {

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// diskProbe detects a hung disk without writing to it. Periodic test writes would make up most of what an idle node
-// writes.
+// diskProbe detects a hung disk. It does not write to the disk, because periodic test writes would make up most of an
+// idle node's writes.
 type diskProbe struct {
 	dir   string
 	calls stuckCallMonitor

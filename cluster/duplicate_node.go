@@ -52,8 +52,8 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 }
 
 // findDuplicateNodeAddr returns the address of a second process that has the same node ID as the request's sender, or
-// "" if there is none. The probe has a short timeout, because it may be dialing the sender itself, which does not
-// accept connections yet.
+// "" if there is none. It dials the known address of that ID with a short timeout, because the process there may be the
+// sender itself, which does not accept connections yet.
 func (n *Node) findDuplicateNodeAddr(ctx context.Context, req JoinRequest) string {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
 	defer cancel()

@@ -27,8 +27,8 @@ type ProgressReporter interface {
 	Worked() uint64
 }
 
-// SnapshotSizer is an optional interface for a state machine with large snapshots. SnapshotSize returns the size of the
-// last snapshot in bytes.
+// SnapshotSizer is an optional interface for a state machine with large snapshots. The node uses it to take snapshots
+// less often as they grow. SnapshotSize returns the size of the last snapshot in bytes.
 type SnapshotSizer interface {
 	SnapshotSize() int64
 }

@@ -17,9 +17,9 @@ type leadership struct {
 	term uint64
 }
 
-// leadershipLoop starts and stops the leader's work as this node gains and loses leadership. Raft's LeaderCh coalesces
-// signals, so two gains can arrive without the loss between them. Every signal therefore stops the work, and a gain
-// restarts it.
+// leadershipLoop starts and stops the leader's work as this node gains and loses leadership. Raft's LeaderCh keeps only
+// the latest signal, so it can report "gained" twice in a row and omit the "lost" in between. The loop therefore stops
+// the work on every signal, and starts it again if the signal is "gained".
 func (n *Node) leadershipLoop(ctx context.Context) error {
 	var group sync.WaitGroup
 	stop := func() {}

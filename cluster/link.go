@@ -149,8 +149,9 @@ func (l *peerLink) err() error {
 	return l.closeErr
 }
 
-// run connects to the peer and exchanges frames until the connection breaks, ctx ends or l.retire is called. It then
-// fails all pending calls, with ErrUnknown if they were sent and errNotSent otherwise.
+// run connects to the peer and exchanges frames until the connection breaks or ctx ends. It also stops after l.retire
+// has closed the link to new calls, once the link is idle or drainTimeout has passed. It then fails all pending calls,
+// with ErrUnknown if they were sent and errNotSent otherwise.
 func (l *peerLink) run(ctx context.Context) {
 	err := l.runConn(ctx)
 	l.mu.Lock()
@@ -187,8 +188,8 @@ func (l *peerLink) runConn(ctx context.Context) error {
 	return l.readLoop(conn)
 }
 
-// dial connects to the peer. The attempt is aborted if the link is retired, so that waiting calls can go to the new
-// leader.
+// dial connects to the peer. It gives up if the link is retired (closed to new calls), as happens when the leader
+// changes. The waiting calls can then go to the new leader.
 func (l *peerLink) dial(ctx context.Context) (net.Conn, error) {
 	ctx, stop := context.WithTimeout(ctx, l.port.timings.RPC)
 	defer stop()

@@ -46,9 +46,9 @@ type leaderMemberListHint struct {
 	index uint64
 }
 
-// saveLeaderMemberListHint saves the member list from a successful join response. It ignores a response from a term
-// before this node's last log entry. Such a response can come from a node that was excluded by disaster recovery (see
-// Recover).
+// saveLeaderMemberListHint saves the member list from a successful join response. It ignores the response if its term
+// is older than the term of this node's last log entry. Such a response can come from a node that was excluded by
+// disaster recovery (see Recover).
 func (n *Node) saveLeaderMemberListHint(resp JoinResponse) {
 	if resp.Outcome != Admitted || resp.ClusterID != n.cfg.ClusterID || resp.Term < n.lastLogTerm() {
 		return
@@ -64,13 +64,14 @@ func (n *Node) lastLogTerm() uint64 {
 	return term
 }
 
-// acceptsPeer reports whether the given node of this cluster may open Raft and link connections to this node. Members
-// always may.
+// acceptsPeer reports whether the given node of this cluster may open connections to this node for Raft traffic and
+// requests. Members always may.
 //
 // This node's Raft configuration can be outdated, and must not lock out the leader that would update it. So non-members
 // are accepted in two cases:
 //   - This node is missing from its own configuration, as after restoring a snapshot from before it joined.
-//   - The other node is in the membership hint. All other members may have been replaced while this node was down.
+//   - The other node is in a newer member list from a join response (see leaderMemberListHint). This is needed because
+//     all other members may have been replaced while this node was down.
 func (n *Node) acceptsPeer(id string) bool {
 	hasSelf := false
 	for _, m := range n.Members() {

@@ -99,10 +99,10 @@ func (n *Node) reconcileMember(ctx context.Context, m Member) error {
 	})
 }
 
-// updateMemberAddress changes a member's address in the Raft configuration.
+// updateMemberAddress changes m's address in the Raft configuration to addr.
 //
-// The configuration may still list that address for a second member, which has moved too. In that case, the second
-// member's address is first set to a placeholder (its ID), until its own update.
+// The configuration may still list addr for a second member, which has moved away from it. To free the address, the
+// second member's ID is first stored in its place as a placeholder. A later update gives that member its real address.
 func (n *Node) updateMemberAddress(ctx context.Context, m Member, addr string) error {
 	for _, other := range n.Members() {
 		if other.ID != m.ID && n.addrInRaftConfig(other.ID) == addr {
@@ -150,9 +150,9 @@ func (n *Node) applyMemberChange(ctx context.Context, m Member, change func() ra
 	return nil
 }
 
-// isLeaderOfMemberInTerm reports whether this node is the leader in the given term, and the node with the given ID is a
-// member.
-func (n *Node) isLeaderOfMemberInTerm(id string, term uint64) bool {
+// isLeaderInTermWithMember reports whether this node is the leader in the given term, and the node with the given ID is
+// a member.
+func (n *Node) isLeaderInTermWithMember(id string, term uint64) bool {
 	return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && n.addrInRaftConfig(id) != ""
 }
 
@@ -196,11 +196,11 @@ func FailureTolerance(members []Member, alive map[string]bool) int {
 	return aliveVoters - (voters/2 + 1)
 }
 
-// Remove removes a member from the Raft configuration. It must be called on the leader. To remove itself, the leader
-// transfers leadership and returns ErrNotLeader, so that the request is retried on the next leader.
+// Remove removes a member from the Raft configuration. It must be called on the leader. If id is the leader's own ID,
+// Remove only transfers leadership and returns ErrNotLeader, so that the request is retried on the next leader.
 //
-// Remove returns a *RefusedError if the removal is unsafe. If force is true, the removal may leave the cluster unable
-// to tolerate a failure. It may never leave the cluster without a live majority.
+// Remove returns a *RefusedError if the removal is unsafe. Setting force allows a removal after which the cluster can't
+// tolerate a failure. A removal that would leave no live majority is always refused.
 func (n *Node) Remove(ctx context.Context, id string, force bool) error {
 	unlock, err := n.lockMembership(ctx)
 	if err != nil {

@@ -180,7 +180,7 @@ func (n *Node) openPeerPortMux(raftLog *raftLogger) {
 	}
 	n.links = &peerLinkPool{port: n.port, spawn: n.goIfRunning, links: map[string]*peerLink{}}
 	gate := &downFollowerGate{
-		isLeaderOf: n.isLeaderOfMemberInTerm,
+		isLeaderOf: n.isLeaderInTermWithMember,
 		changed:    n.leaderChange.changed,
 		closing:    n.closing,
 		down:       map[raft.ServerID]chan struct{}{},
@@ -233,8 +233,8 @@ func (n *Node) startRaft(conf raft.Configuration, snapshots *gaplessSnapshotStor
 	return n.fatalError()
 }
 
-// newRaft creates the Raft instance. If the stores are empty and Config.Wait is not set, it first bootstraps them with
-// conf.
+// newRaft creates the Raft instance. If the stores are empty, it first writes conf to them as the initial
+// configuration. It skips that step if Config.Wait is set, because the node then waits to join an existing cluster.
 func (n *Node) newRaft(raftConf *raft.Config, conf raft.Configuration, snapshots *gaplessSnapshotStore) error {
 	return n.store.runInOwnGoroutine(func() (err error) {
 		if snapshots.isEmpty() && !n.cfg.Wait {
@@ -367,8 +367,8 @@ func (n *Node) transferOnShutdown(ctx context.Context) {
 }
 
 // waitWithShutdownTimeout calls the given function and reports whether it returned within the shutdown timeout. If not,
-// the node is marked as failed. A goroutine that is blocked on a hung disk can't be stopped, and the process must still
-// be able to exit.
+// the node is marked as failed. The timeout lets the process exit even if a goroutine is blocked on a hung disk and
+// can't be stopped.
 func (n *Node) waitWithShutdownTimeout(wait func()) bool {
 	done := make(chan struct{})
 	go func() { wait(); close(done) }()
@@ -390,8 +390,10 @@ func (n *Node) waitWithShutdownTimeout(wait func()) bool {
 const snapshotRetryDelay = 10 * time.Second
 
 // snapshotLoop takes a snapshot when enough bytes were applied since the last one, or when Config.SnapshotDue requests
-// it. Raft's own trigger only counts entries, which can have any size up to 256 KiB. The loop also saves the commit
-// index for replay at startup.
+// it. Raft's own snapshot threshold is not enough, because it counts entries, and an entry can have any size up to 256
+// KiB.
+//
+// The loop also saves the commit index, so that a restart can replay the committed entries (see commitIndexSaver).
 func (n *Node) snapshotLoop(ctx context.Context) {
 	ticker := time.NewTicker(n.cfg.Timings.Tick)
 	defer ticker.Stop()

@@ -219,10 +219,11 @@ func (p *peerPortMux) serverHandshake(
 }
 
 // checkConnectionHeader validates the first message of an accepted connection. It rejects a caller that meant to dial a
-// different node, or that claims an ID other than certID. Non-members and nodes of other clusters may open only join
-// connections.
+// different node, or that claims an ID other than certID, the ID in its TLS certificate. Non-members and nodes of other
+// clusters may connect only to send a join request.
 //
-// If a member has dialed this node by its ID, checkConnectionHeader also records that this node has been reached.
+// If a member has dialed this node by its ID, checkConnectionHeader also sets p.addrState.reached. Until then, this
+// node may not request votes (see address_change.go).
 func (p *peerPortMux) checkConnectionHeader(hello connectionHeader, certID string) error {
 	switch {
 	case hello.kind != connKindRaft && hello.kind != connKindLink && hello.kind != connKindJoin:

@@ -45,8 +45,8 @@ func (n *Node) proposeBarrier(ctx context.Context) (commitResult, error) {
 	return n.submitProposal(ctx, &proposal{prio: High})
 }
 
-// submitProposal queues a proposal and waits for its result. It fails early if this node knows that it is not the
-// leader. Passing that check proves nothing, because only a commit proves leadership.
+// submitProposal queues a proposal and waits for its result. It fails immediately if this node knows that it is not the
+// leader. That check is only a shortcut: nothing but a successful commit proves leadership.
 func (n *Node) submitProposal(ctx context.Context, p *proposal) (commitResult, error) {
 	switch {
 	case n.raft.State() != raft.Leader:

@@ -64,7 +64,8 @@ func (p *proposer) add(ctx context.Context, item *proposal) error {
 	return p.enqueue(item)
 }
 
-// enqueue appends a proposal to its queue. The caller must have acquired the capacity for it.
+// enqueue appends a proposal to the queue for its priority. The caller must already have reserved space in that queue,
+// by acquiring item.queueCost() from the queue's semaphore in p.capacity.
 func (p *proposer) enqueue(item *proposal) error {
 	p.mu.Lock()
 	if p.closed {
@@ -121,10 +122,10 @@ func (p *proposer) run(ctx context.Context) {
 }
 
 // shouldSubmitBatch reports whether to submit the queued proposals to Raft now, as one log entry. A batch is submitted
-// when it is full or overdue, unless maxEntriesInFlight entries are already in flight.
+// when it is full or has waited long enough (overdue), unless maxEntriesInFlight entries are already in flight.
 //
-// With nothing in flight, a batch is also submitted once it is as large as the previous one. Callers that propose in a
-// loop return at about the same time, so no more proposals are likely.
+// If no entry is in flight, a batch is also submitted once it has as many proposals as the previous batch. The previous
+// batch's callers have then probably all proposed again, so waiting for more is unlikely to help.
 func (p *proposer) shouldSubmitBatch(overdue bool) bool {
 	if !p.hasQueuedProposals() {
 		return false
@@ -145,8 +146,9 @@ func (p *proposer) shouldSubmitBatch(overdue bool) bool {
 
 // batchLingerTime returns how long to wait for more proposals before submitting a batch as one log entry.
 //
-// While another entry is in flight, the wait is about one disk sync, because a second small entry would slow down all
-// callers. Otherwise it is just long enough for the previous batch's callers to propose again.
+// While another entry is in flight, the wait is about as long as one disk sync, because a second small entry would slow
+// down all callers. When no entry is in flight, the wait is shorter: just long enough for the previous batch's callers
+// to propose again.
 func (p *proposer) batchLingerTime() time.Duration {
 	if p.inFlight.Load() == 0 {
 		return p.node.cfg.Timings.Linger / 5
@@ -265,8 +267,8 @@ func (p *proposer) deliverResults() {
 	}
 }
 
-// awaitEntry waits until Raft has completed an entry, and returns its result. Errors follow the rules in the package
-// comment.
+// awaitEntry waits until Raft has completed an entry, and returns its result. An error that wraps ErrUnknown means that
+// the entry may have been committed, or may still be. Any other error means that it was not appended to the log.
 func (p *proposer) awaitEntry(pending *pendingEntry) (commitResult, error) {
 	if err := pending.future.Error(); err != nil {
 		switch {

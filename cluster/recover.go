@@ -19,8 +19,9 @@ const recoveryTermIncrement = 1 << 20
 // ErrNothingToRecover means that a data directory contains no Raft state.
 var ErrNothingToRecover = errors.New("there is no raft state")
 
-// Lost describes the cluster's members and the end of the Raft log, as recorded in the data directory of a stopped
-// node. InspectDataDir and Recover return it.
+// Lost describes the cluster that a stopped node belonged to, for recovery after the other nodes are lost. It holds the
+// members and the last index and term of the Raft log, as recorded in the node's data directory. InspectDataDir and
+// Recover return it.
 type Lost struct {
 	Members   []Member // from the latest configuration in the log, committed or not
 	LastIndex uint64

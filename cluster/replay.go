@@ -18,8 +18,12 @@ import (
 // committedIndexKey is the key in Raft's stable store for the index of an entry that is known to be committed.
 const committedIndexKey = "Committed"
 
-// highestKnownCommittedIndex returns the highest log index that this store alone proves to be committed, or 0 if there
-// is none. It examines only the entries from firstIndex to lastIndex.
+// highestKnownCommittedIndex returns the highest log index that is certainly committed, judging only by the local
+// store, or 0 if there is none. It examines the index that commitIndexSaver saved, and the entries from firstIndex to
+// lastIndex.
+//
+// A leader has at most maxEntriesInFlight uncommitted command entries. So an entry is committed if that many command
+// entries of the same term follow it.
 func (s *checksumStore) highestKnownCommittedIndex(firstIndex, lastIndex uint64) uint64 {
 	saved, err := s.GetUint64([]byte(committedIndexKey))
 	if err != nil || saved > lastIndex { // no index was saved, or the log was truncated
@@ -45,8 +49,9 @@ func (s *checksumStore) highestKnownCommittedIndex(firstIndex, lastIndex uint64)
 	return saved
 }
 
-// replayCommittedEntries applies, at startup, the log entries that are certainly committed. A cluster's only voter does
-// not need this, because it becomes the leader immediately.
+// replayCommittedEntries applies, at startup, the log entries that are certainly committed. Raft itself would apply
+// nothing until a leader sends the commit index. A node that is its cluster's only voter does not need the replay,
+// because it becomes the leader immediately.
 func (n *Node) replayCommittedEntries(ctx context.Context) {
 	commitIndex := n.store.highestKnownCommittedIndex(n.replayFrom, n.raft.LastIndex())
 	for index := n.replayFrom; index <= commitIndex && ctx.Err() == nil && n.fatalError() == nil; index++ {
@@ -89,21 +94,24 @@ func (a *fsmAdapter) advanceLastAppendTime(at time.Time) {
 	}
 }
 
-// lastAppendTime returns when a leader appended the last applied entry, or the zero time if that is unknown.
+// lastAppendTime returns the time at which the most recently applied entry was appended to the leader's log. It returns
+// the zero time if that is unknown.
 func (a *fsmAdapter) lastAppendTime() time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.lastAppendedAt
 }
 
-// commitIndexSaver saves the applied index in the stable store, so that a restart can replay even the newest entries.
-// The log alone does not prove that those entries are committed.
+// commitIndexSaver saves the index of the last applied entry, which is known to be committed, in the stable store. A
+// restart replays only entries that are certainly committed, and the log alone does not prove that for the newest
+// entries.
 type commitIndexSaver struct {
 	lastSeen, saved uint64
 }
 
-// saveIfIdle saves the applied index if it is unchanged since the previous call, or if the node is stopping. It skips
-// the write if no commands were applied since the last save. It is called every Timings.Tick.
+// saveIfIdle saves the applied index if the node is idle or stopping. It is called every Timings.Tick, and the node
+// counts as idle if the index has not changed since the previous call. It skips the write if no commands were applied
+// since the last save.
 func (s *commitIndexSaver) saveIfIdle(n *Node, stopping bool) {
 	applied := n.fsmAdapter.appliedIndex()
 	lastCommand := n.fsmAdapter.lastCommandIndex.Load()

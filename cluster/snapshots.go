@@ -13,11 +13,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// gaplessSnapshotStore is a snapshot store that keeps Raft from starting with a snapshot that leaves a gap before the
-// first log entry. It hides such snapshots during startup.
+// gaplessSnapshotStore is a snapshot store that hides outdated snapshots from Raft during startup. A snapshot is
+// outdated if entries are missing between its end and the first entry of the log.
 //
 // If the newest snapshot can't be loaded, Raft falls back to an older one, even if the log entries between the two were
-// compacted. Those entries would be lost unnoticed.
+// compacted. Without this store, those entries would be lost unnoticed.
 type gaplessSnapshotStore struct {
 	raft.SnapshotStore
 	first, last uint64 // the log's last contiguous range; last is 0 if the log is empty
@@ -61,8 +61,8 @@ func (u *gaplessSnapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	return usable, nil
 }
 
-// isUsable reports whether restoring the snapshot and replaying the log would leave no entry missing. A snapshot that
-// is ahead of the whole log is usable only if it is the newest one.
+// isUsable reports whether restoring the snapshot and replaying the log would leave no entry missing. If the log is
+// empty or ends before the snapshot's last entry, only the newest snapshot on disk is usable.
 func (u *gaplessSnapshotStore) isUsable(meta *raft.SnapshotMeta) bool {
 	if u.last == 0 || meta.Index > u.last {
 		return u.newest == "" || meta.ID == u.newest
@@ -70,8 +70,8 @@ func (u *gaplessSnapshotStore) isUsable(meta *raft.SnapshotMeta) bool {
 	return meta.Index+1 >= u.first
 }
 
-// verify checks that at least one snapshot opens and has a valid checksum. A node that still has its whole log needs no
-// snapshot.
+// verify checks that the node can rebuild its state. Either a usable snapshot must open and have a valid checksum, or
+// the log must be complete from its first entry.
 func (u *gaplessSnapshotStore) verify() error {
 	usable, err := u.List()
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 // TransferLeadership transfers leadership to a reachable voter whose log is as long as this node's. It returns nil once
 // this node is no longer the leader. If it returns ErrNotLeader or ErrNoSuccessor, nothing was changed.
 //
-// If a transfer starts and then fails, the node fails too, because Raft could otherwise reject all writes forever, even
-// in later terms.
+// If a transfer starts but does not succeed, this node is marked as failed, which makes Run return. After such a
+// transfer, Raft could reject all writes forever, even in later terms.
 func (n *Node) TransferLeadership(ctx context.Context) error { return n.TransferTo(ctx, "") }
 
 // TransferTo is like TransferLeadership, but transfers leadership to the voter with the given id. If id is empty, any

@@ -12,8 +12,8 @@ import (
 
 // transport extends Raft's network transport in four ways:
 //
-//   - It records when this node last accepted a leader's heartbeat. Raft's LastContact is unsuitable, because it is
-//     also updated when a vote is granted and when a leader steps down, however long that leader was paused.
+//   - It records when this node last accepted a leader's heartbeat. Raft's LastContact can't be used for this, because
+//     Raft also resets it when this node grants a vote or steps down as the leader, even after a long pause.
 //   - It blocks replication to a node that is down until the node responds again (see downFollowerGate).
 //   - It requests no votes until another node has connected to this one (see address_change.go).
 //   - It delays redundant AppendEntries requests (see redundantAppendDelayer).
@@ -27,8 +27,9 @@ type transport struct {
 	roundTrips rttTracker
 }
 
-// RequestVote implements raft.Transport. It fails until another node has connected to this one by its ID, because this
-// process could be a copy of the real member (see address_change.go).
+// RequestVote implements raft.Transport. It fails until another member has dialed this node's ID and reached this
+// process. Before that, this process could be running on a copy of the real member's data directory (see
+// address_change.go).
 func (t *transport) RequestVote(
 	id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
 ) error {

@@ -44,11 +44,13 @@ const idleTicksBeforeEmptyEntry = 300
 // that seems stalled. A commit needs about half that many turns of the scheduler.
 const yieldsBeforeStallRecheck = 32
 
-// watchdog returns an error if the node stops making progress. For example, a leader with a hung disk can't commit, but
-// still sends heartbeats from another goroutine and so is never replaced.
+// watchdog monitors the node until ctx ends, and returns an error if the node stops making progress. Raft does not
+// notice every such case. For example, a leader with a hung disk can't commit, but still sends heartbeats from another
+// goroutine and so is never replaced.
 //
-// The watchdog counts its own ticks instead of elapsed time, so that a process that was paused does not look hung. It
-// also yields between checks, because in an overloaded process a finished call may just be waiting to be scheduled.
+// The watchdog counts its own ticks instead of elapsed time, so that a process that was paused does not look hung. When
+// a call seems stuck, the watchdog yields the processor before it checks again. In an overloaded process, the call's
+// goroutine may just be waiting to be scheduled.
 func (n *Node) watchdog(ctx context.Context) error {
 	ticker := time.NewTicker(n.cfg.Timings.Tick)
 	defer ticker.Stop()

@@ -8,8 +8,9 @@ import (
 
 const maxCatchUp = 35 * 24 * time.Hour
 
-// readCatchUp reads the "catch_up" key, which lets a machine that was unreachable run the job when it is back. The keys
-// that it can't be combined with must have been read.
+// readCatchUp reads the "catch_up" key, which lets a machine that was unreachable run the job when it is back. It
+// checks for conflicts with the schedule, "number_of_targets", "start_within" and "use_wrapper", so those must be read
+// first.
 func (r jobReader) readCatchUp() {
 	f, ok := r.lookUpKey("catch_up")
 	if !ok || f.val.isEmptyOrFalse() {

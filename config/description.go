@@ -16,8 +16,8 @@ const (
 	minTruncatedLength = maxDescriptionLength / 2
 )
 
-// readDescription reads the key "description". It reports only warnings, because files could contain this key, with any
-// value, before it had a meaning.
+// readDescription reads the "description" key. A bad value is only a warning, because earlier versions ignored this
+// key, so existing files may have any value in it.
 func (r jobReader) readDescription() {
 	f, ok := r.lookUpKey("description")
 	if !ok {

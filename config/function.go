@@ -23,8 +23,10 @@ var (
 	stateOptionKeys        = []string{"test", "pillar", "saltenv", "pillarenv", "exclude"}
 )
 
-// callsSaltFunction reports whether the job's key "function" names a Salt function. In a job with a command, other
-// values are only an unknown key, because older files may use it for a description.
+// callsSaltFunction reports whether the job uses the "function" key to call a Salt function.
+//
+// If the job also has a "command", the value must look like a Salt function, such as state.apply. Otherwise "function"
+// is treated as an unknown key, because older files may use it to describe the job.
 func (r jobReader) callsSaltFunction() bool {
 	f, ok := r.mapping.field("function")
 	if !ok {
@@ -34,7 +36,8 @@ func (r jobReader) callsSaltFunction() bool {
 	return !hasCommand || saltFunctionPattern.MatchString(f.val.text)
 }
 
-// readFunction reads the key "function", which replaces "command".
+// readFunction reads the "function" key, which a job can use instead of "command" to call a Salt function. It sets the
+// job's command to the equivalent salt-call command line.
 func (r jobReader) readFunction() {
 	r.job.Function = strings.TrimSpace(r.readString("function", ""))
 	r.job.Command = "salt-call " + r.job.Function
@@ -59,7 +62,8 @@ func (r jobReader) readFunction() {
 	}
 }
 
-// checkFunction reports whatever keeps the job's function from being a plain call of salt-call.
+// checkFunction validates the job's "function" value, which must be one Salt function with its arguments. Shell syntax
+// such as a pipe or a comment is an error. Likely mistakes, such as a mistyped function name, get a warning.
 func (r jobReader) checkFunction(f yamlField) {
 	words, err := script.SplitWords(r.job.Function)
 	switch {
@@ -86,7 +90,7 @@ func (r jobReader) checkFunction(f yamlField) {
 	if call.AppliesStates() && slices.ContainsFunc(words, isOutputOption) {
 		r.reportError(f, "leave the option out", "can't choose the output of a state run")
 	}
-	if call.HasUnreadableStates() {
+	if call.AppliesStatesWithoutSummary() {
 		r.warn(f, "use state.apply, state.single or state.orchestrate",
 			"keeps Salt's output and exit code: diffs are stored, and a failed state may count as ok")
 	}
@@ -96,7 +100,7 @@ func (r jobReader) checkFunction(f yamlField) {
 	if call.IsMock() {
 		r.warn(f, "write test=True for a dry run", "with mock=True, the job succeeds without checking any state")
 	}
-	if call.HandsOffToMinion() {
+	if call.HasQueueTrue() {
 		r.warn(f, "leave it out", "queue=True is ignored: the job always waits for other state runs")
 	}
 	if offset, _ := findUnquotedLookalikeChar(r.job.Function); offset >= 0 {
@@ -156,7 +160,8 @@ func (r jobReader) warnIfFunctionExposesSecret() {
 	}
 }
 
-// warnIfFunctionQuotesParameter warns about a parameter in single quotes, which would reach the states as "$NAME".
+// warnIfFunctionQuotesParameter warns if a function that applies Salt states refers to a job parameter inside single
+// quotes. The shell would not expand it, so the states would receive the literal text "$NAME".
 func (r jobReader) warnIfFunctionQuotesParameter() {
 	words, _ := script.SplitWords(r.job.Function)
 	if !saltstate.Call(words).AppliesStates() {
@@ -173,7 +178,8 @@ func (r jobReader) warnIfFunctionQuotesParameter() {
 
 var variablePattern = regexp.MustCompile(`\$\{?(\w+)`)
 
-// rejectArgumentKeys reports keys that hold the function's arguments, and shows how to write them in one line.
+// rejectArgumentKeys reports an error for each separate key, such as "args" or "pillar", that tries to pass arguments
+// to the job's Salt function. The hint shows how to write the arguments in the "function" value instead.
 func (r jobReader) rejectArgumentKeys() {
 	var found []yamlField
 	words := []string{r.job.Function}
@@ -212,12 +218,13 @@ func formatFunctionArgument(prefix string, v *yamlValue) string {
 	return prefix + plain.ShellQuote(v.text)
 }
 
-// warnIfSaltCallIsQueued warns about a command that applies states with queue=True.
+// warnIfSaltCallIsQueued warns if the job's command uses salt-call to apply states with queue=True. If Salt is already
+// applying states, such a command succeeds without applying anything itself.
 func (r jobReader) warnIfSaltCallIsQueued(f yamlField) {
 	for _, args := range script.FindCalls(r.job.Command, "salt-call") {
 		start := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "state.") })
-		if start >= 0 && saltstate.Call(args[start:]).HandsOffToMinion() {
-			r.warnNonRegressionf(f.pos(), r.keyPath(f.name), "write function instead of command, or queue=100",
+		if start >= 0 && saltstate.Call(args[start:]).HasQueueTrue() {
+			r.warnPreexistingIssuef(f.pos(), r.keyPath(f.name), "write function instead of command, or queue=100",
 				"with queue=True, the run succeeds without applying anything if another state run is active")
 		}
 	}

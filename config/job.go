@@ -154,7 +154,7 @@ func (r jobReader) checkShellCommand(f yamlField) {
 		r.noteLegacyDifference(f, "check that it does what you mean", "is run as it is written (%s)", change)
 	}
 	if failure, hidden := script.FindHiddenFailure(r.job.Command); hidden {
-		r.warnNonRegressionf(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.SuggestedCommand(),
+		r.warnPreexistingIssuef(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.SuggestedCommand(),
 			"the run succeeds even if %s fails: only the exit code of the pipe's last command counts", failure.Program)
 	}
 	if found := htmlEntityPattern.FindString(r.job.Command); found != "" {
@@ -308,9 +308,10 @@ func (r jobReader) readLaunchOptions(s *settingsWithJobDefaults) {
 	j.ServerHost = r.readServerHost("saltpeter_server_host", s.serverHost)
 }
 
-// readWrapperPath returns the configured path of sp_wrapper, the program that runs commands on machines. If the path
-// names the Python Saltpeter's wrapper, it warns and returns fallback. That old wrapper can't ask for permission to
-// start a command.
+// readWrapperPath returns the configured path of sp_wrapper, the program that runs commands on machines.
+//
+// If the path ends in .py, it warns and returns fallback. Such a path names the Python Saltpeter's wrapper, which is
+// unusable because it doesn't ask the cluster for permission before starting a command.
 func (r *mapReader) readWrapperPath(key, fallback string) string {
 	path := r.readString(key, fallback)
 	if f, ok := r.lookUpKey(key); ok && strings.HasSuffix(path, ".py") {
@@ -379,8 +380,8 @@ func (r jobReader) warnUnknownKey(f yamlField) {
 
 // checkEncodedSize rejects a job that does not fit into one entry of the replicated log.
 //
-// It skips encoding jobs that are small even in the worst case. That case assumes that each string is stored twice (in
-// its own field and in Job.Written), and that JSON escaping turns each byte into six.
+// To save time, it encodes the job only if an upper estimate of its size is large. The estimate assumes that each
+// string is stored twice (in its own field and in Job.Written), and that JSON escaping turns each byte into six.
 func (r jobReader) checkEncodedSize(f yamlField) {
 	if 6*(2*len(r.job.Written)+len(r.job.Schedule.Except)) < maxEncodedSize/2 {
 		return

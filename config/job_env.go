@@ -25,7 +25,7 @@ func (r jobReader) readEnv() {
 		isDefined := func(name string) bool { _, ok := r.job.Env[name]; return ok }
 		found, fix := script.FindUnexpandedShellSyntax(entry.key.text, entry.val.text, isDefined)
 		if found != "" && entry.val.kind == kindString {
-			r.warnNonRegressionf(entry.pos().redacted(), r.keyPath("env."+entry.key.text),
+			r.warnPreexistingIssuef(entry.pos().redacted(), r.keyPath("env."+entry.key.text),
 				"set it in the command: "+fix,
 				"contains %s, which the command gets literally: nothing in env is expanded", found)
 		}
@@ -69,8 +69,9 @@ func (r jobReader) readEnvVar(entry yamlField) {
 	r.job.Env[name] = text
 }
 
-// warnAboutEnvValue reports likely surprises in the string value of an environment variable. These are text that the
-// Python Saltpeter passed on differently, and invisible characters or curly quotes around the value.
+// warnAboutEnvValue reports two likely surprises in the value of an environment variable:
+//   - The Python Saltpeter would have corrupted the value, so the command now receives different text.
+//   - The value has invisible characters or curly quotes around it.
 func (r jobReader) warnAboutEnvValue(entry yamlField, path string) {
 	if change := r.describeLegacyEscapingBug(entry.val.text); change != "" {
 		r.noteLegacyDifferencef(entry.pos().redacted(), path, "", "is passed as it is written (%s)", change)

@@ -24,8 +24,8 @@ type Listen struct {
 // The node's own settings override the cluster settings. A specific option overrides a general one: for example,
 // --websocket-host overrides --bind.
 //
-// The API always listens on loopback. A --bind address in 127.0.0.0/8 chooses the loopback address. The API listens on
-// the network too only if the -a flag or the api_ws setting is on.
+// The API is always reachable on a loopback address: the --bind address if that is one, and otherwise 127.0.0.1. To
+// make it listen on the network as well, turn on the -a flag or the api_ws setting.
 func ListenAddresses(n Node, s saltpeter.Settings) Listen {
 	apiPort := s.APIPort
 	wrapperPort := s.WrapperPort
@@ -126,8 +126,8 @@ func addressesOverlap(a, b string) bool {
 }
 
 // Override returns a copy of the cluster settings s with this node's --elasticsearch, --opensearch and --index options
-// applied. Only these three node options affect other nodes, because they become part of the configuration that this
-// node proposes to the cluster.
+// applied. The result becomes part of the configuration that this node proposes to the cluster. So these three options,
+// unlike all other node options, affect the other nodes too.
 func (n Node) Override(s saltpeter.Settings) saltpeter.Settings {
 	if n.isSet("elasticsearch") {
 		s.Elasticsearch = n.Elasticsearch

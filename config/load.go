@@ -76,7 +76,8 @@ func (r *Result) AddCertificateProblem(level, message, hint string) {
 	r.addProblem(level, r.certPos, joinPath(configKey, "api_tls_cert"), hint, message)
 }
 
-// AddSettingsProblem adds a problem that the caller found, and attributes it to the history limits in saltpeter_config.
+// AddSettingsProblem adds a problem that the caller found with the limits on run history. The problem points at one of
+// those limits in saltpeter_config, such as history_runs, or at the whole section if none is set.
 func (r *Result) AddSettingsProblem(level, message, hint string) {
 	r.addProblem(level, r.settingsPos, configKey, hint, message)
 }

@@ -14,8 +14,8 @@ import (
 // For comparison, 10,000 jobs load within a second.
 const loadTimeout = 2 * time.Minute
 
-// loadMonitor lets the caller of a configuration load abandon it if it is slow, and find out in which file it failed.
-// It is shared with the goroutine that does the loading.
+// loadMonitor is shared between the goroutine that loads the configuration and the caller that waits for it. It lets
+// the caller abandon a slow load, and tells it which file was being read at a timeout or panic.
 type loadMonitor struct {
 	file      atomic.Value // string: the name of the file being read
 	abandoned atomic.Bool

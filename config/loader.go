@@ -149,10 +149,10 @@ func (p *parsedFile) rejectMisspelledSection(f yamlField) bool {
 }
 
 // isJob reports whether a YAML mapping defines a job. A job has a command, targets, and either a schedule or a
-// dependency on another job. (The Python Saltpeter required all five schedule fields.)
+// dependency on another job.
 //
-// A mapping that lacks just one of "command" and "targets" also counts, so that the omission is reported later. That
-// does not apply to templates, which other mappings merge with <<.
+// A mapping that lacks either "command" or "targets", but not both, also counts as a job, so that the missing key is
+// reported later. Templates, which other mappings merge with <<, are exempt from this rule.
 func isJob(m *yamlValue) bool {
 	if !hasScheduleOrDependency(m) {
 		return false

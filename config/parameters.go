@@ -19,7 +19,8 @@ var reservedVariables = []string{
 	"NODE_OPTIONS",
 }
 
-// readParameters reads the variables that a manual run may set, and the pattern that each value must match.
+// readParameters reads the "parameters" key. It lists the environment variables that a user may set when starting the
+// job manually, each with a pattern that its value must match.
 func (r jobReader) readParameters() {
 	f, ok := r.lookUpKey("parameters")
 	if !ok {
@@ -119,7 +120,8 @@ func compileWholeMatch(pattern string) (*regexp.Regexp, error) {
 	return regexp.Compile(`^(?:` + pattern + `)$`)
 }
 
-// warnIfEnvIsNotPassed warns about the variables that a command without the wrapper doesn't get.
+// warnIfEnvIsNotPassed warns that the variables under "env" won't reach the command. It is for jobs that run without
+// the wrapper (sp_wrapper). Variables that are also job parameters do reach the command, and cause no warning.
 func (r jobReader) warnIfEnvIsNotPassed() {
 	const hint = "put the variables into the command"
 	f, ok := r.lookUpKey("env")

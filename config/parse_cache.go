@@ -16,9 +16,10 @@ type parseCache struct {
 	progress func(percent int)        // optional callback for the progress of a load
 }
 
-// reportProgress passes the percentage of the load that is complete to the progress callback, if there is one. A load
-// has two phases of about equal length: files start at basePercent 0, and jobs at 50. The done and total arguments
-// count the items of the current phase.
+// reportProgress passes the percentage of the load that is complete to the progress callback, if there is one.
+//
+// A load has two phases: parsing the files (0 to 50%) and reading the jobs (50 to 100%). basePercent is where the
+// current phase starts. The done and total arguments count that phase's files or jobs.
 func (c *parseCache) reportProgress(done, total, basePercent int) {
 	if c.progress != nil {
 		c.progress(basePercent + 50*done/total)

@@ -38,9 +38,9 @@ func (n *Node) AdvertiseHost() string {
 	return normalizeAddress(n.Bind)
 }
 
-// AdvertiseNode returns the host:port at which other nodes reach this node. The host comes from --advertise, else from
-// --bind, else from the node's name. Falling back to the name is an error if it does not resolve, or resolves to a
-// loopback address.
+// AdvertiseNode returns the host:port at which other nodes reach this node. The host comes from --advertise, or else
+// from --bind. If neither gives one, it uses the node's name, and returns an error if that name does not resolve or
+// resolves to a loopback address.
 func (n *Node) AdvertiseNode(lookup func(host string) ([]string, error)) (string, error) {
 	if _, _, err := net.SplitHostPort(n.Advertise); err == nil {
 		return n.Advertise, nil

@@ -9,8 +9,8 @@ import (
 // describeLegacyEscapingBug describes how the Python Saltpeter would have corrupted text when sending it to a machine.
 // It returns "" if the text would have arrived intact.
 //
-// That program embedded the text in a YAML string. Unless the text contained a single quote, the backslash escapes in
-// that string were never decoded.
+// The Python Saltpeter escaped the text with backslashes and embedded it in a YAML string. The escapes were decoded
+// again only if the text contained a single quote.
 func (r jobReader) describeLegacyEscapingBug(text string) string {
 	hasSingleQuote := strings.Contains(text, "'")
 	switch {
@@ -39,8 +39,8 @@ func (r jobReader) describeLegacyEscapingBug(text string) string {
 	return "the Python program " + strings.Join(changes, " and ")
 }
 
-// wrapperDisabled reports whether the job sets use_wrapper: false or a shell. Without the wrapper, the Python Saltpeter
-// did not pass the command through the wrapper's variables.
+// wrapperDisabled reports whether the job runs its command without the wrapper (sp_wrapper). That is the case if the
+// job sets use_wrapper: false or the "shell" key.
 func (r jobReader) wrapperDisabled() bool {
 	f, ok := r.mapping.field("use_wrapper")
 	return r.job.Shell != "" || (ok && f.val.kind == kindBool && !f.val.boolVal)
@@ -50,8 +50,8 @@ func (r jobReader) wrapperDisabled() bool {
 var legacyVariablePattern = regexp.MustCompile(
 	`\bSP_(?:COMMAND|TIMEOUT|CWD|USER|LOCKFILE|ALLOW_OVERLAP|WEBSOCKET_URL|WRAPPER_LOGLEVEL|WRAPPER_LOGDIR)\b=?`)
 
-// noteLegacyEnvVariables adds a note for each environment variable in the job's command that only the Python Saltpeter
-// set. The note suggests a replacement.
+// noteLegacyEnvVariables adds a note if the job's command uses an environment variable that the Python Saltpeter
+// provided but this version does not, such as SP_TIMEOUT. Each note suggests a replacement, if there is one.
 func (r jobReader) noteLegacyEnvVariables() {
 	f, ok := r.lookUpKey("command")
 	if !ok || r.wrapperDisabled() {

@@ -11,8 +11,8 @@ import (
 // long lists.
 const maxProblemsPerKey = 5
 
-// problemGroupKey identifies the problems of one level and kind at one YAML key. At most maxProblemsPerKey of them are
-// shown.
+// problemGroupKey identifies a group of similar problems: those with the same file, YAML key and level. Problems about
+// differences from the Python Saltpeter form separate groups. At most maxProblemsPerKey problems of a group are shown.
 type problemGroupKey struct {
 	file, path, level string
 	python            bool

@@ -51,9 +51,9 @@ func didYouMean[V any](r *problemReport, name string, candidates map[string]V) s
 // maxSuggestionCandidates is the maximum number of known names that didYouMeanIfFewNames searches.
 const maxSuggestionCandidates = 200
 
-// didYouMeanIfFewNames returns a "did you mean" hint for name, or "" if there are more than maxSuggestionCandidates
-// known names. It bounds the cost of hints inside jobs, where the limit on searches per report is not enough because
-// each job has its own report.
+// didYouMeanIfFewNames is like didYouMean, but returns "" if there are more than maxSuggestionCandidates known names,
+// to save time. Use it while reading a job. Each job has its own report, so didYouMean's limit on calls per report does
+// not bound the total cost.
 func didYouMeanIfFewNames[V any](r *problemReport, name string, known map[string]V) string {
 	if len(known) > maxSuggestionCandidates {
 		return ""
@@ -61,7 +61,8 @@ func didYouMeanIfFewNames[V any](r *problemReport, name string, known map[string
 	return didYouMean(r, name, known)
 }
 
-// addProblemAt adds a problem at the given position. The position may have a length of zero.
+// addProblemAt adds a problem of the given level at pos. The path argument is the dotted path of the YAML key, such as
+// "backup.targets".
 func (r *problemReport) addProblemAt(level string, pos sourcePosition, path, hint, message string) {
 	r.addProblem(newProblem(level, pos, path, hint, message, false))
 }
@@ -132,8 +133,9 @@ func (r *problemReport) noteLegacyDifferencef(pos sourcePosition, path, hint, fo
 	r.addProblem(newProblem(LevelNote, pos, path, hint, fmt.Sprintf(format, args...), true))
 }
 
-// warnNonRegressionf adds a warning about a problem that is not new, because the Python Saltpeter behaved the same way.
-func (r *problemReport) warnNonRegressionf(pos sourcePosition, path, hint, format string, args ...any) {
+// warnPreexistingIssuef adds a warning about a problem that the job would also have had under the Python Saltpeter. It
+// sets Problem.Always, so that the warning is not blamed on the migration to this version.
+func (r *problemReport) warnPreexistingIssuef(pos sourcePosition, path, hint, format string, args ...any) {
 	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...), false)
 	problem.Always = true
 	r.addProblem(problem)

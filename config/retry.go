@@ -55,8 +55,8 @@ func alwaysRecursWithin(s *saltpeter.Schedule, d time.Duration) bool {
 	return interval > 0 && interval <= d
 }
 
-// longestUpcomingInterval returns the longest gap between a schedule's consecutive run times, among the next 100 gaps.
-// It returns 0 if the schedule ends before that.
+// longestUpcomingInterval returns the longest of the next 100 intervals between a schedule's run times. It returns 0 if
+// the schedule has fewer than 100 intervals left.
 func longestUpcomingInterval(s *saltpeter.Schedule) (longest time.Duration) {
 	compiled := cronexpr.CompileCached(s)
 	last, hasLast := compiled.NextUnix(time.Now().Unix())

@@ -13,8 +13,9 @@ var searchAccessKeys = []string{
 
 const searchAccessHint = "for example, {user: saltpeter, password_file: /etc/saltpeter-search}"
 
-// readSearchCredentials reads the credentials and TLS options for a search server. The servers argument lists the
-// server's URLs, separated by commas.
+// readSearchCredentials reads the credentials and TLS options for an Elasticsearch or OpenSearch server from the
+// mapping under key. The servers argument holds the server's comma-separated URLs, and is used to warn about
+// unencrypted HTTP.
 func (r settingsReader) readSearchCredentials(key, servers string) (out saltpeter.SearchAccess) {
 	f, ok := r.lookUpKey(key)
 	if !ok {

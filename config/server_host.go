@@ -29,8 +29,8 @@ func ServerAddress(text, defaultPort string) (string, error) {
 	return net.JoinHostPort(host, defaultPort), nil
 }
 
-// readServerHost reads the address that wrappers, which run the commands on machines, try first when they connect. It
-// warns if the address is invalid.
+// readServerHost reads the address that sp_wrapper, which runs commands on machines, tries first when it connects back
+// to the cluster. It warns if the address is invalid.
 func (r *mapReader) readServerHost(key, fallback string) string {
 	text := r.readString(key, fallback)
 	if f, ok := r.lookUpKey(key); ok && text != "" {

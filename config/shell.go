@@ -15,8 +15,8 @@ var shells = []string{saltpeter.ShellCmd, saltpeter.ShellPowerShell, saltpeter.S
 // windowsAbsolutePathPattern matches paths such as C:\ops, C:/ops and \\server\share.
 var windowsAbsolutePathPattern = regexp.MustCompile(`^(?:[A-Za-z]:[\\/]|\\\\[^\\])`)
 
-// readShell reads the key "shell". An invalid value is only a warning, because the Python Saltpeter ignored the key and
-// old files may have it.
+// readShell reads the "shell" key, which selects a Windows shell such as cmd or powershell. An invalid value is only a
+// warning, because the Python Saltpeter ignored the key and old files may have it.
 func (r jobReader) readShell() {
 	f, ok := r.lookUpKey("shell")
 	if !ok {
@@ -33,7 +33,8 @@ func (r jobReader) readShell() {
 	r.warn(f, hint, "is ignored: the command is run by /bin/sh")
 }
 
-// readUseWrapper returns the value of the key "use_wrapper". A job with a shell never uses the wrapper.
+// readUseWrapper reports whether the job's command runs under sp_wrapper, according to the "use_wrapper" key. The
+// default is true. It returns false for a job that sets "shell", because the wrapper can only run /bin/sh.
 func (r jobReader) readUseWrapper() bool {
 	if r.job.Shell == "" {
 		return r.readBool("use_wrapper", true)
@@ -53,13 +54,14 @@ func (r jobReader) keyThatDisabledWrapper() string {
 	return "use_wrapper: false"
 }
 
-// isAbsolutePath reports whether path is absolute on the machines that can run the job.
+// isAbsolutePath reports whether path is absolute. A Windows path, such as C:\ops, counts only if the job selects a
+// Windows shell with the "shell" key.
 func (r jobReader) isAbsolutePath(path string) bool {
 	return strings.HasPrefix(path, "/") || (r.job.Shell != "" && windowsAbsolutePathPattern.MatchString(path))
 }
 
-// checkWindowsCommand checks the command of a job that sets "shell". It rejects several lines for cmd: depending on
-// Salt's version, they would be joined into one command, or only the first would run.
+// checkWindowsCommand rejects a multi-line command in a job that sets "shell: cmd". Depending on Salt's version, the
+// lines would be joined into one command, or only the first would run.
 func (r jobReader) checkWindowsCommand(f yamlField) {
 	if r.job.Shell == saltpeter.ShellCmd && strings.Contains(strings.TrimSpace(r.job.Command), "\n") {
 		r.reportError(f, "join them with &&, or call a batch file", "has several lines, but cmd accepts only one")

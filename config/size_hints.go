@@ -1,7 +1,7 @@
 package config
 
-// largestField returns the largest field of the mapping m and its size in bytes. A field's entry in storedSizes, if
-// larger, overrides the size of its text.
+// largestField returns the largest field of the mapping m, and its size in bytes as JSON. Some fields take more space
+// when stored than as written. The caller can pass their sizes in storedSizes, keyed by field name.
 func largestField(m *yamlValue, storedSizes map[string]int) (largest yamlField, size int) {
 	for _, f := range m.fields {
 		if n := max(len(f.val.toJSON()), storedSizes[f.name]); n > size {

@@ -82,8 +82,10 @@ func (s *sourceFile) line(n int) string {
 	return s.lines[n-1]
 }
 
-// sourcePosition is a location in a configuration file. Its verbatim field is true if the value there is written
-// exactly as it was parsed. Only then can an offset within the value be added to the column.
+// sourcePosition is a location in a configuration file.
+//
+// Its verbatim field is true if the parsed value appears unchanged at that location, for example without escape
+// sequences. Only then does adding an offset within the value to col give the right column.
 type sourcePosition struct {
 	src       *sourceFile
 	line, col int // one-based; col is in bytes

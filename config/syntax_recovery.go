@@ -173,8 +173,9 @@ var (
 	aliasPattern = regexp.MustCompile(`^\*[A-Za-z_.][\w.-]*$`)
 )
 
-// findUnquotedAsterisk returns the submatch indexes of starValuePattern if the value on a YAML line begins with an
-// unquoted *, and nil otherwise. A well-formed alias such as *name does not count, even if its anchor is undefined.
+// findUnquotedAsterisk checks whether the value on a YAML line begins with an unquoted *, which YAML mistakes for an
+// alias. If so, it returns the submatch indexes of starValuePattern in the line, and otherwise nil. It ignores
+// well-formed aliases such as *name, even if the anchor is undefined.
 func findUnquotedAsterisk(text string) []int {
 	loc := starValuePattern.FindStringSubmatchIndex(text)
 	if loc == nil || aliasPattern.MatchString(text[loc[6]:loc[7]]) || strings.Contains(text[loc[6]:loc[7]]+" ", ": ") {

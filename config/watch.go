@@ -27,8 +27,9 @@ const (
 // ErrStopped is returned by [Watcher.Reload] after [Watcher.Run] has returned.
 var ErrStopped = errors.New("configuration watcher has stopped")
 
-// Watcher loads a configuration directory, and reloads it once a change has been stable for two polls. Results with
-// errors are delivered too, so the caller is responsible for keeping the last good configuration active.
+// Watcher loads a configuration directory and polls it for changes. After a change, it reloads the directory once two
+// polls have found no further change. It passes each result to a callback, even if the result has errors, so the caller
+// is responsible for keeping the last good configuration active.
 type Watcher struct {
 	dir     string
 	deliver func(*Result)

@@ -139,9 +139,9 @@ const (
 	signUpHint    = "give roles to groups, or make sure that sign-up is turned off at the provider"
 )
 
-// warnWildcardRoles warns about risky uses of * in the single sign-on roles:
-//   - The group '*' gives a role to everybody, and anyone on the internet can get an account at the issuer.
-//   - A group name contains *, although names are not treated as patterns.
+// warnWildcardRoles warns about two risky uses of * in the mapping from single sign-on groups to roles:
+//   - The group '*', which means everybody, is used with an identity provider at which anyone can sign up.
+//   - A longer group name contains *. It looks like a pattern, but is matched literally.
 func (r *mapReader) warnWildcardRoles(issuer string) {
 	f, ok := r.lookUpKey("roles")
 	if !ok || f.val.kind != kindMap {

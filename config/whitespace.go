@@ -31,8 +31,9 @@ func normalizeYAMLLine(line string) string {
 // normalizeWhitespace replaces non-ASCII spaces and colons that would break the YAML syntax, and warns about invisible
 // line separators.
 //
-// It changes a line only if the fix is certainly right: the line is at the top level, has a known key, or begins with
-// the offending character. Other lines are fixed only after a syntax error, by tryNormalizeWhitespace.
+// It changes only lines where the fix is certainly right: lines that are not indented, that have a known key, or that
+// begin with the offending character. The remaining lines are left to tryNormalizeWhitespace, which runs after a syntax
+// error.
 func (s *sourceFile) normalizeWhitespace(original *sourceFile, rep *problemReport) {
 	for i, line := range s.lines {
 		if strings.Trim(s.lineEnds[i], "\r\n") != "" {

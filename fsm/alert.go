@@ -81,8 +81,8 @@ func (s *state) failedOnlyUnderMaintenance(r *run, nowMillis int64) bool {
 	return anyFailed
 }
 
-// alertOnMissedStart handles a skip that means the job was due but could not be started. It extends the job's failure
-// streak and raises an alert. Other kinds of skip are ignored.
+// alertOnMissedStart raises an alert and extends j's failure streak, if the skip means that the job was due but could
+// not be started. It ignores skips with other reasons, such as maintenance.
 func (a *applier) alertOnMissedStart(j *job, skip *saltpeter.Skip) {
 	if !a.s.rulesActive(CodeRules2) || !isMissedStart(skip.Reason) {
 		return
@@ -202,5 +202,6 @@ func (v *View) Alerts(yield func(saltpeter.JobAlert) bool) {
 	})
 }
 
-// Told returns the most recent events that channels are notified of, newest last. The caller must not modify the slice.
+// Told returns the most recent notification events, such as an alert being raised or ended, newest last. The caller
+// must not modify the slice.
 func (v *View) Told() []saltpeter.Event { return v.s.AlertEvents }

@@ -9,8 +9,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// sideEffects lets commands write to the output store and the change feed, which are outside the replicated state. Both
-// ignore data that they already have (see outlog.Store and outlog.Feed). An error from either one halts the Store.
+// sideEffects lets commands write to the output store and the change feed, which are outside the replicated state.
+// Repeating a write is harmless, because both ignore data that they already have (see outlog.Store and outlog.Feed). If
+// a write fails, this package's Store halts.
 type sideEffects interface {
 	appendOutput(key outlog.Key, f outlog.Frame)
 	dropOutput(run uint64)
@@ -132,7 +133,8 @@ func (r *Refusal) withHint(format string, args ...any) *Refusal {
 	return r
 }
 
-// formatCommandHint returns an spctl command line that acts on name, for the hint of a refusal.
+// formatCommandHint returns the command line "spctl <command> <name>", to suggest to the user when a request is
+// refused.
 func (s *state) formatCommandHint(command, name string) string {
 	if !s.rulesActive(CodeRules5) {
 		return "spctl " + command + " " + name

@@ -137,7 +137,8 @@ func (c *SetLaunchKey) apply(a *applier) any {
 	return Done{}
 }
 
-// currentLaunchKey returns the ID of the key that new launches use, or "" if there is none.
+// currentLaunchKey returns the ID of the cluster key that is used to launch new commands on machines. That is the last
+// entry in keys. It returns "" if keys is empty.
 func currentLaunchKey(keys []saltpeter.LaunchKey) string {
 	if len(keys) == 0 {
 		return ""
@@ -207,8 +208,8 @@ func (r *run) mayGetResultFromLostMachine() bool {
 	return false
 }
 
-// launchKeyIndex returns the index in LaunchKeys of the key that the given launch uses, or -1 if the launch predates
-// all keys.
+// launchKeyIndex returns the index in s.LaunchKeys of the cluster key that was current when the given launch was made.
+// It returns -1 if the launch is older than all the keys.
 func (s *state) launchKeyIndex(id saltpeter.LaunchID) int {
 	i, found := slices.BinarySearchFunc(s.LaunchKeys, id, func(k saltpeter.LaunchKey, id saltpeter.LaunchID) int {
 		return cmp.Compare(k.From, id)

@@ -118,8 +118,10 @@ func isMissedStart(reason saltpeter.SkipReason) bool {
 	return reason == saltpeter.SkipMissed || reason == saltpeter.SkipNoLauncher
 }
 
-// runForScheduledTime returns j's run for the given scheduled time (tick), or nil. It also finds runs that are ahead of
-// the job's schedule, which exist if PullMarks rewound the schedule after a clock error.
+// runForScheduledTime returns j's run for the given scheduled time (tick), or nil.
+//
+// It also finds runs for ticks later than j.HighWaterMark, the last tick handled. Such runs exist if a clock was ahead,
+// and a PullMarks command then lowered that mark.
 func (s *state) runForScheduledTime(j *job, tick int64) (found *run) {
 	if tick > j.HighWaterMark {
 		i, ok := slices.BinarySearchFunc(j.futureTicks, tick, func(c tickRunPair, tick int64) int {
@@ -138,8 +140,8 @@ func (s *state) runForScheduledTime(j *job, tick int64) (found *run) {
 	return found
 }
 
-// rebuildFutureRunIndex recomputes j.futureTicks, the list of runs that are ahead of the job's schedule. The list is
-// empty unless PullMarks has rewound the schedule after a clock error.
+// rebuildFutureRunIndex recomputes j.futureTicks, which lists the runs scheduled later than j.HighWaterMark, the last
+// scheduled time handled. Such runs exist only if a clock was ahead, and a PullMarks command then lowered that mark.
 func (s *state) rebuildFutureRunIndex(j *job) {
 	j.futureTicks = nil
 	// Start above 0, which is the tick of manual runs.
@@ -154,9 +156,11 @@ func sortByTick(list []tickRunPair) {
 	slices.SortFunc(list, func(a, b tickRunPair) int { return cmp.Compare(a.tick, b.tick) })
 }
 
-// skipForClaim returns why the ticks from c.Tick through lastTick are skipped. The result's Reason is 0 if a run can
-// start. A maintenance window or pause that covers all the ticks takes precedence over the claim's own skip reason,
-// because the job would not have run anyway.
+// skipForClaim decides whether to skip the scheduled times (ticks) from c.Tick through lastTick, and returns the reason
+// in a Skip. Its Reason is 0 if a run can start.
+//
+// The claim c may already carry a skip reason from the leader. If a maintenance window or pause covers all the ticks,
+// that is reported instead, because the job would not have run anyway.
 func (a *applier) skipForClaim(j *job, def *saltpeter.Job, c *saltpeter.Claim, lastTick int64) saltpeter.Skip {
 	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
 		if a.s.isLeaderSuppliedSkipReason(c.Skip) {
@@ -182,7 +186,8 @@ func (a *applier) skipForClaim(j *job, def *saltpeter.Job, c *saltpeter.Claim, l
 	return saltpeter.Skip{}
 }
 
-// newWindowSkip returns a skip, without its times, that the maintenance window or pause w caused.
+// newWindowSkip returns the record of a start that is skipped because of w, a maintenance window or pause. The caller
+// fills in the skipped times.
 func newWindowSkip(w *saltpeter.Window) saltpeter.Skip {
 	if w.Pause {
 		return saltpeter.Skip{Reason: saltpeter.SkipPaused, Detail: describeWindow(w)}
@@ -196,11 +201,12 @@ func (s *state) isInShadowMode(group string) bool {
 	return s.rulesActive(CodeRules2) && s.revision.Settings.IsGroupInShadowMode(group)
 }
 
-// overlapCountsAsMissedStart reports whether a delayed start that overlaps an active run should be recorded as missed
-// instead of overlapping. That is the case if the job's runs normally fit in the schedule's interval, so that only the
-// delay caused the overlap.
+// overlapCountsAsMissedStart chooses the skip reason for a start that overlaps an active run. It returns true to record
+// the start as missed, and false to record it as an overlap.
 //
-// previousTick is the last scheduled time that was handled before c.
+// The start counts as missed if only a scheduling delay caused the overlap: the job is making up for late starts, and
+// its runs normally take less than the schedule's interval. That interval is measured from previousTick, the last
+// scheduled time handled before c.
 func (a *applier) overlapCountsAsMissedStart(j *job, c *saltpeter.Claim, previousTick int64) bool {
 	if !a.s.rulesActive(CodeRules1) || !a.catchingUp[j.Name] {
 		return false
@@ -241,7 +247,8 @@ func describeWindow(w *saltpeter.Window) string {
 	return text
 }
 
-// skipHistory returns the job's skipped runs, oldest first. Each element covers consecutive scheduled times.
+// skipHistory returns the record of the job's skipped starts, oldest first. One entry can cover several consecutive
+// scheduled times.
 func (j *job) skipHistory() []saltpeter.Skip {
 	if j.lastSkip.Count == 0 {
 		return nil
@@ -314,8 +321,9 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	}
 }
 
-// recordUnscheduledSkip records that a start which did not come from j's schedule is skipped. due is in Unix
-// seconds. The skip is kept out of the series of skipped ticks.
+// recordUnscheduledSkip records a skipped start that did not come from j's schedule. The due argument is when the start
+// should have happened, in Unix seconds. The skip gets its own entry in the history, and is never merged with the skips
+// before or after it.
 func (a *applier) recordUnscheduledSkip(j *job, skip saltpeter.Skip, due int64) {
 	a.s.pruneSkips(j, a.env.Tick())
 	skip.First = due
@@ -342,7 +350,8 @@ func (a *applier) newRun(j *job, def *saltpeter.Job, idSecond int64) *run {
 // unusedRunID returns a free run ID, made of the job's name and a Unix time in seconds. If the ID for the given second
 // is taken by a run or a planned start, it uses a later second.
 //
-// The search is exponential, because a job that starts more than once per second uses up IDs far into the future.
+// It searches with doubling steps instead of one second at a time, because a job that starts more than once per second
+// uses up IDs far into the future.
 func (s *state) unusedRunID(job string, second int64) string {
 	idAt := func(offset int) string { return formatRunID(job, second+int64(offset)) }
 	isFree := func(offset int) bool {

@@ -106,7 +106,8 @@ func (c *ApplyConfig) apply(a *applier) any {
 	return a.activateRevision(c, draft.Jobs, draft.Maintenance)
 }
 
-// activateRevision makes a revision active once all of its parts have arrived.
+// activateRevision makes a new revision of the configuration active. A revision can be uploaded in several ApplyConfig
+// commands. c is the last of them, and jobs and maintenance hold the combined contents of all.
 func (a *applier) activateRevision(
 	c *ApplyConfig, jobs []saltpeter.JobDigest, maintenance saltpeter.FileMaintenance,
 ) any {
@@ -226,14 +227,15 @@ func (a *applier) replaceJobs(oldJobs, newJobs []saltpeter.JobDigest) (summary s
 	return summary
 }
 
-// restartScheduleAt restarts the job's schedule, so that only times after now get a run. It also closes the newest
-// entry of the skip history, because an entry must not span the times that were passed over.
+// restartScheduleAt makes the job ignore all scheduled times up to and including now, in Unix seconds. It also makes
+// the next skip start a new entry in the skip history, so that no entry spans the ignored times.
 func (j *job) restartScheduleAt(now int64) {
 	j.HighWaterMark = max(j.HighWaterMark, now)
 	j.SkipSeriesOpen = false
 }
 
-// trackRemovedJob queues j for deletion by retention, if it is no longer active and has no runs.
+// trackRemovedJob adds j to the jobs that pruneRemovedJobs will delete, if j was removed from the configuration and has
+// no runs left.
 func (s *state) trackRemovedJob(j *job) {
 	if !j.Active && len(j.Runs) == 0 {
 		s.removedJobs.Set(j.Name, struct{}{})
@@ -273,8 +275,8 @@ const (
 	maxPastRevisions = 200
 )
 
-// recordConfigFilesDigest remembers that the configuration files with this digest became active. This keeps a node with
-// outdated files from rolling the cluster back.
+// recordConfigFilesDigest adds digest to the list of recently activated sets of configuration files. The list is used
+// to recognize a node's files as outdated, so that the node doesn't roll the cluster back to them.
 func (s *state) recordConfigFilesDigest(digest string) {
 	kept := slices.DeleteFunc(slices.Clone(s.FilesDigests), func(d string) bool { return d == digest })
 	if len(kept) >= maxFilesDigests {

@@ -27,9 +27,15 @@ func (c *BeginEpoch) apply(a *applier) any {
 	return Done{}
 }
 
-// resetAfterRestoreOrRecovery resets all work in progress after a restore or recovery, because what happened since this
-// state is unknown. It ends unfinished runs, cancels retries, planned starts and catching up, skips past scheduled
-// times and puts all jobs under maintenance. It returns the number of targets that it ended.
+// resetAfterRestoreOrRecovery abandons all work in progress after a restore or recovery. The state may be out of date,
+// so what has run in the meantime is unknown. It:
+//
+//   - ends unfinished runs
+//   - cancels retries, planned manual starts and pending catch-up runs
+//   - marks all past scheduled times as handled
+//   - puts all jobs under maintenance
+//
+// It returns the number of targets that it ended.
 func (a *applier) resetAfterRestoreOrRecovery(reason string) (ended int) {
 	s := a.s
 	s.LastRun += epochRunNumberGap
@@ -288,8 +294,8 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	return missingBytes
 }
 
-// carryOverJobProgress copies each job's schedule position (high-water mark), last success and alert from the old
-// state into the restored state s. No view may share s.
+// carryOverJobProgress copies each job's last handled scheduled time (HighWaterMark), last success and alert from the
+// old state into the restored state s. It modifies s in place, so no View may refer to s yet.
 //
 // This keeps scheduled times that were handled after the backup from running again, even if the clock goes back or a
 // removed job is added again.
@@ -336,7 +342,7 @@ func hasSameOutput(backupRun, currentRun *run) bool {
 	return true
 }
 
-// hasOutput reports whether r has any stored or truncated output.
+// hasOutput reports whether r has any output. Output that was discarded by truncation counts too.
 func (r *run) hasOutput() bool {
 	if r.outputSize() > 0 {
 		return true

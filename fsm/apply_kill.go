@@ -59,8 +59,9 @@ func (a *applier) canKillFinishedRun(r *run, indexes []uint32) bool {
 	})
 }
 
-// wasKilledByThisKillCommand reports whether the current Kill command ended t before t could start. An earlier copy of
-// the same command also counts.
+// wasKilledByThisKillCommand reports whether the Kill command being applied is the one that ended t, before t had
+// permission to start. It compares timestamps, so it also returns true if the command is a repeat and its first copy
+// ended t.
 func (a *applier) wasKilledByThisKillCommand(t *target) bool {
 	return t.State == saltpeter.Killed && t.GrantedMillis == 0 && t.EndedMillis == a.env.Millis
 }

@@ -37,8 +37,8 @@ func (c *MarkKnown) apply(a *applier) any {
 	return Done{}
 }
 
-// clearKnownFailure removes j's known-failure mark, if it has one. This is safe in a cluster with older versions,
-// because no mark can exist until every node supports MarkKnown.
+// clearKnownFailure removes j's known-failure mark, if it has one. It needs no check for nodes that run an older
+// version, because no mark can exist until every node supports MarkKnown.
 func (a *applier) clearKnownFailure(j *job, actor string) {
 	if j.KnownFailure == nil {
 		return

@@ -57,8 +57,8 @@ func (a *applier) launchBatch(run uint64, batch int, grantNow bool) any {
 	return BatchLaunched{Launch: launchRequestForBatch(r, batch)}
 }
 
-// grantWithoutWrapper gives target i permission to start right away. It is for commands that run without a wrapper,
-// where nothing would request that permission.
+// grantWithoutWrapper gives target i permission to start its command right away. Normally the wrapper on the machine
+// asks for this permission, but some jobs run without a wrapper.
 func (a *applier) grantWithoutWrapper(r *run, i uint32) {
 	t := a.setTargetState(r, i, saltpeter.Granted)
 	nonce := saltpeter.WrapperlessNonce(r.Batches[t.Batch].Launch)
@@ -66,15 +66,15 @@ func (a *applier) grantWithoutWrapper(r *run, i uint32) {
 	t.GrantedMillis = a.env.Millis
 }
 
-// pickNextBatchTargets returns the indexes of the waiting targets to launch next. Targets without a free resource slot
-// keep waiting.
+// pickNextBatchTargets returns the indexes of the waiting targets to launch next. A target keeps waiting if a shared
+// resource that the job uses has no free slot for it.
 //
-// As a side effect, it ends targets that are now under maintenance. If the whole run may no longer start, it ends all
-// waiting targets.
+// As a side effect, it ends the waiting targets whose machines are now under maintenance. If the whole run must be
+// canceled, for example because its job was removed, it ends all waiting targets.
 func (a *applier) pickNextBatchTargets(r *run) []uint32 {
 	picked := make([]uint32, 0, max(0, min(r.BatchSize, int(r.numTargets()-r.launchCursor))))
 	slots := a.s.resourceSlotBudgetFor(r)
-	dropReason := a.recordWaitingRunCancelReason(r)
+	dropReason := a.recheckRunWaitingForResource(r)
 	blocked := false // set once a target has to keep waiting; the cursor then stops advancing
 	end := r.numTargetsPastSplayDelay()
 	if dropReason != "" {
@@ -99,9 +99,12 @@ func (a *applier) pickNextBatchTargets(r *run) []uint32 {
 	return picked
 }
 
-// recordWaitingRunCancelReason returns why r may no longer start, or "" if it may. It only checks runs that are still
-// waiting for their first resource slot. Once the cluster has upgraded to Rules5, it also stores the reason in r.Text.
-func (a *applier) recordWaitingRunCancelReason(r *run) string {
+// recheckRunWaitingForResource checks whether a run that has been waiting for a shared resource should still start. It
+// returns the reason to cancel the run, such as the job's removal, or "" if there is none. It always returns "" if r
+// uses no resources or has already launched a batch.
+//
+// Once the cluster has upgraded to Rules5, it also stores the reason in r.Text.
+func (a *applier) recheckRunWaitingForResource(r *run) string {
 	if len(a.s.resourcesOf(r)) == 0 || len(r.Batches) > 0 {
 		return ""
 	}
@@ -124,7 +127,8 @@ func (a *applier) targetSkipReason(t *target, runCancelReason string) string {
 	return ""
 }
 
-// skipTarget ends the waiting target i without launching it, normally in the state InMaintenance.
+// skipTarget ends the waiting target i without launching it. The target's state becomes InMaintenance, or NotStarted if
+// this run retries a failure on that machine (see stateForSkippedTarget).
 func (a *applier) skipTarget(r *run, i uint32, reason string) {
 	r.AllSelected = false
 	state := a.s.stateForSkippedTarget(r, r.targetAt(i).machine.Value(), saltpeter.InMaintenance)

@@ -43,8 +43,9 @@ func (a *applier) applyReport(report *saltpeter.Report) {
 
 // reasonToRejectReport returns why a wrapper's report is rejected, or "" if it is accepted.
 //
-// While the target has no final result, only the wrapper that was allowed to start the command may report. Afterward
-// that wrapper's nonce is deleted, so any report is accepted and answered with "done".
+// Until the target has a final result, only the wrapper that got permission to start the command may report. It
+// identifies itself with a nonce. The nonce is deleted once the result is final, so later reports are accepted from any
+// wrapper and answered with "done".
 func (a *applier) reasonToRejectReport(report *saltpeter.Report) string {
 	r, ok := a.s.runs.Get(report.Ref.Run)
 	if !ok || report.Ref.Target >= r.numTargets() {
@@ -104,8 +105,9 @@ func (a *applier) applyUpdate(r *run, i uint32, update *saltpeter.Update) {
 	}
 }
 
-// checkUpdateInSequence reports whether the update has the sequence number that target i expects next. Once an update
-// skips a number, all further updates for that target in the current command are rejected.
+// checkUpdateInSequence reports whether the update has the sequence number that target i expects next. If the number is
+// too high, it records the gap. It then returns false for all further updates of that target in the Report command
+// being applied.
 func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Update) bool {
 	ref := saltpeter.TargetRef{Run: r.Num, Target: i}
 	next := r.targetAt(i).NextSeq
@@ -135,8 +137,9 @@ func (a *applier) recordStarted(r *run, i uint32, update *saltpeter.Update) {
 	}
 }
 
-// commandStartMillis returns when the command of t started, given the first update about it. A wrapper reports the
-// start at once. Without a wrapper, the first update may be the result, so the time of the publish is used instead.
+// commandStartMillis returns when the command of t started, given the first update about it. With a wrapper, that is
+// the time of the update, because a wrapper reports the start at once. Without one, the first update may already be the
+// result, so it uses the time at which the command was sent out through Salt.
 func (a *applier) commandStartMillis(t *target, update *saltpeter.Update) int64 {
 	if !a.s.rulesActive(CodeRules5) || t.nonce == nil || !t.nonce.IsWrapperless() {
 		return a.env.Millis
@@ -211,9 +214,9 @@ func resultFromUpdate(update *saltpeter.Update) targetResult {
 	return result
 }
 
-// recordCommandNotStarted records that a wrapper had permission to run the command, but did not and will not run it.
-// This replaces an earlier assumption that the machine was lost (253). It does nothing if the command is known to have
-// started.
+// recordCommandNotStarted records that a wrapper had permission to run the command, but did not and will not run it. If
+// the leader had assumed that the machine was lost, this result replaces that assumption. It does nothing if the
+// command is known to have started.
 func (a *applier) recordCommandNotStarted(r *run, i uint32, update *saltpeter.Update) {
 	t := r.targetAt(i)
 	if t.StartedMillis != 0 {

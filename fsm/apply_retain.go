@@ -85,11 +85,12 @@ func (s *state) outputLimitFor(c *Retain) int64 {
 // if no configuration file sets output_total.
 func (v *View) OutputLimitFollowsDiskSize() bool { return v.s.activeLimits.ByDisk }
 
-// OutputBytes returns how many bytes count against output_total.
+// OutputBytes returns the size of the stored output of all runs, as counted against the output_total limit.
 func (v *View) OutputBytes() int64 { return int64(v.s.outputBytes) }
 
-// RetentionDue reports whether the given Retain command is worth a log entry at nowMillis. While the history is within
-// its size limits, a command is due only every ten minutes (maxRetentionClockStepMillis).
+// RetentionDue reports whether the leader should now propose the given Retain command, which deletes old history. It
+// returns true at once if the history exceeds a cluster-wide size limit. If no limit is exceeded, a command is normally
+// due only every ten minutes (maxRetentionClockStepMillis), to avoid needless log entries.
 func (v *View) RetentionDue(nowMillis int64, proposal *Retain) bool {
 	s := v.s
 	elapsed := nowMillis - s.RetentionClock
@@ -107,10 +108,11 @@ func (v *View) RetentionDue(nowMillis int64, proposal *Retain) bool {
 	}
 }
 
-// advanceRetentionClock moves the clock that measures the age of history toward nowMillis. It returns the time from
-// which to measure ages.
+// advanceRetentionClock moves the retention clock toward nowMillis, by at most maxRetentionClockStepMillis. It returns
+// the time that counts as "now" when computing the age of runs, which is never later than nowMillis.
 //
-// The clock does not move if clockSuspect is true, or if the previous Retain command left work unfinished.
+// The clock does not move if the system time may be wrong (clockSuspect), or if the previous Retain command left work
+// unfinished.
 func (s *state) advanceRetentionClock(nowMillis int64, clockSuspect bool) int64 {
 	if clockSuspect || s.LastRetain.Retained.More {
 		return min(nowMillis, s.RetentionClock)
@@ -154,15 +156,16 @@ func (rt *retentionPass) dropRun(num uint64) bool {
 func (rt *retentionPass) canExpireRun(r *run) bool {
 	age := rt.now - r.EndedMillis
 	mayGetLateResult := r.assumedCount != 0 && age < minAssumedRunAgeMillis
-	isNeeded := rt.s.isLastToBeDeleted(r) || rt.mustKeepRun(r) || rt.s.awaitsMachinesOfRun(r, rt.now)
+	isNeeded := rt.s.isLastToBeDeleted(r) || rt.mustKeepRun(r) || rt.s.hasAwaitedMachines(r, rt.now)
 	return age >= minRunAgeMillis && !mayGetLateResult && !isNeeded
 }
 
 // mustKeepRun reports whether r must be kept regardless of any limit. A run must be kept if:
 //
 //   - it is unfinished or awaits a retry
-//   - it has a lost machine that reconnected
-//   - the job's schedule was rewound to before the run, because deleting the run would let it run again
+//   - one of its machines was lost and has reconnected
+//   - the job's schedule was rewound to before the run's scheduled time, so that the job would run for that time again
+//     if the run were deleted
 func (rt *retentionPass) mustKeepRun(r *run) bool {
 	j, ok := rt.s.jobs.Get(r.Job)
 	tickIsAhead := ok && r.Tick > j.HighWaterMark
@@ -180,8 +183,8 @@ func (rt *retentionPass) exceedsOutputLimit() bool { return int64(rt.s.outputByt
 // enforceClusterWideLimits deletes history that exceeds the cluster-wide limits on runs, targets and output. It reports
 // whether work remains for another Retain command.
 //
-// Once the cluster has upgraded to Rules4, it deletes excess output but keeps the runs. Until then, it deletes the
-// oldest runs that have output.
+// How it enforces the output limit depends on the cluster's version. From Rules4 on, it deletes only output and keeps
+// the runs. Before Rules4, it deletes the oldest runs that have output.
 func (rt *retentionPass) enforceClusterWideLimits() (more bool) {
 	if rt.s.rulesActive(CodeRules5) {
 		return rt.dropRunsUntilWithinLimit(false, rt.s.exceedsRunOrTargetLimit) || rt.enforceOutputLimit()
@@ -194,11 +197,15 @@ func (rt *retentionPass) enforceClusterWideLimits() (more bool) {
 		rt.dropRunsUntilWithinLimit(true, rt.exceedsOutputLimit)
 }
 
-// dropRunsUntilWithinLimit deletes runs, oldest first, until isOverLimit returns false. It reports whether work remains
-// for another Retain command.
+// dropRunsUntilWithinLimit deletes runs until isOverLimit returns false. It reports whether work remains for another
+// Retain command.
 //
-// Runs that may expire go first, then younger runs, and finally each job's newest success and failure. Runs that
-// mustKeepRun protects are never deleted.
+// It deletes in three passes, each oldest first:
+//   - runs that canExpireRun allows
+//   - other runs, including recent ones, except each job's newest success and failure
+//   - those newest successes and failures
+//
+// Runs that mustKeepRun protects are never deleted.
 func (rt *retentionPass) dropRunsUntilWithinLimit(onlyWithOutput bool, isOverLimit func() bool) (more bool) {
 	passes := [...]func(*run) bool{
 		rt.canExpireRun,
@@ -331,8 +338,9 @@ func (a *applier) dropRun(r *run) {
 	}
 }
 
-// removeRun removes a run from j.Runs, without affecting views that share the slice. It shifts the earlier elements
-// instead of the later ones, because the run is usually near the start.
+// removeRun removes run number num from j.Runs. Views may share that slice, so it copies the slice before changing any
+// element, unless it already did so in the state's current generation, gen. It closes the gap by moving the earlier
+// elements, because the run is usually near the start.
 func (j *job) removeRun(num, gen uint64) {
 	if i := slices.Index(j.Runs, num); i >= 0 {
 		if i > 0 && j.runsGen != gen {

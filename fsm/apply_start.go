@@ -46,8 +46,11 @@ func (c *StartTarget) apply(a *applier) any {
 	return a.grantCommandStart(r, req)
 }
 
-// responseToStartRequest returns the answer to a wrapper's request to start the command. It is for targets that already
-// got permission to start, or that have ended. It changes nothing.
+// responseToStartRequest answers a wrapper that asks to start the command after the decision was already made: t has
+// permission to start, or has ended. It changes nothing.
+//
+// The request is refused, unless the command has not started yet and nonce identifies the wrapper that already has the
+// permission.
 func (t *target) responseToStartRequest(nonce saltpeter.Nonce) GrantResult {
 	switch {
 	case t.State == saltpeter.Granted && t.nonce != nil && *t.nonce == nonce && !nonce.IsWrapperless():

@@ -58,12 +58,13 @@ func (c *SetTargets) apply(a *applier) any {
 	return Done{}
 }
 
-// selectTargets turns the complete list of matched machines in r.draft into the run's targets.
+// selectTargets creates r's targets from the machines that the run matched. The list of those machines, r.draft, must
+// be complete.
 //
-//   - It selects the first number_of_targets available machines, or all of them if the run names its machines.
-//   - A machine gets a result immediately if it is under maintenance, busy or down, or if it was named but did not
-//     match.
-//   - Busy and down machines are omitted if enough others were found.
+//   - It selects the first number_of_targets available machines. If the run names its machines, it selects all of them.
+//   - Some machines get their result immediately: those that are under maintenance, busy or down, and those that the
+//     run names but the job does not match.
+//   - Busy and down machines get no target if enough other machines are available.
 func (a *applier) selectTargets(r *run) {
 	draft := r.draft
 	def := a.s.definitionByDigest(r.Digest).job
@@ -221,7 +222,7 @@ func (c *EndTargets) apply(a *applier) any {
 	dropReason := ""
 	deadlinePassed := false
 	if maySkip {
-		dropReason = a.recordWaitingRunCancelReason(r)
+		dropReason = a.recheckRunWaitingForResource(r)
 		deadline := a.s.startDeadlineWithSplay(r)
 		deadlinePassed = deadline != 0 && a.env.Millis >= deadline
 	}
@@ -258,9 +259,9 @@ func (c *EndTargets) apply(a *applier) any {
 	return Done{}
 }
 
-// isValidEndForSilentMachine reports whether the leader may move a silent machine's target from oldState to newState. A
-// target that has permission to start may only become Lost (253). A target that is still waiting for permission may
-// become NotStarted (254) or Unreachable (255).
+// isValidEndForSilentMachine reports whether the leader may change a target from oldState to newState because its
+// machine does not respond. A target that has permission to start may only become Lost (exit code 253). A target that
+// is still waiting for permission may become NotStarted (254) or Unreachable (255).
 func isValidEndForSilentMachine(oldState, newState saltpeter.TargetState) bool {
 	switch oldState {
 	case saltpeter.Waiting, saltpeter.Launched:

@@ -72,7 +72,8 @@ func (c *SetWindows) apply(a *applier) any {
 	return result
 }
 
-// emitWindowEvent emits the event that w.Actor has set or ended the maintenance window or pause w.
+// emitWindowEvent emits an event about the maintenance window or pause w. The event says that w.Actor has set it or
+// ended it, depending on eventType.
 func (a *applier) emitWindowEvent(eventType saltpeter.EventType, w saltpeter.Window) {
 	event := saltpeter.Event{Type: eventType, Actor: w.Actor, Text: describeWindow(&w)}
 	if a.s.rulesActive(CodeRules5) {

@@ -10,8 +10,8 @@ import (
 // This file derives what a retry needs to know about earlier attempts. If a job runs on only some of its matching
 // machines (number_of_targets), any of them can do the work, so its retry picks machines again.
 
-// requestedMachines returns the machine names that r was created with, if any. They are the machines to run on, except
-// in a retry on other machines: there they are the failed machines to replace.
+// requestedMachines returns the machine names that r was created with, if any. Normally r runs on these machines. If r
+// is a retry that picks new machines, they are instead the failed machines that it replaces.
 func (r *run) requestedMachines() []string {
 	if r.Attempt != nil && len(r.Attempt.Instead) > 0 {
 		return r.Attempt.Instead
@@ -19,8 +19,9 @@ func (r *run) requestedMachines() []string {
 	return r.Machines
 }
 
-// retryPicksNewMachines reports whether the retry of r selects its machines again. It never does if a user named the
-// machines.
+// retryPicksNewMachines reports whether a retry of r chooses its machines again, instead of using those that failed.
+// This applies to jobs with number_of_targets, once the cluster has upgraded to Rules3. It never applies if a user
+// named the machines.
 func (a *applier) retryPicksNewMachines(def *saltpeter.Job, r *run) bool {
 	return a.s.rulesActive(CodeRules3) && def.NumberOfTargets > 0 && r.Attempt.Whole
 }

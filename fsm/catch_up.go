@@ -20,7 +20,8 @@ import (
 // pings from causing a run every minute.
 const maxCatchUpTries = 10
 
-// catchUpState describes the scheduled run whose unreachable machines a job awaits. It is never modified in place.
+// catchUpState records which scheduled run a job is catching up on. Catching up means running the job later on the
+// machines that were unreachable in that run. A catchUpState is never modified in place.
 type catchUpState struct {
 	Run   uint64 `cbor:"1,keyasint"` // the first attempt of the scheduled run
 	RunID string `cbor:"2,keyasint"`
@@ -32,7 +33,8 @@ type catchUpState struct {
 	EndText string `cbor:"6,keyasint,omitempty"`
 }
 
-// awaitedMachine is a machine on which a job still has to catch up. Snapshots store the struct as an array.
+// awaitedMachine is a machine that was unreachable in a job's scheduled run. The job waits for it to come back, and
+// then runs there to catch up. Snapshots store the struct as an array.
 type awaitedMachine struct {
 	_       struct{} `cbor:",toarray"`
 	Job     string   `cbor:"-"`
@@ -45,7 +47,8 @@ func newAwaitedMachines() *btree.BTreeG[awaitedMachine] {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// awaitedMachinesOf returns the machines that the job awaits, sorted by name. It ignores the catch_up deadline.
+// awaitedMachinesOf returns the unreachable machines that the job is waiting for in order to catch up, sorted by name.
+// It returns them even after the catch_up deadline.
 func (s *state) awaitedMachinesOf(job string) (list []awaitedMachine) {
 	s.awaited.Ascend(awaitedMachine{Job: job}, func(m awaitedMachine) bool {
 		if m.Job == job {
@@ -72,7 +75,8 @@ func (s *state) stopAwaitingAllMachines(job string) {
 // failureLimitText is the catchUpState.EndText for a job that has reached stop_after_failures.
 const failureLimitText = "too many machines failed (stop_after_failures)"
 
-// endCatchUp ends the wait for the machines of j, and records why if there were any.
+// endCatchUp makes j stop waiting for unreachable machines to catch up on, and records the reason. It does nothing if j
+// is not waiting for any.
 func (s *state) endCatchUp(j *job, reason string) {
 	if s.awaitsAnyMachine(j.Name) {
 		ended := *j.CatchUp
@@ -91,7 +95,8 @@ func (s *state) endAllCatchUps(reason string) {
 	}
 }
 
-// describeKill returns the catchUpState.EndText for a kill of r.
+// describeKill returns a text such as "alice killed RUN_ID" for the killed run r. The text tells users why catching up
+// has ended (see catchUpState.EndText).
 func (r *run) describeKill() string { return r.KilledBy + " killed " + r.ID }
 
 // catchUpDeadline returns the time until which j may catch up, in Unix milliseconds, or 0 if it can't. It follows the
@@ -103,7 +108,8 @@ func (s *state) catchUpDeadline(j *job) int64 {
 	return j.CatchUp.Tick*1000 + s.definitionByDigest(j.Digest).job.CatchUp.Milliseconds()
 }
 
-// endCatchUpIfDisabled ends the wait for the machines of j, if the job was removed or no longer has catch_up.
+// endCatchUpIfDisabled makes j stop waiting for unreachable machines if the job was removed, or no longer has the
+// catch_up setting.
 func (s *state) endCatchUpIfDisabled(j *job) {
 	if j.CatchUp == nil || (j.Active && s.definitionByDigest(j.Digest).job.CatchUp != 0) {
 		return
@@ -119,8 +125,8 @@ func (s *state) endCatchUpIfDisabled(j *job) {
 	}
 }
 
-// firstAttemptOf returns the run that r retries, directly or indirectly. It returns r if r is not a retry, or if that
-// run was deleted.
+// firstAttemptOf returns the original run of which r is a retry, however many retries lie in between. It returns r
+// itself if r is not a retry, or if the original run was deleted.
 func (s *state) firstAttemptOf(r *run) *run {
 	if r.retryNumber() > 0 {
 		if first := s.runs.findByID(r.Attempt.First); first != nil {
@@ -130,8 +136,12 @@ func (s *state) firstAttemptOf(r *run) *run {
 	return r
 }
 
-// isPartOfCatchUp reports whether r is the scheduled run whose machines j awaits, one of its catch-up runs, or a retry
-// of either.
+// isPartOfCatchUp reports whether r belongs to j's current catch-up, in which the job runs late on machines that were
+// unreachable. These runs belong to it:
+//
+//   - the scheduled run that found the machines unreachable
+//   - the catch-up runs that were started for those machines
+//   - the retries of both
 func (s *state) isPartOfCatchUp(j *job, r *run) bool {
 	if j == nil || j.CatchUp == nil {
 		return false
@@ -140,20 +150,23 @@ func (s *state) isPartOfCatchUp(j *job, r *run) bool {
 	return first.Num == j.CatchUp.Run || (first.Cause == saltpeter.CauseCatchUp && first.Parent == j.CatchUp.RunID)
 }
 
-// awaitsMachinesOfRun reports whether r is a scheduled run on which machines may still catch up. Users need that run to
-// see those machines, and to end the wait.
-func (s *state) awaitsMachinesOfRun(r *run, nowMillis int64) bool {
+// hasAwaitedMachines reports whether r is a scheduled run whose unreachable machines may still catch up. Such a run
+// must not expire from the history: users need it to see those machines, and kill it to stop waiting for them.
+func (s *state) hasAwaitedMachines(r *run, nowMillis int64) bool {
 	j, ok := s.jobs.Get(r.Job)
 	return ok && j.CatchUp != nil && j.CatchUp.Run == r.Num && s.canKillEndCatchUp(r, nowMillis)
 }
 
-// canKillEndCatchUp reports whether killing the whole run r would keep awaited machines from catching up.
+// canKillEndCatchUp reports whether killing the whole run r would also stop its job from catching up on unreachable
+// machines. That is the case if r is part of the current catch-up, and the job is still waiting for machines at
+// nowMillis.
 func (s *state) canKillEndCatchUp(r *run, nowMillis int64) bool {
 	j, _ := s.jobs.Get(r.Job)
 	return s.isPartOfCatchUp(j, r) && nowMillis <= s.catchUpDeadline(j) && s.awaitsAnyMachine(r.Job)
 }
 
-// awaitsAnyMachine reports whether the job awaits a machine that has tries left. It ignores the catch_up deadline.
+// awaitsAnyMachine reports whether the job is waiting for at least one unreachable machine in order to catch up. A
+// machine does not count after maxCatchUpTries catch-up runs. The catch_up deadline is ignored.
 func (s *state) awaitsAnyMachine(job string) (found bool) {
 	s.awaited.Ascend(awaitedMachine{Job: job}, func(m awaitedMachine) bool {
 		found = m.Job == job && m.Tries < maxCatchUpTries
@@ -223,8 +236,10 @@ func (s *state) reasonNotToCatchUp(r *run) string {
 	return ""
 }
 
-// awaitUnreachableMachines replaces the awaited machines of j with the unreachable machines of r. That run is the
-// scheduled run, or its retry if the scheduled run got no machines.
+// awaitUnreachableMachines makes j wait for the machines that were unreachable in r, so that they can catch up. It
+// stops waiting for the machines of any earlier run.
+//
+// Normally r and scheduled are the same run. If the scheduled run got no machines at all, r is its retry.
 func (s *state) awaitUnreachableMachines(j *job, scheduled, r *run) {
 	s.stopAwaitingAllMachines(j.Name)
 	def := s.definitionByDigest(r.Digest).job
@@ -253,8 +268,8 @@ func (s *state) awaitUnreachableMachines(j *job, scheduled, r *run) {
 	}
 }
 
-// recordCatchUpResults updates the awaited machines of j from the finished catch-up run r. A machine stays awaited only
-// if it was unreachable again, or if its start was postponed.
+// recordCatchUpResults updates the machines that j is waiting for, after the catch-up run r has finished. The job keeps
+// waiting for one of r's machines only if it was unreachable again, under maintenance, or busy with another run.
 func (s *state) recordCatchUpResults(j *job, r *run) {
 	if r.numTargets() == 0 && r.State == saltpeter.RunNoTargets && r.EndReason != saltpeter.ReasonCanceled {
 		for _, machine := range r.Machines { // the job's targets no longer match them
@@ -284,7 +299,7 @@ func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []awaited
 		return nil
 	}
 	def := s.definitionByDigest(j.Digest).job
-	if (&View{s}).Keeps(def, nowMillis) || s.isInShadowMode(j.Group) || s.mustCatchUpWaitForRuns(j, def) {
+	if (&View{s}).Keeps(def, nowMillis) || s.isInShadowMode(j.Group) || s.isCatchUpBlockedByActiveRun(j, def) {
 		return nil
 	}
 	busy := s.busyMachines(j.Name)
@@ -294,8 +309,9 @@ func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []awaited
 	})
 }
 
-// mustCatchUpWaitForRuns reports whether an active run keeps j from catching up on any machine.
-func (s *state) mustCatchUpWaitForRuns(j *job, def *saltpeter.Job) (wait bool) {
+// isCatchUpBlockedByActiveRun reports whether j must wait for one of its active runs before it may start a catch-up
+// run.
+func (s *state) isCatchUpBlockedByActiveRun(j *job, def *saltpeter.Job) (wait bool) {
 	// A second run would exceed batch_size. With a queue, it would wait for the active run or kill it.
 	if def.Batch.Size > 0 || def.Queue != "" {
 		return j.ActiveRuns > 0
@@ -307,7 +323,8 @@ func (s *state) mustCatchUpWaitForRuns(j *job, def *saltpeter.Job) (wait bool) {
 	return wait || j.ActiveRuns >= s.activeRunLimit(j)
 }
 
-// isCatchingUpOnFailuresOf reports whether an unfinished catch-up run has a machine that a retry of r would run on.
+// isCatchingUpOnFailuresOf reports whether an unfinished catch-up run includes a machine on which r failed. A retry of
+// r would run on that same machine.
 func (s *state) isCatchingUpOnFailuresOf(r *run) (found bool) {
 	if !s.rulesActive(CodeRules5) {
 		return false
@@ -324,8 +341,9 @@ func (s *state) isCatchingUpOnFailuresOf(r *run) (found bool) {
 	return found
 }
 
-// isCatchUpFailureOutsideRetry reports whether r retries a scheduled run, and failure comes from a command that caught
-// up on that run. The retry has then left the machine out, so its success says nothing about the failure.
+// isCatchUpFailureOutsideRetry reports whether the given failure happened on a machine that the retry r left out
+// because of a catch-up run. That is the case if r retries a scheduled run, and the command failed in a catch-up run
+// for the same scheduled run. A success of r then says nothing about that failure.
 func (s *state) isCatchUpFailureOutsideRetry(failure openFailure, r *run) bool {
 	last, ok := s.runs.Get(failure.LastRun)
 	if !ok || r.retryNumber() == 0 {
@@ -338,9 +356,10 @@ func (s *state) isCatchUpFailureOutsideRetry(failure openFailure, r *run) bool {
 	return last.retryNumber() > 0 || (isTarget && last.targetAt(i).State != saltpeter.Unreachable)
 }
 
-// leavesCatchUpFailureOpen reports whether r retries a scheduled run, and a machine that r has left out failed when it
-// caught up. The job has then not succeeded as a whole, even if r is ok.
-func (s *state) leavesCatchUpFailureOpen(r *run) (found bool) {
+// catchUpFailedOutsideRetry reports whether the job has an unresolved failure from a catch-up run, on a machine that
+// the retry r left out. If so, the job has not succeeded as a whole, even if r has. It returns false unless r retries
+// the scheduled run that was being caught up on.
+func (s *state) catchUpFailedOutsideRetry(r *run) (found bool) {
 	if r.retryNumber() == 0 {
 		return false
 	}
@@ -351,8 +370,8 @@ func (s *state) leavesCatchUpFailureOpen(r *run) (found bool) {
 	return found
 }
 
-// CatchUp is the command that starts a job on awaited machines that have answered a ping. It ignores the machines that
-// are no longer awaited or can't start now.
+// CatchUp is the command that runs a job on machines that were unreachable in its scheduled run, and have now answered
+// a ping. It ignores machines that the job is no longer waiting for, and those on which the job can't start now.
 type CatchUp struct {
 	Job      string   `cbor:"1,keyasint" since:"42,catch_up"`
 	Machines []string `cbor:"2,keyasint" since:"42,catch_up"`
@@ -393,8 +412,10 @@ func (c *CatchUp) apply(a *applier) any {
 	return Done{}
 }
 
-// CatchUpCandidates calls yield for each job that could catch up at nowMillis, with the machines that only need to be
-// reachable. It reads no finished runs, and visits no job that awaits nothing.
+// CatchUpCandidates calls yield for each job that could start a catch-up run at nowMillis. It passes the machines on
+// which the job can start as soon as they are reachable again.
+//
+// It is cheap: it reads no finished runs, and visits only jobs that are waiting for machines.
 func (v *View) CatchUpCandidates(nowMillis int64, yield func(job string, machines []string)) {
 	next, ok := v.s.awaited.Min()
 	for ok {
@@ -427,8 +448,8 @@ func (v *View) AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []
 	return namesOfAwaitedMachines(awaited), v.s.catchUpDeadline(j)
 }
 
-// CatchUpEndText says why no more machines catch up on a finished scheduled run that had unreachable ones. It returns
-// "" if some still may, or if the job never awaited them.
+// CatchUpEndText explains to users why the job has stopped catching up on the unreachable machines of a finished
+// scheduled run. It returns "" if some of them may still catch up, or if the job never waited for them.
 func (v *View) CatchUpEndText(run *saltpeter.Run, nowMillis int64) string {
 	j, ok := v.s.jobs.Get(run.Job)
 	if !ok || j.CatchUp == nil || run.Num > j.CatchUp.Run {

@@ -222,16 +222,18 @@ type Report struct {
 	Reports []saltpeter.Report `cbor:"1,keyasint"`
 }
 
-// EndTargets is the command that records the results that the leader infers for silent machines.
+// EndTargets is the command that ends targets whose machines don't respond. It records the results that the leader has
+// inferred for them.
 //
-// An entry whose From and State fields are equal has a special meaning: a lost machine had reconnected, and is now
-// silent again. That machine does not block overlapping runs until it sends another update.
+// An element of Ends whose From and State fields are equal has a special meaning: a lost machine had reconnected, and
+// has now stopped responding again. That machine does not block overlapping runs until it sends another update.
 type EndTargets struct {
 	Run  uint64                `cbor:"1,keyasint"`
 	Ends []saltpeter.TargetEnd `cbor:"2,keyasint"`
 }
 
-// EndRun is the command that ends a run whose machines have not been resolved yet.
+// EndRun is the command that ends a run before it has any targets, because it could not be launched or has no machines
+// to run on.
 type EndRun struct {
 	Run   uint64             `cbor:"1,keyasint"`
 	State saltpeter.RunState `cbor:"2,keyasint"` // RunLaunchFailed or RunNoTargets
@@ -261,8 +263,8 @@ type LiftWindow struct {
 // that it applies quickly.
 //
 // The Round field is a sequence number (see View.NextRetentionNumber), so that a repeated command deletes nothing more.
-// If Round is 0, the command is always applied, and measures ages from its own timestamp instead of the retention
-// clock.
+// If Round is 0, the command is always applied. It then computes the age of history from its own timestamp, instead of
+// from the state's RetentionClock, which limits the effect of clock jumps.
 type Retain struct {
 	Round uint64 `cbor:"1,keyasint,omitempty"`
 	Doubt bool   `cbor:"2,keyasint,omitempty"` // the proposer's clock may be wrong, so ages must not advance
@@ -287,8 +289,9 @@ type SetNode struct {
 	Node NodeRecord `cbor:"1,keyasint"`
 }
 
-// PullMarks is the command that rewinds the jobs' schedules after a clock was ahead. Each job's newest decided time
-// (its high-water mark) is lowered to the To field, if it is later.
+// PullMarks is the command that rewinds the jobs' schedules after a clock was wrongly ahead. Each job has a high-water
+// mark: the latest scheduled time that it has run or skipped. The command moves every mark that is later than the To
+// field back to To.
 type PullMarks struct {
 	To int64 `cbor:"1,keyasint"` // a tick, in Unix seconds
 }
@@ -348,7 +351,7 @@ type ForgetNode struct {
 	ID string `cbor:"1,keyasint"`
 }
 
-// LoseSegments is the command that gives up on segment files of output or events, because no node has them. The Round
+// LoseSegments is the command that marks segment files of output or events as lost, because no node has them. The Round
 // field is a sequence number (see View.NextLossRound), so that a repeated command has no effect.
 type LoseSegments struct {
 	Round    uint64        `cbor:"1,keyasint"`
@@ -369,7 +372,8 @@ type SetWindows struct {
 }
 
 // MaintainFiles is the command that updates the maintenance windows defined in the configuration files, without
-// creating a revision. This lets maintenance settings in valid files take effect while another file is broken.
+// creating a configuration revision. That way, maintenance settings from the valid files take effect even while another
+// file has errors.
 type MaintainFiles struct {
 	On  saltpeter.FileMaintenance `cbor:"1,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
 	Off saltpeter.FileMaintenance `cbor:"2,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`

@@ -36,8 +36,9 @@ func (s *state) buildDependentJobIndex() dependentJobIndex {
 // triggerOnSuccessJobs starts the jobs that are configured to run when r's job succeeds. It does so at most once per
 // run.
 //
-// Until the cluster has upgraded to Rules3, r must be a successful run of the whole job. Afterward the caller decides
-// what counts as a success, which includes a partial run that fixed the job's remaining failures.
+// The caller decides what counts as a success. For example, a run on only some machines counts if it fixed the job's
+// remaining failures. Until the cluster has upgraded to Rules3, however, nothing is started unless r is a successful
+// run of the whole job.
 func (a *applier) triggerOnSuccessJobs(r *run) {
 	names := a.s.dependents.onSuccess[r.Job]
 	wholeJob := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
@@ -129,16 +130,21 @@ func (a *applier) startDependentJob(j *job, parentID string) {
 	a.registerNewRun(j, next)
 }
 
-// inheritTriggeringRun copies the ID of the triggering run (the SP_AFTER variable) from the original run to r, which is
-// its retry or rerun. It does nothing if original is nil, or until the cluster has upgraded to Rules5.
+// inheritTriggeringRun gives r, which is a retry or rerun of the run original, the same triggering run. That is the run
+// of another job whose outcome started this job; commands get its ID in SP_AFTER.
+//
+// It does nothing if original is nil, or until the cluster has upgraded to Rules5.
 func (s *state) inheritTriggeringRun(r, original *run) {
 	if s.rulesActive(CodeRules5) && original != nil && original.Job == r.Job {
 		r.After = original.TriggeringRunID()
 	}
 }
 
-// checkJobCanStart returns why j can't start right now. The result's Reason is 0 if it can. An empty machine list means
-// all machines that the job matches. ignoredRun, which may be nil, is left out of the overlap check.
+// checkJobCanStart checks whether j can start right now on the given machines. If it can't, the returned Skip says why.
+// If it can, the Skip's Reason is 0.
+//
+// An empty machine list means all machines that the job matches. ignoredRun, which may be nil, is left out of the
+// overlap check.
 func (a *applier) checkJobCanStart(j *job, def *saltpeter.Job, machines []string, ignoredRun *run) saltpeter.Skip {
 	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
 		return isWindowActive(w, a.env.Millis)

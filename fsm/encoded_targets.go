@@ -115,8 +115,8 @@ func appendEncodedTargets(b []byte, r *run, table *stringTable) []byte {
 	return b
 }
 
-// appendRemappedTargets appends n encoded targets to b. Their references to hosts are converted from indexes into
-// oldSymbols to indexes into newTable.
+// appendRemappedTargets appends the n encoded targets in packed to b, for use with another string table. Encoded
+// targets refer to their hosts by index. Each index into oldSymbols is replaced by the same host's index in newTable.
 func appendRemappedTargets(b, packed []byte, n int, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
 	var col column.Column
 	var buf [16]uint64

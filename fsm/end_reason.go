@@ -23,8 +23,8 @@ func (s *state) setTargetEndReason(t *target, reason saltpeter.EndReason) {
 	}
 }
 
-// setRunEndReason records why r ends without targets, and the explanation for users. Before the Rules5 upgrade, it
-// records only the explanation.
+// setRunEndReason records why r ends before it has any targets. It stores both the reason code and the text for users.
+// Until the cluster has upgraded to Rules5, it stores only the text.
 func (s *state) setRunEndReason(r *run, reason saltpeter.EndReason, text string) {
 	r.Text = text
 	if s.rulesActive(CodeRules5) {

@@ -65,8 +65,9 @@ func (s *state) removeFeedReader(name string) {
 	}
 }
 
-// syncSearchReaders adds and removes the change feed readers for search servers when the settings change. Indexing
-// starts with the first event after a server is configured.
+// syncSearchReaders keeps one change feed reader for each search server (Elasticsearch or OpenSearch) in the settings.
+// It adds a reader when a server is configured, and removes the reader when the server is removed. A new reader starts
+// at the next event, so earlier events are not indexed.
 func (a *applier) syncSearchReaders(old, current *saltpeter.Settings) {
 	if !a.s.rulesActive(CodeRules1) {
 		return

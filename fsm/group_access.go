@@ -45,7 +45,7 @@ func (a *applier) checkWindowAccess(w *saltpeter.Window) *Refusal {
 }
 
 // checkScopeAccess rejects a maintenance window or pause if it could affect jobs outside the requester's permitted
-// groups. Jobs that may be added later also count.
+// groups. It is rejected even if no such job exists yet, because one may be added later.
 func (a *applier) checkScopeAccess(scope saltpeter.Scope, name string) *Refusal {
 	if len(a.env.Groups) == 0 {
 		return nil

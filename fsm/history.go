@@ -160,15 +160,15 @@ func (h *runHistory) addInMemoryRun(r *run) {
 	}
 }
 
-// indexFinishedRun adds a finished in-memory run to the index by end time. It also counts the run toward the threshold
-// that triggers compaction.
+// indexFinishedRun adds a finished in-memory run to the index that sorts runs by end time. It also adds the run to the
+// backlog of runs that wait to be packed into compact blocks.
 func (h *runHistory) indexFinishedRun(r *run) {
 	h.byEnd.Set(r.endTimeIndexKey())
 	h.addToPackingBacklog(r)
 }
 
-// addToPackingBacklog counts the memory that a finished run uses toward the threshold for packing runs into compact
-// blocks.
+// addToPackingBacklog adds the memory cost of the finished run r to the backlog of runs that wait to be packed. When
+// the backlog is large enough, the runs are packed into compact blocks.
 func (h *runHistory) addToPackingBacklog(r *run) {
 	h.pendingWeight += unpackedRunWeight + int(r.numTargets())
 	h.pendingInEntry++

@@ -7,10 +7,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// HistoryFrom returns how far back the named job's history of runs and skips goes, in Unix milliseconds. An empty name
-// means all jobs. It returns 0 if there are no runs.
+// HistoryFrom returns the time at which the named job's history of runs and skips begins, in Unix milliseconds. An
+// empty name means all jobs. It returns 0 if there are no runs.
 //
-// A job's last success and last failure are ignored, because they are kept longer than its other runs.
+// It ignores a job's last success and last failure, because retention keeps those longer than the job's other runs.
 func (v *View) HistoryFrom(name string) int64 {
 	s := v.s
 	var oldest, from int64
@@ -52,8 +52,8 @@ func (s *state) isLastToBeDeleted(r *run) bool {
 	return j.LastOK == r.Num || j.LastFail == r.Num || isStatusRun
 }
 
-// isSkipHistoryFull reports whether j's history of skipped runs has reached its maximum length. One entry is always
-// kept free for the next skip, and counts as used.
+// isSkipHistoryFull reports whether j's history of skipped runs has reached its maximum length. The history always
+// leaves room for one more entry, so it is already full at one entry below the limit.
 func (s *state) isSkipHistoryFull(j *job) bool { return len(j.skips)+2 >= s.maxSkipHistoryEntries() }
 
 // LastSkips returns the recent entries of the job's history of skipped runs, oldest first. It includes every entry that

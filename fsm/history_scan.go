@@ -251,8 +251,8 @@ func (row *encodedRun) mayContainMachine(machine unique.Handle[string], symbols 
 	return false
 }
 
-// FindOutcomes calls yield with the name of each machine in a run for whose state wantsState returns true. If only a
-// few machines match, the others are not read.
+// FindOutcomes finds the targets of run number num whose state is accepted by wantsState, and calls yield with each
+// one's machine name. If only a few targets match, the others are not read.
 func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) bool, yield func(machine string)) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {

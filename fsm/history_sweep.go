@@ -104,8 +104,10 @@ func (h *runHistory) packRunsIntoBlock(firstNum uint64, runs []*run) int {
 	return b.liveRows
 }
 
-// shouldKeepRunInMemory reports whether it is too early to move r into a compact block. That is the case if job
-// listings display r, or if new runs are still being created in the block's range of run numbers.
+// shouldKeepRunInMemory reports whether it is too early to move r into a compact block. There are two such cases:
+//
+//   - Job listings display r, as the job's status or as its newest run.
+//   - r's block also covers the newest run number, so new runs may still be added to it.
 func (s *state) shouldKeepRunInMemory(j *job, r *run) bool {
 	shown := false
 	if j != nil && j.Active {

@@ -10,36 +10,41 @@ import (
 // This file maintains job.LastSuccessMillis and job.LastDurationMillis. They are stored with the job, so that they
 // outlive the runs that retention deletes, and so that reading them needs no search of the history.
 
-// updateJobStats updates j's last success and last duration from the finished run r. The flags have the same meaning as
-// in updateJobHealth. It does nothing until the cluster has upgraded to Rules5.
+// updateJobStats updates the time of j's last success and the duration of its last run, from the finished run r. It
+// does nothing until the cluster has upgraded to Rules5.
+//
+// justFinished is false if r finished earlier and has changed since. recovered is true if r makes the job healthy.
 func (a *applier) updateJobStats(j *job, r *run, justFinished, recovered bool) {
 	// A run that is ended by a restore or recovery has an arbitrary end time.
 	if !a.s.rulesActive(CodeRules5) || a.changingEpoch {
 		return
 	}
 	if justFinished {
-		j.LastDurationMillis = cmp.Or(a.s.measureFullRun(r), j.LastDurationMillis)
+		j.LastDurationMillis = cmp.Or(a.s.fullRunDurationMillis(r), j.LastDurationMillis)
 	}
 	// A late result must not replace a newer success. A run that has just finished always does, so that a time from a
 	// clock that was ahead does not stay.
 	isNewest := justFinished || r.EndedMillis > j.LastSuccessMillis
 	recovered = recovered && r.Counts[saltpeter.Overlapping] == 0
-	succeeded := a.s.succeededAsFullRun(r) && !a.s.leavesCatchUpFailureOpen(r)
+	succeeded := a.s.succeededAsFullRun(r) && !a.s.catchUpFailedOutsideRetry(r)
 	if isNewest && (recovered || succeeded) {
 		j.LastSuccessMillis = r.EndedMillis
 	}
 }
 
-// succeededAsFullRun reports whether r is a successful full run that skipped no machine for being busy. The job may be
-// hanging on such a machine.
+// succeededAsFullRun reports whether r succeeded as a run of the whole job (see isFullRunOfJob). It returns false if r
+// skipped a machine that was busy with another run, because the job may be hanging there.
 func (s *state) succeededAsFullRun(r *run) bool {
 	return r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && r.CumulativeCounts()[saltpeter.Overlapping] == 0
 }
 
-// measureFullRun returns the time from r's first launch to its end, in milliseconds and at least 1. It returns 0 if
-// that time says nothing about how long the job takes: r is unfinished or was killed, ran on only some of the job's
-// machines, lost one, or had no command that ran to its end or timeout.
-func (s *state) measureFullRun(r *run) int64 {
+// fullRunDurationMillis returns the time from r's first launch to its end, in milliseconds and at least 1. It returns 0
+// if that time says nothing about how long the job takes, because:
+//
+//   - r is unfinished or was killed
+//   - r ran on only some of the job's machines, or lost a machine
+//   - none of r's commands ran to its end or to its timeout
+func (s *state) fullRunDurationMillis(r *run) int64 {
 	if r.State != saltpeter.RunOK && r.State != saltpeter.RunFailed {
 		return 0
 	}
@@ -58,15 +63,15 @@ func (s *state) measureFullRun(r *run) int64 {
 func (s *state) rebuildJobStats() {
 	for _, name := range slices.All(s.jobs.Keys()) {
 		j := s.mutableJob(name)
-		successMillis, durationMillis := s.findJobStats(j)
+		successMillis, durationMillis := s.findLastSuccessAndDuration(j)
 		j.LastSuccessMillis = max(j.LastSuccessMillis, successMillis)
 		j.LastDurationMillis = durationMillis
 	}
 }
 
-// findJobStats searches j's recent runs for its last success and last duration. It returns 0 for a value that it can't
-// find.
-func (s *state) findJobStats(j *job) (successMillis, durationMillis int64) {
+// findLastSuccessAndDuration searches j's recent runs for the time of its last success, and for the duration of its
+// last full run. It returns 0 for a value that it can't find.
+func (s *state) findLastSuccessAndDuration(j *job) (successMillis, durationMillis int64) {
 	recent := j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]
 	// The last successful run is a candidate however old it is.
 	for _, num := range slices.Backward(slices.Concat([]uint64{j.LastOK}, recent)) {
@@ -79,7 +84,7 @@ func (s *state) findJobStats(j *job) (successMillis, durationMillis int64) {
 		if recovered || s.succeededAsFullRun(r) {
 			successMillis = cmp.Or(successMillis, r.EndedMillis)
 		}
-		durationMillis = cmp.Or(durationMillis, s.measureFullRun(r))
+		durationMillis = cmp.Or(durationMillis, s.fullRunDurationMillis(r))
 		if successMillis != 0 && durationMillis != 0 {
 			break
 		}

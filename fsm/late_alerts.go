@@ -57,8 +57,8 @@ func (s *state) needsLateAlert(r *run, nowMillis int64) bool {
 	return s.shouldRaiseLateAlert(j, r, nowMillis)
 }
 
-// shouldRaiseLateAlert reports whether an alert should be raised at nowMillis because r is late. A stale alert about an
-// earlier run does not suppress the new one.
+// shouldRaiseLateAlert reports whether j may raise an alert at nowMillis about its late run r. An open lateness alert
+// about an earlier run does not suppress the new alert if it is at least lateAlertIntervalMillis old.
 func (s *state) shouldRaiseLateAlert(j *job, r *run, nowMillis int64) bool {
 	def := s.definitionByDigest(j.Digest).job
 	return s.shouldRaiseAlert(s.withoutStaleLateAlert(j, r, nowMillis), def, saltpeter.AlertLate, nowMillis)
@@ -106,13 +106,13 @@ func (s *state) inSameRetryChain(r *run, otherID string) bool {
 	return other != nil && other.Attempt != nil && other.Attempt.First == r.Attempt.First
 }
 
-// updateAlertAfterSuccess ends j's alert because the run r succeeded.
+// updateAlertAfterSuccess updates j's alert after the run r has succeeded. Normally it ends the alert.
 //
-// If r succeeded after its deadline, and the cluster has upgraded to Rules3:
+// Once the cluster has upgraded to Rules3, lateness alerts are treated differently if r finished after its deadline:
 //
-//   - A lateness alert ends only if it was raised while r was in progress. Otherwise it stays until a run finishes on
-//     time.
-//   - A lateness alert may be raised now, because the leader's periodic check can miss a run that ends just after its
+//   - An open lateness alert ends only if it was raised while r was in progress. Otherwise it stays until a run
+//     finishes on time.
+//   - A new lateness alert may be raised, because the leader's periodic check can miss a run that ends just after its
 //     deadline.
 func (a *applier) updateAlertAfterSuccess(j *job, r *run, event saltpeter.Event) {
 	lateness := a.s.latenessMillis(j, r, r.EndedMillis)

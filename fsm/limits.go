@@ -40,9 +40,9 @@ func (s *state) updateHistoryLimits() {
 	s.limits.AllRuns = max(2_000_000, s.limits.Targets/25)
 }
 
-// maxInMemoryTargets returns the limit on the total number of targets in runs that can't be compacted yet. It equals
-// the history's limit on targets. Once the cluster has upgraded to Rules4, it is capped at a million, so that it does
-// not grow with that limit.
+// maxInMemoryTargets returns how many targets may exist in total in runs that can't be packed into compact blocks yet.
+// It is the history_targets limit, capped at a million so that a larger history does not raise it. The cap applies once
+// the cluster has upgraded to Rules4.
 func (s *state) maxInMemoryTargets() int {
 	if s.rulesActive(CodeRules4) {
 		return min(s.limits.Targets, 1_000_000)
@@ -50,8 +50,8 @@ func (s *state) maxInMemoryTargets() int {
 	return s.limits.Targets
 }
 
-// MaxStoredOutput returns the maximum bytes of output that are stored for one machine in one run of job. A correct
-// wrapper sends at most 1.5 times the job's output_limit.
+// MaxStoredOutput returns how many bytes of output are stored at most for one machine in one run of job. That is 3
+// times the job's output_limit. A correct wrapper never reaches it, because it sends at most 1.5 times output_limit.
 func MaxStoredOutput(job *saltpeter.Job) uint64 { return 3 * uint64(job.OutputLimit) }
 
 // maxStoredChunks returns the maximum number of output chunks that are stored for one machine in one run of job. A
@@ -117,8 +117,9 @@ func (a *applier) checkManualRunLimits(j *job, req *saltpeter.StartRequest) *Ref
 	}
 }
 
-// activeRunLimit returns how many active runs j may have. It divides maxInMemoryTargets by the number of machines in
-// the job's last run, and clamps the result.
+// activeRunLimit returns how many active runs j may have. That is how many runs fit into maxInMemoryTargets, if each
+// has as many machines as the run shown as the job's status. The result is always between minActiveRunsLimit and
+// maxActiveRunsLimit.
 func (s *state) activeRunLimit(j *job) int {
 	machines := 1
 	if last, ok := s.runs.Get(j.StatusRun); ok {

@@ -32,9 +32,11 @@ func (s *state) trackAssumedResults(r *run) {
 	}
 }
 
-// canEndTargetAfterReboot reports whether t may be ended because its machine rebooted. The start must have been granted
-// to a wrapper with a known boot ID, and no second host may have used the machine's ID. Targets that a restore marked
-// as lost don't qualify, because they date from before the restore.
+// canEndTargetAfterReboot reports whether t may be ended because its machine rebooted. All of these must hold:
+//
+//   - The wrapper that got permission to start t reported a boot ID.
+//   - No second host has used the same machine ID.
+//   - t was not marked as lost by a restore. Such a target dates from before the restore.
 func (s *state) canEndTargetAfterReboot(t *target) bool {
 	assumedLost := t.State == saltpeter.Lost && t.hasFlag(flagAssumed) && t.endReason() != saltpeter.ReasonRestored
 	mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || assumedLost

@@ -17,10 +17,11 @@ const (
 	maxPendingOutputEvents = 80
 )
 
-// emitRunOutputEvent announces the output of r's successful targets when r finishes, whatever its outcome. It excludes
-// the targets with a late result, which have their own event.
+// emitRunOutputEvent emits the event that sends the output of r's successful targets to the job's output channels. It
+// is called when r finishes, whatever the run's outcome. Targets whose result arrived late are left out, because each
+// gets its own event.
 //
-// A run that a restore or recovery interrupted announces nothing, because it may already have finished in the state
+// It emits nothing for a run that is ended by a restore or recovery. That run may already have finished in the state
 // that was lost.
 func (a *applier) emitRunOutputEvent(r *run) {
 	channels := a.s.outputChannels(r)
@@ -43,7 +44,9 @@ func (a *applier) emitRunOutputEvent(r *run) {
 	}
 }
 
-// emitLateOutputEvent announces the output of target i after its assumed result was replaced, if it succeeded.
+// emitLateOutputEvent emits the event that sends the output of target i to the job's output channels, if the target
+// succeeded. It is called when the target's actual result arrives late, and replaces the result that the leader had
+// assumed.
 func (a *applier) emitLateOutputEvent(r *run, i uint32) {
 	t := r.targetAt(i)
 	channels := a.s.outputChannels(r)
@@ -60,8 +63,8 @@ func (t *target) succeededWithOutput() bool {
 	return t.State == saltpeter.OK && t.StoredBytes+t.TruncatedBytes > 0
 }
 
-// outputChannels returns the channels that receive the output of r: the job's current ones, or those that r started
-// with if the job was removed.
+// outputChannels returns the notification channels that receive the output of r. They come from the job's current
+// definition. If the job was removed, they come from the definition that r started with.
 func (s *state) outputChannels(r *run) []string {
 	if !s.rulesActive(CodeRules5) {
 		return nil
@@ -78,8 +81,9 @@ func (s *state) outputChannels(r *run) []string {
 	})
 }
 
-// emitOutputEvent completes e, and appends it to the change feed and the recent notifications. It creates the readers
-// that deliver e, if this is the first output for a channel.
+// emitOutputEvent fills in e as an output event of r. It appends the event to the change feed, and to the list of
+// recent notifications. Each channel's output is delivered by its own change feed reader, which is created here if it
+// doesn't exist yet.
 func (a *applier) emitOutputEvent(r *run, e saltpeter.Event) {
 	for _, channel := range e.Channels {
 		a.s.addFeedReader(saltpeter.OutputReaderOfChannel(channel), a.env.Millis)

@@ -132,8 +132,8 @@ func (s *state) clearMachineFailure(job, machine string, okRun uint64) {
 	}
 }
 
-// updateFailuresFromRun updates the job's unresolved per-machine failures after r has finished. Depending on r's
-// outcome, they are cleared or made to count against the job.
+// updateFailuresFromRun updates the job's unresolved per-machine failures after r has finished. If r succeeded as a run
+// of the whole job, the failures are cleared. If r failed, its failures start to count against the job's health.
 func (s *state) updateFailuresFromRun(r *run) {
 	if !s.rulesActive(CodeRules3) {
 		return
@@ -175,9 +175,11 @@ func (s *state) recordLaunchFailure(r *run, machine string) {
 	s.openFailures.Set(failure)
 }
 
-// clearFailuresAfterFullRun clears the job's per-machine failures after r has succeeded as a full run of the job. If r
-// skipped a machine because another run was in progress there, that machine's failure is kept. So is the
-// failure of a catch-up run, if r only retries the scheduled run.
+// clearFailuresAfterFullRun clears the job's per-machine failures after r has succeeded as a run of the whole job. It
+// keeps the failures on two kinds of machines, where r did not run:
+//
+//   - machines that r skipped because another run was in progress there
+//   - machines that failed in a catch-up run, if r is only a retry of the scheduled run
 func (s *state) clearFailuresAfterFullRun(r *run) {
 	failures := s.openFailuresOf(r.Job)
 	if len(failures) == 0 {
@@ -247,10 +249,10 @@ func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
 }
 
 // stateForSkippedTarget returns the state to record for a machine that r must skip. Normally that is skipState, which
-// is not a failure.
+// does not count as a failure.
 //
-// If r is a retry of a failure on that machine, it returns NotStarted, so that the failure isn't cleared without
-// running the command. This exception applies once the cluster has upgraded to Rules5.
+// It returns NotStarted instead if r was meant to retry a failure on that machine. Otherwise the failure would be
+// cleared although the command never ran. This exception applies once the cluster has upgraded to Rules5.
 func (s *state) stateForSkippedTarget(r *run, machine string, skipState saltpeter.TargetState) saltpeter.TargetState {
 	if !s.rulesActive(CodeRules5) || r.retryNumber() == 0 || len(r.Machines) == 0 {
 		return skipState
@@ -262,8 +264,10 @@ func (s *state) stateForSkippedTarget(r *run, machine string, skipState saltpete
 	return skipState
 }
 
-// ownsUnresolvedFailure reports whether the failure on t's machine is unresolved, and r is the newest run responsible
-// for it. It always returns true until the cluster has upgraded to Rules3.
+// ownsUnresolvedFailure reports whether the job still has an unresolved failure on t's machine, and r is responsible
+// for it. r stops being responsible when a newer run fails there or takes the failure over, as a retry does.
+//
+// It always returns true until the cluster has upgraded to Rules3.
 func (s *state) ownsUnresolvedFailure(r *run, t *target) bool {
 	failure, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
 	return !s.rulesActive(CodeRules3) || (isOpen && failure.LastRun == r.Num)
@@ -307,8 +311,9 @@ func (s *state) isFailingOrAwaitingRetry(j *job) bool {
 	return j.FailureStreak > 0 || len(s.runsAwaitingRetry(j.Name)) > 0
 }
 
-// hasUnresolvedFullRunFailure reports whether j's newest full run failed, and no later run has succeeded and triggered
-// the dependent jobs. Unlike j.FailureStreak, it still detects a failure that was reassigned to a manual run.
+// hasUnresolvedFullRunFailure reports whether the newest run of the whole job j failed, and no later run has made up
+// for that by succeeding and triggering the dependent jobs. It also detects a failure that a manual run has taken over,
+// which j.FailureStreak misses.
 //
 // It always returns false until the cluster has upgraded to Rules5.
 func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
@@ -318,7 +323,7 @@ func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
 	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]) {
 		r, _ := s.runs.Get(num)
 		if r.Followed || s.isFullRunOfJob(r) {
-			// An ok retry has started no jobs if a catch-up run had failed (see leavesCatchUpFailureOpen).
+			// An ok retry has started no jobs if a catch-up run had failed (see catchUpFailedOutsideRetry).
 			mayAwaitCatchUp := r.State == saltpeter.RunOK && r.retryNumber() > 0 && j.CatchUp != nil
 			return !r.Followed && (runFailed(r) || mayAwaitCatchUp)
 		}
@@ -386,7 +391,7 @@ func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, r
 	isDecisive := justFinished || j.Runs[len(j.Runs)-1] == r.Num
 	// A success of the whole job starts the dependent jobs even if other failures are open by now.
 	wholeJobSucceeded := isDecisive && r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && !r.TriedAgain()
-	if recovered || (wholeJobSucceeded && !s.leavesCatchUpFailureOpen(r)) {
+	if recovered || (wholeJobSucceeded && !s.catchUpFailedOutsideRetry(r)) {
 		a.triggerOnSuccessJobs(r)
 	}
 }
@@ -424,9 +429,10 @@ func (s *state) rebuildOpenFailures() {
 	}
 }
 
-// firstRunToReplay returns the number of the oldest run that is needed to rebuild j's unresolved failures. Normally
-// that is the first attempt of the newest run that ended in success or final failure. If an older run is still active,
-// it returns that run instead.
+// firstRunToReplay returns the number of the oldest run that must be replayed to rebuild j's unresolved failures.
+//
+// It finds the newest run that succeeded, or that failed and is not retried, and returns that run's first attempt. If
+// an even older run is still active, it returns that run instead.
 func (s *state) firstRunToReplay(j *job) (from uint64) {
 	for _, num := range slices.Backward(j.Runs) {
 		r, ok := s.runs.Get(num)
@@ -467,8 +473,9 @@ func (s *state) replayFailureTracking(r *run) {
 	}
 }
 
-// recordMissedStart records a failure of the job because it was due but could not be started. The failure is given its
-// own run number, so that only a later run can clear it.
+// recordMissedStart records a failure of the job because it was due but could not be started. A failure is only cleared
+// by a run with the same or a higher number. This one therefore uses up a new run number, so that runs that already
+// exist can't clear it.
 func (s *state) recordMissedStart(job string) {
 	s.LastRun++
 	s.openFailures.Set(openFailure{Job: job, LastRun: s.LastRun, ConfirmedRun: s.LastRun})

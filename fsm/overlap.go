@@ -86,10 +86,11 @@ const silentLaunchMillis = 5000
 // blocksNewRunsOfJob reports whether the active run r keeps a new run of its job from starting at all. If not, the new
 // run starts and skips only the busy machines.
 //
-// It returns false in two cases:
+// Normally r does block new runs. There are two exceptions:
 //
-//   - r covers only some machines, as a retry does
-//   - some of r's machines have finished, and all the others have been silent since their launch
+//   - r covers only some of the job's machines, as a retry does.
+//   - Some of r's machines have finished, and none of the others has responded to its launch in time (see
+//     silentLaunchMillis).
 func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
 	counts := &r.Counts
 	switch {
@@ -121,7 +122,8 @@ func (b overlapBlocker) String() string {
 	return b.runID + " on " + b.machine
 }
 
-// newOverlapSkip returns a skip, without its times, that blocker caused.
+// newOverlapSkip returns the record of a run that is skipped because the run in blocker is still active. The caller
+// must fill in the scheduled times.
 func (s *state) newOverlapSkip(blocker overlapBlocker) saltpeter.Skip {
 	skip := saltpeter.Skip{Reason: saltpeter.SkipOverlap, Detail: blocker.String()}
 	if s.rulesActive(CodeRules5) {
@@ -188,8 +190,8 @@ func (r *run) onlyBusyMachine() (name string) {
 }
 
 // predictMatchedMachines returns the machines that j will probably match, or nil if that can't be predicted. If the job
-// lists its machines by name, it returns those. Otherwise it returns the machines of the job's last run on all
-// machines.
+// lists its machines by name, it returns that list. Otherwise it returns the machines of the newest run that used the
+// job's current definition and was not limited to named machines.
 func (s *state) predictMatchedMachines(j *job, def *saltpeter.Job) (names []string) {
 	isLiteralGlob := def.TargetType == "glob" && !slices.ContainsFunc(def.Targets, saltpeter.IsPattern)
 	if def.TargetType == "list" || isLiteralGlob {
@@ -210,8 +212,8 @@ func (s *state) predictMatchedMachines(j *job, def *saltpeter.Job) (names []stri
 	return names
 }
 
-// countFailuresForStop returns how many machines of r count as failed for stop_after_failures, and how many take part
-// in the run.
+// countFailuresForStop returns the two numbers that are checked against the job's stop_after_failures setting: how many
+// of r's machines count as failed, and how many machines take part in r.
 func (r *run) countFailuresForStop(def *saltpeter.Job) (failed, total int) {
 	counts := &r.Counts
 	failed = counts.Counted() - int(counts[saltpeter.OK]) - r.DownAtStart

@@ -105,10 +105,11 @@ func (r *run) hasOutputToPack() bool {
 	return r.numTargets() > 1 && r.storedBytes > 0 && r.PackedBytes == 0 && !r.OutputDropped
 }
 
-// RunsToPack returns the runs whose output can be compacted into one pack, now or later, oldest first.
+// RunsToPack returns the runs whose output can be compacted into one pack, oldest first. It includes runs that are
+// still active, because their output may be packed later.
 //
 // It scans at most limit runs, backward from beforeNum (exclusive) to minNum (inclusive). A beforeNum of 0 starts at
-// the newest run. The next result is the beforeNum that continues the scan, or 0 if the scan is complete.
+// the newest run. To continue the scan, pass the returned next as beforeNum. If next is 0, the scan is complete.
 func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, next uint64) {
 	v.s.runs.scanBackward(beforeNum-1, func(*runBlock) bool { return true }, func(encodedRunRef) bool { return true },
 		func(r *run) bool {

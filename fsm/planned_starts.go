@@ -189,8 +189,9 @@ func (c *StartPlanned) apply(a *applier) any {
 	return Done{}
 }
 
-// checkPlannedStartCanRun returns why the due start p of job j must be skipped. The result's Reason is 0 if it can run.
-// Like any manual start, it ignores a pause.
+// checkPlannedStartCanRun checks whether the planned start p of job j, which is now due, can run. If it can't, the
+// returned Skip says why. If it can, the Skip's Reason is 0. As with any manual start, pausing the job does not prevent
+// it.
 func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) saltpeter.Skip {
 	jobChanged := func(format string, args ...any) saltpeter.Skip {
 		return saltpeter.Skip{Reason: saltpeter.SkipChanged, Detail: fmt.Sprintf(format, args...)}
@@ -230,7 +231,7 @@ func (a *applier) runPlannedStart(j *job, p *plannedStart) {
 	r.PlannedFor = p.Request.At
 	r.PlannedMillis = p.PlannedMillis
 	a.s.planned.remove(p.ID)
-	a.s.restartKeyLifetime(p, a.env.Millis)
+	a.s.resetIdempotencyKeyExpiry(p, a.env.Millis)
 	a.registerNewRun(j, r)
 }
 
@@ -250,7 +251,7 @@ func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) saltpe
 	ended.Text = sanitizeEventText(reason)
 	ended.EndedMillis = a.env.Millis
 	a.s.planned.put(&ended)
-	a.s.restartKeyLifetime(p, a.env.Millis)
+	a.s.resetIdempotencyKeyExpiry(p, a.env.Millis)
 	return saltpeter.Event{
 		Type: saltpeter.EventStartDropped, Job: p.Request.Job, Group: a.s.currentGroupOf(p), Run: p.ID, Actor: p.Actor,
 		Since: p.dueMillis(), State: state, Text: reason,
@@ -263,7 +264,8 @@ func (a *applier) dropPlannedStartAndNotify(p *plannedStart, state, reason strin
 }
 
 // notifyIfPlannedRunSkippedMachines notifies the job's channels if the finished run r comes from a planned start, and
-// skipped some or all of its machines. Nobody is watching such a run, and no later run makes up for it.
+// skipped some or all of its machines. The skip would otherwise go unnoticed: the run starts unattended, and no later
+// run makes up for it.
 func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
 	if r.PlannedMillis == 0 || r.KilledBy != "" {
 		return
@@ -283,8 +285,9 @@ func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
 	}, def.Notify)
 }
 
-// describeSkippedMachines counts the machines that r skipped because they were busy or under maintenance, or because
-// the user named them and the job doesn't match them. It returns "" if there are none.
+// describeSkippedMachines returns a text for users about the machines that r skipped, or "" if there are none. The text
+// gives their number and one example. It covers machines that were busy or under maintenance, and machines that the
+// user named but the job doesn't match.
 func (r *run) describeSkippedMachines() string {
 	var first string
 	count := 0
@@ -312,7 +315,8 @@ func (r *run) describeSkippedMachines() string {
 		count, r.numTargets(), first, r.ID)
 }
 
-// emitStartDropped emits the event for the job's current channels, or for the given ones if the job was removed.
+// emitStartDropped emits an event about a planned start that did not run, on some or all of its machines. The event
+// goes to the job's current notification channels. If the job was removed, it goes to channelsIfRemoved instead.
 func (a *applier) emitStartDropped(event saltpeter.Event, channelsIfRemoved []string) {
 	event.Channels = channelsIfRemoved
 	if j, ok := a.s.jobs.Get(event.Job); ok && j.Active {
@@ -333,8 +337,8 @@ func (s *state) currentGroupOf(p *plannedStart) string {
 	return p.Group
 }
 
-// restartKeyLifetime makes the idempotency key of p expire a day after millis.
-func (s *state) restartKeyLifetime(p *plannedStart, millis int64) {
+// resetIdempotencyKeyExpiry makes the idempotency key of the planned start p expire one day after millis.
+func (s *state) resetIdempotencyKeyExpiry(p *plannedStart, millis int64) {
 	record, ok := s.startKeys.Get(p.Request.Key)
 	if !ok || record.RunID != p.ID {
 		return // a restore has replaced the keys
@@ -372,7 +376,8 @@ func (c *CancelPlannedStart) apply(a *applier) any {
 	return Done{}
 }
 
-// cancelStartsPlannedByToken cancels the pending starts that were planned under the name of a revoked token.
+// cancelStartsPlannedByToken cancels the pending starts that were planned by the API token with the given name. It is
+// called when that token is revoked.
 func (a *applier) cancelStartsPlannedByToken(name string) {
 	for _, p := range a.s.planned.allPending() {
 		if p.Actor == name {
@@ -381,8 +386,10 @@ func (a *applier) cancelStartsPlannedByToken(name string) {
 	}
 }
 
-// cancelPlannedStartsAfterRestore cancels all pending starts, because the lost part of the log may have started or
-// canceled them. Users are notified only about future starts, since the others have probably run.
+// cancelPlannedStartsAfterRestore cancels all pending planned starts after a restore or recovery. The log entries that
+// were lost may already have run or canceled them.
+//
+// Users are notified only about starts that are not due yet, because the others have probably run.
 func (a *applier) cancelPlannedStartsAfterRestore() {
 	const reason = "the cluster was restored or recovered"
 	for _, p := range a.s.planned.allPending() {
@@ -394,12 +401,12 @@ func (a *applier) cancelPlannedStartsAfterRestore() {
 	}
 }
 
-// carryOverPlannedStarts adds the planned starts of the old state to the restored state s, so that the pending ones are
-// canceled with a notification instead of vanishing.
+// carryOverPlannedStarts copies the planned starts from old, the state that a restore replaces, into the restored state
+// s. The pending ones can then be canceled with a notification, instead of vanishing silently.
 func (s *state) carryOverPlannedStarts(old *state) {
 	for _, p := range slices.All(old.planned.byID.Values()) {
 		if replaced, ok := s.planned.byID.Get(p.ID); ok {
-			s.restartKeyLifetime(replaced, p.PlannedMillis)
+			s.resetIdempotencyKeyExpiry(replaced, p.PlannedMillis)
 		}
 		s.planned.put(p)
 	}

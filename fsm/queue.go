@@ -161,8 +161,9 @@ func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 	}
 }
 
-// startDeadline returns the latest time, in Unix milliseconds, at which r's machines may start, or 0 if the job has no
-// start_within. It counts from the scheduled time, even for a retry.
+// startDeadline returns the latest time, in Unix milliseconds, at which r's machines may start. It returns 0 if the job
+// has no start_within setting. The start_within period begins at the scheduled time, which for a retry is that of the
+// first attempt.
 func (s *state) startDeadline(r *run) int64 {
 	within := s.definitionForStartDeadline(r).StartWithin
 	if within <= 0 {

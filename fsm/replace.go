@@ -16,9 +16,9 @@ func (s *state) replacesEarlierRuns(r *run) bool {
 	return s.definitionByDigest(r.Digest).job.Queue == saltpeter.QueueReplace && r.retryNumber() == 0
 }
 
-// replacesOnlyOnSharedMachines reports whether r kills its job's earlier commands only on the machines that r needs,
-// instead of killing whole runs. This applies to jobs set to "overlap: replace", once the cluster has upgraded to
-// Rules5.
+// replacesOnlyOnSharedMachines reports whether r replaces earlier runs of its job machine by machine. It then kills
+// their commands only on the machines that it needs, instead of killing the whole runs. This applies to jobs set to
+// "overlap: replace", once the cluster has upgraded to Rules5.
 func (s *state) replacesOnlyOnSharedMachines(r *run) bool {
 	return s.rulesActive(CodeRules5) && s.replacesEarlierRuns(r)
 }
@@ -47,8 +47,10 @@ func (a *applier) killReplacedRunsAtCreation(r *run) {
 	}
 }
 
-// killCommandsBeingReplaced kills the job's earlier commands on the machines that r has matched. It reports whether r
-// can use those machines as its targets now. The machine list in r.draft must be complete.
+// killCommandsBeingReplaced makes way for the new run r of a job set to "overlap: replace". It kills the commands of
+// the job's earlier runs on the machines that r has matched. The list of those machines, r.draft, must be complete.
+//
+// It reports whether r can use those machines as its targets now. If not, r has to wait or has been ended.
 func (a *applier) killCommandsBeingReplaced(r *run) bool {
 	draft, digest := r.draft, r.Digest
 	r.ReplaceAttempt = draft.Attempt

@@ -37,8 +37,9 @@ func (u resourceUsage) clone() resourceUsage { return resourceUsage{u.inUse.Copy
 
 // resourceQueueEntry is a run's place in the queue for a resource.
 //
-// Per-machine queues serve the oldest run first. Fleet-wide queues serve the run that holds the fewest slots first, and
-// break ties by the turn field. Their entries have an empty machine field.
+// A per-machine queue serves the oldest run first. A fleet-wide queue, whose entries have an empty machine field,
+// serves the run that holds the fewest slots first. If two runs hold equally many, the one with the lower value in the
+// turn field goes first (see resourceQueueTieBreaker).
 type resourceQueueEntry struct {
 	resource, machine string
 	rank              int
@@ -83,8 +84,9 @@ func (s *state) resourcesOf(r *run) []string {
 	return uses
 }
 
-// applyResourceChange recomputes the resource usage after the settings have changed. The new settings may have added a
-// limit for all jobs, or a per-machine limit.
+// applyResourceChange recomputes the resource usage after the settings have changed, and makes the leader check all
+// waiting runs again. This is needed because the new settings may have added a limit, either for all jobs or per
+// machine.
 func (a *applier) applyResourceChange(old *saltpeter.Settings) {
 	if len(old.Resources)+len(a.s.revision.Settings.Resources) == 0 {
 		return
@@ -211,9 +213,11 @@ func (a *applier) updateResourceUsage(r *run, t *target, oldState saltpeter.Targ
 
 // canLaunchNextBatch reports whether r's next batch may be launched. Normally the previous batch must have ended.
 //
-// Batches may overlap if machines wait only for resources or start delays (splay), and not because of batch_size. It is
-// then enough that no target is still in state Launched. In the case of resources, the job must use the wrapper,
-// because the leader otherwise tracks only one launch at a time.
+// It is enough that no target is still in state Launched if the next machines are not held back by batch_size, but by
+// one of these:
+//
+//   - their start delay (splay)
+//   - a lack of resource slots, if the job uses the wrapper (without it, the leader tracks only one launch at a time)
 func (s *state) canLaunchNextBatch(r *run) bool {
 	counts := &r.Counts
 	job := s.definitionByDigest(r.Digest).job
@@ -260,8 +264,9 @@ func (s *state) updateFleetResourceQueues(r *run) {
 	r.queueRank, r.queueTurn = rank, turn
 }
 
-// resourceQueueTieBreaker returns the value that orders r among queued runs that hold equally many slots. It is the
-// time of r's last launch, or else of r's creation, so such runs take turns.
+// resourceQueueTieBreaker returns the value that decides r's place in a resource queue, among runs that hold equally
+// many slots. The lowest value goes first. The value is the time of r's last launch, so these runs take turns. For a
+// run without a launch, it is the time of creation.
 //
 // Until the cluster has upgraded to Rules5, it returns 0, so the oldest run always wins.
 func (s *state) resourceQueueTieBreaker(r *run) saltpeter.LaunchID {
@@ -274,8 +279,8 @@ func (s *state) resourceQueueTieBreaker(r *run) saltpeter.LaunchID {
 	return saltpeter.LaunchID(r.ClaimedMillis * 1000)
 }
 
-// queueForResources adds r to the queues of its resources, starting with the target at index from. It also records that
-// the resource usage has changed.
+// queueForResources adds r to the queues of its resources, and records that the resource usage has changed. The
+// argument named from is the index of the first target to consider.
 func (a *applier) queueForResources(r *run, from uint32) {
 	a.s.queueForResources(r, from)
 	a.usageChanged = a.usageChanged || len(a.s.resourcesOf(r)) > 0
@@ -321,12 +326,13 @@ func (s *state) eachRunQueuedForResource(resource, machine string, yield func(nu
 // empty machine name means a fleet-wide slot. Without reservations, a run that needs two busy resources might never get
 // both.
 //
-// Once the cluster has upgraded to Rules5, there are two exceptions for runs that use both per-machine and fleet-wide
-// resources:
+// Normally it returns true. Once the cluster has upgraded to Rules5, there are two exceptions for runs that use both
+// per-machine and fleet-wide resources:
 //
-//   - A per-machine slot is reserved only on the run's next machine, because its other machines may wait for hours.
-//   - No fleet-wide slot is reserved while that machine is blocked. Two runs could otherwise deadlock, because the two
-//     kinds of queue are ordered differently.
+//   - A per-machine slot is reserved only on the machine that the run launches next, because its other machines may
+//     wait for hours.
+//   - No fleet-wide slot is reserved while that next machine can't get its per-machine slots. Two runs could otherwise
+//     deadlock, because the two kinds of queue are ordered differently.
 func (s *state) reservesResourceSlot(runNum uint64, machine string) bool {
 	if !s.rulesActive(CodeRules5) {
 		return true

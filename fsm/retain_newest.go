@@ -10,12 +10,13 @@ import (
 // enforceOutputLimit deletes output until it fits in the output_total limit, and reports whether work remains for
 // another Retain command. It is used once the cluster has upgraded to Rules5.
 //
-// It deletes the output of these runs, in order:
+// Each job's newest success and newest failure lose their output last, unless it is larger than the whole limit. The
+// steps are:
 //
-//   - older runs of jobs that exceed their fair share, and runs larger than the whole limit
-//   - older runs of jobs that exceed their share of the space left after the newest runs
-//   - each job's newest success
-//   - each job's newest failure
+//   - Divide the limit fairly among the jobs. Delete the oldest output of the jobs that exceed their share.
+//   - Do the same again, but divide only the space that is left after those newest runs.
+//   - Delete the output of each job's newest success.
+//   - Delete the output of each job's newest failure.
 func (rt *retentionPass) enforceOutputLimit() (more bool) {
 	if !rt.exceedsOutputLimit() {
 		return false
@@ -66,8 +67,9 @@ func (rt *retentionPass) enforceOutputLimit() (more bool) {
 	return false
 }
 
-// protectedOutputBytes returns how many bytes of j's output must not be deleted. The output of active runs always
-// counts. The job's newest success, newest failure and status run count if isProtected returns true for them.
+// protectedOutputBytes returns how many bytes of j's output must not be deleted. The output of active runs is always
+// protected. Three more runs are protected if isProtected returns true for them: the job's newest success, its newest
+// failure, and the run shown as its status.
 func (s *state) protectedOutputBytes(j *job, isProtected func(*run) bool) (bytes uint64) {
 	s.eachActiveRun(j.Name, func(r *run) bool {
 		bytes += r.outputSize()

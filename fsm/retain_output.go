@@ -36,12 +36,14 @@ func (s *state) markOutputMissing(r *run) (bytes uint64) {
 	return bytes
 }
 
-// trimOutputToFairShares deletes output until the total is within the limit, and keeps the runs themselves. Only jobs
-// above their fair share of the limit lose output, largest first. It reports whether work remains for another Retain
-// command.
+// trimOutputToFairShares deletes output until the total is within the limit. It does not delete the runs themselves.
+// Only jobs above their fair share of the limit lose output, starting with the job that has the most. It reports
+// whether work remains for another Retain command.
 //
-// exemptBytes returns how much of a job's output does not count against its share. Each function in keepFuncs makes one
-// pass over a job's runs, and returns true for the runs to spare in that pass.
+// exemptBytes returns how much of a job's output does not count against its share.
+//
+// A job's runs are visited once for each function in keepFuncs. In each pass, a run keeps its output if that function
+// returns true.
 func (rt *retentionPass) trimOutputToFairShares(
 	exemptBytes func(*job) uint64, keepFuncs ...func(*run) bool,
 ) (more bool) {

@@ -129,8 +129,9 @@ func (s *state) supersedingRun(j *job, r *run) *run {
 	return nil
 }
 
-// hasRetryableTargets reports whether the finished run r has targets that could be retried (anyRetryable). The second
-// result, anyOpen, is true if r is still responsible for one of them: no newer run has fixed it or taken it over.
+// hasRetryableTargets checks the targets of the finished run r for a retry. anyRetryable is true if at least one target
+// could be retried. anyOpen is true if such a target also still needs the retry, because no newer run has fixed its
+// failure or taken it over.
 func (s *state) hasRetryableTargets(r *run, retryLost bool) (anyRetryable, anyOpen bool) {
 	for i := uint32(0); i < r.numTargets() && !anyOpen; i++ {
 		t := r.targetAt(i)
@@ -173,8 +174,11 @@ func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []st
 	return machines, others
 }
 
-// machinesToRetryAfterFailedLaunch returns the machines that r was meant for. If the job catches up, it omits those
-// that a newer run has handled since, because a catch-up run may have started there.
+// machinesToRetryAfterFailedLaunch returns the machines on which to retry r after r could not be launched at all. They
+// are the machines that r was created with.
+//
+// If the job sets catch_up, a catch-up run may have started on some of them since. Machines that a newer run has
+// handled are therefore left out.
 func (s *state) machinesToRetryAfterFailedLaunch(r *run) []string {
 	if len(r.Machines) == 0 || s.definitionByDigest(r.Digest).job.CatchUp == 0 {
 		return r.requestedMachines()
@@ -188,7 +192,8 @@ func (s *state) machinesToRetryAfterFailedLaunch(r *run) []string {
 // retryPostponementMillis is how long a retry waits before it checks again whether a catch-up run has ended.
 const retryPostponementMillis = 30_000
 
-// postponeRetry delays the retry of r, because a catch-up run decides first whether one of its machines still fails.
+// postponeRetry moves the scheduled retry of r to retryPostponementMillis from now. It is used while a catch-up run is
+// in progress on a machine where r failed. The result of that run decides whether the machine still needs the retry.
 func (a *applier) postponeRetry(r *run) {
 	a.s.untrackRetry(r)
 	attempt := *r.Attempt
@@ -274,7 +279,8 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 	}
 }
 
-// cancelRetry cancels the scheduled retry of r and records the reason. The outcome of r then counts for its job.
+// cancelRetry cancels the scheduled retry of r and records the reason. That makes r the last attempt, so the job's
+// health and alert are updated from r's outcome.
 func (a *applier) cancelRetry(r *run, reason string) {
 	a.s.untrackRetry(r)
 	attempt := *r.Attempt
@@ -332,8 +338,9 @@ func (a *applier) cancelSupersededRetries(j *job, newer *run) {
 	}
 }
 
-// endSupersededRetries stops older retries from starting on the given machines, because a newer run of the whole job
-// has matched them. Otherwise the retries would run there instead, with outdated parameters.
+// endSupersededRetries cancels older retries on the given machines, where they have not started yet. A newer run of the
+// whole job has matched those machines, and should run there. Otherwise the retries would run instead of it, with
+// outdated parameters.
 //
 // It does nothing until the cluster has upgraded to Rules5.
 func (a *applier) endSupersededRetries(newer *run, machines []string) {

@@ -24,9 +24,11 @@ type Rules3 struct{}
 //   - The default history limits rise (see state.updateHistoryLimits).
 type Rules4 struct{}
 
-// Rules5 is the command that activates the state machine's fifth set of behavior changes. These fix how job keys such
-// as "uses", "after" and "parameters" work in combination, record end reasons, and reword some stored
-// messages.
+// Rules5 is the command that activates the state machine's fifth set of behavior changes:
+//
+//   - Combinations of job keys such as "uses", "after" and "parameters" are fixed.
+//   - Runs and targets record the reason why they ended.
+//   - Some stored messages are reworded.
 type Rules5 struct{}
 
 // AllRules returns the commands that activate each set of behavior changes, from Rules1 to the newest.
@@ -35,8 +37,9 @@ func AllRules() []Command { return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &R
 // NewestRules returns the command that activates the newest rules.
 func NewestRules() Command { return &Rules5{} }
 
-// RulesCommandForFeature returns the upgrade command (such as Rules3) that activates a feature. The code comes from the
-// feature's `since` struct tag. The result is the oldest upgrade command with an equal or higher code.
+// RulesCommandForFeature returns the upgrade command (such as Rules3) that the cluster must apply before it can use a
+// feature. The argument is the command code in the feature's `since` struct tag. The result is the oldest upgrade
+// command whose own code is at least that high.
 func RulesCommandForFeature(code Code) Command {
 	for _, rules := range AllRules() {
 		if rules.Code() >= code {

@@ -60,7 +60,8 @@ type targetPage struct {
 	targets []target
 }
 
-// target is the state of one machine in one run. It takes 104 bytes of memory until its run is compacted.
+// target is the state of one machine in one run. It takes 104 bytes of memory, until its run is packed into the compact
+// encoding.
 type target struct {
 	machine unique.Handle[string]
 	host    unique.Handle[hostInfo]

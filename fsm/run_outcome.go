@@ -39,8 +39,8 @@ func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
 	return outcome
 }
 
-// outcomeIgnoringUnreachable returns the outcome of a catch-up run in which some machines were unreachable again. They
-// are no new failure, because the scheduled run has already counted them.
+// outcomeIgnoringUnreachable returns the outcome of a catch-up run in which some machines were unreachable again. Those
+// machines don't count as failures, because the scheduled run has already counted them.
 func outcomeIgnoringUnreachable(job *saltpeter.Job, succeeded, unreachable, counted int) runOutcome {
 	if unreachable == counted {
 		return runOutcome{state: saltpeter.RunNoTargets, ignored: unreachable}
@@ -56,8 +56,8 @@ func hasThresholds(job *saltpeter.Job) bool { return job.Unreachable != 0 || job
 // outcomeByThresholds returns a run's outcome under the job's "success" and "unreachable" thresholds, given the run's
 // machine counts.
 //
-// If too many machines are unreachable, they all count as ordinary failures. That way, a more tolerant job never gets a
-// worse outcome.
+// Unreachable machines are ignored, up to the "unreachable" threshold. Above it, they all count as ordinary failures,
+// and the "success" threshold still decides. That way, a more tolerant job never gets a worse outcome.
 func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int) runOutcome {
 	if unreachable == counted { // a run that reached no machine never succeeds
 		return runOutcome{state: saltpeter.RunFailed, text: "no machine was reached"}
@@ -89,8 +89,9 @@ func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int
 	return outcome
 }
 
-// evaluateRun computes the outcome of a run whose targets have all ended. It sets r.Ignored and r.Text, and returns the
-// state for the caller to set.
+// evaluateRun computes the outcome of a run whose targets have all ended, and returns the run's final state. The caller
+// must set that state. evaluateRun itself sets r.Ignored, the number of unreachable machines that don't count, and may
+// set the explanation in r.Text.
 func (a *applier) evaluateRun(r *run) saltpeter.RunState {
 	job := a.s.definitionByDigest(r.Digest).job
 	outcome := r.computeOutcome(job)

@@ -49,7 +49,8 @@ var (
 	ErrNewer = errors.New("a newer program is needed")
 )
 
-// Snapshot implements raft.FSM. It copies the state in O(1), and the manifests in O(number of segments).
+// Snapshot implements raft.FSM. It copies the state in O(1). It also copies the lists of segment files (manifests) of
+// the output store and the change feed, in O(number of segments).
 func (st *Store) Snapshot() (raft.FSMSnapshot, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()

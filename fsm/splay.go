@@ -11,8 +11,10 @@ import (
 // holds its resource slots. So if a run uses resources, each machine is launched only after its delay (see Run.Splay).
 // The targets within each batch are sorted by delay, so the targets that are due always form a prefix of the list.
 
-// waitsForSplayBeforeLaunch reports whether the new run r delays each machine's launch by that machine's splay (start
-// delay). If not, the wrapper does the waiting. It always returns false until the cluster has upgraded to Rules5.
+// waitsForSplayBeforeLaunch reports whether each machine of the new run r waits out its splay (start delay) before it
+// is launched. If not, the machine is launched first, and the wrapper does the waiting.
+//
+// It returns true for jobs that have a splay and use resources, once the cluster has upgraded to Rules5.
 func (s *state) waitsForSplayBeforeLaunch(r *run) bool {
 	return s.rulesActive(CodeRules5) && s.definitionByDigest(r.Digest).job.Splay > 0 && len(s.resourcesOf(r)) > 0
 }

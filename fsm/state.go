@@ -168,8 +168,8 @@ type tickRunPair struct {
 	run  uint64
 }
 
-// timeKey is an index key that sorts by time, then by ID. Insertion order does not matter, so an entry with a wrong,
-// future time sorts last.
+// timeKey is an index key that sorts by time, then by ID. Entries need not be inserted in order of time. An entry that
+// was wrongly dated in the future simply sorts last.
 type timeKey[T cmp.Ordered] struct {
 	millis int64
 	id     T

@@ -205,9 +205,9 @@ func (st *Store) AppliedIndex() uint64 {
 	return st.state.Index
 }
 
-// Worked returns a counter that increases while a slow command is being applied. Callers use it to tell a slow command
-// from a hung disk. For example, restoring a million runs can take longer than the disk timeout (see
-// BenchmarkRestoreMillionTargets).
+// Worked returns a progress counter, which keeps increasing while a slow command is being applied. Callers watch it to
+// distinguish a slow command from a hung disk. For example, restoring a million runs can take longer than the disk
+// timeout (see BenchmarkRestoreMillionTargets).
 func (st *Store) Worked() uint64 { return st.progress.Load() }
 
 // SnapshotSize returns the size in bytes of the last snapshot that was written or read, or 0 if there was none.
@@ -227,7 +227,8 @@ func (st *Store) Feed() *outlog.Feed {
 	return st.feed
 }
 
-// storeEffects implements sideEffects for a Store. Any error halts the Store.
+// storeEffects is a Store in its role as sideEffects: it performs a command's writes to the output store and the change
+// feed. Any error halts the Store.
 type storeEffects Store
 
 func (e *storeEffects) haltOnError(err error) {

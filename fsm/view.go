@@ -214,7 +214,8 @@ func (v *View) NextLossRound() uint64 { return v.s.LastLossRound + 1 }
 // support it.
 func (v *View) HighestUsedCode() Code { return max(v.s.HighestCode, BaseCode) }
 
-// DroppedEarly returns how many runs were deleted early because a hard limit on the totals was exceeded.
+// DroppedEarly returns how many runs were deleted before they expired, because the history exceeded a cluster-wide
+// limit such as history_targets.
 func (v *View) DroppedEarly() uint64 { return v.s.DroppedEarly }
 
 // Target returns the target that ref identifies.
@@ -261,7 +262,8 @@ func (v *View) TargetsOf(num uint64, firstIndex uint32, yield func(saltpeter.Tar
 	}
 }
 
-// LaunchedOn returns the targets that the given launch started on machine. There is at most one.
+// LaunchedOn returns the target that the given launch started on machine, as a slice with one element. It returns nil
+// if there is no such target.
 func (v *View) LaunchedOn(id saltpeter.LaunchID, machine string) []saltpeter.Target {
 	r := v.s.runs.findByLaunch(id)
 	if r == nil {
@@ -319,7 +321,8 @@ func (v *View) Token(hash saltpeter.Digest) (saltpeter.Token, bool) {
 // Tokens returns all tokens, including recently revoked ones, in no particular order.
 func (v *View) Tokens() []saltpeter.Token { return v.s.tokens.Values() }
 
-// LaunchKey returns the ID of the key that a past or future launch uses, or "" if no key was set for it.
+// LaunchKey returns the ID of the cluster key that the given launch uses, or "" if no key was set for it. The launch
+// may be a past or a future one.
 func (v *View) LaunchKey(id saltpeter.LaunchID) string {
 	if i := v.s.launchKeyIndex(id); i >= 0 {
 		return v.s.LaunchKeys[i].Key
@@ -330,8 +333,8 @@ func (v *View) LaunchKey(id saltpeter.LaunchID) string {
 // KeysInUse returns the runs that may still be running at nowMillis, grouped by the ID of the cluster key that launched
 // them. The runs are in no particular order.
 //
-// A lost machine counts as possibly running for a week. Runs launched before any key was set are listed under the empty
-// ID.
+// If a run has lost contact with a machine, the run counts as possibly running for a week. Runs launched before any key
+// was set are listed under the empty ID.
 func (v *View) KeysInUse(nowMillis int64) map[string][]*saltpeter.Run {
 	out := make(map[string][]*saltpeter.Run)
 	v.s.eachRunExpectingReports(nowMillis, func(r *run) {

@@ -89,15 +89,17 @@ func (v *View) WaitsFor(num uint64) string {
 	return strings.Join(parts, ", ")
 }
 
-// isBlockedByResource reports whether the given resource has no free slot for the next machine of the waiting run r.
+// isBlockedByResource reports whether the waiting run r can't get a slot of the given resource for its next machine.
+// That is the case if no slot is free, or if all free slots are reserved for runs ahead of r.
 func (s *state) isBlockedByResource(r *run, resource string) bool {
 	machine := s.resourceQueueMachineKey(r, resource)
 	free := s.freeResourceSlots(resource, machine)
 	return free <= s.countReservationsAhead(r, resource, machine, free)
 }
 
-// resourceQueueMachineKey returns the machine name that identifies r's queue for a resource. For a per-machine
-// resource, that is the next machine that r will launch on. For a fleet-wide resource, it is "".
+// resourceQueueMachineKey returns the name of the machine in whose queue r waits for a resource. A per-machine resource
+// has one queue for each machine, and r waits in that of the next machine it will launch on. A fleet-wide resource has
+// a single queue, so the result is "".
 func (s *state) resourceQueueMachineKey(r *run, resource string) string {
 	if !s.revision.Settings.Resources[resource].Each {
 		return ""

@@ -4,8 +4,11 @@ package fsm
 // number.
 const RestoredKey = restoredKeyBit
 
-// RestoredOutputs calls yield with the output key and the number of each run whose output came from a backup. It has to
-// read every run that has output. New such runs appear only when [View.Epoch] changes.
+// RestoredOutputs calls yield for each run whose output was restored from a backup. It passes the output's key in the
+// output store, and the run's number.
+//
+// It is expensive, because it reads every run that has output. Further restored runs appear only when [View.Epoch]
+// changes.
 func (v *View) RestoredOutputs(yield func(key, num uint64) bool) {
 	hasOutput := func(ref encodedRunRef) bool { return ref.flags&rowHasOutput != 0 }
 	v.s.runs.scanBackward(1<<64-1, func(*runBlock) bool { return true }, hasOutput, func(r *run) bool {

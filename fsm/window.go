@@ -14,8 +14,10 @@ const endedWindowTTLMillis = 25 * 3600 * 1000
 // maxStoredWindows is how many maintenance windows are stored before ended ones are deleted early, oldest first.
 const maxStoredWindows = 10_000
 
-// windowSet holds the maintenance windows and pauses. Its slices are only appended to or replaced, so views can share
-// them. The index keeps unrelated windows from slowing down claims and job listings.
+// windowSet holds the maintenance windows and pauses. It indexes them by scope and name, so that starting or listing a
+// job does not have to scan unrelated windows.
+//
+// Its slices are only appended to or replaced, never changed in place, so that views of the state can share them.
 type windowSet struct {
 	list    []*saltpeter.Window // in the order in which they were set
 	byScope *btree.BTreeG[windowsOfScope]
@@ -100,17 +102,17 @@ func isActiveOrPlanned(w *saltpeter.Window, nowMillis int64) bool {
 
 // isWindowActive reports whether the maintenance window w is in effect at unixMillis.
 //
-// A window that starts immediately takes effect when it is committed, regardless of its timestamp. So does a
-// cancellation. It therefore does not matter if the current leader's clock is behind.
+// The start time is compared only for a window that was planned for later. Any other window takes effect as soon as it
+// is committed, and so does a cancellation. This keeps the result correct even if the current leader's clock is behind.
 func isWindowActive(w *saltpeter.Window, unixMillis int64) bool {
 	return isActiveOrPlanned(w, unixMillis) && (!w.Planned || unixMillis >= w.FromMillis)
 }
 
-// windowBlocksScheduledRun reports whether the maintenance window w prevents the run scheduled at tick. It does if w is
-// active at nowMillis, was active at tick, or was canceled after tick.
+// windowBlocksScheduledRun reports whether the maintenance window w prevents the run scheduled at tick, which is in
+// Unix seconds. It does if w is active at nowMillis, was active at tick, or was canceled after tick.
 //
-// The last condition keeps jobs from catching up on earlier runs when a window is canceled. Those runs are recorded as
-// skipped.
+// Because of the last condition, canceling a window does not start the runs that were due earlier. They are recorded as
+// skipped instead.
 func windowBlocksScheduledRun(w *saltpeter.Window, tick, nowMillis int64) bool {
 	hadStarted := !w.Planned || w.OffMillis > w.FromMillis
 	canceled := w.OffMillis != 0 && w.OffMillis <= nowMillis && hadStarted
@@ -220,11 +222,13 @@ func (s *state) cancelWindows(template saltpeter.Window, nowMillis int64) (chang
 // commands of one leader that are committed out of order.
 const maxClockSkewMillis = 2000
 
-// clampFutureWindowCancellations sets the cancellation time of a maintenance window to now, if a wrong clock put that
-// time in the future. Otherwise a window that users can no longer see would keep causing skipped runs.
+// clampFutureWindowCancellations repairs the cancellation times of maintenance windows that a wrong clock put in the
+// future, by setting them to now. Otherwise a canceled window, which users can no longer see, would keep causing
+// skipped runs. A time at most maxClockSkewMillis ahead is left alone, because the cancellation may really have come
+// after the run's scheduled time.
 //
-// It is called when a scheduled run is claimed, because a majority of nodes has then agreed with the clock. A
-// cancellation up to maxClockSkewMillis ahead is left alone, because it may really be later than the scheduled time.
+// It is called when a scheduled run is claimed. The clock can be trusted then, because a majority of nodes has agreed
+// with it.
 func (s *state) clampFutureWindowCancellations(now int64) {
 	if s.windows.lastOffMillis <= now+maxClockSkewMillis {
 		return
@@ -238,7 +242,8 @@ func (s *state) clampFutureWindowCancellations(now int64) {
 	s.windows = newWindowSet(list)
 }
 
-// pruneWindows deletes the windows that ended long ago, and more ended windows if there are too many.
+// pruneWindows deletes the windows that ended long ago. If more than maxStoredWindows remain, it also deletes recently
+// ended ones to get down to that limit.
 func (s *state) pruneWindows(millis int64) {
 	expired := func(w *saltpeter.Window) bool { return w.End() != 0 && w.End() < millis-endedWindowTTLMillis }
 	list := slices.DeleteFunc(slices.Clone(s.windows.list), expired)

@@ -67,9 +67,12 @@ func (s *legacyAPIService) buildConfig(view summary.View) configResponse {
 	return config
 }
 
-// jobInLegacyFormat returns a job's definition as it is written, plus the defaults that the Python Saltpeter filled in.
+// jobInLegacyFormat returns a job's definition as the user wrote it, plus the defaults that the Python Saltpeter filled
+// in. It masks the heartbeat URL and the values of environment variables.
+//
 // The command and group are always strings, because any other type leaves the old UI's job list empty. The seven
-// schedule fields are always present, because the old UI shows them however the schedule was written.
+// schedule fields are always present, because the old UI shows them even if the user wrote the schedule in another
+// form.
 func jobInLegacyFormat(j *saltpeter.Job) map[string]any {
 	out := map[string]any{}
 	if json.Unmarshal(j.Written, &out) != nil || out == nil {

@@ -39,7 +39,8 @@ type browserConn struct {
 	statusStale      bool // the cached status is older than the state
 }
 
-// browserRequest is a message from the browser. Missing keys are left empty, and unreadable ones are ignored.
+// browserRequest is a JSON message from the browser. A field stays empty if its key is missing. If any value has the
+// wrong type, only Subscribe and Unsubscribe are filled in.
 type browserRequest struct {
 	Subscribe   json.RawMessage `json:"subscribe"`
 	Unsubscribe json.RawMessage `json:"unsubscribe"`
@@ -144,8 +145,8 @@ func (c *browserConn) serve(ctx context.Context) error {
 
 var errConnectionDone = errors.New("the connection is closing")
 
-// waitForWork waits for minUpdateInterval, and then until there is something to send. If a request from the browser
-// arrives first, it handles that request and returns.
+// waitForWork blocks until there is something to send to the browser, but for at least minUpdateInterval. A request
+// from the browser ends the wait at any time: waitForWork then handles the request and returns.
 func (c *browserConn) waitForWork(ctx context.Context, changed <-chan struct{}) error {
 	pause := time.After(minUpdateInterval)
 	keepAlive := time.After(keepAliveInterval)
@@ -241,8 +242,8 @@ func (c *browserConn) configVersionNumber(view summary.View) float64 {
 	return serial
 }
 
-// sendStatus sends a status message, which lists the active runs. A non-nil "first" argument is put at the top of the
-// list, even if that run is no longer active.
+// sendStatus sends the browser a status message, which lists the active runs. If the argument "first" is not nil, that
+// run is put at the top of the list, even if it is no longer active.
 func (c *browserConn) sendStatus(ctx context.Context, status *statusSnapshot, first *orderedObjectEntry) error {
 	running := status.running
 	if first != nil {

@@ -29,8 +29,8 @@ type jobState struct {
 	Results map[string]machineResult `json:"results"`
 }
 
-// machineResult is the result of one machine. While the machine is running, Code and Ended are empty strings, because
-// the old UI shows null as a failure.
+// machineResult is one machine's result in the old UI's format. While the command is still running, Code and Ended are
+// empty strings instead of null, because the old UI shows null as a failure.
 type machineResult struct {
 	Started   string `json:"starttime"`
 	Ended     string `json:"endtime"`

@@ -20,12 +20,13 @@ const (
 
 // jobOutputSubscription streams the output and details of a job's newest run to one browser.
 //
-// Every run, even a finished one, is sent in this order: a status message listing all its machines, the output from the
-// beginning, and the details. The subscription's first run is preceded by a status with no machines, because the UI may
-// already know that run.
-//
-// The old UI requires this order. It clears a machine's output only when the machine newly appears in a status, and it
-// ignores chunks that overlap the output it already has.
+// The old UI clears a machine's output only when the machine newly appears in a status message, and it ignores chunks
+// that overlap the output it already has. So every run, even a finished one, is sent in this order:
+//   - a status message with no machines, because the UI may already show the run (only for the subscription's first
+//     run)
+//   - a status message that lists all the run's machines
+//   - the output, from the beginning
+//   - the job's details
 type jobOutputSubscription struct {
 	*browserConn
 	job         string
@@ -37,7 +38,8 @@ type jobOutputSubscription struct {
 }
 
 // jobDetailsVersion identifies the content of a job details message, so that an unchanged message is not sent again.
-// The values that it points to are replaced, never modified, so comparing with == detects every change.
+// Two versions can be compared with ==, because the values behind the pointer fields are immutable: any change produces
+// a new pointer.
 type jobDetailsVersion struct {
 	run         *saltpeter.Run
 	paused      *saltpeter.Window

@@ -13,8 +13,8 @@ import (
 // maxTimelineEvents limits the events in one timeline response. The newest events are kept.
 const maxTimelineEvents = 5000
 
-// timelineRequest is the period that version 3.1 of the old UI requests. Times are in ISO format, or relative like
-// "now-5m".
+// timelineRequest asks for the timeline events between two times. Version 3.1 of the old UI sends it. Each time is
+// either in ISO format or relative, like "now-5m".
 type timelineRequest struct {
 	Start string `json:"start_date"`
 	End   string `json:"end_date"`

@@ -64,8 +64,8 @@ type API struct {
 	keysListedAt time.Time
 }
 
-// NewAPI returns a client for a salt-api endpoint. The client connects and reads its files on first use. If reading
-// fails, it tries again on the next use.
+// NewAPI returns a client for a salt-api endpoint. The client does not connect or read the CA file until it is first
+// used. If the file can't be read, the client tries again on the next use.
 func NewAPI(opts APIOptions) *API {
 	opts.URL = strings.TrimSuffix(opts.URL, "/")
 	opts.Limit = cmp.Or(opts.Limit, defaultAPITimeout)
@@ -89,10 +89,10 @@ func (a *API) Close() {
 	}
 }
 
-// Publish publishes p under p.ID with salt-api's local_async client.
+// Publish sends the Salt job p to its minions through salt-api's local_async client, with p.ID as the job ID.
 //
-// After an ambiguous response, Publish resolves the target to find the cause. An empty response can mean either that no
-// minion matches or that the master is overloaded. HTTP 500 can mean either an unknown nodegroup or a general failure.
+// Two responses are ambiguous. An empty one means that no minion matches or that the master is overloaded. HTTP 500
+// means an unknown nodegroup or a general failure. In both cases, Publish resolves the target to find the cause.
 func (a *API) Publish(ctx context.Context, p *Publication) ([]string, error) {
 	if err := p.Target.validateForAPI(); err != nil {
 		return nil, err
@@ -160,8 +160,8 @@ const (
 	maxPingPollInterval = 2 * time.Second
 )
 
-// Ping publishes test.ping and polls the master's job cache for replies. The event stream would be faster, but it
-// carries every event on the master.
+// Ping publishes test.ping and polls the master's job cache for replies. It does not use salt-api's event stream. The
+// stream would be faster, but it would deliver every event on the master, not just the replies.
 func (a *API) Ping(ctx context.Context, ping Ping, answered func(minion string)) error {
 	wanted := stringSet(ping.Minions)
 	pending := make(map[string]bool, len(ping.Minions))
@@ -265,14 +265,15 @@ func decodeJobResult(minion string, raw json.RawMessage) Return {
 	return r.decode()
 }
 
-// addRunnerFields makes the fields of a salt-api call invoke the given Salt runner function, and returns the same map.
+// addRunnerFields adds the fields that make a salt-api request call the given Salt runner (a function that runs on the
+// master). It returns the same map.
 func addRunnerFields(function string, fields map[string]any) map[string]any {
 	fields["client"], fields["fun"] = "runner", function
 	return fields
 }
 
-// callWheel calls a Salt wheel function, which runs on the master itself, and decodes its return value into result. If
-// the function fails, Salt returns a string instead of the expected value.
+// callWheel calls a Salt wheel function, which runs on the master itself, and decodes its return value into result.
+// Salt signals a failed function by returning a string instead of the expected value; callWheel then returns an error.
 func (a *API) callWheel(
 	ctx context.Context, fun string, fields map[string]any, timeout time.Duration, result any,
 ) error {

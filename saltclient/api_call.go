@@ -56,7 +56,8 @@ func (a *API) httpClient() (*http.Client, error) {
 	return a.client, nil
 }
 
-// loadCertPool reads the PEM certificates in file. If file is empty, it returns nil, which selects the system's CAs.
+// loadCertPool reads the PEM certificates in the named file. If the name is "", it returns nil, which selects the
+// system's CAs.
 func loadCertPool(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil

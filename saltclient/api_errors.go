@@ -45,7 +45,8 @@ func sessionMayHaveExpired(err error) bool {
 	return ok && !slices.ContainsFunc(denialMessages, func(text string) bool { return strings.Contains(e.text, text) })
 }
 
-// newStatusError returns the error for a failed response. The HTTP status determines the error class.
+// newStatusError returns the error for a salt-api response with a status other than 200. The error wraps ErrDenied for
+// the statuses 400, 401 and 403, ErrUnreachable for other 3xx and 4xx statuses, and unknownOutcomeErr for the rest.
 func newStatusError(resp *http.Response, body []byte, unknownOutcomeErr error) error {
 	status := resp.StatusCode
 	e := &statusError{class: unknownOutcomeErr, status: status, text: errorBodyText(body)}

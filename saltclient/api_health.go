@@ -29,8 +29,8 @@ type masterInfo struct {
 // have been fetched for the first time.
 const masterInfoPendingNote = "version, zmq_filtering and accepted keys are not known yet"
 
-// Health publishes test.ping to a target that matches no minion. The request reaches the master but no minion, so it
-// fails if salt-api is up and its master is down.
+// Health checks the master behind salt-api by publishing test.ping to a target that matches no minion. The publish
+// needs the master, so the check fails if salt-api is up but the master is down.
 func (a *API) Health(ctx context.Context) (Health, error) {
 	start := time.Now()
 	if _, err := a.publish(ctx, &Publication{Target: noMinionTarget, Function: "test.ping"}, ""); err != nil {

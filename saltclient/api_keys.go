@@ -52,7 +52,8 @@ func (a *API) ReadKeys(ctx context.Context, minions []string) (map[string][]byte
 	return keys, nil
 }
 
-// isValidMinionID reports whether id can be a minion ID. The master uses the ID as a file name.
+// isValidMinionID reports whether id can be a minion ID. It must be safe to use as a file name, because the master uses
+// it as one.
 func isValidMinionID(id string) bool {
 	return id != "" && !strings.HasPrefix(id, ".") && !strings.ContainsAny(id, "/\\\x00")
 }

@@ -14,9 +14,9 @@ import (
 
 // Resolve returns the minions that an expression matches according to the master's caches. It contacts no minion.
 //
-// It calls Salt's cache.mine, which returns little data per minion. Because cache.mine returns all minions if none
-// match, Resolve then verifies one returned minion with cache.grains. That also tells an invalid expression from one
-// that matches nothing.
+// It gets the minions from Salt's cache.mine function, because that response is small. However, cache.mine returns all
+// minions when none match. So Resolve uses cache.grains to check that one of the returned minions really matches. This
+// check also distinguishes an invalid expression from one that matches nothing.
 func (a *API) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
 	if err := e.validateForAPI(); err != nil {
 		return MatchResult{}, err
@@ -71,9 +71,11 @@ func (a *API) verifyMatchWithSampleMinion(
 	return MatchResult{}, nil
 }
 
-// matchResultForListTarget splits the minion IDs of a list target into those that the master knows and those that it
-// doesn't. returnedIDs is the result of Salt's cache.mine, which returns all minions if none match. So if it contains
-// an ID that is not listed, all listed IDs count as missing.
+// matchResultForListTarget splits listedIDs, the minion IDs of a list target, into those that the master knows and
+// those that are missing.
+//
+// returnedIDs is what Salt's cache.mine returned for that target. cache.mine returns all minions when none match. So if
+// returnedIDs has an ID that is not in listedIDs, nothing matched, and all of listedIDs are missing.
 func matchResultForListTarget(listedIDs, returnedIDs []string) MatchResult {
 	ids := sortUnique(slices.Clone(listedIDs))
 	if slices.ContainsFunc(returnedIDs, func(id string) bool { _, ok := slices.BinarySearch(ids, id); return !ok }) {

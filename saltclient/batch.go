@@ -55,8 +55,8 @@ type launchBatcher struct {
 	running bool
 }
 
-// publishBatched queues a launch to be published together with the others that are waiting for the same master, and
-// waits for the result. It returns the minions that the master listed as recipients.
+// publishBatched publishes a launch through one master, together with the other launches that are waiting for that
+// master. It blocks until the launch has been published, and returns the minions that the master listed as recipients.
 func (m *Masters) publishBatched(ctx context.Context, c *masterConnection, launch *pendingLaunch) ([]string, error) {
 	batcher := &c.batcher
 	batcher.mu.Lock()
@@ -206,8 +206,8 @@ func multiLaunchCommandTemplate(launches []*pendingLaunch) string {
 	)
 }
 
-// extractLaunchFailure returns the failure of one launch, given a minion's result for a Salt job that combined several
-// launches. It returns nil if the minion started that launch's wrapper.
+// extractLaunchFailure returns the failure of one launch from r, a minion's result for a Salt job that combined several
+// launches. It returns nil if r reports no failure to start that launch's wrapper.
 func (r *Return) extractLaunchFailure(launchID saltpeter.LaunchID) *Return {
 	if r.Refused != "" {
 		return r

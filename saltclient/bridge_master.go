@@ -38,7 +38,8 @@ func (b *Bridge) Resolve(ctx context.Context, e Expression) (MatchResult, error)
 	return matched, err
 }
 
-// validate checks that e has the right number of strings for its type. Salt checks everything else.
+// validate checks the length of e.Text. A list or compound expression needs at least one string, and every other type
+// needs exactly one. All other validation is left to Salt.
 func (e Expression) validate() error {
 	allowsMultiple := e.Type == "list" || e.Type == "compound"
 	if len(e.Text) == 0 || (len(e.Text) > 1 && !allowsMultiple) {
@@ -177,7 +178,8 @@ func (b *Bridge) Key(ctx context.Context, minion string) ([]byte, error) {
 	return []byte(resp.PEM), nil
 }
 
-// Health sends a request to one of the master's workers. Open sockets alone don't prove that the master works.
+// Health checks the master by sending a request to one of its worker processes. A real request is needed, because the
+// master's sockets can be open even if it does not work.
 func (b *Bridge) Health(ctx context.Context) (Health, error) {
 	var resp struct {
 		Salt          string

@@ -218,7 +218,8 @@ func (p *bridgeProcess) writeRequests(stdin io.WriteCloser) {
 	}
 }
 
-// readResponses handles the bridge's output until stdout closes. It calls onReady at the first hello event.
+// readResponses reads and handles the messages from bridge.py until stdout closes. It calls onReady at the first
+// "hello" event, with which bridge.py announces that it is ready.
 func (p *bridgeProcess) readResponses(stdout io.Reader, onReady func()) {
 	lines := bufio.NewScanner(stdout)
 	lines.Buffer(make([]byte, 64<<10), maxBridgeLineBytes)
@@ -251,7 +252,8 @@ func (p *bridgeProcess) readResponses(stdout io.Reader, onReady func()) {
 	}
 }
 
-// handleMessage processes a return event, a bus event or a response to a pending call.
+// handleMessage handles one message from bridge.py. The message is a minion's result, a change in the connection to the
+// master's event bus, or a response (possibly partial) to a pending call.
 func (p *bridgeProcess) handleMessage(line *bridgeMessage) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -313,8 +315,10 @@ func (p *bridgeProcess) supervise(ctx context.Context, stdin io.Closer, hello ch
 }
 
 // checkForHang returns an error if bridge.py seems to hang, meaning that a call still has no response long after its
-// deadline. Two checks must find the call overdue, because this node may have been suspended while responses waited in
-// the pipe.
+// deadline.
+//
+// It returns the error only the second time that it finds the same call overdue. The first time, this node may just
+// have resumed from a suspension, with the response still unread in the pipe.
 func (p *bridgeProcess) checkForHang(now time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

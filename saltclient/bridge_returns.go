@@ -32,9 +32,8 @@ type rawMinionReturn struct {
 }
 
 // decode converts a minion's result from Salt's JSON format to a Return. It handles two special cases:
-//
-// For its own errors, Salt sends an error code, and a string in place of the return value. For a command that timed
-// out, Salt puts the exit code only in the return value.
+//   - If Salt itself failed, the return value is an error message. It goes into the Refused field.
+//   - If the command timed out, Salt reports code 0, and the real exit code is inside the return value.
 func (r rawMinionReturn) decode() Return {
 	out := Return{Minion: r.Minion, Success: r.Success == nil || *r.Success, LeftOut: r.LeftOut}
 	if r.Code != nil {
@@ -123,8 +122,9 @@ func (c *returnCache) evict() {
 	}
 }
 
-// addReturn stores a minion's result, or notifies the job's subscriber if there is one. Only the first result from each
-// minion is kept, because minions resend results that were not acknowledged.
+// addReturn caches a minion's result for a job. Only the first result from each minion is kept, because minions resend
+// results that were not acknowledged. If the job has a subscriber (see subscribe), addReturn notifies it instead and
+// caches nothing.
 func (c *returnCache) addReturn(jid string, raw rawMinionReturn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -142,9 +142,11 @@ func (c *returnCache) addReturn(jid string, raw rawMinionReturn) {
 	c.evict()
 }
 
-// beginJobCacheLookup returns those of the given minions whose results are not cached yet, for the caller to look up in
-// the master's job cache. Lookups are rate-limited per job: it returns nil if the previous one was too recent, and a
-// non-empty result delays the next one.
+// beginJobCacheLookup returns those of the given minions whose results are not in c yet. The caller must then look them
+// up in the Salt master's own job cache.
+//
+// These lookups are rate-limited for each job. After it has returned any minions, beginJobCacheLookup returns nil for
+// that job until the next lookup is allowed.
 func (c *returnCache) beginJobCacheLookup(jid string, minions []string, now time.Time) (missing []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -196,8 +198,8 @@ func (c *returnCache) returnsForMinions(jid string, minions []string) []Return {
 	return out
 }
 
-// newPingID returns a new Salt job ID for a ping. It uses the format of Salt's unique_jid option, so it can't collide
-// with a launch ID.
+// newPingID returns a new Salt job ID for a ping. The ID is a timestamp with a suffix, as with Salt's unique_jid
+// option. Launch IDs have no suffix, so it can't collide with one.
 func (c *returnCache) newPingID(now time.Time) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -160,8 +160,9 @@ func (c *masterConnection) publish(ctx context.Context, p *Publication) (minions
 	return minions, err
 }
 
-// ping pings minions until they reply or the timeout passes. Pings are exempt from the limit on concurrent publishes.
-// They spend their time waiting for machines, so a few machines that are down would otherwise block every launch.
+// ping pings minions until they reply or the timeout passes. Pings don't count toward the limit on concurrent
+// publishes. A ping to a machine that is down waits for a long time, so a few such pings would otherwise block every
+// launch.
 func (c *masterConnection) ping(
 	ctx context.Context, timeout time.Duration, ping Ping, answered func(machine string),
 ) error {
@@ -218,8 +219,9 @@ func (c *masterConnection) callAndTrackHealth(
 	return err
 }
 
-// estimateBroadcastBytes estimates how many bytes the master sends to minions for p. Every minion receives the whole
-// publication, unless the target is a list and the master uses zmq_filtering.
+// estimateBroadcastBytes estimates the total number of bytes that the master sends to minions when it publishes p.
+// Normally, all of its minions receive p, even those that don't match the target. If the target is a list and Salt's
+// zmq_filtering option is on, only the listed minions do.
 func (c *masterConnection) estimateBroadcastBytes(p *Publication) int {
 	health := c.state().Health
 	receivers := health.Minions
@@ -332,8 +334,8 @@ func (c *masterConnection) recordFailure(err error) {
 	c.err, c.contacted = err, true
 }
 
-// updateLastLoggedHealth reports whether the master's health has changed since it was last logged, and remembers the
-// new value. This lets health checks and launches log each change only once between them.
+// updateLastLoggedHealth records whether the master is failing, and reports whether that differs from the previous
+// call. The caller logs the master's health only if it does, so each change is logged once.
 func (c *masterConnection) updateLastLoggedHealth(failing bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -22,8 +22,9 @@ const slowMasterResultsWait = 500 * time.Millisecond
 // errNoQueryID is returned when minions can't be queried because Options.QuestionID is nil.
 var errNoQueryID = errors.New("querying minions is not configured")
 
-// wrapperlessPublication returns the Salt job that runs a job's command directly, without the wrapper. Unlike a launch
-// with the wrapper, this makes the command widely readable in Salt.
+// wrapperlessPublication returns the Salt job that runs a job's command directly, without the wrapper. The Salt job
+// contains the command, so anyone who can see Salt's jobs can read it. A launch with the wrapper does not expose the
+// command in this way.
 func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time) Publication {
 	command := shellCommandLine(job.Shell, job.Command)
 	kwargs := map[string]any{
@@ -83,8 +84,8 @@ func jobOutputLimit(job *saltpeter.Job) int { return int(min(job.OutputLimit, ma
 // Execute runs a job's command on the launch's machines without the wrapper, at most once on each. It publishes nothing
 // after the deadline.
 //
-// It returns the machines that were certainly not reached, and the errors that occurred. Only those machines may be
-// retried, regardless of what happens on the others.
+// It returns the machines that certainly did not receive the command, and any errors. The caller may retry only those
+// machines. All others may be running the command, even if there was an error.
 func (m *Masters) Execute(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time,
 ) (unreached []string, err error) {
@@ -108,9 +109,11 @@ func (m *Masters) Execute(
 	return unreached, errors.Join(errs...)
 }
 
-// runCommandWithoutWrapper publishes the command job p to the given machines through one master, and returns the
-// machines that were certainly not reached. It finds those by first asking which machines the master has keys for. The
-// publish response is no proof, because a machine that it omits may still have received the job.
+// runCommandWithoutWrapper publishes p, the Salt job that runs a command, to the given machines through one master. It
+// returns the machines that certainly did not receive the job.
+//
+// Before publishing, it asks the master which machines it has keys for, and leaves the others out. It can't rely on the
+// recipients listed in the publish response, because an unlisted machine may still have received the job.
 func (m *Masters) runCommandWithoutWrapper(
 	ctx context.Context, c *masterConnection, p Publication, timeout time.Duration, machines []string,
 ) (unreached []string, err error) {
@@ -183,7 +186,7 @@ func (m *Masters) Returned(
 	var out []saltpeter.WrapperlessResult
 	for _, machine := range launch.Machines {
 		if r, ok := byMinion[machine]; ok {
-			out = append(out, r.toDirectResult(job.Shell))
+			out = append(out, r.toWrapperlessResult(job.Shell))
 		}
 	}
 	return out, nil
@@ -201,9 +204,9 @@ const trimmedValue = "VALUE_TRIMMED"
 const trimmedOutputText = "Salt discarded the output because it exceeds max_event_size (1 MiB by default): " +
 	"print less, or raise that setting on the minion and the master"
 
-// toDirectResult converts a minion's result for a command that ran without the wrapper to a
-// saltpeter.WrapperlessResult. shell is the job's shell.
-func (r Return) toDirectResult(shell string) saltpeter.WrapperlessResult {
+// toWrapperlessResult converts r, a minion's result for a command that ran without the wrapper, to a
+// saltpeter.WrapperlessResult. The job's shell is needed to word the error if that shell could not be started.
+func (r Return) toWrapperlessResult(shell string) saltpeter.WrapperlessResult {
 	if r.TimedOut {
 		r.Stdout = shortenTimeoutMessage(r.Stdout)
 	}
@@ -249,9 +252,11 @@ func (m *Masters) Running(
 	return running, nil
 }
 
-// Stop signals a launch's command and its descendants on machines. It sends SIGKILL if hard is true, and SIGTERM
-// otherwise. Minions send no return for a job that was killed this way. SIGTERM also ends the minion's process for the
-// job, so a later SIGKILL misses the processes that ignored it.
+// Stop signals a launch's command and its child processes on the given machines. It sends SIGKILL if hard is true, and
+// SIGTERM otherwise. Minions send no result for a command that was stopped this way.
+//
+// A process that ignores the SIGTERM can't be killed by a later call. The SIGTERM also ends the minion's own process
+// for the Salt job, so the SIGKILL no longer reaches the remaining processes.
 func (m *Masters) Stop(ctx context.Context, launch *saltpeter.Launch, machines []string, hard bool) error {
 	function := "saltutil.term_job"
 	if hard {

@@ -121,8 +121,8 @@ func (m *Masters) AcceptedKeys(
 	return keys, masterErrs
 }
 
-// Refused returns the errors that the masters have received so far from machines that failed to start a launch's
-// wrapper. It implements scheduler.LaunchErrorSource.
+// Refused returns an error result for each of the given machines that failed to start the launch's wrapper. It covers
+// only the failures that have reached a master so far. It implements scheduler.LaunchErrorSource.
 func (m *Masters) Refused(
 	ctx context.Context, launch saltpeter.LaunchID, machines []string,
 ) (failures []saltpeter.WrapperlessResult) {
@@ -162,8 +162,8 @@ func (m *Masters) Refused(
 	return failures
 }
 
-// errorText returns the minion's error message as one line. In suggested salt commands, it replaces the placeholder
-// MINION with the minion's ID.
+// errorText returns the minion's error message as one line. If the message suggests a command such as "salt MINION
+// ...", the placeholder MINION is replaced with the minion's ID.
 func (r *Return) errorText() string {
 	if r.IsWindowsShellMissing() {
 		return windowsHint
@@ -254,8 +254,8 @@ func (rc *minionReturnCollector) publishAndPollMaster(c *masterConnection) {
 	}
 }
 
-// publishToMachineList publishes the query to one list of machines through one master, and reports whether the master
-// may have accepted the job.
+// publishToMachineList publishes the query to the machines in rc.lists[index] through one master. It returns true if
+// the publish succeeded or its outcome is unknown.
 func (rc *minionReturnCollector) publishToMachineList(c *masterConnection, index int) bool {
 	p := rc.publication
 	p.Target = Expression{Type: "list", Text: rc.lists[index]}

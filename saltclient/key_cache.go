@@ -59,8 +59,8 @@ type cachedKey struct {
 	expires time.Time
 }
 
-// lookup returns the cached public key of a minion, or nil. Callers may accept a machine based on this key. They must
-// not reject one based on it, because the machine may have a new key.
+// lookup returns the cached public key of a minion, or nil. A machine that matches this key may be accepted. A machine
+// that doesn't match must not be rejected for that alone, because its key may have changed since it was cached.
 func (k *keyCache) lookup(minion string) []byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -85,10 +85,11 @@ func (k *keyCache) fetch(ctx context.Context, minion string) ([]byte, error) {
 	return key, req.err
 }
 
-// joinOrCreateBatch returns the batch that will fetch the minion's key, and schedules a new batch if necessary.
+// joinOrCreateBatch returns the batch of key requests that will fetch the minion's key, and schedules a new batch if
+// necessary.
 //
-// The batch may already be running, and so may miss a very recent key change. That is acceptable, because callers retry
-// after a timeout and check a machine twice before they reject it.
+// The returned batch may already be running, and so may miss a very recent key change. That is acceptable, because
+// callers retry after a timeout, and reject a machine only after checking its key twice.
 func (k *keyCache) joinOrCreateBatch(ctx context.Context, minion string) *keyFetchBatch {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -126,15 +126,16 @@ func (m *Masters) MachinesWithSameKey(machine string) (others []string) {
 	return sortUnique(others)
 }
 
-// KeyMarks returns the fingerprints of the minion keys that the master has accepted. knownState is the state token from
-// an earlier result: if the keys have not changed since then, the fingerprints may be omitted. It implements
+// KeyMarks returns the fingerprints of the minion keys that the master has accepted. knownState is the State field of
+// an earlier result. If the keys have not changed since that result, the fingerprints may be omitted. It implements
 // keyFingerprinter.
 func (b *Bridge) KeyMarks(ctx context.Context, knownState string) (result KeyFingerprints, err error) {
 	err = b.call(ctx, "marks", map[string]any{"known": knownState}, &result, ErrUnreachable, nil)
 	return result, err
 }
 
-// KeyMarks implements keyFingerprinter. It returns an error if the other node's version does not support the request.
+// KeyMarks asks the other node for the fingerprints of the minion keys that its master has accepted. It returns an
+// error if that node's version does not support the request. It implements keyFingerprinter.
 func (r *Remote) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindFingerprints, KnownState: knownState})
 	if err != nil || resp.Fingerprints == nil {
@@ -146,8 +147,9 @@ func (r *Remote) KeyMarks(ctx context.Context, knownState string) (KeyFingerprin
 // keyListInterval is how often the accepted keys are listed through salt-api.
 const keyListInterval = time.Minute
 
-// KeyMarks implements keyFingerprinter. It returns each minion's ID in place of a real key fingerprint, because reading
-// keys through salt-api is expensive.
+// KeyMarks lists the minions whose keys the master has accepted. It uses each minion's ID as the key's fingerprint,
+// because reading the keys through salt-api is expensive. The result therefore shows added and deleted keys, but not
+// replaced ones. It implements keyFingerprinter.
 func (a *API) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error) {
 	a.mu.Lock()
 	tooSoon := time.Since(a.keysListedAt) < keyListInterval

@@ -63,13 +63,15 @@ func (b *Bridge) Standings(ctx context.Context, minions []string) (statuses map[
 	return statuses, err
 }
 
-// Standings implements keyStatusReader. It returns an error if the other node's version does not support the request.
+// Standings asks the other node for the problems with the given minions' keys or cached data on its master. It returns
+// an error if that node's version does not support the request. It implements keyStatusReader.
 func (r *Remote) Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindKeyStatuses, Minions: minions})
 	return resp.KeyStatuses, err
 }
 
-// Standings implements keyStatusReader. It uses only salt-api permissions that Saltpeter needs anyway.
+// Standings returns the problems with the given minions' keys or cached data. Minions without problems are omitted. It
+// uses only salt-api permissions that Saltpeter needs anyway. It implements keyStatusReader.
 func (a *API) Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
 	var keys struct {
 		Minions  []string

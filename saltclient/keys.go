@@ -12,9 +12,9 @@ import (
 // for a hung master to time out would take too long, because a wrapper itself waits no longer than masterCallTimeout.
 const keyFallbackDelay = 500 * time.Millisecond
 
-// Keys returns an iterator over the public keys that the masters have accepted for a machine. Masters are queried
-// lazily. Cached keys come first, then the preferred master's current key, and then the other masters' keys as they
-// arrive. A slow preferred master does not hold up the others.
+// Keys returns an iterator over the public keys that the masters have accepted for a machine. It yields cached keys
+// first, and queries the masters only if the caller continues. It asks the first master in order of preference, and
+// asks the others once that master has answered or keyFallbackDelay has passed. Their keys are yielded as they arrive.
 //
 // The iterator yields an error for each master that fails. It yields ErrNoKey only if no master has a key, or if a
 // master has deleted the machine's key.

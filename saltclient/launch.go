@@ -222,9 +222,9 @@ func validateWrapperPath(text string) error {
 	return nil
 }
 
-// commandTemplate returns the Jinja template of the command that starts the wrapper. Each minion renders the template
-// with its own options, and splits the result into words. Quoted values survive this, because every supported Salt
-// version quotes with shlex.quote and splits with shlex.split.
+// commandTemplate returns the command that starts the wrapper, as a Jinja template. Each minion fills in its own
+// settings, such as its ID, and then splits the command into arguments. A quoted value stays one argument, because
+// every supported Salt version quotes with Python's shlex.quote and splits with shlex.split.
 func (p *launchPayload) commandTemplate() string {
 	start := p.wrapperShellCommand(wrapperStartScript,
 		"launch", "--id", p.id, "--machine", machineTemplate, "--cluster", p.cluster,
@@ -249,7 +249,8 @@ func (p *launchPayload) wrapperShellCommand(script string, args ...string) strin
 		stateFlagTemplate
 }
 
-// executionModuleKwargs returns the arguments for the execution module function saltpeter.launch.
+// executionModuleKwargs returns the keyword arguments for saltpeter.launch, the function in Saltpeter's own Salt module
+// that starts the wrapper on a minion.
 func (p *launchPayload) executionModuleKwargs() map[string]any {
 	kwargs := map[string]any{
 		"launch_id": p.id,

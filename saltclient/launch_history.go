@@ -16,7 +16,8 @@ const (
 )
 
 // launchHistory records which masters published each launch, and learns from this which master reaches each machine.
-// Salt does not report that: with multi-master failover, a minion listens to just one of the masters that have its key.
+// With Salt's multi-master failover, several masters have a minion's key, but the minion listens to only one of them.
+// Salt does not report which one.
 type launchHistory struct {
 	mu               sync.Mutex // guards the fields below
 	launches         map[saltpeter.LaunchID]*launchRecord
@@ -97,8 +98,9 @@ func (h *launchHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchRecord {
 	return record
 }
 
-// recordWrapperConnected records that a launch's wrapper connected from the given machine. If the launch was retried
-// for that machine through another master, that master is tried first for the machine from now on.
+// recordWrapperConnected records that a launch's wrapper connected from the given machine. If the launch had been sent
+// to the machine again through a different master, that master becomes the machine's preferred master for future
+// launches.
 func (h *launchHistory) recordWrapperConnected(id saltpeter.LaunchID, machine string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -135,7 +137,8 @@ func (h *launchHistory) recordPing(pinged, answered []string) {
 	}
 }
 
-// missedPingSince reports whether a machine missed its most recent ping, and did so after the cutoff time.
+// missedPingSince reports whether the machine failed to answer its most recent ping, and that failure was after the
+// cutoff time.
 func (h *launchHistory) missedPingSince(machine string, cutoff time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

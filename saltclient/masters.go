@@ -167,9 +167,10 @@ func (m *Masters) connectionsHealthyFirst() []*masterConnection {
 var errNoMaster = fmt.Errorf("%w: no Salt master is known: no node runs on one, and no endpoint is given",
 	ErrUnreachable)
 
-// Resolve returns the machines that a job's target matches on any master, restricted to the given subset if that is not
-// empty. It pings them to see which are up only if needUp is true. If the target is a list of IDs, those that no master
-// has a key for are included and count as down.
+// Resolve returns the machines that a job's target matches on any master. A non-empty subset restricts the result to
+// those machines. If needUp is true, Resolve also pings the machines to find out which are up.
+//
+// If the target is a list of IDs, the result also includes the IDs that no master has a key for. They count as down.
 func (m *Masters) Resolve(
 	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {

@@ -176,11 +176,12 @@ func joinReplyErrors(failures []masterReply[MatchResult]) error {
 	return errors.Join(errs...)
 }
 
-// selectMastersForMatch chooses the masters to query for the target expression with the given cache key. A failing
-// master is skipped if it was asked about this expression before and another master works.
+// selectMastersForMatch chooses which masters to ask for the minions that match a target expression. key is the
+// expression's cache key. A failing master is skipped if it was asked about this expression before and another master
+// works.
 //
-// It also returns how long to wait for the remaining masters after the first response. The wait is longer if a working
-// master has no cached result for the expression.
+// The grace result is how long to wait for the other masters after the first one has responded. It is longer if a
+// working master has no cached result for the expression.
 func selectMastersForMatch(
 	conns []*masterConnection, key string,
 ) (toQuery []*masterConnection, skipped []masterReply[MatchResult], grace time.Duration) {

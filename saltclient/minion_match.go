@@ -34,8 +34,9 @@ func (r *Return) isTargetMismatch() bool {
 // unmatchedScript runs instead of the real command on a minion whose own data does not match the target.
 var unmatchedScript = fmt.Sprintf(`echo "%s"; exit %d`, unmatchedText, unmatchedCode)
 
-// dataDependentCompoundTerms returns e as the terms of a Salt compound expression, if e can depend on minion data such
-// as grains or pillar. It returns nil if e depends only on minion IDs.
+// dataDependentCompoundTerms returns e as the terms of a Salt compound expression, such as "G@os:Debian", if its type
+// can depend on minion data such as grains or pillar. It returns nil for the types that depend only on minion IDs, such
+// as globs and lists.
 func (e Expression) dataDependentCompoundTerms() []string {
 	switch e.Type {
 	case "compound":
@@ -73,9 +74,12 @@ func jinjaMatchCondition(terms []string) string {
 // jinjaString quotes text as a Jinja string literal. Jinja understands Go's escape sequences.
 func jinjaString(text string) string { return strconv.QuoteToASCII(text) }
 
-// publishTargetForMinions returns the Salt target for launching on the given minions, which e has already matched. The
-// target is normally a plain list, because the minions recheck e against their own data. If e uses a nodegroup, the
-// target includes e, because Salt resolves nodegroups only in targets.
+// publishTargetForMinions returns the Salt target with which to publish a launch to the given minions, which the master
+// has already matched against e.
+//
+// Each minion must also check e against its own grains and pillar. Normally the published command does that, and the
+// target is just the list of minions. But Salt resolves nodegroups only in targets, so if e uses a nodegroup, the
+// target combines e with the list.
 func (e Expression) publishTargetForMinions(minions []string) Expression {
 	if !hasNodegroup(e.dataDependentCompoundTerms()) {
 		return Expression{Type: "list", Text: minions}
@@ -85,8 +89,9 @@ func (e Expression) publishTargetForMinions(minions []string) Expression {
 
 // intersectWithMinions returns a Salt target that selects only those of the given minions that also match e.
 //
-// The target is just the list of minions in two cases: if e depends only on minion IDs, or if one of its terms contains
-// whitespace, at which Salt would split a compound target.
+// In two cases it omits e, and the target is just the list of minions:
+//   - e depends only on minion IDs.
+//   - e uses no nodegroup, and one of its terms contains whitespace. Salt would split that term in a compound target.
 func (e Expression) intersectWithMinions(minions []string) Expression {
 	terms := e.dataDependentCompoundTerms()
 	hasSpace := func(term string) bool { return strings.ContainsFunc(term, unicode.IsSpace) }

@@ -80,11 +80,11 @@ func TestCommandsCheckMinionData(t *testing.T) {
 func TestUnmatchedReturnIsDeclined(t *testing.T) {
 	out, err := exec.Command("/bin/sh", "-c", unmatchedScript).Output()
 	code := err.(*exec.ExitError).ExitCode()
-	if got := (Return{Minion: "m1", Code: code, Stdout: string(out)}).toDirectResult(""); !got.Declined ||
+	if got := (Return{Minion: "m1", Code: code, Stdout: string(out)}).toWrapperlessResult(""); !got.Declined ||
 		!strings.HasSuffix(got.Text, ": salt m1 saltutil.refresh_pillar") || len(got.Output) > 0 {
 		t.Errorf("result = %+v, want declined with a refresh_pillar hint and no output", got)
 	}
-	if got := (Return{Minion: "m1", Code: code, Stdout: "else\n"}).toDirectResult(""); got.Declined ||
+	if got := (Return{Minion: "m1", Code: code, Stdout: "else\n"}).toWrapperlessResult(""); got.Declined ||
 		got.Code != code {
 		t.Errorf("result of a command with the same exit code = %+v, want it not declined", got)
 	}

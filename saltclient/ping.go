@@ -49,8 +49,8 @@ func (m *Masters) PingEach(ctx context.Context, machines []string, answered func
 // findUpMachines pings the machines that a job's target matched, and returns those that are up. neededCount is how many
 // machines the job has to run on, or 0 for all.
 //
-// A machine that only failing masters know can't be pinged. It is reported as up if it is needed to reach neededCount,
-// and the run then waits for a master to recover.
+// A machine can't be pinged if all the masters that know it are failing. Such a machine is reported as up if the job
+// needs it to reach neededCount. The run then waits for a master to recover.
 func (m *Masters) findUpMachines(
 	ctx context.Context, machines []string, filter Expression, found multiMasterMatch, neededCount int,
 ) (map[string]bool, error) {

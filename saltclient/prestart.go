@@ -11,8 +11,10 @@ import (
 )
 
 // StandbyPublication returns the Salt job that starts standby wrappers, which connect ahead of time and wait for
-// launches. The caller must set its ID and Target fields. It contains no token, because a standby wrapper authenticates
-// only with the machine's key.
+// launches. Each wrapper first waits for up to the spread duration. The caller must set the ID and Target fields of the
+// result.
+//
+// Unlike a launch, the Salt job contains no token, because a standby wrapper authenticates only with the machine's key.
 func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.Duration) (*Publication, error) {
 	if identity := s.Identity(); identity != saltpeter.IdentitySaltKey {
 		return nil, fmt.Errorf("%w: wrapper_identity %s does not support standby wrappers", errInvalidLaunch, identity)
@@ -51,8 +53,8 @@ func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.
 	}, nil
 }
 
-// Place returns the key that pairs a job with the standby (pre-started) wrappers that can run it, which is the path of
-// the job's wrapper binary. It returns "" if the job can't use standby wrappers. It implements scheduler.Prestarter.
+// Place returns the path of the job's wrapper binary, or "" if the job can't use standby (pre-started) wrappers. A
+// standby wrapper can run only the jobs that have the same path as it does. It implements scheduler.Prestarter.
 func (m *Masters) Place(job *saltpeter.Job) string {
 	// The expression depends on minion data, but can't be used in a ping's target.
 	if m.Judged(job) && jobTargetExpression(job).intersectWithMinions([]string{"x"}).Type == "list" {

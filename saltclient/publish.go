@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Certain reports whether a successful Publish guarantees that all wrappers have started. It always returns false,
-// because a minion misses the launch if it is down or listens to another master.
+// Certain always returns false, which means that a successful Publish does not guarantee that all wrappers have
+// started. A minion misses the launch if it is down or listens to another master.
 func (m *Masters) Certain() bool { return false }
 
 // WrapperConnected records that the wrapper of a launch has connected from machine.
@@ -58,9 +58,9 @@ func (m *Masters) publishToAllMachines(
 	return newUnreachedError(remaining, errs)
 }
 
-// newUnreachedError returns a saltpeter.UnreachedError, which makes the scheduler publish to the given machines again.
-// It is meant for machines that no working master knows, and gives errs as the reason. It returns nil if the list of
-// machines is empty.
+// newUnreachedError returns a saltpeter.UnreachedError for machines that no working master knows, or nil if there are
+// no such machines. The error makes the scheduler publish to them again. A summary of errs is given as the reason for
+// each machine.
 func newUnreachedError(machines []string, errs []error) error {
 	if len(machines) == 0 {
 		return nil
@@ -125,11 +125,12 @@ func connectionForAttempt(conns []*masterConnection, preferredMaster string, att
 	}
 }
 
-// sendWithFailover sends to each machine through one master, and retries the machines that were not reached through the
-// next master. It returns the machines that were never reached, and all errors.
+// sendWithFailover sends a Salt job to machines, trying one master after another for each machine until it is reached.
+// It returns the machines that were never reached, and all errors.
 //
-// In each attempt, split() divides a master's machines into groups, and send() runs concurrently for each group. The
-// mastersLeft argument of send() includes the current master.
+// In each attempt, the split callback divides each master's machines into groups. The send callback runs concurrently
+// for each group, and returns the machines that it did not reach. Its mastersLeft argument is the number of masters
+// still to try, including the current one.
 func (m *Masters) sendWithFailover(
 	ctx context.Context, conns []*masterConnection, machines []string, split func(machines []string) []recipientGroup,
 	send func(c *masterConnection, mastersLeft int, part recipientGroup) ([]string, error),
@@ -168,9 +169,9 @@ type recipientGroup struct {
 // splitIntoRecipientGroups splits machines into groups of at most maxMachinesPerListTarget, each of which gets its own
 // Salt job.
 //
-// If a larger launch covers all machines that the job's expression matched, it returns one group that targets the
-// expression instead. Machines that have begun to match since then are harmless, because a wrapper needs permission to
-// start the command.
+// The exception is a launch that exceeds this size and covers every machine that the job's target expression matched.
+// It gets a single group, with the expression as its Salt target. That may also reach machines that have only recently
+// begun to match. This is harmless, because their wrappers get no permission to start the command.
 func splitIntoRecipientGroups(launch *saltpeter.Launch, job *saltpeter.Job, machines []string) []recipientGroup {
 	target := jobTargetExpression(job)
 	if launch.AllMatched && len(machines) > maxMachinesPerListTarget && target.isSentToMinionsUnexpanded() {

@@ -67,8 +67,9 @@ func (m *Masters) runMinionProbeLoop(ctx context.Context) {
 	}
 }
 
-// ProbeMinions probes the minions of all masters now, and returns the masters' states. It is meant for diagnostics, so
-// a single probe without a reply marks a master as Silent.
+// ProbeMinions tests now whether each master can reach any minion, and returns the masters' states. It is meant for
+// diagnostics, so it sets MasterState.Silent after just one unanswered probe, where the background monitoring normally
+// waits for several.
 func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 	m.forEachConnection(func(c *masterConnection) { c.probeMinions(ctx) })
 	conns := m.allConnections()
@@ -83,7 +84,10 @@ func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 }
 
 // probeMinions tests whether the master can reach minions, by pinging a random sample of them. If none replies, it
-// records a failed probe. The master is probed only if it has minions, and is working or is starting up with a new key.
+// records a failed probe.
+//
+// It does nothing if the master has no minions. It also skips a failing master, unless that master's own key has
+// changed since a minion last replied.
 func (c *masterConnection) probeMinions(ctx context.Context) {
 	c.mu.Lock()
 	minions := slices.Collect(maps.Keys(c.fingerprints.KeyFingerprints.Marks))

@@ -142,8 +142,9 @@ func (r *Remote) Publish(ctx context.Context, p *Publication) ([]string, error) 
 // remotePingIdleTimeout is how long the other node waits for a further ping reply before it sends the replies so far.
 const remotePingIdleTimeout = time.Second
 
-// Ping implements Master. Because the other node sends all replies in one response, Ping makes two requests: a short
-// one for the minions that reply quickly, and a longer one for the rest. If p.Quiet is set, it makes only one request.
+// Ping implements Master. The other node returns all replies to a request together, so one slow minion would delay them
+// all. Ping therefore makes two requests: a short one for the minions that reply quickly, and a longer one for the
+// rest. If p.Quiet (an idle timeout) is set, it makes only one request.
 func (r *Remote) Ping(ctx context.Context, p Ping, answered func(string)) error {
 	if p.Quiet > 0 {
 		return r.pingOnce(ctx, p, answered)

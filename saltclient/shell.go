@@ -58,7 +58,8 @@ func encodePowerShellScript(script string) string {
 	return base64.StdEncoding.EncodeToString(encoded)
 }
 
-// unmatchedCommandLine returns the equivalent of unmatchedScript for a job's shell, as a "cmd" argument.
+// unmatchedCommandLine returns the command that a minion runs instead of the real one if its own data does not match
+// the target. It is unmatchedScript translated for the given shell, in the form of cmd.run_all's "cmd" argument.
 func unmatchedCommandLine(shell string) string {
 	switch shell {
 	case saltpeter.ShellCmd:

@@ -45,7 +45,7 @@ func TestUnmatchedScriptUsesJobShell(t *testing.T) {
 	if strings.ContainsAny(unmatchedText, `'"&|<>^%()`) {
 		t.Errorf("unmatchedText = %q, want no characters that need escaping in cmd or PowerShell", unmatchedText)
 	}
-	if got := (Return{Code: unmatchedCode, Stdout: unmatchedText + "\r\n"}).toDirectResult("cmd"); !got.Unmatched {
+	if got := (Return{Code: unmatchedCode, Stdout: unmatchedText + "\r\n"}).toWrapperlessResult("cmd"); !got.Unmatched {
 		t.Errorf("result with CRLF = %+v, want unmatched", got)
 	}
 }
@@ -59,7 +59,7 @@ func TestMissingWindowsShellIsExplained(t *testing.T) {
 		"":                        windowsHint,
 		saltpeter.ShellPowerShell: "powershell is not in the minion's PATH",
 	} {
-		got := refusal.toDirectResult(shell)
+		got := refusal.toWrapperlessResult(shell)
 		if got.Code != 1 || got.Text != want || string(got.Output) != refusal.Refused+"\n"+want {
 			t.Errorf("%q: result = %+v, want a failure that says %q", shell, got, want)
 		}
@@ -74,7 +74,7 @@ func TestShellStartErrorOmitsEnvironment(t *testing.T) {
 		context:                            "can't start pwsh", // cut off by the output limit
 		"ERROR: User 'x' is not available": "ERROR: User 'x' is not available",
 	} {
-		got := Return{Code: 1, Refused: saltError}.toDirectResult(saltpeter.ShellPwsh)
+		got := Return{Code: 1, Refused: saltError}.toWrapperlessResult(saltpeter.ShellPwsh)
 		if got.Code != 1 || got.Text != "salt: "+want || string(got.Output) != want {
 			t.Errorf("%q: result = %+v, want a failure that says %q", saltError, got, want)
 		}
@@ -87,7 +87,7 @@ func TestTimeoutMessageOmitsEncodedCommand(t *testing.T) {
 		"['pwsh', '-EncodedCommand', 'cwBsAGUAZQBwAA=='] : " + timedOut: timedOut,
 		"sleep 9 : " + timedOut: "sleep 9 : " + timedOut,
 	} {
-		result := Return{Code: 1, TimedOut: true, Stdout: message}.toDirectResult(saltpeter.ShellPwsh)
+		result := Return{Code: 1, TimedOut: true, Stdout: message}.toWrapperlessResult(saltpeter.ShellPwsh)
 		if string(result.Output) != want {
 			t.Errorf("output = %q, want %q", result.Output, want)
 		}
@@ -99,7 +99,7 @@ func TestTrimmedOutputIsExplained(t *testing.T) {
 		"VALUE_TRIMMED":      trimmedOutputText,
 		"saw VALUE_TRIMMED.": "saw VALUE_TRIMMED.",
 	} {
-		got := Return{Code: 3, Stdout: stdout}.toDirectResult("")
+		got := Return{Code: 3, Stdout: stdout}.toWrapperlessResult("")
 		if string(got.Output) != want || got.Code != 3 {
 			t.Errorf("%q: code %d with output %q, want 3 with %q", stdout, got.Code, got.Output, want)
 		}

@@ -44,9 +44,9 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 	return renamed
 }
 
-// checkMissingKeys returns an unknownMinionsError that lists the given machines whose key no master has accepted. It
-// returns nil if there are none, or if any master fails to answer. The caller passes the machines that a publish to a
-// list target did not reach.
+// checkMissingKeys returns an unknownMinionsError for those of the given machines whose key no master has accepted. It
+// returns nil if there are none, or if any master fails to answer. It is used to explain why a publish did not reach
+// machines that its target listed by ID.
 func (m *Masters) checkMissingKeys(ctx context.Context, machines []string) error {
 	matches, masterErrs, err := m.MatchMinions(ctx, Expression{Type: "list", Text: machines})
 	if err != nil || len(masterErrs) > 0 {

@@ -32,7 +32,8 @@ func (c *activeTimeClock) now() time.Duration {
 	return c.elapsed + c.sinceLastAdvance()
 }
 
-// advance adds the time since the previous call to the clock, capped at maxClockStep, and returns the new reading.
+// advance moves the clock forward by the time since the previous call, and returns the new reading. The step is capped
+// at maxClockStep, which is how time spent suspended is left out.
 func (c *activeTimeClock) advance() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -16,9 +16,10 @@ const (
 	maxCatchUpPings = 500
 )
 
-// catchUpReturnedMachines starts jobs on the machines that missed a scheduled run and are back, until ctx is done. It
-// keeps no state, so a new leader continues without a special path.
-func (l *leadership) catchUpReturnedMachines(ctx context.Context) {
+// runCatchUpLoop periodically starts catch-up runs until ctx is done. A catch-up run executes a job on machines that
+// missed a scheduled run and are reachable again. The loop keeps no state of its own, so a new leader needs no
+// handover.
+func (l *leadership) runCatchUpLoop(ctx context.Context) {
 	ticker := time.NewTicker(catchUpInterval)
 	defer ticker.Stop()
 	for {
@@ -31,8 +32,8 @@ func (l *leadership) catchUpReturnedMachines(ctx context.Context) {
 	}
 }
 
-// catchUpOnce pings each awaited machine once, however many jobs await it. It then proposes one catch-up run for each
-// job whose machines answered.
+// catchUpOnce pings the machines that missed a scheduled run and may still catch up on it. Each machine is pinged once,
+// even if it missed several jobs. For each job, it then proposes one catch-up run on the machines that answered.
 func (l *leadership) catchUpOnce(ctx context.Context) {
 	now := l.options.Wall().UnixMilli()
 	awaited := make(map[string]bool)
@@ -41,7 +42,7 @@ func (l *leadership) catchUpOnce(ctx context.Context) {
 			awaited[machine] = true
 		}
 	})
-	up := l.pingAwaitedMachines(ctx, slices.Sorted(maps.Keys(awaited)))
+	up := l.pingCatchUpMachines(ctx, slices.Sorted(maps.Keys(awaited)))
 	if len(up) == 0 {
 		return
 	}
@@ -56,8 +57,9 @@ func (l *leadership) catchUpOnce(ctx context.Context) {
 	})
 }
 
-// markUnreachableForCatchUp changes end from NotStarted to Unreachable, if the job catches up and the target's wrapper
-// went silent before its grant. The machine was probably switched off during its splay delay, and must be awaited.
+// markUnreachableForCatchUp changes a target's outcome, end.State, from NotStarted to Unreachable, so that the machine
+// can run the job later. It does so if the job has the catch_up setting, and the wrapper connected but went silent
+// before it got permission to start. The machine was then probably switched off during its start delay (splay).
 func markUnreachableForCatchUp(view View, target *watchedTarget, end *saltpeter.TargetEnd) {
 	if end.State != saltpeter.NotStarted || !target.reported {
 		return
@@ -69,8 +71,8 @@ func markUnreachableForCatchUp(view View, target *watchedTarget, end *saltpeter.
 	}
 }
 
-// pingAwaitedMachines returns the machines that answer a ping.
-func (l *leadership) pingAwaitedMachines(ctx context.Context, machines []string) map[string]bool {
+// pingCatchUpMachines pings machines that missed a scheduled run, and returns the set of those that answer.
+func (l *leadership) pingCatchUpMachines(ctx context.Context, machines []string) map[string]bool {
 	settings := l.state.View().Settings()
 	launcher := l.launcherFor(settings)
 	if launcher == nil {

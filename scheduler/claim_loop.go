@@ -20,9 +20,10 @@ type applyConfigRequest struct {
 	done      chan error // capacity 1
 }
 
-// tickClaimLoop creates a job run for each scheduled time (tick) that is due, by committing a claim for that tick.
-// Between claims, it activates new configurations. Only the loop's goroutine uses the planner and the pending
-// configurations.
+// tickClaimLoop creates a job run for each scheduled time (tick) that is due. It does so by committing a claim, which
+// is a request to run or skip that tick, to the Raft log. Between claims, it activates new configurations.
+//
+// Only the loop's goroutine may use the fields planner and pendingConfigs.
 type tickClaimLoop struct {
 	leader         *leadership
 	planner        *tickPlanner
@@ -170,7 +171,8 @@ func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (repla
 	return replan, nil
 }
 
-// startDuePlannedStarts proposes the planned starts that are due by the given time, and reports whether there were any.
+// startDuePlannedStarts proposes runs for the planned starts that are due, and reports whether there were any. A
+// planned start is a manual start that was requested for a later time.
 func (c *tickClaimLoop) startDuePlannedStarts(ctx context.Context, now time.Time) (started bool, err error) {
 	due, next := c.leader.state.View().DuePlannedStarts(now.UnixMilli(), maxClaimsPerPlan)
 	c.nextPlannedMillis = next

@@ -85,9 +85,8 @@ type clockJumpRecoveryState struct {
 }
 
 // waitUntilTrusted blocks until a wall clock that jumped can be trusted again. One of these conditions is enough:
-//
 //   - The clock is within maxSkewAfterJump of a majority of nodes.
-//   - The clock has jumped back.
+//   - A later jump has undone the first one.
 //   - The cluster has a single node, and the clock has been steady for clockSettleDelay.
 func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReading) error {
 	c.log.Warn("wall clock jumped: scheduling is paused until a majority agrees on the time",
@@ -143,8 +142,8 @@ func (c *clockMonitor) checkSkew(ctx context.Context, check *clockJumpRecoverySt
 	return false, nil
 }
 
-// offsetFromMajorityClock returns how far this node's wall clock is ahead of a majority of nodes. It calls
-// [ClockComparer.Agreed] with a timeout.
+// offsetFromMajorityClock returns how far this node's wall clock is ahead of a majority of nodes. The result "alone" is
+// true if the cluster has no other nodes. It is [ClockComparer.Agreed] with a timeout.
 func (c *clockMonitor) offsetFromMajorityClock(ctx context.Context) (offset time.Duration, alone bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, clockSettleDelay/2)
 	defer cancel()

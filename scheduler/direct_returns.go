@@ -21,7 +21,7 @@ const (
 )
 
 // pollResults polls the launcher for the machines' results and records them in the replicated state, until no more are
-// expected. A target whose result is overdue gets a fallback outcome.
+// expected. If a result is overdue after a kill or timeout, the target is recorded as killed or timed out.
 func (w *wrapperlessLaunch) pollResults(ctx context.Context) {
 	interval, stopAt := minResultPollInterval, never
 	for {
@@ -29,7 +29,7 @@ func (w *wrapperlessLaunch) pollResults(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		unconfirmed := w.targetsAwaitingResult(func(t *saltpeter.Target) bool { return !t.State.Final() || t.Presumed })
+		unconfirmed := w.grantedTargets(func(t *saltpeter.Target) bool { return !t.State.Final() || t.Presumed })
 		unfinished := w.unfinishedTargets()
 		now := w.leader.clock.now()
 		switch {
@@ -72,9 +72,9 @@ func (w *wrapperlessLaunch) fetchAndRecordResults(ctx context.Context, unconfirm
 	w.proposeReports(ctx, reports)
 }
 
-// reportsFromResult splits a machine's result into reports, omitting the updates that are already in the replicated
-// state. The same result always produces the same sequence numbers, so a new leader can continue where the previous
-// leader stopped.
+// reportsFromResult converts a machine's result into the reports that a wrapper would have sent. Each report carries a
+// few numbered updates, and updates that are already in the replicated state are left out. The same result always gets
+// the same numbers, so a new leader can continue where the previous one stopped.
 func (w *wrapperlessLaunch) reportsFromResult(
 	t *saltpeter.Target, ret *saltpeter.WrapperlessResult,
 ) (reports []saltpeter.Report) {
@@ -120,10 +120,11 @@ func updatesFromResult(ret *saltpeter.WrapperlessResult, outputLimit int64) (upd
 	return append(updates, end)
 }
 
-// exitCodeAndSignal converts the code that Salt returned for a command to the values that are stored.
+// exitCodeAndSignal converts the code that Salt returned for a command to an exit code and a signal number. Salt
+// returns -N if signal N killed the command, which becomes exit code 128+N.
 //
-// The replicated state and search servers hold codes as signed 32-bit numbers. Larger Windows codes therefore become
-// negative, which is also how cmd and PowerShell show them: 0xC0000005 is -1073741819.
+// A Windows code above math.MaxInt32 becomes negative, because the replicated state and the search servers store codes
+// as signed 32-bit numbers. cmd and PowerShell show such codes the same way: 0xC0000005 is -1073741819.
 func exitCodeAndSignal(saltCode int) (code, signal int) {
 	switch {
 	case saltCode < 0 && saltCode >= -maxSignal:
@@ -135,8 +136,8 @@ func exitCodeAndSignal(saltCode int) (code, signal int) {
 	}
 }
 
-// endOverdueTargets gives up waiting for results that are overdue after a kill or timeout, and proposes fallback
-// outcomes instead. It also asks machines with a pending kill request to stop the command.
+// endOverdueTargets proposes the outcome Killed or TimedOut for each target whose result is overdue after a kill or
+// timeout. It also carries out pending kill requests, by asking the machines to stop the command.
 func (w *wrapperlessLaunch) endOverdueTargets(ctx context.Context, unfinished []saltpeter.Target, now time.Duration) {
 	var ends []saltpeter.TargetEnd
 	var soft, hard []string
@@ -154,7 +155,7 @@ func (w *wrapperlessLaunch) endOverdueTargets(ctx context.Context, unfinished []
 				hard = append(hard, target.Machine)
 			}
 		}
-		if end := w.assumedResultIfOverdue(target, now); end != nil && now >= w.nextForceAt[target.Machine] {
+		if end := w.assumedOutcomeIfOverdue(target, now); end != nil && now >= w.nextForceAt[target.Machine] {
 			w.nextForceAt[target.Machine] = now + outcomeRetryDelay
 			ends = append(ends, *end)
 		}
@@ -172,9 +173,9 @@ func (w *wrapperlessLaunch) endOverdueTargets(ctx context.Context, unfinished []
 	w.proposeEnds(ends)
 }
 
-// assumedResultIfOverdue returns the outcome to record for a target whose result is still missing assumeResultDelay
-// after a kill or timeout. It returns nil for any other target.
-func (w *wrapperlessLaunch) assumedResultIfOverdue(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
+// assumedOutcomeIfOverdue returns the outcome Killed or TimedOut for a target that was killed or timed out, but has
+// sent no result within assumeResultDelay. It returns nil for any other target.
+func (w *wrapperlessLaunch) assumedOutcomeIfOverdue(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
 	end := &saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State}
 	kill := w.kills[t.Machine]
 	switch {

@@ -9,8 +9,8 @@ import (
 // upMachinesWithoutWrapper returns the machines that received a launch and then answered a ping, but whose wrapper has
 // not connected. They are grouped by launch.
 //
-// Only the targets returned by the selectTargets callback are examined, to keep the time under t.mu short: the lock
-// blocks every connecting wrapper. The callback runs with t.mu held.
+// It examines only the targets that selectTargets returns, and calls selectTargets with t.mu held. Limiting the targets
+// keeps the lock time short, which matters because every connecting wrapper needs t.mu.
 func (t *silenceTracker) upMachinesWithoutWrapper(
 	selectTargets func() []*watchedTarget,
 ) map[saltpeter.LaunchID][]string {
@@ -43,8 +43,8 @@ func (t *silenceTracker) recordLaunchRefusals(
 	}
 }
 
-// recordLaunchFailures records why a launch failed on some machines. The next check ends their targets with the given
-// outcome.
+// recordLaunchFailures records why a launch failed on each machine in reasonByMachine. The tracker ends those machines'
+// targets with the given outcome when it next checks them.
 func (t *silenceTracker) recordLaunchFailures(
 	launch saltpeter.LaunchID, outcome saltpeter.TargetState, reasonByMachine map[string]string, now time.Duration,
 ) {

@@ -54,7 +54,7 @@ func (l *leadership) lead(ctx context.Context) error {
 	wg.Go(func() { l.controllers.superviseControllers(ctx) })
 	wg.Go(func() { l.monitorSilentTargets(ctx) })
 	wg.Go(func() { l.reboots.run(ctx) })
-	wg.Go(func() { l.catchUpReturnedMachines(ctx) })
+	wg.Go(func() { l.runCatchUpLoop(ctx) })
 	wg.Go(func() { l.prefetcher.run(ctx) })
 	wg.Go(func() { l.sendLaunchesToNewStandbys(ctx) })
 	err := l.loop.run(ctx)

@@ -13,9 +13,12 @@ const (
 	launchReorderTolerance = time.Second
 )
 
-// targetsOnBusyMachines returns the indexes of the batch's targets whose machine has received the launch but is still
-// working through a backlog. A machine has a backlog if it is starting wrappers for launches that are no newer than
-// this one, and only slightly older. A machine that is starting newer launches has missed this one instead.
+// targetsOnBusyMachines returns the indexes of the batch's targets whose machine has received the launch, but is still
+// busy with earlier launches.
+//
+// A machine counts as busy if one of its wrappers has just connected, for a launch that is about as old as this one or
+// up to a minute older. If wrappers for newer launches are connecting, the machine is not busy; it has missed this
+// launch.
 func (t *silenceTracker) targetsOnBusyMachines(batch *watchedBatch, now time.Duration) map[uint32]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -43,9 +46,11 @@ const (
 	maxThrottledBatchSize = 16
 )
 
-// tryReserveMachineCapacity reports whether a batch can be launched now without overloading its machines. If so, it
-// counts the launch against each machine's limit of pending launches. It refuses only a small batch whose machines are
-// all at that limit.
+// tryReserveMachineCapacity reports whether a batch can be launched now without overloading its machines. If so, the
+// launch counts toward each machine's limit on pending launches.
+//
+// It returns false only if every machine of the batch is at that limit, and the batch has at most maxThrottledBatchSize
+// machines.
 func (t *silenceTracker) tryReserveMachineCapacity(batch *watchedBatch, now, timeout time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -60,8 +65,8 @@ func (t *silenceTracker) tryReserveMachineCapacity(batch *watchedBatch, now, tim
 	return true
 }
 
-// canAcceptLaunch reports whether fewer than maxPendingLaunchesPerMachine wrappers are still expected to connect from
-// the machine.
+// canAcceptLaunch reports whether the machine has fewer than maxPendingLaunchesPerMachine pending launches. A launch is
+// pending while its wrapper is still expected to connect.
 func (m *watchedMachine) canAcceptLaunch(now, timeout time.Duration) bool {
 	pending := 0
 	for _, target := range m.targets {
@@ -75,12 +80,12 @@ func (m *watchedMachine) canAcceptLaunch(now, timeout time.Duration) bool {
 	return true
 }
 
-// isAwaitingWrapper reports whether the target's launch has been released to its machine, and the wrapper is still
-// expected to connect.
+// isAwaitingWrapper reports whether the target's wrapper is still expected to connect. That is the case from when
+// tryReserveMachineCapacity admits the launch until the wrapper connects, the launch fails or the timeout passes.
 //
-// The timeout is extended while wrappers from launches of about the same age keep connecting, because the machine is
-// then just busy. Wrappers from much later launches don't extend it: this launch has then probably failed, and must not
-// hold up the others.
+// The timeout is extended while the machine keeps connecting wrappers for launches of about the same age, because it is
+// then just busy. Wrappers for much later launches don't extend it. They suggest that this launch has failed, and it
+// must not hold up other launches.
 func (w *watchedTarget) isAwaitingWrapper(now, timeout time.Duration) bool {
 	if w.admittedAt == never || w.reported || w.failReason != "" {
 		return false

@@ -57,9 +57,11 @@ func newRebootDetector(l *leadership) *rebootDetector {
 	}
 }
 
-// recordBootID records the boot ID that a newly connected wrapper reported. It returns true if the machine already has
-// a silent wrapper with permission to run the same launch. In that case, the new connection does not show that the
-// command is still running.
+// recordBootID records the boot ID that a newly connected wrapper reported. A changed boot ID means that the machine
+// has rebooted.
+//
+// It returns true if an earlier wrapper on that machine got permission to run the same launch and then went silent. The
+// caller must then not take the new connection as a sign that the command is still running.
 func (r *rebootDetector) recordBootID(info *saltpeter.WrapperInfo) (isSuspectLaunch bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -120,7 +122,8 @@ func (r *rebootDetector) run(ctx context.Context) {
 }
 
 // findSilentTargets returns the targets whose command may be running, but whose wrapper has gone silent. It leaves out
-// those for which a changed boot ID would prove nothing.
+// targets for which a reboot can't be detected: those without a boot ID, and those whose machine name was used by two
+// hosts.
 func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[saltpeter.TargetRef]saltpeter.Target {
 	silent := make(map[saltpeter.TargetRef]saltpeter.Target)
 	consider := func(t saltpeter.Target) {
@@ -155,8 +158,9 @@ func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[sal
 	return silent
 }
 
-// findRebootedTargets refreshes the set of silent targets whose machine may have rebooted. For those whose boot ID has
-// changed, it returns a Failed outcome, keyed by run number.
+// findRebootedTargets returns a Failed outcome for each target whose wrapper is silent and whose machine has since
+// reported a new boot ID. The outcomes are keyed by run number. It also updates r.suspects to the targets that are now
+// silent.
 func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[uint64][]saltpeter.TargetEnd {
 	silent := r.findSilentTargets(view, now)
 	ends := make(map[uint64][]saltpeter.TargetEnd)

@@ -25,8 +25,8 @@ const (
 // matchMachines returns the machines that match the target expression of the run's job. A scheduled run uses the
 // prefetched list if possible, to avoid waiting for the launcher.
 //
-// If the launcher is not responding, the machines of the job's last run are used instead. At least one of them must
-// have a standby (pre-started) wrapper.
+// If the launcher is not responding, a scheduled run uses the machines of the job's last run instead, provided that at
+// least one of them has a standby (pre-started) wrapper.
 func (r *runController) matchMachines(
 	ctx context.Context, settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {
@@ -58,8 +58,8 @@ func (r *runController) matchMachines(
 }
 
 // allHaveStandbyWrapper reports whether every matched machine has a standby (pre-started) wrapper for the job, which
-// proves that all of them are up. It returns false if the job targets Salt grains or pillar data that each machine must
-// check for itself.
+// proves that all of them are up. It always returns false for a job that selects machines by Salt grains or pillar,
+// because each machine must then confirm the match itself.
 func (r *runController) allHaveStandbyWrapper(
 	settings *saltpeter.Settings, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) bool {
@@ -84,7 +84,7 @@ func recentRunWithSameJobSpec(view View, run *saltpeter.Run) *saltpeter.Run {
 
 // fallbackMachinesFromLastRun returns the machines of the job's last run, for use while the launcher is unavailable. It
 // returns nil if none of them has a standby (pre-started) wrapper. It also returns nil if the last run is older than
-// maxFallbackAge, because the list lacks machines added since.
+// maxFallbackAge, because such an old list may lack newly added machines.
 func (r *runController) fallbackMachinesFromLastRun(
 	settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job,
 ) []saltpeter.ResolvedMachine {

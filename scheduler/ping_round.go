@@ -51,8 +51,8 @@ func (t *pingResponseTracker) unresponsiveMachines(machines []string) []string {
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !t.pending[m] })
 }
 
-// fetchLaunchErrorsOfResponders waits for machines to answer the ping, and asks the launcher why their wrappers have
-// not connected. It returns once the responders channel is closed and drained.
+// fetchLaunchErrorsOfResponders asks the launcher why wrappers have not connected from the machines that answer the
+// ping. It receives those machines from the channel t.responders, and returns when the channel is closed and drained.
 func (t *pingResponseTracker) fetchLaunchErrorsOfResponders(ctx context.Context) {
 	for first := range t.responders {
 		machines := t.collectResponders(first)

@@ -150,9 +150,9 @@ func (p *tickPlanner) nextDueTick() (tick int64, job string, ok bool) {
 	return j.nextTick, j.name, true
 }
 
-// upcomingTicks returns the next scheduled time of each job that is due by horizonUnix, for prefetching. A job is
-// returned at most once per prefetchIntervalSeconds, and later jobs are not even visited. Both arguments are in Unix
-// seconds.
+// upcomingTicks returns the next scheduled time (tick) of each job that is due by horizonUnix, so that its machines can
+// be prefetched. It skips jobs that it has returned within the last prefetchIntervalSeconds. Jobs that are due after
+// horizonUnix add no cost. Both arguments are in Unix seconds.
 func (p *tickPlanner) upcomingTicks(nowUnix, horizonUnix int64) (ticks []*upcomingTick) {
 	var visit func(i int)
 	visit = func(i int) {
@@ -170,8 +170,8 @@ func (p *tickPlanner) upcomingTicks(nowUnix, horizonUnix int64) (ticks []*upcomi
 	return ticks
 }
 
-// planDueClaims returns a claim (a request to run or skip) for the scheduled times that are due. If hasLauncher is
-// false, nothing can run, so all claims are skips.
+// planDueClaims returns the claims for the scheduled times that are due. A claim is a request to run or skip a job at
+// such a time. If hasLauncher is false, nothing can run, so all claims are skips.
 func (p *tickPlanner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter.Claim {
 	if !hasLauncher {
 		return p.planClaims(now, saltpeter.SkipNoLauncher)
@@ -180,11 +180,12 @@ func (p *tickPlanner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter
 }
 
 // planClaims returns up to maxClaimsPerPlan claims for the scheduled times (ticks) that are due, oldest first. A claim
-// creates a run, or skips its ticks if skipReason is not 0.
+// either creates a run for one tick or skips a range of ticks. Ticks are skipped if they are too old to run, or if
+// skipReason is not 0.
 //
-// After a claim that skips a range of ticks, the job gets no more claims until applyClaimResults has seen the result.
-// The skip is rejected if a leader with a wrong clock has already claimed its first tick. A later claim would then mark
-// the rest of the range as handled, although it was never run or skipped.
+// After a skip, the job gets no more claims until applyClaimResults has seen the result. This is because the skip can
+// be rejected, namely if a leader with a wrong clock has already claimed its first tick. Accepting a later claim would
+// then mark the whole range as handled, with no record of a run or skip for the other ticks.
 func (p *tickPlanner) planClaims(now time.Time, skipReason saltpeter.SkipReason) []saltpeter.Claim {
 	var claims []saltpeter.Claim
 	skipped := 0
@@ -221,8 +222,8 @@ func (p *tickPlanner) planClaims(now time.Time, skipReason saltpeter.SkipReason)
 	return claims
 }
 
-// missedTickCutoff returns the latest scheduled time, in Unix seconds, that is too old to run. A scheduled time is too
-// old once its age reaches the job's misfire_grace setting and also exceeds onTimeTolerance.
+// missedTickCutoff returns a time in Unix seconds. The job's scheduled times at or before it are too old to run. A
+// scheduled time is too old if its age is at least the job's misfire_grace setting, and more than onTimeTolerance.
 func (j *jobScheduleState) missedTickCutoff(now time.Time) int64 {
 	if j.misfireGrace <= onTimeTolerance {
 		return ceilUnix(now.Add(-onTimeTolerance)) - 1

@@ -45,8 +45,9 @@ const (
 // the machine is down or its wrapper has no standby mode.
 var standbyStartBackoffs = [...]time.Duration{30 * time.Second, 2 * time.Minute, 10 * time.Minute, 30 * time.Minute}
 
-// targetPrefetcher prepares for runs shortly before they are due, by resolving their targets and starting standby
-// wrappers. It is only an optimization. If its results are missing or wrong, the run falls back to the launcher.
+// targetPrefetcher prepares for runs shortly before they are due. It finds the machines that each job matches, and
+// starts standby wrappers on them, which connect ahead of time and wait for the launch. It is only an optimization: a
+// run that finds nothing usable prepared goes through the launcher as usual.
 type targetPrefetcher struct {
 	leader    *leadership
 	upcoming  *inbox[*upcomingTick]
@@ -297,8 +298,9 @@ func (p *targetPrefetcher) machinesWithConfirmedMatch(job *saltpeter.Job) map[st
 	return entry.confirmed
 }
 
-// cannotConfirmMatchOnMinions reports whether the launcher is currently failing or too slow to ask machines whether
-// they match the job. Machines answer that question from their own Salt grains or pillar data.
+// cannotConfirmMatchOnMinions reports whether machines currently can't be asked if they match the job's target, because
+// the launcher is failing or too slow. The question is needed for targets that depend on a machine's own Salt grains or
+// pillar data.
 func (p *targetPrefetcher) cannotConfirmMatchOnMinions(job *saltpeter.Job) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -317,8 +319,8 @@ func (e *targetMatchCacheEntry) isLauncherUnresponsive() bool {
 	return e.failed || (e.querying && time.Since(e.lastQueryAt) >= minResolveTimeout)
 }
 
-// pruneUnusedCacheEntries removes cache entries and backoffs that have not been used for maxFallbackAge. It does so at
-// most once a minute.
+// pruneUnusedCacheEntries removes the cached target matches, and the backoff state for starting standby wrappers, that
+// have not been used for maxFallbackAge. It does so at most once a minute.
 func (p *targetPrefetcher) pruneUnusedCacheEntries() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -160,11 +160,11 @@ func (p *launchPublisher) keepTargetsAwaitingWrapper(launch *saltpeter.Launch) *
 	return remaining
 }
 
-// withoutBusyMachines returns a copy of a launch that omits the machines that have received it but are still busy with
-// earlier launches. Sending it to them again could start a second wrapper and delay them further.
+// withoutBusyMachines returns a copy of a launch without the busy machines. A busy machine has received the launch, but
+// is still working through earlier ones. Sending it the launch again could start a second wrapper and delay it further.
 //
-// If any machine is omitted, the copy's AllMatched field is false. Otherwise the launcher would send to the job's whole
-// target expression, which includes that machine.
+// If any machine is removed, the copy's AllMatched field is cleared. That field lets the launcher send to the job's
+// whole target expression, which would include the busy machines.
 func (p *launchPublisher) withoutBusyMachines(launch *saltpeter.Launch) *saltpeter.Launch {
 	busy := p.controller.leader.silence.targetsOnBusyMachines(p.batch, p.controller.leader.clock.now())
 	remaining := filterLaunch(launch, func(target uint32) bool { return !busy[target] })

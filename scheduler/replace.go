@@ -12,8 +12,8 @@ import (
 // before [Scheduler.Lead] in the same term. The newSchedule callback returns a job's schedule in the new configuration,
 // or false if the job was deleted.
 //
-// Overdue scheduled times of deleted or rescheduled jobs are recorded as skipped. Those of all other jobs are left for
-// Lead, which catches up on them with the new definition.
+// Scheduled times may have passed while there was no leader. For jobs that were deleted or rescheduled, they are
+// recorded as skipped. For all other jobs, Lead handles them later, using the new job definition.
 func (s *Scheduler) ApplyConfigBeforeLead(
 	ctx context.Context, term uint64, candidate PendingConfig, newSchedule func(job string) (saltpeter.Schedule, bool),
 ) error {

@@ -10,8 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// runController takes one job run from its creation to its end. Its goroutine works in steps, and derives each step
-// from the replicated state. It keeps watching the run if a machine that was considered lost reconnects.
+// runController drives one job run from its creation to its end. Its goroutine works in steps, and decides each step
+// from the replicated state. A finished run also needs a controller if a machine that was considered lost has
+// reconnected, because that machine may go silent again.
 type runController struct {
 	leader *leadership
 	num    uint64
@@ -111,7 +112,7 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 		}
 		if late {
 			err := r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, reason)
-			return stepAgain, r.verifyRunLeftClaimedState(err)
+			return stepAgain, r.checkRunAdvanced(err)
 		}
 		return stepIdle, nil
 	}

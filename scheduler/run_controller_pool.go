@@ -47,8 +47,9 @@ func (p *runControllerPool) superviseControllers(ctx context.Context) {
 	})
 }
 
-// needsRunController reports whether the leader still has work to do for a job run. This is true for an unfinished run,
-// and for a run with a machine that has reconnected and may go silent again.
+// needsRunController reports whether the leader still has work to do for a job run. This is true for an unfinished run.
+// It is also true for a finished run in which a machine that was considered lost has reconnected, because that machine
+// may go silent again.
 func needsRunController(run *saltpeter.Run) bool { return !run.State.Final() || run.Backs > 0 }
 
 // startOrWakeController starts the goroutine that advances a run, or wakes that goroutine if it exists.
@@ -67,8 +68,8 @@ func (p *runControllerPool) startOrWakeController(ctx context.Context, wg *sync.
 	})
 }
 
-// remove unregisters a controller that has exited. If the run changed during the exit, the run is queued for another
-// check, because one of its machines may have reconnected.
+// remove unregisters a controller that has exited. If the run changed while the controller was exiting, the pool checks
+// the run again. It may need a new controller, because one of its machines may have reconnected.
 func (p *runControllerPool) remove(controller *runController) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -80,7 +81,8 @@ func (p *runControllerPool) remove(controller *runController) {
 	}
 }
 
-// notifyRunsChanged wakes the controllers of the given runs, and queues the runs that have no controller.
+// notifyRunsChanged wakes the controllers of the given runs. A run that has no controller is queued, so that the pool
+// starts one if the run needs it.
 func (p *runControllerPool) notifyRunsChanged(runs []uint64) {
 	if len(runs) == 0 {
 		return

@@ -32,11 +32,11 @@ func (r *runController) watchInheritedTargets(view View) {
 	}
 }
 
-// recordSplayDeadlines tells the silence tracker when each machine's start delay ends. The delays come from the
-// job's splay setting, which staggers starts.
+// recordSplayDeadlines tells the silence tracker when each machine's start delay ends. The delays come from the job's
+// splay setting, which staggers starts.
 //
-// It does nothing if the job has no splay, or if the leader waits out each delay itself before launching on the
-// machine.
+// This is needed only if all wrappers are launched at once and then wait for their delays. It does nothing if the job
+// has no splay, or if the leader launches each machine only after its delay.
 func (r *runController) recordSplayDeadlines(batch *watchedBatch, job *saltpeter.Job) {
 	run, ok := r.leader.state.View().Run(r.num)
 	if job.Splay == 0 || !ok || run.Splay != nil {

@@ -34,10 +34,10 @@ func (r *runController) resolveTargets(
 		return stepAgain, nil
 	case err != nil:
 		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, "resolve targets: "+truncatedErrorText(err))
-		return stepAgain, r.verifyRunLeftClaimedState(err)
+		return stepAgain, r.checkRunAdvanced(err)
 	case len(machines) == 0:
 		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunNoTargets, noMachinesMatchedMessage(run, job))
-		return stepAgain, r.verifyRunLeftClaimedState(err)
+		return stepAgain, r.checkRunAdvanced(err)
 	}
 	switch {
 	case len(run.Machines) > 0:
@@ -53,7 +53,7 @@ func (r *runController) resolveTargets(
 		// If the list was only used to kill an earlier run's commands, the run stays claimed and is resolved again.
 		return stepAgain, nil
 	}
-	return stepAgain, r.verifyRunLeftClaimedState(err)
+	return stepAgain, r.checkRunAdvanced(err)
 }
 
 // canRunEndBeforeAllStart reports whether a run of the job can end before all its machines have started. This happens
@@ -73,12 +73,13 @@ func sortMachinesInGivenOrder(machines []saltpeter.ResolvedMachine, names []stri
 	})
 }
 
-// verifyRunLeftClaimedState returns an error if a proposal failed or left the run in the state RunClaimed. The error
-// makes the caller back off instead of querying the launcher in a tight loop.
+// checkRunAdvanced checks the effect of a proposal that should have moved the run out of RunClaimed, the state in which
+// its targets are not known yet. It returns an error if the proposal failed with proposalErr, or if the run is still in
+// that state. The error makes the caller back off instead of querying the launcher in a tight loop.
 //
-// A run that is waiting for another run is not an error. That wait can begin when a lost machine reconnects during the
-// proposal.
-func (r *runController) verifyRunLeftClaimedState(proposalErr error) error {
+// It is not an error if the run could not advance because it must wait for another run. Such a wait can begin during
+// the proposal, when a lost machine reconnects.
+func (r *runController) checkRunAdvanced(proposalErr error) error {
 	view := r.leader.state.View()
 	blocked := view.Held(r.num) != nil
 	expectedConflict := blocked && saltpeter.CodeOf(proposalErr) == saltpeter.CodeConflict

@@ -56,10 +56,11 @@ type View interface {
 
 // ReplicatedState is the scheduler's access to the replicated state.
 //
-// Every method except View proposes as many idempotent commands as its arguments require. It returns once the last
-// command is applied, so that View reflects the change. A proposal whose outcome is unknown is repeated until ctx is
-// done. After an error, some commands may have been applied, and the caller should retry with the same arguments. All
-// commands except Report are rejected outside the term in which they were planned.
+// Every method except View proposes one or more idempotent commands to the Raft log. It returns once the last command
+// is applied, so that View reflects the change. A proposal whose outcome is unknown is repeated until ctx is done.
+// After an error, some commands may have been applied, and the caller should retry with the same arguments.
+//
+// A command is rejected if the Raft term has changed since it was planned. Only the commands of Report are exempt.
 type ReplicatedState interface {
 	View() View
 	// Claim proposes the claims, and returns one result for each in the same order.
@@ -226,9 +227,10 @@ func (s *Scheduler) Contact(ref saltpeter.TargetRef) {
 	}
 }
 
-// WrapperConnected records that a wrapper has connected, which normally counts as a sign of life for its target. The
-// exception is a target that already has a silent wrapper with permission to run. The new connection then only reveals
-// whether the machine has rebooted.
+// WrapperConnected records that a wrapper has connected, which normally counts as a sign of life for its target.
+//
+// It does not count if an earlier wrapper got permission to run the target's command and then went silent. The new
+// connection says nothing about that command. Only its boot ID is recorded, to detect whether the machine has rebooted.
 func (s *Scheduler) WrapperConnected(info saltpeter.WrapperInfo) {
 	l := s.current.Load()
 	if l != nil && !l.reboots.recordBootID(&info) {
@@ -236,8 +238,11 @@ func (s *Scheduler) WrapperConnected(info saltpeter.WrapperInfo) {
 	}
 }
 
-// Doubts reports whether the target's machine may have rebooted, because the wrapper that runs its command has gone
-// silent. Callers use it to tell a reboot from a second host with the same name, since both show a new boot ID.
+// Doubts reports whether the scheduler suspects that the target's machine has rebooted. It does so when the wrapper
+// that runs the target's command has gone silent.
+//
+// A new boot ID from a machine can mean either a reboot or a second host with the same name. Callers use Doubts to tell
+// the two apart.
 func (s *Scheduler) Doubts(ref saltpeter.TargetRef) bool {
 	l := s.current.Load()
 	return l != nil && l.reboots.isSuspect(ref)

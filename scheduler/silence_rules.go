@@ -7,8 +7,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// silentTargetAction is the action to take for a silent target. It may end the target or ping its machine, and it sets
-// the time of the next check.
+// silentTargetAction is what the leader should do about a silent target: whether to end the target or ping its machine,
+// and when to check it next.
 type silentTargetAction struct {
 	end       *saltpeter.TargetEnd
 	ping      bool
@@ -97,7 +97,7 @@ func decideActionBeforeGrant(
 	}
 }
 
-// newEndTargetAction returns a decision that moves a target to a final state.
+// newEndTargetAction returns an action that ends a target by moving it to a final state.
 func newEndTargetAction(
 	target *watchedTarget, from, to saltpeter.TargetState, now time.Duration, text string,
 ) silentTargetAction {

@@ -40,10 +40,11 @@ func (l *leadership) monitorSilentTargets(ctx context.Context) {
 }
 
 // watchReconnectedTargets resumes silence detection for wrappers that reconnected after the leader had given up on
-// them. Otherwise a second silence would go unnoticed, and block a job that forbids overlapping runs forever.
+// them. Otherwise the leader would not notice if such a wrapper went silent again, and a job that forbids overlapping
+// runs would be blocked forever.
 //
-// It returns the runs that it has seen. Pass them as scannedRuns to the next call, which skips the unchanged ones. Even
-// a run with 10,000 targets is scanned at most once per call.
+// It returns the runs that have such wrappers. Pass them to the next call as scannedRuns, so that it can skip the runs
+// that have not changed. A call scans each run's targets at most once, however many of them have reconnected.
 func (l *leadership) watchReconnectedTargets(
 	view View, scannedRuns map[uint64]*saltpeter.Run, now time.Duration,
 ) map[uint64]*saltpeter.Run {

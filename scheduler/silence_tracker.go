@@ -83,10 +83,10 @@ type launchMachineKey struct {
 }
 
 // silenceTracker detects targets whose wrapper or machine has gone silent. It watches each target from its launch until
-// its outcome, and again if the wrapper reconnects after an assumed result.
+// its outcome. If the leader gave up on a wrapper that later reconnects, the target is watched again.
 //
-// A heartbeat only records its time, and the target is not evaluated until its previous deadline arrives. So a
-// heartbeat costs two map lookups, and a sweep with no due deadlines costs almost nothing.
+// Each target has a deadline for its next check. A heartbeat only records the time of contact and leaves that deadline
+// alone, so it costs just two map lookups. A sweep looks only at the targets whose deadline has passed.
 type silenceTracker struct {
 	mu       sync.Mutex // guards the fields below and everything that they point to
 	targets  map[saltpeter.TargetRef]*watchedTarget
@@ -143,7 +143,7 @@ func (w *watchedTarget) recordContact(now time.Duration) {
 	w.machine.lastContact = max(w.machine.lastContact, now)
 }
 
-// setPublisher records that p is publishing batch.
+// setPublisher records p as the publisher that is sending the batch's launch to its machines.
 func (t *silenceTracker) setPublisher(batch *watchedBatch, p *launchPublisher) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -240,9 +240,9 @@ func (t *silenceTracker) watchReconnectedTarget(target *saltpeter.Target, now ti
 	}
 }
 
-// silentTargets returns the targets that have been silent long enough to suspect a reboot. The maxSilence callback
-// gives the threshold for each run, which is raised to minSilenceToSuspectReboot if lower. Targets that run without a
-// wrapper are omitted.
+// silentTargets returns the targets that have been silent for so long that their machine may have rebooted. The
+// threshold for each run is the result of maxSilence, but at least minSilenceToSuspectReboot. Targets that run without
+// a wrapper are omitted.
 func (t *silenceTracker) silentTargets(
 	now time.Duration, maxSilence func(run uint64) time.Duration,
 ) (refs []saltpeter.TargetRef) {

@@ -10,9 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// StandbyWrappers gives access to the standby wrappers on all nodes. A standby wrapper is started in advance, stays
-// connected and waits for launches. It only saves the launcher's delay, and must still ask for permission to start each
-// command.
+// StandbyWrappers gives access to the standby wrappers that are connected to any node. A standby wrapper is started in
+// advance, stays connected and waits for launches. This avoids the time that the launcher needs to start a wrapper.
+// Like any wrapper, it must still ask for permission to start each command.
 type StandbyWrappers interface {
 	// Waits reports whether a machine has a standby wrapper with the given key. See [Prestarter.Place].
 	Waits(machine, place string) bool

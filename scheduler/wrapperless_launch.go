@@ -62,7 +62,8 @@ func (l *leadership) wrapperlessLauncherFor(job *saltpeter.Job) DirectLauncher {
 }
 
 // wrapperlessLaunch tracks one batch of machines on which Salt runs the command directly, without a wrapper process.
-// Tracking lasts until every machine has a result, and a while longer if the leader had to assume a result.
+// Tracking lasts until every machine has a result. If the leader had to assume a result, it lasts a while longer, in
+// case the real one still arrives.
 //
 // If an earlier leader launched the batch, this leader only polls for results and never sends the command.
 type wrapperlessLaunch struct {
@@ -126,8 +127,9 @@ func (r *runController) trackWrapperlessLaunch(
 	r.leader.wrapperlessLaunches.Go(func() { tracked.run(ctx) })
 }
 
-// launchWithoutWrappers commits the run's next batch of machines and has Salt execute the command on them directly. No
-// wrapper asks for permission to start, so the committed entry serves as that permission.
+// launchWithoutWrappers launches the run's next batch of machines by having Salt execute the command on them directly.
+// It first commits the launch to the Raft log. That entry serves as the permission to start, because there is no
+// wrapper to ask for one.
 func (r *runController) launchWithoutWrappers(
 	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
 ) (controllerStepResult, error) {
@@ -261,7 +263,8 @@ func (w *wrapperlessLaunch) executeOnce(ctx context.Context, proposedAt time.Tim
 	return err
 }
 
-// recordPublishDelay must be called before publishing, because a result can arrive before the publish call returns.
+// recordPublishDelay records, for each machine, the time from the first attempt to send it the command to the current
+// attempt. Call it before sending, because a machine's result can arrive before the publish call returns.
 func (w *wrapperlessLaunch) recordPublishDelay(machines []string, delay time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -270,8 +273,9 @@ func (w *wrapperlessLaunch) recordPublishDelay(machines []string, delay time.Dur
 	}
 }
 
-// newStartedUpdate returns the update that reports the command's start on machine. It carries the publish delay, so
-// that an outage of Salt doesn't count towards the command's duration. The delay of an inherited launch is unknown.
+// newStartedUpdate returns the update that reports that the command has started on the given machine. Its start time is
+// offset by the time spent on retries to send the command, so that a Salt outage doesn't count towards the command's
+// duration. If an earlier leader sent the command, that time is unknown and the offset is 0.
 func (w *wrapperlessLaunch) newStartedUpdate(machine string) saltpeter.Update {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -310,8 +314,8 @@ func (w *wrapperlessLaunch) narrowLaunchTo(targets []saltpeter.Target) *saltpete
 	return &part
 }
 
-// markTargetsNotStarted records that the command will never start on the targets of the given launch. The command must
-// not have reached them.
+// markTargetsNotStarted records a "not started" outcome for every target in the remaining launch, with the details
+// given in update. Pass only targets whose machines have not received the command.
 func (w *wrapperlessLaunch) markTargetsNotStarted(
 	ctx context.Context, remaining *saltpeter.Launch, update saltpeter.Update,
 ) {
@@ -334,7 +338,8 @@ func (w *wrapperlessLaunch) markKilledTargetsNotStarted(ctx context.Context) {
 // skipTargetsInMaintenance records a "not started" outcome for machines that entered maintenance before the command
 // reached them. They never receive the command, even if recording the outcome fails.
 //
-// The caller must have just committed an entry, so that the maintenance state is current.
+// Call it only right after committing a Raft entry, which ensures that this node's view of the maintenance windows is
+// up to date.
 func (w *wrapperlessLaunch) skipTargetsInMaintenance(ctx context.Context) {
 	view := w.leader.state.View()
 	now := w.leader.options.Wall().UnixMilli()
@@ -371,9 +376,9 @@ func (w *wrapperlessLaunch) proposeReports(ctx context.Context, reports []saltpe
 	}
 }
 
-// targetsAwaitingResult returns the targets that this launch was allowed to start and for which the keep function
-// returns true.
-func (w *wrapperlessLaunch) targetsAwaitingResult(keep func(*saltpeter.Target) bool) (targets []saltpeter.Target) {
+// grantedTargets returns the targets for which this launch holds the permission to start (the grant). It includes only
+// those for which the keep function returns true.
+func (w *wrapperlessLaunch) grantedTargets(keep func(*saltpeter.Target) bool) (targets []saltpeter.Target) {
 	view := w.leader.state.View()
 	nonce := saltpeter.WrapperlessNonce(w.launch.ID)
 	for _, i := range w.launch.Targets {
@@ -386,7 +391,7 @@ func (w *wrapperlessLaunch) targetsAwaitingResult(keep func(*saltpeter.Target) b
 }
 
 func (w *wrapperlessLaunch) unfinishedTargets() []saltpeter.Target {
-	return w.targetsAwaitingResult(func(t *saltpeter.Target) bool { return !t.State.Final() })
+	return w.grantedTargets(func(t *saltpeter.Target) bool { return !t.State.Final() })
 }
 
 // recordMachinesAlive records a sign of life for the launch's targets on the given machines.
@@ -403,8 +408,9 @@ func (w *wrapperlessLaunch) recordMachinesAlive(machines []string) {
 // pollRunningMachines periodically asks the machines whether the command is still running. Each "yes" counts as a
 // heartbeat, and a machine's first "yes" marks its target as started.
 //
-// If the query itself fails, all machines are credited with a heartbeat. The exception is errLauncherNeedsWrapper,
-// because the run would then never end.
+// A failed query says nothing about the machines, so it counts as a heartbeat for all of them. The exception is
+// errLauncherNeedsWrapper, which means that the configured launcher can't make this query at all. Counting that as a
+// heartbeat would keep the run from ever ending.
 func (w *wrapperlessLaunch) pollRunningMachines(ctx context.Context) {
 	for ctx.Err() == nil {
 		interval := min(w.leader.state.View().Settings().LostAfter/4, maxRunningCheckInterval)

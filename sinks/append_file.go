@@ -23,8 +23,8 @@ type bufferedLogFile struct {
 	dirty     bool // written to since the last sync
 }
 
-// open opens the file, creating it and its directory if necessary. An error that is not specific to this file wraps
-// errDirUnwritable.
+// open opens the file, creating it and its directory if necessary. If the problem is not limited to this one file, for
+// example because the directory can't be written, the error wraps errDirUnwritable.
 func (a *bufferedLogFile) open() error {
 	fileSystem := a.batch.logs.disk
 	f, err := fileSystem.open(a.path, true)
@@ -107,8 +107,9 @@ func (a *bufferedLogFile) flush() error {
 	return nil
 }
 
-// reopenIfRotated reopens the log file if another process has renamed or removed it. In that case, or if only the
-// file's size has changed, it saves a new rollback checkpoint.
+// reopenIfRotated reopens the log file if another process has renamed or removed it. It then saves a new checkpoint,
+// which is the size to which a rollback truncates the file. It also saves one if another process has only changed the
+// file's size.
 func (a *bufferedLogFile) reopenIfRotated() error {
 	id, size, err := a.batch.logs.disk.stat(a.path)
 	switch {

@@ -21,11 +21,11 @@ type logWriteBatch struct {
 }
 
 // writeBatch writes events to the log files in dir and syncs them. It returns the sequence number of the first
-// unprocessed event. The waitErr result is set if that event's output has not reached this node yet. After any other
-// error, the files' contents are undefined and must be rolled back.
+// unprocessed event. If it stopped there because that event's command output has not reached this node yet, waitErr is
+// set. If err is set, the files' contents are undefined and must be rolled back.
 //
-// If a file can't be opened, onOpenError is called with the sequence number of the file's first event. It returns nil
-// to skip the file, or an error to abort the batch.
+// If a file can't be opened, writeBatch calls onOpenError with the file's name, the sequence number of its first event,
+// and the error. The callback returns nil to skip the file, or an error to abort the batch.
 func (l *LogFiles) writeBatch(
 	ctx context.Context, dir string, events eventRange, onOpenError func(string, uint64, error) error,
 ) (next uint64, waitErr, err error) {

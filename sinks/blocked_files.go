@@ -77,8 +77,8 @@ func (l *LogFiles) backfillBlockedFile(ctx context.Context, dir, name string) er
 	return nil
 }
 
-// rollBackPartialWrites truncates the named log file to the checkpoints that an earlier rollback failed to restore. It
-// forgets each checkpoint once it is restored.
+// rollBackPartialWrites retries the rollbacks that failed earlier for the named log file. It truncates the file to each
+// checkpoint that is still pending, and removes the checkpoint from the cursor if that succeeds.
 func (l *LogFiles) rollBackPartialWrites(name string) error {
 	for i := 0; i < len(l.current.Torn); {
 		torn := &l.current.Torn[i]

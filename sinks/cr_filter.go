@@ -24,7 +24,7 @@ func ApplyCarriageReturns(text string) string {
 
 var newline = []byte{'\n'}
 
-// lineSegment is a run of bytes in a stream that contains no carriage return or newline.
+// lineSegment is a piece of a line of output: consecutive bytes without a carriage return or newline.
 type lineSegment struct {
 	start, size int64
 	data        []byte // the segment's bytes, if size is within the limit

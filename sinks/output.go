@@ -58,8 +58,9 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	return true, r.writeReadError(err, r.filter.offset > 0 || len(gaps) > 0)
 }
 
-// gapsAtEventTime returns the gaps in a command's output that already existed when an event was recorded. These are the
-// leading gaps whose sizes add up to omittedBytes, the event's count of omitted bytes.
+// gapsAtEventTime returns the gaps (omitted parts) in a command's output that already existed when an event was
+// recorded. omittedBytes is the total that the event reports as omitted, so gaps are taken from the start of the list
+// until their sizes add up to it.
 func gapsAtEventTime(gaps []saltpeter.Gap, omittedBytes uint64) []saltpeter.Gap {
 	for i, g := range gaps {
 		if omittedBytes == 0 {

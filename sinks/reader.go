@@ -177,9 +177,12 @@ func (r *Reader) Run(ctx context.Context) error {
 	return nil
 }
 
-// doBackgroundWork lets the destination do its pending work, if it is a BackgroundWorker, and records any problem in
-// the cursor. It returns the delay until the worker wants to run again. The resolved result is true if this call
-// finished the worker's pending events or cleared its problem.
+// doBackgroundWork lets the destination do its pending work, if it is a BackgroundWorker. It records the worker's
+// problem in the cursor, or clears a problem that is over. The delivered argument says whether events were just
+// delivered.
+//
+// It returns the delay until the worker wants to run again. The resolved result is true if the worker has just finished
+// its pending events or recovered from its problem.
 func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay time.Duration, resolved bool) {
 	var status WorkStatus
 	if worker, ok := r.Place.(BackgroundWorker); ok {
@@ -205,10 +208,13 @@ func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay ti
 }
 
 // waitToBatchEvents pauses before the next read of the feed, so that events accumulate into one delivery. It is used
-// only if r.Every is set.
+// only if r.Every, the minimum time between deliveries, is set.
 //
-// In that mode the cursor is saved after each delivery, so a new leader repeats at most one delivery. It is rarely
-// saved at other times, because rescanning unwanted events is harmless.
+// After a delivery, it waits for r.Every. Otherwise it waits only if the feed has no more events to read: until the
+// feed changes or a nonzero delay has passed, and then for coalesceDelay.
+//
+// When r.Every is set, Run saves the cursor after each delivery, so a new leader repeats at most one delivery. It
+// rarely saves the cursor otherwise, because rescanning unwanted events is harmless.
 func (r *Reader) waitToBatchEvents(
 	ctx context.Context, moved <-chan struct{}, delay time.Duration, delivered, more bool,
 ) {

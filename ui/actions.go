@@ -182,7 +182,7 @@ func acknowledgeJobFailure(ctx context.Context, pageReq *server.PageRequest, r *
 	return "/ui/jobs/" + pathEscape(job), pageReq.MarkKnown(ctx, job, r.PostFormValue("remark"))
 }
 
-// readFormPeriod returns the period of a maintenance or pause form.
+// readFormPeriod parses the start and end that a user entered in the form to begin maintenance or to pause a job.
 func readFormPeriod(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (windowPeriod, error) {
 	state, err := pageReq.Summarizer(ctx)
 	if err != nil {

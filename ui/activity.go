@@ -35,7 +35,7 @@ func buildActivityPage(_ context.Context, p *page) (string, any, error) {
 		kinds = append(kinds, "Tokens", api.ActionToken)
 	}
 	data.Kinds = data.filterLinks("kind", data.Get("kind"), kinds...)
-	data.Unknown = data.unknownNameNotes(withoutGroup(data.Notes))
+	data.Unknown = data.unknownNameNotes(unknownNamesExceptGroup(data.Notes))
 	if data.NextCursor != "" {
 		data.OlderURL = data.URLWith("cursor", data.NextCursor)
 	}

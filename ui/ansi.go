@@ -94,8 +94,8 @@ func (a *ansiRenderer) renderWithGaps(
 	return consumed
 }
 
-// mayEndMidLine reports whether the output may lack a final newline, given its latest chunk. For an empty chunk it
-// can't tell, and returns true if there was earlier output.
+// mayEndMidLine reports whether the output so far may end without a newline. text is the latest chunk of the output. If
+// that chunk is empty, the last byte is unknown, so the result is true whenever there was earlier output.
 func mayEndMidLine(text []byte, hasEarlierOutput bool) bool {
 	if len(text) == 0 {
 		return hasEarlierOutput

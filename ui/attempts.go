@@ -58,11 +58,11 @@ func (r *runData) HasPendingRetry() bool {
 	return r.Detail.Run.Retry != nil && r.Detail.Run.Retry.At != 0
 }
 
-// SuccessfulRetryOf returns the ID of the later attempt with which the given run succeeded, or "" if there is none.
+// SuccessfulRetryOf returns the ID of the retry of the given run that succeeded, or "" if there is none.
 func (p *page) SuccessfulRetryOf(runID string) string { return p.state.SuccessfulRetryOf(runID) }
 
-// RetrySuccessText describes how many of the runs that printed a message succeeded on a retry. It checks only the
-// message's examples, and returns "" if none of them did.
+// RetrySuccessText says how many of the runs that printed the message m later succeeded on a retry, such as "retry
+// succeeded for 2 of 5". It checks only the runs in m.Examples, and returns "" if none of them had a successful retry.
 func (p *page) RetrySuccessText(m api.Message) string {
 	count := 0
 	for _, example := range m.Examples {

@@ -32,8 +32,9 @@ func (p *page) DownNodesText() string {
 	return joinNames(names, len(names), 4) + " are down"
 }
 
-// encodeClusterState returns a text that changes with the leader and with the nodes that are down. These are not part
-// of the replicated state, so its index doesn't tell an open page that they have changed.
+// encodeClusterState encodes the names of the leader and of the nodes that are down as one string. An open page
+// compares these strings to notice a change. The index of the replicated state would not reveal one, because these
+// names are not part of that state.
 func encodeClusterState(leader string, members []api.Member) string {
 	return url.Values{"leader": {leader}, "down": downNodes(members)}.Encode()
 }
@@ -41,7 +42,8 @@ func encodeClusterState(leader string, members []api.Member) string {
 // clusterStateLifetime is how long live streams reuse the cluster state.
 const clusterStateLifetime = 250 * time.Millisecond
 
-// clusterStateCache shares the result of encodeClusterState between a node's live streams.
+// clusterStateCache caches the encoded names of the leader and of the nodes that are down (see encodeClusterState). All
+// of a node's event streams to browsers share it.
 type clusterStateCache struct {
 	mu     sync.Mutex
 	state  string

@@ -17,7 +17,8 @@ type unknownNameNote struct {
 	Suggestions []filterLink
 }
 
-// unknownNameNotes links each suggestion to the current page, with the unknown name replaced.
+// unknownNameNotes returns a note for each name in the page's filters that matches nothing. A note suggests similar
+// names. Each suggestion links to the current page, with the suggested name in place of the unknown one.
 func (f queryFilters) unknownNameNotes(unknown []api.UnknownName) (notes []unknownNameNote) {
 	for _, u := range unknown {
 		note := unknownNameNote{Message: capitalize(u.Message)}
@@ -35,8 +36,9 @@ func (f queryFilters) unknownNameNotes(unknown []api.UnknownName) (notes []unkno
 	return notes
 }
 
-// withoutGroup returns the unknown names except a group, which [page.findUnknownGroup] reports on every page.
-func withoutGroup(notes *api.FilterNotes) []api.UnknownName {
+// unknownNamesExceptGroup returns the names in a page's filters that match nothing, according to notes, which may be
+// nil. It omits an unknown job group, because [page.findUnknownGroup] already reports that on every page.
+func unknownNamesExceptGroup(notes *api.FilterNotes) []api.UnknownName {
 	if notes == nil {
 		return nil
 	}
@@ -61,8 +63,9 @@ type unknownNameData struct {
 	List  filterLink // leads to the names that do exist
 }
 
-// buildUnknownNamePage answers with status 404 and links to the known names that are similar to name. urlFor returns
-// the address of a name's page.
+// buildUnknownNamePage builds the 404 page for a job or machine name that doesn't exist. The page suggests the similar
+// names among the known ones, and uses urlFor to link to their pages. The list argument is a link to the full list,
+// such as "All jobs".
 func buildUnknownNamePage(
 	p *page, title, name string, known []string, list filterLink, urlFor func(string) string,
 ) (string, any, error) {

@@ -112,7 +112,8 @@ func searchHitsForSimilarPages(query string) []quickSearchHit {
 	})
 }
 
-// searchHitsForNames lists jobs and machines by how well their names match the query, and then runs.
+// searchHitsForNames converts the jobs, machines and runs that a search found to hits for the "Go to" page. Jobs and
+// machines come first, sorted by how well their names match the query. The runs follow.
 func (p *page) searchHitsForNames(names *api.Names, query string) (hits []quickSearchHit) {
 	words := summary.ParseSearchTerms(query)
 	for _, j := range names.Jobs {
@@ -138,7 +139,8 @@ func (p *page) searchHitsForNames(names *api.Names, query string) (hits []quickS
 	return hits
 }
 
-// rankName returns how well name matches query. Lower is better. A name without its domain counts as an exact match.
+// rankName returns how well name matches query. Lower is better. The domain may be left out: the query "db1" is an
+// exact match for "db1.example.com".
 func rankName(name, query string) int {
 	name, query = strings.ToLower(name), strings.ToLower(query)
 	switch {
@@ -166,7 +168,8 @@ func countMatches(pattern string, names []string) (n int) {
 	return n
 }
 
-// searchHitsForPattern links to the runs of the machines and of the jobs that a pattern such as db-* matches.
+// searchHitsForPattern returns search hits for a pattern such as "db-*". They link to the runs on the matching
+// machines, and to the runs of the matching jobs.
 func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits []quickSearchHit) {
 	if !saltpeter.IsPattern(pattern) {
 		return nil
@@ -185,8 +188,9 @@ func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits [
 	return hits
 }
 
-// searchHitsForMaintenance offers maintenance for the machines that a pattern matches, and for the groups and jobs that
-// text names or matches. [page.searchHitsForActions] covers single machines.
+// searchHitsForMaintenance returns search hits that link to the form for beginning maintenance. The search text may be
+// the name of a group or job, or a pattern that matches machines, groups or jobs. The name of a single machine is
+// handled by [page.searchHitsForActions].
 func (p *page) searchHitsForMaintenance(ctx context.Context, text string) (hits []quickSearchHit) {
 	add := func(scope, detail string) {
 		hits = append(hits, quickSearchHit{

@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// runHistogram is a bar chart of when the runs found by a message search started. In SVG units, each time step is 10
-// wide and the tallest bar is 60 high.
+// runHistogram is a bar chart that shows the start times of the runs that a search for messages found. In SVG units,
+// each time step is 10 wide and the tallest bar is 60 high.
 type runHistogram struct {
 	Width int
 	// BarWidth grows with the number of steps, so that bars have the same width on the screen in every chart.

@@ -34,7 +34,8 @@ type historyRow struct {
 	Series []startWithRetries
 }
 
-// SeriesDurationText describes how long the runs in a row took and waited, such as "12 to 14 min".
+// SeriesDurationText returns the range of durations for a history table row that combines several runs, such as "12 to
+// 14 min". If any of the runs had to wait before starting, it adds the longest wait.
 func (p *page) SeriesDurationText(row historyRow) string {
 	var durations []int64
 	var longestWait int64
@@ -181,7 +182,8 @@ func collapseSimilarRuns(starts []startWithRetries) (entries []historyRow) {
 	return entries
 }
 
-// CommonFailure describes how the runs of a series failed. It returns nil if that is unknown.
+// CommonFailure returns what the failures have in common when the row combines several failed runs. It returns nil if
+// that is unknown.
 func (r historyRow) CommonFailure() *api.FirstFailure {
 	var failures []*api.FirstFailure
 	for _, start := range r.Series {

@@ -135,8 +135,9 @@ func (p *page) OKCount(r *api.RunSummary) int { return r.Finished - r.Failed - r
 // IgnoredSuffix returns a text such as ", 2 unreachable" for a run's ignored machines, or "" if there are none.
 func (p *page) IgnoredSuffix(r *api.RunSummary) string { return unreachableSuffix(r.Ignored) }
 
-// NotRunSuffix counts the machines that did not run the command, as in ", 8 not started, 2 unreachable". It follows
-// the number of machines that succeeded, so that the rest is not taken for failures.
+// NotRunSuffix returns a text that counts the machines that did not run the command, such as ", 8 not started, 2
+// unreachable". Pages append it to the number of machines that succeeded, so that users don't assume that all the
+// others failed.
 func (p *page) NotRunSuffix(r *api.RunSummary) string {
 	if r.NotStarted == 0 {
 		return unreachableSuffix(r.Ignored)

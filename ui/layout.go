@@ -88,7 +88,8 @@ func (p *page) TimeRange(first, last api.Time) string {
 	return from + " to " + to
 }
 
-// FailedOnText describes how many machines of a run failed, such as "on 2 of 5 machines". The text follows a verb.
+// FailedOnText describes how many machines of a run failed, such as "on 2 of 5 machines". The text is meant to follow a
+// word such as "failed".
 func (p *page) FailedOnText(r *api.RunSummary) string {
 	switch {
 	case r == nil || r.Machines == 0:
@@ -104,8 +105,9 @@ func (p *page) FailedOnText(r *api.RunSummary) string {
 	}
 }
 
-// describeFailedMachines returns the text that follows "failed", such as "on 1 of 5 machines, 3 not started". The
-// number failed includes notStarted. A total of 0 is omitted.
+// describeFailedMachines returns the text that follows the word "failed", such as "on 1 of 5 machines, 3 not started".
+// The failed argument includes the notStarted machines, so it is 4 in this example. The total is left out of the text
+// if it is 0 or 1.
 func describeFailedMachines(failed, notStarted, total int) string {
 	machines := func(n int) string {
 		if total <= 1 {

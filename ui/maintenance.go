@@ -23,7 +23,8 @@ type maintenanceData struct {
 	known knownNames
 }
 
-// IsUnknownMachine reports whether w names a machine that has taken part in no run, although others have.
+// IsUnknownMachine reports whether the maintenance window w is for a machine name or pattern that matches no machine of
+// any run. It returns false as long as no machines are known at all.
 func (d *maintenanceData) IsUnknownMachine(w api.WindowDetail) bool {
 	return w.Scope == "machine" && len(d.known.coveredBy(&w.Window)) == 0
 }
@@ -31,7 +32,8 @@ func (d *maintenanceData) IsUnknownMachine(w api.WindowDetail) bool {
 // knownNames holds the sorted names of the machines, groups and jobs, keyed by the scope of a maintenance window.
 type knownNames map[string][]string
 
-// listKnownNames returns the names in the scopes that the windows use.
+// listKnownNames returns the names of the existing groups, machines and jobs, to match against the given maintenance
+// windows. It lists machines and jobs only if at least one window has that scope.
 func (p *page) listKnownNames(ctx context.Context, windows []api.WindowDetail) knownNames {
 	usesScope := func(scope string) bool {
 		return slices.ContainsFunc(windows, func(w api.WindowDetail) bool { return w.Scope == scope })
@@ -50,7 +52,8 @@ func (p *page) listKnownNames(ctx context.Context, windows []api.WindowDetail) k
 	return known
 }
 
-// coveredBy returns the names that w covers. If no names of its scope are known yet, it returns w's own name.
+// coveredBy returns the known machines, groups or jobs that the maintenance window w applies to. If no names of that
+// kind are known yet, it returns just w.Name.
 func (k knownNames) coveredBy(w *api.Window) (covered []string) {
 	names := k[w.Scope]
 	if _, isKnown := slices.BinarySearch(names, w.Name); isKnown || len(names) == 0 {
@@ -138,8 +141,11 @@ func broadestWindow(windows []api.WindowDetail) (broadest *api.WindowDetail) {
 	return broadest
 }
 
-// describeWindowCounts returns a text such as "2 machines are in maintenance and 1 job is paused", or "" if there is
-// nothing to count. It counts each name once, and omits those that the window except covers. except may be nil.
+// describeWindowCounts summarizes maintenance windows and pauses in a text such as "2 machines are in maintenance and 1
+// job is paused". It returns "" if there is nothing to count. A machine, group or job that several windows cover is
+// counted once.
+//
+// The except argument is an optional window. Whatever it covers is not counted.
 func describeWindowCounts(windows []api.WindowDetail, except *api.WindowDetail, known knownNames) string {
 	counts := map[string]int{}
 	seen := map[[2]string]bool{}
@@ -290,7 +296,8 @@ func (d maintenanceDraft) previewURL() string {
 		"reason", d.Reason, "edited", edited) + "#begin"
 }
 
-// PreviewKey encodes the fields on which the preview depends. The reason is not one of them.
+// PreviewKey encodes the form fields that affect the preview of the maintenance window: all except the reason. The key
+// is submitted with the form, to detect whether the user changed them after seeing the preview.
 func (d maintenanceDraft) PreviewKey() string {
 	fields := url.Values{"scope": {d.Scope}, "name": {d.Name}, "from": {d.From}, "for": {cmp.Or(d.For, "forever")}}
 	return fields.Encode()

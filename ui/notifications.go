@@ -65,7 +65,8 @@ func buildNotificationsPage(ctx context.Context, p *page) (string, any, error) {
 	return "notifications", data, nil
 }
 
-// outputJobsByChannel returns the jobs of the page's group that send their output to each channel.
+// outputJobsByChannel maps each notification channel to the names of the jobs that send their output to it. If the page
+// is filtered by a job group, only that group's jobs are included.
 func (p *page) outputJobsByChannel() map[string][]string {
 	jobs := make(map[string][]string)
 	p.state.View.Jobs("", func(j saltpeter.JobStatus) bool {
@@ -80,8 +81,8 @@ func (p *page) outputJobsByChannel() map[string][]string {
 	return jobs
 }
 
-// ChannelState returns the state to display for a notification channel. Only recent notifications are stored, so an
-// idle channel may have delivered some earlier.
+// ChannelState returns the state to display for a notification channel: "down", "waiting", "ok" or "idle". "idle" only
+// means that there was no recent delivery, because older notifications are not stored.
 func (*page) ChannelState(c *api.Channel) string {
 	switch {
 	case c.Problem != "":

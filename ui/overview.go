@@ -142,8 +142,9 @@ func (*page) JobNames(jobs []api.FailingJob) string {
 	return joinNames(names, len(jobs), maxNames)
 }
 
-// JobsWithMessageText names the jobs that fail with a problem's message. It counts them instead if their own messages
-// don't identify all of them, as when those differ in numbers.
+// JobsWithMessageText lists the names of the jobs that fail with the problem's message. It finds them by looking for
+// exactly that message among each job's failure messages. That can miss jobs, for example if their message has a
+// different number in it. It then returns only a count, such as "3 jobs".
 func (p *page) JobsWithMessageText(problem api.Trouble) string {
 	jobs := slices.DeleteFunc(slices.Clone(problem.Jobs), func(j api.FailingJob) bool {
 		return !slices.ContainsFunc(j.Messages, func(m api.MachineLine) bool { return m.Line == problem.Line })
@@ -169,7 +170,8 @@ func (p *page) FailingOnText(j api.FailingJob) string {
 	return p.FailedOnText(&run)
 }
 
-// MessageCountText warns that only some of a job's failure messages were read. It returns "" if all or none were.
+// MessageCountText returns a note such as "Messages of 20 of the 50 machines." if the failure messages were read for
+// only some of a job's failed machines. It returns "" if they were read for all machines or for none.
 func (*page) MessageCountText(j api.FailingJob) string {
 	failed := j.Machines - j.NotStarted
 	if j.Read == 0 || j.Read >= failed {

@@ -239,7 +239,8 @@ func (p *page) Elapsed(since api.Time) template.HTML {
 	return template.HTML(element) //nolint:gosec // no user input
 }
 
-// RunDuration formats how long a run took after any wait, or how long it has been running.
+// RunDuration formats how long a finished run took, not counting the time that it waited to start. For an unfinished
+// run, it shows the time elapsed so far.
 func (p *page) RunDuration(r *api.RunSummary) template.HTML {
 	if r.Ended == 0 {
 		return p.Elapsed(r.Started)

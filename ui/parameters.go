@@ -58,7 +58,9 @@ var anyTextPattern = regexp.MustCompile(`^(\(\?[a-zA-Z]+\))?\^?(\.[*+]|\(\.[*+]\
 
 const mustMatchPrefix = "must match "
 
-// parameterHint returns the text beside a parameter's name. A description replaces a pattern, but not choices.
+// parameterHint returns the help text beside a job parameter's name in the Start form. It combines the parameter's
+// description with rule, a text that describes the valid values. If there is a description, a rule that lists choices
+// is added in parentheses, and a rule that only quotes a regular expression is left out.
 func parameterHint(description, rule string) string {
 	if description == "" || rule == "" || strings.HasPrefix(rule, mustMatchPrefix) {
 		return cmp.Or(description, rule)
@@ -66,7 +68,8 @@ func parameterHint(description, rule string) string {
 	return description + " (" + rule + ")"
 }
 
-// describePattern describes the values that a pattern accepts, such as "blue or green". It returns "" for any text.
+// describePattern describes the values that a job parameter's regular expression accepts, such as "blue or green". It
+// returns "" if the expression accepts any text.
 func describePattern(pattern string) string {
 	if anyTextPattern.MatchString(pattern) {
 		return ""

@@ -10,7 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// plannedStartData is the template data of the page of a planned start. That page has the address of the future run.
+// plannedStartData is the template data of the page for a planned start, which is a manual start of a job at a later
+// time. The page has the same URL that the run will have.
 type plannedStartData struct {
 	api.PlannedManualStart
 	Headline string
@@ -31,7 +32,8 @@ func buildPlannedStartPage(p *page, id string) (string, any, error) {
 	return "planned-start", data, nil
 }
 
-// startNowOrLater starts req, or plans it if the submitted form has a time. It returns the ID of the run.
+// startNowOrLater starts the requested run now or, if the submitted form specifies a time, plans it for that time. In
+// both cases it returns the ID of the run.
 func startNowOrLater(
 	ctx context.Context, pageReq *server.PageRequest, r *http.Request, req saltpeter.StartRequest,
 ) (string, error) {
@@ -53,6 +55,6 @@ func startNowOrLater(
 	return planned.ID, err
 }
 
-// ZoneLocation returns the name of the user's time zone, such as "Europe/Zurich". Unlike ZoneName, it also holds for
-// times after the clocks change.
+// ZoneLocation returns the full name of the user's time zone, such as "Europe/Zurich". Unlike the abbreviation that
+// ZoneName returns, it stays correct when daylight saving time begins or ends.
 func (p *page) ZoneLocation() string { return p.zone.String() }

@@ -71,8 +71,11 @@ func (p *page) RunState(r *api.RunSummary) string {
 // minShownWait is the shortest wait that pages separate from a run's duration. A normal launch takes less.
 const minShownWait = 10 * time.Second
 
-// WaitMillis returns how long a run waited before its first machine was launched. It returns 0 for a short wait, and
-// if no machine was launched. A job's usual duration excludes this wait, so the durations of finished runs do too.
+// WaitMillis returns how long a run waited before its first machine was launched. It returns 0 if the wait was shorter
+// than minShownWait, or if no machine was launched.
+//
+// Pages subtract this wait from a finished run's duration. That makes it comparable with the job's usual duration,
+// which also excludes waiting.
 func (p *page) WaitMillis(runID string) int64 {
 	r, ok := p.state.View.RunByID(runID)
 	if !ok || r.StartedMillis-r.ClaimedMillis < minShownWait.Milliseconds() {
@@ -81,8 +84,9 @@ func (p *page) WaitMillis(runID string) int64 {
 	return r.StartedMillis - r.ClaimedMillis
 }
 
-// describeWaitCause returns what a run of job may wait for, such as "for storage", or "to start" if that is unknown.
-// The cause of a past wait is not recorded. job may be nil.
+// describeWaitCause says what a run of the job waited for, such as the "for storage" in "waited 3 min for storage". The
+// actual cause of a past wait is not recorded, so the text lists the causes that the job's configuration allows. It is
+// "to start" if there are none, or if job is nil.
 func describeWaitCause(job *saltpeter.Job) string {
 	if job == nil {
 		return "to start"

@@ -252,7 +252,7 @@ func (r *runData) CanRerunGroup(g api.MachineGroup) bool {
 	return r.Final && r.Detail.Job && g.Same && g.Count < r.RerunCount() && failedOrKilled
 }
 
-// DurationMillis returns how long the finished run took after any wait.
+// DurationMillis returns how long the finished run took, not counting the time that it waited to start.
 func (r *runData) DurationMillis() int64 { return int64(r.Detail.Run.Ended-r.Started) - r.WaitMillis }
 
 // IsSlow reports whether the run has taken much longer than usual.
@@ -266,10 +266,11 @@ func (r *runData) IsSlow(now api.Time) bool {
 }
 
 // RerunCount returns the number of machines that a rerun would include: those that failed, were killed or were
-// unreachable, except those that have caught up.
+// unreachable. Machines that have since run the job in a catch-up run are not counted.
 func (r *runData) RerunCount() int { return r.Failed + r.Killed + r.Ignored - len(r.caughtUp) }
 
-// RerunTargetText returns the name of the only machine that a rerun would include, or else their number.
+// RerunTargetText describes the machines that a rerun would include: the machine's name if there is only one, and
+// otherwise a count such as "3 machines".
 func (r *runData) RerunTargetText() string {
 	return nameOrCountMachines(r.examples.rerun, r.RerunCount())
 }

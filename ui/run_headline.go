@@ -6,8 +6,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
-// exampleMachines names one machine of each kind in a run. The page uses the name if there is no other of that kind.
-// Unlike the run's groups, the examples don't depend on the user's search.
+// exampleMachines holds sample machine names from a run, such as one machine that failed and one that a rerun would
+// include. When there is only one such machine, the page shows its name instead of a count. The samples are taken from
+// all of the run's machines, regardless of the user's search.
 type exampleMachines struct {
 	first  string
 	failed string // failed in another way than by not starting
@@ -35,7 +36,7 @@ func findExampleMachines(v summary.View, r *saltpeter.Run, caughtUp map[string]b
 		return examples
 	}
 	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-		if failure.WasCalledOff(&t) {
+		if failure.WasCanceledBeforeStart(&t) {
 			examples.calledOff++
 		}
 		return true
@@ -106,7 +107,8 @@ func (r *runData) describeMachines(count int) string {
 	}
 }
 
-// describeFailure counts the machines that failed, and separately those that never started the command.
+// describeFailure returns the part of a failed run's headline that follows the job's name, such as "failed on 2 of 5
+// machines". Machines that never started the command are mentioned separately.
 func (r *runData) describeFailure() string {
 	notStarted := r.Detail.Run.Counts["not-started"]
 	failed := r.Failed - notStarted
@@ -123,7 +125,8 @@ func (r *runData) describeFailure() string {
 	}
 }
 
-// FailedOnText describes how many of the run's machines failed. The text follows a verb.
+// FailedOnText describes how many of the run's machines failed, such as "on 2 of 5 machines". The text is meant to
+// follow a word such as "failed".
 func (r *runData) FailedOnText() string {
 	return describeFailedMachines(r.Failed, r.Detail.Run.Counts["not-started"], r.Detail.Run.Counts["total"])
 }

@@ -176,7 +176,7 @@ func buildRunListPage(ctx context.Context, p *page) (string, any, error) {
 		err = invalidParamError("view", view, "list or messages")
 	}
 	if err == nil {
-		err = data.runSearch(ctx, p, search, view)
+		err = data.fillSearchResults(ctx, p, search, view)
 		data.IsTextInvalid = err != nil
 	}
 	switch {
@@ -188,7 +188,7 @@ func buildRunListPage(ctx context.Context, p *page) (string, any, error) {
 	case err != nil:
 		return "", nil, err
 	default:
-		data.describeResult(ctx, p, search)
+		data.fillHeadlineAndLinks(ctx, p, search)
 	}
 	data.buildFilterControls(view)
 	jobs, machines := p.state.JobNames(), p.state.MachineNames(ctx)
@@ -198,8 +198,9 @@ func buildRunListPage(ctx context.Context, p *page) (string, any, error) {
 	return "runs", data, nil
 }
 
-// runSearch fills in the runs or the messages, depending on view.
-func (r *runListData) runSearch(ctx context.Context, p *page, search summary.Search, view string) error {
+// fillSearchResults performs the search and stores the results in r. If view is "messages", the results are the
+// messages that the runs printed. Otherwise they are the matching runs.
+func (r *runListData) fillSearchResults(ctx context.Context, p *page, search summary.Search, view string) error {
 	switch {
 	case view == "messages":
 		search.Limit = maxMessages
@@ -231,14 +232,15 @@ func (r *runListData) runCount() int {
 	return len(r.Runs)
 }
 
-// describeResult sets the headline, the notes on the filters, and the links that continue the search.
-func (r *runListData) describeResult(ctx context.Context, p *page, search summary.Search) {
+// fillHeadlineAndLinks sets the parts of the Runs page around the search results: the headline, the notes about unknown
+// or removed names in the filters, and the links that continue the search in older runs.
+func (r *runListData) fillHeadlineAndLinks(ctx context.Context, p *page, search summary.Search) {
 	isEmpty := r.runCount() == 0
 	var notes *api.FilterNotes
 	if search.Before == 0 {
 		notes = p.state.CheckFilterNames(ctx, &search.RunQuery, isEmpty)
 	}
-	r.Unknown = r.unknownNameNotes(withoutGroup(notes))
+	r.Unknown = r.unknownNameNotes(unknownNamesExceptGroup(notes))
 	if summary.IsRemovedJob(p.state.View, search.Job) {
 		r.RemovedJobs = []string{search.Job}
 	} else if notes != nil {

@@ -34,7 +34,7 @@ type timelineData struct {
 // maxUnfoldedFailures is the number of failures that the timeline shows before it collapses the rest.
 const maxUnfoldedFailures = 12
 
-// ListedHealthyJobs returns the jobs without failed runs and skips, up to maxListedJobs.
+// ListedHealthyJobs returns up to maxListedJobs of the jobs that had neither a failed run nor a skipped start.
 func (t *timelineData) ListedHealthyJobs() []string { return t.Calm[:min(len(t.Calm), maxListedJobs)] }
 
 // SucceededCount returns the number of runs that neither failed nor were killed.
@@ -132,11 +132,11 @@ func (p *page) timelinePeriodLinks(period, search string) []filterLink {
 	}
 }
 
-// timelinePeriod returns the time range that the query selects with "date", with "since" and "until", or with "show".
-// The default is the last 24 hours and the next hour.
+// timelinePeriod returns the time range that the URL's query selects. The query may have a "date" parameter, "since"
+// and "until" parameters, or a "show" parameter. The default is about the last 24 hours and the next hour.
 //
-// The returned period names the range as the user sees it: "date" for one of their days, "night", "week", "" for the
-// default, or else "range".
+// The period result says what kind of range it is: "date" for a calendar day in the user's time zone, "night" for last
+// night, "week" for the last seven days, "" for the default, and "range" for anything else.
 func (p *page) timelinePeriod(query url.Values) (from, to time.Time, period string, err error) {
 	y, m, d := p.now.Date()
 	switch show := query.Get("show"); {
@@ -160,7 +160,8 @@ func (p *page) timelinePeriod(query url.Values) (from, to time.Time, period stri
 	}
 }
 
-// classifyPeriod returns "night" for the user's last night, "date" for one of their days, and otherwise "range".
+// classifyPeriod returns "night" if the period is last night, "date" if it is one calendar day, and "range" otherwise.
+// Nights and days are those of the user's time zone.
 func (p *page) classifyPeriod(from, to time.Time) string {
 	evening, morning := p.lastNight()
 	y, m, d := from.In(p.zone).Date()

@@ -33,7 +33,7 @@ func parseWindowPeriod(fromText, endText string, now time.Time, zone *time.Locat
 		return windowPeriod{}, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
 			WithHint("write a start such as 22:00, sat 22:00 or 2026-12-24 22:00, or leave it empty to begin now")
 	}
-	start, end, err := resolveWindowEnd(first, strings.TrimSpace(endText), now, cmp.Or(first.Zone(), zone))
+	start, end, err := resolveStartAndEnd(first, strings.TrimSpace(endText), now, cmp.Or(first.Zone(), zone))
 	if err != nil {
 		return windowPeriod{}, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
 			WithHint("write a duration such as 2h, a time such as 06:00, tomorrow 06:00, sat 22:00 " +
@@ -49,8 +49,10 @@ func parseWindowPeriod(fromText, endText string, now time.Time, zone *time.Locat
 	return period, nil
 }
 
-// resolveWindowEnd returns the period that begins at first, and ends as text says. The end is zero if there is none.
-func resolveWindowEnd(
+// resolveStartAndEnd computes the start and end of a maintenance window or pause. The first argument specifies the
+// start. The text argument is the end as the user typed it: a duration or a time. If it is empty or "forever", the
+// returned end is zero.
+func resolveStartAndEnd(
 	first units.TimeSpec, text string, now time.Time, zone *time.Location,
 ) (start, end time.Time, err error) {
 	start = first.NextAfter(now)
@@ -128,8 +130,9 @@ func (p *page) parseDate(date string) (time.Time, error) {
 	return day, nil
 }
 
-// DateZone returns the time zone of the "date" parameter, which is the user's by default. Forms and links put it into
-// the URL, so that a shared link shows everyone the same period.
+// DateZone returns the name of the time zone in which the URL's "date" parameter is interpreted. That is the "zone"
+// parameter if the URL has both, and the user's time zone otherwise. Forms and links add it to the URL, so that a
+// shared link shows everyone the same period.
 func (p *page) DateZone() string {
 	if query := p.r.URL.Query(); query.Get("date") != "" && query.Get("zone") != "" {
 		return query.Get("zone")

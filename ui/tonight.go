@@ -78,8 +78,8 @@ func buildTonightPage(ctx context.Context, p *page) (string, any, error) {
 	return p.buildUpcomingRunsPage(ctx, data, from, to)
 }
 
-// buildUpcomingRunsPage fills in data with the job starts that are planned in a period. It returns the name of the
-// template and its data.
+// buildUpcomingRunsPage builds the Tonight page, which shows the job starts that are planned in the given period. It
+// stores them in the data argument, and returns the template's name and that data.
 func (p *page) buildUpcomingRunsPage(
 	ctx context.Context, data *upcomingRunsData, from, to time.Time,
 ) (_ string, _ any, err error) {

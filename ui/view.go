@@ -235,8 +235,8 @@ func (s *stateSnapshot) getOrRenderView(
 	return entry.compute(ctx, render)
 }
 
-// cachedPageHandler returns a handler that serves a page from the cache that all users share. A request with the X-View
-// header, which the browser sends to refresh an open page, receives the content without the outer document.
+// cachedPageHandler returns a handler that serves a page from the cache that all users share. To refresh an open page,
+// the browser sets the X-View header. The handler then sends only the page's content, not a complete HTML document.
 func (u *UI) cachedPageHandler(build pageBuilder) http.Handler {
 	handle := func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
 		p := newPage(r, pageReq)

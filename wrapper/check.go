@@ -28,7 +28,8 @@ const checkDialTimeout = 6 * time.Second
 var errCheckFailed = errors.New("the wrapper can't run on this machine")
 
 // runCheckSubcommand implements `sp_wrapper check`, which tests whether a wrapper could work on this machine. It starts
-// no command and needs no token, because a gateway counts as reachable as soon as it sends its challenge.
+// no command. It also needs no start token: a gateway counts as reachable once its first message (the challenge)
+// arrives, which is before authentication.
 func runCheckSubcommand(args []string, version string, streams Streams) error {
 	// Without --cluster, any cluster is accepted. Without --key, the key is not checked. Without --machine and --state,
 	// the state directory is not checked.

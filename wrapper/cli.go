@@ -54,8 +54,10 @@ const usage = `usage: sp_wrapper launch --id ID --machine MACHINE --cluster UUID
        sp_wrapper version
 `
 
-// Main runs sp_wrapper and returns its exit code, 0 or 1. The code does not reflect a command's result, which is
-// reported only to the cluster. wrapDeps lets test builds wrap the session's dependencies, and is nil in other builds.
+// Main runs sp_wrapper and returns its exit code, 0 or 1. The exit code does not reflect the result of a job's command,
+// which is reported only to the cluster.
+//
+// Test builds pass a wrapDeps function to replace or intercept the session's dependencies. Other builds pass nil.
 func Main(args []string, version string, streams Streams, wrapDeps func(Dependencies) Dependencies) int {
 	if len(args) < 2 {
 		fmt.Fprint(streams.Err, usage)

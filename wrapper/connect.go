@@ -21,8 +21,8 @@ const minStableConnAge = 5 * time.Second
 // find another node before the cluster assumes that their runs are lost.
 const maxLeaderlessDialDelay = 40 * time.Second
 
-// gatewayLink is a session's state for one gateway connection: the items waiting to be sent, and what the node has
-// reported.
+// gatewayLink is a session's state for one connection to a node's gateway. It holds the messages that are waiting to be
+// sent, and what the node has reported, such as its last contact with the leader.
 type gatewayLink struct {
 	Link
 	url          string
@@ -114,9 +114,11 @@ func (l *gatewayLink) start(ctx context.Context, s *Session) {
 	})
 }
 
-// nextMessageToSend returns the next message or frame for the gateway, and the writer goroutine's channel to send it
-// on. The channel is nil if there is nothing to send. Control messages go before run updates, and a nil session
-// argument excludes run updates.
+// nextMessageToSend returns the channel to the writer goroutine, and the next message or frame to send on that channel.
+// The channel is nil if there is nothing to send.
+//
+// Queued control messages go first, and then the updates of the session's runs. If session is nil, no new updates are
+// taken.
 func (l *gatewayLink) nextMessageToSend(session *Session) (chan<- outboundMessage, outboundMessage) {
 	if l == nil {
 		return nil, outboundMessage{}
@@ -232,8 +234,9 @@ func (s *Session) nothingToReport() bool {
 // gateway's first message. If the session already has a connection, that function accepts only nodes that are in
 // contact with the leader.
 //
-// The launch's preferred URLs come first, nodes that rejected this wrapper later, and the current node last. The order
-// is otherwise random, so that the wrappers of a large launch don't all connect to one node.
+// The node that is currently connected comes last. The others are sorted by how often they have rejected this wrapper,
+// and then with the launch's preferred URLs first. Ties are in random order, so that the wrappers of a large launch
+// don't all connect to one node.
 func (s *Session) dialOrderAndValidator() ([]string, func(*wire.Message) error) {
 	urls := shuffledURLs(s.urls)
 	rank := func(url string) int {
@@ -317,8 +320,9 @@ func (s *Session) scheduleRedial() {
 	s.dialAttempts++
 }
 
-// beginHandshake starts the protocol on a new connection. It sends a hello message if the wrapper may still need
-// permission to start a command. Otherwise it schedules a resume message for each run, to continue reporting on it.
+// beginHandshake starts the protocol on a new connection. If the wrapper may still need permission to start a command,
+// it sends a hello message. Otherwise it schedules a resume message for each run, so that the wrapper can continue to
+// send that run's updates.
 func (s *Session) beginHandshake(l *gatewayLink) {
 	nodeSupportsMode := s.standby == nil || l.challenge.Waits
 	if !s.helloRejected && s.needsHelloMessage() && nodeSupportsMode {

@@ -25,7 +25,7 @@ var (
 	errNoStandbySupport = errors.New("gateway does not support standby wrappers")
 )
 
-// gatewayConn is a new connection to a gateway, with the challenge that the gateway sent.
+// gatewayConn is a newly opened connection to a gateway, together with the gateway's first message (the challenge).
 type gatewayConn struct {
 	link      Link
 	url       string

@@ -61,8 +61,8 @@ type sessionEvent struct {
 	elapsedMS      uint64 // since the command started
 }
 
-// outputChunk is a piece of command output on its way to the session's loop. The loop must send the buffer back on the
-// recycle channel.
+// outputChunk is a piece of command output on its way to the session's loop. When the loop is done with data, it must
+// send that slice back on the recycle channel, for reuse.
 type outputChunk struct {
 	run       *localRun
 	data      []byte
@@ -70,8 +70,8 @@ type outputChunk struct {
 	recycle   chan<- []byte
 }
 
-// commandRunner runs one command in its own goroutine, from the permission to start until the command ends. The
-// goroutine then exits by itself. Canceling its context kills the command, which only tests do.
+// commandRunner runs one command in its own goroutine. The goroutine starts once the command has permission to start,
+// and exits when the command has ended. Canceling the goroutine's context kills the command, but only tests do that.
 type commandRunner struct {
 	localRun *localRun
 	spec     *saltpeter.CommandSpec
@@ -131,7 +131,8 @@ func (e *commandRunner) sendEvent(ctx context.Context, ev sessionEvent) {
 	}
 }
 
-// run prepares, starts and supervises the command. Its last event is eventDeclined or eventEnded.
+// run prepares, starts and supervises the command, and reports its progress to the session as events. The last event is
+// eventEnded, or eventDeclined if the command never started.
 func (e *commandRunner) run(ctx context.Context) {
 	proc, err := e.prepareProcess(ctx)
 	if err != nil {
@@ -192,8 +193,8 @@ func (e *commandRunner) removeJournalEntry(ev *sessionEvent) {
 	}
 }
 
-// startCommand writes the journal entry and lets the prepared process run the command. It returns an event of kind
-// eventStarted or eventDeclined.
+// startCommand records the command in the journal, and then lets the prepared process execute it. It returns an event
+// of kind eventStarted, or eventDeclined if the command did not start.
 func (e *commandRunner) startCommand(ctx context.Context, proc Process) sessionEvent {
 	e.entry.PID, e.entry.Start = proc.PID(), proc.Start()
 	if err := e.journal.Write(e.entry); err != nil {
@@ -237,12 +238,12 @@ func (e *commandRunner) startCommand(ctx context.Context, proc Process) sessionE
 // errStartHung reports that the child hung before it could execute the command, and had to be killed.
 var errStartHung = errors.New("the file system with its working directory or shell is not responding")
 
-// awaitExec waits for the result of Process.Exec on the done channel. It kills the child process if the exec hangs, for
-// example on a dead file system.
+// awaitExec waits for the result of Process.Exec on the done channel. If the exec hangs, for example on a dead file
+// system, awaitExec kills the child process.
 //
-// The kill comes execKillDelay after a kill request, or after the permission to start expires. The delay lets a healthy
-// child finish the exec, so that the kill request reaches the command itself. It also lets a paused wrapper read the
-// child's result first.
+// When a kill request arrives or the permission to start expires, awaitExec waits for execKillDelay before it kills the
+// child. The delay lets a healthy child finish the exec, so that the kill request reaches the command itself. If the
+// wrapper was paused, the delay also lets it read a result that has arrived meanwhile.
 func (e *commandRunner) awaitExec(ctx context.Context, proc Process, done <-chan error) error {
 	var kills chan time.Duration = e.kills
 	var forceKill <-chan time.Time
@@ -388,20 +389,21 @@ func (e *commandRunner) terminate(proc Process, term *terminationState, cause st
 	term.killTimer.Reset(grace)
 }
 
-// resetOutputDrainTimer allows another outputDrainTimeout for reading the output of a command that ended on its own.
+// resetOutputDrainTimer restarts the timer that limits how long the remaining output of a command is read, to
+// outputDrainTimeout. It is used when a timeout or kill request finds that the command has already exited.
 func (t *terminationState) resetOutputDrainTimer() {
 	t.drainDeadline = time.Now().Add(outputDrainTimeout)
 	t.drainTimer.Reset(outputDrainTimeout)
 }
 
-// shouldKeepReadingOutput reports whether to allow more time for reading a command's remaining output. It returns true
-// if the delay may have a harmless cause:
+// shouldKeepReadingOutput reports whether to keep waiting for the end of a command's output, although the deadline for
+// reading it has passed. It returns true if the delay may have a harmless cause:
 //
 //   - The wrapper has not consumed the last chunk of output, or has only just done so.
 //   - One of the command's processes is still alive.
-//   - The wrapper was paused past the deadline for reading.
+//   - The wrapper was paused past the deadline.
 //
-// Otherwise, a process that left the command's process session is keeping the output open.
+// If none of these applies, the output is being held open by a process that has left the command's Unix session.
 func (e *commandRunner) shouldKeepReadingOutput(proc Process, term *terminationState) bool {
 	since := e.readingSince.Load()
 	return since == nil || time.Since(*since) < exitPollInterval || proc.AnyAlive() ||

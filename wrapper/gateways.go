@@ -49,8 +49,8 @@ func (f fileGatewayCache) Known() []string {
 }
 
 // cacheLaunchGatewayURLs shares this launch's gateway URLs with the other wrappers on this machine. It is called once a
-// node has accepted the launch. It omits the preferred URLs in Options.First, which may be load balancers for a single
-// job.
+// node has accepted the launch. It omits the launch's preferred URLs (Options.First), because they may point to a load
+// balancer that is meant for one job only.
 func (s *Session) cacheLaunchGatewayURLs() {
 	if s.standby == nil {
 		isPreferred := func(url string) bool { return slices.Contains(s.opts.First, url) }

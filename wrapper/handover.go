@@ -81,8 +81,8 @@ func (h *standbyProcessHandover) Start(ctx context.Context) error {
 	return nil
 }
 
-// launchSuccessor runs `sp_wrapper wait`, which exits once the successor has detached. The error wraps ErrNoSuccessor
-// if the binary is missing, is not executable, or fails.
+// launchSuccessor starts the standby wrapper that is to replace this one. It runs `sp_wrapper wait`, which exits once
+// the new wrapper has detached. The error wraps ErrNoSuccessor if the binary is missing, is not executable, or fails.
 func (h *standbyProcessHandover) launchSuccessor(ctx context.Context, readyWriter *os.File) error {
 	ctx, cancel := context.WithTimeout(ctx, detachTimeout)
 	defer cancel()

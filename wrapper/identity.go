@@ -29,8 +29,8 @@ var errKeyEncrypted = errors.New("is encrypted with a passphrase, which is not s
 // maxKeyFileSize is the size limit of a key file, in bytes. A 16,384-bit key takes 13 KB.
 const maxKeyFileSize = 64 << 10
 
-// identityProver signs a handshake transcript, to prove the machine's identity to a gateway. If it is nil, no proof is
-// sent.
+// identityProver proves the machine's identity to a gateway, by signing the handshake's data (the transcript) with the
+// machine's private key. A nil identityProver means that no proof is sent.
 type identityProver func(transcript []byte) (*wire.IdentityProof, error)
 
 // loadIdentityProver reads the private key at path and returns a function that proves the machine's identity with that
@@ -39,15 +39,17 @@ func loadIdentityProver(kind, path string) (identityProver, error) {
 	return loadProverWithKeyParsers(kind, path, newFileKeyProver, newSaltKeyProver)
 }
 
-// quickValidateKeyFile checks the private key at path for the most common problems, and always returns a nil prover. It
-// replaces loadIdentityProver before the wrapper detaches, where fully parsing an RSA key would take a quarter of the
-// process's time.
+// quickValidateKeyFile checks the private key at path for the most common problems, without fully parsing it. It is a
+// cheap substitute for loadIdentityProver and has the same signature, but always returns a nil prover.
+//
+// It is used by the short-lived process that starts the detached wrapper. Fully parsing an RSA key would take a quarter
+// of that process's time.
 func quickValidateKeyFile(kind, path string) (identityProver, error) {
 	return loadProverWithKeyParsers(kind, path, validatePrivateKeyPEM, validatePrivateKeyPEM)
 }
 
-// validatePrivateKeyPEM checks that a PEM block holds a complete, unencrypted private key of any type. The returned
-// prover is always nil.
+// validatePrivateKeyPEM checks that a PEM block holds a complete, unencrypted private key of any type. It always
+// returns a nil prover. That result exists only so that the function can be passed to loadProverWithKeyParsers.
 func validatePrivateKeyPEM(block *pem.Block) (identityProver, error) {
 	var key asn1.RawValue
 	switch {

@@ -59,8 +59,8 @@ func (l *jobLog) writeRaw(b []byte) error {
 	return nil
 }
 
-// appendWithTimeout appends b to the log at path, and waits at most logWriteTimeout. After a timeout, its goroutine
-// keeps running until the write finishes or the process exits.
+// appendWithTimeout appends b to the log at path, and waits at most logWriteTimeout. After a timeout, the write
+// continues in a background goroutine until it finishes or the process exits.
 func (w *jobLogWriter) appendWithTimeout(path string, b []byte) error {
 	if w.stalled != nil && len(w.stalled) == 0 {
 		return errLogWriteTimeout

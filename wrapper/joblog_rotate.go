@@ -36,8 +36,8 @@ func openJobLog(path string) (*os.File, error) {
 	}
 }
 
-// rotateJobLog renames the full log f, replacing the previously rotated log. If several wrappers try this at once, only
-// one of them renames the file.
+// rotateJobLog renames the log file f, which has reached its size limit. The file replaces the previously rotated log.
+// If several wrappers try this at once, only one of them renames the file.
 func rotateJobLog(f *os.File, path string) error {
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX); err != nil {
 		return err

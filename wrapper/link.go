@@ -78,8 +78,9 @@ func (d *webSocketDialer) Dial(ctx context.Context, url string) (Link, error) {
 	return &webSocketLink{conn: conn, exporter: exporter}, nil
 }
 
-// dialTLS opens a TLS connection and also returns its exported keying material. Dial can't leave the handshake to
-// net/http, because it needs that material.
+// dialTLS opens a TLS connection. It also returns the connection's exported keying material, a value unique to the
+// connection that is signed as part of the machine's identity proof. Dial needs that value, and so can't leave the TLS
+// handshake to net/http.
 func (d *webSocketDialer) dialTLS(ctx context.Context, network, addr string) (net.Conn, []byte, error) {
 	raw, err := d.dial(ctx, network, addr)
 	if err != nil {

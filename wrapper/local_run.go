@@ -32,8 +32,8 @@ const (
 	phaseDone                              // nothing is left to do
 )
 
-// localRun is the state of one run of a job on this machine, which the cluster calls a target. Only the goroutine that
-// runs the session's loop may access it.
+// localRun is the wrapper's state for this machine's part in one run of a job. The cluster calls that part a target.
+// Only the goroutine that runs the session's loop may access a localRun.
 type localRun struct {
 	entry  wire.RunAssignment
 	launch string
@@ -162,11 +162,11 @@ func (s *Session) startAcquiringJobLock(ctx context.Context, run *localRun) {
 	})
 }
 
-// acquireJobLock acquires the lock that keeps a job's runs from overlapping. It fails if an earlier command of the job
-// is still running although its wrapper has died.
+// acquireJobLock acquires the lock that keeps a job's runs from overlapping. It also fails if the journal shows that an
+// earlier command of the job has outlived its wrapper and is still running.
 //
-// It looks in the journal for such a command only after taking the lock, because the previous lock holder may have died
-// just now.
+// The journal is checked after the lock is taken. A check before that could miss the command of a wrapper that dies in
+// between.
 func (s *Session) acquireJobLock(ctx context.Context, req LockRequest) (func(), error) {
 	release, err := s.deps.Locker.Acquire(ctx, req)
 	if err != nil {
@@ -396,8 +396,8 @@ func (s *Session) onCommandEnded(run *localRun, ev sessionEvent) {
 // describeTermination returns the message for a command that timed out or was killed, or "" if none is needed. The
 // wording matches the older Python wrapper, because the message appears in job logs.
 //
-// If only a leftover child process kept the run going, the message also explains how to avoid that. This is common,
-// because users often start daemons from jobs.
+// Sometimes the command itself had already exited, and only a child process was keeping its output open. The message
+// then also explains how to avoid this. The case is common, because users often start daemons from jobs.
 func describeTermination(ev sessionEvent, timeout time.Duration) (text string) {
 	if ev.cause == wire.CauseTimeout {
 		text = fmt.Sprintf("Job exceeded timeout of %v seconds", timeout.Seconds())

@@ -44,10 +44,10 @@ const (
 )
 
 // fileMinionTracker implements MinionTracker with files that all wrappers of a minion share. If the files can't be read
-// or written, each name of the minion counts as a separate machine.
+// or written, renames go undetected, and each name of the minion counts as a separate machine.
 //
-// It identifies the minion by its key file. The host would be ambiguous: hosts may share a name or be clones of one
-// image, and one host may have several minions.
+// The tracker recognizes a minion by its key file, not by its host. Hosts may share a name or be clones of one image,
+// and one host may have several minions.
 type fileMinionTracker struct {
 	dir     string
 	keyPath string // absolute path of the minion's private key
@@ -120,9 +120,11 @@ func (h *minionNameHistory) currentName() string {
 	return h.Records[len(h.Records)-1].Name
 }
 
-// recordMinionName adds this wrapper's machine name to the history of the minion's names. The name is recorded as the
-// newest if the minion started this wrapper. If another wrapper did, the name may be outdated, so it is recorded as the
-// oldest.
+// recordMinionName adds this wrapper's machine name to the history of the minion's names.
+//
+// If the minion itself started this wrapper, the name is current and is recorded as the newest. If an older wrapper
+// started this one, the name was inherited and may be outdated. It is then recorded as the oldest, unless it is already
+// in the history.
 func (m *fileMinionTracker) recordMinionName(startedByMinion bool) {
 	history, path := m.readNameHistory()
 	known := slices.ContainsFunc(history.Records, func(r minionNameRecord) bool { return r.Name == m.name })

@@ -244,8 +244,8 @@ func parseURLs(list string) ([]string, error) {
 	return urls, nil
 }
 
-// dedupURLs returns the URLs without duplicates, and separately the preferred URLs. A URL is marked as preferred by
-// listing it more than once, a convention that older wrappers simply ignore.
+// dedupURLs returns the URLs without duplicates. It also returns the preferred URLs, which are those that were listed
+// more than once. Preference is expressed in this way because older wrappers simply ignore the repetition.
 func dedupURLs(urls []string) (unique, preferred []string) {
 	for _, u := range urls {
 		switch {

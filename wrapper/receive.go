@@ -71,8 +71,9 @@ func (s *Session) onMessageForRun(l *gatewayLink, attached *attachedRun, msg *wi
 	}
 }
 
-// onHelloResponse handles the gateway's response to the opening hello message, and allows the runs listed in it to ask
-// for permission to start. Runs that are unlisted, or already past that stage, get a resume message instead.
+// onHelloResponse handles the gateway's response to the opening hello message. The response lists runs, which may now
+// ask for permission to start. If a run is not listed, or is already past asking, the wrapper sends a resume message
+// for it instead.
 func (s *Session) onHelloResponse(l *gatewayLink, msg *wire.Message) {
 	if !l.helloPending {
 		// A node also responds to a standby wrapper's drain notice with a runs message.
@@ -227,8 +228,10 @@ func (s *Session) onResumeResponse(attached *attachedRun, msg *wire.Message) {
 	}
 }
 
-// onResumeResponseBeforeStart handles the leader's response to a resume message, which asks how to continue a run. It
-// covers runs whose command has not started on this machine.
+// onResumeResponseBeforeStart handles the leader's response to a resume message, for a run whose command has not
+// started on this machine. Depending on the response, the wrapper gives up the run or goes on trying to start it.
+//
+// known is false if the cluster does not know the run.
 func (s *Session) onResumeResponseBeforeStart(
 	attached *attachedRun, msg *wire.Message, state saltpeter.TargetState, known bool,
 ) {

@@ -114,7 +114,8 @@ type Session struct {
 	wg          sync.WaitGroup
 }
 
-// NewSession returns a session with a new random secret.
+// NewSession returns a session for a wrapper. It generates the random secret with which the wrapper proves, after
+// reconnecting, that it is the one that was allowed to start a command.
 func NewSession(opts *Options, deps Dependencies, hostInfo HostInfo, log *slog.Logger) *Session {
 	s := &Session{
 		opts:              opts,
@@ -202,7 +203,7 @@ func (s *Session) close() {
 // doDueWork does all work that is due now, and schedules the loop's next wake-up for the earliest remaining deadline.
 func (s *Session) doDueWork(ctx context.Context) {
 	s.now = time.Now()
-	s.updateStartWindows()
+	s.enforceStartWindows()
 	s.doDueStandbyWork(ctx)
 	s.maybeDial(ctx)
 	s.sendDueMessages(s.current)
@@ -248,10 +249,10 @@ func (s *Session) wakeNoLaterThan(deadline time.Time) {
 	}
 }
 
-// updateStartWindows stops runs from asking for permission to start once they have used up their start window, the time
-// allowed for starting. Only time during which the connected node is in contact with the leader counts toward the
-// window.
-func (s *Session) updateStartWindows() {
+// enforceStartWindows stops each run from asking for permission to start once its start window is used up. The start
+// window is the time that a run is allowed for starting. It counts down only while the wrapper is connected to a
+// responsive node that is in contact with the leader.
+func (s *Session) enforceStartWindows() {
 	if s.current != nil && !s.current.unhealthy(s.now) {
 		s.healthyTime += s.now.Sub(s.healthyTimeUpdatedAt)
 	}
@@ -286,10 +287,11 @@ func (s *Session) updateStartWindows() {
 	}
 }
 
-// expireStartWindow stops a run from asking for permission to start, because its start deadline has passed.
+// expireStartWindow stops a run from asking for permission to start, because its time for starting is used up.
 //
-// If a request is still unanswered, the run first waits for the response, for as long as a permission would be valid. A
-// late permission must be declined, or the cluster keeps showing the command as possibly running.
+// If a start request is still unanswered, the run first waits for the response, for as long as the requested permission
+// would be valid. It waits because a late permission must be declined. Otherwise the cluster keeps showing the command
+// as possibly running.
 //
 // The wait lasts at least startRequestTimeout, so that a wrapper that was paused can read the messages that arrived
 // meanwhile.
@@ -332,7 +334,8 @@ func (s *Session) checkForLostStartGrant(run *localRun) {
 }
 
 // scheduleResumeMessage schedules a resume message, which asks the connected node how to continue the run. It does
-// nothing if that node already accepts the run's updates. Every later connection sends its own resume message.
+// nothing if that node already accepts the run's updates. It also does nothing if there is no connection, because each
+// new connection sends resume messages anyway.
 func (s *Session) scheduleResumeMessage(run *localRun) {
 	if attached := s.current.findAttachedRun(run); attached != nil && !attached.acceptsUpdates {
 		attached.resumeAt = s.now

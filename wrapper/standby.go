@@ -88,8 +88,9 @@ func (s *Session) initStandby() {
 	}
 }
 
-// standbyHelloMessage returns the first message that a standby wrapper sends on each connection (wire.TypeWait). It
-// also records in l.registered whether the message offers to accept launches.
+// standbyHelloMessage returns the first message that a standby wrapper sends on each connection (wire.TypeWait). The
+// message tells the node whether the wrapper still accepts launches. As a side effect, l.registered is set to the same
+// value.
 func (s *Session) standbyHelloMessage(l *gatewayLink) *wire.Message {
 	msg := s.newMessageWithWrapperIdentity(wire.TypeWait)
 	l.registered = s.standby.acceptsLaunches()
@@ -153,9 +154,12 @@ func (s *Session) minionNameIfRenamed() string {
 	return s.deps.Minion.Renamed()
 }
 
-// messageWithRunIdentity returns a copy of msg that identifies the run, for messages that are sent before the run has
-// permission to start. Normally the run's number on the connection is enough. A standby wrapper adds the launch ID, run
-// and target numbers and nonce, because its hello message did not include them.
+// messageWithRunIdentity returns a copy of msg with the fields that say which run it is about. It is for messages that
+// are sent before the run has permission to start.
+//
+// An ordinary wrapper sets only the run's number on this connection. A standby wrapper's hello message names no launch,
+// so it also sets the launch ID, the cluster's numbers for the run and the target, and the nonce (the hash of the run's
+// secret).
 func (s *Session) messageWithRunIdentity(attached *attachedRun, msg wire.Message) *wire.Message {
 	msg.Run = attached.number
 	if s.standby == nil {
@@ -307,9 +311,9 @@ func (s *Session) maybeSendDrainNotice(l *gatewayLink) {
 	}
 }
 
-// noMoreLaunchesExpected reports whether a standby wrapper has stopped accepting launches and none is still in flight.
-// If the wrapper had offered the connected node to take launches, it is true only once the node has confirmed the stop
-// or drainAckTimeout has passed.
+// noMoreLaunchesExpected reports whether a standby wrapper has stopped accepting launches, and no launch can still be
+// on its way. If the wrapper had registered for launches with the connected node, that node must first confirm the
+// stop. The wrapper waits at most drainAckTimeout for the confirmation.
 func (s *Session) noMoreLaunchesExpected() bool {
 	standby := s.standby
 	switch {

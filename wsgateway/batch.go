@@ -37,7 +37,8 @@ const (
 var errResponseMismatch = errors.New("responses don't match the reports")
 
 // updateBatcher combines the updates of all sessions into batches, and sends each batch to the leader in one Report
-// call. At any time, a target is either waiting in the queue or part of one call, never both.
+// call. It keeps a queue of the targets that have updates to send. A target is never in the queue and in a call at the
+// same time, nor in two calls at once.
 type updateBatcher struct {
 	leader        Leader
 	limits        Limits

@@ -39,8 +39,9 @@ type Leader interface {
 // the node never had contact.
 type LeaderContactFunc func() (age time.Duration, known bool)
 
-// TokenVerifier checks start tokens. Verify returns nil if the token is valid for the launch, and an error that wraps
-// ErrTokenUnchecked if it cannot decide yet. Any other error is a final rejection.
+// TokenVerifier checks start tokens, the credentials that the cluster issues to the wrappers of a launch. Verify
+// returns nil if the token is valid for the launch. If it cannot decide yet, it returns an error that wraps
+// ErrTokenUnchecked. Any other error is a final rejection.
 type TokenVerifier interface {
 	Verify(ctx context.Context, launch saltpeter.LaunchID, token string) error
 }

@@ -70,8 +70,8 @@ func (TrustAllVerifier) Verify(context.Context, string, *wire.IdentityProof, []b
 // LocalMachineKeys verifies the identity of simulated machines, no matter which node's host runs them. It checks proofs
 // of kind wire.ProofFileKey.
 //
-// It first tries the keys from the Derived field, which every node can compute. It then tries the key files in the Made
-// field, which this host generated for launches by older versions.
+// It first tries the keys that the Derived function computes, which are available on every node. It then tries the key
+// files in the Made field. This host generated those files when an older version of Saltpeter launched a wrapper.
 type LocalMachineKeys struct {
 	Derived func(machine string) []ed25519.PublicKey
 	Made    FileKeys

@@ -10,8 +10,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// handleHello verifies the start token and the machine's identity, and then asks the leader for the runs of the launch.
-// A wrapper that was told to retry may send its hello again, with the same launch, machine and nonce.
+// handleHello handles a wrapper's opening message. It verifies the launch's start token and the machine's identity, and
+// then asks the leader for the runs of the launch.
+//
+// A wrapper that was told to retry may repeat the message, but must not change the launch, machine or nonce in it.
 func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 	if s.runsSent || s.helloRejected || s.standby != nil {
 		return newProtocolViolation("second hello")
@@ -82,9 +84,11 @@ func parseWrapperInfo(msg *wire.Message) *saltpeter.WrapperInfo {
 	}
 }
 
-// verifyIdentity checks the machine's proof of identity. If it returns false and no error, the wrapper has already been
-// rejected or told to try another node. Another attempt requires a new connection, which limits lookups of an
-// unavailable key to one per connection.
+// verifyIdentity checks the machine's proof of identity. If it returns false and no error, it has already sent the
+// response: a rejection, or a request to try another node.
+//
+// In both cases the wrapper needs a new connection to try again. This way, a key that is unavailable is looked up only
+// once per connection.
 func (s *session) verifyIdentity(
 	ctx context.Context, msg *wire.Message, transcript func(exporter []byte) []byte,
 ) (ok bool, err error) {

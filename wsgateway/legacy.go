@@ -21,9 +21,11 @@ const (
 // legacyWrapperHandler serves wrappers that the old Python version of Saltpeter started before the migration. They
 // connect without TLS.
 //
-// The handler acknowledges their messages and discards them. Otherwise a command with a lot of output would block while
-// holding the job's lock. When a command completes, the handler replies that the job is unknown. The wrapper then
-// writes the output to its own log and releases the lock.
+// The handler acknowledges their messages and discards them. Without acknowledgments, a command with a lot of output
+// would block while holding the job's lock.
+//
+// When a command completes, the handler replies that the job is unknown. That reply makes the wrapper write the output
+// to its own log and release the lock.
 type legacyWrapperHandler struct {
 	connSlots chan struct{}
 	readSlots chan struct{}

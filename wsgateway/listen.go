@@ -63,11 +63,12 @@ func (l *handshakeLimitListener) Accept() (net.Conn, error) {
 	return c, err
 }
 
-// countHandshakes is the HTTP server's ConnState hook. It counts a connection as a handshake in progress until the
-// connection is closed. If the connection is upgraded instead, the handler calls releaseHandshakeSlot.
+// countHandshakes is the HTTP server's ConnState hook. It counts each new connection as a handshake in progress, and
+// stops counting it when it is closed. For a connection that is upgraded to a WebSocket, the HTTP handler stops the
+// count instead, by calling releaseHandshakeSlot.
 //
-// net/http reports StateNew before http.Server.Serve can return, so handshakeWG never grows while serveSessions waits
-// for it.
+// The call to handshakeWG.Add can't race with the Wait in serveSessions, because net/http reports every new connection
+// before http.Server.Serve returns.
 func (g *Gateway) countHandshakes(_ net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:

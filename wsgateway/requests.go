@@ -253,10 +253,12 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 		"another wrapper holds this target, or it can no longer start: "+resp.State.String())
 }
 
-// acceptGrantHolder records that this session's wrapper may run the target, and tells the wrapper so. If the
-// command has not started, the wrapper gets a "grant" message. Otherwise it gets the sequence number to continue from.
+// acceptGrantHolder records that this session's wrapper has permission (the grant) to run the target's command, and
+// tells the wrapper so. If the command has not started, the wrapper gets a "grant" message. Otherwise it gets the
+// sequence number from which to continue its updates.
 //
-// Both steps happen under one lock, so that a kill message can't reach the wrapper first.
+// The permission is recorded and the message is queued under one lock, so that a kill message can't overtake that
+// message.
 func (s *session) acceptGrantHolder(
 	target *sessionTargetState, nonce saltpeter.Nonce, requestNum uint32, resp *saltpeter.ResumeResponse,
 ) error {

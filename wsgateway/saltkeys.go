@@ -20,10 +20,11 @@ const (
 )
 
 // SaltKeySource returns an iterator over the PEM public keys that Salt masters have accepted for a minion. Keys are
-// read only as the caller consumes them. Cached keys may come first, provided that the currently accepted keys follow.
+// read only as the caller consumes them. The iterator may yield cached keys first, but must then also yield the keys
+// that are accepted now.
 //
-// The iterator yields an error if a master does not respond, or if no master has accepted a key. Another node might
-// still be able to get the key.
+// The iterator yields an error if a master does not respond, or if no master has accepted a key. Such an error is not
+// final, because another node may be able to get the key.
 type SaltKeySource func(ctx context.Context, machine string) iter.Seq2[[]byte, error]
 
 const (
@@ -35,8 +36,8 @@ const (
 // SaltKeys verifies proofs of kind wire.ProofSaltKey against the keys that Salt masters have accepted. One matching key
 // is enough. A proof is rejected only if all keys could be read and none matches.
 //
-// While no master responds, SaltKeys falls back to the key that last verified the machine. Otherwise an outage of the
-// masters would also disable the standby wrappers.
+// While no master responds, SaltKeys uses the key that matched the machine's last valid proof. This lets standby
+// wrappers connect and start jobs during an outage of the masters.
 type SaltKeys struct {
 	read SaltKeySource
 

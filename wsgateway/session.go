@@ -167,7 +167,8 @@ func (s *session) classifyReadError(err error) *closeError {
 	return errPeerClosed
 }
 
-// unregister removes the session and its targets from the gateway. Pending updates are still reported one last time.
+// unregister removes the session and its targets from the gateway. Updates that are still pending get one more attempt
+// to reach the leader, and are dropped if that fails.
 func (s *session) unregister() {
 	s.mu.Lock()
 	targets := slices.Clone(s.targets)
@@ -189,8 +190,9 @@ func (s *session) verifiedMachineName() string {
 	return ""
 }
 
-// sendChallenge initializes the session's limits and sends the challenge. The peer then has Limits.Hello to
-// authenticate.
+// sendChallenge sends the connection's first message, which holds the random bytes that the wrapper must sign. It also
+// sets the session's initial limits on message size and rate. The peer must then authenticate within the timeout
+// Limits.Hello.
 func (s *session) sendChallenge() error {
 	s.ws.SetReadLimit(maxUnauthenticatedBytes)
 	_, _ = rand.Read(s.challenge[:]) // never fails

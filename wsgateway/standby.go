@@ -167,8 +167,8 @@ func (sb *standbyWrapperSession) Launch(id saltpeter.LaunchID, runs []saltpeter.
 	return err == nil
 }
 
-// stopAcceptingLaunches unregisters the standby wrapper, so that it is sent no more launches. Any launch that was
-// already sent arrives before the gateway's reply that confirms the stop.
+// stopAcceptingLaunches unregisters the standby wrapper, so that it is sent no more launches. The gateway confirms the
+// stop to the wrapper only after this call, so no launch can arrive after the confirmation.
 func (sb *standbyWrapperSession) stopAcceptingLaunches() {
 	if sb.acceptsLaunches {
 		sb.acceptsLaunches = false
@@ -189,8 +189,9 @@ func (sb *standbyWrapperSession) recordMessageArrival() {
 	}
 }
 
-// rateLimitCost returns how much a request counts against the session's rate limit. A start request for a run that the
-// gateway itself sent to the wrapper is expected, and costs only one unit. The receiver may be nil.
+// rateLimitCost returns how much a request counts against the session's rate limit. That is normally requestCost. It is
+// only 1 for a standby wrapper's request to start a run that the gateway has sent it, because the gateway caused that
+// request. The receiver may be nil.
 func (sb *standbyWrapperSession) rateLimitCost(msg *wire.Message) float64 {
 	if sb == nil || msg.Type != wire.TypeStart || sb.unrequestedRuns.Load() <= 0 {
 		return requestCost
@@ -221,9 +222,11 @@ func (sb *standbyWrapperSession) runRequestAsync(ctx context.Context, doRequest 
 	return nil
 }
 
-// targetForMessage returns the target that a "start" or "locked" message is about, or nil if there is none. An ordinary
-// wrapper gives the number of a run that the gateway sent it earlier. A standby (pre-started) wrapper identifies the
-// run in full, and the target is added to the session.
+// targetForMessage returns the target that a "start" or "locked" message is about, or nil if there is none.
+//
+// An ordinary wrapper's message has only the number under which the gateway announced the run on this session. A
+// standby (pre-started) wrapper's message also names the launch, run and target. In that case the target is added to
+// the session if it is new.
 func (s *session) targetForMessage(msg *wire.Message) (*sessionTargetState, error) {
 	standby := s.standby
 	if standby == nil || msg.RunNum == 0 {
@@ -263,8 +266,8 @@ func (sb *standbyWrapperSession) hasUsedWireNumber(ordinal int) bool {
 // pruneObsoleteTargets removes and returns the targets that a standby wrapper's session no longer needs, because they
 // are finished or were rejected long ago. The caller must hold s.mu.
 //
-// The arguments describe a target that is about to be added. An older entry for that target is removed too, unless it
-// has permission to run.
+// ref identifies a target that the caller is about to add, and ordinal is its number on this session. If the session
+// has the same target under an older number, that entry is removed too, unless it has permission to run.
 func (s *session) pruneObsoleteTargets(ordinal int, ref saltpeter.TargetRef) (pruned []*sessionTargetState) {
 	if s.standby == nil {
 		return nil

@@ -119,12 +119,13 @@ func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpet
 
 // authorizeUpdate reports whether this session may send an update for the target. The caller must hold s.mu.
 //
-// A session without permission to start the target may send only a "declined" update, which says that the command never
-// started. This is for a wrapper that got permission, was disconnected, and is now rejected. The update replaces the
-// outcome "lost" (253) with "not started" (254).
+// Normally the session needs the permission to start the target's command. Without it, the session may send only a
+// "declined" update, which says that the command never started. This exception is for a wrapper that got permission on
+// an earlier connection, and was rejected after it reconnected. Its update makes the outcome "not started" (254)
+// instead of "lost" (253).
 //
-// The update carries the nonce that the machine signed. The replicated state checks that the permission was issued for
-// that nonce.
+// Such an update is forwarded with the nonce that identifies the wrapper, which the machine has signed. The replicated
+// state accepts the update only if the permission was issued for that nonce.
 func (s *session) authorizeUpdate(target *sessionTargetState, update *saltpeter.Update) bool {
 	if target.holdsGrant || target.superseded {
 		return true
@@ -219,8 +220,8 @@ func (s *session) onReportResponse(target *sessionTargetState, resp *saltpeter.R
 
 // rejectUpdates tells the wrapper that the replicated state rejected its updates. The caller must hold s.mu.
 //
-// The rejection is not final, because the leader may have used stale state. The wrapper must send a resume message to
-// find out whether the run is really unknown.
+// The wrapper then stops reporting this run. If the command is still running, it continues, and its output goes only to
+// the log on its machine.
 func (s *session) rejectUpdates(target *sessionTargetState, reason string) {
 	s.gateway.logRateLimited(slog.LevelWarn, s.verifiedMachineName(), "updates refused",
 		"run", target.ref.Run, "target", target.ref.Target, "err", reason)
@@ -229,8 +230,11 @@ func (s *session) rejectUpdates(target *sessionTargetState, reason string) {
 	s.shutdownOnError(s.sendLocked(&wire.Message{Type: wire.TypeRefused, Run: target.ordinal, Text: reason}))
 }
 
-// releaseUpdateQuota frees the quota that committed or dropped updates used on the session and the gateway. The caller
-// must hold s.mu, and must already have subtracted the updates from the batcher's pending batch size.
+// releaseUpdateQuota stops counting committed or dropped updates against the session's and the gateway's limits on
+// uncommitted updates. The caller must hold s.mu.
+//
+// It does not change the batcher's count of updates that are ready for the next batch. The caller must already have
+// done that, with adjustPendingBatchSize.
 func (s *session) releaseUpdateQuota(updates []saltpeter.Update) {
 	if len(updates) == 0 {
 		return
@@ -246,8 +250,10 @@ func (s *session) releaseUpdateQuota(updates []saltpeter.Update) {
 }
 
 // releaseSupersededTarget detaches a target from this session, because its wrapper has reconnected on a newer session.
-// It does nothing unless the wrapper with the given nonce has permission to run the target on this session. If no other
-// target here has such a permission, the session is closed.
+// The nonce identifies that wrapper. Nothing happens unless this session holds the permission to run the target under
+// the same nonce.
+//
+// The session is then closed, unless it still has permission to run another target.
 func (s *session) releaseSupersededTarget(target *sessionTargetState, nonce saltpeter.Nonce) {
 	s.mu.Lock()
 	if !target.holdsGrant || target.nonce != nonce {
@@ -284,11 +290,11 @@ func (s *session) sendKillLocked(target *sessionTargetState) error {
 	})
 }
 
-// handleHeartbeat schedules the response to a wrapper's heartbeat, which includes the time since this node's last
-// contact with the leader.
+// handleHeartbeat schedules the response to a wrapper's heartbeat. The response includes the time since this node's
+// last contact with the leader.
 //
-// It also forwards the heartbeat to the leader, but only for the targets that this wrapper was allowed to start. For
-// any other target, the heartbeat does not show that the right wrapper is alive.
+// It also forwards the heartbeat to the leader, for each target that this wrapper has permission to run. Other targets
+// are left out, because a different wrapper may be running them, and this heartbeat says nothing about that wrapper.
 func (s *session) handleHeartbeat(msg *wire.Message) error {
 	interval := time.Duration(min(max(msg.AfterMS, 0), maxHeartbeatInterval.Milliseconds())) * time.Millisecond
 	if interval != s.heartbeatInterval {

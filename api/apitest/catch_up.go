@@ -6,7 +6,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// awaitedMachines lists the machines that may catch up on a scheduled run.
+// awaitedMachines lists the machines that were unreachable in a scheduled run. They may still run the job late (catch
+// up) until untilMillis.
 type awaitedMachines struct {
 	run         uint64
 	machines    []string
@@ -14,7 +15,8 @@ type awaitedMachines struct {
 }
 
 // AddRunAwaitingMachines adds a scheduled run from five hours ago, in which the given machines were unreachable. The
-// job awaits them for as long as its CatchUp field says.
+// job then waits for them to come back and run it late. The wait ends at the scheduled time plus the job's CatchUp
+// duration.
 func (n *Node) AddRunAwaitingMachines(job string, machines ...string) *saltpeter.Run {
 	tick := fromNow(-5 * time.Hour)
 	run := n.AddRun(job, tick, machines...)
@@ -30,7 +32,8 @@ func (n *Node) AddRunAwaitingMachines(job string, machines ...string) *saltpeter
 	return run
 }
 
-// AddCatchUpRun adds a run from an hour ago that caught up on the scheduled run, and succeeded on the given machine.
+// AddCatchUpRun adds a catch-up run: a late run on a machine that missed the given scheduled run. The new run is one
+// hour old and has succeeded.
 func (n *Node) AddCatchUpRun(scheduled *saltpeter.Run, machine string) *saltpeter.Run {
 	run := n.AddRun(scheduled.Job, fromNow(-time.Hour), machine)
 	n.UpdateRun(run.Num, func(r *saltpeter.Run) {
@@ -46,7 +49,8 @@ func (n *Node) AddCatchUpRun(scheduled *saltpeter.Run, machine string) *saltpete
 	return run
 }
 
-// stopAwaitingMachines ends the wait for the machines of the given run, and reports whether any were awaited.
+// stopAwaitingMachines stops waiting for the machines that were unreachable in run number num, so that they no longer
+// run the job late. It reports whether the job was waiting for them.
 func (n *Node) stopAwaitingMachines(num uint64) (wasWaiting bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -72,8 +76,8 @@ func (v *fakeStateView) CatchUpEndText(run *saltpeter.Run, nowMillis int64) stri
 	return ""
 }
 
-// AddRunIgnoringMachine adds a scheduled run from five hours ago on two machines. It ended in the given state on web-1.
-// The other machine, web-2, was unreachable and is ignored.
+// AddRunIgnoringMachine adds a scheduled run from five hours ago on two machines. Machine web-1 has the given state.
+// Machine web-2 was unreachable, and the run ignores it instead of counting it as failed.
 func (n *Node) AddRunIgnoringMachine(job string, state saltpeter.TargetState) *saltpeter.Run {
 	run := n.AddRunAwaitingMachines(job, "web-1", "web-2")
 	n.UpdateTarget(run.Num, 0, func(t *saltpeter.Target) { t.State = state })

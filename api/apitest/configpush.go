@@ -51,7 +51,8 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 	return out, nil
 }
 
-// UseFiles implements server.Node. It behaves as if the node's files contained the configuration from before the push.
+// UseFiles implements server.Node. It simulates switching from a configuration that was pushed through the API back to
+// the node's own files. It reports a fixed set of changes.
 func (n *Node) UseFiles(ctx context.Context, actor saltpeter.Actor, _ uint64, dryRun bool) (api.FilesRead, error) {
 	result, err := n.Reload(ctx, actor, false)
 	if err != nil {

@@ -304,7 +304,8 @@ func (n *Node) AppendOutput(num uint64, index int, data []byte) {
 	})
 }
 
-// AddOutputGap records a gap of the given size at the current end of a target's output.
+// AddOutputGap records that the given number of bytes are missing at the current end of one machine's output. num is
+// the run's number, and index is the machine's position in the run.
 func (n *Node) AddOutputGap(num uint64, index int, bytes uint64) {
 	n.UpdateTarget(num, index, func(t *saltpeter.Target) { t.LeftOut += bytes })
 	n.updateState(func(state *fakeState) {
@@ -313,8 +314,8 @@ func (n *Node) AddOutputGap(num uint64, index int, bytes uint64) {
 	})
 }
 
-// DropOutput deletes a run's output, as retention does. If notRestored is set, it simulates a restore from a backup
-// without output instead.
+// DropOutput deletes the output of run number num. By default, the output appears to have been deleted by the retention
+// limits. If notRestored is true, it appears to have been missing from a restored backup.
 func (n *Node) DropOutput(num uint64, notRestored bool) {
 	var machines int
 	n.UpdateRun(num, func(r *saltpeter.Run) {

@@ -106,7 +106,8 @@ func (n *Node) RemoveJob(name string) {
 	n.updateState(func(state *fakeState) { delete(state.jobs, name) })
 }
 
-// HasIdempotencyKey knows only the keys of planned starts.
+// HasIdempotencyKey reports whether a planned start was requested with the given idempotency key. This fake ignores the
+// keys of runs that were started immediately.
 func (v *fakeStateView) HasIdempotencyKey(key string) bool {
 	_, ok := v.plansByKey[key]
 	return ok

@@ -6,8 +6,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// AddStateRuns adds the job "highstate" and two of its runs. The older one changed states on web-1. The newer one
-// failed on web-2, and did not compile on web-3.
+// AddStateRuns adds the job "highstate", which applies Salt states, and two of its runs. In the older run, states
+// changed on web-1. In the newer run, a state failed on web-2, and the states did not compile on web-3.
 func (n *Node) AddStateRuns() (older, newer *saltpeter.Run) {
 	n.AddJob("highstate", func(s *saltpeter.JobStatus) {
 		s.Job.Function = "state.apply"

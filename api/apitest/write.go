@@ -127,7 +127,8 @@ func (n *Node) BlockOnResource(run *saltpeter.Run, holder *saltpeter.Run, resour
 	})
 }
 
-// Exec implements server.Node. It keeps only the definition of the most recent command.
+// Exec implements server.Node. It stores def as a job and starts it. Each call replaces the definition that the
+// previous command stored.
 func (n *Node) Exec(
 	ctx context.Context, actor saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest,
 ) (*saltpeter.Run, error) {
@@ -208,7 +209,8 @@ func (n *Node) SetWindows(
 	return windows, nil
 }
 
-// setJobPausedField sets the job's Paused field to w if isPause is true. A nil w clears the pause.
+// setJobPausedField sets the job's Paused field to w, which may be nil to clear the pause. It does nothing if isPause
+// is false, which means that the caller is handling a maintenance window and not a pause.
 func (s *fakeState) setJobPausedField(job string, isPause bool, w *saltpeter.Window) {
 	if status, ok := s.jobs[job]; ok && isPause {
 		status.Paused = w

@@ -106,8 +106,8 @@ func (c *Client) Unguarded() bool {
 // Stale reports whether the last read came from a node's local state because there was no leader.
 func (c *Client) Stale() bool { return c.leaderless.Load() }
 
-// Age returns how outdated the last read may be, which is the time since the responding node had contact with a leader.
-// It returns 0 if the node did not report that time.
+// Age returns how outdated the result of the last read may be: the time since the node that answered last heard from a
+// leader. It returns 0 if the node did not report that time.
 func (c *Client) Age() time.Duration { return time.Duration(c.ageMillis.Load()) * time.Millisecond }
 
 // Close closes idle connections.
@@ -164,8 +164,8 @@ type request struct {
 // send sends a request and returns the response, whose body the caller must close. Any status other than 2xx and 304 is
 // returned as an error.
 //
-// If stale reads are allowed, a read that finds no leader falls back to the node's local state. Later reads then use
-// local state without waiting for a leader.
+// If the client allows stale reads and a read fails because there is no leader, send repeats it as a stale read of the
+// node's local state. Later reads are then sent as stale reads at once, without waiting for a leader.
 func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	if !c.allowStale || r.method != http.MethodGet || r.neverStale {
 		resp, err := c.sendWithRetries(ctx, r)
@@ -332,8 +332,8 @@ var errBadGateway = errors.New("the proxy got no response from the node")
 // errResponseTimeout means that a node accepted the connection, but did not respond in time.
 var errResponseTimeout = errors.New("no answer in time")
 
-// cancelableBody is a response body that releases its request's context on Close. Calling cancel earlier aborts a
-// pending read.
+// cancelableBody is a response body whose Close method also cancels the request's context. To abort a blocked Read,
+// call the cancel field directly.
 type cancelableBody struct {
 	io.ReadCloser
 	cancel context.CancelCauseFunc

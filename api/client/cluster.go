@@ -34,8 +34,8 @@ func (c *Client) InitClusterBeside(ctx context.Context) (Answer[api.ClusterBegun
 	})
 }
 
-// ConfirmMove confirms that the node at the first address has moved, and that no other node is running with its data
-// directory.
+// ConfirmMove confirms that the network address of a node has changed, and that no other node is running with the same
+// data directory. The request goes only to the client's first address, which must be that of the moved node.
 func (c *Client) ConfirmMove(ctx context.Context) (Answer[api.Member], error) {
 	return doJSONRequest[api.Member](ctx, c.First(), request{
 		method: http.MethodPost, path: "cluster/moved", body: struct{}{},
@@ -56,7 +56,8 @@ func (c *Client) TransferLeader(ctx context.Context, to string) (Answer[api.Tran
 	})
 }
 
-// RemoveMember removes a member from the cluster. node is the member's name or ID.
+// RemoveMember removes a member from the cluster. node is the member's name or ID. If force is true, it overrides
+// safety checks, such as whether the cluster could still survive the loss of another node.
 func (c *Client) RemoveMember(ctx context.Context, node string, force bool) (Answer[api.Removed], error) {
 	r := request{method: http.MethodDelete, path: "cluster/members/" + pathEscape(node), nonIdempotent: true}
 	if force {

@@ -26,8 +26,9 @@ func (c *Client) ConfigSource(ctx context.Context) (Answer[api.ConfigSource], er
 	return got, explainNotFoundAsOldNode(err)
 }
 
-// PushConfig activates the files in p instead of the nodes' own files. With p.DryRun, it only reports what would
-// change. It is safe to repeat, because a configuration that is already active is not pushed again.
+// PushConfig uploads the configuration files in p, and makes the cluster use them instead of the files on its nodes. If
+// p.DryRun is set, it only reports what would change. The call is safe to repeat: pushing the configuration that is
+// already active changes nothing.
 func (c *Client) PushConfig(ctx context.Context, p api.ConfigPush) (Answer[api.ConfigPushed], error) {
 	body := api.PushBody{Files: append(api.ConfigFiles{}, p.Files...), From: &p.From, DryRun: p.DryRun}
 	got, err := doJSONRequest[api.ConfigPushed](ctx, c, request{
@@ -36,9 +37,11 @@ func (c *Client) PushConfig(ctx context.Context, p api.ConfigPush) (Answer[api.C
 	return got, explainNotFoundAsOldNode(err)
 }
 
-// UseFiles discards a configuration that was pushed through the API, and returns to the configuration files on the
-// nodes. If the from argument is not 0, it must be the pushed revision's number, or nothing changes. If dryRun is true,
-// UseFiles only reports what would change.
+// UseFiles discards a configuration that was pushed through the API, and makes the cluster use the configuration files
+// on its nodes again. If dryRun is true, it only reports what would change.
+//
+// The parameter named from is the number of the pushed revision that the caller expects to discard. If another revision
+// is active, nothing changes. Pass 0 to skip this check.
 func (c *Client) UseFiles(ctx context.Context, from uint64, dryRun bool) (Answer[api.Reloaded], error) {
 	got, err := doJSONRequest[api.Reloaded](ctx, c, request{
 		method:       http.MethodPost,

@@ -41,7 +41,8 @@ func (c *Client) FailedRuns(ctx context.Context, query url.Values) (Answer[api.F
 	})
 }
 
-// JobSummaries lists the summaries of the jobs that match query, which takes the filters q, state and group.
+// JobSummaries lists the summaries of the jobs that match query. The query may contain the filters "q", "state" and
+// "group".
 func (c *Client) JobSummaries(ctx context.Context, query url.Values) ([]api.JobSummary, error) {
 	params := url.Values{"limit": {"1000"}}
 	maps.Copy(params, query)
@@ -58,8 +59,8 @@ func (c *Client) JobSummaries(ctx context.Context, query url.Values) ([]api.JobS
 	}
 }
 
-// RankMachines lists the machines that fail in runs where other machines succeed. The query takes the same filters as
-// Runs, and an optional limit.
+// RankMachines lists the machines on which runs failed. Machines that fail while the others in the same run succeed
+// come first. The query takes the same filters as Runs, and an optional limit.
 func (c *Client) RankMachines(ctx context.Context, query url.Values) (Answer[api.MachineRanking], error) {
 	return doJSONRequest[api.MachineRanking](ctx, c, request{
 		method: http.MethodGet, path: "summaries/failures", query: query,
@@ -77,7 +78,8 @@ func (c *Client) Activity(ctx context.Context, query url.Values, limit int) (Lis
 	return listAll[api.Action](ctx, c, "activity", query, limit)
 }
 
-// Plan forecasts the runs of a period, by default the next 24 hours. The query takes from, to, q and group.
+// Plan returns a forecast of the runs in a period, by default the next 24 hours. The query may contain the parameters
+// "from", "to", "q" and "group".
 func (c *Client) Plan(ctx context.Context, query url.Values) (Answer[api.Plan], error) {
 	return doJSONRequest[api.Plan](ctx, c, request{method: http.MethodGet, path: "summaries/plan", query: query})
 }

@@ -107,9 +107,11 @@ func (c *Client) followOutputChunks(ctx context.Context, path, next string, hand
 	})
 }
 
-// retryStream calls the read function until the stream is done, and retries whenever the stream breaks. It gives up
-// when the timeout passes without progress. While no node responds, the optional onError callback gets the error before
-// each retry.
+// retryStream calls read repeatedly until the stream is done, so that a broken stream is resumed. It gives up on a
+// permanent error, or when the timeout passes without progress.
+//
+// If onError is not nil, it is called with the error before each retry. It is not called if the connection merely
+// broke, because the next attempt usually fixes that.
 func (c *Client) retryStream(
 	ctx context.Context, timeout time.Duration, onError func(error), read func() (progressed, done bool, err error),
 ) error {
@@ -213,7 +215,8 @@ func (o outputWriter) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// TailOffset returns the byte offset at which the last lines of a machine's output begin, like tail -n.
+// TailOffset returns the byte offset from which to read a machine's output in order to get only its end, like tail -n.
+// The lines parameter is the number of lines wanted.
 func (c *Client) TailOffset(ctx context.Context, run, machine string, lines int) (int64, error) {
 	chunk, err := doJSONRequest[api.OutputPiece](ctx, c, request{
 		method: http.MethodGet,

@@ -9,8 +9,9 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// PlanStart plans a manual run of a job for a later time. Repeating s.Key returns the same start in its current state.
-// [Client.Kill] cancels the start.
+// PlanStart schedules a manual run of a job for a later time. If a request with the same idempotency key (s.Key) was
+// made before, it returns the current state of that planned start instead of planning another. Use [Client.Kill] to
+// cancel the start.
 func (c *Client) PlanStart(ctx context.Context, s Start, at time.Time) (Answer[api.StartAccepted], error) {
 	// The time 0 would be sent as null, which starts the job now.
 	return doJSONRequest[api.StartAccepted](ctx, c, newStartRequest(s, new(cmp.Or(api.TimeOf(at), -1))))

@@ -89,7 +89,7 @@ func (c *Client) Version(ctx context.Context) (Answer[api.Version], error) {
 	return getJSON[api.Version](ctx, c, "version")
 }
 
-// Jobs lists the active jobs. A limit of 0 means no limit.
+// Jobs lists the jobs in the active configuration. A limit of 0 means no limit.
 func (c *Client) Jobs(ctx context.Context, query url.Values, limit int) (List[api.Job], error) {
 	return listAll[api.Job](ctx, c, "jobs", query, limit)
 }
@@ -99,7 +99,8 @@ func (c *Client) Job(ctx context.Context, name string) (Answer[api.Job], error) 
 	return getJSON[api.Job](ctx, c, "jobs/"+pathEscape(name))
 }
 
-// NextOf returns the next n scheduled times of a job after the given time, and the days that its schedule excludes.
+// NextOf returns the next n scheduled times of a job after the given time. The result also lists days that match the
+// schedule but are excluded from it, for example by a calendar.
 func (c *Client) NextOf(ctx context.Context, job string, after time.Time, n int) (Answer[api.NextStarts], error) {
 	return doJSONRequest[api.NextStarts](ctx, c, request{
 		method: http.MethodGet,
@@ -129,9 +130,9 @@ func (c *Client) Run(ctx context.Context, id string) (Answer[api.Run], error) {
 	return getJSON[api.Run](ctx, c, "runs/"+pathEscape(id))
 }
 
-// WaitRun long-polls a run until its ETag differs from the given tag, and returns the run and its new ETag. If the wait
-// time passes without a change, it returns an empty result and the same tag. An empty tag returns immediately, so use
-// one for the first call.
+// WaitRun long-polls a run until its ETag differs from tag, and returns the run and its new ETag. If the run does not
+// change within the duration wait, it returns an empty result and the same tag. Pass an empty tag in the first call to
+// get the run immediately.
 func (c *Client) WaitRun(
 	ctx context.Context, id, tag string, wait time.Duration,
 ) (result Answer[api.Run], newTag string, err error) {
@@ -222,7 +223,8 @@ func (c *Client) Exec(ctx context.Context, body api.ExecBody, key string) (Answe
 	return doJSONRequest[api.Run](ctx, c, r)
 }
 
-// Resources lists the resources, with the runs that hold their slots or wait for them.
+// Resources lists the shared resources, each with the runs that use it or wait for it. A resource has a number of
+// slots, which limits how many commands may use it at the same time.
 func (c *Client) Resources(ctx context.Context) (List[api.ResourceUse], error) {
 	return listAll[api.ResourceUse](ctx, c, "resources", nil, 0)
 }
@@ -274,7 +276,8 @@ func (c *Client) Pause(ctx context.Context, job string, s Span) (Answer[api.Wind
 	})
 }
 
-// MarkKnown marks a job's failure as known until the job's next success.
+// MarkKnown marks a failing job as a known failure, which shows that a user is aware of the problem. The mark lasts
+// until the job's next success.
 func (c *Client) MarkKnown(ctx context.Context, job, remark string) (Answer[api.KnownJob], error) {
 	return doJSONRequest[api.KnownJob](ctx, c, request{
 		method: http.MethodPut, path: "jobs/" + pathEscape(job) + "/known", body: api.KnownBody{Remark: remark},

@@ -102,9 +102,9 @@ func (s *searchStream) handleEvent(e sseEvent) error {
 	return nil
 }
 
-// Messages returns the output lines that match the search parameter "q", with similar lines grouped together. Without
-// "q", it groups the last output line of each failed machine. If the history is too long for one response, the result's
-// NextCursor continues with older runs.
+// Messages searches the output of runs, and returns the matching lines with similar ones grouped together. The query
+// parameter "q" is the search text. Without it, Messages groups the last output line of each failed machine. If one
+// response can't cover the whole history, use the result's NextCursor to continue with older runs.
 func (c *Client) Messages(ctx context.Context, query url.Values) (Answer[api.Messages], error) {
 	return doJSONRequest[api.Messages](ctx, c, request{
 		method: http.MethodGet, path: "messages", query: query, extraTimeout: messagesTimeout,

@@ -16,8 +16,10 @@ import (
 // restoreTimeout is how long a node may take to restore a backup after receiving it.
 const restoreTimeout = 30 * time.Minute
 
-// SaveSnapshot writes a backup of the cluster to w. Only the end of the backup shows whether it is complete, so the
-// caller should read it back to verify it.
+// SaveSnapshot writes a backup of the cluster to w. If withOutput is true, the backup includes the output of runs. If
+// stale is true, the node uses its local state without waiting for a leader.
+//
+// The caller should read the backup back to verify it, because only its end shows whether it is complete.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, withOutput, stale bool) error {
 	query := url.Values{}
 	if withOutput {
@@ -44,8 +46,10 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, withOutput, stal
 	return nil
 }
 
-// RestoreSnapshot restores the cluster from a backup. The request goes to a single node, because the backup stream can
-// be read only once.
+// RestoreSnapshot restores the cluster from a backup. If dryRun is true, it only checks the backup and reports what a
+// restore would do. If foreign is true, it also accepts a backup from a different cluster.
+//
+// The request goes to a single node, because the backup stream can be read only once.
 func (c *Client) RestoreSnapshot(
 	ctx context.Context, backup io.Reader, dryRun, foreign bool,
 ) (Answer[api.Restored], error) {

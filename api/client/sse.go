@@ -17,8 +17,10 @@ type sseEvent struct {
 	data     []byte
 }
 
-// streamEvents sends one request, and calls handle for each server-sent event in the response. Set follow if the
-// response waits for new events. stopped is true if handle ended the stream by returning an error.
+// streamEvents sends one request, and calls handle for each server-sent event in the response. If handle returns an
+// error, the stream ends and stopped is true.
+//
+// Pass true for follow if the stream stays open for new events. Such a request never falls back to a stale read.
 func (c *Client) streamEvents(
 	ctx context.Context, path string, query url.Values, follow bool, handle func(sseEvent) error,
 ) (stopped bool, err error) {

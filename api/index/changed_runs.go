@@ -46,8 +46,8 @@ func (t *ChangeTracker) Record(index uint64, runs []uint64, allChanged bool) {
 	}
 }
 
-// Advance records that a Raft log entry was applied without changing any state. An example is the barrier entry of a
-// consistent read.
+// Advance records that the Raft log entry with the given index was applied and changed nothing. An example is the no-op
+// (barrier) entry that a consistent read writes to the log.
 func (t *ChangeTracker) Advance(index uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -66,8 +66,10 @@ func (t *ChangeTracker) LastChange() (index uint64, next <-chan struct{}) {
 	return t.lastChange, t.changed
 }
 
-// takeChanges returns and clears the set of changed runs. It first waits until the tracker has recorded the given Raft
-// index, because an entry becomes visible to readers shortly before it is recorded.
+// takeChanges returns and clears the set of changed runs. If all is true, any run may have changed.
+//
+// It first waits until the tracker has recorded the Raft log entry with the given index. The wait is needed because
+// readers can see an entry's effect shortly before the tracker records it.
 func (t *ChangeTracker) takeChanges(index uint64) (runs map[uint64]struct{}, all bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -124,8 +124,9 @@ func (x *Index) loadOlderRuns(view View) {
 	})
 }
 
-// hasRoomForOlderResult reports whether the machine's summary still needs a result with the given state from an older
-// run.
+// hasRoomForOlderResult reports whether m would keep a result with the given state that is older than those it already
+// has. That is the case if a list for such results is not full, or if the result is a success and m does not yet know
+// when the machine last reported.
 func (m *Machine) hasRoomForOlderResult(state saltpeter.TargetState) bool {
 	if len(m.Results) < maxRecent {
 		return true
@@ -152,7 +153,8 @@ func (x *Index) loadNextHistoryBatch(ctx context.Context) bool {
 	return x.unloadedBelow != 0
 }
 
-// recordResult adds t to its machine's summary, unless t may be a mistyped name. x.fleetMu must be held.
+// recordResult adds t, one machine's result in run r, to that machine's summary. It skips a machine that a user named
+// but the job's targets didn't match, because the name may be a typo. x.fleetMu must be held.
 func (x *Index) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 	if t.WasOnlyNamed() {
 		return
@@ -188,8 +190,8 @@ func IsFailure(s saltpeter.TargetState) bool {
 	return s.Final() && s != saltpeter.OK && s != saltpeter.Killed && !s.IsSkipped()
 }
 
-// lastSeenMillis returns when the machine last reported on its part of a run, in Unix milliseconds. A result that the
-// cluster assumed, without a report from the machine, does not count.
+// lastSeenMillis returns when t's machine was last heard from during the run, in Unix milliseconds. The end time counts
+// only if the machine reported the result itself, not if the cluster assumed a result after the machine went silent.
 func lastSeenMillis(t *saltpeter.Target) int64 {
 	at := max(t.GrantedMillis, t.StartedMillis)
 	switch t.State {
@@ -226,8 +228,8 @@ func updateRecentResults(list []Result, res Result, include bool) []Result {
 	return slices.Insert(list, i, res)
 }
 
-// evictMachines removes the machines whose runs have all been deleted. Above maxMachines, it also removes those that
-// ran least recently.
+// evictMachines removes the summaries of machines whose runs have all been deleted. If more than maxMachines summaries
+// remain, it also removes those of the machines that ran least recently.
 func (x *Index) evictMachines(view View) {
 	retained := map[uint64]bool{} // cached, because thousands of machines can share a run
 	for name, m := range x.fleet {
@@ -252,8 +254,11 @@ func (x *Index) evictMachines(view View) {
 
 func (m *Machine) lastRunNumber() uint64 { return m.Results[len(m.Results)-1].Run }
 
-// IsFailureInRun is like [IsFailure], but excludes the unreachable machines that r ignores. It includes machines that
-// were killed singly, because they make the run fail.
+// IsFailureInRun reports whether a machine with state s counts as a failure in run r. It differs from [IsFailure] in
+// two cases:
+//
+//   - An unreachable machine is no failure if r ignores its unreachable machines.
+//   - A killed machine is a failure if r failed. Killing only some machines makes a run fail.
 func IsFailureInRun(r *saltpeter.Run, s saltpeter.TargetState) bool {
 	if s == saltpeter.Killed {
 		return r.State == saltpeter.RunFailed

@@ -101,6 +101,6 @@ func expectedDuration(runs []RecentRun, usual time.Duration) time.Duration {
 	return latest[latestRunCount/2]
 }
 
-// RunStartMillis returns when a run's first machine was launched, in Unix milliseconds. If none was, it returns when
-// the run was created (claimed).
+// RunStartMillis returns when a run's first machine was launched, in Unix milliseconds. If no machine was launched, it
+// returns when the run was created.
 func RunStartMillis(r *saltpeter.Run) int64 { return cmp.Or(r.StartedMillis, r.ClaimedMillis) }

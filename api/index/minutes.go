@@ -14,7 +14,8 @@ const MinutesBack = 60
 // maxCountedRuns limits the number of runs that are counted. The newest ones are kept.
 const maxCountedRuns = 500_000
 
-// Minute counts the runs that started in one minute.
+// Minute counts the runs that were created in one minute. OK includes every run that has not failed, even an unfinished
+// one.
 type Minute struct{ OK, Failed int }
 
 // runsPerMinuteCounter counts the runs of the last hour, by job group and by minute of creation.

@@ -186,11 +186,11 @@ func (c *apiCall) authenticate(view summary.View) (principal, error) {
 	}, nil
 }
 
-// lookupValidToken returns the token with the given hash, or an error if the token is unknown, revoked or expired. A
-// non-nil parseErr, from parsing the credentials, is returned at once.
+// lookupValidToken returns the token with the given hash, or an error if the token is unknown, revoked or expired.
+// parseErr is the error from parsing the request's credentials. If it is not nil, it is returned without a lookup.
 //
-// An unknown token may have just been created, so the lookup is repeated after catching up with the leader. Callers
-// with too many failed attempts don't get this second lookup, because they are guessing.
+// An unknown token may have just been created, so the lookup is repeated after catching up with the leader. This second
+// lookup is skipped if the client, identified by limitKey, has failed too often and so appears to be guessing.
 func (c *apiCall) lookupValidToken(
 	view summary.View, hash saltpeter.Digest, limitKey string, parseErr error,
 ) (saltpeter.Token, error) {
@@ -234,7 +234,8 @@ func (c *apiCall) checkTokenValid(token *saltpeter.Token) error {
 func formatUnixMillis(millis int64) string { return api.Time(millis).Time().Format(time.RFC3339) }
 
 // readLinearizableState waits until this node has applied all acknowledged writes, and then reads the replicated state.
-// The wait is limited to leaderConfirmTimeout. The result is saved for the request's next strongly consistent read.
+// It waits at most leaderConfirmTimeout. It saves the view in c.barrierView, so that the request's next strongly
+// consistent read can reuse it.
 func (c *apiCall) readLinearizableState() (summary.View, error) {
 	ctx, cancel := context.WithTimeout(c.r.Context(), leaderConfirmTimeout)
 	defer cancel()
@@ -292,8 +293,9 @@ func (c *apiCall) isTokenInvalidated() bool {
 	return err == nil && c.recheckToken(view) != nil
 }
 
-// accessDeniedError explains why a request lacks a permission: the caller's role is too low, it sent no token, or this
-// node is not ready to decide.
+// accessDeniedError returns the error for a caller that lacks the permission perm. The error gives one of three
+// reasons: the caller's role is too low, the caller sent no token, or this node can't decide because it is not in a
+// cluster or has no configuration yet.
 func (c *apiCall) accessDeniedError(view summary.View, perm permission) error {
 	if c.caller.role > 0 {
 		return saltpeter.Errorf(saltpeter.CodeForbidden, "%s has the role %s, and this needs %s",

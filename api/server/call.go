@@ -35,8 +35,8 @@ type apiCall struct {
 // routeFunc serves one route. If it returns an error, the client gets the error as an api.Problem.
 type routeFunc func(*apiCall) error
 
-// readStateForRequest reads the replicated state with the consistency that the request specifies. It fails if any query
-// parameter that was parsed earlier is invalid.
+// readStateForRequest reads the replicated state with the consistency (strong or stale) that the request asks for. If
+// the handler has already found an invalid query parameter, it returns that error (c.paramErr) instead.
 func (c *apiCall) readStateForRequest() (summary.View, error) {
 	consistency := c.enumParam("consistency", "strong", "stale")
 	minIndex := c.parseMinRaftIndex()
@@ -75,8 +75,8 @@ func (c *apiCall) readState(ctx context.Context, stale bool) (summary.View, erro
 	return view, nil
 }
 
-// setLeaderHeaders sets the response headers that name this node and the leader, and the time since their last contact.
-// Clients can use them to estimate how old a stale read is.
+// setLeaderHeaders sets response headers with this node's name, the leader's name, and the time since this node last
+// heard from the leader. Clients can use them to estimate how old a stale read is.
 func (c *apiCall) setLeaderHeaders() {
 	h := c.w.Header()
 	contact := c.srv.cfg.Node.Contact()

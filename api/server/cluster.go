@@ -7,7 +7,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Members lets the API inspect and change cluster membership. Errors that users may see are *saltpeter.Error.
+// Members lets the API inspect and change cluster membership. Its methods return a *saltpeter.Error for any error that
+// may be shown to users.
 type Members interface {
 	// Cluster returns the status of every member, as far as the members respond promptly.
 	Cluster(ctx context.Context) (api.Cluster, error)

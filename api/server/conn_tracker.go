@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// connTracker tracks a server's connections, so that they can be drained at shutdown. Connections that have not sent a
-// request yet are closed early, because they could delay the shutdown for a long time.
+// connTracker tracks a server's connections, so that shutdown can wait for them to close. During shutdown, it closes
+// connections that have not sent a request yet, because waiting for those could take a long time.
 type connTracker struct {
 	mu         sync.Mutex // guards what follows
 	newConns   map[net.Conn]bool

@@ -42,8 +42,8 @@ func (c *apiCall) requestTokenHash() (hash saltpeter.Digest, present bool, err e
 	return hash, false, nil
 }
 
-// checkSameSite rejects cross-site requests, so that another site's page can't use the browser's cookie. Following a
-// link is allowed from any site.
+// checkSameSite rejects requests that another site's page made, so that such a page can't use the user's session
+// cookie. The exception is navigation: a user may follow a link from any site.
 func (c *apiCall) checkSameSite() error {
 	h := c.r.Header
 	isRead := c.r.Method == http.MethodGet || c.r.Method == http.MethodHead
@@ -87,8 +87,10 @@ func firstHeaderValue(list string) string {
 	return strings.TrimSpace(first)
 }
 
-// crossOriginError explains why a cross-origin write was rejected. Over plain HTTP, browsers send only the Origin
-// header, so the cause may also be a proxy that rewrote Host.
+// crossOriginError returns the error for a write that was rejected as cross-origin.
+//
+// Over plain HTTP, browsers don't send Sec-Fetch-Site, so the check can only compare Origin with Host. In that case the
+// error also suggests that a proxy may have rewritten Host.
 func crossOriginError(r *http.Request) error {
 	origin, err := url.Parse(r.Header.Get("Origin"))
 	if r.Header.Get("Sec-Fetch-Site") != "" || err != nil || origin.Host == "" {
@@ -149,8 +151,8 @@ func setTokenCookie(w http.ResponseWriter, r *http.Request, value string, lifeti
 	http.SetCookie(w, cookie)
 }
 
-// browserUsesTLS reports whether the browser connects over TLS, either directly or through a proxy. A client that
-// forges X-Forwarded-Proto only harms its own cookie.
+// browserUsesTLS reports whether the browser connects over TLS, either directly or through a proxy that sets
+// X-Forwarded-Proto. Trusting that header is safe, because a client that forges it affects only its own cookie.
 func browserUsesTLS(r *http.Request) bool {
 	return r.TLS != nil || strings.EqualFold(firstHeaderValue(r.Header.Get("X-Forwarded-Proto")), "https")
 }

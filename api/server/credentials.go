@@ -42,8 +42,8 @@ func credentialsError(format string, args ...any) *saltpeter.Error {
 	return saltpeter.Errorf(saltpeter.CodeUnauthenticated, format, args...).WithHint("send: Authorization: Bearer sp_…")
 }
 
-// findToken finds a token by the hash of its secret. The timing of the lookup can't reveal the secret, but the hashes
-// are still compared in constant time.
+// findToken returns the token whose secret has the given hash. It compares the hashes in constant time only as a
+// precaution: timing could reveal the hash at most, never the secret.
 func findToken(view summary.View, hash saltpeter.Digest) (saltpeter.Token, bool) {
 	t, ok := view.Token(hash)
 	return t, ok && subtle.ConstantTimeCompare(t.Hash[:], hash[:]) == 1

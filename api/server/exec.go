@@ -83,10 +83,11 @@ func (c *apiCall) startExecCommand(body api.ExecBody) error {
 }
 
 // checkJobParameters validates the parameters of a manual run against the job's definition. It stores a hash of that
-// definition in req, so that the start is rejected if the job changes after this check.
+// definition in req.Digest, so that the start is rejected if the job changes after this check.
 //
-// A planned start gets no hash, because its parameters are checked again when it is due. Repeating its request thus
-// returns the same start even if the job was edited in between.
+// It stores no hash for a start that is planned for a later time, because those parameters are checked again when the
+// start is due. A client can therefore repeat such a request and get the same planned start, even if the job was edited
+// in between.
 func (c *apiCall) checkJobParameters(req *saltpeter.StartRequest) error {
 	view, err := c.readStateForRequest()
 	if err != nil {

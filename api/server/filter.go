@@ -53,9 +53,12 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 	return query
 }
 
-// checkFilterNames returns notes on the unknown names in query, or nil. isEmpty says whether the query found nothing.
-// Later pages get no notes, and neither do long polls, which build their response after every change.
-func (c *apiCall) checkFilterNames(view summary.View, query *summary.RunQuery, isEmpty bool) *api.FilterNotes {
+// filterNameNotes returns notes that tell the client which names in query's filters are unknown, or nil if there is
+// nothing to report. isEmpty says whether the query found nothing.
+//
+// Only the first page of a list gets notes. Long polls get none, because they rebuild their response after every
+// change.
+func (c *apiCall) filterNameNotes(view summary.View, query *summary.RunQuery, isEmpty bool) *api.FilterNotes {
 	hasNames := query.Job+query.Group+query.Person != "" || len(query.Machines) > 0
 	if !hasNames || c.params["cursor"] != "" || c.params["wait"] != "" {
 		return nil
@@ -63,12 +66,12 @@ func (c *apiCall) checkFilterNames(view summary.View, query *summary.RunQuery, i
 	return c.srv.summaries.SummarizerFor(view).CheckFilterNames(c.r.Context(), query, isEmpty)
 }
 
-// checkNamesAndPeriod is like checkFilterNames. On the last page, it also notes if the period begins before the
-// history.
-func (c *apiCall) checkNamesAndPeriod(
+// filterNameAndPeriodNotes returns the same notes as filterNameNotes. On the last page, it adds a note if the query's
+// time range begins before the stored run history does.
+func (c *apiCall) filterNameAndPeriodNotes(
 	view summary.View, query *summary.RunQuery, isEmpty, isLastPage bool,
 ) *api.FilterNotes {
-	notes := c.checkFilterNames(view, query, isEmpty)
+	notes := c.filterNameNotes(view, query, isEmpty)
 	if !isLastPage || c.params["wait"] != "" {
 		return notes
 	}

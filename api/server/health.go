@@ -13,13 +13,16 @@ import (
 // and still count as ready. A node that has just started is not ready until it has replayed its log.
 const defaultMaxLag = 1000
 
-// healthz responds with 200 unless this process has a fault.
+// healthz responds with 200 unless something in this process is broken, such as a failing store or a stalled loop.
 func (c *apiCall) healthz() error {
 	return c.respondHealth(c.srv.cfg.Node.Status(c.r.Context()).Faults)
 }
 
-// readyz responds with 200 if this node is ready for requests. A ready node knows a leader, has an active configuration
-// and has no faults. It also has no more unapplied log entries than the max_lag query parameter allows.
+// readyz responds with 200 if this node is ready for requests. A ready node knows a leader, has an active
+// configuration, and reports nothing as broken. It is also at most max_lag (a query parameter) entries behind in
+// applying the Raft log.
+//
+// The "leaderless" query parameter lets a node stay ready for that many seconds after its last contact with a leader.
 func (c *apiCall) readyz() error {
 	maxLag := c.intParam("max_lag", defaultMaxLag, 0, math.MaxInt64)
 	leaderlessSeconds := c.intParam("leaderless", 0, 0, math.MaxInt32)

@@ -43,7 +43,7 @@ func (c *apiCall) listJobs() error {
 			}
 			page.items = append(page.items, item)
 		}
-		page.notes = c.checkFilterNames(view, &summary.RunQuery{Group: group}, len(jobs) == 0)
+		page.notes = c.filterNameNotes(view, &summary.RunQuery{Group: group}, len(jobs) == 0)
 		return page, nil
 	})
 }

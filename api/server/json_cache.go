@@ -10,7 +10,8 @@ import (
 // maxJSONCacheBytes limits the JSON in one jsonCache. When the limit is exceeded, the whole cache is cleared.
 const maxJSONCacheBytes = 16 << 20
 
-// preencodedListItem is a list item encoded as JSON. A page's ETag is computed from the checksums of its items.
+// preencodedListItem is a list item that is already encoded as JSON. It includes a checksum of the JSON, which is used
+// to compute the ETag of the page that contains the item.
 type preencodedListItem struct {
 	json []byte
 	sum  [sha256.Size]byte
@@ -23,16 +24,17 @@ type jsonCache[Name, Key comparable] struct {
 	bytes   int
 }
 
-// jsonCacheEntry is the cached JSON of one list item. Its key identifies the data that the JSON was built from. It is
-// valid in the interval [from, until), in Unix seconds.
+// jsonCacheEntry is the cached JSON of one list item. The key field identifies the data that the JSON was built from.
+// The entry is valid in the time interval [from, until), in Unix seconds.
 type jsonCacheEntry[Key comparable] struct {
 	key         Key
 	from, until int64
 	item        *preencodedListItem
 }
 
-// get returns the JSON of the named item, from the cache if the entry has the same key and has not expired. On a miss,
-// it calls the build function to get the item and its expiry time.
+// get returns the JSON of the named item. The key identifies the item's current data: a cached entry is used only if it
+// has the same key and has not expired. Otherwise get calls build for the item and its expiry time, and caches the
+// encoded item. Times are in Unix seconds.
 func (c *jsonCache[Name, Key]) get(
 	name Name, key Key, now int64, build func() (item any, until int64),
 ) (*preencodedListItem, error) {

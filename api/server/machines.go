@@ -47,6 +47,7 @@ func (c *apiCall) getRunMachine() error {
 	})
 }
 
-func (c *apiCall) killRunOnPathMachine() error {
+// killRunOnOneMachine kills a run on a single machine. The request path names both.
+func (c *apiCall) killRunOnOneMachine() error {
 	return c.serveKillRequest([]string{c.r.PathValue("machine")})
 }

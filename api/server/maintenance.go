@@ -101,8 +101,9 @@ func (c *apiCall) putMaintenanceWindow() error {
 	return c.respond(http.StatusOK, out)
 }
 
-// setMaintenanceWindows atomically sets one maintenance window for each name listed in template.Name. If the template
-// describes a pause, it pauses the named job instead.
+// setMaintenanceWindows atomically sets maintenance windows that are copies of template, with the period and reason
+// from req. template.Name may be a list of names, and each name gets its own window. If template.Pause is set, it
+// pauses the one named job instead.
 func (c *apiCall) setMaintenanceWindows(
 	template saltpeter.Window, req api.MaintenanceBody,
 ) ([]saltpeter.Window, error) {
@@ -133,8 +134,8 @@ func (c *apiCall) setMaintenanceWindows(
 	return c.srv.cfg.Node.SetWindows(c.r.Context(), c.actor, windows)
 }
 
-// expandMaintenanceTemplate returns a copy of the template window for each name in nameList. A template for a pause is
-// returned as the only element, because a pause applies to exactly one job.
+// expandMaintenanceTemplate returns one copy of template for each name in nameList. If template.Pause is set, it
+// returns only template itself, because a pause applies to exactly one job.
 func expandMaintenanceTemplate(
 	view summary.View, template saltpeter.Window, nameList string,
 ) ([]saltpeter.Window, error) {
@@ -243,9 +244,9 @@ func (c *apiCall) deleteMaintenanceWindow() error {
 	return c.respondOrError(c.endMaintenanceOrPause(scope, name, false))
 }
 
-// endMaintenanceOrPause ends the maintenance windows that nameList names within a scope. If isPause is true, it ends
-// pauses instead. A pattern in the list ends every window whose name matches. Windows defined in the configuration
-// files are not ended.
+// endMaintenanceOrPause ends the maintenance windows with the given scope whose names are in nameList. If isPause is
+// true, it ends pauses instead. A wildcard pattern in the list ends every window whose name matches. Windows defined in
+// the configuration files are not ended.
 func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, isPause bool) (api.Lifted, error) {
 	view, err := c.readStateForRequest()
 	if err != nil {
@@ -296,8 +297,8 @@ func expandMaintenancePatterns(view summary.View, scope saltpeter.Scope, names [
 	return all
 }
 
-// maintenanceAppliesToName reports whether a maintenance window applies to the given name. Either side may be a
-// pattern.
+// maintenanceAppliesToName reports whether the name of window w matches the given name. Either of the two names may be
+// a wildcard pattern.
 func maintenanceAppliesToName(w *saltpeter.Window, name string) bool {
 	if w.Name == name {
 		return true

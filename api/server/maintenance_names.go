@@ -9,8 +9,8 @@ import (
 )
 
 // parseMaintenanceNames splits text into the job, group or machine names that a maintenance window applies to. Names
-// are separated by commas. Machine names may also be separated by semicolons and whitespace. The exact name of a job or
-// group is never split.
+// are separated by commas. Machine names may also be separated by semicolons and whitespace. If the whole text is the
+// name of an existing job or group, it is not split, even if it contains a comma.
 func parseMaintenanceNames(view summary.View, scope saltpeter.Scope, text string) ([]string, error) {
 	if scope == saltpeter.ScopeAll || (scope != saltpeter.ScopeMachine && jobOrGroupExists(view, scope, text)) {
 		return []string{text}, nil

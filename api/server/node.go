@@ -8,8 +8,9 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// Node is the interface through which the API reads and changes the replicated state. Errors that users may see are
-// *saltpeter.Error. Any other error is logged and reported as an internal error.
+// Node is the interface through which the API reads and changes the replicated state. Its methods return a
+// *saltpeter.Error for any error that may be shown to users. Any other error is logged and reported as an internal
+// error.
 type Node interface {
 	summary.Node
 	// Start starts a manual run. Repeating an idempotency key returns the same run.

@@ -361,7 +361,7 @@ func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, 
 	name := userNameFromClaims(claims, settings.NameClaim)
 	groups := claimStrings(findClaim(claims, settings.GroupsClaim))
 	role, allowedGroups := roleForGroups(settings.Roles, groups)
-	withheldErr := checkGroupsClaimOverage(settings, claims, name)
+	withheldErr := checkGroupsNotOmitted(settings, claims, name)
 	if role == 0 {
 		return cmp.Or(withheldErr, groupsHaveNoRoleError(settings, groups, name))
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// mergeClaims adds more OpenID claims to the claims map, without overwriting existing ones. It gets the additional
-// claims from the decode function.
+// mergeClaims calls decode to get additional OpenID claims, and adds them to the claims map. It does not overwrite
+// existing claims. If decode fails, it adds nothing.
 func mergeClaims(claims map[string]any, settings *saltpeter.OIDC, decode func(any) error) {
 	extra := map[string]any{}
 	if decode(&extra) != nil {
@@ -48,9 +48,9 @@ func findClaim(claims map[string]any, name string) any {
 	return nil
 }
 
-// checkGroupsClaimOverage returns an error if the OpenID provider left out the user's groups because there are too
-// many. Microsoft Entra ID does this.
-func checkGroupsClaimOverage(settings *saltpeter.OIDC, claims map[string]any, name string) error {
+// checkGroupsNotOmitted returns an error if the OpenID provider left the user's groups out of the claims because there
+// are too many. Microsoft Entra ID does this, and calls it an overage. name is the user's name, for the error message.
+func checkGroupsNotOmitted(settings *saltpeter.OIDC, claims map[string]any, name string) error {
 	distributed, _ := claims["_claim_names"].(map[string]any)
 	hasGroups := settings.GroupsClaim == "groups" && fmt.Sprint(claims["hasgroups"]) == "true"
 	withheld := distributed[settings.GroupsClaim] != nil || hasGroups
@@ -63,8 +63,8 @@ func checkGroupsClaimOverage(settings *saltpeter.OIDC, claims map[string]any, na
 			"or use app roles, with groups_claim: roles in saltpeter_config")
 }
 
-// groupsHaveNoRoleError returns the error for a user whose groups map to no role. It lists the groups that the provider
-// sent, because they often just have unexpected names.
+// groupsHaveNoRoleError returns the error for a user none of whose groups is mapped to a role. The error lists the
+// groups that the OpenID provider sent, because the cause is often just that their names are not the expected ones.
 func groupsHaveNoRoleError(settings *saltpeter.OIDC, groups []string, name string) error {
 	if len(groups) == 0 {
 		return saltpeter.Errorf(saltpeter.CodeForbidden,

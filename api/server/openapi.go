@@ -33,7 +33,7 @@ func (s *Server) openAPIDocument() jsonObject {
 		}
 		paths[path] = item
 	}
-	builder.titleAmbiguousProperties()
+	builder.addTitlesToAvoidNameClashes()
 	return jsonObject{
 		"openapi": "3.1.0",
 		"info": jsonObject{
@@ -178,9 +178,11 @@ func (b *schemaBuilder) buildContent(v any) jsonObject {
 // schemaBuilder builds JSON schemas for Go types, matching how encoding/json encodes them.
 type schemaBuilder struct{ components jsonObject }
 
-// titleAmbiguousProperties gives a title to each map or enumeration that a generator would otherwise name like one of
-// the schemas. Generators join the names of the schema and the property, so Run.counts would clash with RunCounts.
-func (b *schemaBuilder) titleAmbiguousProperties() {
+// addTitlesToAvoidNameClashes prevents duplicate type names in clients that are generated from the OpenAPI document. A
+// code generator names the type of a map or enum property by joining the schema's name and the property's name. For
+// Run.counts that gives RunCounts, which is already a schema. Each such property gets a title, which the generator uses
+// instead.
+func (b *schemaBuilder) addTitlesToAvoidNameClashes() {
 	separators := strings.NewReplacer("_", "", ".", "")
 	normalize := func(name string) string { return strings.ToLower(separators.Replace(name)) }
 	taken := map[string]bool{}

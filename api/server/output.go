@@ -25,8 +25,9 @@ const (
 // streamWriteTimeout is how long a client may take to read one chunk of a stream.
 const streamWriteTimeout = 30 * time.Second
 
-// getOutput responds with one machine's output. By default it sends one chunk as JSON. With format=raw or follow, it
-// sends the exact bytes. With format=sse, it sends chunks as server-sent events until the output is final.
+// getOutput responds with one machine's output in a run. By default it sends one chunk as JSON. With the query
+// parameter "format=raw" or "follow", it sends the exact bytes. With "format=sse", it sends chunks as server-sent
+// events until the output is complete.
 func (c *apiCall) getOutput() error {
 	format := c.enumParam("format", "json", "raw", "sse")
 	follow := c.boolParam("follow")

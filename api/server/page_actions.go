@@ -54,7 +54,8 @@ func (p *PageRequest) FailedMachines(ctx context.Context, run string) ([]string,
 	return summary.FailedMachinesOfRun(view, r), nil
 }
 
-// RerunFailed starts a failing job on the machines where it is failing, with the parameters of its last failed run.
+// RerunFailed starts a new run of a job, only on the machines where the job is currently failing. The run uses the
+// parameters of the job's last failed run. key is the request's idempotency key.
 func (p *PageRequest) RerunFailed(ctx context.Context, job, key, note string) (api.Run, error) {
 	view, err := p.withContext(ctx).readStateForRequest()
 	if err != nil {
@@ -67,7 +68,8 @@ func (p *PageRequest) RerunFailed(ctx context.Context, job, key, note string) (a
 	return p.Start(ctx, req)
 }
 
-// Kill kills a run on the given machines, or on all of them if machines is empty. It also cancels a planned start.
+// Kill kills a run on the given machines, or on all of its machines if the list is empty. If run is the ID of a start
+// that is planned for a later time, Kill cancels that start instead.
 func (p *PageRequest) Kill(ctx context.Context, run string, machines []string) (api.Killed, error) {
 	return p.withContext(ctx).killRunOnMachines(run, machines)
 }
@@ -175,7 +177,8 @@ func (p *PageRequest) NodeStatus(ctx context.Context) summary.NodeStatus {
 	return p.c.srv.cfg.Node.Status(ctx)
 }
 
-// MarkKnown marks a job's failure as known until the job's next success. An empty remark removes the mark.
+// MarkKnown marks a failing job as a known failure, which shows that a user is aware of the problem. The mark lasts
+// until the job's next success. An empty remark removes the mark.
 func (p *PageRequest) MarkKnown(ctx context.Context, job, remark string) error {
 	return p.withContext(ctx).setKnownFailureMark(job, remark, remark == "")
 }

@@ -9,7 +9,8 @@ import (
 
 // Pages parse their filters like the API does, with the same parameter names, cursors and errors.
 
-// withParams replaces the call's parameters with query and returns the call. Empty form fields are ignored.
+// withParams replaces the request's query parameters with those in query, and returns the underlying apiCall. It omits
+// parameters with empty values, such as those from blank form fields.
 func (p *PageRequest) withParams(query url.Values) *apiCall {
 	p.c.params = queryParams{}
 	p.c.paramErr = nil

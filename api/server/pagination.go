@@ -16,8 +16,8 @@ import (
 // etagListPage is an api.Page that computes its own ETag.
 type etagListPage[T any] api.Page[T]
 
-// encodeWithETag returns the page as JSON, and its ETag. The ETag excludes the index, which grows with every change of
-// the replicated state.
+// encodeWithETag returns the page as JSON, and its ETag. The ETag does not cover p.Index, because that Raft index grows
+// with every change of the replicated state, even if the items stay the same.
 func (p etagListPage[T]) encodeWithETag() (body []byte, tag string, err error) {
 	body, err = encodeJSON(struct {
 		Items      []T    `json:"items"`
@@ -31,7 +31,8 @@ func (p etagListPage[T]) encodeWithETag() (body []byte, tag string, err error) {
 	return body, tag, err
 }
 
-// appendPageEnd completes the JSON of an api.Page with the keys that its ETag excludes.
+// appendPageEnd appends the "index" and "notes" keys and the closing brace to body, the unfinished JSON of an api.Page.
+// These keys are added separately because the page's ETag does not cover them.
 func appendPageEnd(body []byte, index uint64, notes *api.FilterNotes) ([]byte, error) {
 	body = strconv.AppendUint(append(body, `,"index":`...), index, 10)
 	if notes != nil {
@@ -61,7 +62,8 @@ const (
 	cursorPlannedStarts = 'p' // key: time and ID
 )
 
-// parsePagination returns the requested page size, and the key after which the page starts.
+// parsePagination parses the "limit" and "cursor" query parameters. It returns the page size, and the sort key of the
+// last item on the previous page. kind is the letter that marks the cursors of this list, such as cursorJobs.
 func (c *apiCall) parsePagination(kind byte) (limit int, after string) {
 	limit = c.limitParam()
 	after, err := decodeCursor(kind, c.params["cursor"])
@@ -108,7 +110,8 @@ func encodeNumericCursor(kind byte, n uint64) string {
 	return encodeCursor(kind, strconv.FormatUint(n, 10))
 }
 
-// decodeCursor returns the key in a cursor, or "" for an empty cursor.
+// decodeCursor returns the item key that a pagination cursor holds, or "" for an empty cursor. It returns an error if
+// the cursor is malformed or belongs to a list other than the one that kind identifies.
 func decodeCursor(kind byte, cursor string) (string, error) {
 	if cursor == "" {
 		return "", nil

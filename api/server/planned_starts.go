@@ -22,7 +22,7 @@ func (c *apiCall) listPlannedStarts() error {
 		}
 		page, err := paginate(c, view, cursorPlannedStarts, found)
 		if len(found) == 0 {
-			page.Notes = c.checkFilterNames(view, &summary.RunQuery{Job: c.params["job"], Group: group}, true)
+			page.Notes = c.filterNameNotes(view, &summary.RunQuery{Job: c.params["job"], Group: group}, true)
 		}
 		return page, err
 	})
@@ -39,7 +39,8 @@ func matchesJobList(list, job string) bool {
 	return list == "" || list == job
 }
 
-// respondWithPlannedStart plans req for the given time, and responds with the planned start.
+// respondWithPlannedStart schedules the manual run that req describes for the given time, and responds with the planned
+// start.
 func (c *apiCall) respondWithPlannedStart(req saltpeter.StartRequest, at api.Time) error {
 	planned, err := c.planManualRun(req, at)
 	if err != nil {
@@ -49,8 +50,10 @@ func (c *apiCall) respondWithPlannedStart(req saltpeter.StartRequest, at api.Tim
 	return c.respond(http.StatusAccepted, api.StartAccepted{PlannedStart: planned})
 }
 
-// planManualRun validates req and plans it for the given time, which is rounded up to a whole second. It leaves
-// checking the time to the state machine, so that a request can still be repeated after its time.
+// planManualRun validates req and schedules its run for the given time, rounded up to a whole second.
+//
+// The time itself is validated by the state machine, not here. That way, a client can still repeat an accepted request
+// after the planned time has passed.
 func (c *apiCall) planManualRun(req saltpeter.StartRequest, at api.Time) (api.PlannedManualStart, error) {
 	req.At = cmp.Or((int64(at)+999)/1000, -1) // 0 would start the job now
 	if err := c.checkStartRequest(&req); err != nil {
@@ -92,7 +95,7 @@ func (c *apiCall) cancelPlannedStart(id string, machines []string) (api.Killed, 
 	return api.Killed{Run: id, StartCanceled: true}, cancelErr
 }
 
-// countStartsPlannedBy returns how many pending starts were planned under the given name.
+// countStartsPlannedBy returns how many pending planned starts were requested by the user or token with the given name.
 func countStartsPlannedBy(view summary.View, name string) (count int) {
 	for _, p := range view.PlannedStarts("") {
 		if p.Actor == name {

@@ -23,7 +23,8 @@ func (c *apiCall) isIdempotent() bool {
 	return c.need == NeedRead || c.need == NeedDiagnose || c.need == needMatch
 }
 
-// respondError sends err as a problem response. It replaces the headers that described the successful response.
+// respondError sends err to the client as an api.Problem. It removes or replaces the ETag and content headers that the
+// handler may already have set for a successful response.
 func (c *apiCall) respondError(err error) {
 	if c.r.Context().Err() != nil && errors.Is(err, context.Canceled) {
 		return // the client has disconnected

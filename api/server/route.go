@@ -11,7 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// route describes one HTTP method of a resource.
+// route describes one API endpoint (an HTTP method on a path): its handler, parameters, required permission and OpenAPI
+// documentation.
 type route struct {
 	handle      routeFunc
 	params      []string // query parameters in addition to commonParams
@@ -118,8 +119,8 @@ func groupRoutesByPath(all map[string]route) map[string]map[string]route {
 	return byPath
 }
 
-// router matches the escaped request path segment by segment. It unescapes each segment separately, so a name may
-// contain any character. http.ServeMux does the same, but fails for a name that is a single slash.
+// router finds the routes for a request path. It splits the path into segments before it unescapes them, so that a name
+// in the path may contain any character, even a slash. http.ServeMux works the same way, but fails for the name "/".
 type router struct {
 	bySegmentCount map[int][]pathRoutes
 }

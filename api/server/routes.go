@@ -67,7 +67,7 @@ func (s *Server) routes() map[string]route {
 			withDoc("List the machines of a run", api.Page[api.Machine]{}),
 		"GET runs/{run}/machines/{machine}": readRoute((*apiCall).getRunMachine).
 			withDoc("Show a machine of a run", api.Machine{}),
-		"POST runs/{run}/machines/{machine}/kill": bodylessWriteRoute(NeedKill, (*apiCall).killRunOnPathMachine).
+		"POST runs/{run}/machines/{machine}/kill": bodylessWriteRoute(NeedKill, (*apiCall).killRunOnOneMachine).
 			withDoc("Kill the command on one machine", api.Killed{}),
 		"GET runs/{run}/machines/{machine}/output": streamRoute((*apiCall).getOutput,
 			"format", "offset", "tail", "limit", "follow").

@@ -27,7 +27,7 @@ func (c *apiCall) listRuns() error {
 		if next != 0 {
 			page.NextCursor = encodeNumericCursor(cursorRuns, next)
 		}
-		page.Notes = c.checkNamesAndPeriod(view, &query, len(runs) == 0, next == 0)
+		page.Notes = c.filterNameAndPeriodNotes(view, &query, len(runs) == 0, next == 0)
 		return page, nil
 	})
 }
@@ -123,7 +123,8 @@ func (c *apiCall) startManualRun(req saltpeter.StartRequest) (*saltpeter.Run, er
 	return run, err
 }
 
-// checkStartRequest validates the texts and parameters of req. See checkJobParameters for what it changes in req.
+// checkStartRequest validates the note, the parent run ID and the job parameters in req. It may modify req, as
+// checkJobParameters describes.
 func (c *apiCall) checkStartRequest(req *saltpeter.StartRequest) error {
 	if err := checkTextField("note", req.Note, maxNoteLen); err != nil {
 		return err

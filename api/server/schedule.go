@@ -10,7 +10,8 @@ import (
 // maxNextTicks limits the number of scheduled times in one response.
 const maxNextTicks = 1000
 
-// explainSchedule explains a schedule expression. An invalid expression gets a normal response, not an error.
+// explainSchedule responds with an explanation of the cron expression in the request body, including its next times. If
+// the expression is invalid, the response still has status 200.
 func (c *apiCall) explainSchedule() error {
 	body := api.ExplainBody{After: api.TimeOf(c.srv.cfg.Now()), N: 10}
 	if err := c.decodeBody(&body); err != nil {

@@ -148,8 +148,8 @@ func (s *Server) Mount(pattern string, newHandler func(Origin) http.Handler) {
 	s.mounted[pattern] = newHandler
 }
 
-// RefreshSummariesLoop updates the cached job and machine summaries periodically, until ctx ends. It requires the
-// change tracker in Config.Touched.
+// RefreshSummariesLoop updates the cached job and machine summaries periodically, until ctx ends. Config.Touched, which
+// tracks the runs that change, must be set.
 func (s *Server) RefreshSummariesLoop(ctx context.Context) error {
 	return s.summaries.RefreshIndex(ctx)
 }
@@ -397,7 +397,8 @@ func (c *apiCall) beginStream() (release func(), err error) {
 	return func() { limiter.release(c.caller.limitKey) }, nil
 }
 
-// resetWriteDeadline sets a new deadline for the data that net/http writes after a streaming handler returns.
+// resetWriteDeadline gives the connection a write deadline again, streamWriteTimeout from now. Streaming handlers run
+// without the usual deadline, so they call it when they finish, to limit the time for writing the rest of the response.
 func (c *apiCall) resetWriteDeadline() {
 	deadline := time.Now().Add(streamWriteTimeout)
 	if err := http.NewResponseController(c.w).SetWriteDeadline(deadline); err != nil {

@@ -30,7 +30,8 @@ func isSignOnSession(token *saltpeter.Token) bool {
 	return strings.HasPrefix(token.Origin, signOnOrigin+" ")
 }
 
-// sessionName returns the token name for a user's new session. sessionUser extracts the user from that name.
+// sessionName returns the token name for a user's new single sign-on session: the user's name, a hyphen, and the first
+// six characters of random in lower case. sessionUser recovers the user's name from it.
 func sessionName(user, random string) string {
 	return user + "-" + strings.ToLower(random[:6])
 }
@@ -39,11 +40,12 @@ func sessionUser(session *saltpeter.Token) string {
 	return session.Name[:max(strings.LastIndexByte(session.Name, '-'), 0)]
 }
 
-// evictTokens makes room for a new token. It revokes all expired sessions, and the user's oldest sessions if that user
-// has too many.
+// evictTokens revokes old tokens to make room for a new one. It revokes expired sessions, which are the tokens that
+// single sign-on creates. If the given user has too many sessions, it also revokes that user's oldest ones. user is
+// empty if the new token is not a session.
 //
 // If the cluster is near its token limit, it also revokes other expired tokens, and then the oldest sessions of other
-// users.
+// users. One call revokes at most maxEvictedTokens tokens.
 func (c *apiCall) evictTokens(user string) error {
 	view, err := c.srv.cfg.Node.Read(c.r.Context(), false)
 	if err != nil {
@@ -96,8 +98,8 @@ func (c *apiCall) evictTokens(user string) error {
 	return nil
 }
 
-// SignOut deletes the browser's cookie, and revokes its token if it is a session. A token that the user pasted in is
-// not revoked, because it may be in use elsewhere.
+// SignOut deletes the browser's token cookie. If single sign-on created the token, SignOut also revokes it. An API
+// token that the user pasted in to sign in is not revoked, because it may be in use elsewhere.
 func (s *Server) SignOut(w http.ResponseWriter, r *http.Request) error {
 	setTokenCookie(w, r, "", -1)
 	return s.newCall(w, r, OriginNetwork).revokeCookieSession(saltpeter.Digest{})

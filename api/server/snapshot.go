@@ -11,7 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Backups lets the API save and restore the replicated state. Errors that users may see are *saltpeter.Error.
+// Backups lets the API save and restore the replicated state. Its methods return a *saltpeter.Error for any error that
+// may be shown to users.
 type Backups interface {
 	// Save writes a backup (see internal/backup) to w. If it fails before starting, it writes nothing. An interrupted
 	// backup lacks a valid ending.

@@ -63,8 +63,11 @@ func (s *eventStream) flush() bool {
 	return ok && ignoreErrNotSupported(s.rc.Flush()) == nil
 }
 
-// waitForMore blocks until the channel is closed, the poll interval passes, or a keep-alive comment is due. In the last
-// case, it queues the comment. It reports whether the stream should continue.
+// waitForMore blocks until the changed channel is closed, the poll interval passes, or it is time for a keep-alive. For
+// a keep-alive, it queues a comment line for the client.
+//
+// It returns false if the stream must end, because the request has ended, the server is shutting down, or the caller's
+// token is no longer valid.
 func (s *eventStream) waitForMore(changed <-chan struct{}) bool {
 	keepAlive := time.NewTimer(keepAliveInterval - time.Since(s.lastSent))
 	defer keepAlive.Stop()

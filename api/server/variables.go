@@ -21,8 +21,8 @@ const (
 	oversizedVariableHint = "put the data in a file on the machines, and pass its path"
 )
 
-// checkEnvVariableLimits rejects parameters or environment variables that can't be passed to a command unchanged. key
-// is the request field that holds them.
+// checkEnvVariableLimits returns an error if values can't be passed to a command as environment variables, because a
+// name is invalid or they are too large. key names the request field that holds them, for the error message.
 func checkEnvVariableLimits(key string, values map[string]string) error {
 	total := 0
 	for _, name := range slices.Sorted(maps.Keys(values)) {

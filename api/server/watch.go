@@ -111,7 +111,8 @@ func buildWithETag(view summary.View, build func(summary.View) (any, error)) (bo
 	return body, computeETag(body), err
 }
 
-// longPoll rebuilds the response after every change, until the response is new to the client or maxDuration has passed.
+// longPoll rebuilds the response after every state change, until it is new to the client or maxDuration has passed. A
+// response is new if its ETag is not in clientTags and the state's Raft index is above afterIndex.
 func (c *apiCall) longPoll(
 	build func(summary.View) (any, error), clientTags etagList, afterIndex int64, maxDuration time.Duration,
 ) (body []byte, tag string, err error) {

@@ -62,7 +62,7 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 		out.EventsFrom = api.Time(eventsFrom)
 		collector.addMaintenanceActions(events, eventsFrom)
 		collector.addKnownFailureActions(events)
-		collector.addPlanActions(events)
+		collector.addPlannedStartActions(events)
 	}
 	if q.Tokens {
 		collector.addTokenActions()
@@ -110,8 +110,8 @@ func (c *userActionCollector) buildPage() (items []api.Action, before api.Time) 
 	return items, c.completeFrom
 }
 
-// walkRuns calls yield for each run that matches q, until yield returns false or the read times out. If runs remain
-// unread, it records in c.completeFrom how far back the results are complete.
+// walkRuns calls yield for each run that matches q, until yield returns false or time runs out. If it stops early, it
+// raises c.completeFrom, the time before which actions may be missing.
 func (c *userActionCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool) {
 	q.Person = c.Person
 	q.Group = c.Group
@@ -151,8 +151,8 @@ func (c *userActionCollector) addStartActions() {
 	})
 }
 
-// addKillActions adds an action for each run that a user killed. It keeps reading after a page is full, because runs
-// are ordered by start and an old run may have been killed just now.
+// addKillActions adds an action for each run that a user killed. It does not stop once it has enough actions for a
+// page: runs are read in order of their start, and an old run may have been killed just now.
 func (c *userActionCollector) addKillActions() {
 	c.walkRuns(RunQuery{base: saltpeter.RunFilter{Killed: true}}, func(r *saltpeter.Run) bool {
 		verb := "killed"
@@ -275,8 +275,9 @@ func (c *userActionCollector) addKnownFailureActions(events []saltpeter.Event) {
 	}
 }
 
-// addPlanActions adds an action for each start that a user planned or canceled.
-func (c *userActionCollector) addPlanActions(events []saltpeter.Event) {
+// addPlannedStartActions adds an action for each event in which a user planned a future start of a job, or canceled
+// one.
+func (c *userActionCollector) addPlannedStartActions(events []saltpeter.Event) {
 	for _, e := range events {
 		action := api.Action{Time: api.Time(e.Millis), Subject: e.Job, Job: e.Job}
 		switch {

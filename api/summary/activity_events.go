@@ -32,8 +32,9 @@ type cachedEventRange struct {
 	events      []saltpeter.Event
 }
 
-// read returns all cached events, after loading more from the feed until the deadline. If the events are incomplete,
-// completeFrom is the time from which none is missing, in Unix milliseconds. Otherwise it is 0.
+// read loads more events from the feed until the deadline, and returns all cached events. If older events are missing,
+// the result is complete only from the time completeFrom on, in Unix milliseconds. If nothing is missing, completeFrom
+// is 0.
 func (c *userActionEventCache) read(
 	ctx context.Context, feed Feed, epoch uint64, deadline time.Time,
 ) (events []saltpeter.Event, completeFrom int64, err error) {

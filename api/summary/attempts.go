@@ -29,14 +29,14 @@ func (s *Summarizer) retryChainOf(r *saltpeter.Run) (attempts []*saltpeter.Run) 
 	return attempts
 }
 
-// ignoredInAttempt returns how many of r's own machines are ignored because they were unreachable. r.Ignored also
-// includes those of earlier attempts.
-func ignoredInAttempt(r *saltpeter.Run) int {
+// countIgnoredUnreachable returns how many of r's machines were unreachable but don't count as failed, because the job
+// tolerates that. It can be less than r.Ignored, which for a retry also covers the earlier attempts.
+func countIgnoredUnreachable(r *saltpeter.Run) int {
 	return min(r.Ignored, int(r.Counts[saltpeter.Unreachable]))
 }
 
-// addRetryChain fills in the retry information of detail: a summary of each attempt, and the combined result of all
-// attempts.
+// addRetryChain adds a run's attempts (the first run and its retries) to detail: a summary of each attempt, and their
+// combined result. usual is how long the job normally takes.
 func addRetryChain(detail *api.RunDetail, attempts []*saltpeter.Run, usual time.Duration) {
 	for _, r := range attempts {
 		detail.Attempts = append(detail.Attempts, basicRunSummary(r, usual))

@@ -12,8 +12,9 @@ const (
 	maxAwaitingRunLookback = 200
 )
 
-// catchUpStatusOfRun returns the status of catching up on r, which is a scheduled run or one of its retries. It returns
-// nil if the job has not awaited any machine of that run.
+// catchUpStatusOfRun reports on the machines that were unreachable in r and may run the job late (catch up): which of
+// them the job still waits for, and which catch-up runs have started. r is a scheduled run or one of its retries. The
+// result is nil if there is nothing to report.
 func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 	if r.Cause == saltpeter.CauseRetry && r.Attempt != nil {
 		if first, ok := s.View.RunByID(r.Attempt.First); ok {
@@ -50,7 +51,8 @@ func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 	return out
 }
 
-// CatchUpStatusOfJob returns the status of the scheduled run whose machines the job awaits, or nil if it awaits none.
+// CatchUpStatusOfJob reports on the machines that were unreachable in a scheduled run of the named job, and that may
+// still run it late (catch up). It returns nil if the job is not waiting for any such machine.
 func (s *Summarizer) CatchUpStatusOfJob(name string) (status *api.CatchUpStatus) {
 	if j, ok := s.View.Job(name); !ok || j.Job.CatchUp == 0 {
 		return nil
@@ -68,8 +70,8 @@ func (s *Summarizer) CatchUpStatusOfJob(name string) (status *api.CatchUpStatus)
 	return status
 }
 
-// wasKilledAfterEnd reports whether r was killed when none of its commands could still be running. Such a kill only
-// cancels the run's retry, or ends the wait for its unreachable machines.
+// wasKilledAfterEnd reports whether a user killed r after all its commands had ended. Such a kill stops no command. It
+// only cancels the run's retry, or keeps its unreachable machines from running the job late.
 func wasKilledAfterEnd(r *saltpeter.Run) bool {
 	affectedCommands := r.State == saltpeter.RunKilled || r.Counts[saltpeter.Killed]+r.Counts[saltpeter.Lost] > 0
 	return r.KilledBy != "" && r.State.Final() && r.KilledMillis >= r.EndedMillis && !affectedCommands
@@ -106,8 +108,9 @@ func CaughtUpMachines(v View, r *saltpeter.Run) map[string]bool {
 	return caughtUp
 }
 
-// catchUpRunsAfter returns the catch-up runs that followed r's first attempt for the same scheduled time, and their
-// retries. r may be a scheduled run, a catch-up run, or a retry of either.
+// catchUpRunsAfter returns the later catch-up runs for the same scheduled time as r, and their retries. A catch-up run
+// runs the job on machines that were unreachable at that time. r may be a scheduled run, a catch-up run, or a retry of
+// either. For a retry, "later" means after its first attempt.
 func catchUpRunsAfter(v View, r *saltpeter.Run) (runs []*saltpeter.Run) {
 	if r.Cause == saltpeter.CauseRetry && r.Attempt != nil {
 		if first, ok := v.RunByID(r.Attempt.First); ok {

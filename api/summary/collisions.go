@@ -24,8 +24,9 @@ type predictedRunConflict struct {
 	runs []*predictedRun
 }
 
-// addRunConflictsToPlan adds to the plan the predicted conflicts that involve a job selected by the plan's filter. A
-// very frequent job is checked only for overlapping itself, because it would conflict with every other job.
+// addRunConflictsToPlan predicts conflicts between runs, and adds them to out if they involve a job that the plan's
+// filter selects. A conflict is a job that overlaps itself, a shortage of a shared resource, or runs that share a
+// machine. A very frequent job is checked only for the first kind, because it would conflict with every other job.
 func (f *runForecaster) addRunConflictsToPlan(out *api.Plan, jobs []jobForecast, starts []*predictedRun) {
 	var overruns, resources []predictedRunConflict
 	for i := range jobs {
@@ -154,8 +155,8 @@ func findResourceShortages(runs []*predictedRun, slots int) (found []predictedRu
 	return found
 }
 
-// concurrentRuns is a set of predicted runs that overlap on a machine. Machines that have the same runs share one
-// value.
+// concurrentRuns is a set of predicted runs that overlap in time on one machine. All machines with the same set of runs
+// share one concurrentRuns.
 type concurrentRuns struct {
 	runs         []*predictedRun // in order of their start
 	machines     []string        // the first few machines that have these runs

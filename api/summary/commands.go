@@ -31,7 +31,8 @@ func (s *Summarizer) summarizeRun(r *saltpeter.Run, usual time.Duration) api.Run
 	return out
 }
 
-// ExecRequestOf returns the request for a one-off command, or nil if r is the run of a job.
+// ExecRequestOf returns the request that started r, if r is a one-off command ("spctl exec"). It returns nil if r is
+// the run of a job.
 func ExecRequestOf(v View, r *saltpeter.Run) *api.ExecRequest {
 	if r.Cause != saltpeter.CauseExec {
 		return nil
@@ -78,8 +79,8 @@ func (s *Summarizer) blockingRunID(r *saltpeter.Run) string {
 	return ""
 }
 
-// execPseudoJob returns a pseudo-job that represents the runs of spctl exec in job lists. It returns nil if
-// spctl exec has no stored runs, or if a configured job has the pseudo-job's name.
+// execPseudoJob returns a placeholder job under which job lists show the one-off commands ("spctl exec"). It returns
+// nil if the history has no such command, or if a configured job has the same name as the placeholder.
 func (s *Summarizer) execPseudoJob() *jobWithHistory {
 	if _, exists := s.View.Job(saltpeter.ExecJob); exists {
 		return nil

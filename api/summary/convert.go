@@ -81,7 +81,7 @@ func attemptToAPI(a *saltpeter.Attempt) *api.Attempt {
 
 // RunOf converts a run to its API form.
 func RunOf(r *saltpeter.Run) api.Run {
-	ignored := ignoredInAttempt(r)
+	ignored := countIgnoredUnreachable(r)
 	counts := map[string]int{"total": r.Counts.Total(), "counted": r.Counts.Counted() - ignored}
 	if ignored > 0 {
 		counts["ignored"] = ignored
@@ -133,8 +133,9 @@ func runToAPIOrNil(r *saltpeter.Run) *api.Run {
 	return new(RunOf(r))
 }
 
-// FailedMachinesOfRun returns the machines on which a run failed or was killed. The command "spctl start --failed-of"
-// reruns the job on these machines. It omits those that [CaughtUpMachines] returns.
+// FailedMachinesOfRun returns the machines on which r failed or was killed. These are the machines on which "spctl
+// start --failed-of" reruns the job. Unreachable machines that have since run the job, or are about to, are left out
+// (see [CaughtUpMachines]).
 func FailedMachinesOfRun(v View, r *saltpeter.Run) []string {
 	names := []string{}
 	caughtUp := CaughtUpMachines(v, r)

@@ -27,8 +27,11 @@ type failedRunGroupKey struct {
 	unread bool
 }
 
-// FailedRuns groups the runs that match q and count as failed (see [api.Run.CountsAsFailed]) by job and message. It
-// reads the jobs' runs round-robin, newest first, so that a constantly failing job can't hide the others' messages.
+// FailedRuns returns the failed runs that match q, grouped by job and failure message. [api.Run.CountsAsFailed] decides
+// which runs are failed.
+//
+// Only a limited number of messages can be read. The jobs therefore take turns, each with its newest run first, so that
+// a constantly failing job can't use up the limit.
 func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns, error) {
 	queues := s.listFailedRunsByJob(ctx, q)
 	lastLines := s.newLastOutputLineReader(ctx)
@@ -57,7 +60,8 @@ func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns
 	return api.FailedRuns{Groups: sortFailedRunGroups(groups)}, ctx.Err()
 }
 
-// listFailedRunsByJob returns one list of run numbers for each job, newest first.
+// listFailedRunsByJob returns the run numbers of the failed runs that match q. There is one list per job, with the
+// newest run first.
 func (s *Summarizer) listFailedRunsByJob(ctx context.Context, q RunQuery) (lists [][]uint64) {
 	wantsState := q.State
 	q.State = func(state saltpeter.RunState) bool {

@@ -21,9 +21,11 @@ const (
 	nameLookupTimeout = 50 * time.Millisecond
 )
 
-// CheckFilterNames reports the names in q that match nothing, and the jobs that were removed. It returns nil if there
-// are none. isEmpty says whether the query found nothing. Otherwise only lists of names are checked, because a single
-// name that found something exists.
+// CheckFilterNames reports the names in q that match nothing or that belong to removed jobs. It returns nil if there
+// are none.
+//
+// isEmpty says whether the query found no runs. If it found some, a filter with a single name must be valid, so only
+// filters with several names are checked.
 func (s *Summarizer) CheckFilterNames(ctx context.Context, q *RunQuery, isEmpty bool) *api.FilterNotes {
 	var notes api.FilterNotes
 	if q.Job != "" && (isEmpty || strings.Contains(q.Job, ",")) {
@@ -45,8 +47,9 @@ func (s *Summarizer) CheckFilterNames(ctx context.Context, q *RunQuery, isEmpty 
 	return &notes
 }
 
-// HistoryStartAfter returns when the history of the jobs in q begins, if the period of q begins earlier. Otherwise, or
-// if q has no period, it returns 0. A period without a beginning counts only if it also ends before the history.
+// HistoryStartAfter returns the time at which the stored history of q's jobs begins, if q asks for an earlier time.
+// Otherwise it returns 0. The time that q asks for is q.SinceMillis or, if that is unset, q.UntilMillis. If both are
+// unset, the result is 0.
 func HistoryStartAfter(v View, q *RunQuery) api.Time {
 	begin := q.SinceMillis
 	if begin == 0 {
@@ -62,7 +65,8 @@ func HistoryStartAfter(v View, q *RunQuery) api.Time {
 	return api.Time(from)
 }
 
-// checkJobNames checks the value of a job filter, which is described at [RunQuery.Job].
+// checkJobNames returns the names in filter that match no job, and the names of removed jobs. filter is a job name, or
+// a comma-separated list of names and patterns, as in [RunQuery.Job].
 func (s *Summarizer) checkJobNames(filter string) (unknown []api.UnknownName, removed []string) {
 	names := SplitNames(filter)
 	if hasOrHadJob(s.View, filter) {
@@ -113,7 +117,8 @@ func (s *Summarizer) checkMachineNames(ctx context.Context, names []string) []ap
 	})
 }
 
-// checkPersonName compares name with the people in the activity log. mayListTokens is as in [ActivityQuery.Tokens].
+// checkPersonName returns name as an unknown name, with suggestions, if no run or action by that person is found.
+// Actions on API tokens count only if mayListTokens is true, which means that the caller may see them.
 func (s *Summarizer) checkPersonName(ctx context.Context, name string, mayListTokens bool) []api.UnknownName {
 	if s.hasRecentRun(RunQuery{Person: name}) {
 		return nil
@@ -163,8 +168,9 @@ func (s *Summarizer) hasRecentRun(q RunQuery) (found bool) {
 	return found
 }
 
-// findUnknownNames returns the first names and patterns that match none of sortedKnown. Each message begins with
-// subject, such as "no job".
+// findUnknownNames returns an entry for each name or pattern that matches nothing in sortedKnown, up to
+// maxUnknownNames. filter says which filter the names came from, such as "job". subject begins each entry's message, as
+// "no job" does in "no job is named x".
 func findUnknownNames(filter, subject string, names, sortedKnown []string) (unknown []api.UnknownName) {
 	for _, name := range names {
 		if len(unknown) == maxUnknownNames {

@@ -21,9 +21,10 @@ func FindJob(v View, name string) (saltpeter.JobStatus, error) {
 		WithHint("%s", hintWithSuggestions(name, jobNames(v), "see GET /api/v1/jobs"))
 }
 
-// hintWithSuggestions returns nextStep, after "did you mean …?" if any of the known names is similar to name.
+// hintWithSuggestions returns the hint for an error about an unknown name. The hint is the advice in nextStep. If any
+// known names are similar to name, it begins with "did you mean …?".
 func hintWithSuggestions(name string, known []string, nextStep string) string {
-	return strings.TrimSpace(suggest.Question(suggest.Similar(name, known)) + " " + nextStep)
+	return strings.TrimSpace(suggest.FormatDidYouMean(suggest.Similar(name, known)) + " " + nextStep)
 }
 
 // FindRun returns the run with the given ID, or a CodeNotFound error with a hint for the user.

@@ -17,8 +17,9 @@ func CountRuns(v View, q *RunQuery, beforeNum uint64, budget int) (out api.RunCo
 	return out, next
 }
 
-// historyStart returns the time at which the stored run history begins, or the job's history if q names a single job.
-// Otherwise laterStartByJob lists the selected jobs whose history begins later, each with its start time.
+// historyStart returns the time at which the stored run history begins. If q names a single job, that is the history of
+// this job, and laterStartByJob is empty. Otherwise it is the history of all jobs, and laterStartByJob gives the start
+// for each selected job whose own history is shorter.
 func historyStart(v View, q *RunQuery) (from api.Time, laterStartByJob map[string]api.Time) {
 	m := q.newMatcher(v)
 	from = api.Time(v.HistoryFrom(m.filter.Job))

@@ -94,7 +94,9 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 	return out
 }
 
-// lastFinishedRunToReport returns the run that the API shows as a job's last finished run, in [api.Job.LastEnd].
+// lastFinishedRunToReport returns the run that the API shows as the job's last finished run. That is status.LastEnd,
+// with one exception: the newest run is shown if it was killed or found no machines, and was not limited to some
+// machines.
 func lastFinishedRunToReport(status *saltpeter.JobStatus) *saltpeter.Run {
 	last := status.LastRun
 	if last == nil || len(last.Machines) > 0 {
@@ -198,9 +200,9 @@ func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSumma
 		Note:        r.Note,
 		Machines:    r.Counts.Total(),
 		Finished:    r.Counts.Total() - r.Counts.Unfinished(),
-		Failed:      r.Counts.Counted() - int(r.Counts[saltpeter.OK]) - ignoredInAttempt(r),
+		Failed:      r.Counts.Counted() - int(r.Counts[saltpeter.OK]) - countIgnoredUnreachable(r),
 		NotStarted:  int(r.Counts[saltpeter.NotStarted]),
-		Ignored:     ignoredInAttempt(r),
+		Ignored:     countIgnoredUnreachable(r),
 		Skipped:     r.Counts.Skipped(),
 		UsualMillis: usualDuration.Milliseconds(),
 		Retry:       attemptToAPI(r.Attempt),

@@ -66,8 +66,8 @@ func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, cursor string, 
 	return out, nil
 }
 
-// jobStateLabels returns the states, such as "failing" or "paused", under which a job list filter finds the job. See
-// [JobStates].
+// jobStateLabels returns the states that apply to the job, such as "failing" or "paused". Users can filter the job list
+// by these states; see [JobStates].
 func (s *Summarizer) jobStateLabels(j *jobWithHistory) (states []string) {
 	_, pause := s.windows.activeForJob(j.Job.Name, j.Job.Group)
 	for state, applies := range map[string]bool{
@@ -189,8 +189,9 @@ func (s *Summarizer) upcomingStartTimes(j *jobWithHistory) []api.Time {
 	return next
 }
 
-// upcomingExcludedDays returns the days in the next year that the schedule's exceptions exclude. It omits days that are
-// excluded only by the schedule's "every" interval, because that would be most days.
+// upcomingExcludedDays returns the first few days within the next year on which an exception (schedule.Except) keeps
+// the job from running. It leaves out days that merely fall between the schedule's "every" intervals, because those
+// would be most days.
 func (s *Summarizer) upcomingExcludedDays(schedule *saltpeter.Schedule) (days []api.DayOff) {
 	if schedule.Except == "" {
 		return nil
@@ -211,8 +212,9 @@ func (s *Summarizer) upcomingExcludedDays(schedule *saltpeter.Schedule) (days []
 	return days
 }
 
-// machinesWhereJobFails returns the machines on which the job is failing. That list is not tracked while the cluster
-// has a node with an older version. The result is then the machines that failed in the job's last run.
+// machinesWhereJobFails returns the machines on which the job is failing. If the job's status lists none, it returns
+// the machines that failed in the run j.LastEnd. The status has no such list while the cluster has a node with an older
+// version.
 func (s *Summarizer) machinesWhereJobFails(j *jobWithHistory) []string {
 	names := failingMachineNames(&j.JobStatus)
 	if len(names) > 0 {
@@ -227,7 +229,8 @@ func (s *Summarizer) machinesWhereJobFails(j *jobWithHistory) []string {
 	return names
 }
 
-// recentFinishedRuns returns j.LastEnd and the finished runs before it, newest first, up to maxStreakRuns.
+// recentFinishedRuns returns up to maxStreakRuns finished runs of the job, newest first. The list begins with
+// j.LastEnd, the run that determines the job's status.
 func (s *Summarizer) recentFinishedRuns(j *jobWithHistory) (runs []*saltpeter.Run) {
 	s.View.RunsOfJob(j.Job.Name, j.LastEnd.Num+1, func(r *saltpeter.Run) bool {
 		if r.State.Final() {

@@ -101,8 +101,9 @@ func (s *Summarizer) newJobMatcher(ctx context.Context, query string) func(*jobW
 // such as "net" would find every job.
 const maxSubstringMatches = 5
 
-// machinesMatching returns the machines that one lowercase search word selects. The word may be a machine name, with or
-// without its domain, or a wildcard pattern. Failing that, it matches as a substring, but only if few names contain it.
+// machinesMatching returns the machines in fleet that match one lowercase search word. The word may be a machine name,
+// with or without its domain, or a wildcard pattern. If that matches no machine, the result is the machines whose names
+// contain the word, provided that there are at most maxSubstringMatches.
 func (s *Summarizer) machinesMatching(word string, fleet []string) *machineSet {
 	set := s.newMachineSet()
 	isPattern := saltpeter.IsPattern(word)

@@ -25,8 +25,8 @@ const (
 	lastLineTimeout = 150 * time.Millisecond
 )
 
-// lastOutputLineReader reads the end of machines' outputs while one API response is built. It stops reading at its
-// deadline. Lines that it has read are cached, so a later request gets further.
+// lastOutputLineReader reads the last lines of machines' output for one API response. It stops reading at its deadline.
+// Its results are cached across requests, so a repeated request can cover more machines in the same time.
 type lastOutputLineReader struct {
 	ctx      context.Context //nolint:containedctx // of the one answer that it is made for
 	service  *Service
@@ -53,12 +53,13 @@ func (l *lastOutputLineReader) firstFailure(r *saltpeter.Run) *api.FirstFailure 
 	}
 }
 
-// messageOf returns the message for a machine's result. If the output can't be read, that is the recorded reason.
+// messageOf returns the one-line message that explains a machine's result, such as the error in its output. If the
+// output can't be read, it returns the reason that was recorded with the result (t.Text).
 func (l *lastOutputLineReader) messageOf(t *saltpeter.Target) string {
 	if tail, ok := l.outputTailOf(t); ok {
 		return tail.message
 	}
-	return failure.MessageOf(t, "")
+	return failure.MessageForTarget(t, "")
 }
 
 // tailSizeOf returns how many bytes are read from the end of t's output.
@@ -73,7 +74,7 @@ func tailSizeOf(t *saltpeter.Target) uint64 {
 // deadline.
 func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bool) {
 	if t.Stored == 0 {
-		return outputTail{message: failure.MessageOf(t, "")}, true
+		return outputTail{message: failure.MessageForTarget(t, "")}, true
 	}
 	key := outputTailKey{t.Ref, t.Stored, t.State}
 	if tail, ok := l.service.tails.get(key); ok {
@@ -116,7 +117,7 @@ type outputTail struct {
 	normalizedDigest saltpeter.Digest
 	// exactDigest also covers the numbers, IDs and times.
 	exactDigest saltpeter.Digest
-	message     string // see failure.MessageOf
+	message     string // see failure.MessageForTarget
 	lineCount   int    // whole lines in the part that was read
 }
 
@@ -127,18 +128,18 @@ type outputTailKey struct {
 }
 
 func summarizeOutputTail(data []byte, t *saltpeter.Target) outputTail {
-	text := failure.WholeLines(data, t.Stored)
+	text := failure.TrimPartialFirstLine(data, t.Stored)
 	var normalized []byte
 	var parsed failure.Message
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	for _, line := range lines[max(len(lines)-comparedLines, 0):] {
-		parsed.Parse(plain.Displayed(line), t.Machine)
+		parsed.Parse(plain.RenderTerminalLine(line), t.Machine)
 		normalized = append(append(normalized, parsed.Key...), '\n')
 	}
 	return outputTail{
 		normalizedDigest: saltpeter.DigestOf(normalized),
 		exactDigest:      saltpeter.DigestOf([]byte(strings.ReplaceAll(text, t.Machine, "\x00"))),
-		message:          failure.MessageOf(t, text),
+		message:          failure.MessageForTarget(t, text),
 		lineCount:        len(lines),
 	}
 }
@@ -146,8 +147,8 @@ func summarizeOutputTail(data []byte, t *saltpeter.Target) outputTail {
 // sanitizeLine converts text to a single printable line of at most maxLineBytes.
 func sanitizeLine(text string) string { return plain.SingleLine(text, maxLineBytes) }
 
-// outputTailCache caches the summary of each machine's output. For each run, it also caches which machine failed first,
-// and the most frequent cause.
+// outputTailCache caches a summary of the end of each machine's output. For each run, it also caches the first failed
+// machine and the most frequent cause of failure.
 type outputTailCache struct {
 	mu            sync.Mutex // guards the fields below
 	tails         map[outputTailKey]outputTail
@@ -155,7 +156,8 @@ type outputTailCache struct {
 	mainCauses    map[runResultsKey]mainCause
 }
 
-// runResultsKey identifies a run with its current results.
+// runResultsKey is the cache key for data that is derived from a run's results. It includes the number of machines in
+// each state, so the key changes when a new result arrives.
 type runResultsKey struct {
 	run    uint64
 	counts saltpeter.Counts

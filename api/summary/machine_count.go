@@ -39,8 +39,9 @@ func (s *Summarizer) machineCountOfLastFullRun(j *saltpeter.JobStatus) int {
 	return 0
 }
 
-// ExpectedMachines estimates how many machines a run of job will reach, based on its last full run. It returns 0 if
-// there is no such run, or if the job's targets were edited since.
+// ExpectedMachines estimates on how many machines the job's next run will be. It uses the last finished run that was
+// not limited to some machines. It returns 0 if there is no such run, or if the job's targets setting has changed
+// since.
 func (s *Summarizer) ExpectedMachines(job string) int {
 	j, ok := s.View.Job(job)
 	if !ok {
@@ -53,7 +54,8 @@ func (s *Summarizer) ExpectedMachines(job string) int {
 	return r.Counts.Total()
 }
 
-// hasCurrentTargets reports whether the targets of j are still those with which r ran.
+// hasCurrentTargets reports whether the job's targets setting, which selects its machines, is the same now as it was
+// for the run r.
 func (s *Summarizer) hasCurrentTargets(r *saltpeter.Run, j *saltpeter.JobStatus) bool {
 	if r.Digest == j.Digest {
 		return true

@@ -54,7 +54,8 @@ type machineGroupKey struct {
 	outputRead bool
 }
 
-// addRun assigns each machine of a run to a group. It skips a machine unless its name or output contains the query.
+// addRun assigns each machine of r to a group. If query is not empty, it includes only the machines whose name, output
+// or recorded reason (Target.Text) contains query.
 func (g *machineGrouper) addRun(v View, r *saltpeter.Run, query string) {
 	deadline := time.Now().Add(runSearchTimeout)
 	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
@@ -76,8 +77,8 @@ func (g *machineGrouper) isOutputMissing(t *saltpeter.Target) bool {
 	return g.outputDropped && t.Stored == 0
 }
 
-// matchesQuery reports whether the machine's name, recorded reason or output contains text. It reads no output after
-// deadline.
+// matchesQuery reports whether text occurs in the machine's name, in the reason recorded with its result (t.Text), or
+// in its output. After deadline, it no longer searches the output.
 func (g *machineGrouper) matchesQuery(t *saltpeter.Target, text string, deadline time.Time) bool {
 	if matches := strings.Contains(t.Machine, text) || strings.Contains(t.Text, text); matches || g.isOutputMissing(t) {
 		return matches
@@ -87,7 +88,8 @@ func (g *machineGrouper) matchesQuery(t *saltpeter.Target, text string, deadline
 	return found
 }
 
-// keyOf returns the key of t's group, and the summary of its output. It leaves t's message in g.message.
+// keyOf returns the key of the group that t belongs to, and a summary of the end of t's output. As a side effect, it
+// parses the line that explains t's result into g.message.
 func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail outputTail) {
 	key = machineGroupKey{state: t.State, code: t.Code, signal: t.Signal, assumed: t.Presumed}
 	compareOutput := t.State.Final() || (g.compareRunning && t.State == saltpeter.Started)
@@ -95,7 +97,7 @@ func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail o
 		tail, key.outputRead = g.lastLines.outputTailOf(t)
 		g.unread += boolToInt(!key.outputRead)
 	}
-	g.message.Parse(cmp.Or(tail.message, failure.MessageOf(t, "")), t.Machine)
+	g.message.Parse(cmp.Or(tail.message, failure.MessageForTarget(t, "")), t.Machine)
 	key.normalizedDigest = saltpeter.DigestOf(append(tail.normalizedDigest[:], g.message.Key...))
 	if t.State == saltpeter.OK {
 		key.variant = tail.exactDigest
@@ -124,14 +126,15 @@ func (g *machineGrouper) addTarget(t *saltpeter.Target) *machineGroup {
 	group.Identical = group.Identical && tail.exactDigest == group.exactDigest
 	group.messages.Add(&g.message)
 	if g.appliesStates && t.State == saltpeter.Failed && key.outputRead {
-		g.countMoreLines(&group.MachineGroup, t)
+		g.addMoreLinesOfMachine(&group.MachineGroup, t)
 	}
 	addMachineToGroup(&group.MachineGroup, t)
 	return group
 }
 
-// countMoreLines updates a group's MoreLines for a machine that is about to be added to it.
-func (g *machineGrouper) countMoreLines(group *api.MachineGroup, t *saltpeter.Target) {
+// addMoreLinesOfMachine updates group.MoreLines, the number of output lines besides the one that is shown, to cover the
+// machine t. Call it before adding t to the group.
+func (g *machineGrouper) addMoreLinesOfMachine(group *api.MachineGroup, t *saltpeter.Target) {
 	tail, _ := g.lastLines.outputTailOf(t) // keyOf has read it
 	moreLines := max(tail.lineCount-1, 0)
 	if group.Count == 0 {
@@ -140,7 +143,9 @@ func (g *machineGrouper) countMoreLines(group *api.MachineGroup, t *saltpeter.Ta
 	mergeMoreLines(group, moreLines, t.Stored > tailSizeOf(t) || t.LeftOut > 0)
 }
 
-// mergeMoreLines makes a group's MoreLines hold for further machines too.
+// mergeMoreLines combines group.MoreLines, the number of output lines that are not shown, with the count of machines
+// that join the group. It keeps the smaller count. It marks the result as a lower bound if the counts differ, or if
+// atLeast says that moreLines is one.
 func mergeMoreLines(group *api.MachineGroup, moreLines int, atLeast bool) {
 	group.MoreLinesAtLeast = group.MoreLinesAtLeast || atLeast || moreLines != group.MoreLines
 	group.MoreLines = min(group.MoreLines, moreLines)
@@ -168,9 +173,10 @@ func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 	group.Machines = append(group.Machines, t.Machine)
 }
 
-// mergeGroupsDifferingInNumbers merges machine groups whose output is equal except for numbers, if those are probably
-// counters or IDs. That is assumed if there are more than maxNumericVariants groups, or if each of three or more failed
-// machines has its own.
+// mergeGroupsDifferingInNumbers merges machine groups whose output differs only in numbers that are probably counters
+// or IDs. The numbers are treated as such in two cases:
+//   - They split the machines into more than maxNumericVariants groups.
+//   - Three or more machines failed, and no two of them have the same numbers.
 func (g *machineGrouper) mergeGroupsDifferingInNumbers() {
 	variants := map[machineGroupKey]int{}
 	machines := map[machineGroupKey]int{}
@@ -200,7 +206,7 @@ func (k machineGroupKey) withoutVariant() machineGroupKey {
 	return k
 }
 
-// machinesGroupedWith returns the machines of the group that has the given one.
+// machinesGroupedWith returns all machines that are in the same group as machine, including machine itself.
 func (g *machineGrouper) machinesGroupedWith(machine string) []string {
 	g.mergeGroupsDifferingInNumbers()
 	for _, key := range g.order {
@@ -241,7 +247,7 @@ func (g *machineGrouper) sortedGroups() []api.MachineGroup {
 	return out
 }
 
-// merge adds the machines of other, whose output differs.
+// merge adds the machines of another group to g, and records that g's machines no longer have identical output.
 func (g *machineGroup) merge(other *machineGroup) {
 	g.Identical = false
 	g.Count += other.Count

@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// maintenanceCountKey identifies the starts that have the same number of machines in maintenance. Thousands of jobs
-// share a few target expressions.
+// maintenanceCountKey is the cache key for the number of a job's machines that are in maintenance. It holds the job's
+// target expression rather than its name, because thousands of jobs share a few expressions.
 type maintenanceCountKey struct {
 	targetType, targets string
 	machineCount        int
@@ -38,9 +38,13 @@ func (s *Summarizer) addMachinesInMaintenance(plan *api.Plan) {
 	}
 }
 
-// MachinesInMaintenanceAt returns how many machines of a start will be in maintenance at its time. The machines are
-// subset or, if that is empty, those of the job's last full run. It returns 0 for a job that picks its machines again
-// for each run. It reads no run unless a maintenance window for machines is active at that time.
+// MachinesInMaintenanceAt returns how many of a job's machines will be in maintenance at the given time.
+//
+// If subset is not empty, it checks only those machines. Otherwise it checks the machines of the job's last run that
+// was not limited to a subset. It then returns 0 if that run can't predict the next one, because the job picks new
+// machines for each run or its targets have changed.
+//
+// It reads the run history only if a maintenance window for machines is active at that time.
 func (s *Summarizer) MachinesInMaintenanceAt(job string, subset []string, at api.Time) (count int) {
 	windows := s.windows.machineWindows
 	var active []int

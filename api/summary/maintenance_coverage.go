@@ -80,8 +80,9 @@ func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []saltpete
 	return out, warnings
 }
 
-// firstAffectedStartPerJob returns the first scheduled or planned start of each job that the maintenance windows would
-// block, earliest first. It passes the schedule of each job with an affected scheduled start to the visit callback.
+// firstAffectedStartPerJob returns, for each job, the first scheduled or planned start that the maintenance windows
+// would block. The list is sorted by time. For each job that has a blocked scheduled start, it also calls visit with
+// the job's schedule.
 func (c *maintenanceCoverage) firstAffectedStartPerJob(visit func(*cronexpr.Schedule)) []api.Next {
 	firstByJob := map[string]api.Time{}
 	for _, p := range slices.Backward(c.affectedPlannedStarts()) {
@@ -173,7 +174,7 @@ func (c *maintenanceCoverage) forEachCoveredName(sortedNames []string, noun stri
 		text := fmt.Sprintf("no %s is named %s", noun, w.Name)
 		if w.Pattern {
 			text = fmt.Sprintf("no %s matches %s", noun, w.Name)
-		} else if suggestion := suggest.Question(suggest.Similar(w.Name, sortedNames)); suggestion != "" {
+		} else if suggestion := suggest.FormatDidYouMean(suggest.Similar(w.Name, sortedNames)); suggestion != "" {
 			text += "; " + suggestion
 		}
 		warnings = append(warnings, text)
@@ -193,8 +194,8 @@ func (c *maintenanceCoverage) coversRun(r *saltpeter.Run) bool {
 	return false
 }
 
-// preventsRunStart reports whether r is still queued, so that the maintenance windows will keep it from starting. The
-// windows must cover r.
+// preventsRunStart reports whether the maintenance windows will keep r from starting. That is so if r is still queued,
+// unless the windows are for individual machines. The caller must have checked that the windows cover r.
 func (c *maintenanceCoverage) preventsRunStart(r *saltpeter.Run) bool {
 	return c.windows[0].Scope != saltpeter.ScopeMachine && r.StartedMillis == 0 &&
 		c.summarizer.View.WaitsFor(r.Num) != ""

@@ -24,11 +24,11 @@ const (
 	maxChartSteps  = 64
 )
 
-// Messages searches the output of runs, and groups the matching lines that are similar. Callers should set
-// search.Budget.
+// Messages searches the output of runs for search.Text, and groups the matching lines by similarity. Callers should set
+// a time limit in search.Budget.
 //
-// If the search has no text, it groups the message of each machine that search.Outcome selects. By default, these
-// are the failed machines.
+// If search.Text is empty, it takes one line per machine instead: the line that explains the machine's result.
+// search.Outcome selects these machines, and defaults to the failed ones.
 func (s *Summarizer) Messages(ctx context.Context, search Search) (api.Messages, error) {
 	// This value is replaced once the oldest run is known.
 	groups := newOutputLineGrouper(&search, nil, s.Now.UnixMilli())
@@ -65,8 +65,8 @@ func (s *Summarizer) groupMatchingLines(
 	return scanner.scan(ctx, s, search, scope, pattern)
 }
 
-// groupLastOutputLines groups the message of each machine that the search selects. By default, a search
-// selects the failed machines.
+// groupLastOutputLines adds one line per selected machine to groups: the line that explains the machine's result.
+// Unless search.Outcome says otherwise, it selects the failed machines.
 func (s *Summarizer) groupLastOutputLines(
 	ctx context.Context, search *Search, scope searchRunRange, groups *outputLineGrouper,
 ) (api.SearchEnd, error) {
@@ -95,7 +95,8 @@ func (s *Summarizer) groupLastOutputLines(
 	}
 }
 
-// addLastLines adds the message of each machine in r that matches q.
+// addLastLines adds one line for each machine in r that matches q: the line that explains the machine's result, such as
+// its error message.
 func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *RunQuery, r *saltpeter.Run) (err error) {
 	var messages runLineGroups
 	anyMissing := false
@@ -225,7 +226,7 @@ func (g *outputLineGrouper) addLine(messages *runLineGroups, line api.FoundLine)
 	return !known
 }
 
-// addRun merges the messages of the run r into the totals.
+// addRun merges the line groups of one run into the groups of all runs.
 func (g *outputLineGrouper) addRun(r *saltpeter.Run, messages *runLineGroups) {
 	g.out.Ungrouped += messages.ungrouped
 	if len(messages.byKey) == 0 {

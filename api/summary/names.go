@@ -58,8 +58,9 @@ func (words SearchTerms) rank(name string) int {
 	return boolToInt(len(words) > 0 && !strings.HasPrefix(strings.ToLower(name), words[0]))
 }
 
-// SearchNames finds jobs by name, command or description, machines by name, and runs by ID or job. An empty text finds
-// only unfinished runs. A planned start is found by its ID.
+// SearchNames returns the jobs, machines and runs that match a user's search text. Jobs match by name, command or
+// description, machines by name, runs by ID or job name, and planned starts by ID. If text is empty, it returns only
+// unfinished runs.
 func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, error) {
 	out := api.Names{Jobs: []api.NamedJob{}, Machines: []string{}, Runs: []api.RunSummary{}}
 	words := ParseSearchTerms(text)

@@ -68,7 +68,7 @@ func (s *Summarizer) NewLines(ctx context.Context, run, machine string) (api.New
 // normalizedLines yields each complete line in the tail of a machine's output, along with a normalized copy for
 // comparisons. A line that was redrawn, such as a progress bar, is reduced to its final text.
 func normalizedLines(tail []byte, t *saltpeter.Target) iter.Seq2[string, string] {
-	text := failure.WholeLines(tail, t.Stored)
+	text := failure.TrimPartialFirstLine(tail, t.Stored)
 	return func(yield func(line, message string) bool) {
 		var message failure.Message
 		for line := range strings.Lines(text) {
@@ -80,9 +80,9 @@ func normalizedLines(tail []byte, t *saltpeter.Target) iter.Seq2[string, string]
 	}
 }
 
-// findEarlierSuccessfulRun returns the job's newest run before r that succeeded on the given machine and still has its
-// output. It also returns that machine's result. If there is no such run, it falls back to a success on another
-// machine, and then to nil.
+// findEarlierSuccessfulRun returns an earlier run of r's job that succeeded on machine and still has its output, and
+// that machine's result. It prefers the newest such run. If it finds none, it returns a run that succeeded on another
+// machine, with that machine's result. If that fails too, found is nil.
 func (s *Summarizer) findEarlierSuccessfulRun(
 	r *saltpeter.Run, machine string,
 ) (found *saltpeter.Run, successTarget saltpeter.Target) {

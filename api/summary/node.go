@@ -125,7 +125,7 @@ type Feed interface {
 	Moved() <-chan struct{}
 }
 
-// Output is the stored output of one target. It grows until it is final.
+// Output is the stored output of one machine in a run. It can grow until its Final method returns true.
 type Output interface {
 	// ReadAt implements [io.ReaderAt]. It returns io.EOF at the end of the output stored so far.
 	ReadAt(p []byte, off int64) (int, error)

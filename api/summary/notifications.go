@@ -84,7 +84,8 @@ func newNotificationDonePredicate(v View) func(channel string, e *saltpeter.Even
 	return func(channel string, e *saltpeter.Event) bool { return e.Seq < next[readerForEvent(channel, e)] }
 }
 
-// readerForEvent returns the name of the change feed reader that delivers e to the channel.
+// readerForEvent returns the name of the event feed reader that delivers e to a notification channel. Each channel has
+// two readers: one for command output, and one for all other events.
 func readerForEvent(channel string, e *saltpeter.Event) string {
 	if e.Type == saltpeter.EventOutput {
 		return saltpeter.OutputReaderOfChannel(channel)
@@ -137,7 +138,8 @@ func channelExists(v View, name string) bool {
 	return slices.ContainsFunc(v.Settings().Channels, func(c saltpeter.Channel) bool { return c.Name == name })
 }
 
-// channelDeliveryStatus combines the problems and counters of a channel's readers, for alerts and for output.
+// channelDeliveryStatus returns the delivery problems and counters of the named notification channel. A channel has two
+// event feed readers, one for alerts and one for command output, and the result combines both.
 func channelDeliveryStatus(v View, name string) (out api.Channel) {
 	for _, r := range v.Readers() {
 		if !saltpeter.IsChannelReader(r.Name) || saltpeter.ChannelOfReader(r.Name) != name {

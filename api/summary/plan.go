@@ -173,7 +173,8 @@ func (f *runForecaster) scheduledTimesOf(schedule *cronexpr.Schedule) []int64 {
 	return ticks
 }
 
-// predictJobStarts predicts a job's starts. The jobs that trigger this one are planned first.
+// predictJobStarts predicts a job's starts in the forecast period. If other jobs trigger this job, it predicts their
+// starts first.
 func (f *runForecaster) predictJobStarts(job *jobForecast) {
 	if job.visited {
 		return

@@ -6,8 +6,8 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
-// loadPlannedStarts assigns the planned starts that fall within the forecast to their jobs. It returns the starts of
-// removed jobs instead, because f.jobs does not have those jobs. isSelected is the plan's filter.
+// loadPlannedStarts adds each planned start in the forecast period to its job in f.jobs. Starts of removed jobs have no
+// entry there, so it returns them. isSelected reports whether the plan's filter selects a job.
 func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool) (ofRemovedJobs []*predictedRun) {
 	for _, p := range f.summarizer.View.PlannedStarts("") {
 		// A start that is already due is about to happen.
@@ -39,8 +39,9 @@ func (s *predictedRun) isPlannedOnSubset() bool {
 	return s.planned != nil && len(s.planned.Request.Machines) > 0
 }
 
-// addRemainingPlannedStarts adds the planned starts that predictJobStarts has not handled to the job's starts. These
-// are the starts on a subset of the machines and, for a frequent job, all of them.
+// addRemainingPlannedStarts adds to job.starts the planned starts that predictJobStarts leaves out. Normally these are
+// the starts that are limited to some machines. If the job runs too often for its starts to be listed, they are all of
+// its planned starts.
 func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
 	for _, start := range job.plannedStarts {
 		if !job.frequent && !start.isPlannedOnSubset() {
@@ -60,7 +61,7 @@ func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
 	}
 }
 
-// upcomingPlannedStart returns p as an upcoming start of j.
+// upcomingPlannedStart converts p, a planned start of the job j, to an entry for a list of upcoming starts.
 func (s *Summarizer) upcomingPlannedStart(j *jobWithHistory, p *saltpeter.PlannedStart) api.Planned {
 	start := s.plannedStartToAPI(p)
 	out := api.Planned{Job: start.Job, Group: start.Group, At: start.At, Machines: j.machineCount, PlannedStart: &start}

@@ -32,7 +32,8 @@ func (s *Summarizer) PlannedStart(id string) (api.PlannedManualStart, error) {
 	}, nil
 }
 
-// PlannedStarts returns the job's pending starts, earliest first. An empty job means all jobs, including removed ones.
+// PlannedStarts returns the job's planned starts that are still pending, earliest first. If job is "", it returns those
+// of all jobs, including removed ones.
 func (s *Summarizer) PlannedStarts(job string) (list []api.PlannedManualStart) {
 	for _, p := range s.View.PlannedStarts(job) {
 		list = append(list, s.plannedStartToAPI(&p))
@@ -78,8 +79,8 @@ func (s *Summarizer) collidesWithSchedule(req *saltpeter.StartRequest) bool {
 	return due && next == req.At
 }
 
-// predictPlannedStartSkip returns why a planned start will be skipped if nothing changes, or 0 if no reason is known. A
-// pause is no reason, because it does not prevent manual starts.
+// predictPlannedStartSkip returns why a planned start will be skipped if nothing changes, as a code and as text for
+// users. The code is 0 if the start is expected to run. Pauses are ignored, because they don't prevent manual starts.
 func (s *Summarizer) predictPlannedStartSkip(req *saltpeter.StartRequest) (reason saltpeter.SkipReason, cause string) {
 	j, ok := s.View.Job(req.Job)
 	if !ok {
@@ -137,14 +138,16 @@ func (s *Summarizer) NextPlannedStart(job string) api.Time {
 	return 0
 }
 
-// AddPendingStarts fills in the fields of job that describe its planned starts and its awaited machines.
+// AddPendingStarts fills in the job's planned starts, and its catch-up status: the machines that missed a scheduled run
+// and may still run it late.
 func (s *Summarizer) AddPendingStarts(job *api.Job) {
 	job.NextPlanned = s.NextPlannedStart(job.Name)
 	job.PlannedStarts = s.PlannedStarts(job.Name)
 	job.CatchUpStatus = s.CatchUpStatusOfJob(job.Name)
 }
 
-// newNotStartedError returns the error for a request that needs a run, but names the planned start p.
+// newNotStartedError returns the not-found error for a request that uses the ID of the planned start p as a run ID,
+// although p has not become a run.
 func newNotStartedError(p *saltpeter.PlannedStart) error {
 	err := saltpeter.Errorf(saltpeter.CodeNotFound, "run %s has not started: it is planned for %s",
 		p.ID, units.FormatUTC(p.Request.At))

@@ -67,7 +67,7 @@ func (q *RunQuery) Walk(
 	m.filter.Before = beforeNum
 	v.FindRuns(m.filter, func(r *saltpeter.Run, t *saltpeter.Target) bool {
 		outOfBudget := budget > 0 && m.work >= budget*runReadCost
-		if outOfBudget || (m.matchesMachines(r, t) && !yield(r, t)) {
+		if outOfBudget || (m.matchesRemainingConditions(r, t) && !yield(r, t)) {
 			next = r.Num + 1
 		}
 		return next == 0
@@ -78,7 +78,7 @@ func (q *RunQuery) Walk(
 // MatchesRun reports whether r matches the query.
 func (q *RunQuery) MatchesRun(v View, r *saltpeter.Run) bool {
 	m := q.newMatcher(v)
-	return m.filter.Passes(r) && m.matchesMachines(r, nil)
+	return m.filter.Passes(r) && m.matchesRemainingConditions(r, nil)
 }
 
 // MatchesMachine reports whether a machine's name matches q.Machines and its state matches q.Outcome.
@@ -175,10 +175,10 @@ func hasOrHadJob(v View, name string) bool {
 	return found
 }
 
-// matchesMachines reports whether a run satisfies the conditions that m.filter does not check, such as Machines and
-// Outcome. The argument t is normally nil. If the query names a single machine, t may be that machine's state in the
-// run.
-func (m *runMatcher) matchesMachines(r *saltpeter.Run, t *saltpeter.Target) bool {
+// matchesRemainingConditions reports whether r satisfies the query's conditions that m.filter does not check, such as
+// Machines and Outcome. t is normally nil. If the query names a single machine, the caller may pass that machine's
+// state in r as t, to save the lookup.
+func (m *runMatcher) matchesRemainingConditions(r *saltpeter.Run, t *saltpeter.Target) bool {
 	// If t is set, the view had to read the run's other machines to find it.
 	m.work += runReadCost + boolToInt(t != nil)*r.Counts.Total()/8
 	switch {

@@ -71,13 +71,16 @@ func rankMachinesWithBudget(v View, q RunQuery, limit, budget int) api.MachineRa
 	return out
 }
 
-// countsAgainstMachine reports false if t never started because its run was stopped, or if its name may be mistyped.
+// countsAgainstMachine reports whether t's failure should be blamed on its machine. There are two cases in which it
+// should not. The command never started because the run was stopped, or a user named a machine that the job does not
+// match, which may be a typo.
 func countsAgainstMachine(t *saltpeter.Target) bool {
-	return !failure.WasCalledOff(t) && !t.WasOnlyNamed()
+	return !failure.WasCanceledBeforeStart(t) && !t.WasOnlyNamed()
 }
 
-// findFailedMachines is like [View.FindOutcomes], but omits the machines that countsAgainstMachine rejects. If there
-// may be such machines, it has to decode every target.
+// findFailedMachines calls yield for each machine in r whose state satisfies wanted, unless the machine is not to blame
+// (see countsAgainstMachine). It is slower if the command never started on some machines, because it then has to decode
+// all of r's targets.
 func findFailedMachines(v View, r *saltpeter.Run, wanted func(saltpeter.TargetState) bool, yield func(machine string)) {
 	if r.Counts[saltpeter.NotStarted] == 0 {
 		v.FindOutcomes(r.Num, wanted, yield)

@@ -15,7 +15,8 @@ type inactiveJobsView interface {
 	InactiveJobs(yield func(name, group string))
 }
 
-// RemovedJob is a job that is no longer in the configuration, but still has runs. A renamed job is one too.
+// RemovedJob is a job that is no longer in the configuration, but still has runs in the history. The old name of a
+// renamed job also counts as a removed job.
 type RemovedJob struct{ Name, Group string }
 
 // RemovedJobs returns all removed jobs, sorted by name.
@@ -32,7 +33,8 @@ func RemovedJobs(v View) (jobs []RemovedJob) {
 	return jobs
 }
 
-// IsRemovedJob reports whether name is a [RemovedJob]. The name under which one-off commands are recorded is not.
+// IsRemovedJob reports whether name belongs to a job that is no longer configured but still has runs. It returns false
+// for the placeholder job under which one-off commands are recorded.
 func IsRemovedJob(v View, name string) (removed bool) {
 	if _, isActive := v.Job(name); isActive {
 		return false

@@ -58,7 +58,7 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 		nowMillis:      s.Now.UnixMilli(),
 		compareRunning: r.Counts[saltpeter.Started] <= maxRunningToCompare,
 		outputDropped:  r.OutputDropped,
-		appliesStates:  s.newStateRunCheck()(r),
+		appliesStates:  s.newSaltStateRunPredicate()(r),
 		groups:         map[machineGroupKey]*machineGroup{},
 	}
 	grouper.addRun(s.View, r, query)
@@ -166,7 +166,8 @@ func (s *Summarizer) Output(ctx context.Context, run, machine string) (Output, e
 	return s.service.Node.Output(ctx, t.Ref)
 }
 
-// FullRun is like [RunOf], but also fills in the fields that lists omit.
+// FullRun converts a run to its API form. Unlike [RunOf], it includes the run's catch-up status and, for a one-off
+// command, the request that started it.
 func (s *Summarizer) FullRun(r *saltpeter.Run) api.Run {
 	out := RunOf(r)
 	out.CatchUpStatus = s.catchUpStatusOfRun(r)

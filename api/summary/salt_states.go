@@ -36,7 +36,7 @@ func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (ap
 		search: &search, machines: nameInterner{}, byKey: map[saltStateKey]*saltStateTotal{},
 		answeredByRun: map[uint64]*bitSet{},
 	}
-	appliesStates := s.newStateRunCheck()
+	appliesStates := s.newSaltStateRunPredicate()
 	search.selects = appliesStates
 	if search.Run != "" {
 		run, err := FindRun(s.View, search.Run)
@@ -59,15 +59,15 @@ func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (ap
 		}
 		return end, s.addUnansweredMachines(ctx, &collector, end)
 	})
-	if end.HistoryFrom != 0 && !mayLackDeletedRuns(s.View, &search.RunQuery) {
+	if end.HistoryFrom != 0 && !runsMayBeDeleted(s.View, &search.RunQuery) {
 		end.HistoryFrom = 0
 	}
 	return collector.toAPI(end), err
 }
 
-// mayLackDeletedRuns reports whether runs in the query's period may have been deleted. A history can also begin late
-// because the job or the cluster is new.
-func mayLackDeletedRuns(v View, q *RunQuery) bool {
+// runsMayBeDeleted reports whether runs in the query's period may have been deleted from the history. It tells that
+// case from a history that is short only because the job or the cluster is new.
+func runsMayBeDeleted(v View, q *RunQuery) bool {
 	if job, ok := v.Job(q.Job); ok && job.Trimmed {
 		return true
 	}
@@ -85,9 +85,9 @@ func (s *SaltStateSearch) limitToRun(run *saltpeter.Run) {
 	s.selects = func(r *saltpeter.Run) bool { return r.Num == run.Num }
 }
 
-// newStateRunCheck returns a function that reports whether a run applies Salt states. It checks each job definition
-// only once.
-func (s *Summarizer) newStateRunCheck() func(*saltpeter.Run) bool {
+// newSaltStateRunPredicate returns a function that reports whether a run applies Salt states. The function caches its
+// answer for each job definition.
+func (s *Summarizer) newSaltStateRunPredicate() func(*saltpeter.Run) bool {
 	known := map[saltpeter.Digest]bool{}
 	return func(r *saltpeter.Run) bool {
 		appliesStates, ok := known[r.Digest]
@@ -103,7 +103,8 @@ func (s *Summarizer) newStateRunCheck() func(*saltpeter.Run) bool {
 	}
 }
 
-// saltStateKey identifies one result of one state. For an error, id holds the message without its numbers.
+// saltStateKey identifies a Salt state together with its result, such as "changed" or "failed". If the result is an
+// error, id holds the error message with its numbers removed, instead of a state ID.
 type saltStateKey struct{ result, function, id string }
 
 // runSaltStates holds the states that one run's output mentions.
@@ -117,8 +118,9 @@ type saltStateTotal struct {
 	firstMachine string
 }
 
-// compareCause records whether a machine's cause differs from the one that is shown.
-func (t *saltStateTotal) compareCause(cause string) {
+// markIfCauseDiffers notes that the Salt state failed for several reasons, if cause differs from t.Cause. It does so by
+// setting t.CauseMachine to the machine that t.Cause came from.
+func (t *saltStateTotal) markIfCauseDiffers(cause string) {
 	if cause != t.Cause {
 		t.CauseMachine = t.firstMachine
 	}
@@ -135,7 +137,8 @@ type saltStateCollector struct {
 	answeredByRun map[uint64]*bitSet
 }
 
-// addLine adds one output line to its run's states, and reports whether it is the first line about its state.
+// addLine parses one line of output as the result of a Salt state, and adds it to states, which holds the results of
+// the run r. It reports whether that created a new entry in states.
 func (c *saltStateCollector) addLine(
 	states *runSaltStates, r *saltpeter.Run, t *saltpeter.Target, output *grep.Line,
 ) bool {
@@ -153,7 +156,8 @@ func (c *saltStateCollector) addLine(
 	return c.addState(states, t.Machine, line)
 }
 
-// addState adds one machine's result to its run's states, and reports whether it is the first result of its state.
+// addState adds one machine's result for a Salt state to states, which holds the results of one run. It reports whether
+// that created a new entry in states.
 func (c *saltStateCollector) addState(states *runSaltStates, machine string, line saltstate.Line) bool {
 	key := saltStateKey{strings.ReplaceAll(string(line.Outcome), " ", "-"), line.Function, line.ID}
 	if !c.isWanted(key) {
@@ -179,7 +183,7 @@ func (c *saltStateCollector) addState(states *runSaltStates, machine string, lin
 		}
 		(*states)[key] = total
 	}
-	total.compareCause(line.Cause)
+	total.markIfCauseDiffers(line.Cause)
 	total.machines.add(c.machines.idFor(machine))
 	return !known
 }
@@ -192,7 +196,8 @@ func (c *saltStateCollector) isWanted(key saltStateKey) bool {
 	return strings.Contains(strings.ToLower(key.function+" "+key.id), strings.ToLower(c.search.Text))
 }
 
-// addRun merges one run's states into the totals.
+// addRun merges the Salt state results of one run into the totals of all runs. It always returns true, which tells the
+// output scan to continue.
 func (c *saltStateCollector) addRun(r *saltpeter.Run, states *runSaltStates) bool {
 	for key, inRun := range *states {
 		total, known := c.byKey[key]
@@ -206,7 +211,7 @@ func (c *saltStateCollector) addRun(r *saltpeter.Run, states *runSaltStates) boo
 			total.LastRun = r.ID
 			c.byKey[key] = total
 		}
-		total.compareCause(inRun.Cause)
+		total.markIfCauseDiffers(inRun.Cause)
 		if inRun.CauseMachine != "" {
 			total.CauseMachine = total.firstMachine
 		}

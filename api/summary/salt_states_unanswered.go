@@ -14,9 +14,11 @@ import (
 // recorded as SIGKILL.
 const signalExitCodeBase = 128
 
-// addUnansweredMachines adds an error for each machine whose state run started and ended without success, but printed
-// no state line. Such a machine was lost or rebooted, for example. It covers the runs that the output scan has read, as
-// described by end. The caller must have acquired the searchLimiter.
+// addUnansweredMachines adds an error entry to c for each machine that began to apply Salt states, but ended
+// unsuccessfully without reporting any. That happens if the machine was lost or rebooted, for example.
+//
+// It checks only the runs whose output the search has read; end says how far the search got. The caller must have
+// acquired the searchLimiter.
 func (s *Summarizer) addUnansweredMachines(ctx context.Context, c *saltStateCollector, end api.SearchEnd) error {
 	addRun := func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		if r.Num < end.Before {
@@ -37,8 +39,11 @@ func (s *Summarizer) addUnansweredMachines(ctx context.Context, c *saltStateColl
 	return ctx.Err()
 }
 
-// addUnansweredMachinesOfRun handles one run. If mayLackOutput is true, a machine whose command exited normally is
-// assumed to have printed its states.
+// addUnansweredMachinesOfRun adds an error entry for each machine in r that began to apply Salt states, but ended
+// unsuccessfully without reporting any.
+//
+// mayLackOutput means that the run's output may be deleted or unreadable. A machine whose command exited by itself is
+// then assumed to have reported its states.
 func (c *saltStateCollector) addUnansweredMachinesOfRun(v View, r *saltpeter.Run, mayLackOutput bool) {
 	var states runSaltStates
 	answered := cmp.Or(c.answeredByRun[r.Num], new(bitSet))
@@ -60,7 +65,8 @@ func (c *saltStateCollector) addUnansweredMachinesOfRun(v View, r *saltpeter.Run
 	c.addRun(r, &states)
 }
 
-// isUnsuccessfulEnd reports whether a command that has started can end in the given state without having succeeded.
+// isUnsuccessfulEnd reports whether s is a state in which a started command ends without success: failed, timed out,
+// killed or lost.
 func isUnsuccessfulEnd(s saltpeter.TargetState) bool {
 	return s == saltpeter.Failed || s == saltpeter.TimedOut || s == saltpeter.Killed || s == saltpeter.Lost
 }

@@ -84,11 +84,12 @@ func (s *Summarizer) StreamSearch(
 }
 
 func newMatchingLine(r *saltpeter.Run, t *saltpeter.Target, line *grep.Line, pattern *grep.Pattern) api.FoundLine {
-	return newFoundLine(r, t, startMillisOf(r, t)+line.AtMillis, pattern.Excerpt(line.Text, maxLineBytes))
+	return newFoundLine(r, t, outputStartMillis(r, t)+line.AtMillis, pattern.Excerpt(line.Text, maxLineBytes))
 }
 
-// startMillisOf returns the time from which the lines of t's output are timed.
-func startMillisOf(r *saltpeter.Run, t *saltpeter.Target) int64 {
+// outputStartMillis returns the time, in Unix milliseconds, to which the timestamps of t's output lines are relative.
+// That is when the command started or, if that is unknown, the latest earlier step of its launch.
+func outputStartMillis(r *saltpeter.Run, t *saltpeter.Target) int64 {
 	return cmp.Or(t.StartedMillis, t.GrantedMillis, t.LaunchedMillis, r.ClaimedMillis)
 }
 
@@ -116,8 +117,8 @@ type matchedLineWithSortKey struct {
 	*api.FoundLine
 }
 
-// add counts a matching line, and keeps it if it sorts among the run's first maxLines matches. It reports whether more
-// lines are kept than before.
+// add counts a matching line. It also stores the line, as returned by format, if it is among the run's first maxLines
+// matches, ordered by machine and position. It reports whether the number of stored lines grew.
 func (m *runSearchMatches) add(line *grep.Line, maxLines int, format func() api.FoundLine) bool {
 	m.count++
 	m.machines.add(int(line.Ref.Target))

@@ -14,14 +14,15 @@ import (
 // reasonBatchRuns is how many unsuccessful runs are searched for reasons before the results are passed on.
 const reasonBatchRuns = 100
 
-// completeRuns searches the reasons of the runs with numbers above completedAbove, whose output has been scanned, and
-// emits those runs. It reports whether the scan should continue.
-func (s *runOutputScanner[T]) completeRuns(completedAbove uint64) bool {
+// searchReasonsAndEmitRuns finishes the runs with numbers above completedAbove, whose output has been fully scanned. It
+// searches their failure reasons (texts that are recorded with a result, outside the output), and then passes the runs
+// to onRun. It reports whether the scan should continue.
+func (s *runOutputScanner[T]) searchReasonsAndEmitRuns(completedAbove uint64) bool {
 	if !s.includesReasons {
 		return s.emitCompletedRuns(completedAbove)
 	}
 	for {
-		searchedAbove := s.searchReasons(max(completedAbove, s.floor-1))
+		searchedAbove := s.searchFailureReasons(max(completedAbove, s.floor-1))
 		if !s.emitCompletedRuns(max(searchedAbove, completedAbove)) {
 			return false
 		}
@@ -31,9 +32,10 @@ func (s *runOutputScanner[T]) completeRuns(completedAbove uint64) bool {
 	}
 }
 
-// searchReasons searches the reasons of the next batch of unsuccessful runs with numbers above limit. It returns the
-// number above which all runs are searched now.
-func (s *runOutputScanner[T]) searchReasons(limit uint64) (searchedAbove uint64) {
+// searchFailureReasons matches the search against the failure reasons of the next batch of unsuccessful runs, newest
+// first. A reason is a text that is recorded with a result, outside the output. Only runs with numbers above limit are
+// searched. After the call, all runs with numbers above searchedAbove are done.
+func (s *runOutputScanner[T]) searchFailureReasons(limit uint64) (searchedAbove uint64) {
 	withFailures, withoutMachines := s.matcher.filter, s.matcher.filter
 	withFailures.NotAllOK = true
 	withoutMachines.State = func(state saltpeter.RunState) bool {
@@ -56,20 +58,20 @@ func (s *runOutputScanner[T]) searchReasons(limit uint64) (searchedAbove uint64)
 	}
 	for num, r := range runs {
 		if num > searchedAbove {
-			s.searchReasonsOfRun(r)
+			s.searchFailureReasonsOfRun(r)
 		}
 	}
 	return searchedAbove
 }
 
-func (s *runOutputScanner[T]) searchReasonsOfRun(r *saltpeter.Run) {
+func (s *runOutputScanner[T]) searchFailureReasonsOfRun(r *saltpeter.Run) {
 	search := func(t *saltpeter.Target, reason string) {
 		line := grep.Line{Ref: t.Ref, Order: [2]uint64{math.MaxUint64}, Text: []byte(reason)}
 		if reason == "" || !s.Match(line.Text) {
 			return
 		}
 		if entry := s.getOrAddPendingRun(r.Num); entry != nil {
-			line.AtMillis = max(t.EndedMillis-startMillisOf(r, t), 0)
+			line.AtMillis = max(t.EndedMillis-outputStartMillis(r, t), 0)
 			s.addLine(entry, t, &line)
 		}
 	}

@@ -146,7 +146,7 @@ func (s *runOutputScanner[T]) scan(
 			MaxRun:     s.completedFrom - 1,
 			WantsRun:   s.wantsRun,
 			OnMatch:    s.handleLine,
-			OnProgress: s.completeRuns,
+			OnProgress: s.searchReasonsAndEmitRuns,
 		})
 		if err != nil && !errors.Is(context.Cause(scanCtx), errSearchStopped) {
 			return api.SearchEnd{}, err
@@ -223,8 +223,8 @@ func (s *runOutputScanner[T]) addLine(entry *partiallyScannedRun[T], t *saltpete
 	s.buffered += grew
 }
 
-// isOverBufferLimit reports whether the scanner holds too much in memory: either too many lines and runs in total, or
-// far more runs than its result limit can use.
+// isOverBufferLimit reports whether the scanner holds too much in memory. That is so if it buffers more than
+// maxBufferedItems lines and runs, or far more runs than it may still return.
 func (s *runOutputScanner[T]) isOverBufferLimit() bool {
 	if s.buffered > maxBufferedItems {
 		return true
@@ -239,7 +239,7 @@ func (s *runOutputScanner[T]) getOrAddPendingRun(num uint64) *partiallyScannedRu
 		return entry
 	}
 	run, ok := s.matcher.view.Run(num)
-	if !ok || !s.matcher.filter.Passes(run) || !s.matcher.matchesMachines(run, nil) {
+	if !ok || !s.matcher.filter.Passes(run) || !s.matcher.matchesRemainingConditions(run, nil) {
 		s.rejected[num] = true
 		return nil
 	}
@@ -249,10 +249,11 @@ func (s *runOutputScanner[T]) getOrAddPendingRun(num uint64) *partiallyScannedRu
 	return entry
 }
 
-// deferOldestRunToNextScan frees memory by dropping the oldest buffered run. The next scan reads that run again.
+// deferOldestRunToNextScan frees memory by dropping the oldest buffered run from this scan. The next scan reads that
+// run again.
 //
-// Periodically it also defers the older half of the runs that are left to scan. Without this, an output file with
-// 100,000 small runs, stored oldest first, would cause one eviction per run.
+// Every maxExtraPendingRuns calls, it also drops the older half of the runs that remain to be scanned. Otherwise a file
+// that stores 100,000 small runs, oldest first, would make the scanner buffer and drop every one of them.
 func (s *runOutputScanner[T]) deferOldestRunToNextScan() {
 	oldest, _, _ := s.pending.Min()
 	s.floor = oldest + 1

@@ -47,8 +47,9 @@ func (s *Summarizer) runSearchWhenAdmitted(
 	return end, nil
 }
 
-// oldestAndNewestRun returns the first and last run of the search's job and period, or nil if there is none. It ignores
-// the search's other filters, because they would make each step of its binary search read the whole history.
+// oldestAndNewestRun returns the oldest and the newest run that match the search's job and period, or nil for both if
+// none does. It finds the oldest by binary search. It ignores the search's other filters, because with them each step
+// could read the whole history.
 func (s *Search) oldestAndNewestRun(v View) (oldest, newest *saltpeter.Run) {
 	filter := s.indexedFilter(v)
 	newest = newestRunBeforeNumber(v, filter, s.Before)
@@ -61,8 +62,9 @@ func (s *Search) oldestAndNewestRun(v View) (oldest, newest *saltpeter.Run) {
 	return newestRunBeforeNumber(v, filter, uint64(lowest)+1), newest
 }
 
-// reportHistoryStart notes in the search result that the stored history is shorter than the searched period, if it is.
-// It sets the fields HistoryFrom and ShorterJobs.
+// reportHistoryStart records in end whether the searched period begins before the stored history. If so, it sets
+// end.HistoryFrom to the start of the history. In end.ShorterJobs it counts the jobs whose own history begins later
+// than both.
 func (s *Search) reportHistoryStart(v View, end *api.SearchEnd) {
 	from, shorter := historyStart(v, &s.RunQuery)
 	if int64(from) > s.SinceMillis {
@@ -102,8 +104,8 @@ func (s *Summarizer) countMissingOutput(
 	}
 }
 
-// countRunWithMissingOutput increments the counter for the reason why a run's output is gone: deleted, or not restored
-// from a backup. r.OutputDropped must be true.
+// countRunWithMissingOutput adds r to one of the counters in missing, depending on why r's output is gone: it was
+// deleted, or it was not restored from a backup. r.OutputDropped must be true.
 func countRunWithMissingOutput(missing *api.MissingOutput, r *saltpeter.Run) {
 	if r.OutputNotRestored {
 		missing.NotRestored++

@@ -36,8 +36,9 @@ func (s *Summarizer) recentSkippedStarts(job string, since int64, minCount int) 
 	return slices.DeleteFunc(slices.Clone(all), isShadowModeSkip)
 }
 
-// skippedStartsBetween returns the job's skipped starts between two Unix times, in seconds. Each element covers one or
-// more consecutive skipped starts, and is truncated at toUnix.
+// skippedStartsBetween returns the job's skipped starts between two Unix times, in seconds. Each element is a series of
+// consecutive skipped starts. A series that continues after toUnix is cut off there, but one that began before fromUnix
+// keeps its beginning.
 func (s *Summarizer) skippedStartsBetween(job string, fromUnix, toUnix int64) (skips []saltpeter.Skip) {
 	for _, skip := range s.recentSkippedStarts(job, fromUnix, 0) {
 		if skip.Last < fromUnix || skip.First > toUnix {
@@ -104,8 +105,8 @@ func (s *Summarizer) summarizeSkippedStarts(
 	return out
 }
 
-// mergeRepeatedSkipGroups combines groups of skipped starts that have the same jobs and reason, keeping the newest
-// group. It leaves groups caused by maintenance or pauses separate, because each window has its own author.
+// mergeRepeatedSkipGroups merges groups of skipped starts that have the same jobs and reason into the newest of them.
+// It does not merge groups caused by maintenance windows or pauses, because different users may have set those.
 func mergeRepeatedSkipGroups(newestFirst []*skippedStartGroup) []*skippedStartGroup {
 	newestByKey := map[string]*skippedStartGroup{}
 	return slices.DeleteFunc(newestFirst, func(group *skippedStartGroup) bool {

@@ -21,7 +21,8 @@ type mainCause struct {
 	isComplete bool // all failed machines were read
 }
 
-// mainCauseOf returns the most frequent cause of the failed run r. Its message is empty if the deadline has passed.
+// mainCauseOf returns the most frequent cause of failure among the machines of the failed run r. If the reader's
+// deadline has passed, the result covers only the machines read so far, and its message may be empty.
 func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainCause {
 	key := runResultsKey{r.Num, r.Counts}
 	if cause, ok := l.service.tails.getMainCause(key); ok {
@@ -30,7 +31,7 @@ func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainCause {
 	var tally failure.Tally
 	reads, isReadable := 0, true
 	l.view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-		if !index.IsFailureInRun(r, t.State) || failure.WasCalledOff(&t) {
+		if !index.IsFailureInRun(r, t.State) || failure.WasCanceledBeforeStart(&t) {
 			return true
 		}
 		_, isReadable = l.outputTailOf(&t)
@@ -104,7 +105,7 @@ func (s *failureSeries) addOlderRun(r *saltpeter.Run, cause mainCause) {
 	e.Line = s.cause.Text()
 	isCountTrue := e.N == 1 && cause.isComplete
 	if isCountTrue || !s.cause.SeveralMachines {
-		e.Line = joinMachineAndMessage(s.cause.Where(), e.Line)
+		e.Line = joinMachineAndMessage(s.cause.DescribeMachines(), e.Line)
 	}
 }
 
@@ -124,7 +125,8 @@ func SameFailure(a, b *api.FirstFailure) bool {
 	return a != nil && b != nil && causeOfFirstFailure(a).Kind == causeOfFirstFailure(b).Kind
 }
 
-// CommonFailure describes failures for which [SameFailure] is true. The result names no machine if they had several.
+// CommonFailure merges failures into a single description. They must all be alike, as [SameFailure] defines it. The
+// result names a machine only if they all happened on that machine.
 func CommonFailure(failures []*api.FirstFailure) *api.FirstFailure {
 	var cause failure.Cause
 	for _, f := range failures {

@@ -61,8 +61,8 @@ func (s *Summarizer) jobDurationTrend(job string) *api.Trend {
 
 func isRunOK(state saltpeter.RunState) bool { return state == saltpeter.RunOK }
 
-// sampleDurations returns a sample of run durations, in milliseconds. It takes them from the given run and from earlier
-// runs that match the filter.
+// sampleDurations returns the durations, in milliseconds, of a sample of runs: r and earlier runs that match f. It
+// leaves out runs that were limited to some machines, because those may be much shorter.
 func (s *Summarizer) sampleDurations(f saltpeter.RunFilter, r *saltpeter.Run) (samples []int64) {
 	newest := r.ClaimedMillis
 	for reads := 0; r != nil && reads < maxSampleReads; reads++ {

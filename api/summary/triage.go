@@ -22,8 +22,7 @@ const (
 	maxFailsOnLen        = 200 // JobStatus.FailsOn is truncated to this length
 )
 
-// failingJobAnalysis is a failing job, together with when its failure began, and on which machines and with which
-// messages it fails.
+// failingJobAnalysis describes a failing job: since when it fails, on which machines, and with which messages.
 type failingJobAnalysis struct {
 	*jobWithHistory
 	sinceMillis int64           // when the failure began
@@ -155,8 +154,8 @@ func hasCompleteFailingMachineList(j *saltpeter.JobStatus) bool {
 	return len(j.FailsOn) > 0 && len(j.FailsOn) < maxFailsOnLen && !slices.Contains(j.FailsOn, "")
 }
 
-// stillFailsOn reports whether the job has not yet recovered on a machine. It must be called only for machines on which
-// the job's last failed run failed.
+// stillFailsOn reports whether the job is still failing on a machine that failed in the job's last failed run. Don't
+// call it for other machines: if the job's list of failing machines is incomplete, it assumes that the answer is yes.
 func (j *jobWithHistory) stillFailsOn(machine string) bool {
 	return !hasCompleteFailingMachineList(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
 }
@@ -188,7 +187,7 @@ func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineRead
 		if !targetFailed(&t) || !job.stillFailsOn(t.Machine) || isOldFailure {
 			return true
 		}
-		if failure.WasCalledOff(&t) {
+		if failure.WasCanceledBeforeStart(&t) {
 			calledOff.Add(t.Machine, t.State.String(), t.Code, sanitizeLine(t.Text))
 			return true
 		}
@@ -357,8 +356,8 @@ func (s *Summarizer) summarizeFailingJob(job *failingJobAnalysis) api.FailingJob
 	return out
 }
 
-// countNotStartedMachines returns on how many of the machines in j.FailsOn the latest failure is that the command never
-// started. That may be in an earlier run than j.LastEnd, because a rerun can leave machines out.
+// countNotStartedMachines counts the job's failing machines (j.FailsOn) whose latest failure was that the command never
+// started. It looks through several recent runs, because a rerun may have covered only some of the machines.
 func (s *Summarizer) countNotStartedMachines(j *jobWithHistory) (count int) {
 	runs := s.recentFinishedRuns(j)
 	if !slices.ContainsFunc(runs, func(r *saltpeter.Run) bool { return r.Counts[saltpeter.NotStarted] > 0 }) {

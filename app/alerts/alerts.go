@@ -57,7 +57,8 @@ type alertKey struct {
 	name string
 }
 
-// Lead runs the periodic checks until ctx is done. If a proposal fails, the next check repeats it.
+// Lead checks periodically for problems, and raises or clears alerts, until ctx is done. Only the leader runs it. If an
+// update can't be committed, the next check tries again.
 func (w *Watcher) Lead(ctx context.Context, proposer commit.TermProposer) error {
 	w.pendingSince = map[alertKey]time.Time{}
 	for sleep.For(ctx, checkInterval) {

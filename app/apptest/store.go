@@ -118,9 +118,9 @@ func (s *Store) Activate(jobs ...*saltpeter.Job) {
 	s.MustApply(conf)
 }
 
-// StartGrantedRun starts a manual run of the named job, and advances it until its command is allowed to start. It
-// returns the run's only target, which has the machine name "m" and the wrapper nonce 1. The store must have no earlier
-// run.
+// StartGrantedRun starts a manual run of the named job on one machine, "m", and advances it until the machine's wrapper
+// has permission to start the command. That wrapper identifies itself with saltpeter.Nonce{1}. The result refers to the
+// machine's part of the run. The store must have no earlier run.
 func (s *Store) StartGrantedRun(job string) saltpeter.TargetRef {
 	s.t.Helper()
 	s.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: "k"}})

@@ -219,11 +219,12 @@ func receiveBackup(
 	return about, totals, err
 }
 
-// commitRestore replaces the replicated state with a validated backup. It stages the backup in the Raft log part by
-// part, and then commits restoreCmd to switch to it. If it is interrupted, nothing changes, and the next restore
-// discards the staged parts.
+// commitRestore replaces the replicated state with a validated backup. It first commits the backup to the Raft log in
+// parts, and then commits restoreCmd, which switches to it. If it is interrupted, the state stays as it was, and the
+// next restore discards the parts.
 //
-// It fails if the state's generation is no longer expectedEpoch, because another restore or a recovery came first.
+// Every restore or recovery starts a new epoch of the state. commitRestore fails if the epoch is no longer
+// expectedEpoch, because another one came first.
 func (b *Backups) commitRestore(
 	ctx context.Context, actor saltpeter.Actor, file *os.File, expectedEpoch uint64, restoreCmd fsm.Restore,
 ) (fsm.Restored, error) {

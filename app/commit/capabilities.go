@@ -38,8 +38,8 @@ func EncodeVersionInfo() []byte {
 	return b
 }
 
-// DecodeVersionInfo decodes the data that a joining node sent. For invalid data it returns the zero value, which has
-// only the base capabilities.
+// DecodeVersionInfo decodes the version information that a joining node sent. If b is invalid, it returns the zero
+// value, which claims only the capabilities that every version has.
 func DecodeVersionInfo(b []byte) (p VersionInfo) {
 	if cbor.Unmarshal(b, &p) != nil {
 		return VersionInfo{}

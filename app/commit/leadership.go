@@ -49,12 +49,12 @@ func (l *Leadership) Propose(ctx context.Context, prio cluster.Priority, cmd fsm
 // View returns the current view of the replicated state.
 func (l *Leadership) View() scheduler.View { return l.committer.view() }
 
-// Claim commits the scheduler's claims, each of which decides whether a job runs at one scheduled time. It returns the
-// results in the same order.
+// Claim commits the scheduler's claims, and returns their results in the same order. A claim decides whether a job runs
+// at one scheduled time.
 //
-// The claims are split into commands that fit into a log entry. These are proposed concurrently, so that none waits
-// behind the runs that another started. If any job has several claims, they are proposed in order instead, because a
-// claim also decides the job's earlier times.
+// The claims are split into commands that each fit into a log entry. The commands are proposed concurrently, so that a
+// later one does not wait behind the runs that an earlier one started. If any job has several claims, they are proposed
+// in order instead, because a claim also settles all earlier scheduled times of its job.
 func (l *Leadership) Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error) {
 	// The 80 bytes cover the digest, the ticks and CBOR's overhead.
 	parts := Split(claims, func(c saltpeter.Claim) int { return len(c.Job) + 80 })
@@ -108,7 +108,8 @@ func (l *Leadership) Retry(ctx context.Context, runs []uint64) error {
 	return nil
 }
 
-// StartPlanned commits a run or a skip for each of the given planned starts.
+// StartPlanned commits that the planned starts with the given IDs are due. Each of them either becomes a run or is
+// recorded as skipped.
 func (l *Leadership) StartPlanned(ctx context.Context, ids []string) error {
 	for _, part := range Split(ids, estimateStringSize) {
 		if _, err := l.Propose(ctx, cluster.High, &fsm.StartPlanned{IDs: part}); err != nil {
@@ -146,13 +147,14 @@ func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []salt
 	return nil
 }
 
-// LaunchBatch records that the wrappers of a batch are about to be started, and returns the launch.
+// LaunchBatch records that wrappers are about to be started on one batch of a run's machines. The result tells the
+// launcher (such as Salt) where to start them.
 func (l *Leadership) LaunchBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error) {
 	return l.proposeBatchLaunch(ctx, &fsm.LaunchBatch{Run: run, Batch: batch})
 }
 
 // ExecuteBatch records that Salt is about to run the job's command directly, without a wrapper, on one batch of
-// machines. It returns the resulting launch.
+// machines. The result tells the launcher on which machines to run it.
 func (l *Leadership) ExecuteBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error) {
 	return l.proposeBatchLaunch(ctx, &fsm.ExecuteBatch{Run: run, Batch: batch})
 }
@@ -204,14 +206,14 @@ func (l *Leadership) EndTargets(ctx context.Context, run uint64, ends []saltpete
 	return nil
 }
 
-// EndRun ends a run that has no targets.
+// EndRun ends a run that has no machines. state is the run's final state, and text explains it.
 func (l *Leadership) EndRun(ctx context.Context, run uint64, state saltpeter.RunState, text string) error {
 	_, err := l.Propose(ctx, cluster.Normal, &fsm.EndRun{Run: run, State: state, Text: text})
 	return err
 }
 
-// PullMarks moves each job's last handled schedule time back to maxTick, if it is later than that. This undoes the
-// effect of a clock that was ahead.
+// PullMarks rewinds the jobs' schedules after a clock was ahead. Each job has a mark: the latest scheduled time that
+// has been handled. PullMarks lowers every mark that is later than maxTick (in Unix seconds) to maxTick.
 func (l *Leadership) PullMarks(ctx context.Context, maxTick int64) error {
 	_, err := l.Propose(ctx, cluster.Normal, &fsm.PullMarks{To: maxTick})
 	return err

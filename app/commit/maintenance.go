@@ -46,11 +46,12 @@ func (e maintenanceEntry) addTo(fm *saltpeter.FileMaintenance) {
 	}
 }
 
-// Maintain starts and ends maintenance windows to match those in the configuration files. If isComplete is false, the
-// files' list may lack entries, so no window is ended.
+// Maintain starts and ends maintenance windows so that they match wanted, the list from the configuration files. If
+// isComplete is false, that list may lack entries, so no window is ended.
 //
-// Activating the configuration is not enough in two cases. Wildcards and groups must wait until all members support
-// them, and maintenance must apply even while a file has errors.
+// Activating a configuration also sets its windows, but that misses two cases. Windows for wildcards and groups can't
+// be set until all members support them. And windows must take effect even if an error in a file prevents the
+// activation.
 func (l *Leadership) Maintain(ctx context.Context, wanted saltpeter.FileMaintenance, isComplete bool) error {
 	on, off := diffMaintenance(l.committer.view().Windows(), wanted)
 	if !isComplete {
@@ -70,8 +71,8 @@ func (l *Leadership) Maintain(ctx context.Context, wanted saltpeter.FileMaintena
 	return nil
 }
 
-// diffMaintenance returns the maintenance entries to turn on and off in order to get from the current windows to m. It
-// considers only windows that came from the configuration files.
+// diffMaintenance compares the current windows with m, the maintenance that the configuration files ask for. It returns
+// the entries to turn on and those to turn off. It ignores windows that did not come from the files.
 func diffMaintenance(windows []saltpeter.Window, m saltpeter.FileMaintenance) (on, off []maintenanceEntry) {
 	active := map[maintenanceEntry]bool{}
 	for i := range windows {

@@ -16,8 +16,8 @@ import (
 // paths are tried.
 const maxLocalSelfChecks = 8
 
-// localWrapperSelfCheck holds the inputs and the result of running one wrapper binary's self-check on this host, for a
-// simulated machine.
+// localWrapperSelfCheck is one run of a wrapper binary's self-check on this host, with its inputs and its result. The
+// host stands in for a machine that it simulates.
 type localWrapperSelfCheck struct {
 	path, machine string
 	out           []byte

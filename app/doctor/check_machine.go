@@ -67,9 +67,11 @@ func (c *machineChecker) installHint() string {
 	return c.saltCommand("state.apply saltpeter.wrapper")
 }
 
-// checkMachine adds the findings for one machine. It checks the machine's key, its ping, whether the wrapper ran and
-// the wrapper's self-check, and stops at the first failure. wrapperPath is the wrapper binary whose self-check was
-// requested at the time requestedAt.
+// checkMachine adds the findings for one machine. It checks the following in order, and stops at the first failure: a
+// Salt master has accepted the machine's key, the machine answers a ping, the wrapper can be run, and the wrapper's
+// self-check passes.
+//
+// wrapperPath is the wrapper binary that was asked for its self-check, and requestedAt is when it was asked.
 func (f *findings) checkMachine(m *machineInfo, wrapperPath string, requestedAt time.Time, usesKeyAuth bool) {
 	c := machineChecker{
 		findings: f, machine: m, wrapperPath: wrapperPath, requestedAt: requestedAt, usesKeyAuth: usesKeyAuth,
@@ -349,8 +351,9 @@ func (c *machineChecker) checkGateways(dialed []wire.DialCheckResult) {
 	}
 }
 
-// checkClock checks that the machine's clock agrees with this node's. Any time between sending the request and
-// receiving the reply counts as correct. Skew is measured from the nearer end of that interval.
+// checkClock checks that the machine's clock agrees with this node's. The machine read machineTime at some point
+// between this node's request and the reply, so any time in that interval is correct. For a time outside it, the skew
+// is the distance to the interval.
 func (c *machineChecker) checkClock(machineTime time.Time) {
 	skew := time.Duration(0)
 	if behind := machineTime.Sub(c.requestedAt); behind < 0 {

@@ -146,8 +146,8 @@ func (f *findings) checkNodeClocks(status *api.Cluster) {
 	}
 }
 
-// checkGatewayURLs checks the gateway URLs that launches pass to wrappers. A loopback address is correct only if all
-// machines are simulated on this host.
+// checkGatewayURLs checks the URLs at which wrappers are told to contact the nodes. Each must be valid and resolve to
+// an address. A loopback address is correct only if Salt is not used, so that all machines are simulated on this host.
 func (f *findings) checkGatewayURLs(
 	ctx context.Context, urls []string, usesSalt bool, lookup func(context.Context, string) ([]string, error),
 ) {

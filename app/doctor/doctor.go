@@ -48,7 +48,7 @@ type Doctor struct {
 }
 
 // Diagnose runs the cluster-wide checks and checks each of the given machines. The cluster-wide checks run on this
-// node. The machine checks run on the leader, because the leader is the node that publishes to the machines.
+// node. The machine checks run on the leader, because that is the node that sends commands to the machines.
 func (d *Doctor) Diagnose(ctx context.Context, machines []string) (api.Health, error) {
 	ctx, cancel := context.WithTimeout(ctx, diagnoseTimeout)
 	defer cancel()

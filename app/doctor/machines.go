@@ -75,8 +75,11 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 	return f.Findings, nil
 }
 
-// findMasterWithSilentMinions returns a Salt master that gets no response from any minion, among the masters that
-// accepted a machine's key. It returns nil if at least one of those masters gets responses.
+// findMasterWithSilentMinions looks for a Salt master that explains why a machine does not respond. keys holds that
+// machine's accepted key on each master, by master name.
+//
+// It considers only the working masters that have such a key. If none of them gets a response from any minion, it
+// returns one of them. Otherwise it returns nil.
 func findMasterWithSilentMinions(
 	keys map[string][]byte, masters []saltclient.MasterState,
 ) (silent *saltclient.MasterState) {

@@ -15,7 +15,9 @@ import (
 	"github.com/syscollective/saltpeter/sinks/notify"
 )
 
-// channelConfig is the configuration of one of a notification channel's two feed readers.
+// channelConfig is the configuration for delivering events to a notification channel. A channel can have two readers of
+// the change feed, each with its own channelConfig: one delivers job output (outputOnly), and the other delivers all
+// other events.
 type channelConfig struct {
 	encoded    string // the saltpeter.Channel as JSON, which makes it comparable
 	outputOnly bool

@@ -45,8 +45,9 @@ func (w *EventForwarder) destinationOfFeedReader(name string) destinationConfig 
 	return channelConfigForFeedReader(settings, name)
 }
 
-// readerNames returns the names of the feed readers: all built-in ones, configured or not, one for each
-// notification channel, and another for each channel that has been sent output.
+// readerNames returns the names of all readers of the change feed. The built-in readers are always included, even if
+// they are not configured. Each notification channel has one reader, and gets a second one for job output once output
+// has been sent to it.
 func (w *EventForwarder) readerNames() []string {
 	names := slices.Collect(maps.Keys(builtinDestinations))
 	view := w.State.View()

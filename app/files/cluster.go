@@ -34,8 +34,8 @@ func (c ClusterLeadership) Known(digest string) bool {
 
 // Have reports whether all or most members have configuration files with the given digest. It implements [Leadership].
 //
-// The result's Came field depends on when each member got its files. Members older than fsm.CodeRules2 don't report
-// that time, so the field is always true until the cluster has that version.
+// The result's Came field says whether another member received those files while the configuration with activeDigest
+// was active. Older members don't report this, so Came is always true until the whole cluster supports fsm.CodeRules2.
 func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFiles {
 	members, count := c.Members(), 0
 	out := MembersWithSameFiles{Came: !c.Roster.State.View().RulesActive(fsm.CodeRules2)}
@@ -51,7 +51,8 @@ func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFile
 	return out
 }
 
-// Announce implements [Leadership]. It writes this node's record with the given digest.
+// Announce records in the replicated state that this node has configuration files with the given digest. It implements
+// [Leadership].
 func (c ClusterLeadership) Announce(ctx context.Context, digest string) error {
 	self := c.Self()
 	self.Files = digest
@@ -61,8 +62,8 @@ func (c ClusterLeadership) Announce(ctx context.Context, digest string) error {
 
 // Activate makes the given files the active configuration. It implements [Leadership].
 //
-// One changed default can alter thousands of job definitions. Activate therefore commits the definitions before it
-// involves the scheduler, so that jobs keep starting on time.
+// It commits the job definitions first, and only then asks the scheduler to switch to them. That way jobs keep starting
+// on time even if there are thousands of definitions to commit, as happens when a default changes.
 func (c ClusterLeadership) Activate(
 	ctx context.Context, files *config.Result, baseRevision uint64, userName string,
 ) error {

@@ -190,8 +190,9 @@ func (f *Files) Source(job string, definition saltpeter.Digest) string {
 	return ""
 }
 
-// Problems returns the problems with this node's configuration files. It omits the source lines, because not every user
-// may see their text. Errors are downgraded to warnings while the files are ignored in favor of a pushed configuration.
+// Problems returns the problems with this node's configuration files. They don't quote the offending lines, because not
+// every user may see the files' contents. While a pushed configuration overrides the files, errors are reported as
+// warnings.
 func (f *Files) Problems() []saltpeter.Problem {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -111,7 +111,8 @@ func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 
 // Lead activates this node's configuration files whenever they change, until ctx ends. It runs only on the leader.
 //
-// A change of leader alone activates nothing. Unchanged files are activated after a restore or a forced reload.
+// Becoming the leader does not count as a change. A forced reload or a restore (wasRestored) activates the files even
+// if they have not changed.
 func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) error {
 	lastDigest := f.Digest()
 	pending := activationTriggers{forced: wasRestored}
@@ -218,8 +219,9 @@ func newFilesIgnoredError(pushed *saltpeter.Revision, diff *api.ConfigChanges) e
 //
 // Files that changed while this node was the leader are allowed, unless they would undo newer changes.
 //
-// Otherwise the leader may have changed while a user was copying files from node to node. New files then need to be on
-// a majority of the nodes, and previously active files on all nodes.
+// Other files may be outdated, because leadership can move while a user is copying files from node to node. They are
+// allowed only if enough nodes have them: a majority if the files were never active, and all nodes if they were active
+// before.
 func (f *Files) checkMayReplaceActiveConfig(leader Leadership, c *configComparison, pending activationTriggers) error {
 	digest := c.files.Digest
 	activeDigest := c.active.FilesDigest

@@ -158,7 +158,8 @@ func (f *Files) savePersistedState() {
 	}
 }
 
-// BaseDigest returns the digest of the configuration that was active when this node's own files last changed.
+// BaseDigest returns the digest of the configuration that was active in the cluster at the time of the last change to
+// this node's files.
 func (f *Files) BaseDigest() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

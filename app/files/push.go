@@ -115,7 +115,7 @@ func previewPush(view *fsm.View, files *config.Result) (api.ConfigPushed, error)
 }
 
 // Reload rereads the leader's configuration files, like [Files.Reload]. A dry run previews a switch from a pushed
-// configuration back to the files. Its response also estimates how much history the switch would delete.
+// configuration back to the files. For a dry run, Reload adds an estimate of how much history that switch would delete.
 func (p Pusher) Reload(ctx context.Context, req ReloadRequest) (api.FilesRead, error) {
 	out, err := p.Files.Reload(ctx, req)
 	p.Files.stateMu.Lock()
@@ -132,9 +132,9 @@ func estimateHistoryDeletion(view *fsm.View, settings saltpeter.Settings) api.De
 	return api.Deletion(view.WouldDelete(settings, time.Now().Add(settings.DeletionDelay()).UnixMilli()))
 }
 
-// changedConfigKeys returns the edited configuration keys of the settings and of each changed job. If a job changed
-// only indirectly, for example through a default, it lists the keys whose effective values differ. Values are never
-// returned, because some are secrets.
+// changedConfigKeys returns which configuration keys were edited, by job name, with one more entry for the settings. If
+// a job changed only indirectly, for example through a default, its entry lists the keys whose effective values differ.
+// The values themselves are never returned, because some are secrets.
 func changedConfigKeys(view *fsm.View, files *config.Result, changes *api.ConfigChanges) (map[string][]string, error) {
 	out := map[string][]string{}
 	if changes.Settings {

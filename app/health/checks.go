@@ -67,8 +67,9 @@ type LeaderStats struct {
 	Lag     int64  `cbor:"5,keyasint,omitempty"` // 99th percentile of the claim lag, in ms
 }
 
-// CheckCluster turns the members' reports into health checks, the most severe first. The duplicates map lists foreign
-// nodes that use this cluster's key, from node address to cluster ID.
+// CheckCluster turns the cluster's status and the members' reports into health checks, the most severe first. The
+// duplicates argument lists the nodes of other clusters that use this cluster's key. It maps each node's address to its
+// cluster ID.
 func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates map[string]string) api.Health {
 	var f Findings
 	if status.Forming != "" {
@@ -182,8 +183,8 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 	}
 }
 
-// checkConfigFiles warns if a node's configuration files differ from the active configuration. The leader's files are
-// not the reference, because they may be outdated too.
+// checkConfigFiles warns if a node's configuration files differ from the active configuration. It does not compare them
+// with the leader's files, because those may be outdated too.
 func (f *Findings) checkConfigFiles(m *api.ClusterMember, activeDigest string) {
 	if m.State == "unreachable" || m.ConfigDigest == "" || activeDigest == "" || m.ConfigDigest == activeDigest {
 		return

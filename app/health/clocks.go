@@ -41,8 +41,8 @@ type ClockSkewMonitor struct {
 	problem atomic.Pointer[string] // set while this node remains the leader although its clock is off
 }
 
-// Problem explains why this node could not give up leadership when its clock was found to be wrong. It returns "" if
-// there is no such problem.
+// Problem explains why this node is still the leader although its clock may be wrong: either the leadership transfer
+// failed, or no majority agrees on the time. It returns "" if there is no such problem.
 func (c *ClockSkewMonitor) Problem() string {
 	if reason := c.problem.Load(); reason != nil {
 		return *reason

@@ -56,8 +56,8 @@ func NewDiskGuard(dir string, stat func() (free, total uint64), log *slog.Logger
 // NearlyFull reports whether the disk is so full that output must not be accepted.
 func (g *DiskGuard) NearlyFull() bool { return g.nearlyFull.Load() }
 
-// LowOnSpace reports whether the free disk space is below its target. If so, reclaimable space should be released
-// immediately.
+// LowOnSpace reports whether the disk has less free space than it should (see targetFreeBytes). If so, the caller
+// should reclaim any space that it can right away.
 func (g *DiskGuard) LowOnSpace() bool { return g.lowOnSpace.Load() }
 
 // Problem returns a message if this node is the leader, its disk is nearly full, and no other node can take over.
@@ -110,7 +110,10 @@ func hasAmpleSpace(free, total uint64) bool {
 func reserveFileSize(total uint64) uint64 { return min(maxReserveBytes, total/64) }
 
 // targetFreeBytes returns how many bytes should stay free on a disk of the given size. The oldest output is deleted to
-// keep that much free. It is well above minFreeBytes, to leave space for the output that arrives within a few seconds.
+// keep that much free.
+//
+// The result is well above minFreeBytes, the level at which output is refused. The margin leaves room for a few seconds
+// of incoming output.
 func targetFreeBytes(total uint64) uint64 {
 	return minFreeBytes(total) + min(minFreeBytesForOutput, total/8)
 }
@@ -139,11 +142,11 @@ const (
 	maxAutoOutputBytes = 8 << 30
 )
 
-// StorageLimits returns the limits on stored output and on the change feed that suit the nodes' disks. A limit of 0
-// means that the configured one (output_total or feed_total) applies. The output limit can exceed output_total only if
-// mayRaiseOutput is true.
+// StorageLimits derives two size limits from the nodes' disks: one for stored output and one for the change feed. A
+// limit of 0 means that the configured limit (output_total or feed_total) applies. The output limit can exceed
+// output_total only if mayRaiseOutput is true.
 //
-// The last result names the node whose lack of space lowers the output limit the most, if any.
+// If a lack of space lowers the output limit, the last result is the ID of the node with the least room for output.
 func StorageLimits(
 	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaiseOutput bool,
 ) (output, feed int64, node string) {
@@ -177,8 +180,8 @@ func StorageLimits(
 // minFeedBytes is how many bytes of events are kept even on the smallest disk.
 const minFeedBytes = 32 << 20
 
-// LimitRaftLog adjusts timings so that a small disk keeps fewer Raft log entries. The log file never shrinks, and each
-// entry can take up to 256 KiB.
+// LimitRaftLog changes the Raft settings in timings so that a node with a small disk keeps fewer log entries. This
+// matters because each entry can take up to 256 KiB, and the log file never shrinks.
 func (g *DiskGuard) LimitRaftLog(timings *cluster.Timings) {
 	_, total := g.Free()
 	if total == 0 || total >= 4<<30 || timings.TrailingLogs != 0 || timings.SnapshotBytes != 0 {
@@ -188,7 +191,8 @@ func (g *DiskGuard) LimitRaftLog(timings *cluster.Timings) {
 	timings.SnapshotBytes = int64(min(total/16, 32<<20)) //nolint:gosec // at most 32 MiB
 }
 
-// ReleaseReserve deletes the reserve file if the disk is too full for the node to start otherwise.
+// ReleaseReserve deletes the reserve file if the disk is almost completely full. That file holds back space for this
+// emergency, so that the node can still start.
 func (g *DiskGuard) ReleaseReserve() error {
 	free, total := g.Free()
 	if total == 0 || free >= reserveFileSize(total) {

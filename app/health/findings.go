@@ -33,8 +33,9 @@ func (f *Findings) AddMachine(level, check, id, hint, format string, args ...any
 // OneLine formats a multi-line error, such as the joined errors of several masters, as a single line.
 func OneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
 
-// AddMasters appends a check result for each Salt master that has a problem. It is a failure if none of the master's
-// minions respond. Any other problem is only a warning, because commands keep running for an hour without a master.
+// AddMasters appends a check result for each Salt master that has a problem. The level is failure if none of the
+// master's minions respond. Any other problem is only a warning, because running commands survive the loss of a master
+// for an hour.
 func (f *Findings) AddMasters(masters []api.SaltMaster) {
 	for i := range masters {
 		m := &masters[i]

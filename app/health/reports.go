@@ -34,8 +34,8 @@ func NewReports(peers *peer.Client, node Cluster, wall func() time.Time) NodeRep
 	}
 }
 
-// appliedIndexCache remembers the highest applied log index that each node has reported since this node started. A
-// node's log on disk reaches at least that far.
+// appliedIndexCache remembers the highest applied Raft log index that each node has reported. That node is known to
+// have the entries up to this index on disk. The cache starts empty when this node starts.
 type appliedIndexCache struct {
 	mu       sync.Mutex // guards byNodeID
 	byNodeID map[string]uint64

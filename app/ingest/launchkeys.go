@@ -41,11 +41,11 @@ type LaunchKeys struct {
 	Log     *slog.Logger
 }
 
-// RecordNewestKey commits the ID of the key that all nodes must use for new launches, even after a leader change. It
-// picks the newest key, which is the first in the leader's key file.
+// RecordNewestKey makes the newest cluster key the one that all nodes use for new launches. It commits the key's ID, so
+// that the choice survives a change of leader. The newest key is the first one in the leader's key file.
 //
-// Nothing is committed while any member is too old to support this. Until a key is committed, each node uses the first
-// key in its own file.
+// Nothing is committed while any member runs a version that does not support this. Until an ID is committed, each node
+// uses the first key in its own file.
 func (k *LaunchKeys) RecordNewestKey(ctx context.Context, lead *commit.Leadership) error {
 	if k.State.View().NewestLaunchKey() == k.Keyring.NewestID() {
 		return nil
@@ -129,8 +129,9 @@ func (k *LaunchKeys) checkKeyringHasNeededKeys() error {
 	return nil
 }
 
-// Verify checks a launch's start token. A restore or recovery invalidates all earlier tokens. This node may not have
-// seen that event yet, so Verify catches up with the leader before it rejects a token.
+// Verify checks the token that a wrapper presents for a launch. If the check fails, Verify catches up with the leader
+// and checks again. This is needed because a restore or recovery changes which tokens are valid, and this node may not
+// have seen it yet.
 func (k *LaunchKeys) Verify(ctx context.Context, launch saltpeter.LaunchID, token string) error {
 	if k.verifyTokenWithLocalState(launch, token) == nil {
 		return nil

@@ -14,7 +14,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/ratelimit"
 )
 
-// Scheduler is the part of the scheduler that tracks whether targets are alive.
+// Scheduler is the part of the scheduler that tracks signs of life from the wrappers that run commands.
 type Scheduler interface {
 	// Contact records a sign of life from the target's wrapper.
 	Contact(ref saltpeter.TargetRef)
@@ -105,8 +105,9 @@ func lookupRunAndJob(view *fsm.View, ref saltpeter.TargetRef) (run *saltpeter.Ru
 	return run, job, ok
 }
 
-// Start decides whether a wrapper may start its command and, if so, returns the command's spec. It normally commits the
-// request. A request that would change nothing only waits for a Raft barrier.
+// Start decides whether a wrapper may start its command and, if so, returns what the wrapper needs to run it. The
+// decision is normally made by committing the request to the Raft log. If committing would change nothing, Start waits
+// for a Raft barrier and answers from the replicated state.
 func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
 	// A granted target's silence is measured from its request, so record the contact before the commit. A request for
 	// another machine's target does not count as contact.
@@ -142,11 +143,11 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 	return resp, nil
 }
 
-// lookupGrantDecision returns the answer to a wrapper's request to start its command, if the answer is already decided
-// and needs no commit. It waits for a Raft barrier before it trusts the replicated state.
+// lookupGrantDecision answers a wrapper's request to start its command, if that is possible without a commit. Otherwise
+// it returns decided == false. It waits for a Raft barrier before it answers from the replicated state.
 //
-// It refuses at once if another wrapper got the permission and then went silent. The request may then come from the
-// same machine after a reboot. Committing it would wrongly record that two hosts share the machine's name.
+// If another wrapper already got the permission and then went silent, the request is refused at once. The machine may
+// just have rebooted, and committing the request would wrongly record that two hosts share the machine's name.
 func (l *Leader) lookupGrantDecision(
 	ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (outcome fsm.GrantResult, decided bool, err error) {
@@ -178,8 +179,8 @@ const maxOldWrapperDelay = 14 * time.Minute
 
 // remainingSplayDelay returns how much is left of the target's splay, a per-machine delay before the command starts.
 //
-// It matters only for old wrappers, which don't wait by themselves and are told to retry. They give up after
-// maxOldWrapperDelay, so a longer splay is scaled down to fit.
+// Only old wrapper versions need this. They don't apply the delay themselves, so the leader tells them to ask again
+// later. They give up after maxOldWrapperDelay, so a longer splay is scaled down to fit.
 func (l *Leader) remainingSplayDelay(target *saltpeter.Target) time.Duration {
 	run, job, ok := lookupRunAndJob(l.options.State.View(), target.Ref)
 	if !ok || target.State != saltpeter.Launched || job.Splay == 0 || run.Splay != nil {
@@ -249,7 +250,8 @@ func commandEnv(run *saltpeter.Run, job *saltpeter.Job) map[string]string {
 	return env
 }
 
-// Resume returns a target's state to a wrapper that has reconnected. It waits for a barrier first.
+// Resume returns a target's state to a wrapper that has reconnected. It waits for a Raft barrier first, so that the
+// state is current.
 func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
 	barrier := l.sharedBarrier
 	if target, _ := l.options.State.View().Target(req.Ref); target.Won && target.Nonce == req.Nonce {
@@ -292,10 +294,10 @@ func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) 
 	return struct{}{}, err
 }
 
-// Heartbeats records a heartbeat for each of the given targets, from the wrapper that runs its command.
+// Heartbeats records that the wrappers of the given targets are still alive.
 //
-// A target that was assumed lost is marked as running again, so that the check for overlapping runs sees it.
-// Heartbeats commits a "started" report for such a target, because the wrapper never repeats its own.
+// If a target was presumed lost, Heartbeats marks it as running again, so that the check for overlapping runs sees it.
+// It does so by committing a "started" report on the wrapper's behalf, because the wrapper sends that report only once.
 func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (struct{}, error) {
 	view := l.options.State.View()
 	var reconnected []saltpeter.Report
@@ -318,9 +320,9 @@ func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (st
 
 // Report commits updates, such as output and results, from the wrappers that run commands.
 //
-// It may accept only some updates, and then sets the response's Later field so that the wrapper resends the rest. If
-// disk space is low, it defers the sequence of updates from the first output onward. If a machine sends too many small
-// chunks, it defers those beyond the rate limit.
+// It may postpone some updates. It then sets the response's Later field, and the wrapper resends them. If disk space is
+// low, it postpones the first update that carries output and those that follow it. If a machine sends too many small
+// chunks of output, it postpones the chunks that exceed the rate limit.
 func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	// The local gateway keeps using its slice until the updates are committed, so modify a copy.
 	reports = slices.Clone(reports)

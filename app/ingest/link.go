@@ -33,7 +33,8 @@ func (l LeaderClient) Report(ctx context.Context, reports []saltpeter.Report) ([
 	return peer.AskLeader[[]saltpeter.ReportResponse](ctx, l.Peers, peer.Report, reports)
 }
 
-// Lock notifies the leader that another run holds a job's lock.
+// Lock tells the leader that a wrapper can't start its command, because another run holds the job's lock on that
+// machine.
 func (l LeaderClient) Lock(ctx context.Context, refusal saltpeter.LockRefusal) error {
 	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.RefuseLock, refusal)
 	return err

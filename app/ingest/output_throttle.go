@@ -65,8 +65,9 @@ func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (resul
 	return result
 }
 
-// outputRateLimitCost returns how many chunks a wrapper's update is charged against the output rate limit. nextSeq is
-// the sequence number that the state machine expects next.
+// outputRateLimitCost returns the cost of a wrapper's update for the output rate limit, counted in chunks. nextSeq is
+// the sequence number that the state machine expects next. The update with that number is free if it is large or among
+// the target's first ones.
 func outputRateLimitCost(update *saltpeter.Update, nextSeq uint64) int {
 	if update.Seq == 0 {
 		return 0

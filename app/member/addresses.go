@@ -24,7 +24,8 @@ func (m *Membership) AdvertiseAddr() (string, error) {
 	})
 }
 
-// stubDNSLookup replaces a DNS lookup. It always succeeds with a placeholder address.
+// stubDNSLookup is a lookup function that returns a placeholder address for any name, without querying DNS. It is used
+// where a failed lookup must not cause an error.
 func stubDNSLookup(string) ([]string, error) { return []string{"0.0.0.0"}, nil }
 
 // Addresses returns the addresses at which other nodes may be found: first those of the members, then the join

@@ -46,11 +46,12 @@ func nonMemberIDs(members []cluster.Member, nodes []fsm.NodeRecord) (ids []strin
 	return ids
 }
 
-// ForgetFormerMembers deletes the records of all nodes that are not members, such as removed nodes and rejected
-// joiners. It does nothing while any member is too old to support that.
+// ForgetFormerMembers deletes the records of non-members, such as removed or rejected nodes, from the replicated state.
+// It does nothing while any member runs a version that does not support this.
 //
-// It scans all records, so it also cleans up after a crash during a removal. It blocks membership changes meanwhile,
-// because a joining node gets its record just before it becomes a member.
+// It scans all records, so it also cleans up after a removal that was interrupted by a crash. It blocks membership
+// changes while it runs. Otherwise it could delete the record of a joining node, which is written just before the node
+// becomes a member.
 func (a *Admitter) ForgetFormerMembers(ctx context.Context, env fsm.Envelope) error {
 	if len(nonMemberIDs(a.Node.Members(), a.Roster.State.View().Nodes())) == 0 {
 		return nil

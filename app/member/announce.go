@@ -78,7 +78,8 @@ func (a *Announcer) Run(ctx context.Context) error {
 // rejecting any of them as outdated.
 const minAnnouncedIndexAge = time.Hour
 
-// delayedLogIndex follows this node's applied Raft log index with a delay of at least minAnnouncedIndexAge.
+// delayedLogIndex provides the Raft log index that this node had applied some time ago, at least minAnnouncedIndexAge.
+// That is the index that the node announces to the cluster.
 type delayedLogIndex struct {
 	aged, candidate uint64
 	candidateAt     time.Time // when the log reached candidate

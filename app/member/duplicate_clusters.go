@@ -24,8 +24,8 @@ const (
 )
 
 // duplicateClusterNodes tracks, by address, the nodes of other clusters that use this cluster's key. Such a duplicate
-// cluster starts the same jobs a second time. It is discovered when this node probes its join addresses, or receives a
-// request from it.
+// cluster starts the same jobs a second time. This node finds these nodes when it probes its join addresses, or when
+// one of them sends it a request.
 type duplicateClusterNodes struct {
 	mu   sync.Mutex // guards seen
 	seen map[string]duplicateClusterSighting
@@ -66,8 +66,8 @@ func (m *Membership) DuplicateClusters() map[string]string {
 	return out
 }
 
-// Faults describes two kinds of membership problems: this node's address is unconfirmed, or another cluster uses the
-// same key. [Membership.Problem] does not report these.
+// Faults returns a message for each membership problem that [Membership.Problem] does not report. There are two kinds:
+// this node can't take part in elections until its address is confirmed, or another cluster uses the same key.
 func (m *Membership) Faults() []string {
 	faults := m.unconfirmedAddressFaults()
 	duplicates := m.DuplicateClusters()

@@ -10,7 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 )
 
-// Gossip provides information about other nodes without asking the leader. No decision depends on it.
+// Gossip provides information about other nodes without asking the leader. The information is only advisory: the
+// cluster bases no decision on it.
 type Gossip interface {
 	Run(ctx context.Context) error
 	Peers() []gossip.Peer

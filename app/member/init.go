@@ -69,8 +69,8 @@ func (m *Membership) checkNoExistingCluster(ctx context.Context) error {
 }
 
 // saveClusterIDAndRestart records that this node is a member of the given cluster, triggers a restart, and returns the
-// cluster ID. isFounder means that this node creates the cluster. If two concurrent calls both create one, the first
-// wins, and both return its ID.
+// cluster ID. Set isFounder if this node is creating the cluster. If two concurrent calls both set it, the first call's
+// clusterID is saved, and both calls return that ID.
 func (m *Membership) saveClusterIDAndRestart(clusterID string, isFounder bool) (string, error) {
 	err := m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
 		switch {

@@ -56,8 +56,8 @@ func (m *Membership) joinUntilAdmitted(ctx context.Context) error {
 	}
 }
 
-// restartWithNewID gives this node a new ID and restarts it. This separates cloned hosts, which all have the same ID.
-// It applies only to a node that is not a member yet, so no data is tied to the old ID.
+// restartWithNewID gives this node a new ID and restarts it, so that hosts that were cloned from one another stop
+// sharing an ID. The ID changes only if the node is not a member yet, so no data is tied to the old one.
 func (m *Membership) restartWithNewID(reason string) error {
 	m.opts.Log.Warn("assigning a new id to this node", "reason", reason)
 	return m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
@@ -90,8 +90,9 @@ func (m *Membership) sendJoinRequests(ctx context.Context) (verdict cluster.Join
 	return m.summarizeJoinResponses(addrs, responses)
 }
 
-// summarizeJoinResponses picks the deciding response among the responses to join requests. If none is decisive, it
-// returns cluster.RetryLater with a message that lists all responses.
+// summarizeJoinResponses reduces the responses to this node's join requests to one outcome and a message for users. An
+// answer of "admitted" or "removed" takes precedence over a refusal. Without any of these, the outcome is
+// cluster.RetryLater, or outcomeKeyMismatch if all other nodes have a different key.
 func (m *Membership) summarizeJoinResponses(
 	addrs []string, responses []joinResponseOrError,
 ) (cluster.JoinResponse, string) {

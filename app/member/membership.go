@@ -174,8 +174,9 @@ func (m *Membership) Recovering() bool { return m.identity().Recovered }
 // IsFounder reports whether this node has to write the first entry of its cluster's log.
 func (m *Membership) IsFounder() bool { return m.identity().Found }
 
-// IsServing reports whether this node is standalone or a member of a cluster. Any other node accepts no wrappers, and
-// has no logs and no meaningful replicated state.
+// IsServing reports whether this node is standalone or a member of a cluster. A node in any other state, such as one
+// that waits to be admitted or was removed, accepts no wrappers. It also has no logs and no meaningful replicated
+// state.
 func (m *Membership) IsServing() bool { return m.Standing == Standalone || m.Standing == Clustered }
 
 // IsStandalone reports whether this node is standalone, meaning that no other node connects to it.
@@ -205,9 +206,9 @@ func (m *Membership) setProblem(reason string) bool {
 	return changed
 }
 
-// checkAndRecordRaftLogExists notes in node.json that this node's Raft log has entries. If that was noted before and
-// the log is now empty, it returns an error. A node that has lost its log must not vote, because it has forgotten the
-// entries that it acknowledged.
+// checkAndRecordRaftLogExists detects a lost Raft log. Once the log has entries, it records that fact in node.json. If
+// a later call finds the log empty, it returns an error. A node that has lost its log must not vote, because it has
+// forgotten the entries that it acknowledged.
 func (m *Membership) checkAndRecordRaftLogExists() error {
 	if m.Standing != Clustered {
 		return nil

@@ -58,7 +58,8 @@ func NewPacker(state *fsm.Store, log *slog.Logger) *Packer {
 	return p
 }
 
-// Pack deduplicates the output of finished runs, for a limited time. The next call continues with the remaining runs.
+// Pack merges and deduplicates the output of finished runs. Each call works for a limited time, and the next call
+// continues with the remaining runs.
 func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 	view := p.state.View()
 	store := p.state.Output()
@@ -103,7 +104,7 @@ func (p *Packer) packQueuedRunOutput(
 		}
 		for _, part := range parts {
 			if p.pendingBytes+len(part.Data)+partOverheadBytes > maxPackCommandBytes {
-				if err := p.flushDeduplicatedOutput(ctx, leader); err != nil {
+				if err := p.flushPackedOutput(ctx, leader); err != nil {
 					return err
 				}
 			}
@@ -112,11 +113,12 @@ func (p *Packer) packQueuedRunOutput(
 		}
 		*queue = (*queue)[1:]
 	}
-	return p.flushDeduplicatedOutput(ctx, leader)
+	return p.flushPackedOutput(ctx, leader)
 }
 
-// flushDeduplicatedOutput proposes the buffered parts of deduplicated output as one command, if there are any.
-func (p *Packer) flushDeduplicatedOutput(ctx context.Context, leader Leadership) error {
+// flushPackedOutput proposes the packed (merged and deduplicated) output that is buffered in p.pending as one Raft
+// command. It does nothing if the buffer is empty.
+func (p *Packer) flushPackedOutput(ctx context.Context, leader Leadership) error {
 	cmd := p.pending
 	p.pending = fsm.PackOutput{}
 	p.pendingBytes = 0

@@ -113,8 +113,9 @@ func (r *Reader) fetchChunk(off int64, size int) (outputChunk, error) {
 // errPeerBehind means that another node has applied fewer log entries than this one.
 var errPeerBehind = errors.New("it is behind this node")
 
-// fetchChunkFromNode requests a chunk of output from one peer. A peer that has less output than expected may be
-// lagging. Its response is then accepted only if its applied log index is at least as high as this node's.
+// fetchChunkFromNode requests a chunk of output from one other node. If that node has less output than expected, it may
+// be lagging behind. In that case fetchChunkFromNode fails, unless the node has applied at least as much of the Raft
+// log as this node.
 func (r *Reader) fetchChunkFromNode(id string, off int64, size int) (outputChunk, error) {
 	view := r.store.state.View()
 	req := outputRequest{Ref: r.ref, Off: off, Size: size}

@@ -103,8 +103,8 @@ func toSearchError(err error) error {
 	return fmt.Errorf("search output: %w", err)
 }
 
-// storageKeyToRunIndex finds the run number for the key under which output is stored. Key and run number are equal,
-// except for output that was restored from a backup.
+// storageKeyToRunIndex maps storage keys to run numbers. A run's output is normally stored with the run number as its
+// key. Only output that was restored from a backup has a different key.
 type storageKeyToRunIndex struct {
 	restored restoredRuns
 	// mixed covers the segments that hold both ordinary and restored output. It gives each one's highest ordinary run
@@ -151,8 +151,8 @@ func (s *Scanner) buildStorageKeyToRunIndex(
 	return keys, err
 }
 
-// newestRunInSegment returns the highest run number within the search's range that a segment file may contain, or 0 if
-// there is none.
+// newestRunInSegment returns the highest run number that a segment file may contain, among the runs from scan.MinRun to
+// scan.MaxRun. It returns 0 if the segment can't contain any of them.
 func (k storageKeyToRunIndex) newestRunInSegment(segment storageKeyRange, scan *grep.ScanRequest) (newest uint64) {
 	if high := cmp.Or(k.mixed[segment], segment.high); segment.low <= scan.MaxRun && high >= scan.MinRun {
 		newest = min(high, scan.MaxRun)

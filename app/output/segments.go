@@ -65,8 +65,8 @@ func (s SegmentReplicator) WithSpaceLimit(available func() uint64) SegmentReplic
 	return s
 }
 
-// MissingCount returns the number of segment files that this node is waiting for. An unreadable output store or feed
-// store counts as at least one file.
+// MissingCount returns the number of segment files that this node has yet to fetch, for the output and the change feed
+// together. If either store has all its files but has not indexed them yet, it counts as one missing file.
 func (s SegmentReplicator) MissingCount() (n int) {
 	for _, feed := range []bool{false, true} {
 		if store := s.segmentStore(feed); store != nil && !store.Complete() {

@@ -38,8 +38,9 @@ type Client struct {
 	checkMembership func() error
 }
 
-// NewClient returns a Client. checkMembership must return nil if this node is a working member of a cluster. Otherwise
-// it returns the reason, and requests fail with it instead of waiting for a leader.
+// NewClient returns a Client. The checkMembership function must return nil if this node is a working member of a
+// cluster, and otherwise an error that explains why it is not. Requests then fail with that error instead of waiting
+// for a leader.
 func NewClient(c Cluster, checkMembership func() error) *Client { return &Client{c, checkMembership} }
 
 // AskLeader sends req to the leader once and returns the response. If the error is cluster.ErrUnknown, the request may

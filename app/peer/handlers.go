@@ -13,8 +13,8 @@ import (
 // Handler serves one kind of request to a specific node.
 type Handler func(ctx context.Context, payload []byte) ([]byte, error)
 
-// LeaderHandler serves one kind of request to the leader. Its request and response follow the conventions of
-// cluster.Handler.
+// LeaderHandler serves one kind of request to the leader. For a request from another node, req and the response are
+// encoded, as a []byte. For a request from this node, req is the caller's original value. See cluster.Handler.
 type LeaderHandler func(ctx context.Context, req any) (any, error)
 
 // Handlers maps each kind of request to its handler on this node.

@@ -34,7 +34,7 @@ type Cluster interface {
 	Status() cluster.Status
 }
 
-// Options configures Connections. All fields except Own are required.
+// Options configures Connections. All fields are required except Own, the Salt master on this host.
 type Options struct {
 	Node      *config.Node
 	ClusterID string
@@ -79,8 +79,9 @@ func New(opts Options) *Connections {
 	return c
 }
 
-// Run serves the Salt master on this host and monitors all masters until ctx is done. It does not start until the
-// active settings select Salt, because a cluster that only simulates machines must leave this host's master alone.
+// Run maintains the connection to the Salt master on this host, if any, and monitors all masters until ctx is done. It
+// first waits until the active settings select Salt, because a cluster that only simulates machines must not touch this
+// host's master.
 func (c *Connections) Run(ctx context.Context) error {
 	// Wait for a barrier first, because a starting node replays outdated settings from its log.
 	for {
@@ -179,8 +180,9 @@ func toAPIMasters(states []saltclient.MasterState) (out []api.SaltMaster) {
 	return out
 }
 
-// flagMastersWithSilentMinions reports a problem on each working Salt master that gets no response from any minion. If
-// another master does get responses, it adds only a note, because minions may be connected to just one master.
+// flagMastersWithSilentMinions marks each Salt master that works but gets no response from any minion. It normally sets
+// the master's Problem field. If another master does get responses, it only adds a note, because the minions may be
+// connected to just one of the masters.
 func flagMastersWithSilentMinions(masters []api.SaltMaster) {
 	anyResponsive := slices.ContainsFunc(masters, func(m api.SaltMaster) bool { return m.Problem == "" && !m.Silent })
 	for i := range masters {
@@ -230,12 +232,12 @@ func (c *Connections) newWrapperStarter() *saltclient.PublicationBuilder {
 
 // NewQueryID returns a random Salt job ID for a request that launches nothing, such as a ping.
 //
-// The ID is a timestamp from one to two hours ago. That keeps it apart from future launch IDs, which are current
-// timestamps unless a leader's clock is off by an hour. A collision would make minions ignore the launch as a
-// duplicate.
+// Salt job IDs are timestamps, and this one lies between one and two hours in the past. Launches use the current time,
+// so a future launch can't get the same ID unless a leader's clock is off by an hour. If one did, minions would ignore
+// that launch as a duplicate.
 //
-// It also avoids the IDs of known past launches on the given machines. A collision with one of those would only lose
-// the response to this query.
+// NewQueryID also avoids the IDs of known past launches on the given machines. Reusing such an ID would only lose the
+// response to this request.
 func (c *Connections) NewQueryID(machines []string) saltpeter.LaunchID {
 	v := c.opts.State.View()
 	for {

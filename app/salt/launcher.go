@@ -76,7 +76,8 @@ func LocalStateDir(n *config.Node) string {
 	return local.DefaultBase()
 }
 
-// saltLauncher launches through the Salt masters, and rejects the jobs that it can't launch.
+// saltLauncher starts wrappers through the Salt masters. It adds one check to saltclient.Masters: it rejects jobs with
+// the unsupported setting "start: direct".
 type saltLauncher struct{ *saltclient.Masters }
 
 var errDirectStartUnsupported = saltpeter.Errorf(saltpeter.CodeInvalid,

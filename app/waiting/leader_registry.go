@@ -20,8 +20,8 @@ const (
 	dispatchTimeout = time.Second
 )
 
-// LeaderRegistry records, while this node is the leader, which node each machine's standby wrapper is connected to. All
-// exported fields are required.
+// LeaderRegistry is the leader's list of all standby wrappers, which are wrapper processes that wait on a machine for a
+// command to run. For each one, it records the node that the wrapper is connected to. All exported fields are required.
 type LeaderRegistry struct {
 	// Ask requests the list of standby wrappers from every node, and calls onUpdate as each response arrives.
 	Ask func(ctx context.Context, onUpdate func(Update))
@@ -61,7 +61,8 @@ type standbyWrappersOnNode struct {
 	keys                    map[uint64]machineAndWrapperPath
 }
 
-// Lead requests the standby wrappers from all nodes, and keeps the registry active until ctx is canceled.
+// Lead runs the registry for one leader term, until ctx is canceled. It begins by asking every node for its list of
+// standby wrappers.
 func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	ready := make(chan struct{})
 	r.mu.Lock()
@@ -89,8 +90,9 @@ func (r *LeaderRegistry) HandleUpdate(_ context.Context, update Update) (UpdateR
 	return UpdateResponse{Again: !r.applyUpdateAndNotify(&update), Stay: r.Stay()}, nil
 }
 
-// applyUpdateAndNotify applies a node's update, and calls r.Came with the machines that have new standby wrappers. It
-// returns false if the node has to send its full list instead.
+// applyUpdateAndNotify applies a node's update, and passes the machines that have new standby wrappers to the r.Came
+// callback. It returns false if the update can't be applied, in which case the node has to send its full list of
+// wrappers.
 func (r *LeaderRegistry) applyUpdateAndNotify(update *Update) bool {
 	added, ok := r.applyUpdate(update)
 	if len(added) > 0 {
@@ -182,16 +184,19 @@ func (r *LeaderRegistry) removeWrapper(node string, state *standbyWrappersOnNode
 	}
 }
 
-// Waits reports whether the machine has a standby wrapper for the given place, which is usually the wrapper binary's
-// path. It implements scheduler.StandbyWrappers.
+// Waits reports whether a standby wrapper is waiting on the machine. Only wrappers with a matching place count, where
+// place is usually the path of the wrapper binary. Waits implements scheduler.StandbyWrappers.
 func (r *LeaderRegistry) Waits(machine, place string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.wrappers[machineAndWrapperPath{machine, place}]) > 0
 }
 
-// newestStandbyPerHost returns the newest of a machine's standby wrappers on each host, identified by boot ID. There is
-// normally one host. If several share the machine's name, each gets the launch, so that the conflict is detected.
+// newestStandbyPerHost takes the standby wrappers of one machine name, sorted newest first, and returns the newest one
+// on each host. Hosts are told apart by their boot IDs.
+//
+// A machine name normally belongs to one host. If several hosts share it, each of them must get the launch, so that the
+// conflict is detected.
 func newestStandbyPerHost(entries []registeredStandbyWrapper) []registeredStandbyWrapper {
 	if len(entries) < 2 {
 		return entries
@@ -227,8 +232,9 @@ func (r *LeaderRegistry) Hand(
 	return slices.Compact(missed)
 }
 
-// waitForInitialSync waits until all nodes have sent a new leader their standby wrappers. The wait ends at the latest
-// initialSyncTimeout after leadership began. If that deadline has already passed, it returns false immediately.
+// waitForInitialSync waits until every node has sent its list of standby wrappers to this newly elected leader. It
+// gives up initialSyncTimeout after leadership began. It returns false, without waiting, if that deadline had already
+// passed. The result is true after any wait, even one that timed out.
 func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 	r.mu.Lock()
 	ready := r.ready

@@ -6,8 +6,9 @@ import (
 
 // Nodes of different versions exchange the types in this file, so fields may be added but never changed or removed.
 
-// Update tells the leader which standby wrappers have connected to or disconnected from one node. Changes are numbered
-// from 1 after each restart of the node. The Life field is a random ID that distinguishes these restarts.
+// Update tells the leader which standby wrappers have connected to or disconnected from one node. The node numbers
+// these changes, starting from 1 again after each restart. It also picks a new random value for Life at each start, so
+// that the leader can tell the sequences apart.
 type Update struct {
 	Node string           `cbor:"1,keyasint"`
 	Life uint64           `cbor:"2,keyasint"`

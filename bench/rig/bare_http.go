@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// bareHTTPRole is the role of an HTTP server that responds to every request with the same bytes.
+// bareHTTPRole runs a minimal HTTP server in a child process, as a baseline. The server responds to every request with
+// the same bytes.
 type bareHTTPRole struct {
 	srv *http.Server
 	wg  sync.WaitGroup

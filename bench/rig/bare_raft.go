@@ -20,7 +20,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// BareVoter is a bare Raft voter, with a log on disk and a state machine that does nothing.
+// BareVoter is a minimal Raft voter that serves as a baseline. It has a log on disk and a state machine that does
+// nothing.
 type BareVoter struct {
 	raft      *raft.Raft
 	store     *raftboltdb.BoltStore
@@ -111,9 +112,10 @@ func (r *BareVoter) Close() error {
 	return errors.Join(append(errs, r.store.Close())...)
 }
 
-// bareRaftRole is the role of a bare prototype of a node, without a state machine. It batches the output chunks that
-// arrive over WebSockets into Raft entries, and acknowledges them cumulatively after the commit. An entry holds up
-// to 1,024 chunks or 256 KiB, and two entries can be in flight.
+// bareRaftRole runs a minimal stand-in for a node in a child process, as a baseline. Its state machine does nothing.
+//
+// It receives output chunks over WebSockets and batches them into Raft entries. After each commit, it sends a
+// cumulative ack to the senders. An entry holds up to 1,024 chunks or 256 KiB, and two entries can be in flight.
 type bareRaftRole struct {
 	bareServer
 	voter *BareVoter
@@ -136,8 +138,8 @@ type proposal struct {
 	acks   map[*bareConn]uint64
 }
 
-// bareConn is a WebSocket connection to the bare prototype. Its writer goroutine acknowledges the sequence number in
-// nextSeq.
+// bareConn is a WebSocket connection that bareRaftRole has accepted. When its writeAcks goroutine is woken, it
+// acknowledges all chunks with a sequence number below nextSeq.
 type bareConn struct {
 	ws      *websocket.Conn
 	nextSeq atomic.Uint64

@@ -19,8 +19,8 @@ import (
 // BareEndpoint holds the address and certificate pin of a bare prototype server.
 type BareEndpoint struct{ Addr, Pin string }
 
-// bareServer is a WebSocket server that uses coder/websocket as its documentation shows, with the same kind of TLS
-// certificate as the gateway.
+// bareServer is a minimal WebSocket server that serves as a baseline. It uses the coder/websocket library in the
+// standard way, and has the same kind of TLS certificate as a node's gateway for wrappers.
 type bareServer struct {
 	srv *http.Server
 	wg  sync.WaitGroup // waits for the server and its upgraded connections

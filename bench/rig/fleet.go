@@ -24,8 +24,8 @@ type FleetSpec struct {
 	MaxWrappers  int      // limit on concurrent short-lived wrappers
 }
 
-// fleet is the role of a process that simulates many wrappers.
-type fleet struct {
+// fleetRole simulates many wrappers in one process.
+type fleetRole struct {
 	spec FleetSpec
 	tls  *tls.Config
 	key  ed25519.PrivateKey
@@ -54,7 +54,7 @@ const (
 	heartbeatWorkers  = 8
 )
 
-func (f *fleet) setUp(raw json.RawMessage, _ emitFunc) (any, error) {
+func (f *fleetRole) setUp(raw json.RawMessage, _ emitFunc) (any, error) {
 	var spec FleetSpec
 	if err := json.Unmarshal(raw, &spec); err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func (f *fleet) setUp(raw json.RawMessage, _ emitFunc) (any, error) {
 	return nil, f.configure(spec)
 }
 
-func (f *fleet) configure(spec FleetSpec) (err error) {
+func (f *fleetRole) configure(spec FleetSpec) (err error) {
 	f.spec = spec
 	if f.spec.Pin != "" {
 		if f.tls, err = pinnedTLSConfig(f.spec.Pin); err != nil {
@@ -77,7 +77,7 @@ func (f *fleet) configure(spec FleetSpec) (err error) {
 	return nil
 }
 
-func (f *fleet) handlers() map[string]handler {
+func (f *fleetRole) handlers() map[string]handler {
 	handlers := commonHandlers()
 	handlers["win"] = withArg(f.openSessions)
 	handlers["push"] = withArg(f.push)
@@ -90,14 +90,14 @@ func (f *fleet) handlers() map[string]handler {
 	return handlers
 }
 
-// OpenSessionsRequest asks a fleet to open one session for each machine of a launch. Each session obtains its grant and
-// then stays open.
+// OpenSessionsRequest asks a fleet to open one wrapper connection for each machine of a launch. Each connection obtains
+// its grant (the permission to start the command) and then stays open.
 type OpenSessionsRequest struct {
 	LaunchInfo
 	Parallel int
 }
 
-func (f *fleet) openSessions(req OpenSessionsRequest) (any, error) {
+func (f *fleetRole) openSessions(req OpenSessionsRequest) (any, error) {
 	start := time.Now()
 	sessions := make([]*session, len(req.Machines))
 	g, ctx := errgroup.WithContext(f.ctx)
@@ -128,18 +128,18 @@ func (f *fleet) openSessions(req OpenSessionsRequest) (any, error) {
 }
 
 // nextGateway returns the address of the next gateway in round-robin order.
-func (f *fleet) nextGateway() string {
+func (f *fleetRole) nextGateway() string {
 	return f.spec.Addrs[f.dialCount.Add(1)%uint64(len(f.spec.Addrs))]
 }
 
-func (f *fleet) credentialsFor(launch *LaunchInfo, machine string) *credentials {
+func (f *fleetRole) credentialsFor(launch *LaunchInfo, machine string) *credentials {
 	return &credentials{
 		cluster: f.spec.Cluster, launch: launch.Launch, token: launch.Token, machine: machine, key: f.key,
 	}
 }
 
 // startHeartbeats starts goroutines that send heartbeats on idle sessions.
-func (f *fleet) startHeartbeats() {
+func (f *fleetRole) startHeartbeats() {
 	for i := range heartbeatWorkers {
 		f.wg.Go(func() {
 			ticker := time.NewTicker(heartbeatInterval)
@@ -158,7 +158,7 @@ func (f *fleet) startHeartbeats() {
 	}
 }
 
-func (f *fleet) heartbeatIfIdle(s *session) {
+func (f *fleetRole) heartbeatIfIdle(s *session) {
 	if !s.mu.TryLock() {
 		return // the session is in use, so it needs no heartbeat
 	}
@@ -168,14 +168,14 @@ func (f *fleet) heartbeatIfIdle(s *session) {
 	}
 }
 
-func (f *fleet) recordFailure(err error) {
+func (f *fleetRole) recordFailure(err error) {
 	f.failed.Add(1)
 	text := err.Error()
 	f.firstError.CompareAndSwap(nil, &text)
 }
 
 // sendOutput sends kib KiB of output on every session, in chunks of 16 KiB, and waits for the acks.
-func (f *fleet) sendOutput(kib int) (any, error) {
+func (f *fleetRole) sendOutput(kib int) (any, error) {
 	start := time.Now()
 	var g errgroup.Group
 	g.SetLimit(64)
@@ -213,7 +213,7 @@ type PushStats struct {
 	P50, P99      time.Duration
 }
 
-func (f *fleet) push(req PushRequest) (any, error) {
+func (f *fleetRole) push(req PushRequest) (any, error) {
 	var mu sync.Mutex
 	var chunks atomic.Uint64
 	var latencies []time.Duration
@@ -244,7 +244,7 @@ type PacedPushRequest struct {
 	ChunkSize          int
 }
 
-func (f *fleet) pushPaced(req PacedPushRequest) (any, error) {
+func (f *fleetRole) pushPaced(req PacedPushRequest) (any, error) {
 	var mu sync.Mutex
 	var latencies []time.Duration
 	deadline := time.Now().Add(req.Duration)
@@ -283,7 +283,7 @@ type WrapperCounts struct {
 	FirstError           string // text of the first error
 }
 
-func (f *fleet) wrapperCounts() (counts WrapperCounts) {
+func (f *fleetRole) wrapperCounts() (counts WrapperCounts) {
 	if f == nil {
 		return counts
 	}
@@ -296,7 +296,7 @@ func (f *fleet) wrapperCounts() (counts WrapperCounts) {
 
 // startWrappers starts a short-lived simulated wrapper for each machine of a launch. It does not wait for the wrappers
 // to finish.
-func (f *fleet) startWrappers(launch LaunchInfo) (any, error) {
+func (f *fleetRole) startWrappers(launch LaunchInfo) (any, error) {
 	for _, machine := range launch.Machines {
 		f.active.Add(1)
 		f.wg.Go(func() {
@@ -317,7 +317,7 @@ func (f *fleet) startWrappers(launch LaunchInfo) (any, error) {
 	return nil, nil
 }
 
-func (f *fleet) runWrapper(creds *credentials) error {
+func (f *fleetRole) runWrapper(creds *credentials) error {
 	conn, err := dial(f.ctx, f.nextGateway(), f.tls)
 	if err != nil {
 		return err
@@ -332,7 +332,7 @@ func (f *fleet) runWrapper(creds *credentials) error {
 	return nil
 }
 
-func (f *fleet) tearDown() error {
+func (f *fleetRole) tearDown() error {
 	if f.cancel == nil {
 		return nil
 	}

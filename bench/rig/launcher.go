@@ -72,7 +72,7 @@ func (n *nodeRole) launchInfo(launch *saltpeter.Launch) (LaunchInfo, error) {
 // startInProcessFleet creates a fleet in the node's own process to simulate the wrappers of later launches. All of its
 // machines share one key.
 func (n *nodeRole) startInProcessFleet(spec FleetSpec) (any, error) {
-	f := new(fleet)
+	f := new(fleetRole)
 	if err := f.configure(spec); err != nil {
 		return nil, err
 	}
@@ -90,8 +90,8 @@ const (
 	maxReportBytes      = 192 << 10 // output in one report command, the same limit as in the gateway
 )
 
-// completeLaunch commits the grants, output and results that the wrappers of a launch would cause, without using the
-// network.
+// completeLaunch takes the place of a launch's wrappers, without using the network. For every machine, it commits the
+// grant (the permission to start the command), the output and the result.
 func (n *nodeRole) completeLaunch(ctx context.Context, launch *saltpeter.Launch) error {
 	var g errgroup.Group
 	g.SetLimit(maxConcurrentGrants)

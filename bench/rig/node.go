@@ -47,8 +47,8 @@ const (
 // OutputJob is the name of the job whose targets report output in PublishInstantResults mode.
 const OutputJob = "job"
 
-// NodeSpec configures a node. A standalone node reads its configuration from Dir/config, and a cluster member from
-// Shared/config.
+// NodeSpec configures a node. A standalone node reads its configuration from Dir/config. A cluster member reads it from
+// SharedDir/config.
 type NodeSpec struct {
 	Dir     string
 	Publish string
@@ -98,7 +98,7 @@ type nodeRole struct {
 	cancel         context.CancelFunc
 	running        sync.WaitGroup
 	serveErr       error
-	inProcessFleet atomic.Pointer[fleet] // used in PublishInProcessFleet mode
+	inProcessFleet atomic.Pointer[fleetRole] // used in PublishInProcessFleet mode
 	// fallbackLaunches counts, in PublishStandby mode, the machines whose launch went to the launcher instead of a
 	// standby wrapper.
 	fallbackLaunches  atomic.Int64
@@ -322,8 +322,8 @@ func (n *nodeRole) handlers() map[string]handler {
 	return handlers
 }
 
-// probeCommits commits barriers one after another for the given duration. It returns the time of each commit in Unix
-// nanoseconds.
+// probeCommits commits barriers (log entries that need no command) one after another for the given duration. It returns
+// the time of each commit in Unix nanoseconds.
 func (n *nodeRole) probeCommits(duration time.Duration) (any, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), duration)
 	defer cancel()

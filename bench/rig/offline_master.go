@@ -33,7 +33,8 @@ func (m *offlineMaster) Run(ctx context.Context) error {
 	return nil
 }
 
-// Ping implements saltclient.Master. It doesn't search the fleet, because that work would count as the node's CPU time.
+// Ping implements saltclient.Master. It counts the pinged minions and blocks until ctx ends. Only onlineMinion
+// responds. Ping doesn't look the minions up, because that work would count as the node's CPU time.
 func (m *offlineMaster) Ping(ctx context.Context, ping saltclient.Ping, answered func(minion string)) error {
 	m.pinged.Add(int64(len(ping.Minions)))
 	if slices.Contains(ping.Minions, onlineMinion) {

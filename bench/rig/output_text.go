@@ -26,8 +26,8 @@ var logLines = sync.OnceValue(func() []byte {
 	return text
 })
 
-// randomChunk returns size bytes of output from a random position in logLines. A machine's first chunk begins with
-// SearchTerm.
+// randomChunk returns size bytes of simulated command output, taken from a random position in logLines. If isFirst is
+// set, which marks a machine's first chunk, the output begins with SearchTerm.
 func randomChunk(size int, isFirst bool) []byte {
 	text := logLines()
 	text = text[rand.IntN(len(text)-size):][:size]

@@ -31,8 +31,8 @@ func (r *receiverRole) setUp(json.RawMessage, emitFunc) (any, error) {
 	return "http://" + ln.Addr().String(), nil
 }
 
-// handleRequest serves webhook notifications at "/", and responds to any other path like the _bulk API. A bulk request
-// has two lines for each document.
+// handleRequest treats a request for "/" as a webhook notification and counts its changes. It responds to any other
+// path like Elasticsearch's _bulk API, whose requests have two lines for each document.
 func (r *receiverRole) handleRequest(w http.ResponseWriter, req *http.Request) {
 	if req.URL.Path == "/" {
 		var notification struct{ Changes []struct{} }

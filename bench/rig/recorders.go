@@ -51,7 +51,8 @@ func (p *recordingProposer) Propose(
 	return res, err
 }
 
-// ClaimStats describes the claims that a node has committed since the previous "claims" request.
+// ClaimStats describes the claims (requests to create the run for a scheduled time) that a node has committed. It
+// covers the period since the parent process last fetched these statistics.
 type ClaimStats struct {
 	Runs, Skips, Others int
 	// For each claimed run, these are the times from its tick until its claim was committed, and until its claim was
@@ -60,8 +61,8 @@ type ClaimStats struct {
 	Commands                     []ClaimCommand
 }
 
-// ClaimCommand describes one command that claims runs. It holds the size in bytes, and the times from the tick of the
-// first claim until the command was proposed and committed.
+// ClaimCommand describes one replicated command that claims runs. Size is in bytes. Proposed and Committed are measured
+// from the scheduled time of the command's first claim.
 type ClaimCommand struct {
 	Size                int
 	Proposed, Committed time.Duration

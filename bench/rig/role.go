@@ -27,7 +27,7 @@ type emitFunc func(event string, body any)
 func roles() map[string]role {
 	return map[string]role{
 		"node":      new(nodeRole),
-		"fleet":     new(fleet),
+		"fleet":     new(fleetRole),
 		"bare-ws":   new(bareWebSocketRole),
 		"bare-raft": new(bareRaftRole),
 		"bare-http": new(bareHTTPRole),

@@ -28,8 +28,9 @@ const (
 	maxStandbyDials = 64
 )
 
-// standbyLauncher is a launcher for machines that all have a standby wrapper. It starts nothing, and only counts the
-// machines whose launch reaches it anyway.
+// standbyLauncher is a launcher for measurements in which every machine has a standby wrapper, which is already
+// connected and waits for runs. The scheduler should then not need the launcher. So standbyLauncher starts nothing, and
+// only counts the machines that it is asked to launch.
 type standbyLauncher struct{ fakeLauncher }
 
 var _ scheduler.Prestarter = standbyLauncher{}
@@ -83,7 +84,7 @@ type StandbyStats struct {
 }
 
 // startStandbys connects a standby wrapper for each of the machines m-0 to m-(machines-1).
-func (f *fleet) startStandbys(machines int) (any, error) {
+func (f *fleetRole) startStandbys(machines int) (any, error) {
 	f.standbys = make([]*standbyWrapper, machines)
 	g, ctx := errgroup.WithContext(f.ctx)
 	g.SetLimit(maxStandbyDials)
@@ -107,7 +108,7 @@ func (f *fleet) startStandbys(machines int) (any, error) {
 	return nil, nil
 }
 
-func (f *fleet) connectStandby(ctx context.Context, machine string) (*standbyWrapper, error) {
+func (f *fleetRole) connectStandby(ctx context.Context, machine string) (*standbyWrapper, error) {
 	conn, err := dial(ctx, f.nextGateway(), f.tls)
 	if err != nil {
 		return nil, err
@@ -143,7 +144,7 @@ func (f *fleet) connectStandby(ctx context.Context, machine string) (*standbyWra
 
 // sendStandbyHeartbeats sends heartbeats for all standby wrappers until the fleet stops. It spreads them over the
 // heartbeat interval.
-func (f *fleet) sendStandbyHeartbeats() {
+func (f *fleetRole) sendStandbyHeartbeats() {
 	for n := uint64(1); f.ctx.Err() == nil; n++ {
 		for i, w := range f.standbys {
 			if i%100 == 0 {
@@ -194,7 +195,7 @@ func (w *standbyWrapper) readLoop() error {
 	}
 }
 
-// handleLaunch requests a grant for each run in the launch.
+// handleLaunch requests a grant (the permission to start the command) for each run in a launch message.
 func (w *standbyWrapper) handleLaunch(m *wire.Message) error {
 	for _, entry := range m.Runs {
 		_, tickText, _ := strings.Cut(entry.Run, "_")
@@ -253,7 +254,7 @@ func (w *standbyWrapper) handleRetry(m *wire.Message) error {
 }
 
 // stopStandbys disconnects the standby wrappers and returns their statistics.
-func (f *fleet) stopStandbys() (any, error) {
+func (f *fleetRole) stopStandbys() (any, error) {
 	f.cancel()
 	for _, w := range f.standbys {
 		_ = w.conn.Close() // makes readLoop return

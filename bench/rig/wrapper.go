@@ -243,8 +243,9 @@ func (c *wrapperConn) sendChunk(buf, data []byte) ([]byte, error) {
 	return buf, c.writeFrame(ws.NewBinaryFrame(buf))
 }
 
-// push sends output until the deadline, with at most window chunks unacknowledged, and then waits for the remaining
-// acks. It returns the number of chunks acknowledged before the deadline and a sample of the ack latencies.
+// push sends output in chunks of size bytes until the deadline, and then waits for the remaining acks. The window
+// parameter limits how many chunks may be unacknowledged at a time. It returns the number of chunks acknowledged before
+// the deadline and a sample of the ack latencies.
 func (c *wrapperConn) push(deadline time.Time, size, window int) (acked uint64, sample []time.Duration, err error) {
 	data := make([]byte, size)
 	sentAt := make([]time.Time, window)

@@ -77,8 +77,8 @@ func newMemberlistDelegate(cfg *Config) *memberlistDelegate {
 // NodeMeta returns the encoded metadata that this node publishes about itself.
 func (d *memberlistDelegate) NodeMeta(int) []byte { return d.cfg.About().encode() }
 
-// NotifyAlive records a member's address and metadata. It rejects non-members, so that a node with the key can't fill
-// this node's memory with made-up names.
+// NotifyAlive records a member's address and metadata. It rejects non-members. Otherwise any node that has the gossip
+// encryption key could fill this node's memory with made-up node names.
 func (d *memberlistDelegate) NotifyAlive(n *memberlist.Node) error {
 	if n.Name == d.cfg.ID {
 		return nil
@@ -97,8 +97,9 @@ func (d *memberlistDelegate) NotifyAlive(n *memberlist.Node) error {
 	return nil
 }
 
-// peers returns the members that gossip has seen, sorted by ID, and forgets nodes that are no longer members. Every
-// returned peer has the state Gone; the caller must set the state of live ones.
+// peers returns the members that gossip has seen, sorted by ID, and forgets nodes that are no longer members. It does
+// not determine which peers are alive. The State of every returned peer is Gone, and the caller must correct it for the
+// live ones.
 func (d *memberlistDelegate) peers() []Peer {
 	members := d.cfg.Members()
 	d.mu.Lock()

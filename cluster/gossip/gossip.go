@@ -150,8 +150,8 @@ func (g *Gossip) memberlistConfig(
 // lookupTimeout limits a DNS lookup.
 const lookupTimeout = time.Second
 
-// resolveIP returns the IP address of a host or host:port, or "" if the lookup fails. When memberlist is given "" as
-// the address to advertise, it uses that of a network interface.
+// resolveIP returns the IP address of a host or host:port, or "" if the lookup fails. The empty result is safe to pass
+// to memberlist as the address to advertise: memberlist then uses the address of a network interface.
 func (g *Gossip) resolveIP(addr string) string {
 	if host, _, err := net.SplitHostPort(addr); err == nil {
 		addr = host
@@ -164,8 +164,8 @@ func (g *Gossip) resolveIP(addr string) string {
 	return ""
 }
 
-// Run contacts missing members and announces changes of Config.About until ctx ends. It then announces that this node
-// is leaving.
+// Run takes part in gossip until ctx ends, and then announces that this node is leaving. It periodically contacts the
+// members that are not known to be alive, and announces any change in this node's metadata (Config.About).
 func (g *Gossip) Run(ctx context.Context) error {
 	for ticker := time.NewTicker(joinInterval); ; {
 		g.joinMissingMembers(ctx)
@@ -191,8 +191,8 @@ func (g *Gossip) Run(ctx context.Context) error {
 	}
 }
 
-// joinMissingMembers tries to contact the members that are not known to be alive, at their last known hosts and at
-// those from Config.Elsewhere.
+// joinMissingMembers tries to contact the members that are not known to be alive. It tries their last known hosts, and
+// the additional hosts that Config.Elsewhere returns.
 func (g *Gossip) joinMissingMembers(ctx context.Context) {
 	alive := map[string]bool{}
 	for _, m := range g.list.Members() {

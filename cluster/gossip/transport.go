@@ -122,7 +122,7 @@ func (c *limitedConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close closes the connection and releases its slot.
+// Close closes the connection, which then no longer counts toward the limit of maxStreams connections.
 func (c *limitedConn) Close() error {
 	c.release()
 	return c.Conn.Close()

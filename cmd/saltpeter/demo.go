@@ -30,7 +30,8 @@ func runDemo(args []string) int {
 	return code
 }
 
-// runDemoHelper runs the program for which the demo has linked this executable. It returns the exit code.
+// runDemoHelper runs one of the demo's helper programs, such as kill-leader, and returns the exit code. Each helper is
+// a link to this executable, and the name in os.Args[0] selects the program.
 func runDemoHelper() int {
 	code, err := demo.RunHelper(os.Args, os.Stdout)
 	if err != nil {

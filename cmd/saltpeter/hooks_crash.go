@@ -7,5 +7,6 @@ import (
 	"github.com/syscollective/saltpeter/integration/crash/seams"
 )
 
-// installTestHooks wraps the node's components with crash points.
+// installTestHooks adds crash points to the node's components. These are named places at which a test can crash the
+// process.
 func installTestHooks(o *app.Options) error { return seams.Install(o) }

@@ -11,7 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// catchUpPolicyLine describes a job's catch_up key. It returns "" if the job has none.
+// catchUpPolicyLine describes a job's catch_up setting, which lets machines that were unreachable at the scheduled time
+// run the job late. It returns "" if the job has no such setting.
 func catchUpPolicyLine(j *api.Job) string {
 	if j.CatchUp == 0 {
 		return ""
@@ -20,7 +21,8 @@ func catchUpPolicyLine(j *api.Job) string {
 	return "on unreachable machines, up to " + limit + " after the scheduled time"
 }
 
-// awaitedMachinesLine names the machines that may still catch up. It returns "" if there are none.
+// awaitedMachinesLine lists the machines that missed a scheduled run and will still run the job if they come back in
+// time. It returns "" if there are none.
 func (c *cli) awaitedMachinesLine(status *api.CatchUpStatus) string {
 	if !status.IsWaiting() {
 		return ""
@@ -29,7 +31,8 @@ func (c *cli) awaitedMachinesLine(status *api.CatchUpStatus) string {
 		joinFirstNames(status.Awaited)
 }
 
-// catchUpRunsLine names the runs that caught up on a scheduled run. It returns "" if there are none.
+// catchUpRunsLine lists the catch-up runs of a scheduled run: the later runs on machines that had missed it. It returns
+// "" if there are none.
 func catchUpRunsLine(status *api.CatchUpStatus) string {
 	if status == nil {
 		return ""
@@ -37,7 +40,8 @@ func catchUpRunsLine(status *api.CatchUpStatus) string {
 	return joinFirstNames(status.Runs)
 }
 
-// catchUpParentLine names the scheduled run that r catches up on. It returns "" if r is not a catch-up run.
+// catchUpParentLine names the scheduled run that the catch-up run r makes up for. It returns "" if r is not a catch-up
+// run.
 func catchUpParentLine(r *api.Run) string {
 	if r.Cause != saltpeter.CauseCatchUp {
 		return ""
@@ -45,7 +49,8 @@ func catchUpParentLine(r *api.Run) string {
 	return "catches up on " + r.Parent
 }
 
-// endedCatchUpLine says why no more machines catch up on a run. It returns "" if some may, or if none ever did.
+// endedCatchUpLine says why a run no longer waits for the machines that missed it. It returns "" if the run is still
+// waiting, or never waited.
 func endedCatchUpLine(status *api.CatchUpStatus) string {
 	if status == nil || status.EndText == "" {
 		return ""
@@ -53,7 +58,8 @@ func endedCatchUpLine(status *api.CatchUpStatus) string {
 	return "catching up has ended: " + status.EndText
 }
 
-// describePendingStarts returns the lines of spctl why about a job's awaited machines and planned starts.
+// describePendingStarts returns the lines that "spctl why" prints about a job's pending starts. These are catch-up runs
+// on machines that missed a scheduled run, and manual starts that are planned for later.
 func (c *cli) describePendingStarts(j *api.Job) (lines []string) {
 	if status := j.CatchUpStatus; status.IsWaiting() {
 		lines = append(lines, "it waits to catch up on "+c.awaitedMachinesLine(status),
@@ -70,8 +76,10 @@ func (c *cli) describePendingStarts(j *api.Job) (lines []string) {
 // maxRunsCheckedForRetry is how many of a job's newest failed runs are checked for a pending retry.
 const maxRunsCheckedForRetry = 20
 
-// findRunAwaitingRetry returns the job's newest run whose retry is pending, or nil if there is none. Such a run doesn't
-// affect the job's status yet, and a catch-up run may be newer.
+// findRunAwaitingRetry returns the job's newest failed run that is waiting to be retried, or nil if there is none.
+//
+// It searches the job's recent failed runs, because the job's status doesn't reflect such a run yet. Nor is it always
+// the job's newest run: a catch-up run may have started since.
 func findRunAwaitingRetry(ctx context.Context, cl *client.Client, job string) (*api.Run, error) {
 	states := saltpeter.RunFailed.String() + "," + saltpeter.RunLaunchFailed.String()
 	runs, err := cl.Runs(ctx, url.Values{"job": {job}, "state": {states}}, maxRunsCheckedForRetry)

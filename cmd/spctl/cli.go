@@ -257,7 +257,8 @@ func (c *cli) printRaw(raw json.RawMessage) error {
 	return c.outErr
 }
 
-// printRawList prints a list as JSON or YAML. Items that were fetched in several pages are printed as one API page.
+// printRawList prints a list as JSON or YAML, in the format of an API response. Items that were fetched in several
+// pages are combined into one page.
 func printRawList[T any](c *cli, l client.List[T]) error {
 	return c.printValue(api.Page[json.RawMessage]{Items: l.Raw, NextCursor: l.Next, Index: l.Index, Notes: l.Notes})
 }

@@ -24,7 +24,8 @@ var rootGroups = []struct{ title, names string }{
 	{"Operate the cluster", "status doctor cluster snapshot keygen token whoami"},
 }
 
-// groupSubcommands returns the visible subcommands of cmd. Only those of the root command have several groups.
+// groupSubcommands returns the visible subcommands of cmd, grouped for its help text. The root command has several
+// groups, and any other command has just one.
 func groupSubcommands(cmd *cobra.Command) (groups []commandGroup) {
 	rest := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(sub *cobra.Command) bool { return sub.Hidden })
 	if cmd.HasParent() {
@@ -91,7 +92,8 @@ func formatUsage(cmd *cobra.Command, width int) (usage string) {
 	return usage
 }
 
-// formatCommandList lists commands with their summaries. The summaries are aligned with those of all siblings.
+// formatCommandList formats a help text's list of commands and their summaries. The name column is as wide as the
+// longest name in siblings, so that several lists line up.
 func formatCommandList(commands, siblings []*cobra.Command, width int) string {
 	nameWidth := 0
 	for _, sibling := range siblings {
@@ -105,7 +107,8 @@ func formatCommandList(commands, siblings []*cobra.Command, width int) string {
 	return b.String()
 }
 
-// formatFlags lists flags with their descriptions. pflag's own wrapping overflows after a long word.
+// formatFlags lists flags with their descriptions, wrapped to width. It does the wrapping itself, because pflag exceeds
+// the width after a long word.
 func formatFlags(flags *pflag.FlagSet, width int) string {
 	var b strings.Builder
 	for line := range strings.Lines(flags.FlagUsages()) {

@@ -59,7 +59,9 @@ func (c *cli) configCheckCommand() *cobra.Command {
 }
 
 // checkCertificate adds any problem with the API's TLS certificate to result. It does nothing if the certificate file
-// is not on this host. A bad certificate does not keep a node from accepting the rest of the configuration.
+// is not on this host.
+//
+// A node accepts the rest of the configuration even if the certificate is bad.
 func (c *cli) checkCertificate(result *config.Result) {
 	files := api.TLSFiles{Cert: result.Settings.APITLSCert, Key: result.Settings.APITLSKey}
 	if _, err := os.Stat(files.Cert); files.Cert == "" || err != nil {
@@ -71,8 +73,9 @@ func (c *cli) checkCertificate(result *config.Result) {
 	}
 }
 
-// dropMigrationNotes removes the notes about what the Python Saltpeter did. In files that were written for it, they
-// are warnings, and stay.
+// dropMigrationNotes removes the notes that only point out a difference from the Python Saltpeter, this program's
+// predecessor. For files that were written for the predecessor, these differences are reported as warnings instead of
+// notes, and are kept.
 func dropMigrationNotes(result *config.Result) {
 	count := len(result.Problems)
 	result.Problems = slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool {

@@ -102,8 +102,8 @@ func groupFailedChecks(checks []api.Check) []*failedCheckGroup {
 	return faults
 }
 
-// affectedHosts returns the names of the machines that failed the check, or the node's name if there are none. Unless
-// listAll is true, it names only the first few machines.
+// affectedHosts returns the names of the machines that failed the check. If the group has no machines, it returns the
+// name of the cluster node. Unless listAll is true, it names only the first few machines.
 func (f *failedCheckGroup) affectedHosts(listAll bool) string {
 	const maxNamed = 3
 	n := len(f.machines)

@@ -16,9 +16,11 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// parseExecCommand extracts the command to run from the words after the TARGETS argument of spctl exec. It first parses
-// any spctl options in front of the command. A word that could belong to either is an error, because a wrong guess
-// would run the wrong command.
+// parseExecCommand returns the command to run, given the words after the TARGETS argument of spctl exec. It first
+// parses any spctl options in front of the command.
+//
+// It returns an error if an option could belong to either spctl or the command, because a wrong guess would run the
+// wrong command.
 func parseExecCommand(cmd *cobra.Command, words []string) ([]string, error) {
 	flags := cmd.Flags()
 	var err error

@@ -79,8 +79,8 @@ func (c *cli) staleResponseWarning() string {
 	return text + ": nothing new starts until there is a leader"
 }
 
-// printClientWarnings warns on standard error if the responses were stale or authentication is off. It prints nothing
-// after an error in JSON format, so that standard error stays valid JSON.
+// printClientWarnings warns on standard error if the node's responses were stale or its authentication is off. err is
+// the command's error. If err is printed as JSON, the warnings are omitted, so that standard error stays valid JSON.
 func (c *cli) printClientWarnings(err error) {
 	if _, silent := errors.AsType[silentExitError](err); err != nil && !silent && c.wantsJSONOrYAML() {
 		return

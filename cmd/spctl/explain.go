@@ -124,8 +124,9 @@ func makesScheduleUnreliable(p saltpeter.Problem, job *saltpeter.Job) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return isUnder(calendars + "." + name) })
 }
 
-// describeTriggers describes what starts a job that depends on other jobs. Successes are given as job names ("dump and
-// sync"), and a failure as "a failure of backup". Empty job names are ignored.
+// describeTriggers returns phrases for the events in other jobs that start a job. The jobs that must succeed become one
+// phrase, such as "dump and sync". The job that must fail becomes another, such as "a failure of backup". Empty job
+// names are ignored.
 func describeTriggers(afterSuccessOf []string, afterFailureOf string) (triggers []string) {
 	names := slices.DeleteFunc(slices.Clone(afterSuccessOf), func(name string) bool { return name == "" })
 	if len(names) > 0 {
@@ -231,8 +232,9 @@ func utcOffset(at time.Time, zone *time.Location) int {
 	return offset
 }
 
-// zoneLabel returns the name to display for a time zone. The local zone is shown as an abbreviation, such as CET. If
-// the first and the last time have different abbreviations, it is shown as "this host".
+// zoneLabel returns the name to display for the time zone of the given times. The local zone is shown as its
+// abbreviation, such as CET. If that abbreviation differs between the first and the last of the times, the label is
+// "this host".
 func zoneLabel(zone *time.Location, times []time.Time) string {
 	if zone != time.Local || len(times) == 0 {
 		return zone.String()

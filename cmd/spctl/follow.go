@@ -104,11 +104,11 @@ func (f *runFollower) pollRunUntilDone(ctx context.Context) (run client.Answer[a
 	}
 }
 
-// waitIfTransient handles the result of a request made while following a run. It returns nil if the caller should keep
-// polling, and otherwise the error.
+// waitIfTransient decides whether to keep following a run after a request that returned err. It returns nil to
+// continue, or the error to stop with.
 //
-// After a transient error, such as a node restart or a leader election, it sleeps and returns nil. It gives up when no
-// request has succeeded for followRetryTimeout. Each success updates *lastResponse for that purpose.
+// After a success, it sets *lastResponse to the current time. After a transient error, such as a node restart or a
+// leader election, it sleeps and returns nil. It gives up once *lastResponse is older than followRetryTimeout.
 func (c *cli) waitIfTransient(ctx context.Context, err error, lastResponse *time.Time) error {
 	if err == nil {
 		*lastResponse = c.now()
@@ -175,8 +175,8 @@ func (f *runFollower) refreshMachines(ctx context.Context, run *api.Run) error {
 	return nil
 }
 
-// allSelectedEnded reports whether all machines that the user selected have a final result. A machine that was given up
-// as lost but turned out to be still running has not ended.
+// allSelectedEnded reports whether all machines that the user selected have a final result. The result "lost" doesn't
+// count as final if the machine has since reconnected and is still running the command.
 func (f *runFollower) allSelectedEnded(machines []api.Machine) bool {
 	for i := range machines {
 		if m := &machines[i]; f.selected[m.Machine] && (!m.Final() || m.Back) {
@@ -186,8 +186,8 @@ func (f *runFollower) allSelectedEnded(machines []api.Machine) bool {
 	return true
 }
 
-// shouldStream reports whether it is time to stream a machine's output. In JSON mode, it is also true for a machine
-// that ended without printing anything, so that the empty output is reported.
+// shouldStream reports whether to start streaming a machine's output now. With JSON or YAML output, that includes a
+// machine that has ended without any output, so that its empty output is reported.
 func (f *runFollower) shouldStream(m *api.Machine) bool {
 	if f.failedOnly && !isFailedMachine(m) {
 		return false
@@ -282,8 +282,9 @@ func (s *outputStream) isRunning() bool {
 	}
 }
 
-// startStream starts a goroutine that prints a machine's output until the machine has a final result. For a machine
-// that reconnected after it was given up as lost, it prints only the output stored so far.
+// startStream starts a goroutine that prints a machine's output until the machine has a final result. If the machine
+// already has one, the goroutine prints only the output stored so far. That includes a machine that was declared lost
+// and has since reconnected.
 func (f *runFollower) startStream(ctx context.Context, m *api.Machine, w *lineWriter) {
 	ctx, cancel := context.WithCancel(ctx)
 	stream := &outputStream{cancel, make(chan struct{}), make(chan struct{})}

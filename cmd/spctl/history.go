@@ -32,8 +32,10 @@ func timeFromQuery(query url.Values, name string) api.Time {
 	return api.TimeOf(t)
 }
 
-// findRunOfInactiveJob returns the newest run of a job that the node didn't find, or nil if it has none. Such a job was
-// removed, or is the name under which one-off commands are recorded.
+// findRunOfInactiveJob returns the newest run of a job that is not in the active configuration, or nil if there is no
+// such run. The name may be that of a removed job, or the one under which spctl exec records its runs.
+//
+// findErr is the error from looking up the job. Unless it is a not-found error, the result is nil.
 func findRunOfInactiveJob(ctx context.Context, cl *client.Client, job string, findErr error) *api.Run {
 	if saltpeter.CodeOf(findErr) != saltpeter.CodeNotFound {
 		return nil
@@ -54,7 +56,8 @@ func checkJobIsKnown(ctx context.Context, cl *client.Client, job string) error {
 	return withJobHint(ctx, cl, job, err)
 }
 
-// checkJobFilter is like checkJobIsKnown for the value of --job. It accepts an empty value, lists and patterns.
+// checkJobFilter returns a not-found error if filter, the value of --job, names a single job that is neither active nor
+// has runs. Empty values, lists and patterns are not checked.
 func checkJobFilter(ctx context.Context, cl *client.Client, filter string) error {
 	if filter == "" || saltpeter.IsPattern(filter) || strings.Contains(filter, ",") {
 		return nil
@@ -62,14 +65,15 @@ func checkJobFilter(ctx context.Context, cl *client.Client, filter string) error
 	return checkJobIsKnown(ctx, cl, filter)
 }
 
-// printFilterNotes prints the node's reasons why a list may lack what the user is looking for. notes may be nil.
+// printFilterNotes prints the node's hints on why a filtered list may be incomplete, such as an unknown name in the
+// filter or a period before the stored history. notes may be nil.
 func (c *cli) printFilterNotes(notes *api.FilterNotes) {
 	if notes == nil {
 		return
 	}
 	for _, u := range notes.Unknown {
 		c.stderr("%s %s\n", c.colorize(yellow, "!"),
-			printable(joinNonEmpty("; ", u.Message, suggest.Question(u.Suggestions))))
+			printable(joinNonEmpty("; ", u.Message, suggest.FormatDidYouMean(u.Suggestions))))
 	}
 	for _, job := range notes.RemovedJobs {
 		c.stderrUnlessQuiet("job %s was removed; its runs are kept\n", printable(job))

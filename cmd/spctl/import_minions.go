@@ -52,8 +52,8 @@ type hostCrontabs struct {
 	sources []crontab.Source
 }
 
-// callMinions calls a Salt function on the selected minions through the salt command, and returns each minion's
-// response as JSON, which keeps the order of keys. It records the minions that did not respond in f.unresponsive.
+// callMinions calls a Salt function on the selected minions through the salt command. It returns each minion's response
+// as raw JSON, to preserve the order of keys. Minions that did not respond are recorded in f.unresponsive.
 func (f *importFlags) callMinions(ctx context.Context, function ...string) (map[string]json.RawMessage, error) {
 	target := compoundExpression(f.minions)
 	var responses map[string]json.RawMessage
@@ -124,7 +124,8 @@ func saltCommandError(err error, stderr string) error {
 		WithHint("check that salt '*' test.ping works for this user" + alternative)
 }
 
-// compoundExpression converts globs separated by commas to a compound expression. It leaves other targets unchanged.
+// compoundExpression converts comma-separated globs to a Salt compound target: "web-*,db-*" becomes "web-* or db-*". It
+// returns other targets unchanged.
 func compoundExpression(targets string) string {
 	if strings.ContainsAny(targets, " @[") {
 		return targets

@@ -106,7 +106,8 @@ func (im *saltImportOptions) fetchSchedules(ctx context.Context) (src saltschedu
 	return src, err
 }
 
-// readSource reads the file of one [TARGETS=]FILE argument.
+// readSource reads the file named by a command-line argument of the form FILE or TARGETS=FILE. If guessMaster is true,
+// the file's path decides whether it belongs to a Salt master, and otherwise --master does.
 func (im *saltImportOptions) readSource(arg string, guessMaster bool) (src saltschedule.Source, err error) {
 	src = saltschedule.Source{Name: arg, Zone: im.zone}
 	targets, file, named := strings.Cut(arg, "=")

@@ -85,7 +85,7 @@ func (c *cli) showJobs(jobs []api.Job) {
 			result = cell{result.text + " (known)", yellow}
 		}
 		next := c.nextRunCell(j)
-		if isTriggered(j) && next.text == j.Schedule.Words { // SCHEDULE names the triggering jobs
+		if isTriggeredByOtherJobs(j) && next.text == j.Schedule.Words { // SCHEDULE names the triggering jobs
 			next.text = "triggered"
 		}
 		row := []any{j.Name, j.Group, j.Schedule.Words, last, elapsed, result, next, targetsLine(j), j.Command}
@@ -98,8 +98,8 @@ func (c *cli) showJobs(jobs []api.Job) {
 	c.printTable(t)
 }
 
-// isTriggered reports whether a job has no scheduled times, but starts after other jobs.
-func isTriggered(j *api.Job) bool {
+// isTriggeredByOtherJobs reports whether a job has no scheduled times, but starts after other jobs.
+func isTriggeredByOtherJobs(j *api.Job) bool {
 	return j.Never && (j.After != "" || j.AfterFailure != "" || len(j.AfterAll) > 0)
 }
 
@@ -110,7 +110,7 @@ func (c *cli) nextRunCell(j *api.Job) cell {
 		return cell{c.relativeTime(j.NextPlanned) + " (planned)", plain}
 	case j.Paused != nil && j.Paused.Active:
 		return cell{"paused", yellow}
-	case isTriggered(j):
+	case isTriggeredByOtherJobs(j):
 		return cell{j.Schedule.Words, plain}
 	case j.Never:
 		return cell{"never", yellow}
@@ -133,8 +133,9 @@ func (c *cli) warnAboutMaintenance(ctx context.Context, cl *client.Client, jobs 
 	}
 }
 
-// failsDespiteLastRun reports whether a job is still failing on some machines although its last run does not show that.
-// A job is failing on a machine until it next succeeds there.
+// failsDespiteLastRun reports whether a job is still failing on some machines, although its newest run doesn't show
+// that, for example because it is unfinished or was killed. A job counts as failing on a machine until it next succeeds
+// there.
 func failsDespiteLastRun(j *api.Job) bool {
 	if len(j.FailsOn) == 0 || j.LastRun == nil || j.LastEnd == nil {
 		return false
@@ -225,7 +226,8 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	})
 }
 
-// descriptionFields returns one field for each line of a job's description. Only the first has a label.
+// descriptionFields returns a job's description as label and value pairs for printFields, one pair per line. Only the
+// first pair has a label.
 func descriptionFields(j *api.Job) (fields [][2]string) {
 	label := "About"
 	for line := range strings.SplitSeq(j.Description, "\n") {
@@ -235,7 +237,7 @@ func descriptionFields(j *api.Job) (fields [][2]string) {
 	return fields
 }
 
-// commandField returns the label and text of what a job runs.
+// commandField returns a label and value pair for printFields that shows the job's command or Salt function.
 func commandField(j *api.Job) [2]string {
 	if j.Function != "" {
 		return [2]string{"Function", j.Function}

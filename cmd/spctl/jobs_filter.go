@@ -21,7 +21,7 @@ type jobFilter struct {
 	failing bool
 }
 
-// findJobs returns the jobs that match f. It is an error if f has a text that matches no job.
+// findJobs returns the jobs that match f. It returns an error if f has a search text and no job matches that text.
 func (c *cli) findJobs(
 	ctx context.Context, cl *client.Client, cmd *cobra.Command, f jobFilter,
 ) (jobs client.List[api.Job], err error) {
@@ -48,7 +48,7 @@ func (c *cli) findJobs(
 	return jobs.Where(func(j *api.Job) bool { return failing[j.Name] }), err
 }
 
-// fetchJobNames returns the names of the jobs that the Jobs page shows for query.
+// fetchJobNames returns the names of the jobs that match query. It uses the same search as the web UI's Jobs page.
 func fetchJobNames(ctx context.Context, cl *client.Client, query url.Values) (map[string]bool, error) {
 	summaries, err := cl.JobSummaries(ctx, query)
 	names := make(map[string]bool, len(summaries))
@@ -58,7 +58,8 @@ func fetchJobNames(ctx context.Context, cl *client.Client, query url.Values) (ma
 	return names, err
 }
 
-// newNoJobMatchesError suggests similar jobs and subcommands, because the text may be a mistyped subcommand.
+// newNoJobMatchesError returns the error for a search text that matches no job. Its hint suggests similar job names. It
+// also suggests subcommands, because the text may be a mistyped one.
 func newNoJobMatchesError(
 	ctx context.Context, cl *client.Client, cmd *cobra.Command, f jobFilter, searchedAllFields bool,
 ) error {

@@ -162,8 +162,8 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 	return nil
 }
 
-// printDroppedBytes reports how much of a machine's output is missing. Don't call it if the run's entire output was
-// deleted.
+// printDroppedBytes prints how much of a machine's output is missing. If the run's entire output was deleted, call
+// printOutputDropReason instead.
 func (c *cli) printDroppedBytes(m *api.Machine) {
 	if m.Stored == 0 { // output_limit can't be the cause, because it always keeps the beginning
 		c.stderr("%s: %s of output are missing\n", printable(m.Machine), formatSize(m.LeftOut))

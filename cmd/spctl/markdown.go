@@ -103,7 +103,8 @@ func indentLines(lines, firstPrefix, prefix string) string {
 
 var trailingComment = regexp.MustCompile(`^( *)(\S.*?) {2,}# (.*)\n$`)
 
-// moveLongComments puts each trailing comment above its line, if any line with such a comment is wider than width.
+// moveLongComments moves the trailing comments in a code block to lines of their own, above the code that they
+// describe. It moves all of them if any commented line is wider than width, and otherwise none.
 func moveLongComments(code string, width int) string {
 	var moved strings.Builder
 	overflows := false
@@ -192,7 +193,8 @@ func (r *markdownRenderer) style(color, s string) string {
 
 var manualPageLink = regexp.MustCompile(`^([a-z-]+)\.md(#.*)?$`)
 
-// formatManualLink returns a link's label, and how to reach its destination from a terminal if that is possible.
+// formatManualLink formats a Markdown link for a terminal. After the label it adds, in parentheses, the URL or the
+// "spctl help" command that shows the linked page. For other destinations, it returns only the label.
 func formatManualLink(label, destination string) string {
 	match := manualPageLink.FindStringSubmatch(destination)
 	switch {

@@ -71,8 +71,8 @@ func fitWrappedColumns(rows [][]string, width int) (widths []int, fits bool) {
 	return widths, true
 }
 
-// formatWrappedRow returns the lines of one table row. Further lines of the first cell are indented if there is room,
-// so that it is clear where the next row begins.
+// formatWrappedRow formats one table row, wrapping each cell to its column's width. Continuation lines of the first
+// cell are indented if there is room, so that it is clear where the next row begins.
 func formatWrappedRow(row []string, widths []int) string {
 	var lines []string
 	start := 0
@@ -98,8 +98,9 @@ func formatWrappedRow(row []string, widths []int) string {
 	return strings.Join(lines, "\n") + "\n"
 }
 
-// formatRowsAsParagraphs puts each row's first cell on a line of its own, and the other cells below it. They are
-// labeled with their header if there are several.
+// formatRowsAsParagraphs formats each table row as a paragraph: the first cell on a line of its own, and the other
+// cells indented below it. If the table has more than two columns, each indented cell is labeled with its column
+// header.
 func formatRowsAsParagraphs(header []string, rows [][]string, width int) string {
 	var b strings.Builder
 	for _, row := range rows {

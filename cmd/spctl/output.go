@@ -35,8 +35,8 @@ func (c *cli) checkOutputFormat() error {
 
 func (c *cli) wantsJSONOrYAML() bool { return c.format == formatJSON || c.format == formatYAML }
 
-// encodeRaw returns a JSON object as JSON or YAML text, depending on the output format. YAML documents after the first
-// start with a separator.
+// encodeRaw formats a JSON object as JSON or YAML text, depending on the output format. For YAML, every call after the
+// first puts the document separator "---" in front.
 func (c *cli) encodeRaw(raw json.RawMessage) (string, error) {
 	if c.format != formatYAML {
 		return string(bytes.TrimRight(raw, "\n")) + "\n", nil

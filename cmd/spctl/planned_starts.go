@@ -56,7 +56,8 @@ func newTooOldToPlanError() error {
 		WithHint("upgrade all nodes first; spctl cluster status shows their versions")
 }
 
-// printAcceptedStart prints the result of spctl start --at. After a repeated request, p may no longer be pending.
+// printAcceptedStart prints the planned start that "spctl start --at" has created. If the request repeated an earlier
+// one, p is the earlier start, which may no longer be pending.
 func (c *cli) printAcceptedStart(p *api.PlannedManualStart) {
 	switch {
 	case c.quiet || c.format == formatName:
@@ -93,12 +94,12 @@ func (c *cli) printPlannedStartWarnings(p *api.PlannedManualStart) {
 	}
 }
 
-// formatTimeWithDistance formats t with its date and zone, followed by how far it is from now.
+// formatTimeWithDistance formats t with its date and zone, followed by how long ago or how far in the future it is.
 func (c *cli) formatTimeWithDistance(t api.Time) string {
 	return c.formatTime(t) + " (" + c.relativeTime(t) + ")"
 }
 
-// showPlannedStart is spctl runs show for a start that has not become a run.
+// showPlannedStart prints the output of "spctl runs show" for a planned start that has not become a run.
 func (c *cli) showPlannedStart(p *api.PlannedManualStart) {
 	ended := ""
 	if p.Ended != 0 {
@@ -113,9 +114,9 @@ func (c *cli) showPlannedStart(p *api.PlannedManualStart) {
 	c.printPlannedStartWarnings(p)
 }
 
-// explainNotStarted returns the error for a command that needs a run, if id names a planned start that has not become
-// one. Otherwise it returns nil.
-func (c *cli) explainNotStarted(ctx context.Context, cl *client.Client, id string) error {
+// checkPlannedStartHasRun returns a not-found error if id belongs to a planned start that has not become a run. The
+// error describes the state of that start. In all other cases, including a failed request, it returns nil.
+func (c *cli) checkPlannedStartHasRun(ctx context.Context, cl *client.Client, id string) error {
 	resp, err := cl.PlannedStart(ctx, id)
 	if err == nil && resp.Value.Run == nil {
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "%s", c.describePlannedStartState(&resp.Value)).
@@ -167,8 +168,8 @@ func (c *cli) showPlannedStartsOfJob(starts []api.PlannedManualStart) {
 	}
 }
 
-// withRemovedJobHint points to the planned starts of a job that was not found, if it has any. Otherwise it works like
-// withJobHint.
+// withRemovedJobHint adds a hint to a "job not found" error. If the job was removed but still has planned starts, the
+// hint points to them. Otherwise it returns the result of withJobHint.
 func withRemovedJobHint(ctx context.Context, cl *client.Client, job string, err error) error {
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeNotFound {
 		if starts, listErr := cl.PlannedStarts(ctx, url.Values{"job": {job}}); listErr == nil && len(starts.Items) > 0 {

@@ -17,8 +17,8 @@ func (c *cli) feedReaderLagLine(r *api.Reader) string {
 		units.FormatCount(int(r.Behind), "event"), c.relativeTime(r.Oldest)) //nolint:gosec // the count fits in an int
 }
 
-// feedReaderWarnings returns the delivery problems that need an operator's attention for one destination of the change
-// feed, such as a search server.
+// feedReaderWarnings returns warnings about delivering the cluster's events to one consumer, such as a search server.
+// They cover delayed, rejected and dropped events.
 func feedReaderWarnings(r *api.Reader) (lines []string) {
 	if r.Problem != "" {
 		lines = append(lines, fmt.Sprintf("delivery to %s is delayed: %s", r.Name, r.Problem))

@@ -91,8 +91,8 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 	return c.showReport(&report)
 }
 
-// fetchRuns adds the runs that were in progress during the period, and the groups of the failed ones. Of a run's
-// attempts, only the period's last one counts.
+// fetchRuns adds to the report the runs that were in progress during the period. It also fetches the failed runs
+// grouped by job and message. If a run was retried, only its last attempt in the period counts.
 func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, period url.Values) error {
 	query := maps.Clone(period)
 	query.Del("since")
@@ -214,8 +214,9 @@ func firstFailedOrSkippedJob(report *periodReport) string {
 	return ""
 }
 
-// countFailedRuns prefers the groups to the list of runs, so that the summary agrees with the table. The two are
-// fetched one after the other.
+// countFailedRuns returns the number of failed runs in the report. It sums the groups in p.Failures, so that the
+// summary agrees with the table of those groups. p.Failed is fetched separately and may differ, so it is used only if
+// there are no groups.
 func (p *periodReport) countFailedRuns() (count int) {
 	for i := range p.Failures {
 		count += p.Failures[i].Count

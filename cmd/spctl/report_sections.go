@@ -21,8 +21,8 @@ const (
 	maxOmittedJobNames    = 20
 )
 
-// showFailedSection prints one row for each job and message. It lists the runs with -o wide and -o name, and if the
-// node can't group them.
+// showFailedSection prints a report's failed runs, grouped into one row per job and message. With -o wide, it also
+// lists the individual runs. With -o name, or if the node can't group runs, it lists only the individual runs.
 func (c *cli) showFailedSection(report *periodReport) {
 	if len(report.Failures) > 0 && c.format != formatName {
 		c.stdoutUnlessQuiet("\nFailed\n")
@@ -56,8 +56,8 @@ func (c *cli) showFailureGroups(groups []api.FailedRunGroup) {
 	}
 }
 
-// selectFailureGroups chooses the groups that fit in a report, and keeps their order. Every job gets a row before any
-// job gets a second one.
+// selectFailureGroups splits groups of failed runs into those that get a row in the report and those that don't fit. It
+// keeps their order. Every job gets a row before any job gets a second one.
 func selectFailureGroups(groups []api.FailedRunGroup) (shown, omitted []api.FailedRunGroup) {
 	isShown := make([]bool, len(groups))
 	count := 0
@@ -81,7 +81,8 @@ func selectFailureGroups(groups []api.FailedRunGroup) (shown, omitted []api.Fail
 	return shown, omitted
 }
 
-// describeOmittedGroups counts the runs that have no row, and names the failing jobs that have none at all.
+// describeOmittedGroups returns a line that counts the failed runs that did not fit in a report's table. The line also
+// names the jobs that are still failing but don't appear in the table at all.
 func describeOmittedGroups(shown, omitted []api.FailedRunGroup) string {
 	isMentioned := map[string]bool{}
 	for i := range shown {
@@ -118,7 +119,8 @@ func jobStateCell(state string) cell {
 	}
 }
 
-// describeFailureGroup returns a group's message, after its machine and any result other than an ordinary failure.
+// describeFailureGroup returns the message of a group of failed runs, in the form "machine: result: message". The
+// result, such as "lost", is omitted for an ordinary failure with a nonzero exit code.
 func (c *cli) describeFailureGroup(g *api.FailedRunGroup) string {
 	if g.Unread {
 		return "(older runs; too many to read their messages)"
@@ -166,7 +168,8 @@ type skipGroup struct {
 	jobs []string
 }
 
-// showSkippedSection prints one row for each job and reason. With -o wide and -o name, it lists every series of skips.
+// showSkippedSection prints a report's skipped starts, with one row per job and reason. With -o wide or -o name, each
+// series of consecutive skipped starts gets its own row.
 func (c *cli) showSkippedSection(skips []api.JobSkip) {
 	if len(skips) == 0 {
 		return
@@ -177,7 +180,7 @@ func (c *cli) showSkippedSection(skips []api.JobSkip) {
 		return
 	}
 	t := &table{header: []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"}, wrapLastColumn: true}
-	for _, g := range foldSkips(skips) {
+	for _, g := range groupSkips(skips) {
 		job, detail := g.jobs[0], g.Detail
 		if len(g.jobs) > 1 {
 			job = units.FormatCount(len(g.jobs), "job")
@@ -188,9 +191,9 @@ func (c *cli) showSkippedSection(skips []api.JobSkip) {
 	c.printTable(t)
 }
 
-// foldSkips groups skips by job and reason, the largest group first. If there are more than maxSkipRows groups, it
-// merges the smaller ones by reason alone.
-func foldSkips(skips []api.JobSkip) []skipGroup {
+// groupSkips groups skipped starts by job and reason, with the largest group first. If that gives more than maxSkipRows
+// groups, the smaller groups that share a reason are merged across jobs.
+func groupSkips(skips []api.JobSkip) []skipGroup {
 	groups := make([]skipGroup, len(skips))
 	for i := range skips {
 		groups[i] = skipGroup{skips[i].Skip, []string{skips[i].Job}}

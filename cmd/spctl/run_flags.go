@@ -15,7 +15,7 @@ type runFilterFlags struct {
 	machines                                                []string
 }
 
-// addRunFilterFlags registers the flags that filter runs with cmd.
+// addRunFilterFlags adds the flags that filter runs, such as --since and --job, to cmd.
 func (c *cli) addRunFilterFlags(cmd *cobra.Command, f *runFilterFlags) {
 	flags := cmd.Flags()
 	states := append(api.RunWords(), "unfinished")

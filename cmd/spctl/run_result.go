@@ -52,8 +52,8 @@ func formatKilledResult(r *api.Run) string {
 	return fmt.Sprintf("killed on %d of %d", killed, r.Counts["counted"])
 }
 
-// formatFailedResult counts the machines that were not started separately, because the command did not fail there. A
-// stopped rollout would otherwise look like a failure of the whole fleet.
+// formatFailedResult describes a failed run, such as "failed on 2, 8 not started". Machines on which the command never
+// started get their own count. Otherwise a rollout that stopped early would look like a failure of the whole fleet.
 func formatFailedResult(r *api.Run) string {
 	notStarted := r.Counts[saltpeter.NotStarted.String()]
 	tried := r.Counts["counted"] - notStarted

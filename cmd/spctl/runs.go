@@ -131,7 +131,8 @@ func (c *cli) runNotesText(r *api.Run) string {
 		catchUpParentLine(r))
 }
 
-// startedBy returns who started a run, or the cause if another run led to it.
+// startedBy returns who started a run. For a run that another run triggered, such as a retry, it returns that cause
+// instead.
 func startedBy(r *api.Run) string {
 	switch r.Cause {
 	case saltpeter.CauseRetry, saltpeter.CauseCatchUp, saltpeter.CauseAfter:
@@ -140,8 +141,8 @@ func startedBy(r *api.Run) string {
 	return r.Actor
 }
 
-// failureCountsLine counts a failed run's machines by kind of failure, such as "1 killed, 2 lost". It omits ordinary
-// failures, where the command exited with a nonzero code, and machines that were not started.
+// failureCountsLine counts a failed run's machines by kind of failure, such as "1 killed, 2 lost". It doesn't count
+// machines on which the command simply exited with a nonzero code, or never started.
 func failureCountsLine(r *api.Run) string {
 	if r.State != saltpeter.RunFailed.String() {
 		return ""
@@ -359,9 +360,10 @@ func machineNotes(m *api.Machine) string {
 	return strings.Join(parts, " · ")
 }
 
-// withRunHint adds a hint to a "run not found" error, and returns other errors unchanged. If a job can be identified
-// from runID, the hint names that job's newest run. Otherwise it lists similar job names. If runID names a
-// planned start, the error says so instead.
+// withRunHint makes a "run not found" error more helpful, and returns other errors unchanged:
+//   - If runID belongs to a planned start, the error describes that start.
+//   - If runID identifies a job, a hint names the job's newest run.
+//   - Otherwise, a hint lists similar job names.
 func (c *cli) withRunHint(ctx context.Context, cl *client.Client, runID string, err error) error {
 	apiErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok || apiErr.Code != saltpeter.CodeNotFound {
@@ -370,7 +372,7 @@ func (c *cli) withRunHint(ctx context.Context, cl *client.Client, runID string, 
 	if _, runErr := cl.Run(ctx, runID); runErr == nil {
 		return err // the run exists, so the error is about something in it
 	}
-	if notStarted := c.explainNotStarted(ctx, cl, runID); notStarted != nil {
+	if notStarted := c.checkPlannedStartHasRun(ctx, cl, runID); notStarted != nil {
 		return notStarted
 	}
 	job := runID

@@ -142,7 +142,8 @@ func saltStateResultCell(s *api.SaltState) cell {
 	}
 }
 
-// saltStateMachines returns the first few machines of a state, or with -o wide all that the node has sent.
+// saltStateMachines lists the first few machines in a Salt state's result, and counts the rest. With -o wide, it lists
+// every machine that the node's response names.
 func (c *cli) saltStateMachines(s *api.SaltState) string {
 	const maxNames = 4
 	names := s.Machines

@@ -206,7 +206,8 @@ func (c *cli) messagesCommand() *cobra.Command {
 	return cmd
 }
 
-// showMessage prints a message on a line of its own, so that it is never cut, and below it where it occurred.
+// showMessage prints one result of "spctl messages". The message gets a line of its own, so that it is never truncated.
+// The lines below it say in which jobs, on which machines and when it occurred.
 func (c *cli) showMessage(m *api.Message) {
 	example := &m.Examples[0]
 	text := printable(cmp.Or(m.Text, example.Line, "no output, "+formatOutcome(example)))

@@ -22,10 +22,11 @@ type jobDueTimes struct {
 	comparableAfter map[string]int64 // Unix time by job; until then, the job had a different schedule
 }
 
-// fetchDueTimes returns the times at which jobs were due, derived from this cluster's runs and skipped starts. It
-// covers the period that begins at the given time.
+// fetchDueTimes returns the times at which jobs were due, from the given time on. It derives them from this cluster's
+// runs and skipped starts.
 //
-// It also deletes two kinds of entries from records: those that this cluster wrote, and those that can't be compared.
+// It also modifies records, the Python Saltpeter's log. It removes the entries that this cluster wrote there itself,
+// and those from a time for which the job's due times are unknown.
 func fetchDueTimes(
 	ctx context.Context, cl *client.Client, since time.Time, records *shadow.RunLog,
 ) (*jobDueTimes, error) {
@@ -98,9 +99,11 @@ func compileSchedule(s *api.Schedule) *cronexpr.Schedule {
 	return schedule
 }
 
-// addSkippedStarts adds the due times of consecutive skipped starts, except those before sinceUnix. s holds only the
-// first and the last time, so the others are computed from the schedule. If the schedule no longer matches s, the job
-// is compared only after s ends.
+// addSkippedStarts adds the due times of s, a series of consecutive skipped starts, except those before sinceUnix. s
+// holds only the first and the last time, so the others are computed from the job's schedule.
+//
+// If the schedule is nil or no longer matches s, it adds nothing. Instead, it excludes the time up to the end of s from
+// the job's comparison.
 func (d *jobDueTimes) addSkippedStarts(s *api.JobSkip, schedule *cronexpr.Schedule, sinceUnix int64) {
 	first := s.First.Time().Unix()
 	last := s.Last.Time().Unix()

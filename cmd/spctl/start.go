@@ -223,8 +223,8 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 	return c.followStartedRun(ctx, cl, &resp.Value)
 }
 
-// warnAboutUnmatchedMachines warns about the names that the job's targets don't match now, because nothing will run
-// there. It prints nothing if the targets can't be determined quickly.
+// warnAboutUnmatchedMachines warns if any of the named machines is not currently a target of the job, because the job
+// won't run there. It prints nothing if the targets can't be determined quickly.
 func (c *cli) warnAboutUnmatchedMachines(ctx context.Context, cl *client.Client, job string, names []string) {
 	if len(names) == 0 {
 		return
@@ -244,7 +244,8 @@ func (c *cli) warnAboutUnmatchedMachines(ctx context.Context, cl *client.Client,
 	if len(unmatched) == 0 {
 		return
 	}
-	advice := cmp.Or(suggest.Question(suggest.Similar(unmatched[0], matched)), "see: "+commandHint("jobs targets", job))
+	advice := cmp.Or(suggest.FormatDidYouMean(suggest.Similar(unmatched[0], matched)),
+		"see: "+commandHint("jobs targets", job))
 	c.stderr("%s the job's targets don't match %s now; %s\n",
 		c.colorize(yellow, "!"), printable(joinFirstNames(unmatched)), printable(advice))
 }

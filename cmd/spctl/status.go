@@ -234,8 +234,8 @@ func (c *cli) showStatusWarnings(s *api.Status) {
 	}
 }
 
-// maintenanceLines returns one line per maintenance window. Windows for machines are limited to maxMachineWindowsShown,
-// and a last line counts those left out.
+// maintenanceLines returns one line per maintenance window. Of the windows that cover machines, it shows at most
+// maxMachineWindowsShown, and adds a line that counts the rest.
 func (c *cli) maintenanceLines(windows []api.Window) []string {
 	var lines []string
 	machines := 0

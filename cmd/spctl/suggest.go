@@ -44,8 +44,9 @@ var commandSynonyms = map[string][]string{
 	"validate": {"spctl config check"},
 }
 
-// suggestCommands returns the commands that the user may have meant by an unknown subcommand of parent. It tries
-// synonyms first, then commands of that name elsewhere, and then similar names.
+// suggestCommands returns the commands that the user may have meant by name, an unknown subcommand of parent. Under
+// spctl itself and "spctl jobs", it first tries known synonyms, and then commands of that name anywhere in spctl.
+// Otherwise it returns parent's subcommands with a similar name.
 func suggestCommands(parent *cobra.Command, name string) []string {
 	isAboutJobs := !parent.HasParent() || parent.Name() == "jobs"
 	if synonyms := commandSynonyms[name]; synonyms != nil && isAboutJobs {

@@ -120,8 +120,8 @@ func (t *table) totalWidth(widths []int) int {
 	return total
 }
 
-// rearrangeToFit narrows a table that is wider than maxWidth, without truncating any cell. It moves text below the
-// rows, and omits optional columns. It returns the lines to print below each row.
+// rearrangeToFit narrows a table that is wider than maxWidth, without truncating any cell. It moves long text to extra
+// lines below its row, and removes optional columns. It returns those extra lines, as one string per row.
 func (t *table) rearrangeToFit(maxWidth int) (linesBelow []string) {
 	linesBelow = make([]string, len(t.rows))
 	if t.wrapLastColumn && t.totalWidth(t.columnWidths()) > maxWidth {
@@ -140,7 +140,8 @@ func (t *table) rearrangeToFit(maxWidth int) (linesBelow []string) {
 	return linesBelow
 }
 
-// fitsComfortably reports whether the table fits with whole names, and with its other text still recognizable.
+// fitsComfortably reports whether the table can be made to fit in maxWidth without becoming hard to read. That means
+// keeping the names in the first column whole, and shrinking no other column below comfortableColumnWidth.
 func (t *table) fitsComfortably(maxWidth int) bool {
 	widths := t.columnWidths()
 	t.shrinkTextColumns(widths, maxWidth, comfortableColumnWidth)
@@ -161,8 +162,8 @@ func (t *table) removeColumn(name string) {
 // maxResultWidth is the width above which a result is continued below its row on a narrow terminal.
 const maxResultWidth = 23
 
-// cutLongResults ends each long result at its first comma, so that one result doesn't widen the column for all rows.
-// It returns the rest of each row's result.
+// cutLongResults shortens the long cells of the RESULT column, so that one of them doesn't widen the column for all
+// rows. Each is cut after its first comma. It returns the removed text of each row, or "" for a row that was not cut.
 func (t *table) cutLongResults() []string {
 	rests := make([]string, len(t.rows))
 	column := slices.IndexFunc(t.header, func(name string) bool { return strings.HasSuffix(name, "RESULT") })
@@ -179,7 +180,8 @@ func (t *table) cutLongResults() []string {
 	return rests
 }
 
-// cutLastColumn removes the last column, and returns each of its cells as indented lines of at most the given width.
+// cutLastColumn removes the last column, so that its text can be printed below each row instead. It returns that text
+// for each row, indented and wrapped to the given width.
 func (t *table) cutLastColumn(width int) []string {
 	last := len(t.header) - 1
 	blocks := make([]string, len(t.rows))
@@ -229,8 +231,9 @@ func (t *table) columnWidths() []int {
 	return widths
 }
 
-// widenColumnsForRow returns a copy of sharedWidths, widened to fit the row's oversized cells. A cell is oversized if
-// it is wider than its column's entry in naturalWidths. It returns nil if the row has no such cell.
+// widenColumnsForRow returns the column widths for a row that has unusually long cells, or nil if the row has none. A
+// cell is unusually long if it exceeds naturalWidths, the widths before the table was shrunk to fit the terminal. The
+// result is a copy of sharedWidths, which the other rows use, with room made for those cells.
 func widenColumnsForRow(sharedWidths, naturalWidths []int, row []cell) (rowWidths []int) {
 	for i, item := range row {
 		if width := text.StringWidth(item.text); width > naturalWidths[i] {
@@ -261,8 +264,8 @@ func (t *table) shrinkColumns(widths []int, maxWidth int) []int {
 	return widths
 }
 
-// shrinkTextColumns narrows the widest columns until the table is at most maxWidth wide, or none is wider than
-// minWidth. It leaves the first column and the wholeColumns alone.
+// shrinkTextColumns narrows the widest columns until the table fits in maxWidth, but makes no column narrower than
+// minWidth. It never narrows the first column, or the columns listed in wholeColumns.
 func (t *table) shrinkTextColumns(widths []int, maxWidth, minWidth int) {
 	for total := t.totalWidth(widths); total > maxWidth; total-- {
 		widest := 0

@@ -80,7 +80,8 @@ func (r timeRange) contains(t api.Time) bool {
 	return !t.Time().Before(r.from) && !t.Time().After(r.to)
 }
 
-// containsPlannedRun reports whether run comes from a planned start, and began in r or within a minute after it.
+// containsPlannedRun reports whether run is a manual run that a user requested in advance, and that began in r or
+// within a minute after it.
 func (r timeRange) containsPlannedRun(run api.Run) bool {
 	return run.Planned != 0 && timeRange{r.from, r.to.Add(time.Minute)}.contains(run.Claimed)
 }
@@ -142,7 +143,7 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 		diag.Failed = &detail.Value
 	}
 	if at == "" {
-		if diag.Retrying, err = findUnmentionedRetry(ctx, cl, &diag); err != nil {
+		if diag.Retrying, err = findOtherRunAwaitingRetry(ctx, cl, &diag); err != nil {
 			return err
 		}
 	}
@@ -153,8 +154,9 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 	return nil
 }
 
-// findUnmentionedRetry returns the job's run whose retry is pending, unless diag already holds it.
-func findUnmentionedRetry(ctx context.Context, cl *client.Client, diag *jobDiagnosis) (*api.RunDetail, error) {
+// findOtherRunAwaitingRetry returns the job's failed run that is waiting to be retried. It returns nil if there is
+// none, or if diag already includes that run.
+func findOtherRunAwaitingRetry(ctx context.Context, cl *client.Client, diag *jobDiagnosis) (*api.RunDetail, error) {
 	run, err := findRunAwaitingRetry(ctx, cl, diag.Job.Name)
 	if run == nil {
 		return nil, err
@@ -210,8 +212,11 @@ func findBlockingRun(ctx context.Context, cl *client.Client, diag *jobDiagnosis)
 	return &detail.Value, err
 }
 
-// findRunOrSkip returns the run or the skip of a job that was scheduled in the given period. For a zero period, it
-// returns the newest run, and also the newest skip if that is more recent.
+// findRunOrSkip finds out what happened when j was due in the given period. It returns the run, or else the skip record
+// that says why there was no run.
+//
+// If period is the zero value, it returns the job's newest run. It then also returns the newest skip, if that is more
+// recent than the run.
 func findRunOrSkip(
 	ctx context.Context, cl *client.Client, j *api.Job, period timeRange,
 ) (*api.Run, *api.JobSkip, error) {
@@ -239,13 +244,14 @@ func findRunOrSkip(
 	}
 	// For a whole day, a manual run must not hide why the schedule left that day out.
 	if run == nil && skip == nil && !period.from.IsZero() && (period.from.Equal(period.to) || j.Never) {
-		run, err = findRunThatBegan(ctx, cl, j.Name, period)
+		run, err = findUnscheduledRun(ctx, cl, j.Name, period)
 	}
 	return run, skip, err
 }
 
-// findRunThatBegan returns the job's newest run that began in the period or within a minute after it, or nil.
-func findRunThatBegan(ctx context.Context, cl *client.Client, job string, period timeRange) (*api.Run, error) {
+// findUnscheduledRun returns the job's newest run that began in the period or within a minute after it, such as a
+// manual run. It ignores regular scheduled runs (CauseTick), and returns nil if no other run is found.
+func findUnscheduledRun(ctx context.Context, cl *client.Client, job string, period timeRange) (*api.Run, error) {
 	runs, err := cl.Runs(ctx, url.Values{
 		"job":   {job},
 		"since": {period.from.UTC().Format(time.RFC3339)},
@@ -258,8 +264,9 @@ func findRunThatBegan(ctx context.Context, cl *client.Client, job string, period
 	return &runs.Items[i], nil
 }
 
-// findScheduledRun returns the newest run of a job that was scheduled in the given period, or else planned for it.
-// For a zero period, it returns the job's newest run.
+// findScheduledRun returns j's newest run whose scheduled time is in the given period. If there is none, it looks for a
+// manual run that a user requested in advance for that period. If period is the zero value, it returns the job's newest
+// run.
 func findScheduledRun(ctx context.Context, cl *client.Client, j *api.Job, period timeRange) (*api.Run, error) {
 	if period.from.IsZero() {
 		runs, err := cl.Runs(ctx, url.Values{"job": {j.Name}}, 1)
@@ -292,7 +299,7 @@ func findScheduledRun(ctx context.Context, cl *client.Client, j *api.Job, period
 
 func (c *cli) describeNextStart(j *api.Job) string {
 	switch {
-	case isTriggered(j) && j.Schedule.Words != "never":
+	case isTriggeredByOtherJobs(j) && j.Schedule.Words != "never":
 		return j.Name + " runs " + j.Schedule.Words
 	case j.Schedule.Words != "never":
 		return fmt.Sprintf("%s is due %s; next: %s", j.Name, j.Schedule.Words, c.nextRunCell(j).text)
@@ -351,7 +358,8 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	c.warnAboutMaintenance(ctx, cl, []api.Job{*j})
 }
 
-// describeOpenFailures describes the earlier run that left j failing on some machines.
+// describeOpenFailures returns lines that name the machines on which j has failed and not succeeded since. The lines
+// also describe the run in which it failed there, which is passed in detail.
 func (c *cli) describeOpenFailures(j *api.Job, detail *api.RunDetail) []string {
 	lines := append([]string{"it has failed on " + joinFirstNames(j.FailsOn) + " and has not succeeded there since:"},
 		c.describeRun(detail)...)
@@ -460,7 +468,8 @@ func joinFirstNames(names []string) string {
 	return text
 }
 
-// joinNamesWithRest joins up to limit names with commas, and says how many of the total are left.
+// joinNamesWithRest joins up to limit names with commas, and adds how many were left out, as in "a, b and 3 more". The
+// total argument is the full count, which may exceed len(names).
 func joinNamesWithRest(names []string, total, limit int) string {
 	names = names[:min(len(names), limit)]
 	text := strings.Join(names, ", ")
@@ -485,7 +494,9 @@ func (c *cli) runSummaryLine(r *api.Run) string {
 	return joinNonEmpty("; ", line, catchUpParentLine(r), c.retryLine(r))
 }
 
-// moreLinesSuffix says how many lines about other Salt states a group's machines printed. It returns "" for none.
+// moreLinesSuffix returns text such as " (and 3 more lines)", to follow the one output line shown for a group of
+// machines that failed to apply Salt states. The lines that it counts describe other states. It returns "" if there are
+// none.
 func moreLinesSuffix(group *api.MachineGroup) string {
 	if group.MoreLines == 0 {
 		return ""

@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// diagnoseRemovedJob is spctl why for a job that exists only in the history. newest is its newest run. It gives no
-// advice on starting the job.
+// diagnoseRemovedJob implements "spctl why" for a job that is not in the configuration but still has runs in the
+// history. The caller passes the newest of those runs. The output has no advice on starting the job.
 func (c *cli) diagnoseRemovedJob(ctx context.Context, cl *client.Client, newest *api.Run, due timeRange) error {
 	isExec := newest.Cause == saltpeter.CauseExec
 	diag := jobDiagnosis{Job: api.Job{Name: newest.Job, Group: newest.Group}, Removed: !isExec}

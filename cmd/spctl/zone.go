@@ -61,8 +61,8 @@ func (c *cli) formatShortTime(t api.Time) string {
 	return at.Format("01-02 15:04:05")
 }
 
-// formatMinute formats t as briefly as possible: as "15:04" today, and as "Mon 15:04" in the last five days
-// and the next day.
+// formatMinute formats t briefly, to the minute. It uses "15:04" for today, "Mon 15:04" from five days ago until one
+// day ahead, and "01-02 15:04" otherwise.
 func (c *cli) formatMinute(t api.Time) string {
 	at := c.inUserZone(t)
 	age := c.now().Sub(at)

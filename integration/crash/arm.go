@@ -37,8 +37,8 @@ func newCrashCluster(
 	return c, c.WriteConfig()
 }
 
-// crashEnv returns the environment variables that let the harness arm the node and see its hits. It does not include
-// the settings for static peers.
+// crashEnv returns the environment variables that name two of the node's files: the one from which it reads its crash
+// point, and the log in which it records reaching that point. The settings for static peers are not included.
 func crashEnv(n *rig.Node) []string {
 	return []string{"SP_CRASHLOG=" + nodeCrashLogPath(n), "SP_CRASHARM=" + nodeArmPath(n)}
 }
@@ -63,8 +63,11 @@ func collectEvidence(
 	return e, err
 }
 
-// wrapperShimScript returns a shell script that is run instead of the wrapper. The first script that finds the arm file
-// claims it, and passes the crash point to its wrapper. A standby wrapper checks the file itself.
+// wrapperShimScript returns a shell script that passes a crash point to the wrapper and then runs it.
+//
+// The test writes the crash point to an "arm file". The first script that finds this file renames it, so that only one
+// wrapper crashes. A standby wrapper (one that is started ahead of its launch) gets the file's path instead, and checks
+// the file itself.
 func wrapperShimScript(c *rig.Cluster) string {
 	return fmt.Sprintf(`#!/bin/sh
 unset SP_CRASHARM

@@ -11,7 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// newCatchUpJob returns the job that the byCatchUp trigger schedules. It is not due until then.
+// newCatchUpJob returns the job that tests catch-up runs. It is never due until missScheduledTime gives it a scheduled
+// time.
 func newCatchUpJob() *rig.Job {
 	return &rig.Job{
 		Name: jobCatchUp, Targets: "m1,m2", Machines: 2, OutputBytes: 200, AllowOverlap: true, CatchUp: true,
@@ -19,8 +20,9 @@ func newCatchUpJob() *rig.Job {
 	}
 }
 
-// missScheduledTime makes jobCatchUp due once on a machine that does not exist yet, and waits for that run to end. It
-// then creates the machine, so the leader's next ping finds it.
+// missScheduledTime makes a machine miss a run of jobCatchUp, so that it has to catch up. It schedules the job once on
+// a machine that does not exist yet, and waits for that run to end. It then creates the machine, which the leader finds
+// with its next ping.
 func (ch *chain) missScheduledTime(ctx context.Context) error {
 	job := ch.cluster.Job(jobCatchUp)
 	machine := fmt.Sprintf("m%d", ch.cluster.MachineCount+1)
@@ -68,7 +70,8 @@ func (ch *chain) activateCatchUpEdit(ctx context.Context) error {
 	})
 }
 
-// waitUntilCaughtUp waits for a successful catch-up run of the run that missScheduledTime caused last.
+// waitUntilCaughtUp waits until a catch-up run has successfully made up for the run that was missed in the last call of
+// missScheduledTime.
 func (ch *chain) waitUntilCaughtUp(ctx context.Context) error {
 	return ch.waitForCatchUpJob(ctx, "a catch-up run of "+ch.missedRun,
 		func(run rig.Run) bool { return run.Parent == ch.missedRun && run.State == "ok" })
@@ -86,8 +89,9 @@ func (ch *chain) waitForCatchUpJob(ctx context.Context, description string, isWa
 	})
 }
 
-// checkTriggeredStartsOccurred returns a violation if a case was about catching up or planned starts, but the evidence
-// has none for the checker to check.
+// checkTriggeredStartsOccurred keeps test cases from passing without having tested anything. It returns a violation for
+// each case about catching up if no catch-up run started a command. It does the same for each case about planned
+// starts, unless one such start ran and one was canceled.
 func checkTriggeredStartsOccurred(results []Result, evidence *rig.Evidence) (violations []rig.Violation) {
 	ran, canceled := evidence.CountPlannedStarts()
 	for _, result := range results {

@@ -139,8 +139,10 @@ func (s *Sweep) runChain(
 	return results
 }
 
-// markChainBroken records that a chain could not be completed, and returns all. The case remaining[0] gets err as a
-// violation, and the other cases are marked as not checked.
+// markChainBroken records that a chain of test cases stopped early because of err. The case at which it stopped,
+// remaining[0], gets err as a violation. Every case of the chain that has no violation is marked as not checked.
+//
+// The slice named all holds the results of the whole chain, and is also the return value.
 func markChainBroken(remaining []Result, dir string, err error, all []Result) []Result {
 	remaining[0].Violations = append(remaining[0].Violations, "the chain broke here: "+err.Error())
 	for i := range all {

@@ -31,9 +31,11 @@ func appendSecondKey(c *rig.Cluster) error {
 	return errors.Join(err, f.Close())
 }
 
-// rotateKeys swaps the two keys and restarts the nodes one by one, the leader last. The next leader then proposes the
-// new key. Followers are armed only after they have started, because they would otherwise hit the point while replaying
-// their log.
+// rotateKeys rotates the cluster key, with setting as the crash point. It swaps the two keys in the key file and
+// restarts the nodes one by one, the leader last. The next leader then proposes the new key.
+//
+// Followers get the crash point only after they have started, because they would otherwise hit it while replaying their
+// log.
 func (ch *chain) rotateKeys(ctx context.Context, setting string, hitNodes func() []*rig.Node) error {
 	if err := swapKeys(ch.cluster); err != nil {
 		return err
@@ -101,8 +103,10 @@ func otherNodes(c *rig.Cluster, except *rig.Node) []*rig.Node {
 	return out
 }
 
-// restoreBackup takes a backup, lets the jobs run briefly so that there are changes to discard, arms nodes and starts
-// the restore in the background. It collects the finished runs first, because the restore may discard them.
+// restoreBackup makes nodes reach the crash point p during a restore. It takes a backup, and lets the jobs run briefly
+// so that the restore has changes to discard. It then sets the crash point and starts the restore in the background.
+//
+// Just before that, it saves the finished runs as evidence, because the restore may discard them.
 func (ch *chain) restoreBackup(ctx context.Context, p crashPoint, setting string) error {
 	if err := ch.finishPendingEpoch(ctx); err != nil { // left over from an attempt that missed the point
 		return err
@@ -133,8 +137,8 @@ func (ch *chain) restoreBackup(ctx context.Context, p crashPoint, setting string
 	return nil
 }
 
-// formByJoining starts the nodes and forms the cluster as an operator would, without static peers. Only such a cluster
-// can be recovered.
+// formByJoining starts the nodes and forms the cluster as an operator would, by letting them join each other. Tests of
+// "saltpeter recover" need this, because a cluster with a static list of peers can't be recovered.
 func (ch *chain) formByJoining(ctx context.Context) error {
 	for _, n := range ch.cluster.Nodes {
 		n.Args, n.Env = ch.cluster.JoinArgs(), crashEnv(n)
@@ -145,9 +149,11 @@ func (ch *chain) formByJoining(ctx context.Context) error {
 	return ch.cluster.Bootstrap(ctx)
 }
 
-// recoverFromLostMajority kills the followers and then the leader, and recovers the leader's data directory as a
-// single-node cluster. That directory contains every acknowledged change, except for what the damage function deletes.
-// The node is restarted with the point armed, and begins a new epoch.
+// recoverFromLostMajority kills the followers and then the leader, and recovers the leader as a single-node cluster. It
+// restarts that node with setting as its crash point, and the node begins a new epoch.
+//
+// The damage function is called on the stopped leader before the recovery. The leader's data directory contains every
+// acknowledged change, unless that function deletes some.
 func (ch *chain) recoverFromLostMajority(ctx context.Context, setting string, damage func(*rig.Node) error) error {
 	if len(ch.cluster.Nodes) == 1 {
 		return errors.New("the point was not passed, and a cluster can be recovered once")
@@ -198,8 +204,8 @@ func runRecoverCommand(ctx context.Context, n *rig.Node) error {
 	return nil
 }
 
-// finishPendingEpoch waits until the pending epoch is active, and ends its maintenance window. It does nothing if no
-// epoch is pending.
+// finishPendingEpoch waits for the restore or recovery that is running in the background, if there is one. It then ends
+// the maintenance window with which the new epoch begins.
 func (ch *chain) finishPendingEpoch(ctx context.Context) error {
 	if ch.pendingEpoch == nil {
 		return nil

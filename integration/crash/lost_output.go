@@ -23,9 +23,11 @@ const (
 	lossDetectionDelay = 11 * time.Second
 )
 
-// loseOutput kills all nodes, deletes one output segment from all of them, and restarts them. In a three-node cluster
-// it also deletes a second segment from two nodes, and starts the third node late. The leader must not declare any
-// segment lost before that, because the third node may still have it.
+// loseOutput kills all nodes, deletes one output segment from all of them, and restarts them with the crash point p
+// armed.
+//
+// In a three-node cluster, it also deletes a second segment from only two nodes, and starts the third node late. This
+// tests that the leader declares no segment lost while a node that may still have it is down.
 func (ch *chain) loseOutput(ctx context.Context, p crashPoint, setting string) error {
 	if err := ch.waitForReadableOutput(ctx); err != nil { // an earlier attempt may have missed the point
 		return err

@@ -11,8 +11,8 @@ type crashPoint struct {
 	trigger trigger
 }
 
-// trigger is the action that makes a process reach a crash point. Only points that the workload and the operator don't
-// reach within seconds need one.
+// trigger is what the test does to make a process reach a crash point, such as editing the configuration. A point needs
+// no special action if the test's jobs and its simulated user reach it within seconds anyway.
 type trigger int
 
 const (

@@ -13,8 +13,9 @@ import (
 // housekeepingDelay is the longest time that the leader needs to find the entries of nodes that are no longer members.
 const housekeepingDelay = 6 * time.Second
 
-// removeFollower arms the leader, one follower or both. It then kills the other follower and removes it from the
-// cluster, which makes the leader propose ForgetNode.
+// removeFollower kills one follower of a three-node cluster and removes it from the cluster, which makes the leader
+// propose a ForgetNode command. Before that, it arms the crash point on the leader, on the surviving follower, or on
+// both.
 func (ch *chain) removeFollower(ctx context.Context, p crashPoint, setting string) error {
 	if err := ch.rejoinRemovedNode(ctx); err != nil { // left over from an attempt that missed the point
 		return err
@@ -44,8 +45,9 @@ func (ch *chain) removeFollower(ctx context.Context, p crashPoint, setting strin
 	return nil
 }
 
-// rejoinRemovedNode waits until the removed node is forgotten, and then restarts it with an empty data directory, so
-// that it joins as a new member. It does nothing if no node was removed.
+// rejoinRemovedNode brings back the node that was removed from the cluster, if there is one. It waits until the cluster
+// has deleted its record of the node. It then restarts the node with an empty data directory, so that it joins as a new
+// member.
 func (ch *chain) rejoinRemovedNode(ctx context.Context) error {
 	n := ch.removedNode
 	if n == nil {

@@ -60,8 +60,8 @@ func (ch *chain) waitForRecovery(ctx context.Context) error {
 	return errors.Join(err, ch.cluster.CheckAllAlive())
 }
 
-// crashWrapper writes the wrappers' arm file repeatedly, until a wrapper hits the case's point or hitTimeout expires.
-// It returns the number of hits.
+// crashWrapper makes a wrapper hit the test case's crash point, and returns the number of hits. It writes the point to
+// the file from which wrappers read it, and repeats that until there is a hit or hitTimeout expires.
 func (ch *chain) crashWrapper(ctx context.Context, testCase Case) (int, error) {
 	countHits := func() (n int) {
 		for _, hit := range readHits(wrapperCrashLogPath(ch.cluster)) {

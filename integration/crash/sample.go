@@ -1,8 +1,10 @@
 package crash
 
-// Sample returns a fixed selection of the most important single-node cases, sized so that two parallel chains take
-// about the given number of seconds. The cases that kill a wrapper come first, so that their silence timeouts expire
-// while the other cases run.
+// Sample returns a fixed selection of the most important single-node cases. It returns as many as two clusters, working
+// in parallel, can run in about the given number of seconds.
+//
+// The cases that kill a wrapper come first. The cluster notices a dead wrapper only after a timeout, which can then
+// pass while the other cases run.
 func Sample(seconds int) []Case {
 	all := []Case{
 		{"journal.after", "kill", 1, false},

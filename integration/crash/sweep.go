@@ -33,9 +33,11 @@ type Sweep struct {
 	Prepare func(*rig.Cluster) error
 }
 
-// AllCases returns cases for every crash point, with both actions, for each of the given cluster sizes. For a node's
-// points, the cases alternate between using standby wrappers and not using them. The wrapper's points don't depend on
-// the cluster size, so they appear only for the first size, with both actions and in both modes.
+// AllCases returns a "kill" and a "stop" test case for every crash point.
+//
+// Points in a node are tested with each of the given cluster sizes, alternately with and without standby wrappers.
+// Points in the wrapper don't depend on the cluster size. They are tested only with the first size, but both with and
+// without standby wrappers.
 func AllCases(sizes []int) []Case {
 	var cases []Case
 	for i, size := range sizes {
@@ -128,9 +130,11 @@ func (s *Sweep) Run(ctx context.Context) ([]Result, error) {
 	return slices.Concat(results...), err
 }
 
-// splitIntoChains groups the cases by the kind of cluster that they need, and splits each group into chains. Some
-// triggers need chains of their own, and a cluster can be recovered only once. Adjacent cases go to different chains,
-// so that similar faults are spread out.
+// splitIntoChains divides the cases into chains, which are lists of cases that run one after another on the same
+// cluster. Adjacent cases go to different chains, so that similar faults are spread out.
+//
+// Cases share a chain only if they need the same kind of cluster, and some triggers can't be mixed with others (see
+// needsOwnChain). A recovery case is alone in its chain, because a cluster can be recovered only once.
 func (s *Sweep) splitIntoChains() [][]Case {
 	type clusterKind struct {
 		nodes   int

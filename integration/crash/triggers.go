@@ -19,9 +19,10 @@ const (
 	bulkRuns           = 8
 )
 
-// setOutputTotal sets output_total in the configuration files. Zero selects the default. It also changes a job's
-// definition, because files that match an earlier revision would not be activated if the leader changed in the
-// meantime.
+// setOutputTotal sets output_total, the limit on stored output, in the configuration files. Zero selects the default.
+//
+// It also changes a job's definition, so that the files differ from every earlier revision. If the leader changed in
+// the meantime, the new leader would not activate files that match an earlier revision.
 func (ch *chain) setOutputTotal(bytes int) error {
 	ch.cluster.OutputTotal = bytes
 	ch.cluster.EditVersion++
@@ -82,8 +83,9 @@ func (ch *chain) writeBulkOutput(ctx context.Context) error {
 	return ch.cluster.CollectFinished(ctx, &ch.earlyEvidence)
 }
 
-// skewClocks sets all clocks ahead until future ticks are claimed, and then sets them back with the point armed. This
-// leaves high-water marks far in the future.
+// skewClocks sets all clocks ahead until the cluster has claimed runs for future times, and then sets them back with
+// the crash point armed. This leaves each job's high-water mark (the last scheduled time that was handled) far in the
+// future.
 func (ch *chain) skewClocks(ctx context.Context, p crashPoint, setting string) error {
 	isSingleNode := len(ch.cluster.Nodes) == 1
 	ahead := 15 * time.Second
@@ -122,8 +124,9 @@ func (ch *chain) checkClaimedAfter(ctx context.Context, at time.Time) error {
 	return errors.New("none")
 }
 
-// setClockOffset sets how far the wall clocks of all nodes are ahead. A single node distrusts a clock jump for a while,
-// so it is restarted, with setting as its crash point.
+// setClockOffset sets how far the wall clocks of all nodes are ahead. In a single-node cluster it also restarts the
+// node, because a lone node distrusts its clock for a while after a jump. The setting argument is the crash point for
+// that restart.
 func (ch *chain) setClockOffset(ahead time.Duration, setting string) error {
 	n := ch.cluster.Nodes[0]
 	isSingleNode := len(ch.cluster.Nodes) == 1

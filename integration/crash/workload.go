@@ -58,8 +58,8 @@ func epochWorkload() []*rig.Job {
 	}
 }
 
-// outputLossWorkload returns the jobs for chains that delete output. Each chunk that they write is long enough for the
-// checker to identify.
+// outputLossWorkload returns the jobs for tests that delete stored output. They write their output in chunks that are
+// long enough for the checker to recognize in a deleted file.
 func outputLossWorkload() []*rig.Job {
 	jobs := epochWorkload()
 	for _, job := range jobs {

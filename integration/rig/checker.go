@@ -73,8 +73,8 @@ func (e *Evidence) Summary() string {
 	return summary
 }
 
-// MissingBytes returns the total number of bytes that the API reports as missing from the outputs that the test damaged
-// on all nodes.
+// MissingBytes returns the total number of output bytes that the API reports as missing. It counts only the outputs of
+// which the test deleted a part from all nodes.
 func (e *Evidence) MissingBytes() (n int) {
 	for _, gap := range e.gapBytes {
 		n += gap
@@ -82,7 +82,8 @@ func (e *Evidence) MissingBytes() (n int) {
 	return n
 }
 
-// Violation describes a broken promise. Its time is used to attribute it to a crash case or a fault.
+// Violation describes a case in which Saltpeter broke one of its guarantees (see docs/promises.md). The time in At
+// decides which crash test case or injected fault it is attributed to.
 type Violation struct {
 	Promise string
 	At      time.Time
@@ -115,7 +116,7 @@ func Check(e Evidence) []Violation {
 	recorded := make(map[TargetKey]bool)
 	for i := range e.runs {
 		run := &e.runs[i]
-		c.restoredRuns[run.ID] = c.mayBeRestoredUnfinished(run)
+		c.restoredRuns[run.ID] = c.mayBeUnfinishedAtEpoch(run)
 		c.checkRun(run)
 		for _, target := range e.Targets[run.ID] {
 			recorded[TargetKey{run.ID, target.Machine}] = true
@@ -156,7 +157,8 @@ func (c *checker) report(promise string, at time.Time, format string, args ...an
 	c.violations = append(c.violations, Violation{promise, at, fmt.Sprintf(format, args...)})
 }
 
-// checkRun checks that a run has finished and has as many targets as its job matches. It then checks each target.
+// checkRun checks that a run has finished, and that it has one target for each of its job's machines. A retry, a
+// catch-up run or a killed run may have fewer. It then checks each target.
 func (c *checker) checkRun(run *Run) {
 	job := c.jobsByName[run.Job]
 	at := *run.Claimed
@@ -173,7 +175,7 @@ func (c *checker) checkRun(run *Run) {
 		c.report("end", at, "run %s is %s after everything came to rest", run.ID, run.State)
 	case run.State == "launch-failed":
 		// A restore can interrupt a run before some or all of its machines are known.
-		interruptedByRestore := run.Text == restoredText && c.mayBeRestoredUnfinished(run)
+		interruptedByRestore := run.Text == restoredText && c.mayBeUnfinishedAtEpoch(run)
 		if !interruptedByRestore {
 			c.report("G4", at, "run %s: launch-failed: %s", run.ID, run.Text)
 		}
@@ -253,7 +255,7 @@ func (c *checker) checkTarget(job *Job, run *Run, target *Target) {
 		}
 		c.checkOutput(reportTarget, key, job, target, false)
 	case "lost":
-		lostInRestore := target.Text == restoredText && target.Presumed && c.mayBeRestoredUnfinished(run)
+		lostInRestore := target.Text == restoredText && target.Presumed && c.mayBeUnfinishedAtEpoch(run)
 		if !c.wrapperWasKilled(run, target) && !lostInRestore {
 			reportTarget("G4", "its wrapper was not hurt")
 		}
@@ -297,7 +299,7 @@ func (c *checker) checkNotStarted(
 // hasReasonNotToStart reports whether a recorded fault or the job's settings explain why target never started.
 func (c *checker) hasReasonNotToStart(job *Job, run *Run, target *Target) bool {
 	// A restore invalidates the launch tokens of the runs that it interrupts.
-	if c.wrapperWasKilled(run, target) || c.mayBeRestoredUnfinished(run) {
+	if c.wrapperWasKilled(run, target) || c.mayBeUnfinishedAtEpoch(run) {
 		return true
 	}
 	switch target.State {

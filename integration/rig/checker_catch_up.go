@@ -17,8 +17,9 @@ func (e *Evidence) CountCaughtUp() (n int) {
 	return n
 }
 
-// checkCatchUpRuns checks that catch-up runs include only machines that were unreachable in their scheduled run. A
-// machine may start the command only once in all of these runs together.
+// checkCatchUpRuns checks the catch-up runs, which make up for a scheduled run on the machines that missed it. They may
+// include only machines that were unreachable in the scheduled run. Each machine may start the command at most once,
+// counting the scheduled run and all of its catch-up runs.
 func (c *checker) checkCatchUpRuns() {
 	starts := make(map[TargetKey]int) // by scheduled run and machine
 	for _, run := range c.runs {

@@ -48,8 +48,9 @@ func (c *checker) checkRetries(job *Job) {
 	}
 }
 
-// retryHadToSkip reports whether run is a retry whose machine was under maintenance, or busy with another run of the
-// job. Such a machine keeps its failure, so it ends as not-started.
+// retryHadToSkip reports whether run is a retry that had to skip the target's machine, because the machine was under
+// maintenance or busy with another run of the job. Such a target ends as "not-started", so that the machine still
+// counts as failed.
 func (c *checker) retryHadToSkip(run *Run, target *Target) bool {
 	if run.Cause != "retry" {
 		return false
@@ -83,7 +84,7 @@ func (c *checker) checkDependentRuns(job *Job) {
 			continue
 		}
 		count := started[run.ID]
-		isMissing := count == 0 && run.State == "ok" && !c.hasLateResult(run)
+		isMissing := count == 0 && run.State == "ok" && !c.hasCorrectedResult(run)
 		if count > 1 || isMissing {
 			c.report("after", *run.Claimed, "run %s is %s, and %s was started or skipped %d times for it",
 				run.ID, run.State, job.Name, count)
@@ -91,8 +92,9 @@ func (c *checker) checkDependentRuns(job *Job) {
 	}
 }
 
-// hasLateResult reports whether a late result from a lost machine replaced an assumed result in run. The run may be ok
-// only because of that result, and a later run may have decided about dependent jobs by then.
-func (c *checker) hasLateResult(run *Run) bool {
+// hasCorrectedResult reports whether one of the run's machines was given up as lost, and later reported its real
+// result. The run may have become ok only then. By that time, a later run may have decided whether the dependent jobs
+// start.
+func (c *checker) hasCorrectedResult(run *Run) bool {
 	return slices.ContainsFunc(c.Targets[run.ID], func(target Target) bool { return target.Replaced })
 }

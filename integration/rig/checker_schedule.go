@@ -57,8 +57,9 @@ func (c *checker) checkTicks(job *Job) {
 	}
 }
 
-// skipReasonsByTick returns the job's skip reasons by Unix time. It also checks that the count of each series of skips
-// matches the schedule.
+// skipReasonsByTick returns the reasons why the job's scheduled times were skipped, by Unix time. The API reports
+// consecutive skips as one series with a count, so it also checks that each count matches the number of scheduled times
+// in its series.
 func (c *checker) skipReasonsByTick(job *Job) map[int64][]string {
 	reasons := make(map[int64][]string)
 	for _, series := range c.skips[job.Name] {
@@ -166,7 +167,8 @@ func (c *checker) checkOverlaps(job *Job) {
 	}
 }
 
-// checkManualRuns checks that each acknowledged idempotency key has exactly one run, and that no rejected key has any.
+// checkManualRuns checks that each acknowledged request for a manual run has exactly one run, and that a rejected
+// request has none. It matches runs to requests by their idempotency key.
 func (c *checker) checkManualRuns() {
 	byKey := make(map[string][]string)
 	for _, run := range c.runs {

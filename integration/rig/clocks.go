@@ -8,8 +8,9 @@ type clockSkew struct {
 	ahead    time.Duration
 }
 
-// end returns a time after the last tick that the skewed clock can have decided.
-func (s *clockSkew) end() time.Time { return s.to.Add(s.ahead + 2*time.Second) }
+// affectedUntil returns the time up to which the skew can affect the schedule. While a clock is ahead, the leader runs
+// or skips scheduled times that are really in the future. The result is later than all of those.
+func (s *clockSkew) affectedUntil() time.Time { return s.to.Add(s.ahead + 2*time.Second) }
 
 // RecordClockSkew records a period during which the nodes' wall clocks were ahead.
 func (h *History) RecordClockSkew(from, to time.Time, ahead time.Duration) {
@@ -24,17 +25,17 @@ func (h *History) ClockSkewEnd() (end time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, skew := range h.clockSkews {
-		end = maxTime(end, skew.end())
+		end = maxTime(end, skew.affectedUntil())
 	}
 	return end
 }
 
-// skewAt returns how far the clock may have been ahead when tick was decided.
+// skewAt returns how far the nodes' clocks may have been ahead when the leader ran or skipped the given scheduled time.
 func (h *History) skewAt(tick time.Time) (ahead time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, skew := range h.clockSkews {
-		if !tick.Before(skew.from) && tick.Before(skew.end()) {
+		if !tick.Before(skew.from) && tick.Before(skew.affectedUntil()) {
 			ahead = max(ahead, skew.ahead)
 		}
 	}

@@ -44,8 +44,8 @@ func (c *Cluster) FindRevertedConfigs(ctx context.Context) (violations []Violati
 // ErrWrongDefinition means that the active definition of a job is not the expected one.
 var ErrWrongDefinition = errors.New("another definition is active")
 
-// CheckActiveVersion returns an error unless the job's active definition has the given version. The job must set
-// Edited.
+// CheckActiveVersion returns an error unless the job's active definition has the given version. It works only for a job
+// whose Job.Edited field is true, because only such a job has Cluster.EditVersion in its command line.
 func (c *Cluster) CheckActiveVersion(ctx context.Context, job string, version int) error {
 	var definition struct {
 		Command string `json:"command"`

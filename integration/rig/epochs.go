@@ -39,8 +39,8 @@ func (o *Operator) SaveBackup(ctx context.Context, withOutput bool) (*Epoch, err
 	return e, err
 }
 
-// LoseMajority calls kill, which must stop all nodes. It returns an Epoch that discards no changes, to be passed to
-// WaitForRecovery.
+// LoseMajority simulates the loss of the cluster's majority by calling the given function, which must stop all nodes.
+// It returns the Epoch to pass to WaitForRecovery. Unlike a restore, this epoch is expected to keep all changes.
 func (o *Operator) LoseMajority(kill func() error) (*Epoch, error) {
 	e := &Epoch{captureStart: time.Now()}
 	err := kill()
@@ -48,8 +48,10 @@ func (o *Operator) LoseMajority(kill func() error) (*Epoch, error) {
 	return e, err
 }
 
-// RestoreBackup restores the epoch's backup, retrying until any node acknowledges it. Each request waits long enough
-// for a paused node to resume. Otherwise a half-finished restore could continue after another was acknowledged.
+// RestoreBackup restores the epoch's backup, retrying until any node acknowledges it.
+//
+// The timeout of each request is long enough for a paused node to resume. Otherwise that node could continue a
+// half-finished restore after a retry had already been acknowledged.
 func (o *Operator) RestoreBackup(ctx context.Context, e *Epoch) error {
 	var err error
 	if e.runsBefore, err = List[Run](ctx, o.Cluster, "/runs"); err != nil {
@@ -109,8 +111,8 @@ func (o *Operator) EndEpochMaintenance(ctx context.Context, e *Epoch) error {
 	return o.endMaintenance(ctx, e.window)
 }
 
-// decisionMayBeDiscarded reports whether tick may have been decided in a state that a new epoch discarded. Such a tick
-// may have neither a run nor a skip.
+// decisionMayBeDiscarded reports whether a restore or recovery may have discarded the decision to run or skip the
+// scheduled time tick. If so, it is not a violation that the time has neither a run nor a recorded skip.
 func (c *checker) decisionMayBeDiscarded(tick time.Time) bool {
 	return slices.ContainsFunc(c.history.epochs, func(e *Epoch) bool {
 		return tick.After(e.captureStart.Add(-epochSlack)) && !tick.After(e.activateAcked)
@@ -124,23 +126,25 @@ func (c *checker) spansEpoch(from, to time.Time) bool {
 	})
 }
 
-// mayBeDiscarded reports whether a restore may have removed an event at the given time from the replicated state.
-// margin extends that period, because a command starts slightly after its grant.
+// mayBeDiscarded reports whether a restore may have discarded something that happened at the given time. That is the
+// case from the start of the backup until margin after the restore. The margin is for the start of a command, which
+// comes slightly after the cluster has permitted it.
 func (c *checker) mayBeDiscarded(at time.Time, margin time.Duration) bool {
 	return slices.ContainsFunc(c.history.epochs, func(e *Epoch) bool {
 		return e.discardsChanges && !at.Before(e.captureStart) && at.Before(e.activateAcked.Add(margin))
 	})
 }
 
-// mayBeRestoredUnfinished reports whether run may have been unfinished in the state from which a new epoch began.
-func (c *checker) mayBeRestoredUnfinished(run *Run) bool {
+// mayBeUnfinishedAtEpoch reports whether run may have been unfinished in the state from which a new epoch began. That
+// state is a restored backup or the data of a recovered node.
+func (c *checker) mayBeUnfinishedAtEpoch(run *Run) bool {
 	return slices.ContainsFunc(c.history.epochs, func(e *Epoch) bool {
 		return !run.Claimed.After(e.captureEnd) && (run.Ended == nil || !run.Ended.Before(e.captureStart))
 	})
 }
 
-// countDiscardedRuns adds the job's runs that a restore discarded to runsByTick, so that a second claim of their ticks
-// is detected.
+// countDiscardedRuns counts the job's runs that a restore discarded, and adds them to runsByTick under their scheduled
+// times. This lets the caller detect a scheduled time that ran both before and after the restore.
 func (c *checker) countDiscardedRuns(job string, runsByTick map[int64]int) {
 	known := make(map[string]bool)
 	for i := range c.runs {
@@ -156,8 +160,8 @@ func (c *checker) countDiscardedRuns(job string, runsByTick map[int64]int) {
 	}
 }
 
-// checkEpochs checks that no command started during the maintenance window that begins an epoch. Earlier launch tokens
-// are invalid by then, and nothing is launched until the window ends.
+// checkEpochs checks that no command started during the maintenance window that follows a restore or recovery. None
+// can, because the tokens of earlier launches are invalid by then, and nothing new is launched until the window ends.
 func (c *checker) checkEpochs() {
 	for key, executions := range c.executions {
 		for _, execution := range executions {
@@ -171,9 +175,9 @@ func (c *checker) checkEpochs() {
 	}
 }
 
-// lockHeldFromEarlierEpoch reports whether a command of the job that started in an earlier epoch was still running on
-// the machine during run, and so held the job's lock. The replicated state may not know that command, or may consider
-// it lost.
+// lockHeldFromEarlierEpoch reports whether the job's lock on the machine was held during run by a command that started
+// before a restore or recovery. It uses the execution logs, because the replicated state may not know that command, or
+// may consider it lost.
 func (c *checker) lockHeldFromEarlierEpoch(job, machine string, run *Run) bool {
 	for key, executions := range c.executions {
 		for _, execution := range executions {

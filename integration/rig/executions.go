@@ -48,7 +48,8 @@ func (e Execution) Times() (start, end time.Time) {
 	return time.Unix(0, e.Start.unixNano), end
 }
 
-// TargetKey identifies one machine in one run. Each key may be executed at most once. Instance is the run's ID.
+// TargetKey identifies one machine in one run. Instance is the run's ID. The job's command may be executed at most once
+// for each key.
 type TargetKey struct{ Instance, Machine string }
 
 // ReadExecutions returns all executions in the logs in dir. A malformed line is an error, because each line is written
@@ -107,7 +108,8 @@ func addLogLine(executions map[TargetKey][]Execution, line logLine) error {
 }
 
 // CountRunning returns the number of the job's commands that have started but not ended, according to the execution
-// logs. It only looks at line prefixes, because tests poll it while the cluster needs the same cores.
+// logs. It matches line prefixes instead of parsing the lines, so that tests can poll it without taking CPU time from
+// the cluster.
 func (c *Cluster) CountRunning(job string) (n int, err error) {
 	files, err := os.ReadDir(c.ExecutionLogDir())
 	for _, file := range files {

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// MaintenanceWindow is a maintenance window from the operator's point of view. Each request took effect at some time
-// between being sent and being acknowledged.
+// MaintenanceWindow records when the test's simulated user started and ended a maintenance window. The exact times are
+// unknown, because each of the two requests took effect somewhere between being sent and being acknowledged.
 type MaintenanceWindow struct {
 	scope, name           string
 	startSent, startAcked time.Time
@@ -114,7 +114,8 @@ func (o *Operator) StartManualRun(ctx context.Context, job string) (string, erro
 	return o.startRun(ctx, "/jobs/"+job+"/runs", map[string]any{"note": "by hand"})
 }
 
-// RunExecJob runs the command in Cluster.ExecJob without a job, as spctl exec does.
+// RunExecJob starts an ad hoc command, as "spctl exec" does. The command and its machines come from Cluster.ExecJob,
+// which is not a job in the cluster's configuration.
 func (o *Operator) RunExecJob(ctx context.Context) error {
 	job := o.Cluster.ExecJob
 	_, err := o.startRun(ctx, "/exec", map[string]any{
@@ -125,8 +126,8 @@ func (o *Operator) RunExecJob(ctx context.Context) error {
 	return err
 }
 
-// readBack requests an acknowledged run from one of the nodes. The node may fail to respond, but a "not found" response
-// is recorded as a stale read.
+// readBack asks one of the nodes for a run whose start has already been acknowledged. It records a "not found" response
+// as a stale read. It is not an error if the node does not respond.
 func (o *Operator) readBack(ctx context.Context, id string) {
 	n := o.Cluster.Nodes[int(o.Cluster.nextNode.Add(1))%len(o.Cluster.Nodes)]
 	if !n.Alive() {
@@ -263,8 +264,8 @@ func (o *Operator) RunActions(ctx context.Context) error {
 	}
 }
 
-// runAction performs one user action, chosen by turn. It starts a manual run, starts and kills a long run, runs a
-// command without a job, or sets a short maintenance window.
+// runAction performs one user action, which it selects by the counter turn. It starts a manual run, starts and kills a
+// long run, runs an ad hoc command, or sets a short maintenance window.
 func (o *Operator) runAction(ctx context.Context, turn int) error {
 	o.actionMu.Lock()
 	defer o.actionMu.Unlock()
@@ -296,8 +297,8 @@ func (o *Operator) Pause() (release func()) {
 	return o.actionMu.Unlock
 }
 
-// RunShortMaintenance sets a short maintenance window on a job or a machine, chosen by turn. It ends the window even if
-// ctx is canceled in the meantime.
+// RunShortMaintenance starts a maintenance window and ends it shortly afterwards, even if ctx is canceled in the
+// meantime. The window covers a machine if turn%8 is 7, and a job otherwise.
 func (o *Operator) RunShortMaintenance(ctx context.Context, turn int) error {
 	scope, name := "job", "tick"
 	if turn%8 == 7 {

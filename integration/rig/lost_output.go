@@ -10,9 +10,11 @@ import (
 	"time"
 )
 
-// lostFile is a copy of an output file that the test deleted from all nodes. The checker identifies its contents from
-// the bytes alone. That works because each command writes unique output, which is stored unchanged in chunks of at
-// least fingerprintLen bytes.
+// lostFile is a copy of an output file that the test deleted from all nodes.
+//
+// The checker finds out whose output was in the file by searching it for the expected bytes, without parsing it. That
+// works because each command writes unique output, which is stored unchanged in chunks of at least fingerprintLen
+// bytes.
 type lostFile struct {
 	deletedAt time.Time
 	data      []byte
@@ -40,7 +42,7 @@ func (h *History) HasLostOutput() bool {
 	return len(h.lostFiles) > 0
 }
 
-// countContained returns the number of bytes of output that the file contained.
+// countContained returns how many bytes of the given command output are found in the deleted file.
 func (f *lostFile) countContained(output []byte) (n int) {
 	for i := 0; i+fingerprintLen <= len(output); {
 		offset, ok := f.offsets[binary.LittleEndian.Uint64(output[i:])]
@@ -65,7 +67,8 @@ func (e *Evidence) countDeletedBytes(run *Run, key TargetKey, size int) (n int) 
 	return n
 }
 
-// collectGaps fills e.deletedBytes and e.gapBytes for each output that was part of a deleted file.
+// collectGaps records two numbers for each output that was part of a deleted file: how many of its bytes the test
+// deleted (e.deletedBytes), and how many the API reports as missing (e.gapBytes).
 func (c *Cluster) collectGaps(ctx context.Context, e *Evidence) error {
 	if len(e.history.lostFiles) == 0 {
 		return nil

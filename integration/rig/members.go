@@ -49,8 +49,8 @@ func (o *Operator) RemoveNode(ctx context.Context, n *Node) error {
 	return err
 }
 
-// CheckForgotten returns an error unless the change feed reports that n's entry was deleted, in which case it records
-// the time. n must be the most recently removed node.
+// CheckForgotten returns an error unless the change feed reports that the cluster has deleted its record of node n. On
+// success, it stores the time of the deletion in the history. n must be the most recently removed node.
 func (o *Operator) CheckForgotten(ctx context.Context, n *Node) error {
 	var events []nodeEvent
 	body, err := o.Cluster.requestAnyNode(ctx, http.MethodGet, eventsPath, nil, nil)
@@ -124,9 +124,9 @@ func (c *Cluster) collectNodeEvents(ctx context.Context, e *Evidence) error {
 	return nil
 }
 
-// checkRemovals compares each node's change feed with the recorded removals. Each removed node must be forgotten
-// exactly once, and no other node at all. A removed node's entry must not return before a new node with the same name
-// starts.
+// checkRemovals compares each node's change feed with the members that the test removed. The cluster must delete its
+// record of each removed node exactly once, and must delete no other node's record. A deleted record must not reappear
+// until a new node with the same name starts.
 func (c *checker) checkRemovals() {
 	for node, events := range c.nodeEvents {
 		forgottenCount := make(map[*removal]int)
@@ -162,7 +162,8 @@ func (c *checker) removalBefore(event nodeEvent) (last *removal) {
 	return last
 }
 
-// nameUnusedAt reports whether, at the given time, the removed node was already forgotten and not yet replaced.
+// nameUnusedAt reports whether no member had the removed node's name at the given time. That is so after the cluster
+// has deleted its record of the node, and until a replacement is started.
 func (r *removal) nameUnusedAt(at time.Time) bool {
 	notYetReplaced := r.replacedAt.IsZero() || at.Before(r.replacedAt.Add(-eventTimeSlack))
 	return at.After(r.forgottenAt.Add(eventTimeSlack)) && notYetReplaced

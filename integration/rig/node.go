@@ -84,8 +84,8 @@ func (n *Node) Start(env ...string) error {
 	return nil
 }
 
-// Pid returns the process ID of the node itself. If ParentCommand is set, that is the child of the started process, or
-// 0 if there is no child.
+// Pid returns the process ID of the node. If the node runs under a ParentCommand such as strace, Pid returns the ID of
+// that command's child, or 0 if there is no child.
 func (n *Node) Pid() int {
 	if len(n.ParentCommand) == 0 {
 		return n.Proc.Process.Pid

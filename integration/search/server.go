@@ -108,8 +108,8 @@ func (s *Server) configure(home string, settings map[string]string) error {
 	return errors.Join(err, s.chownDir())
 }
 
-// serverCredential returns the user to run the server as, or nil for the current user. The servers won't run as root,
-// so root gets the user "nobody".
+// serverCredential returns the user to run the server as, or nil for the current user. If the current user is root, it
+// returns "nobody", because the servers refuse to run as root.
 func serverCredential() (*syscall.Credential, error) {
 	if os.Getuid() != 0 {
 		return nil, nil

@@ -121,8 +121,8 @@ func (t *stressTest) waitForActiveVersion(ctx context.Context, version int) erro
 		func() error { return t.cluster.CheckActiveVersion(ctx, jobEdited, version) })
 }
 
-// checkVersionStaysActive waits for the leader to report that its files differ, and then checks that version stays
-// active for the given duration.
+// checkVersionStaysActive checks that the given version of the configuration stays active for the given duration. It
+// first waits until the leader reports that its own files differ from the active configuration.
 func (t *stressTest) checkVersionStaysActive(
 	ctx context.Context, result *faultResult, version int, duration time.Duration,
 ) error {

@@ -93,8 +93,8 @@ func (d *disk) fill() error {
 	return nil
 }
 
-// free releases the space that fill allocated.
-func (d *disk) free() error { return os.Remove(d.ballastPath()) }
+// removeBallast frees the disk space that fill allocated, by deleting the file that occupies it.
+func (d *disk) removeBallast() error { return os.Remove(d.ballastPath()) }
 
 // unmount thaws and unmounts the disk, which no process may be using anymore. It retries for a few seconds, because
 // processes that were just killed may still have files open.

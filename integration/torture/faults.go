@@ -130,14 +130,15 @@ func (t *stressTest) fillDisk(ctx context.Context, result *faultResult, h *host)
 		return err
 	}
 	t.waitOutFault(ctx, result)
-	if err := h.disk.free(); err != nil {
+	if err := h.disk.removeBallast(); err != nil {
 		return err
 	}
 	return restartIfExited(result, h, time.Second, false)
 }
 
-// failSyncs uses strace to make all of the node's syncs fail until the node exits. strace detaches from child processes
-// when they call exec.
+// failSyncs makes every fsync and fdatasync call of the node fail until the node exits, and then restarts it. It
+// injects the errors with strace. Programs that the node starts are not affected, because strace detaches from a child
+// when it calls exec.
 func (t *stressTest) failSyncs(ctx context.Context, result *faultResult, h *host) error {
 	t.traceCount++
 	tracePath := filepath.Join(t.cluster.Dir, fmt.Sprintf("trace.%d", t.traceCount))

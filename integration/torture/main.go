@@ -63,10 +63,11 @@ func run() int {
 }
 
 // estimateJobCapacity returns how many jobs can be due every second on this host, from 5 to 60. At that rate, wrappers
-// and commands use less than half of the cores, which leaves the rest for the nodes.
+// and commands use less than half of the cores, which leaves the rest for the nodes. It times "sp_wrapper version", and
+// assumes that a run costs twelve times as much.
 //
-// The capacity is measured because a host's speed can vary by a factor of two from day to day, and no promise holds if
-// more jobs are due than can be started. A run costs about twelve times as much as "sp_wrapper version".
+// A fixed rate would not work. A host's speed can vary by a factor of two from day to day, and Saltpeter's guarantees
+// don't hold if more jobs are due than can be started.
 func estimateJobCapacity(wrapper string) (int, error) {
 	durations := make([]time.Duration, 40)
 	for i := range durations {
@@ -83,7 +84,8 @@ func estimateJobCapacity(wrapper string) (int, error) {
 
 var errViolations = errors.New("promises were broken")
 
-// exitCode returns the exit code for err, and prints err unless the inner process has done so.
+// exitCode returns the exit code for err. It also prints err, unless the child process that runs the stress test has
+// already done so.
 func exitCode(err error) int {
 	switch {
 	case err == nil:

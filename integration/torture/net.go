@@ -19,7 +19,8 @@ func createBridge() error {
 	return hosts.Run("ip link set lo up", "ip link add "+bridgeName+" type bridge", "ip link set "+bridgeName+" up")
 }
 
-// connect attaches the namespace to the bridge, assigns addr, and creates the firewall chains that partition uses.
+// connect attaches the network namespace of node i to the bridge, and assigns addr. It also creates the firewall chains
+// that the partition method uses.
 func (n *network) connect(i int, addr string) error {
 	port := fmt.Sprintf("port%d", i+1)
 	err := hosts.Run(

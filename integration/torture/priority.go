@@ -21,9 +21,11 @@ const (
 	wrapperNicenessIncrement = 29 // added to nodeNiceness
 )
 
-// raisePriority raises the CPU priority of this process and its future children, and moves them into a new cgroup if
-// the host allows it. It reports whether the move succeeded. Without a cgroup, a kernel that groups processes by
-// session allots each wrapper as much CPU time as all nodes together, regardless of niceness.
+// raisePriority raises the CPU priority of this process and its future children. If the host allows it, it also moves
+// them into a new cgroup with the given name, and it reports whether that succeeded.
+//
+// The cgroup matters on kernels that share CPU time by session (autogroup). Without it, such a kernel gives each
+// wrapper as much CPU time as all nodes together, regardless of niceness.
 func raisePriority(name string) (inCgroup bool) {
 	_ = syscall.Setpriority(syscall.PRIO_PGRP, 0, nodeNiceness)
 	_ = os.WriteFile("/proc/self/autogroup", []byte("-15"), 0o644) // helps if no cgroup can be created

@@ -142,7 +142,7 @@ func (t *stressTest) runFault(ctx context.Context, result *faultResult) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(t.releasePath(), nil, 0o644); err != nil {
+	if err := os.WriteFile(t.releaseFilePath(), nil, 0o644); err != nil {
 		return err
 	}
 	result.node = h.Name
@@ -156,8 +156,9 @@ func (t *stressTest) runFault(ctx context.Context, result *faultResult) error {
 	return err
 }
 
-// checkRecovered restarts any node that has exited, and returns an error unless the cluster is healthy. An exit is a
-// violation unless the node's disk was full, because such a node may exit some time later.
+// checkRecovered restarts any node that has exited, and returns an error unless the cluster is healthy. It records each
+// exit as a violation, except for a node whose disk the fault filled. That node is allowed to exit, even some time
+// later.
 func (t *stressTest) checkRecovered(ctx context.Context, result *faultResult) error {
 	for _, h := range t.hosts {
 		if h.Alive() {
@@ -176,7 +177,7 @@ func (t *stressTest) checkRecovered(ctx context.Context, result *faultResult) er
 
 // startLongRuns starts longRunCount runs of jobWait, and waits until their commands are running.
 func (t *stressTest) startLongRuns(ctx context.Context) error {
-	if err := os.Remove(t.releasePath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(t.releaseFilePath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	for range longRunCount {
@@ -193,7 +194,8 @@ func (t *stressTest) startLongRuns(ctx context.Context) error {
 	})
 }
 
-func (t *stressTest) releasePath() string { return filepath.Join(t.cluster.Dir, releaseFile) }
+// releaseFilePath returns the path of the file that the commands of jobWait wait for before they end.
+func (t *stressTest) releaseFilePath() string { return filepath.Join(t.cluster.Dir, releaseFile) }
 
 // chooseVictim returns the leader or the follower into which f is to be injected.
 func (t *stressTest) chooseVictim(ctx context.Context, f fault) (*host, error) {

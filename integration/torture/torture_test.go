@@ -58,7 +58,7 @@ func TestDiskFillAndFreeze(t *testing.T) {
 	if err := os.WriteFile(file, make([]byte, 8192), 0o644); err == nil {
 		t.Error("a write to a full disk succeeded")
 	}
-	if err := d.free(); err != nil {
+	if err := d.removeBallast(); err != nil {
 		t.Fatal(err)
 	}
 	for _, thawEarly := range []bool{false, true} {

@@ -106,7 +106,7 @@ var decMode = mustDecMode(cbor.DecOptions{
 })
 
 // mustDecMode returns the CBOR decoding mode for the given options, and panics if they are invalid. The options are
-// constant, so any test would reveal that.
+// constant, so a mistake in them fails every test.
 func mustDecMode(o cbor.DecOptions) cbor.DecMode {
 	m, err := o.DecMode()
 	if err != nil {

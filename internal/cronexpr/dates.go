@@ -156,8 +156,8 @@ func (d *Calendars) Names() (names []string) {
 	return names
 }
 
-// contains reports whether the span includes epochDay, which is counted from 1970-01-01 and must lie in yearOfDay. It
-// also considers a yearly span that began in the previous year.
+// contains reports whether the span includes epochDay, which is counted from 1970-01-01. yearOfDay must be the year in
+// which that day falls. For a yearly span, the occurrence that began in the previous year counts too.
 func (it dateSpan) contains(epochDay int64, yearOfDay int) bool {
 	if !it.yearly {
 		return it.from <= epochDay && epochDay <= it.to
@@ -359,7 +359,8 @@ type dayFilter struct {
 	matchEither bool
 }
 
-// apply filters a bit set of the days in d's month that match the cron fields, and returns the days that remain.
+// apply returns the days of d's month that remain after filtering. matchingDays holds the days that match the cron
+// fields. Both are bit sets, with bit n for day n.
 func (f *dayFilter) apply(d date, matchingDays uint32) uint32 {
 	if f.except != nil {
 		excluded := f.except.allDays[(d.year-minYear)*12+d.month-1]

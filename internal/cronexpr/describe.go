@@ -102,8 +102,11 @@ func (s *Schedule) describeInterval() string {
 	return appendOffset(describeStep(hour, 24, "h", "hourly"), offset)
 }
 
-// describeSecond describes the schedule's only second, or returns "" if that is 0. After "every 5 min", a bare ":15"
-// would be taken for a minute.
+// describeSecond describes the second at which the schedule is due, which must be the only one in its seconds field. It
+// returns "" for second 0.
+//
+// The minute argument is the text of the minutes field. If that is "*", the result has the form ":15". Otherwise it is
+// "second 15", because "every 5 min at :15" would be read as minute 15.
 func (s *Schedule) describeSecond(minute string) string {
 	second := bits.TrailingZeros64(s.sec)
 	switch {
@@ -116,7 +119,8 @@ func (s *Schedule) describeSecond(minute string) string {
 	}
 }
 
-// appendOffset returns a text such as "hourly at :10". It returns just interval if either argument is empty.
+// appendOffset joins an interval such as "hourly" and an offset such as ":10" into "hourly at :10". It returns interval
+// unchanged if either argument is empty.
 func appendOffset(interval, offset string) string {
 	if interval == "" || offset == "" {
 		return interval
@@ -124,9 +128,11 @@ func appendOffset(interval, offset string) string {
 	return interval + " at " + offset
 }
 
-// describeStep describes an evenly spaced cron field, such as "every 5 min" for `*/5`, and returns "" for any other
-// field. Only `*` and `*/n` qualify. n must divide valueCount (60 for minutes), or the spacing is uneven where the
-// field wraps around. everyUnit is the text for a step of 1.
+// describeStep describes a cron field of the form `*` or `*/n`, such as "every 5 min" for `*/5`. everyUnit is the text
+// for a step of 1, such as "every minute".
+//
+// It returns "" for any other form. It also returns "" if n does not divide valueCount, the number of values in the
+// field (60 for minutes), because the spacing is then uneven where the field wraps around.
 func describeStep(text string, valueCount int, unit, everyUnit string) string {
 	if text == "*" || text == "*/1" {
 		return everyUnit

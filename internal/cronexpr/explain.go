@@ -29,12 +29,14 @@ type SkippedDay struct {
 	For string `json:"for"`
 }
 
-// SkippedByRecurrence reports whether the day is skipped because of a recurrence such as "every 2 weeks", the most
-// common reason.
+// SkippedByRecurrence reports whether the day is skipped because of a recurrence such as "every 2 weeks", rather than
+// because of an excluded date.
 func (d SkippedDay) SkippedByRecurrence() bool { return strings.HasPrefix(d.For, "every ") }
 
-// ScheduleText is a schedule as the user writes it. Zone is an IANA time zone name, or "" for UTC. Match is the
-// day_match setting, either "or" or "and". It may be empty if the expression is unambiguous.
+// ScheduleText is a schedule as the user writes it. Zone is an IANA time zone name, or "" for UTC.
+//
+// Match is the day_match setting. It says whether a day must match both the day-of-month and the day-of-week field
+// ("and"), or only one of them ("or"). It may be empty if the expression is unambiguous.
 type ScheduleText struct{ Expr, Zone, Match, Every, Except string }
 
 // maxExplanationItems is the maximum length of each list in an Explanation: the scheduled times and the skipped days.

@@ -8,8 +8,9 @@ const weekdayCycleYears = 28
 
 // newYearlySpan returns a span of days that recurs every year.
 //
-// The span crosses into the next year only if lastDay comes before firstDay in all years. Without this rule, "4th thu
-// nov..4th fri nov" would last a whole year whenever November starts on a Friday.
+// The span extends into the next year only if lastDay comes before firstDay in every year. For example, in "4th thu
+// nov..4th fri nov" the Friday comes first only if November starts on a Friday. Without the rule, that span would then
+// last a whole year.
 func newYearlySpan(firstDay, lastDay annualDay) dateSpan {
 	it := dateSpan{yearly: true, first: firstDay, last: lastDay, wraps: lastDay.month < firstDay.month}
 	if firstDay.month != lastDay.month || firstDay == lastDay {
@@ -24,8 +25,11 @@ func newYearlySpan(firstDay, lastDay annualDay) dateSpan {
 	return it
 }
 
-// spanInYear returns the first and last day of a yearly span that begins in the given year. If the last day precedes
-// the first, the span is empty.
+// spanInYear returns the first and last day of a yearly span that begins in the given year, as days since 1970-01-01.
+// If to is less than from, the span is empty in that year.
+//
+// That can't happen if both ends are weekdays, as in "4th thu nov..4th fri nov". The end is then moved forward by whole
+// weeks as needed.
 func (it dateSpan) spanInYear(year int) (from, to int64) {
 	from = it.first.epochDayInYear(year)
 	if it.wraps {

@@ -154,8 +154,9 @@ func (c *Cache) refresh(name string, entry *hostEntry, timeout time.Duration) {
 	}
 }
 
-// recordLookupResult stores the result of a lookup, and reports whether the addresses have changed. A failed lookup
-// renews the old addresses, so that repeated dials don't each wait for the DNS server.
+// recordLookupResult stores the result of a lookup, and reports whether the addresses have changed. After a failed
+// lookup, it keeps the old addresses and treats them as fresh again, so that repeated dials don't each wait for the DNS
+// server.
 func (c *Cache) recordLookupResult(entry *hostEntry, addrs []string, err error) (changed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

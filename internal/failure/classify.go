@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// lineKind says how much a line of output reveals about a failure. Later kinds reveal more.
+// lineKind classifies a line of output by how well it explains a failure. A higher value means a better explanation.
 type lineKind uint8
 
 const (
@@ -86,9 +86,9 @@ var kindCache struct {
 	kinds map[string]lineKind
 }
 
-// classify returns the kind of a line that has no indentation.
+// classify returns how well a line of output explains a failure. The caller must remove the line's indentation first.
 func classify(line string) lineKind {
-	line = simplify(line)
+	line = normalizeLine(line)
 	kindCache.Lock()
 	kind, isCached := kindCache.kinds[line]
 	kindCache.Unlock()
@@ -105,8 +105,9 @@ func classify(line string) lineKind {
 	return kind
 }
 
-// simplify returns line in lower case, with 1 for each number other than 0.
-func simplify(line string) string {
+// normalizeLine converts line to lower case and replaces each number with 1, except for a plain 0. For example, "Exit
+// 137, 0 retries" becomes "exit 1, 0 retries".
+func normalizeLine(line string) string {
 	simple := make([]byte, 0, len(line))
 	for i, c := range []byte(line) {
 		switch {
@@ -152,8 +153,8 @@ func matchKind(line string) lineKind {
 // cleanupErrorPattern matches the errors of programs that exit traps call. They are rarely the cause of a failure.
 var cleanupErrorPattern = regexp.MustCompile(`^(rm|rmdir|umount|kill): |(^|: )(mailx?|sendmail|logger): `)
 
-// isSourceLine reports whether the last of lines is source code that a Python traceback quotes.
-func isSourceLine(lines []string) bool {
+// isQuotedPythonSource reports whether the last of the given lines is source code that is quoted in a Python traceback.
+func isQuotedPythonSource(lines []string) bool {
 	const maxQuotedLines = 10
 	for i := len(lines) - 1; i > max(len(lines)-1-maxQuotedLines, 0) && strings.HasPrefix(lines[i], "    "); i-- {
 		if strings.HasPrefix(lines[i-1], `  File "`) {

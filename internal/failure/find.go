@@ -23,9 +23,12 @@ const (
 	joinedLines = 2
 )
 
-// MessageOf returns the message for a target's result, given the end of its output. For a command that exited with an
-// error, that is the result of [FindMessage]. Otherwise, it is the recorded reason or the last line.
-func MessageOf(t *saltpeter.Target, tail string) string {
+// MessageForTarget returns a one-line message that explains a target's result. tail is the end of the target's output.
+//
+// If the command exited with an error, the message comes from [FindMessage]. If the target succeeded or has not
+// finished, it is the last line of tail. In other cases, such as a timeout, it is the reason recorded in t.Text. If the
+// preferred source is empty, the other one (the output or t.Text) is used.
+func MessageForTarget(t *saltpeter.Target, tail string) string {
 	reason := plain.SingleLine(t.Text, MaxMessageBytes)
 	switch {
 	case t.State == saltpeter.Failed && t.Signal == 0:
@@ -36,9 +39,10 @@ func MessageOf(t *saltpeter.Target, tail string) string {
 	return cmp.Or(reason, LastLine(tail))
 }
 
-// WholeLines returns the end of an output of the given size, without a first line that is incomplete. It keeps that
-// line if it is the only one.
-func WholeLines(tail []byte, outputSize uint64) string {
+// TrimPartialFirstLine returns tail, the end of an output, without its first line, which may have been cut off.
+// outputSize is the size of the whole output. The line is kept if tail is the whole output, or if no other line has any
+// text.
+func TrimPartialFirstLine(tail []byte, outputSize uint64) string {
 	text := string(tail)
 	if _, rest, _ := strings.Cut(text, "\n"); outputSize > uint64(len(tail)) && strings.TrimSpace(rest) != "" {
 		return rest
@@ -46,8 +50,9 @@ func WholeLines(tail []byte, outputSize uint64) string {
 	return text
 }
 
-// WasCalledOff reports whether t never started because its run was stopped. That is no failure of the machine.
-func WasCalledOff(t *saltpeter.Target) bool {
+// WasCanceledBeforeStart reports whether the command never started on t because the start was canceled while it waited.
+// This does not count as a failure of the machine.
+func WasCanceledBeforeStart(t *saltpeter.Target) bool {
 	return t.State == saltpeter.NotStarted && t.EndReason == saltpeter.ReasonCanceled
 }
 
@@ -55,7 +60,7 @@ func WasCalledOff(t *saltpeter.Target) bool {
 func LastLine(output string) string {
 	for output != "" {
 		start := strings.LastIndexByte(output, '\n') + 1
-		if line := plain.SingleLine(plain.Displayed(output[start:]), MaxMessageBytes); line != "" {
+		if line := plain.SingleLine(plain.RenderTerminalLine(output[start:]), MaxMessageBytes); line != "" {
 			return line
 		}
 		output = output[:max(start-1, 0)]
@@ -67,7 +72,8 @@ var stateLinePattern = regexp.MustCompile(
 	`^(` + string(saltstate.Failed) + `|` + string(saltstate.WouldChange) + `) \w+\.\w+ `)
 
 // FindMessage returns the line near the end of a failed command's output that most likely explains the failure. If no
-// line names a cause, it joins the last two lines that say something.
+// line names a cause, it joins the last two meaningful lines. Stack frames and closing remarks such as "cleaning up"
+// don't count as meaningful.
 func FindMessage(output string) string {
 	last := LastLine(output)
 	if last == "" || stateLinePattern.MatchString(last) { // the summary of a state run ends with the cause
@@ -92,18 +98,19 @@ type outputLine struct {
 
 func (l outputLine) namesCause() bool { return l.kind >= kindError }
 
-// classifyLastLines returns the lines at the end of output, last line first. It goes back only to the last error
-// that names a cause, and to the errors next to that one.
+// classifyLastLines classifies the lines at the end of output, and returns them in reverse order. It reads backward
+// until it finds an error that names a cause, and then continues only while the preceding lines are errors too. It
+// reads at most maxLookBack lines, not counting stack frames.
 func classifyLastLines(output string) (lines []outputLine) {
 	raw := strings.Split(output, "\n")
 	foundCause := false
 	for i, counted := len(raw)-1, 0; i >= 0 && counted < maxLookBack; i-- {
-		text := plain.SingleLine(trimProgressMeter(plain.Displayed(raw[i])), MaxMessageBytes)
+		text := plain.SingleLine(trimProgressMeter(plain.RenderTerminalLine(raw[i])), MaxMessageBytes)
 		if text == "" {
 			continue
 		}
 		kind := classify(text)
-		if isSourceLine(raw[:i+1]) {
+		if isQuotedPythonSource(raw[:i+1]) {
 			kind = kindFrame
 		}
 		if foundCause && kind < kindSummary {
@@ -118,8 +125,11 @@ func classifyLastLines(output string) (lines []outputLine) {
 	return lines
 }
 
-// pickFromAdjacentErrors returns the index of the best error at the start of lines, which are in reverse order. An
-// error often causes further ones, so one with a well-known reason wins over a later one without.
+// pickFromAdjacentErrors returns the index of the line that best explains a series of consecutive errors. The lines are
+// in reverse order, so index 0 is the error that was printed last.
+//
+// It picks the latest error with a well-known reason, such as "permission denied", because such an error often causes
+// those after it. If there is none, it returns 0.
 func pickFromAdjacentErrors(lines []outputLine) int {
 	for i, line := range lines {
 		if line.kind == kindReason {
@@ -129,8 +139,9 @@ func pickFromAdjacentErrors(lines []outputLine) int {
 	return 0
 }
 
-// joinLastLines joins the last lines of an output in which none names a cause. lines is in reverse order. If one says
-// that the command has failed, the text ends with it.
+// joinLastLines builds a message from the last meaningful lines of an output, for use when no line names the cause of
+// the failure. The lines are passed in reverse order. If a line says that the command has failed, the message ends with
+// that line and omits anything printed after it.
 func joinLastLines(lines []outputLine) string {
 	if i := slices.IndexFunc(lines, func(l outputLine) bool { return l.kind == kindSummary }); i >= 0 {
 		lines = lines[i:]

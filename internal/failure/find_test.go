@@ -131,7 +131,7 @@ func TestMessageOf(t *testing.T) {
 		{saltpeter.Target{State: saltpeter.OK}, "done"},
 		{saltpeter.Target{State: saltpeter.Started}, "done"},
 	} {
-		if got := MessageOf(&c.target, output); got != c.want {
+		if got := MessageForTarget(&c.target, output); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.target.State, got, c.want)
 		}
 	}

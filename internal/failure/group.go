@@ -13,7 +13,8 @@ const (
 	maxValueBytes   = 24
 )
 
-// Group describes lines with one text that is true for all of them. The zero value has no lines.
+// Group collects similar lines of output and summarizes them in one text, such as "HTTP [503 ×5 | 401]". The zero value
+// is an empty group.
 type Group struct {
 	first    Message
 	count    int
@@ -21,7 +22,8 @@ type Group struct {
 	isVaried bool          // some lines differ in more than their values
 }
 
-// valueCounts counts the different texts that the lines of a group have in one place.
+// valueCounts counts how often each value occurs at one position in a group's lines. For "HTTP 503" and "HTTP 401", the
+// values are 503 and 401.
 type valueCounts struct {
 	counts   []valueCount
 	overflow bool // there are more than maxListedValues, so counts is incomplete
@@ -46,7 +48,7 @@ func (v *valueCounts) add(text string, count int) {
 
 // Add adds a line to the group. It keeps no reference to m.
 func (g *Group) Add(m *Message) {
-	if g.accept(m, 1) {
+	if g.countAndCompare(m, 1) {
 		for i, v := range m.values {
 			g.values[i].add(m.Line[v.start:v.end], 1)
 		}
@@ -56,7 +58,7 @@ func (g *Group) Add(m *Message) {
 // Merge adds the lines of other to the group.
 func (g *Group) Merge(other *Group) {
 	g.isVaried = g.isVaried || other.isVaried
-	if other.count == 0 || !g.accept(&other.first, other.count) {
+	if other.count == 0 || !g.countAndCompare(&other.first, other.count) {
 		return
 	}
 	for i, v := range other.values {
@@ -67,8 +69,10 @@ func (g *Group) Merge(other *Group) {
 	}
 }
 
-// accept counts lines like m, and reports whether all lines of the group still differ only in their values.
-func (g *Group) accept(m *Message, count int) bool {
+// countAndCompare adds count to the group's number of lines, and compares m with the group's first line. It reports
+// whether all lines so far have the same fixed text, and differ only in values such as numbers and IDs. The caller must
+// record the values of m.
+func (g *Group) countAndCompare(m *Message, count int) bool {
 	if g.count == 0 {
 		g.first = Message{Line: m.Line, Key: slices.Clone(m.Key), values: slices.Clone(m.values)}
 		g.values = make([]valueCounts, len(m.values))
@@ -91,8 +95,9 @@ func (g *Group) IsExact() bool {
 	return !g.isVaried
 }
 
-// Text returns what the lines have in common. Where they differ, it lists the values, as in "HTTP [503 ×5 | 401]". It
-// writes "[…]" for times and for many values. It returns "" if the lines differ in more than values.
+// Text returns one line that summarizes all lines of the group. Where their values (numbers, IDs and so on) differ, it
+// lists them, as in "HTTP [503 ×5 | 401]". It writes "[…]" instead of the list if the values are times, too long or too
+// many. It returns "" if the lines also differ in their fixed text.
 func (g *Group) Text() string {
 	if g.isVaried {
 		return ""

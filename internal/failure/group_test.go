@@ -81,7 +81,7 @@ func TestTallySeparatesExitCodes(t *testing.T) {
 	}
 	var got []string
 	for _, cause := range tally.Causes() {
-		got = append(got, cause.Where())
+		got = append(got, cause.DescribeMachines())
 	}
 	if want := []string{"2 machines", "m0"}; !slices.Equal(got, want) {
 		t.Errorf("causes are on %q, want %q", got, want)

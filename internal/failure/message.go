@@ -25,7 +25,8 @@ type valueSpan struct {
 	isMachine  bool
 }
 
-// Parse sets m to a line that the given machine printed.
+// Parse splits a line of output into fixed text and values, and replaces the contents of m with the result. machine is
+// the name of the machine that printed the line.
 func (m *Message) Parse(line, machine string) {
 	*m = Message{Line: line, Key: m.Key[:0], values: m.values[:0]}
 	host, _, _ := strings.Cut(machine, ".")
@@ -44,7 +45,7 @@ func (m *Message) Parse(line, machine string) {
 		case hasWordPrefix(rest, host):
 			n = m.addMachineName(i, host)
 		case c == '#':
-			m.addNumber(i, i+1)
+			m.addValue(i, i+1)
 		case !isAlnum(c):
 			m.Key = append(m.Key, c)
 		default:
@@ -61,22 +62,23 @@ func (m *Message) addMachineName(start int, name string) (length int) {
 	return len(name)
 }
 
-// addWord adds the word or address at the given position, and returns its length.
+// addWord parses the word or address that begins at m.Line[start], and returns its length. It adds fixed text to m.Key,
+// and records addresses, numbers and IDs as values.
 func (m *Message) addWord(start int) (length int) {
 	rest := m.Line[start:]
 	if length = leadingAddressLength(rest); length > 0 {
-		m.addNumber(start, start+length)
+		m.addValue(start, start+length)
 		return length
 	}
 	length = wordLength(rest)
 	isTempSuffix := strings.HasSuffix(m.Line[:start], "/tmp.") // mktemp appends random characters to this prefix
 	if looksLikeNumberOrID(rest[:length]) || startsWithDate(rest) || isTempSuffix {
-		m.addNumber(start, start+length)
+		m.addValue(start, start+length)
 		return length
 	}
 	for i := start; i < start+length; i++ {
 		if isDigit(m.Line[i]) {
-			m.addNumber(i, i+1)
+			m.addValue(i, i+1)
 		} else {
 			m.Key = append(m.Key, m.Line[i])
 		}
@@ -84,9 +86,10 @@ func (m *Message) addWord(start int) (length int) {
 	return length
 }
 
-// addNumber adds a value other than the machine's name. Numbers that are separated only by punctuation are one value,
-// as in "5.25", "1,024" and "10.0.0.1:443".
-func (m *Message) addNumber(start, end int) {
+// addValue records m.Line[start:end] as a value, such as a number, an ID or an address. The machine's name uses
+// addMachineName instead. Values that are separated only by spaces or punctuation are merged into one, as in "5.25",
+// "1,024" and "10.0.0.1:443".
+func (m *Message) addValue(start, end int) {
 	if before := bytes.TrimRight(m.Key, ".,:/+- "); bytes.HasSuffix(before, []byte{'#'}) {
 		m.Key = before
 		m.values[len(m.values)-1].end = end
@@ -96,8 +99,9 @@ func (m *Message) addNumber(start, end int) {
 	m.values = append(m.values, valueSpan{start: start, end: end})
 }
 
-// AppendValues appends the line's values to dst, except for times and the machine's name. Lines with the same Key and
-// the same values say exactly the same.
+// AppendValues appends the line's values (numbers, IDs and addresses) to dst, each followed by a newline. It omits
+// times and the machine's name. Two lines with the same Key and the same appended values therefore report the same
+// thing, though perhaps at another time or on another machine.
 func (m *Message) AppendValues(dst []byte) []byte {
 	for _, v := range m.values {
 		if text := m.Line[v.start:v.end]; !v.isMachine && !isTime(text) {

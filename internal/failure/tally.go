@@ -7,14 +7,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// Kind is equal for failures that have the same state and exit code, and similar messages.
+// Kind is the key by which failures are grouped. Two failures have the same Kind if they have the same state and exit
+// code, and their messages differ only in values such as numbers and IDs.
 type Kind struct {
 	State string
 	Code  int
 	Key   string // the [Message.Key], which is empty if there was no message
 }
 
-// Cause holds failures of one kind.
+// Cause is a group of failures that have the same state and exit code, and similar messages.
 type Cause struct {
 	Kind
 	Group
@@ -39,8 +40,9 @@ func (c *Cause) Merge(other *Cause) {
 	c.Group.Merge(&other.Group)
 }
 
-// Where returns the name of the only machine, or else the number of machines. All failures must be from one run.
-func (c *Cause) Where() string {
+// DescribeMachines says where the failures occurred. It returns the machine's name if there is only one, and otherwise
+// a count such as "3 machines". All failures must be from one run, because each failure is counted as one machine.
+func (c *Cause) DescribeMachines() string {
 	if c.SeveralMachines {
 		return units.FormatCount(c.Count(), "machine")
 	}

@@ -34,8 +34,9 @@ func userStateDir(program string) string {
 
 // MakeStateDir creates dir and its parents, accessible only to this user.
 //
-// It fails if dir is inside StateDir(program) and another user owns that directory. Such a user could have created it
-// first under /tmp, with links that make this user overwrite or remove other files.
+// If dir is inside the default state directory, StateDir(program), MakeStateDir fails if the default directory belongs
+// to another user. The default may be under /tmp, where another user could have created it first, with links that make
+// this user overwrite or remove other files.
 func MakeStateDir(program, dir string) error {
 	return makePrivateDir(StateDir(program), dir, os.Geteuid())
 }

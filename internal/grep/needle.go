@@ -81,10 +81,11 @@ func newNeedle(literal []rune, ignoreCase bool) needle {
 	return best
 }
 
-// encodeWithCaseMask encodes r so that a byte b of any case variant satisfies b|mask[i] == text[i]. The mask holds the
-// bits in which the variants differ. ok is false if no mask can represent r.
+// encodeWithCaseMask returns the bytes and the bit mask with which to search for r. If ignoreCase is true, the mask
+// holds the bits in which the upper and lower case of r differ. An input byte b matches position i if b|mask[i] ==
+// text[i]. For example, 'A' gives the text "a" and the mask 0x20. ok is false if no mask can represent r.
 //
-// The Kelvin sign and the long s are not treated as variants of k and s.
+// The Kelvin sign and the long s are not treated as case variants of k and s.
 func encodeWithCaseMask(r rune, ignoreCase bool) (text, mask []byte, ok bool) {
 	text = utf8.AppendRune(nil, r)
 	mask = make([]byte, len(text))
@@ -133,11 +134,12 @@ func (n *needle) index(s []byte) int {
 	return -1
 }
 
-// findCandidateOffset returns the first offset i at which a search string might match: startBytes[i] matches its first
-// byte, and endBytes[i] matches its last.
+// findCandidateOffset returns the first offset at which both the first and the last byte of a search string match.
+// startBytes is the text to search, and endBytes is the same text shifted by the string's length minus 1. The masks
+// hold the bits to ignore.
 //
-// It tests 16 offsets at a time. If it finds no candidate, it returns the first untested offset, and the caller must
-// check the rest.
+// It tests 16 offsets at a time. If it finds no candidate, it returns false and the first untested offset, and the
+// caller must check the rest.
 func findCandidateOffset(startBytes, endBytes []byte, first, firstMask, last, lastMask byte) (offset int, found bool) {
 	firstWord := lowBits * uint64(first)
 	firstMaskWord := lowBits * uint64(firstMask)

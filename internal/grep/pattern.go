@@ -63,7 +63,8 @@ func Compile(text string, isRegexp, ignoreCase bool) (*Pattern, error) {
 	return p, nil
 }
 
-// May reports whether any of the given lines might match. It is much faster than calling Match on each line.
+// May is a quick check of a block of lines. It returns false only if none of the lines can match the pattern. It is
+// much faster than calling Match on each line.
 func (p *Pattern) May(lines []byte) bool {
 	if len(p.needles) > 0 {
 		lines = withoutEscapes(lines)

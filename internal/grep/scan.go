@@ -2,7 +2,7 @@ package grep
 
 import "github.com/syscollective/saltpeter"
 
-// LineMatcher selects the lines that a ScanRequest finds. Pattern implements it.
+// LineMatcher decides which lines of output match in a scan (see ScanRequest). Pattern implements it.
 type LineMatcher interface {
 	May(lines []byte) bool
 	Match(line []byte) bool

@@ -189,7 +189,7 @@ func (r *Keyring) GatewayCAPin() Pin { return Pin(r.sets[0].gatewayCA.spkiHash()
 // (SPKI).
 type Pin [sha256.Size]byte
 
-// String returns the pin as 64 hex digits, the form used in launches.
+// String returns the pin as 64 hex digits, the form in which it is passed to a wrapper.
 func (p Pin) String() string { return hex.EncodeToString(p[:]) }
 
 // ParsePin parses the output of Pin.String.

@@ -27,9 +27,9 @@ var ErrPeer = errors.New("certificate refused")
 // ErrOtherKey means that a peer's certificate does not derive from any key in this keyring. It wraps ErrPeer.
 var ErrOtherKey = fmt.Errorf("%w: not issued under any key in this node's key file", ErrPeer)
 
-// NodeTLS provides a node's configuration for mutual TLS with other nodes. The node presents a certificate with its ID.
-// A peer's certificate must come from the cluster's node CA and have the server role. The caller must still check that
-// the peer is a cluster member.
+// NodeTLS provides a node's configuration for mutual TLS with other nodes. Each node presents a certificate that
+// contains its node ID and the role "server". A peer is accepted if its certificate has that role and comes from the
+// cluster's node CA. The caller must still check that the peer is a cluster member.
 type NodeTLS struct {
 	keyring *Keyring
 	certs   []tls.Certificate // one per key, in the keyring's order
@@ -51,8 +51,8 @@ func (r *Keyring) NodeTLS(nodeID string) (*NodeTLS, error) {
 	return n, nil
 }
 
-// issueTLSCert issues a leaf certificate for role and id. The chain includes the CA's certificate, so that a client
-// that has only a pin can verify it.
+// issueTLSCert issues a leaf certificate that names its holder by role ("server" or "gateway") and id. The chain
+// includes the CA's certificate, so that a client that knows only the hash of the CA's key (a Pin) can verify it.
 func (a certAuthority) issueTLSCert(role, id string, dnsNames []string) (tls.Certificate, error) {
 	chain, key, err := a.issueLeafCert(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: id},
@@ -166,7 +166,8 @@ func (r *Keyring) verifyPeer(cs tls.ConnectionState) (string, error) {
 	return "", ErrOtherKey
 }
 
-// idFromCert returns the ID in a leaf certificate's URI. It fails unless the URI has the given role.
+// idFromCert returns the ID from a leaf certificate's URI, which has the form saltpeter://ROLE/ID. It fails unless the
+// URI has the given role.
 func idFromCert(leaf *x509.Certificate, role string) (string, error) {
 	if leaf.IsCA || len(leaf.URIs) != 1 {
 		return "", fmt.Errorf("%w: the certificate does not identify a node", ErrPeer)

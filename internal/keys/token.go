@@ -13,9 +13,10 @@ import (
 var ErrToken = errors.New("start token refused")
 
 // StartToken returns the token that a wrapper presents to get permission to start its command. The token is signed with
-// the newest key, and is valid only for the given epoch, cluster and launch ID.
+// the newest key, and is valid only for the given epoch, cluster and launch ID. A new epoch begins when the cluster is
+// restored, or recovered from a lost majority.
 //
-// It consists of 43 characters of URL-safe base64. It has no expiry time, because the launch itself expires.
+// The token consists of 43 characters of URL-safe base64. It has no expiry time, because the launch itself expires.
 func (r *Keyring) StartToken(epoch uint64, cluster, launch string) string {
 	return r.sets[0].startToken(epoch, cluster, launch)
 }

@@ -13,12 +13,12 @@ import (
 // TargetTypes lists the target types that this package supports.
 var TargetTypes = []string{"glob", "list", "pcre"}
 
-// Machines returns the machines that a target expression selects, following Salt's rules:
-//   - A glob must match the whole ID of a simulated machine.
-//   - A pcre (regular expression) must match the beginning of the ID.
-//   - A list may name any machine, simulated or not.
+// Machines returns the machines that a target expression selects. It follows Salt's rules for each targetType:
+//   - "glob" selects the simulated machines whose whole ID matches.
+//   - "pcre" (a regular expression) selects the simulated machines whose ID starts with a match.
+//   - "list" selects all the machines that it names, simulated or not.
 //
-// To only validate an expression, pass nil for simulatedMachines. The error is the same.
+// To only validate an expression, pass nil for simulatedMachines: the error does not depend on them.
 func Machines(simulatedMachines []string, targetType string, targets []string) ([]string, error) {
 	expr := strings.Join(targets, ",")
 	switch targetType {

@@ -10,9 +10,9 @@ import (
 // frameChain links each frame in a segment to the next frame with the same key, so that a read can jump over other
 // keys' frames.
 //
-// The in-memory index records only byte ranges, in which many keys may be interleaved. Without the links, each read of
-// one key would read the frames of all those keys. The links are built by scanning the segment once, and are then
-// cached.
+// The store's index only tells in which byte range a key's frames lie, and frames of many other keys may lie between
+// them. Without the links, a read would have to read those frames too. The links are built by scanning the segment
+// once, and are then cached.
 type frameChain struct {
 	// mu guards the fields below. One reader builds the chain while the others wait.
 	mu        sync.Mutex

@@ -8,13 +8,13 @@ import (
 	"slices"
 )
 
-// NextCompaction returns the first range of segment numbers that is worth passing to Compact. A range qualifies in two
-// cases:
-//   - At least half of each segment is dead (deleted) frames. The range includes as many such segments as fit into one
-//     after compaction.
-//   - The live frames of all its segments together fit into half a segment.
+// NextCompaction returns the first range of segment numbers that is worth passing to Compact. A range qualifies in
+// either of two cases:
+//   - Each of its segments consists at least half of deleted frames. The range is only as long as the remaining frames
+//     fit into one segment.
+//   - Its segments are so small that all their remaining frames fit into half a segment.
 //
-// Compacting until no range is left keeps the store within twice the size of its live frames.
+// Compacting until no range is left keeps the store within twice the size of its undeleted frames.
 func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -37,11 +37,14 @@ func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	return 0, 0, false
 }
 
-// NextDeletionMarkerCleanup returns the oldest segment with deleted frames. Compacting it helps to free later deletion
-// markers, which must be kept while those frames exist. ok is false unless the markers in sealed segments take more
-// space than one segment.
+// NextDeletionMarkerCleanup returns a segment to compact when deletion markers take too much space. ok is false unless
+// the markers in sealed segments add up to more than one segment.
 //
-// Do not loop until ok is false: after each compaction, the next segment may become the oldest one with deleted frames.
+// A marker must be kept as long as the frames that it deletes are on disk. The result is therefore the oldest segment
+// that still contains deleted frames.
+//
+// Do not loop until ok is false. Each compaction may just make the next segment the oldest such one, so a loop could
+// rewrite one segment after another.
 func (s *Store) NextDeletionMarkerCleanup() (firstNo, lastNo uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -80,11 +83,11 @@ func (s *Store) isAtLeastHalfReclaimable(seg *segment, earlierSegmentsClean bool
 	return seg.compactErr == nil && s.reclaimableBytes(seg, earlierSegmentsClean)*2 >= seg.Bytes
 }
 
-// widenCompactionRange returns the range of segment numbers to compact together with sealed[i], which is at least half
-// dead. The range also includes:
-//   - The empty segments directly before it, which cost nothing and disappear from the list.
-//   - The half-dead segments after it, as long as the result fits into one segment and at most two segments' worth of
-//     bytes must be read. Reading is limited because it blocks the writer.
+// widenCompactionRange returns the range of segment numbers to compact together with sealed[i], a segment of which at
+// least half can be freed. The range also includes:
+//   - The empty segments directly before sealed[i]. They cost nothing to compact, and disappear from the list.
+//   - The following segments of which at least half can be freed. They are added as long as the result fits into one
+//     segment and at most two segments' worth of bytes must be read. Reading is limited because it blocks appends.
 func (s *Store) widenCompactionRange(sealed []*segment, i int, earlierSegmentsClean bool) (from, to uint64) {
 	j := i
 	for keptBytes, readBytes := int64(0), int64(0); j < len(sealed) &&
@@ -110,9 +113,9 @@ func (seg *segment) isFullyReclaimable(idx *frameIndex, earlierSegmentsClean boo
 	return idx.liveBytes[uint32(seg.No)] == 0 && (earlierSegmentsClean || seg.dropBytes == 0)
 }
 
-// countMergeableSegments returns how many segments from the start of the list are small enough to merge. After
-// compaction they must fit into half a segment. Their current total size is also limited to one segment, because
-// appends are blocked while they are read.
+// countMergeableSegments returns how many segments from the start of the list are small enough to merge into one. The
+// merged result must fit into half a segment. Their size before the merge must not exceed one segment, because appends
+// are blocked while they are read.
 func (s *Store) countMergeableSegments(sealed []*segment) int {
 	var keptBytes, readBytes int64
 	for i, seg := range sealed {
@@ -126,13 +129,14 @@ func (s *Store) countMergeableSegments(sealed []*segment) int {
 }
 
 // Compact replaces the sealed segments numbered firstNo to lastNo with a single segment. The new segment contains their
-// live frames and the deletion markers that are still needed, and may be empty. Compact is called from a replicated
-// command, so all nodes end up with the same segment.
+// undeleted frames and the deletion markers that are still needed, and may be empty. Compact is called from a
+// replicated command, so all nodes end up with the same segment.
 //
-// A node that is missing segments records the result as missing too, to be fetched from a peer.
+// A node that has yet to fetch some segments can't build the new one. It marks the new segment as missing, and fetches
+// it from a peer later.
 //
-// If a source segment is corrupt, the outcome depends on Options.PeersHaveCopies. With that option, the result is
-// recorded as missing. Without it, the node keeps the sources, and CompactionErr reports the error.
+// The same happens if a source segment is corrupt and Options.PeersHaveCopies is set. Without that option, the node
+// keeps the source segments, and CompactionErr reports the error.
 func (s *Store) Compact(firstNo, lastNo uint64) error {
 	if err := s.Err(); err != nil {
 		return err

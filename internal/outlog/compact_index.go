@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// smallIndexEntry is a 16-byte form of indexEntry. It can describe a key whose frames are all in one small range of a
-// segment and omit no output.
+// smallIndexEntry is a 16-byte form of indexEntry. It can be used for a key whose frames all lie in one small range of
+// a segment, provided that none of the key's output was omitted.
 type smallIndexEntry struct {
 	seg, off                        uint32
 	diskBytes, storedBytes, lastSeq uint16
@@ -36,9 +36,11 @@ func (c smallIndexEntry) toIndexEntry(run uint64) indexEntry {
 	}
 }
 
-// singleKeyRunIndex saves memory by indexing at most one key per run. That is enough for most runs, which either ran on
-// one machine or had their outputs merged. Run numbers are dense, so 64 consecutive runs share a page, and a key costs
-// little more than its 16-byte entry.
+// singleKeyRunIndex is a memory-saving index with room for only one key per run. Most runs have only one key, because
+// they ran on one machine or their outputs were merged.
+//
+// Entries are grouped into pages of 64 consecutive run numbers. Run numbers have few gaps, so a key costs little more
+// than its 16-byte entry.
 type singleKeyRunIndex struct {
 	pages map[uint64]runIndexPage // keyed by run / 64
 	count int

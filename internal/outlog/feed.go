@@ -2,8 +2,8 @@ package outlog
 
 import "slices"
 
-// Feed holds numbered records and drops its oldest segments when it exceeds a size limit. In all other respects it
-// behaves like a Store, including the rule that only the writer may change it.
+// Feed is an append-only log of numbered records, which drops its oldest segments when it exceeds a size limit. In all
+// other respects it behaves like a Store. In particular, only the goroutine that applies Raft entries may change it.
 type Feed struct{ *Store }
 
 // FeedBounds describes the range of records in a Feed.

@@ -35,7 +35,7 @@ func newFileCache(fs FS, dir string, maxIdle int) *fileCache {
 }
 
 // acquire returns an open file, which the caller must later pass to c.release. If create is true, the file is created
-// or truncated, and the name must not have been used before.
+// or truncated, so nobody may still need an earlier file of that name.
 func (c *fileCache) acquire(name string, create bool) (*fileHandle, error) {
 	if h := c.acquireCached(name, create); h != nil {
 		return h, nil

@@ -2,8 +2,8 @@ package outlog
 
 import "slices"
 
-// extent is a range of a segment that holds consecutive frames of one key, possibly interleaved with other keys'
-// frames. It starts at offset off. diskBytes returns the size of the key's own frames.
+// extent is a byte range in a segment that holds consecutive frames of one key. Frames of other keys may lie between
+// them. The extent records where the range starts, and the total size of the key's own frames.
 type extent struct {
 	pos        uint64 // position of the first frame's data in the key's stream
 	seqAndSize uint64 // first frame's Seq (upper 40 bits, saturating) and size on disk (lower 24 bits)
@@ -64,8 +64,9 @@ const entriesPerSlabBlock = 4096
 
 // frameIndex maps each key to the locations of its frames, and counts the undeleted bytes of each segment.
 //
-// An entry is stored either in the singleKeyRunIndex or in a slab. Two hash tables find the slab's entries, one by key
-// and one by run. Entries contain no pointers, so the garbage collector does not scan them.
+// A key's entry is stored in one of two places: in the memory-saving singleKeyRunIndex if it fits there, and otherwise
+// in idx.slab, a pool of full-size entries. Two hash tables find the entries in the pool, one by key and one by run.
+// Entries contain no pointers, so the garbage collector does not scan them.
 type frameIndex struct {
 	compact       singleKeyRunIndex
 	slab          [][]indexEntry
@@ -211,8 +212,8 @@ func (idx *frameIndex) dropRun(run uint64) {
 	}
 }
 
-// unpackedTargets returns the targets of a run that have frames outside its pack (merged output), in no particular
-// order.
+// unpackedTargets returns the targets of a run that have frames under their own key, in no particular order. Frames in
+// the run's pack (merged output) don't count.
 func (idx *frameIndex) unpackedTargets(run uint64) (targets []uint32) {
 	if e, ok := idx.compact.get(run); ok {
 		targets = append(targets, e.target)

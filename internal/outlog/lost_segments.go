@@ -2,9 +2,9 @@ package outlog
 
 import "errors"
 
-// DiscardLostSegments replaces segments that no node has with empty ones, and discards any local remains of them. Reads
-// work again once no other segment is missing. It ignores a segment that the store does not list with the same
-// generation (compaction count).
+// DiscardLostSegments gives up on segments that no node has. It replaces each with an empty segment, and discards any
+// part of it that this node has. Reads work again once no other segment is missing. An entry of lost is ignored unless
+// the store has that segment with the same generation (compaction count).
 //
 // DiscardLostSegments is called from a replicated command, so all nodes end up with the same segment list.
 //
@@ -23,8 +23,8 @@ func (s *Store) DiscardLostSegments(lost []SegmentInfo) error {
 	return s.reindexToleratingDamage()
 }
 
-// sealIfNewestSegment starts a new segment if info describes the newest one. The caller is about to replace that
-// segment with an empty one, which is not allowed for the newest segment.
+// sealIfNewestSegment starts a new segment if info describes the newest one, so that the caller can then empty or drop
+// the segment that info describes. The newest segment must not be emptied or dropped.
 func (s *Store) sealIfNewestSegment(info SegmentInfo) error {
 	s.mu.RLock()
 	isHead := s.segs.newest().isSameGeneration(info)

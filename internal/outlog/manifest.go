@@ -6,8 +6,9 @@ import (
 
 const manifestVersion = 1
 
-// Manifest lists the segments of a Store or Feed at one point in time, and is stored in a Raft snapshot. After the same
-// calls, all nodes have equal manifests, except for Origin and the fields about missing segments.
+// Manifest lists the segments of a Store or Feed at one point in time, and is stored in a Raft snapshot. Nodes that
+// have applied the same changes have equal manifests, except for Origin and the fields that say which data a node is
+// missing.
 type Manifest struct {
 	Version uint `cbor:"1,keyasint"`
 	// Origin is the Options.Origin of the store that created the manifest. A store expects the segments of its own

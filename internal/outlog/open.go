@@ -107,9 +107,9 @@ func (s *Store) loadManifest(m Manifest) error {
 	return nil
 }
 
-// loadSegment checks a segment's file against its manifest entry, and returns the segment and its summary. An absent or
-// different file is an error if this node wrote the manifest and had the segment then. Otherwise the segment is only
-// marked as missing.
+// loadSegment checks a segment's file against its manifest entry, and returns the segment and its summary. If the file
+// is absent or different, the segment is normally marked as missing, to be fetched from a peer. But it is an error if
+// this node wrote the manifest (ownManifest) and had the segment at that time.
 func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segment, *segmentSummary, error) {
 	want := info
 	if !ownManifest && !info.Unknown {

@@ -255,8 +255,8 @@ func (p *packDirectory) forEachFrame(output packDirectoryEntry, yield func(f Fra
 	}
 }
 
-// UnpackedTargets returns the sorted targets of a run that have frames outside its pack (merged output). The only
-// possible error is ErrSegmentsMissing.
+// UnpackedTargets returns the targets of a run that have frames under their own key, in ascending order. Frames in the
+// run's pack (merged output) don't count. The only possible error is ErrSegmentsMissing.
 func (s *Store) UnpackedTargets(run uint64) ([]uint32, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

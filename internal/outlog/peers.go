@@ -115,12 +115,13 @@ func (s *Store) Complete() bool {
 }
 
 // Supply stores a missing segment that was fetched from a peer. info is the Info of the peer's SegmentReader, and r
-// reads the segment from its first byte. The bytes are checked against the manifest. Reads work again once the last
-// missing segment is supplied.
+// reads the segment from its first byte. The bytes are checked against the manifest. When the last missing segment is
+// supplied, Supply rebuilds the index, and reads work again.
 //
-// ErrMismatch means that the peer's copy is damaged or is from another generation. ErrStale means that the segment is
-// no longer needed. After the last missing segment, ErrCorrupt means that another local segment turned out to be
-// damaged and is now missing.
+// Its errors include:
+//   - ErrMismatch if the peer's copy is damaged, or was compacted a different number of times.
+//   - ErrStale if the segment is no longer needed.
+//   - ErrCorrupt if rebuilding the index found another local segment damaged. That segment is now marked as missing.
 func (s *Store) Supply(info SegmentInfo, r io.Reader) error {
 	s.supplyMu.Lock()
 	defer s.supplyMu.Unlock()
@@ -303,11 +304,12 @@ func (s *Store) markMissingIfDamaged(seg *segment, err error) error {
 	return segmentMismatchError(seg.No, err)
 }
 
-// finishReindex adds the segments after indexedSegs to idx, and makes idx the store's index. It returns false if
-// indexedSegs have changed in the meantime.
+// finishReindex completes a rebuild of the index. idx already covers indexedSegs, the first segments of the store.
+// finishReindex adds the remaining segments, and makes idx the store's index. It returns false if the store's first
+// segments have changed in the meantime.
 //
-// Appends are blocked while it reads the newest segment under s.mu. That happens once after a node is restored from a
-// snapshot.
+// It holds s.mu while it reads the newest segment, which blocks appends. That happens once after a node is restored
+// from a snapshot.
 func (s *Store) finishReindex(idx *frameIndex, indexedSegs []*segment, allStats []segmentStats) (bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

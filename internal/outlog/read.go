@@ -20,8 +20,8 @@ type readPlan struct {
 	epoch   uint64
 }
 
-// lookupIndexEntry returns the index entry for k. wantPacked says whether the caller expects the run's outputs to be
-// merged already; a wrong expectation returns errPackChanged. The caller must hold s.mu.
+// lookupIndexEntry returns the index entry for k. wantPacked says whether the caller believes that the outputs of k's
+// run have been merged into a pack. If the caller is wrong, the error is errPackChanged. The caller must hold s.mu.
 func (s *Store) lookupIndexEntry(k Key, wantPacked bool) (indexEntry, error) {
 	if !s.complete {
 		return indexEntry{}, ErrSegmentsMissing

@@ -86,9 +86,9 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 	})
 }
 
-// RawFramesOfPackedRun calls yield for the frames physically stored under k, in a run whose outputs were merged into a
-// pack. If k is the run's PackKey, they are the pieces of the pack. Otherwise they are the frames appended after the
-// merge.
+// RawFramesOfPackedRun calls yield for the frames that are physically stored under k. It is for a run whose outputs
+// were merged into a pack, and does not decode the pack. For the run's PackKey, it yields the pieces of the encoded
+// pack. For a target's key, it yields only the frames that were appended after the merge.
 //
 // It returns the same errors as Frames.
 func (s *Store) RawFramesOfPackedRun(k Key, yield func(Frame) bool) error {
@@ -136,8 +136,8 @@ func ignoreErr(expected, err error) error {
 	return err
 }
 
-// withPackDirectory calls fn with the directory of the merged outputs of k's run, or with nil if they are not merged.
-// It retries if the merged outputs change during the call.
+// withPackDirectory calls fn with the directory (table of contents) of the pack that holds the merged outputs of k's
+// run. It passes nil if the run has no pack. If the pack changes during the call, it calls fn again.
 func (s *Store) withPackDirectory(k Key, fn func(*packDirectory) error) error {
 	for {
 		p, err := s.loadPackDirectory(k)
@@ -150,8 +150,8 @@ func (s *Store) withPackDirectory(k Key, fn func(*packDirectory) error) error {
 	}
 }
 
-// loadPackDirectory returns the directory of the merged outputs of k's run, or nil if they are not merged. It returns
-// an empty directory if the stored data is incomplete or invalid.
+// loadPackDirectory returns the directory (table of contents) of the pack that holds the merged outputs of k's run. It
+// returns nil if the run has no pack, and an empty directory if the pack is incomplete or invalid.
 func (s *Store) loadPackDirectory(k Key) (*packDirectory, error) {
 	s.mu.RLock()
 	e, err := s.lookupIndexEntry(PackKey(k.Run), true)
@@ -201,8 +201,8 @@ type packCacheKey struct {
 	firstExtent      extent
 }
 
-// packDirectoryCache caches the most recently loaded directories of merged run output. It helps because the targets of
-// a run are usually read one after another.
+// packDirectoryCache caches the most recently loaded directories (tables of contents) of packs, which hold a run's
+// merged outputs. It helps because the targets of a run are usually read one after another.
 type packDirectoryCache struct {
 	mu      sync.Mutex            // guards entries
 	entries []cachedPackDirectory // newest last

@@ -111,8 +111,9 @@ func (s *Store) Search(ctx context.Context, q *SearchQuery) (SearchStats, error)
 	return sr.stats, nil
 }
 
-// isFrameLive reports whether the frame of k at the given segment and offset has not been deleted. Deleting removes
-// only a key's oldest frames, so an offset of 0 asks whether k still has frames in earlier segments.
+// isFrameLive reports whether the frame of k at the given segment and offset has not been deleted. A deletion always
+// removes a key's oldest frames, so it is enough to check that k's first remaining frame is at or before that position.
+// With off = 0, it therefore reports whether k has frames in earlier segments.
 func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
 	s := sr.store
 	s.mu.RLock()
@@ -165,7 +166,8 @@ type searcher struct {
 	continuations, nextContinuations map[Key]MatchedLine
 }
 
-// partialLine is the last line that a search has read so far for one key in the current segment. It may be incomplete.
+// partialLine holds the last line of one key that the search has read so far in the current segment. The line may
+// continue in a later frame.
 type partialLine struct {
 	MatchedLine
 	isContinuation bool // the line may start in an earlier segment
@@ -357,8 +359,8 @@ func (sr *searcher) finishLine(last *partialLine) bool {
 	return reported
 }
 
-// saveLineContinuation saves a copy of a line's ending, until the search reaches the earlier segment in which the line
-// begins.
+// saveLineContinuation saves a copy of the end of a line that begins in an earlier segment. The search reads the newest
+// segment first, so it finds the beginning of the line later.
 func (sr *searcher) saveLineContinuation(line MatchedLine) {
 	line.Text = bytes.Clone(line.Text)
 	sr.nextContinuations[line.Key] = line

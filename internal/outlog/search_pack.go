@@ -5,9 +5,10 @@ import (
 	"slices"
 )
 
-// saveStartsOfOutputs records where each target's output in a run starts. It is called just before those outputs are
-// replaced by their merged form. The caller must hold Store.mu.
-func (sr *searcher) saveStartsOfOutputs(run uint64) {
+// saveOutputStartsBeforePacking records where the frames of each of a run's targets start. It is called just before a
+// pack (merged output) replaces those frames, so that a search in progress can still treat them as not deleted. The
+// caller must hold Store.mu.
+func (sr *searcher) saveOutputStartsBeforePacking(run uint64) {
 	idx := sr.store.index
 	for _, target := range idx.unpackedTargets(run) {
 		e, _ := idx.find(Key{run, target})
@@ -58,11 +59,11 @@ func (sr *searcher) packSize(k Key, off int64) int {
 	return int(e.storedBytes)
 }
 
-// searchPack searches b, which holds all the merged outputs of a run. To save time, it tests each distinct text once,
-// and skips the targets whose text can't match.
+// searchPack searches b, the complete pack (merged outputs) of a run. Targets with identical output share one text in
+// the pack. To save time, searchPack checks each text once, and skips the targets whose text can't match.
 //
-// A target is never skipped if some of its output was omitted or is stored outside b, because its lines then differ
-// from those of the text.
+// It never skips a target that has omitted output, or further frames outside the pack. The lines of such a target
+// differ from those of the shared text.
 func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 	textsStart, hasSkips, err := parsePackHeader(b, uint64(len(b)))
 	unpacked, targetsErr := sr.store.UnpackedTargets(run)

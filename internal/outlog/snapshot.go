@@ -23,9 +23,9 @@ func (s *Store) Manifest() Manifest {
 // come from s.Manifest; if the store was restored since then, Sync returns ErrStale. Sync may run concurrently with
 // appends.
 //
-// Sync also verifies each sealed segment once and writes its index file, so that a snapshot never covers unreadable
-// data. A failed verification fails the store permanently, because only a restart can rewrite the segment from the Raft
-// log.
+// Sync also verifies each sealed segment once and writes its index file, so that a snapshot never refers to unreadable
+// data. If a segment is damaged, the store rejects all further changes, because only a restart can rewrite the segment
+// from the Raft log.
 func (s *Store) Sync(m Manifest) error {
 	if err := s.Err(); err != nil {
 		return err
@@ -121,8 +121,8 @@ func (s *Store) viewOfSegment(seg *segment) *segmentView {
 	return v
 }
 
-// syncSegmentFile makes the first info.Bytes bytes of a segment durable. It also writes any of those bytes that are
-// still buffered in memory. The next flush writes the same bytes again.
+// syncSegmentFile makes the first info.Bytes bytes of a segment durable. If some of them are still buffered in memory,
+// it writes them to the file first. They stay in the buffer, so the next flush writes the same bytes again.
 func (s *Store) syncSegmentFile(v *segmentView, info SegmentInfo) error {
 	h, err := s.files.acquire(info.fileName(), false)
 	if err != nil {
@@ -178,8 +178,8 @@ func (s *Store) DeleteObsoleteSegments(m Manifest) error {
 	return nil
 }
 
-// makesSegmentObsolete reports whether the given segment was compacted or dropped before m was created. A segment newer
-// than m is not obsolete, because a snapshot in progress may still list it.
+// makesSegmentObsolete reports whether the given segment was compacted or dropped before m was created. It returns
+// false for a segment that was created after m, because a snapshot in progress may still list that segment.
 func (m Manifest) makesSegmentObsolete(info SegmentInfo) bool {
 	i := sort.Search(len(m.Segments), func(i int) bool { return m.Segments[i].Last >= info.No })
 	if i == len(m.Segments) {

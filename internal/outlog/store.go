@@ -34,7 +34,8 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Store holds frames by key. See the package comment for the concurrency rules.
+// Store keeps the output of runs in append-only segment files, as a sequence of numbered frames for each Key. See the
+// package comment for the concurrency rules.
 type Store struct {
 	fs      FS
 	dir     string
@@ -95,8 +96,8 @@ func (s *Store) hasFrame(k Key, seq uint64) bool {
 	return ok && seq <= e.lastSeq
 }
 
-// Drop deletes the output of the given keys. Once a run's outputs have been merged into a pack, only DropRun can delete
-// them.
+// Drop deletes the output of the given keys. It can't delete output that has been merged into the run's pack; use
+// DropRun for that.
 //
 // Drop writes a small deletion marker even for a key without output, because a node with missing segments can't know
 // which keys have output.
@@ -146,7 +147,7 @@ func (s *Store) bufferFrame(r *record) int {
 	}
 	if isLastPackPart(r.key, r.Seq) {
 		for _, sr := range s.searches {
-			sr.saveStartsOfOutputs(r.key.Run)
+			sr.saveOutputStartsBeforePacking(r.key.Run)
 		}
 	}
 	switch r.Kind {

@@ -34,7 +34,7 @@ func (s *segmentStats) countRecord(r *record) {
 	s.maxRun = max(s.maxRun, r.key.Run)
 }
 
-// segmentSummaryItem describes a range of one key's frames in a segment if its kind is Data. Otherwise it describes a
+// segmentSummaryItem describes one part of a segment: either a range of one key's frames (if kind is Data) or a
 // deletion marker.
 type segmentSummaryItem struct {
 	kind                      FrameKind

@@ -8,8 +8,9 @@ import (
 // runsSubcommands are the names that "spctl runs NAME" would not read as a job.
 var runsSubcommands = []string{"show", "machines"}
 
-// SpctlCommand returns the shell command "spctl COMMAND NAME OPTIONS", for use in hints. It quotes the name and each
-// word of the options. If spctl would read the name as an option or a subcommand, the name comes last, after "--".
+// SpctlCommand returns the shell command "spctl COMMAND NAME OPTIONS", for use in hints. It quotes the name and the
+// options where the shell needs it. If spctl would mistake the name for an option or a subcommand, the result is "spctl
+// COMMAND OPTIONS -- NAME".
 func SpctlCommand(command, name string, options ...string) string {
 	args := append([]string{name}, options...)
 	isSubcommand := command == "runs" && slices.Contains(runsSubcommands, name)

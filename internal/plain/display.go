@@ -2,9 +2,9 @@ package plain
 
 import "strings"
 
-// Displayed returns a line of output as a terminal would show it: without escape sequences, and without the text that
-// carriage returns and backspaces overwrite.
-func Displayed(line string) string {
+// RenderTerminalLine returns a line of output as a terminal would show it: without escape sequences, and without the
+// text that carriage returns and backspaces overwrite.
+func RenderTerminalLine(line string) string {
 	line = strings.TrimRight(StripEscapes(line), "\r")
 	return applyBackspaces(line[strings.LastIndexByte(line, '\r')+1:])
 }

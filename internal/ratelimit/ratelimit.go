@@ -80,8 +80,8 @@ func (r *RateLimiter[K]) timeUntilNextToken(fullAt time.Time) time.Duration {
 
 // setBucketFullAt records when the key's token bucket will be full. r.mu must be held.
 //
-// If r.current has no room, it replaces r.previous and a new map is started. That forgets the keys that were only in
-// r.previous.
+// To limit memory, keys are kept in two maps. When r.current is full, it becomes r.previous, and a new r.current is
+// started. Keys that were only in the old r.previous are forgotten.
 func (r *RateLimiter[K]) setBucketFullAt(key K, fullAt time.Time) {
 	if _, found := r.current[key]; !found && len(r.current) >= maxKeysPerGeneration {
 		r.current, r.previous = make(map[K]time.Time, maxKeysPerGeneration), r.current

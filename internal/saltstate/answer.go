@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// Answer is the result of a state run, without the diffs. The zero value means that Salt gave no result.
+// Answer is what salt-call returned after applying Salt states, without the diffs of changed files. The zero value
+// means that Salt gave no result.
 type Answer struct {
 	mask Mask
 	// isComplete is true if the whole answer was read, and consisted only of state results.
@@ -26,7 +27,8 @@ type Answer struct {
 	looksLikeOrchestration, hasOrchestration bool
 }
 
-// Mask hides secrets in a text. Each text from Salt passes through it before it is split, shortened or reformatted.
+// Mask is a function that hides the secrets in a text. Every text from Salt must be masked before it is split,
+// shortened or reformatted.
 type Mask func(text string) string
 
 type stateID struct{ function, id string }
@@ -37,8 +39,9 @@ var answerStart = regexp.MustCompile(`^\s{0,32}"local"\s{0,8}:`)
 // maxAnswerStartBytes is the longest text that answerStart matches.
 const maxAnswerStartBytes = 48
 
-// ReadAnswer reads the standard output of `salt-call --out=json` to its end. It holds only one state in memory at a
-// time. States may print to the same output, so it skips other text, and returns the last answer that it finds.
+// ReadAnswer reads the standard output of `salt-call --out=json` to its end, and returns the last JSON result in it. It
+// skips all other text, because Salt states may print to the same output. It decodes one state at a time, and never
+// holds the whole output in memory.
 func ReadAnswer(stdout io.Reader, mask Mask) Answer {
 	var answer Answer
 	in := bufio.NewReader(stdout)
@@ -60,7 +63,7 @@ func ReadAnswer(stdout io.Reader, mask Mask) Answer {
 	}
 }
 
-// decodeAnswer decodes an object whose only key is "local".
+// decodeAnswer decodes the JSON output of salt-call, which has the form {"local": RESULT}.
 func decodeAnswer(dec *json.Decoder, mask Mask) Answer {
 	for range 2 { // the brace and the key
 		if _, err := dec.Token(); err != nil {
@@ -77,7 +80,8 @@ func decodeAnswer(dec *json.Decoder, mask Mask) Answer {
 	return answer
 }
 
-// decodeValue decodes the result of a state function: a mapping of states, or else a list of errors or a text.
+// decodeValue decodes the return value of a Salt function such as state.apply into a. The value is normally an object
+// with the result of each state. It may also be a list of errors or a string.
 func (a *Answer) decodeValue(dec *json.Decoder) error {
 	token, err := dec.Token()
 	if err != nil {
@@ -138,7 +142,8 @@ func (a *Answer) decodeMember(dec *json.Decoder, key string) error {
 	}
 }
 
-// decodeOrchestration decodes an object that maps the master's ID to the result of its states.
+// decodeOrchestration decodes the "data" object in the result of a Salt orchestration. The object maps the master's ID
+// to the results of the orchestration's states.
 func (a *Answer) decodeOrchestration(dec *json.Decoder) error {
 	if token, err := dec.Token(); err != nil || token != json.Delim('{') || !dec.More() {
 		return errors.Join(err, errors.New("the orchestration has no result"))
@@ -147,7 +152,7 @@ func (a *Answer) decodeOrchestration(dec *json.Decoder) error {
 	return decodeMembers(dec, func(dec *json.Decoder, _ string) error { return a.decodeValue(dec) })
 }
 
-// decodeMessage decodes one value, and keeps it if it is a text.
+// decodeMessage decodes the next JSON value. If it is a string, it masks its secrets and adds it to a.messages.
 func (a *Answer) decodeMessage(dec *json.Decoder) error {
 	var value any
 	err := dec.Decode(&value)
@@ -157,7 +162,8 @@ func (a *Answer) decodeMessage(dec *json.Decoder) error {
 	return err
 }
 
-// decodeState decodes the result of one state, and keeps it unless the state was already correct.
+// decodeState decodes the result of one Salt state. It adds the result to a.states if the state changed something,
+// would change something or failed.
 func (a *Answer) decodeState(dec *json.Decoder, key string) error {
 	var raw rawState
 	if err := dec.Decode(&raw); err != nil {

@@ -38,19 +38,21 @@ const waitInQueue = "queue=100"
 
 // AppliesStates reports whether the call's result is a set of state results.
 func (c Call) AppliesStates() bool {
-	return c.canQueue() || c.isOneOf(unqueuedStateFunctions...) || slices.Contains(orchestrationRunners, c.runner())
+	return c.canQueue() || c.isOneOf(unqueuedStateFunctions...) || slices.Contains(orchestrationRunners, c.runnerName())
 }
 
-// HasUnreadableStates reports whether the call applies states, but its result can't be summarized.
-func (c Call) HasUnreadableStates() bool {
+// AppliesStatesWithoutSummary reports whether the call seems to apply Salt states through a function whose result this
+// package can't summarize, such as chroot.apply.
+func (c Call) AppliesStatesWithoutSummary() bool {
 	return !c.AppliesStates() && slices.ContainsFunc(c, stateFunctionPattern.MatchString)
 }
 
 // StateFunctions returns the names of the functions whose results can be summarized.
 func StateFunctions() []string { return slices.Concat(stateFunctions, unqueuedStateFunctions) }
 
-// IsMock reports whether Salt only pretends to run the states, and reports them all as correct.
-func (c Call) IsMock() bool { return c.AppliesStates() && isSwitchedOn(c.keyword("mock")) }
+// IsMock reports whether the call applies states with mock=True. Salt then runs none of the states, and reports success
+// for all of them.
+func (c Call) IsMock() bool { return c.AppliesStates() && isPythonTruthy(c.keywordArg("mock")) }
 
 func (c Call) canQueue() bool { return c.isOneOf(stateFunctions...) }
 
@@ -58,12 +60,13 @@ func (c Call) isOneOf(functions ...string) bool {
 	return len(c) > 0 && slices.Contains(functions, c[0])
 }
 
-// runner returns the name of the runner that the call starts on the master, or "" if it starts none.
-func (c Call) runner() string {
+// runnerName returns the name of the Salt runner (a function that runs on the master) that the call starts through
+// saltutil.runner. It returns "" for any other call.
+func (c Call) runnerName() string {
 	if !c.isOneOf("saltutil.runner") {
 		return ""
 	}
-	if name := c.keyword("name"); name != "" {
+	if name := c.keywordArg("name"); name != "" {
 		return name
 	}
 	for _, arg := range c[1:] {
@@ -74,19 +77,20 @@ func (c Call) runner() string {
 	return ""
 }
 
-// IsTest reports whether the call only reports what would change.
+// IsTest reports whether the call is a dry run: it has test=True, or its function is state.test.
 func (c Call) IsTest() bool {
-	return c.isOneOf("state.test") || isSwitchedOn(c.keyword("test"))
+	return c.isOneOf("state.test") || isPythonTruthy(c.keywordArg("test"))
 }
 
-// HandsOffToMinion reports whether the call has queue=True. If another state run is active, salt-call then exits with 0
-// before any state is applied.
-func (c Call) HandsOffToMinion() bool { return c.canQueue() && isTrue(c.keyword("queue")) }
+// HasQueueTrue reports whether the call applies states with the argument queue=True. If another state run is active,
+// such a call hands its work to the minion, and salt-call exits with 0 before any state is applied.
+func (c Call) HasQueueTrue() bool { return c.canQueue() && isTrue(c.keywordArg("queue")) }
 
-// WithWaiting returns a call that waits for other state runs on the machine. It keeps an explicit number or False in
-// the argument "queue".
-func (c Call) WithWaiting() Call {
-	queue := c.keyword("queue")
+// WithWaitInQueue returns the call with the argument queue=100, which makes salt-call wait for other state runs on the
+// machine. It returns the call unchanged if "queue" is already a number or False, or if the function has no such
+// argument.
+func (c Call) WithWaitInQueue() Call {
+	queue := c.keywordArg("queue")
 	if _, err := strconv.Atoi(queue); err == nil || isFalse(queue) || !c.canQueue() {
 		return c
 	}
@@ -94,16 +98,16 @@ func (c Call) WithWaiting() Call {
 	return append(slices.DeleteFunc(slices.Clone(c), isQueue), waitInQueue)
 }
 
-// WithoutFullReturn removes the argument "full_return" from a runner's call. It would wrap the state results in another
-// structure, and the summary shows none of what it adds.
+// WithoutFullReturn returns the call without the argument "full_return", if it starts a Salt runner. That argument
+// would make Salt wrap the state results in another structure, whose extra data the summary doesn't show.
 func (c Call) WithoutFullReturn() Call {
 	return slices.DeleteFunc(slices.Clone(c), func(arg string) bool {
-		return c.runner() != "" && strings.HasPrefix(arg, "full_return=")
+		return c.runnerName() != "" && strings.HasPrefix(arg, "full_return=")
 	})
 }
 
-// keyword returns the value of the last argument of the form name=value, or "" if there is none.
-func (c Call) keyword(name string) string {
+// keywordArg returns the value of the last argument of the form name=value, or "" if there is none.
+func (c Call) keywordArg(name string) string {
 	for _, arg := range slices.Backward(c) {
 		if value, ok := strings.CutPrefix(arg, name+"="); ok {
 			return strings.TrimSpace(value)
@@ -112,8 +116,8 @@ func (c Call) keyword(name string) string {
 	return ""
 }
 
-// isSwitchedOn reports whether text is a boolean or number that Python treats as true.
-func isSwitchedOn(text string) bool {
+// isPythonTruthy reports whether text is a boolean or number that Python treats as true.
+func isPythonTruthy(text string) bool {
 	number, _ := strconv.Atoi(text)
 	return isTrue(text) || number != 0
 }

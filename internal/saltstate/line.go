@@ -6,7 +6,8 @@ import (
 	"unicode"
 )
 
-// Outcome is what happened to one state. It is the beginning of the state's line in a job's output.
+// Outcome is what happened to one Salt state, such as "changed" or "failed". The state's line in a job's output starts
+// with it.
 type Outcome string
 
 // The outcomes that get a line. States that were already correct get none.
@@ -22,8 +23,8 @@ const (
 // LinePattern is a regular expression that matches the beginning of every [Line].
 const LinePattern = `^(changed |would change |failed |error: )`
 
-// Line describes one state in a job's output. Its text has the form "OUTCOME FUNCTION ID[: CAUSE]". The format is part
-// of the manual, and is stored in the history.
+// Line is the line of a job's output that describes one Salt state. Its text has the form "OUTCOME FUNCTION ID[:
+// CAUSE]". The manual documents this format, and the output of past runs is stored in it.
 type Line struct {
 	Outcome  Outcome
 	Function string // such as "file.managed"
@@ -49,7 +50,7 @@ func (l Line) String() string {
 	return text
 }
 
-// ErrorLine returns the line for an error of the whole run.
+// ErrorLine returns the output line "error: CAUSE", for an error that concerns the whole run and not a single state.
 func ErrorLine(cause string) string { return Line{Outcome: Error, Cause: cause}.String() }
 
 // ParseLine is the inverse of [Line.String]. It returns false for any other text.

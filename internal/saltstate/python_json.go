@@ -2,8 +2,9 @@ package saltstate
 
 import "io"
 
-// pythonJSONReader turns the output of Python's json module into valid JSON. Python writes NaN, Infinity and -Infinity
-// for floats that aren't finite. The reader overwrites them with a zero of the same length, since no value is shown.
+// pythonJSONReader turns the output of Python's json module into valid JSON. Python writes NaN, Infinity and -Infinity,
+// which JSON doesn't allow. The reader replaces each with a zero of the same length, such as 0.0 for NaN. That does no
+// harm, because these numbers are never shown.
 type pythonJSONReader struct {
 	in                  io.Reader
 	inString, isEscaped bool
@@ -22,14 +23,15 @@ func (r *pythonJSONReader) Read(p []byte) (int, error) {
 			r.inString = c != '"' && c != '\n' // a newline ends a string in a truncated answer
 		default:
 			r.inString = c == '"'
-			p[i] = r.replace(c)
+			p[i] = r.replaceNonFiniteByte(c)
 		}
 	}
 	return n, err
 }
 
-// replace returns the replacement for a byte outside of strings, where valid JSON has no N or I.
-func (r *pythonJSONReader) replace(c byte) byte {
+// replaceNonFiniteByte returns c, or the matching byte of a zero such as "0.0" if c is part of NaN or Infinity. c must
+// be outside a JSON string. There, an N or I can only be the start of one of these words.
+func (r *pythonJSONReader) replaceNonFiniteByte(c byte) byte {
 	if r.word == "" || r.word[0] != c {
 		switch c {
 		case 'N':

@@ -28,7 +28,8 @@ var cycleNamePattern = regexp.MustCompile(`, 'NAME': ('(\\.|[^'\\])*('|$)|"(\\.|
 
 var firstWordPattern = regexp.MustCompile(`^[\w./-]*`)
 
-// shortenQuotedSource reduces the source code in a one-line error from Salt to its first word.
+// shortenQuotedSource finds the places where a one-line error from Salt quotes an SLS file, and cuts each quotation
+// down to its first word. The quotation may be a command line.
 func shortenQuotedSource(message string) string {
 	for _, pattern := range quotedSourcePatterns {
 		message = pattern.ReplaceAllStringFunc(message, func(match string) string {
@@ -39,8 +40,8 @@ func shortenQuotedSource(message string) string {
 	return cycleNamePattern.ReplaceAllString(message, "")
 }
 
-// keepFirstWord replaces everything after the first word of text with an ellipsis. That word is enough to find the
-// place in the file, and omits a command's arguments and the values of its variables.
+// keepFirstWord replaces everything after the first word of text with an ellipsis. For a quotation from an SLS file,
+// this hides a command's arguments and the values of its variables, but leaves enough to find the place in the file.
 func keepFirstWord(text string) string {
 	if word := firstWordPattern.FindString(text); word != text {
 		return word + "…"

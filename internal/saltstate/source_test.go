@@ -30,14 +30,14 @@ func TestCondenseShortensQuotedSource(t *testing.T) {
 			_, after, _ := strings.Cut(rest, "»")
 			want = before + "…" + after
 		}
-		if got := condense(message); got != want {
+		if got := condenseMessage(message); got != want {
 			t.Errorf("condense(%q) = %q, want %q", message, got, want)
 		}
 	}
 }
 
 func TestCondenseDropsNamesOfRecursiveRequisites(t *testing.T) {
-	got := condense(`({'ID': 'a', 'NAME': 'x \'X\' "}'}, 'require', {'ID': 'b', 'NAME': "y 'X'"})`)
+	got := condenseMessage(`({'ID': 'a', 'NAME': 'x \'X\' "}'}, 'require', {'ID': 'b', 'NAME': "y 'X'"})`)
 	if want := `({'ID': 'a'}, 'require', {'ID': 'b'})`; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -47,7 +47,7 @@ func TestMisspelledModuleHidesCommands(t *testing.T) {
 	const comment = "State 'cdm.run' was not found in SLS 'db'"
 	stdout := answerOf(state("cdm.run", "a", 0, unchanged),
 		`"cdm_|-a_|-dump -pX_|-run": {"result": false, "comment": "`+comment+`"}`)
-	lines, _ := ReadAnswer(strings.NewReader(stdout), strings.Clone).Summarize(Process{}, false)
+	lines, _ := ReadAnswer(strings.NewReader(stdout), strings.Clone).Summarize(SaltCallExit{}, false)
 	if got, want := strings.Join(lines, "\n"), "failed cdm.run a (dump…): "+comment; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -47,7 +47,7 @@ type rawState struct {
 	StartTime  any             `json:"start_time"`
 }
 
-// stateResult is a state that changed, would change or failed.
+// stateResult is the result of a Salt state that changed something, would change something or failed.
 type stateResult struct {
 	Line
 	name       string  // the state's argument "name"; empty if it is a command, which may contain a secret
@@ -59,7 +59,8 @@ type stateResult struct {
 	isPrediction bool
 }
 
-// toResult converts the state with the given key. It returns false if the state was already correct.
+// toResult converts s to a stateResult. key is the state's key in Salt's output, which holds its module, ID, name and
+// function. It returns false if the state succeeded without changes.
 func (s *rawState) toResult(key string, mask Mask) (stateResult, bool) {
 	parts := strings.Split(key, keySeparator)
 	function := strings.Join(strings.Fields(parts[0]+"."+parts[len(parts)-1]), "_")
@@ -94,8 +95,8 @@ func (s *rawState) toResult(key string, mask Mask) (stateResult, bool) {
 		if strings.HasPrefix(comment, "State '"+function+"' was not found") { // it may be a misspelled cmd.run
 			result.name = keepFirstWord(result.name)
 		}
-		result.Cause = cmp.Or(commandFailure(s.Changes, mask), s.stepFailure(function, result.name, mask),
-			firstFileFailure(comment, result.name), condense(comment))
+		result.Cause = cmp.Or(commandFailure(s.Changes, mask), s.orchestrationStepFailure(function, result.name, mask),
+			firstFileFailure(comment, result.name), condenseMessage(comment))
 	}
 	return result, true
 }
@@ -139,8 +140,9 @@ func (s *rawState) commentText() string {
 	return strings.Join(texts, "\n")
 }
 
-// commandFailure returns the exit code and last lines of a failed command, or "" if changes describes none. The comment
-// of a command's state only repeats the command, which may contain a secret.
+// commandFailure returns the exit code and last output lines of a failed command, given the "changes" field of its Salt
+// state. It returns "" if that field describes no failed command. The state's "comment" field is not used, because it
+// only repeats the command, which may contain a secret.
 func commandFailure(changes json.RawMessage, mask Mask) string {
 	var command struct {
 		Retcode        int
@@ -164,24 +166,27 @@ func commandFailure(changes json.RawMessage, mask Mask) string {
 
 var commandTimeoutPattern = regexp.MustCompile(`Timed out after [0-9.]+ seconds$`)
 
-// lastLines returns the last line of output, preceded by as many earlier lines as fit into a cause. Programs such as
-// systemctl end with advice, and name the problem one line earlier. Indented lines are source code or details, so
-// nothing before them is included.
+// lastLines returns the end of a failed command's output as one line. It takes up to maxCommandLines lines, as far as
+// they fit into maxCauseBytes. One line is not enough, because programs such as systemctl end with advice, and name the
+// problem one line earlier.
+//
+// Going backward from the last line, it stops at an empty or indented line. Indented lines are source code or details.
 func lastLines(output string) string {
 	lines := strings.Split(output, "\n")
 	last := len(lines) - 1
-	text := condense(lines[last])
+	text := condenseMessage(lines[last])
 	for _, line := range slices.Backward(lines[max(len(lines)-maxCommandLines, 0):last]) {
 		if line == "" || unicode.IsSpace(rune(line[0])) || len(line)+len(text) > maxCauseBytes {
 			break
 		}
-		text = condense(line) + " / " + text
+		text = condenseMessage(line) + " / " + text
 	}
 	return text
 }
 
-// firstFileFailure returns the cause of a failed file.recurse, whose comment has a section for each file below dir. It
-// returns "" for other comments.
+// firstFileFailure returns the cause of a failed file.recurse state, given Salt's comment on that state. The comment
+// has a section for each file below dir. The result is the section of the alphabetically first failed file, and a count
+// of the others. It returns "" for any other comment.
 func firstFileFailure(comment, dir string) string {
 	heading := "#### " + strings.TrimRight(dir, "/")
 	if dir == "" || !strings.HasPrefix(comment, heading) {
@@ -192,7 +197,7 @@ func firstFileFailure(comment, dir string) string {
 	if len(sections) == 0 {
 		return ""
 	}
-	cause := condense(heading + slices.Min(sections)) // Salt's order varies between runs
+	cause := condenseMessage(heading + slices.Min(sections)) // Salt's order varies between runs
 	if len(sections) > 1 {
 		cause += fmt.Sprintf(" (and %d more)", len(sections)-1)
 	}
@@ -208,9 +213,9 @@ var (
 // commandStartErrorPattern matches the command line and the environment in Salt's error about starting a command.
 var commandStartErrorPattern = regexp.MustCompile(`(?s)(Unable to run command) '.*' with the context '.*', reason:`)
 
-// condense returns a message from Salt as one short line. It drops source code, diffs and the credentials in URLs,
-// and reduces a Python traceback to its exception.
-func condense(message string) string {
+// condenseMessage returns a message from Salt as one short line. It drops source code, diffs and the credentials in
+// URLs, and reduces a Python traceback to its exception.
+func condenseMessage(message string) string {
 	message, _, _ = strings.Cut(message, "\n---") // first, because the source code may quote another traceback
 	if before, traceback, ok := strings.Cut(message, "Traceback (most recent call last):\n"); ok {
 		message = before + " " + lastException(traceback)

@@ -37,15 +37,17 @@ var (
 	pythonDataPattern = regexp.MustCompile(`[{\[]\(?b?['"][\w/].*`)
 )
 
-// StderrFilter is a writer for the standard error of salt-call. Salt logs diffs, source code and commands there, so
-// the filter keeps only these messages:
+// StderrFilter is a writer that extracts error messages from the standard error of salt-call. Salt also logs diffs,
+// source code and commands there, so the filter keeps only:
 //
-//   - the first line of a record at level ERROR or CRITICAL, if it is a sentence, and the position of a YAML error;
+//   - the first line of a log record at level ERROR or CRITICAL, if it looks like a sentence and not like data;
+//   - the line and column of a YAML error in such a record;
 //   - the exception at the end of a Python traceback;
-//   - plain messages from before the first record, and afterwards the known messages with which salt-call exits.
+//   - plain messages that come before the first log record;
+//   - the known messages that salt-call prints just before it exits.
 //
-// It must receive the output from its beginning, because a record's later lines can look like anything. Secrets must
-// already be masked, because the filter shortens lines.
+// It must receive the output from its beginning, because the later lines of a log record can't be recognized on their
+// own. Secrets must already be masked, because the filter shortens lines.
 type StderrFilter struct {
 	line     []byte // the unfinished line
 	messages []string
@@ -89,7 +91,7 @@ func (f *StderrFilter) endLine() {
 		f.inTraceback = true
 	case f.inKeptRecord && yamlDetailPattern.MatchString(line):
 		last := &f.messages[len(f.messages)-1]
-		*last = condense(*last + yamlDetailPattern.ReplaceAllString(line, ", $1$2"))
+		*last = condenseMessage(*last + yamlDetailPattern.ReplaceAllString(line, ", $1$2"))
 	case line == "", line[0] == ' ', line[0] == '\t', strings.HasPrefix(line, "Traceback ("):
 		return
 	case f.inTraceback:
@@ -120,7 +122,7 @@ func (f *StderrFilter) beginRecord(level, message string) {
 }
 
 func (f *StderrFilter) keep(line string) {
-	message := condense(pythonDataPattern.ReplaceAllString(line, "…"))
+	message := condenseMessage(pythonDataPattern.ReplaceAllString(line, "…"))
 	if message == "" {
 		return
 	}

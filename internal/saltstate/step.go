@@ -18,9 +18,12 @@ var (
 		`^(ERROR\b|The minion function caused an exception|Passed invalid arguments|'[\w.]+' is not available)`)
 )
 
-// stepFailure returns the cause of a failed orchestration step, whose comment only lists the failed minions. It returns
-// "" for other states, and if the cause is unknown. function and name are those of the state.
-func (s *rawState) stepFailure(function, name string, mask Mask) string {
+// orchestrationStepFailure returns the cause of a failed orchestration step, such as salt.state. Salt's comment on the
+// step only lists the failed minions, so the cause is taken from the results nested in the step. It returns "" if s is
+// not such a step, or if the cause is unknown.
+//
+// function is the state's function, and name is its argument "name".
+func (s *rawState) orchestrationStepFailure(function, name string, mask Mask) string {
 	if !slices.Contains([]string{"salt.state", "salt.function", "salt.runner"}, function) {
 		return ""
 	}
@@ -58,11 +61,11 @@ func (s *rawState) stepFailure(function, name string, mask Mask) string {
 	if len(minions) > 1 {
 		first += fmt.Sprintf(" (and %d more)", len(minions)-1)
 	}
-	return condense(first) + ": " + cause
+	return condenseMessage(first) + ": " + cause
 }
 
-// nestedStatesFailure returns the last line that a job would print for the result of a state function, or "" if the
-// result shows no failure.
+// nestedStatesFailure returns one line that explains why the states applied by an orchestration step failed, or "" if
+// result shows no failure. It is the line that would come last if a job had applied those states directly.
 func nestedStatesFailure(result json.RawMessage, mask Mask) string {
 	dec := json.NewDecoder(bytes.NewReader(result))
 	dec.UseNumber()
@@ -95,7 +98,7 @@ func functionFailure(function string, result json.RawMessage, mask Mask) string 
 		return cmp.Or(commandTimeoutPattern.FindString(text), lastLines(text))
 	}
 	if functionErrorPattern.MatchString(text) {
-		return condense(text)
+		return condenseMessage(text)
 	}
 	return ""
 }

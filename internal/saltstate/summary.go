@@ -20,15 +20,16 @@ const (
 // says that no top file matches.
 const brokenTopFileMessage = "Unable to render top file"
 
-// Process describes how salt-call ended.
-type Process struct {
+// SaltCallExit describes how the salt-call process ended: its exit code and its error messages.
+type SaltCallExit struct {
 	ExitCode int
 	Stderr   []string // the result of [StderrFilter.Messages]
 }
 
-// Summarize returns the output and the exit code of a state job. The last line names the cause of a failure, because
-// overviews show only that line. isTest means that nothing was applied (see [Call.IsTest]).
-func (a Answer) Summarize(process Process, isTest bool) (lines []string, exitCode int) {
+// Summarize returns the output lines and the exit code for a job that applied Salt states. After a failure, the last
+// line names the cause, because overviews of runs show only the last line. isTest means that the call was a dry run
+// (see [Call.IsTest]).
+func (a Answer) Summarize(process SaltCallExit, isTest bool) (lines []string, exitCode int) {
 	lines, exitCode = a.summarizeStates(isTest)
 	if a.isComplete && (process.ExitCode == 0 || exitCode == ExitStateFailed) {
 		return lines, exitCode
@@ -53,7 +54,7 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 		if isTest && state.Outcome == Changed {
 			state.Outcome = WouldChange
 		}
-		state.ID += a.nameSuffix(state)
+		state.ID += a.multiNameSuffix(state)
 		if state.hasChanges && !isTest {
 			changes = append(changes, Line{Outcome: Changed, Function: state.Function, ID: state.ID}.String())
 		}
@@ -73,7 +74,7 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 	}
 	lines = slices.Concat(changes, pending)
 	if notRun > 0 {
-		lines = append(lines, notRunLine(notRun))
+		lines = append(lines, formatNotRunCount(notRun))
 	}
 	lines = append(lines, moveFirstToEnd(failures)...)
 	switch {
@@ -86,16 +87,19 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 	}
 }
 
-// nameSuffix returns the text that distinguishes the results of a state with several names, or "" for other states. A
-// name that can't be shown is replaced with its position in the order of execution. There is no total, because Salt
-// doesn't return the names that failhard skips.
-func (a Answer) nameSuffix(state stateResult) string {
+// multiNameSuffix returns the text to append to a state's ID if the state has a "names" list, and so has one result per
+// name. It returns "" for other states.
+//
+// The suffix is the name, such as " (nginx)". If the name is a command, which may contain a secret, the suffix is its
+// position in the order of execution, such as " (command 2)". It can't say "2 of 5", because Salt doesn't return the
+// names that its failhard option skips.
+func (a Answer) multiNameSuffix(state stateResult) string {
 	runNumbers := a.runNumbers[stateID{state.Function, state.ID}]
 	if len(runNumbers) == 1 {
 		return ""
 	}
 	if state.name != "" {
-		return " (" + condense(state.name) + ")"
+		return " (" + condenseMessage(state.name) + ")"
 	}
 	position := 1
 	for _, runNumber := range runNumbers {
@@ -106,17 +110,18 @@ func (a Answer) nameSuffix(state stateResult) string {
 	return fmt.Sprintf(" (command %d)", position)
 }
 
-// notRunLine doesn't use the package units, which would add the time zone database to sp_wrapper.
-func notRunLine(count int) string {
+// formatNotRunCount returns a line such as "3 states not run because others failed". It doesn't use units.FormatCount,
+// because importing that package would add the time zone database to sp_wrapper.
+func formatNotRunCount(count int) string {
 	if count == 1 {
 		return "1 state not run because others failed"
 	}
 	return fmt.Sprintf("%d states not run because others failed", count)
 }
 
-// describeError explains an answer that is not a plain set of state results. It prefers Salt's own messages to its
-// standard error, which repeats them with tracebacks and source code.
-func (a Answer) describeError(process Process) (lines []string) {
+// describeError returns the error lines for a call that gave no usable state results. It prefers the messages in Salt's
+// answer. It uses standard error only as a fallback, because that repeats the messages with tracebacks and source code.
+func (a Answer) describeError(process SaltCallExit) (lines []string) {
 	if a.isComplete && len(a.runNumbers) == 0 {
 		return []string{ErrorLine("there are no states to apply")}
 	}
@@ -141,11 +146,12 @@ func (a Answer) describeError(process Process) (lines []string) {
 	return append(lines, last)
 }
 
-// describeMessages returns a line for each text that Salt returned in place of state results. The first comes last.
+// describeMessages returns an error line for each message that Salt returned in place of state results. The first
+// message is moved to the end, because overviews of runs show only the last line.
 func (a Answer) describeMessages() (lines []string) {
 	heading := ""
 	for _, message := range a.messages {
-		message = condense(message)
+		message = condenseMessage(message)
 		if strings.HasSuffix(message, ":") && heading == "" && len(a.messages) > 1 {
 			heading = message + " "
 		} else if message != "" {

@@ -20,10 +20,10 @@ func state(function, id string, runNumber int, fields string) string {
 func answerOf(states ...string) string { return `{"local": {` + strings.Join(states, ", ") + "}}\n" }
 
 // exited describes a salt-call that wrote stderr and then exited with code.
-func exited(code int, stderr string) Process {
+func exited(code int, stderr string) SaltCallExit {
 	var filter StderrFilter
 	fmt.Fprint(&filter, stderr)
-	return Process{ExitCode: code, Stderr: filter.Messages()}
+	return SaltCallExit{ExitCode: code, Stderr: filter.Messages()}
 }
 
 const (
@@ -35,7 +35,7 @@ const (
 func TestSummarize(t *testing.T) {
 	for _, tc := range []struct {
 		name, stdout string
-		process      Process
+		process      SaltCallExit
 		isTest       bool
 		want         string
 		wantCode     int
@@ -165,11 +165,11 @@ func TestSummarize(t *testing.T) {
 			want:   "changed x.y a_|-b",
 		},
 		{
-			name: "empty SLS", stdout: answerOf(), process: Process{ExitCode: 2},
+			name: "empty SLS", stdout: answerOf(), process: SaltCallExit{ExitCode: 2},
 			want: "error: there are no states to apply", wantCode: ExitNoResult,
 		},
 		{
-			name: "no top file", process: Process{ExitCode: 2},
+			name: "no top file", process: SaltCallExit{ExitCode: 2},
 			stdout: `{"local": {"no_|-states_|-states_|-None": {"result": false, "comment": "No Top file"}}}`,
 			want:   "error: No Top file", wantCode: ExitNoResult,
 		},
@@ -191,7 +191,7 @@ func TestSummarize(t *testing.T) {
 		},
 		{
 			name:   "pillar errors",
-			stdout: `{"local": ["Pillar failed:", "No SLS 'a'"]}`, process: Process{ExitCode: 5},
+			stdout: `{"local": ["Pillar failed:", "No SLS 'a'"]}`, process: SaltCallExit{ExitCode: 5},
 			want: "error: Pillar failed: No SLS 'a'", wantCode: ExitPillarError,
 		},
 		{
@@ -261,7 +261,7 @@ func TestSummarize(t *testing.T) {
 		},
 		{
 			name:   "good answer with a bad exit code",
-			stdout: answerOf(state("x.y", "a", 0, changed)), process: Process{ExitCode: 11},
+			stdout: answerOf(state("x.y", "a", 0, changed)), process: SaltCallExit{ExitCode: 11},
 			want: "changed x.y a\nerror: no usable result from salt-call (exit code 11)", wantCode: ExitNoResult,
 		},
 	} {
@@ -284,7 +284,7 @@ func TestUnusableAnswerIsNeverOK(t *testing.T) {
 		answers = append(answers, whole[:length])
 	}
 	for _, text := range answers {
-		lines, code := ReadAnswer(strings.NewReader(text), strings.Clone).Summarize(Process{}, false)
+		lines, code := ReadAnswer(strings.NewReader(text), strings.Clone).Summarize(SaltCallExit{}, false)
 		if code != ExitNoResult || !slices.Equal(lines, []string{noResult}) {
 			t.Errorf("%q: got exit code %d with %q, want 1 with %q", text, code, lines, noResult)
 		}
@@ -295,7 +295,7 @@ func FuzzReadAnswer(f *testing.F) {
 	f.Add(answerOf(state("x.y", "a: b", 0, changed), state("x.y", "c", 1, `"result": false, "comment": "d"`)))
 	f.Add(`{"local": ["a:", "b"]}`)
 	f.Fuzz(func(t *testing.T, text string) {
-		lines, code := ReadAnswer(strings.NewReader(text), strings.Clone).Summarize(Process{}, false)
+		lines, code := ReadAnswer(strings.NewReader(text), strings.Clone).Summarize(SaltCallExit{}, false)
 		if code != ExitOK && len(lines) == 0 {
 			t.Errorf("exit code %d has no explanation", code)
 		}
@@ -353,7 +353,7 @@ func TestCondenseDropsColorsAndCommandsThatCannotStart(t *testing.T) {
 		"cmd.run: Unable to run command '['dump', '-pX']' with the context '{'env': {'P': 'X'}}', reason: no file": "" +
 			"cmd.run: Unable to run command: no file",
 	} {
-		if got := condense(message); got != want {
+		if got := condenseMessage(message); got != want {
 			t.Errorf("condense(%q) = %q, want %q", message, got, want)
 		}
 	}
@@ -369,7 +369,7 @@ func TestWithWaiting(t *testing.T) {
 		"state.orchestrate a":      "state.orchestrate a",
 		"test.arg queue=True":      "test.arg queue=True",
 	} {
-		if got := strings.Join(Call(strings.Fields(call)).WithWaiting(), " "); got != want {
+		if got := strings.Join(Call(strings.Fields(call)).WithWaitInQueue(), " "); got != want {
 			t.Errorf("%s: got %q, want %q", call, got, want)
 		}
 	}
@@ -392,7 +392,7 @@ func BenchmarkReadAnswer(b *testing.B) {
 	b.Run("summary", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			lines, _ := ReadAnswer(bytes.NewReader(text), strings.Clone).Summarize(Process{}, false)
+			lines, _ := ReadAnswer(bytes.NewReader(text), strings.Clone).Summarize(SaltCallExit{}, false)
 			if len(lines) != 2000 {
 				b.Fatalf("got %d lines, want 2000", len(lines))
 			}

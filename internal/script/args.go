@@ -87,8 +87,9 @@ func effectiveCommand(args []string) []string {
 // shells lists the programs that run a script passed with -c.
 var shells = []string{"sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser", "flock"}
 
-// nestedShellScript returns the script that a command passes to another shell, either with -c or through ssh. ok is
-// false if there is none, if the shell is started with pipefail, or if an ssh script has no pipe.
+// nestedShellScript returns the script that a command passes to another shell, as in "bash -c SCRIPT" or "ssh HOST
+// SCRIPT". ok reports whether there is such a script and it could hide a failure in a pipeline. So ok is false if the
+// shell is started with pipefail, or if an ssh script has no pipe.
 func nestedShellScript(args []string) (script string, ok bool) {
 	if command := effectiveCommand(args); len(command) > 0 && command[0] == "ssh" {
 		script = strings.Join(sshCommand.stripLauncherArgs(command[1:]), " ")

@@ -30,8 +30,8 @@ var (
 // shell will expand it. It reports only clear cases, because a $ may be meant literally, as in a password. isDefined
 // reports whether the job defines a variable.
 //
-// It returns a description of the syntax, and shell code that sets the variable as intended when put before the
-// command. Both are empty if nothing is found.
+// found describes the syntax. fix is an export statement to put before the job's command, so that a shell expands the
+// value. Both are empty if nothing is found.
 func FindUnexpandedShellSyntax(name, value string, isDefined func(name string) bool) (found, fix string) {
 	for _, m := range variablePattern.FindAllStringSubmatch(value, -1) {
 		referenced := cmp.Or(m[1], m[2])

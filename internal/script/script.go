@@ -18,7 +18,8 @@ type HiddenFailure struct {
 	HasLaterCommands bool   // more commands follow, so the pipeline does not determine the script's exit code
 }
 
-// SuggestedCommand returns a bash invocation under which the hidden failure makes the script fail.
+// SuggestedCommand returns the way to run the script so that the failure is no longer hidden, such as "bash -o pipefail
+// -c '…'".
 func (h HiddenFailure) SuggestedCommand() string {
 	if h.HasLaterCommands {
 		return "bash -e -o pipefail -c '…'"

@@ -11,5 +11,6 @@ var (
 // IsSecretName reports whether a variable's name suggests that its value is a secret.
 func IsSecretName(name string) bool { return secretNamePattern.MatchString(name) }
 
-// MayContainSecret reports whether text has a value for a name like "password" or "token", or credentials in a URL.
+// MayContainSecret reports whether text seems to contain a secret: a value after a name such as "password" or "token",
+// or credentials in a URL.
 func MayContainSecret(text string) bool { return secretPattern.MatchString(text) }

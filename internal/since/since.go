@@ -11,9 +11,9 @@ import (
 	"sync"
 )
 
-// NewestFieldInUse finds the most recently introduced field that is set in v, according to the fields' `since` tags. It
-// returns the tag's code, which is higher for newer fields, and the field's display name. The code is 0 if v uses only
-// fields that all versions know.
+// NewestFieldInUse finds the most recently introduced field that is set in v. Fields that were added after the first
+// release have a tag of the form `since:"CODE,NAME"`, where CODE is higher for newer fields and NAME is shown to users.
+// It returns that field's code and name. The code is 0 if v uses only fields that all versions know.
 func NewestFieldInUse(v any) (code int, name string) {
 	value := reflect.ValueOf(v)
 	if !value.IsValid() {
@@ -95,8 +95,9 @@ func buildStructFieldFinder(t reflect.Type) newestFieldFinder {
 	}
 }
 
-// ParseTag parses a struct tag such as `since:"29,unreachable"`. It returns the code of the command that introduced the
-// field, and the name to show to users. The code is 0 if the field has no such tag.
+// ParseTag parses a field's tag of the form `since:"CODE,NAME"`, such as `since:"29,unreachable"`. CODE is the number
+// of the Raft command that introduced the field, and NAME is shown to users. The code is 0 if the field has no such
+// tag.
 func ParseTag(field reflect.StructField) (code int, name string) {
 	number, name, _ := strings.Cut(field.Tag.Get("since"), ",")
 	code, _ = strconv.Atoi(number)

@@ -48,9 +48,9 @@ func (f *File) allocate(size int) fileSlot {
 	return region
 }
 
-// freeSlot makes an item's part of the file reusable, and returns its unshared disk blocks to the file system by
-// punching a hole. It holds the lock throughout, so that a concurrent Put can't write to a block that is about to be
-// discarded.
+// freeSlot makes an item's part of the file reusable. It punches a hole in the file to release the disk blocks that no
+// other item uses. It holds f.mu throughout, so that a concurrent Put can't write to a block that is about to be
+// released.
 func (f *File) freeSlot(region fileSlot) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

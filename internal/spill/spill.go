@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// File is a spill file. A nil *File keeps everything on the heap. There is no Close method, because items may be read
-// until the process exits.
+// File is a temporary file that holds byte strings to keep them off the heap. A nil *File is valid, and keeps them on
+// the heap. There is no Close method, because items may be read until the process exits.
 type File struct {
 	// FreeSpace, if set, returns how many more bytes may be written to the disk. Set it before the first Put.
 	FreeSpace func() uint64

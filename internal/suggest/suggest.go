@@ -39,9 +39,11 @@ func Nearest(input string, names []string) (best []string) {
 	return best[:min(len(best), maxSuggestions)]
 }
 
-// Similar is like [Nearest] for the names of jobs and machines, of which users often type only a part. If no name is
-// near, it returns the names that contain the input ("nightly_dump" for "dump"), or else those whose first label is
-// near ("db-07.example.net" for "db07").
+// Similar is like [Nearest], but for the names of jobs and machines, where users often type only a part. It returns the
+// first of these that is not empty:
+//   - The result of Nearest.
+//   - The names that contain the input ("nightly_dump" for "dump").
+//   - The names whose part before the first dot is close to the input ("db-07.example.net" for "db07").
 func Similar(input string, names []string) []string {
 	if nearest := Nearest(input, names); len(nearest) > 0 || input == "" {
 		return nearest
@@ -68,10 +70,10 @@ func Similar(input string, names []string) []string {
 }
 
 // DidYouMean returns "did you mean …?" with the names nearest to word, or "" if there are none.
-func DidYouMean(word string, names []string) string { return Question(Nearest(word, names)) }
+func DidYouMean(word string, names []string) string { return FormatDidYouMean(Nearest(word, names)) }
 
-// Question returns "did you mean …?" with the suggestions, or "" if there are none.
-func Question(suggestions []string) string {
+// FormatDidYouMean returns "did you mean …?" with the suggestions, or "" if there are none.
+func FormatDidYouMean(suggestions []string) string {
 	if len(suggestions) == 0 {
 		return ""
 	}

@@ -6,10 +6,11 @@ import (
 	"time"
 )
 
-// ParseStartTime parses the time at which something starts once. It accepts the same text as [ParseTimeSpec], and
-// resolves a recurring time to its next occurrence after now. A fixed time may be in the past.
+// ParseStartTime parses the time of a one-time start. It accepts the same text as [ParseTimeSpec]. A recurring time
+// such as "22:00" means its next occurrence after now. A fixed time may be in the past.
 //
-// It rejects a local time that daylight saving skips or repeats. If err is not nil, hint says what to write instead.
+// It rejects a local time that is skipped or repeated when the clocks change for daylight saving. If err is not nil,
+// hint says what to write instead.
 func ParseStartTime(text string, now time.Time, zone *time.Location) (at time.Time, hint string, err error) {
 	spec, err := ParseTimeSpec(text, now, zone)
 	switch {
@@ -33,8 +34,8 @@ func ParseStartTime(text string, now time.Time, zone *time.Location) (at time.Ti
 	}
 }
 
-// resolveWallTime returns the only instant at which the clocks in zone show wall. If there is not exactly one, it
-// returns an error and a hint.
+// resolveWallTime converts a local date and time of day in the given zone to an instant. It returns an error and a hint
+// if that local time is skipped or repeated, as when daylight saving time begins or ends.
 func resolveWallTime(wall time.Time, zone *time.Location) (at time.Time, hint string, err error) {
 	at, err = wallTimeInZone(wall, zone)
 	if err != nil {
@@ -53,13 +54,14 @@ func skippedTimeHint(nearby time.Time) string {
 	return "choose another time, or give a UTC offset: " + nearby.Format(time.RFC3339)
 }
 
-// wallTimeOf returns the clock reading of t, as a time in UTC.
+// wallTimeOf returns t's local date and time of day, relabeled as UTC. For example, 14:00 in Zurich becomes 14:00 UTC.
 func wallTimeOf(t time.Time) time.Time {
 	_, offset := t.Zone()
 	return t.UTC().Add(time.Duration(offset) * time.Second)
 }
 
-// findWallTimeInstants returns the instants at which the clocks in zone show wall, earliest first.
+// findWallTimeInstants returns the instants that have the given local date and time of day in zone, earliest first.
+// There is usually one, but there are none or two when the clocks change.
 func findWallTimeInstants(wall time.Time, zone *time.Location) (instants []time.Time) {
 	for _, days := range []int{-1, 1} { // try the offsets from before and after any change of the clocks
 		_, offset := wall.AddDate(0, 0, days).In(zone).Zone()

@@ -22,8 +22,9 @@ type TimeSpec struct {
 	zone       *time.Location
 }
 
-// ParseTimeSpec parses a time in one of the forms that TimeSpecHint lists. The day may also follow the time, which may
-// be written like 6am. It uses the given time zone unless the text names another one.
+// ParseTimeSpec parses a time such as "22:00", "6am", "tomorrow 06:00", "sat 22:00" or "2026-12-24 22:00" (see
+// TimeSpecHint). The day may come before or after the time of day. It uses the given time zone unless the text names
+// another one.
 func ParseTimeSpec(text string, now time.Time, zone *time.Location) (TimeSpec, error) {
 	text = strings.Join(strings.Fields(text), " ")
 	invalidErr := fmt.Errorf("%q is not a time", text)
@@ -112,8 +113,8 @@ func dateAsUTCMidnight(t time.Time) time.Time {
 	return time.Date(t.Year(), t.Month(), t.Day(), 0, 0, 0, 0, time.UTC)
 }
 
-// wallTimeInZone interprets a clock reading (date and time of day) as local time in the given zone. It also returns an
-// error if that local time is skipped when daylight saving time begins.
+// wallTimeInZone interprets the date and time of day in wall as local time in the given zone. If that local time is
+// skipped when daylight saving time begins, it returns a nearby time together with an error.
 func wallTimeInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	at := time.Date(wall.Year(), wall.Month(), wall.Day(), wall.Hour(), wall.Minute(), wall.Second(), 0, zone)
 	if at.Hour() != wall.Hour() || at.Minute() != wall.Minute() {

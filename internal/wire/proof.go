@@ -34,7 +34,7 @@ type IdentityProof struct {
 	Signature Bytes  `json:"signature"`
 }
 
-// SignWithFileKey signs a transcript with the key of a simulated machine.
+// SignWithFileKey signs the handshake transcript with the key from a simulated machine's key file.
 func SignWithFileKey(key ed25519.PrivateKey, transcript []byte) *IdentityProof {
 	return &IdentityProof{
 		Kind: ProofFileKey, Key: Bytes(key.Public().(ed25519.PublicKey)), Signature: ed25519.Sign(key, transcript),

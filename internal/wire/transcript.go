@@ -13,9 +13,11 @@ const (
 // bytes.
 const ExporterLabel = "EXPORTER-saltpeter-wrapper-v1"
 
-// HandshakeTranscript returns the bytes that a machine signs to prove its identity in its hello message. They are a
-// fixed label followed by all arguments; exporter is the TLS exporter value. Each part is prefixed with its length, so
-// different inputs never produce the same bytes.
+// HandshakeTranscript returns the bytes that a machine signs to prove its identity in its hello message. They consist
+// of a fixed label and all arguments. Each part is prefixed with its length, so different inputs never produce the same
+// bytes.
+//
+// exporter is keying material exported from the TLS connection, which ties the signature to that connection.
 func HandshakeTranscript(cluster, launch, machine string, nonce, challenge, exporter []byte) []byte {
 	return joinWithLengths(
 		[]byte(helloLabel), []byte(cluster), []byte(launch), []byte(machine), nonce, challenge, exporter,

@@ -75,7 +75,8 @@ func New(options Options) *Launcher {
 	})}
 }
 
-// DefaultBase returns the default for Options.Base, which is the state directory that all wrappers use.
+// DefaultBase returns the default value of Options.Base: the directory in which all wrappers on this host keep their
+// state.
 func DefaultBase() string { return fileutil.StateDir(fileutil.WrapperProgram) }
 
 // Resolve returns the machines that match the job's targets. A non-empty subset restricts the result to the machines
@@ -179,8 +180,9 @@ func summarizeErrors(errs []error) error {
 	return fmt.Errorf("%w (and %d more failed)", errs[0], len(errs)-1)
 }
 
-// Place returns the key that pairs a job with the standby (pre-started) wrappers that can run it. The key includes the
-// host name, because simulated machines belong to one host. It implements scheduler.Prestarter.
+// Place returns the key that determines which standby wrappers (wrappers started ahead of time) can run the job. Jobs
+// with the same key share those wrappers. The key includes the host name, because simulated machines belong to one
+// host. It implements scheduler.Prestarter.
 func (l *Launcher) Place(job *saltpeter.Job) string {
 	host, err := os.Hostname()
 	if err != nil {
@@ -189,17 +191,19 @@ func (l *Launcher) Place(job *saltpeter.Job) string {
 	return host + " " + l.options.Base + " " + job.WrapperPath
 }
 
-// Judged reports whether each machine must check the job's target against its own grains or pillar. It returns false,
-// because simulated machines are matched only by name. It implements scheduler.Prestarter.
+// Judged reports whether the job's target expression depends on data that each machine must check itself, such as
+// Salt's grains or pillar. It returns false, because simulated machines are matched only by name. It implements
+// scheduler.Prestarter.
 func (l *Launcher) Judged(*saltpeter.Job) bool { return false }
 
-// Judge returns the machines whose own data matches the job's target. That is all of them, because simulated machines
-// have no data to check. It implements scheduler.Prestarter.
+// Judge returns the machines whose own data (Salt's grains or pillar) matches the job's target expression. It returns
+// all the given machines, because simulated machines have no such data to check. It implements scheduler.Prestarter.
 func (l *Launcher) Judge(_ context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
 	return machines, nil
 }
 
-// Summon implements scheduler.Prestarter. It starts a standby wrapper for each simulated machine.
+// Summon starts a standby wrapper, which waits for future launches, for each of the given machines that this host
+// simulates. The wrappers connect at different times within the duration spread. It implements scheduler.Prestarter.
 func (l *Launcher) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
 	return l.startOnSimulatedMachines(ctx, machines, func(machine string) error {
 		return l.startWrapper(ctx, nil, job, machine, spread)

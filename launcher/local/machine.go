@@ -33,8 +33,9 @@ func (l *Launcher) stateDir(name string) string {
 	return filepath.Join(l.options.Base, l.options.Cluster, "machines", url.PathEscape(name))
 }
 
-// prepareMachine creates the machine's state directory and private key file if they do not exist. If the key is
-// generated on this host, it also writes the public key to KeysDir, where the nodes on this host read it.
+// prepareMachine creates the machine's state directory and private key file if they do not exist. The key comes from
+// Options.Key if that provides one. Otherwise it is generated on this host, and its public key is written to KeysDir
+// for the nodes on this host to read.
 func (l *Launcher) prepareMachine(launch saltpeter.LaunchID, name string) (machinePaths, error) {
 	paths := machinePaths{stateDir: l.stateDir(name)}
 	if l.options.Key != nil {

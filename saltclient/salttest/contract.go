@@ -48,8 +48,8 @@ type SubjectFault struct {
 	Begin, End func(t *testing.T)
 }
 
-// Setup creates the Subject (a master and its minions) for one contract test, and calls check with it. A fake master is
-// created again in a synctest bubble on each call. A real Salt master is reused.
+// Setup creates the Subject (a master and its minions) for one contract test, and calls check with it. A Setup for a
+// fake master creates a new master on each call, inside a synctest bubble. A Setup for real Salt reuses one master.
 type Setup func(t *testing.T, check func(t *testing.T, s *Subject))
 
 // RunContract tests the behavior that all users of a saltclient.Master rely on.
@@ -271,8 +271,8 @@ func checkPing(t *testing.T, s *Subject) {
 	}
 }
 
-// checkPingWithFilter checks that a ping with a filter in Ping.By gets replies only from the matching minions. It
-// covers only filters that depend on minion data, such as grains.
+// checkPingWithFilter checks that only the matching minions reply to a ping that has a filter expression (the field
+// Ping.By). It covers only filters that depend on minion data, such as grains.
 func checkPingWithFilter(t *testing.T, s *Subject) {
 	for _, m := range s.Matches {
 		// A pcre depends only on IDs, and the ping would wait for a matching minion that is down.

@@ -57,8 +57,8 @@ func (s *Subject) timeoutContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// mustPublish publishes the test job from s.CountedJob to the target e. It fails the test unless the master reports
-// exactly the wanted minions as recipients.
+// mustPublish publishes a test job, built by s.CountedJob, to the target e. It fails the test unless the recipients
+// that the master reports are exactly those in want.
 func (s *Subject) mustPublish(t *testing.T, id saltpeter.LaunchID, e saltclient.Expression, want ...string) {
 	t.Helper()
 	fun, kwargs := s.CountedJob(id)

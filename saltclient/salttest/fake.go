@@ -64,7 +64,8 @@ func (m *FakeMaster) ClearFaults() {
 	m.faults = nil
 }
 
-// SetHealth sets what Health returns. Health overwrites the number of minions with the current one.
+// SetHealth sets the value that the Health method returns. h.Minions is ignored, because Health always reports the
+// current number of minions.
 func (m *FakeMaster) SetHealth(h saltclient.Health) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -78,8 +79,8 @@ func (m *FakeMaster) CallCount(op string) int {
 	return m.calls[op]
 }
 
-// applyFault makes a call of the operation op fail, wait or hang, as the first matching injected fault specifies. If
-// that fault has Delivered set, the deliver callback runs first.
+// applyFault makes a call of the operation op fail, wait or hang, as specified by the first injected fault that
+// applies. If the fault lets a publish reach the minions anyway (Fault.Delivered), applyFault first calls deliver.
 func (m *FakeMaster) applyFault(ctx context.Context, op string, deliver func()) (Fault, error) {
 	fault := m.nextFault(op)
 	if fault.Delivered && deliver != nil {
@@ -365,8 +366,8 @@ func (m *FakeMaster) Health(ctx context.Context) (saltclient.Health, error) {
 	return h, nil
 }
 
-// Standings returns the KeyStatus configured for each of the given minions, and omits zero values. It sets
-// KeyStatus.Blank for a minion whose UncachedOn field lists this master.
+// Standings returns the KeyStatus configured for each of the given minions, and omits minions without problems. If this
+// master has no cached data for a minion (see Minion.UncachedOn), the status has its Blank field set.
 func (m *FakeMaster) Standings(ctx context.Context, minions []string) (map[string]saltclient.KeyStatus, error) {
 	if _, err := m.applyFault(ctx, "standings", nil); err != nil {
 		return nil, err

@@ -199,8 +199,9 @@ func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclie
 var guardedCommandPattern = regexp.MustCompile(
 	`^{% if salt\['match\.compound'\]\(\[(.*?)\]\) %}.*{% else %}.*echo "(.*)"; exit (\d+)'?{% endif %}$`)
 
-// checkMinionSideMatch simulates the target check that a minion makes against its own grains and pillar before it runs
-// p. It reports whether the check passes, and returns the result that the minion sends if it fails.
+// checkMinionSideMatch simulates a minion that checks the target against its own grains and pillar before it runs p. If
+// the minion does not match, matched is false, and unmatchedReturn is the result that the minion sends instead of
+// running p.
 func (f *Fleet) checkMinionSideMatch(
 	id string, p *saltclient.Publication,
 ) (unmatchedReturn saltclient.Return, matched bool) {

@@ -117,7 +117,8 @@ func (c *Channel) Wants(e *saltpeter.Event) bool {
 
 // Bring implements sinks.Destination. It sends one message for all events, and retries with backoff until the message
 // is delivered or the events are a day old. A rejected message is shortened or split, as described at messageDelivery.
-// Output is sent in one message for each run.
+//
+// If c.OutputOnly is set, the events are about command output, and Bring sends a separate message for each run.
 func (c *Channel) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	if c.OutputOnly {
 		return c.sendOutputs(ctx, events, reporter)

@@ -63,8 +63,9 @@ type Composer struct {
 	Description func(job string) string
 }
 
-// compose builds one message for events. Only the first maxDetailedChanges failures include command output. It returns
-// nil if all events are about output, and that output turns out to be blank.
+// compose builds one message for the events. Details of a failure, such as an excerpt of the command's output, are
+// included only for the first maxDetailedChanges events. It returns nil if there is nothing to report, which happens
+// when all events are output events whose output is blank.
 func (c *Composer) compose(events []sinks.Record) *Message {
 	changes := make([]Change, 0, len(events))
 	budget := newOutputBudget()
@@ -172,7 +173,8 @@ func (c *Composer) shortenMessage(m *Message, form int) *Message {
 	return &short
 }
 
-// removeFreeText removes the details that may contain a word that the receiver's filter rejects.
+// removeFreeText removes the change's output, reason, failure messages and description. These can contain arbitrary
+// words, which the receiver's content filter may reject.
 func (c *Change) removeFreeText() {
 	c.Output = ""
 	c.Reason = ""
@@ -254,7 +256,8 @@ func shortenDescription(text string) string {
 	return text + " …"
 }
 
-// describeDroppedStart fills in change for a planned start that was dropped, entirely or on some machines.
+// describeDroppedStart sets the title and other fields of a notification about a planned start that did not run, on
+// some or all of its machines.
 func (c *Composer) describeDroppedStart(change *Change, e *saltpeter.Event) {
 	change.Title = fmt.Sprintf("%s: the start planned for %s", e.Job, time.UnixMilli(e.Since).UTC().Format(timeLayout))
 	if e.Actor != "" {
@@ -368,8 +371,9 @@ func joinFirstAndLastLines(head, tail []string) string {
 	return strings.Join(slices.Concat(head, []string{"[…]"}, tail), "\n")
 }
 
-// trimPartialLine drops the incomplete first line of text, including the carriage return or newline that ends it. If
-// only white space would remain, it instead returns an ellipsis followed by the end of text.
+// trimPartialLine removes the first line from text, a tail of some output that may begin in the middle of a line. The
+// carriage return or newline that ends that line is removed too. If only white space would remain, it instead returns
+// an ellipsis followed by the end of text.
 func trimPartialLine(text string) string {
 	if i := strings.IndexAny(text, "\r\n"); i >= 0 && strings.TrimSpace(text[i:]) != "" {
 		return text[i+1:]
@@ -381,7 +385,7 @@ func trimPartialLine(text string) string {
 // visibleLines returns the non-blank lines of command output as a terminal would show them, without overwritten text.
 func visibleLines(text string) (lines []string) {
 	for line := range strings.SplitSeq(text, "\n") {
-		line = plain.SingleLine(plain.Displayed(line), maxLineBytes)
+		line = plain.SingleLine(plain.RenderTerminalLine(line), maxLineBytes)
 		if line != "" {
 			lines = append(lines, line)
 		}

@@ -21,14 +21,14 @@ const (
 	maxSmallMessageChanges = 5
 )
 
-// messageDelivery sends one batch of events to a channel, in order. If the receiver rejects a message, for example
-// because of its length or a word in it, these steps follow:
-//   - The message is shortened, as long as it still names every alert change.
-//   - Otherwise it is split in half.
-//   - If a single change is rejected at every length, a short failure notice is sent instead.
+// messageDelivery sends one batch of events to a channel, in order. Each event becomes one Change in a message. If the
+// receiver rejects a message, for example because of its length or a word in it, the delivery tries the following:
+//   - It shortens the message, as long as the text still names every change.
+//   - If that is not possible, it splits the message in half.
+//   - If a single change is rejected at every length, it sends a short notice that a message could not be delivered.
 //
-// If the notice arrives, the receiver evidently works, so the change is dropped. If the notice is rejected too, nothing
-// is dropped, and the remaining events are retried as one message.
+// If the receiver accepts the notice, it evidently works, so the rejected change is dropped. If it rejects the notice
+// too, nothing is dropped, and the remaining events are retried as one message.
 type messageDelivery struct {
 	channel  *Channel
 	reporter sinks.StatusReporter
@@ -111,8 +111,12 @@ func (d *messageDelivery) prepareNextAttempt(err error) bool {
 	return true
 }
 
-// suggestsOutage reports whether err is a reason to wait and send the same message again. Output is less urgent than
-// alerts and loses more by being shortened, so it waits after every error that does not blame its content.
+// suggestsOutage reports whether err suggests that the receiver is temporarily down, so that the same message should be
+// sent again later.
+//
+// For a channel that sends alerts, the receiver must have responded that it is unavailable. For a channel that sends
+// command output, any error counts except a rejection of the content. Output is less urgent than alerts, and loses more
+// by being shortened.
 func (d *messageDelivery) suggestsOutage(err error) bool {
 	if d.channel.OutputOnly {
 		return !isContentRejection(err)
@@ -138,8 +142,9 @@ func (d *messageDelivery) shortenOrSplitMessage() {
 	d.setPendingMessages(slices.Replace(d.parts, 0, 1, part[:half], part[half:]))
 }
 
-// canShortenWithoutSplitting reports whether a rejected message should be resent at its current level of detail instead
-// of being split. The shortened text must still name every alert change.
+// canShortenWithoutSplitting reports whether a rejected message can be resent in a shorter form instead of being split.
+// The caller must already have set d.form to that shorter form. The shortened text must still contain the title of
+// every change.
 func (d *messageDelivery) canShortenWithoutSplitting() bool {
 	changes := d.message.Changes
 	if d.form > formNoOutput || (d.form == formNoOutput && len(changes) <= maxSmallMessageChanges) {
@@ -151,8 +156,9 @@ func (d *messageDelivery) canShortenWithoutSplitting() bool {
 }
 
 // isRejectionConfirmed reports whether the receiver is known to work and to reject only the current message, which can
-// then be dropped. A failure notice that was delivered for this message proves that. One delivered for an earlier
-// message counts only if the last error blames the content.
+// then be dropped. This is known in two cases:
+//   - The receiver accepted the short notice that this message could not be delivered.
+//   - It accepted such a notice about an earlier message, and rejected this message because of its content.
 func (d *messageDelivery) isRejectionConfirmed() bool {
 	return d.noticeDelivered || (d.receiverWorks && isContentRejection(d.rejectionErr))
 }

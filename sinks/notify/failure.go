@@ -16,17 +16,20 @@ const (
 	maxCauseReads   = 300 // failed machines of one run whose messages are compared
 )
 
-// describeFailure fills in change with the details of a failed run: where it failed, and how the first machine did. If
-// detailed is true, it adds the machines' messages, and an excerpt of the first machine's output.
+// describeFailure sets the fields of a notification about a failed run: which machines failed, and why the first of
+// them did. If detailed is true, it adds the machines' most frequent failure messages, and an excerpt of the first
+// machine's output.
 func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed bool) {
 	change.Machines = e.Counted
 	change.Failed = e.Counted - e.OK
 	change.Command = plain.SpctlCommand("why", e.Job)
 	change.Retries = c.Runs.Retries(e.Ref.Run)
 	failures := c.Runs.Wrong(e.Ref.Run, max(change.Failed, 1))
-	if slices.ContainsFunc(failures, func(t saltpeter.Target) bool { return !failure.WasCalledOff(&t) }) {
+	if slices.ContainsFunc(failures, func(t saltpeter.Target) bool { return !failure.WasCanceledBeforeStart(&t) }) {
 		count := len(failures)
-		failures = slices.DeleteFunc(failures, func(t saltpeter.Target) bool { return failure.WasCalledOff(&t) })
+		failures = slices.DeleteFunc(failures, func(t saltpeter.Target) bool {
+			return failure.WasCanceledBeforeStart(&t)
+		})
 		change.NotStarted = count - len(failures)
 	}
 	for i := range failures[:min(len(failures), maxNamedMachines)] {
@@ -68,16 +71,17 @@ func (c *Change) failureTitle() string {
 	return title
 }
 
-// listCauses returns the most frequent messages of the failed machines, each after its machine or their number.
+// listCauses returns one line for each of the most frequent failure messages of the failed machines. A line starts with
+// the name of the machine that reported the message, or with the number of machines if there are several.
 func (c *Composer) listCauses(failures []saltpeter.Target) (lines []string) {
 	var tally failure.Tally
 	for i := range failures[:min(len(failures), maxCauseReads)] {
 		t := &failures[i]
-		tally.Add(t.Machine, t.State.String(), t.Code, failure.MessageOf(t, c.readOutputTail(t)))
+		tally.Add(t.Machine, t.State.String(), t.Code, failure.MessageForTarget(t, c.readOutputTail(t)))
 	}
 	causes := slices.DeleteFunc(tally.Causes(), func(cause *failure.Cause) bool { return cause.Key == "" })
 	for _, cause := range causes[:min(len(causes), maxListedCauses)] {
-		lines = append(lines, cause.Where()+": "+cause.Text())
+		lines = append(lines, cause.DescribeMachines()+": "+cause.Text())
 	}
 	if more := len(causes) - len(lines); more > 0 {
 		lines = append(lines, "and "+units.FormatCount(more, "other message"))
@@ -95,7 +99,7 @@ func (c *Composer) readOutputTail(t *saltpeter.Target) string {
 	}
 	tail := make([]byte, min(t.Stored, failure.TailBytes))
 	n, _ := c.Outputs.Output(t.Ref, int64(t.Stored)-int64(len(tail)), tail) //nolint:gosec // a size of output
-	return failure.WholeLines(tail[:n], t.Stored)
+	return failure.TrimPartialFirstLine(tail[:n], t.Stored)
 }
 
 // failureReason returns a one-line description of how a target failed.

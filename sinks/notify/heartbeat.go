@@ -46,8 +46,9 @@ type pendingHeartbeat struct {
 	lastErr      error // result of the last attempt
 }
 
-// Wants implements sinks.Destination. It selects two kinds of events for jobs with a heartbeat URL: the end of a
-// successful run, and a machine's late result. The latter may have turned a run into a success.
+// Wants implements sinks.Destination. For jobs with a heartbeat URL, it selects two kinds of events: the end of a
+// successful run, and a machine's result that arrives late. A late result matters because it may have turned the run
+// into a success.
 func (h *Heartbeats) Wants(e *saltpeter.Event) bool {
 	ok := e.Success == "yes" || (e.Success == "" && e.State == saltpeter.RunOK.String())
 	succeeded := e.Type == saltpeter.EventRunFinished && ok

@@ -97,8 +97,9 @@ func formatChanges(changes []Change, maxBytes int) string {
 	return strings.TrimSpace(b.String())
 }
 
-// formatChangeToFit renders the next of count changes, for whose details the available bytes remain. A run's output is
-// shortened to its share of them. If the change is still too long, it loses its description, and then all details.
+// formatChangeToFit renders c with as much detail as fits in the available bytes. Those bytes are shared by count
+// changes, including c, so a run's output is first shortened to c's share. If the text still doesn't fit, the
+// description is left out. As a last resort only the title is returned, even if it is too long.
 func formatChangeToFit(c Change, available, count int) string {
 	if c.runOutput != nil && c.Output != "" {
 		share := shareOfBytes(available, count)
@@ -117,7 +118,7 @@ func formatChangeToFit(c Change, available, count int) string {
 	return c.Title + "\n"
 }
 
-// sizeWithoutOutput returns how many bytes format adds to the change's output.
+// sizeWithoutOutput returns the length in bytes of the formatted change, not counting c.Output.
 func (c *Change) sizeWithoutOutput() int { return len(c.format()) - len(c.Output) }
 
 // limitRunOutput shortens the output in a change of kindOutput to maxBytes. It does nothing to other changes.
@@ -148,7 +149,8 @@ func (c *Change) format() string {
 	return text
 }
 
-// formatMessages returns the failure messages as lines. It omits a single machine's, if the other details show it.
+// formatMessages returns the failure messages, one per line. It returns "" if only one machine failed and its message
+// already appears at the end of c.Output or c.Reason.
 func (c *Change) formatMessages() string {
 	if len(c.FailedOn) == 1 && len(c.Messages) == 1 {
 		message := strings.TrimPrefix(c.Messages[0], c.FailedOn[0]+": ")

@@ -51,7 +51,7 @@ func (c *Channel) sendOutputs(ctx context.Context, events []sinks.Record, report
 	return nil
 }
 
-// groupEventsByRun returns the events of each run, in the order of the runs' first events.
+// groupEventsByRun splits events into one slice per run. The runs are in the order in which they first appear.
 func groupEventsByRun(events []sinks.Record) (runs [][]sinks.Record) {
 	indexes := make(map[string]int)
 	for i := range events {
@@ -72,7 +72,8 @@ func (c *Composer) isOutputPending(ref saltpeter.TargetRef) bool {
 	return errors.Is(err, sinks.ErrOutputPending)
 }
 
-// outputBudget is what remains of the limits on the output in one message.
+// outputBudget limits the command output in one message. It holds how many more bytes may be read and included, and a
+// deadline for reading.
 type outputBudget struct {
 	textBytes int
 	readBytes int
@@ -87,8 +88,11 @@ func newOutputBudget() *outputBudget {
 
 func (b *outputBudget) allowsReading() bool { return b.readBytes > 0 && time.Now().Before(b.deadline) }
 
-// describeOutput fills in change with the output that e announces. It uses a share of budget that leaves room for the
-// other events among the remainingEvents. It returns false if the machines printed nothing visible.
+// describeOutput reads the command output that event e refers to, and stores it in the given Change together with a
+// title. It returns false if the machines printed nothing visible.
+//
+// The output may use only a share of budget, to leave room for later events. remainingEvents is the number of events
+// still to be added to the message, including e.
 func (c *Composer) describeOutput(change *Change, e *saltpeter.Event, budget *outputBudget, remainingEvents int) bool {
 	maxBytes := shareOfBytes(budget.textBytes, remainingEvents)
 	output := c.collectOutput(e, budget, maxBytes)
@@ -114,8 +118,8 @@ func (c *Composer) describeOutput(change *Change, e *saltpeter.Event, budget *ou
 	return true
 }
 
-// collectOutput reads the output of the targets that e announces, and groups equal outputs. It keeps only the outputs
-// that have a chance to appear in a text of maxBytes.
+// collectOutput reads the command output of the targets that event e refers to, and groups the machines whose output is
+// identical. It discards outputs that could not appear in a text of at most maxBytes.
 func (c *Composer) collectOutput(e *saltpeter.Event, budget *outputBudget, maxBytes int) *runOutput {
 	collector := outputCollector{
 		composer: c, budget: budget, maxBytes: maxBytes, groupByHash: make(map[[sha256.Size]byte]*outputGroup),

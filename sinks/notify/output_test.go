@@ -302,7 +302,7 @@ func TestHighstateSendsOnlyChanges(t *testing.T) {
 	highstateOutput := func(changes string) string {
 		answer := `{"local": {"pkg_|-vim_|-vim_|-installed": {"result": true, "changes": ` + changes + `}}}`
 		parsed := saltstate.ReadAnswer(strings.NewReader(answer), strings.Clone)
-		lines, _ := parsed.Summarize(saltstate.Process{}, false)
+		lines, _ := parsed.Summarize(saltstate.SaltCallExit{}, false)
 		return strings.Join(lines, "\n") + "\n"
 	}
 	if m := composeOutput(highstateOutput(`{}`)); m != nil {

@@ -40,7 +40,8 @@ type outputGroup struct {
 	text     string // sanitized, and indented so that it can't pass for a line of the message itself
 }
 
-// shareOfBytes returns how much of the available space the next of count changes may use.
+// shareOfBytes returns how many of the available bytes one change may use when count changes must share them. That is
+// an equal share, raised to minShareBytes as far as the available bytes allow.
 func shareOfBytes(available, count int) int {
 	return max(available/count, min(available, minShareBytes))
 }
@@ -53,8 +54,9 @@ func (o *runOutput) machineCount() int {
 	return count
 }
 
-// format renders the groups in at most maxBytes. If they don't fit, it shortens the longest ones, and then leaves out
-// the last ones. It returns "" if there is not even room to say so.
+// format renders the output in at most maxBytes, with one section for each group of machines that printed the same
+// text. If the sections don't fit, it shortens the longest ones. If that is not enough, it replaces the last ones with
+// a note. It returns "" if maxBytes is too small even for the notes about missing output.
 func (o *runOutput) format(maxBytes int) string {
 	if maxBytes < outputNotesBytes {
 		return ""
@@ -102,8 +104,8 @@ func (g *outputGroup) size() int {
 	return len(strings.Join(g.machines, ", ")) + len(g.text) + groupPunctuationBytes
 }
 
-// format renders the group in at most maxBytes, which must not be less than both minGroupBytes and the group's size.
-// The output takes precedence over a long list of machines.
+// format renders the group's machine names and output in at most maxBytes. If space is short, the output takes
+// precedence over a long list of machines. maxBytes must be at least minGroupBytes, unless the whole group fits in it.
 func (g *outputGroup) format(maxBytes int) string {
 	available := maxBytes - groupPunctuationBytes
 	names := joinMachines(g.machines, max(available/4, available-len(g.text)))
@@ -148,7 +150,7 @@ func sanitizeText(text string) string {
 	var b strings.Builder
 	// Each line is handled separately, so that an unterminated escape sequence can't hide the lines after it.
 	for line := range strings.SplitSeq(decodeInvalidBytesAsLatin1(text), "\n") {
-		line = plain.Displayed(line)
+		line = plain.RenderTerminalLine(line)
 		b.WriteString(strings.TrimRight(strings.Map(sanitizeRune, line), " \t"))
 		b.WriteByte('\n')
 	}

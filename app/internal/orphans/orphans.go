@@ -37,12 +37,12 @@ func Reap(ctx context.Context) {
 	}
 }
 
-// reapOrphansOnce reaps the zombie processes that this process has inherited. A zombie in another session must be
-// inherited, so it is reaped immediately. A zombie in this session is reaped only if it is in previousZombies, because
-// other code may be about to wait for it.
+// reapOrphansOnce reaps the zombie processes that this process has inherited. A zombie in another session is certainly
+// an orphan, so it is reaped immediately. A zombie in this process's session may be a child that other code is about to
+// wait for. It is reaped only if the previous call saw it too (previousZombies).
 //
-// It returns the remaining zombies, to be passed to the next call. Their keys are the contents of /proc/PID/stat, which
-// no longer change.
+// The result is the set of zombies that were left, to be passed to the next call. Each is identified by the contents of
+// its /proc/PID/stat, which don't change for a zombie.
 func reapOrphansOnce(previousZombies map[string]bool) map[string]bool {
 	zombies := map[string]bool{}
 	ownSession := 0

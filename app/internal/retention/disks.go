@@ -31,8 +31,9 @@ type nodeOutputLimit struct {
 
 // NextOutputLimit returns the new limit on stored output, given the previous one.
 //
-// Normally the smallest disk sets the limit. If more than that is already stored, the output is only kept from growing.
-// The limit drops further only after most nodes have been low on space for the time set in history_delay.
+// Normally the limit is what fits on the node with the least room. If more than that is already stored, the limit is
+// frozen at the stored size, so that the output stops growing but does not shrink. It goes lower only after most nodes
+// have lacked the room for the duration of the history_delay setting.
 func (d OutputLimitInputs) NextOutputLimit(previous fsm.DiskLimit) fsm.DiskLimit {
 	ceiling := d.outputLimitForHosts(nil).bytes
 	current := min(cmp.Or(previous.Bytes, ceiling), ceiling)

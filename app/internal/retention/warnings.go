@@ -57,8 +57,8 @@ func (a *DeletionWarner) Warnings(view *fsm.View) []saltpeter.Alert {
 	return warnings
 }
 
-// estimatePendingDeletion estimates how much history will be deleted when recently lowered limits take effect, at the
-// end of their delay.
+// estimatePendingDeletion estimates how much history is about to be deleted because a retention limit was lowered. A
+// lowered limit takes effect only after a delay. The estimate is zero if no such delay is in progress.
 func (a *DeletionWarner) estimatePendingDeletion(view *fsm.View) api.Deletion {
 	delayEnd := view.DeletionDelayEndMillis()
 	if delayEnd == 0 {

@@ -19,7 +19,7 @@ const (
 	secondsPerDay = 24 * 60 * 60
 )
 
-// Calendar holds the days off in one file.
+// Calendar holds the days off, such as public holidays, that one iCalendar file lists.
 type Calendar struct {
 	// Spans holds pairs of a first and a last day, counted from 1970-01-01. The spans are sorted, and neither overlap
 	// nor touch.
@@ -140,8 +140,11 @@ func eventError(e *component, err error) error {
 	return &Error{e.line, fmt.Sprintf("event %s: %v", e.displayName(), err), hint}
 }
 
-// addEvent records the days off of every occurrence of e. It skips the occurrences in replacedStarts, which other
-// events override.
+// addEvent records the days that each occurrence of e covers as days off. It skips the occurrences in replacedStarts,
+// which other events override.
+//
+// calendarMarksDaysOff is true if the calendar explicitly marks some events as days off. An unmarked event then still
+// counts, but gets a warning.
 func (c *daysOffCollector) addEvent(
 	e *component, zone *time.Location, replacedStarts []dateTime, calendarMarksDaysOff bool,
 ) error {
@@ -209,8 +212,11 @@ func (c *daysOffCollector) excludedStartDays(e *component, t eventTiming, replac
 	return removed, c.reader.chargeWorkBudget(int64(len(replaced) + 3*len(removed)))
 }
 
-// expandRules calls visit for each day that matches one of the event's rules of type propertyName (RRULE or EXRULE). It
-// also reports whether any rule ends before the event starts. Some applications delete a recurring event that way.
+// expandRules calls visit for each day that matches one of e's recurrence rules. propertyName selects the rules to use,
+// and is RRULE or EXRULE.
+//
+// The ended result is true if a rule ends before the event's first day, which is how some applications delete a
+// recurring event.
 func (c *daysOffCollector) expandRules(
 	e *component, propertyName string, t eventTiming, visit func(day int64),
 ) (ended bool, _ error) {

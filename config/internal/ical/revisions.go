@@ -24,8 +24,8 @@ func sequenceOf(e *component) int {
 	return n
 }
 
-// removeSupersededEvents removes the events that a later revision (an event with a higher SEQUENCE) has replaced or has
-// deleted with an EXDATE.
+// removeSupersededEvents removes outdated revisions of events. An event is outdated if a revision with a higher
+// SEQUENCE number either replaces it, or excludes its date with an EXDATE.
 func removeSupersededEvents(events []*component) []*component {
 	newest := make(map[revisionKey]int)
 	for _, e := range events {
@@ -46,9 +46,11 @@ func removeSupersededEvents(events []*component) []*component {
 	})
 }
 
-// removeMovedEvents removes the old revision of each event that was moved to another date, and warns about it. The
-// revision with the highest SEQUENCE is kept. Revisions must have the same summary as well as the same UID, because a
-// shared UID alone is weak evidence.
+// removeMovedEvents removes the old revisions of each event that was moved to another date, and warns about them. It
+// keeps the revision with the highest SEQUENCE number.
+//
+// Two events count as revisions of each other only if both their UID and their summary match, because unrelated events
+// can share a UID.
 func (c *daysOffCollector) removeMovedEvents(events []*component) []*component {
 	keyOf := func(e *component) (key [2]string, ok bool) {
 		_, isReplacement := e.property("RECURRENCE-ID")

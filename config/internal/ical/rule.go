@@ -274,7 +274,7 @@ func positionInYear(day int64) (yearDay, yearLength int) {
 	return int(day-first) + 1, int(firstOfMonth(year+1, 1) - first)
 }
 
-// easterSunday returns the day of Easter Sunday in the given year of the Gregorian calendar.
+// easterSunday returns the date of Easter Sunday in the given Gregorian year, as days since 1970-01-01.
 func easterSunday(year int) int64 {
 	golden, century := year%19, year/100
 	moon := (19*golden + 15 + century - century/4 - (8*century+13)/25) % 30 // days after March 21

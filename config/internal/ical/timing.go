@@ -107,7 +107,8 @@ func (t *eventTiming) setCoveredDays(start, end dateTime) {
 	}
 }
 
-// toEventWallTime converts s to a wall-clock time in the event's time zone.
+// toEventWallTime converts s to the event's time zone. It returns the wall-clock time there, as seconds since
+// 1970-01-01 00:00.
 func (t *eventTiming) toEventWallTime(s dateTime) int64 {
 	if s.zone == nil || t.zone == nil || s.zone == t.zone {
 		return s.wall
@@ -168,7 +169,8 @@ func (t eventTiming) timingForRDATE(item property) (eventTiming, error) {
 	return t, err
 }
 
-// dayOfWallTime returns the number of the day that contains a wall-clock time, given in seconds.
+// dayOfWallTime converts a wall-clock time, in seconds since 1970-01-01 00:00, to whole days since that date. It rounds
+// down.
 func dayOfWallTime(wall int64) int64 {
 	if wall < 0 {
 		wall -= secondsPerDay - 1
@@ -176,8 +178,9 @@ func dayOfWallTime(wall int64) int64 {
 	return wall / secondsPerDay
 }
 
-// dayOfLocalMidnight returns the day that begins at a local midnight, given that midnight as a UTC time. The local zone
-// is unknown, and is assumed to lie between UTC-10 (Hawaii) and UTC+13 (New Zealand).
+// dayOfLocalMidnight returns the local date, as days since 1970-01-01, of a midnight that was converted to UTC from an
+// unknown time zone. For example, 23:00 UTC on December 24 gives December 25. It assumes that the zone is between
+// UTC-10 (Hawaii) and UTC+13 (New Zealand).
 func dayOfLocalMidnight(wall int64) int64 { return dayOfWallTime(wall + 13*secondsPerHour) }
 
 var separatorRemover = strings.NewReplacer("-", "", ":", "", " ", "", "\t", "")

@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// warningReason holds the text and hint for one kind of warning about events. The text continues a count of events,
-// such as "3 events".
+// warningReason holds the text and hint for one kind of warning about events. The text is worded to follow a count, as
+// in "3 events" + "ignored for being canceled".
 type warningReason struct{ text, hint string }
 
 const (

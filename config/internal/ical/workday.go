@@ -32,7 +32,7 @@ func isMarkedWorkingDay(e *component) bool {
 		strings.EqualFold(e.value(appleSpecialDay), "ALTERNATE-WORKDAY")
 }
 
-// isMarkedDayOff reports whether e has Apple's property for a day off.
+// isMarkedDayOff reports whether e is marked as a day off with the custom property that Apple's calendars use.
 func isMarkedDayOff(e *component) bool {
 	return strings.EqualFold(e.value(appleSpecialDay), "WORK-HOLIDAY")
 }

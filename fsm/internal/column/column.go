@@ -244,10 +244,11 @@ func (c *Column) CopyTo(dst []uint64, start int) {
 	}
 }
 
-// CountValues calls yield with the column's values in no particular order, each with a repeat count. n is the length of
-// the column.
+// CountValues calls yield with values from the column, each with a number of occurrences. n is the length of the
+// column.
 //
-// The same value may be passed more than once. If all numbers are equal, one call is enough.
+// The calls come in no particular order, and the same value may be passed several times, so the caller must add up the
+// counts. If all numbers are equal, one call can report them all.
 func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
 	if c.width == 0 {
 		for k := 0; c.outliers != nil && k < c.outliers.count; k++ {

@@ -21,7 +21,9 @@ type Point struct {
 	fireAt, hits int
 }
 
-// Parse parses a setting of the form "name[:n]:action". An empty setting returns the zero Point.
+// Parse parses a crash point of the form "name[:n]:action", such as "exec.before:2:kill". The point fires when it is
+// reached for the nth time, by default the first. The action is "kill" or "stop". An empty setting returns the zero
+// Point.
 func Parse(setting string) (Point, error) {
 	if setting == "" {
 		return Point{}, nil

@@ -36,13 +36,15 @@ func Install(opts *app.Options) error {
 	opts.Seams.FSM = func(m *fsm.Store) raft.FSM { return crashFSM{m, inj} }
 	opts.Seams.Proposer = func(p app.Proposer) app.Proposer { return crashProposer{p, inj} }
 	opts.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return inj.wrapLauncher(l) }
-	opts.Seams.Waiters = func(w scheduler.StandbyWrappers) scheduler.StandbyWrappers { return crashWaiters{w, inj} }
+	opts.Seams.Waiters = func(w scheduler.StandbyWrappers) scheduler.StandbyWrappers {
+		return crashStandbyWrappers{w, inj}
+	}
 	opts.Seams.Cluster = func(cfg *cluster.Config) {
 		cfg.WrapLogStore = func(s raft.LogStore) raft.LogStore { return crashLogStore{s, inj} }
 		cfg.WrapStableStore = func(s raft.StableStore) raft.StableStore { return crashStableStore{s, inj} }
 		cfg.Handler = wrapHandler(cfg.Handler, inj)
 	}
-	opts.Seams.Gateway = func(cfg *wsgateway.Config) { cfg.Leader = grantMarker{cfg.Leader, inj} }
+	opts.Seams.Gateway = func(cfg *wsgateway.Config) { cfg.Leader = grantTracer{cfg.Leader, inj} }
 	return nil
 }
 
@@ -69,9 +71,13 @@ func configureStaticCluster(opts *app.Options, getenv func(string) string) error
 	return nil
 }
 
-// configureSegments makes the node pack finished runs immediately. If SP_SEGMENT_BYTES is set, it also shrinks the
-// output segments, so that some soon hold only dropped output. If SP_FED is set too, the node treats its snapshots as
-// received from another node, so their segments may be missing.
+// configureSegments adjusts how the node stores runs and output, so that a short test exercises more of that code:
+//
+//   - Finished runs are packed into their compact form immediately.
+//   - SP_SEGMENT_BYTES, if set, is the size of the output segment files. With small ones, some soon hold only output
+//     that has been dropped.
+//   - If SP_FED is set too, the node treats its own snapshots as received from another node. A segment that it lacks
+//     then counts as missing rather than as damage.
 func configureSegments(opts *app.Options, getenv func(string) string) error {
 	opts.Seams.Machine = func(m *fsm.Options) { m.PackAtOnce = true }
 	text := getenv("SP_SEGMENT_BYTES")
@@ -138,7 +144,7 @@ func outcomeText(err error) string {
 // requestNames maps each kind of request to the leader to its name. The numbers must match those in package app.
 var requestNames = [...]string{1: "hello", 2: "start", 3: "resume", 4: "report", 5: "lock", 6: "heard", 7: "change"}
 
-// wrapHandler adds the reply.before and reply.after points to the leader's request handler.
+// wrapHandler adds the crash points "reply.before" and "reply.after" to the leader's request handler.
 func wrapHandler(h cluster.Handler, inj *injector) cluster.Handler {
 	return func(ctx context.Context, kind byte, req any) (any, error) {
 		name := fmt.Sprintf("request%d", kind)
@@ -152,13 +158,14 @@ func wrapHandler(h cluster.Handler, inj *injector) cluster.Handler {
 	}
 }
 
-// grantMarker writes a trace marker for each grant, before the grant is sent to the wrapper.
-type grantMarker struct {
+// grantTracer writes a marker to the output of strace for each grant (a wrapper's permission to start its command),
+// before the grant is sent to the wrapper.
+type grantTracer struct {
 	wsgateway.Leader
 	injector *injector
 }
 
-func (g grantMarker) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
+func (g grantTracer) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
 	resp, err := g.Leader.Start(ctx, req)
 	if err == nil && resp.Granted {
 		g.injector.writeMarker("grant " + claimID(&req))
@@ -166,8 +173,8 @@ func (g grantMarker) Start(ctx context.Context, req saltpeter.GrantRequest) (sal
 	return resp, err
 }
 
-// claimID identifies a start claim by run, target and wrapper nonce. A wrapper that repeats its request gets the same
-// ID.
+// claimID returns an ID for a wrapper's request to start its command. It consists of the run, the target and the random
+// nonce that identifies the wrapper, so a repeated request has the same ID.
 func claimID(req *saltpeter.GrantRequest) string {
 	return fmt.Sprintf("%d/%d/%x", req.Ref.Run, req.Ref.Target, req.Nonce[:4])
 }
@@ -177,8 +184,8 @@ type crashLauncher struct {
 	injector *injector
 }
 
-// wrapLauncher adds crash points to l. The result still implements Prestarter if l does, and BatchLauncher if l
-// implements both.
+// wrapLauncher adds crash points to the launcher l, and preserves its optional interfaces. Prestarter is always
+// preserved, but BatchLauncher only together with Prestarter.
 func (inj *injector) wrapLauncher(l scheduler.Launcher) scheduler.Launcher {
 	wrapped := crashLauncher{l, inj}
 	prestarter, canPrestart := l.(scheduler.Prestarter)
@@ -199,13 +206,13 @@ func (inj *injector) wrapLauncher(l scheduler.Launcher) scheduler.Launcher {
 	return wrapped
 }
 
-// crashWaiters adds crash points around the dispatch of launches to standby wrappers.
-type crashWaiters struct {
+// crashStandbyWrappers adds crash points before and after a launch is dispatched to standby wrappers.
+type crashStandbyWrappers struct {
 	scheduler.StandbyWrappers
 	injector *injector
 }
 
-func (w crashWaiters) Hand(
+func (w crashStandbyWrappers) Hand(
 	ctx context.Context, wrapperPath string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
 ) []uint32 {
 	w.injector.hit("hand.before")

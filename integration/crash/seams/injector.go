@@ -70,8 +70,8 @@ func (inj *injector) hit(name string) {
 	}
 }
 
-// reloadPoint reads a new setting from the arm file. It only prints errors, because the harness notices that the point
-// is never hit. The caller must hold inj.mu.
+// reloadPoint reads a new crash point from the file at inj.armPath. Errors are only printed, because the test notices
+// anyway that the point is never hit. The caller must hold inj.mu.
 func (inj *injector) reloadPoint() {
 	b, err := os.ReadFile(inj.armPath)
 	if err == nil {
@@ -89,7 +89,8 @@ func (inj *injector) writeMarker(text string) {
 	}
 }
 
-// nextMarkerID returns a new ID that links the markers of one proposal.
+// nextMarkerID returns a new ID for a Raft proposal. The markers that are written to the output of strace use it to
+// show which proposal they belong to.
 func (inj *injector) nextMarkerID() uint64 {
 	inj.mu.Lock()
 	defer inj.mu.Unlock()

@@ -52,7 +52,7 @@ func (inj *injector) hitEach(prefix string, names []string) {
 	}
 }
 
-// hitAround runs call between the point's ".before" and ".after" variants.
+// hitAround hits the crash point named point+".before", runs the given function, and then hits point+".after".
 func (inj *injector) hitAround(point string, call func() error) error {
 	inj.hit(point + ".before")
 	err := call()

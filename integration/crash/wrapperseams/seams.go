@@ -80,8 +80,9 @@ func (inj *injector) hit(name string) {
 	<-resumed // never returns after SIGKILL
 }
 
-// claimArmFile returns an injector for the setting in the arm file, if that setting is for the named point and no other
-// wrapper claims the file first. Otherwise it returns an unarmed injector.
+// claimArmFile tries to take the crash point from the arm file, which all wrappers share, and returns an injector that
+// is armed with it. It returns an unarmed injector if the file is not for the named point, or if another wrapper takes
+// the file first.
 func (inj *injector) claimArmFile(name string) *injector {
 	unarmed := new(injector)
 	setting, err := os.ReadFile(inj.armPath)
@@ -113,7 +114,8 @@ func (d crashDialer) Dial(ctx context.Context, url string) (wrapper.Link, error)
 	return &crashLink{Link: l, injector: d.injector}, nil
 }
 
-// crashLink adds the claim, grant and result points to a connection.
+// crashLink is a wrapper's connection with crash points added. They come before and after the wrapper asks for
+// permission to start ("claim"), receives it ("grant") and sends its result ("result").
 type crashLink struct {
 	wrapper.Link
 	injector     *injector
@@ -131,8 +133,8 @@ func (l *crashLink) Send(ctx context.Context, m *wire.Message) error {
 	return err
 }
 
-// Recv hits grant.before when a grant arrives. It hits grant.after on the next call, when the session has accepted the
-// grant.
+// Recv receives a message. If that is a grant (the permission to start the command), it hits the crash point
+// "grant.before". The next call then hits "grant.after", because the wrapper has accepted the grant by that time.
 func (l *crashLink) Recv(ctx context.Context) (*wire.Message, error) {
 	if l.lastWasGrant {
 		l.injector.hit("grant.after")

@@ -58,7 +58,8 @@ func findMutants(pkg string) (mutants []mutant, err error) {
 	return mutants, nil
 }
 
-// mutateFunc records a mutant that inserts before and after around the source text between two positions.
+// mutateFunc records a mutant that wraps a range of the source text in a prefix and a suffix, such as "if false { " and
+// " }". The last two arguments are the prefix and the suffix.
 type mutateFunc func(from, to token.Pos, description, before, after string)
 
 // mutateNode calls mutate for each possible change to n itself. It does not descend into n's children.
@@ -98,8 +99,8 @@ func mutateNode(n ast.Node, mutate mutateFunc) {
 	}
 }
 
-// skipStatements calls mutate to skip each assignment, increment and call in list. It excludes calls that only log, and
-// lock operations, because skipping those would make the tests hang.
+// skipStatements creates a mutant for each assignment, increment and call in list, in which that statement is skipped.
+// Logging calls are left alone. So are lock operations, because skipping one would make the tests hang.
 func skipStatements(list []ast.Stmt, mutate mutateFunc) {
 	for _, s := range list {
 		switch s := s.(type) {

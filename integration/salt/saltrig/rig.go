@@ -85,8 +85,8 @@ func (m Master) DeleteCachedData(minion string) error {
 	return nil
 }
 
-// CopyCachedData copies a minion's grains and pillar in the master's cache to the minion IDs in others, so that the
-// master has wrong data for them.
+// CopyCachedData makes the master's cache wrong for the minions listed in others. It overwrites their cached grains and
+// pillar with those of the given minion.
 func (m Master) CopyCachedData(minion string, others ...string) error {
 	copied := 0
 	for _, pathFormat := range minionCacheFiles {

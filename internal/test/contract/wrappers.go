@@ -30,8 +30,8 @@ const (
 	actionReport
 )
 
-// scenarioStep is one backend call in a test scenario. It names which of two wrappers calls, the updates that it sends,
-// and the expected response.
+// scenarioStep is one backend call in a test scenario with two wrappers. It specifies the calling wrapper, the updates
+// to send, and the expected response.
 type scenarioStep struct {
 	wrapper, action int
 	updates         []saltpeter.Update
@@ -100,11 +100,11 @@ var nonHolderScenario = []scenarioStep{
 }
 
 // TestWrappers checks that an implementation of the replicated state behaves as wrappers and gateways expect.
-// newBackend must return a state with one launched target, and a request for the grant (permission to start) of that
-// target.
+// newBackend must return a state in which a run has been launched on one machine, and the request with which a wrapper
+// asks for permission to start there.
 //
-// Set onlyHolderReports if only the wrapper with the grant can send reports. The scenario in which another wrapper
-// reports is then skipped.
+// Set onlyHolderReports if the implementation lets only the wrapper that holds this permission send reports. The
+// scenario in which another wrapper reports is then skipped.
 func TestWrappers(
 	t *testing.T, onlyHolderReports bool, newBackend func(t *testing.T) (WrapperBackend, saltpeter.GrantRequest),
 ) {

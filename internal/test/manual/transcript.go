@@ -6,13 +6,14 @@ import (
 	"testing"
 )
 
-// Transcript is a command in the manual, with the lines that the manual shows of its output.
+// Transcript is an example from the manual: a shell command, and the output lines shown below it.
 type Transcript struct {
 	Command string
 	Output  []string
 }
 
-// ReadTranscripts returns the commands of a page that follow the prompt "$ ", in order.
+// ReadTranscripts returns the examples in the manual page at path, in order. Each example starts at a line with the
+// prompt "$ ".
 func ReadTranscripts(t testing.TB, path string) (transcripts []Transcript) {
 	t.Helper()
 	page, err := os.ReadFile(path)

@@ -8,9 +8,9 @@ import (
 
 const setByCommandText = "has a command that may set the variable, and commands are not run"
 
-// invalidateChangedVariables marks every variable that the given shell syntax may change as having an unknown value.
-// This lets a file with a harmless command such as "ulimit -n 1024" stay usable, although this package can't run
-// commands.
+// invalidateChangedVariables marks as unknown every variable that the shell code in node may change. This package can't
+// run commands, so it can't compute those values. All other variables keep their values, so a file with a harmless
+// command such as "ulimit -n 1024" stays usable.
 func (f *File) invalidateChangedVariables(node syntax.Node) {
 	syntax.Walk(node, func(node syntax.Node) bool {
 		switch node := node.(type) {

@@ -24,8 +24,9 @@ func encodeForShellParser(text string) string {
 	return strings.NewReplacer("\r", carriageReturn, `\\`, twoBackslashes).Replace(b.String())
 }
 
-// decodeParsedValue reverses encodeForShellParser for a variable's value, by turning each rune back into one byte. The
-// caller must already have replaced the twoBackslashes placeholder.
+// decodeParsedValue converts a parsed variable's value back to its original bytes. It reverses encodeForShellParser,
+// which turned each byte into one rune. It does not restore double backslashes, so the caller must already have
+// replaced their placeholder, twoBackslashes.
 func decodeParsedValue(text string) string {
 	b := make([]byte, 0, len(text))
 	for _, r := range text {

@@ -20,7 +20,7 @@ type variableValue struct {
 	err   error // why the value is unknown
 }
 
-// File holds the variables of a parsed file.
+// File holds the variables that an environment file (a file of shell assignments) sets. It is created by [Parse].
 type File struct {
 	source    string // as given to the parser
 	variables map[string]variableValue
@@ -37,7 +37,8 @@ type File struct {
 	expanded int
 }
 
-// Parse evaluates the assignments in text. Unlike a shell, it reads CRLF as a line end.
+// Parse reads text as a file of shell assignments, and returns the variables that it sets. It runs no commands. Unlike
+// a shell, it treats CRLF as a line ending.
 func Parse(text string) (*File, error) {
 	if before, _, found := strings.Cut(text, "\x00"); found {
 		return nil, fmt.Errorf("line %d: has a NUL character", 1+strings.Count(before, "\n"))
@@ -71,8 +72,8 @@ func Parse(text string) (*File, error) {
 	return f, nil
 }
 
-// recordDeclaredVariables remembers the variables that a declaration such as `readonly` or `declare` names, because it
-// may set attributes on them. It ignores all other statements.
+// recordDeclaredVariables remembers the variables that are named in a statement such as `readonly` or `declare`. Such a
+// statement may set attributes that change what later assignments to the variable do. All other statements are ignored.
 func (f *File) recordDeclaredVariables(stmt *syntax.Stmt) {
 	decl, ok := stmt.Cmd.(*syntax.DeclClause)
 	if !ok || decl.Variant.Value == "export" {

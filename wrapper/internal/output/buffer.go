@@ -17,17 +17,18 @@ const (
 	defaultLimit    = 1 << 20
 )
 
-// Buffer splits a command's output into numbered frames, and enforces the job's output limit. It is not safe for
-// concurrent use. It has no clock, so callers pass all times as milliseconds since the command started.
+// Buffer splits a command's output into numbered frames for sending, and enforces the job's output limit. It is not
+// safe for concurrent use. It has no clock, so callers pass all times as milliseconds since the command started.
 //
-// Output up to the limit is complete, and at most 1.5 times the limit is put into frames. The output has three parts,
-// each up to half the limit in size:
+// If the output does not exceed the limit, none of it is dropped. Of longer output, at most 1.5 times the limit is
+// kept, in three parts of up to half the limit each:
 //
-//   - The head, or first part, is framed without a rate limit.
-//   - The middle is framed at middleRate. Meanwhile it waits in a ring buffer, whose size is also half the limit.
-//   - The tail is what the ring buffer holds when the command ends, and is framed then.
+//   - The head is the start of the output. It is turned into frames without a rate limit.
+//   - The middle is turned into frames at middleRate bytes per second. Until then it waits in a ring buffer, whose size
+//     is also half the limit.
+//   - The tail is what remains in the ring buffer when the command ends. It is turned into frames at that point.
 //
-// The ring buffer keeps only the newest bytes. Bytes that it drops are counted and reported in a skip frame.
+// The ring buffer keeps only the newest bytes. A skip frame (a gap marker) reports how many bytes it has dropped.
 type Buffer struct {
 	*outputFrameQueue
 	tail *ringBuffer
@@ -89,8 +90,8 @@ func (b *Buffer) Write(p []byte, atMS uint64) {
 	}
 }
 
-// Flush turns the output that is due into frames. It returns when to call Flush next, or false if no output is waiting.
-// Both times are in milliseconds since the command started.
+// Flush turns buffered output into frames, as far as the rate limits allow at time atMS. It returns when to call Flush
+// next, or false if no further call is needed for now. Both times are in milliseconds since the command started.
 func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
 	if len(b.pending) == 0 && (b.tail.len() == 0 || b.middleLeft <= 0) {
 		return 0, false

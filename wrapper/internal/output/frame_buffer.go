@@ -41,7 +41,8 @@ type outputFrameQueue struct {
 	largeSizes map[uint64]uint64 // by sequence number, for sizes that overflow uint32
 }
 
-// bufferedFrame is a frame in an outputFrameQueue. Its payload is in data, or in the spool file at spoolOffset.
+// bufferedFrame is a frame in an outputFrameQueue. Its payload is either in memory, in the data field, or in the
+// queue's temporary file, at spoolOffset.
 type bufferedFrame struct {
 	kind        wire.FrameKind
 	seq         uint64
@@ -120,8 +121,9 @@ func (b *outputFrameQueue) addSkipFrame(size, atMS uint64) {
 	b.frames = append(b.frames, f)
 }
 
-// recordDroppedFrame records a gap in the output, for a new frame of the given size in bytes that could not be stored.
-// It adds a skip frame (a gap marker), or extends the last frame if that is an unsent skip frame.
+// recordDroppedFrame records that a new frame with size bytes of output could not be stored. It adds a skip frame (a
+// gap marker) in its place. If the last frame is already a skip frame and has not been sent, it extends that frame
+// instead.
 func (b *outputFrameQueue) recordDroppedFrame(seq, atMS, size uint64) {
 	if len(b.frames) > 0 {
 		last := &b.frames[len(b.frames)-1]

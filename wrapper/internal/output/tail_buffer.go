@@ -18,7 +18,7 @@ type ringBuffer struct {
 	marks      []writeTimestamp // when bytes were written, oldest first
 }
 
-// writeTimestamp records when the bytes that start at an offset in the stream were written.
+// writeTimestamp records the time at which the stream was written, from a given offset onward.
 type writeTimestamp struct {
 	offset int64
 	atMS   uint64 // since the command started
@@ -43,8 +43,9 @@ func newRingBuffer(capacity int64, createTemp func() (*os.File, error)) (*ringBu
 
 func (b *ringBuffer) len() int64 { return b.end - b.begin }
 
-// write appends p to the ring, and returns how many of the oldest bytes were dropped to make space. The count may
-// include bytes of p itself. If writing to the file fails, the whole content is dropped and counted.
+// write appends p to the ring, and returns how many of the oldest bytes were dropped to make space. If p is larger than
+// the ring, the count includes the start of p. If the ring is stored in a file and the write fails, everything in the
+// ring is dropped and counted.
 func (b *ringBuffer) write(p []byte, atMS uint64) (dropped int64) {
 	b.recordWriteTimestamp(atMS)
 	if skip := int64(len(p)) - b.capacity; skip > 0 {

@@ -82,7 +82,8 @@ func parseStat(b []byte) (Stat, error) {
 
 func (s Stat) isDead() bool { return s.State == 'Z' || s.State == 'X' }
 
-// IsAlive reports whether the process with this PID and start time is running. A startTime of 0 matches any process.
+// IsAlive reports whether the process with this PID and start time is running. The start time guards against reuse of
+// the PID. If startTime is 0, only the PID is checked.
 func IsAlive(pid int, startTime uint64) bool {
 	if pid <= 0 {
 		return false

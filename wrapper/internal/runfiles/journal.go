@@ -67,8 +67,8 @@ func (j *FileJournal) entryPath(entry JournalEntry) string {
 	return filepath.Join(j.dir, fmt.Sprintf("%d-%d.json", entry.RunNum, entry.Target))
 }
 
-// Write implements Journal. It replaces any entry for the same target. If the entry names no wrapper, Write fills in
-// the current process.
+// Write implements Journal. It replaces any earlier entry for the same run and target. If entry.Wrapper is 0, Write
+// records the current process as the command's wrapper.
 func (j *FileJournal) Write(entry JournalEntry) error {
 	if entry.Wrapper == 0 {
 		entry.Wrapper = j.pid
@@ -122,7 +122,8 @@ func (j *FileJournal) Remove(entry JournalEntry) error {
 	return nil
 }
 
-// Orphans implements Journal. It also deletes the entries whose wrapper and command are both dead.
+// Orphans implements Journal. It returns the entries of commands that are still running although their wrapper has
+// died. It also deletes the entries whose wrapper and command are both dead.
 func (j *FileJournal) Orphans() ([]JournalEntry, error) {
 	files, err := os.ReadDir(j.dir)
 	if errors.Is(err, fs.ErrNotExist) {

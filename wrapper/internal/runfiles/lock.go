@@ -71,8 +71,9 @@ type fileLocker struct {
 // NewFileLocker returns a Locker that keeps the jobs' default lock files in dir. When the disk is full, the Locker
 // reuses the spare files that the journal has set aside.
 //
-// guardPath protects root's locks in a world-writable dir, and must then name a file that only root can open. It must
-// be empty if the wrapper is not root or dir is not world-writable.
+// If the wrapper runs as root and dir is world-writable, guardPath must name a file that only root can open. The Locker
+// uses that file to protect root's locks from other users (see openRootOnlyLockFile). In all other cases, guardPath
+// must be empty.
 func NewFileLocker(dir, guardPath string, journal *FileJournal) Locker {
 	return fileLocker{dir: dir, guardPath: guardPath, reserve: journal.reserve}
 }
@@ -165,7 +166,8 @@ func tryLock(open func(path string) (*os.File, error), path string, self lockOwn
 	return f, self, nil
 }
 
-// flockOwner reports whether a process holds an flock on the file at path, and returns that owner.
+// flockOwner reports whether a process holds an flock on the file at path. If so, it also returns the owner that is
+// recorded for the lock.
 func flockOwner(path string) (lockOwner, bool) {
 	f, err := os.OpenFile(path, lockOpenFlags, 0)
 	if err != nil {

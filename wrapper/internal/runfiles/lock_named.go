@@ -49,8 +49,8 @@ func isLockFileContent(text []byte) bool {
 // in /tmp that are a few days old, and the next run would then find no lock.
 const touchInterval = time.Hour
 
-// touchPeriodically starts a goroutine that updates the timestamps of the files every touchInterval. The returned
-// function ends the goroutine and waits for it.
+// touchPeriodically starts a goroutine that updates the timestamps of the files every touchInterval, so that cleaners
+// of /tmp don't delete them as old. The returned function ends the goroutine and waits for it.
 func touchPeriodically(paths ...string) (stop func()) {
 	quit := make(chan struct{})
 	done := make(chan struct{})

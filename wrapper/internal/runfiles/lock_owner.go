@@ -42,8 +42,8 @@ func readLockOwner(f *os.File, path string) lockOwner {
 	return owner
 }
 
-// writeOwnerFile writes the owner file for the lock at path, and ignores errors. It never follows a symlink, because
-// the directory may be writable by other users.
+// writeOwnerFile writes o to the owner file, which is next to the lock file at path and describes who holds the lock.
+// Errors are ignored. It never follows a symlink, because the directory may be writable by other users.
 func (o lockOwner) writeOwnerFile(path string) {
 	path += ownerFileSuffix
 	// Don't overwrite an unrelated file.

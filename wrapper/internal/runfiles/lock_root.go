@@ -51,9 +51,11 @@ func openRootOnlyLockFile(path, guardPath string) (*os.File, error) {
 	return f, nil
 }
 
-// isTrustedRootLock reports whether the open lock file belongs to root and can't have been locked by another user. A
-// world-readable lock file, as the older Python wrapper creates, is trusted only while the process that it names is
-// alive.
+// isTrustedRootLock reports whether root can trust the open lock file f. The file must belong to root, and other users
+// must be unable to open it, because they could otherwise lock it.
+//
+// There is one exception, for the world-readable lock files of the older Python wrapper. Such a file is trusted while
+// the process whose PID it contains is alive.
 func isTrustedRootLock(f *os.File, path string) bool {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {

@@ -27,9 +27,9 @@ const (
 	childStatusFD  = 4
 )
 
-// ChildProcessMain is the main function of the child process. It waits for its parameters on the control pipe, and then
-// replaces itself with the command. It returns an exit code only if the command was not executed. bootTime must return
-// the current CLOCK_BOOTTIME.
+// ChildProcessMain is the main function of a copy of the wrapper that is started to execute one command. It waits until
+// the parent sends the command's parameters over a pipe, and then replaces itself with the command. It returns an exit
+// code only if the command was not executed. bootTime must return the current CLOCK_BOOTTIME.
 func ChildProcessMain(bootTime func() time.Duration) int {
 	CloseExtraFilesOnExec()
 	status := os.NewFile(childStatusFD, "status")
@@ -50,8 +50,8 @@ func ChildProcessMain(bootTime func() time.Duration) int {
 }
 
 // CloseExtraFilesOnExec marks all file descriptors except stdin, stdout and stderr as close-on-exec, so that commands
-// don't inherit them. This covers descriptors leaked by the wrapper's callers. It also covers the status pipe, which
-// must close on exec to tell the parent that the command has started.
+// don't inherit them. That includes descriptors that the wrapper's callers have leaked. It also includes the pipe on
+// which a child reports its status: the parent learns that the command has started when the exec closes that pipe.
 func CloseExtraFilesOnExec() {
 	syscall.CloseOnExec(childStatusFD)
 	fds, err := os.ReadDir("/proc/self/fd")

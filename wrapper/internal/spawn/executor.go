@@ -129,8 +129,8 @@ func NewLocalExecutor(ctx context.Context, launchID, saltKeyPath string, log *sl
 	}
 }
 
-// selfReexecCommand returns the path and argv that start the running binary as a child. The path works even if the
-// binary has been replaced on disk.
+// selfReexecCommand returns the command that starts the running binary again, in ChildMode. The first element is the
+// path to execute, and the rest is the argv. The path works even if the binary has been replaced on disk.
 func selfReexecCommand() []string { return []string{"/proc/self/exe", "sp_wrapper", ChildMode} }
 
 // Prepare implements Executor.
@@ -184,8 +184,9 @@ func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 	return maskSecrets(p, secrets), nil
 }
 
-// startProcess starts the process that will run the command, and keeps it waiting. It tries to suspend the command with
-// ptrace first, and falls back to a waiting copy of the wrapper.
+// startProcess starts the process that will run the command, and keeps it waiting until Exec is called. It first tries
+// to start the command itself, stopped by ptrace. If that fails, it starts a copy of the wrapper that executes the
+// command later.
 func (e *LocalExecutor) startProcess(params execParams) (Process, error) {
 	if e.usePtrace {
 		if p, err := e.startSuspended(params); err == nil {
@@ -320,8 +321,11 @@ type localProcess struct {
 func (p *localProcess) PID() int      { return p.proc.Pid }
 func (p *localProcess) Start() uint64 { return p.startTime }
 
-// Exec implements Process. The command counts as started if the child reported that it was ready and then wrote nothing
-// more. A child that was killed at that very moment looks the same, so it counts as started too.
+// Exec implements Process.
+//
+// If the child is a waiting copy of the wrapper, it reports "ready" on a pipe just before the exec, and writes an error
+// there if the exec fails. So the command counts as started if the pipe closes after "ready" with no error. A child
+// that was killed just before the exec looks the same, and counts as started too.
 func (p *localProcess) Exec(deadline time.Duration) error {
 	if p.suspended != nil {
 		return p.suspended.exec(deadline)

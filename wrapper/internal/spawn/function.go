@@ -26,8 +26,11 @@ const FunctionMode = "function"
 // the output open forever.
 const saltOutputWait = 2 * time.Second
 
-// functionArgv returns the command line that calls a Salt function. The shell splits function into words and expands
-// its variables, and then replaces itself with this program in FunctionMode.
+// functionArgv returns the command line for a job that calls a Salt function. The function argument holds the
+// function's name and arguments, such as "state.apply web".
+//
+// The command line runs a shell, which splits that text into words and expands variables in it. The shell then replaces
+// itself with this program in FunctionMode (see FunctionMain).
 func functionArgv(function, saltConfigDir string, secrets map[string]string) []string {
 	self := "/proc/" + strconv.Itoa(os.Getpid()) + "/exe" // works even if the binary has been replaced on disk
 	script := `exec "$0" ` + FunctionMode + ` "$1" "$2" ` + function
@@ -44,11 +47,14 @@ func newSecretMatcher(names []string) *patternMatcher {
 	return newPatternMatcher(maskableLines(secrets))
 }
 
-// FunctionMain calls a Salt function through salt-call, and returns the job's exit code. args holds the minion's
-// configuration directory (empty for Salt's default), the space-separated names of the variables that hold secrets, the
-// function's name, and its arguments.
+// FunctionMain calls a Salt function through salt-call, and returns the job's exit code. The elements of args are:
 //
-// The result of a state run is written to out as a summary. For any other function, salt-call replaces this process.
+//   - the minion's configuration directory, or "" for Salt's default
+//   - the names of the environment variables that hold secrets, separated by spaces
+//   - the function's name, followed by its arguments
+//
+// If the function applies Salt states, FunctionMain writes a summary of the result to out. For any other function,
+// salt-call replaces this process.
 func FunctionMain(args []string, out io.Writer) int {
 	if len(args) < 3 {
 		fmt.Fprintln(out, saltstate.ErrorLine("no Salt function was given"))
@@ -61,17 +67,17 @@ func FunctionMain(args []string, out io.Writer) int {
 		err = syscall.Exec(program, slices.Concat([]string{program}, options, call), os.Environ())
 	}
 	if err != nil {
-		fmt.Fprintln(out, cannotRunLine(err))
+		fmt.Fprintln(out, formatSaltCallStartError(err))
 		return saltstate.ExitNoResult
 	}
 	options = append(options, "--out=json", "--out-indent=-1")
-	saltCall := exec.Command(program, append(options, call.WithWaiting().WithoutFullReturn()...)...)
+	saltCall := exec.Command(program, append(options, call.WithWaitInQueue().WithoutFullReturn()...)...)
 	terminated := make(chan os.Signal, 1)
 	signal.Notify(terminated, syscall.SIGTERM)
 	defer signal.Stop(terminated)
 	results := make(chan stateRunResult, 1)
 	secrets := newSecretMatcher(strings.Fields(args[1]))
-	go func() { results <- applyStates(saltCall, call.IsTest(), secrets) }()
+	go func() { results <- applySaltStates(saltCall, call.IsTest(), secrets) }()
 	result := interruptedResult
 	select {
 	case result = <-results:
@@ -85,7 +91,7 @@ func FunctionMain(args []string, out io.Writer) int {
 	return result.exitCode
 }
 
-// stateRunResult is the output and exit code of a state job.
+// stateRunResult is the output and exit code of a job that applies Salt states.
 type stateRunResult struct {
 	lines    []string
 	exitCode int
@@ -98,9 +104,11 @@ var interruptedResult = stateRunResult{
 	exitCode: 128 + int(syscall.SIGTERM),
 }
 
-// applyStates runs salt-call, and summarizes its answer. It masks the secrets first, because the masking of the job's
-// output can't recognize a secret that the summary has shortened or reformatted.
-func applyStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) stateRunResult {
+// applySaltStates runs a salt-call command that applies Salt states, and returns a summary of the result.
+//
+// It masks secrets before it builds the summary. The job's output is masked again later, but that pass can't recognize
+// a secret that the summary has shortened or reformatted.
+func applySaltStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) stateRunResult {
 	stdout, stdoutWriter := io.Pipe()
 	stderr := new(saltstate.StderrFilter)
 	maskedStderr := &secretMaskingWriter{secretMasker{matcher: secrets}, stderr}
@@ -115,9 +123,9 @@ func applyStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) state
 	_ = maskedStderr.flush() // the filter never fails
 	answer := <-answers
 	if saltCall.ProcessState == nil {
-		return stateRunResult{[]string{cannotRunLine(err)}, saltstate.ExitNoResult}
+		return stateRunResult{[]string{formatSaltCallStartError(err)}, saltstate.ExitNoResult}
 	}
-	process := saltstate.Process{ExitCode: saltCall.ProcessState.ExitCode(), Stderr: stderr.Messages()}
+	process := saltstate.SaltCallExit{ExitCode: saltCall.ProcessState.ExitCode(), Stderr: stderr.Messages()}
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && !exit.Exited() {
 		process.Stderr = append(process.Stderr, exit.Error()) // names the signal
 	}
@@ -125,7 +133,7 @@ func applyStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) state
 	return stateRunResult{lines, exitCode}
 }
 
-func cannotRunLine(err error) string {
+func formatSaltCallStartError(err error) string {
 	return saltstate.ErrorLine("can't run salt-call: " + err.Error())
 }
 

@@ -55,7 +55,8 @@ func maskableLines(secrets map[string]string) (lines []string) {
 	return lines
 }
 
-// maskText hides the matcher's patterns in a complete text.
+// maskText returns text with every secret that matcher finds replaced by ***. The text must be complete, not one part
+// of a stream.
 func maskText(matcher *patternMatcher, text string) string {
 	m := secretMasker{matcher: matcher}
 	m.add([]byte(text), true)
@@ -104,7 +105,8 @@ func (m *secretMaskingProcess) readMasked(read func([]byte) (int, error), p []by
 	return n, nil
 }
 
-// add takes the next part of the stream, and appends to m.ready whatever can no longer become part of a secret.
+// add processes the next part of the stream, and appends the masked output to m.ready. It holds back any trailing bytes
+// that may be the start of a secret, unless isLast is true.
 func (m *secretMasker) add(part []byte, isLast bool) {
 	m.scanForSecrets(part)
 	if isLast {
@@ -134,7 +136,8 @@ func (m *secretMasker) scanForSecrets(output []byte) {
 	}
 }
 
-// addMatch records a match that ends at or after all earlier ones, and merges it with those that it overlaps.
+// addMatch records where a secret was found, and merges that range with any earlier matches that it overlaps. The new
+// match must not end before any earlier one.
 func (m *secretMasker) addMatch(match outputRange) {
 	for last := len(m.matches) - 1; last >= 0 && m.matches[last].end > match.start; last-- {
 		match.start = min(match.start, m.matches[last].start)
@@ -143,8 +146,8 @@ func (m *secretMasker) addMatch(match outputRange) {
 	m.matches = append(m.matches, match)
 }
 
-// maskAndFlushOutput replaces the secrets in the buffered output up to endOffset with ***, and makes that output
-// readable. The caller must ensure that no secret found later can start before endOffset.
+// maskAndFlushOutput moves the buffered output before endOffset to m.ready, and replaces the secrets in it with ***.
+// The caller must ensure that no secret found later can start before endOffset.
 func (m *secretMasker) maskAndFlushOutput(endOffset int64) {
 	offset := m.bytesRead - int64(len(m.pending))
 	for len(m.matches) > 0 && m.matches[0].start < max(endOffset, offset) {

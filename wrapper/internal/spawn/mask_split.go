@@ -5,8 +5,9 @@ import "github.com/syscollective/saltpeter/internal/plain"
 // maxSplitSecretBytes limits the output that is held back because a split secret may begin there.
 const maxSplitSecretBytes = 1 << 20
 
-// splitSecretFinder finds secrets that invisible bytes interrupt, as the colors of grep or the NULs of UTF-16 do.
-// Pages and notifications remove those bytes, and would show the secret.
+// splitSecretFinder finds secrets that have invisible bytes between their characters, such as grep's color codes or the
+// NUL bytes of UTF-16 text. These secrets must be masked too, because web pages and notifications remove the invisible
+// bytes and would then show the secret.
 type splitSecretFinder struct {
 	escapes       plain.EscapeScanner
 	lastWasHidden bool
@@ -15,11 +16,13 @@ type splitSecretFinder struct {
 	offsets []int64
 }
 
-// scan takes the stream's byte c at the given offset, and returns the split secret that ends with it, if any. rawState
-// is the matcher's state before c, with the invisible bytes included.
+// scan processes the byte c, which is at the given offset in the stream. If c completes a secret that is interrupted by
+// invisible bytes, scan returns the secret's range and true.
+//
+// rawState is the state that m reached on the unfiltered stream, up to but not including c.
 func (f *splitSecretFinder) scan(m *patternMatcher, rawState int32, c byte, offset int64) (outputRange, bool) {
 	wasHidden := f.lastWasHidden
-	f.lastWasHidden = f.isHidden(c)
+	f.lastWasHidden = f.isInvisible(c)
 	if len(f.offsets) == 0 {
 		if f.lastWasHidden && !wasHidden {
 			f.state = rawState
@@ -38,11 +41,12 @@ func (f *splitSecretFinder) scan(m *patternMatcher, rawState int32, c byte, offs
 	return f.advance(m, c, offset)
 }
 
-func (f *splitSecretFinder) isHidden(c byte) bool {
+func (f *splitSecretFinder) isInvisible(c byte) bool {
 	return f.escapes.Scan(c) || c == 0x7f || (c < ' ' && (c < '\t' || c > '\r'))
 }
 
-// advance extends the interrupted match with the visible byte c.
+// advance adds the visible byte c to a partial match of a secret that invisible bytes have interrupted. If c completes
+// the secret, advance returns the secret's range and true.
 func (f *splitSecretFinder) advance(m *patternMatcher, c byte, offset int64) (match outputRange, found bool) {
 	f.state = m.nextState(f.state, c)
 	f.offsets = append(f.offsets, offset)

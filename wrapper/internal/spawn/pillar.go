@@ -31,7 +31,8 @@ const pillarTemplate = `{% set values = [] %}` +
 	`{% endfor %}` +
 	`{% do salt['file.write']('/proc/self/fd/3', dict(values=values, failed='_errors' in pillar) | json) %}`
 
-// pillarResponse is the output of salt-call for pillarTemplate, with the requested pillar values.
+// pillarResponse holds the values that were requested from Salt's pillar. It is the JSON that salt-call prints when it
+// renders pillarTemplate.
 type pillarResponse struct {
 	Values []any `json:"values"` // one for each key: a string, json.Number or bool, otherwise nil
 	Failed bool  `json:"failed"` // part of the pillar failed to render or decrypt

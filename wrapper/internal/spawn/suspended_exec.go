@@ -18,9 +18,9 @@ import (
 // ptraceStoppedCommand controls a command that ptrace has stopped before its first instruction. The command already has
 // a PID to record in the journal, and runs as soon as the tracer detaches.
 //
-// The alternative is a copy of the wrapper that waits and then executes the command (see ChildProcessMain), which costs
-// 3 ms of CPU time. That is used only if the kernel forbids tracing, or if the command's directory can't be entered
-// right away.
+// If a command can't be started this way, the fallback is a copy of the wrapper that waits and then executes the
+// command (see ChildProcessMain). That happens, for example, if the kernel forbids tracing or the command's directory
+// can't be entered right away. The fallback costs 3 ms of CPU time.
 type ptraceStoppedCommand struct {
 	deadline chan time.Duration // receives the deadline of Exec; if closed instead, the command never runs
 	done     chan error
@@ -89,14 +89,14 @@ func isResponsiveDir(dir string) bool {
 func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	// pathValidWhileThreadLives doesn't work on the main thread, so use another goroutine.
+	// threadBoundPath doesn't work on the main thread, so use another goroutine.
 	if unix.Gettid() == os.Getpid() {
 		done := make(chan struct{})
 		go func() { defer close(done); p.runTracer(params, attr, started) }()
 		<-done
 		return
 	}
-	proc, err := os.StartProcess(pathValidWhileThreadLives(params.Argv[0]), params.Argv, attr)
+	proc, err := os.StartProcess(threadBoundPath(params.Argv[0]), params.Argv, attr)
 	if err != nil {
 		started <- err
 		return
@@ -130,14 +130,14 @@ func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started c
 	}
 }
 
-// pathValidWhileThreadLives returns an equivalent of an absolute path that stops working when the calling thread exits.
-// The new path leads through the thread's directory in /proc.
+// threadBoundPath returns another path to the same file, which works only while the calling thread is alive. The new
+// path leads through the thread's directory in /proc. The given path must be absolute.
 //
-// Executing such a path fails if the wrapper is killed just after the fork. Without that failure, init would inherit
-// the child and become its tracer, and the command would stay stopped forever.
+// Commands are executed through such a path, so that the exec fails if the wrapper is killed just after the fork.
+// Otherwise init would inherit the child and become its tracer, and the command would stay stopped forever.
 //
 // Do not call it on the main thread, whose /proc directory exists until the wrapper has been reaped.
-func pathValidWhileThreadLives(path string) string {
+func threadBoundPath(path string) string {
 	return fmt.Sprintf("/proc/%d/task/%d/../../../..%s", os.Getpid(), unix.Gettid(), path)
 }
 

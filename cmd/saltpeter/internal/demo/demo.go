@@ -46,7 +46,7 @@ func (opts *Options) address() string {
 // demo is the state of a running demo.
 type demo struct {
 	Options
-	directory
+	demoDir
 	executable string
 	started    time.Time      // when the sample history ends, in the time zone of the schedules
 	files      *config.Result // the sample configuration

@@ -24,7 +24,8 @@ const killLeaderProgram = "kill-leader"
 // failoverTimeout is how long kill-leader waits for a new leader.
 const failoverTimeout = 30 * time.Second
 
-// IsHelper reports whether this executable was started through one of the links that a demo creates, given os.Args[0].
+// IsHelper reports whether arg0, which is os.Args[0], names one of the demo's helper programs: kill-leader or a
+// simulated program. The demo creates these programs as links to this executable.
 func IsHelper(arg0 string) bool {
 	name := filepath.Base(arg0)
 	return name == killLeaderProgram || slices.Contains(sample.Programs(), name)
@@ -32,7 +33,7 @@ func IsHelper(arg0 string) bool {
 
 // RunHelper runs kill-leader or a simulated program, depending on args[0]. It returns the exit code for the process.
 func RunHelper(args []string, out io.Writer) (code int, err error) {
-	d := directory{os.Getenv(dirVariable)}
+	d := demoDir{os.Getenv(dirVariable)}
 	name := filepath.Base(args[0])
 	switch {
 	case d.dir == "":
@@ -48,8 +49,9 @@ func RunHelper(args []string, out io.Writer) (code int, err error) {
 	return 0, nil
 }
 
-// runSimulatedProgram prints the program's lines at their times. It changes nothing outside the demo's directory.
-func (d directory) runSimulatedProgram(name string, args []string, out io.Writer) (code int, err error) {
+// runSimulatedProgram simulates the named program in real time. It prints each line of the program's output when that
+// line is due, and returns the exit code. It changes nothing outside the demo's directory.
+func (d demoDir) runSimulatedProgram(name string, args []string, out io.Writer) (code int, err error) {
 	text, err := os.ReadFile(d.path(startTimeFile))
 	if err != nil {
 		return 1, err
@@ -77,7 +79,7 @@ func (d directory) runSimulatedProgram(name string, args []string, out io.Writer
 }
 
 // killLeader kills the leader's process, and reports how long the takeover took.
-func (d directory) killLeader(out io.Writer) error {
+func (d demoDir) killLeader(out io.Writer) error {
 	ctx, cancel := context.WithTimeout(context.Background(), failoverTimeout)
 	defer cancel()
 	nodes, err := d.newClient(allNodes...)

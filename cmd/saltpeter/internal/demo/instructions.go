@@ -33,7 +33,7 @@ func (d *demo) printEvent(format string, args ...any) {
 	d.printf("%s %s\n", time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
 }
 
-// printNotification prints a message that the cluster sent to the sample channel.
+// printNotification prints a notification that the cluster sent to "ops-chat", the demo's simulated chat channel.
 func (d *demo) printNotification(message notification) {
 	const maxTitleBytes = 200
 	for _, change := range message.Changes {

@@ -30,8 +30,8 @@ func (d *demo) nodeAddresses(port int) (addresses []string) {
 	return addresses
 }
 
-// startNode starts node n, and sends its number to d.nodeExits when it exits. The node gets its own session, so that
-// Ctrl-C does not stop it before the demo has killed its runs.
+// startNode starts node n, and sends n to d.nodeExits when the node exits. The node runs in its own Unix session, so
+// that Ctrl-C does not reach it. The demo needs the nodes to kill the active runs before it stops them.
 func (d *demo) startNode(n int) error {
 	log, err := os.OpenFile(d.path("n%d.log", n), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {

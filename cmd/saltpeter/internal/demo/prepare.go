@@ -26,15 +26,15 @@ const (
 	diskCleanedFile = "disk-cleaned" // exists once the simulated full disk has been cleaned
 )
 
-// directory is the temporary directory with all of the demo's files.
-type directory struct{ dir string }
+// demoDir is the temporary directory with all of the demo's files.
+type demoDir struct{ dir string }
 
-func (d directory) path(format string, args ...any) string {
+func (d demoDir) path(format string, args ...any) string {
 	return filepath.Join(d.dir, fmt.Sprintf(format, args...))
 }
 
 // newClient returns a client that uses the first of the given nodes that answers on its socket.
-func (d directory) newClient(nodes ...int) (*client.Client, error) {
+func (d demoDir) newClient(nodes ...int) (*client.Client, error) {
 	var addrs []client.Addr
 	for _, n := range nodes {
 		parsed, err := client.ParseAddrs("unix://" + d.path("n%d.sock", n))
@@ -46,7 +46,8 @@ func (d directory) newClient(nodes ...int) (*client.Client, error) {
 	return client.New(client.Config{Addrs: addrs, UserAgent: "saltpeter-demo"})
 }
 
-// prepare opens the demo's address, and creates the API client and the temporary directory.
+// prepare sets up everything that the demo needs before its nodes start. It opens the proxy's port, and creates the API
+// client and the temporary directory with the configuration and the helper programs.
 func (d *demo) prepare() (err error) {
 	if d.executable, err = os.Executable(); err != nil {
 		return fmt.Errorf("find the saltpeter executable: %w", err)
@@ -55,7 +56,7 @@ func (d *demo) prepare() (err error) {
 	if err != nil {
 		return err
 	}
-	if d.proxy, err = listen(d.address(), d.nodeAddresses(d.APIPort)); err != nil {
+	if d.proxy, err = openProxy(d.address(), d.nodeAddresses(d.APIPort)); err != nil {
 		return err
 	}
 	if d.dir, err = os.MkdirTemp("", "saltpeter-demo."); err != nil {

@@ -31,8 +31,9 @@ type notification struct {
 	} `json:"changes"`
 }
 
-// proxy serves the demo's address. It forwards requests to one node for as long as that node accepts connections, so
-// that a user's view of the cluster doesn't go back in time. It also signs in on behalf of the user.
+// proxy is the reverse proxy through which users reach the demo's nodes. It keeps using the same node for as long as
+// that node accepts connections, so that a user never sees older state from a node that lags behind. It also adds a
+// token to requests, so that users don't have to sign in.
 type proxy struct {
 	listener  net.Listener
 	server    http.Server
@@ -41,8 +42,9 @@ type proxy struct {
 	current   atomic.Int32 // index in nodes
 }
 
-// listen opens the address. Connections wait until start is called.
-func listen(address string, nodes []string) (*proxy, error) {
+// openProxy returns a proxy that listens on address and forwards to the given nodes. Connections wait until its start
+// method is called.
+func openProxy(address string, nodes []string) (*proxy, error) {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "open the demo's address: %w", err).
@@ -55,7 +57,8 @@ func listen(address string, nodes []string) (*proxy, error) {
 	return p, nil
 }
 
-// start serves requests in the background. Those without a bearer token use the given token.
+// start serves requests in the background. A request that has no bearer token of its own is authenticated with the
+// given token. The proxy also receives the cluster's webhook notifications, and passes them to notify.
 func (p *proxy) start(token string, notify func(notification)) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+webhookPath, func(w http.ResponseWriter, r *http.Request) {

@@ -16,7 +16,7 @@ func startProxy(t *testing.T, nodes ...*httptest.Server) string {
 	for _, node := range nodes {
 		addresses = append(addresses, node.Listener.Addr().String())
 	}
-	p, err := listen("127.0.0.1:0", addresses)
+	p, err := openProxy("127.0.0.1:0", addresses)
 	if err != nil {
 		t.Fatal(err)
 	}

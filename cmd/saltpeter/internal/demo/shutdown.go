@@ -85,9 +85,9 @@ func (d *demo) killAllProcesses() {
 
 func (d *demo) nodePIDs() []int { return d.findPIDsByPathArgument(`/n[0-9]`) }
 
-// findPIDsByPathArgument returns the processes with a command-line argument that consists of the demo's directory
-// followed by a match of the given regular expression.
-func (d directory) findPIDsByPathArgument(pattern string) []int {
+// findPIDsByPathArgument returns the IDs of the processes that have a certain path in the demo's directory as a
+// command-line argument. The pattern is a regular expression for the rest of the path, after the directory's name.
+func (d demoDir) findPIDsByPathArgument(pattern string) []int {
 	argPattern := regexp.MustCompile("^" + regexp.QuoteMeta(d.dir) + pattern + "$")
 	return findPIDs(func(dir string) bool {
 		cmdline, _ := os.ReadFile(dir + "/cmdline")

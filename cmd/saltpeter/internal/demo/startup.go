@@ -50,7 +50,8 @@ func (d *demo) startCluster(ctx context.Context) (token string, err error) {
 	return created.Value.Secret, d.startFirstRuns(ctx, created.Value.Secret)
 }
 
-// formCluster starts the nodes, initializes the cluster and waits until it is healthy. No job starts in it yet.
+// formCluster starts the nodes, initializes the cluster and waits until it is healthy. It leaves the cluster in
+// maintenance mode, so that no job starts before the sample history is restored.
 func (d *demo) formCluster(ctx context.Context) error {
 	for _, n := range allNodes {
 		if err := d.startNode(n); err != nil {
@@ -76,7 +77,8 @@ func (d *demo) formCluster(ctx context.Context) error {
 	return d.waitFor(ctx, "the cluster is not healthy", func() bool { return d.isHealthy(ctx) })
 }
 
-// startFirstRuns starts the sample's first live runs in the name of the token's user.
+// startFirstRuns starts the jobs from [sample.FirstJobs]. It authenticates with the given token, so the runs are
+// attributed to that token's user.
 func (d *demo) startFirstRuns(ctx context.Context, token string) error {
 	addrs, err := client.ParseAddrs("http://" + d.nodeAddresses(d.APIPort)[0])
 	if err != nil {

@@ -12,8 +12,11 @@ import (
 // defaultShells are the SHELL values that need no conversion, because Saltpeter uses that shell anyway.
 var defaultShells = []string{"", "/bin/sh", "/usr/bin/sh", "sh"}
 
-// convertCommand stores the command part of a crontab line in e, and reports whether the line can become a job. Cron's
-// % (standard input) and the SHELL variable are rewritten as plain shell syntax.
+// convertCommand converts text, the command part of a crontab line, to a plain shell command and stores it in e. It
+// reports whether the line can become a job.
+//
+// The input after cron's % becomes a here-document. If the crontab sets SHELL to a non-default shell, the command is
+// run with that shell's -c option.
 func (r *crontabParser) convertCommand(e *cronEntry, text string) bool {
 	command, input, hasInput := cutStdin(text)
 	parsed, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(command), "")
@@ -78,8 +81,9 @@ func cutStdin(text string) (command, input string, hasInput bool) {
 	return strings.TrimRight(commandBuf.String(), " \t"), inputBuf.String(), hasInput
 }
 
-// withHeredoc returns a shell script that runs a command with the given input as a here-document. If parsedCommand is a
-// compound command, the command is wrapped in braces. parsedCommand may be nil.
+// withHeredoc returns a shell script that runs command with the given input as a here-document. parsedCommand is the
+// command's syntax tree, or nil. If the tree shows more than a simple command, such as a pipeline, the command is
+// wrapped in braces.
 func withHeredoc(command string, parsedCommand *syntax.File, input string) string {
 	delimiter := "INPUT"
 	for strings.Contains("\n"+input+"\n", "\n"+delimiter+"\n") {

@@ -121,8 +121,8 @@ func Convert(sources []Source, opts Options) (jobs []Job, notes []Note) {
 	return jobs, notes
 }
 
-// parseFile parses the crontab into r.entries and r.notes. If cron would ignore the file, it discards both. It then
-// adds one note with the reason, unless the file had no jobs.
+// parseFile parses the crontab into r.entries and r.notes. If cron would ignore the file, the result has no entries,
+// and only a note that says why. An ignored file without jobs gets no note either.
 func (r *crontabParser) parseFile() {
 	if r.src.IsDir {
 		r.addNote(0, true, "is a subdirectory: pass it as an argument to import its files")
@@ -264,8 +264,8 @@ func cutWord(text string) (word, rest string, found bool) {
 // flagsPattern matches the flags that cronie and OpenBSD's cron accept before a command.
 var flagsPattern = regexp.MustCompile(`^-[nqs]+(?:[ \t]+|$)`)
 
-// cutCommandFlags removes cronie's flags, such as -n, from the front of a command and adds a note about them. It
-// returns false if a crontab for Debian's cron has such flags, because the line never worked there.
+// cutCommandFlags removes the flags that cronie allows in front of a command, such as -n, and adds a note about them.
+// It returns false if there are flags and the crontab is known to be for Debian's cron, where such a line never worked.
 func (r *crontabParser) cutCommandFlags(line int, rest string) (command string, ok bool) {
 	letters := ""
 	for match := flagsPattern.FindString(rest); match != ""; match = flagsPattern.FindString(rest) {

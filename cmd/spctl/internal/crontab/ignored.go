@@ -84,8 +84,11 @@ func (r *crontabParser) insecureFileReason() string {
 }
 
 // detectCronFlavor determines which cron implementation the crontab was written for. It uses the first of these that
-// gives an answer: Options.Cron, the cron installed on the crontab's machine, syntax that only cronie and OpenBSD
-// support, and Options.Guess.
+// gives an answer:
+//   - Options.Cron
+//   - the cron installed on the crontab's machine
+//   - syntax in the crontab that only cronie and OpenBSD support
+//   - Options.Guess
 func (r *crontabParser) detectCronFlavor(lines []string) {
 	r.flavor = r.opts.Cron
 	r.flavorCertain = true

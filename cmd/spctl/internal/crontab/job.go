@@ -112,8 +112,9 @@ func (e *cronEntry) toJob() Job {
 // file's header.
 const maxDescriptionLines = 3
 
-// isDescription reports whether the comment above a crontab line can be the job's description. Descriptions are visible
-// to all users, so a comment with an assignment is not: it may be a commented-out password.
+// isDescription reports whether the comment above a crontab line is suitable as the job's description. It rejects a
+// long comment. It also rejects one with an assignment, which may be a commented-out password, because descriptions are
+// visible to all users.
 func isDescription(comment []string) bool {
 	return len(comment) <= maxDescriptionLines && !slices.ContainsFunc(comment, assignmentPattern.MatchString)
 }

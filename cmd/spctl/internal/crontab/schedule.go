@@ -86,8 +86,8 @@ func cutSchedule(body string) (s schedule, rest string, err error) {
 	return s, rest, nil
 }
 
-// setDayMatch decides whether a day must match both the day-of-month and the day-of-week field, or just one. As under
-// cron, it must match both if either field begins with a star.
+// setDayMatch sets how the day-of-month and day-of-week fields are combined, following cron's rule. If either field
+// begins with a star, a day must match both. Otherwise, matching one is enough.
 func (s *schedule) setDayMatch(body string, fields [5]string) {
 	if fields[2] == "*" || fields[4] == "*" {
 		return

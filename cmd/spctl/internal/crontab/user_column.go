@@ -115,8 +115,8 @@ func guessUserColumn(afterSchedule string) userColumnGuess {
 	return columnUnknown
 }
 
-// checkUserColumn reports whether the text after a line's schedule can begin with a user name. If not, it notes that
-// the line is left out.
+// checkUserColumn reports whether the first word after a line's schedule can be a user name. If it can't,
+// checkUserColumn adds a note that the line was not converted.
 func (r *crontabParser) checkUserColumn(line int, afterSchedule string) bool {
 	first, afterFirst, _ := cutWord(afterSchedule)
 	second, _, _ := cutWord(afterFirst)

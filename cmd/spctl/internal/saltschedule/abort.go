@@ -7,34 +7,35 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// abortsScheduler reports whether an entry makes Salt's scheduler raise an exception each time it evaluates the
-// schedule. Salt then never reaches the entries after it, even if the faulty one is disabled.
+// abortsScheduler reports whether the schedule entry v makes Salt's scheduler raise an exception on every pass over the
+// schedule. Salt then never reaches the entries after v, even if v is disabled.
 func abortsScheduler(v any) bool {
 	fields, ok := asMap(v)
 	if !ok {
 		return true
 	}
 	e := &scheduleEntry{fields: fields}
-	kind, err := e.readKind()
+	kind, err := e.readScheduleKind()
 	switch {
 	case err != nil || kind == kindOnce:
 		return false
 	case kind == kindWhen:
 		return slices.ContainsFunc(asList(fields["when"]), isNotText)
-	case kind == kindInterval && (e.hasNonNumericInterval() || e.hasNonTextLimit()):
+	case kind == kindInterval && (e.hasNonNumericInterval() || e.hasNonTextFilterTime()):
 		return true
 	}
 	return isTruthy(fields["splay"]) && isUnusableSplay(fields["splay"])
 }
 
-// hasUnreadableValue reports whether the import can't read a value that Salt's scheduler evaluates. Salt raises an
-// exception on some such values, such as a time with a zone, so the entry may block those after it.
+// hasUnreadableValue reports whether the entry has a value that Salt's scheduler evaluates but this package can't
+// parse. Some of these values, such as a time with a zone, make Salt raise an exception. The entry may therefore keep
+// Salt from running the entries after it.
 func (e *scheduleEntry) hasUnreadableValue() bool {
 	probe := &scheduleEntry{fields: e.fields} // collects the differences, which aren't reported
 	if slices.ContainsFunc(functionKeys, func(key string) bool { return e.has(key) && isNotText(e.fields[key]) }) {
 		return true
 	}
-	kind, err := probe.readKind()
+	kind, err := probe.readScheduleKind()
 	if err != nil {
 		return false // Salt skips the entry
 	}
@@ -55,7 +56,7 @@ func (e *scheduleEntry) hasUnreadableValue() bool {
 
 func (e *scheduleEntry) hasUnreadableFilter(key string) bool {
 	if key == "after" || key == "until" {
-		_, err := parseLimit(key, e.fields[key])
+		_, err := parseAfterOrUntil(key, e.fields[key])
 		return e.has(key) && err != nil
 	}
 	span, _ := asMap(e.fields[key])
@@ -79,8 +80,9 @@ func (e *scheduleEntry) hasNonNumericInterval() bool {
 	})
 }
 
-// hasNonTextLimit reports whether a filter has a time such as an unquoted 17:00, or lacks one.
-func (e *scheduleEntry) hasNonTextLimit() bool {
+// hasNonTextFilterTime reports whether a time in one of the entry's filters, such as "range" or "until", is missing or
+// is not a string. For example, YAML reads an unquoted 17:00 as a number.
+func (e *scheduleEntry) hasNonTextFilterTime() bool {
 	return slices.ContainsFunc(filterKeys, func(key string) bool {
 		if key == "after" || key == "until" {
 			return e.has(key) && isNotText(e.fields[key])
@@ -100,8 +102,8 @@ func isUnusableSplay(v any) bool {
 	return !startOK || !endOK || start > end
 }
 
-// entryOrder returns the names of the current schedule's entries in the order in which Salt evaluates them, or none if
-// that is unknown. In a file, it is the order of the keys below the top-level "schedule" key.
+// entryOrder returns the names of the current schedule's entries, in the order in which Salt evaluates them. It returns
+// nil if the order is unknown. For a file, this is the order of the keys under the top-level "schedule" key.
 func (r *sourceReader) entryOrder() (names []string) {
 	if r.listed {
 		return r.hidden.Order
@@ -118,8 +120,11 @@ func (r *sourceReader) entryOrder() (names []string) {
 	return names
 }
 
-// markUnreachedEntries sets the obstacle of the entries that come after one of the faulty ones. If their order is
-// unknown, it adds a difference instead.
+// markUnreachedEntries marks the entries that Salt never runs because its scheduler fails on an earlier entry. faulty
+// holds the names of the entries on which it fails.
+//
+// Each unreached entry gets an error in its obstacle field, which keeps it from becoming a job. If the order of the
+// entries is unknown, they only get a warning.
 func (r *sourceReader) markUnreachedEntries(entries []*scheduleEntry, faulty []string) {
 	if len(faulty) == 0 {
 		return
@@ -141,8 +146,11 @@ func (r *sourceReader) markUnreachedEntries(entries []*scheduleEntry, faulty []s
 
 const mayBlockAdvice = "and then skip the entries after it: check that this one ran"
 
-// warnAboutBlockedEntries adds a difference to the entries that may come after one with an unreadable value. Those of
-// other files may also come after a faulty one.
+// warnAboutBlockedEntries adds a warning to the entries that Salt may never reach, because its scheduler may fail on an
+// earlier entry. faulty names the entries on which it certainly fails, and unreadable those on which it might.
+//
+// Within this file, only the unreadable entries cause warnings, because markUnreachedEntries handles the faulty ones.
+// Both kinds cause a warning for the entries of other files.
 func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty, unreadable []string) {
 	if blockers := slices.Concat(faulty, unreadable); len(blockers) > 0 {
 		r.warnAboutBlocker(blockers[0], func(e *scheduleEntry) bool { return e.src.Name != r.src.Name })
@@ -162,7 +170,8 @@ func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty,
 	}
 }
 
-// warnAboutBlocker records a warning for entries whose position relative to the named one is unknown.
+// warnAboutBlocker warns that Salt's scheduler may fail on the named entry and skip those after it. The affects
+// function selects the entries that get the warning: those that might come after the named one.
 func (r *sourceReader) warnAboutBlocker(name string, affects func(*scheduleEntry) bool) {
 	r.addWarning("has "+name+", on which Salt's scheduler may fail "+mayBlockAdvice, affects)
 }

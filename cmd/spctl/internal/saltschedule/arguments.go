@@ -22,7 +22,8 @@ var (
 	shellSafeWord = regexp.MustCompile(`^[A-Za-z0-9_./:@%+,=-]+$`)
 )
 
-// formatCall returns the shell words after salt-call or salt-run that call function with exactly these arguments.
+// formatCall formats a Salt function call as shell-quoted arguments for salt-call or salt-run. The function receives
+// exactly the given args and kwargs.
 func formatCall(function string, args []any, kwargs map[string]any) (string, error) {
 	if err := checkArguments(args, kwargs); err != nil {
 		return "", err
@@ -64,19 +65,20 @@ func checkArguments(args []any, kwargs map[string]any) error {
 	return nil
 }
 
-// hasMappingArgument reports whether an argument other than env contains a mapping with several keys.
-func (e *scheduleEntry) hasMappingArgument() bool {
+// hasMultiKeyMappingArgument reports whether an argument of the entry's function, other than env, contains a mapping
+// with several keys. The order of those keys may matter.
+func (e *scheduleEntry) hasMultiKeyMappingArgument() bool {
 	call, _ := e.readCall()
 	delete(call.kwargs, "env")
-	return hasSeveralKeys(call.args) || hasSeveralKeys(slices.Collect(maps.Values(call.kwargs)))
+	return containsMultiKeyMapping(call.args) || containsMultiKeyMapping(slices.Collect(maps.Values(call.kwargs)))
 }
 
-func hasSeveralKeys(v any) bool {
+func containsMultiKeyMapping(v any) bool {
 	if m, ok := v.(*mapping); ok {
-		return len(m.keys) > 1 || hasSeveralKeys(slices.Collect(maps.Values(m.values)))
+		return len(m.keys) > 1 || containsMultiKeyMapping(slices.Collect(maps.Values(m.values)))
 	}
 	list, _ := v.([]any)
-	return slices.ContainsFunc(list, hasSeveralKeys)
+	return slices.ContainsFunc(list, containsMultiKeyMapping)
 }
 
 func isKeywordArgument(arg any) bool {
@@ -135,7 +137,8 @@ func formatValue(v any) string {
 	return fmt.Sprint(v)
 }
 
-// formatFloat always writes a decimal point, because YAML 1.1 reads 1e+20 as text.
+// formatFloat formats f as a YAML 1.1 float. It always includes a decimal point, because YAML 1.1 reads 1e+20 as a
+// string.
 func formatFloat(f float64) string {
 	mantissa, exponent, hasExponent := strings.Cut(strconv.FormatFloat(f, 'g', -1, 64), "e")
 	if !strings.Contains(mantissa, ".") {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// noteClockChanges adds a difference if the entry starts in an hour that a clock change skips or repeats. Salt compares
-// wall-clock times without a zone, so it treats that hour in its own way.
+// noteClockChanges adds a warning if the entry starts in an hour that a daylight saving change skips or repeats. Salt
+// compares wall-clock times without a zone, so in that hour it behaves differently from the converted job.
 func (e *scheduleEntry) noteClockChanges(p *startPlan) {
 	if p.kind == kindInterval || !slices.ContainsFunc(p.timings, p.startsDuringClockChange) {
 		return
@@ -21,7 +21,9 @@ func (e *scheduleEntry) noteClockChanges(p *startPlan) {
 	}
 }
 
-// startsDuringClockChange checks the clock changes on t's date, or else those of the next year.
+// startsDuringClockChange reports whether one of t's times of day, including its splay (random delay), falls into an
+// hour that a clock change skips or repeats. If t is for a single date, it checks the clock changes around that date.
+// Otherwise it checks those of the next twelve months.
 func (p *startPlan) startsDuringClockChange(t timing) bool {
 	from := p.now
 	to := p.now.AddDate(1, 0, 0)
@@ -45,7 +47,8 @@ func (p *startPlan) startsDuringClockChange(t timing) bool {
 	}
 }
 
-// changedWallClockRange returns the wall-clock times that a clock change skips or repeats.
+// changedWallClockRange returns the range of wall-clock times that the clock change at the given instant skips or
+// repeats. start is stored as UTC, and length is in seconds.
 func changedWallClockRange(change time.Time) (start time.Time, length int) {
 	_, before := addSeconds(change, -1).Zone()
 	_, after := change.Zone()

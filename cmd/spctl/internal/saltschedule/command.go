@@ -46,7 +46,8 @@ type saltCall struct {
 	kwargs   map[string]any
 }
 
-// buildCommand returns a job that has only its function, or its command with user, working directory and environment.
+// buildCommand returns a partial job that says only what to run. That is either a Salt function call, or a shell
+// command with options such as its user, working directory and environment.
 func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 	call, err := e.readCall()
 	if err != nil {
@@ -81,14 +82,15 @@ func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 	}
 	if (saltstate.Call{call.function}).AppliesStates() {
 		call.moveStateOptionsToKeywords()
-		e.adaptStateRun(call)
+		e.adjustStateRunArguments(call)
 	}
 	job.Function, err = formatCall(call.function, call.args, call.kwargs)
 	return job, err
 }
 
-// moveStateOptionsToKeywords names the optional arguments of a state function that were passed by position. The job
-// adds "queue" by name, and Salt rejects an argument that is given twice.
+// moveStateOptionsToKeywords turns the optional positional arguments of a function such as state.apply into keyword
+// arguments. The converted job passes "queue" as a keyword argument, and Salt would reject the call if it were also
+// given by position.
 func (c *saltCall) moveStateOptionsToKeywords() {
 	signature, ok := stateSignatures[c.function]
 	if !ok || len(c.args) <= signature.required || len(c.args) > signature.required+len(signature.optional) {
@@ -107,7 +109,7 @@ func (c *saltCall) moveStateOptionsToKeywords() {
 	c.args = c.args[:signature.required]
 }
 
-func (e *scheduleEntry) adaptStateRun(call saltCall) {
+func (e *scheduleEntry) adjustStateRunArguments(call saltCall) {
 	if call.kwargs["queue"] == true {
 		delete(call.kwargs, "queue") // the job always waits for other state runs
 	}
@@ -172,7 +174,8 @@ func (e *scheduleEntry) readCall() (call saltCall, err error) {
 	return call, nil
 }
 
-// noteSecrets adds a difference if the entry's arguments or variables look like secrets. It never shows their values.
+// noteSecrets adds a warning if the entry's arguments or environment variables look like secrets. The warning never
+// includes their values.
 func (e *scheduleEntry) noteSecrets() {
 	arguments := []any{e.fields["args"], e.fields["kwargs"]}
 	call := []any{e.fields["function"], arguments}
@@ -190,7 +193,8 @@ func (e *scheduleEntry) noteSecrets() {
 		subject)
 }
 
-// noteChangedArguments adds a difference for each argument that has another effect in a job than in Salt's scheduler.
+// noteChangedArguments adds a warning for each argument that behaves differently in the converted job than under Salt's
+// scheduler.
 func (e *scheduleEntry) noteChangedArguments(job crontab.Job) {
 	call, _ := e.readCall()
 	if strings.Contains(formatValue([]any{e.fields["args"], e.fields["kwargs"]}), `"sdb://`) {
@@ -215,7 +219,8 @@ func (e *scheduleEntry) noteChangedArguments(job crontab.Job) {
 	}
 }
 
-// moveCommandToKeyword passes the only argument of a shell function as cmd=, so that it may start with NAME=.
+// moveCommandToKeyword turns the only positional argument of a function such as cmd.run into the keyword argument cmd.
+// Salt's command line would otherwise mistake a command that starts with NAME= for a keyword argument.
 func (c *saltCall) moveCommandToKeyword() error {
 	if len(c.args) > 0 && c.kwargs["cmd"] != nil {
 		return fmt.Errorf("%s has a command in both args and kwargs, so Salt doesn't run it", c.function)
@@ -230,7 +235,8 @@ func (c *saltCall) moveCommandToKeyword() error {
 	return nil
 }
 
-// checkShellOptions returns an error if a shell function would fail before it starts the command.
+// checkShellOptions returns an error if a function such as cmd.run has an option that makes Salt fail before it starts
+// the command.
 func (c *saltCall) checkShellOptions() error {
 	if timeout, _ := c.kwargs["timeout"].(string); timeout != "" {
 		return errors.New("its timeout is text instead of a number, so Salt doesn't run the command")
@@ -241,8 +247,8 @@ func (c *saltCall) checkShellOptions() error {
 	return nil
 }
 
-// shellCommand converts a call of a shell function to a job's command. It returns false if the call has arguments that
-// a job can't express.
+// shellCommand converts a call of a function such as cmd.run to a job that runs the shell command directly. It returns
+// false if the call has arguments that a job can't express.
 func (c *saltCall) shellCommand() (job crontab.Job, ok bool) {
 	for name, v := range c.kwargs {
 		text, isText := v.(string)
@@ -274,7 +280,8 @@ func (c *saltCall) shellCommand() (job crontab.Job, ok bool) {
 	return job, len(c.args) == 0
 }
 
-// readTimeout converts a shell function's timeout to a job's. It returns false unless v is off or whole seconds.
+// readTimeout converts v, the timeout argument of a function such as cmd.run, to a job's timeout. If v means no
+// timeout, such as 0 or nil, the result is "". Any other v must be a whole number of seconds, or ok is false.
 func readTimeout(v any) (timeout string, ok bool) {
 	if !isTruthy(v) {
 		return "", true
@@ -286,8 +293,9 @@ func readTimeout(v any) (timeout string, ok bool) {
 	return formatSeconds(int(seconds)), true
 }
 
-// readEnvironment returns false unless v maps variable names to text or integers. Python spells other values its own
-// way, such as True.
+// readEnvironment converts v, the env argument of a function such as cmd.run, to a job's variables. It returns false
+// unless v maps variable names to strings or integers. Other values are rejected because Python formats them
+// differently from Go, such as True for true.
 func readEnvironment(v any) (env []crontab.Variable, ok bool) {
 	variables, ok := asTextKeyedMap(v)
 	for _, name := range sortedKeys(variables) {

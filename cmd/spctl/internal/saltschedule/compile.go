@@ -22,7 +22,7 @@ var checkedRequisites3008 = []string{
 // only3008 ends the description of an error that older versions of Salt accept.
 const only3008 = " (an error since Salt 3008)"
 
-// stateReference identifies a state, as a requisite does.
+// stateReference identifies a Salt state by its module and ID, as a requisite such as "require" does.
 type stateReference struct{ module, id string }
 
 // stateChecker checks the states of one file.
@@ -81,7 +81,7 @@ func checkExtend(v any) error {
 	return nil
 }
 
-// checkDeclarations checks the states below one ID.
+// checkDeclarations returns an error if Salt can't compile the states that a state file declares under one ID.
 func (c *stateChecker) checkDeclarations(id string, declarations *mapping) error {
 	var modules []string
 	for _, key := range declarations.keys {
@@ -103,7 +103,8 @@ func (c *stateChecker) checkDeclarations(id string, declarations *mapping) error
 	return nil
 }
 
-// checkState checks one state. Its name is either "module.function" or "module", with the function among the items.
+// checkState returns an error if Salt can't compile one state. v is the state's argument list. name is either
+// "module.function", or just "module" if the function is an item of that list.
 func (c *stateChecker) checkState(id, name string, v any) error {
 	if v == nil {
 		return fmt.Errorf("%s has a colon but no arguments", name)
@@ -130,8 +131,11 @@ func (c *stateChecker) checkState(id, name string, v any) error {
 	return checkStateFunctions(module, functions)
 }
 
-// checkStateFunctions checks the items that Salt takes for a state's function. An argument that lacks its colon is one
-// of them and could contain a secret, so the error shows only the first word.
+// checkStateFunctions returns an error unless a state has exactly one function name. functions holds every string that
+// Salt would read as the function name.
+//
+// An argument that lacks its colon is such a string too. It could contain a secret, so the error shows only its first
+// word.
 func checkStateFunctions(module string, functions []string) error {
 	switch {
 	case len(functions) == 0 && (module == "require" || module == "watch"):
@@ -147,7 +151,8 @@ func checkStateFunctions(module string, functions []string) error {
 	return fmt.Errorf("%.40q is taken for a function of %s: write an argument as - name: value", word, module)
 }
 
-// checkArgument checks one item of a state's list. Like Salt, it looks only at the item's first key.
+// checkArgument returns an error if Salt can't compile one item of a state's argument list. Like Salt, it looks only at
+// the item's first key.
 func (c *stateChecker) checkArgument(state stateReference, argument *mapping) error {
 	if len(argument.keys) == 0 {
 		return errors.New("has an empty argument")
@@ -190,7 +195,8 @@ func (c *stateChecker) checkRequisites(state stateReference, key string, argumen
 	return nil
 }
 
-// parseRequisite parses "module: ID", or just "ID".
+// parseRequisite parses one item of a requisite list such as "require". The item names another state, as "module: ID"
+// or just "ID".
 func parseRequisite(v any) (ref stateReference, err error) {
 	if id, ok := v.(string); ok {
 		return stateReference{"id", id}, nil

@@ -32,8 +32,9 @@ var unsupportedKeyNotes = map[string]string{
 	"return_kwargs":        returnerNote,
 }
 
-// convertEntry converts a Salt schedule entry to jobs, one for each schedule that it needs, and adds a note for each
-// difference. If it returns an error, it has added nothing.
+// convertEntry converts a Salt schedule entry to a job, or to several jobs if one job's schedule can't express its
+// times. It records a warning for each way in which the jobs behave differently from the entry. If it returns an error,
+// it has added nothing to c.
 func (c *converter) convertEntry(e *scheduleEntry) error {
 	if err := e.checkEnabled(); err != nil {
 		return err
@@ -64,7 +65,8 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 	e.noteOverlap(len(schedules))
 	c.converted = append(c.converted, e)
 	c.counts.add(e, plan, len(schedules))
-	if function, _, _ := strings.Cut(template.Function, " "); !e.wasCheckedOnMinions() && isUnknownFunction(function) {
+	if function, _, _ := strings.Cut(template.Function, " "); !e.wasCheckedOnMinions() &&
+		isUnverifiedFunction(function) {
 		c.counts.uncheckedFunctions = append(c.counts.uncheckedFunctions, function)
 	}
 	if template.Command != "" && !e.master {
@@ -93,8 +95,8 @@ func (c *converter) addJobs(e *scheduleEntry, job crontab.Job, plan *startPlan, 
 	}
 }
 
-// findDescription returns the text of the key "description" in the entry or in its metadata. Salt gives neither a
-// meaning, but accepts both.
+// findDescription returns the value of the "description" key in the entry, or else in the entry's metadata. Salt
+// accepts the key in both places and ignores it.
 func (e *scheduleEntry) findDescription() string {
 	metadata, _ := asMap(e.fields["metadata"])
 	inEntry, _ := e.fields["description"].(string)
@@ -118,7 +120,7 @@ func (e *scheduleEntry) checkEnabled() error {
 	return nil
 }
 
-// noteUnsupportedKeys adds a difference for each key that is switched on and has no equivalent in the job.
+// noteUnsupportedKeys adds a warning for each key of the entry that is in use but has no equivalent in a job.
 func (e *scheduleEntry) noteUnsupportedKeys() {
 	if e.has("return_job") && !isTruthy(e.fields["return_job"]) {
 		e.addDifference("return_job kept its output from the master, but Saltpeter stores it")

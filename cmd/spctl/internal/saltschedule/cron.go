@@ -37,8 +37,8 @@ var (
 	lastWeekday = regexp.MustCompile(`^l[0-6]$`)
 )
 
-// readCron converts Salt's "cron" key, which uses the syntax of Python's croniter: the optional seconds come last. It
-// accepts only the forms that have the same meaning in the croniter versions of Salt 3006, 3007 and 3008.
+// readCron parses the entry's "cron" key into p. Salt evaluates that key with Python's croniter library, whose optional
+// sixth field is the seconds. readCron accepts only expressions that mean the same in Salt 3006, 3007 and 3008.
 func (e *scheduleEntry) readCron(p *startPlan) error {
 	v := e.fields["cron"]
 	text, _ := v.(string)
@@ -68,8 +68,8 @@ func (e *scheduleEntry) readCron(p *startPlan) error {
 	return nil
 }
 
-// skipsStartOfMarch reports whether croniter 2 can miss one of the days. It counts towards a day such as February 31,
-// which is March 3, and continues from there.
+// skipsStartOfMarch reports whether a bug in version 2 of Python's croniter can skip March 1 or 2 for these days and
+// months. If the next matching day would be, say, February 31, croniter advances to March 3 and continues from there.
 func skipsStartOfMarch(days, months []int) bool {
 	for _, februaryLength := range []int{28, 29} {
 		next, endsFebruary := slices.BinarySearch(days, februaryLength)
@@ -80,7 +80,8 @@ func skipsStartOfMarch(days, months []int) bool {
 	return false
 }
 
-// parseCronTimes returns the matching times of day, or none if a field is invalid.
+// parseCronTimes returns the times of day that match the three cron fields, in seconds since midnight. It returns nil
+// if a field is invalid.
 func parseCronTimes(hourText, minuteText, secondText string) (times []int) {
 	minutes := minuteField.expand(minuteText)
 	seconds := secondField.expand(secondText)
@@ -94,7 +95,8 @@ func parseCronTimes(hourText, minuteText, secondText string) (times []int) {
 	return times
 }
 
-// parseCronDays converts the day fields. If neither dom nor dow is "*" in the result, a day must match only one.
+// parseCronDays converts the day-of-month, month and day-of-week fields of a Salt cron expression to a job's syntax. If
+// neither t.dom nor t.dow is "*", a day that matches either of them is selected.
 func parseCronDays(dom, month, dow string) (t timing, ok bool) {
 	t.month = monthField.format(monthField.expand(month), true)
 	t.dom = convertDaysOfMonth(dom, strings.Contains(dow, "*"))
@@ -121,14 +123,17 @@ func convertDaysOfMonth(text string, otherHasWildcard bool) string {
 	return domField.formatDays(domField.expand(text), text == "*" || otherHasWildcard)
 }
 
-// formatDays formats a day field. For croniter, a field with all values is unrestricted only if it is "*", or if the
-// other day field contains one. A step such as */2 is always a restriction.
+// formatDays formats the values of a day-of-month or day-of-week field. It returns "*" only if all values are selected
+// and mayBeWildcard is true, and never returns a step such as */2.
+//
+// This follows Python's croniter. It treats a field with all values as unrestricted only if that field is "*", or the
+// other day field contains a "*". It always treats a step as a restriction.
 func (f cronField) formatDays(values []int, mayBeWildcard bool) string {
 	return f.format(values, mayBeWildcard && len(values) == f.size())
 }
 
-// dayOfMonthOccurs reports whether one of the months has one of the days. If not, croniter fails even if the weekday
-// would match.
+// dayOfMonthOccurs reports whether any of t's days of the month exists in any of t's months. It is false for February
+// 30, for example. Salt's croniter library fails on such an expression, even if the day of the week would match.
 func dayOfMonthOccurs(t timing) bool {
 	_, schedule, err := cronexpr.Parse("0 0 "+t.dom+" "+t.month+" *", cronexpr.Options{})
 	return err == nil && !schedule.IsNeverDueAfter(time.Unix(0, 0))

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// timeText returns v if it is text. YAML reads an unquoted 17:00 as a number, on which Salt's scheduler fails.
+// timeText returns v, the value of the given key, as a string. It returns an error if v is not a string, because Salt's
+// scheduler fails on such a time. For example, YAML reads an unquoted 17:00 as a number.
 func timeText(key string, v any) (string, error) {
 	text, ok := v.(string)
 	if !ok {
@@ -19,7 +20,8 @@ func timeText(key string, v any) (string, error) {
 
 var timeOfDayPattern = regexp.MustCompile(`(?i)^ *(\d{1,2})(?::([0-5]\d)(?::([0-5]\d))?)? ?(am|pm)? *$`)
 
-// parseTimeOfDay parses a time such as 17:00 or 5pm. It rejects a bare number, which Salt takes for a day of the month.
+// parseTimeOfDay parses a time such as 17:00 or 5pm into seconds since midnight. It rejects a bare number, which Salt
+// reads as a day of the month.
 func parseTimeOfDay(text string) (int, bool) {
 	match := timeOfDayPattern.FindStringSubmatch(text)
 	if match == nil || (match[2] == "" && match[4] == "") {
@@ -43,7 +45,7 @@ func parseTimeOfDay(text string) (int, bool) {
 var dateTimePattern = regexp.MustCompile(`^([\d/-]+)(?:[T ](.+))?$`)
 
 // parseDateTime parses a date such as 2026-12-24 or 12/24/2026, with an optional time of day. Like Python's dateutil,
-// it takes the first number for the day only if it can't be a month.
+// it reads 01/02/2026 as January 2, and reads the day first only if the first number can't be a month.
 func parseDateTime(text string) (time.Time, bool) {
 	match := dateTimePattern.FindStringSubmatch(strings.TrimSpace(text))
 	if match == nil {
@@ -109,7 +111,8 @@ func parseWithFormat(text, format string) (time.Time, bool) {
 	return at, err == nil && at.Year() > 0
 }
 
-// isAmbiguousFormat reports whether format has only one of %I and %p. Python and Go disagree about such hours.
+// isAmbiguousFormat reports whether a strptime format has %I (12-hour clock) without %p (AM or PM), or the reverse.
+// Python and Go parse the hour of such a format differently.
 func isAmbiguousFormat(format string) bool {
 	return strings.Contains(format, "%I") != strings.Contains(format, "%p")
 }

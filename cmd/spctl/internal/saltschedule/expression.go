@@ -20,7 +20,8 @@ type jobSchedule struct {
 	expr, dayMatch, every, except string
 }
 
-// schedules returns job schedules that together start at the planned times. It omits those that have ended.
+// schedules converts the plan to job schedules that together cover all its start times. It omits schedules that have no
+// start left in the future, and returns an error if none remains.
 func (p *startPlan) schedules() (schedules []jobSchedule, err error) {
 	now := time.Date(p.now.Year(), p.now.Month(), p.now.Day(), 0, 0, secondOfDay(p.now), 0, p.location)
 	for _, t := range p.timings {
@@ -70,10 +71,11 @@ func (p *startPlan) schedule(t timing, block timeBlock) (s jobSchedule) {
 	return s
 }
 
-// timeBlock is a set of times that one cron expression can express: all combinations of its values.
+// timeBlock is a set of times of day that a single cron expression can express: every combination of its hours, minutes
+// and seconds.
 type timeBlock struct{ hours, minutes, seconds []int }
 
-// splitIntoBlocks divides sorted times of day into few blocks.
+// splitIntoBlocks groups sorted times of day into a small number of blocks, each of which fits in one cron expression.
 func splitIntoBlocks(times []int) []timeBlock {
 	var perMinute []timeBlock
 	for i, at := range times {

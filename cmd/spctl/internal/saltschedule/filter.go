@@ -11,7 +11,8 @@ import (
 // result of the previous one, so only the last key that an entry has takes effect.
 var filterKeys = []string{"range", "skip_during_range", "until", "after"}
 
-// startFilter excludes some start times, either each day or by date. The zero value excludes none.
+// startFilter represents a key of a Salt entry that excludes start times, such as "range" or "until". It excludes
+// either a part of each day, or everything before or after a date. The zero value excludes nothing.
 type startFilter struct {
 	key string
 	// If daily is true, starts are allowed from "from" up to but not including "to", or at all other times if outside
@@ -25,15 +26,16 @@ func (f *startFilter) allows(at int) bool {
 	return !f.daily || (f.from <= at && at < f.to) != f.outside
 }
 
-// opening returns the time of day at which starts become allowed.
-func (f *startFilter) opening() int {
+// openingTimeOfDay returns when a daily filter begins to allow starts, in seconds since midnight.
+func (f *startFilter) openingTimeOfDay() int {
 	if f.outside {
 		return f.to
 	}
 	return f.from
 }
 
-// timeUntilClosing returns how long starts remain allowed after an allowed time of day.
+// timeUntilClosing returns the number of seconds from the given time of day until the filter stops allowing starts. The
+// filter must allow a start at that time. If the filter is not daily, the result is maxSplay.
 func (f *startFilter) timeUntilClosing(at int) int {
 	switch {
 	case !f.daily:
@@ -44,8 +46,9 @@ func (f *startFilter) timeUntilClosing(at int) int {
 	return f.to - at
 }
 
-// readFilter returns the filter that takes effect in Salt. It returns an error if any of the filters is invalid,
-// because Salt then doesn't run the entry.
+// readFilter parses the entry's keys that exclude start times, such as "range" and "until". Salt applies only one of
+// them, and readFilter returns that one. It returns an error if any of the keys is invalid, because Salt then doesn't
+// run the entry.
 func (e *scheduleEntry) readFilter(now time.Time) (effective startFilter, err error) {
 	if e.has("skip_explicit") {
 		return effective, errors.New("has skip_explicit, which can't be carried over: see except in spctl help jobs")
@@ -72,7 +75,7 @@ func (e *scheduleEntry) readFilter(now time.Time) (effective startFilter, err er
 
 func (e *scheduleEntry) parseFilter(key string) (startFilter, error) {
 	if key == "after" || key == "until" {
-		return parseLimit(key, e.fields[key])
+		return parseAfterOrUntil(key, e.fields[key])
 	}
 	if isTruthy(e.fields["skip_function"]) {
 		return startFilter{}, fmt.Errorf("has %s with a skip_function, which can't be carried over", key)
@@ -97,8 +100,8 @@ func parseRange(key string, v any) (f startFilter, err error) {
 	return startFilter{key: key, daily: true, outside: outside, from: from, to: to}, nil
 }
 
-// parseLimit parses "after" or "until". A time without a date applies each day.
-func parseLimit(key string, v any) (f startFilter, err error) {
+// parseAfterOrUntil parses the value of an entry's "after" or "until" key. A time without a date applies each day.
+func parseAfterOrUntil(key string, v any) (f startFilter, err error) {
 	text, err := timeText(key, v)
 	if err != nil {
 		return f, err
@@ -116,7 +119,8 @@ func parseLimit(key string, v any) (f startFilter, err error) {
 	return startFilter{key: key, until: date}, nil
 }
 
-// applyFilter removes the excluded starts from the plan, and keeps the splay from delaying a start into their time.
+// applyFilter removes the starts that the plan's filter excludes. It also shortens the splay (random delay), so that no
+// remaining start is delayed into an excluded period.
 func (e *scheduleEntry) applyFilter(p *startPlan) error {
 	excluded, fittingSplay := p.removeExcludedTimes()
 	if len(p.timings) == 0 && p.filter.key == "skip_during_range" && isTruthy(e.fields["run_after_skip_range"]) {
@@ -141,7 +145,9 @@ func (e *scheduleEntry) applyFilter(p *startPlan) error {
 	return nil
 }
 
-// removeExcludedTimes reports whether it removed a time, and returns the longest splay that fits after all others.
+// removeExcludedTimes removes the start times that the plan's filter excludes, and reports whether there were any. It
+// also returns the longest splay (random delay), in seconds, that can't push a remaining start out of the allowed part
+// of the day.
 func (p *startPlan) removeExcludedTimes() (excluded bool, fittingSplay int) {
 	fittingSplay = maxSplay
 	for i := range p.timings {
@@ -163,8 +169,11 @@ func (f *startFilter) allowsDate(at time.Time, splay int) bool {
 	return !at.Before(f.after) && (f.until.IsZero() || addSeconds(at, splay).Before(f.until))
 }
 
-// limitDays converts "after" and "until" to a first and a last day, given the earliest and latest start of a day. A job
-// can't begin or end within a day, so it omits a day on which only some starts are allowed.
+// limitDays sets the plan's first and last day from the entry's "after" and "until" keys. earliest and latest are the
+// times of a day's first and last start, in seconds since midnight.
+//
+// A job's schedule can only begin and end on whole days. A day on which only some starts are allowed is therefore left
+// out, with a warning.
 func (e *scheduleEntry) limitDays(p *startPlan, earliest, latest int) {
 	const difference = "%s falls between its starts on %s, so the job doesn't run on that day"
 	if after := p.filter.after; !after.IsZero() {

@@ -7,8 +7,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// noteFrequency adds a difference if a daily filter leaves an interval with another number of starts than the job has.
-// The note about a rounded interval suggests a wrong number too, so those entries always get the figures.
+// noteFrequency adds a warning that compares how often Salt ran the entry with how often the job runs. It applies only
+// to interval entries that are limited to a part of each day.
+//
+// It warns if the two numbers differ. It also warns whenever the interval was rounded, because the warning about the
+// rounding would by itself suggest a wrong number.
 func (e *scheduleEntry) noteFrequency(p *startPlan) {
 	if p.kind != kindInterval || !p.filter.daily {
 		return
@@ -39,10 +42,13 @@ func (e *scheduleEntry) noteFrequency(p *startPlan) {
 		p.filter.key, period, salt, cause, jobStarts)
 }
 
-// saltStartsPerDay returns the lowest and highest long-term average among minions, for an interval with a daily filter.
-// Salt postpones an excluded start if the filter is "range" or the entry has a splay, and otherwise drops it.
+// saltStartsPerDay returns how many times per day, on average, Salt starts an interval entry that f limits to a part of
+// each day. The average can differ between minions, so it returns the lowest and the highest. dependsOnStartup reports
+// whether it depends on when the minion was started.
+//
+// Salt postpones an excluded start if the filter is "range" or the entry has a splay. Otherwise it drops that start.
 func (e *scheduleEntry) saltStartsPerDay(interval int, f startFilter) (fewest, most float64, dependsOnStartup bool) {
-	allowed := f.timeUntilClosing(f.opening() % day)
+	allowed := f.timeUntilClosing(f.openingTimeOfDay() % day)
 	if isTruthy(e.fields["splay"]) {
 		start, end, _ := parseSplay(e.fields["splay"]) // applySplay has checked it
 		return postponedStartsPerDay(interval+end, allowed), postponedStartsPerDay(interval+start, allowed), false
@@ -58,8 +64,9 @@ func (e *scheduleEntry) saltStartsPerDay(interval int, f startFilter) (fewest, m
 	return math.Floor(perCycle) / cycleDays, math.Ceil(perCycle) / cycleDays, allowed%spacing != 0
 }
 
-// postponedStartsPerDay returns the average for an entry whose excluded starts wait for the next opening, after which
-// starts are allowed for the given time. The pattern repeats from each start at an opening.
+// postponedStartsPerDay returns the average number of starts per day of an interval entry that may only start in a
+// daily window. A start that falls outside the window is postponed until the window opens, and the pattern repeats from
+// there. allowed is the length of the window. Both arguments are in seconds.
 func postponedStartsPerDay(interval, allowed int) float64 {
 	starts := 1
 	for at := interval; at%day != 0 && at%day < allowed; at += interval {
@@ -75,7 +82,7 @@ func greatestCommonDivisor(a, b int) int {
 	return a
 }
 
-// formatStartCount rounds to two decimals.
+// formatStartCount formats an average number of starts, rounded to two decimals.
 func formatStartCount(n float64) string {
 	return strconv.FormatFloat(math.Round(n*100)/100, 'f', -1, 64)
 }

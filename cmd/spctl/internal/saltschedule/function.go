@@ -39,8 +39,9 @@ var stateOnlyFunctions = strings.Fields(`archive.extracted cmd.wait cron.absent 
 	file.managed file.recurse file.tidied git.latest module.run pkg.installed pkg.latest pkg.removed pkg.uptodate
 	service.dead service.running user.absent user.present`)
 
-// isUnknownFunction reports whether only a minion can tell if function exists. An empty name stands for a command.
-func isUnknownFunction(function string) bool {
+// isUnverifiedFunction reports whether a Salt function is outside the well-known ones, so that only a minion can tell
+// whether it exists. It returns false for an empty name, which means that the job runs a shell command.
+func isUnverifiedFunction(function string) bool {
 	return function != "" && !strings.HasPrefix(function, "state.") &&
 		!slices.Contains(commonFunctions, function) && !slices.Contains(shellFunctions, function)
 }
@@ -55,8 +56,8 @@ var runnerFunctions = map[string][]string{
 	"status": nil, "sys": nil, "system": nil, "user": nil,
 }
 
-// checkMinionFunction returns an error for a function that Salt is known not to have. A module whose name only
-// resembles "state" could be the user's own, so it adds a difference for that.
+// checkMinionFunction returns an error if function is known not to exist in Salt. If its module looks like a
+// misspelling of "state", it only adds a warning, because that could be a custom module.
 func (e *scheduleEntry) checkMinionFunction(function string) error {
 	if slices.Contains(stateOnlyFunctions, function) && !e.wasCheckedOnMinions() {
 		return fmt.Errorf("%s is a state, not a function, so Salt doesn't run it: see state.single", function)
@@ -87,7 +88,8 @@ func checkRunner(function string) error {
 		function, suggestFunction(module, name, runners))
 }
 
-// suggestFunction returns the end of a message that suggests a module's nearest function, or "" if none is close.
+// suggestFunction returns a suffix for an error message, such as ": did you mean state.apply?". It suggests the element
+// of names that is most similar to name, and returns "" if none is close.
 func suggestFunction(module, name string, names []string) string {
 	nearest := suggest.Nearest(name, names)
 	if len(nearest) == 0 {

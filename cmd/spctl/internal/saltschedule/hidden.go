@@ -36,7 +36,8 @@ const HiddenDetailsTemplate = `{% set names = [] %}` +
 	`'whens': whens, 'missing': missing, 'commands': {'blacklist': salt['config.get']('cmd_blacklist_glob'), ` +
 	`'whitelist': salt['config.get']('cmd_whitelist_glob')}} | tojson }}`
 
-// HiddenDetails describes what schedule.list hides on one minion. The zero value means that nothing is known.
+// HiddenDetails holds facts about one minion's schedule that the output of Salt's schedule.list doesn't show, such as
+// omitted keys and the order of the entries. The zero value means that nothing is known.
 type HiddenDetails struct {
 	SDBEntries   []string `json:"entries"`       // the entries that have an sdb:// value in their arguments
 	PillarFailed bool     `json:"pillar_failed"` // the pillar has errors, so its entries are missing
@@ -56,7 +57,7 @@ func (h HiddenDetails) checkRunnable(e *scheduleEntry) error {
 	return h.Commands.check(e)
 }
 
-// restoreFields adds the keys that schedule.list has omitted to the entries of the minion's schedule.
+// restoreFields completes the entries in a minion's schedule with the keys that Salt's schedule.list omitted.
 func (h HiddenDetails) restoreFields(schedule map[string]any) {
 	for name, fields := range h.Fields {
 		entry, ok := schedule[name].(*mapping)
@@ -75,7 +76,8 @@ func (e *scheduleEntry) wasCheckedOnMinions() bool {
 	return len(e.targets.minions) > 0 && !slices.ContainsFunc(e.targets.minions, isUnchecked)
 }
 
-// dropSDBEntries removes the entries with resolved sdb:// values from a minion's schedule.
+// dropSDBEntries removes the entries that have sdb:// arguments from a minion's schedule, and adds a note for each.
+// Such arguments may refer to secrets, and schedule.list shows their values in clear text.
 func (r *sourceReader) dropSDBEntries(minion string, schedule map[string]any) {
 	for _, name := range r.hidden.SDBEntries {
 		if schedule[name] != nil {
@@ -86,8 +88,9 @@ func (r *sourceReader) dropSDBEntries(minion string, schedule map[string]any) {
 	}
 }
 
-// mayHaveDecryptedArguments reports whether the entry's arguments could contain what Salt has decrypted from a pillar,
-// or read from sdb through an included file. Nothing on the minion shows which values those are.
+// mayHaveDecryptedArguments reports whether the entry's arguments could contain secrets in clear text. Salt may have
+// decrypted them from a pillar, or read them from sdb through an included file. A minion doesn't reveal which values
+// those are, so this is true for every entry from schedule.list that has arguments.
 func (e *scheduleEntry) mayHaveDecryptedArguments() bool {
 	return e.listed && (isTruthy(e.fields["args"]) || isTruthy(e.fields["kwargs"]))
 }

@@ -20,14 +20,17 @@ var (
 // reverseConditionKeys are the requisites that add a condition or arguments to the states that they name.
 var reverseConditionKeys = []string{"onchanges_in", "onfail_in", "prereq_in", "use_in"}
 
-// readIndirectChanges reports the states that call the schedule module, and records overrides for the entries that
-// other states affect. It returns true if there is such a call.
+// readIndirectChanges finds the states in a state file that change a schedule indirectly. Such a state either calls a
+// function like schedule.delete, or names another state in a requisite like onchanges_in. The entries that it affects
+// are not converted.
+//
+// It adds a note for each call of a schedule function, and reports whether there was one.
 func (r *sourceReader) readIndirectChanges(document map[string]any) (hasCall bool) {
 	for _, id := range sortedKeys(document) {
 		declaration, _ := asMap(document[id])
 		for _, key := range sortedKeys(declaration) {
 			items, _ := declaration[key].([]any)
-			r.readReverseConditions(id, items)
+			r.readReverseRequisites(id, items)
 			module, _, _ := strings.Cut(key, ".")
 			if (module == "module" || module == "cmd") && r.readScheduleCall(id, items) {
 				hasCall = true
@@ -37,7 +40,9 @@ func (r *sourceReader) readIndirectChanges(document map[string]any) (hasCall boo
 	return hasCall
 }
 
-// readScheduleCall reports a state that calls the schedule module. It returns false for other states.
+// readScheduleCall reports whether a state calls a function that changes Salt's schedule, such as schedule.delete.
+// items is the state's argument list. For each such call, it adds a note and keeps the affected entries from being
+// converted.
 func (r *sourceReader) readScheduleCall(id string, items []any) bool {
 	text := id + " " + formatValue(items) // a state's ID is its default name
 	calls := scheduleChange.FindAllStringSubmatch(text, -1)
@@ -54,8 +59,10 @@ func (r *sourceReader) readScheduleCall(id string, items []any) bool {
 	return len(calls) > 0
 }
 
-// readReverseConditions records an override for each state that a requisite such as onchanges_in names.
-func (r *sourceReader) readReverseConditions(id string, items []any) {
+// readReverseRequisites looks for requisites such as onchanges_in in items, the argument list of the state with the
+// given ID. They add a condition or arguments to the states that they name, so it keeps the entries of those states
+// from being converted.
+func (r *sourceReader) readReverseRequisites(id string, items []any) {
 	for _, item := range items {
 		argument, _ := asMap(item)
 		for _, key := range reverseConditionKeys {
@@ -70,7 +77,8 @@ func (r *sourceReader) readReverseConditions(id string, items []any) {
 	}
 }
 
-// matchesRequisite reports whether a requisite, such as "schedule: ID" or just "ID", may name the entry's state.
+// matchesRequisite reports whether the requisite v, such as "schedule: ID" or just "ID", may refer to the Salt state
+// that defines the entry.
 func (e *scheduleEntry) matchesRequisite(v any) bool {
 	requisite, ok := asMap(v)
 	if !ok {

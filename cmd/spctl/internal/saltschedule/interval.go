@@ -21,7 +21,8 @@ func (e *scheduleEntry) hasInterval() bool {
 	return slices.ContainsFunc(intervalUnits, func(unit intervalUnit) bool { return e.has(unit.key) })
 }
 
-// saltInterval returns the sum of the entry's seconds, minutes, hours and days.
+// saltInterval returns the entry's interval in seconds. It is the sum of the keys "seconds", "minutes", "hours" and
+// "days".
 func (e *scheduleEntry) saltInterval() (interval int, err error) {
 	for _, unit := range intervalUnits {
 		if !e.has(unit.key) {
@@ -48,8 +49,8 @@ func (e *scheduleEntry) saltInterval() (interval int, err error) {
 	return interval, nil
 }
 
-// readInterval converts an interval to fixed times. They are aligned to the opening of the daily range, because Salt
-// starts an overdue entry at that moment.
+// readInterval converts the entry's interval to fixed times of day, and stores them in p. If the entry may only run in
+// a daily window, the times are aligned to the start of the window, because Salt runs an overdue entry at that moment.
 func (e *scheduleEntry) readInterval(p *startPlan) error {
 	interval, err := e.saltInterval()
 	if err != nil {
@@ -64,7 +65,7 @@ func (e *scheduleEntry) readInterval(p *startPlan) error {
 		e.addDifference("a master checks its schedule only every loop_interval, so by default it ran every 1m")
 	}
 	var times []int
-	for at := p.filter.opening() % p.interval; at < day; at += p.interval {
+	for at := p.filter.openingTimeOfDay() % p.interval; at < day; at += p.interval {
 		times = append(times, at)
 	}
 	p.timings = []timing{dailyTiming(times)}

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// mapping is a YAML mapping or a JSON object. Like Python's dict, it keeps the order of its keys, because states can
-// iterate over an argument.
+// mapping is a YAML mapping or a JSON object. Like Python's dict, it keeps the order of its keys. The order matters
+// because a Salt state may iterate over a mapping that it gets as an argument.
 type mapping struct {
 	keys   []any
 	values map[any]any
@@ -29,7 +29,8 @@ func (m *mapping) set(key, value any) {
 	m.values[key] = value
 }
 
-// addDefaults adds the keys that only defaults has. They come first, as they do when Salt reads YAML's << key.
+// addDefaults copies the keys that m lacks from defaults. It puts them before m's own keys, as Salt does for YAML's
+// merge key (<<).
 func (m *mapping) addDefaults(defaults *mapping) {
 	added := slices.DeleteFunc(slices.Clone(defaults.keys), m.has)
 	for _, key := range added {

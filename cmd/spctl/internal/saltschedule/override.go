@@ -8,8 +8,9 @@ import (
 	"strings"
 )
 
-// override is a part of a file that disables, removes or changes entries, including those of other files. Salt merges
-// a minion's files in an order that they don't reveal, so the affected entries are left out.
+// override records that something in a Salt file disables, removes or changes schedule entries, possibly those of other
+// files. The affected entries are not converted, because the result depends on the order in which Salt merges the
+// files, and that order is unknown.
 type override struct {
 	targets targetSet
 	master  bool
@@ -19,8 +20,10 @@ type override struct {
 	warnOnly bool
 }
 
-// addOverride records an override for the file's minions. The reason continues a sentence that starts with the file's
-// name.
+// addOverride records that the current file disables or changes the entries for which affects returns true, so that
+// they are not converted. This applies only to entries whose minions may also be targets of the file.
+//
+// reason is shown after the file's name, so it must start with a verb, as in "disables it".
 func (r *sourceReader) addOverride(reason string, affects func(*scheduleEntry) bool) {
 	if r.listed {
 		return // a response describes only its own minion
@@ -30,7 +33,8 @@ func (r *sourceReader) addOverride(reason string, affects func(*scheduleEntry) b
 	})
 }
 
-// addWarning is like addOverride, but the affected entries still become jobs.
+// addWarning records a warning for the entries for which affects returns true. It takes the same arguments as
+// addOverride, but the entries still become jobs.
 func (r *sourceReader) addWarning(reason string, affects func(*scheduleEntry) bool) {
 	if !r.listed {
 		r.addOverride(reason, affects)
@@ -38,7 +42,8 @@ func (r *sourceReader) addWarning(reason string, affects func(*scheduleEntry) bo
 	}
 }
 
-// warnAboutInheritedKeys reports the keys of a whole schedule that Salt also applies to the entries of other files.
+// warnAboutInheritedKeys warns about the keys, such as "splay", that a file sets for the whole schedule rather than for
+// one entry. Salt also applies them to the entries of other files, but the import doesn't.
 func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntries bool) {
 	inherited := inheritedFields(schedule)
 	for _, key := range sortedKeys(inherited) {
@@ -53,8 +58,9 @@ func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntrie
 	}
 }
 
-// overrideMainFile records an override for the entries of Salt's main configuration file if the source is one of its
-// drop-in files. Salt merges the schedules of drop-in files with each other, but not with that of the main file.
+// overrideMainFile keeps the entries of Salt's main configuration file from being converted if the current source is
+// one of its drop-in files, such as minion.d/x.conf. Salt merges the schedules of drop-in files with each other, and
+// the result replaces the main file's schedule.
 func (r *sourceReader) overrideMainFile() {
 	mainFile, isDropIn := strings.CutSuffix(filepath.Dir(r.src.Name), ".d")
 	if isDropIn && r.src.Rendered {
@@ -63,11 +69,12 @@ func (r *sourceReader) overrideMainFile() {
 	}
 }
 
-func hasName(name string) func(*scheduleEntry) bool {
+func entryNameMatcher(name string) func(*scheduleEntry) bool {
 	return func(e *scheduleEntry) bool { return e.name == name }
 }
 
-// readBlackout records an override if a pillar sets minion_blackout.
+// readBlackout checks whether a pillar sets minion_blackout, which makes a minion refuse all but a few allowed
+// functions. If so, it keeps the entries with other functions from being converted.
 func (r *sourceReader) readBlackout(document map[string]any) {
 	if r.src.Rendered || !isTruthy(document["minion_blackout"]) {
 		return
@@ -79,13 +86,14 @@ func (r *sourceReader) readBlackout(document map[string]any) {
 	})
 }
 
-// overrideIfUnusable records an override if the entry is disabled or incomplete.
+// overrideIfUnusable keeps other entries with e's name from being converted if e is disabled, or lacks a time or a
+// function. Salt merges entries of the same name, so e may disable or change them.
 func (r *sourceReader) overrideIfUnusable(e *scheduleEntry) {
 	switch {
 	case e.isDisabled():
-		r.addOverride("disables it"+mergeAdvice, hasName(e.name))
+		r.addOverride("disables it"+mergeAdvice, entryNameMatcher(e.name))
 	case !e.isComplete():
-		r.addOverride("defines a part of it"+mergeAdvice, hasName(e.name))
+		r.addOverride("defines a part of it"+mergeAdvice, entryNameMatcher(e.name))
 	}
 }
 
@@ -100,7 +108,8 @@ func (e *scheduleEntry) isComplete() bool {
 	return hasTime && slices.ContainsFunc(functionKeys, e.has)
 }
 
-// dropOverriddenEntries removes the entries that an override or another definition changes, and adds a note for each.
+// dropOverriddenEntries returns the entries that can be converted as they are written. It drops those that an override
+// affects, or that another file defines differently, and adds a note for each.
 func (c *converter) dropOverriddenEntries(entries []*scheduleEntry, overrides []override) (kept []*scheduleEntry) {
 	definitions := make(map[string][]*scheduleEntry)
 	for _, e := range entries {
@@ -121,8 +130,9 @@ func (c *converter) dropOverriddenEntries(entries []*scheduleEntry, overrides []
 	return kept
 }
 
-// checkOverrides returns an error if an override affects the entry, or if its minions have a different definition of
-// it. If they only might have one, it adds a difference.
+// checkOverrides returns an error if one of the overrides affects the entry, or if the same minions get a different
+// entry of the same name. definitions holds all entries with that name. If the targets of two such entries only might
+// overlap, it adds a warning instead.
 func (e *scheduleEntry) checkOverrides(overrides []override, definitions []*scheduleEntry) error {
 	for _, o := range overrides {
 		if o.master != e.master || !o.affects(e) || !o.targets.mayOverlap(e.targets) {

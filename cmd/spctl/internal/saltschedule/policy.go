@@ -7,13 +7,14 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// commandPolicy holds a minion's cmd_blacklist_glob and cmd_whitelist_glob, which limit the commands of cmd functions.
+// commandPolicy holds a minion's cmd_blacklist_glob and cmd_whitelist_glob settings. They limit which commands
+// functions such as cmd.run may execute.
 type commandPolicy struct {
 	Blacklist any `json:"blacklist"`
 	Whitelist any `json:"whitelist"`
 }
 
-// check returns an error if the policy forbids the command of a shell function.
+// check returns an error if the entry calls a function such as cmd.run with a command that the policy forbids.
 func (p commandPolicy) check(e *scheduleEntry) error {
 	call, err := e.readCall()
 	isShellCall := err == nil && slices.Contains(shellFunctions, call.function)
@@ -33,7 +34,8 @@ func (p commandPolicy) check(e *scheduleEntry) error {
 	return nil
 }
 
-// matchesAnyGlob reports whether one of the globs matches command. Like Salt, it takes text for a list of characters.
+// matchesAnyGlob reports whether one of the globs matches command. If globs is a string instead of a list, each of its
+// characters is a glob, as in Salt.
 func matchesAnyGlob(globs any, command string) bool {
 	list, _ := globs.([]any)
 	text, _ := globs.(string)
@@ -46,7 +48,8 @@ func matchesAnyGlob(globs any, command string) bool {
 	})
 }
 
-// readCommandPolicy records an override if a configuration or pillar limits the commands that its minions run.
+// readCommandPolicy reads cmd_blacklist_glob and cmd_whitelist_glob from a configuration or pillar file. It keeps the
+// entries whose command they forbid from being converted.
 func (r *sourceReader) readCommandPolicy(document map[string]any) {
 	policy := commandPolicy{Blacklist: document["cmd_blacklist_glob"], Whitelist: document["cmd_whitelist_glob"]}
 	if isTruthy(policy.Blacklist) || isTruthy(policy.Whitelist) {

@@ -21,7 +21,8 @@ type rendererLine struct {
 	supported, jinja, json bool
 }
 
-// cutRendererLine returns the renderers of an SLS file, and its text with that line emptied.
+// cutRendererLine parses the line, such as #!jinja|yaml, with which an SLS file selects its renderers. It also returns
+// the file's text with that line left blank. A file without such a line gets the default renderers.
 func cutRendererLine(text []byte) (rendererLine, []byte) {
 	if !bytes.HasPrefix(text, []byte("#!")) || bytes.HasPrefix(text, []byte("#!/")) {
 		return rendererLine{supported: true, jinja: true}, text
@@ -36,8 +37,10 @@ func cutRendererLine(text []byte) (rendererLine, []byte) {
 	return line, text[len(first):]
 }
 
-// checkNotEncrypted returns an error if an entry in a file contains ciphertext. Even without a renderer line, the
-// master's configuration may make Salt decrypt it. A response already has the values that Salt passes.
+// checkNotEncrypted returns an error if an entry that was read from a file contains ciphertext. This holds even if the
+// file selects no decrypting renderer, because the master's configuration may still make Salt decrypt it.
+//
+// Entries from schedule.list are not checked, because they already have the values that Salt passes to the function.
 func (e *scheduleEntry) checkNotEncrypted() error {
 	if !e.listed && ciphertextPattern.MatchString(sortedMapping(e.fields).String()) {
 		return errors.New("has an encrypted value: import it with --minions, and move that value to the job's secrets")

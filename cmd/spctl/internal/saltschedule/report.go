@@ -25,7 +25,8 @@ func (c *converter) noteLeftOut(e *scheduleEntry, reason error) {
 	c.notes = append(c.notes, crontab.Note{Source: e.src.Name, Skipped: true, Text: text})
 }
 
-// differenceNotes returns the notes for the differences of the converted entries.
+// differenceNotes returns the notes that tell the user how the new jobs behave differently from their Salt entries. If
+// many entries of one source have the same warning, they share one note.
 func (c *converter) differenceNotes() (notes []crontab.Note) {
 	type difference struct{ source, text string }
 	entryNames := make(map[difference][]string)

@@ -10,7 +10,7 @@ import (
 // convertedKey matches the text that Salt's JSON output writes for a key that is a number, a boolean or null.
 var convertedKey = regexp.MustCompile(`^(-?(0|[1-9]\d*)(\.\d+)?(e[-+]\d+)?|true|false|null)$`)
 
-// readResponses reads a mapping from minions to their responses to schedule.list.
+// readResponses reads the output of Salt's schedule.list, which maps each minion's ID to its response.
 func (r *sourceReader) readResponses(document map[string]any) {
 	r.listed = true
 	for _, minion := range sortedKeys(document) {
@@ -46,8 +46,11 @@ func (r *sourceReader) responseTargets(minion string, responseCount int) targetS
 	return targetSet{minions: []string{minion}}
 }
 
-// noteNestedSchedule reports a schedule below key. Unless the file is known to be one of Salt's, key could be a minion
-// and parent its pillar.
+// noteNestedSchedule adds a note about a schedule that is nested under key, where Salt doesn't look for it. parent is
+// the value of key.
+//
+// If the file is not known to be a Salt file, it could also be the output of pillar.items, with key as a minion's ID.
+// The note then mentions that possibility.
 func (r *sourceReader) noteNestedSchedule(key string, parent, schedule map[string]any) {
 	if _, hasScheduleKey := lookUpScheduleKey(parent); r.src.SaltFile || !hasScheduleKey {
 		r.noteMisplacedEntries(key+": ", schedule)
@@ -57,17 +60,19 @@ func (r *sourceReader) noteNestedSchedule(key string, parent, schedule map[strin
 		`in a pillar file, Salt runs only a top-level "schedule" key`, key)
 }
 
-// isResponse reports whether a schedule below some key is a minion's response. A pillar with a misspelled or nested
-// "schedule" key has the same structure, so the format, the file's name and the entries' keys decide.
+// isResponse reports whether a schedule that is nested under a top-level key is a minion's response to schedule.list. A
+// pillar with a misspelled or nested "schedule" key has the same structure. The decision is therefore based on the
+// file's format and name, and on the keys of the entries.
 func (r *sourceReader) isResponse(schedule map[string]any) bool {
 	if r.isJSON {
-		return !r.src.SaltFile || hasListingKeys(schedule)
+		return !r.src.SaltFile || hasScheduleListKeys(schedule)
 	}
-	return !r.src.SaltFile && hasListingKeys(schedule)
+	return !r.src.SaltFile && hasScheduleListKeys(schedule)
 }
 
-// hasListingKeys reports whether an entry has keys that a running minion adds.
-func hasListingKeys(schedule map[string]any) bool {
+// hasScheduleListKeys reports whether any entry in the schedule has keys that a running minion adds, such as "saved".
+// They suggest that the schedule is the output of schedule.list.
+func hasScheduleListKeys(schedule map[string]any) bool {
 	for _, v := range schedule {
 		fields, _ := asMap(v)
 		e := scheduleEntry{fields: fields}
@@ -78,7 +83,8 @@ func hasListingKeys(schedule map[string]any) bool {
 	return false
 }
 
-// describeResponse returns the reason for skipping a response that is not a schedule.
+// describeResponse explains why a minion's response to schedule.list is skipped. v is a response that contains no
+// schedule.
 func describeResponse(v any) string {
 	switch v := v.(type) {
 	case nil:
@@ -118,14 +124,15 @@ func parseScheduleListResponse(v any) (map[string]any, bool) {
 	return nil, true // the minion's schedule is empty
 }
 
-// undoListing restores what schedule.list changed in an entry, or else adds a difference. listed is the entry as it
-// appears in the response.
-func (r *sourceReader) undoListing(e *scheduleEntry, listed map[string]any) {
+// undoScheduleListChanges reverts the changes that Salt's schedule.list makes to an entry when it prints it. For a
+// change that can't be reverted, such as sorted keys, it adds a warning. listed is the entry as it appears in the
+// minion's response.
+func (r *sourceReader) undoScheduleListChanges(e *scheduleEntry, listed map[string]any) {
 	// schedule.list adds "enabled" to each entry that lacks it, and then removes the keys whose value is null.
 	if _, hasSaved := listed["saved"]; (hasSaved || r.src.Listed) && !e.has("enabled") {
 		e.fields["enabled"] = nil
 	}
-	if r.keysSorted && e.hasMappingArgument() {
+	if r.keysSorted && e.hasMultiKeyMappingArgument() {
 		e.addDifference("schedule.list sorted the keys in its arguments: if their order matters, use --minions")
 	}
 	call, _ := e.readCall()

@@ -61,6 +61,8 @@ func (e *scheduleEntry) has(key string) bool {
 	return ok
 }
 
+// addDifference records a warning about one way in which the converted job behaves differently from the Salt entry. It
+// is shown only if the entry is converted.
 func (e *scheduleEntry) addDifference(format string, args ...any) {
 	e.differences = append(e.differences, fmt.Sprintf(format, args...))
 }
@@ -101,7 +103,8 @@ func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note, err
 	return c.jobs, slices.Concat(c.notes, c.differenceNotes(), c.counts.notes()), nil
 }
 
-// mergeKey returns a text that is equal for entries that differ only in their targets.
+// mergeKey returns the key by which entries are merged into one job. Two entries have the same key if they differ only
+// in their targets.
 func (e *scheduleEntry) mergeKey() string {
 	return fmt.Sprintf("%q %q %v %v %s", e.name, e.src.Zone, e.master, e.obstacle, sortedMapping(e.fields))
 }

@@ -55,7 +55,8 @@ func resolveScalar(node *yaml.Node) any {
 	return text
 }
 
-// resolveInteger reads 0640 as decimal, as Salt does. Only with a sign does a leading zero mean octal.
+// resolveInteger parses a YAML integer the way Salt does. A leading zero means octal only if the number has a sign, so
+// 0640 is decimal and -0640 is octal.
 func resolveInteger(text string) any {
 	base := 0
 	if strings.Trim(text, "0123456789") == "" {
@@ -68,7 +69,7 @@ func resolveInteger(text string) any {
 	return n
 }
 
-// resolveBase60 reads a number such as 17:00, which is 1020.
+// resolveBase60 parses a YAML 1.1 base-60 integer. For example, 17:00 is 17*60 = 1020.
 func resolveBase60(text string) int64 {
 	var n int64
 	for part := range strings.SplitSeq(strings.TrimLeft(text, "+-"), ":") {

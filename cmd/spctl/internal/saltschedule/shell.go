@@ -47,8 +47,11 @@ var (
 	testOptions = regexp.MustCompile(`^-([bcdefghLnprSstuwxz]|eq|ne|[gl][te]|[no]t|ef)$`)
 )
 
-// mayNeedBash reports whether command might work differently in /bin/sh. A false positive is harmless, because the
-// job then calls Salt's function. So builtins, descriptors and arithmetic pass only in forms known to be portable.
+// mayNeedBash reports whether command might behave differently in /bin/sh than in Bash. It returns true when in doubt:
+// builtins, file descriptors and arithmetic count as portable only in known forms.
+//
+// A false positive is harmless, because the job then calls the original Salt function instead of running the command
+// directly.
 func mayNeedBash(command string) bool {
 	file, err := syntax.NewParser(syntax.Variant(syntax.LangPOSIX)).Parse(strings.NewReader(command), "")
 	if err != nil || bashSyntax.MatchString(command) {
@@ -62,7 +65,8 @@ func mayNeedBash(command string) bool {
 	return !portable
 }
 
-// isPortable checks one node of command's syntax tree, without its children.
+// isPortable reports whether one node of command's syntax tree works the same in /bin/sh and in Bash. It doesn't check
+// the node's children.
 func isPortable(node syntax.Node, command string) bool {
 	switch node := node.(type) {
 	case *syntax.CallExpr:

@@ -48,7 +48,8 @@ func (r *sourceReader) note(format string, args ...any) {
 	r.notes = append(r.notes, crontab.Note{Source: r.src.Name, Text: fmt.Sprintf(format, args...)})
 }
 
-// noteOnce is like note, for a text that the responses of several minions can cause.
+// noteOnce adds a note, unless the source already has one with the same text. Use it for a note that the responses of
+// several minions could each cause.
 func (r *sourceReader) noteOnce(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	if !slices.ContainsFunc(r.notes, func(n crontab.Note) bool { return n.Text == text }) {
@@ -72,7 +73,7 @@ func (r *sourceReader) read() error {
 	r.src.SaltFile = r.src.SaltFile || renderer.text != ""
 	documents, isJSON, err := parseDocuments(text)
 	r.isJSON = isJSON
-	hasJinja := renderer.jinja && jinjaPattern.Match(text) && !isSaltOutput(documents, isJSON)
+	hasJinja := renderer.jinja && jinjaPattern.Match(text) && !isScheduleListOutput(documents, isJSON)
 	if hasJinja && !r.src.Rendered {
 		r.noteSkipped("is a template (%s): import the rendered result, with --minions", locateJinja(r.src.Text))
 		return nil
@@ -136,9 +137,11 @@ func isSaltFile(document any) bool {
 	return isSchedule || len(scheduleStates(m)) > 0
 }
 
-// isSaltOutput reports whether the documents are responses to schedule.list. YAML could also be a pillar with a nested
-// schedule, so it counts only if each response is text, which is what schedule.list returns by default.
-func isSaltOutput(documents []any, isJSON bool) bool {
+// isScheduleListOutput reports whether the documents are the minions' responses to schedule.list.
+//
+// In YAML, such output can look like a pillar with a nested schedule. YAML is therefore accepted only if each response
+// is a string, which is what schedule.list returns by default.
+func isScheduleListOutput(documents []any, isJSON bool) bool {
 	for _, document := range documents {
 		if isSaltFile(document) {
 			return false
@@ -180,7 +183,7 @@ func (r *sourceReader) readDocument(file *mapping) {
 	switch {
 	case !ok:
 		r.readResponses(document)
-	case hasScheduleKey || (!r.src.SaltFile && hasListingKeys(schedule)):
+	case hasScheduleKey || (!r.src.SaltFile && hasScheduleListKeys(schedule)):
 		hasMasterKey := slices.ContainsFunc(masterKeys, func(key string) bool { return document[key] != nil })
 		r.master = r.src.Master || (hasMasterKey && !r.src.Minion)
 		r.readMinionID(document["id"])
@@ -192,7 +195,8 @@ func (r *sourceReader) readDocument(file *mapping) {
 	}
 }
 
-// readMinionID makes the id in a minion's configuration the default target.
+// readMinionID makes the source's jobs target the minion named by id, the value of the "id" key in a minion's
+// configuration file. It does nothing if the source already has targets.
 func (r *sourceReader) readMinionID(id any) {
 	if r.src.Rendered && !r.master && r.src.Targets == "" && isTruthy(id) {
 		r.src.Targets = fmt.Sprint(id)
@@ -223,7 +227,8 @@ func findSchedule(m map[string]any) (map[string]any, bool) {
 	return nil, false
 }
 
-// lookUpScheduleKey returns the value of a mapping's "schedule" key, unless that is a single entry or no mapping.
+// lookUpScheduleKey returns the schedule under m's "schedule" key. It returns false if the value is not a mapping, or
+// is a single entry that happens to be named "schedule".
 func lookUpScheduleKey(m map[string]any) (map[string]any, bool) {
 	inner, ok := asMap(m["schedule"])
 	return inner, ok && inner["function"] == nil
@@ -249,7 +254,7 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 		own, ok := asMap(schedule[name])
 		if !ok {
 			r.noteSkipped("%s: is not a mapping, so Salt doesn't run it", name)
-			r.addOverride("replaces it"+mergeAdvice, hasName(name))
+			r.addOverride("replaces it"+mergeAdvice, entryNameMatcher(name))
 			continue
 		}
 		fields := inheritedFields(schedule)
@@ -261,7 +266,7 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 		}
 		maps.DeleteFunc(e.inherited, func(key string, _ any) bool { _, isOwn := own[key]; return isOwn })
 		if r.listed {
-			r.undoListing(e, own)
+			r.undoScheduleListChanges(e, own)
 		}
 		if !slices.Contains(faulty, name) && e.hasUnreadableValue() {
 			unreadable = append(unreadable, name)

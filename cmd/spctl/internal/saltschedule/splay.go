@@ -20,7 +20,8 @@ const (
 // fixedDelay ends the notes about a splay that is longer than the time between starts.
 const fixedDelay = "a machine's delay, which is the same in every run, so some machines always run it less often"
 
-// parseSplay returns the shortest and longest delay of a "splay" key that is switched on.
+// parseSplay parses an entry's "splay", a random delay, into its minimum and maximum in seconds. v is either a number,
+// or a mapping with "start" and "end". The caller handles values that turn the splay off, such as nil.
 func parseSplay(v any) (start, end int, err error) {
 	bounds, isRange := asMap(v)
 	if !isRange {
@@ -34,7 +35,8 @@ func parseSplay(v any) (start, end int, err error) {
 	return int(from), int(to), nil
 }
 
-// applySplay sets the plan's splay. For fixed times, it also delays them by the splay's start.
+// applySplay sets the plan's splay, the random delay of each start. Salt's splay can have a minimum, but a job's can't.
+// For "cron" and "when" entries, the minimum is therefore added to the start times.
 func (e *scheduleEntry) applySplay(p *startPlan) error {
 	if !isTruthy(e.fields["splay"]) {
 		if p.interval >= minIntervalForSplay && !e.master {
@@ -105,8 +107,11 @@ func (p *startPlan) delay(seconds int) error {
 	return nil
 }
 
-// noteSplayWithFilter reports what Salt does after a filter has excluded a splayed start. Salt keeps that start's
-// time until the entry has run, so a cron entry remains overdue, and a "when" entry is never due again.
+// noteSplayWithFilter handles an entry that has both a splay (random delay) and a filter that excludes some of its
+// starts. skipsStarts says whether the filter does so.
+//
+// Salt remembers an excluded start until the entry has run. A "cron" entry therefore runs as soon as the filter allows,
+// and gets a warning. A "when" entry never runs again, which is an error.
 func (e *scheduleEntry) noteSplayWithFilter(p *startPlan, skipsStarts bool) error {
 	if !skipsStarts || !isTruthy(e.fields["splay"]) {
 		return nil

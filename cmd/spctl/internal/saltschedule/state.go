@@ -31,7 +31,7 @@ var stateConditionKeys = []string{
 	"names", "use",
 }
 
-// scheduleState is a state of Salt's schedule module.
+// scheduleState is a Salt state that manages schedule entries, such as schedule.present.
 type scheduleState struct {
 	id       string
 	name     string
@@ -65,7 +65,8 @@ func scheduleStates(document map[string]any) (states []scheduleState) {
 	return states
 }
 
-// stateArguments accepts both "schedule.present: [...]" and "schedule: [present, ...]".
+// stateArguments returns the argument list of the state schedule.<function> in declaration, or false if there is no
+// such state. It accepts both of Salt's notations: "schedule.present: [...]" and "schedule: [present, ...]".
 func stateArguments(declaration map[string]any, function string) ([]any, bool) {
 	if items, ok := declaration["schedule."+function]; ok {
 		return asList(items), true
@@ -89,7 +90,7 @@ func (r *sourceReader) readStates(file *mapping, states []scheduleState) {
 		if compileErr == nil {
 			r.noteSkipped("%s: has a schedule.%s state", name, removedBy[name])
 		}
-		r.addOverride("has a schedule."+removedBy[name]+" state for it"+mergeAdvice, hasName(name))
+		r.addOverride("has a schedule."+removedBy[name]+" state for it"+mergeAdvice, entryNameMatcher(name))
 	}
 	for _, state := range states {
 		if compileErr != nil {
@@ -112,8 +113,8 @@ func (r *sourceReader) readStates(file *mapping, states []scheduleState) {
 	}
 }
 
-// entryNames returns the names of the entries that the state manages. Each item of "names" is a name, or a mapping
-// from a name to more arguments.
+// entryNames returns the names of the schedule entries that the state manages. A state with a "names" argument manages
+// several. Each item of that list is either a name, or a mapping from a name to further arguments.
 func (s *scheduleState) entryNames() (names []string) {
 	if !isTruthy(s.args["names"]) {
 		return []string{s.name}
@@ -128,7 +129,8 @@ func (s *scheduleState) entryNames() (names []string) {
 	return names
 }
 
-// readExtend records an override for the states that a file extends. Salt finds them by ID or by name.
+// readExtend reads v, the "extend" section of a state file, which changes states that are defined elsewhere. It keeps
+// the entries of those states from being converted. Like Salt, it matches a state by ID or by name.
 func (r *sourceReader) readExtend(v any) {
 	extended, _ := asMap(v)
 	for _, id := range sortedKeys(extended) {
@@ -138,7 +140,8 @@ func (r *sourceReader) readExtend(v any) {
 	}
 }
 
-// readExclude records an override for the states that a file excludes, by ID or by SLS name.
+// readExclude reads v, the "exclude" section of a state file, which removes states by ID or by SLS name. It keeps the
+// entries of those states from being converted.
 func (r *sourceReader) readExclude(v any) {
 	items, _ := v.([]any)
 	for _, item := range items {
@@ -162,8 +165,8 @@ func matchesSLS(glob, file string) bool {
 	return matches
 }
 
-// setStateArguments fills in the fields that a schedule.present state would add. It returns an error if the state
-// doesn't add the entry, or might not.
+// setStateArguments sets the entry's fields from the arguments of a schedule.present state. It returns an error if Salt
+// would not, or might not, add the entry to the schedule.
 func (e *scheduleEntry) setStateArguments(state scheduleState) error {
 	args := state.args
 	e.fields = make(map[string]any)
@@ -189,7 +192,8 @@ func (e *scheduleEntry) setStateArguments(state scheduleState) error {
 	return e.checkStateAddsEntry(state)
 }
 
-// checkStateAddsEntry has those checks of schedule.present and schedule.add that a pillar entry would pass.
+// checkStateAddsEntry returns an error if a schedule.present state would not add the entry. It covers only the rules of
+// schedule.present and schedule.add that don't apply to entries in a pillar.
 func (e *scheduleEntry) checkStateAddsEntry(state scheduleState) error {
 	splay, isRange := asMap(e.fields["splay"])
 	switch {

@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// targetSet is the union of some minions and of the minions that some expressions match.
+// targetSet is a set of minions. It contains those that are listed by ID, and those that match any of its target
+// expressions.
 type targetSet struct {
 	minions     []string // IDs from the output of schedule.list
 	expressions []string // globs or compound expressions
@@ -20,7 +21,8 @@ var compoundPattern = regexp.MustCompile(`^[A-Z].?@|\s`)
 // isCompound reports whether expression is a compound expression such as G@os:Debian, and not just a glob.
 func isCompound(expression string) bool { return compoundPattern.MatchString(expression) }
 
-// checkTargets returns an error if text uses a shell's ways to list several minions, which Salt doesn't have.
+// checkTargets returns an error if text lists minions the way a shell would, as in "web-1 web-2" or "web-{1,2}". Salt
+// supports neither form.
 func checkTargets(text string) error {
 	words := strings.Fields(text)
 	isOperator := func(word string) bool { return slices.Contains([]string{"and", "or", "not", "(", ")"}, word) }
@@ -53,14 +55,16 @@ func (t *targetSet) add(other targetSet) {
 
 func (t *targetSet) matchesAll() bool { return slices.Contains(t.expressions, "*") }
 
-// mayOverlap reports whether a minion could match expressions of both sets.
+// mayOverlap reports whether some minion could match both an expression of t and an expression of other. Minions that
+// are listed by ID are not compared.
 func (t *targetSet) mayOverlap(other targetSet) bool {
 	return slices.ContainsFunc(t.expressions, func(a string) bool {
 		return slices.ContainsFunc(other.expressions, func(b string) bool { return mayMatchSameMinion(a, b) })
 	})
 }
 
-// mayMatchSameMinion returns false only if the expressions are globs that no minion can match both of.
+// mayMatchSameMinion reports whether one minion could match both target expressions. It returns true when in doubt,
+// such as for any compound expression.
 func mayMatchSameMinion(a, b string) bool {
 	if isCompound(a) || isCompound(b) {
 		return true
@@ -79,7 +83,8 @@ func mayMatchSameMinion(a, b string) bool {
 // wildcardTail matches a glob from its first wildcard to its end.
 var wildcardTail = regexp.MustCompile(`[*?[].*`)
 
-// resolve returns a job's targets and target_type. An empty type means a glob for one target, and a list for several.
+// resolve converts the set to a job's targets and target_type settings. An empty targetType selects the default: a
+// single target is a glob, and several are a list.
 func (t *targetSet) resolve() (targets []string, targetType string) {
 	all := sortedUnique(slices.Concat(t.minions, t.expressions))
 	switch {

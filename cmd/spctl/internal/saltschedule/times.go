@@ -59,7 +59,7 @@ func (e *scheduleEntry) planStarts(now time.Time) (p *startPlan, err error) {
 		return nil, err
 	}
 	p.now = wallClock(now.In(p.location))
-	if p.kind, err = e.readKind(); err != nil {
+	if p.kind, err = e.readScheduleKind(); err != nil {
 		return nil, err
 	}
 	if p.filter, err = e.readFilter(p.now); err != nil {
@@ -75,7 +75,7 @@ func (e *scheduleEntry) planStarts(now time.Time) (p *startPlan, err error) {
 	return p, nil
 }
 
-func (e *scheduleEntry) readKind() (string, error) {
+func (e *scheduleEntry) readScheduleKind() (string, error) {
 	kinds := slices.DeleteFunc([]string{kindCron, kindWhen, kindOnce}, func(key string) bool { return !e.has(key) })
 	switch {
 	case len(kinds) > 1:
@@ -115,7 +115,8 @@ func (p *startPlan) repeatingTimes() (times []int) {
 	return sortedUnique(times)
 }
 
-// wallClock returns the time that t's zone shows, stored as UTC.
+// wallClock returns the UTC time that has the same date and clock reading as t has in its own zone. For example, 17:00
+// CET becomes 17:00 UTC.
 func wallClock(t time.Time) time.Time {
 	_, offset := t.Zone()
 	return addSeconds(t.UTC(), offset)

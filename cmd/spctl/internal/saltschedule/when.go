@@ -37,8 +37,8 @@ func parseWhen(v any) (timings []timing, err error) {
 	return append(weeklyTimings(weekdayTimes), timings...), nil
 }
 
-// resolveWhens replaces the names in each entry's "when" with their times from the pillar's "whens" key, or from the
-// grain of that name in a minion's configuration.
+// resolveWhens replaces each named time in the entries' "when" keys with the time that it stands for. Salt defines
+// these names in "whens", which is either a pillar key or a grain in the minion's configuration.
 func (r *sourceReader) resolveWhens(document, schedule map[string]any) {
 	if r.master {
 		return
@@ -67,8 +67,9 @@ func (r *sourceReader) resolveWhens(document, schedule map[string]any) {
 	}
 }
 
-// hasUnreadableWhen reports whether an item of "when" is neither a known form of time nor a name. Names are harmless:
-// Salt finds them in "whens", or else skips only this entry.
+// hasUnreadableWhen reports whether the entry's "when" key has an item that can't be parsed as a time. A string without
+// digits doesn't count, because it is assumed to be a named time. Salt looks such a name up in "whens", and if it is
+// missing there, skips only this entry.
 func (e *scheduleEntry) hasUnreadableWhen() bool {
 	return slices.ContainsFunc(asList(e.fields["when"]), func(item any) bool {
 		text, isText := item.(string)
@@ -111,7 +112,8 @@ func weeklyTimings(weekdayTimes [7][]int) (timings []timing) {
 	return timings
 }
 
-// parseOnce converts the entry's "once" key, a date with a time in the format once_fmt.
+// parseOnce parses the entry's "once" key, the date and time of its only run. The entry's "once_fmt" key gives the
+// format.
 func (e *scheduleEntry) parseOnce() ([]timing, error) {
 	format := "%Y-%m-%dT%H:%M:%S"
 	if e.has("once_fmt") {

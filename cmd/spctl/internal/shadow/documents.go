@@ -48,8 +48,8 @@ type searchPage struct {
 	} `json:"hits"`
 }
 
-// ReadFromSearchServer reads the documents that the Python Saltpeter wrote to the search server at or after the given
-// time. It returns an error if there are none.
+// ReadFromSearchServer reads the Python Saltpeter's log entries from an Elasticsearch or OpenSearch server, starting at
+// the given time. It returns an error if there are none.
 func ReadFromSearchServer(ctx context.Context, server SearchServer, since time.Time) (*RunLog, error) {
 	types := slices.Sorted(maps.Keys(kindByMsgType))
 	query := map[string]any{

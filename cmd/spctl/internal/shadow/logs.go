@@ -93,8 +93,9 @@ func (r *RunLog) readLog(path string, since time.Time) error {
 	}
 }
 
-// parseLogLine parses one line of a job's log and reports whether it is an entry. An entry without its own timestamp
-// gets lastTime, the time of the previous entry.
+// parseLogLine parses one line of a job's log. It returns false if the line is not one of the Python Saltpeter's own
+// messages about a run, such as its start. An entry without its own timestamp gets lastTime, the time of the previous
+// entry.
 func parseLogLine(job string, line []byte, lastTime time.Time) (LogEntry, bool) {
 	text, isHeader := bytes.CutSuffix(bytes.TrimRight(line, "\r\n"), []byte(" ################"))
 	if !isHeader {

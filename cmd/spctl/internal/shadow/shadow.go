@@ -233,7 +233,7 @@ func (r *Result) addFinding(f Finding) {
 	r.Findings = append(r.Findings, f)
 }
 
-// evaluateTick checks whether one scheduled start was made, missed, late or duplicated, and updates the counters and
+// evaluateTick classifies one scheduled start as on time, missed, late or duplicated, and updates the counters and
 // findings.
 func (r *Result) evaluateTick(job string, tickIndex int, tick *tickWithRuns, opts *Options) {
 	report := func(what string, late time.Duration) {
@@ -298,8 +298,8 @@ func (r *Result) MaxDelay() (longest time.Duration) {
 	return longest
 }
 
-// DeleteFunc removes the entries for which shouldDrop returns true. It serves to remove entries that can't be compared,
-// and those that this cluster wrote to the Python Saltpeter's logs or indices.
+// DeleteFunc removes the entries for which shouldDrop returns true. Callers use it to drop entries that can't be
+// compared, and entries that this cluster itself wrote to the Python Saltpeter's logs or search indices.
 func (r *RunLog) DeleteFunc(shouldDrop func(job string, e *LogEntry) bool) {
 	for job, entries := range r.Jobs {
 		r.Jobs[job] = slices.DeleteFunc(entries, func(e LogEntry) bool { return shouldDrop(job, &e) })

@@ -27,20 +27,22 @@ const (
 	frequentHistoryLength = 25 * time.Hour
 )
 
-// Write writes a backup with the sample history of the given configuration to w. The history ends at end, whose time
-// zone must be that of the schedules. The state machine keeps its files in scratchDir.
+// Write simulates the past runs of the jobs in the given configuration, and writes the resulting state to w as a
+// backup. The end parameter is the time at which this history stops. It must be in the same time zone as the jobs'
+// schedules. The state machine keeps its files in scratchDir.
 func Write(ctx context.Context, w io.Writer, files *config.Result, end time.Time, scratchDir string) (err error) {
 	store := fsm.New(fsm.Options{FS: outlog.OS(), Dir: scratchDir})
 	defer func() { err = errors.Join(err, store.Close()) }()
-	if err := play(ctx, store, files, end); err != nil {
+	if err := simulateHistory(ctx, store, files, end); err != nil {
 		return err
 	}
 	_, err = store.WriteBackup(w, backup.Metadata{Term: term, Created: end.UnixMilli(), Output: true})
 	return err
 }
 
-// play applies the whole history to an empty store.
-func play(ctx context.Context, store *fsm.Store, files *config.Result, end time.Time) error {
+// simulateHistory applies the whole sample history to an empty store: the configuration, the scheduled runs and the
+// users' actions.
+func simulateHistory(ctx context.Context, store *fsm.Store, files *config.Result, end time.Time) error {
 	s := newSimulation(store, end)
 	if err := s.activateConfig(files); err != nil {
 		return err
@@ -49,7 +51,7 @@ func play(ctx context.Context, store *fsm.Store, files *config.Result, end time.
 		s.scheduleTicks(job)
 	}
 	for _, action := range sample.Actions(end) {
-		s.at(action.Time, func() error { return s.perform(action) })
+		s.scheduleAt(action.Time, func() error { return s.applyAction(action) })
 	}
 	return s.run(ctx)
 }
@@ -73,7 +75,8 @@ func (s *simulation) activateConfig(files *config.Result) error {
 	return s.apply("n1", &fsm.InitCluster{ClusterID: "sample"}, fsm.NewestRules(), definitions, revision)
 }
 
-// scheduleTicks claims each of the job's scheduled times when it is due.
+// scheduleTicks adds a simulation step for each of the job's scheduled times (ticks). The step claims the run for that
+// time. A job that runs very often gets steps only for the last frequentHistoryLength of the history.
 func (s *simulation) scheduleTicks(job *saltpeter.Job) {
 	schedule := cronexpr.CompileCached(&job.Schedule)
 	tick, ok := schedule.NextUnix(s.now.Unix())
@@ -86,14 +89,15 @@ func (s *simulation) scheduleTicks(job *saltpeter.Job) {
 	status, _ := s.store.View().Job(job.Name)
 	for ; ok && tick < s.end.Unix(); tick, ok = schedule.NextUnix(tick) {
 		claim := saltpeter.Claim{Job: job.Name, Digest: status.Digest, Tick: tick, Cause: saltpeter.CauseTick}
-		s.at(time.Unix(tick, 0), func() error {
+		s.scheduleAt(time.Unix(tick, 0), func() error {
 			return s.apply(leaderActor, &fsm.ClaimRuns{Claims: []saltpeter.Claim{claim}})
 		})
 	}
 }
 
-// perform applies the command for a person's action.
-func (s *simulation) perform(action sample.Action) error {
+// applyAction applies the state machine command for something that a user did in the sample history, such as starting a
+// job.
+func (s *simulation) applyAction(action sample.Action) error {
 	key := fmt.Sprint("sample-", s.index)
 	switch {
 	case action.Exec != nil:

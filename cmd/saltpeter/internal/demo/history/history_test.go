@@ -36,7 +36,7 @@ func playSample(t *testing.T, zoneName, localTime string) *fsm.View {
 	}
 	store := fsm.New(fsm.Options{FS: outlog.OS(), Dir: t.TempDir()})
 	t.Cleanup(func() { _ = store.Close() })
-	if err := play(t.Context(), store, files, end); err != nil {
+	if err := simulateHistory(t.Context(), store, files, end); err != nil {
 		t.Fatal(err)
 	}
 	return store.View()

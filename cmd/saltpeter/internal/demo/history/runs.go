@@ -16,7 +16,8 @@ import (
 // wrapperNonce identifies the simulated wrapper of every target.
 var wrapperNonce = saltpeter.Nonce{1}
 
-// advanceRuns does the leader's work: it gives new runs their machines, and launches the batches that may start.
+// advanceRuns does the leader's work for all unfinished runs. It assigns target machines to new runs, and launches each
+// run's next batch of machines if that batch may start.
 func (s *simulation) advanceRuns() error {
 	view := s.store.View()
 	for run := range view.Unfinished {
@@ -76,7 +77,8 @@ func (s *simulation) launchNextBatch(num uint64, job *saltpeter.Job) error {
 	return nil
 }
 
-// startCommand does the work of the wrapper on machine i of the launch. It reports all output with the result.
+// startCommand simulates the wrapper on machine i of the launch. It reports now that the command has started, and
+// schedules a step for the command's end that reports all of the output and the result.
 func (s *simulation) startCommand(launch *saltpeter.Launch, i int, job *saltpeter.Job) error {
 	machine := launch.Machines[i]
 	ref := saltpeter.TargetRef{Run: launch.Run, Target: launch.Targets[i]}
@@ -85,12 +87,12 @@ func (s *simulation) startCommand(launch *saltpeter.Launch, i int, job *saltpete
 	}
 	result := s.simulateCommand(job, machine, launch.Variables)
 	result.Duration = min(result.Duration, s.end.Sub(s.now))
-	s.at(s.now.Add(result.Duration), func() error {
+	s.scheduleAt(s.now.Add(result.Duration), func() error {
 		if err := s.apply(machine, report(updatesOf(result)...)); err != nil {
 			return err
 		}
 		if result.ExitCode != 0 && job.Retry.Times > 0 {
-			s.at(s.now.Add(job.Retry.Delay), s.startDueRetries)
+			s.scheduleAt(s.now.Add(job.Retry.Delay), s.startDueRetries)
 		}
 		return nil
 	})
@@ -105,8 +107,9 @@ func (s *simulation) startDueRetries() error {
 	return s.apply(leaderActor, &fsm.RetryRuns{Runs: due})
 }
 
-// simulateCommand returns what the wrapper would report for the job's command, which must consist of plain words and
-// the run's variables.
+// simulateCommand returns the output, exit code and duration that a wrapper would report for the job's command. No
+// shell is involved, so the command may contain only plain words and references to the given variables, such as
+// $VERSION.
 func (s *simulation) simulateCommand(job *saltpeter.Job, machine string, variables map[string]string) sample.Result {
 	unquoted := strings.ReplaceAll(job.Command, `"`, "")
 	words := strings.Fields(os.Expand(unquoted, func(name string) string { return variables[name] }))
@@ -119,7 +122,7 @@ func (s *simulation) simulateCommand(job *saltpeter.Job, machine string, variabl
 	noMask := func(text string) string { return text }
 	answer := saltstate.ReadAnswer(strings.NewReader(strings.Join(result.Lines, "\n")), noMask)
 	result.Lines, result.ExitCode = answer.Summarize(
-		saltstate.Process{ExitCode: result.ExitCode}, saltstate.Call(words[1:]).IsTest())
+		saltstate.SaltCallExit{ExitCode: result.ExitCode}, saltstate.Call(words[1:]).IsTest())
 	return result
 }
 

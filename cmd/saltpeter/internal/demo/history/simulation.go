@@ -29,7 +29,8 @@ type simulation struct {
 	eventCount int
 }
 
-// event is a step that is due at a simulated time. Steps with the same time run in the order of their numbers.
+// event is a step of the simulation that is due at a simulated time. Events with the same time run in the order in
+// which they were scheduled.
 type event struct {
 	time   time.Time
 	number int
@@ -47,9 +48,9 @@ func newSimulation(store *fsm.Store, end time.Time) *simulation {
 	}
 }
 
-// at schedules a step. One that is due after the end of the history happens at the end, because a restore would report
-// unfinished runs as lost.
-func (s *simulation) at(due time.Time, step func() error) {
+// scheduleAt schedules a step for the given simulated time, or for the end of the history if that is earlier. All runs
+// must finish within the history, because restoring it would report unfinished runs as lost.
+func (s *simulation) scheduleAt(due time.Time, step func() error) {
 	if due.After(s.end) {
 		due = s.end
 	}

@@ -10,8 +10,9 @@ import (
 // comparison with runs that are more than a week old.
 const HistoryLength = 8 * day
 
-// Action is something that a person did in the sample history. Exactly one of Start, Exec, Window and KnownJob
-// is set.
+// Action is something that a person did in the sample history: starting a job (Start), running a one-off command
+// (Exec), setting a pause or maintenance window (Window), or marking a job's failure as known (KnownJob). Exactly one
+// of these fields is set.
 type Action struct {
 	Time     time.Time
 	Person   string
@@ -22,7 +23,8 @@ type Action struct {
 	Remark   string
 }
 
-// Actions returns what people did during office hours on the days before demoStart, in its time zone.
+// Actions returns the manual actions of the sample history, such as deployments. They take place during office hours on
+// the days before demoStart, in demoStart's time zone.
 func Actions(demoStart time.Time) []Action {
 	at := func(days, hour, minute int) time.Time {
 		y, m, d := demoStart.Date()
@@ -64,9 +66,11 @@ func Actions(demoStart time.Time) []Action {
 	}
 }
 
-// FirstJobs returns the jobs to start when the demo begins. A restored history has no unfinished runs and no open
-// notifications. So one long job starts, and the jobs that the full disk breaks fail once more, which lets their
-// recovery be notified.
+// FirstJobs returns the jobs to start when the demo begins. They make up for what a restored history lacks: unfinished
+// runs and open notifications.
+//
+// One is a long job, so that a run is in progress. The others fail because of the simulated full disk on one machine.
+// Their failures open notifications, so that the user is also notified when they recover.
 func FirstJobs() []string {
 	return []string{"backup-orders", "migrate-uploads", "check-disk-space", "highstate"}
 }

@@ -31,7 +31,7 @@ type Call struct {
 	random *rand.Rand
 }
 
-// Result is what a simulated program does.
+// Result is the outcome of a simulated program: its output, duration and exit code.
 type Result struct {
 	Lines      []string
 	Duration   time.Duration
@@ -63,9 +63,10 @@ func (c Call) Simulate() Result {
 	return program(&c)
 }
 
-// succeed returns a successful result that takes the usual duration, give or take 8%.
+// succeed returns a successful result with the given lines of output. Its duration is the usual parameter, randomly
+// varied by up to 8%.
 func (c *Call) succeed(usual time.Duration, lines ...string) Result {
-	return Result{Lines: lines, Duration: usual * time.Duration(c.between(920, 1080)) / 1000}
+	return Result{Lines: lines, Duration: usual * time.Duration(c.randomBetween(920, 1080)) / 1000}
 }
 
 // fail is like succeed, with another exit code.
@@ -75,8 +76,8 @@ func (c *Call) fail(exitCode int, usual time.Duration, lines ...string) Result {
 	return result
 }
 
-// between returns a random number from low to high, inclusive.
-func (c *Call) between(low, high int) int { return low + c.random.IntN(high-low+1) }
+// randomBetween returns a random number from low to high, inclusive.
+func (c *Call) randomBetween(low, high int) int { return low + c.random.IntN(high-low+1) }
 
 // firstArg returns the first argument, or "" if there is none.
 func (c *Call) firstArg() string {
@@ -86,21 +87,23 @@ func (c *Call) firstArg() string {
 	return c.Args[0]
 }
 
-// age returns how long before the demo's start the call is made. It is negative for live runs.
-func (c *Call) age() time.Duration { return c.DemoStart.Sub(c.Time) }
+// timeBeforeDemoStart returns how long before the demo's start the call is made. It is positive for a call in the
+// sample history, and negative for a call in the running demo.
+func (c *Call) timeBeforeDemoStart() time.Duration { return c.DemoStart.Sub(c.Time) }
 
-// isDuring reports whether the call is in the period of the given length that began the given time before the demo's
-// start.
+// isDuring reports whether the call is made within a period of the sample history. For example, isDuring(9*time.Hour,
+// time.Hour) covers the hour that begins nine hours before the demo's start.
 func (c *Call) isDuring(ago, length time.Duration) bool {
-	return c.age() <= ago && c.age() > ago-length
+	return c.timeBeforeDemoStart() <= ago && c.timeBeforeDemoStart() > ago-length
 }
 
 func (c *Call) isDiskFull() bool {
-	return c.Machine == fullDiskMachine && c.age() <= fullDiskAge && !c.DiskCleaned
+	return c.Machine == fullDiskMachine && c.timeBeforeDemoStart() <= fullDiskAge && !c.DiskCleaned
 }
 
-// progress returns a line for each of the given number of steps toward total. The format takes the count and the total.
-func progress(format string, steps, total int) []string {
+// progressLines returns steps+1 lines of output that count from 0 to total in equal steps. The format string receives
+// the current count and the total, as in "%d of %d GB copied".
+func progressLines(format string, steps, total int) []string {
 	lines := make([]string, steps+1)
 	for i := range lines {
 		lines[i] = fmt.Sprintf(format, total*i/steps, total)

@@ -9,39 +9,41 @@ import (
 // programs holds the simulated programs by name. They come first in the PATH of every job, including the user's own, so
 // their names differ from those of real programs, except for salt-call.
 var programs = map[string]func(*Call) Result{
-	"bill-customers":       routine(3*time.Minute, "%d invoices created and sent", 180, 260),
-	"compress-logs":        routine(12*time.Second, "%d log files compressed", 14, 40),
-	"copy-to-storage":      copyToStorage,
-	"delete-core-dumps":    deleteCoreDumps,
-	"disk-usage":           diskUsage,
-	"download-rates":       downloadRates,
-	"drop-sessions":        routine(2*time.Second, "%d sessions removed", 200, 900),
-	"dump-database":        dumpDatabase,
-	"export-table":         routine(7*time.Minute, "%d orders written to /srv/export/orders.csv", 41000, 52000),
-	"flush-outbox":         routine(4*time.Second, "%d messages sent, 0 deferred", 40, 320),
+	"bill-customers":    successfulProgram(3*time.Minute, "%d invoices created and sent", 180, 260),
+	"compress-logs":     successfulProgram(12*time.Second, "%d log files compressed", 14, 40),
+	"copy-to-storage":   copyToStorage,
+	"delete-core-dumps": deleteCoreDumps,
+	"disk-usage":        diskUsage,
+	"download-rates":    downloadRates,
+	"drop-sessions":     successfulProgram(2*time.Second, "%d sessions removed", 200, 900),
+	"dump-database":     dumpDatabase,
+	"export-table": successfulProgram(7*time.Minute,
+		"%d orders written to /srv/export/orders.csv", 41000, 52000),
+	"flush-outbox":         successfulProgram(4*time.Second, "%d messages sent, 0 deferred", 40, 320),
 	"import-stock":         importStock,
 	"index-catalog":        indexCatalog,
 	"install-release":      installRelease,
-	"learn-synonyms":       routine(4*time.Minute, "%d synonyms added", 3, 40),
+	"learn-synonyms":       successfulProgram(4*time.Minute, "%d synonyms added", 3, 40),
 	"load-table":           loadTable,
-	"mail-report":          routine(40*time.Second, "sales report sent to %d recipients", 12, 12),
-	"mail-subscribers":     routine(9*time.Minute, "newsletter sent to %d subscribers", 83000, 84000),
-	"make-thumbnails":      routine(25*time.Second, "%d photos resized", 20, 90),
+	"mail-report":          successfulProgram(40*time.Second, "sales report sent to %d recipients", 12, 12),
+	"mail-subscribers":     successfulProgram(9*time.Minute, "newsletter sent to %d subscribers", 83000, 84000),
+	"make-thumbnails":      successfulProgram(25*time.Second, "%d photos resized", 20, 90),
 	"move-to-object-store": moveToObjectStore,
-	"preload-products":     routine(45*time.Second, "%d products cached", 5000, 5000),
-	"probe-url":            routine(200*time.Millisecond, "200 OK in %d ms", 70, 190),
+	"preload-products":     successfulProgram(45*time.Second, "%d products cached", 5000, 5000),
+	"probe-url":            successfulProgram(200*time.Millisecond, "200 OK in %d ms", 70, 190),
 	"renew-tls":            renewTLS,
-	"replica-lag":          routine(time.Second, "the replica is %d ms behind", 4, 380),
+	"replica-lag":          successfulProgram(time.Second, "the replica is %d ms behind", 4, 380),
 	"salt-call":            saltCall,
-	"ship-wal":             routine(5*time.Second, "%d segments archived", 3, 19),
+	"ship-wal":             successfulProgram(5*time.Second, "%d segments archived", 3, 19),
 	"upgrade-packages":     upgradePackages,
-	"vacuum-tables":        routine(14*time.Minute, "%d dead rows removed", 600000, 900000),
-	"write-sitemap":        routine(50*time.Second, "%d URLs written to sitemap.xml", 182000, 183000),
+	"vacuum-tables":        successfulProgram(14*time.Minute, "%d dead rows removed", 600000, 900000),
+	"write-sitemap":        successfulProgram(50*time.Second, "%d URLs written to sitemap.xml", 182000, 183000),
 }
 
-// routine returns a program that always succeeds, and prints one line with a number from low to high.
-func routine(usual time.Duration, format string, low, high int) func(*Call) Result {
-	return func(c *Call) Result { return c.succeed(usual, fmt.Sprintf(format, c.between(low, high))) }
+// successfulProgram returns a simulated program that succeeds after about the given duration. The program prints
+// one line: format, filled in with a random number from low to high.
+func successfulProgram(usual time.Duration, format string, low, high int) func(*Call) Result {
+	return func(c *Call) Result { return c.succeed(usual, fmt.Sprintf(format, c.randomBetween(low, high))) }
 }
 
 func dumpDatabase(c *Call) Result {
@@ -52,7 +54,7 @@ func dumpDatabase(c *Call) Result {
 			"removing the incomplete dump")...)
 	}
 	return c.succeed(3*time.Second, append(lines, `pg_dump: dumping contents of table "payments"`,
-		fmt.Sprintf("wrote /var/backups/orders.dump (%d MB)", c.between(410, 440)))...)
+		fmt.Sprintf("wrote /var/backups/orders.dump (%d MB)", c.randomBetween(410, 440)))...)
 }
 
 func diskUsage(c *Call) Result {
@@ -72,37 +74,40 @@ func deleteCoreDumps(c *Call) Result {
 	return result
 }
 
-// copyToStorage takes so long for the warehouse that the backup of the uploads has to wait for it.
+// copyToStorage simulates copying a directory to the backup storage. The backup-warehouse and backup-uploads jobs both
+// run it, and take turns using the storage. The first job's copy is made slow enough that the second job has to wait.
 func copyToStorage(c *Call) Result {
 	if c.firstArg() == "/srv/uploads" {
-		return c.succeed(35*time.Minute, progress("%d of %d GB copied", 10, c.between(310, 320))...)
+		return c.succeed(35*time.Minute, progressLines("%d of %d GB copied", 10, c.randomBetween(310, 320))...)
 	}
-	return c.succeed(48*time.Minute, progress("%d of %d GB copied", 10, c.between(520, 540))...)
+	return c.succeed(48*time.Minute, progressLines("%d of %d GB copied", 10, c.randomBetween(520, 540))...)
 }
 
-// downloadRates fails in the minute of its schedule every seventh hour, so the retry a minute later succeeds.
+// downloadRates simulates an unreliable download of exchange rates. Every seventh hour, it fails during the minute in
+// which its job is scheduled. The job's retry, one minute later, succeeds.
 func downloadRates(c *Call) Result {
 	// A retry that is still pending when the history ends would be canceled.
 	endsHistory := c.isDuring(5*time.Minute, 5*time.Minute)
 	if c.Time.Minute() == 7 && c.Time.Hour()%7 == 3 && !endsHistory {
 		return c.fail(22, 5*time.Second, "curl: (22) The requested URL returned error: 503")
 	}
-	return c.succeed(2*time.Second, fmt.Sprintf("31 rates updated; 1 EUR = 1.%04d USD", c.between(810, 890)))
+	return c.succeed(2*time.Second, fmt.Sprintf("31 rates updated; 1 EUR = 1.%04d USD", c.randomBetween(810, 890)))
 }
 
 func importStock(c *Call) Result {
 	download := "downloading " + c.firstArg()
-	if c.age() <= 3*day {
+	if c.timeBeforeDemoStart() <= 3*day {
 		return c.fail(60, time.Second, download, "curl: (60) SSL certificate problem: certificate has expired")
 	}
-	return c.succeed(20*time.Second, download, fmt.Sprintf("%d stock levels updated", c.between(7000, 9000)))
+	return c.succeed(20*time.Second, download, fmt.Sprintf("%d stock levels updated", c.randomBetween(7000, 9000)))
 }
 
-// indexCatalog gets slower over the last six days of the history, as the catalog grows.
+// indexCatalog simulates indexing a growing product catalog. It gets slower over the last six days of the sample
+// history.
 func indexCatalog(c *Call) Result {
-	growth := 1 - min(max(c.age().Hours()/(6*24), 0), 1)
+	growth := 1 - min(max(c.timeBeforeDemoStart().Hours()/(6*24), 0), 1)
 	usual := 18*time.Minute + time.Duration(growth*float64(36*time.Minute))
-	return c.succeed(usual, progress("%d of %d products indexed", 10, 182000+int(growth*95)*1000)...)
+	return c.succeed(usual, progressLines("%d of %d products indexed", 10, 182000+int(growth*95)*1000)...)
 }
 
 // brokenRelease is the version whose rollout stops after the first batch.
@@ -124,11 +129,11 @@ func loadTable(c *Call) Result {
 		return c.fail(3, 2*time.Minute, reading,
 			`ERROR: duplicate key value violates unique constraint "orders_pkey"`)
 	}
-	return c.succeed(11*time.Minute, reading, fmt.Sprintf("%d orders loaded", c.between(41000, 52000)))
+	return c.succeed(11*time.Minute, reading, fmt.Sprintf("%d orders loaded", c.randomBetween(41000, 52000)))
 }
 
 func moveToObjectStore(c *Call) Result {
-	return c.succeed(20*time.Minute, progress("%d of %d files moved", 600, 60000)...)
+	return c.succeed(20*time.Minute, progressLines("%d of %d files moved", 600, 60000)...)
 }
 
 func renewTLS(c *Call) Result {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// state is the result of one Salt state, in the format of salt-call's JSON output.
-type state struct {
+// saltStateResult is the result of one Salt state, in the format of salt-call's JSON output.
+type saltStateResult struct {
 	function  string
 	ID        string            `json:"__id__"`
 	Result    *bool             `json:"result"` // nil means that the state would change
@@ -18,8 +18,8 @@ type state struct {
 	RunNumber int               `json:"__run_num__"`
 }
 
-func changedState(function, id string) state {
-	return state{function: function, ID: id, Result: new(true), Changes: map[string]string{"diff": "updated"}}
+func changedState(function, id string) saltStateResult {
+	return saltStateResult{function: function, ID: id, Result: new(true), Changes: map[string]string{"diff": "updated"}}
 }
 
 // saltCall simulates "salt-call --out=json state.apply". The wrapper summarizes its output like that of a real minion.
@@ -27,14 +27,14 @@ func saltCall(c *Call) Result {
 	if !slices.Contains(c.Args, "state.apply") {
 		return c.fail(1, 0, "The demo has no Salt, and simulates only state.apply.")
 	}
-	states := []state{{function: "pkg.installed", ID: "base-packages", Result: new(true)}}
+	states := []saltStateResult{{function: "pkg.installed", ID: "base-packages", Result: new(true)}}
 	if slices.Contains(c.Args, "test=True") {
 		states = append(states, driftedStates(c)...)
 	} else {
 		states = append(states, appliedStates(c)...)
 	}
 	result := c.succeed(4 * time.Second)
-	byKey := map[string]state{}
+	byKey := map[string]saltStateResult{}
 	for i, s := range states {
 		s.RunNumber = i
 		module, function, _ := strings.Cut(s.function, ".")
@@ -48,20 +48,20 @@ func saltCall(c *Call) Result {
 	return result
 }
 
-// driftedStates returns the states that a test run would change.
-func driftedStates(c *Call) []state {
+// driftedStates returns the Salt states that a dry run (test=True) reports as needing a change.
+func driftedStates(c *Call) []saltStateResult {
 	if c.Machine != "web-03" || !c.isDuring(6*day, day) {
 		return nil
 	}
 	drifted := changedState("file.managed", "nginx-conf")
 	drifted.Result = nil
-	return []state{drifted}
+	return []saltStateResult{drifted}
 }
 
 // appliedStates returns the states that a highstate changes or fails to apply.
-func appliedStates(c *Call) (states []state) {
+func appliedStates(c *Call) (states []saltStateResult) {
 	if c.isDiskFull() {
-		return []state{{
+		return []saltStateResult{{
 			function: "file.managed", ID: "postgresql-conf", Result: new(false),
 			Comment: "Unable to manage file: [Errno 28] No space left on device",
 		}}
