@@ -61,6 +61,7 @@ screenshots: needs-ui #: take the manual's pictures from the demo; PAGES=/tmp/pa
 
 lint: lint-ui tools ## run the linters
 	$(GOLANGCI) run ./...
+	GOOS=darwin go build ./cmd/spctl ./api/... # spctl and the API packages also build on other systems
 
 lint-ui: needs-npm $(UI)/node_modules/.installed #: lint only the scripts of the web pages
 	$(UI)/node_modules/.bin/tsc -p $(UI)

@@ -4,5 +4,5 @@ package server
 
 import "syscall"
 
-// peerOf always fails on this system. Nodes run only on Linux, but spctl must build elsewhere too.
-func peerOf(syscall.Conn) (p peer, ok bool) { return peer{}, false }
+// peerOf always fails on this system. Nodes run only on Linux, but this package builds elsewhere too.
+func peerOf(syscall.Conn) (p socketPeer, ok bool) { return socketPeer{}, false }

@@ -202,7 +202,8 @@ func readCrontabs(machine, path string) ([]crontab.Source, error) {
 			if u, err := user.LookupId(owner); err == nil {
 				owner = u.Username
 			}
-			src.Attributes = &crontab.FileAttributes{Owner: owner, Mode: st.Mode & 0o7777, Links: int(st.Nlink)}
+			mode := uint32(st.Mode) //nolint:unconvert // Mode is a uint16 on macOS
+			src.Attributes = &crontab.FileAttributes{Owner: owner, Mode: mode & 0o7777, Links: int(st.Nlink)}
 		}
 		sources = append(sources, src)
 	}
