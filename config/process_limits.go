@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -66,8 +67,9 @@ func (r *mapReader) readProcessLimit(name string, f yamlField) int64 {
 	case name == "cpu":
 		return r.readCPUTimeLimit(f)
 	}
-	var cpus float64
-	if _, err := fmt.Sscan(f.val.text, &cpus); err == nil && cpus >= 0.01 && cpus <= 4096 {
+	// A word may follow, as in "2 cores". A suffix may not, because 500m and 50% would mean something else.
+	number, _, _ := strings.Cut(strings.TrimSpace(f.val.text), " ")
+	if cpus, err := strconv.ParseFloat(number, 64); err == nil && cpus >= 0.01 && cpus <= 4096 {
 		return int64(cpus * 1000)
 	}
 	r.reportError(f, "write a number of processors, such as 1.5", "is %s", f.val.describe())

@@ -12,8 +12,9 @@ func TestLimitValues(t *testing.T) {
 	for limits, want := range map[string]saltpeter.Limits{
 		"{memory: unlimited, cpus: unlimited, core: 0}":         {"core": 0},
 		"{nofile: unlimited, cpu: unlimited, stack: unlimited}": {"nofile": -1, "cpu": -1, "stack": -1},
-		"{memory: 2GiB, cpus: 1.5}":                             {"memory": 2 << 30, "cpus": 1500},
-		"{cpu: 2m, nproc: 9}":                                   {"cpu": 120, "nproc": 9},
+		"{cpus: 2 cores}":           {"cpus": 2000},
+		"{memory: 2GiB, cpus: 1.5}": {"memory": 2 << 30, "cpus": 1500},
+		"{cpu: 2m, nproc: 9}":       {"cpu": 120, "nproc": 9},
 	} {
 		r := loadYAML(jobYAML("limits: " + limits))
 		if !r.OK() || !maps.Equal(r.Jobs[0].Limits, want) {
@@ -32,6 +33,8 @@ func TestInvalidLimitReportsOneErrorWithHint(t *testing.T) {
 		"nofile: -1":       "write nofile: unlimited",
 		"cpu: 0":           "such as 90s or 5m, or unlimited",
 		"cpu: long":        "such as 90s or 5m, or unlimited",
+		"cpus: 500m":       "a number of processors",
+		"cpus: 50%":        "a number of processors",
 		"cpus: nan":        "a number of processors",
 	} {
 		got := loadYAML(jobYAML("limits: {" + limit + "}")).String()
