@@ -6,8 +6,8 @@ import "github.com/syscollective/saltpeter/internal/units"
 // each minute, including the current one.
 type Minutes struct {
 	From    Time  `json:"from"`    // start of the first minute
-	OK      []int `json:"ok"`      // runs that started in each minute and did not fail, including unfinished ones
-	Failed  []int `json:"failed"`  // runs that started in each minute and failed
+	OK      []int `json:"ok"`      // runs that were created in each minute and did not fail, including unfinished ones
+	Failed  []int `json:"failed"`  // runs that were created in each minute and failed
 	Skipped []int `json:"skipped"` // skipped starts in each minute
 	Planned []int `json:"planned"` // upcoming starts in each minute
 }

@@ -235,3 +235,9 @@ func TestStartFormDescribesParameters(t *testing.T) {
 		">a &lt;release&gt;<", `title="must match \d&#43;"`)
 	assertOmits(t, page, ">must match", "must match .*", "must match (?s)")
 }
+
+func TestNotificationsPageDoesNotCallRemovedJobOK(t *testing.T) {
+	f := newSampleFleet()
+	f.SetAlerts(nil, saltpeter.Event{Type: saltpeter.EventAlertEnded, Job: "gone", Text: "the job was removed"})
+	assertOmits(t, assertPageContains(t, newHandler(t, f), "/ui/notifications", ">removed<"), ">ok again<")
+}

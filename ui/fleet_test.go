@@ -92,7 +92,7 @@ func (v countingView) InactiveJobs(yield func(name, group string)) {
 }
 
 // addRun adds a run with one machine for each letter of outcomes: o is ok, x failed, k killed, m in maintenance, w
-// waiting, n not started, c called off and s started.
+// waiting, n not started, c canceled and s started.
 func (f *fakeFleet) addRun(
 	job string, started time.Time, outcomes string, edits ...func(*saltpeter.Run),
 ) *saltpeter.Run {

@@ -56,7 +56,7 @@ func TestMaintenanceFormPlansWindow(t *testing.T) {
 		t.Fatalf("status = %d, want 303: %s", w.Code, w.Body)
 	}
 	assertPageContains(t, newHandler(t, f), "/ui/maintenance", "<h1>Everything starts as planned</h1>",
-		`Begins <time datetime="2026-11-23T22:00:00Z"`)
+		`Begins <time datetime="2026-11-23T22:00:00Z"`, "Cancel …", "It has not begun")
 }
 
 func TestMaintenanceButtonsRespectGroupsOfRole(t *testing.T) {

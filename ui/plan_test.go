@@ -236,3 +236,12 @@ func TestTimelineShowsKilledRuns(t *testing.T) {
 	assertPageContains(t, newHandler(t, f), "/ui/timeline", "3 runs succeeded", "1 run was killed",
 		`aria-label="dump: 1 ok, 1 killed"`)
 }
+
+func TestLongTimelineIsLabeledWithDates(t *testing.T) {
+	f := newNightlyFleet()
+	f.addFailedRun("dump", time.Hour, "x", "no such table")
+	page := assertPageContains(t, newHandler(t, f),
+		"/ui/timeline?since=2026-10-25T00:00:00Z&until=2026-11-24T00:00:00Z")
+	assertInOrder(t, page, "<b>25\u00a0Oct</b>", "<b>31\u00a0Oct</b>", "<b>18\u00a0Nov</b>")
+	assertOmits(t, page, "<b>Mon</b>")
+}

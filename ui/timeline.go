@@ -203,6 +203,8 @@ func (p *page) axisLabels(from, to time.Time) (labels []axisLabel) {
 	step := 2 * time.Hour
 	length := to.Sub(from)
 	switch {
+	case length > maxWeekdayAxisLength:
+		return dateAxisLabels(from.In(p.zone), to)
 	case length > 48*time.Hour:
 		step = 24 * time.Hour
 	case length < 20*time.Hour:
@@ -217,6 +219,20 @@ func (p *page) axisLabels(from, to time.Time) (labels []axisLabel) {
 			label = axisLabel{Text: "now", IsNow: true}
 		}
 		labels = append(labels, label)
+	}
+	return labels
+}
+
+// maxWeekdayAxisLength is the longest period whose days are labeled with weekdays. Longer ones get dates.
+const maxWeekdayAxisLength = 9 * 24 * time.Hour
+
+// dateAxisLabels returns one label per day. At most six of them have a date, and the others are blank to make room.
+func dateAxisLabels(from, to time.Time) []axisLabel {
+	const day = 24 * time.Hour
+	labels := make([]axisLabel, (to.Sub(from)+day-1)/day)
+	daysPerDate := 2 * (len(labels)/12 + 1) // even, because phones hide every second label
+	for i := 0; i+daysPerDate <= len(labels); i += daysPerDate {
+		labels[i] = axisLabel{Text: from.AddDate(0, 0, i).Format("2\u00a0Jan"), IsDay: true}
 	}
 	return labels
 }

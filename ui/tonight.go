@@ -185,12 +185,6 @@ func (p *page) MachineMaintenanceText(start api.Planned) string {
 	if start.PlannedStart != nil {
 		subset = start.PlannedStart.Subset
 	}
-	switch count := p.state.MachinesInMaintenanceAt(start.Job, subset, start.At); count {
-	case 0:
-		return ""
-	case start.Machines:
-		return "runs nowhere: " + formatCount(count, "machine", "machines") + " in maintenance"
-	default:
-		return "skips " + formatCount(count, "machine", "machines") + " in maintenance"
-	}
+	start.InMaintenance = p.state.MachinesInMaintenanceAt(start.Job, subset, start.At)
+	return start.MaintenanceText()
 }
