@@ -5,12 +5,12 @@ import (
 	"errors"
 	"io"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/cache"
 	"github.com/syscollective/saltpeter/internal/failure"
 	"github.com/syscollective/saltpeter/internal/plain"
 )
@@ -77,7 +77,7 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 		return outputTail{message: failure.MessageForTarget(t, "")}, true
 	}
 	key := outputTailKey{t.Ref, t.Stored, t.State}
-	if tail, ok := l.service.tails.get(key); ok {
+	if tail, ok := l.service.tails.byTarget.Get(key); ok {
 		return tail, true
 	}
 	if time.Now().After(l.deadline) {
@@ -90,7 +90,7 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 		return outputTail{}, false
 	}
 	tail := summarizeOutputTail(data, t)
-	l.service.tails.put(key, tail)
+	l.service.tails.byTarget.Add(key, tail)
 	return tail, true
 }
 
@@ -150,10 +150,17 @@ func sanitizeLine(text string) string { return plain.SingleLine(text, maxLineByt
 // outputTailCache caches a summary of the end of each machine's output. For each run, it also caches the first failed
 // machine and the most frequent cause of failure.
 type outputTailCache struct {
-	mu            sync.Mutex // guards the fields below
-	tails         map[outputTailKey]outputTail
-	firstFailures map[runResultsKey]uint32
-	mainCauses    map[runResultsKey]mainCause
+	byTarget      *cache.Map[outputTailKey, outputTail]
+	firstFailures *cache.Map[runResultsKey, uint32]
+	mainCauses    *cache.Map[runResultsKey, mainCause]
+}
+
+func newOutputTailCache() outputTailCache {
+	return outputTailCache{
+		byTarget:      cache.New[outputTailKey, outputTail](maxCacheEntries),
+		firstFailures: cache.New[runResultsKey, uint32](maxCacheEntries),
+		mainCauses:    cache.New[runResultsKey, mainCause](maxCachedCauses),
+	}
 }
 
 // runResultsKey is the cache key for data that is derived from a run's results. It includes the number of machines in
@@ -163,44 +170,10 @@ type runResultsKey struct {
 	counts saltpeter.Counts
 }
 
-func (c *outputTailCache) get(key outputTailKey) (outputTail, bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	tail, ok := c.tails[key]
-	return tail, ok
-}
-
-func (c *outputTailCache) put(key outputTailKey, tail outputTail) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.tails == nil || len(c.tails) >= maxCacheEntries {
-		c.tails = map[outputTailKey]outputTail{}
-	}
-	c.tails[key] = tail
-}
-
-func (c *outputTailCache) getMainCause(key runResultsKey) (mainCause, bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	cause, ok := c.mainCauses[key]
-	return cause, ok
-}
-
-func (c *outputTailCache) putMainCause(key runResultsKey, cause mainCause) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.mainCauses == nil || len(c.mainCauses) >= maxCachedCauses {
-		c.mainCauses = map[runResultsKey]mainCause{}
-	}
-	c.mainCauses[key] = cause
-}
-
 // firstFailedTarget returns the first target on which r failed.
 func (c *outputTailCache) firstFailedTarget(v View, r *saltpeter.Run) (found saltpeter.Target, ok bool) {
 	key := runResultsKey{r.Num, r.Counts}
-	c.mu.Lock()
-	from := c.firstFailures[key]
-	c.mu.Unlock()
+	from, _ := c.firstFailures.Get(key)
 	v.TargetsOf(r.Num, from, func(t saltpeter.Target) bool {
 		ok = index.IsFailureInRun(r, t.State)
 		if ok {
@@ -208,14 +181,8 @@ func (c *outputTailCache) firstFailedTarget(v View, r *saltpeter.Run) (found sal
 		}
 		return !ok
 	})
-	if !ok {
-		return found, false
+	if ok {
+		c.firstFailures.Add(key, found.Ref.Target)
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.firstFailures == nil || len(c.firstFailures) >= maxCacheEntries {
-		c.firstFailures = map[runResultsKey]uint32{}
-	}
-	c.firstFailures[key] = found.Ref.Target
-	return found, true
+	return found, ok
 }

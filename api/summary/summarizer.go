@@ -45,6 +45,7 @@ func New(cfg Config) *Service {
 	}
 	return &Service{
 		Config:        cfg,
+		tails:         newOutputTailCache(),
 		searchLimiter: newSearchLimiter(),
 		index: index.New(cfg.Touched, func(ctx context.Context) (index.View, error) {
 			return cfg.Node.Read(ctx, true)

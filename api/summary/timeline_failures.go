@@ -25,7 +25,7 @@ type mainCause struct {
 // deadline has passed, the result covers only the machines read so far, and its message may be empty.
 func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainCause {
 	key := runResultsKey{r.Num, r.Counts}
-	if cause, ok := l.service.tails.getMainCause(key); ok {
+	if cause, ok := l.service.tails.mainCauses.Get(key); ok {
 		return cause
 	}
 	var tally failure.Tally
@@ -47,7 +47,7 @@ func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainCause {
 	causes := tally.Causes()
 	cause := mainCause{causes[0], len(causes) - 1, isReadable && reads < maxCauseReads}
 	if isReadable {
-		l.service.tails.putMainCause(key, cause)
+		l.service.tails.mainCauses.Add(key, cause)
 	}
 	return cause
 }

@@ -2,10 +2,10 @@ package cronexpr
 
 import (
 	"math"
-	"sync"
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/cache"
 )
 
 const (
@@ -19,48 +19,19 @@ const (
 // These caches hold the schedules compiled by [CompileCached], and their lists of excluded days. Thousands of jobs
 // share a few schedules, and a new cluster leader needs all of them at once.
 var (
-	scheduleCache = boundedCache[saltpeter.Schedule, Schedule]{maxEntries: maxCachedSchedules}
-	datesCache    = boundedCache[string, Calendars]{maxEntries: maxCachedDates}
+	scheduleCache = cache.New[saltpeter.Schedule, *Schedule](maxCachedSchedules)
+	datesCache    = cache.New[string, *Calendars](maxCachedDates)
 )
-
-// boundedCache is a map that is safe for concurrent use and is cleared whenever it is full.
-type boundedCache[K comparable, V any] struct {
-	maxEntries int
-	mu         sync.Mutex // guards entries
-	entries    map[K]*V
-}
-
-// get returns the cached value for key, or nil.
-func (c *boundedCache[K, V]) get(key K) *V {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.entries[key]
-}
-
-// put caches value and returns it. If another goroutine has cached a value for key in the meantime, put returns that
-// value instead.
-func (c *boundedCache[K, V]) put(key K, value *V) *V {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if cached := c.entries[key]; cached != nil {
-		return cached
-	}
-	if c.entries == nil || len(c.entries) >= c.maxEntries {
-		c.entries = make(map[K]*V)
-	}
-	c.entries[key] = value
-	return value
-}
 
 // CompileCached returns the compiled form of a job's schedule. If the schedule cannot be compiled, the result is never
 // due and its Err method returns the reason.
 func CompileCached(s *saltpeter.Schedule) *Schedule {
 	key := *s
 	key.Written = "" // redundant with the other fields
-	if cached := scheduleCache.get(key); cached != nil {
+	if cached, ok := scheduleCache.Get(key); ok {
 		return cached
 	}
-	return scheduleCache.put(key, compileJobSchedule(&key))
+	return scheduleCache.Add(key, compileJobSchedule(&key))
 }
 
 func compileJobSchedule(s *saltpeter.Schedule) *Schedule {
@@ -86,12 +57,12 @@ func (s *Schedule) Err() error { return s.err }
 
 // parseDatesCached is like ParseCalendars, but caches the result because many jobs share the same text.
 func parseDatesCached(text string) (*Calendars, error) {
-	if d := datesCache.get(text); d != nil {
+	if d, ok := datesCache.Get(text); ok {
 		return d, nil
 	}
 	d, err := ParseCalendars(text)
 	if err != nil {
 		return nil, err
 	}
-	return datesCache.put(text, d), nil
+	return datesCache.Add(text, d), nil
 }

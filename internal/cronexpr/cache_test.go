@@ -57,7 +57,7 @@ func TestOfCachesSchedules(t *testing.T) {
 	for i := range maxCachedSchedules + 10 {
 		CompileCached(&saltpeter.Schedule{Timezone: fmt.Sprint(i)})
 	}
-	if n := len(scheduleCache.entries); n > maxCachedSchedules {
+	if n := scheduleCache.Len(); n > maxCachedSchedules {
 		t.Errorf("the cache has %d entries, want at most maxCachedSchedules", n)
 	}
 }

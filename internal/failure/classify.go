@@ -3,7 +3,8 @@ package failure
 import (
 	"regexp"
 	"strings"
-	"sync"
+
+	"github.com/syscollective/saltpeter/internal/cache"
 )
 
 // lineKind classifies a line of output by how well it explains a failure. A higher value means a better explanation.
@@ -81,28 +82,15 @@ var (
 const maxCachedKinds = 10_000
 
 // kindCache holds the results of matchKind. The patterns are slow, and a run's machines print nearly the same lines.
-var kindCache struct {
-	sync.Mutex
-	kinds map[string]lineKind
-}
+var kindCache = cache.New[string, lineKind](maxCachedKinds)
 
 // classify returns how well a line of output explains a failure. The caller must remove the line's indentation first.
 func classify(line string) lineKind {
 	line = normalizeLine(line)
-	kindCache.Lock()
-	kind, isCached := kindCache.kinds[line]
-	kindCache.Unlock()
-	if isCached {
+	if kind, ok := kindCache.Get(line); ok {
 		return kind
 	}
-	kind = matchKind(line)
-	kindCache.Lock()
-	defer kindCache.Unlock()
-	if kindCache.kinds == nil || len(kindCache.kinds) == maxCachedKinds {
-		kindCache.kinds = make(map[string]lineKind)
-	}
-	kindCache.kinds[line] = kind
-	return kind
+	return kindCache.Add(line, matchKind(line))
 }
 
 // normalizeLine converts line to lower case and replaces each number with 1, except for a plain 0. For example, "Exit
