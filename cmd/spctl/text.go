@@ -153,3 +153,26 @@ func (c *cli) formatElapsed(start, end api.Time) string {
 }
 
 func formatSize(n uint64) string { return units.FormatRoundedSize(n) }
+
+// maxNamesListed is how many names one line of output lists.
+const maxNamesListed = 8
+
+// joinFirstNames joins up to maxNamesListed names with commas, and adds "and others" if there are more.
+func joinFirstNames(names []string) string {
+	text := strings.Join(names[:min(len(names), maxNamesListed)], ", ")
+	if len(names) > maxNamesListed {
+		text += " and others"
+	}
+	return text
+}
+
+// joinNamesWithRest joins up to limit names with commas, and adds how many were left out, as in "a, b and 3 more". The
+// total argument is the full count, which may exceed len(names).
+func joinNamesWithRest(names []string, total, limit int) string {
+	names = names[:min(len(names), limit)]
+	text := strings.Join(names, ", ")
+	if more := total - len(names); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}

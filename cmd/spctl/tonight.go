@@ -19,7 +19,7 @@ func (c *cli) tonightCommand() *cobra.Command {
 		Aliases: []string{"next"},
 		Short:   "List the starts of the next 24 hours, and their collisions",
 		Long: "List the starts of the next 24 hours, and their collisions. This assumes that every run succeeds and " +
-			"takes as long as usual. TEXT selects jobs as in spctl jobs.",
+			"takes as long as its job's recent runs. TEXT selects jobs as in spctl jobs.",
 		Args: argsInRange(0, "TEXT"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			resp, err := cl.Plan(ctx, buildQuery(map[string]string{"q": firstArgOr(args, ""), "group": group}))

@@ -1,0 +1,161 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
+)
+
+func (c *cli) describeNextStart(j *api.Job) string {
+	switch {
+	case isTriggeredByOtherJobs(j) && j.Schedule.Words != "never":
+		return j.Name + " runs " + j.Schedule.Words
+	case j.Schedule.Words != "never":
+		return fmt.Sprintf("%s is due %s; next: %s", j.Name, j.Schedule.Words, c.nextRunCell(j).text)
+	case j.After != "":
+		return j.Name + " runs after " + j.After + " succeeds"
+	case j.AfterFailure != "":
+		return j.Name + " runs after " + j.AfterFailure + " fails"
+	}
+	return j.Name + " runs only manually"
+}
+
+func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDiagnosis, due timeRange) {
+	j := &diag.Job
+	lines := []string{c.describeNextStart(j)}
+	if w := j.Paused; w != nil {
+		lines = append(lines, joinNonEmpty(": ", w.Actor+" paused it "+c.maintenancePeriodText(w), w.Reason))
+	}
+	if j.Known != nil {
+		lines = append(lines, "its failure was marked as known "+c.describeKnownFailure(j.Known))
+	}
+	switch {
+	case diag.Skip != nil:
+		lines = append(lines, c.describeSkip(diag)...)
+	case diag.Run != nil:
+		lines = append(lines, c.describeRun(diag.Run)...)
+		if line := endedCatchUpLine(diag.Run.Run.CatchUpStatus); line != "" {
+			lines = append(lines, line)
+		}
+	case diag.Off != "":
+		lines = append(lines, fmt.Sprintf("it is not due on %s: %s", due.from.Format("Mon 2006-01-02"), diag.Off))
+	case !due.from.IsZero() && !due.contains(diag.Next):
+		lines = append(lines, "it is not due then; next due: "+cmp.Or(c.formatTime(diag.Next), "never"))
+	case due.from.After(c.now()):
+		lines = append(lines, "that is in the future: it is due at "+c.formatTime(diag.Next))
+	case diag.HistoryFrom != 0:
+		lines = append(lines, fmt.Sprintf("no record of a start at %s: the job's history begins at %s",
+			c.formatTime(diag.Next), c.formatTime(diag.HistoryFrom)))
+	case !due.from.IsZero():
+		lines = append(lines, fmt.Sprintf("no record of a start at %s: it was not due then, or that was too long ago",
+			c.formatTime(api.TimeOf(due.from))), "when it is due: "+commandHint("jobs show", j.Name))
+	default:
+		lines = append(lines, "the history has no run of it: it has not been due yet, or its runs were deleted")
+	}
+	if missing := pendingDependenciesLine(j); missing != "" {
+		lines = append(lines, "it is waiting for "+missing)
+	}
+	if diag.Failed != nil {
+		lines = append(lines, c.describeOpenFailures(j, diag.Failed)...)
+	}
+	if diag.Retrying != nil {
+		lines = append(append(lines, "an earlier run failed and will be retried:"), c.describeRun(diag.Retrying)...)
+	}
+	for _, line := range append(lines, c.describePendingStarts(j)...) {
+		c.stdout("%s", c.wrapAdvice(printable(line)))
+	}
+	c.warnAboutMaintenance(ctx, cl, []api.Job{*j})
+}
+
+// describeOpenFailures returns lines that name the machines on which j has failed and not succeeded since. The lines
+// also describe the run in which it failed there, which is passed in detail.
+func (c *cli) describeOpenFailures(j *api.Job, detail *api.RunDetail) []string {
+	lines := append([]string{"it has failed on " + joinFirstNames(j.FailsOn) + " and has not succeeded there since:"},
+		c.describeRun(detail)...)
+	r := &detail.Run
+	someRecovered := len(j.FailsOn) < r.Counts["counted"]-r.Counts[saltpeter.OK.String()]
+	if last := &lines[len(lines)-1]; someRecovered && strings.HasPrefix(*last, rerunAdvice) {
+		command := commandHint("start", j.Name, "-m", strings.Join(j.FailsOn, ","), "--follow")
+		*last = joinNonEmpty(" ", "run it again where it still fails: "+command, formatParameters(r.Parameters))
+	}
+	return lines
+}
+
+// adviceForSkip returns what the user can do about a skipped start, or "" if there is no advice.
+func adviceForSkip(skip *api.JobSkip) string {
+	switch skip.Reason {
+	case saltpeter.SkipMaintenance.String():
+		return "a maintenance was on; see what is still on: spctl maintenance"
+	case saltpeter.SkipPaused.String():
+		return "the job was paused; resume it with: " + commandHint("jobs resume", skip.Job)
+	case saltpeter.SkipOverlap.String():
+		return "the previous run was still running; see: " + commandHint("runs", skip.Job)
+	case saltpeter.SkipMissed.String():
+		return "no node could start it in time (misfire_grace); see: spctl events --topics cluster"
+	case saltpeter.SkipNoLauncher.String():
+		return "nothing could start it on machines; see: spctl doctor"
+	case saltpeter.SkipChanged.String():
+		return "the job was changed or removed before the start; see: spctl config history"
+	default:
+		return ""
+	}
+}
+
+// skipSummaryLine says when and why a job did not run.
+func (c *cli) skipSummaryLine(skip *api.JobSkip) string {
+	times := "at " + c.formatTime(skip.Last)
+	if skip.Count > 1 {
+		times = fmt.Sprintf("%d times from %s to %s", skip.Count, c.formatTime(skip.First), c.formatTime(skip.Last))
+	}
+	line := "it did not run " + times + ": " + skip.Reason
+	if skip.PlannedStart != "" {
+		line = "a planned start was skipped " + times + ": " + skip.Reason
+	}
+	if skip.Detail != "" {
+		line += " (" + skip.Detail + ")"
+	}
+	return line
+}
+
+func (c *cli) describeSkip(diag *jobDiagnosis) []string {
+	skip := diag.Skip
+	if skip.Reason == saltpeter.SkipShadow.String() {
+		return []string{
+			"it was due at " + c.formatTime(skip.Last) + ", and left to another scheduler (shadow: true)",
+			"to see whether that scheduler started it: spctl shadow report",
+		}
+	}
+	lines := []string{c.skipSummaryLine(skip)}
+	if p := diag.Planned; p != nil {
+		lines = append(lines, "before you start it again, see what was planned: "+commandHint("runs show", p.ID))
+	}
+	if skip.PlannedStart != "" {
+		if diag.Run != nil {
+			lines = append(lines, "its last run: "+c.runSummaryLine(&diag.Run.Run))
+		}
+		return lines // a plain start would have other machines and parameters
+	}
+	if blocker := diag.Blocker; blocker != nil {
+		lines = append(append(lines, "it was blocked by:"), c.describeRun(blocker)...)
+		if !blocker.Run.Final() {
+			return append(lines, "if it hangs, end it: "+commandHint("kill", blocker.Run.ID))
+		}
+		return append(lines, "start it now with: "+commandHint("start", skip.Job, "--follow"))
+	}
+	if diag.Run != nil {
+		lines = append(lines, "before that, "+c.runSummaryLine(&diag.Run.Run))
+	}
+	start := "start it now with: "
+	if skip.Reason == saltpeter.SkipMaintenance.String() {
+		start = "once maintenance is over, start it with: "
+	}
+	if advice := adviceForSkip(skip); advice != "" {
+		lines = append(lines, advice)
+	}
+	return append(lines, start+commandHint("start", skip.Job, "--follow"))
+}

@@ -1,0 +1,105 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+const rerunAdvice = "run it again on those machines: "
+
+// isTargetingProblem reports whether a run failed to get any machines, and checking the job's targets might show why.
+func isTargetingProblem(r *api.Run) bool {
+	if r.EndReason != "" || r.Counts[saltpeter.InMaintenance.String()] > 0 {
+		return false
+	}
+	return r.State == saltpeter.RunNoTargets.String() || r.State == saltpeter.RunLaunchFailed.String()
+}
+
+// runSummaryLine summarizes a run in one line.
+func (c *cli) runSummaryLine(r *api.Run) string {
+	line := fmt.Sprintf("run %s of %s: %s", r.ID, c.formatTime(r.Claimed), formatRunResult(r))
+	if r.Ended != 0 {
+		line += " after " + c.formatElapsed(r.Claimed, r.Ended)
+	}
+	if r.Text != "" {
+		line += " (" + r.Text + ")"
+	}
+	if r.KilledBy != "" && !r.KilledAfterEnd {
+		line += "; killed by " + r.KilledBy
+	}
+	return joinNonEmpty("; ", line, catchUpParentLine(r), c.retryLine(r))
+}
+
+// moreLinesSuffix returns text such as " (and 3 more lines)", to follow the one output line shown for a group of
+// machines that failed to apply Salt states. The lines that it counts describe other states. It returns "" if there are
+// none.
+func moreLinesSuffix(group *api.MachineGroup) string {
+	if group.MoreLines == 0 {
+		return ""
+	}
+	count := units.FormatCount(group.MoreLines, "more line")
+	if group.MoreLinesAtLeast {
+		count = "at least " + count
+	}
+	return " (and " + count + ")"
+}
+
+func (c *cli) describeRun(detail *api.RunDetail) []string {
+	r := &detail.Run
+	lines := []string{c.runSummaryLine(r)}
+	failedCount := 0
+	hasOutput := false
+	silentMachine := ""
+	waitedTooLong := r.EndReason == saltpeter.ReasonTooLate.String()
+	if detail.WaitsFor != "" {
+		lines = append(lines, "it waits for "+detail.WaitsFor)
+	}
+	for i := range detail.Groups {
+		group := &detail.Groups[i]
+		if group.State == saltpeter.OK.String() {
+			continue
+		}
+		names := joinNamesWithRest(group.Machines, group.Count, maxNamesListed)
+		state := group.State
+		if group.State == saltpeter.Failed.String() {
+			state += fmt.Sprintf(" with exit code %d", group.Code)
+		}
+		text := fmt.Sprintf("  %s on %s: %s", state, units.FormatCount(group.Count, "machine"), names)
+		lines = append(lines, joinNonEmpty(" — ", text, group.Line)+moreLinesSuffix(group))
+		if s, ok := saltpeter.ParseTargetState(group.State); ok && s.Final() && !s.IsSkipped() {
+			failedCount += group.Count
+			waitedTooLong = waitedTooLong || group.EndReason == saltpeter.ReasonTooLate.String()
+			if s != saltpeter.Unreachable && s != saltpeter.NotStarted {
+				hasOutput = true
+			} else if group.EndReason == "" {
+				silentMachine = cmp.Or(silentMachine, group.Machines[0])
+			}
+		}
+	}
+	if waitedTooLong {
+		lines = append(lines,
+			"see what it waited for: spctl resources; "+commandHint("runs", r.Job)+"; or raise start_within")
+	} else if isTargetingProblem(r) && detail.Job {
+		lines = append(lines,
+			"check what the targets match now: spctl config check --online; "+commandHint("jobs targets", r.Job))
+	}
+	if hasOutput {
+		lines = append(lines, "see their output: "+commandHint("logs", r.ID, "--failed"))
+	}
+	if r.CatchUpStatus != nil && r.CatchUpStatus.RunCount > 0 {
+		lines = append(lines, "see the catch-up runs for machines that were back: "+catchUpRunsLine(r.CatchUpStatus))
+	} else if silentMachine != "" {
+		lines = append(lines, "find out why "+silentMachine+" did not run it: "+commandHint("doctor", silentMachine))
+	}
+	if r.Retry != nil && r.Retry.Next != "" {
+		return append(lines, "see how the retry went: "+commandHint("runs show", r.Retry.Next))
+	}
+	if failedCount > 0 && detail.Job {
+		lines = append(lines, rerunAdvice+commandHint("start", r.Job, "--failed-of", r.ID, "--follow"))
+	}
+	return lines
+}
