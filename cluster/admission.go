@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // JoinRequest is sent by a node that wants to join the cluster, or to check that it is still a member. A JoinRequest
@@ -368,15 +370,15 @@ func (n *Node) checkJoinRequest(req JoinRequest) JoinResponse {
 		case m.ID == req.ID:
 			return reject("node id %s belongs to %s at %s: "+
 				"this data directory is a copy of that node's, or its address has changed; "+
-				"remove the old member first: spctl cluster remove %s",
-				req.ID, n.displayName(m.ID), m.Addr, n.displayName(m.ID))
+				"remove the old member first: %s",
+				req.ID, n.displayName(m.ID), m.Addr, plain.SpctlCommand("cluster remove", n.displayName(m.ID)))
 		case m.Addr == req.Addr && m.Self:
 			return reject("address %s is in use by %s: each node needs its own (--advertise)",
 				req.Addr, n.displayName(m.ID))
 		case m.Addr == req.Addr:
 			return reject("address %s belongs to the member %s under another node id: if its data directory was lost, "+
-				"remove the old member first: spctl cluster remove %s",
-				req.Addr, n.displayName(m.ID), n.displayName(m.ID))
+				"remove the old member first: %s",
+				req.Addr, n.displayName(m.ID), plain.SpctlCommand("cluster remove", n.displayName(m.ID)))
 		}
 	}
 	if req.LastIndex > 0 {

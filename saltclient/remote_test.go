@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -275,6 +276,10 @@ func TestPublishReportsUnknownMinions(t *testing.T) {
 		if unknown := publish(7); len(unknown) != 1 ||
 			unknown["ghost"] != "no Salt master has accepted a key of ghost: spctl doctor ghost tells what to do" {
 			t.Errorf("unknown minions = %q, want only ghost, with a doctor hint", unknown)
+		}
+		job.Targets = []string{"m1", "-ghost"}
+		if reason := publish(9)["-ghost"]; !strings.Contains(reason, "spctl doctor -- -ghost tells") {
+			t.Errorf("reason = %q, want a hint in which the name is not an option", reason)
 		}
 		b.setError(fmt.Errorf("%w: it is down", ErrUnreachable))
 		if unknown := publish(8); len(unknown) > 0 {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // unknownMinionsError lists the machines that will never start a wrapper although the publish succeeded, so that the
@@ -34,7 +36,8 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 		for _, newName := range m.MachinesWithSameKey(id) {
 			if m.history.wrapperSeenSince(newName, since) {
 				renamed[id] = id + " does not answer, and " + newName +
-					" has the same key: if the minion was renamed, delete its old key: salt-key -d " + shellQuote(id)
+					" has the same key: if the minion was renamed, delete its old key: salt-key -d " +
+					plain.ShellQuote(id)
 			}
 		}
 	}
@@ -55,8 +58,8 @@ func (m *Masters) checkMissingKeys(ctx context.Context, machines []string) error
 	unknown := make(unknownMinionsError)
 	for _, match := range matches {
 		if len(match.Masters) == 0 {
-			unknown[match.Machine] = "no Salt master has accepted a key of " + match.Machine + ": spctl doctor " +
-				shellQuote(match.Machine) + " tells what to do"
+			unknown[match.Machine] = "no Salt master has accepted a key of " + match.Machine + ": " +
+				plain.SpctlCommand("doctor", match.Machine) + " tells what to do"
 		}
 	}
 	if len(unknown) == 0 {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // silentTargetAction is what the leader should do about a silent target: whether to end the target or ping its machine,
@@ -120,8 +121,8 @@ func notStartedReason(target *watchedTarget, settings *saltpeter.Settings) strin
 	case ping.answered && ping.startedAt >= target.reachedAt:
 		return fmt.Sprintf(
 			"%s answered ping but sp_wrapper did not report within %s: check that it is installed there, "+
-				"can reach a node's wrapper port and was not rejected; run spctl doctor %s",
-			name, settings.StartWindow, name)
+				"can reach a node's wrapper port and was not rejected; run %s",
+			name, settings.StartWindow, plain.SpctlCommand("doctor", name))
 	default:
 		return fmt.Sprintf("sp_wrapper on %s did not report within %s of the launch", name, settings.StartWindow)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 	"github.com/syscollective/saltpeter/wrapper/internal/spawn"
@@ -216,7 +217,8 @@ func (e *commandRunner) startCommand(ctx context.Context, proc Process) sessionE
 				oldName, newName = newName, oldName
 			}
 			text := fmt.Sprintf("%s and %s are one machine, which runs the command as %s: "+
-				"the minion was renamed, so delete its old key: salt-key -d %s", oldName, newName, otherName, oldName)
+				"the minion was renamed, so delete its old key: salt-key -d %s",
+				oldName, newName, otherName, plain.ShellQuote(oldName))
 			return sessionEvent{kind: eventDeclined, unmatched: true, code: codeNotStarted, text: text}
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // ErrTooOld is wrapped by the error for a command that some member's version does not support yet. Callers can fall
@@ -126,8 +127,8 @@ func CheckMembersSupport(
 func newTooOldError(node, version, feature string) error {
 	e := saltpeter.Errorf(saltpeter.CodeConflict, "node %s (%s) doesn't know %s yet: upgrade it first",
 		node, cmp.Or(version, "version unknown"), feature).
-		WithHint("spctl cluster status shows the versions; "+
-			"remove a node that is gone for good with: spctl cluster remove %s", node)
+		WithHint("spctl cluster status shows the versions; remove a node that is gone for good with: %s",
+			plain.SpctlCommand("cluster remove", node))
 	e.Err = ErrTooOld
 	return e
 }

@@ -75,3 +75,11 @@ func TestVersionInfoRoundTrip(t *testing.T) {
 		}
 	}
 }
+
+// Node names may begin with a dash.
+func TestTooOldErrorProtectsTheNameInItsHint(t *testing.T) {
+	e, _ := errors.AsType[*saltpeter.Error](newTooOldError("-old", "1.0", "shadow"))
+	if want := "spctl cluster remove -- -old"; !strings.HasSuffix(e.Hint, want) {
+		t.Errorf("hint = %q, want it to end with %q", e.Hint, want)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -160,7 +161,7 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 		hint := "is it running?"
 		// Removing a member requires a majority.
 		if leader != nil {
-			hint += " if it is gone for good: spctl cluster remove " + m.Name
+			hint += " if it is gone for good: " + plain.SpctlCommand("cluster remove", m.Name)
 		}
 		f.Add(api.LevelFail, "member", m.Name, hint, "does not answer")
 		return

@@ -14,6 +14,7 @@ import (
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // ErrRestart is returned by [Membership.Run] when the node's [State] has changed because it was admitted, was
@@ -247,6 +248,6 @@ func (m *Membership) checkLogNotOutdated() error {
 // newDataLossError returns the error for a member that has lost log entries that it had acknowledged.
 func (m *Membership) newDataLossError(format string, args ...any) error {
 	return saltpeter.Errorf(saltpeter.CodeConflict, format, args...).
-		WithHint("on another node: spctl cluster remove %s; then empty this data directory and start with --join",
-			m.opts.Node.Name)
+		WithHint("on another node: %s; then empty this data directory and start with --join",
+			plain.SpctlCommand("cluster remove", m.opts.Node.Name))
 }
