@@ -37,6 +37,13 @@ func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns
 	lastLines := s.newLastOutputLineReader(ctx)
 	lastLines.deadline = time.Now().Add(failedRunsReadTimeout)
 	groups := map[failedRunGroupKey]*failedRunGroup{}
+	addRun := func(key failedRunGroupKey, r *saltpeter.Run, cause mainCause) {
+		if groups[key] == nil {
+			groups[key] = s.newFailedRunGroup(r, key.unread)
+		}
+		groups[key].add(r, cause)
+	}
+	var readRuns []runWithCause
 	for reads := 0; len(queues) > 0 && ctx.Err() == nil; reads++ {
 		queue := queues[0]
 		queues = queues[1:]
@@ -44,18 +51,17 @@ func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns
 			queues = append(queues, queue[1:])
 		}
 		r, _ := s.View.Run(queue[0])
-		key := failedRunGroupKey{job: r.Job, unread: true}
-		var cause mainCause
 		if reads < maxFailureReads && time.Now().Before(lastLines.deadline) {
-			cause = lastLines.mainCauseOf(r)
-			if cause.isComplete || time.Now().Before(lastLines.deadline) {
-				key = failedRunGroupKey{job: r.Job, kind: cause.Kind}
+			if cause := lastLines.mainCauseOf(r); cause.isComplete || time.Now().Before(lastLines.deadline) {
+				readRuns = append(readRuns, runWithCause{r, cause})
+				continue
 			}
 		}
-		if groups[key] == nil {
-			groups[key] = s.newFailedRunGroup(r, key.unread)
-		}
-		groups[key].add(r, cause)
+		addRun(failedRunGroupKey{job: r.Job, unread: true}, r, mainCause{})
+	}
+	alignMainCauses(readRuns)
+	for _, r := range readRuns {
+		addRun(failedRunGroupKey{job: r.run.Job, kind: r.cause.Kind}, r.run, r.cause)
 	}
 	return api.FailedRuns{Groups: sortFailedRunGroups(groups)}, ctx.Err()
 }

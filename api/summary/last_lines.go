@@ -1,6 +1,7 @@
 package summary
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -113,8 +114,11 @@ func (s *Service) readOutputTail(ctx context.Context, t *saltpeter.Target, maxBy
 
 // outputTail summarizes the end of a machine's output.
 type outputTail struct {
-	// normalizedDigest is equal for machines whose last lines are the same, apart from numbers, IDs and times.
+	// normalizedDigest is equal for machines whose last lines are the same, apart from numbers, IDs and times. It
+	// omits the text of lines that are like the message, so the message must be compared too.
 	normalizedDigest saltpeter.Digest
+	// nameAsTextDigest is like normalizedDigest, but treats the machine's own name as ordinary text.
+	nameAsTextDigest saltpeter.Digest
 	// exactDigest also covers the numbers, IDs and times.
 	exactDigest saltpeter.Digest
 	message     string // see failure.MessageForTarget
@@ -129,17 +133,26 @@ type outputTailKey struct {
 
 func summarizeOutputTail(data []byte, t *saltpeter.Target) outputTail {
 	text := failure.TrimPartialFirstLine(data, t.Stored)
-	var normalized []byte
-	var parsed failure.Message
+	var normalized, nameAsText []byte
+	var message, parsed failure.Message
+	message.Parse(failure.MessageForTarget(t, text), t.Machine)
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	for _, line := range lines[max(len(lines)-comparedLines, 0):] {
 		parsed.Parse(plain.RenderTerminalLine(line), t.Machine)
+		if bytes.Equal(parsed.Key, message.Key) {
+			normalized = append(normalized, 0)
+			nameAsText = append(nameAsText, 0)
+			continue
+		}
 		normalized = append(append(normalized, parsed.Key...), '\n')
+		parsed.Parse(parsed.Line, "")
+		nameAsText = append(append(nameAsText, parsed.Key...), '\n')
 	}
 	return outputTail{
 		normalizedDigest: saltpeter.DigestOf(normalized),
+		nameAsTextDigest: saltpeter.DigestOf(nameAsText),
 		exactDigest:      saltpeter.DigestOf([]byte(strings.ReplaceAll(text, t.Machine, "\x00"))),
-		message:          failure.MessageForTarget(t, text),
+		message:          message.Line,
 		lineCount:        len(lines),
 	}
 }

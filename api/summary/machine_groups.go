@@ -38,8 +38,8 @@ type machineGrouper struct {
 // machineGroup is an api.MachineGroup that is being built. It lists all its machines.
 type machineGroup struct {
 	api.MachineGroup
-	messages    failure.Group
-	exactDigest saltpeter.Digest // of the first machine's output
+	messages failure.Group
+	tail     outputTail // of the first machine's output
 }
 
 // machineGroupKey is the result and output by which the machines of a run are grouped.
@@ -98,20 +98,26 @@ func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail o
 		g.unread += boolToInt(!key.outputRead)
 	}
 	g.message.Parse(cmp.Or(tail.message, failure.MessageForTarget(t, "")), t.Machine)
-	key.normalizedDigest = saltpeter.DigestOf(append(tail.normalizedDigest[:], g.message.Key...))
 	if t.State == saltpeter.OK {
 		key.variant = tail.exactDigest
-	} else if t.State.Final() {
-		key.variant = saltpeter.DigestOf(g.message.AppendValues(nil))
 	}
-	return key, tail
+	return key.withOutput(tail.normalizedDigest, &g.message), tail
+}
+
+// withOutput returns the key for a machine with the given digest of its last lines, and the given message.
+func (k machineGroupKey) withOutput(lastLines saltpeter.Digest, message *failure.Message) machineGroupKey {
+	k.normalizedDigest = saltpeter.DigestOf(append(lastLines[:], message.Key...))
+	if k.state.Final() && k.state != saltpeter.OK {
+		k.variant = saltpeter.DigestOf(message.AppendValues(nil))
+	}
+	return k
 }
 
 func (g *machineGrouper) addTarget(t *saltpeter.Target) *machineGroup {
 	key, tail := g.keyOf(t)
 	group := g.groups[key]
 	if group == nil {
-		group = &machineGroup{exactDigest: tail.exactDigest, MachineGroup: api.MachineGroup{
+		group = &machineGroup{tail: tail, MachineGroup: api.MachineGroup{
 			State:     t.State.String(),
 			Code:      t.Code,
 			Signal:    t.Signal,
@@ -123,7 +129,7 @@ func (g *machineGrouper) addTarget(t *saltpeter.Target) *machineGroup {
 		g.groups[key] = group
 		g.order = append(g.order, key)
 	}
-	group.Identical = group.Identical && tail.exactDigest == group.exactDigest
+	group.Identical = group.Identical && tail.exactDigest == group.tail.exactDigest
 	group.messages.Add(&g.message)
 	if g.appliesStates && t.State == saltpeter.Failed && key.outputRead {
 		g.addMoreLinesOfMachine(&group.MachineGroup, t)
@@ -173,6 +179,41 @@ func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 	group.Machines = append(group.Machines, t.Machine)
 }
 
+// regroupMachinesNamedByOthers moves a failed machine that is alone in its group to the machines with the same output,
+// if they were apart only because the message names that machine (see [failure.Group.Reparse]).
+func (g *machineGrouper) regroupMachinesNamedByOthers() {
+	machines := map[machineGroupKey]int{}
+	for _, key := range g.order {
+		machines[key.withoutVariant()] += g.groups[key].Count
+	}
+	var order []machineGroupKey
+	for _, oldKey := range g.order {
+		group, key := g.groups[oldKey], oldKey
+		findKey := func(m *failure.Message) bool {
+			key = oldKey.withOutput(group.tail.normalizedDigest, m)
+			if machines[key.withoutVariant()] == 0 {
+				key = oldKey.withOutput(group.tail.nameAsTextDigest, m)
+			}
+			return machines[key.withoutVariant()] > 0
+		}
+		isAlone := machines[oldKey.withoutVariant()] == 1
+		if !isAlone || !index.IsFailure(oldKey.state) || !group.messages.Reparse(findKey) {
+			order = append(order, oldKey)
+			continue
+		}
+		delete(g.groups, oldKey)
+		machines[oldKey.withoutVariant()]--
+		machines[key.withoutVariant()]++
+		if into := g.groups[key]; into != nil {
+			into.merge(group)
+			continue
+		}
+		g.groups[key] = group // its numbers differ
+		order = append(order, key)
+	}
+	g.order = order
+}
+
 // mergeGroupsDifferingInNumbers merges machine groups whose output differs only in numbers that are probably counters
 // or IDs. The numbers are treated as such in two cases:
 //   - They split the machines into more than maxNumericVariants groups.
@@ -208,6 +249,7 @@ func (k machineGroupKey) withoutVariant() machineGroupKey {
 
 // machinesGroupedWith returns all machines that are in the same group as machine, including machine itself.
 func (g *machineGrouper) machinesGroupedWith(machine string) []string {
+	g.regroupMachinesNamedByOthers()
 	g.mergeGroupsDifferingInNumbers()
 	for _, key := range g.order {
 		if names := g.groups[key].Machines; slices.Contains(names, machine) {
@@ -220,6 +262,7 @@ func (g *machineGrouper) machinesGroupedWith(machine string) []string {
 // sortedGroups returns the groups in the order failed, running, waiting and successful. Within each of these, the
 // largest group comes first.
 func (g *machineGrouper) sortedGroups() []api.MachineGroup {
+	g.regroupMachinesNamedByOthers()
 	g.mergeGroupsDifferingInNumbers()
 	slices.SortStableFunc(g.order, func(a, b machineGroupKey) int {
 		return cmp.Or(cmp.Compare(targetStateSortKey(a.state), targetStateSortKey(b.state)),

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -236,6 +237,7 @@ func (g *outputLineGrouper) addRun(r *saltpeter.Run, messages *runLineGroups) {
 	job := g.jobs.idFor(r.Job)
 	g.out.Runs++
 	g.out.Chart[step]++
+	mergeReparsedGroups(messages.byKey)
 	for key, msg := range messages.byKey {
 		g.allMachines.addAll(&msg.machines)
 		group := g.byKey[key]
@@ -244,8 +246,7 @@ func (g *outputLineGrouper) addRun(r *saltpeter.Run, messages *runLineGroups) {
 			continue
 		}
 		if group == nil {
-			g.parsed.Parse(msg.lastLine.Line, msg.lastLine.Machine)
-			pattern := string(g.parsed.Key)
+			pattern, _, _ := strings.Cut(key, "\n") // see addLine
 			group = &outputLineGroup{
 				Message: api.Message{Pattern: pattern, First: msg.firstTime, Chart: make([]int, len(g.out.Chart))},
 			}
@@ -270,6 +271,7 @@ func (g *outputLineGrouper) addRun(r *saltpeter.Run, messages *runLineGroups) {
 // toAPI returns up to limit groups of similar lines, sorted by the number of runs that printed them, highest first. A
 // limit of 0 means no limit.
 func (g *outputLineGrouper) toAPI(limit int) api.Messages {
+	mergeReparsedGroups(g.byKey)
 	out := g.out
 	out.Messages = len(g.byKey)
 	out.Machines = g.allMachines.size()

@@ -52,6 +52,27 @@ func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainCause {
 	return cause
 }
 
+// runWithCause is a failed run and its main cause.
+type runWithCause struct {
+	run   *saltpeter.Run
+	cause mainCause
+}
+
+// alignMainCauses applies [failure.AlignCauses] to the runs of each job.
+func alignMainCauses(runs []runWithCause) {
+	causesByJob := map[string][]*failure.Cause{}
+	for _, r := range runs {
+		causesByJob[r.run.Job] = append(causesByJob[r.run.Job], r.cause.Cause)
+	}
+	for _, causes := range causesByJob {
+		failure.AlignCauses(causes)
+	}
+	for i, r := range runs {
+		runs[i].cause.Cause = causesByJob[r.run.Job][0]
+		causesByJob[r.run.Job] = causesByJob[r.run.Job][1:]
+	}
+}
+
 // failureSeries holds the failed runs of a job that have the same main cause.
 type failureSeries struct {
 	event api.TimelineEvent
@@ -66,22 +87,25 @@ func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelin
 		kind failure.Kind
 	}
 	lastLines := s.newLastOutputLineReader(ctx)
+	var runs []runWithCause
+	lanes = slices.Clone(lanes)
+	for round := 0; len(lanes) > 0 && len(runs) < maxFailureReads; round++ {
+		lanes = slices.DeleteFunc(lanes, func(lane *timelineJobHistory) bool { return len(lane.failedRuns) <= round })
+		for _, lane := range lanes[:min(len(lanes), maxFailureReads-len(runs))] {
+			r, _ := s.View.Run(lane.failedRuns[round])
+			runs = append(runs, runWithCause{r, lastLines.mainCauseOf(r)})
+		}
+	}
+	alignMainCauses(runs)
 	byKey := map[seriesKey]*failureSeries{}
 	var ordered []*failureSeries
-	lanes = slices.Clone(lanes)
-	for round, runsRead := 0, 0; len(lanes) > 0 && runsRead < maxFailureReads; round++ {
-		lanes = slices.DeleteFunc(lanes, func(lane *timelineJobHistory) bool { return len(lane.failedRuns) <= round })
-		for _, lane := range lanes[:min(len(lanes), maxFailureReads-runsRead)] {
-			runsRead++
-			r, _ := s.View.Run(lane.failedRuns[round])
-			cause := lastLines.mainCauseOf(r)
-			key := seriesKey{r.Job, cause.Kind}
-			if byKey[key] == nil {
-				byKey[key] = &failureSeries{}
-				ordered = append(ordered, byKey[key])
-			}
-			byKey[key].addOlderRun(r, cause)
+	for _, r := range runs {
+		key := seriesKey{r.run.Job, r.cause.Kind}
+		if byKey[key] == nil {
+			byKey[key] = &failureSeries{}
+			ordered = append(ordered, byKey[key])
 		}
+		byKey[key].addOlderRun(r.run, r.cause)
 	}
 	events := make([]api.TimelineEvent, len(ordered))
 	for i, series := range ordered {

@@ -244,6 +244,7 @@ func (s *Summarizer) groupByCause(candidates []*failingJobAnalysis) []api.Troubl
 		}
 		out = append(out, s.summarizeFailureGroup("machine", machine, jobs))
 	}
+	alignMainMessages(candidates)
 	for _, jobs := range groupBySharedKey(candidates, func(job *failingJobAnalysis) string {
 		if m := job.failureMessageOnMachine(""); m != nil {
 			return fmt.Sprint(m.Kind)
@@ -261,6 +262,21 @@ func (s *Summarizer) groupByCause(candidates []*failingJobAnalysis) []api.Troubl
 		return cmp.Or(cmp.Compare(len(b.Jobs), len(a.Jobs)), cmp.Compare(b.Jobs[0].Machines, a.Jobs[0].Machines))
 	})
 	return out
+}
+
+// alignMainMessages applies [failure.AlignCauses] to the most frequent message of each job that is not grouped yet.
+func alignMainMessages(jobs []*failingJobAnalysis) {
+	jobs = slices.DeleteFunc(slices.Clone(jobs), func(job *failingJobAnalysis) bool {
+		return job.grouped || len(job.messages) == 0
+	})
+	causes := make([]*failure.Cause, len(jobs))
+	for i, job := range jobs {
+		causes[i] = job.messages[0]
+	}
+	failure.AlignCauses(causes)
+	for i, job := range jobs {
+		job.messages[0] = causes[i]
+	}
 }
 
 // groupBySharedKey returns the groups of two or more jobs that have the same key, and marks those jobs as grouped. It

@@ -4,4 +4,6 @@
 // [FindMessage] picks the line of an output that explains a failure. [Message] splits a line into its fixed text and
 // its values, such as numbers. [Group] describes similar lines with one text, and [Tally] groups a run's failures. The
 // package does no I/O and starts no goroutines.
+//
+// [Group.Reparse] finds the other group for a line that names its own machine, if other machines name it too.
 package failure

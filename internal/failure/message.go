@@ -28,22 +28,35 @@ type valueSpan struct {
 // Parse splits a line of output into fixed text and values, and replaces the contents of m with the result. machine is
 // the name of the machine that printed the line.
 func (m *Message) Parse(line, machine string) {
-	*m = Message{Line: line, Key: m.Key[:0], values: m.values[:0]}
 	host, _, _ := strings.Cut(machine, ".")
 	if host == "" || isDigit(host[0]) { // the machine is named by an IP address
 		host = machine
 	}
+	m.parse(line, func(start int) int {
+		switch {
+		case hasWordPrefix(line[start:], machine):
+			return len(machine)
+		case hasWordPrefix(line[start:], host):
+			return len(host)
+		}
+		return 0
+	})
+}
+
+// parse implements Parse. nameLengthAt returns the length of the machine's name at a position of the line, or 0 if the
+// name does not begin there.
+func (m *Message) parse(line string, nameLengthAt func(start int) int) {
+	*m = Message{Line: line, Key: m.Key[:0], values: m.values[:0]}
 	for i := 0; i < len(line); {
-		rest, n := line[i:], 1
-		switch c := rest[0]; {
+		nameLength, n := nameLengthAt(i), 1
+		switch c := line[i]; {
 		case c <= ' ':
 			if len(m.Key) > 0 && m.Key[len(m.Key)-1] != ' ' {
 				m.Key = append(m.Key, ' ')
 			}
-		case hasWordPrefix(rest, machine):
-			n = m.addMachineName(i, machine)
-		case hasWordPrefix(rest, host):
-			n = m.addMachineName(i, host)
+		case nameLength > 0:
+			n = nameLength
+			m.addMachineName(i, i+n)
 		case c == '#':
 			m.addValue(i, i+1)
 		case !isAlnum(c):
@@ -56,10 +69,9 @@ func (m *Message) Parse(line, machine string) {
 	m.Key = bytes.TrimRight(m.Key, " ")
 }
 
-func (m *Message) addMachineName(start int, name string) (length int) {
+func (m *Message) addMachineName(start, end int) {
 	m.Key = append(m.Key, machinePlaceholder...)
-	m.values = append(m.values, valueSpan{start, start + len(name), true})
-	return len(name)
+	m.values = append(m.values, valueSpan{start, end, true})
 }
 
 // addWord parses the word or address that begins at m.Line[start], and returns its length. It adds fixed text to m.Key,

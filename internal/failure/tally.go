@@ -75,6 +75,23 @@ func (t *Tally) Add(machine, state string, code int, message string) {
 
 // Causes returns the causes, the most frequent one first.
 func (t *Tally) Causes() []*Cause {
+	causes := slices.Clone(t.causes)
+	AlignCauses(causes)
+	causes, _ = mergeByKind(causes)
 	byCount := func(a, b *Cause) int { return cmp.Compare(b.Count(), a.Count()) }
-	return slices.SortedStableFunc(slices.Values(t.causes), byCount)
+	slices.SortStableFunc(causes, byCount)
+	return causes
+}
+
+// mergeByKind returns one new cause for each Kind among causes, both in their original order and by Kind.
+func mergeByKind(causes []*Cause) (merged []*Cause, byKind map[Kind]*Cause) {
+	byKind = make(map[Kind]*Cause, len(causes))
+	for _, c := range causes {
+		if byKind[c.Kind] == nil {
+			byKind[c.Kind] = &Cause{}
+			merged = append(merged, byKind[c.Kind])
+		}
+		byKind[c.Kind].Merge(c)
+	}
+	return merged, byKind
 }

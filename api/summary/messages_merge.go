@@ -1,0 +1,73 @@
+package summary
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/failure"
+)
+
+// lineGroup is a group of similar output lines that can take over another group of type G.
+type lineGroup[G any] interface {
+	similarLines() *failure.Group
+	merge(other G)
+}
+
+// mergeReparsedGroups merges groups that differ only because the lines of one name their own machine (see
+// [failure.Group.Reparse]).
+func mergeReparsedGroups[G lineGroup[G]](byKey map[string]G) {
+	if len(byKey) < 2 {
+		return
+	}
+	var into G
+	findGroup := func(m *failure.Message) (found bool) {
+		into, found = byKey[string(m.Key)]
+		return found
+	}
+	for key, group := range byKey {
+		if group.similarLines().Reparse(findGroup) {
+			delete(byKey, key)
+			into.merge(group)
+		}
+	}
+}
+
+func (g *runLineGroup) similarLines() *failure.Group { return &g.lines }
+
+func (g *runLineGroup) merge(other *runLineGroup) {
+	if other.lastLine.Time > g.lastLine.Time {
+		g.lastLine = other.lastLine
+	}
+	g.firstTime = min(g.firstTime, other.firstTime)
+	g.lines.Merge(&other.lines)
+	g.machines.addAll(&other.machines)
+}
+
+func (g *outputLineGroup) similarLines() *failure.Group { return &g.lines }
+
+// merge adds the lines of other, which come from other runs than those of g.
+func (g *outputLineGroup) merge(other *outputLineGroup) {
+	names := slices.Concat(g.JobNames, other.JobNames)
+	if other.Last > g.Last {
+		names = slices.Concat(other.JobNames, g.JobNames)
+	}
+	g.JobNames = nil
+	for _, name := range names {
+		if len(g.JobNames) < maxJobNames && !slices.Contains(g.JobNames, name) {
+			g.JobNames = append(g.JobNames, name)
+		}
+	}
+	g.Examples = append(g.Examples, other.Examples...)
+	slices.SortStableFunc(g.Examples, func(a, b api.FoundLine) int { return cmp.Compare(b.Time, a.Time) })
+	g.Examples = g.Examples[:min(len(g.Examples), maxExamples)]
+	g.Runs += other.Runs
+	for step, runs := range other.Chart {
+		g.Chart[step] += runs
+	}
+	g.First = min(g.First, other.First)
+	g.Last = max(g.Last, other.Last)
+	g.lines.Merge(&other.lines)
+	g.machines.addAll(&other.machines)
+	g.jobs.addAll(&other.jobs)
+}
