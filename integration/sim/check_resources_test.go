@@ -77,7 +77,8 @@ const killedByNextStartPrefix = "the next start, "
 
 // checkQueuedStarts checks that a start that waits for an earlier run ends in a way that its job allows, and records
 // the reason.
-func (w *world) checkQueuedStarts(view *fsm.View) {
+func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
+	oldRuns := runsResolvedBeforeRules5(log)
 	configEdited := w.history.occurred("config") || w.history.occurred("config-lag")
 	for _, j := range w.plan.jobs {
 		view.RunsOfJob(j.name, 0, func(run *saltpeter.Run) bool {
@@ -112,7 +113,7 @@ func (w *world) checkQueuedStarts(view *fsm.View) {
 				}
 			}
 			view.TargetsOf(run.Num, 0, func(target saltpeter.Target) bool {
-				delays := time.Duration(splaysBeforeLaunch(j, run, target)) * j.splay
+				delays := time.Duration(splaysBeforeLaunch(j, run, target, oldRuns[run.Num])) * j.splay
 				late := time.UnixMilli(target.LaunchedMillis).Sub(due.Add(j.startWithin + delays))
 				tooLate := late > 2*w.plan.maxClockOffset+time.Second && !w.plan.clocksJump
 				if j.startWithin > 0 && target.LaunchedMillis != 0 && tooLate {
@@ -128,10 +129,29 @@ func (w *world) checkQueuedStarts(view *fsm.View) {
 	}
 }
 
+// runsResolvedBeforeRules5 returns the numbers of the runs that got their targets before the cluster activated Rules5.
+// That can happen in a cluster's first seconds.
+func runsResolvedBeforeRules5(log []*committedEntry) map[uint64]bool {
+	runs := map[uint64]bool{}
+	for _, entry := range log {
+		for _, cmd := range entry.cmds {
+			if cmd.Code() == fsm.CodeRules5 {
+				return runs
+			}
+			if set, ok := cmd.(*fsm.SetTargets); ok && set.Last {
+				runs[set.Run] = true
+			}
+		}
+	}
+	return runs
+}
+
 // splaysBeforeLaunch returns how many splay delays may pass before a machine is launched: one for each earlier batch,
 // and its own if the job uses resources.
-func splaysBeforeLaunch(j testJob, run *saltpeter.Run, target saltpeter.Target) int {
-	if len(j.uses) == 0 {
+//
+// A run from before Rules5 waits after each launch even if it uses resources, so every earlier launch counts.
+func splaysBeforeLaunch(j testJob, run *saltpeter.Run, target saltpeter.Target, isBeforeRules5 bool) int {
+	if len(j.uses) == 0 || isBeforeRules5 {
 		return slices.IndexFunc(run.Batches, func(b saltpeter.RunBatch) bool { return b.Launch == target.Launch })
 	}
 	if slices.Contains(j.extraYAML, "batch_size: 1") {

@@ -43,7 +43,7 @@ func (w *world) checkAll() {
 	w.checkAfterSuccess(view)
 	w.checkAfterFailure(view)
 	w.checkResourceLimits()
-	w.checkQueuedStarts(view)
+	w.checkQueuedStarts(log, view)
 	w.checkStopAfterFailures(view)
 	w.checkOverlapSkips(view)
 	w.checkMaintenance(log)
