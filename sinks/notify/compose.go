@@ -219,6 +219,7 @@ func (c *Composer) toChange(r *sinks.Record, detailed bool) Change {
 		change.fillFromClusterAlertEvent(e)
 	case change.Over:
 		change.fillFromResolvedEvent(e)
+		change.Title += c.describeUncheckedMachines(e.Run)
 	case change.Kind == saltpeter.AlertLate:
 		change.fillFromLateRunEvent(e)
 	case change.Kind == saltpeter.AlertFailed:
@@ -240,6 +241,30 @@ func (c *Change) fillFromResolvedEvent(e *saltpeter.Event) {
 	if c.isJobRemoval() {
 		c.Title = e.Job + ": " + e.Text
 		c.Reason = ""
+	}
+}
+
+// describeUncheckedMachines returns a suffix for the title of a recovery, if the successful run skipped machines that
+// were in maintenance. The job may have been failing on exactly those.
+func (c *Composer) describeUncheckedMachines(run string) string {
+	if run == "" || c.Targets == nil {
+		return ""
+	}
+	count, machine := 0, ""
+	c.Targets(run, 0, func(t saltpeter.Target) bool {
+		if t.State == saltpeter.InMaintenance {
+			count++
+			machine = t.Machine
+		}
+		return true
+	})
+	switch count {
+	case 0:
+		return ""
+	case 1:
+		return ", but skipped " + machine + " (in maintenance)"
+	default:
+		return fmt.Sprintf(", but skipped %d machines in maintenance", count)
 	}
 }
 

@@ -118,3 +118,19 @@ func TestSummaryDoesNotCountRemovedJobAsOK(t *testing.T) {
 		t.Errorf("title = %q, want %q", m.Title, want)
 	}
 }
+
+func TestRecoveryNamesMachinesInMaintenance(t *testing.T) {
+	for count, want := range []string{"", "db1 (in maintenance)", "2 machines in maintenance"} {
+		composer := newTestComposer("")
+		composer.Targets = func(_ string, _ uint32, yield func(saltpeter.Target) bool) {
+			yield(saltpeter.Target{Machine: "web1", State: saltpeter.OK})
+			for range count {
+				yield(saltpeter.Target{Machine: "db1", State: saltpeter.InMaintenance})
+			}
+		}
+		title := composer.compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, true)}).Title
+		if _, got, _ := strings.Cut(title, ", but skipped "); got != want {
+			t.Errorf("title = %q, want it to name as skipped: %q", title, want)
+		}
+	}
+}
