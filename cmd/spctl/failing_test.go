@@ -55,3 +55,34 @@ func TestKnownFailureIsShown(t *testing.T) {
 		assertMatches(t, out, want)
 	}
 }
+
+func TestFailedRerunDoesNotHideOtherFailingMachines(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.FailsOn = []string{"db07", "db08"} })
+	addFinishedRun(n, "dump", time.Hour, saltpeter.Failed, "")
+	assertCommandPrints(t, n, "jobs", 0, "still fails on db07, db08")
+	assertCommandPrints(t, n, "why dump", 0, "it is failing on db07, db08")
+}
+
+func TestJobsListsSlowerJobs(t *testing.T) {
+	n := apitest.New()
+	for job, newDuration := range map[string]time.Duration{"dump": time.Hour, "sync": time.Minute} {
+		n.AddJob(job, nil)
+		for days := 14; days > 0; days-- {
+			start := n.Now().AddDate(0, 0, -days)
+			duration := newDuration
+			if days > 6 {
+				duration = time.Minute
+			}
+			r := n.AddRun(job, start, "db07")
+			finishRunAt(n, r, saltpeter.OK, "", start.Add(duration))
+			n.UpdateRun(r.Num, func(r *saltpeter.Run) {
+				r.StartedMillis = start.UnixMilli()
+				r.EndedMillis = start.Add(duration).UnixMilli()
+			})
+		}
+	}
+	if got := assertCommandPrints(t, n, "jobs --slower -o name", 0, "dump"); strings.Contains(got, "sync") {
+		t.Errorf("got %q, want only dump", got)
+	}
+}

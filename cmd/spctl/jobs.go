@@ -42,6 +42,9 @@ func (c *cli) jobsCommand() *cobra.Command {
 		if f.failing {
 			emptyMessage = "no failing jobs"
 		}
+		if f.slower {
+			emptyMessage += " that have become slower"
+		}
 		jobs, err := c.findJobs(ctx, cl, cmd, f)
 		return printList(c, jobs, err, emptyMessage, func(jobs []api.Job) {
 			c.showJobs(jobs)
@@ -50,6 +53,7 @@ func (c *cli) jobsCommand() *cobra.Command {
 	})
 	cmd.Flags().StringVar(&f.group, "group", "", "only the jobs of this group")
 	cmd.Flags().BoolVar(&f.failing, "failing", false, "only the jobs that have failed and not succeeded since")
+	cmd.Flags().BoolVar(&f.slower, "slower", false, "only the jobs that take 50% longer than a week or a month ago")
 	cmd.Flags().StringVar(&f.search, "search", "", "like TEXT, but matches the same jobs in every output format")
 	c.completeFlag(cmd, "group", (*cli).groupNames)
 	cmd.AddCommand(c.jobsShowCommand(), c.skipsCommand(), c.targetsCommand(), c.explainCommand(), c.pauseCommand(),
@@ -140,7 +144,16 @@ func failsDespiteLastRun(j *api.Job) bool {
 	if len(j.FailsOn) == 0 || j.LastRun == nil || j.LastEnd == nil {
 		return false
 	}
-	return j.LastRun.ID != j.LastEnd.ID || j.LastRun.State == saltpeter.RunKilled.String()
+	return j.LastRun.ID != j.LastEnd.ID || j.LastRun.State == saltpeter.RunKilled.String() ||
+		failsOutsideRun(j, j.LastRun)
+}
+
+// failsOutsideRun reports whether a job is failing on more machines than failed in r. That happens if r was limited to
+// some of the failing machines.
+func failsOutsideRun(j *api.Job, r *api.Run) bool { return len(j.FailsOn) > countFailedMachines(r) }
+
+func countFailedMachines(r *api.Run) int {
+	return r.Counts["counted"] - r.Counts[saltpeter.OK.String()]
 }
 
 // maintenanceBlocksJob reports whether a maintenance window keeps the job from starting at all. It is false for a

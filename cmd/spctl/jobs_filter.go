@@ -19,6 +19,7 @@ type jobFilter struct {
 	search  string // the value of --search
 	group   string
 	failing bool
+	slower  bool
 }
 
 // findJobs returns the jobs that match f. It returns an error if f has a search text and no job matches that text.
@@ -41,11 +42,17 @@ func (c *cli) findJobs(
 			return jobs, newNoJobMatchesError(ctx, cl, cmd, f, found != nil)
 		}
 	}
-	if !f.failing {
-		return jobs, nil
+	for state, isWanted := range map[string]bool{api.JobStateFailing: f.failing, "slower": f.slower} {
+		if !isWanted {
+			continue
+		}
+		names, err := fetchJobNames(ctx, cl, url.Values{"state": {state}})
+		if err != nil {
+			return jobs, err
+		}
+		jobs = jobs.Where(func(j *api.Job) bool { return names[j.Name] })
 	}
-	failing, err := fetchJobNames(ctx, cl, url.Values{"state": {api.JobStateFailing}})
-	return jobs.Where(func(j *api.Job) bool { return failing[j.Name] }), err
+	return jobs, nil
 }
 
 // fetchJobNames returns the names of the jobs that match query. It uses the same search as the web UI's Jobs page.

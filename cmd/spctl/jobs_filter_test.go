@@ -25,6 +25,7 @@ func TestJobsFilters(t *testing.T) {
 		{"--failing", "dump", 0},
 		{"--failing -o name", "dump", 0},
 		{"sync --failing", "", 0},
+		{"--failing --slower", "", 0},
 		{"shop", "dump sync", 0},
 		{"RSYNC", "sync", 0},
 		{"d*p", "dump", 0},

@@ -135,7 +135,7 @@ func (c *cli) relativeTime(t api.Time) string {
 	}
 	d := c.now().Sub(t.Time())
 	if d < 0 {
-		return "in " + units.FormatRoundedDuration(-d)
+		return "in " + units.FormatRoundedDuration(max(-d, time.Second))
 	}
 	return formatRoughDuration(d) + " ago"
 }

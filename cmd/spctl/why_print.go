@@ -62,6 +62,8 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	}
 	if diag.Failed != nil {
 		lines = append(lines, c.describeOpenFailures(j, diag.Failed)...)
+	} else if j.LastEnd != nil && failsOutsideRun(j, j.LastEnd) {
+		lines = append(lines, "counting earlier runs, it is failing on "+joinFirstNames(j.FailsOn))
 	}
 	if diag.Retrying != nil {
 		lines = append(append(lines, "an earlier run failed and will be retried:"), c.describeRun(diag.Retrying)...)
@@ -78,7 +80,7 @@ func (c *cli) describeOpenFailures(j *api.Job, detail *api.RunDetail) []string {
 	lines := append([]string{"it has failed on " + joinFirstNames(j.FailsOn) + " and has not succeeded there since:"},
 		c.describeRun(detail)...)
 	r := &detail.Run
-	someRecovered := len(j.FailsOn) < r.Counts["counted"]-r.Counts[saltpeter.OK.String()]
+	someRecovered := len(j.FailsOn) < countFailedMachines(r)
 	if last := &lines[len(lines)-1]; someRecovered && strings.HasPrefix(*last, rerunAdvice) {
 		command := commandHint("start", j.Name, "-m", strings.Join(j.FailsOn, ","), "--follow")
 		*last = joinNonEmpty(" ", "run it again where it still fails: "+command, formatParameters(r.Parameters))
