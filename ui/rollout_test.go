@@ -1,6 +1,8 @@
 package ui
 
 import (
+	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -55,5 +57,28 @@ func TestOverviewCountsNotStartedMachinesAfterRerun(t *testing.T) {
 		f.addRun("update", f.ago(time.Hour), "xcc")
 		f.addRun("update", f.ago(time.Minute), test.rerun, func(r *saltpeter.Run) { r.Cause = saltpeter.CauseRerun })
 		assertPageContains(t, newHandler(t, f), "/ui/", test.want)
+	}
+}
+
+func TestRerunFromOverviewDoesNotMixParameters(t *testing.T) {
+	for canaryVersion, wantStatus := range map[string]int{"1.4": http.StatusSeeOther, "2.0": http.StatusConflict} {
+		f := &fakeFleet{Node: apitest.New()}
+		f.AddJob("update", func(j *saltpeter.JobStatus) {
+			j.Job.Parameters = map[string]string{"VERSION": ".*"}
+			j.FailsOn = []string{"web-001", "web-002"}
+		})
+		f.addRun("update", f.ago(time.Hour), "ox",
+			func(r *saltpeter.Run) { r.Parameters = map[string]string{"VERSION": "1.4"} })
+		f.addRun("update", f.ago(time.Minute), "x",
+			func(r *saltpeter.Run) { r.Parameters = map[string]string{"VERSION": canaryVersion} })
+		h := newHandler(t, f)
+		want := "<code>VERSION=1.4</code>"
+		if wantStatus == http.StatusConflict {
+			want = "web-002 failed with other parameters than the last run."
+		}
+		assertPageContains(t, h, "/ui/failing?do=start&job=update", want)
+		if w := post(h, "/ui/failing/start", url.Values{"job": {"update"}, "key": {"k"}}); w.Code != wantStatus {
+			t.Errorf("after %s: status = %d, want %d: %s", canaryVersion, w.Code, wantStatus, w.Body)
+		}
 	}
 }

@@ -24,6 +24,7 @@ type bulkActionData struct {
 type selectedJob struct {
 	api.JobSummary
 	FailingOn     string
+	Parameters    map[string]string // of the failed run
 	BlockedReason string
 }
 
@@ -62,7 +63,7 @@ func buildBulkActionPage(ctx context.Context, p *page) (string, any, error) {
 			data.NotFailing = append(data.NotFailing, name)
 			continue
 		}
-		_, machines, err := summary.FindFailingMachines(p.state.View, name)
+		runID, machines, err := summary.FindFailingMachines(p.state.View, name)
 		if err != nil {
 			return "", nil, err
 		}
@@ -71,6 +72,15 @@ func buildBulkActionPage(ctx context.Context, p *page) (string, any, error) {
 			selected.FailingOn = "on " + joinNames(machines, len(machines), 4)
 		}
 		selected.BlockedReason = p.bulkActionBlockedReason(&selected.JobSummary, data.IsRerun)
+		if run, ok := p.state.View.RunByID(runID); ok {
+			selected.Parameters = run.Parameters
+		}
+		if data.IsRerun && selected.BlockedReason == "" {
+			if err := summary.CheckRerunParameters(p.state.View, runID, machines); err != nil {
+				problem := api.NewProblem(err)
+				selected.BlockedReason = problem.Detail + ". " + capitalize(problem.Hint) + "."
+			}
+		}
 		if selected.BlockedReason == "" {
 			data.ReadyCount++
 		}

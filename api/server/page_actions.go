@@ -55,7 +55,8 @@ func (p *PageRequest) FailedMachines(ctx context.Context, run string) ([]string,
 }
 
 // RerunFailed starts a new run of a job, only on the machines where the job is currently failing. The run uses the
-// parameters of the job's last failed run. key is the request's idempotency key.
+// parameters of the job's last failed run, and is refused if a machine failed with other ones. key is the request's
+// idempotency key.
 func (p *PageRequest) RerunFailed(ctx context.Context, job, key, note string) (api.Run, error) {
 	view, err := p.withContext(ctx).readStateForRequest()
 	if err != nil {
@@ -63,6 +64,9 @@ func (p *PageRequest) RerunFailed(ctx context.Context, job, key, note string) (a
 	}
 	req := saltpeter.StartRequest{Job: job, Key: key, Note: note}
 	if req.Parent, req.Machines, err = summary.FindFailingMachines(view, job); err != nil {
+		return api.Run{}, err
+	}
+	if err := summary.CheckRerunParameters(view, req.Parent, req.Machines); err != nil {
 		return api.Run{}, err
 	}
 	return p.Start(ctx, req)
