@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -67,14 +68,17 @@ func (r *mapReader) readProcessLimit(name string, f yamlField) int64 {
 	case name == "cpu":
 		return r.readCPUTimeLimit(f)
 	}
-	// A word may follow, as in "2 cores". A suffix may not, because 500m and 50% would mean something else.
-	number, _, _ := strings.Cut(strings.TrimSpace(f.val.text), " ")
+	number := processorUnit.ReplaceAllString(strings.TrimSpace(f.val.text), "")
 	if cpus, err := strconv.ParseFloat(number, 64); err == nil && cpus >= 0.01 && cpus <= 4096 {
 		return int64(cpus * 1000)
 	}
 	r.reportError(f, "write a number of processors, such as 1.5", "is %s", f.val.describe())
 	return 0
 }
+
+// processorUnit matches a word that may follow the number in "cpus", as in "2 cores". Other units are errors, because
+// 500m and 50% don't mean 500 and 50 processors.
+var processorUnit = regexp.MustCompile(`(?i)\s*(core|v?cpu|processor)s?$`)
 
 // readSizeLimit returns a process limit in bytes. Numbers other than 0 need a unit, because users who know limits.conf
 // may expect a bare number to mean KiB.

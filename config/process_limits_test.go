@@ -25,17 +25,19 @@ func TestLimitValues(t *testing.T) {
 
 func TestInvalidLimitReportsOneErrorWithHint(t *testing.T) {
 	for limit, want := range map[string]string{
-		"memory: lots":     "such as 64KiB or 2GiB, or unlimited",
-		"memory: [1]":      "expected a size",
-		"memory: 512":      "write memory: 512KiB",
-		"memory: 0":        "too little memory",
-		"memory: infinity": "write memory: unlimited",
-		"nofile: -1":       "write nofile: unlimited",
-		"cpu: 0":           "such as 90s or 5m, or unlimited",
-		"cpu: long":        "such as 90s or 5m, or unlimited",
-		"cpus: 500m":       "a number of processors",
-		"cpus: 50%":        "a number of processors",
-		"cpus: nan":        "a number of processors",
+		"memory: lots":         "such as 64KiB or 2GiB, or unlimited",
+		"memory: [1]":          "expected a size",
+		"memory: 512":          "write memory: 512KiB",
+		"memory: 0":            "too little memory",
+		"memory: infinity":     "write memory: unlimited",
+		"nofile: -1":           "write nofile: unlimited",
+		"cpu: 0":               "such as 90s or 5m, or unlimited",
+		"cpu: long":            "such as 90s or 5m, or unlimited",
+		"cpus: 500m":           "a number of processors",
+		"cpus: 50 %":           "a number of processors",
+		"cpus: 500 millicores": "a number of processors",
+		"cpus: 50%":            "a number of processors",
+		"cpus: nan":            "a number of processors",
 	} {
 		got := loadYAML(jobYAML("limits: {" + limit + "}")).String()
 		if strings.Count(got, "error:") != 1 || !strings.Contains(got, want) || strings.Contains(got, "as a number") {

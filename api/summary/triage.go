@@ -29,7 +29,7 @@ type failingJobAnalysis struct {
 	newMachines map[string]bool // newly failing machines; set only if the job already failed on others
 	failures    []machineFailure
 	messages    []*failure.Cause // most frequent first
-	calledOff   []*failure.Cause // why machines never started; it is no cause of the failure
+	canceled    []*failure.Cause // why machines never started; it is no cause of the failure
 	grouped     bool             // true once the job is assigned to a problem
 }
 
@@ -181,14 +181,14 @@ func FindFailingMachines(v View, job string) (run string, machines []string, err
 
 // readFailureMessages reads the messages of the machines on which the job failed, up to maxMachines of them.
 func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineReader, maxMachines int) {
-	var tally, calledOff failure.Tally
+	var tally, canceled failure.Tally
 	lastLines.view.TargetsOf(job.LastEnd.Num, 0, func(t saltpeter.Target) bool {
 		isOldFailure := job.newMachines != nil && !job.newMachines[t.Machine]
 		if !targetFailed(&t) || !job.stillFailsOn(t.Machine) || isOldFailure {
 			return true
 		}
 		if failure.WasCanceledBeforeStart(&t) {
-			calledOff.Add(t.Machine, t.State.String(), t.Code, sanitizeLine(t.Text))
+			canceled.Add(t.Machine, t.State.String(), t.Code, sanitizeLine(t.Text))
 			return true
 		}
 		f := machineFailure{machine: t.Machine, state: t.State.String(), code: t.Code}
@@ -203,7 +203,7 @@ func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineRead
 		tally.Add("", job.LastEnd.State.String(), 0, sanitizeLine(job.LastEnd.Text))
 	}
 	job.messages = tally.Causes()
-	job.calledOff = calledOff.Causes()
+	job.canceled = canceled.Causes()
 }
 
 // failureMessageOnMachine returns the message with which the job failed on the named machine, or nil if there is none.
@@ -363,7 +363,7 @@ func (s *Summarizer) summarizeFailingJob(job *failingJobAnalysis) api.FailingJob
 	for _, m := range job.messages {
 		out.Read += m.Count()
 	}
-	for _, m := range slices.Concat(job.messages, job.calledOff) {
+	for _, m := range slices.Concat(job.messages, job.canceled) {
 		if len(out.Messages) < maxJobMessages {
 			out.Messages = append(out.Messages,
 				api.MachineLine{Line: m.Text(), State: m.State, Machine: m.Machine, Count: m.Count()})

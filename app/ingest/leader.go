@@ -296,7 +296,7 @@ func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) 
 
 // Heartbeats records that the wrappers of the given targets are still alive.
 //
-// If a target was presumed lost, Heartbeats marks it as running again, so that the check for overlapping runs sees it.
+// If a target was assumed lost, Heartbeats marks it as running again, so that the check for overlapping runs sees it.
 // It does so by committing a "started" report on the wrapper's behalf, because the wrapper sends that report only once.
 func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (struct{}, error) {
 	view := l.options.State.View()

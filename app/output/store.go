@@ -49,7 +49,7 @@ func (s Store) readLocalOutput(ref saltpeter.TargetRef, p []byte, off int64) (in
 // findOutputGaps returns the places where a target's output is missing, in order.
 //
 // Output that was deleted, or left out of a restore, is reported as a gap at the beginning. It goes there because more
-// output can still follow, if a machine that was presumed lost comes back. Any other missing bytes with no recorded
+// output can still follow, if a machine that was assumed lost comes back. Any other missing bytes with no recorded
 // position are reported as a gap at the end.
 func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
 	view := s.state.View()
