@@ -310,8 +310,24 @@ func checkListsFit(t *testing.T, d *demo) {
 				t.Errorf("%s is %d pixels too wide for %d", path, overflow, width)
 			}
 		}
+		d.open(page, "/ui/jobs")
+		if overflow := eval[int](page, fillJobRowJS+overflowJS); overflow > 0 {
+			t.Errorf("with the longest texts, /ui/jobs is %d pixels too wide for %d", overflow, width)
+		}
 	}
 }
+
+// fillJobRowJS puts long texts into a row of the Jobs page. The demo's own texts depend on the time of day.
+const fillJobRowJS = `{
+	const cells = document.querySelector('#j-archive-wal').cells;
+	cells[0].firstChild.textContent = 'archive-wal-of-the-primary-database-in-the-second-data-center';
+	cells[1].firstChild.textContent = 'launch failed';
+	cells[2].textContent = 'Mon-Fri 09:00-17:00 every 15 min America/Argentina/Buenos_Aires, except holidays';
+	cells[3].textContent = '2026-11-30 23:59';
+	cells[4].textContent = '23 h 59 min';
+	cells[5].textContent = '1,000 of 10,000 so far, 9,000 not started';
+	cells[7].textContent = '2027-11-30 23:59 · in 338 days';
+};`
 
 // checkPageShowsFailover kills the leader while the overview is open. The page must show the new leader without being
 // reloaded, and its forms must still work.
