@@ -76,6 +76,18 @@ func TestRetryKeepsFailureOfMachineUnderMaintenance(t *testing.T) {
 	}
 }
 
+// Maintenance is how an operator takes a broken machine out of a job, so that the jobs after it run again.
+func TestFullRunRecoversWithoutMachineUnderMaintenance(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, h *harness, _ bool) {
+		h.failOnBothMachines(0)
+		h.startMaintenance("m2")
+		h.endAll(h.launchNext(h.resolveTo(h.startManually("j", nil), "m1", "m2")), 0)
+		if failsOn := h.jobStatus("j").FailsOn; len(failsOn) > 0 || h.jobStatus("verify").Active != 1 {
+			t.Errorf("the job fails on %q and started %q, want no machine and verify", failsOn, h.startedDependents())
+		}
+	})
+}
+
 func TestLaterRetryRunsOnMachineAfterMaintenance(t *testing.T) {
 	h := newHarness(t)
 	h.apply(&Rules5{})
