@@ -27,6 +27,8 @@ type RunDetail struct {
 	// fields are omitted if there was no retry.
 	Attempts []RunSummary `json:"attempts,omitempty"`
 	Together *Together    `json:"together,omitempty"`
+	// Rerun is omitted unless the run has ended, its job still exists, and it failed or was killed on some machine.
+	Rerun *RerunCheck `json:"rerun,omitempty"`
 	// Unread is the number of machines whose output was not read, because that would have taken too long. Repeat the
 	// request to get the rest.
 	Unread int `json:"unread"`

@@ -82,3 +82,14 @@ func TestRerunFromOverviewDoesNotMixParameters(t *testing.T) {
 		}
 	}
 }
+
+func TestRunPageWarnsOfNewerRunBeforeRerun(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
+	f.AddJob("update", nil)
+	old := f.addRun("update", f.ago(time.Hour), "xxx",
+		func(r *saltpeter.Run) { r.Parameters = map[string]string{"VERSION": "1.4"} })
+	f.addRun("update", f.ago(time.Minute), "oo",
+		func(r *saltpeter.Run) { r.Parameters = map[string]string{"VERSION": "2.0"} })
+	assertPageContains(t, newHandler(t, f), "/ui/runs/"+old.ID, "The job has since succeeded on 2 of the 3 failed "+
+		"machines, and a newer run on web-001 used other parameters (VERSION=2.0).")
+}

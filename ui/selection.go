@@ -63,23 +63,20 @@ func buildBulkActionPage(ctx context.Context, p *page) (string, any, error) {
 			data.NotFailing = append(data.NotFailing, name)
 			continue
 		}
-		runID, machines, err := summary.FindFailingMachines(p.state.View, name)
+		rerun, err := summary.SelectFailingMachines(p.state.View, name)
 		if err != nil {
 			return "", nil, err
 		}
 		selected := selectedJob{JobSummary: failing.Jobs[i], FailingOn: "on all its machines"}
-		if len(machines) > 0 {
-			selected.FailingOn = "on " + joinNames(machines, len(machines), 4)
+		if len(rerun.Machines) > 0 {
+			selected.FailingOn = "on " + joinNames(rerun.Machines, len(rerun.Machines), 4)
 		}
 		selected.BlockedReason = p.bulkActionBlockedReason(&selected.JobSummary, data.IsRerun)
-		if run, ok := p.state.View.RunByID(runID); ok {
+		if run, ok := p.state.View.RunByID(rerun.Run); ok {
 			selected.Parameters = run.Parameters
 		}
-		if data.IsRerun && selected.BlockedReason == "" {
-			if err := summary.CheckRerunParameters(p.state.View, runID, machines); err != nil {
-				problem := api.NewProblem(err)
-				selected.BlockedReason = problem.Detail + ". " + capitalize(problem.Hint) + "."
-			}
+		if data.IsRerun && selected.BlockedReason == "" && rerun.ParameterConflict != "" {
+			selected.BlockedReason = rerun.ParameterConflict + ". Start each failed run again from its own page."
 		}
 		if selected.BlockedReason == "" {
 			data.ReadyCount++

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
@@ -14,6 +15,7 @@ type startMachineChoices struct {
 	FailedRun      string // the run whose failed machines are offered; empty if there are none
 	FailedMachines []string
 	HasNotStarted  bool // some of FailedMachines never started the command
+	Rerun          *api.RerunCheck
 
 	// InMaintenance and FailedInMaintenance count the machines of each set that a start would skip now.
 	InMaintenance, FailedInMaintenance int
@@ -41,6 +43,7 @@ func (p *page) machineChoicesForStart(j *jobData) startMachineChoices {
 		choices.HasNotStarted = r.Counts[saltpeter.NotStarted] > 0
 		if len(choices.FailedMachines) > 0 {
 			choices.FailedRun = runID
+			choices.Rerun = p.state.CheckRerun(r)
 			choices.FailedInMaintenance = p.state.MachinesInMaintenanceAt(j.Name, choices.FailedMachines, p.Now())
 		}
 	}

@@ -195,6 +195,11 @@ func (c *Client) Start(ctx context.Context, s Start) (Answer[api.Run], error) {
 	return doJSONRequest[api.Run](ctx, c, newStartRequest(s, nil))
 }
 
+// FailingMachines returns the machines on which a job is failing. It returns a conflict if the job is not failing.
+func (c *Client) FailingMachines(ctx context.Context, job string) (Answer[api.FailingMachines], error) {
+	return getJSON[api.FailingMachines](ctx, c, "jobs/"+pathEscape(job)+"/failing")
+}
+
 // newStartRequest returns the request that starts s at the given time, or now if at is nil.
 func newStartRequest(s Start, at *api.Time) request {
 	body := api.StartBody{

@@ -62,14 +62,16 @@ func (p *PageRequest) RerunFailed(ctx context.Context, job, key, note string) (a
 	if err != nil {
 		return api.Run{}, err
 	}
-	req := saltpeter.StartRequest{Job: job, Key: key, Note: note}
-	if req.Parent, req.Machines, err = summary.FindFailingMachines(view, job); err != nil {
+	failing, err := summary.SelectFailingMachines(view, job)
+	if err != nil {
 		return api.Run{}, err
 	}
-	if err := summary.CheckRerunParameters(view, req.Parent, req.Machines); err != nil {
-		return api.Run{}, err
+	if failing.ParameterConflict != "" {
+		return api.Run{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s", failing.ParameterConflict).
+			WithHint("start each failed run again from its own page")
 	}
-	return p.Start(ctx, req)
+	return p.Start(ctx,
+		saltpeter.StartRequest{Job: job, Key: key, Note: note, Parent: failing.Run, Machines: failing.Machines})
 }
 
 // Kill kills a run on the given machines, or on all of its machines if the list is empty. If run is the ID of a start

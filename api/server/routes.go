@@ -26,6 +26,9 @@ func (s *Server) routes() map[string]route {
 			withDoc("List the runs of a job, newest first", api.Page[api.Run]{}),
 		"POST jobs/{job}/runs": jsonWriteRoute(NeedStart, (*apiCall).postRun).
 			withDoc("Start a run, or plan it for the time in at", api.Run{}, `{"note": "again", "machines": ["db07"]}`),
+		"GET jobs/{job}/failing": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
+			return summary.SelectFailingMachines(sum.View, c.r.PathValue("job"))
+		}).withDoc("List the machines on which a job is failing, for a rerun", api.FailingMachines{}),
 		"GET planned-starts": longPollRoute((*apiCall).listPlannedStarts, withPaginationParams("job", "group")...).
 			withDoc("List the starts that are planned for later, earliest first", api.Page[api.PlannedManualStart]{}),
 		"GET planned-starts/{id}": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {

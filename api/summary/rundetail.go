@@ -35,6 +35,7 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	out := api.RunDetail{Run: s.FullRun(r), WaitsFor: s.View.WaitsFor(r.Num), BlockingRun: s.blockingRunID(r)}
 	if j, ok := s.View.Job(r.Job); ok {
 		out.Job = true
+		out.Rerun = s.CheckRerun(r)
 		if !j.Job.MayOverlap() {
 			out.Active = max(j.Active-boolToInt(!r.State.Final() || r.Backs > 0), 0)
 		}

@@ -30,7 +30,8 @@ var examples = map[string]string{
 		"spctl exec 'G@os:Debian' --type compound --at-once 10 'df -h | tail -1'",
 	"spctl resources": "spctl resources",
 	"spctl start": "spctl start backup --follow\nspctl start deploy VERSION=1.4\n" +
-		"spctl start backup -m db07,db19\nspctl start backup --failed-of backup_1795399500\n" +
+		"spctl start backup -m db07,db19\nspctl start backup --failed\n" +
+		"spctl start backup --failed-of backup_1795399500\n" +
 		"spctl start deploy VERSION=1.4 --at 02:00",
 	"spctl runs":          "spctl runs --state failed --since 18:00\nspctl runs backup -m db07 --since 3d",
 	"spctl runs show":     "spctl runs show backup_1795399500",

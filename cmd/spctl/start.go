@@ -17,19 +17,22 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 func (c *cli) startCommand() *cobra.Command {
 	var machines []string
 	var req client.Start
 	var follow, yes bool
-	var failedOf, atText string
+	var atText string
+	var rerun rerunFlags
 	cmd := &cobra.Command{
 		Use:   "start JOB [NAME=VALUE...]",
 		Short: "Start a run of a job, now or at a later time",
 		Long: "Start a run of a job now. With --follow it shows states and output until the run is finished, and " +
 			"exits with 1 if it is not ok. On a terminal it asks before it starts on more than 10 machines. " +
-			"NAME=VALUE sets a parameter of the job.\n\n" +
+			"NAME=VALUE sets a parameter of the job. --failed and --failed-of reuse the failed run's parameters, " +
+			"unless you set any.\n\n" +
 			"With --at it plans the start instead, and prints the ID that the run will have; spctl kill cancels it. " +
 			"Times are in your time zone: 02:00 (the next one), tomorrow 06:00, sat 22:00, 2026-12-24 22:00, " +
 			"22:00 Europe/Zurich.",
@@ -54,19 +57,15 @@ func (c *cli) startCommand() *cobra.Command {
 				}
 				at = &parsed
 			}
-			if failedOf != "" {
-				if len(req.Machines) > 0 {
-					return usageErrorf("-m and --failed-of can't be combined").WithHint("leave out one of them")
-				}
-				err := c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
-					return c.selectFailedMachines(ctx, cl, failedOf, &req)
-				})
-				if err != nil {
-					return err
-				}
+			warning, err := c.selectRerunMachines(cmd.Context(), rerun, &req)
+			if err != nil {
+				return err
+			}
+			if warning != "" {
+				c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(warning))
 			}
 			if !yes {
-				if err := c.confirmStart(cmd.Context(), req, at); err != nil {
+				if err := c.confirmStart(cmd.Context(), req, at, warning != ""); err != nil {
 					return err
 				}
 			}
@@ -88,7 +87,8 @@ func (c *cli) startCommand() *cobra.Command {
 	c.addMachineFlag(cmd, &machines)
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "show states and output until the run is finished")
 	cmd.Flags().StringVar(&atText, "at", "", "plan the start for this time, such as 02:00")
-	cmd.Flags().StringVar(&failedOf, "failed-of", "", "only the machines that failed in this run")
+	cmd.Flags().BoolVar(&rerun.failing, "failed", false, "only the machines on which the job is failing")
+	cmd.Flags().StringVar(&rerun.runID, "failed-of", "", "only the machines that failed in this run")
 	c.completeFlag(cmd, "failed-of", (*cli).recentRunIDs)
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().StringVar(&req.Note, "note", "", "a note to store with the run")
@@ -116,52 +116,15 @@ func parseJobParameters(args []string) (map[string]string, error) {
 	return params, nil
 }
 
-// selectFailedMachines limits a start request to the machines that failed in an earlier run, and records that run as
-// the new run's parent.
-func (c *cli) selectFailedMachines(ctx context.Context, cl *client.Client, runID string, req *client.Start) error {
-	run, err := c.findRun(ctx, cl, runID, false)
-	if err != nil {
-		return err
-	}
-	if run.Job != req.Job {
-		return usageErrorf("run %s belongs to job %s, not %s", run.ID, run.Job, req.Job)
-	}
-	machines, err := cl.Machines(ctx, run.ID, nil, 0)
-	if err != nil {
-		return err
-	}
-	for i := range machines.Items {
-		if isFailedMachine(&machines.Items[i]) {
-			req.Machines = append(req.Machines, machines.Items[i].Machine)
-		}
-	}
-	if len(req.Machines) == 0 {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s failed on no machine", run.ID).
-			WithHint("see: %s", commandHint("runs machines", run.ID))
-	}
-	req.Parent = run.ID
-	if run.Counts[saltpeter.Unreachable.String()] == 0 {
-		return nil
-	}
-	full, err := cl.Run(ctx, run.ID) // run may come from a list, which omits CatchUpStatus
-	if err != nil {
-		return err
-	}
-	if full.Value.CatchUpStatus != nil || run.Cause == saltpeter.CauseCatchUp {
-		req.FailedOf = run.ID // the node omits the machines that have caught up
-	}
-	return nil
-}
-
 // These limits apply to the confirmation prompt before a manual run.
 const (
 	maxUnconfirmedMachines = 10 // runs on more machines need confirmation
 	countTargetsTimeout    = 2 * time.Second
 )
 
-// confirmStart asks for confirmation on a terminal before a run on many machines. at is nil unless the start is
-// planned for later.
-func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time) error {
+// confirmStart asks for confirmation on a terminal before a run on many machines, or after a warning. at is nil
+// unless the start is planned for later.
+func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time, hasWarning bool) error {
 	if !c.stdinTTY || !c.stdoutTTY {
 		return nil
 	}
@@ -170,14 +133,14 @@ func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time)
 		return err
 	}
 	n := countTargets(ctx, cl, req)
-	if n <= maxUnconfirmedMachines {
+	if n <= maxUnconfirmedMachines && !hasWarning {
 		return nil
 	}
 	when := ""
 	if at != nil {
 		when = " at " + c.formatTime(api.TimeOf(*at))
 	}
-	return c.confirm(ctx, fmt.Sprintf("Start %s on %d machines%s?", printable(req.Job), n, when))
+	return c.confirm(ctx, fmt.Sprintf("Start %s on %s%s?", printable(req.Job), units.FormatCount(n, "machine"), when))
 }
 
 // countTargets returns how many machines the requested run would use. It returns 0 after an error or a short timeout,

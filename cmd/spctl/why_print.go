@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -77,15 +76,8 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 // describeOpenFailures returns lines that name the machines on which j has failed and not succeeded since. The lines
 // also describe the run in which it failed there, which is passed in detail.
 func (c *cli) describeOpenFailures(j *api.Job, detail *api.RunDetail) []string {
-	lines := append([]string{"it has failed on " + joinFirstNames(j.FailsOn) + " and has not succeeded there since:"},
+	return append([]string{"it has failed on " + joinFirstNames(j.FailsOn) + " and has not succeeded there since:"},
 		c.describeRun(detail)...)
-	r := &detail.Run
-	someRecovered := len(j.FailsOn) < countFailedMachines(r)
-	if last := &lines[len(lines)-1]; someRecovered && strings.HasPrefix(*last, rerunAdvice) {
-		command := commandHint("start", j.Name, "-m", strings.Join(j.FailsOn, ","), "--follow")
-		*last = joinNonEmpty(" ", "run it again where it still fails: "+command, formatParameters(r.Parameters))
-	}
-	return lines
 }
 
 // adviceForSkip returns what the user can do about a skipped start, or "" if there is no advice.

@@ -9,8 +9,6 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-const rerunAdvice = "run it again on those machines: "
-
 // isTargetingProblem reports whether a run failed to get any machines, and checking the job's targets might show why.
 func isTargetingProblem(r *api.Run) bool {
 	if r.EndReason != "" || r.Counts[saltpeter.InMaintenance.String()] > 0 {
@@ -51,7 +49,7 @@ func moreLinesSuffix(group *api.MachineGroup) string {
 func (c *cli) describeRun(detail *api.RunDetail) []string {
 	r := &detail.Run
 	lines := []string{c.runSummaryLine(r)}
-	failedCount := 0
+	canRerun := false
 	hasOutput := false
 	silentMachine := ""
 	waitedTooLong := r.EndReason == saltpeter.ReasonTooLate.String()
@@ -71,7 +69,7 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 		text := fmt.Sprintf("  %s on %s: %s", state, units.FormatCount(group.Count, "machine"), names)
 		lines = append(lines, joinNonEmpty(" — ", text, group.Line)+moreLinesSuffix(group))
 		if s, ok := saltpeter.ParseTargetState(group.State); ok && s.Final() && !s.IsSkipped() {
-			failedCount += group.Count
+			canRerun = canRerun || group.EndReason != saltpeter.ReasonNotMatched.String()
 			waitedTooLong = waitedTooLong || group.EndReason == saltpeter.ReasonTooLate.String()
 			if s != saltpeter.Unreachable && s != saltpeter.NotStarted {
 				hasOutput = true
@@ -98,8 +96,34 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 	if r.Retry != nil && r.Retry.Next != "" {
 		return append(lines, "see how the retry went: "+commandHint("runs show", r.Retry.Next))
 	}
-	if failedCount > 0 && detail.Job {
-		lines = append(lines, rerunAdvice+commandHint("start", r.Job, "--failed-of", r.ID, "--follow"))
+	if canRerun && detail.Job && r.Final() {
+		lines = append(lines, adviseRerun(detail)...)
 	}
 	return lines
+}
+
+// adviseRerun returns lines that say how to repeat a finished run where it failed, or why there is no need to.
+func adviseRerun(detail *api.RunDetail) (lines []string) {
+	r := &detail.Run
+	check := cmp.Or(detail.Rerun, &api.RerunCheck{}) // older nodes omit it
+	if check.Warning != "" {
+		lines = append(lines, check.Warning)
+	}
+	switch {
+	case check.Machines > 0 && check.Succeeded == check.Machines:
+		return lines
+	case check.Machines > 0 && check.InMaintenance == check.Machines:
+		return append(lines, "a new run would skip those machines, which are in maintenance; see: spctl maintenance")
+	case check.Warning != "":
+		return append(lines, adviseRerunWhereFailing(r.Job))
+	}
+	advice := "run it again on those machines: "
+	if r.Retry != nil && r.Retry.At != 0 {
+		advice = "or run it again now, instead of the retry: "
+	}
+	return append(lines, advice+commandHint("start", r.Job, "--failed-of", r.ID, "--follow"))
+}
+
+func adviseRerunWhereFailing(job string) string {
+	return "run it again where it still fails: " + commandHint("start", job, "--failed", "--follow")
 }

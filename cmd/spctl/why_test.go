@@ -170,17 +170,3 @@ func TestWhyFindsManualRunByTime(t *testing.T) {
 		t.Errorf("why of a run printed %s; want a pointer to runs show", errs)
 	}
 }
-
-func TestWhyOmitsRepairedMachinesFromRerun(t *testing.T) {
-	job := &api.Job{Name: "sync", FailsOn: []string{"b"}}
-	detail := &api.RunDetail{
-		Job:    true,
-		Run:    api.Run{ID: "sync_1", Job: "sync", State: "failed", Counts: map[string]int{"counted": 2, "failed": 2}},
-		Groups: []api.MachineGroup{{State: "failed", Count: 2, Machines: []string{"a", "b"}}},
-	}
-	detail.Run.Parameters = map[string]string{"V": "1"}
-	lines := new(cli).describeOpenFailures(job, detail)
-	if last := lines[len(lines)-1]; !strings.HasSuffix(last, ": spctl start sync -m b --follow V=1") {
-		t.Errorf("advice = %q, want a start on b alone", last)
-	}
-}

@@ -1,0 +1,25 @@
+package api
+
+// FailingMachines selects the machines for a rerun of a failing job.
+type FailingMachines struct {
+	// Run is the ID of the job's last failed run. Pass it as the parent of the rerun, which then uses its parameters.
+	Run string `json:"run"`
+	// Machines lists where the job has failed and not succeeded since. It is omitted if the job failed as a whole.
+	Machines []string `json:"machines,omitempty"`
+	// ParameterConflict explains why the parameters of Run may be wrong for one of the machines. It is usually empty.
+	ParameterConflict string `json:"parameter_conflict,omitempty"`
+}
+
+// RerunCheck says what has happened since a run on the machines where it failed or was killed.
+type RerunCheck struct {
+	// Machines is the number of machines that a rerun would include.
+	Machines int `json:"machines"`
+	// Succeeded is the number of those machines on which the job's latest result is ok.
+	Succeeded int `json:"succeeded"`
+	// InMaintenance is the number of those machines that a rerun would skip now.
+	InMaintenance int `json:"in_maintenance"`
+	// NewerRun is the ID of a later run that succeeded on one of the machines, or that used other parameters there.
+	NewerRun string `json:"newer_run,omitempty"`
+	// Warning describes such later runs. It is set whenever NewerRun is.
+	Warning string `json:"warning,omitempty"`
+}

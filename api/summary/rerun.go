@@ -1,0 +1,146 @@
+package summary
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+// A rerun reuses the parameters of an earlier run. The checks in this file find the cases in which that could install
+// a version on a machine for which nobody had chosen it.
+
+// SelectFailingMachines returns the machines on which a job is failing, and the run whose parameters a rerun would use.
+func SelectFailingMachines(v View, job string) (failing api.FailingMachines, err error) {
+	if failing.Run, failing.Machines, err = FindFailingMachines(v, job); err != nil {
+		return api.FailingMachines{}, err
+	}
+	if last, ok := v.RunByID(failing.Run); ok {
+		failing.ParameterConflict = findParameterConflict(v, last, failing.Machines)
+	}
+	return failing, nil
+}
+
+// findParameterConflict returns "" if each of the machines last failed with the parameters of the run last. Otherwise
+// it describes one that did not.
+func findParameterConflict(v View, last *saltpeter.Run, machines []string) string {
+	if status, _ := v.Job(last.Job); len(last.Parameters) == 0 && status.Job != nil && len(status.Job.Parameters) == 0 {
+		return ""
+	}
+	latest := findLatestResults(v, last.Job, machines, 0, func(state saltpeter.TargetState) bool {
+		return state.Final() && !state.IsSkipped()
+	})
+	for _, machine := range machines {
+		result, ok := latest[machine]
+		if !ok {
+			return machine + " failed in an older run, which may have had other parameters"
+		}
+		if !maps.Equal(result.run.Parameters, last.Parameters) {
+			return machine + " failed with other parameters than the last run"
+		}
+	}
+	return ""
+}
+
+// CheckRerun returns what has happened since r on the machines where it failed or was killed. It returns nil if r is
+// unfinished, or there are no such machines.
+func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
+	if !r.State.Final() || int(r.Counts[saltpeter.OK])+r.Counts.Skipped() == r.Counts.Total() {
+		return nil
+	}
+	machines := FailedMachinesOfRun(s.View, r)
+	if len(machines) == 0 {
+		return nil
+	}
+	check := &api.RerunCheck{
+		Machines:      len(machines),
+		InMaintenance: s.MachinesInMaintenanceAt(r.Job, machines, api.TimeOf(s.Now)),
+	}
+	latest := findLatestResults(s.View, r.Job, machines, r.Num, func(state saltpeter.TargetState) bool {
+		return !state.IsSkipped() && state != saltpeter.NotStarted && state != saltpeter.Unreachable
+	})
+	var success, changed *latestResult
+	for _, machine := range machines {
+		result, ok := latest[machine]
+		if !ok {
+			continue
+		}
+		if result.state == saltpeter.OK {
+			check.Succeeded++
+			success = cmp.Or(success, result)
+		}
+		if !maps.Equal(result.run.Parameters, r.Parameters) {
+			changed = cmp.Or(changed, result)
+		}
+	}
+	if newer := cmp.Or(changed, success); newer != nil {
+		check.NewerRun = newer.run.ID
+		check.Warning = describeNewerResults(check, success, changed)
+	}
+	return check
+}
+
+// describeNewerResults returns the text of [api.RerunCheck.Warning]. success is a newer ok result, and changed is a
+// newer result with other parameters. One of them may be nil.
+func describeNewerResults(check *api.RerunCheck, success, changed *latestResult) string {
+	var parts []string
+	switch {
+	case check.Succeeded == 1:
+		parts = append(parts, "the job has since succeeded on "+success.machine)
+	case check.Succeeded == check.Machines:
+		parts = append(parts, "the job has since succeeded on all "+units.FormatCount(check.Machines, "failed machine"))
+	case check.Succeeded > 1:
+		parts = append(parts,
+			fmt.Sprintf("the job has since succeeded on %d of the %d failed machines", check.Succeeded, check.Machines))
+	}
+	if changed != nil {
+		var values []string
+		for _, name := range slices.Sorted(maps.Keys(changed.run.Parameters)) {
+			values = append(values, plain.ShellQuote(name+"="+changed.run.Parameters[name]))
+		}
+		parts = append(parts, fmt.Sprintf("a newer run on %s used other parameters (%s)",
+			changed.machine, cmp.Or(strings.Join(values, " "), "the defaults")))
+	}
+	return strings.Join(parts, ", and ")
+}
+
+// latestResult is a machine's state in the newest run of a job that included it.
+type latestResult struct {
+	machine string
+	state   saltpeter.TargetState
+	run     *saltpeter.Run
+}
+
+// findLatestResults returns the newest result of a job on each of the machines, among the states that satisfy wanted.
+// It reads at most maxStreakRuns runs, and only those with a number above afterRun.
+func findLatestResults(
+	v View, job string, machines []string, afterRun uint64, wanted func(saltpeter.TargetState) bool,
+) map[string]*latestResult {
+	pending := make(map[string]bool, len(machines))
+	for _, machine := range machines {
+		pending[machine] = true
+	}
+	latest := map[string]*latestResult{}
+	runsRead := 0
+	v.RunsOfJob(job, 0, func(r *saltpeter.Run) bool {
+		if r.Num <= afterRun {
+			return false
+		}
+		v.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
+			if pending[machine] && wanted(state) {
+				delete(pending, machine)
+				latest[machine] = &latestResult{machine, state, r}
+			}
+			return len(pending) > 0
+		})
+		runsRead++
+		return len(pending) > 0 && runsRead < maxStreakRuns
+	})
+	return latest
+}

@@ -1,0 +1,95 @@
+package main
+
+import (
+	"context"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/client"
+)
+
+// rerunFlags holds the flags of spctl start that select machines by their failures.
+type rerunFlags struct {
+	failing bool   // --failed
+	runID   string // --failed-of
+}
+
+// selectRerunMachines limits a start request to the machines that the flags select, if any is set. It returns a warning
+// if newer runs make the rerun questionable.
+func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client.Start) (warning string, err error) {
+	switch {
+	case f == rerunFlags{}:
+		return "", nil
+	case f.failing && (f.runID != "" || len(req.Machines) > 0):
+		return "", usageErrorf("--failed can't be combined with -m or --failed-of").WithHint("leave out one of them")
+	case len(req.Machines) > 0:
+		return "", usageErrorf("-m and --failed-of can't be combined").WithHint("leave out one of them")
+	}
+	err = c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+		if f.failing {
+			return selectFailingMachines(ctx, cl, req)
+		}
+		if err := c.selectFailedMachines(ctx, cl, f.runID, req); err != nil {
+			return err
+		}
+		// The warning is optional, so an error doesn't prevent the start.
+		if detail, err := cl.RunGroups(ctx, req.Parent); err == nil && detail.Value.Rerun != nil {
+			warning = detail.Value.Rerun.Warning
+		}
+		return nil
+	})
+	return warning, err
+}
+
+// selectFailingMachines limits a start request to the machines on which the job has failed and not succeeded since.
+func selectFailingMachines(ctx context.Context, cl *client.Client, req *client.Start) error {
+	resp, err := cl.FailingMachines(ctx, req.Job)
+	if err != nil {
+		return withJobHint(ctx, cl, req.Job, err)
+	}
+	failing := &resp.Value
+	if failing.ParameterConflict != "" && len(req.Parameters) == 0 {
+		return saltpeter.Errorf(saltpeter.CodeConflict, "not started: %s", failing.ParameterConflict).
+			WithHint("set the parameters, or use --failed-of for each run in: %s",
+				commandHint("runs", req.Job, "--state", "failed"))
+	}
+	req.Parent = failing.Run
+	req.Machines = failing.Machines
+	return nil
+}
+
+// selectFailedMachines limits a start request to the machines that failed in an earlier run, and records that run as
+// the new run's parent.
+func (c *cli) selectFailedMachines(ctx context.Context, cl *client.Client, runID string, req *client.Start) error {
+	run, err := c.findRun(ctx, cl, runID, false)
+	if err != nil {
+		return err
+	}
+	if run.Job != req.Job {
+		return usageErrorf("run %s belongs to job %s, not %s", run.ID, run.Job, req.Job)
+	}
+	machines, err := cl.Machines(ctx, run.ID, nil, 0)
+	if err != nil {
+		return err
+	}
+	for i := range machines.Items {
+		if isFailedMachine(&machines.Items[i]) {
+			req.Machines = append(req.Machines, machines.Items[i].Machine)
+		}
+	}
+	if len(req.Machines) == 0 {
+		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s failed on no machine", run.ID).
+			WithHint("see: %s", commandHint("runs machines", run.ID))
+	}
+	req.Parent = run.ID
+	if run.Counts[saltpeter.Unreachable.String()] == 0 {
+		return nil
+	}
+	full, err := cl.Run(ctx, run.ID) // run may come from a list, which omits CatchUpStatus
+	if err != nil {
+		return err
+	}
+	if full.Value.CatchUpStatus != nil || run.Cause == saltpeter.CauseCatchUp {
+		req.FailedOf = run.ID // the node omits the machines that have caught up
+	}
+	return nil
+}

@@ -1,0 +1,119 @@
+package main
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/apitest"
+)
+
+// newFailingDeployNode returns a node whose job "deploy" has the parameter V, and is failing on the given machines.
+func newFailingDeployNode(failsOn ...string) *apitest.Node {
+	n := apitest.New()
+	n.AddJob("deploy", func(j *saltpeter.JobStatus) {
+		j.Job.Parameters = map[string]string{"V": ".*"}
+		j.FailsOn = failsOn
+	})
+	return n
+}
+
+// addDeployRun adds a finished run of "deploy". A machine's name starts with "!" if the run failed there.
+func addDeployRun(n *apitest.Node, ago time.Duration, version string, machines ...string) *saltpeter.Run {
+	var names []string
+	for _, machine := range machines {
+		names = append(names, strings.TrimPrefix(machine, "!"))
+	}
+	r := n.AddRun("deploy", n.Now().Add(-ago), names...)
+	n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.Parameters = map[string]string{"V": version} })
+	for i, machine := range machines {
+		n.UpdateTarget(r.Num, i, func(t *saltpeter.Target) {
+			t.State = saltpeter.OK
+			if machine != names[i] {
+				t.State = saltpeter.Failed
+			}
+			t.EndedMillis = n.Now().Add(-ago + time.Second).UnixMilli()
+		})
+	}
+	return r
+}
+
+func TestStartFailedRunsWhereJobStillFails(t *testing.T) {
+	n := newFailingDeployNode("a", "c")
+	addDeployRun(n, time.Hour, "1", "!a", "!b", "!c", "d")
+	last := addDeployRun(n, time.Minute, "1", "!a", "b")
+	_, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "start", "deploy", "--failed", "-o", "json")
+	var got api.Run
+	if err := json.Unmarshal([]byte(out), &got); err != nil {
+		t.Fatalf("%v: %s%s", err, out, errs)
+	}
+	if !slices.Equal(got.Subset, []string{"a", "c"}) || got.Parameters["V"] != "1" || got.Parent != last.ID {
+		t.Errorf("started %s; want a rerun of %s on a and c with V=1", out, last.ID)
+	}
+}
+
+func TestStartFailedDoesNotMixParameters(t *testing.T) {
+	n := newFailingDeployNode("a", "b")
+	addDeployRun(n, time.Hour, "1", "a", "!b")
+	addDeployRun(n, time.Minute, "2", "!a")
+	addr := serve(t, n)
+	code, _, errs := runSpctl(t.Context(), n, addr, nil, "start", "deploy", "--failed")
+	if code == 0 || !strings.Contains(errs, "b failed with other parameters") {
+		t.Errorf("exit code %d: %s; want a refusal that names b", code, errs)
+	}
+	if code, _, errs := runSpctl(t.Context(), n, addr, nil, "start", "deploy", "--failed", "V=3"); code != 0 {
+		t.Errorf("with a parameter, the exit code is %d: %s", code, errs)
+	}
+}
+
+func TestStartFailedRefusesHealthyJob(t *testing.T) {
+	n := newFailingDeployNode()
+	addDeployRun(n, time.Hour, "1", "a")
+	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "start", "deploy", "--failed")
+	if code == 0 || !strings.Contains(errs, "is not failing") {
+		t.Errorf("exit code %d: %s; want a refusal", code, errs)
+	}
+}
+
+func TestFailedOfAsksBeforeUndoingNewerRun(t *testing.T) {
+	n := newFailingDeployNode()
+	old := addDeployRun(n, time.Hour, "1", "!a", "b")
+	addDeployRun(n, time.Minute, "2", "a", "b")
+	code, _, errs := runOnTerminal(t, n, "n\n", "start", "deploy", "--failed-of", old.ID)
+	assertMatches(t, errs, `succeeded on a, and a newer run on a used other parameters \(V=2\)`)
+	if code == 0 || len(n.Actors()) > 0 {
+		t.Errorf("exit code %d after %d writes; want no start", code, len(n.Actors()))
+	}
+}
+
+func TestWhyAdvisesOnlyUsefulReruns(t *testing.T) {
+	for name, test := range map[string]struct {
+		newerRun    []string
+		maintenance bool
+		want        string // the end of the output
+	}{
+		"nothing changed":   {want: "--failed-of RUN --follow\n"},
+		"one repaired":      {newerRun: []string{"a"}, want: "spctl start deploy --failed --follow\n"},
+		"all repaired":      {newerRun: []string{"a", "b"}, want: "succeeded on all 2 failed machines\n"},
+		"under maintenance": {maintenance: true, want: "in maintenance; see: spctl maintenance\n"},
+	} {
+		n := newFailingDeployNode()
+		old := addDeployRun(n, time.Hour, "1", "!a", "!b")
+		if test.newerRun != nil {
+			addDeployRun(n, time.Minute, "1", test.newerRun...)
+		}
+		if test.maintenance {
+			n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a"})
+			n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "b"})
+		}
+		at := time.UnixMilli(old.ClaimedMillis).Format(time.RFC3339)
+		_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "why", "deploy", "--at", at)
+		if want := strings.Replace(test.want, "RUN", old.ID, 1); !strings.HasSuffix(out, want) {
+			t.Errorf("%s: why printed %s; want it to end with %q", name, out, want)
+		}
+	}
+}
