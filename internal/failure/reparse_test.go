@@ -1,7 +1,9 @@
 package failure
 
 import (
+	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -58,5 +60,27 @@ func TestAlignCausesDoesNotModifyTheCauses(t *testing.T) {
 	AlignCauses(causes)
 	if causes[0].Kind != causes[1].Kind || own.Key != "no <machine>" {
 		t.Errorf("keys = %q and %q, original %q; want equal keys in a copy", causes[0].Key, causes[1].Key, own.Key)
+	}
+}
+
+// BenchmarkTally groups 4,000 different failures. A message that names its machine must be parsed again.
+func BenchmarkTally(b *testing.B) {
+	formats := map[string]string{"baseline": "host: cannot reach %.0s%s", "named": "%s: cannot reach %s"}
+	for name, format := range formats {
+		var machines, messages []string
+		for i := range 4000 {
+			machines = append(machines, fmt.Sprintf("web-%d", i))
+			word := strings.Map(func(digit rune) rune { return digit - '0' + 'k' }, strconv.Itoa(i))
+			messages = append(messages, fmt.Sprintf(format, machines[i], word))
+		}
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				var tally Tally
+				for i, machine := range machines {
+					tally.Add(machine, "failed", 1, messages[i])
+				}
+				tally.Causes()
+			}
+		})
 	}
 }
