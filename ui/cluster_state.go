@@ -3,6 +3,7 @@ package ui
 import (
 	"context"
 	"net/url"
+	"strconv"
 	"sync"
 	"time"
 
@@ -32,18 +33,17 @@ func (p *page) DownNodesText() string {
 	return joinNames(names, len(names), 4) + " are down"
 }
 
-// encodeClusterState encodes the names of the leader and of the nodes that are down as one string. An open page
-// compares these strings to notice a change. The index of the replicated state would not reveal one, because these
-// names are not part of that state.
-func encodeClusterState(leader string, members []api.Member) string {
-	return url.Values{"leader": {leader}, "down": downNodes(members)}.Encode()
+// encodeClusterState encodes the leader, the nodes that are down and the number of configuration errors as one string.
+// An open page compares these strings to notice a change. The index of the replicated state would not reveal one,
+// because these facts are not part of that state.
+func encodeClusterState(leader string, members []api.Member, configErrors int) string {
+	return url.Values{"leader": {leader}, "down": downNodes(members), "errors": {strconv.Itoa(configErrors)}}.Encode()
 }
 
 // clusterStateLifetime is how long live streams reuse the cluster state.
 const clusterStateLifetime = 250 * time.Millisecond
 
-// clusterStateCache caches the encoded names of the leader and of the nodes that are down (see encodeClusterState). All
-// of a node's event streams to browsers share it.
+// clusterStateCache caches the result of encodeClusterState. All of a node's event streams to browsers share it.
 type clusterStateCache struct {
 	mu     sync.Mutex
 	state  string
@@ -55,7 +55,7 @@ func (c *clusterStateCache) get(ctx context.Context, pageReq *server.PageRequest
 	defer c.mu.Unlock()
 	if time.Since(c.readAt) >= clusterStateLifetime {
 		status := pageReq.NodeStatus(ctx)
-		c.state = encodeClusterState(status.Leader, status.Members)
+		c.state = encodeClusterState(status.Leader, status.Members, status.CountConfigErrors())
 		c.readAt = time.Now()
 	}
 	return c.state

@@ -44,6 +44,27 @@ func TestOverviewNamesDownNodesAndLeader(t *testing.T) {
 	}
 }
 
+func TestPagesShowConfigurationErrors(t *testing.T) {
+	const healthy, notice = "The cluster is healthy and can lose 1 of 3", "Broken configuration"
+	f := newSampleFleet() // its files have only a warning
+	f.setNodes("n1", [3]string{"alive", "alive", "alive"})
+	assertOmits(t, assertPageContains(t, newHandler(t, f), "/ui/", healthy), notice)
+	stateBefore := get(t, newHandler(t, f), "/ui/", "X-View", "1").Header().Get("X-Cluster")
+
+	f.SetStatus(func(s *summary.NodeStatus) {
+		s.Problems = []saltpeter.Problem{{File: "db.yaml", Level: "error", Message: "unknown key"}}
+	})
+	h := newHandler(t, f)
+	for _, path := range []string{"/ui/", "/ui/jobs", "/ui/jobs/backup_databases"} {
+		page := assertPageContains(t, h, path, notice, "are not active", `href="/ui/cluster#config">See the error<`)
+		assertOmits(t, page, healthy)
+	}
+	assertInOrder(t, assertPageContains(t, h, "/ui/cluster"), `id="config"`, "1 error")
+	if get(t, h, "/ui/", "X-View", "1").Header().Get("X-Cluster") == stateBefore {
+		t.Error("X-Cluster is unchanged, so an open page would not be refreshed")
+	}
+}
+
 func TestOverviewOffersToKillRunningJob(t *testing.T) {
 	f := newSampleFleet()
 	kill := `href="/ui/runs/` + f.addRun("backup_databases", f.ago(time.Minute), "s").ID + `#kill">Kill …`

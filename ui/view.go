@@ -321,7 +321,7 @@ func (u *UI) sendPageFragment(w http.ResponseWriter, r *http.Request, v *rendere
 	h := w.Header()
 	h.Set("Etag", v.etag)
 	h.Set("X-Index", strconv.FormatUint(v.index, 10))
-	h.Set("X-Cluster", encodeClusterState(v.frame.Leader, v.frame.Members))
+	h.Set("X-Cluster", encodeClusterState(v.frame.Leader, v.frame.Members, v.frame.ConfigProblems))
 	h.Set("X-Node", url.PathEscape(v.frame.Node))
 	h.Set("X-Title", url.PathEscape(v.title+" · Saltpeter"))
 	h.Set("Vary", "Accept-Encoding, Cookie, X-View")
@@ -343,7 +343,7 @@ func (u *UI) sendFullPage(w http.ResponseWriter, r *http.Request, p *page, v *re
 		Title:        v.title,
 		ETag:         v.etag,
 		Index:        v.index,
-		ClusterState: encodeClusterState(v.frame.Leader, v.frame.Members),
+		ClusterState: encodeClusterState(v.frame.Leader, v.frame.Members, v.frame.ConfigProblems),
 		AssetVersion: assetVersion,
 		Who:          p.pageReq.Caller(),
 		Frame:        v.frame,

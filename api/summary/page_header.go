@@ -32,11 +32,7 @@ func (s *Summarizer) PageHeaderStatus(ctx context.Context, group string) api.Fra
 	if status.Leader == "" && contact.Known {
 		frame.LeaderLost = api.TimeOf(s.Now.Add(-contact.Age))
 	}
-	for _, p := range status.Problems {
-		if isErrorLevel(p) {
-			frame.ConfigProblems++
-		}
-	}
+	frame.ConfigProblems = status.CountConfigErrors()
 	frame.ChannelsDown = len(failingChannels(s.View))
 	frame.Voters, frame.CanLose = faultTolerance(status.Members)
 	frame.Groups = []string{}

@@ -157,6 +157,14 @@ func configInfo(v View, node *NodeStatus) api.ConfigInfo {
 	}
 }
 
+// CountConfigErrors returns the number of errors in the node's configuration files.
+func (s *NodeStatus) CountConfigErrors() (count int) {
+	for _, p := range s.Problems {
+		count += boolToInt(isErrorLevel(p))
+	}
+	return count
+}
+
 func isErrorLevel(p saltpeter.Problem) bool { return p.Level == "error" }
 
 func timeOrNull(t time.Time) api.Time {

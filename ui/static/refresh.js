@@ -81,7 +81,7 @@ const maxHoverDelay = 20_000; // how long a resting pointer delays a refresh tha
 let etag = document.documentElement.dataset.tag ?? '';
 let shownIndex = Number(document.documentElement.dataset.index);
 let wantedIndex = 0;
-let shownCluster = document.documentElement.dataset.cluster; // the leader, and the nodes that are down
+let shownCluster = document.documentElement.dataset.cluster; // see encodeClusterState in cluster_state.go
 let wantedCluster = shownCluster;
 const maxClusterWait = 10_000; // the nodes behind a load balancer may disagree for a long time
 let clusterChangedAt = 0;
@@ -97,7 +97,7 @@ export function requestIndex(index) {
   if (wantedIndex > shownIndex && !timer && !busy) timer = setTimeout(refresh, 300, false);
 }
 
-/** Refreshes the page if the leader or the nodes that are down have changed. @param {string} cluster */
+/** Refreshes the page if the encoded cluster state has changed. @param {string} cluster */
 export function requestCluster(cluster) {
   if (cluster === wantedCluster) return;
   wantedCluster = cluster;
