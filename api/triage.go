@@ -16,8 +16,8 @@ type Triage struct {
 
 // Trouble is a group of one or more failing jobs with a common cause.
 type Trouble struct {
-	// Kind is "machine" if several jobs fail on the same machine, "message" if several jobs fail with the same message,
-	// and otherwise "job".
+	// Kind is "machine" if the failures of several jobs point to the same machine, "message" if several jobs fail with
+	// the same message, and otherwise "job".
 	Kind    string       `json:"kind"`
 	Machine string       `json:"machine,omitempty"`
 	Only    bool         `json:"only,omitempty"`    // true if the jobs fail on no machine other than Machine

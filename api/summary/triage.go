@@ -221,16 +221,12 @@ func (job *failingJobAnalysis) failureMessageOnMachine(machine string) (m *failu
 	return m
 }
 
-// groupByCause groups failing jobs by their probable cause. It first groups jobs that fail on the same machine, and
-// then jobs that fail with the same message. Each remaining job forms a group of its own.
+// groupByCause groups failing jobs by their probable cause. It first groups jobs whose failures point to the same
+// machine, and then jobs that fail with the same message. Each remaining job forms a group of its own.
 func (s *Summarizer) groupByCause(candidates []*failingJobAnalysis) []api.Trouble {
 	out := []api.Trouble{}
-	for _, jobs := range groupBySharedKey(candidates, func(job *failingJobAnalysis) string {
-		if len(job.failures) != 1 {
-			return ""
-		}
-		return job.failures[0].machine
-	}) {
+	suspects := s.findSuspectMachines(candidates)
+	for _, jobs := range groupBySharedKey(candidates, func(job *failingJobAnalysis) string { return suspects[job] }) {
 		machine := jobs[0].failures[0].machine
 		common, _ := mostCommonFailureMessage(jobs, machine)
 		// A job that also fails on a few other machines joins the group if it has the same message on this machine.
