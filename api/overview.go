@@ -43,7 +43,7 @@ type Planned struct {
 	Group    string `json:"group"`
 	At       Time   `json:"at"`
 	Machines int    `json:"machines"` // number of machines in the job's last full run, or in the planned start
-	// InMaintenance is how many of those machines will be in maintenance. It is set only in a [Plan].
+	// InMaintenance is how many of those machines will be in maintenance. It is set in a [Plan] and an [Overview].
 	InMaintenance int `json:"in_maintenance,omitempty"`
 	// PlannedStart is set if a user planned this start.
 	PlannedStart *PlannedManualStart `json:"planned_start,omitempty"`

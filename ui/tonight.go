@@ -177,14 +177,3 @@ func (p *page) CollisionText(c api.Collision) string {
 
 // HourMinute formats the time of day of t, such as "15:04".
 func (p *page) HourMinute(t api.Time) string { return t.Time().In(p.zone).Format("15:04") }
-
-// MachineMaintenanceText describes how many machines of an upcoming start will be in maintenance at its time. It
-// returns "" if none will.
-func (p *page) MachineMaintenanceText(start api.Planned) string {
-	var subset []string
-	if start.PlannedStart != nil {
-		subset = start.PlannedStart.Subset
-	}
-	start.InMaintenance = p.state.MachinesInMaintenanceAt(start.Job, subset, start.At)
-	return start.MaintenanceText()
-}

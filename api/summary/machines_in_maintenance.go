@@ -19,23 +19,24 @@ type maintenanceCountKey struct {
 
 // addMachinesInMaintenance sets [api.Planned.InMaintenance] in the listed starts that won't be skipped.
 func (s *Summarizer) addMachinesInMaintenance(plan *api.Plan) {
-	add := func(start *api.Planned) {
-		var subset []string
-		if start.PlannedStart != nil {
-			subset = start.PlannedStart.Subset
-		}
-		start.InMaintenance = s.MachinesInMaintenanceAt(start.Job, subset, start.At)
-	}
 	for i := range plan.Frequent {
-		add(&plan.Frequent[i].Planned)
+		s.setInMaintenance(&plan.Frequent[i].Planned)
 	}
 	for _, hour := range plan.Hours {
 		for i := range hour.Listed {
 			if hour.Listed[i].Skipped == "" {
-				add(&hour.Listed[i].Planned)
+				s.setInMaintenance(&hour.Listed[i].Planned)
 			}
 		}
 	}
+}
+
+func (s *Summarizer) setInMaintenance(start *api.Planned) {
+	var subset []string
+	if start.PlannedStart != nil {
+		subset = start.PlannedStart.Subset
+	}
+	start.InMaintenance = s.MachinesInMaintenanceAt(start.Job, subset, start.At)
 }
 
 // MachinesInMaintenanceAt returns how many of a job's machines will be in maintenance at the given time.

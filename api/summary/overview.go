@@ -61,6 +61,9 @@ func (s *Summarizer) Overview(ctx context.Context, group string, newFailureCutof
 		out.Recovered = append(out.Recovered, s.summarizeJob(j, nil))
 	}
 	out.Next, out.FrequentLeftOut = s.nextStarts(jobs)
+	for i := range out.Next {
+		s.setInMaintenance(&out.Next[i])
+	}
 	out.Skipped = s.summarizeSkippedStarts(jobs, s.Now.Add(-recentPeriod), farFuture)
 	out.Running, out.RunningCount = s.unfinishedRuns(jobs, group)
 	for _, w := range s.View.Windows() {
