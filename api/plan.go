@@ -7,7 +7,7 @@ type Plan struct {
 	// Jobs is the number of jobs that start at least once, including frequent jobs.
 	Jobs int `json:"jobs"`
 	// Blocked is the number of jobs that are due, but whose starts are all skipped because of a maintenance window or
-	// pause.
+	// pause. It includes jobs that follow such a job.
 	Blocked int `json:"blocked"`
 	// Hours divides the period into hours, counted from its start. Hours that are already over are omitted.
 	Hours []PlanHour `json:"hours"`
@@ -45,8 +45,23 @@ type PlannedStart struct {
 	After string `json:"after,omitempty"`
 	// Skipped is the reason why the start will be skipped: "maintenance", "paused", "overlap" or, if a user planned it,
 	// "changed". It is empty if the start will happen.
-	Skipped  string `json:"skipped,omitempty"`
-	Collides bool   `json:"collides,omitempty"`
+	Skipped string `json:"skipped,omitempty"`
+	// BlockedBy is set if the reason in Skipped applies to another job, which this job follows directly or through
+	// others. It names that job. The start time is then the time of that job's skipped start.
+	BlockedBy string `json:"blocked_by,omitempty"`
+	Collides  bool   `json:"collides,omitempty"`
+}
+
+// BlockedText says which other job prevents the start, and why. It returns "" if BlockedBy is empty.
+func (s *PlannedStart) BlockedText() string {
+	switch {
+	case s.BlockedBy == "":
+		return ""
+	case s.Skipped == "paused":
+		return "won't run: " + s.BlockedBy + " is paused"
+	default:
+		return "won't run: " + s.BlockedBy + " is in maintenance"
+	}
 }
 
 // FrequentJob is a job that starts too often to be listed in the hours of a [Plan].

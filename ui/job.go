@@ -25,6 +25,7 @@ type jobData struct {
 	Retrying      *api.RunSummary  // the newest run whose retry is pending
 	Fields        []parameterField // parameters that a manual run may set
 	Choices       startMachineChoices
+	Followers     []string // jobs that wait for this job's success, directly or through others
 }
 
 // historyRow is one row of a job's history table: either a single start, or several consecutive starts with the same
@@ -66,7 +67,7 @@ func buildJobPage(ctx context.Context, p *page) (string, any, error) {
 		return buildRemovedJobPage(ctx, p, name, err)
 	}
 	starts := groupRetries(detail.Starts)
-	data := &jobData{JobDetail: detail, History: collapseSimilarRuns(starts)}
+	data := &jobData{JobDetail: detail, History: collapseSimilarRuns(starts), Followers: p.state.Followers(name)}
 	data.Bars, data.Width = p.drawDurationChart(&detail, starts)
 	p.Title = detail.Name
 	if detail.State != "" {

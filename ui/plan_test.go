@@ -38,6 +38,21 @@ func newNightlyFleet() *fakeFleet {
 	return f
 }
 
+func TestPagesNameFollowersOfPausedJob(t *testing.T) {
+	f := newNightlyFleet()
+	for name, predecessor := range map[string]string{"verify": "dump", "archive": "verify"} {
+		f.AddJob(name, func(s *saltpeter.JobStatus) {
+			s.Job.Schedule.Year = "2020"
+			s.Job.After = predecessor
+		})
+	}
+	h := newHandler(t, f)
+	assertInOrder(t, assertPageContains(t, h, "/ui/jobs/dump"), `id="pause"`, "holds up 2 jobs", "verify and archive")
+	assertOmits(t, assertPageContains(t, h, "/ui/jobs/archive"), "holds up")
+	f.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "dump", Pause: true, FromMillis: 1})
+	assertInOrder(t, assertPageContains(t, newHandler(t, f), "/ui/tonight"), ">archive</a>", "run: dump is paused")
+}
+
 func TestTonightPageShowsPlan(t *testing.T) {
 	f := newNightlyFleet()
 	f.AddWindow(saltpeter.Window{

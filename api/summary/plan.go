@@ -42,6 +42,9 @@ type jobForecast struct {
 	// that never happens.
 	firstOverrun int64
 	starts       []predictedRun
+	// blockedStarts lists the starts that a maintenance window or pause prevents, directly or through a predecessor.
+	// A frequent job has only the first, and only if all of its starts are prevented.
+	blockedStarts []predictedRun
 	// plannedStarts lists the starts that users planned. They are copied into starts.
 	plannedStarts []predictedRun
 	// hasRemainingPlannedStart reports whether addRemainingPlannedStarts added a start that will happen in the period.
@@ -56,7 +59,8 @@ type predictedRun struct {
 	triggeredBy *jobForecast
 	planned     *saltpeter.PlannedStart // nil unless a user planned the start
 	skipReason  saltpeter.SkipReason
-	running     bool // true if the run has already started
+	blockedBy   *jobForecast // the earlier job in the chain to which skipReason applies, or nil
+	running     bool         // true if the run has already started
 	collides    bool
 }
 
@@ -195,6 +199,7 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 	if job.frequent {
 		return
 	}
+	starts = append(starts, f.predictBlockedDependentStarts(job)...)
 	starts = slices.Grow(starts, len(ticks))
 	if r := job.LastRun; r != nil && !r.State.Final() && len(r.Machines) == 0 {
 		starts = append(starts, predictedRun{
@@ -218,7 +223,7 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 		start.job = job
 		start.end = start.at
 		if !start.running && start.planned == nil {
-			start.skipReason = skipReasonAt(windows, start.at)
+			job.applyWindows(start, windows)
 		}
 		if start.skipReason == 0 && start.at < busyUntil {
 			start.collides = true
@@ -262,8 +267,10 @@ func (f *runForecaster) predictFrequentJobStart(
 	if !j.isDue {
 		return
 	}
+	firstDue := at * 1000
 	at, due = nextStartOutsideMaintenance(schedule, windows, at-1)
 	if !due || at*1000 >= f.to {
+		j.applyWindows(&predictedRun{at: firstDue}, windows)
 		return
 	}
 	j.firstStart = at * 1000
@@ -302,6 +309,9 @@ func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*sal
 			j.frequent = true
 			j.isDue = true
 			j.firstStart = firstTimeOutsideMaintenance(windows, readyAt, f.to)
+			if j.firstStart == 0 {
+				j.applyWindows(&predictedRun{at: readyAt}, windows)
+			}
 		}
 		return nil
 	}
@@ -403,6 +413,9 @@ func (s *predictedRun) toAPI(summarizer *Summarizer) api.PlannedStart {
 	}
 	if s.skipReason != 0 {
 		out.Skipped = s.skipReason.String()
+	}
+	if s.blockedBy != nil {
+		out.BlockedBy = s.blockedBy.Job.Name
 	}
 	return out
 }

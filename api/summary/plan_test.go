@@ -2,6 +2,7 @@ package summary_test
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -73,8 +74,8 @@ func TestPlanFollowsDependenciesAndMaintenance(t *testing.T) {
 	}
 	p := mustPlan(t, n, summary.JobFilter{})
 	want := []string{
-		"22:00 extract", "23:00 fetch", "23:10 load fetch", "01:00 held maintenance", "03:00 slow",
-		"03:30 slow overlap", "05:00 held", "05:01 next held",
+		"22:00 extract", "23:00 fetch", "23:10 load fetch", "01:00 held maintenance", "01:00 next heldmaintenance",
+		"03:00 slow", "03:30 slow overlap", "05:00 held", "05:01 next held",
 	}
 	if got := listStarts(p); !slices.Equal(got, want) || p.Jobs != 8 || p.Blocked != 1 || p.FrequentCount != 2 ||
 		len(p.Maintenance) != 1 {
@@ -83,6 +84,41 @@ func TestPlanFollowsDependenciesAndMaintenance(t *testing.T) {
 	p = mustPlan(t, n, summary.JobFilter{Group: "etl"})
 	if !slices.Equal(listStarts(p), want[2:3]) || p.CollisionCount != 0 {
 		t.Errorf("plan for group etl = %+v, want only its start and no collisions", p)
+	}
+}
+
+func TestPlanListsFollowersOfPausedJob(t *testing.T) {
+	n := apitest.New()
+	for name, at := range map[string]string{"export": "22:00", "poll": "*:*", "tick": "*:*", "fine": "21:00"} {
+		addDailyJob(n, name, at, time.Second, "a", nil)
+	}
+	for name, predecessor := range map[string]string{
+		"load": "export", "mail": "load", "off": "export", "echo": "poll", "tock": "tick", "chime": "tock",
+	} {
+		addDailyJob(n, name, "", time.Second, "a", func(j *saltpeter.Job) { j.After = predecessor })
+	}
+	for name, missing := range map[string][]string{"join": {"fine", "export"}, "ready": {"fine"}} {
+		n.AddJob(name, func(s *saltpeter.JobStatus) {
+			s.Job.Schedule.Year = "2020"
+			s.Job.AfterAll = []string{"fine", "export"}
+			s.AfterMissing = missing
+		})
+	}
+	for _, name := range []string{"export", "poll", "off", "tock"} {
+		n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: name, Pause: true, FromMillis: 1})
+	}
+	got := map[string]string{}
+	for _, hour := range mustPlan(t, n, summary.JobFilter{}).Hours {
+		for _, start := range hour.Listed {
+			got[start.Job] += start.Skipped + "/" + start.BlockedBy
+		}
+	}
+	want := map[string]string{
+		"fine": "/", "export": "paused/", "off": "paused/", "load": "paused/export", "mail": "paused/export",
+		"join": "paused/export", "echo": "paused/poll", "chime": "paused/tock",
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("skip reason/blocking job = %v, want %v", got, want)
 	}
 }
 

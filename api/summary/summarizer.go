@@ -64,12 +64,13 @@ type Matcher interface {
 
 // Summarizer builds summaries from one view of the replicated state, at one point in time.
 type Summarizer struct {
-	service        *Service
-	View           View
-	Now            time.Time
-	Stale          bool // true if no leader has confirmed that the view is current
-	windows        *maintenanceWindowIndex
-	failingByGroup func() map[string]failingJobCounts // computed on first use
+	service         *Service
+	View            View
+	Now             time.Time
+	Stale           bool // true if no leader has confirmed that the view is current
+	windows         *maintenanceWindowIndex
+	failingByGroup  func() map[string]failingJobCounts // computed on first use
+	directFollowers func() map[string][]string         // computed on first use
 
 	jobListsMu sync.Mutex      // guards jobLists
 	jobLists   *sortedJobLists // built on first use
@@ -85,6 +86,7 @@ func (s *Service) SummarizerFor(v View) *Summarizer {
 	now := s.Now()
 	summarizer := &Summarizer{service: s, View: v, Now: now, windows: newMaintenanceWindowIndex(v, now)}
 	summarizer.failingByGroup = sync.OnceValue(summarizer.countFailingJobs)
+	summarizer.directFollowers = sync.OnceValue(summarizer.indexDirectFollowers)
 	return summarizer
 }
 

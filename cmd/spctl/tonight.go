@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -75,7 +76,7 @@ func (c *cli) showPlan(plan *api.Plan) {
 func describeExpectedStart(start *api.PlannedStart) string {
 	var skipped, after, planned string
 	if start.Skipped != "" {
-		skipped = "will be skipped (" + start.Skipped + ")"
+		skipped = cmp.Or(start.BlockedText(), "will be skipped ("+start.Skipped+")")
 	}
 	if start.After != "" {
 		after = "after " + start.After

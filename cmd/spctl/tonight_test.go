@@ -40,3 +40,15 @@ func TestTonightShowsMachinesInMaintenance(t *testing.T) {
 		assertMatches(t, out, want)
 	}
 }
+
+func TestTonightExplainsFollowerOfPausedJob(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.Job.Schedule.Hour = "9" })
+	n.AddJob("load", func(s *saltpeter.JobStatus) {
+		s.Job.Schedule.Year = "2020"
+		s.Job.After = "dump"
+	})
+	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "dump", Pause: true, FromMillis: 1})
+	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "tonight")
+	assertMatches(t, out, `load .* won't run: dump is paused`)
+}

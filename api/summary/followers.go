@@ -1,0 +1,75 @@
+package summary
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// Followers returns the jobs that wait for the success of the named job, directly or through other jobs. Direct
+// followers come first.
+func (s *Summarizer) Followers(job string) []string {
+	chain := []string{job}
+	seen := map[string]bool{job: true}
+	for i := 0; i < len(chain); i++ {
+		for _, follower := range s.directFollowers()[chain[i]] {
+			if !seen[follower] {
+				seen[follower] = true
+				chain = append(chain, follower)
+			}
+		}
+	}
+	return chain[1:]
+}
+
+// indexDirectFollowers maps each job's name to the jobs that name it in after.
+func (s *Summarizer) indexDirectFollowers() map[string][]string {
+	followers := map[string][]string{}
+	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
+		for _, predecessor := range j.Job.Predecessors() {
+			followers[predecessor] = append(followers[predecessor], j.Job.Name)
+		}
+		return true
+	})
+	return followers
+}
+
+// applyWindows marks start as skipped if one of the job's maintenance windows or pauses covers it. If start is skipped
+// for that reason or because of a predecessor, it is added to j.blockedStarts.
+func (j *jobForecast) applyWindows(start *predictedRun, windows []*saltpeter.Window) {
+	if reason := skipReasonAt(windows, start.at); reason != 0 {
+		start.skipReason = reason
+		start.blockedBy = nil
+	}
+	if start.skipReason != 0 {
+		j.blockedStarts = append(j.blockedStarts, *start)
+	}
+}
+
+// predictBlockedDependentStarts returns the starts that j misses because a maintenance window or pause blocks one of
+// its predecessors. Each has the time of the predecessor's blocked start.
+func (f *runForecaster) predictBlockedDependentStarts(j *jobForecast) (starts []predictedRun) {
+	names := j.Job.Predecessors()
+	for _, name := range names {
+		predecessor := f.jobs[name]
+		if predecessor == nil {
+			return nil
+		}
+		f.predictJobStarts(predecessor)
+		// A job with several predecessors needs only one success of each, at any time.
+		if len(names) > 1 && (predecessor.firstStart != 0 || !slices.Contains(j.AfterMissing, name)) {
+			continue
+		}
+		for _, blocked := range predecessor.blockedStarts {
+			starts = append(starts, predictedRun{
+				at: blocked.at, triggeredBy: predecessor, skipReason: blocked.skipReason,
+				blockedBy: cmp.Or(blocked.blockedBy, predecessor),
+			})
+		}
+		if len(starts) > 0 {
+			return starts
+		}
+	}
+	return nil
+}
