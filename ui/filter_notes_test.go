@@ -88,10 +88,10 @@ func TestGoToPagePrefersNamesAndToleratesTypos(t *testing.T) {
 		"timelnie":            "/ui/timeline",
 		"exec":                "/ui/jobs/exec",
 		"db-*":                "/ui/runs?machine=db-%2A",
-		"maintenance db-*":    "/ui/maintenance?name=db-%2A&amp;scope=machine",
-		"maintenance web":     "/ui/maintenance?name=web&amp;scope=group",
-		"maintenance backup":  "/ui/maintenance?name=backup&amp;scope=job",
-		"maintenance nomatch": "/ui/runs?q=maintenance&#43;nomatch",
+		"maintenance db-*":    "/ui/maintenance?name=db-%2A&amp;scope=machine#begin",
+		"maintenance web":     "/ui/maintenance?name=web&amp;scope=group#begin",
+		"maintenance backup":  "/ui/maintenance?name=backup&amp;scope=job#begin",
+		"maintenance nomatch": "/ui/maintenance?name=nomatch&amp;scope=machine#begin",
 	} {
 		assertPageContains(t, h, "/ui/goto?q="+url.QueryEscape(query), `id="hits"><a href="`+wantURL+`"`)
 	}

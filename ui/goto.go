@@ -57,6 +57,9 @@ func buildQuickSearchPage(ctx context.Context, p *page) (string, any, error) {
 			data.Hits = p.searchHitsForMaintenance(ctx, strings.TrimSpace(rest))
 		}
 		data.Hits = append(data.Hits, p.searchHitsForActions(&names, strings.Replace(verb, "stop", "kill", 1))...)
+		if verb == "maintenance" {
+			data.Hits = append(data.Hits, p.searchHitsForUnknownMachine(&names, strings.TrimSpace(rest))...)
+		}
 	}
 	data.Hits = append(data.Hits, searchHitsForPages(data.Query)...)
 	search := p.state.SearchNames
@@ -195,7 +198,7 @@ func (p *page) searchHitsForMaintenance(ctx context.Context, text string) (hits 
 	add := func(scope, detail string) {
 		hits = append(hits, quickSearchHit{
 			"action", "Maintenance for " + text + " …", detail,
-			buildURL("/ui/maintenance", "scope", scope, "name", text),
+			buildURL("/ui/maintenance", "scope", scope, "name", text) + "#begin",
 		})
 	}
 	if slices.Contains(p.Frame.Groups, text) && p.MayOnGroup("maintenance", text) {
@@ -214,6 +217,22 @@ func (p *page) searchHitsForMaintenance(ctx context.Context, text string) (hits 
 		if n := countMatches(text, scope.names); n > 0 {
 			add(scope.name, formatCount(n, scope.name, scope.name+"s"))
 		}
+	}
+	return hits
+}
+
+// searchHitsForUnknownMachine offers maintenance for a name that is not among the found names. The search knows only
+// machines on which a job has run, so it misses new ones.
+func (p *page) searchHitsForUnknownMachine(found *api.Names, name string) []quickSearchHit {
+	_, isJob := p.state.View.Job(name)
+	isKnown := isJob || slices.Contains(p.Frame.Groups, name) ||
+		slices.ContainsFunc(found.Machines, func(machine string) bool { return rankName(machine, name) == 0 })
+	if isKnown || len(strings.Fields(name)) != 1 || saltpeter.IsPattern(name) {
+		return nil
+	}
+	hits := p.searchHitsForActions(&api.Names{Machines: []string{name}}, "maintenance")
+	for i := range hits {
+		hits[i].Detail = "no job has run on a machine of this name"
 	}
 	return hits
 }
@@ -251,7 +270,7 @@ func (p *page) searchHitsForActions(names *api.Names, verb string) (hits []quick
 	}
 	for _, m := range names.Machines {
 		allowed := p.May("maintenance") && p.pageReq.Caller().Groups == nil
-		add("maintenance", allowed, "for "+m, "", buildURL("/ui/maintenance", "scope", "machine", "name", m))
+		add("maintenance", allowed, "for "+m, "", buildURL("/ui/maintenance", "scope", "machine", "name", m)+"#begin")
 	}
 	return hits
 }

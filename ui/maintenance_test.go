@@ -129,6 +129,21 @@ func TestMaintenanceFormPreviewsAgainAfterEdit(t *testing.T) {
 	}
 }
 
+func TestGoToLeadsToMaintenanceOfAnyMachine(t *testing.T) {
+	h := newHandler(t, newNightlyFleet())
+	for query, machine := range map[string]string{
+		"web-002": "web-002", "maintenance+web-002": "web-002", "maintenance+web-009": "web-009",
+	} {
+		link := "/ui/maintenance?name=" + machine + "&scope=machine"
+		page := assertPageContains(t, h, "/ui/goto?q="+query)
+		if n := strings.Count(page, `href="`+html.EscapeString(link)+`#begin"`); n != 1 {
+			t.Errorf("%s: the page has %d links to %s, want 1", query, n, link)
+		}
+		assertPageContains(t, h, link, `formaction="/ui/maintenance/begin">Begin`)
+	}
+	assertOmits(t, assertPageContains(t, h, "/ui/goto?q=maintenance+dump"), "scope=machine")
+}
+
 func TestUpcomingStartsMarkMachinesInMaintenance(t *testing.T) {
 	for _, test := range []struct{ name, note, button string }{
 		{"web-001", "skips 1 machine in maintenance", "Start on 1 machine<"},
