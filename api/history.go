@@ -1,5 +1,7 @@
 package api
 
+import "strconv"
+
 // RunCounts counts the runs that match a filter, and reports how far back the history reaches.
 type RunCounts struct {
 	States map[string]int `json:"states"` // number of runs in each state
@@ -25,9 +27,21 @@ type Trend struct {
 	NowMillis      int64 `json:"now_ms"`
 	WeekAgoMillis  int64 `json:"week_ago_ms"`
 	MonthAgoMillis int64 `json:"month_ago_ms"`
-	// SlowerThan is "month" or "week" if the job takes clearly longer now than it did a month or a week ago. Otherwise
-	// it is empty.
+	// SlowerThan is "month" if the job takes clearly longer now than it did two, three or four weeks ago, and "week" if
+	// that is true only of one week ago. Otherwise it is empty.
 	SlowerThan string `json:"slower_than"`
+	// FasterWeeksAgo is the earliest of those weeks in which the job was clearly faster, and FasterMillis is its usual
+	// duration then. Both are omitted if SlowerThan is empty.
+	FasterWeeksAgo int   `json:"faster_weeks_ago,omitempty"`
+	FasterMillis   int64 `json:"faster_ms,omitempty"`
+}
+
+// FasterWhen says when a job that has become slower was faster, such as "3 weeks ago".
+func (t *Trend) FasterWhen() string {
+	if t.FasterWeeksAgo == 2 || t.FasterWeeksAgo == 3 {
+		return strconv.Itoa(t.FasterWeeksAgo) + " weeks ago"
+	}
+	return "a " + t.SlowerThan + " ago"
 }
 
 // MachineRanking lists the machines on which runs failed. Machines that fail while the others succeed come first.

@@ -126,7 +126,9 @@ func (j *jobData) TrendText() string {
 	}
 	text := "Takes " + formatApproxDuration(trend.NowMillis)
 	switch {
-	case trend.MonthAgoMillis != 0 && trend.SlowerThan != "week":
+	case trend.SlowerThan != "":
+		text += ", " + trend.FasterWhen() + " " + formatApproxDuration(trend.FasterMillis)
+	case trend.MonthAgoMillis != 0:
 		text += ", a month ago " + formatApproxDuration(trend.MonthAgoMillis)
 	case trend.WeekAgoMillis != 0:
 		text += ", a week ago " + formatApproxDuration(trend.WeekAgoMillis)

@@ -150,8 +150,13 @@ func TestJobTrendDetectsSlowdown(t *testing.T) {
 		want               string
 	}{
 		"slower": {34 * day, day, day, stepChange(3*time.Minute, 11*time.Minute, 20*day),
-			"660000 660000 180000 month"},
-		"lately":      {12 * day, day, day, stepChange(time.Minute, 2*time.Minute, 4*day), "120000 60000 0 week"},
+			"660000 660000 180000 month, a month ago 180000"},
+		"lately": {12 * day, day, day, stepChange(time.Minute, 2*time.Minute, 4*day),
+			"120000 60000 0 week, a week ago 60000"},
+		"gradually, with a short history": {
+			24 * day, day, day, func(ago time.Duration) time.Duration { return (40*day - ago) / day * time.Second },
+			"37000 30000 0 month, 3 weeks ago 17000",
+		},
 		"one outlier": {34 * day, day, day, stepChange(time.Minute, time.Hour, day), "60000 60000 60000 "},
 		"a bad hour": {8 * day, time.Minute, 10 * time.Minute, stepChange(time.Minute, 5*time.Minute, time.Hour),
 			"60000 60000 0 "},
@@ -178,6 +183,9 @@ func TestJobTrendDetectsSlowdown(t *testing.T) {
 		}
 		trend := job.Trend
 		got := fmt.Sprint(trend.NowMillis, trend.WeekAgoMillis, trend.MonthAgoMillis) + " " + trend.SlowerThan
+		if trend.SlowerThan != "" {
+			got += fmt.Sprint(", ", trend.FasterWhen(), " ", trend.FasterMillis)
+		}
 		if got != tc.want || trend.LastOK.ID != last {
 			t.Errorf("%s: %q, want %q; the last success is %s, want %s", name, got, tc.want, trend.LastOK.ID, last)
 		}

@@ -24,6 +24,9 @@ const (
 // minSlowdown is the smallest increase in duration that counts as slower. The job must also take at least 50% longer.
 const minSlowdown = 5 * time.Second
 
+// weeksPerMonth is how far back a trend looks. It compares with each of these weeks.
+const weeksPerMonth = 4
+
 // jobDurationTrend reports when a job last succeeded, and whether it has become slower.
 func (s *Summarizer) jobDurationTrend(job string) *api.Trend {
 	out := &api.Trend{}
@@ -35,12 +38,8 @@ func (s *Summarizer) jobDurationTrend(job string) *api.Trend {
 	currentSamples := s.sampleDurations(filter, last)
 	out.LastOK = new(basicRunSummary(last, 0))
 	out.NowMillis = median(currentSamples)
-	for _, past := range []struct {
-		label        string
-		ago          time.Duration
-		medianMillis *int64
-	}{{"week", week, &out.WeekAgoMillis}, {"month", 4 * week, &out.MonthAgoMillis}} {
-		filter.UntilMillis = s.Now.Add(-past.ago).UnixMilli()
+	for weeks := 1; weeks <= weeksPerMonth; weeks++ {
+		filter.UntilMillis = s.Now.Add(-time.Duration(weeks) * week).UnixMilli()
 		last = newestRunBeforeNumber(s.View, filter, last.Num+1)
 		if last == nil {
 			break
@@ -49,11 +48,20 @@ func (s *Summarizer) jobDurationTrend(job string) *api.Trend {
 			continue // the run is too old to represent that time
 		}
 		pastSamples := s.sampleDurations(filter, last)
-		*past.medianMillis = median(pastSamples)
+		pastMillis := median(pastSamples)
+		period := "month"
+		switch weeks {
+		case 1:
+			out.WeekAgoMillis = pastMillis
+			period = "week"
+		case weeksPerMonth:
+			out.MonthAgoMillis = pastMillis
+		}
 		enoughSamples := min(len(currentSamples), len(pastSamples)) >= minSamples
-		pastMillis := *past.medianMillis
 		if enoughSamples && 2*out.NowMillis >= 3*pastMillis && out.NowMillis-pastMillis >= minSlowdown.Milliseconds() {
-			out.SlowerThan = past.label
+			out.SlowerThan = period
+			out.FasterWeeksAgo = weeks
+			out.FasterMillis = pastMillis
 		}
 	}
 	return out

@@ -106,7 +106,10 @@ func (c *cli) describeJobTrend(t *api.Trend) (lastOK, duration string) {
 	duration = joinNonEmpty(", ",
 		format("", t.NowMillis), format("a week ago ", t.WeekAgoMillis), format("a month ago ", t.MonthAgoMillis))
 	if t.SlowerThan != "" {
-		duration += " · slower than a " + t.SlowerThan + " ago"
+		duration += " · slower than " + t.FasterWhen()
+	}
+	if t.FasterMillis != t.WeekAgoMillis && t.FasterMillis != t.MonthAgoMillis {
+		duration += format(", when it took ", t.FasterMillis)
 	}
 	return t.LastOK.ID + " " + c.relativeTime(t.LastOK.Started), duration
 }
