@@ -22,6 +22,9 @@ type Timeline struct {
 	Troubled int `json:"troubled"`
 	// Unlisted is the number of failed runs and skipped starts that Events omits.
 	Unlisted int `json:"unlisted"`
+	// Unread is the number of failed runs in Events whose message was not read in time. Repeating the request reads
+	// more of them.
+	Unread int `json:"unread,omitempty"`
 	// CutAt is null unless the period has more than 100,000 runs. In that case, successful runs before CutAt are
 	// neither counted nor shown in the lanes.
 	CutAt Time `json:"cut_at"`
@@ -68,4 +71,6 @@ type TimelineEvent struct {
 	OtherMessages int     `json:"other_messages,omitempty"`
 	Failed        bool    `json:"failed,omitempty"` // true for failed runs, false for skipped starts
 	Window        *Window `json:"window,omitempty"`
+	// Unread is true if the runs' messages were not read in time. The runs may then have different causes.
+	Unread bool `json:"unread,omitempty"`
 }

@@ -73,3 +73,12 @@ func TestSearchFindsEveryShownMessage(t *testing.T) {
 		assertPageContains(t, h, "/ui/runs?q="+query, "data-still>1 run ")
 	}
 }
+
+func TestTimelineSaysThatMessagesWereNotRead(t *testing.T) {
+	f := newNightlyFleet()
+	f.addFailedRun("dump", 2*time.Hour, "xo", "disk is full")
+	f.addFailedRun("dump", time.Hour, "ox", "bad password")
+	f.isOutputSlow = true
+	assertInOrder(t, assertPageContains(t, newHandler(t, f), "/ui/timeline"),
+		"Incomplete.", "2 failed runs were not read in time", `2 runs: <span class="dim">message not read yet`)
+}

@@ -24,6 +24,7 @@ type fakeFleet struct {
 	leaderSilence time.Duration // added to the time since the last contact with a leader
 	pagesBuilt    atomic.Int64
 	jobScans      atomic.Int64 // iterations over all jobs
+	isOutputSlow  bool         // reading output lasts until the caller gives up
 	transferredTo string       // target of the last leadership transfer
 }
 
@@ -72,6 +73,14 @@ func (f *fakeFleet) Status(ctx context.Context) summary.NodeStatus {
 func (f *fakeFleet) Read(ctx context.Context, stale bool) (summary.View, error) {
 	v, err := f.Node.Read(ctx, stale)
 	return countingView{v, f}, err
+}
+
+func (f *fakeFleet) Output(ctx context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
+	if f.isOutputSlow {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return f.Node.Output(ctx, ref)
 }
 
 // countingView is a view that counts the iterations over all jobs.

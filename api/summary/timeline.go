@@ -99,6 +99,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 	out.Unlisted = out.Failed + out.Skipped
 	for _, e := range out.Events {
 		out.Unlisted -= e.N
+		out.Unread += e.N * boolToInt(e.Unread)
 	}
 	return out, nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -19,6 +20,7 @@ type mainCause struct {
 	*failure.Cause
 	others     int  // number of other causes
 	isComplete bool // all failed machines were read
+	isTimedOut bool // the deadline passed while the machines were read
 }
 
 // mainCauseOf returns the most frequent cause of failure among the machines of the failed run r. If the reader's
@@ -45,7 +47,10 @@ func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainCause {
 		tally.Add("", r.State.String(), 0, sanitizeLine(r.Text))
 	}
 	causes := tally.Causes()
-	cause := mainCause{causes[0], len(causes) - 1, isReadable && reads < maxCauseReads}
+	cause := mainCause{
+		Cause: causes[0], others: len(causes) - 1, isComplete: isReadable && reads < maxCauseReads,
+		isTimedOut: !isReadable && !time.Now().Before(l.deadline),
+	}
 	if isReadable {
 		l.service.tails.mainCauses.Add(key, cause)
 	}
@@ -80,11 +85,13 @@ type failureSeries struct {
 }
 
 // timelineFailureEvents returns one timeline event for each job and main cause. It reads the jobs' failed runs
-// round-robin, newest first, so that a constantly failing job can't hide the others.
+// round-robin, newest first, so that a constantly failing job can't hide the others. The runs that it can't read
+// in time form one event for each job.
 func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelineJobHistory) []api.TimelineEvent {
 	type seriesKey struct {
-		job  string
-		kind failure.Kind
+		job    string
+		kind   failure.Kind
+		unread bool
 	}
 	lastLines := s.newLastOutputLineReader(ctx)
 	var runs []runWithCause
@@ -100,7 +107,10 @@ func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelin
 	byKey := map[seriesKey]*failureSeries{}
 	var ordered []*failureSeries
 	for _, r := range runs {
-		key := seriesKey{r.run.Job, r.cause.Kind}
+		if r.cause.isTimedOut {
+			r.cause = mainCause{Cause: failure.NewCause("", r.run.State.String(), 0, ""), isTimedOut: true}
+		}
+		key := seriesKey{r.run.Job, r.cause.Kind, r.cause.isTimedOut}
 		if byKey[key] == nil {
 			byKey[key] = &failureSeries{}
 			ordered = append(ordered, byKey[key])
@@ -120,6 +130,7 @@ func (s *failureSeries) addOlderRun(r *saltpeter.Run, cause mainCause) {
 	if e.N == 0 {
 		*e = api.TimelineEvent{
 			State: cause.State, Last: at, Jobs: []string{r.Job}, JobCount: 1, Run: r.ID, Failed: true,
+			Unread: cause.isTimedOut,
 		}
 	}
 	e.N++
