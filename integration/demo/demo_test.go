@@ -55,6 +55,7 @@ func checkSampleHistory(d *demo) {
 	assertContains(d.t, "the states", d.mustRunInShell("spctl states -o wide"), "postgresql-conf", "nginx-conf")
 	assertContains(d.t, "the resources", d.mustRunInShell("spctl resources"), "backup-storage", "object-store")
 	assertContains(d.t, "the activity", d.get("/ui/activity"), "mara", "deploy-shop")
+	assertContains(d.t, "the setup", d.get("/ui/activity?person=demo-setup"), "ended maintenance", "highstate")
 	var job api.JobDetail
 	if err := json.Unmarshal([]byte(d.get("/api/v1/summaries/jobs/rebuild-search-index")), &job); err != nil ||
 		job.Trend == nil || job.Trend.SlowerThan != "week" {

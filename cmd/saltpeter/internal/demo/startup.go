@@ -17,8 +17,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// userName is the name of the token with which the proxy signs in.
-const userName = "demo"
+// The names of the demo's tokens. They differ so that users can tell their own actions from the demo's setup.
+const (
+	userName  = "demo" // the proxy signs in with it
+	setupName = "demo-setup"
+)
 
 // startCluster forms the cluster, restores the sample history into it and starts the first live runs. It returns an
 // admin token.
@@ -36,18 +39,36 @@ func (d *demo) startCluster(ctx context.Context) (token string, err error) {
 	if err := group.Wait(); err != nil {
 		return "", err
 	}
-	created, err := d.client.CreateToken(ctx, userName, "admin", 0)
+	setup, err := d.newSetupClient(ctx)
+	if err != nil {
+		return "", err
+	}
+	defer setup.Close()
+	created, err := setup.CreateToken(ctx, userName, "admin", 0)
 	if err != nil {
 		return "", fmt.Errorf("create a token: %w", err)
 	}
 	const dryRun, foreign = false, true
-	if _, err := d.client.RestoreSnapshot(ctx, &backup, dryRun, foreign); err != nil {
+	if _, err := setup.RestoreSnapshot(ctx, &backup, dryRun, foreign); err != nil {
 		return "", fmt.Errorf("restore the sample history: %w", err)
 	}
-	if _, err := d.client.MaintenanceOff(ctx, "all", ""); err != nil {
+	if _, err := setup.MaintenanceOff(ctx, "all", ""); err != nil {
 		return "", fmt.Errorf("end the maintenance after the restore: %w", err)
 	}
-	return created.Value.Secret, d.startFirstRuns(ctx, created.Value.Secret)
+	return created.Value.Secret, startFirstRuns(ctx, setup)
+}
+
+// newSetupClient returns a client whose actions are attributed to setupName.
+func (d *demo) newSetupClient(ctx context.Context) (*client.Client, error) {
+	created, err := d.client.CreateToken(ctx, setupName, "admin", 0)
+	if err != nil {
+		return nil, fmt.Errorf("create a token: %w", err)
+	}
+	addrs, err := client.ParseAddrs("http://" + d.nodeAddresses(d.APIPort)[0])
+	if err != nil {
+		return nil, err
+	}
+	return client.New(client.Config{Addrs: addrs, Token: created.Value.Secret})
 }
 
 // formCluster starts the nodes, initializes the cluster and waits until it is healthy. It leaves the cluster in
@@ -71,26 +92,17 @@ func (d *demo) formCluster(ctx context.Context) error {
 	}
 	d.initialized = true
 	// The restore would forget a run that starts now, and its command would still hold the job's lock.
-	if _, err := d.client.MaintenanceOn(ctx, "all", "", client.Span{Reason: "loading the sample history"}); err != nil {
+	span := client.Span{Reason: "the demo is loading its sample history"}
+	if _, err := d.client.MaintenanceOn(ctx, "all", "", span); err != nil {
 		return fmt.Errorf("begin maintenance: %w", err)
 	}
 	return d.waitFor(ctx, "the cluster is not healthy", func() bool { return d.isHealthy(ctx) })
 }
 
-// startFirstRuns starts the jobs from [sample.FirstJobs]. It authenticates with the given token, so the runs are
-// attributed to that token's user.
-func (d *demo) startFirstRuns(ctx context.Context, token string) error {
-	addrs, err := client.ParseAddrs("http://" + d.nodeAddresses(d.APIPort)[0])
-	if err != nil {
-		return err
-	}
-	user, err := client.New(client.Config{Addrs: addrs, Token: token})
-	if err != nil {
-		return err
-	}
-	defer user.Close()
+// startFirstRuns starts the jobs from [sample.FirstJobs].
+func startFirstRuns(ctx context.Context, setup *client.Client) error {
 	for _, job := range sample.FirstJobs() {
-		_, err := user.Start(ctx, client.Start{Job: job, Key: "first-" + job})
+		_, err := setup.Start(ctx, client.Start{Job: job, Key: "first-" + job})
 		// A conflict means that the schedule has just started the job.
 		if err != nil && saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 			return fmt.Errorf("start %s: %w", job, err)
