@@ -1,10 +1,13 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // FilesRead is the result of a request that makes the leader read its configuration files.
@@ -59,6 +62,25 @@ type Revision struct {
 	// By is the user who activated the node's files. It is empty if the files were activated automatically after a
 	// change.
 	By string `json:"by,omitempty"`
+}
+
+// ChangesText describes how the revision changed the jobs, such as "2 jobs added, 1 removed".
+func (r *Revision) ChangesText() string {
+	var parts []string
+	for _, change := range []struct {
+		count int
+		verb  string
+	}{{r.Added, "added"}, {r.Changed, "changed"}, {r.Removed, "removed"}} {
+		if change.count == 0 {
+			continue
+		}
+		subject := strconv.Itoa(change.count)
+		if len(parts) == 0 {
+			subject = units.FormatCount(change.count, "job")
+		}
+		parts = append(parts, subject+" "+change.verb)
+	}
+	return cmp.Or(strings.Join(parts, ", "), "no job changed")
 }
 
 // ConfigChanges lists how a set of files differs from the active configuration.

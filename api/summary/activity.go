@@ -323,13 +323,14 @@ func (c *userActionCollector) addTokenActions() {
 
 func (c *userActionCollector) addConfigActions() {
 	for _, r := range c.view.History() {
+		revision := RevisionOf(&r)
 		action := api.Action{
 			Time:    api.Time(r.Millis),
 			Kind:    api.ActionConfig,
 			Person:  cmp.Or(r.By, r.Actor),
 			Verb:    "loaded",
 			Subject: fmt.Sprint("configuration ", r.Number),
-			Note:    fmt.Sprintf("jobs: %d added, %d changed, %d removed", r.Added, r.Changed, r.Removed),
+			Note:    revision.ChangesText(),
 		}
 		if r.Pushed {
 			action.Verb = "pushed"
