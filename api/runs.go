@@ -63,6 +63,9 @@ type Run struct {
 	// Digest identifies the version of the job definition that the run executes.
 	Digest string `json:"digest"`
 	Term   uint64 `json:"term"`
+	// JobChange is "edited" or "removed" if the job has changed since the run was created. It is set only while the run
+	// is unfinished or has a retry scheduled, and not for a run that is queued behind another.
+	JobChange string `json:"job_change,omitempty"`
 	// OutputDropped reports whether the run's output is no longer stored. The output was either deleted to free space
 	// or, if OutputNotRestored is true, missing from a backup.
 	OutputDropped bool `json:"output_dropped,omitempty"`
@@ -70,6 +73,27 @@ type Run struct {
 	OutputNotRestored bool `json:"output_not_restored,omitempty"`
 	// Machine is the result on a single machine. It is set only in lists that are filtered by exactly one machine.
 	Machine *Machine `json:"machine,omitempty"`
+}
+
+// These are the values of [Run.JobChange].
+const (
+	JobEdited  = "edited"
+	JobRemoved = "removed"
+)
+
+// UsesOldDefinition reports whether the run is unfinished, and its job was edited or removed after it was created.
+func (r *Run) UsesOldDefinition() bool { return r.JobChange != "" && !r.Final() }
+
+// JobChangeText says what an edit or the removal of its job means for the run. It returns "" if nothing is affected.
+func (r *Run) JobChangeText() string {
+	switch {
+	case r.UsesOldDefinition():
+		return "the job was " + r.JobChange + ", but this run continues with the old definition"
+	case r.JobChange == JobEdited:
+		return "the job was edited; a retry uses the new definition"
+	default:
+		return ""
+	}
 }
 
 // ExecRequest is what a user asked for when starting a one-off command. See [ExecBody].

@@ -278,6 +278,9 @@ func (r *runData) RerunTargetText() string {
 // LogsCommand returns the shell command that prints the run's output.
 func (r *runData) LogsCommand() string { return plain.SpctlCommand("logs", r.Detail.Run.ID) }
 
+// KillCommand returns the shell command that kills the run.
+func (r *runData) KillCommand() string { return plain.SpctlCommand("kill", r.Detail.Run.ID) }
+
 // RerunMachines returns the names of the machines that failed or were killed. The list may be incomplete, because the
 // API names only the first 200 machines with the same result.
 func (r *runData) RerunMachines() (names []string) {

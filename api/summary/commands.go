@@ -16,11 +16,12 @@ import (
 // the command of an spctl exec run.
 func (s *Summarizer) summarizeRun(r *saltpeter.Run, usual time.Duration) api.RunSummary {
 	out := basicRunSummary(r, usual)
+	out.Retry = currentAttemptOf(s.View, r)
 	if !r.State.Final() {
 		out.WaitsFor = s.View.WaitsFor(r.Num)
 	}
 	if out.WaitsFor != "" {
-		out.BlockingRun = s.blockingRunID(r)
+		out.BlockingRun = blockingRunID(s.View, r)
 		out.Waiting = int(r.Counts[saltpeter.Waiting])
 	}
 	if r.Cause == saltpeter.CauseExec {
@@ -68,8 +69,8 @@ func describeExecScope(v View, r *saltpeter.Run) string {
 }
 
 // blockingRunID returns the ID of the earlier run that r is queued behind, or "" if there is none.
-func (s *Summarizer) blockingRunID(r *saltpeter.Run) string {
-	view, ok := s.View.(queueView)
+func blockingRunID(v View, r *saltpeter.Run) string {
+	view, ok := v.(queueView)
 	if !ok {
 		return ""
 	}

@@ -75,7 +75,7 @@ func (s *Summarizer) listFailedRunsByJob(ctx context.Context, q RunQuery) (lists
 	}
 	indexByJob := map[string]int{}
 	q.Walk(s.View, 0, 0, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-		if run := RunOf(r); !run.CountsAsFailed() {
+		if run := currentRunOf(s.View, r); !run.CountsAsFailed() {
 			return true
 		}
 		i, ok := indexByJob[r.Job]
@@ -93,7 +93,7 @@ func (s *Summarizer) listFailedRunsByJob(ctx context.Context, q RunQuery) (lists
 func (s *Summarizer) newFailedRunGroup(newest *saltpeter.Run, unread bool) *failedRunGroup {
 	return &failedRunGroup{FailedRunGroup: api.FailedRunGroup{
 		Job: newest.Job, JobState: s.currentJobState(newest), First: api.Time(newest.EndedMillis),
-		Newest: RunOf(newest), Unread: unread,
+		Newest: currentRunOf(s.View, newest), Unread: unread,
 	}}
 }
 

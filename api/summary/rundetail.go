@@ -32,7 +32,7 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	if err != nil {
 		return api.RunDetail{}, err
 	}
-	out := api.RunDetail{Run: s.FullRun(r), WaitsFor: s.View.WaitsFor(r.Num), BlockingRun: s.blockingRunID(r)}
+	out := api.RunDetail{Run: s.FullRun(r), WaitsFor: s.View.WaitsFor(r.Num), BlockingRun: blockingRunID(s.View, r)}
 	if j, ok := s.View.Job(r.Job); ok {
 		out.Job = true
 		out.Rerun = s.CheckRerun(r)
@@ -53,7 +53,11 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	if r.Cause != saltpeter.CauseExec { // every exec run has a different command
 		out.UsualMillis = history.Usual.Milliseconds()
 	}
-	addRetryChain(&out, s.retryChainOf(r), history.Usual)
+	attempts := s.retryChainOf(r)
+	addRetryChain(&out, attempts, history.Usual)
+	for i, attempt := range attempts {
+		out.Attempts[i].Retry = currentAttemptOf(s.View, attempt)
+	}
 	grouper := machineGrouper{
 		lastLines:      s.newLastOutputLineReader(ctx),
 		nowMillis:      s.Now.UnixMilli(),
@@ -170,7 +174,7 @@ func (s *Summarizer) Output(ctx context.Context, run, machine string) (Output, e
 // FullRun converts a run to its API form. Unlike [RunOf], it includes the run's catch-up status and, for a one-off
 // command, the request that started it.
 func (s *Summarizer) FullRun(r *saltpeter.Run) api.Run {
-	out := RunOf(r)
+	out := currentRunOf(s.View, r)
 	out.CatchUpStatus = s.catchUpStatusOfRun(r)
 	out.Exec = ExecRequestOf(s.View, r)
 	return out

@@ -47,11 +47,14 @@ func (q RunQuery) walkOneBatch(
 
 // runPage collects up to limit runs from a walk through the history.
 type runPage struct {
+	view  View
 	runs  []api.Run
 	limit int
 }
 
-func newRunPage(limit int) *runPage { return &runPage{runs: []api.Run{}, limit: limit} }
+func newRunPage(v View, limit int) *runPage {
+	return &runPage{view: v, runs: []api.Run{}, limit: limit}
+}
 
 // add appends a run to the page, or returns false if the page is full. If t is not nil, the entry includes that
 // machine's result.
@@ -59,7 +62,7 @@ func (p *runPage) add(r *saltpeter.Run, t *saltpeter.Target) bool {
 	if len(p.runs) == p.limit {
 		return false
 	}
-	item := RunOf(r)
+	item := currentRunOf(p.view, r)
 	if t != nil {
 		item.Machine = new(MachineOf(t))
 	}
@@ -70,7 +73,7 @@ func (p *runPage) add(r *saltpeter.Run, t *saltpeter.Target) bool {
 // ListRuns returns up to limit runs that match q, newest first. Unlike [Summarizer.Runs], it limits the number of runs
 // read, not the time spent. beforeNum, budget and the second result work as in [RunQuery.Walk].
 func ListRuns(v View, q *RunQuery, beforeNum uint64, limit, budget int) (runs []api.Run, next uint64) {
-	page := newRunPage(limit)
+	page := newRunPage(v, limit)
 	next = q.Walk(v, beforeNum, budget, page.add)
 	return page.runs, next
 }
@@ -78,7 +81,7 @@ func ListRuns(v View, q *RunQuery, beforeNum uint64, limit, budget int) (runs []
 // Runs returns one page of the runs that search selects, newest first. It ignores search.Text. Callers must set
 // search.Limit and search.Budget.
 func (s *Summarizer) Runs(search Search) (runs []api.Run, end api.SearchEnd) {
-	page := newRunPage(search.Limit)
+	page := newRunPage(s.View, search.Limit)
 	end.Before = search.walkWithDeadline(s.View, search.Before, time.Now().Add(search.Budget), page.add)
 	end.Complete = end.Before == 0
 	if !end.Complete {

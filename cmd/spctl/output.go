@@ -92,6 +92,11 @@ func (c *cli) printWarnings(warnings ...string) {
 	}
 }
 
+// warn prints a warning to standard error.
+func (c *cli) warn(text string) {
+	c.stderr("%s", c.wrapAdvice("! "+printable(text)))
+}
+
 // printSecret writes a secret to standard output. If standard output is a regular file, it first makes the file
 // private, because files created by shell redirection are usually world-readable.
 func (c *cli) printSecret(text string) error {

@@ -97,6 +97,7 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 		c.stdoutUnlessQuiet(
 			"revision %d is active, with %s; the nodes' own files are ignored until: spctl config source files\n",
 			p.Revision, units.FormatCount(p.Jobs, "job"))
+		c.warnAboutOutdatedRuns(ctx, "")
 	})
 }
 

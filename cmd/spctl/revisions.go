@@ -25,7 +25,7 @@ func (c *cli) configReloadCommand() *cobra.Command {
 		Args: exactArgs(),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
 			resp, err := cl.Reload(ctx, force)
-			return c.showReloadResult(resp, err)
+			return c.showReloadResult(ctx, resp, err)
 		}),
 	}
 	cmd.Flags().BoolVar(&force, "force", false,
@@ -33,7 +33,7 @@ func (c *cli) configReloadCommand() *cobra.Command {
 	return cmd
 }
 
-func (c *cli) showReloadResult(resp client.Answer[api.Reloaded], err error) error {
+func (c *cli) showReloadResult(ctx context.Context, resp client.Answer[api.Reloaded], err error) error {
 	err = printResponse(c, resp, err, func(reloaded *api.Reloaded) {
 		format := "the files of %s are active: revision %d, %s, since %s\n"
 		if !reloaded.InForce {
@@ -44,6 +44,7 @@ func (c *cli) showReloadResult(resp client.Answer[api.Reloaded], err error) erro
 		if reloaded.Here != nil {
 			c.stderr("%s\n", c.colorize(yellow, "! "+printable(localFilesWarning(reloaded))))
 		}
+		c.warnAboutOutdatedRuns(ctx, "")
 	})
 	return errorOrExitCode(err, resp.Value.InForce, exitInvalidConfig)
 }

@@ -128,7 +128,7 @@ func (c *cli) machineRunsTable(runs []api.Run) *table {
 
 func (c *cli) runNotesText(r *api.Run) string {
 	return joinNonEmpty(" · ", r.Command, r.Note, cmp.Or(r.Text, failureCountsLine(r)), c.retryLine(r),
-		catchUpParentLine(r))
+		catchUpParentLine(r), r.JobChangeText())
 }
 
 // startedBy returns who started a run. For a run that another run triggered, such as a retry, it returns that cause
@@ -229,6 +229,7 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		{"Job", r.Job},
 		{"State", formatRunResult(r)},
 		{"Waits for", waitsFor},
+		{"Changed", jobChangeAdvice(r)},
 	}, execFields(r), [][2]string{
 		{"Why", joinNonEmpty("; ", catchUpParentLine(r), r.Text)},
 		{"Scheduled", c.formatTime(r.Scheduled)},

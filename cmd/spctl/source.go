@@ -97,7 +97,8 @@ func (c *cli) switchToLocalConfig(ctx context.Context, dryRun, yes bool) error {
 			return err
 		}
 	}
-	return c.showReloadResult(c.requestSwitchToLocalConfig(ctx, reloaded.Revision, false))
+	resp, err := c.requestSwitchToLocalConfig(ctx, reloaded.Revision, false)
+	return c.showReloadResult(ctx, resp, err)
 }
 
 // showConfigNotSwitched prints that "spctl config source files" changed nothing, either because of --dry-run or because

@@ -70,6 +70,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	for _, line := range append(lines, c.describePendingStarts(j)...) {
 		c.stdout("%s", c.wrapAdvice(printable(line)))
 	}
+	c.warnAboutOutdatedRuns(ctx, j.Name, diag.Run, diag.Blocker)
 	c.warnAboutMaintenance(ctx, cl, []api.Job{*j})
 }
 

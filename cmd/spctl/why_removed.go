@@ -44,7 +44,8 @@ func (c *cli) diagnoseRemovedJob(ctx context.Context, cl *client.Client, newest 
 		return c.printValue(diag)
 	}
 	for _, line := range lines {
-		c.stdout("%s\n", printable(line))
+		c.stdout("%s", c.wrapAdvice(printable(line)))
 	}
+	c.warnAboutOutdatedRuns(ctx, newest.Job, diag.Run)
 	return nil
 }

@@ -56,6 +56,9 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 	if detail.WaitsFor != "" {
 		lines = append(lines, "it waits for "+detail.WaitsFor)
 	}
+	if advice := jobChangeAdvice(r); advice != "" {
+		lines = append(lines, advice)
+	}
 	for i := range detail.Groups {
 		group := &detail.Groups[i]
 		if group.State == saltpeter.OK.String() {

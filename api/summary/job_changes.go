@@ -1,0 +1,49 @@
+package summary
+
+import (
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+)
+
+// retryOfRemovedJobText is the reason why the pending retry of a removed job won't start.
+const retryOfRemovedJobText = "the job was removed (unless it is added back before the retry is due)"
+
+// currentRunOf is like [RunOf], but includes what configuration changes since the claim mean for the run.
+func currentRunOf(v View, r *saltpeter.Run) api.Run {
+	out := RunOf(r)
+	out.JobChange = jobChangeOf(v, r)
+	out.Retry = currentAttemptOf(v, r)
+	return out
+}
+
+// jobChangeOf returns the [api.Run.JobChange] of r.
+func jobChangeOf(v View, r *saltpeter.Run) string {
+	isOver := r.State.Final() && !hasScheduledRetry(r)
+	if isOver || r.Cause == saltpeter.CauseExec {
+		return ""
+	}
+	job, exists := v.Job(r.Job)
+	switch {
+	case exists && job.Digest == r.Digest:
+		return ""
+	case blockingRunID(v, r) != "": // a queued run gets the latest definition, or is dropped
+		return ""
+	case exists:
+		return api.JobEdited
+	default:
+		return api.JobRemoved
+	}
+}
+
+// currentAttemptOf returns r's attempt in its API form. It reports the scheduled retry of a removed job as dropped,
+// although the state machine drops it only when it is due.
+func currentAttemptOf(v View, r *saltpeter.Run) *api.Attempt {
+	attempt := attemptToAPI(r.Attempt)
+	if hasScheduledRetry(r) && jobChangeOf(v, r) == api.JobRemoved {
+		attempt.At = 0
+		attempt.Dropped = retryOfRemovedJobText
+	}
+	return attempt
+}
+
+func hasScheduledRetry(r *saltpeter.Run) bool { return r.Attempt != nil && r.Attempt.RetryMillis != 0 }

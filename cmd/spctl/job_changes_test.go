@@ -1,0 +1,52 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/apitest"
+)
+
+func editJob(n *apitest.Node, job string) {
+	n.AddJob(job, func(s *saltpeter.JobStatus) { s.Digest = saltpeter.DigestOf([]byte("edited")) })
+}
+
+func TestUnfinishedRunOfChangedJobGetsWarning(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("deploy", nil)
+	n.AddJob("same", nil)
+	edited := n.AddRun("deploy", n.Now().Add(-time.Hour), "web1")
+	removed := n.AddRun("gone", n.Now().Add(-time.Hour), "web1")
+	n.AddRun("same", n.Now().Add(-time.Hour), "web1")
+	editJob(n, "deploy")
+	const warning = ", but this run continues with the old definition; to stop it: spctl kill "
+	for _, command := range []string{"config reload", "why deploy", "runs show " + edited.ID} {
+		got := assertCommandPrints(t, n, command, 0, "edited"+warning+edited.ID)
+		if strings.Count(got, edited.ID+"\n") > 2 || strings.Contains(got, "same_") {
+			t.Errorf("%s warns too often:\n%s", command, got)
+		}
+	}
+	assertCommandPrints(t, n, "config reload", 0, "removed"+warning+removed.ID)
+	assertCommandPrints(t, n, "why gone", 0, "removed"+warning+removed.ID)
+
+	addFinishedRun(n, "deploy", time.Minute, saltpeter.OK, "")
+	assertCommandPrints(t, n, "why deploy", 0, "edited"+warning+edited.ID)
+}
+
+func TestPendingRetryOfChangedJob(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("deploy", nil)
+	for _, job := range []string{"deploy", "gone"} {
+		r := n.AddRun(job, n.Now().Add(-time.Hour), "web1")
+		n.FinishTarget(r.Num, 0, saltpeter.Failed, 1)
+		n.UpdateRun(r.Num, func(r *saltpeter.Run) {
+			r.Attempt = &saltpeter.Attempt{First: r.ID, RetryMillis: n.Now().Add(time.Hour).UnixMilli()}
+		})
+	}
+	editJob(n, "deploy")
+	assertCommandPrints(t, n, "why deploy", 0, "a retry uses the new definition")
+	assertCommandPrints(t, n, "why gone", 0, "not tried again: the job was removed")
+	assertMatches(t, assertCommandPrints(t, n, "report", 0, "1 failed, 1 still running"), `^gone +removed `)
+}
