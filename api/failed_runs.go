@@ -13,7 +13,10 @@ type FailedRunGroup struct {
 	// JobState is the job's current state: "failing", "known" (failing, and marked as known), "removed", or else the
 	// state of its last finished run. It is empty for runs of spctl exec.
 	JobState string `json:"job_state"`
-	Count    int    `json:"count"` // number of runs
+	// JobFailsElsewhere names the machines on which the job is still failing, except those that failed in Newest. It is
+	// set only in the job's first group.
+	JobFailsElsewhere []string `json:"job_fails_elsewhere,omitempty"`
+	Count             int      `json:"count"` // number of runs
 	// First and Last are when the first and the last of the runs ended.
 	First  Time `json:"first"`
 	Last   Time `json:"last"`

@@ -109,6 +109,8 @@ type Job struct {
 	LastEnd *Run `json:"last_end"`
 	// FailsOn names up to 200 machines on which the job has failed and not succeeded since.
 	FailsOn []string `json:"fails_on,omitempty"`
+	// FailsElsewhere names the machines in FailsOn that did not fail in LastEnd, as after a rerun on only some of them.
+	FailsElsewhere []string `json:"fails_elsewhere,omitempty"`
 	// Known is set if a user marked the job's failure as known.
 	Known *Known `json:"known,omitempty"`
 	// Skipped is the total number of skipped starts.

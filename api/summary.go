@@ -22,7 +22,8 @@ type JobSummary struct {
 	Group string `json:"group"`
 	// Description is the first line of the job's description, truncated if it is long.
 	Description string `json:"description,omitempty"`
-	// State is the state of the run in Last, or empty if there is no such run.
+	// State is the state of the run in Last. Without one, it is the state of the newest run if that is waiting for its
+	// retry, and otherwise empty.
 	State string `json:"state"`
 	// Last is the last finished run. While the job is failing, it is the last failed run.
 	Last *RunSummary `json:"last"`
@@ -87,6 +88,8 @@ type RunSummary struct {
 	Failed   int    `json:"failed"`   // number of machines that count as failed
 	// NotStarted is how many of the failed machines never started the command, as after stop_after_failures.
 	NotStarted int `json:"not_started,omitempty"`
+	// Killed is how many of the failed machines were killed.
+	Killed int `json:"killed,omitempty"`
 	// Ignored is the number of unreachable machines that don't count as failed.
 	Ignored int `json:"ignored,omitempty"`
 	// Skipped is the number of machines that took no part in the run, for example because of maintenance.

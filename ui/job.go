@@ -289,5 +289,8 @@ func (p *page) elapsedMillis(r *api.RunSummary) int64 {
 	if r.Ended == 0 {
 		return p.millisSince(r.Started)
 	}
-	return int64(r.Ended-r.Started) - p.WaitMillis(r.ID)
+	if run, ok := p.state.View.RunByID(r.ID); ok {
+		return summary.RunTimesOf(run).Duration().Milliseconds()
+	}
+	return int64(r.Ended - r.Started)
 }

@@ -13,7 +13,7 @@ func TestRunPageWarnsAboutOldDefinition(t *testing.T) {
 	assertOmits(t, assertPageContains(t, newHandler(t, f), "/ui/runs/"+run.ID), "old definition")
 	f.AddJob("update", func(j *saltpeter.JobStatus) { j.Digest = saltpeter.DigestOf([]byte("edited")) })
 	assertPageContains(t, newHandler(t, f), "/ui/runs/"+run.ID,
-		"The job was edited, but this run continues with the old definition", "<code>spctl kill "+run.ID+"</code>")
+		"the job was edited, but this run continues with the old definition", "<code>spctl kill "+run.ID+"</code>")
 }
 
 func TestPagesPromiseNoRetryOfRemovedJob(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/syscollective/saltpeter/api"
@@ -125,21 +124,9 @@ func (p *page) JobState(j *api.JobSummary) string {
 		return "running"
 	case j.Paused != nil:
 		return "paused"
-	case j.State == "":
-		return newestRunState(j.Recent) // the first run may be waiting for its retry
 	default:
 		return j.State
 	}
-}
-
-// newestRunState returns the state of the newest run among the starts, or "" if none of them has a run.
-func newestRunState(starts []api.Start) string {
-	for _, start := range slices.Backward(starts) {
-		if start.Run != "" {
-			return start.State
-		}
-	}
-	return ""
 }
 
 // OKCount returns the number of machines that succeeded in the run.

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
@@ -57,11 +56,4 @@ func TestJobListMarksSlowerJobs(t *testing.T) {
 	h := newHandler(t, newSlowingFleet())
 	assertPageContains(t, h, "/ui/jobs", "Slower than before 1", `title="Slower than a week ago"`)
 	assertOmits(t, assertPageContains(t, h, "/ui/jobs?state=slower", `id="j-dump"`), `id="j-index"`)
-}
-
-func TestJobStateWhileFirstRunAwaitsRetry(t *testing.T) {
-	job := &api.JobSummary{Recent: []api.Start{{State: "failed", Run: "dump_1"}, {State: "skipped"}}}
-	if got := new(page).JobState(job); got != "failed" {
-		t.Errorf("state = %q, want failed", got)
-	}
 }

@@ -89,13 +89,15 @@ func (p *page) TimeRange(first, last api.Time) string {
 }
 
 // FailedOnText describes how many machines of a run failed, such as "on 2 of 5 machines". The text is meant to follow a
-// word such as "failed".
+// word such as "failed" or "killed".
 func (p *page) FailedOnText(r *api.RunSummary) string {
-	switch {
-	case r == nil || r.Machines == 0:
+	if r == nil || r.Machines == 0 {
 		return ""
-	case r.NotStarted > 0 || r.Failed != r.Machines:
-		return describeFailedMachines(r.Failed, r.NotStarted, r.Machines)
+	}
+	counts := r.FailureCounts()
+	switch {
+	case max(counts.Failed, counts.Killed) != r.Machines:
+		return describeFailureCounts(counts)
 	case r.Partial: // the job may have more machines
 		return "on " + formatCount(r.Machines, "machine", "machines")
 	case r.Machines == 1:
@@ -109,20 +111,18 @@ func (p *page) FailedOnText(r *api.RunSummary) string {
 // The failed argument includes the notStarted machines, so it is 4 in this example. The total is left out of the text
 // if it is 0 or 1.
 func describeFailedMachines(failed, notStarted, total int) string {
-	machines := func(n int) string {
+	return describeFailureCounts(api.FailureCounts{Total: total, Failed: failed - notStarted, NotStarted: notStarted})
+}
+
+// describeFailureCounts returns the [api.FailureCounts.Text] for pages.
+func describeFailureCounts(counts api.FailureCounts) string {
+	formatShare := func(count, total int) string {
 		if total <= 1 {
-			return formatCount(n, "machine", "machines")
+			return formatCount(count, "machine", "machines")
 		}
-		return formatNumber(n) + " of " + formatNumber(total) + " machines"
+		return formatNumber(count) + " of " + formatNumber(total) + " machines"
 	}
-	switch notStarted {
-	case 0:
-		return "on " + machines(failed)
-	case failed:
-		return "with " + machines(notStarted) + " not started"
-	default:
-		return "on " + machines(failed-notStarted) + ", " + formatNumber(notStarted) + " not started"
-	}
+	return counts.Text(formatShare, formatNumber[int])
 }
 
 // CommandFailureCount returns the number of a run's failed machines, without those that never started the command.

@@ -47,6 +47,8 @@ var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"splitLinks":    splitLinks,
 	"sparkline":     sparkline,
 	"yaml":          formatJobYAML,
+	"exitCodeText":  api.ExitCodeText,
+	"failureText":   api.FailureText,
 	"masked":        api.Masked,
 	"limits":        formatLimits,
 	"secretSource":  secretSource,

@@ -7,10 +7,10 @@ import (
 	"html/template"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/summary"
 )
 
 // resourcesData is the template data of the Resources page, which lists the runs that hold or wait for resource slots.
@@ -68,20 +68,13 @@ func (p *page) RunState(r *api.RunSummary) string {
 	return r.State
 }
 
-// minShownWait is the shortest wait that pages separate from a run's duration. A normal launch takes less.
-const minShownWait = 10 * time.Second
-
-// WaitMillis returns how long a run waited before its first machine was launched. It returns 0 if the wait was shorter
-// than minShownWait, or if no machine was launched.
-//
-// Pages subtract this wait from a finished run's duration. That makes it comparable with the job's usual duration,
-// which also excludes waiting.
+// WaitMillis returns the [api.RunTimes.Wait] of a run, or 0 if there is no such run.
 func (p *page) WaitMillis(runID string) int64 {
 	r, ok := p.state.View.RunByID(runID)
-	if !ok || r.StartedMillis-r.ClaimedMillis < minShownWait.Milliseconds() {
+	if !ok {
 		return 0
 	}
-	return r.StartedMillis - r.ClaimedMillis
+	return summary.RunTimesOf(r).Wait().Milliseconds()
 }
 
 // describeWaitCause says what a run of the job waited for, such as the "for storage" in "waited 3 min for storage". The

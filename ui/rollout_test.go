@@ -93,3 +93,34 @@ func TestRunPageWarnsOfNewerRunBeforeRerun(t *testing.T) {
 	assertPageContains(t, newHandler(t, f), "/ui/runs/"+old.ID, "The job has since succeeded on 2 of the 3 failed "+
 		"machines, and a newer run on web-001 used other parameters (VERSION=2.0).")
 }
+
+func TestPagesCountKilledMachines(t *testing.T) {
+	f := newRolloutFleet()
+	run := f.addRun("update", f.ago(time.Hour), "oxkk")
+	f.UpdateRun(run.Num, func(r *saltpeter.Run) {
+		r.State = saltpeter.RunKilled
+		r.KilledBy = "mira"
+	})
+	h := newHandler(t, f)
+	for _, path := range []string{"/ui/runs", "/ui/jobs/update", "/ui/runs/" + run.ID} {
+		assertPageContains(t, h, path, "on 2 of 4 machines, 1 failed")
+	}
+}
+
+func TestRunWithOneKilledMachineIsShownAsFailed(t *testing.T) {
+	f := newRolloutFleet()
+	run := f.addRun("update", f.ago(time.Hour), "ook")
+	f.UpdateRun(run.Num, func(r *saltpeter.Run) { r.State = saltpeter.RunFailed })
+	for _, path := range []string{"/ui/runs", "/ui/runs/" + run.ID} {
+		assertPageContains(t, newHandler(t, f), path, "failed on 1 of 3 machines")
+	}
+}
+
+func TestPagesExplainExitCodeOfSignal(t *testing.T) {
+	f := newRolloutFleet()
+	run := f.addRun("update", f.ago(time.Hour), "x")
+	f.UpdateTarget(run.Num, 0, func(target *saltpeter.Target) { target.Code = 139 })
+	for _, path := range []string{"/ui/jobs/update", "/ui/runs/" + run.ID} {
+		assertPageContains(t, newHandler(t, f), path, "exit code 139 (probably SIGSEGV, a crash)")
+	}
+}

@@ -253,7 +253,7 @@ func (r *runData) CanRerunGroup(g api.MachineGroup) bool {
 }
 
 // DurationMillis returns how long the finished run took, not counting the time that it waited to start.
-func (r *runData) DurationMillis() int64 { return int64(r.Detail.Run.Ended-r.Started) - r.WaitMillis }
+func (r *runData) DurationMillis() int64 { return r.Detail.Run.Times().Duration().Milliseconds() }
 
 // IsSlow reports whether the run has taken much longer than usual.
 func (r *runData) IsSlow(now api.Time) bool {
@@ -261,7 +261,7 @@ func (r *runData) IsSlow(now api.Time) bool {
 	if r.Final {
 		end = r.Detail.Run.Ended
 	}
-	elapsed := int64(end-r.Started) - r.WaitMillis
+	elapsed := int64(end-r.Detail.Run.Claimed) - r.WaitMillis
 	return !r.IsOnlyWaiting() && r.Detail.UsualMillis > 0 && elapsed > 2*r.Detail.UsualMillis+10_000
 }
 

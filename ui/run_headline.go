@@ -75,21 +75,31 @@ func (r *runData) describeState() string {
 		return "is waiting for its previous run to end"
 	case r.IsOnlyWaiting():
 		return "is waiting for " + r.Detail.WaitsFor
-	case run.Counts["total"] == 0:
+	case run.Counts["total"] == 0 && !r.Final:
 		return "is looking for its machines"
+	case run.State == "killed":
+		return r.describeKill()
 	case r.Failed > 0 && r.Unfinished > 0:
 		return r.describeFailure() + ", " + formatCount(r.Unfinished, "is", "are") + " still running"
-	case r.Failed > 0:
+	case r.Failed > 0 || run.State == "failed":
 		return r.describeFailure()
 	case r.Unfinished > 0 && r.Detail.WaitsFor != "":
 		return "is running on " + r.describeMachines(r.Unfinished-run.Counts["waiting"])
 	case r.Unfinished > 0:
 		return "is running on " + r.describeMachines(r.Unfinished)
-	case run.State == "killed":
-		return "was killed by " + run.KilledBy
 	default:
 		return "succeeded on " + r.describeMachines(run.Counts["ok"])
 	}
+}
+
+// describeKill returns the part of a killed run's headline that follows the job's name. It counts the machines unless
+// all of them were killed.
+func (r *runData) describeKill() string {
+	text := "was killed by " + r.Detail.Run.KilledBy
+	if counts := r.Detail.Run.FailureCounts(); counts.Killed > 0 && counts.Killed < counts.Total {
+		text += " " + describeFailureCounts(counts)
+	}
+	return text
 }
 
 // describeMachines describes count of the run's machines, such as "db07", "all 5 machines" or "2 of 5 machines".
@@ -110,8 +120,8 @@ func (r *runData) describeMachines(count int) string {
 // describeFailure returns the part of a failed run's headline that follows the job's name, such as "failed on 2 of 5
 // machines". Machines that never started the command are mentioned separately.
 func (r *runData) describeFailure() string {
-	notStarted := r.Detail.Run.Counts["not-started"]
-	failed := r.Failed - notStarted
+	counts := r.Detail.Run.FailureCounts()
+	failed, notStarted := counts.Failed, counts.NotStarted
 	switch {
 	case failed == 0:
 		return "was not started on " + r.describeMachines(notStarted)
@@ -119,7 +129,7 @@ func (r *runData) describeFailure() string {
 		return "failed on " + nameOrCountMachines(r.examples.failed, failed) + " and was stopped; " +
 			formatCount(notStarted, "machine was", "machines were") + " not started"
 	case notStarted > 0:
-		return "failed " + describeFailedMachines(r.Failed, notStarted, r.Detail.Run.Counts["total"])
+		return "failed " + describeFailureCounts(counts)
 	default:
 		return "failed on " + r.describeMachines(failed)
 	}
@@ -128,5 +138,5 @@ func (r *runData) describeFailure() string {
 // FailedOnText describes how many of the run's machines failed, such as "on 2 of 5 machines". The text is meant to
 // follow a word such as "failed".
 func (r *runData) FailedOnText() string {
-	return describeFailedMachines(r.Failed, r.Detail.Run.Counts["not-started"], r.Detail.Run.Counts["total"])
+	return describeFailureCounts(r.Detail.Run.FailureCounts())
 }

@@ -462,20 +462,16 @@ func (r *runListData) SearchPhrase(m api.Message) (longest string) {
 // MachinesText summarizes the results of a run's machines, such as "failed on 2 of 5 machines".
 func (r *runListData) MachinesText(run api.Run) string {
 	ignored := run.Counts["ignored"]
-	failed := -ignored
-	for state, n := range run.Counts {
-		if stateClass(state) == "bad" {
-			failed += n
-		}
-	}
+	counts := run.FailureCounts()
 	switch {
 	case run.Machine != nil:
 		return run.Machine.Machine + ": " + stateLabel(run.Machine.State)
 	case run.Counts["total"] == 0:
 		return ""
-	case failed > 0:
-		return "failed " + describeFailedMachines(failed, run.Counts["not-started"], run.Counts["total"]) +
-			unreachableSuffix(ignored)
+	case counts.Killed > 0:
+		return "killed " + describeFailureCounts(counts) + unreachableSuffix(ignored)
+	case counts.Failed+counts.NotStarted > 0:
+		return "failed " + describeFailureCounts(counts) + unreachableSuffix(ignored)
 	default:
 		return formatCount(run.Counts["total"], "machine", "machines") + unreachableSuffix(ignored)
 	}

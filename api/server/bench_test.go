@@ -35,7 +35,7 @@ func BenchmarkJobPage(b *testing.B) {
 	encodePage := func(b *testing.B, now time.Time) {
 		page := preencodedListPage{}
 		for i := range jobs {
-			item, err := s.encodeJob(&jobs[i], now, api.TimeOf(now), 0)
+			item, err := s.encodeJob(nil, &jobs[i], now, api.TimeOf(now), 0)
 			if err != nil {
 				b.Fatal(err)
 			}

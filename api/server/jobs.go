@@ -37,7 +37,8 @@ func (c *apiCall) listJobs() error {
 			return nil, err
 		}
 		for i, job := range jobs {
-			item, err := c.srv.encodeJob(job, summarizer.Now, next[i], summarizer.NextPlannedStart(job.Job.Name))
+			nextPlanned := summarizer.NextPlannedStart(job.Job.Name)
+			item, err := c.srv.encodeJob(view, job, summarizer.Now, next[i], nextPlanned)
 			if err != nil {
 				return nil, err
 			}
@@ -65,6 +66,7 @@ func (c *apiCall) getJob() error {
 			return nil, err
 		}
 		out := summary.JobOf(&job, summarizer.Now, next[0])
+		out.FailsElsewhere = summary.FailsOutsideLastEnd(view, &job)
 		summarizer.AddPendingStarts(&out)
 		out.Written = job.Job.Written
 		out.Source = c.srv.cfg.Node.Source(job.Job.Name, job.Digest)
@@ -151,7 +153,7 @@ type jobCacheKey struct {
 
 // encodeJob returns the JSON of a job, from the cache if possible. A cached entry expires when the job is next due.
 func (s *Server) encodeJob(
-	job *saltpeter.JobStatus, now time.Time, next, nextPlanned api.Time,
+	view summary.View, job *saltpeter.JobStatus, now time.Time, next, nextPlanned api.Time,
 ) (*preencodedListItem, error) {
 	key := jobCacheKey{
 		job: job.Job, digest: job.Digest, revision: job.Revision, active: job.Active, skipped: job.Skipped,
@@ -166,6 +168,7 @@ func (s *Server) encodeJob(
 		}
 		out := summary.JobOf(job, now, next)
 		out.NextPlanned = nextPlanned
+		out.FailsElsewhere = summary.FailsOutsideLastEnd(view, job)
 		return out, until
 	})
 }

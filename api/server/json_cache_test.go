@@ -48,7 +48,7 @@ func TestJobCacheInvalidation(t *testing.T) {
 		step.change()
 		start, _ := cronexpr.CompileCached(&schedule).Next(now)
 		next := api.TimeOf(start)
-		got, err := s.encodeJob(&job, now, next, 0)
+		got, err := s.encodeJob(nil, &job, now, next, 0)
 		if err != nil {
 			t.Fatal(err)
 		}

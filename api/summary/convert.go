@@ -126,6 +126,13 @@ func RunOf(r *saltpeter.Run) api.Run {
 	}
 }
 
+// RunTimesOf returns the times of a run in their API form.
+func RunTimesOf(r *saltpeter.Run) api.RunTimes {
+	return api.RunTimes{
+		Claimed: api.Time(r.ClaimedMillis), Started: api.Time(r.StartedMillis), Ended: api.Time(r.EndedMillis),
+	}
+}
+
 func runToAPIOrNil(r *saltpeter.Run) *api.Run {
 	if r == nil {
 		return nil

@@ -63,7 +63,22 @@ func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns
 	for _, r := range readRuns {
 		addRun(failedRunGroupKey{job: r.run.Job, kind: r.cause.Kind}, r.run, r.cause)
 	}
-	return api.FailedRuns{Groups: sortFailedRunGroups(groups)}, ctx.Err()
+	sorted := sortFailedRunGroups(groups)
+	s.addOtherFailingMachines(sorted)
+	return api.FailedRuns{Groups: sorted}, ctx.Err()
+}
+
+// addOtherFailingMachines sets [api.FailedRunGroup.JobFailsElsewhere] in sorted groups.
+func (s *Summarizer) addOtherFailingMachines(groups []api.FailedRunGroup) {
+	for i := range groups {
+		g := &groups[i]
+		if i > 0 && groups[i-1].Job == g.Job {
+			continue
+		}
+		if j, exists := s.View.Job(g.Job); exists {
+			g.JobFailsElsewhere = failingMachinesOutsideRun(s.View, &j, g.Newest.Num)
+		}
+	}
 }
 
 // listFailedRunsByJob returns the run numbers of the failed runs that match q. There is one list per job, with the

@@ -119,6 +119,26 @@ func failingMachineNames(j *saltpeter.JobStatus) (machines []string) {
 	return machines
 }
 
+// FailsOutsideLastEnd returns the job's [api.Job.FailsElsewhere].
+func FailsOutsideLastEnd(v View, j *saltpeter.JobStatus) []string {
+	last := lastFinishedRunToReport(j)
+	if last == nil {
+		return nil
+	}
+	return failingMachinesOutsideRun(v, j, last.Num)
+}
+
+// failingMachinesOutsideRun returns the machines on which a job is failing, except those that failed in the given run.
+func failingMachinesOutsideRun(v View, j *saltpeter.JobStatus, run uint64) []string {
+	names := failingMachineNames(j)
+	if len(names) == 0 {
+		return nil
+	}
+	failedInRun := map[string]bool{}
+	v.FindOutcomes(run, index.IsFailure, func(machine string) { failedInRun[machine] = true })
+	return slices.DeleteFunc(names, func(name string) bool { return failedInRun[name] })
+}
+
 // describeTriggers describes in English when a job starts: on its schedule, after other jobs, or both. scheduleText is
 // the English description of the schedule alone.
 func describeTriggers(j *saltpeter.Job, scheduleText string, hasFutureTicks bool) string {
@@ -202,6 +222,7 @@ func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSumma
 		Finished:    r.Counts.Total() - r.Counts.Unfinished(),
 		Failed:      r.Counts.Counted() - int(r.Counts[saltpeter.OK]) - countIgnoredUnreachable(r),
 		NotStarted:  int(r.Counts[saltpeter.NotStarted]),
+		Killed:      int(r.Counts[saltpeter.Killed]),
 		Ignored:     countIgnoredUnreachable(r),
 		Skipped:     r.Counts.Skipped(),
 		UsualMillis: usualDuration.Milliseconds(),
@@ -234,6 +255,8 @@ func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineRe
 		}
 		out.State = last.State
 		out.Last = &last
+	} else if j.LastRun != nil && j.LastRun.State.Final() { // the first run is waiting for its retry
+		out.State = j.LastRun.State.String()
 	}
 	out.FailsOn = failingMachineNames(&j.JobStatus)
 	// Runs on other machines don't end the failure streak, so use the job's own count.

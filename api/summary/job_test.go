@@ -2,6 +2,7 @@ package summary
 
 import (
 	"testing"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 )
@@ -24,3 +25,19 @@ func TestLastEndForAPIWhileJobFails(t *testing.T) {
 		}
 	}
 }
+
+func TestJobStateWhileFirstRunAwaitsRetry(t *testing.T) {
+	job := newPseudoJob("dump", "")
+	job.LastRun = &saltpeter.Run{State: saltpeter.RunFailed, Attempt: &saltpeter.Attempt{RetryMillis: 1}}
+	s := New(Config{Now: time.Now}).SummarizerFor(emptyView{})
+	if got := s.summarizeJob(job, nil).State; got != "failed" {
+		t.Errorf("state = %q, want failed", got)
+	}
+}
+
+// emptyView has no windows, skips or planned starts.
+type emptyView struct{ View }
+
+func (emptyView) Windows() []saltpeter.Window                   { return nil }
+func (emptyView) LastSkips(string, int64, int) []saltpeter.Skip { return nil }
+func (emptyView) PlannedStarts(string) []saltpeter.PlannedStart { return nil }

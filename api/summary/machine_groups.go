@@ -97,11 +97,22 @@ func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail o
 		tail, key.outputRead = g.lastLines.outputTailOf(t)
 		g.unread += boolToInt(!key.outputRead)
 	}
-	g.message.Parse(cmp.Or(tail.message, failure.MessageForTarget(t, "")), t.Machine)
+	g.message.Parse(cmp.Or(tail.message, failure.MessageForTarget(t, "")), nameIgnoredInMessage(t))
 	if t.State == saltpeter.OK {
 		key.variant = tail.exactDigest
 	}
 	return key.withOutput(tail.normalizedDigest, &g.message), tail
+}
+
+// nameIgnoredInMessage returns the machine name that is ignored when t's message is compared with others. It is empty
+// if maintenance kept t from starting: that message names a window, and quotes the reason that a user gave.
+func nameIgnoredInMessage(t *saltpeter.Target) string {
+	// A retry records machines under maintenance as not started.
+	isRetryInMaintenance := t.State == saltpeter.NotStarted && strings.Contains(t.Text, "maintenance of ")
+	if t.State == saltpeter.InMaintenance || isRetryInMaintenance {
+		return ""
+	}
+	return t.Machine
 }
 
 // withOutput returns the key for a machine with the given digest of its last lines, and the given message.

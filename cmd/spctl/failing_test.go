@@ -59,9 +59,54 @@ func TestKnownFailureIsShown(t *testing.T) {
 func TestFailedRerunDoesNotHideOtherFailingMachines(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.FailsOn = []string{"db07", "db08"} })
-	addFinishedRun(n, "dump", time.Hour, saltpeter.Failed, "")
+	// As many machines did not succeed in the rerun as are failing, but not the same ones.
+	rerun := n.AddRun("dump", n.Now().Add(-time.Hour), "db07", "db09")
+	n.FinishTarget(rerun.Num, 0, saltpeter.Failed, 1)
+	n.FinishTarget(rerun.Num, 1, saltpeter.Failed, 1)
 	assertCommandPrints(t, n, "jobs", 0, "still fails on db07, db08")
 	assertCommandPrints(t, n, "why dump", 0, "it is failing on db07, db08")
+	assertCommandPrints(t, n, "report", 0, "also still failing on db08\n")
+}
+
+func TestFailedLogsSkipRunsThatHideTheFailure(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", nil)
+	addFinishedRun(n, "dump", time.Hour, saltpeter.Failed, "disk full\n")
+	typo := n.AddRun("dump", n.Now().Add(-30*time.Minute))
+	n.EndRun(typo.Num, saltpeter.RunNoTargets, "no machine matched")
+	assertCommandPrints(t, n, "logs dump --failed", 0, "disk full")
+	assertCommandPrints(t, n, "logs dump --failed -m db07", 0, "disk full")
+
+	addFinishedRun(n, "dump", time.Minute, saltpeter.OK, "")
+	got := assertCommandPrints(t, n, "logs dump --failed", 0, "the last failure was 1h ago; see: spctl logs dump_")
+	if strings.Contains(got, "disk full") {
+		t.Errorf("a job that has recovered shows its old failure:\n%s", got)
+	}
+}
+
+func TestExitCodeOfSignalIsExplained(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", nil)
+	run := n.AddRun("dump", n.Now().Add(-time.Hour), "db07")
+	n.AppendOutput(run.Num, 0, []byte("Killed\n"))
+	n.FinishTarget(run.Num, 0, saltpeter.Failed, 137)
+	for _, command := range []string{"why dump", "report", "runs machines " + run.ID} {
+		assertCommandPrints(t, n, command, 0, "probably SIGKILL, often out of memory")
+	}
+}
+
+func TestDurationExcludesWaitToStart(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", nil)
+	run := n.AddRun("dump", n.Now().Add(-time.Hour), "db07")
+	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
+	n.UpdateRun(run.Num, func(r *saltpeter.Run) {
+		r.StartedMillis = r.ClaimedMillis + 180_000
+		r.EndedMillis = r.StartedMillis + 42_000
+	})
+	assertCommandPrints(t, n, "jobs", 0, " 42s ")
+	assertMatches(t, assertCommandPrints(t, n, "runs", 0, " 42s "), "waited 3m00s to start")
+	assertCommandPrints(t, n, "why dump", 0, "after 42s; waited 3m00s to start")
 }
 
 func TestJobsListsSlowerJobs(t *testing.T) {

@@ -85,7 +85,7 @@ func TestRunsShowHasWholeOneOffCommand(t *testing.T) {
 func TestStartWarnsAboutUnmatchedMachines(t *testing.T) {
 	n, addr := serveWithFakeSalt(t)
 	code, _, errs := runSpctl(t.Context(), n, addr, nil, "start", "match", "-m", "db07,bd07")
-	if code != 0 || !strings.Contains(errs, "don't match bd07 now; did you mean db07?") {
+	if code != 0 || !strings.Contains(errs, "don't match bd07 now, so it won't run there; did you mean db07?") {
 		t.Errorf("exit %d, stderr %q; want 0 and a suggestion for bd07", code, errs)
 	}
 }

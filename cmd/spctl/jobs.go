@@ -79,7 +79,7 @@ func (c *cli) showJobs(jobs []api.Job) {
 		result := cell{"-", plain}
 		if r := j.LastRun; r != nil {
 			last = c.relativeTime(r.Claimed)
-			elapsed = c.formatElapsed(r.Claimed, r.Ended)
+			elapsed = c.formatRunDuration(r)
 			result = c.runResultCell(r)
 		}
 		if failsDespiteLastRun(j) {
@@ -145,12 +145,8 @@ func failsDespiteLastRun(j *api.Job) bool {
 		return false
 	}
 	return j.LastRun.ID != j.LastEnd.ID || j.LastRun.State == saltpeter.RunKilled.String() ||
-		failsOutsideRun(j, j.LastRun)
+		len(j.FailsElsewhere) > 0
 }
-
-// failsOutsideRun reports whether a job is failing on more machines than failed in r. That happens if r was limited to
-// some of the failing machines.
-func failsOutsideRun(j *api.Job, r *api.Run) bool { return len(j.FailsOn) > countFailedMachines(r) }
 
 func countFailedMachines(r *api.Run) int {
 	return r.Counts["counted"] - r.Counts[saltpeter.OK.String()]

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/jedib0t/go-pretty/v6/text"
 	"github.com/spf13/cobra"
@@ -106,17 +107,42 @@ func (c *cli) showOrFollowLogs(ctx context.Context, cl *client.Client, name stri
 	if f.follow {
 		return c.followLogs(ctx, cl, run, f)
 	}
-	if f.failed && name == run.Job && run.Counts["counted"] == run.Counts["ok"] {
-		failed, err := findRunAwaitingRetry(ctx, cl, name)
-		if err != nil {
+	if f.failed && name == run.Job && countFailedMachines(run) == 0 {
+		if run, err = c.selectRunWithFailures(ctx, cl, run, f.machines); err != nil {
 			return err
-		}
-		if failed != nil && failed.ID != run.ID {
-			c.stderr("no machine failed in it; showing %s\n", printable(c.runSummaryLine(failed)))
-			run = failed
 		}
 	}
 	return c.showLogs(ctx, cl, run, f)
+}
+
+// maxRunsCheckedForFailures limits the search for a run with failed machines. The node also returns runs whose only
+// failures are unreachable machines that the job ignores.
+const maxRunsCheckedForFailures = 100
+
+// selectRunWithFailures returns the run that spctl logs JOB --failed shows if no machine failed in the job's newest
+// run. That is the latest run with failed machines, unless the whole job has just succeeded. If machines is not empty,
+// the failure must be on one of them.
+func (c *cli) selectRunWithFailures(
+	ctx context.Context, cl *client.Client, newest *api.Run, machines []string,
+) (*api.Run, error) {
+	outcomes := slices.DeleteFunc(api.MachineWords(), func(state string) bool {
+		return !isFailedMachine(&api.Machine{State: state})
+	})
+	runs, err := cl.Runs(ctx, buildQuery(map[string]string{
+		"job": newest.Job, "outcome": strings.Join(outcomes, ","), "machine": strings.Join(machines, ","),
+	}), maxRunsCheckedForFailures)
+	i := slices.IndexFunc(runs.Items, func(r api.Run) bool { return countFailedMachines(&r) > 0 })
+	if i < 0 {
+		return newest, err
+	}
+	failed := &runs.Items[i]
+	if newest.State == saltpeter.RunOK.String() && len(newest.Subset) == 0 && !failed.AwaitsRetry() {
+		c.stderrUnlessQuiet("the last failure was %s; see: %s\n",
+			c.relativeTime(failed.Claimed), commandHint("logs", failed.ID, "--failed"))
+		return newest, nil
+	}
+	c.stderr("no machine failed in it; showing %s\n", printable(c.runSummaryLine(failed)))
+	return failed, nil
 }
 
 // showLogs prints the output that a run has stored so far.

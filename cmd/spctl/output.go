@@ -94,7 +94,7 @@ func (c *cli) printWarnings(warnings ...string) {
 
 // warn prints a warning to standard error.
 func (c *cli) warn(text string) {
-	c.stderr("%s", c.wrapAdvice("! "+printable(text)))
+	c.stderr("%s\n", c.colorize(yellow, strings.TrimSuffix(c.wrapAdvice("! "+printable(text)), "\n")))
 }
 
 // printSecret writes a secret to standard output. If standard output is a regular file, it first makes the file

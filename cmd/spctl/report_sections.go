@@ -11,14 +11,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// These limits keep a report to about two screens. They don't apply with -o wide.
+// These limits keep a report to about two screens, unless more jobs are still failing. They don't apply with -o wide.
 const (
 	maxFailureRows        = 12
 	maxFailureRowsPerJob  = 3
 	maxRunningRows        = 6
 	maxSkipRows           = 6
 	maxReportMessageBytes = 130
-	maxOmittedJobNames    = 20
 )
 
 // showFailedSection prints a report's failed runs, grouped into one row per job and message. With -o wide, it also
@@ -52,19 +51,21 @@ func (c *cli) showFailureGroups(groups []api.FailedRunGroup) {
 	}
 	c.printTable(t)
 	if len(omitted) > 0 {
-		c.stdoutUnlessQuiet("%s", wrapText(printable(describeOmittedGroups(shown, omitted)), "", "", c.textWidth()))
+		c.stdoutUnlessQuiet("%s\n", describeOmittedGroups(omitted))
 	}
 }
 
 // selectFailureGroups splits groups of failed runs into those that get a row in the report and those that don't fit. It
-// keeps their order. Every job gets a row before any job gets a second one.
+// keeps their order. Every job gets a row before any job gets a second one, and a job that is still failing always gets
+// one.
 func selectFailureGroups(groups []api.FailedRunGroup) (shown, omitted []api.FailedRunGroup) {
 	isShown := make([]bool, len(groups))
 	count := 0
-	for range maxFailureRowsPerJob {
+	for round := range maxFailureRowsPerJob {
 		hasNewRow := map[string]bool{}
 		for i := range groups {
-			if !isShown[i] && !hasNewRow[groups[i].Job] && count < maxFailureRows {
+			fits := count < maxFailureRows || (round == 0 && groups[i].JobState == api.JobStateFailing)
+			if !isShown[i] && !hasNewRow[groups[i].Job] && fits {
 				hasNewRow[groups[i].Job] = true
 				isShown[i] = true
 				count++
@@ -81,31 +82,16 @@ func selectFailureGroups(groups []api.FailedRunGroup) (shown, omitted []api.Fail
 	return shown, omitted
 }
 
-// describeOmittedGroups returns a line that counts the failed runs that did not fit in a report's table. The line also
-// names the jobs that are still failing but don't appear in the table at all.
-func describeOmittedGroups(shown, omitted []api.FailedRunGroup) string {
-	isMentioned := map[string]bool{}
-	for i := range shown {
-		isMentioned[shown[i].Job] = true
-	}
+// describeOmittedGroups returns a line that counts the failed runs that did not fit in a report's table.
+func describeOmittedGroups(omitted []api.FailedRunGroup) string {
 	runs := 0
 	jobs := map[string]bool{}
-	var failing []string
 	for i := range omitted {
-		g := &omitted[i]
-		runs += g.Count
-		jobs[g.Job] = true
-		if g.JobState == api.JobStateFailing && !isMentioned[g.Job] {
-			isMentioned[g.Job] = true
-			failing = append(failing, g.Job)
-		}
+		runs += omitted[i].Count
+		jobs[omitted[i].Job] = true
 	}
-	line := fmt.Sprintf("and %s of %s; see -o wide.",
+	return fmt.Sprintf("and %s of %s; see -o wide",
 		units.FormatCount(runs, "more failed run"), units.FormatCount(len(jobs), "job"))
-	if len(failing) == 0 {
-		return line
-	}
-	return line + " Also still failing: " + joinNamesWithRest(failing, len(failing), maxOmittedJobNames)
 }
 
 func jobStateCell(state string) cell {
@@ -131,7 +117,7 @@ func (c *cli) describeFailureGroup(g *api.FailedRunGroup) string {
 	}
 	switch {
 	case g.State == saltpeter.Failed.String():
-		message = cmp.Or(message, fmt.Sprintf("exit code %d", g.Code))
+		message = api.FailureText(g.State, g.Code, message)
 	case g.State != g.Newest.State:
 		message = joinNonEmpty(": ", g.State, message)
 	}
@@ -141,6 +127,9 @@ func (c *cli) describeFailureGroup(g *api.FailedRunGroup) string {
 	}
 	if g.OtherMessages > 0 {
 		message += " (and " + units.FormatCount(g.OtherMessages, "other message") + ")"
+	}
+	if names := g.JobFailsElsewhere; len(names) > 0 {
+		message += "; also still failing on " + joinFirstNames(names)
 	}
 	return message
 }
@@ -184,7 +173,7 @@ func (c *cli) showSkippedSection(skips []api.JobSkip) {
 		job, detail := g.jobs[0], g.Detail
 		if len(g.jobs) > 1 {
 			job = units.FormatCount(len(g.jobs), "job")
-			detail = joinNamesWithRest(g.jobs, len(g.jobs), maxNamesListed)
+			detail = joinNamesWithRest(g.jobs, len(g.jobs))
 		}
 		t.addRow(job, cell{g.Reason, yellow}, g.Count, c.formatMinute(g.First), c.formatMinute(g.Last), detail)
 	}

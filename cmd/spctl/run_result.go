@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"strconv"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -20,7 +21,7 @@ func (c *cli) runResultCell(r *api.Run) cell {
 }
 
 // formatRunResult returns a run's state with the number of machines that it applies to, such as "ok on 3" or "failed
-// on 1 of 3". The numbers exclude skipped and ignored machines.
+// on 1 of 3".
 func formatRunResult(r *api.Run) string {
 	finished, ok := r.Counts["counted"], r.Counts[saltpeter.OK.String()]
 	total := finished + countUnfinishedMachines(r)
@@ -34,42 +35,32 @@ func formatRunResult(r *api.Run) string {
 	case r.State == saltpeter.RunOK.String() && ok == total:
 		return fmt.Sprintf("ok on %d", ok)
 	case r.State == saltpeter.RunOK.String():
-		return fmt.Sprintf("ok on %d of %d", ok, total)
-	case r.State == saltpeter.RunKilled.String():
-		return formatKilledResult(r)
-	case r.State == saltpeter.RunFailed.String():
-		return formatFailedResult(r)
+		return "ok on " + formatShare(ok, r.Counts["total"])
+	case r.State == saltpeter.RunKilled.String() || r.State == saltpeter.RunFailed.String():
+		return joinNonEmpty(" ", r.State, r.FailureCounts().Text(formatShare, strconv.Itoa))
 	default:
 		return r.State
 	}
 }
 
-func formatKilledResult(r *api.Run) string {
-	killed := r.Counts[saltpeter.Killed.String()]
-	if killed == 0 {
-		return r.State
+func formatShare(count, total int) string { return fmt.Sprintf("%d of %d", count, total) }
+
+// formatRunDuration formats how long a finished run took, not counting the time that it waited to start. For an
+// unfinished run, it formats the time elapsed so far.
+func (c *cli) formatRunDuration(r *api.Run) string {
+	if r.Ended == 0 {
+		return c.formatElapsed(r.Claimed, 0)
 	}
-	return fmt.Sprintf("killed on %d of %d", killed, r.Counts["counted"])
+	return formatDuration(r.Times().Duration())
 }
 
-// formatFailedResult describes a failed run, such as "failed on 2, 8 not started". Machines on which the command never
-// started get their own count. Otherwise a rollout that stopped early would look like a failure of the whole fleet.
-func formatFailedResult(r *api.Run) string {
-	notStarted := r.Counts[saltpeter.NotStarted.String()]
-	tried := r.Counts["counted"] - notStarted
-	failed := tried - r.Counts[saltpeter.OK.String()]
-	switch {
-	case notStarted == 0 && failed == 0:
-		return r.State
-	case notStarted == 0:
-		return fmt.Sprintf("failed on %d of %d", failed, tried)
-	case failed == 0:
-		return fmt.Sprintf("failed, %d of %d not started", notStarted, r.Counts["counted"])
-	case failed == tried:
-		return fmt.Sprintf("failed on %d, %d not started", failed, notStarted)
-	default:
-		return fmt.Sprintf("failed on %d of %d, %d not started", failed, tried, notStarted)
+// runWaitText returns a text such as "waited 3m02s to start", or "" if the run started without delay.
+func runWaitText(r *api.Run) string {
+	wait := r.Times().Wait()
+	if wait == 0 {
+		return ""
 	}
+	return "waited " + formatDuration(wait) + " to start"
 }
 
 func countUnfinishedMachines(r *api.Run) (count int) {

@@ -101,7 +101,7 @@ func (c *cli) runsTable(runs []api.Run) *table {
 	}
 	for i := range runs {
 		r := &runs[i]
-		t.addRow(r.ID, c.relativeTime(r.Claimed), startedBy(r), c.formatElapsed(r.Claimed, r.Ended), c.runResultCell(r),
+		t.addRow(r.ID, c.relativeTime(r.Claimed), startedBy(r), c.formatRunDuration(r), c.runResultCell(r),
 			c.runNotesText(r), r.Group, c.formatTime(r.Claimed), c.formatTime(r.Ended), r.Cause, r.Origin)
 	}
 	return t
@@ -119,7 +119,7 @@ func (c *cli) machineRunsTable(runs []api.Run) *table {
 	}
 	for i := range runs {
 		r, m := &runs[i], cmp.Or(runs[i].Machine, &api.Machine{}) // a later page may come from an older node
-		t.addRow(r.ID, c.relativeTime(r.Claimed), startedBy(r), c.formatElapsed(r.Claimed, r.Ended), c.runResultCell(r),
+		t.addRow(r.ID, c.relativeTime(r.Claimed), startedBy(r), c.formatRunDuration(r), c.runResultCell(r),
 			c.runNotesText(r), machineStateCell(m), formatOptional(m.Code, "%d"), c.formatElapsed(m.Started, m.Ended),
 			r.Group, c.formatTime(r.Claimed), c.formatTime(r.Ended), r.Cause, r.Origin)
 	}
@@ -128,7 +128,7 @@ func (c *cli) machineRunsTable(runs []api.Run) *table {
 
 func (c *cli) runNotesText(r *api.Run) string {
 	return joinNonEmpty(" · ", r.Command, r.Note, cmp.Or(r.Text, failureCountsLine(r)), c.retryLine(r),
-		catchUpParentLine(r), r.JobChangeText())
+		catchUpParentLine(r), runWaitText(r), r.JobChangeText())
 }
 
 // startedBy returns who started a run. For a run that another run triggered, such as a retry, it returns that cause
@@ -237,7 +237,7 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		{"Claimed", c.formatTime(r.Claimed)},
 		{"Started", c.formatTime(r.Started)},
 		{"Ended", c.formatTime(r.Ended)},
-		{"Took", c.formatElapsed(r.Claimed, r.Ended)},
+		{"Took", joinNonEmpty("; ", c.formatRunDuration(r), runWaitText(r))},
 		{byLabel, r.Actor + " (" + r.Cause + ", " + r.Origin + ")"},
 		{"Note", r.Note},
 		{"Parameters", formatParameters(r.Parameters)},
@@ -355,10 +355,25 @@ func machineNotes(m *api.Machine) string {
 	add(m.Back, "came back, still running")
 	add(m.TwoHosts, "two hosts use this id")
 	add(m.Killing && !m.Final(), "being killed")
-	add(m.Signal != 0, fmt.Sprintf("signal %d", m.Signal))
+	if signal := machineSignalText(m); signal != "" {
+		parts = append(parts, signal)
+	}
 	add(m.LeftOut > 0, formatSize(m.LeftOut)+" of output dropped")
 	add(m.Text != "", m.Text)
 	return strings.Join(parts, " · ")
+}
+
+// machineSignalText names the signal that ended the command on m, or returns "". It suggests a cause only if none is
+// known.
+func machineSignalText(m *api.Machine) string {
+	switch {
+	case m.State == saltpeter.Failed.String() && m.Code != nil && m.Text == "":
+		return api.SignalText(*m.Code, m.Signal)
+	case m.Signal != 0:
+		return fmt.Sprintf("signal %d", m.Signal)
+	default:
+		return ""
+	}
 }
 
 // withRunHint makes a "run not found" error more helpful, and returns other errors unchanged:

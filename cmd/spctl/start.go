@@ -209,8 +209,12 @@ func (c *cli) warnAboutUnmatchedMachines(ctx context.Context, cl *client.Client,
 	}
 	advice := cmp.Or(suggest.FormatDidYouMean(suggest.Similar(unmatched[0], matched)),
 		"see: "+commandHint("jobs targets", job))
-	c.stderr("%s the job's targets don't match %s now; %s\n",
-		c.colorize(yellow, "!"), printable(joinFirstNames(unmatched)), printable(advice))
+	consequence := "it won't run there"
+	if len(unmatched) == len(names) {
+		consequence = "it will run on no machine"
+	}
+	c.warn(fmt.Sprintf("the job's targets don't match %s now, so %s; %s",
+		joinFirstNames(unmatched), consequence, advice))
 }
 
 // retryCommandLine returns the spctl command line that repeats req with the same idempotency key.
@@ -308,6 +312,6 @@ func (c *cli) printRunResult(r *api.Run) {
 	if r.State == saltpeter.RunOK.String() {
 		symbol = c.colorize(green, "✓")
 	}
-	text := joinNonEmpty(" — ", formatRunResult(r), r.Text) + " in " + c.formatElapsed(r.Claimed, r.Ended)
-	c.stderr("%s %s\n", symbol, printable(joinNonEmpty("; ", text, c.retryLine(r))))
+	text := joinNonEmpty(" — ", formatRunResult(r), r.Text) + " in " + c.formatRunDuration(r)
+	c.stderr("%s %s\n", symbol, printable(joinNonEmpty("; ", text, runWaitText(r), c.retryLine(r))))
 }

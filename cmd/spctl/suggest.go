@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -69,8 +70,8 @@ func findCommandPaths(parent *cobra.Command, name string) (paths []string) {
 	return paths
 }
 
-// withJobHint adds similar job names to a not-found error, or says that the job was removed. It returns other errors
-// unchanged.
+// withJobHint adds similar job names to a not-found error, and says if the job was removed or the configuration files
+// have errors. It returns other errors unchanged.
 func withJobHint(ctx context.Context, cl *client.Client, name string, err error) error {
 	apiErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok || apiErr.Code != saltpeter.CodeNotFound {
@@ -82,7 +83,8 @@ func withJobHint(ctx context.Context, cl *client.Client, name string, err error)
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "job %q was removed", name).
 			WithHint("its runs are kept: %s", commandHint("runs", name))
 	}
-	return apiErr.WithHint("%s", didYouMean(suggest.Similar(name, allJobNames(ctx, cl)), "see: spctl jobs"))
+	nextStep := cmp.Or(strings.Join(describeInvalidConfig(ctx, cl, name), "\n"), "see: spctl jobs")
+	return apiErr.WithHint("%s", didYouMean(suggest.Similar(name, allJobNames(ctx, cl)), nextStep))
 }
 
 // allJobNames returns the names of all jobs, or nil if the request fails.

@@ -95,7 +95,7 @@ func (c *cli) showCollisions(plan *api.Plan) {
 	t := &table{header: []string{"JOBS", "TIME", "PROBLEM"}, wrapLastColumn: true}
 	for i := range plan.Collisions {
 		collision := &plan.Collisions[i]
-		t.addRow(joinNamesWithRest(collision.Jobs, collision.JobCount, maxNamesListed), c.formatMinute(collision.At),
+		t.addRow(joinNamesWithRest(collision.Jobs, collision.JobCount), c.formatMinute(collision.At),
 			describeCollision(collision))
 	}
 	c.printTable(t)
@@ -109,6 +109,6 @@ func describeCollision(collision *api.Collision) string {
 		return fmt.Sprintf("they need %d slots of %s, which has %d",
 			collision.Needed, collision.Resource, collision.Places)
 	default:
-		return "they share " + joinNamesWithRest(collision.Machines, collision.MachineCount, maxNamesListed)
+		return "they share " + joinNamesWithRest(collision.Machines, collision.MachineCount)
 	}
 }

@@ -52,6 +52,9 @@ type jobDiagnosis struct {
 	Next api.Time `json:"next_due,omitempty"`
 	// HistoryFrom is when the job's history begins, if that is after the requested time.
 	HistoryFrom api.Time `json:"history_from,omitempty"`
+	// Revision is the configuration revision that added or last changed the job. It is set only if no run or skip was
+	// found at the requested time.
+	Revision *api.Revision `json:"revision,omitempty"`
 }
 
 // timeRange is the time or the day given with --at. Both ends are inclusive. The zero value means that none was given.
@@ -122,6 +125,9 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 		}
 		if from.Time().After(due.from) {
 			diag.HistoryFrom = from
+		}
+		if diag.Revision, err = findRevision(ctx, cl, diag.Job.Revision); err != nil {
+			return err
 		}
 	}
 	if diag.Blocker, err = findBlockingRun(ctx, cl, &diag); err != nil {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -41,18 +40,8 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 		if line := endedCatchUpLine(diag.Run.Run.CatchUpStatus); line != "" {
 			lines = append(lines, line)
 		}
-	case diag.Off != "":
-		lines = append(lines, fmt.Sprintf("it is not due on %s: %s", due.from.Format("Mon 2006-01-02"), diag.Off))
-	case !due.from.IsZero() && !due.contains(diag.Next):
-		lines = append(lines, "it is not due then; next due: "+cmp.Or(c.formatTime(diag.Next), "never"))
-	case due.from.After(c.now()):
-		lines = append(lines, "that is in the future: it is due at "+c.formatTime(diag.Next))
-	case diag.HistoryFrom != 0:
-		lines = append(lines, fmt.Sprintf("no record of a start at %s: the job's history begins at %s",
-			c.formatTime(diag.Next), c.formatTime(diag.HistoryFrom)))
 	case !due.from.IsZero():
-		lines = append(lines, fmt.Sprintf("no record of a start at %s: it was not due then, or that was too long ago",
-			c.formatTime(api.TimeOf(due.from))), "when it is due: "+commandHint("jobs show", j.Name))
+		lines = append(lines, c.describeMissingStart(diag, due)...)
 	default:
 		lines = append(lines, "the history has no run of it: it has not been due yet, or its runs were deleted")
 	}
@@ -61,7 +50,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	}
 	if diag.Failed != nil {
 		lines = append(lines, c.describeOpenFailures(j, diag.Failed)...)
-	} else if j.LastEnd != nil && failsOutsideRun(j, j.LastEnd) {
+	} else if len(j.FailsElsewhere) > 0 {
 		lines = append(lines, "counting earlier runs, it is failing on "+joinFirstNames(j.FailsOn))
 	}
 	if diag.Retrying != nil {
@@ -70,6 +59,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	for _, line := range append(lines, c.describePendingStarts(j)...) {
 		c.stdout("%s", c.wrapAdvice(printable(line)))
 	}
+	c.warnAboutInvalidConfig(ctx, cl, j.Name)
 	c.warnAboutOutdatedRuns(ctx, j.Name, diag.Run, diag.Blocker)
 	c.warnAboutMaintenance(ctx, cl, []api.Job{*j})
 }

@@ -46,6 +46,7 @@ func (c *cli) diagnoseRemovedJob(ctx context.Context, cl *client.Client, newest 
 	for _, line := range lines {
 		c.stdout("%s", c.wrapAdvice(printable(line)))
 	}
+	c.warnAboutInvalidConfig(ctx, cl, newest.Job)
 	c.warnAboutOutdatedRuns(ctx, newest.Job, diag.Run)
 	return nil
 }

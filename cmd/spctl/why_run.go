@@ -21,7 +21,7 @@ func isTargetingProblem(r *api.Run) bool {
 func (c *cli) runSummaryLine(r *api.Run) string {
 	line := fmt.Sprintf("run %s of %s: %s", r.ID, c.formatTime(r.Claimed), formatRunResult(r))
 	if r.Ended != 0 {
-		line += " after " + c.formatElapsed(r.Claimed, r.Ended)
+		line += " after " + c.formatRunDuration(r)
 	}
 	if r.Text != "" {
 		line += " (" + r.Text + ")"
@@ -29,7 +29,7 @@ func (c *cli) runSummaryLine(r *api.Run) string {
 	if r.KilledBy != "" && !r.KilledAfterEnd {
 		line += "; killed by " + r.KilledBy
 	}
-	return joinNonEmpty("; ", line, catchUpParentLine(r), c.retryLine(r))
+	return joinNonEmpty("; ", line, runWaitText(r), catchUpParentLine(r), c.retryLine(r))
 }
 
 // moreLinesSuffix returns text such as " (and 3 more lines)", to follow the one output line shown for a group of
@@ -56,18 +56,15 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 	if detail.WaitsFor != "" {
 		lines = append(lines, "it waits for "+detail.WaitsFor)
 	}
-	if advice := jobChangeAdvice(r); advice != "" {
-		lines = append(lines, advice)
-	}
 	for i := range detail.Groups {
 		group := &detail.Groups[i]
 		if group.State == saltpeter.OK.String() {
 			continue
 		}
-		names := joinNamesWithRest(group.Machines, group.Count, maxNamesListed)
+		names := joinNamesWithRest(group.Machines, group.Count)
 		state := group.State
 		if group.State == saltpeter.Failed.String() {
-			state += fmt.Sprintf(" with exit code %d", group.Code)
+			state += " with " + api.ExitCodeText(group.Code, group.Signal)
 		}
 		text := fmt.Sprintf("  %s on %s: %s", state, units.FormatCount(group.Count, "machine"), names)
 		lines = append(lines, joinNonEmpty(" — ", text, group.Line)+moreLinesSuffix(group))
@@ -80,6 +77,9 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 				silentMachine = cmp.Or(silentMachine, group.Machines[0])
 			}
 		}
+	}
+	if advice := jobChangeAdvice(r); advice != "" {
+		lines = append(lines, advice)
 	}
 	if waitedTooLong {
 		lines = append(lines,

@@ -8,6 +8,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/api/summary"
 )
 
 // If a start was skipped because of an earlier run, spctl why describes that run. It does not suggest spctl logs for
@@ -169,4 +170,50 @@ func TestWhyFindsManualRunByTime(t *testing.T) {
 	if _, _, errs := runSpctl(t.Context(), n, addr, nil, "why", run.ID); !strings.Contains(errs, "runs show "+run.ID) {
 		t.Errorf("why of a run printed %s; want a pointer to runs show", errs)
 	}
+}
+
+func TestWhyReportsInvalidConfiguration(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("sync", nil)
+	n.SetStatus(func(s *summary.NodeStatus) {
+		s.Problems = []saltpeter.Problem{
+			{File: "a.yaml", Line: 1, Level: "error", Path: "newer.min", Message: "out of range"},
+			{File: "b.yaml", Line: 2, Level: "error", Path: "new.hour", Message: "out of range"},
+		}
+	})
+	const warning = "the configuration files have errors, so new jobs and edits in them are not active"
+	assertMatches(t, assertCommandPrints(t, n, "why new", exitNotFound, warning), "b.yaml:2")
+	assertMatches(t, assertCommandPrints(t, n, "why sync", 0, warning), "a.yaml:1")
+}
+
+func TestWhyQuotesMaintenanceOfEachMachine(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("sync", nil)
+	machines := []string{"web-01", "web-02"}
+	run := n.AddRun("sync", n.Now().Add(-time.Hour), machines...)
+	for i, machine := range machines {
+		n.UpdateTarget(run.Num, i, func(target *saltpeter.Target) {
+			target.State = saltpeter.InMaintenance
+			target.Text = `maintenance of machine "` + machine + `" by mira (new disks)`
+		})
+	}
+	assertCommandPrints(t, n, "why sync", 0, `maintenance of machine "web-02" by mira (new disks)`)
+}
+
+func TestWhyExplainsTimeBeforeJobWasDefined(t *testing.T) {
+	now := time.Date(2026, 11, 23, 7, 0, 0, 0, time.UTC)
+	c := new(cli)
+	c.now = func() time.Time { return now }
+	at := now.Add(-5 * time.Hour)
+	earlier, later := api.TimeOf(at.Add(-time.Hour)), api.TimeOf(at.Add(time.Hour))
+	for want, diag := range map[string]jobDiagnosis{
+		"the job was added later":     {Next: later, Revision: &api.Revision{Since: later, Added: 1}},
+		"added or last edited later":  {Next: later, Revision: &api.Revision{Since: later, Changed: 1}},
+		"the job's history begins at": {Next: later, HistoryFrom: later},
+		"it is not due then; next":    {Next: later, HistoryFrom: later, Revision: &api.Revision{Since: earlier}},
+		"may have been starting":      {Next: api.TimeOf(at), Revision: &api.Revision{Since: earlier}},
+	} {
+		assertMatches(t, strings.Join(c.describeMissingStart(&diag, timeRange{at, at}), "\n"), want)
+	}
+	assertCommandPrints(t, apitest.SampleNode(), "why backup_databases --at 2026-01-05T11:11:00Z", 0, "later, at ")
 }

@@ -1,0 +1,70 @@
+package api
+
+import (
+	"fmt"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// signalExitCodeBase is added to a signal's number in the exit code of a command that the signal ended.
+const signalExitCodeBase = 128
+
+// signalDescriptions describes the signals that commonly end a command, by their numbers on Linux.
+var signalDescriptions = map[int]string{
+	1:  "SIGHUP",
+	2:  "SIGINT",
+	3:  "SIGQUIT",
+	4:  "SIGILL, a crash",
+	6:  "SIGABRT, a crash",
+	7:  "SIGBUS, a crash",
+	8:  "SIGFPE, a crash",
+	9:  "SIGKILL, often out of memory",
+	11: "SIGSEGV, a crash",
+	13: "SIGPIPE, a closed pipe",
+	14: "SIGALRM",
+	15: "SIGTERM",
+	24: "SIGXCPU, a CPU time limit",
+	25: "SIGXFSZ, a file size limit",
+}
+
+// SignalText names the signal that ended a failed command, or returns "" if there is no sign of one. signal is 0 if
+// none was recorded. The exit code then only suggests one, because a command can exit with any code.
+func SignalText(code, signal int) string {
+	const rebootExitCode = signalExitCodeBase + 9 // also recorded for a command that a reboot interrupted
+	switch {
+	case signalDescriptions[signal] != "":
+		return signalDescriptions[signal]
+	case signal != 0:
+		return fmt.Sprintf("signal %d", signal)
+	case code == rebootExitCode:
+		return "probably SIGKILL, often out of memory or a reboot"
+	case signalDescriptions[code-signalExitCodeBase] != "":
+		return "probably " + signalDescriptions[code-signalExitCodeBase]
+	default:
+		return ""
+	}
+}
+
+// ExitCodeText describes the exit code of a failed command, such as "exit code 143 (probably SIGTERM)". See
+// [SignalText].
+func ExitCodeText(code, signal int) string {
+	if text := SignalText(code, signal); text != "" {
+		return fmt.Sprintf("exit code %d (%s)", code, text)
+	}
+	return fmt.Sprintf("exit code %d", code)
+}
+
+// FailureText describes a machine's failure by its message, which may be empty. It adds the exit code if that suggests
+// a signal, or if there is no message. For states other than "failed", it returns the message.
+func FailureText(state string, code int, message string) string {
+	switch {
+	case state != saltpeter.Failed.String():
+		return message
+	case message == "":
+		return ExitCodeText(code, 0)
+	case SignalText(code, 0) != "":
+		return ExitCodeText(code, 0) + ": " + message
+	default:
+		return message
+	}
+}

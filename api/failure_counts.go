@@ -1,0 +1,59 @@
+package api
+
+import "github.com/syscollective/saltpeter"
+
+// FailureCounts counts the machines on which a run did not succeed. Each machine is in at most one of Failed,
+// NotStarted and Killed.
+type FailureCounts struct {
+	Total      int // all machines of the run, including the skipped and the successful ones
+	Failed     int
+	NotStarted int
+	// Killed is set only if the whole run was killed. A machine that was killed individually counts as failed.
+	Killed int
+}
+
+// FailureCounts returns the counts that describe the run's result.
+func (r *Run) FailureCounts() FailureCounts {
+	summary := RunSummary{
+		State:      r.State,
+		Machines:   r.Counts["total"],
+		Failed:     r.Counts["counted"] - r.Counts[saltpeter.OK.String()],
+		NotStarted: r.Counts[saltpeter.NotStarted.String()],
+		Killed:     r.Counts[saltpeter.Killed.String()],
+	}
+	return summary.FailureCounts()
+}
+
+// FailureCounts returns the counts that describe the run's result.
+func (r *RunSummary) FailureCounts() FailureCounts {
+	counts := FailureCounts{Total: r.Machines, Failed: r.Failed - r.NotStarted, NotStarted: r.NotStarted}
+	if r.State == saltpeter.RunKilled.String() {
+		counts.Killed = r.Killed
+		counts.Failed -= r.Killed
+	}
+	return counts
+}
+
+// Text returns the text that follows the word "failed" or "killed", such as "on 1 of 6, 4 not started". Machines that
+// never started get their own count, so that a stopped rollout doesn't look like a failure of the whole fleet. It
+// returns "" if there is nothing to count.
+//
+// formatShare formats the first count, as in "1 of 6", and formatNumber formats the others.
+func (c FailureCounts) Text(formatShare func(count, total int) string, formatNumber func(int) string) string {
+	suffix := func(count int, label string) string {
+		if count == 0 {
+			return ""
+		}
+		return ", " + formatNumber(count) + " " + label
+	}
+	switch {
+	case c.Killed > 0:
+		return "on " + formatShare(c.Killed, c.Total) + suffix(c.Failed, "failed") + suffix(c.NotStarted, "not started")
+	case c.Failed > 0:
+		return "on " + formatShare(c.Failed, c.Total) + suffix(c.NotStarted, "not started")
+	case c.NotStarted > 0:
+		return "with " + formatShare(c.NotStarted, c.Total) + " not started"
+	default:
+		return ""
+	}
+}

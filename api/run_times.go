@@ -1,0 +1,26 @@
+package api
+
+import "time"
+
+// minReportedWait is the shortest wait that is separated from a run's duration. A normal launch takes less.
+const minReportedWait = 10 * time.Second
+
+// RunTimes holds when a run was created, launched on its first machine, and ended. See [Run].
+type RunTimes struct{ Claimed, Started, Ended Time }
+
+// Times returns the run's times.
+func (r *Run) Times() RunTimes { return RunTimes{r.Claimed, r.Started, r.Ended} }
+
+// Wait returns how long the run waited before its first machine was launched, for example for a resource. It returns 0
+// if the launch was not delayed, or if no machine was launched.
+func (t RunTimes) Wait() time.Duration {
+	if wait := time.Duration(t.Started-t.Claimed) * time.Millisecond; wait >= minReportedWait {
+		return wait
+	}
+	return 0
+}
+
+// Duration returns how long a finished run took. Like a job's usual duration, it excludes [RunTimes.Wait].
+func (t RunTimes) Duration() time.Duration {
+	return time.Duration(t.Ended-t.Claimed)*time.Millisecond - t.Wait()
+}

@@ -1,0 +1,41 @@
+package main
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/config"
+)
+
+// describeInvalidConfig returns lines that say that the node's configuration files have errors, and quote one of them,
+// if possible about the given job. It returns nil if the files are valid or unused, or if the request fails.
+func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) []string {
+	status, err := cl.Status(ctx)
+	if err != nil || status.Value.Config.Source == api.SourcePushed {
+		return nil
+	}
+	errs := slices.DeleteFunc(status.Value.Config.Problems, func(p saltpeter.Problem) bool {
+		return p.Level != config.LevelError
+	})
+	if status.Value.Config.Valid || len(errs) == 0 {
+		return nil
+	}
+	isAboutJob := func(p saltpeter.Problem) bool { return strings.HasPrefix(p.Path+".", job+".") }
+	problem := errs[max(slices.IndexFunc(errs, isAboutJob), 0)]
+	problem.Hint = ""
+	return []string{
+		"the configuration files have errors, so new jobs and edits in them are not active; see: spctl status",
+		problem.String(),
+	}
+}
+
+// warnAboutInvalidConfig warns if errors in the configuration files may keep an edit of the job from being active.
+func (c *cli) warnAboutInvalidConfig(ctx context.Context, cl *client.Client, job string) {
+	for _, line := range describeInvalidConfig(ctx, cl, job) {
+		c.warn(line)
+	}
+}

@@ -1,0 +1,77 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
+)
+
+// findRevision returns the configuration revision with the given number, or nil if it is no longer stored.
+func findRevision(ctx context.Context, cl *client.Client, number uint64) (*api.Revision, error) {
+	revisions, err := cl.History(ctx, 0)
+	i := slices.IndexFunc(revisions.Items, func(r api.Revision) bool { return r.Revision == number })
+	if i < 0 {
+		return nil, err
+	}
+	return &revisions.Items[i], nil
+}
+
+// describeMissingStart explains why there is neither a run nor a skip at the time given with --at.
+func (c *cli) describeMissingStart(diag *jobDiagnosis, due timeRange) []string {
+	at := api.TimeOf(due.from)
+	if due.contains(diag.Next) {
+		at = diag.Next
+	}
+	noRecord := "no record of a start at " + c.formatTime(at)
+	revision := diag.Revision
+	switch {
+	case revision == nil || revision.Since <= at || at.Time().After(c.now()):
+		return []string{c.describeScheduleAt(diag, due)}
+	case revision.Changed == 0:
+		return []string{noRecord + ": the job was added later, at " + c.formatTime(revision.Since)}
+	case diag.HistoryFrom != 0 && due.contains(diag.Next): // a record would have been deleted
+		return []string{c.describeScheduleAt(diag, due)}
+	default:
+		return []string{
+			noRecord + ": the job was added or last edited later, at " + c.formatTime(revision.Since),
+			"by its current schedule, " + cmp.Or(c.describeNotDue(diag, due), "it is due then"),
+		}
+	}
+}
+
+// describeNotDue says that the job's schedule has no start at the given time. It returns "" if there is one.
+func (c *cli) describeNotDue(diag *jobDiagnosis, due timeRange) string {
+	switch {
+	case diag.Off != "":
+		return fmt.Sprintf("it is not due on %s: %s", due.from.Format("Mon 2006-01-02"), diag.Off)
+	case diag.Next == 0:
+		return "it is not due then, or at any later time"
+	case !due.contains(diag.Next):
+		return "it is not due then; next due: " + c.formatTime(diag.Next)
+	default:
+		return ""
+	}
+}
+
+// describeScheduleAt explains a missing start by the job's schedule and the length of its history.
+func (c *cli) describeScheduleAt(diag *jobDiagnosis, due timeRange) string {
+	notDue := c.describeNotDue(diag, due)
+	next := c.formatTime(diag.Next)
+	switch {
+	case notDue != "" && diag.HistoryFrom != 0 && diag.Revision == nil: // the job may not have existed yet
+		return "the job's history begins at " + c.formatTime(diag.HistoryFrom) + "; by its current schedule, " + notDue
+	case notDue != "":
+		return notDue
+	case diag.Next.Time().After(c.now()):
+		return "that is in the future: it is due at " + next
+	case diag.HistoryFrom != 0:
+		return "no record of a start at " + next + ": the job's history begins at " + c.formatTime(diag.HistoryFrom)
+	default:
+		return "it was due at " + next + ", but there is no record of it; " +
+			"the cluster may have been starting, or was restored later; see: spctl activity"
+	}
+}
