@@ -80,11 +80,13 @@ func (r *runData) describeState() string {
 	case run.State == "killed":
 		return r.describeKill()
 	case r.Failed > 0 && r.Unfinished > 0:
-		return r.describeFailure() + ", " + formatCount(r.Unfinished, "is", "are") + " still running"
+		return r.describeFailure() + ", " + formatCount(r.Unfinished, "is", "are") + " not finished"
 	case r.Failed > 0 || run.State == "failed":
 		return r.describeFailure()
-	case r.Unfinished > 0 && r.Detail.WaitsFor != "":
+	case r.Unfinished > run.Counts["waiting"] && run.Counts["waiting"] > 0:
 		return "is running on " + r.describeMachines(r.Unfinished-run.Counts["waiting"])
+	case r.Unfinished > 0 && r.Unfinished == run.Counts["waiting"]:
+		return "is waiting to start on " + r.describeMachines(r.Unfinished)
 	case r.Unfinished > 0:
 		return "is running on " + r.describeMachines(r.Unfinished)
 	default:

@@ -105,11 +105,9 @@ func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail o
 }
 
 // nameIgnoredInMessage returns the machine name that is ignored when t's message is compared with others. It is empty
-// if maintenance kept t from starting: that message names a window, and quotes the reason that a user gave.
+// for a machine under maintenance: that message names a window, and quotes the reason that a user gave.
 func nameIgnoredInMessage(t *saltpeter.Target) string {
-	// A retry records machines under maintenance as not started.
-	isRetryInMaintenance := t.State == saltpeter.NotStarted && strings.Contains(t.Text, "maintenance of ")
-	if t.State == saltpeter.InMaintenance || isRetryInMaintenance {
+	if t.State == saltpeter.InMaintenance {
 		return ""
 	}
 	return t.Machine

@@ -11,13 +11,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// These limits keep a report to about two screens, unless more jobs are still failing. They don't apply with -o wide.
+// These limits keep a report to about two screens. They don't apply with -o wide.
 const (
 	maxFailureRows        = 12
 	maxFailureRowsPerJob  = 3
 	maxRunningRows        = 6
 	maxSkipRows           = 6
 	maxReportMessageBytes = 130
+	maxOmittedJobNames    = 20
 )
 
 // showFailedSection prints a report's failed runs, grouped into one row per job and message. With -o wide, it also
@@ -51,21 +52,19 @@ func (c *cli) showFailureGroups(groups []api.FailedRunGroup) {
 	}
 	c.printTable(t)
 	if len(omitted) > 0 {
-		c.stdoutUnlessQuiet("%s\n", describeOmittedGroups(omitted))
+		c.stdoutUnlessQuiet("%s", wrapText(printable(describeOmittedGroups(shown, omitted)), "", "", c.textWidth()))
 	}
 }
 
 // selectFailureGroups splits groups of failed runs into those that get a row in the report and those that don't fit. It
-// keeps their order. Every job gets a row before any job gets a second one, and a job that is still failing always gets
-// one.
+// keeps their order. Every job gets a row before any job gets a second one.
 func selectFailureGroups(groups []api.FailedRunGroup) (shown, omitted []api.FailedRunGroup) {
 	isShown := make([]bool, len(groups))
 	count := 0
-	for round := range maxFailureRowsPerJob {
+	for range maxFailureRowsPerJob {
 		hasNewRow := map[string]bool{}
 		for i := range groups {
-			fits := count < maxFailureRows || (round == 0 && groups[i].JobState == api.JobStateFailing)
-			if !isShown[i] && !hasNewRow[groups[i].Job] && fits {
+			if !isShown[i] && !hasNewRow[groups[i].Job] && count < maxFailureRows {
 				hasNewRow[groups[i].Job] = true
 				isShown[i] = true
 				count++
@@ -82,16 +81,31 @@ func selectFailureGroups(groups []api.FailedRunGroup) (shown, omitted []api.Fail
 	return shown, omitted
 }
 
-// describeOmittedGroups returns a line that counts the failed runs that did not fit in a report's table.
-func describeOmittedGroups(omitted []api.FailedRunGroup) string {
+// describeOmittedGroups returns a line that counts the failed runs that did not fit in a report's table. The line also
+// names the jobs that are still failing but don't appear in the table at all.
+func describeOmittedGroups(shown, omitted []api.FailedRunGroup) string {
+	isMentioned := map[string]bool{}
+	for i := range shown {
+		isMentioned[shown[i].Job] = true
+	}
 	runs := 0
 	jobs := map[string]bool{}
+	var failing []string
 	for i := range omitted {
-		runs += omitted[i].Count
-		jobs[omitted[i].Job] = true
+		g := &omitted[i]
+		runs += g.Count
+		jobs[g.Job] = true
+		if g.JobState == api.JobStateFailing && !isMentioned[g.Job] {
+			isMentioned[g.Job] = true
+			failing = append(failing, g.Job)
+		}
 	}
-	return fmt.Sprintf("and %s of %s; see -o wide",
+	line := fmt.Sprintf("and %s of %s; see -o wide.",
 		units.FormatCount(runs, "more failed run"), units.FormatCount(len(jobs), "job"))
+	if len(failing) == 0 {
+		return line
+	}
+	return line + " Also still failing: " + joinNamesUpTo(failing, len(failing), maxOmittedJobNames)
 }
 
 func jobStateCell(state string) cell {

@@ -86,7 +86,7 @@ func TestReportGroupsFailuresByJobAndMessage(t *testing.T) {
 	}
 }
 
-func TestReportOfABadNightIsShortButHasEveryFailingJob(t *testing.T) {
+func TestReportOfABadNightFitsTwoScreens(t *testing.T) {
 	n := apitest.New()
 	for i := range 30 {
 		job := fmt.Sprintf("job-%02d", i)
@@ -100,12 +100,12 @@ func TestReportOfABadNightIsShortButHasEveryFailingJob(t *testing.T) {
 		n.AddRun(job, n.Now(), "db07")
 	}
 	_, out, _ := runOnTerminal(t, n, "", "report")
-	if lines := strings.Count(out, "\n"); lines > 90 {
+	if lines := strings.Count(out, "\n"); lines > 55 {
 		t.Errorf("the report has %d lines:\n%s", lines, out)
 	}
 	assertFitsWidth(t, out, 80)
-	assertMatches(t, out, `150 failed, 30 still running; 30 jobs did not run`, `and 120 more failed runs of 30 jobs`,
-		`^job-00 +failing `, `and 24 newer runs`, `^27 jobs +maintenance +270 `)
+	assertMatches(t, out, `150 failed, 30 still running; 30 jobs did not run`, `and 138 more failed runs of 30 jobs`,
+		`Also still failing: job-17,[^.]*job-00\n\n`, `and 24 newer runs`, `^27 jobs +maintenance +270 `)
 }
 
 func TestReportCoversRunsThatBeganEarlier(t *testing.T) {

@@ -62,7 +62,7 @@ func (c *cli) startCommand() *cobra.Command {
 				return err
 			}
 			if warning != "" {
-				c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(warning))
+				c.warn(warning)
 			}
 			if !yes {
 				if err := c.confirmStart(cmd.Context(), req, at, warning != ""); err != nil {

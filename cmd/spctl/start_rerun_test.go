@@ -84,7 +84,7 @@ func TestFailedOfAsksBeforeUndoingNewerRun(t *testing.T) {
 	old := addDeployRun(n, time.Hour, "1", "!a", "b")
 	addDeployRun(n, time.Minute, "2", "a", "b")
 	code, _, errs := runOnTerminal(t, n, "n\n", "start", "deploy", "--failed-of", old.ID)
-	assertMatches(t, errs, `succeeded on a, and a newer run on a used other parameters \(V=2\)`)
+	assertMatches(t, errs, `succeeded on a, and a newer run on a used other parameters\s+\(V=2\)`)
 	if code == 0 || len(n.Actors()) > 0 {
 		t.Errorf("exit code %d after %d writes; want no start", code, len(n.Actors()))
 	}

@@ -169,7 +169,12 @@ func joinFirstNames(names []string) string {
 // joinNamesWithRest joins up to maxNamesListed names with commas, and adds how many were left out, as in "a, b and 3
 // more". The total argument is the full count, which may exceed len(names).
 func joinNamesWithRest(names []string, total int) string {
-	names = names[:min(len(names), maxNamesListed)]
+	return joinNamesUpTo(names, total, maxNamesListed)
+}
+
+// joinNamesUpTo is like joinNamesWithRest, with another limit.
+func joinNamesUpTo(names []string, total, limit int) string {
+	names = names[:min(len(names), limit)]
 	text := strings.Join(names, ", ")
 	if more := total - len(names); more > 0 {
 		text += fmt.Sprintf(" and %d more", more)

@@ -51,7 +51,8 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	if diag.Failed != nil {
 		lines = append(lines, c.describeOpenFailures(j, diag.Failed)...)
 	} else if len(j.FailsElsewhere) > 0 {
-		lines = append(lines, "counting earlier runs, it is failing on "+joinFirstNames(j.FailsOn))
+		lines = append(lines, "counting earlier runs, it is failing on "+joinFirstNames(j.FailsOn),
+			adviseRerunWhereFailing(j.Name))
 	}
 	if diag.Retrying != nil {
 		lines = append(append(lines, "an earlier run failed and will be retried:"), c.describeRun(diag.Retrying)...)
