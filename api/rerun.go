@@ -18,6 +18,11 @@ type RerunCheck struct {
 	Succeeded int `json:"succeeded"`
 	// InMaintenance is the number of those machines that a rerun would skip now.
 	InMaintenance int `json:"in_maintenance"`
+	// JobFailing is false if the job has recovered, or if the run's failures don't count because it was killed or
+	// awaits its retry.
+	JobFailing bool `json:"job_failing"`
+	// TargetsChanged is true if the job may no longer match the machines, because its targets were edited.
+	TargetsChanged bool `json:"targets_changed,omitempty"`
 	// NewerRun is the ID of a later run that succeeded on one of the machines, or that used other parameters there.
 	NewerRun string `json:"newer_run,omitempty"`
 	// Warning describes such later runs. It is set whenever NewerRun is.

@@ -64,7 +64,7 @@ type Run struct {
 	Digest string `json:"digest"`
 	Term   uint64 `json:"term"`
 	// JobChange is "edited" or "removed" if the job has changed since the run was created. It is set only while the run
-	// is unfinished or has a retry scheduled, and not for a run that is queued behind another.
+	// is unfinished or has a retry scheduled, and not for a waiting run that will be dropped or updated.
 	JobChange string `json:"job_change,omitempty"`
 	// OutputDropped reports whether the run's output is no longer stored. The output was either deleted to free space
 	// or, if OutputNotRestored is true, missing from a backup.

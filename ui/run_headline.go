@@ -65,7 +65,7 @@ func (r *runData) headline() string {
 func (r *runData) describeState() string {
 	run := &r.Detail.Run
 	switch {
-	case run.State == "no-targets" && (r.Ignored > 0 || run.EndReason == saltpeter.ReasonCanceled.String()):
+	case run.State == "no-targets" && (run.Counts["total"] > 0 || run.EndReason == saltpeter.ReasonCanceled.String()):
 		return "ran on no machine"
 	case run.State == "no-targets":
 		return "matched no machine"

@@ -30,6 +30,8 @@ func jobChangeOf(v View, r *saltpeter.Run) string {
 		return ""
 	case exists:
 		return api.JobEdited
+	case r.StartedMillis == 0 && v.WaitsFor(r.Num) != "": // it is dropped when it gets its first resource
+		return ""
 	default:
 		return api.JobRemoved
 	}

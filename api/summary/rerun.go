@@ -62,6 +62,10 @@ func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
 		Machines:      len(machines),
 		InMaintenance: s.MachinesInMaintenanceAt(r.Job, machines, api.TimeOf(s.Now)),
 	}
+	if job, ok := s.View.Job(r.Job); ok {
+		check.JobFailing = isFailing(&job)
+		check.TargetsChanged = !s.hasCurrentTargets(r, &job)
+	}
 	latest := findLatestResults(s.View, r.Job, machines, r.Num, func(state saltpeter.TargetState) bool {
 		return !state.IsSkipped() && state != saltpeter.NotStarted && state != saltpeter.Unreachable
 	})

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -113,6 +114,10 @@ func (c *cli) waitIfTransient(ctx context.Context, err error, lastResponse *time
 	if err == nil {
 		*lastResponse = c.now()
 		return nil
+	}
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		// err would blame the node, which only held the request until the run changed.
+		return saltpeter.Errorf(saltpeter.CodeTimeout, "gave up waiting").WithHint("raise --timeout, or leave it out")
 	}
 	code := saltpeter.CodeOf(err)
 	transient := code == saltpeter.CodeUnavailable || code == saltpeter.CodeNoLeader

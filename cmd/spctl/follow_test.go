@@ -246,8 +246,8 @@ func TestStartFollowTimeout(t *testing.T) {
 	n.AddJob("j", nil)
 	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "start", "j", "--follow", "--timeout", "300ms")
 	if code != exitTimeout || !strings.Contains(errs, "the run continues") ||
-		!strings.Contains(errs, "error: gave up waiting") {
-		t.Errorf("exit %d, want exitTimeout and a note that the run continues\n%s", code, errs)
+		!strings.Contains(errs, "error: gave up waiting") || strings.Contains(errs, "does not answer") {
+		t.Errorf("exit %d, want exitTimeout, a note that the run continues, and no blame for the node\n%s", code, errs)
 	}
 }
 

@@ -50,3 +50,12 @@ func TestPendingRetryOfChangedJob(t *testing.T) {
 	assertCommandPrints(t, n, "why gone", 0, "not tried again: the job was removed")
 	assertMatches(t, assertCommandPrints(t, n, "report", 0, "1 failed, 1 still running"), `^gone +removed `)
 }
+
+func TestRemovedJobsWaitingRunIsNotSaidToContinue(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("holder", nil)
+	n.BlockOnResource(n.AddRun("gone", n.Now(), "web1"), n.AddRun("holder", n.Now(), "web1"), "disk")
+	if got := assertCommandPrints(t, n, "why gone", 0, "it waits for disk"); strings.Contains(got, "continues") {
+		t.Errorf("the run will be dropped, but why printed:\n%s", got)
+	}
+}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
@@ -43,6 +44,10 @@ func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client
 // selectFailingMachines limits a start request to the machines on which the job has failed and not succeeded since.
 func selectFailingMachines(ctx context.Context, cl *client.Client, req *client.Start) error {
 	resp, err := cl.FailingMachines(ctx, req.Job)
+	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeConflict {
+		return e.WithHint("for a run that was killed or awaits its retry, use --failed-of RUN; see: %s",
+			commandHint("why", req.Job))
+	}
 	if err != nil {
 		return withJobHint(ctx, cl, req.Job, err)
 	}

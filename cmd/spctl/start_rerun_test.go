@@ -93,16 +93,26 @@ func TestFailedOfAsksBeforeUndoingNewerRun(t *testing.T) {
 func TestWhyAdvisesOnlyUsefulReruns(t *testing.T) {
 	for name, test := range map[string]struct {
 		newerRun    []string
+		failsOn     []string
 		maintenance bool
-		want        string // the end of the output
+		targets     []string // after an edit
+		want        string   // the end of the output
 	}{
 		"nothing changed":   {want: "--failed-of RUN --follow\n"},
-		"one repaired":      {newerRun: []string{"a"}, want: "spctl start deploy --failed --follow\n"},
+		"one repaired":      {newerRun: []string{"a"}, failsOn: []string{"b"}, want: "deploy --failed --follow\n"},
+		"not failing":       {newerRun: []string{"a"}, want: "has since succeeded on a\n"},
+		"other targets":     {targets: []string{"c"}, failsOn: []string{"a"}, want: "start deploy --follow\n"},
 		"all repaired":      {newerRun: []string{"a", "b"}, want: "succeeded on all 2 failed machines\n"},
 		"under maintenance": {maintenance: true, want: "in maintenance; see: spctl maintenance\n"},
 	} {
-		n := newFailingDeployNode()
+		n := newFailingDeployNode(test.failsOn...)
 		old := addDeployRun(n, time.Hour, "1", "!a", "!b")
+		if test.targets != nil {
+			n.AddJob("deploy", func(j *saltpeter.JobStatus) {
+				j.Digest = saltpeter.DigestOf([]byte("edited"))
+				j.Job.Targets = test.targets
+			})
+		}
 		if test.newerRun != nil {
 			addDeployRun(n, time.Minute, "1", test.newerRun...)
 		}

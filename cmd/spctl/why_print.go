@@ -48,6 +48,9 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	if missing := pendingDependenciesLine(j); missing != "" {
 		lines = append(lines, "it is waiting for "+missing)
 	}
+	if due.from.IsZero() {
+		lines = append(lines, describeBlockedPredecessors(ctx, cl, j)...)
+	}
 	if diag.Failed != nil {
 		lines = append(lines, c.describeOpenFailures(j, diag.Failed)...)
 	} else if len(j.FailsElsewhere) > 0 {

@@ -93,7 +93,7 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 	}
 	if r.CatchUpStatus != nil && r.CatchUpStatus.RunCount > 0 {
 		lines = append(lines, "see the catch-up runs for machines that were back: "+catchUpRunsLine(r.CatchUpStatus))
-	} else if silentMachine != "" {
+	} else if silentMachine != "" && !areFailedMachinesInMaintenance(detail) {
 		lines = append(lines, "find out why "+silentMachine+" did not run it: "+commandHint("doctor", silentMachine))
 	}
 	if r.Retry != nil && r.Retry.Next != "" {
@@ -115,16 +115,25 @@ func adviseRerun(detail *api.RunDetail) (lines []string) {
 	switch {
 	case check.Machines > 0 && check.Succeeded == check.Machines:
 		return lines
-	case check.Machines > 0 && check.InMaintenance == check.Machines:
+	case areFailedMachinesInMaintenance(detail):
 		return append(lines, "a new run would skip those machines, which are in maintenance; see: spctl maintenance")
-	case check.Warning != "":
+	case check.TargetsChanged && check.JobFailing:
+		return append(lines, "its targets have changed since; a full run that succeeds clears the old failures: "+
+			commandHint("start", r.Job, "--follow"))
+	case check.Warning != "" && check.JobFailing:
 		return append(lines, adviseRerunWhereFailing(r.Job))
+	case check.Warning != "":
+		return lines // --failed-of would repeat the newer runs' work
 	}
 	advice := "run it again on those machines: "
 	if r.Retry != nil && r.Retry.At != 0 {
 		advice = "or run it again now, instead of the retry: "
 	}
 	return append(lines, advice+commandHint("start", r.Job, "--failed-of", r.ID, "--follow"))
+}
+
+func areFailedMachinesInMaintenance(detail *api.RunDetail) bool {
+	return detail.Rerun != nil && detail.Rerun.InMaintenance == detail.Rerun.Machines
 }
 
 func adviseRerunWhereFailing(job string) string {

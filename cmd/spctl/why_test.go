@@ -184,6 +184,7 @@ func TestWhyReportsInvalidConfiguration(t *testing.T) {
 	const warning = "the configuration files have errors, so new jobs and edits in them are not active"
 	assertMatches(t, assertCommandPrints(t, n, "why new", exitNotFound, warning), "b.yaml:2")
 	assertMatches(t, assertCommandPrints(t, n, "why sync", 0, warning), "a.yaml:1")
+	assertCommandPrints(t, n, "start sync", 0, warning)
 }
 
 func TestWhyQuotesMaintenanceOfEachMachine(t *testing.T) {
@@ -216,4 +217,24 @@ func TestWhyExplainsTimeBeforeJobWasDefined(t *testing.T) {
 		assertMatches(t, strings.Join(c.describeMissingStart(&diag, timeRange{at, at}), "\n"), want)
 	}
 	assertCommandPrints(t, apitest.SampleNode(), "why backup_databases --at 2026-01-05T11:11:00Z", 0, "later, at ")
+}
+
+func TestWhyNamesBlockedPredecessor(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("export", func(s *saltpeter.JobStatus) { s.FailsOn = []string{"db07"} })
+	for name, predecessor := range map[string]string{"load": "export", "mail": "load"} {
+		n.AddJob(name, func(s *saltpeter.JobStatus) {
+			s.Job.Schedule.Year = "2020"
+			s.Job.After = predecessor
+		})
+	}
+	assertCommandPrints(t, n, "why mail", 0, "it follows export, which is failing on db07; see: spctl why export")
+	n.AddJob("load", func(s *saltpeter.JobStatus) {
+		s.Job.After = "export"
+		s.Paused = &saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "load", Pause: true, FromMillis: 1}
+	})
+	assertCommandPrints(t, n, "why mail", 0, "it follows load, which is paused")
+	assertCommandPrints(t, n, "why mail --at 06:30", 0, "was not started by load then")
+	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "export", FromMillis: 1})
+	assertCommandPrints(t, n, "why load", 0, "it follows export, which is in maintenance")
 }

@@ -1,0 +1,66 @@
+package main
+
+import (
+	"context"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
+)
+
+// maxPredecessorsChecked limits the requests for the jobs that a job follows.
+const maxPredecessorsChecked = 20
+
+// describeBlockedPredecessors returns a line for each job that keeps j from starting, because j follows it directly or
+// through others. It omits jobs that can't be fetched.
+func describeBlockedPredecessors(ctx context.Context, cl *client.Client, j *api.Job) (lines []string) {
+	names := awaitedPredecessors(j)
+	if len(names) == 0 {
+		return nil
+	}
+	windows, _ := cl.Maintenance(ctx) // empty after an error
+	seen := map[string]bool{}
+	for i := 0; i < min(len(names), maxPredecessorsChecked); i++ {
+		if seen[names[i]] {
+			continue
+		}
+		seen[names[i]] = true
+		predecessor, err := cl.Job(ctx, names[i])
+		if err != nil {
+			continue
+		}
+		if state := describeBlockingState(&predecessor.Value, windows.Items); state != "" {
+			lines = append(lines, "it follows "+names[i]+", which "+state+"; see: "+commandHint("why", names[i]))
+		} else {
+			names = append(names, awaitedPredecessors(&predecessor.Value)...)
+		}
+	}
+	return lines
+}
+
+// awaitedPredecessors returns the jobs that must succeed before j starts.
+func awaitedPredecessors(j *api.Job) []string {
+	if j.After != "" {
+		return []string{j.After}
+	}
+	return append([]string(nil), j.AfterMissing...)
+}
+
+// describeBlockingState says why j isn't succeeding, such as "is paused". It returns "" if there is no known reason.
+func describeBlockingState(j *api.Job, windows []api.Window) string {
+	for i := range windows {
+		if maintenanceBlocksJob(&windows[i], j) && !windows[i].Pause && windows[i].Active {
+			return "is in maintenance"
+		}
+	}
+	switch {
+	case j.Paused != nil:
+		return "is paused"
+	case len(j.FailsOn) > 0:
+		return "is failing on " + joinFirstNames(j.FailsOn)
+	case j.LastEnd != nil && j.LastEnd.State != saltpeter.RunOK.String():
+		return "last ended as " + j.LastEnd.State
+	default:
+		return ""
+	}
+}
