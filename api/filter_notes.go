@@ -13,6 +13,8 @@ type FilterNotes struct {
 	// HistoryFrom is when the history begins. It is set only on the last page of a list of runs, and only if the
 	// requested period begins earlier.
 	HistoryFrom Time `json:"history_from,omitempty"`
+	// OtherFailures is true if a list of runs in the state "failed" is empty, but [StateUnsuccessful] would find some.
+	OtherFailures bool `json:"other_failures,omitempty"`
 }
 
 // UnknownName is a name or pattern in a filter that matches nothing.

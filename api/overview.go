@@ -8,8 +8,10 @@ type Minutes struct {
 	From    Time  `json:"from"`    // start of the first minute
 	OK      []int `json:"ok"`      // runs that were created in each minute and did not fail, including unfinished ones
 	Failed  []int `json:"failed"`  // runs that were created in each minute and failed
-	Skipped []int `json:"skipped"` // skipped starts in each minute
+	Skipped []int `json:"skipped"` // skipped starts in each minute, as in [Timeline.Skipped]
 	Planned []int `json:"planned"` // upcoming starts in each minute
+	// Killed counts the killed runs, which OK includes. It is omitted if there are none.
+	Killed []int `json:"killed,omitempty"`
 }
 
 // Overview summarizes the state of the jobs: failures, skipped starts, unfinished runs and upcoming starts.

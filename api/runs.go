@@ -144,15 +144,14 @@ func (r *Run) AwaitsRetry() bool { return r.Retry != nil && r.Retry.At != 0 }
 //   - a run that is waiting to be retried
 //   - a catch-up run (a late run for machines that missed a scheduled one) whose machines were unavailable again
 //   - a run that started on no machine because of maintenance
-func (r *Run) CountsAsFailed() bool {
-	isEmptyCatchUp := r.Cause == saltpeter.CauseCatchUp && r.State == saltpeter.RunNoTargets.String()
-	isUnsuccessful := r.Final() && r.State != saltpeter.RunOK.String()
-	return isUnsuccessful && !r.AwaitsRetry() && !isEmptyCatchUp && !r.WasBlockedByMaintenance()
-}
+func (r *Run) CountsAsFailed() bool { return r.class().IsUnsuccessful() && !r.AwaitsRetry() }
 
 // WasBlockedByMaintenance reports whether the run started nowhere, because its machines were under maintenance.
-func (r *Run) WasBlockedByMaintenance() bool {
-	return r.State == saltpeter.RunNoTargets.String() && r.Counts[saltpeter.InMaintenance.String()] > 0
+func (r *Run) WasBlockedByMaintenance() bool { return r.class() == saltpeter.ClassInMaintenance }
+
+func (r *Run) class() saltpeter.RunClass {
+	state, _ := saltpeter.ParseRunState(r.State) // an unknown state counts as unfinished
+	return saltpeter.ClassifyRun(state, r.Cause, r.Counts[saltpeter.InMaintenance.String()])
 }
 
 // Final reports whether the run is finished.
@@ -170,6 +169,9 @@ type Killed struct {
 	// NoLongerAwaited is the number of machines that won't catch up because of the kill.
 	NoLongerAwaited int `json:"no_longer_awaited,omitempty"`
 }
+
+// StateUnsuccessful is a value of the state filter. It selects the runs for which [Run.CountsAsFailed] is true.
+const StateUnsuccessful = "unsuccessful"
 
 // RunWords returns the names of all run states, as they appear in the API.
 func RunWords() (names []string) {

@@ -15,6 +15,8 @@ type SkipSummary struct {
 	// Run is the earlier run that was still in progress, if the reason is an overlap.
 	Run    *RunSummary `json:"run,omitempty"`
 	Detail string      `json:"detail,omitempty"`
+	// AtLeast is true if there were too many starts to count, so that older ones may be missing.
+	AtLeast bool `json:"at_least,omitempty"`
 }
 
 // JobSkip is a series of consecutive starts of one job that were skipped for the same reason.

@@ -69,6 +69,8 @@ type Start struct {
 	State  string `json:"state"` // the run's state, or "skipped"
 	Run    string `json:"run,omitempty"`
 	Millis int64  `json:"ms,omitempty"` // the run's duration, once it is finished
+	// DidNotRun has the same meaning as [RunSummary.DidNotRun].
+	DidNotRun bool `json:"did_not_run,omitempty"`
 }
 
 // RunSummary describes a run's progress and result in brief.
@@ -94,6 +96,9 @@ type RunSummary struct {
 	Ignored int `json:"ignored,omitempty"`
 	// Skipped is the number of machines that took no part in the run, for example because of maintenance.
 	Skipped int `json:"skipped,omitempty"`
+	// DidNotRun is true if the state is "no-targets" but the run is no failure: its machines were under maintenance, or
+	// it is a catch-up run whose machines were unavailable again.
+	DidNotRun bool `json:"did_not_run,omitempty"`
 	// UsualMillis is the job's usual duration, or 0 if unknown.
 	UsualMillis int64         `json:"usual_ms"`
 	First       *FirstFailure `json:"first,omitempty"`

@@ -3,8 +3,8 @@ package api
 // Timeline summarizes the past and planned starts of jobs in a period.
 type Timeline struct {
 	OK      int `json:"ok"`      // number of runs that did not fail
-	Failed  int `json:"failed"`  // number of failed runs
-	Skipped int `json:"skipped"` // number of skipped starts
+	Failed  int `json:"failed"`  // number of runs that failed, could not be launched or found no machine
+	Skipped int `json:"skipped"` // number of skipped starts, and of runs whose machines were all under maintenance
 	// Killed is the number of killed runs. The OK count includes them.
 	Killed int `json:"killed,omitempty"`
 	// Lanes has one entry for each job with a failed or killed run or a skipped start, most recent problem first. A
@@ -65,7 +65,8 @@ type TimelineEvent struct {
 	// Run is the newest of the failed runs, or the run that caused an overlap.
 	Run string `json:"run,omitempty"`
 	// Line is the most frequent failure message of each run, in the form of [Message.Text]. It begins with the machine
-	// if there is only one, or with the number of machines if there is only one run.
+	// if there is only one, or with the number of machines if there is only one run. For runs whose machines were
+	// all under maintenance, it says so.
 	Line string `json:"line,omitempty"`
 	// OtherMessages is the largest number of further messages in one of the runs.
 	OtherMessages int     `json:"other_messages,omitempty"`

@@ -9,7 +9,7 @@ import (
 )
 
 // Charts are SVG. The x coordinate is a position or a minute, so no page needs a style attribute. Successes are drawn
-// above the baseline, failures below it, and skipped starts on it.
+// above the baseline, failures and kills below it, and skipped starts on it.
 
 // svgPaths collects the SVG path data of a chart by CSS class.
 type svgPaths map[string]*strings.Builder
@@ -32,14 +32,15 @@ func (p svgPaths) render(classes ...string) template.HTML {
 	return template.HTML(b.String()) //nolint:gosec // only numbers and constant class names
 }
 
-// chartClass returns the CSS class that charts use for a start in the given state.
-func chartClass(state string) string {
-	switch stateClass(state) {
-	case "ok":
-		return "ok"
-	case "run":
-		return "run"
-	case "bad":
+// chartClass returns the CSS class that charts use for a start in the given state. For didNotRun, see
+// [api.RunSummary.DidNotRun].
+func chartClass(state string, didNotRun bool) string {
+	switch class := stateClass(state); {
+	case class == "ok", class == "run", class == "bad":
+		return class
+	case state == "killed":
+		return "killed"
+	case state == "no-targets" && !didNotRun:
 		return "bad"
 	default:
 		return "skip"
@@ -58,10 +59,10 @@ func sparkline(starts []api.Start) template.HTML {
 	counts := map[string]int{}
 	for i, s := range starts {
 		x := 2 + 4*(20-len(starts)+i)
-		class := chartClass(s.State)
+		class := chartClass(s.State, s.DidNotRun)
 		counts[class]++
 		switch class {
-		case "bad":
+		case "bad", "killed":
 			paths.add(class, "M%d 10v6", x)
 		case "skip":
 			paths.add(class, "M%d 8v2", x)
@@ -71,7 +72,7 @@ func sparkline(starts []api.Start) template.HTML {
 	}
 	labels := []string{}
 	for _, part := range []struct{ class, label string }{
-		{"ok", "ok"}, {"bad", "failed"}, {"skip", "did not start"}, {"run", "running"},
+		{"ok", "ok"}, {"bad", "failed"}, {"killed", "killed"}, {"skip", "did not start"}, {"run", "running"},
 	} {
 		if counts[part.class] > 0 {
 			labels = append(labels, fmt.Sprintf("%d %s", counts[part.class], part.label))
@@ -79,7 +80,8 @@ func sparkline(starts []api.Start) template.HTML {
 	}
 	svg := fmt.Sprintf(`<svg class="spark" viewBox="0 0 80 18" role="img" aria-label="last %s: %s">`,
 		formatCount(len(starts), "start", "starts"), strings.Join(labels, ", "))
-	return template.HTML(svg) + paths.render("ok", "bad", "skip", "run") + "</svg>" //nolint:gosec // no user input
+	marks := paths.render("ok", "bad", "killed", "skip", "run")
+	return template.HTML(svg) + marks + "</svg>" //nolint:gosec // no user input
 }
 
 // startsChart is the Overview page's chart of job starts per minute, from an hour ago to an hour ahead.
@@ -89,6 +91,7 @@ type startsChart struct {
 	Labels  []string // five times on the axis; the middle one is now
 	Started int
 	Failed  int
+	Killed  int
 	Skipped int
 	Planned int
 }
@@ -117,7 +120,12 @@ func (p *page) newStartsChart(m api.Minutes) startsChart {
 	paths := svgPaths{}
 	for i := range m.OK {
 		x := float64(i) + .5
-		if n := m.OK[i]; n > 0 {
+		killed := 0
+		if m.Killed != nil {
+			killed = m.Killed[i]
+		}
+		chart.Killed += killed
+		if n := m.OK[i] - killed; n > 0 {
 			paths.add("ok", "M%.1f %dv-%.1f", x, chartBaseline, height(n, 5, chartMaxAbove))
 		}
 		if n := m.Planned[i]; n > 0 {
@@ -130,11 +138,16 @@ func (p *page) newStartsChart(m api.Minutes) startsChart {
 			paths.add("bad", "M%.1f %.1fv%.1f", x, y, h)
 			y += h
 		}
+		if killed > 0 {
+			h := min(height(killed, 4, chartMaxBelow/2), 100-y)
+			paths.add("killed", "M%.1f %.1fv%.1f", x, y, h)
+			y += h
+		}
 		if n := m.Skipped[i]; n > 0 {
 			paths.add("skip", "M%.1f %.1fv%.1f", x, y, min(height(n, 4, chartMaxBelow/2), 100-y))
 		}
 	}
-	chart.Paths = paths.render("ok", "bad", "skip", "plan", "hollow")
+	chart.Paths = paths.render("ok", "bad", "killed", "skip", "plan", "hollow")
 	for _, minutes := range []int{0, 30, 60, 90, 120} {
 		chart.Labels = append(chart.Labels, (m.From + api.Time(minutes*60_000)).Time().In(p.zone).Format("15:04"))
 	}

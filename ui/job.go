@@ -208,7 +208,7 @@ func canShareHistoryRow(first, s *startWithRetries) bool {
 		return s.EarlierAttempts == nil
 	default:
 		retryPending := s.Retry != nil && s.Retry.At != 0
-		return stateClass(s.State) == "bad" && s.Note == "" && !retryPending &&
+		return chartClass(s.State, s.DidNotRun) == "bad" && s.Note == "" && !retryPending &&
 			summary.SameFailure(first.First, s.First)
 	}
 }
@@ -251,9 +251,9 @@ func (p *page) drawDurationChart(detail *api.JobDetail, starts []startWithRetrie
 		}
 		elapsed := p.elapsedMillis(&s.RunSummary)
 		height := 3 + float64(elapsed)/float64(longest)*(maxBarHeight-3)
-		class := chartClass(s.State)
+		class := chartClass(s.State, s.DidNotRun)
 		y := barBaseline - height
-		if class == "bad" {
+		if class == "bad" || class == "killed" {
 			y = barBaseline
 		}
 		started := formatTime(s.Started.Time().In(p.zone), p.now)

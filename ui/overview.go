@@ -16,7 +16,7 @@ type overviewData struct {
 	Headline                 string
 	NoLeaderText             string       // explains the consequences of having no leader
 	Filters                  []filterLink // periods in which a failure counts as new
-	LastNightURL             string       // lists last night's failed runs
+	LastNightURL             string       // lists last night's failures, as spctl report does
 	Problems, FoldedProblems []api.Trouble
 	UnlistedJobs             int // newly failing jobs that belong to no listed problem
 	Skips, FoldedSkips       []api.SkipSummary
@@ -47,8 +47,9 @@ func buildOverviewPage(ctx context.Context, p *page) (string, any, error) {
 	data := &overviewData{
 		Overview: &overview, Headline: p.overviewHeadline(&overview), UnlistedJobs: overview.Triage.NewJobs,
 	}
-	data.LastNightURL = buildURL("/ui/runs", "view", "messages", "state", "failed",
-		"since", formatTimestamp(api.TimeOf(evening)), "until", formatTimestamp(api.TimeOf(morning)))
+	data.LastNightURL = buildURL("/ui/runs", "view", "messages",
+		"state", api.StateUnsuccessful, "last_attempts", "true",
+		"active_since", formatTimestamp(api.TimeOf(evening)), "until", formatTimestamp(api.TimeOf(morning)))
 	for _, choice := range []struct{ period, label string }{
 		{"", "24 hours"}, {"night", "Since " + formatTime(evening, p.now)}, {"week", "7 days"},
 	} {
@@ -183,7 +184,7 @@ func (*page) MessageCountText(j api.FailingJob) string {
 // LastFailedStart returns the most recent start that failed, or nil.
 func (*page) LastFailedStart(starts []api.Start) *api.Start {
 	for _, s := range slices.Backward(starts) {
-		if s.Run != "" && stateClass(s.State) == "bad" {
+		if s.Run != "" && chartClass(s.State, s.DidNotRun) == "bad" {
 			return &s
 		}
 	}

@@ -52,6 +52,7 @@ type runListData struct {
 	HistoryFrom            api.Time
 	Unknown                []unknownNameNote
 	RemovedJobs            []string
+	OtherFailuresURL       string   // set if no run is in the state "failed", but others were unsuccessful
 	JobNames, MachineNames []string // offered in the form
 	Problem                string   // why the search is invalid
 	IsTextInvalid          bool     // Problem is about the search text
@@ -240,6 +241,9 @@ func (r *runListData) fillHeadlineAndLinks(ctx context.Context, p *page, search 
 	if search.Before == 0 {
 		notes = p.state.CheckFilterNames(ctx, &search.RunQuery, isEmpty)
 	}
+	if isEmpty && search.Before == 0 && p.state.HasOtherFailures(search.RunQuery) {
+		r.OtherFailuresURL = r.URLWith("state", api.StateUnsuccessful)
+	}
 	r.Unknown = r.unknownNameNotes(unknownNamesExceptGroup(notes))
 	if summary.IsRemovedJob(p.state.View, search.Job) {
 		r.RemovedJobs = []string{search.Job}
@@ -284,8 +288,8 @@ func (r *runListData) parseSearch(p *page) (summary.Search, error) {
 	if r.HasAny("long") {
 		search.Budget = longSearchBudget
 	}
-	if search.SinceMillis != 0 && !relative {
-		r.Since = time.UnixMilli(search.SinceMillis).In(p.zone).Format(inputTimeLayout)
+	if since := cmp.Or(search.SinceMillis, search.ActiveSinceMillis); since != 0 && !relative {
+		r.Since = time.UnixMilli(since).In(p.zone).Format(inputTimeLayout)
 	}
 	if search.UntilMillis != 0 {
 		r.Until = time.UnixMilli(search.UntilMillis).In(p.zone).Format(inputTimeLayout)
@@ -308,7 +312,7 @@ func (r *runListData) listRuns(p *page, search summary.Search) {
 	for _, run := range found {
 		r.Runs = append(r.Runs, api.FoundRun{Run: run})
 	}
-	if search.Before != 0 || search.State != nil {
+	if search.Before != 0 || search.State != nil || search.Unsuccessful {
 		return
 	}
 	p.state.View.Unfinished(func(run *saltpeter.Run) bool {
@@ -326,11 +330,13 @@ func (r *runListData) listRuns(p *page, search summary.Search) {
 func (r *runListData) buildFilterControls(view string) {
 	openEnded := queryFilters{r.path, maps.Clone(r.Values)}
 	openEnded.Del("until")
+	openEnded.Del("active_since")
 	r.PeriodLinks = openEnded.filterLinks("since", r.Get("since")+r.Get("until"),
 		"24 hours", "24h", "7 days", "7d", "All", "")
 	r.ViewLinks = r.filterLinks("view", view, "List", "list", "By message", "messages")
 	r.Menus = []selectMenu{
 		r.newMenu("Run", "state",
+			"unsuccessful", api.StateUnsuccessful,
 			"failed", "failed",
 			"ok", "ok",
 			"killed", "killed",
@@ -405,7 +411,7 @@ func (r *runListData) headline(search summary.Search) string {
 		return "No run" + printed
 	case n == 0 && r.UngroupedCount() > 0:
 		return "No messages to show"
-	case n == 0 && r.Messages != nil && search.Outcome == nil:
+	case n == 0 && r.Messages != nil && search.Outcome == nil && !search.Unsuccessful:
 		return "No run failed on a machine"
 	case n == 0:
 		return "No run matches"

@@ -91,7 +91,7 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 		return buildURL("/ui/runs", "state", state,
 			"since", from.Format(time.RFC3339), "until", to.Format(time.RFC3339))
 	}
-	data.AllFailedURL = runsURL("failed")
+	data.AllFailedURL = runsURL(api.StateUnsuccessful)
 	data.AllKilledURL = runsURL("killed")
 	for _, e := range timeline.Events {
 		switch {

@@ -64,7 +64,7 @@ func TestPageHeadlines(t *testing.T) {
 		"/ui/jobs":                   "3 jobs, 2 are failing",
 		"/ui/jobs/backup_databases":  "backup_databases",
 		"/ui/runs/" + failedRunID:    "backup_databases failed on 2 of 3 machines",
-		"/ui/timeline":               "In the last 24 hours, 1 run failed",
+		"/ui/timeline":               "In the last 24 hours, 2 runs failed",
 		"/ui/machines":               "1 of 7 machines does not answer",
 		"/ui/maintenance":            "Machine server01 is in maintenance",
 		"/ui/notifications":          "1 of 2 channels is failing",

@@ -129,6 +129,7 @@ type RecentRun struct {
 	State saltpeter.RunState
 	// Failed reports whether the run counts as a failure of its job; see [IsJobFailure].
 	Failed bool
+	Class  saltpeter.RunClass
 
 	isCatchUp bool
 	isPartial bool // the run was limited to some of the job's machines

@@ -42,6 +42,7 @@ func summarizeJob(view View, name string) *Job {
 
 func toRecentRun(r *saltpeter.Run) RecentRun {
 	s := RecentRun{ID: r.ID, At: cmp.Or(r.Tick*1000, r.ClaimedMillis), State: r.State, Failed: IsJobFailure(r)}
+	s.Class = r.Class()
 	s.isCatchUp = r.Cause == saltpeter.CauseCatchUp
 	s.isPartial = len(r.Machines) > 0
 	if r.State.Final() {

@@ -14,9 +14,9 @@ const MinutesBack = 60
 // maxCountedRuns limits the number of runs that are counted. The newest ones are kept.
 const maxCountedRuns = 500_000
 
-// Minute counts the runs that were created in one minute. OK includes every run that has not failed, even an unfinished
-// one.
-type Minute struct{ OK, Failed int }
+// Minute counts the runs that were created in one minute. OK includes unfinished and killed runs. Skipped counts the
+// runs whose machines were all under maintenance.
+type Minute struct{ OK, Failed, Killed, Skipped int }
 
 // runsPerMinuteCounter counts the runs of the last hour, by job group and by minute of creation.
 type runsPerMinuteCounter struct {
@@ -32,9 +32,9 @@ type minuteAndJobGroup struct {
 // runCounterEntry remembers the minute, job group and outcome under which a run was counted, so that the count can be
 // corrected later.
 type runCounterEntry struct {
-	num    uint64
-	key    minuteAndJobGroup
-	failed bool
+	num   uint64
+	key   minuteAndJobGroup
+	class saltpeter.RunClass
 }
 
 // Minutes returns the run counts for each minute of the last hour. The last element is the minute that contains
@@ -55,6 +55,8 @@ func (x *Index) Minutes(
 		if i := key.minute - firstMinute; i >= 0 && i <= MinutesBack && includeGroup(key.group) {
 			out[i].OK += count.OK
 			out[i].Failed += count.Failed
+			out[i].Killed += count.Killed
+			out[i].Skipped += count.Skipped
 		}
 	}
 	return out, nil
@@ -75,9 +77,8 @@ func (m *runsPerMinuteCounter) countNewRuns(view View, firstMinute int64) {
 		if r.Num <= newest || minute < firstMinute || len(m.runs)-oldLen == maxCountedRuns {
 			return false
 		}
-		m.runs = append(m.runs, runCounterEntry{r.Num, minuteAndJobGroup{minute, r.Group}, false})
+		m.runs = append(m.runs, runCounterEntry{r.Num, minuteAndJobGroup{minute, r.Group}, r.Class()})
 		m.adjustMinuteCount(&m.runs[len(m.runs)-1], 1)
-		m.updateOutcome(&m.runs[len(m.runs)-1], r)
 		return true
 	})
 	slices.Reverse(m.runs[oldLen:])
@@ -110,10 +111,17 @@ func (m *runsPerMinuteCounter) adjustMinuteCount(entry *runCounterEntry, delta i
 		count = new(Minute)
 		m.counts[entry.key] = count
 	}
-	if entry.failed {
-		count.Failed += delta
-	} else {
+	switch entry.class {
+	case saltpeter.ClassUnfinished, saltpeter.ClassOK:
 		count.OK += delta
+	case saltpeter.ClassKilled:
+		count.OK += delta
+		count.Killed += delta
+	case saltpeter.ClassFailed:
+		count.Failed += delta
+	case saltpeter.ClassInMaintenance:
+		count.Skipped += delta
+	case saltpeter.ClassEmptyCatchUp: // not counted
 	}
 }
 
@@ -128,9 +136,9 @@ func (m *runsPerMinuteCounter) updateRun(r *saltpeter.Run) {
 }
 
 func (m *runsPerMinuteCounter) updateOutcome(entry *runCounterEntry, r *saltpeter.Run) {
-	if failed := IsRunFailure(r.State); failed != entry.failed {
+	if class := r.Class(); class != entry.class {
 		m.adjustMinuteCount(entry, -1)
-		entry.failed = failed
+		entry.class = class
 		m.adjustMinuteCount(entry, 1)
 	}
 }

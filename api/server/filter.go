@@ -32,8 +32,15 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 		Person:      c.params["person"],
 		Machines:    summary.SplitNames(c.params["machine"]),
 		Causes:      summary.SplitNames(c.params["cause"]),
-		State:       stateFilterParam(c, "state", saltpeter.ParseRunState, api.RunWords()),
 		Outcome:     stateFilterParam(c, "outcome", saltpeter.ParseTargetState, api.MachineWords()),
+	}
+	query.Unsuccessful = c.params["state"] == api.StateUnsuccessful
+	if slices.Contains(strings.Split(c.params["state"], ","), api.StateUnsuccessful) && !query.Unsuccessful {
+		c.recordParamError(saltpeter.Errorf(saltpeter.CodeInvalid, "the state %s can't be combined with other states",
+			api.StateUnsuccessful))
+	} else if !query.Unsuccessful {
+		query.State = stateFilterParam(c, "state", saltpeter.ParseRunState,
+			append(api.RunWords(), api.StateUnsuccessful))
 	}
 	query.ActiveSinceMillis = c.timeParam("active_since", time.UnixMilli(0)).UnixMilli()
 	query.LastAttempts = c.boolParam("last_attempts")
@@ -64,6 +71,20 @@ func (c *apiCall) filterNameNotes(view summary.View, query *summary.RunQuery, is
 		return nil
 	}
 	return c.srv.summaries.SummarizerFor(view).CheckFilterNames(c.r.Context(), query, isEmpty)
+}
+
+// addOtherFailuresNote returns notes with [api.FilterNotes.OtherFailures] set if that applies to query, which found no
+// runs. Like filterNameNotes, it skips later pages and long polls.
+func (c *apiCall) addOtherFailuresNote(
+	notes *api.FilterNotes, view summary.View, query *summary.RunQuery,
+) *api.FilterNotes {
+	if c.params["cursor"] != "" || c.params["wait"] != "" ||
+		!c.srv.summaries.SummarizerFor(view).HasOtherFailures(*query) {
+		return notes
+	}
+	notes = cmp.Or(notes, &api.FilterNotes{})
+	notes.OtherFailures = true
+	return notes
 }
 
 // filterNameAndPeriodNotes returns the same notes as filterNameNotes. On the last page, it adds a note if the query's

@@ -270,11 +270,12 @@ var paramDocs = map[string]struct {
 	"job":         {"", "only these jobs, comma-separated; wildcards as in backup-*"},
 	"outcome": {"", "only runs with a machine in one of these states, comma-separated; " +
 		"with machine: one of those machines"},
-	"cause":         {"", "only runs with these causes, comma-separated"},
-	"person":        {"", "only this user's actions; for runs, those the user started or killed"},
-	"kind":          {"", "only these kinds of action, comma-separated"},
-	"name":          {"", "only names that contain this text; wildcards as in web-*"},
-	"state":         {"", "only these states, comma-separated; unfinished: any state that is not final"},
+	"cause":  {"", "only runs with these causes, comma-separated"},
+	"person": {"", "only this user's actions; for runs, those the user started or killed"},
+	"kind":   {"", "only these kinds of action, comma-separated"},
+	"name":   {"", "only names that contain this text; wildcards as in web-*"},
+	"state": {"", "only these states, comma-separated; unfinished: any state that is not final; " +
+		"for runs, unsuccessful (alone): failed, killed, not launched, or without machines except for maintenance"},
 	"machine":       {"", "only items with these machines, comma-separated; wildcards as in web-*"},
 	"reason":        {"", "only these reasons, comma-separated"},
 	"since":         {"", "start at this time or event id"},

@@ -28,6 +28,9 @@ func (c *apiCall) listRuns() error {
 			page.NextCursor = encodeNumericCursor(cursorRuns, next)
 		}
 		page.Notes = c.filterNameAndPeriodNotes(view, &query, len(runs) == 0, next == 0)
+		if len(runs) == 0 {
+			page.Notes = c.addOtherFailuresNote(page.Notes, view, &query)
+		}
 		return page, nil
 	})
 }

@@ -84,15 +84,9 @@ func (s *Summarizer) addOtherFailingMachines(groups []api.FailedRunGroup) {
 // listFailedRunsByJob returns the run numbers of the failed runs that match q. There is one list per job, with the
 // newest run first.
 func (s *Summarizer) listFailedRunsByJob(ctx context.Context, q RunQuery) (lists [][]uint64) {
-	wantsState := q.State
-	q.State = func(state saltpeter.RunState) bool {
-		return state.Final() && state != saltpeter.RunOK && (wantsState == nil || wantsState(state))
-	}
+	q.Unsuccessful = true
 	indexByJob := map[string]int{}
 	q.Walk(s.View, 0, 0, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-		if run := currentRunOf(s.View, r); !run.CountsAsFailed() {
-			return true
-		}
 		i, ok := indexByJob[r.Job]
 		if !ok {
 			i = len(lists)

@@ -47,6 +47,18 @@ func (s *Summarizer) CheckFilterNames(ctx context.Context, q *RunQuery, isEmpty 
 	return &notes
 }
 
+// HasOtherFailures reports whether q asks for runs in the state "failed", and misses unsuccessful runs because they are
+// in another state.
+func (s *Summarizer) HasOtherFailures(q RunQuery) bool {
+	wantsState := q.State
+	if wantsState == nil || !wantsState(saltpeter.RunFailed) {
+		return false
+	}
+	q.State = func(state saltpeter.RunState) bool { return !wantsState(state) }
+	q.Unsuccessful = true
+	return s.hasRecentRun(q)
+}
+
 // HistoryStartAfter returns the time at which the stored history of q's jobs begins, if q asks for an earlier time.
 // Otherwise it returns 0. The time that q asks for is q.SinceMillis or, if that is unset, q.UntilMillis. If both are
 // unset, the result is 0.

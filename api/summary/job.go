@@ -225,6 +225,7 @@ func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSumma
 		Killed:      int(r.Counts[saltpeter.Killed]),
 		Ignored:     countIgnoredUnreachable(r),
 		Skipped:     r.Counts.Skipped(),
+		DidNotRun:   r.Class().DidNotRun(),
 		UsualMillis: usualDuration.Milliseconds(),
 		Retry:       attemptToAPI(r.Attempt),
 		Partial:     isRunOnMachineSubset(r),
@@ -298,7 +299,9 @@ func windowToAPIOrNil(w *saltpeter.Window, now time.Time) *api.Window {
 func recentStarts(runs []index.RecentRun, skips []saltpeter.Skip) []api.Start {
 	starts := make([]api.Start, 0, maxRecentStarts)
 	for _, r := range runs {
-		starts = append(starts, api.Start{At: api.Time(r.At), State: r.State.String(), Run: r.ID, Millis: r.Took})
+		starts = append(starts, api.Start{
+			At: api.Time(r.At), State: r.State.String(), Run: r.ID, Millis: r.Took, DidNotRun: r.Class.DidNotRun(),
+		})
 	}
 	for _, skip := range slices.Backward(skips) {
 		if len(runs) > 0 && len(starts) >= maxRecentStarts && unixSecondsToAPITime(skip.Last) < starts[0].At {

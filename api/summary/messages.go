@@ -29,7 +29,8 @@ const (
 // a time limit in search.Budget.
 //
 // If search.Text is empty, it takes one line per machine instead: the line that explains the machine's result.
-// search.Outcome selects these machines, and defaults to the failed ones.
+// search.Outcome selects these machines, and defaults to the failed ones. With search.Unsuccessful, a run that has no
+// such machine is represented by the reason why it ended.
 func (s *Summarizer) Messages(ctx context.Context, search Search) (api.Messages, error) {
 	// This value is replaced once the oldest run is known.
 	groups := newOutputLineGrouper(&search, nil, s.Now.UnixMilli())
@@ -72,7 +73,7 @@ func (s *Summarizer) groupLastOutputLines(
 	ctx context.Context, search *Search, scope searchRunRange, groups *outputLineGrouper,
 ) (api.SearchEnd, error) {
 	deadline := cmp.Or(scope.deadline, time.Now().Add(time.Hour))
-	if search.Outcome == nil {
+	if search.Outcome == nil && !search.Unsuccessful {
 		search.Outcome = index.IsFailure
 	}
 	lastLines := &lastOutputLineReader{ctx, s.service, s.View, deadline.Add(maxSearchOvertime)}
@@ -100,11 +101,12 @@ func (s *Summarizer) groupLastOutputLines(
 // its error message.
 func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *RunQuery, r *saltpeter.Run) (err error) {
 	var messages runLineGroups
-	anyMissing := false
+	anyMissing, anyMatched := false, false
 	lastLines.view.Outcomes(r.Num, func(position uint32, machine string, state saltpeter.TargetState) bool {
-		if !q.MatchesMachine(machine, state) {
+		if !q.MatchesMachine(machine, state) || (q.Outcome == nil && !index.IsFailure(state)) {
 			return true
 		}
+		anyMatched = true
 		lastLines.view.TargetsOf(r.Num, position, func(t saltpeter.Target) bool {
 			// Restores before Rules5 didn't set OutputDropped, so check the target itself.
 			outputMissing := t.Stored == 0 && t.LeftOut > 0
@@ -122,11 +124,25 @@ func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *Run
 		})
 		return err == nil
 	})
+	if !anyMatched && q.Unsuccessful && (len(q.Machines) == 0 || r.State == saltpeter.RunKilled) {
+		g.addLine(&messages, newEndReasonLine(r))
+	}
 	if anyMissing && r.OutputDropped {
 		countRunWithMissingOutput(&g.missing, r)
 	}
 	g.addRun(r, &messages)
 	return err
+}
+
+// newEndReasonLine returns a line that says why r ended without success, although no machine failed.
+func newEndReasonLine(r *saltpeter.Run) api.FoundLine {
+	reason := r.Text
+	if r.State == saltpeter.RunKilled {
+		reason = "killed by " + r.KilledBy
+	}
+	line := newFoundLine(r, &saltpeter.Target{}, cmp.Or(r.EndedMillis, r.ClaimedMillis), sanitizeLine(reason))
+	line.State = r.State.String()
+	return line
 }
 
 // runLineGroups holds the output lines of one run, with similar lines grouped together.
@@ -173,7 +189,7 @@ func (n nameInterner) idFor(name string) int {
 // newOutputLineGrouper returns an empty grouper. Its histogram over time covers the search's period, which defaults to
 // the time from oldestRun until now.
 func newOutputLineGrouper(search *Search, oldestRun *saltpeter.Run, nowMillis int64) *outputLineGrouper {
-	from := search.SinceMillis
+	from := cmp.Or(search.SinceMillis, search.ActiveSinceMillis)
 	to := min(cmp.Or(search.UntilMillis, nowMillis+1)-1, nowMillis)
 	if from == 0 && oldestRun != nil {
 		from = oldestRun.ClaimedMillis
@@ -223,7 +239,9 @@ func (g *outputLineGrouper) addLine(messages *runLineGroups, line api.FoundLine)
 	}
 	msg.firstTime = min(msg.firstTime, line.Time)
 	msg.lines.Add(&g.parsed)
-	msg.machines.add(g.machines.idFor(line.Machine))
+	if line.Machine != "" {
+		msg.machines.add(g.machines.idFor(line.Machine))
+	}
 	return !known
 }
 

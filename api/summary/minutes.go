@@ -34,6 +34,14 @@ func (s *Summarizer) countStartsPerMinute(
 	for i, m := range past {
 		out.OK[i] = m.OK
 		out.Failed[i] = m.Failed
+		out.Skipped[i] = m.Skipped
+		if m.Killed == 0 {
+			continue
+		}
+		if out.Killed == nil {
+			out.Killed = make([]int, size)
+		}
+		out.Killed[i] = m.Killed
 	}
 	for _, j := range jobs {
 		if j.Skipped > 0 {

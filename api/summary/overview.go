@@ -64,7 +64,8 @@ func (s *Summarizer) Overview(ctx context.Context, group string, newFailureCutof
 	for i := range out.Next {
 		s.setInMaintenance(&out.Next[i])
 	}
-	out.Skipped = s.summarizeSkippedStarts(jobs, s.Now.Add(-recentPeriod), farFuture)
+	since := s.Now.Add(-recentPeriod)
+	out.Skipped = s.summarizeSkippedStarts(jobs, s.findBlockedRuns(group, since), since, farFuture)
 	out.Running, out.RunningCount = s.unfinishedRuns(jobs, group)
 	for _, w := range s.View.Windows() {
 		if window := WindowOf(&w, s.Now); window.Active && !window.Pause {

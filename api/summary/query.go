@@ -23,6 +23,8 @@ type RunQuery struct {
 	Job   string
 	Group string
 	State func(saltpeter.RunState) bool
+	// Unsuccessful selects the runs that count as failed; see [api.Run.CountsAsFailed].
+	Unsuccessful bool
 	// Machines lists names and patterns. At least one of the run's machines must match.
 	Machines []string
 	// Outcome selects runs with a machine whose state satisfies it. If Machines is set, it must be one of those
@@ -130,6 +132,11 @@ func (q *RunQuery) newMatcher(v View) *runMatcher {
 	m.filter.UntilMillis = q.UntilMillis
 	m.filter.ActiveSinceMillis = q.ActiveSinceMillis
 	m.filter.State = q.State
+	if q.Unsuccessful {
+		m.filter.State = func(state saltpeter.RunState) bool {
+			return state.Final() && state != saltpeter.RunOK && (q.State == nil || q.State(state))
+		}
+	}
 	m.filter.Group = q.Group
 	m.filter.Causes = q.Causes
 	m.filter.Person = q.Person
@@ -184,6 +191,8 @@ func (m *runMatcher) matchesRemainingConditions(r *saltpeter.Run, t *saltpeter.T
 	switch {
 	case m.selects != nil && !m.selects(r):
 		return false
+	case m.Unsuccessful && !m.countsAsFailed(r):
+		return false
 	case m.LastAttempts && m.wasRetriedInPeriod(r):
 		return false
 	case m.Outcome != nil && !hasMachineInState(r, m.Outcome):
@@ -211,6 +220,11 @@ func (m *runMatcher) wasRetriedInPeriod(r *saltpeter.Run) bool {
 	}
 	retry, ok := m.view.RunByID(r.Attempt.Next)
 	return ok && retry.ClaimedMillis < m.UntilMillis
+}
+
+func (m *runMatcher) countsAsFailed(r *saltpeter.Run) bool {
+	run := currentRunOf(m.view, r)
+	return run.CountsAsFailed()
 }
 
 func hasMachineInState(r *saltpeter.Run, wanted func(saltpeter.TargetState) bool) bool {

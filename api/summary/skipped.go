@@ -58,9 +58,9 @@ func (s *Summarizer) skippedStartsBetween(job string, fromUnix, toUnix int64) (s
 func isShadowModeSkip(s saltpeter.Skip) bool { return s.Reason == saltpeter.SkipShadow }
 
 // summarizeSkippedStarts summarizes the skipped starts of the given jobs in a period, newest first. periodEndUnix is in
-// seconds.
+// seconds. The result includes the period's blocked runs.
 func (s *Summarizer) summarizeSkippedStarts(
-	jobs []*jobWithHistory, periodStart time.Time, periodEndUnix int64,
+	jobs []*jobWithHistory, blocked *blockedRuns, periodStart time.Time, periodEndUnix int64,
 ) []api.SkipSummary {
 	groupByKey := map[skipGroupKey]*skippedStartGroup{}
 	var groups []*skippedStartGroup
@@ -79,15 +79,7 @@ func (s *Summarizer) summarizeSkippedStarts(
 			}
 			group := groupByKey[key]
 			if group == nil {
-				group = &skippedStartGroup{
-					SkipSummary: api.SkipSummary{
-						Reason: skip.Reason.String(),
-						Group:  j.Job.Group,
-						First:  api.Time(farFuture),
-						Detail: skip.Detail,
-						Jobs:   []string{},
-					},
-				}
+				group = newSkippedStartGroup(skip.Reason, j)
 				groupByKey[key] = group
 				groups = append(groups, group)
 			}
@@ -101,6 +93,10 @@ func (s *Summarizer) summarizeSkippedStarts(
 	for i, group := range groups {
 		s.addSkipCause(group)
 		out[i] = group.SkipSummary
+	}
+	if summary := blocked.summarize(jobs); summary != nil {
+		out = append(out[:min(len(out), maxSkipSummaries-1)], *summary)
+		slices.SortStableFunc(out, func(a, b api.SkipSummary) int { return cmp.Compare(b.Last, a.Last) })
 	}
 	return out
 }
@@ -129,6 +125,12 @@ func mergeRepeatedSkipGroups(newestFirst []*skippedStartGroup) []*skippedStartGr
 type skippedStartGroup struct {
 	api.SkipSummary
 	lastJob *saltpeter.Job // the job that was added last
+}
+
+func newSkippedStartGroup(reason saltpeter.SkipReason, first *jobWithHistory) *skippedStartGroup {
+	return &skippedStartGroup{SkipSummary: api.SkipSummary{
+		Reason: reason.String(), Group: first.Job.Group, First: api.Time(farFuture), Jobs: []string{},
+	}}
 }
 
 func (g *skippedStartGroup) add(j *jobWithHistory, skip *saltpeter.Skip, since int64) {

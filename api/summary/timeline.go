@@ -31,8 +31,8 @@ type timelineJobHistory struct {
 	*jobWithHistory
 	runCount    int
 	killedCount int
-	failedRuns  []uint64                                         // run numbers
-	spans       struct{ ok, failed, killed, running []api.Span } // newest first
+	failedRuns  []uint64                                                  // run numbers
+	spans       struct{ ok, failed, killed, blocked, running []api.Span } // newest first
 	skips       []saltpeter.Skip
 	// lastProblem is the time of the last failed or killed run or skipped start, in Unix milliseconds, or 0.
 	lastProblem int64
@@ -55,7 +55,8 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 	jobs = append(jobs, s.removedJobsWithRunsBetween(filter.Group, from, to)...)
 	out.HistoryFrom = HistoryStartAfter(s.View, &RunQuery{SinceMillis: from.UnixMilli()})
 	jobs = slices.DeleteFunc(jobs, func(j *jobWithHistory) bool { return !matchesQuery(j) })
-	lanes, cutAt := s.collectTimelineHistories(ctx, jobs, from, to)
+	blocked := &blockedRuns{}
+	lanes, cutAt := s.collectTimelineHistories(ctx, jobs, blocked, from, to)
 	out.CutAt = cutAt
 	if ctx.Err() != nil {
 		return out, ctx.Err()
@@ -65,6 +66,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 		out.Failed += len(lane.failedRuns)
 		out.Killed += lane.killedCount
 		out.OK += lane.runCount - len(lane.failedRuns)
+		out.Skipped += int(blocked.byJob[lane.Job.Name].Count)
 		for _, skip := range lane.skips {
 			_, n := countSkippedStartsSince(&skip, from.Unix())
 			out.Skipped += int(n)
@@ -95,7 +97,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 	for _, lane := range shown {
 		out.Lanes = append(out.Lanes, s.buildJobTimeline(lane, from, to))
 	}
-	out.Events = s.timelineEvents(ctx, jobs, withProblems, from, to)
+	out.Events = s.timelineEvents(ctx, s.summarizeSkippedStarts(jobs, blocked, from, to.Unix()), withProblems)
 	out.Unlisted = out.Failed + out.Skipped
 	for _, e := range out.Events {
 		out.Unlisted -= e.N
@@ -105,11 +107,11 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 }
 
 // collectTimelineHistories gathers each job's runs and skipped starts in a period, for a timeline. It reads the runs in
-// one pass without keeping them in memory, because a month can have millions.
+// one pass without keeping them in memory, because a month can have millions. It adds the blocked runs to blocked.
 //
 // If there are too many runs, it omits the older successful ones, and returns the cutoff time as cutAt.
 func (s *Summarizer) collectTimelineHistories(
-	ctx context.Context, jobs []*jobWithHistory, from, to time.Time,
+	ctx context.Context, jobs []*jobWithHistory, blocked *blockedRuns, from, to time.Time,
 ) (lanes []*timelineJobHistory, cutAt api.Time) {
 	lanes = make([]*timelineJobHistory, len(jobs))
 	byName := make(map[string]*timelineJobHistory, len(jobs))
@@ -123,16 +125,25 @@ func (s *Summarizer) collectTimelineHistories(
 		if lane == nil {
 			return true
 		}
-		spans := &lane.spans.ok
-		lane.runCount++
-		switch {
-		case !r.State.Final():
+		var spans *[]api.Span
+		class := r.Class()
+		lane.runCount += boolToInt(!class.DidNotRun())
+		switch class {
+		case saltpeter.ClassEmptyCatchUp:
+			return true
+		case saltpeter.ClassOK:
+			spans = &lane.spans.ok
+		case saltpeter.ClassUnfinished:
 			spans = &lane.spans.running
-		case index.IsRunFailure(r.State):
+		case saltpeter.ClassInMaintenance:
+			spans = &lane.spans.blocked
+			blocked.add(r)
+			lane.lastProblem = max(lane.lastProblem, r.ClaimedMillis)
+		case saltpeter.ClassFailed:
 			spans = &lane.spans.failed
 			lane.failedRuns = append(lane.failedRuns, r.Num)
 			lane.lastProblem = max(lane.lastProblem, r.ClaimedMillis)
-		case r.State == saltpeter.RunKilled:
+		case saltpeter.ClassKilled:
 			spans = &lane.spans.killed
 			lane.killedCount++
 			lane.lastProblem = max(lane.lastProblem, r.ClaimedMillis)
@@ -226,6 +237,8 @@ func (s *Summarizer) buildJobTimeline(data *timelineJobHistory, from, to time.Ti
 		},
 			mergeDistance)
 	}
+	out.Skipped = append(out.Skipped, data.spans.blocked...)
+	slices.SortStableFunc(out.Skipped, func(a, b api.Span) int { return cmp.Compare(a.From, b.From) })
 	out.Planned = s.upcomingTimelineSpans(data.jobWithHistory, from, to)
 	for _, w := range s.View.Windows() {
 		begin := api.Time(w.FromMillis)
@@ -287,10 +300,10 @@ func appendOrMergeSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []a
 
 // timelineEvents returns the failed runs and skipped starts in the period as events, newest first.
 func (s *Summarizer) timelineEvents(
-	ctx context.Context, jobs []*jobWithHistory, lanes []*timelineJobHistory, from, to time.Time,
+	ctx context.Context, skips []api.SkipSummary, lanes []*timelineJobHistory,
 ) []api.TimelineEvent {
 	var events []api.TimelineEvent
-	for _, skip := range s.summarizeSkippedStarts(jobs, from, to.Unix()) {
+	for _, skip := range skips {
 		e := api.TimelineEvent{
 			State:    skip.Reason,
 			First:    skip.First,
@@ -302,6 +315,9 @@ func (s *Summarizer) timelineEvents(
 		}
 		if skip.Run != nil {
 			e.Run = skip.Run.ID
+		}
+		if skip.Reason == saltpeter.SkipMaintenance.String() && skip.Window == nil {
+			e.Line = skip.Detail
 		}
 		events = append(events, e)
 	}

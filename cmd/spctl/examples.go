@@ -33,7 +33,7 @@ var examples = map[string]string{
 		"spctl start backup -m db07,db19\nspctl start backup --failed\n" +
 		"spctl start backup --failed-of backup_1795399500\n" +
 		"spctl start deploy VERSION=1.4 --at 02:00",
-	"spctl runs":          "spctl runs --state failed --since 18:00\nspctl runs backup -m db07 --since 3d",
+	"spctl runs":          "spctl runs --state unsuccessful --since 18:00\nspctl runs backup -m db07 --since 3d",
 	"spctl runs show":     "spctl runs show backup_1795399500",
 	"spctl runs machines": "spctl runs machines backup_1795399500",
 	"spctl logs":          "spctl logs backup\nspctl logs backup_1795399500 --failed\nspctl logs backup -f",

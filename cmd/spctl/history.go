@@ -78,6 +78,10 @@ func (c *cli) printFilterNotes(notes *api.FilterNotes) {
 	for _, job := range notes.RemovedJobs {
 		c.stderrUnlessQuiet("job %s was removed; its runs are kept\n", printable(job))
 	}
+	if notes.OtherFailures {
+		c.stderr("%s other runs were killed, could not start or had no machines: use --state %s\n",
+			c.colorize(yellow, "!"), api.StateUnsuccessful)
+	}
 	if notes.HistoryFrom != 0 {
 		c.warnHistoryIncomplete(notes.HistoryFrom)
 	}

@@ -53,6 +53,13 @@ func TestMistypedFilterGetsSuggestionAndKeepsExitCode(t *testing.T) {
 	}
 }
 
+func TestRunsPointsToFailuresInOtherStates(t *testing.T) {
+	n := apitest.SampleNode()
+	assertCommandPrints(t, n, "runs rotate_certs --state failed", 0, "use --state unsuccessful")
+	assertCommandPrints(t, n, "runs rotate_certs --state unsuccessful", 0, "nothing matched")
+	assertCommandPrints(t, n, "runs --state ok,unsuccessful", exitUsage, "can't be combined")
+}
+
 func TestRemovedJobKeepsItsHistory(t *testing.T) {
 	n := newNodeWithFailedDump()
 	n.RemoveJob("dump")

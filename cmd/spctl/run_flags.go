@@ -18,7 +18,7 @@ type runFilterFlags struct {
 // addRunFilterFlags adds the flags that filter runs, such as --since and --job, to cmd.
 func (c *cli) addRunFilterFlags(cmd *cobra.Command, f *runFilterFlags) {
 	flags := cmd.Flags()
-	states := append(api.RunWords(), "unfinished")
+	states := append(api.RunWords(), "unfinished", api.StateUnsuccessful)
 	outcomes := append(api.MachineWords(), "unfinished")
 	flags.StringVar(&f.since, "since", "", "only runs that started since: 2h, 22:00, yesterday 18:00, 2026-12-24")
 	flags.StringVar(&f.until, "until", "", "only runs that started before this time")

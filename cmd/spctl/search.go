@@ -219,7 +219,7 @@ func (c *cli) showMessage(m *api.Message) {
 	if m.Jobs <= 2 {
 		jobs = strings.Join(m.JobNames, " and ")
 	}
-	if m.Machines == 1 {
+	if m.Machines <= 1 {
 		machines = cmp.Or(example.Machine, "no machine")
 	}
 	period := c.formatShortTime(m.Last)

@@ -1,0 +1,126 @@
+package ui
+
+import (
+	"html"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/apitest"
+)
+
+// addEndedRun adds a run that ends in state after a minute. outcomes is as in addRun.
+func (f *fakeFleet) addEndedRun(
+	job string, started time.Time, outcomes string, state saltpeter.RunState, text string,
+) *saltpeter.Run {
+	r := f.addRun(job, started, outcomes)
+	f.UpdateRun(r.Num, func(r *saltpeter.Run) {
+		r.State = state
+		r.Text = text
+		r.EndedMillis = started.Add(time.Minute).UnixMilli()
+		if state == saltpeter.RunKilled {
+			r.KilledBy = "mira"
+		}
+	})
+	return r
+}
+
+func TestPagesClassifyRunsAlike(t *testing.T) {
+	type want struct {
+		timeline, sparkline, bar, chart string
+		isUnsuccessful                  bool
+	}
+	failed := want{"3 runs failed", "3 failed", "bad", "below the line: 3 failed", true}
+	for name, test := range map[string]struct {
+		outcomes string
+		state    saltpeter.RunState
+		cause    string
+		want
+	}{
+		"ok": {"o", saltpeter.RunOK, "tick",
+			want{"3 runs succeeded", "3 ok", "ok", "3 runs, 0 failed", false}},
+		"failed":        {"x", saltpeter.RunFailed, "tick", failed},
+		"launch failed": {"", saltpeter.RunLaunchFailed, "tick", failed},
+		"no match":      {"", saltpeter.RunNoTargets, "tick", failed},
+		"killed": {"k", saltpeter.RunKilled, "tick",
+			want{"3 runs were killed", "3 killed", "killed", ">3 killed<", true}},
+		"maintenance": {"m", saltpeter.RunNoTargets, "tick",
+			want{"3 starts were skipped", "3 did not start", "skip", ">3 skipped<", false}},
+		"empty catch-up": {"", saltpeter.RunNoTargets, saltpeter.CauseCatchUp,
+			want{"nothing ran", "3 did not start", "skip", "0 runs, 0 failed", false}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := &fakeFleet{Node: apitest.New()}
+			f.AddJob("backup", nil)
+			for i := range 3 {
+				r := f.addEndedRun("backup", f.ago(time.Duration(30-5*i)*time.Minute), test.outcomes, test.state, "why")
+				f.UpdateRun(r.Num, func(r *saltpeter.Run) { r.Cause = test.cause })
+			}
+			h := newHandler(t, f)
+			timeline := assertPageContains(t, h, "/ui/timeline", test.timeline)
+			if test.state != saltpeter.RunOK {
+				assertPageContains(t, h, "/ui/timeline", "0 runs succeeded")
+				assertOmits(t, timeline, "had no failure")
+			}
+			assertPageContains(t, h, "/ui/jobs", "last 3 starts: "+test.sparkline+`"`)
+			job := assertPageContains(t, h, "/ui/jobs/backup", `tabindex="-1" class="`+test.bar+`"`)
+			if test.bar == "bad" && !strings.Contains(job, "three times</span> in a row") {
+				t.Error("the job page does not collapse the failures into a series")
+			}
+			assertPageContains(t, h, "/ui/", test.chart)
+			headline := "No run matches"
+			if test.isUnsuccessful {
+				headline = "3 runs"
+			}
+			assertPageContains(t, h, "/ui/runs?state=unsuccessful", "data-still>"+headline+"<")
+			hasNote := strings.Contains(assertPageContains(t, h, "/ui/runs?state=failed"), "see all unsuccessful runs")
+			if wantNote := test.isUnsuccessful && test.state != saltpeter.RunFailed; hasNote != wantNote {
+				t.Errorf("state=failed has a note: %t, want %t", hasNote, wantNote)
+			}
+		})
+	}
+}
+
+func TestRunsBlockedByMaintenanceAreListedAsSkipped(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
+	f.AddJob("backup", nil)
+	for _, hours := range []time.Duration{30, 3, 2} {
+		f.addEndedRun("backup", f.ago(hours*time.Hour), "m", saltpeter.RunNoTargets, "")
+	}
+	h := newHandler(t, f)
+	assertInOrder(t, assertPageContains(t, h, "/ui/"), `id="skipped"`, ">backup</a> <small>2 starts,", "Ran nowhere")
+	assertInOrder(t, assertPageContains(t, h, "/ui/timeline"), `id="l-backup"`, "Skipped starts", "2 starts: ",
+		"ran nowhere")
+
+	for i := range 1501 {
+		f.addEndedRun("backup", f.ago(time.Hour-time.Duration(i)*time.Second), "m", saltpeter.RunNoTargets, "")
+	}
+	assertPageContains(t, newHandler(t, f), "/ui/", "<small>at least 1,500 starts,")
+}
+
+func TestLastNightLinkListsEveryKindOfFailure(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
+	for _, job := range []string{"long", "nomatch", "nosalt", "stopped", "halted", "blocked", "retried"} {
+		f.AddJob(job, nil)
+	}
+	evening, _ := (&page{zone: time.UTC, now: f.Now().UTC()}).lastNight()
+	night := evening.Add(time.Hour)
+	long := f.addEndedRun("long", evening.Add(-time.Hour), "x", saltpeter.RunFailed, "")
+	f.UpdateRun(long.Num, func(r *saltpeter.Run) { r.EndedMillis = night.UnixMilli() })
+	f.addEndedRun("nomatch", night, "", saltpeter.RunNoTargets, "no machine matches dbb-*")
+	f.addEndedRun("nosalt", night, "", saltpeter.RunLaunchFailed, "no connection to the master")
+	f.AppendOutput(f.addEndedRun("stopped", night, "xk", saltpeter.RunKilled, "").Num, 0, []byte("disk full\n"))
+	f.addEndedRun("halted", night, "k", saltpeter.RunKilled, "")
+	f.addEndedRun("blocked", night, "m", saltpeter.RunNoTargets, "under maintenance")
+	first := f.addEndedRun("retried", night, "x", saltpeter.RunFailed, "")
+	retry := f.addRun("retried", night.Add(time.Hour), "o")
+	f.UpdateRun(first.Num, func(r *saltpeter.Run) { r.Attempt = &saltpeter.Attempt{First: first.ID, Next: retry.ID} })
+	h := newHandler(t, f)
+	link := regexp.MustCompile(`href="([^"]*)">What failed last night`).FindStringSubmatch(
+		assertPageContains(t, h, "/ui/"))
+	body := assertPageContains(t, h, html.UnescapeString(link[1]), "5 runs ended with", "In 5 jobs, on 1 machine.",
+		">long</a>", "no machine matches dbb-*", "no connection to the master", "disk full", "killed by mira")
+	assertOmits(t, body, ">blocked</a>", ">retried</a>", "0 machines")
+}
