@@ -7,7 +7,7 @@ type FailedRuns struct {
 }
 
 // FailedRunGroup describes failed runs of one job that have a similar error message. If a run has several messages, it
-// is grouped by the most frequent one.
+// is grouped by the most frequent one among the machines that still fail, or else among all of them.
 type FailedRunGroup struct {
 	Job string `json:"job"`
 	// JobState is the job's current state: "failing", "known" (failing, and marked as known), "removed", or else the
@@ -29,6 +29,8 @@ type FailedRunGroup struct {
 	Code  int    `json:"code"`
 	// Machine is set if only one machine has the message.
 	Machine string `json:"machine,omitempty"`
+	// MachineRecovered reports whether the job no longer fails on Machine, although it still fails elsewhere.
+	MachineRecovered bool `json:"machine_recovered,omitempty"`
 	// Line is the message, in the form of [Message.Text]. It may be empty.
 	Line string `json:"line"`
 	// OtherMessages is the largest number of further messages in one of the runs.

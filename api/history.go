@@ -23,6 +23,8 @@ type RunCounts struct {
 type Trend struct {
 	// LastOK is the last successful run, however old it is. It is null if there is none.
 	LastOK *RunSummary `json:"last_ok"`
+	// LastOKPartial reports whether LastOK ran on only some machines, and was no success of the job as a whole.
+	LastOKPartial bool `json:"last_ok_partial,omitempty"`
 	// NowMillis, WeekAgoMillis and MonthAgoMillis are the job's usual duration now, one week ago and four weeks ago.
 	NowMillis      int64 `json:"now_ms"`
 	WeekAgoMillis  int64 `json:"week_ago_ms"`

@@ -28,6 +28,10 @@ type Overview struct {
 	// Running lists up to 50 unfinished runs, oldest first. RunningCount is their total number.
 	Running      []RunSummary `json:"running"`
 	RunningCount int          `json:"running_count"`
+	// Retrying lists up to 10 failed runs that wait for a retry, earliest retry first. RetryingCount is their total
+	// number. A failure doesn't count in Failures until its last attempt has failed.
+	Retrying      []RunSummary `json:"retrying,omitempty"`
+	RetryingCount int          `json:"retrying_count,omitempty"`
 	// Next lists up to 10 upcoming starts. It omits jobs that are due every few minutes.
 	Next []Planned `json:"next"`
 	// FrequentLeftOut is the number of jobs that Next omits because they are due every few minutes.

@@ -21,6 +21,8 @@ type Plan struct {
 	Maintenance []Window `json:"maintenance"`
 	// Incomplete reports whether there were too many starts or machines to examine all of them. A shorter period helps.
 	Incomplete bool `json:"incomplete"`
+	// Notes reports an unknown group.
+	Notes *FilterNotes `json:"notes,omitempty"`
 }
 
 // PlanHour lists the predicted starts in one hour of a [Plan]. It omits jobs that start too often to be listed.
@@ -49,7 +51,11 @@ type PlannedStart struct {
 	// BlockedBy is set if the reason in Skipped applies to another job, which this job follows directly or through
 	// others. It names that job. The start time is then the time of that job's skipped start.
 	BlockedBy string `json:"blocked_by,omitempty"`
-	Collides  bool   `json:"collides,omitempty"`
+	// BlockedByMachines reports whether the maintenance covers all machines of BlockedBy, rather than that job itself.
+	BlockedByMachines bool `json:"blocked_by_machines,omitempty"`
+	Collides          bool `json:"collides,omitempty"`
+	// RetryOf is the ID of the failed run, if this start is its pending retry.
+	RetryOf string `json:"retry_of,omitempty"`
 }
 
 // BlockedText says which other job prevents the start, and why. It returns "" if BlockedBy is empty.
@@ -57,6 +63,8 @@ func (s *PlannedStart) BlockedText() string {
 	switch {
 	case s.BlockedBy == "":
 		return ""
+	case s.BlockedByMachines:
+		return "won't run: all machines of " + s.BlockedBy + " are in maintenance"
 	case s.Skipped == "paused":
 		return "won't run: " + s.BlockedBy + " is paused"
 	default:

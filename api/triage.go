@@ -42,17 +42,21 @@ type FailingJob struct {
 	Known    *Known      `json:"known"`
 	// NotStarted is how many of the failing machines never started the command, as after stop_after_failures.
 	NotStarted int `json:"not_started,omitempty"`
+	// FailsElsewhere reports whether the job still fails on machines that did not fail in Last.
+	FailsElsewhere bool `json:"fails_elsewhere,omitempty"`
 	// Messages lists up to 3 failure messages, most frequent first. It is filled only for a new failure.
 	Messages []MachineLine `json:"messages"`
 	// Read is the number of machines whose failure message was read. It is at most 1,000.
 	Read int `json:"read"`
 }
 
-// MachineLine is a failure message, together with the number of machines that reported it in one run.
+// MachineLine is a failure message, together with the number of machines that reported it.
 type MachineLine struct {
 	// Line is the message, in the form of [Message.Text]. It is empty if the machines printed nothing.
 	Line    string `json:"line"`
 	State   string `json:"state"`
 	Machine string `json:"machine"` // the first machine with this message
 	Count   int    `json:"count"`
+	// Run is the run in which Machine failed. It is omitted if that is [FailingJob.Last].
+	Run string `json:"run,omitempty"`
 }

@@ -94,6 +94,12 @@ func (v countingView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
 	v.View.Jobs(after, yield)
 }
 
+func (v countingView) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
+	return v.View.(interface {
+		Retries(int64, int) ([]uint64, int64)
+	}).Retries(nowMillis, limit)
+}
+
 func (v countingView) InactiveJobs(yield func(name, group string)) {
 	v.View.(interface {
 		InactiveJobs(func(name, group string))

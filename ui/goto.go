@@ -106,6 +106,14 @@ func searchHitsForPages(query string) (hits []quickSearchHit) {
 			hits = append(hits, hit)
 		}
 	}
+	if len(query) <= 2 || words.Match("Jobs") {
+		return hits
+	}
+	for _, filter := range jobStateFilters {
+		if text := "Jobs: " + filter.label; filter.state != "" && words.Match(text) {
+			hits = append(hits, quickSearchHit{"page", text, "", buildURL("/ui/jobs", "state", filter.state)})
+		}
+	}
 	return hits
 }
 

@@ -10,6 +10,17 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// jobStateFilters lists the filters of the Jobs page.
+var jobStateFilters = []struct{ state, label string }{
+	{"", "All"},
+	{"failing", "Failing"},
+	{"running", "Running"},
+	{"paused", "Paused"},
+	{"slower", "Slower than before"},
+	{"skipped", "Recently skipped"},
+	{"hand", "Manual only"},
+}
+
 // jobListData is the template data of the Jobs page.
 type jobListData struct {
 	List       *api.JobList
@@ -75,15 +86,7 @@ func buildJobListPage(ctx context.Context, p *page) (string, any, error) {
 		data.Headline += " (" + formatNumber(p.Frame.Known) + " known)"
 	}
 	p.Title = data.Headline
-	for _, choice := range []struct{ state, label string }{
-		{"", "All"},
-		{"failing", "Failing"},
-		{"running", "Running"},
-		{"paused", "Paused"},
-		{"slower", "Slower than before"},
-		{"skipped", "Recently skipped"},
-		{"hand", "Manual only"},
-	} {
+	for _, choice := range jobStateFilters {
 		n := list.Counts[choice.state]
 		if choice.state == "" {
 			n = list.Counts["all"]

@@ -104,6 +104,9 @@ func (p *page) overviewHeadline(o *api.Overview) string {
 	switch {
 	case o.Jobs == 0:
 		return "No job is in group " + p.Group
+	case o.Failures == 0 && o.RetryingCount > 0:
+		return formatCount(o.RetryingCount, "failed run"+suffix+" is", "failed runs"+suffix+" are") +
+			" waiting for a retry"
 	case o.Failures == 0 && o.Jobs == 1:
 		return "The only job" + suffix + " is fine"
 	case o.Failures == 0:
@@ -161,7 +164,7 @@ func (p *page) FailingOnText(j api.FailingJob) string {
 	run := *j.Last
 	isFollowUp := slices.Contains([]string{saltpeter.CauseRerun, saltpeter.CauseRetry, saltpeter.CauseCatchUp},
 		run.Cause)
-	isPartial := isFollowUp || run.Machines < j.Machines
+	isPartial := isFollowUp || j.FailsElsewhere || run.Machines < j.Machines
 	if j.Machines > 0 && isPartial {
 		// The last run did not include all of the job's machines, so its total would be misleading.
 		return describeFailedMachines(j.Machines, j.NotStarted, 0)

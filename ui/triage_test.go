@@ -268,3 +268,62 @@ func TestPageLinksToOtherNodes(t *testing.T) {
 		`on <a href="http://sp-2.example.org:8888/ui/jobs?q=a">sp-2</a> or `+
 			`<a href="http://[2001:db8::3]:8888/ui/jobs?q=a">sp-3</a>.`)
 }
+
+func TestPagesFollowFailuresAcrossRuns(t *testing.T) {
+	f := newRolloutFleet("web-002", "web-003")
+	first := f.addFailedRun("update", time.Hour, "xxo", "disk # is full")
+	rerun := f.addRun("update", f.ago(30*time.Minute), "o")
+	f.UpdateRun(rerun.Num, func(r *saltpeter.Run) { r.Machines = []string{"web-001"} })
+	failOnThird := func() {
+		r := f.AddRun("update", f.ago(time.Minute), "web-003")
+		f.AppendOutput(r.Num, 0, []byte("no such package\n"))
+		f.FinishTarget(r.Num, 0, saltpeter.Failed, 1)
+	}
+	failOnThird()
+	h := newHandler(t, f)
+	assertOmits(t, assertPageContains(t, h, "/ui/", "web-003:</span> no such package",
+		`web-002:</span> disk 2 is full <a href="/ui/runs/`+pathEscape(first.ID)+`">`), "Messages of", "disk 1")
+	assertPageContains(t, h, "/ui/jobs/update", ", but only on 1 machine.")
+
+	for range 10 { // the first run is now too old to be searched
+		failOnThird()
+	}
+	assertPageContains(t, newHandler(t, f), "/ui/", "Messages of 1 of the 2 machines. They failed in different runs.")
+}
+
+func TestPagesShowPendingRetry(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
+	for job, hour := range map[string]string{"daily": "3", "hourly": "*"} {
+		f.AddJob(job, func(j *saltpeter.JobStatus) {
+			j.Job.Schedule.Hour = hour
+			j.Job.Group = job
+		})
+		f.UpdateRun(f.addRun(job, f.ago(time.Minute), "xx").Num, func(r *saltpeter.Run) {
+			r.Attempt = &saltpeter.Attempt{RetryMillis: f.Now().Add(2 * time.Hour).UnixMilli()}
+		})
+	}
+	h := newHandler(t, f)
+	assertPageContains(t, h, "/ui/", "Waiting for a retry <small>2<", `daily</a> <span class="state bad">failed on`)
+	assertPageContains(t, h, "/ui/?group=daily", "Waiting for a retry <small>1<")
+	assertPageContains(t, h, "/api/v1/summaries/plan?group=daily", `"retry_of"`)
+	// The next run of the hourly job comes before its retry.
+	assertOmits(t, assertPageContains(t, h, "/api/v1/summaries/plan?group=hourly"), `"retry_of"`)
+	assertPageContains(t, h, "/ui/tonight?"+url.Values{
+		"from": {f.Now().Format(time.RFC3339)}, "to": {f.Now().Add(3 * time.Hour).Format(time.RFC3339)},
+	}.Encode(), "daily</a> <small>retry of <a")
+}
+
+func TestGoToFindsJobFilters(t *testing.T) {
+	h := newHandler(t, newFailingFleet())
+	for query, state := range map[string]string{"slower": "slower", "failing+jobs": "failing", "paused": "paused"} {
+		assertPageContains(t, h, "/ui/goto?q="+query, `href="/ui/jobs?state=`+state+`"`)
+	}
+	assertOmits(t, assertPageContains(t, h, "/ui/goto?q=jobs"), "Jobs: ")
+}
+
+func TestOverviewHeadlineCountsPendingRetries(t *testing.T) {
+	got := (&page{}).overviewHeadline(&api.Overview{Jobs: 3, RetryingCount: 1})
+	if want := "1 failed run is waiting for a retry"; got != want {
+		t.Errorf("headline = %q, want %q", got, want)
+	}
+}

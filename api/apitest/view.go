@@ -183,6 +183,20 @@ func (v *fakeStateView) Unfinished(yield func(*saltpeter.Run) bool) {
 	}
 }
 
+func (v *fakeStateView) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
+	runs := slices.DeleteFunc(slices.Clone(v.runs), func(r *saltpeter.Run) bool {
+		return r.Attempt == nil || r.Attempt.RetryMillis == 0
+	})
+	slices.SortFunc(runs, func(a, b *saltpeter.Run) int { return int(a.Attempt.RetryMillis - b.Attempt.RetryMillis) })
+	for _, r := range runs {
+		if r.Attempt.RetryMillis > nowMillis || len(due) == limit {
+			return due, r.Attempt.RetryMillis
+		}
+		due = append(due, r.Num)
+	}
+	return due, 0
+}
+
 func (v *fakeStateView) FindTarget(run uint64, machine string) (saltpeter.Target, bool) {
 	for _, t := range v.targets[run] {
 		if t.Machine == machine {

@@ -70,7 +70,10 @@ func (c *apiCall) getRunForecast() error {
 	to := c.timeParam("to", from.Add(24*time.Hour))
 	filter := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
 	return c.respondFromView(func(view summary.View) (any, error) {
-		return c.srv.summaries.SummarizerFor(view).Plan(c.r.Context(), from, to, filter)
+		summarizer := c.srv.summaries.SummarizerFor(view)
+		plan, err := summarizer.Plan(c.r.Context(), from, to, filter)
+		plan.Notes = summarizer.CheckFilterNames(c.r.Context(), &summary.RunQuery{Group: filter.Group}, plan.Jobs == 0)
+		return plan, err
 	})
 }
 

@@ -44,7 +44,7 @@ func (f *runForecaster) addRunConflictsToPlan(out *api.Plan, jobs []jobForecast,
 	startsByResource := map[string][]*predictedRun{}
 	settings := f.summarizer.View.Settings()
 	for _, start := range starts {
-		if start.skipReason != 0 || start.isPlannedOnSubset() {
+		if start.skipReason != 0 || start.isOnSubset() {
 			continue
 		}
 		if start.end-start.at >= minSharedMillis {

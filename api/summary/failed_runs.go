@@ -8,6 +8,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
@@ -53,7 +54,7 @@ func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns
 		r, _ := s.View.Run(queue[0])
 		if reads < maxFailureReads && time.Now().Before(lastLines.deadline) {
 			if cause := lastLines.mainCauseOf(r); cause.isComplete || time.Now().Before(lastLines.deadline) {
-				readRuns = append(readRuns, runWithCause{r, cause})
+				readRuns = append(readRuns, runWithCause{r, lastLines.preferOpenFailures(r, cause)})
 				continue
 			}
 		}
@@ -64,18 +65,48 @@ func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns
 		addRun(failedRunGroupKey{job: r.run.Job, kind: r.cause.Kind}, r.run, r.cause)
 	}
 	sorted := sortFailedRunGroups(groups)
-	s.addOtherFailingMachines(sorted)
+	s.addCurrentMachineStates(sorted)
 	return api.FailedRuns{Groups: sorted}, ctx.Err()
 }
 
-// addOtherFailingMachines sets [api.FailedRunGroup.JobFailsElsewhere] in sorted groups.
-func (s *Summarizer) addOtherFailingMachines(groups []api.FailedRunGroup) {
-	for i := range groups {
-		g := &groups[i]
-		if i > 0 && groups[i-1].Job == g.Job {
+// preferOpenFailures returns the most frequent cause among the machines of r on which the job still fails, so that a
+// repaired machine doesn't hide a broken one. If there is no such machine, it returns cause, the main cause of r.
+func (l *lastOutputLineReader) preferOpenFailures(r *saltpeter.Run, cause mainCause) mainCause {
+	if cause.others == 0 {
+		return cause
+	}
+	j, exists := l.view.Job(r.Job)
+	if !exists || !hasCompleteFailingMachineList(&j) {
+		return cause
+	}
+	var tally failure.Tally
+	for _, machine := range j.FailsOn {
+		t, found := l.view.FindTarget(r.Num, machine)
+		if !found || !index.IsFailureInRun(r, t.State) || failure.WasCanceledBeforeStart(&t) {
 			continue
 		}
-		if j, exists := s.View.Job(g.Job); exists {
+		if _, isReadable := l.outputTailOf(&t); !isReadable {
+			return cause
+		}
+		tally.Add(machine, t.State.String(), t.Code, l.messageOf(&t))
+	}
+	if open := tally.Causes(); len(open) > 0 {
+		cause.Cause = open[0]
+	}
+	return cause
+}
+
+// addCurrentMachineStates sets JobFailsElsewhere and MachineRecovered in sorted groups.
+func (s *Summarizer) addCurrentMachineStates(groups []api.FailedRunGroup) {
+	for i := range groups {
+		g := &groups[i]
+		j, exists := s.View.Job(g.Job)
+		if !exists {
+			continue
+		}
+		g.MachineRecovered = g.Machine != "" && hasCompleteFailingMachineList(&j) &&
+			!slices.Contains(j.FailsOn, g.Machine)
+		if i == 0 || groups[i-1].Job != g.Job {
 			g.JobFailsElsewhere = failingMachinesOutsideRun(s.View, &j, g.Newest.Num)
 		}
 	}

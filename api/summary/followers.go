@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 )
 
 // Followers returns the jobs that wait for the success of the named job, directly or through other jobs. Direct
@@ -41,10 +42,52 @@ func (j *jobForecast) applyWindows(start *predictedRun, windows []*saltpeter.Win
 	if reason := skipReasonAt(windows, start.at); reason != 0 {
 		start.skipReason = reason
 		start.blockedBy = nil
+		start.runsNowhere = false
 	}
 	if start.skipReason != 0 {
 		j.blockedStarts = append(j.blockedStarts, *start)
 	}
+}
+
+// triggersFollowers reports whether the start is expected to succeed, and so to start the job's followers.
+func (s *predictedRun) triggersFollowers() bool { return s.skipReason == 0 && !s.runsNowhere }
+
+// leavesFollowersWaiting reports whether j has followers, and all of its machines are in maintenance at the given time,
+// in Unix milliseconds. A run without machines is no success, so it doesn't start the followers.
+func (f *runForecaster) leavesFollowersWaiting(j *jobForecast, at int64) bool {
+	s := f.summarizer
+	if j.machineCount == 0 || len(s.windows.machineWindows) == 0 || len(s.directFollowers()[j.Job.Name]) == 0 {
+		return false
+	}
+	return s.MachinesInMaintenanceAt(j.Job.Name, nil, api.Time(at)) == j.machineCount
+}
+
+// addStartWithoutMachines adds a start that runs nowhere to j.blockedStarts.
+func (j *jobForecast) addStartWithoutMachines(at int64) {
+	j.blockedStarts = append(j.blockedStarts,
+		predictedRun{at: at, skipReason: saltpeter.SkipMaintenance, runsNowhere: true})
+}
+
+// predictFirstTrigger sets firstTrigger of the frequent job j. startFrom returns j's first start at or after a time, or
+// 0 if there is none. All times are in Unix milliseconds.
+func (f *runForecaster) predictFirstTrigger(j *jobForecast, startFrom func(int64) int64) {
+	if j.firstStart == 0 {
+		return
+	}
+	for at := j.firstStart; at != 0 && at < f.to; {
+		if !f.leavesFollowersWaiting(j, at) {
+			j.firstTrigger = at
+			return
+		}
+		nextEnd := f.to
+		for _, w := range f.summarizer.windows.machineWindows {
+			if w.ActiveAt(at) && w.End() > at {
+				nextEnd = min(nextEnd, w.End())
+			}
+		}
+		at = startFrom(nextEnd)
+	}
+	j.addStartWithoutMachines(j.firstStart)
 }
 
 // predictBlockedDependentStarts returns the starts that j misses because a maintenance window or pause blocks one of
@@ -58,13 +101,13 @@ func (f *runForecaster) predictBlockedDependentStarts(j *jobForecast) (starts []
 		}
 		f.predictJobStarts(predecessor)
 		// A job with several predecessors needs only one success of each, at any time.
-		if len(names) > 1 && (predecessor.firstStart != 0 || !slices.Contains(j.AfterMissing, name)) {
+		if len(names) > 1 && (predecessor.firstTrigger != 0 || !slices.Contains(j.AfterMissing, name)) {
 			continue
 		}
 		for _, blocked := range predecessor.blockedStarts {
 			starts = append(starts, predictedRun{
 				at: blocked.at, triggeredBy: predecessor, skipReason: blocked.skipReason,
-				blockedBy: cmp.Or(blocked.blockedBy, predecessor),
+				blockedBy: cmp.Or(blocked.blockedBy, predecessor), runsNowhere: blocked.runsNowhere,
 			})
 		}
 		if len(starts) > 0 {

@@ -24,8 +24,14 @@ func (s *Summarizer) addMachinesInMaintenance(plan *api.Plan) {
 	}
 	for _, hour := range plan.Hours {
 		for i := range hour.Listed {
-			if hour.Listed[i].Skipped == "" {
-				s.setInMaintenance(&hour.Listed[i].Planned)
+			start := &hour.Listed[i]
+			if start.Skipped != "" {
+				continue
+			}
+			if r, isRetry := s.View.RunByID(start.RetryOf); isRetry {
+				start.InMaintenance = s.MachinesInMaintenanceAt(start.Job, FailedMachinesOfRun(s.View, r), start.At)
+			} else {
+				s.setInMaintenance(&start.Planned)
 			}
 		}
 	}

@@ -7,8 +7,11 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// The summaries find this interface by a type assertion, which would fail silently.
-var _ queueView = (*fsm.View)(nil)
+// The summaries find these interfaces by a type assertion, which would fail silently.
+var (
+	_ queueView = (*fsm.View)(nil)
+	_ retryView = (*fsm.View)(nil)
+)
 
 func TestWindowOfEvent(t *testing.T) {
 	want := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "backup", Pause: true, Actor: "mira", Reason: "disk (b)"}

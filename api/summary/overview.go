@@ -67,6 +67,7 @@ func (s *Summarizer) Overview(ctx context.Context, group string, newFailureCutof
 	since := s.Now.Add(-recentPeriod)
 	out.Skipped = s.summarizeSkippedStarts(jobs, s.findBlockedRuns(group, since), since, farFuture)
 	out.Running, out.RunningCount = s.unfinishedRuns(jobs, group)
+	out.Retrying, out.RetryingCount = s.summarizePendingRetries(group)
 	for _, w := range s.View.Windows() {
 		if window := WindowOf(&w, s.Now); window.Active && !window.Pause {
 			out.Maintenance = append(out.Maintenance, window)

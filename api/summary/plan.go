@@ -34,6 +34,8 @@ type jobForecast struct {
 	visited   bool
 	// firstStart is the first start in the period that won't be skipped, in Unix milliseconds, or 0 if there is none.
 	firstStart int64
+	// firstTrigger is like firstStart, but ignores starts that can't trigger followers because they run nowhere.
+	firstTrigger int64
 	// isDue reports whether the job is due in the period, even if all its starts are skipped.
 	isDue bool
 	// frequent reports whether the job starts too often for its starts to be listed.
@@ -42,10 +44,10 @@ type jobForecast struct {
 	// that never happens.
 	firstOverrun int64
 	starts       []predictedRun
-	// blockedStarts lists the starts that a maintenance window or pause prevents, directly or through a predecessor.
-	// A frequent job has only the first, and only if all of its starts are prevented.
+	// blockedStarts lists the starts that a maintenance window or pause prevents, directly or through a predecessor,
+	// and those that run nowhere. A frequent job has only the first, and only if all of its starts are blocked.
 	blockedStarts []predictedRun
-	// plannedStarts lists the starts that users planned. They are copied into starts.
+	// plannedStarts lists the starts that users planned, and the pending retries. They are copied into starts.
 	plannedStarts []predictedRun
 	// hasRemainingPlannedStart reports whether addRemainingPlannedStarts added a start that will happen in the period.
 	hasRemainingPlannedStart bool
@@ -58,10 +60,14 @@ type predictedRun struct {
 	at, end     int64
 	triggeredBy *jobForecast
 	planned     *saltpeter.PlannedStart // nil unless a user planned the start
+	retryOf     *saltpeter.Run          // nil unless the start is a pending retry
 	skipReason  saltpeter.SkipReason
 	blockedBy   *jobForecast // the earlier job in the chain to which skipReason applies, or nil
 	running     bool         // true if the run has already started
 	collides    bool
+	// runsNowhere reports whether all machines of the job, or of blockedBy if that is set, are in maintenance. It is
+	// set only if that job has followers.
+	runsNowhere bool
 }
 
 // runForecaster predicts the runs in a period, to build an [api.Plan]. It also predicts jobs that the plan's filter
@@ -114,6 +120,7 @@ func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFil
 		f.jobs[j.Job.Name] = &jobs[i]
 	}
 	starts := f.loadPlannedStarts(isSelected)
+	f.loadPendingRetries()
 	// Plan the selected jobs first, so that the others are omitted if there are too many starts.
 	for _, selected := range []bool{true, false} {
 		for i := range jobs {
@@ -210,7 +217,7 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 		starts = append(starts, predictedRun{at: at})
 	}
 	for _, start := range job.plannedStarts {
-		if !start.isPlannedOnSubset() {
+		if !start.isOnSubset() {
 			starts = append(starts, start)
 		}
 	}
@@ -237,6 +244,10 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 				start.end = busyUntil
 			}
 		}
+		if start.skipReason == 0 && !start.running && f.leavesFollowersWaiting(job, start.at) {
+			start.runsNowhere = true
+			job.addStartWithoutMachines(start.at)
+		}
 		if start.skipReason == 0 {
 			start.end += expected
 			if start.running {
@@ -249,6 +260,9 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 			job.isDue = true
 			if start.skipReason == 0 {
 				job.firstStart = cmp.Or(job.firstStart, start.at)
+			}
+			if start.triggersFollowers() {
+				job.firstTrigger = cmp.Or(job.firstTrigger, start.at)
 			}
 		}
 	}
@@ -274,6 +288,12 @@ func (f *runForecaster) predictFrequentJobStart(
 		return
 	}
 	j.firstStart = at * 1000
+	f.predictFirstTrigger(j, func(millis int64) int64 {
+		if next, isDue := nextStartOutsideMaintenance(schedule, windows, (millis-1)/1000); isDue {
+			return next * 1000
+		}
+		return 0
+	})
 	for i := 1; i < len(ticks); i++ {
 		if gap := ticks[i] - ticks[i-1]; gap < j.history.Expected.Milliseconds() {
 			j.firstOverrun = j.firstStart + gap
@@ -298,10 +318,10 @@ func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*sal
 		switch {
 		case !predecessor.frequent:
 			predecessors = append(predecessors, predecessor)
-		case predecessor.firstStart == 0:
+		case predecessor.firstTrigger == 0:
 			return nil
 		default:
-			readyAt = max(readyAt, predecessor.firstStart+predecessor.history.Expected.Milliseconds())
+			readyAt = max(readyAt, predecessor.firstTrigger+predecessor.history.Expected.Milliseconds())
 		}
 	}
 	if len(predecessors) == 0 {
@@ -312,6 +332,7 @@ func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*sal
 			if j.firstStart == 0 {
 				j.applyWindows(&predictedRun{at: readyAt}, windows)
 			}
+			f.predictFirstTrigger(j, func(at int64) int64 { return firstTimeOutsideMaintenance(windows, at, f.to) })
 		}
 		return nil
 	}
@@ -319,7 +340,7 @@ func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*sal
 		var next predictedRun
 		for _, predecessor := range predecessors {
 			i := slices.IndexFunc(predecessor.starts, func(s predictedRun) bool {
-				return s.skipReason == 0 && s.end > last
+				return s.triggersFollowers() && s.end > last
 			})
 			if i < 0 || predecessor.starts[i].end >= f.to {
 				return starts
@@ -416,6 +437,11 @@ func (s *predictedRun) toAPI(summarizer *Summarizer) api.PlannedStart {
 	}
 	if s.blockedBy != nil {
 		out.BlockedBy = s.blockedBy.Job.Name
+		out.BlockedByMachines = s.runsNowhere
+	}
+	if s.retryOf != nil {
+		out.RetryOf = s.retryOf.ID
+		out.Machines = cmp.Or(failedMachineCount(s.retryOf), len(s.retryOf.Machines), out.Machines)
 	}
 	return out
 }

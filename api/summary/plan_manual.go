@@ -33,10 +33,10 @@ func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool)
 	return ofRemovedJobs
 }
 
-// isPlannedOnSubset reports whether s is a planned start that names its machines. The forecast lists such a start, but
-// predicts no overlaps, conflicts or dependent starts for it, because those depend on the machines.
-func (s *predictedRun) isPlannedOnSubset() bool {
-	return s.planned != nil && len(s.planned.Request.Machines) > 0
+// isOnSubset reports whether s is a retry, or a planned start that names its machines. The forecast lists such a start,
+// but predicts no overlaps, conflicts or dependent starts for it, because those depend on the machines.
+func (s *predictedRun) isOnSubset() bool {
+	return s.retryOf != nil || (s.planned != nil && len(s.planned.Request.Machines) > 0)
 }
 
 // addRemainingPlannedStarts adds to job.starts the planned starts that predictJobStarts leaves out. Normally these are
@@ -44,7 +44,7 @@ func (s *predictedRun) isPlannedOnSubset() bool {
 // its planned starts.
 func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
 	for _, start := range job.plannedStarts {
-		if !job.frequent && !start.isPlannedOnSubset() {
+		if !job.frequent && !start.isOnSubset() {
 			continue
 		}
 		if start.skipReason == 0 {

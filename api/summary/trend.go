@@ -37,6 +37,9 @@ func (s *Summarizer) jobDurationTrend(job string) *api.Trend {
 	}
 	currentSamples := s.sampleDurations(filter, last)
 	out.LastOK = new(basicRunSummary(last, 0))
+	if j, ok := s.View.Job(job); ok {
+		out.LastOKPartial = isRunOnMachineSubset(last) && last.EndedMillis > j.LastSuccessMillis
+	}
 	out.NowMillis = median(currentSamples)
 	for weeks := 1; weeks <= weeksPerMonth; weeks++ {
 		filter.UntilMillis = s.Now.Add(-time.Duration(weeks) * week).UnixMilli()

@@ -31,6 +31,8 @@ type failingJobAnalysis struct {
 	messages    []*failure.Cause // most frequent first
 	canceled    []*failure.Cause // why machines never started; it is no cause of the failure
 	grouped     bool             // true once the job is assigned to a problem
+	// otherRuns maps each machine whose message was not read from LastEnd to the ID of the run that has it.
+	otherRuns map[string]string
 }
 
 // machineFailure is a job's failure on one machine. Its message is empty if the output could not be read in time.
@@ -179,10 +181,11 @@ func FindFailingMachines(v View, job string) (run string, machines []string, err
 	return j.LastEnd.ID, slices.Compact(machines), nil
 }
 
-// readFailureMessages reads the messages of the machines on which the job failed, up to maxMachines of them.
+// readFailureMessages reads the messages of the machines on which the job failed, up to maxMachines of them. Each
+// message comes from the run in which the machine last failed.
 func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineReader, maxMachines int) {
 	var tally, canceled failure.Tally
-	lastLines.view.TargetsOf(job.LastEnd.Num, 0, func(t saltpeter.Target) bool {
+	addTarget := func(t saltpeter.Target) bool {
 		isOldFailure := job.newMachines != nil && !job.newMachines[t.Machine]
 		if !targetFailed(&t) || !job.stillFailsOn(t.Machine) || isOldFailure {
 			return true
@@ -198,12 +201,40 @@ func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineRead
 		}
 		job.failures = append(job.failures, f)
 		return len(job.failures) < maxMachines
-	})
+	}
+	view := lastLines.view
+	view.TargetsOf(job.LastEnd.Num, 0, addTarget)
+	job.otherRuns = map[string]string{}
+	for _, result := range job.findFailuresOutsideLastEnd(view) {
+		if t, ok := view.FindTarget(result.run.Num, result.machine); ok && len(job.failures) < maxMachines {
+			job.otherRuns[result.machine] = result.run.ID
+			addTarget(t)
+		}
+	}
 	if len(job.failures) == 0 && job.LastEnd.Text != "" { // the run reached no machine
 		tally.Add("", job.LastEnd.State.String(), 0, sanitizeLine(job.LastEnd.Text))
 	}
 	job.messages = tally.Causes()
 	job.canceled = canceled.Causes()
+}
+
+// findFailuresOutsideLastEnd returns the latest failure of each machine on which the job still fails, except the
+// machines that failed in LastEnd. It searches only the job's recent runs.
+func (j *jobWithHistory) findFailuresOutsideLastEnd(v View) (failures []*latestResult) {
+	if !hasCompleteFailingMachineList(&j.JobStatus) {
+		return nil
+	}
+	machines := failingMachinesOutsideRun(v, &j.JobStatus, j.LastEnd.Num)
+	if len(machines) == 0 {
+		return nil
+	}
+	latest := findLatestResults(v, j.Job.Name, machines, 0, index.IsFailure)
+	for _, machine := range machines {
+		if result, ok := latest[machine]; ok {
+			failures = append(failures, result)
+		}
+	}
+	return failures
 }
 
 // failureMessageOnMachine returns the message with which the job failed on the named machine, or nil if there is none.
@@ -352,6 +383,7 @@ func (s *Summarizer) summarizeFailingJob(job *failingJobAnalysis) api.FailingJob
 		Messages: []api.MachineLine{},
 	}
 	out.NotStarted = jobSummary.Last.NotStarted
+	out.FailsElsewhere = len(failingMachinesOutsideRun(s.View, &job.JobStatus, job.LastEnd.Num)) > 0
 	if hasCompleteFailingMachineList(&job.JobStatus) {
 		out.Machines = len(job.FailsOn)
 		out.NotStarted = s.countNotStartedMachines(job.jobWithHistory)
@@ -361,8 +393,9 @@ func (s *Summarizer) summarizeFailingJob(job *failingJobAnalysis) api.FailingJob
 	}
 	for _, m := range slices.Concat(job.messages, job.canceled) {
 		if len(out.Messages) < maxJobMessages {
-			out.Messages = append(out.Messages,
-				api.MachineLine{Line: m.Text(), State: m.State, Machine: m.Machine, Count: m.Count()})
+			out.Messages = append(out.Messages, api.MachineLine{
+				Line: m.Text(), State: m.State, Machine: m.Machine, Count: m.Count(), Run: job.otherRuns[m.Machine],
+			})
 		}
 	}
 	return out

@@ -131,3 +131,39 @@ func TestJobsListsSlowerJobs(t *testing.T) {
 		t.Errorf("got %q, want only dump", got)
 	}
 }
+
+func TestReportNamesMachineThatStillFails(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.FailsOn = []string{"app-02"} })
+	for _, messages := range [][]string{{"no route\n"}, {"disk full\n", "no table\n"}} {
+		r := n.AddRun("dump", n.Now().Add(-time.Hour), []string{"app-01", "app-02"}[:len(messages)]...)
+		for i, message := range messages {
+			n.AppendOutput(r.Num, i, []byte(message))
+			n.FinishTarget(r.Num, i, saltpeter.Failed, 1)
+		}
+	}
+	rerun := n.AddRun("dump", n.Now().Add(-time.Minute), "app-01")
+	n.UpdateRun(rerun.Num, func(r *saltpeter.Run) { r.Machines = []string{"app-01"} })
+	n.FinishTarget(rerun.Num, 0, saltpeter.OK, 0)
+	assertMatches(t, assertCommandPrints(t, n, "report", 0, "app-02: no table (and 1 other message)\n"),
+		"app-01: no route; no longer failing on app-01")
+	assertCommandPrints(t, n, "jobs show dump", 0, ", but only on 1 machine")
+}
+
+func TestLongResultKeepsJobsAligned(t *testing.T) {
+	n := apitest.New()
+	for _, job := range []string{"a", "b"} {
+		n.AddJob(job, nil)
+		addFinishedRun(n, job, time.Hour, saltpeter.Failed, "")
+	}
+	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.FailsOn = []string{"app-02.example.com", "app-03.example.com"} })
+	addFinishedRun(n, "dump", time.Hour, saltpeter.Failed, "")
+	addFinishedRun(n, "dump", time.Minute, saltpeter.OK, "")
+	_, out, _ := runOnTerminal(t, n, "", "jobs", "--failing")
+	assertMatches(t, out, `\n    still fails on app-02.example.com, app-03.example.com\n`)
+	for line := range strings.Lines(out) {
+		if len([]rune(line)) > 81 {
+			t.Errorf("line is wider than the terminal: %s", line)
+		}
+	}
+}

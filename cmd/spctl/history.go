@@ -10,6 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // fetchHistoryStart returns when the stored run history of a job begins. An empty job name means all jobs. It returns 0
@@ -115,5 +116,9 @@ func (c *cli) describeJobTrend(t *api.Trend) (lastOK, duration string) {
 	if t.FasterMillis != t.WeekAgoMillis && t.FasterMillis != t.MonthAgoMillis {
 		duration += format(", when it took ", t.FasterMillis)
 	}
-	return t.LastOK.ID + " " + c.relativeTime(t.LastOK.Started), duration
+	lastOK = t.LastOK.ID + " " + c.relativeTime(t.LastOK.Started)
+	if t.LastOKPartial {
+		lastOK += ", but only on " + units.FormatCount(t.LastOK.Machines, "machine")
+	}
+	return lastOK, duration
 }

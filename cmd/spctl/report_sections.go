@@ -142,6 +142,9 @@ func (c *cli) describeFailureGroup(g *api.FailedRunGroup) string {
 	if g.OtherMessages > 0 {
 		message += " (and " + units.FormatCount(g.OtherMessages, "other message") + ")"
 	}
+	if g.MachineRecovered {
+		message += "; no longer failing on " + g.Machine
+	}
 	if names := g.JobFailsElsewhere; len(names) > 0 {
 		message += "; also still failing on " + joinFirstNames(names)
 	}

@@ -132,7 +132,7 @@ func (t *table) rearrangeToFit(maxWidth int) (linesBelow []string) {
 			t.removeColumn(name)
 		}
 	}
-	if !t.fitsComfortably(maxWidth) {
+	if !t.fitsComfortably(maxWidth) || (maxWidth != math.MaxInt && t.hasOverlongResult()) {
 		for i, rest := range t.cutLongResults() {
 			linesBelow[i] = wrapBelowRow(rest, maxWidth) + linesBelow[i]
 		}
@@ -162,11 +162,26 @@ func (t *table) removeColumn(name string) {
 // maxResultWidth is the width above which a result is continued below its row on a narrow terminal.
 const maxResultWidth = 23
 
+// resultColumn returns the index of the RESULT column, or -1 if there is none.
+func (t *table) resultColumn() int {
+	return slices.IndexFunc(t.header, func(name string) bool { return strings.HasSuffix(name, "RESULT") })
+}
+
+// hasOverlongResult reports whether a result is wider than its column, which would push the rest of its row aside.
+func (t *table) hasOverlongResult() bool {
+	column := t.resultColumn()
+	if column < 0 {
+		return false
+	}
+	width := t.columnWidths()[column]
+	return slices.ContainsFunc(t.rows, func(row []cell) bool { return text.StringWidth(row[column].text) > width })
+}
+
 // cutLongResults shortens the long cells of the RESULT column, so that one of them doesn't widen the column for all
 // rows. Each is cut after its first comma. It returns the removed text of each row, or "" for a row that was not cut.
 func (t *table) cutLongResults() []string {
 	rests := make([]string, len(t.rows))
-	column := slices.IndexFunc(t.header, func(name string) bool { return strings.HasSuffix(name, "RESULT") })
+	column := t.resultColumn()
 	if column < 0 {
 		return rests
 	}

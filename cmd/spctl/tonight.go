@@ -33,6 +33,7 @@ func (c *cli) tonightCommand() *cobra.Command {
 }
 
 func (c *cli) showPlan(plan *api.Plan) {
+	c.printFilterNotes(plan.Notes)
 	t := &table{header: []string{"JOB", "NEXT", "TAKES", "MACHINES", "NOTE"}, wrapLastColumn: true}
 	addRow := func(p *api.Planned, usualMillis int64, note string) {
 		var takes, machines string
@@ -74,7 +75,7 @@ func (c *cli) showPlan(plan *api.Plan) {
 }
 
 func describeExpectedStart(start *api.PlannedStart) string {
-	var skipped, after, planned string
+	var skipped, after, planned, retry string
 	if start.Skipped != "" {
 		skipped = cmp.Or(start.BlockedText(), "will be skipped ("+start.Skipped+")")
 	}
@@ -84,7 +85,10 @@ func describeExpectedStart(start *api.PlannedStart) string {
 	if start.PlannedStart != nil {
 		planned = "planned by " + start.PlannedStart.Actor
 	}
-	return joinNonEmpty(" · ", skipped, start.MaintenanceText(), after, planned)
+	if start.RetryOf != "" {
+		retry = "retry of the failed run " + start.RetryOf
+	}
+	return joinNonEmpty(" · ", skipped, start.MaintenanceText(), after, planned, retry)
 }
 
 func (c *cli) showCollisions(plan *api.Plan) {

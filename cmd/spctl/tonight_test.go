@@ -52,3 +52,40 @@ func TestTonightExplainsFollowerOfPausedJob(t *testing.T) {
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "tonight")
 	assertMatches(t, out, `load .* won't run: dump is paused`)
 }
+
+func TestTonightExplainsFollowersOfJobThatRunsNowhere(t *testing.T) {
+	const blocked = ` .* won't run: all machines of dump are in maintenance`
+	for _, test := range []struct{ hour, covered, want string }{
+		{"9", "db*", `load` + blocked + `.*\nmail` + blocked},
+		{"9", "db1", `load .*  after dump\nmail .*  after load\n`},
+		{"9,13", "db*", `mail` + blocked + `(?s:.*)load .*13:0.*  after dump\n`},
+		{"*", "db*", `load .*12:0.*repeats`},
+		{"8-11", "db*", `load` + blocked},
+	} {
+		n := apitest.New()
+		n.AddJob("dump", func(s *saltpeter.JobStatus) { s.Job.Schedule.Hour = test.hour })
+		r := n.AddRun("dump", n.Now().Add(-time.Hour), "db1", "db2")
+		n.FinishTarget(r.Num, 0, saltpeter.OK, 0)
+		n.FinishTarget(r.Num, 1, saltpeter.OK, 0)
+		n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.EndedMillis = r.ClaimedMillis + 1000 })
+		for job, predecessor := range map[string]string{"load": "dump", "mail": "load"} {
+			n.AddJob(job, func(s *saltpeter.JobStatus) {
+				s.Job.Schedule.Year = "2020"
+				s.Job.After = predecessor
+			})
+		}
+		n.AddWindow(saltpeter.Window{
+			Scope: saltpeter.ScopeMachine, Name: test.covered, Pattern: true, FromMillis: n.Now().UnixMilli(),
+			UntilMillis: n.Now().Add(4 * time.Hour).UnixMilli(),
+		})
+		_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "tonight")
+		assertMatches(t, out, test.want)
+	}
+}
+
+func TestTonightSuggestsGroup(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.Job.Group = "db" })
+	_, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "tonight", "--group", "dbb")
+	assertMatches(t, errs, `did you mean db\?`)
+}

@@ -1,0 +1,66 @@
+package summary
+
+import (
+	"math"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+)
+
+// Limits on pending retries.
+const (
+	maxRetriesRead   = 10_000
+	maxRetriesListed = 10 // in an overview
+)
+
+// retryView is an optional extension of [View] for pending retries.
+type retryView interface {
+	// Retries returns up to limit runs whose retry is due at nowMillis, earliest first, and when the next one is due.
+	Retries(nowMillis int64, limit int) (due []uint64, next int64)
+}
+
+// runsAwaitingRetry returns the failed runs that wait for a retry, with the earliest retry first.
+func (s *Summarizer) runsAwaitingRetry() (runs []*saltpeter.Run) {
+	view, ok := s.View.(retryView)
+	if !ok {
+		return nil
+	}
+	nums, _ := view.Retries(math.MaxInt64, maxRetriesRead)
+	for _, num := range nums {
+		if r, ok := s.View.Run(num); ok && hasScheduledRetry(r) {
+			runs = append(runs, r)
+		}
+	}
+	return runs
+}
+
+// summarizePendingRetries returns up to maxRetriesListed runs that wait for a retry, and the total number of such runs.
+// An empty group means all jobs. It omits removed jobs, because they are not retried.
+func (s *Summarizer) summarizePendingRetries(group string) (runs []api.RunSummary, count int) {
+	for _, r := range s.runsAwaitingRetry() {
+		if j, exists := s.View.Job(r.Job); !exists || (group != "" && j.Job.Group != group) {
+			continue
+		}
+		count++
+		if count <= maxRetriesListed {
+			runs = append(runs, basicRunSummary(r, 0))
+		}
+	}
+	return runs, count
+}
+
+// loadPendingRetries adds each retry in the forecast period to its job in f.jobs. It omits a retry if the job's next
+// scheduled run comes first, because that run replaces it.
+func (f *runForecaster) loadPendingRetries() {
+	s := f.summarizer
+	for _, r := range s.runsAwaitingRetry() {
+		job := f.jobs[r.Job]
+		at := max(r.Attempt.RetryMillis, s.Now.UnixMilli())
+		if job == nil || at < f.begin || at >= f.to || (job.nextStart != 0 && int64(job.nextStart) < at) {
+			continue
+		}
+		job.plannedStarts = append(job.plannedStarts, predictedRun{
+			job: job, at: at, end: at, retryOf: r, skipReason: skipReasonAt(s.windows.forJob(r.Job, job.Job.Group), at),
+		})
+	}
+}
