@@ -256,6 +256,10 @@ func (p *page) drawDurationChart(detail *api.JobDetail, starts []startWithRetrie
 		if class == "bad" || class == "killed" {
 			y = barBaseline
 		}
+		if class == "skip" { // on the baseline, like a skipped start
+			height = 8
+			y = barBaseline - height/2
+		}
 		started := formatTime(s.Started.Time().In(p.zone), p.now)
 		title := fmt.Sprintf("%s: %s, %s", started, stateLabel(s.State), formatDuration(elapsed))
 		if class == "run" {

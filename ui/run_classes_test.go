@@ -93,6 +93,7 @@ func TestRunsBlockedByMaintenanceAreListedAsSkipped(t *testing.T) {
 	assertInOrder(t, assertPageContains(t, h, "/ui/"), `id="skipped"`, ">backup</a> <small>2 starts,", "Ran nowhere")
 	assertInOrder(t, assertPageContains(t, h, "/ui/timeline"), `id="l-backup"`, "Skipped starts", "2 starts: ",
 		"ran nowhere")
+	assertPageContains(t, h, "/ui/jobs/backup", `y="76.0" width="16" height="8.0"`)
 
 	for i := range 1501 {
 		f.addEndedRun("backup", f.ago(time.Hour-time.Duration(i)*time.Second), "m", saltpeter.RunNoTargets, "")
