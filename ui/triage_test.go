@@ -303,7 +303,7 @@ func TestPagesShowPendingRetry(t *testing.T) {
 		})
 	}
 	h := newHandler(t, f)
-	assertPageContains(t, h, "/ui/", "Waiting for a retry <small>2<", `daily</a> <span class="state bad">failed on`)
+	assertPageContains(t, h, "/ui/", "Waiting for a retry <small>2<", `<small class="state bad">failed on`)
 	assertPageContains(t, h, "/ui/?group=daily", "Waiting for a retry <small>1<")
 	assertPageContains(t, h, "/api/v1/summaries/plan?group=daily", `"retry_of"`)
 	// The next run of the hourly job comes before its retry.
