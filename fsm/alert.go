@@ -63,16 +63,24 @@ func runFailed(r *run) bool {
 	}
 }
 
-// failedOnlyUnderMaintenance reports whether r failed only on machines that are under maintenance at nowMillis.
+// failedOnlyUnderMaintenance reports whether r failed only on machines that are under maintenance at nowMillis. A
+// maintenance that began after r's first attempt had failed doesn't count, once the cluster has upgraded to Rules5.
 func (s *state) failedOnlyUnderMaintenance(r *run, nowMillis int64) bool {
 	anyFailed, tally := false, r.CumulativeCounts()
 	// Some machines failed in an earlier attempt.
 	if tally.Counted()-int(tally[saltpeter.OK]) != r.Counts.Counted()-int(r.Counts[saltpeter.OK]) {
 		return false
 	}
+	failedMillis := nowMillis
+	if s.rulesActive(CodeRules5) && r.retryNumber() > 0 {
+		if first := s.runs.findByID(r.Attempt.First); first != nil {
+			failedMillis = first.EndedMillis
+		}
+	}
 	for i := range r.numTargets() {
 		if t := r.targetAt(i); t.State != saltpeter.OK && !t.State.IsSkipped() {
-			if s.windows.activeForMachine(t.machine.Value(), nowMillis) == nil {
+			w := s.windows.activeForMachine(t.machine.Value(), nowMillis)
+			if w == nil || (failedMillis < nowMillis && w.FromMillis > failedMillis) {
 				return false
 			}
 			anyFailed = true

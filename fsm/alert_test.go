@@ -100,6 +100,34 @@ func TestAlertIsSuppressedByKnownFailureAndMaintenance(t *testing.T) {
 	h.assertAlerts("alert-raised failed j ops")
 }
 
+func TestMaintenanceBeforeRetryDoesNotHideEarlierFailure(t *testing.T) {
+	for _, failsFirst := range []bool{true, false} {
+		forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
+			j := notifyingJob("j", 0, "ops")
+			j.Retry = saltpeter.Retry{Times: 1}
+			h.configure(saltpeter.DefaultSettings(), j)
+			launch := h.launchNext(h.resolveTo(h.startManually("j", nil), "m"))
+			h.requestGrant(launch, 0, 1)
+			fail := func() { h.report(targetRef(launch, 0), 1, resultUpdate(1, 1)) }
+			if failsFirst {
+				fail()
+			}
+			h.now += 1000
+			h.startMaintenance("m")
+			if !failsFirst {
+				fail()
+			}
+			h.now += 1000
+			h.retryNow(launch.Run)
+			if failsFirst || !isRules5 { // Rules4 alerts in both cases
+				h.assertAlerts("alert-raised failed j ops")
+			} else {
+				h.assertAlerts()
+			}
+		})
+	}
+}
+
 // A late result can turn a failure into a success, which ends the alert.
 func TestLateResultEndsAlert(t *testing.T) {
 	h := newHarnessWithNewestRules(t)

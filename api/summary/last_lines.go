@@ -2,6 +2,7 @@ package summary
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -75,7 +76,11 @@ func tailSizeOf(t *saltpeter.Target) uint64 {
 // deadline.
 func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bool) {
 	if t.Stored == 0 {
-		return outputTail{message: failure.MessageForTarget(t, "")}, true
+		message := failure.MessageForTarget(t, "")
+		if earlier, ok := l.findEarlierAttempt(t); ok {
+			message = cmp.Or(l.messageOf(&earlier), earlier.State.String()) + " (not retried: " + message + ")"
+		}
+		return outputTail{message: message}, true
 	}
 	key := outputTailKey{t.Ref, t.Stored, t.State}
 	if tail, ok := l.service.tails.byTarget.Get(key); ok {
@@ -93,6 +98,23 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 	tail := summarizeOutputTail(data, t)
 	l.service.tails.byTarget.Add(key, tail)
 	return tail, true
+}
+
+// findEarlierAttempt returns the failure that t was meant to retry, if t did not start, for example because of
+// maintenance. That failure explains the machine's result better than t does.
+func (l *lastOutputLineReader) findEarlierAttempt(t *saltpeter.Target) (earlier saltpeter.Target, found bool) {
+	if t.State != saltpeter.NotStarted || failure.WasCanceledBeforeStart(t) {
+		return earlier, false
+	}
+	for r, ok := l.view.Run(t.Ref.Run); ok && r.Cause == saltpeter.CauseRetry; {
+		if r, ok = l.view.RunByID(r.Parent); !ok {
+			break
+		}
+		if earlier, found = l.view.FindTarget(r.Num, t.Machine); found && earlier.State != saltpeter.NotStarted {
+			return earlier, targetFailed(&earlier)
+		}
+	}
+	return earlier, false
 }
 
 // readOutputTail reads up to maxBytes from the end of t's output.

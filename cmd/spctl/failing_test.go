@@ -167,3 +167,23 @@ func TestLongResultKeepsJobsAligned(t *testing.T) {
 		}
 	}
 }
+
+func TestRetryThatDidNotStartKeepsEarlierMessage(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.FailsOn = []string{"db07"} })
+	first := n.AddRun("dump", n.Now().Add(-time.Hour), "db07")
+	n.AppendOutput(first.Num, 0, []byte("error: disk full\n"))
+	n.FinishTarget(first.Num, 0, saltpeter.Failed, 1)
+	retry := n.AddRun("dump", n.Now().Add(-time.Minute), "db07")
+	n.FinishTarget(retry.Num, 0, saltpeter.NotStarted, 254)
+	n.UpdateTarget(retry.Num, 0, func(t *saltpeter.Target) { t.Text = "maintenance" })
+	n.UpdateRun(first.Num, func(r *saltpeter.Run) { r.Attempt = &saltpeter.Attempt{First: first.ID, Next: retry.ID} })
+	n.UpdateRun(retry.Num, func(r *saltpeter.Run) {
+		r.Cause = saltpeter.CauseRetry
+		r.Parent = first.ID
+		r.Attempt = &saltpeter.Attempt{First: first.ID, Number: 1}
+	})
+	for _, command := range []string{"why dump", "report"} {
+		assertCommandPrints(t, n, command, 0, "error: disk full (not retried: maintenance)")
+	}
+}
