@@ -23,6 +23,9 @@ type Job struct {
 	NextPlanned Time `json:"next_planned,omitempty"`
 	// PlannedStarts lists the pending planned starts, earliest first. It is set only when a single job is requested.
 	PlannedStarts []PlannedManualStart `json:"planned_starts,omitempty"`
+	// StartsInMaintenance lists those of the next five scheduled starts that have machines in maintenance. If Never is
+	// true, an entry without a time describes a start right now. It is set only when a single job is requested.
+	StartsInMaintenance []Planned `json:"starts_in_maintenance,omitempty"`
 	// CatchUp is how long after a scheduled time an unreachable machine may still run the job.
 	CatchUp float64 `json:"catch_up,omitempty"`
 	// CatchUpStatus is set while machines are awaited, and only when a single job is requested.
@@ -123,6 +126,16 @@ type Job struct {
 	Source string `json:"source,omitempty"`
 	// Written is the job as written in the files, converted to JSON. It is set only when a single job is requested.
 	Written json.RawMessage `json:"written,omitempty"`
+}
+
+// StartInMaintenance returns the entry of StartsInMaintenance for the given time, or nil.
+func (j *Job) StartInMaintenance(at Time) *Planned {
+	for i := range j.StartsInMaintenance {
+		if j.StartsInMaintenance[i].At == at {
+			return &j.StartsInMaintenance[i]
+		}
+	}
+	return nil
 }
 
 // NextStarts lists a job's next scheduled times.

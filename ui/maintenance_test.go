@@ -154,6 +154,7 @@ func TestUpcomingStartsMarkMachinesInMaintenance(t *testing.T) {
 		h := newHandler(t, f)
 		assertPageContains(t, h, "/ui/", test.note)
 		assertPageContains(t, h, "/ui/tonight", ">"+test.note, "first start "+test.note)
+		assertPageContains(t, h, "/ui/jobs/dump", "That start "+test.note, ">"+test.note+"</small>")
 		assertPageContains(t, h, "/ui/jobs/dump", test.button, "in maintenance</span> and will be skipped")
 	}
 }

@@ -44,7 +44,7 @@ func (f *runForecaster) addRunConflictsToPlan(out *api.Plan, jobs []jobForecast,
 	startsByResource := map[string][]*predictedRun{}
 	settings := f.summarizer.View.Settings()
 	for _, start := range starts {
-		if start.skipReason != 0 || start.isOnSubset() {
+		if !start.runsOnMachines() || start.isOnSubset() {
 			continue
 		}
 		if start.end-start.at >= minSharedMillis {
@@ -178,8 +178,13 @@ func (f *runForecaster) findMachineConflicts(
 			f.truncated = true
 			break
 		}
+		windows := f.summarizer.activeMachineWindows(start.at)
 		successors := map[*concurrentRuns]*concurrentRuns{}
 		f.summarizer.View.Outcomes(start.job.LastEnd.Num, func(_ uint32, machine string, _ saltpeter.TargetState) bool {
+			if !start.running && f.summarizer.isMachineCovered(windows, machine) {
+				f.comparisons++
+				return true
+			}
 			previous := groupByMachine[machine]
 			group := successors[previous]
 			if group == nil {

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/api"
 )
 
 // Followers returns the jobs that wait for the success of the named job, directly or through other jobs. Direct
@@ -49,18 +48,9 @@ func (j *jobForecast) applyWindows(start *predictedRun, windows []*saltpeter.Win
 	}
 }
 
-// triggersFollowers reports whether the start is expected to succeed, and so to start the job's followers.
-func (s *predictedRun) triggersFollowers() bool { return s.skipReason == 0 && !s.runsNowhere }
-
-// leavesFollowersWaiting reports whether j has followers, and all of its machines are in maintenance at the given time,
-// in Unix milliseconds. A run without machines is no success, so it doesn't start the followers.
-func (f *runForecaster) leavesFollowersWaiting(j *jobForecast, at int64) bool {
-	s := f.summarizer
-	if j.machineCount == 0 || len(s.windows.machineWindows) == 0 || len(s.directFollowers()[j.Job.Name]) == 0 {
-		return false
-	}
-	return s.MachinesInMaintenanceAt(j.Job.Name, nil, api.Time(at)) == j.machineCount
-}
+// runsOnMachines reports whether the start is expected to run on any machine. Only then does it take time and
+// resources, and start the job's followers.
+func (s *predictedRun) runsOnMachines() bool { return s.skipReason == 0 && !s.runsNowhere }
 
 // addStartWithoutMachines adds a start that runs nowhere to j.blockedStarts.
 func (j *jobForecast) addStartWithoutMachines(at int64) {
@@ -75,7 +65,7 @@ func (f *runForecaster) predictFirstTrigger(j *jobForecast, startFrom func(int64
 		return
 	}
 	for at := j.firstStart; at != 0 && at < f.to; {
-		if !f.leavesFollowersWaiting(j, at) {
+		if !f.summarizer.runsNowhere(j.Job.Name, nil, at) {
 			j.firstTrigger = at
 			return
 		}

@@ -34,6 +34,15 @@ func (s *machineSet) add(name string) {
 	}
 }
 
+// literalTargets returns the job's targets if they are machine names: a list, or a glob without wildcards. Otherwise
+// it returns nil.
+func literalTargets(j *saltpeter.Job) []string {
+	if j.TargetType == "list" || (j.TargetType == "glob" && !slices.ContainsFunc(j.Targets, saltpeter.IsPattern)) {
+		return j.Targets
+	}
+	return nil
+}
+
 // isUsedByJob reports whether the job runs on any machine in the set. For target expressions that only Salt can
 // evaluate, it checks the machines of the job's last run instead.
 func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) (uses bool) {
@@ -42,8 +51,8 @@ func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) (uses bool) {
 	if len(s.names) == 0 || len(targets) == 0 {
 		return false
 	}
-	if targetType == "list" || (targetType == "glob" && !saltpeter.IsPattern(targets[0])) {
-		return slices.ContainsFunc(targets, func(name string) bool { return s.has[name] })
+	if names := literalTargets(j.Job); names != nil {
+		return slices.ContainsFunc(names, func(name string) bool { return s.has[name] })
 	}
 	key := [2]string{targetType, targets[0]}
 	if uses, cached := s.usedByCache[key]; cached || s.comparisons > maxTargetComparisons {

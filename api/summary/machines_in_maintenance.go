@@ -1,6 +1,7 @@
 package summary
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -42,51 +43,106 @@ func (s *Summarizer) setInMaintenance(start *api.Planned) {
 	if start.PlannedStart != nil {
 		subset = start.PlannedStart.Subset
 	}
-	start.InMaintenance = s.MachinesInMaintenanceAt(start.Job, subset, start.At)
+	count, total := s.countMachinesInMaintenance(start.Job, subset, start.At)
+	if count > 0 {
+		start.InMaintenance = count
+		start.Machines = total
+	}
+}
+
+// startsWithMachinesInMaintenance returns the value of [api.Job.StartsInMaintenance].
+func (s *Summarizer) startsWithMachinesInMaintenance(job *api.Job) (starts []api.Planned) {
+	status, ok := s.View.Job(job.Name)
+	if !ok || len(s.windows.machineWindows) == 0 {
+		return nil
+	}
+	add := func(at api.Time) {
+		start := api.Planned{Job: job.Name, Group: job.Group, At: cmp.Or(at, api.TimeOf(s.Now))}
+		s.setInMaintenance(&start)
+		start.At = at
+		if start.InMaintenance > 0 {
+			starts = append(starts, start)
+		}
+	}
+	if job.Never {
+		add(0)
+	}
+	for _, at := range s.upcomingStartTimes(&jobWithHistory{JobStatus: status, nextStart: job.Next}) {
+		add(at)
+	}
+	return starts
 }
 
 // MachinesInMaintenanceAt returns how many of a job's machines will be in maintenance at the given time.
 //
 // If subset is not empty, it checks only those machines. Otherwise it checks the machines of the job's last run that
-// was not limited to a subset. It then returns 0 if that run can't predict the next one, because the job picks new
-// machines for each run or its targets have changed.
+// was not limited to a subset. If there is no such run or the job's targets have changed, it checks the machines that
+// the targets name literally. It returns 0 if the job picks new machines for each run.
 //
 // It reads the run history only if a maintenance window for machines is active at that time.
 func (s *Summarizer) MachinesInMaintenanceAt(job string, subset []string, at api.Time) (count int) {
-	windows := s.windows.machineWindows
-	var active []int
-	for i, w := range windows {
-		if w.ActiveAt(int64(at)) {
-			active = append(active, i)
-		}
-	}
+	count, _ = s.countMachinesInMaintenance(job, subset, at)
+	return count
+}
+
+// runsNowhere reports whether all machines of a start are in maintenance at the given time, in Unix milliseconds. Such
+// a start takes no time and no resource. It is no success, so it doesn't start the job's followers.
+func (s *Summarizer) runsNowhere(job string, subset []string, at int64) bool {
+	count, total := s.countMachinesInMaintenance(job, subset, api.Time(at))
+	return count > 0 && count == total
+}
+
+// countMachinesInMaintenance is like [Summarizer.MachinesInMaintenanceAt], but also returns how many machines it
+// checked.
+func (s *Summarizer) countMachinesInMaintenance(job string, subset []string, at api.Time) (count, total int) {
+	active := s.activeMachineWindows(int64(at))
 	if len(active) == 0 {
-		return 0
-	}
-	isCovered := func(machine string) bool {
-		return slices.ContainsFunc(active, func(i int) bool { return windows[i].CoversMachine(machine) })
+		return 0, 0
 	}
 	if len(subset) > 0 {
-		return len(subset) - len(slices.DeleteFunc(slices.Clone(subset), isCovered))
+		return s.countCoveredMachines(active, subset), len(subset)
 	}
 	j, ok := s.View.Job(job)
 	if !ok || j.Job.NumberOfTargets > 0 {
-		return 0
+		return 0, 0
 	}
 	r := s.lastRunOnAllMachines(&j)
-	if r == nil || !s.hasCurrentTargets(r, &j) {
-		return 0
+	if r == nil || r.Counts.Total() == 0 || !s.hasCurrentTargets(r, &j) {
+		names := slices.Compact(slices.Sorted(slices.Values(literalTargets(j.Job))))
+		return s.countCoveredMachines(active, names), len(names)
 	}
-	targets := strings.Join(j.Job.Targets, "\n")
-	key := maintenanceCountKey{j.Job.TargetType, targets, r.Counts.Total(), fmt.Sprint(active)}
+	total = r.Counts.Total()
+	key := maintenanceCountKey{j.Job.TargetType, strings.Join(j.Job.Targets, "\n"), total, fmt.Sprint(active)}
 	cached, _ := s.maintenanceCounts.Load(key)
 	if count, ok := cached.(int); ok {
-		return count
+		return count, total
 	}
 	s.View.Outcomes(r.Num, func(_ uint32, machine string, _ saltpeter.TargetState) bool {
-		count += boolToInt(isCovered(machine))
+		count += boolToInt(s.isMachineCovered(active, machine))
 		return true
 	})
 	s.maintenanceCounts.Store(key, count)
+	return count, total
+}
+
+// activeMachineWindows returns the positions in s.windows.machineWindows of the windows that are active at the given
+// time, in Unix milliseconds.
+func (s *Summarizer) activeMachineWindows(at int64) (active []int) {
+	for i, w := range s.windows.machineWindows {
+		if w.ActiveAt(at) {
+			active = append(active, i)
+		}
+	}
+	return active
+}
+
+func (s *Summarizer) isMachineCovered(active []int, machine string) bool {
+	return slices.ContainsFunc(active, func(i int) bool { return s.windows.machineWindows[i].CoversMachine(machine) })
+}
+
+func (s *Summarizer) countCoveredMachines(active []int, machines []string) (count int) {
+	for _, machine := range machines {
+		count += boolToInt(s.isMachineCovered(active, machine))
+	}
 	return count
 }

@@ -65,8 +65,7 @@ type predictedRun struct {
 	blockedBy   *jobForecast // the earlier job in the chain to which skipReason applies, or nil
 	running     bool         // true if the run has already started
 	collides    bool
-	// runsNowhere reports whether all machines of the job, or of blockedBy if that is set, are in maintenance. It is
-	// set only if that job has followers.
+	// runsNowhere reports whether all machines of the job, or of blockedBy if that is set, are in maintenance.
 	runsNowhere bool
 }
 
@@ -244,11 +243,12 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 				start.end = busyUntil
 			}
 		}
-		if start.skipReason == 0 && !start.running && f.leavesFollowersWaiting(job, start.at) {
+		if start.skipReason == 0 && !start.running && f.summarizer.runsNowhere(job.Job.Name, nil, start.at) {
 			start.runsNowhere = true
+			start.end = start.at
 			job.addStartWithoutMachines(start.at)
 		}
-		if start.skipReason == 0 {
+		if start.runsOnMachines() {
 			start.end += expected
 			if start.running {
 				// An unfinished run may be overdue, so it can't end before now.
@@ -261,7 +261,7 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 			if start.skipReason == 0 {
 				job.firstStart = cmp.Or(job.firstStart, start.at)
 			}
-			if start.triggersFollowers() {
+			if start.runsOnMachines() {
 				job.firstTrigger = cmp.Or(job.firstTrigger, start.at)
 			}
 		}
@@ -294,9 +294,12 @@ func (f *runForecaster) predictFrequentJobStart(
 		}
 		return 0
 	})
+	if j.firstTrigger == 0 {
+		return
+	}
 	for i := 1; i < len(ticks); i++ {
 		if gap := ticks[i] - ticks[i-1]; gap < j.history.Expected.Milliseconds() {
-			j.firstOverrun = j.firstStart + gap
+			j.firstOverrun = j.firstTrigger + gap
 			return
 		}
 	}
@@ -340,7 +343,7 @@ func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*sal
 		var next predictedRun
 		for _, predecessor := range predecessors {
 			i := slices.IndexFunc(predecessor.starts, func(s predictedRun) bool {
-				return s.triggersFollowers() && s.end > last
+				return s.runsOnMachines() && s.end > last
 			})
 			if i < 0 || predecessor.starts[i].end >= f.to {
 				return starts
@@ -428,6 +431,9 @@ func (s *predictedRun) toAPI(summarizer *Summarizer) api.PlannedStart {
 	}
 	if s.planned != nil {
 		out.Planned = summarizer.upcomingPlannedStart(s.job.jobWithHistory, s.planned)
+	}
+	if s.runsNowhere && s.skipReason == 0 {
+		out.UsualMillis = 0
 	}
 	if s.triggeredBy != nil {
 		out.After = s.triggeredBy.Job.Name

@@ -39,6 +39,14 @@ func (s *predictedRun) isOnSubset() bool {
 	return s.retryOf != nil || (s.planned != nil && len(s.planned.Request.Machines) > 0)
 }
 
+// subset returns the machines to which s, a retry or a planned start, is limited. It is empty if there is no limit.
+func (s *predictedRun) subset(view View) []string {
+	if s.retryOf != nil {
+		return FailedMachinesOfRun(view, s.retryOf)
+	}
+	return s.planned.Request.Machines
+}
+
 // addRemainingPlannedStarts adds to job.starts the planned starts that predictJobStarts leaves out. Normally these are
 // the starts that are limited to some machines. If the job runs too often for its starts to be listed, they are all of
 // its planned starts.
@@ -47,7 +55,10 @@ func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
 		if !job.frequent && !start.isOnSubset() {
 			continue
 		}
-		if start.skipReason == 0 {
+		if s := f.summarizer; len(s.windows.machineWindows) > 0 {
+			start.runsNowhere = s.runsNowhere(job.Job.Name, start.subset(s.View), start.at)
+		}
+		if start.runsOnMachines() {
 			start.end += job.history.Expected.Milliseconds()
 		}
 		job.starts = append(job.starts, start)

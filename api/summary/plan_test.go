@@ -171,3 +171,30 @@ func TestPlanWithManyJobsIsIncomplete(t *testing.T) {
 		t.Errorf("%d starts listed, incomplete = %t, want 1500 and true", listed, p.Incomplete)
 	}
 }
+
+func TestPlanGivesNoTimeOrResourceToMachinesInMaintenance(t *testing.T) {
+	n := apitest.New()
+	n.Configure(func(s *saltpeter.Settings) { s.Resources = map[string]saltpeter.Resource{"oracle": {Most: 1}} })
+	usesOracle := func(j *saltpeter.Job) { j.Uses = []string{"oracle"} }
+	onList := func(machines ...string) func(*saltpeter.Job) {
+		return func(j *saltpeter.Job) { j.TargetType, j.Targets = "list", machines }
+	}
+	addDailyJob(n, "dump", "10,11:00", 3*time.Hour, "db1", usesOracle)
+	addDailyJob(n, "poll", "*:*", time.Hour, "db1", nil)
+	addDailyJob(n, "report", "10:10", time.Minute, "web1", func(j *saltpeter.Job) {
+		usesOracle(j)
+		onList("web1")(j)
+	})
+	addDailyJob(n, "a", "12:00", 10*time.Minute, "db1 web1", onList("db1", "web1"))
+	addDailyJob(n, "b", "12:00", 10*time.Minute, "db1 web2", onList("db1", "web2"))
+	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "db1", FromMillis: 1})
+	p := mustPlan(t, n, summary.JobFilter{})
+	if p.CollisionCount != 0 {
+		t.Errorf("collisions = %+v, want none", p.Collisions)
+	}
+	for _, hour := range p.Hours {
+		if hour.Still+hour.Skipped != 0 {
+			t.Errorf("hour = %+v, want no earlier run and no skipped start", hour)
+		}
+	}
+}

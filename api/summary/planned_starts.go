@@ -139,11 +139,12 @@ func (s *Summarizer) NextPlannedStart(job string) api.Time {
 }
 
 // AddPendingStarts fills in the job's planned starts, and its catch-up status: the machines that missed a scheduled run
-// and may still run it late.
+// and may still run it late. It also lists the next starts that have machines in maintenance.
 func (s *Summarizer) AddPendingStarts(job *api.Job) {
 	job.NextPlanned = s.NextPlannedStart(job.Name)
 	job.PlannedStarts = s.PlannedStarts(job.Name)
 	job.CatchUpStatus = s.CatchUpStatusOfJob(job.Name)
+	job.StartsInMaintenance = s.startsWithMachinesInMaintenance(job)
 }
 
 // newNotStartedError returns the not-found error for a request that uses the ID of the planned start p as a run ID,

@@ -107,10 +107,36 @@ func isTriggeredByOtherJobs(j *api.Job) bool {
 	return j.Never && (j.After != "" || j.AfterFailure != "" || len(j.AfterAll) > 0)
 }
 
+// isNextStartPlanned reports whether a planned start comes before the job's next scheduled start.
+func isNextStartPlanned(j *api.Job) bool {
+	return j.NextPlanned != 0 && (j.Next == 0 || j.NextPlanned < j.Next)
+}
+
+// nextStartInMaintenance returns the job's next start if any of its machines are in maintenance then, or else nil.
+func nextStartInMaintenance(j *api.Job) *api.Planned {
+	if isNextStartPlanned(j) {
+		return nil // a planned start has its own warnings
+	}
+	return j.StartInMaintenance(j.Next)
+}
+
+// describeMachineMaintenance says how maintenance of machines affects the job's next start, or returns "".
+func describeMachineMaintenance(j *api.Job) string {
+	start := nextStartInMaintenance(j)
+	switch {
+	case start == nil:
+		return ""
+	case start.At == 0:
+		return "a start right now " + start.MaintenanceText()
+	default:
+		return "the next start " + start.MaintenanceText()
+	}
+}
+
 // nextRunCell returns when a job is due next, or why it has no next scheduled time.
 func (c *cli) nextRunCell(j *api.Job) cell {
 	switch {
-	case j.NextPlanned != 0 && (j.Next == 0 || j.NextPlanned < j.Next):
+	case isNextStartPlanned(j):
 		return cell{c.relativeTime(j.NextPlanned) + " (planned)", plain}
 	case j.Paused != nil && j.Paused.Active:
 		return cell{"paused", yellow}
@@ -197,6 +223,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		}
 		next += " " + c.maintenanceDetails(j.Paused)
 	}
+	next = joinNonEmpty("; ", next, describeMachineMaintenance(j))
 	timeout := "none"
 	if j.Timeout > 0 {
 		timeout = units.FormatDuration(time.Duration(j.Timeout * float64(time.Second)))

@@ -53,9 +53,12 @@ func describeBlockingState(j *api.Job, windows []api.Window) string {
 			return "is in maintenance"
 		}
 	}
+	next := nextStartInMaintenance(j)
 	switch {
 	case j.Paused != nil:
 		return "is paused"
+	case next != nil && next.InMaintenance == next.Machines:
+		return next.MaintenanceText()
 	case len(j.FailsOn) > 0:
 		return "is failing on " + joinFirstNames(j.FailsOn)
 	case j.LastEnd != nil && j.LastEnd.State != saltpeter.RunOK.String():

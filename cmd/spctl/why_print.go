@@ -26,6 +26,9 @@ func (c *cli) describeNextStart(j *api.Job) string {
 func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDiagnosis, due timeRange) {
 	j := &diag.Job
 	lines := []string{c.describeNextStart(j)}
+	if line := describeMachineMaintenance(j); line != "" {
+		lines = append(lines, line+"; see: spctl maintenance")
+	}
 	if w := j.Paused; w != nil {
 		lines = append(lines, joinNonEmpty(": ", w.Actor+" paused it "+c.maintenancePeriodText(w), w.Reason))
 	}
