@@ -146,6 +146,12 @@ type ConfigDetail struct {
 	History []Revision `json:"history"` // newest first; at most 20
 }
 
+// JobWarnings lists what the responding node found in its configuration files about one job, except for errors.
+type JobWarnings struct {
+	// Warnings has up to 20 entries. If there is no such job, it includes notes, which say why the entry is not a job.
+	Warnings []saltpeter.Problem `json:"warnings"`
+}
+
 // ConfigSource describes the active configuration and where it came from.
 type ConfigSource struct {
 	// Source is "files" if the configuration came from a node's files, or "pushed" if a user pushed it. The nodes'

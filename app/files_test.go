@@ -49,6 +49,9 @@ func TestReload(t *testing.T) {
 		if got := reload(settings + "k: 1\nl: 2\n"); got.InForce || len(got.Problems) != 2 {
 			t.Errorf("Reload of broken files = %+v, want inactive with 2 problems", got)
 		}
+		if got := leader.status().UnmergedProblems; len(got) != 2 {
+			t.Errorf("UnmergedProblems = %+v, want 2 problems", got)
+		}
 		if err := leader.node.TransferTo(tc.t.Context(), other.membership.NodeID); err != nil {
 			t.Fatal(err)
 		}

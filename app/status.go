@@ -29,6 +29,7 @@ func (a *App) status() summary.NodeStatus {
 		Problems: a.files.Problems(),
 		Launcher: a.salt.Problem(),
 	}
+	status.UnmergedProblems = a.files.UnmergedProblems()
 	status.Leader = a.roster.Lookup(raftStatus.LeaderID).Name
 	gossipPeers := member.GossipPeersByID(a.gossip)
 	for _, m := range raftStatus.Members {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/internal/zones"
@@ -25,7 +26,8 @@ type jobData struct {
 	Retrying      *api.RunSummary  // the newest run whose retry is pending
 	Fields        []parameterField // parameters that a manual run may set
 	Choices       startMachineChoices
-	Followers     []string // jobs that wait for this job's success, directly or through others
+	Followers     []string            // jobs that wait for this job's success, directly or through others
+	Warnings      []saltpeter.Problem // about the job in this node's files
 }
 
 // historyRow is one row of a job's history table: either a single start, or several consecutive starts with the same
@@ -86,6 +88,7 @@ func buildJobPage(ctx context.Context, p *page) (string, any, error) {
 	if upcoming := detail.Upcoming; len(upcoming) > 1 && upcoming[1]-upcoming[0] >= api.Time(time.Hour.Milliseconds()) {
 		data.NextInJobZone = p.formatInZone(detail.Next, detail.Timezone)
 	}
+	data.Warnings = p.state.JobWarnings(ctx, name).Warnings
 	data.Fields = p.parameterFields(data)
 	data.Choices = p.machineChoicesForStart(data)
 	return "job", data, nil

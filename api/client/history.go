@@ -72,6 +72,11 @@ func (c *Client) JobDetail(ctx context.Context, job string) (Answer[api.JobDetai
 	return getJSON[api.JobDetail](ctx, c, "summaries/jobs/"+pathEscape(job))
 }
 
+// JobWarnings returns the warnings about a job in the node's configuration files. The job need not be active.
+func (c *Client) JobWarnings(ctx context.Context, job string) (Answer[api.JobWarnings], error) {
+	return getJSON[api.JobWarnings](ctx, c, "summaries/jobs/"+pathEscape(job)+"/warnings")
+}
+
 // Activity lists up to limit user actions, newest first, or all if limit is 0. The query takes the filters person, kind
 // and group.
 func (c *Client) Activity(ctx context.Context, query url.Values, limit int) (List[api.Action], error) {

@@ -107,6 +107,9 @@ func (s *Server) routes() map[string]route {
 		"GET summaries/jobs/{job}": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
 			return sum.Job(c.r.Context(), c.r.PathValue("job"))
 		}).withDoc("Summarize a job's recent runs", api.JobDetail{}),
+		"GET summaries/jobs/{job}/warnings": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
+			return sum.JobWarnings(c.r.Context(), c.r.PathValue("job")), nil
+		}).withDoc("List the warnings about a job in this node's configuration files", api.JobWarnings{}),
 		"GET summaries/machines": longPollRoute((*apiCall).getMachineSummaries, "q", "state", "group").
 			withDoc("Summarize the recent runs on each machine", api.MachineList{}),
 		"GET summaries/machines/{machine}": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {

@@ -156,6 +156,9 @@ type NodeStatus struct {
 	// Problems lists the problems in this node's configuration files. If any of them is an error, the last valid
 	// configuration stays active.
 	Problems []saltpeter.Problem
+	// UnmergedProblems lists the problems in the files one by one, whereas Problems merges equal warnings about several
+	// jobs. It is empty while a pushed configuration overrides the files. It must not be modified.
+	UnmergedProblems []saltpeter.Problem
 	// Faults lists what is broken in this process, such as a failing store or a stalled loop. Any fault makes the node
 	// unhealthy.
 	Faults []string

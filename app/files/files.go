@@ -229,6 +229,17 @@ func (f *Files) Problems() []saltpeter.Problem {
 	return out
 }
 
+// UnmergedProblems returns every problem found in the files, or nil while a pushed configuration overrides them. The
+// problems quote the offending lines. The caller must not modify the slice.
+func (f *Files) UnmergedProblems() []saltpeter.Problem {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.pushed != nil {
+		return nil
+	}
+	return f.latest.Problems
+}
+
 // fileProblems returns the problems found in the files themselves, without their source lines.
 func (f *Files) fileProblems() []saltpeter.Problem {
 	out := config.CondenseProblems(f.latest.Problems)

@@ -39,3 +39,19 @@ func (c *cli) warnAboutInvalidConfig(ctx context.Context, cl *client.Client, job
 		c.warn(line)
 	}
 }
+
+// printJobWarnings prints the warnings about the job in the node's configuration files.
+func (c *cli) printJobWarnings(ctx context.Context, cl *client.Client, job string) {
+	for _, line := range describeJobWarnings(ctx, cl, job) {
+		c.warn(line)
+	}
+}
+
+// describeJobWarnings returns a line for each warning about the job in the node's configuration files.
+func describeJobWarnings(ctx context.Context, cl *client.Client, job string) (lines []string) {
+	resp, _ := cl.JobWarnings(ctx, job) // empty after an error, as from an older node
+	for _, p := range resp.Value.Warnings {
+		lines = append(lines, p.String())
+	}
+	return lines
+}

@@ -83,7 +83,8 @@ func withJobHint(ctx context.Context, cl *client.Client, name string, err error)
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "job %q was removed", name).
 			WithHint("its runs are kept: %s", commandHint("runs", name))
 	}
-	nextStep := cmp.Or(strings.Join(describeInvalidConfig(ctx, cl, name), "\n"), "see: spctl jobs")
+	problems := append(describeInvalidConfig(ctx, cl, name), describeJobWarnings(ctx, cl, name)...)
+	nextStep := cmp.Or(strings.Join(problems, "\n"), "see: spctl jobs")
 	return apiErr.WithHint("%s", didYouMean(suggest.Similar(name, allJobNames(ctx, cl)), nextStep))
 }
 

@@ -67,6 +67,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 		c.stdout("%s", c.wrapAdvice(printable(line)))
 	}
 	c.warnAboutInvalidConfig(ctx, cl, j.Name)
+	c.printJobWarnings(ctx, cl, j.Name)
 	c.warnAboutOutdatedRuns(ctx, j.Name, diag.Run, diag.Blocker)
 	c.warnAboutMaintenance(ctx, cl, []api.Job{*j})
 }

@@ -47,6 +47,7 @@ func (c *cli) diagnoseRemovedJob(ctx context.Context, cl *client.Client, newest 
 		c.stdout("%s", c.wrapAdvice(printable(line)))
 	}
 	c.warnAboutInvalidConfig(ctx, cl, newest.Job)
+	c.printJobWarnings(ctx, cl, newest.Job)
 	c.warnAboutOutdatedRuns(ctx, newest.Job, diag.Run)
 	return nil
 }
