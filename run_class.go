@@ -13,8 +13,8 @@ const (
 	ClassFailed
 	// ClassKilled means that the run was killed.
 	ClassKilled
-	// ClassInMaintenance means that the run started nowhere, because its machines were under maintenance. It counts as
-	// a skipped start.
+	// ClassInMaintenance means that the run started nowhere, because its machines were under maintenance, or
+	// because it was dropped while it waited for a resource. [Run.Text] says which. It counts as a skipped start.
 	ClassInMaintenance
 	// ClassEmptyCatchUp means that the machines of a catch-up run were unavailable again. The run is not counted,
 	// because the scheduled run has already counted them.

@@ -2,7 +2,8 @@ package api
 
 // FailedRuns groups failed runs by job and message.
 type FailedRuns struct {
-	// Groups has the jobs that are still failing first. A job's groups are adjacent, the most recent one first.
+	// Groups has the jobs that are still failing first. A job's groups are adjacent: first those with failures on
+	// machines where the job still fails, then the others, each with the most recent one first.
 	Groups []FailedRunGroup `json:"groups"`
 }
 

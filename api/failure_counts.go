@@ -3,13 +3,15 @@ package api
 import "github.com/syscollective/saltpeter"
 
 // FailureCounts counts the machines on which a run did not succeed. Each machine is in at most one of Failed,
-// NotStarted and Killed.
+// NotStarted, Killed and Skipped.
 type FailureCounts struct {
 	Total      int // all machines of the run, including the skipped and the successful ones
 	Failed     int
 	NotStarted int
 	// Killed is set only if the whole run was killed. A machine that was killed individually counts as failed.
 	Killed int
+	// Skipped counts the machines that took no part in the run, for example because of maintenance.
+	Skipped int
 }
 
 // FailureCounts returns the counts that describe the run's result.
@@ -21,12 +23,19 @@ func (r *Run) FailureCounts() FailureCounts {
 		NotStarted: r.Counts[saltpeter.NotStarted.String()],
 		Killed:     r.Counts[saltpeter.Killed.String()],
 	}
+	for _, state := range saltpeter.TargetStates() {
+		if state.IsSkipped() {
+			summary.Skipped += r.Counts[state.String()]
+		}
+	}
 	return summary.FailureCounts()
 }
 
 // FailureCounts returns the counts that describe the run's result.
 func (r *RunSummary) FailureCounts() FailureCounts {
-	counts := FailureCounts{Total: r.Machines, Failed: r.Failed - r.NotStarted, NotStarted: r.NotStarted}
+	counts := FailureCounts{
+		Total: r.Machines, Failed: r.Failed - r.NotStarted, NotStarted: r.NotStarted, Skipped: r.Skipped,
+	}
 	if r.State == saltpeter.RunKilled.String() {
 		counts.Killed = r.Killed
 		counts.Failed -= r.Killed
@@ -35,8 +44,8 @@ func (r *RunSummary) FailureCounts() FailureCounts {
 }
 
 // Text returns the text that follows the word "failed" or "killed", such as "on 1 of 6, 4 not started". Machines that
-// never started get their own count, so that a stopped rollout doesn't look like a failure of the whole fleet. It
-// returns "" if there is nothing to count.
+// never started or were skipped get their own counts, so that they are taken for neither failures nor successes. It
+// returns "" if no machine failed, was killed or was not started.
 //
 // formatShare formats the first count, as in "1 of 6", and formatNumber formats the others.
 func (c FailureCounts) Text(formatShare func(count, total int) string, formatNumber func(int) string) string {
@@ -46,13 +55,15 @@ func (c FailureCounts) Text(formatShare func(count, total int) string, formatNum
 		}
 		return ", " + formatNumber(count) + " " + label
 	}
+	skipped := suffix(c.Skipped, "skipped")
+	notRun := suffix(c.NotStarted, "not started") + skipped
 	switch {
 	case c.Killed > 0:
-		return "on " + formatShare(c.Killed, c.Total) + suffix(c.Failed, "failed") + suffix(c.NotStarted, "not started")
+		return "on " + formatShare(c.Killed, c.Total) + suffix(c.Failed, "failed") + notRun
 	case c.Failed > 0:
-		return "on " + formatShare(c.Failed, c.Total) + suffix(c.NotStarted, "not started")
+		return "on " + formatShare(c.Failed, c.Total) + notRun
 	case c.NotStarted > 0:
-		return "with " + formatShare(c.NotStarted, c.Total) + " not started"
+		return "with " + formatShare(c.NotStarted, c.Total) + " not started" + skipped
 	default:
 		return ""
 	}

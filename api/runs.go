@@ -66,6 +66,8 @@ type Run struct {
 	// JobChange is "edited" or "removed" if the job has changed since the run was created. It is set only while the run
 	// is unfinished or has a retry scheduled, and not for a waiting run that will be dropped or updated.
 	JobChange string `json:"job_change,omitempty"`
+	// WillBeDropped reports whether the run is still waiting to start, but won't start because its job was removed.
+	WillBeDropped bool `json:"will_be_dropped,omitempty"`
 	// OutputDropped reports whether the run's output is no longer stored. The output was either deleted to free space
 	// or, if OutputNotRestored is true, missing from a backup.
 	OutputDropped bool `json:"output_dropped,omitempty"`
@@ -87,6 +89,8 @@ func (r *Run) UsesOldDefinition() bool { return r.JobChange != "" && !r.Final() 
 // JobChangeText says what an edit or the removal of its job means for the run. It returns "" if nothing is affected.
 func (r *Run) JobChangeText() string {
 	switch {
+	case r.WillBeDropped:
+		return "the job was removed, so this run will be dropped when its turn comes"
 	case r.UsesOldDefinition():
 		return "the job was " + r.JobChange + ", but this run continues with the old definition"
 	case r.JobChange == JobEdited:
@@ -146,7 +150,8 @@ func (r *Run) AwaitsRetry() bool { return r.Retry != nil && r.Retry.At != 0 }
 //   - a run that started on no machine because of maintenance
 func (r *Run) CountsAsFailed() bool { return r.class().IsUnsuccessful() && !r.AwaitsRetry() }
 
-// WasBlockedByMaintenance reports whether the run started nowhere, because its machines were under maintenance.
+// WasBlockedByMaintenance reports whether the run started nowhere, because its machines were under maintenance or it
+// was dropped while it waited for a resource. Text says which.
 func (r *Run) WasBlockedByMaintenance() bool { return r.class() == saltpeter.ClassInMaintenance }
 
 func (r *Run) class() saltpeter.RunClass {

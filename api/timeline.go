@@ -4,7 +4,7 @@ package api
 type Timeline struct {
 	OK      int `json:"ok"`      // number of runs that did not fail
 	Failed  int `json:"failed"`  // number of runs that failed, could not be launched or found no machine
-	Skipped int `json:"skipped"` // number of skipped starts, and of runs whose machines were all under maintenance
+	Skipped int `json:"skipped"` // number of skipped starts, and of runs that skipped all their machines
 	// Killed is the number of killed runs. The OK count includes them.
 	Killed int `json:"killed,omitempty"`
 	// Lanes has one entry for each job with a failed or killed run or a skipped start, most recent problem first. A

@@ -140,7 +140,7 @@ func stateClass(state string) string {
 		return "run"
 	case "overlap", "missed", "no-targets", "no-launcher", "stale", "warn", "warning", "seeks", "start-dropped":
 		return "warn"
-	case "paused", "maintenance", "waiting", "unmatched":
+	case "paused", "maintenance", "skipped", "waiting", "unmatched":
 		return "wait"
 	default:
 		return ""
@@ -177,11 +177,17 @@ func stateLabel(state string) string {
 // formatTime formats at in the shortest form that is unambiguous relative to now: "03:00", "Wed 03:00", "3 Nov 03:00",
 // "3 Nov 2025 03:00".
 func formatTime(at, now time.Time) string {
-	// A whole second is most likely a scheduled time that has seconds, so show them.
-	if at.Second() != 0 && at.Nanosecond() == 0 {
-		return dayPrefix(at, now) + at.Format("15:04:05")
+	return dayPrefix(at, now) + at.Format(clockLayout(at, at))
+}
+
+// clockLayout returns the layout for both ends of a period. Whole seconds are most likely scheduled times, so their
+// seconds are shown unless they are zero.
+func clockLayout(first, last time.Time) string {
+	areWholeSeconds := first.Nanosecond() == 0 && last.Nanosecond() == 0
+	if areWholeSeconds && (first.Second() != 0 || last.Second() != 0) {
+		return "15:04:05"
 	}
-	return dayPrefix(at, now) + at.Format("15:04")
+	return "15:04"
 }
 
 // dayPrefix returns the weekday or date of at, followed by a space. It returns "" for today.

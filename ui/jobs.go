@@ -143,9 +143,21 @@ func (p *page) IgnoredSuffix(r *api.RunSummary) string { return unreachableSuffi
 // others failed.
 func (p *page) NotRunSuffix(r *api.RunSummary) string {
 	if r.NotStarted == 0 {
-		return unreachableSuffix(r.Ignored)
+		return skippedSuffix(r.Skipped) + unreachableSuffix(r.Ignored)
 	}
-	return ", " + formatNumber(r.NotStarted) + " not started" + unreachableSuffix(r.Ignored)
+	return ", " + formatNumber(r.NotStarted) + " not started" + skippedSuffix(r.Skipped) + unreachableSuffix(r.Ignored)
+}
+
+// ProgressText returns a text such as "1 of 5 done, 2 skipped" for an unfinished run.
+func (p *page) ProgressText(r *api.RunSummary) string {
+	return formatNumber(r.Finished-r.Skipped) + " of " + formatNumber(r.Machines) + " done" + skippedSuffix(r.Skipped)
+}
+
+func skippedSuffix(count int) string {
+	if count == 0 {
+		return ""
+	}
+	return ", " + formatNumber(count) + " skipped"
 }
 
 func unreachableSuffix(count int) string {

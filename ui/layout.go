@@ -71,17 +71,19 @@ func (p *page) WindowScope(w api.Window) string {
 	return w.Scope + " " + w.Name
 }
 
-// TimeRange formats the period from first to last. It omits the end if both fall in the same minute.
+// TimeRange formats the period from first to last. Both ends have the same precision, and the end is omitted
+// if it reads like the beginning.
 func (p *page) TimeRange(first, last api.Time) string {
 	firstTime := first.Time().In(p.zone)
 	lastTime := last.Time().In(p.zone)
-	from := formatTime(firstTime, p.now)
-	to := formatTime(lastTime, p.now)
+	layout := clockLayout(firstTime, lastTime)
+	from := dayPrefix(firstTime, p.now) + firstTime.Format(layout)
+	to := dayPrefix(lastTime, p.now) + lastTime.Format(layout)
 	if from == to {
 		return from
 	}
 	if dayPrefix(firstTime, p.now) == dayPrefix(lastTime, p.now) {
-		to = lastTime.Format("15:04")
+		to = lastTime.Format(layout)
 	} else if dayPrefix(lastTime, p.now) == "" {
 		to = "today " + to
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
@@ -124,4 +125,54 @@ func TestLastNightLinkListsEveryKindOfFailure(t *testing.T) {
 	body := assertPageContains(t, h, html.UnescapeString(link[1]), "5 runs ended with", "In 5 jobs, on 1 machine.",
 		">long</a>", "no machine matches dbb-*", "no connection to the master", "disk full", "killed by mira")
 	assertOmits(t, body, ">blocked</a>", ">retried</a>", "0 machines")
+}
+
+func TestPagesCountSkippedMachines(t *testing.T) {
+	for outcomes, state := range map[string]saltpeter.RunState{"omm": saltpeter.RunOK, "xmm": saltpeter.RunFailed} {
+		f := &fakeFleet{Node: apitest.New()}
+		f.AddJob("rollout", nil)
+		r := f.addEndedRun("rollout", f.ago(time.Hour), outcomes, state, "")
+		h := newHandler(t, f)
+		for _, path := range []string{"/ui/runs", "/ui/runs/" + r.ID, "/ui/jobs/rollout"} {
+			assertPageContains(t, h, path, "1 of 3 machines, 2 skipped")
+		}
+		assertPageContains(t, h, "/ui/jobs", " of 3, 2 skipped")
+	}
+}
+
+func TestDroppedRunsAreListedWithTheirOwnText(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
+	f.AddJob("backup", nil)
+	f.addEndedRun("backup", f.ago(2*time.Hour), "m", saltpeter.RunNoTargets, "paused by mira")
+	f.addEndedRun("backup", f.ago(time.Hour), "m", saltpeter.RunNoTargets, "the job was removed")
+	h := newHandler(t, f)
+	for _, path := range []string{"/ui/", "/ui/timeline"} {
+		body := assertPageContains(t, h, path, "nowhere: paused by mira", "nowhere: the job was removed")
+		assertOmits(t, body, "in maintenance", ">maintenance<")
+	}
+	assertOmits(t, assertPageContains(t, h, "/ui/jobs/backup"), ">maintenance<")
+}
+
+func TestJobThatPicksOneMachineHasOthers(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
+	f.AddJob("backup", func(s *saltpeter.JobStatus) { s.Job.NumberOfTargets = 1 })
+	f.addEndedRun("backup", f.ago(time.Hour), "x", saltpeter.RunFailed, "")
+	h := newHandler(t, f)
+	for _, path := range []string{"/ui/", "/ui/jobs/backup"} {
+		assertOmits(t, assertPageContains(t, h, path, "on 1 machine"), "only machine")
+	}
+}
+
+func TestTimeRangeHasOnePrecision(t *testing.T) {
+	start := time.Date(2026, 11, 23, 11, 50, 0, 0, time.UTC)
+	p := &page{zone: time.UTC, now: start}
+	for want, offsets := range map[string][2]time.Duration{
+		"11:50:05 to 11:50:35": {5 * time.Second, 35 * time.Second},
+		"11:50:00 to 11:50:35": {0, 35 * time.Second},
+		"11:50 to 11:51":       {5 * time.Second, time.Minute + time.Millisecond},
+	} {
+		if got := p.TimeRange(api.TimeOf(start.Add(offsets[0])), api.TimeOf(start.Add(offsets[1]))); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }

@@ -90,7 +90,7 @@ func (r *runData) describeState() string {
 	case r.Unfinished > 0:
 		return "is running on " + r.describeMachines(r.Unfinished)
 	default:
-		return "succeeded on " + r.describeMachines(run.Counts["ok"])
+		return "succeeded on " + r.describeMachines(run.Counts["ok"]) + skippedSuffix(run.FailureCounts().Skipped)
 	}
 }
 
@@ -133,7 +133,7 @@ func (r *runData) describeFailure() string {
 	case notStarted > 0:
 		return "failed " + describeFailureCounts(counts)
 	default:
-		return "failed on " + r.describeMachines(failed)
+		return "failed on " + r.describeMachines(failed) + skippedSuffix(counts.Skipped)
 	}
 }
 

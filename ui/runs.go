@@ -478,6 +478,10 @@ func (r *runListData) MachinesText(run api.Run) string {
 		return "killed " + describeFailureCounts(counts) + unreachableSuffix(ignored)
 	case counts.Failed+counts.NotStarted > 0:
 		return "failed " + describeFailureCounts(counts) + unreachableSuffix(ignored)
+	case counts.Skipped > 0:
+		return formatNumber(counts.Total-counts.Skipped-ignored) + " of " +
+			formatCount(counts.Total, "machine", "machines") +
+			skippedSuffix(counts.Skipped) + unreachableSuffix(ignored)
 	default:
 		return formatCount(run.Counts["total"], "machine", "machines") + unreachableSuffix(ignored)
 	}

@@ -2,6 +2,8 @@ package summary
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -12,44 +14,49 @@ import (
 // job that runs every minute.
 const maxEmptyRunsPerJob = 1500
 
-// blockedRuns counts the runs that started nowhere because their machines were under maintenance. They are shown as
-// skipped starts.
+// blockedRuns counts the runs of class [saltpeter.ClassInMaintenance]. They are shown as skipped starts. Only a run's
+// text says why its machines were skipped, so the runs are grouped by that text.
 type blockedRuns struct {
-	byJob        map[string]saltpeter.Skip
+	byJobAndText map[string]map[string]saltpeter.Skip
 	isIncomplete bool // some older runs were not read
 }
 
 func (b *blockedRuns) add(r *saltpeter.Run) {
-	if b.byJob == nil {
-		b.byJob = map[string]saltpeter.Skip{}
+	if b.byJobAndText == nil {
+		b.byJobAndText = map[string]map[string]saltpeter.Skip{}
+	}
+	if b.byJobAndText[r.Job] == nil {
+		b.byJobAndText[r.Job] = map[string]saltpeter.Skip{}
 	}
 	at := r.ClaimedMillis / 1000
-	skip := b.byJob[r.Job]
+	skip := b.byJobAndText[r.Job][r.Text]
 	skip.First = min(cmp.Or(skip.First, at), at)
 	skip.Last = max(skip.Last, at)
 	skip.Count++
-	b.byJob[r.Job] = skip
+	b.byJobAndText[r.Job][r.Text] = skip
 }
 
-// summarize returns one summary of the blocked runs of the given jobs, or nil if they have none.
-func (b *blockedRuns) summarize(jobs []*jobWithHistory) *api.SkipSummary {
-	var group *skippedStartGroup
+// summarize returns one summary for each text of the given jobs' blocked runs, sorted by text.
+func (b *blockedRuns) summarize(jobs []*jobWithHistory) (summaries []api.SkipSummary) {
+	groupByText := map[string]*skippedStartGroup{}
 	for _, j := range jobs {
-		skip, found := b.byJob[j.Job.Name]
-		if !found {
-			continue
+		for text, skip := range b.byJobAndText[j.Job.Name] {
+			if groupByText[text] == nil {
+				groupByText[text] = newSkippedStartGroup(stateSkipped, j)
+			}
+			groupByText[text].add(j, &skip, 0)
 		}
-		if group == nil {
-			group = newSkippedStartGroup(saltpeter.SkipMaintenance, j)
+	}
+	for _, text := range slices.Sorted(maps.Keys(groupByText)) {
+		summary := groupByText[text].SkipSummary
+		summary.Detail = "ran nowhere"
+		if text != "" {
+			summary.Detail += ": " + sanitizeLine(text)
 		}
-		group.add(j, &skip, 0)
+		summary.AtLeast = b.isIncomplete
+		summaries = append(summaries, summary)
 	}
-	if group == nil {
-		return nil
-	}
-	group.Detail = "ran nowhere, because the machines were in maintenance"
-	group.AtLeast = b.isIncomplete
-	return &group.SkipSummary
+	return summaries
 }
 
 // findBlockedRuns returns the blocked runs since the given time. An empty group means all jobs.

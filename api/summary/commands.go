@@ -16,6 +16,9 @@ import (
 // the command of an spctl exec run.
 func (s *Summarizer) summarizeRun(r *saltpeter.Run, usual time.Duration) api.RunSummary {
 	out := basicRunSummary(r, usual)
+	if job, found := s.View.Definition(r.Digest); found {
+		out = summarizeRunOfJob(r, job, usual)
+	}
 	out.Retry = currentAttemptOf(s.View, r)
 	if !r.State.Final() {
 		out.WaitsFor = s.View.WaitsFor(r.Num)

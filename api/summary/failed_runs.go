@@ -3,6 +3,7 @@ package summary
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -20,6 +21,8 @@ const failedRunsReadTimeout = 5 * time.Second
 type failedRunGroup struct {
 	api.FailedRunGroup
 	cause failure.Cause
+	// newestOpenRun is the number of the newest run that failed where the job still fails, or 0 if there is none.
+	newestOpenRun uint64
 }
 
 type failedRunGroupKey struct {
@@ -42,7 +45,11 @@ func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns
 		if groups[key] == nil {
 			groups[key] = s.newFailedRunGroup(r, key.unread)
 		}
-		groups[key].add(r, cause)
+		g := groups[key]
+		g.add(r, cause)
+		if !key.unread && r.Num > g.newestOpenRun && hasOpenFailure(s.View, r) {
+			g.newestOpenRun = r.Num
+		}
 	}
 	var readRuns []runWithCause
 	for reads := 0; len(queues) > 0 && ctx.Err() == nil; reads++ {
@@ -96,6 +103,24 @@ func (l *lastOutputLineReader) preferOpenFailures(r *saltpeter.Run, cause mainCa
 	return cause
 }
 
+// hasOpenFailure reports whether r failed in a place where its job still fails: on a machine, or as a whole.
+func hasOpenFailure(v View, r *saltpeter.Run) bool {
+	j, _ := v.Job(r.Job)
+	return slices.ContainsFunc(j.FailsOn, func(machine string) bool {
+		if machine == "" {
+			return r.Counts.Counted() == 0 && index.IsJobFailure(r)
+		}
+		return madeJobFailOn(v, r, machine)
+	})
+}
+
+// madeJobFailOn reports whether r's result on machine counts as a failure of the job. The results of a killed run
+// don't, nor does that of a machine that a user named but the job doesn't match.
+func madeJobFailOn(v View, r *saltpeter.Run, machine string) bool {
+	t, found := v.FindTarget(r.Num, machine)
+	return found && r.State == saltpeter.RunFailed && index.IsFailureInRun(r, t.State) && !t.WasOnlyNamed()
+}
+
 // addCurrentMachineStates sets JobFailsElsewhere and MachineRecovered in sorted groups.
 func (s *Summarizer) addCurrentMachineStates(groups []api.FailedRunGroup) {
 	for i := range groups {
@@ -104,8 +129,9 @@ func (s *Summarizer) addCurrentMachineStates(groups []api.FailedRunGroup) {
 		if !exists {
 			continue
 		}
+		newest, _ := s.View.Run(g.Newest.Num)
 		g.MachineRecovered = g.Machine != "" && hasCompleteFailingMachineList(&j) &&
-			!slices.Contains(j.FailsOn, g.Machine)
+			!slices.Contains(j.FailsOn, g.Machine) && madeJobFailOn(s.View, newest, g.Machine)
 		if i == 0 || groups[i-1].Job != g.Job {
 			g.JobFailsElsewhere = failingMachinesOutsideRun(s.View, &j, g.Newest.Num)
 		}
@@ -177,20 +203,23 @@ func (g *failedRunGroup) toAPI() api.FailedRunGroup {
 
 // sortFailedRunGroups returns the groups in the order of [api.FailedRuns.Groups].
 func sortFailedRunGroups(groups map[failedRunGroupKey]*failedRunGroup) []api.FailedRunGroup {
-	sorted := make([]api.FailedRunGroup, 0, len(groups))
 	lastByJob := map[string]api.Time{}
 	for _, g := range groups {
-		sorted = append(sorted, g.toAPI())
 		lastByJob[g.Job] = max(lastByJob[g.Job], g.Last)
 	}
-	slices.SortFunc(sorted, func(a, b api.FailedRunGroup) int {
+	sorted := slices.SortedFunc(maps.Values(groups), func(a, b *failedRunGroup) int {
 		return cmp.Or(
 			cmp.Compare(jobStateUrgency(b.JobState), jobStateUrgency(a.JobState)),
 			cmp.Compare(lastByJob[b.Job], lastByJob[a.Job]),
 			cmp.Compare(a.Job, b.Job),
+			cmp.Compare(b.newestOpenRun, a.newestOpenRun),
 			cmp.Compare(b.Newest.Num, a.Newest.Num))
 	})
-	return sorted
+	out := make([]api.FailedRunGroup, len(sorted))
+	for i, g := range sorted {
+		out[i] = g.toAPI()
+	}
+	return out
 }
 
 // jobStateUrgency ranks the values of [api.FailedRunGroup.JobState] by how much attention they need.

@@ -232,6 +232,13 @@ func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSumma
 	}
 }
 
+// summarizeRunOfJob is like [basicRunSummary], but also marks the run as partial if job picks only some machines.
+func summarizeRunOfJob(r *saltpeter.Run, job *saltpeter.Job, usualDuration time.Duration) api.RunSummary {
+	summary := basicRunSummary(r, usualDuration)
+	summary.Partial = summary.Partial || job.NumberOfTargets > 0
+	return summary
+}
+
 // summarizeJob returns the summary of j. If lastLines is not nil, the summary includes the first failure of the last
 // run.
 func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineReader) api.JobSummary {
@@ -250,7 +257,7 @@ func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineRe
 		Recent:      recentStarts(j.history.Recent, s.recentSkippedStarts(j.Job.Name, farFuture, 2*maxRecentStarts)),
 	}
 	if r := j.LastEnd; r != nil {
-		last := basicRunSummary(r, j.history.Usual)
+		last := summarizeRunOfJob(r, j.Job, j.history.Usual)
 		if lastLines != nil && index.IsJobFailure(r) {
 			last.First = lastLines.firstFailure(r)
 		}

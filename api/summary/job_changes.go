@@ -12,6 +12,7 @@ const retryOfRemovedJobText = "the job was removed (unless it is added back befo
 func currentRunOf(v View, r *saltpeter.Run) api.Run {
 	out := RunOf(r)
 	out.JobChange = jobChangeOf(v, r)
+	out.WillBeDropped = willBeDropped(v, r)
 	out.Retry = currentAttemptOf(v, r)
 	return out
 }
@@ -35,6 +36,16 @@ func jobChangeOf(v View, r *saltpeter.Run) string {
 	default:
 		return api.JobRemoved
 	}
+}
+
+// willBeDropped reports whether r belongs to a removed job, and waits for an earlier run or for its first resource.
+func willBeDropped(v View, r *saltpeter.Run) bool {
+	if r.State.Final() || r.Cause == saltpeter.CauseExec || r.StartedMillis != 0 {
+		return false
+	}
+	_, exists := v.Job(r.Job)
+	mayWaitForSplay := r.Splay != nil && r.Splay.NextMillis != 0 // that alone doesn't get a run dropped
+	return !exists && !mayWaitForSplay && v.WaitsFor(r.Num) != ""
 }
 
 // currentAttemptOf returns r's attempt in its API form. It reports the scheduled retry of a removed job as dropped,

@@ -38,12 +38,13 @@ func (s *Summarizer) runsAwaitingRetry() (runs []*saltpeter.Run) {
 // An empty group means all jobs. It omits removed jobs, because they are not retried.
 func (s *Summarizer) summarizePendingRetries(group string) (runs []api.RunSummary, count int) {
 	for _, r := range s.runsAwaitingRetry() {
-		if j, exists := s.View.Job(r.Job); !exists || (group != "" && j.Job.Group != group) {
+		j, exists := s.View.Job(r.Job)
+		if !exists || (group != "" && j.Job.Group != group) {
 			continue
 		}
 		count++
 		if count <= maxRetriesListed {
-			runs = append(runs, basicRunSummary(r, 0))
+			runs = append(runs, summarizeRunOfJob(r, j.Job, 0))
 		}
 	}
 	return runs, count

@@ -79,7 +79,7 @@ func (s *Summarizer) summarizeSkippedStarts(
 			}
 			group := groupByKey[key]
 			if group == nil {
-				group = newSkippedStartGroup(skip.Reason, j)
+				group = newSkippedStartGroup(skip.Reason.String(), j)
 				groupByKey[key] = group
 				groups = append(groups, group)
 			}
@@ -94,11 +94,9 @@ func (s *Summarizer) summarizeSkippedStarts(
 		s.addSkipCause(group)
 		out[i] = group.SkipSummary
 	}
-	if summary := blocked.summarize(jobs); summary != nil {
-		out = append(out[:min(len(out), maxSkipSummaries-1)], *summary)
-		slices.SortStableFunc(out, func(a, b api.SkipSummary) int { return cmp.Compare(b.Last, a.Last) })
-	}
-	return out
+	out = append(out, blocked.summarize(jobs)...)
+	slices.SortStableFunc(out, func(a, b api.SkipSummary) int { return cmp.Compare(b.Last, a.Last) })
+	return out[:min(len(out), maxSkipSummaries)]
 }
 
 // mergeRepeatedSkipGroups merges groups of skipped starts that have the same jobs and reason into the newest of them.
@@ -127,9 +125,9 @@ type skippedStartGroup struct {
 	lastJob *saltpeter.Job // the job that was added last
 }
 
-func newSkippedStartGroup(reason saltpeter.SkipReason, first *jobWithHistory) *skippedStartGroup {
+func newSkippedStartGroup(reason string, first *jobWithHistory) *skippedStartGroup {
 	return &skippedStartGroup{SkipSummary: api.SkipSummary{
-		Reason: reason.String(), Group: first.Job.Group, First: api.Time(farFuture), Jobs: []string{},
+		Reason: reason, Group: first.Job.Group, First: api.Time(farFuture), Jobs: []string{},
 	}}
 }
 

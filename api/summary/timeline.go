@@ -66,7 +66,9 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 		out.Failed += len(lane.failedRuns)
 		out.Killed += lane.killedCount
 		out.OK += lane.runCount - len(lane.failedRuns)
-		out.Skipped += int(blocked.byJob[lane.Job.Name].Count)
+		for _, skip := range blocked.byJobAndText[lane.Job.Name] {
+			out.Skipped += int(skip.Count)
+		}
 		for _, skip := range lane.skips {
 			_, n := countSkippedStartsSince(&skip, from.Unix())
 			out.Skipped += int(n)
@@ -316,7 +318,7 @@ func (s *Summarizer) timelineEvents(
 		if skip.Run != nil {
 			e.Run = skip.Run.ID
 		}
-		if skip.Reason == saltpeter.SkipMaintenance.String() && skip.Window == nil {
+		if skip.Reason == stateSkipped || (skip.Reason == saltpeter.SkipMaintenance.String() && skip.Window == nil) {
 			e.Line = skip.Detail
 		}
 		events = append(events, e)

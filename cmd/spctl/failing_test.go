@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
@@ -186,4 +187,58 @@ func TestRetryThatDidNotStartKeepsEarlierMessage(t *testing.T) {
 	for _, command := range []string{"why dump", "report"} {
 		assertCommandPrints(t, n, command, 0, "error: disk full (not retried: maintenance)")
 	}
+}
+
+func TestReportPutsOpenFailureFirst(t *testing.T) {
+	for name, test := range map[string]struct {
+		target   saltpeter.TargetState
+		reason   saltpeter.EndReason
+		runState saltpeter.RunState
+	}{
+		"mistyped machine":      {saltpeter.NotStarted, saltpeter.ReasonNotMatched, saltpeter.RunFailed},
+		"killed run":            {saltpeter.Killed, 0, saltpeter.RunKilled},
+		"failure in killed run": {saltpeter.Failed, 0, saltpeter.RunKilled},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := apitest.New()
+			n.AddJob("dep", func(s *saltpeter.JobStatus) { s.FailsOn = []string{"db07"} })
+			addFinishedRun(n, "dep", 3*time.Hour, saltpeter.Failed, "disk full")
+			r := n.AddRun("dep", n.Now().Add(-time.Hour), "web-01", "db-01")
+			n.FinishTarget(r.Num, 0, saltpeter.OK, 0)
+			n.FinishTarget(r.Num, 1, test.target, 1)
+			n.UpdateTarget(r.Num, 1, func(t *saltpeter.Target) { t.EndReason = test.reason })
+			n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.State = test.runState })
+			got := assertCommandPrints(t, n, "report", 0, "db07: disk full\n")
+			assertMatches(t, got, `MESSAGE\ndep .*db07: disk full\ndep `)
+			if strings.Contains(got, "no longer") || strings.Contains(got, "still failing on") {
+				t.Errorf("the report misstates where the job fails:\n%s", got)
+			}
+		})
+	}
+}
+
+func TestFailureGroupWithoutMessageHasNoSeparator(t *testing.T) {
+	group := api.FailedRunGroup{JobFailsElsewhere: []string{"web-01"}}
+	if got, want := new(cli).describeFailureGroup(&group), "still failing on web-01"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestCutResultHasNoDanglingComma(t *testing.T) {
+	jobs := table{header: []string{"RESULT"}}
+	jobs.addRow("running, still fails on web-01")
+	if rests := jobs.cutLongResults(); jobs.rows[0][0].text != "running" || rests[0] != "still fails on web-01" {
+		t.Errorf("got %q above %q", jobs.rows[0][0].text, rests[0])
+	}
+}
+
+func TestRetryIsNotAttributedToSchedule(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", nil)
+	retry := n.AddRun("dump", n.Now(), "db07")
+	n.UpdateRun(retry.Num, func(r *saltpeter.Run) {
+		r.Cause = saltpeter.CauseRetry
+		r.Parent = "dump_1"
+	})
+	assertMatches(t, assertCommandPrints(t, n, "runs show "+retry.ID, 0, "By"), `^By +automatic retry of dump_1 `)
 }

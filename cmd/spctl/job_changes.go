@@ -28,7 +28,7 @@ func (c *cli) warnAboutOutdatedRuns(ctx context.Context, job string, alreadyShow
 	}
 	outdated := slices.DeleteFunc(runs.Items, func(r api.Run) bool {
 		isSameRun := func(shown *api.RunDetail) bool { return shown != nil && shown.Run.ID == r.ID }
-		return !r.UsesOldDefinition() || slices.ContainsFunc(alreadyShown, isSameRun)
+		return r.JobChangeText() == "" || slices.ContainsFunc(alreadyShown, isSameRun)
 	})
 	slices.Reverse(outdated)
 	for i := range min(len(outdated), maxOutdatedRunsListed) {

@@ -57,6 +57,6 @@ func TestTablesKeepResultsAt80Columns(t *testing.T) {
 	for _, command := range []string{"jobs", "runs", "report"} {
 		_, out, _ := runOnTerminal(t, n, "", command)
 		assertFitsWidth(t, out, 80)
-		assertMatches(t, out, `failed on 1 of 3,[^…]* 1 not started`)
+		assertMatches(t, out, `failed on 1 of 3(, | [^…\n]*\n +|\n +)1 not started`)
 	}
 }

@@ -123,8 +123,7 @@ func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, period 
 			p.Failed = append(p.Failed, r)
 		case r.WasBlockedByMaintenance():
 			p.Skips = append(p.Skips, api.JobSkip{Job: r.Job, Group: r.Group, Skip: api.Skip{
-				Reason: saltpeter.SkipMaintenance.String(), Count: 1, First: r.Claimed, Last: r.Claimed,
-				Detail: cmp.Or(r.Text, "of its machines"),
+				Reason: reasonRanNowhere, Count: 1, First: r.Claimed, Last: r.Claimed, Detail: r.Text,
 			}})
 		}
 	}

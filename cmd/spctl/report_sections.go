@@ -146,7 +146,7 @@ func (c *cli) describeFailureGroup(g *api.FailedRunGroup) string {
 		message += "; no longer failing on " + g.Machine
 	}
 	if names := g.JobFailsElsewhere; len(names) > 0 {
-		message += "; also still failing on " + joinFirstNames(names)
+		message = joinNonEmpty("; also ", message, "still failing on "+joinFirstNames(names))
 	}
 	return message
 }
@@ -167,6 +167,10 @@ func (c *cli) showRunningSection(runs []api.Run) {
 		c.stdoutUnlessQuiet("and %s; see -o wide\n", units.FormatCount(omitted, "newer run"))
 	}
 }
+
+// reasonRanNowhere is the reason that a report gives for a run that skipped all its machines. The run's text has the
+// cause, which may be machine maintenance, a pause or the job's removal.
+const reasonRanNowhere = "skipped"
 
 // skipGroup holds skipped starts that have the same reason.
 type skipGroup struct {
@@ -204,7 +208,12 @@ func groupSkips(skips []api.JobSkip) []skipGroup {
 	for i := range skips {
 		groups[i] = skipGroup{skips[i].Skip, []string{skips[i].Job}}
 	}
-	groups = mergeSkipGroups(groups, func(g *skipGroup) string { return g.Reason + " " + g.jobs[0] })
+	groups = mergeSkipGroups(groups, func(g *skipGroup) string {
+		if g.Reason == reasonRanNowhere { // only the detail has the cause
+			return g.Reason + " " + g.jobs[0] + " " + g.Detail
+		}
+		return g.Reason + " " + g.jobs[0]
+	})
 	if len(groups) <= maxSkipRows {
 		return groups
 	}

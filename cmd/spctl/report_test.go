@@ -188,3 +188,18 @@ func TestReportListsMaintenanceOfAllMachinesAsSkip(t *testing.T) {
 		t.Errorf("report printed %s; want a skip and no failure", out)
 	}
 }
+
+func TestReportGivesOwnTextOfDroppedRuns(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("sync", nil)
+	for i, text := range []string{"paused by mira", "the job was removed"} {
+		run := n.AddRun("sync", n.Now().Add(time.Duration(i-2)*time.Hour), "web1")
+		n.FinishTarget(run.Num, 0, saltpeter.InMaintenance, 0)
+		n.UpdateRun(run.Num, func(r *saltpeter.Run) {
+			r.State = saltpeter.RunNoTargets
+			r.Text = text
+		})
+	}
+	got := assertCommandPrints(t, n, "report", 0, "Did not run")
+	assertMatches(t, got, `^sync +skipped +1 .*paused by mira$`, `^sync +skipped +1 .*the job was removed$`)
+}

@@ -20,24 +20,29 @@ func (c *cli) runResultCell(r *api.Run) cell {
 	return cell{formatRunResult(r), color}
 }
 
-// formatRunResult returns a run's state with the number of machines that it applies to, such as "ok on 3" or "failed
-// on 1 of 3".
+// formatRunResult returns a run's state with the number of machines that it applies to, such as "ok on 3", "failed
+// on 1 of 3" or "ok on 1 of 3, 2 skipped".
 func formatRunResult(r *api.Run) string {
 	finished, ok := r.Counts["counted"], r.Counts[saltpeter.OK.String()]
 	total := finished + countUnfinishedMachines(r)
+	counts := r.FailureCounts()
+	skippedSuffix := ""
+	if counts.Skipped > 0 {
+		skippedSuffix = fmt.Sprintf(", %d skipped", counts.Skipped)
+	}
 	switch {
 	case total == 0:
 		return r.State
-	case !r.Final() && total == 1:
+	case !r.Final() && total+counts.Skipped == 1:
 		return r.State
 	case !r.Final():
-		return fmt.Sprintf("%s, %d of %d done", r.State, finished, total)
-	case r.State == saltpeter.RunOK.String() && ok == total:
+		return fmt.Sprintf("%s, %d of %d done", r.State, finished, total+counts.Skipped) + skippedSuffix
+	case r.State == saltpeter.RunOK.String() && ok == total+counts.Skipped:
 		return fmt.Sprintf("ok on %d", ok)
 	case r.State == saltpeter.RunOK.String():
-		return "ok on " + formatShare(ok, r.Counts["total"])
+		return "ok on " + formatShare(ok, counts.Total) + skippedSuffix
 	case r.State == saltpeter.RunKilled.String() || r.State == saltpeter.RunFailed.String():
-		return joinNonEmpty(" ", r.State, r.FailureCounts().Text(formatShare, strconv.Itoa))
+		return joinNonEmpty(" ", r.State, counts.Text(formatShare, strconv.Itoa))
 	default:
 		return r.State
 	}

@@ -238,7 +238,7 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		{"Started", c.formatTime(r.Started)},
 		{"Ended", c.formatTime(r.Ended)},
 		{"Took", joinNonEmpty("; ", c.formatRunDuration(r), runWaitText(r))},
-		{byLabel, r.Actor + " (" + r.Cause + ", " + r.Origin + ")"},
+		{byLabel, describeStarter(r)},
 		{"Note", r.Note},
 		{"Parameters", formatParameters(r.Parameters)},
 		{"Machines", stateCountsLine(r)},
@@ -250,6 +250,19 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		{"Output", output},
 		{"Digest", r.Digest},
 	}))
+}
+
+// describeStarter says who or what started a run, and from where. The actor of a run that follows another run is
+// always the scheduler, even if a user started the first one, so it is omitted.
+func describeStarter(r *api.Run) string {
+	switch r.Cause {
+	case saltpeter.CauseRetry:
+		return joinNonEmpty(" of ", "automatic retry", r.Parent) + " (" + r.Origin + ")"
+	case saltpeter.CauseAfter:
+		return joinNonEmpty(": ", "another job", r.Parent) + " (" + r.Origin + ")"
+	default:
+		return r.Actor + " (" + r.Cause + ", " + r.Origin + ")"
+	}
 }
 
 // execFields returns the fields of spctl runs show that describe a one-off command. They are empty for other runs.

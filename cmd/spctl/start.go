@@ -61,6 +61,7 @@ func (c *cli) startCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			c.printReusedParameters(cmd.Context(), req)
 			if warning != "" {
 				c.warn(warning)
 			}

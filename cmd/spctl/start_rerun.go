@@ -41,6 +41,22 @@ func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client
 	return warning, err
 }
 
+// printReusedParameters prints the parameters that a rerun takes from its parent run, if there are any.
+func (c *cli) printReusedParameters(ctx context.Context, req client.Start) {
+	if req.Parent == "" || len(req.Parameters) > 0 {
+		return
+	}
+	// The note is optional, so an error doesn't prevent the start.
+	_ = c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+		parent, err := cl.Run(ctx, req.Parent)
+		if err == nil && len(parent.Value.Parameters) > 0 {
+			c.stderrUnlessQuiet("using the parameters of %s: %s\n", printable(req.Parent),
+				printable(formatParameters(parent.Value.Parameters)))
+		}
+		return err
+	})
+}
+
 // selectFailingMachines limits a start request to the machines on which the job has failed and not succeeded since.
 func selectFailingMachines(ctx context.Context, cl *client.Client, req *client.Start) error {
 	resp, err := cl.FailingMachines(ctx, req.Job)

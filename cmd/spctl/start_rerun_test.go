@@ -127,3 +127,15 @@ func TestWhyAdvisesOnlyUsefulReruns(t *testing.T) {
 		}
 	}
 }
+
+func TestRerunPrintsReusedParameters(t *testing.T) {
+	for args, wantNote := range map[string]bool{"--failed": true, "--failed-of RUN": true, "--failed V=2": false} {
+		n := newFailingDeployNode("a")
+		last := addDeployRun(n, time.Hour, "1", "!a")
+		command := strings.Fields("start deploy " + strings.Replace(args, "RUN", last.ID, 1))
+		code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, command...)
+		if code != 0 || strings.Contains(errs, "using the parameters of "+last.ID+": V=1") != wantNote {
+			t.Errorf("%s: exit code %d: %s; want a note: %t", args, code, errs, wantNote)
+		}
+	}
+}

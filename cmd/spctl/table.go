@@ -178,7 +178,7 @@ func (t *table) hasOverlongResult() bool {
 }
 
 // cutLongResults shortens the long cells of the RESULT column, so that one of them doesn't widen the column for all
-// rows. Each is cut after its first comma. It returns the removed text of each row, or "" for a row that was not cut.
+// rows. Each is cut at its first comma. It returns the removed text of each row, or "" for a row that was not cut.
 func (t *table) cutLongResults() []string {
 	rests := make([]string, len(t.rows))
 	column := t.resultColumn()
@@ -188,7 +188,7 @@ func (t *table) cutLongResults() []string {
 	for i, row := range t.rows {
 		first, rest, found := strings.Cut(row[column].text, ", ")
 		if found && text.StringWidth(row[column].text) > maxResultWidth {
-			row[column].text = first + ","
+			row[column].text = first
 			rests[i] = rest
 		}
 	}
