@@ -134,6 +134,20 @@ type Attempt struct {
 	At      Time   `json:"at"`
 	Next    string `json:"next,omitempty"`    // ID of the run that retried this one
 	Dropped string `json:"dropped,omitempty"` // the reason why the retry was dropped
+	// BlockedBy is "paused" or "maintenance" if that covers the job at the time At. The retry is then dropped.
+	BlockedBy string `json:"blocked_by,omitempty"`
+}
+
+// BlockedText says why the pending retry won't start, or returns "" if nothing prevents it.
+func (a *Attempt) BlockedText() string {
+	switch a.BlockedBy {
+	case "":
+		return ""
+	case saltpeter.SkipPaused.String():
+		return "will be dropped, because the job is paused then"
+	default:
+		return "will be dropped, because the job is in maintenance then"
+	}
 }
 
 // TriedAgain reports whether the run was or will be retried, so that a later run decides the result.

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"math"
 	"slices"
 
 	"github.com/syscollective/saltpeter"
@@ -38,14 +39,31 @@ func (a *applier) recordFailureAndAlert(j *job, r *run, alreadyFailed bool, even
 	if !alreadyFailed {
 		j.FailureStreak++
 	}
-	if !a.s.failedOnlyUnderMaintenance(r, a.env.Millis) {
+	failedMillis := a.s.firstFailureMillis(r)
+	if !a.s.failedOnlyUnderMaintenance(r, failedMillis, a.env.Millis) {
 		tally := r.CumulativeCounts()
 		event.OK = int(tally[saltpeter.OK])
 		event.Counted = tally.Counted() - r.Ignored
 		event.Code = j.FailureStreak
-		a.raiseAlert(j, saltpeter.AlertFailed, event)
+		a.raiseAlertForFailureAt(j, saltpeter.AlertFailed, event, failedMillis)
 	}
 }
+
+// firstFailureMillis returns when the first attempt of r ended, if r's job has retries. Retries delay the alert, and a
+// maintenance that begins meanwhile must not suppress it. The result is anyTime for other runs, and until the cluster
+// has upgraded to Rules5.
+func (s *state) firstFailureMillis(r *run) int64 {
+	if !s.rulesActive(CodeRules5) || r.Attempt == nil {
+		return anyTime
+	}
+	if first := s.runs.findByID(r.Attempt.First); first != nil {
+		return first.EndedMillis
+	}
+	return anyTime
+}
+
+// anyTime is a time of failure that is later than the beginning of every maintenance.
+const anyTime = math.MaxInt64
 
 // runFailed reports whether r counts as a failure of its job. A run that a user killed does not count, and neither does
 // a run whose machines were all under maintenance.
@@ -63,24 +81,18 @@ func runFailed(r *run) bool {
 	}
 }
 
-// failedOnlyUnderMaintenance reports whether r failed only on machines that are under maintenance at nowMillis. A
-// maintenance that began after r's first attempt had failed doesn't count, once the cluster has upgraded to Rules5.
-func (s *state) failedOnlyUnderMaintenance(r *run, nowMillis int64) bool {
+// failedOnlyUnderMaintenance reports whether r failed only on machines that are under maintenance at nowMillis. It
+// ignores a maintenance that began after failedMillis.
+func (s *state) failedOnlyUnderMaintenance(r *run, failedMillis, nowMillis int64) bool {
 	anyFailed, tally := false, r.CumulativeCounts()
 	// Some machines failed in an earlier attempt.
 	if tally.Counted()-int(tally[saltpeter.OK]) != r.Counts.Counted()-int(r.Counts[saltpeter.OK]) {
 		return false
 	}
-	failedMillis := nowMillis
-	if s.rulesActive(CodeRules5) && r.retryNumber() > 0 {
-		if first := s.runs.findByID(r.Attempt.First); first != nil {
-			failedMillis = first.EndedMillis
-		}
-	}
 	for i := range r.numTargets() {
 		if t := r.targetAt(i); t.State != saltpeter.OK && !t.State.IsSkipped() {
 			w := s.windows.activeForMachine(t.machine.Value(), nowMillis)
-			if w == nil || (failedMillis < nowMillis && w.FromMillis > failedMillis) {
+			if w == nil || w.FromMillis > failedMillis {
 				return false
 			}
 			anyFailed = true
@@ -110,8 +122,13 @@ func (a *applier) alertOnMissedStart(j *job, skip *saltpeter.Skip) {
 // raiseAlert raises an alert for j, unless shouldRaiseAlert suppresses it. It also does nothing while runs are being
 // ended because of a restore or recovery.
 func (a *applier) raiseAlert(j *job, kind saltpeter.AlertKind, e saltpeter.Event) {
+	a.raiseAlertForFailureAt(j, kind, e, anyTime)
+}
+
+// raiseAlertForFailureAt is like raiseAlert, but ignores a maintenance that began after failedMillis.
+func (a *applier) raiseAlertForFailureAt(j *job, kind saltpeter.AlertKind, e saltpeter.Event, failedMillis int64) {
 	def := a.s.definitionByDigest(j.Digest).job
-	if a.changingEpoch || !a.s.shouldRaiseAlert(j, def, kind, a.env.Millis) {
+	if a.changingEpoch || !a.s.shouldRaiseAlert(j, def, kind, failedMillis, a.env.Millis) {
 		return
 	}
 	e.Type = saltpeter.EventAlertRaised
@@ -132,16 +149,19 @@ func (a *applier) raiseAlert(j *job, kind saltpeter.AlertKind, e saltpeter.Event
 //   - has no notification channels
 //   - already has such an alert
 //   - is marked as a known failure
-//   - is under maintenance
+//   - is under a maintenance that had begun by failedMillis
 //   - has failed fewer than notify_after times in a row (this does not apply to lateness alerts)
-func (s *state) shouldRaiseAlert(j *job, def *saltpeter.Job, kind saltpeter.AlertKind, nowMillis int64) bool {
+func (s *state) shouldRaiseAlert(
+	j *job, def *saltpeter.Job, kind saltpeter.AlertKind, failedMillis, nowMillis int64,
+) bool {
 	switch {
 	case len(def.Notify) == 0, j.Alert != nil && j.Alert.Kind == kind, j.KnownFailure != nil:
 		return false
 	case kind != saltpeter.AlertLate && j.FailureStreak < def.NotifyAfter:
 		return false
 	default:
-		return s.windows.activeForJob(j.Name, j.Group, nowMillis) == nil
+		w := s.windows.activeForJob(j.Name, j.Group, nowMillis)
+		return w == nil || w.FromMillis > failedMillis
 	}
 }
 

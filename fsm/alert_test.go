@@ -128,6 +128,36 @@ func TestMaintenanceBeforeRetryDoesNotHideEarlierFailure(t *testing.T) {
 	}
 }
 
+func TestRetryDroppedUnderLaterMaintenanceRaisesAlert(t *testing.T) {
+	for name, dropRetry := range map[string]func(h *harness, run uint64){
+		"a start on no machine": func(h *harness, _ uint64) {
+			h.startMaintenance("m")
+			h.resolveTo(h.startManually("j", nil), "m")
+		},
+		"maintenance of the job": func(h *harness, run uint64) {
+			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j"}})
+			h.retryNow(run)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forOldAndNewRules(t, func(_ *testing.T, h *harness, isRules5 bool) {
+				j := notifyingJob("j", 0, "ops")
+				j.Retry = saltpeter.Retry{Times: 1}
+				h.configure(saltpeter.DefaultSettings(), j)
+				launch := h.launchNext(h.resolveTo(h.startManually("j", nil), "m"))
+				h.endAll(launch, 1)
+				h.now += 1000
+				dropRetry(h, launch.Run)
+				if isRules5 {
+					h.assertAlerts("alert-raised failed j ops")
+				} else {
+					h.assertAlerts()
+				}
+			})
+		})
+	}
+}
+
 // A late result can turn a failure into a success, which ends the alert.
 func TestLateResultEndsAlert(t *testing.T) {
 	h := newHarnessWithNewestRules(t)

@@ -61,7 +61,7 @@ func (s *state) needsLateAlert(r *run, nowMillis int64) bool {
 // about an earlier run does not suppress the new alert if it is at least lateAlertIntervalMillis old.
 func (s *state) shouldRaiseLateAlert(j *job, r *run, nowMillis int64) bool {
 	def := s.definitionByDigest(j.Digest).job
-	return s.shouldRaiseAlert(s.withoutStaleLateAlert(j, r, nowMillis), def, saltpeter.AlertLate, nowMillis)
+	return s.shouldRaiseAlert(s.withoutStaleLateAlert(j, r, nowMillis), def, saltpeter.AlertLate, anyTime, nowMillis)
 }
 
 // latenessMillis returns how far unixMillis is past r's finish_within deadline. The result is negative if the deadline

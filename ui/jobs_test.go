@@ -57,3 +57,16 @@ func TestJobListMarksSlowerJobs(t *testing.T) {
 	assertPageContains(t, h, "/ui/jobs", "Slower than before 1", `title="Slower than a week ago"`)
 	assertOmits(t, assertPageContains(t, h, "/ui/jobs?state=slower", `id="j-dump"`), `id="j-index"`)
 }
+
+func TestJobListShowsThatRunningJobIsFailing(t *testing.T) {
+	f := newRolloutFleet("web-001")
+	f.addRun("update", f.ago(time.Hour), "x")
+	f.addRun("update", f.ago(time.Minute), "s")
+	assertInOrder(t, assertPageContains(t, newHandler(t, f), "/ui/jobs"), ">running</span>", ">failing</span>")
+}
+
+func TestMistypedMachineDoesNotMakeJobFail(t *testing.T) {
+	f := newRolloutFleet()
+	f.addRun("update", f.ago(time.Hour), "on", func(r *saltpeter.Run) { r.Machines = []string{"web-001", "web-002"} })
+	assertPageContains(t, newHandler(t, f), "/ui/", "The only job is fine")
+}

@@ -49,12 +49,17 @@ func willBeDropped(v View, r *saltpeter.Run) bool {
 }
 
 // currentAttemptOf returns r's attempt in its API form. It reports the scheduled retry of a removed job as dropped,
-// although the state machine drops it only when it is due.
+// although the state machine drops it only when it is due. It also says if a maintenance or pause will drop it.
 func currentAttemptOf(v View, r *saltpeter.Run) *api.Attempt {
 	attempt := attemptToAPI(r.Attempt)
 	if hasScheduledRetry(r) && jobChangeOf(v, r) == api.JobRemoved {
 		attempt.At = 0
 		attempt.Dropped = retryOfRemovedJobText
+	} else if hasScheduledRetry(r) {
+		windows := newMaintenanceWindowIndex(v, attempt.At.Time()).forJob(r.Job, r.Group)
+		if reason := skipReasonAt(windows, int64(attempt.At)); reason != 0 {
+			attempt.BlockedBy = reason.String()
+		}
 	}
 	return attempt
 }

@@ -44,7 +44,9 @@ func (s *Summarizer) summarizePendingRetries(group string) (runs []api.RunSummar
 		}
 		count++
 		if count <= maxRetriesListed {
-			runs = append(runs, summarizeRunOfJob(r, j.Job, 0))
+			run := summarizeRunOfJob(r, j.Job, 0)
+			run.Retry = currentAttemptOf(s.View, r)
+			runs = append(runs, run)
 		}
 	}
 	return runs, count

@@ -93,7 +93,13 @@ func (s *Service) SummarizerFor(v View) *Summarizer {
 // isFailing reports whether a job has a failure that no later success has cleared. The failure may be on one machine,
 // or of the job as a whole. Every list and count of failing jobs uses it.
 func isFailing(j *saltpeter.JobStatus) bool {
-	return j.LastEnd != nil && (index.IsJobFailure(j.LastEnd) || len(failingMachineNames(j)) > 0)
+	if j.LastEnd == nil {
+		return false
+	}
+	// A run on named machines that left no failure behind has failed only on names that the job doesn't match.
+	last := j.LastEnd
+	failedOnWrongNames := last.Counts[saltpeter.NotStarted] > 0 && len(last.Machines) > 0 && len(j.FailsOn) == 0
+	return (index.IsJobFailure(last) && !failedOnWrongNames) || len(failingMachineNames(j)) > 0
 }
 
 // NextStartTimes returns the time of each job's next start, or 0 for a job without one. Use it when the full job

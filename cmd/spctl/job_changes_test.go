@@ -73,3 +73,22 @@ func TestRemovedJobsWaitingRunIsSaidToBeDropped(t *testing.T) {
 		t.Errorf("a run that waits for its splay delay may still start, but why printed:\n%s", got)
 	}
 }
+
+func TestRetryOfPausedJobIsNotPromised(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("deploy", nil)
+	r := n.AddRun("deploy", n.Now().Add(-time.Hour), "web1")
+	n.FinishTarget(r.Num, 0, saltpeter.Failed, 1)
+	n.UpdateRun(r.Num, func(r *saltpeter.Run) {
+		r.Attempt = &saltpeter.Attempt{First: r.ID, RetryMillis: n.Now().Add(time.Hour).UnixMilli()}
+	})
+	pause := saltpeter.Window{
+		Scope: saltpeter.ScopeJob, Name: "deploy", Pause: true, FromMillis: 1,
+		UntilMillis: n.Now().Add(time.Minute).UnixMilli(),
+	}
+	n.AddWindow(pause)
+	assertCommandPrints(t, n, "why deploy", 0, "to be tried again")
+	pause.UntilMillis = 0
+	n.AddWindow(pause)
+	assertCommandPrints(t, n, "why deploy", 0, "will be dropped, because the job is paused then")
+}

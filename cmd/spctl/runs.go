@@ -163,6 +163,8 @@ func (c *cli) retryLine(r *api.Run) string {
 	switch {
 	case r.Retry == nil:
 		return ""
+	case r.Retry.BlockedBy != "":
+		return "its retry at " + c.formatShortTime(r.Retry.At) + " " + r.Retry.BlockedText()
 	case r.Retry.At != 0:
 		return "to be tried again at " + c.formatShortTime(r.Retry.At)
 	case r.Retry.Next != "":

@@ -29,13 +29,27 @@ func describeBlockedPredecessors(ctx context.Context, cl *client.Client, j *api.
 		if err != nil {
 			continue
 		}
-		if state := describeBlockingState(&predecessor.Value, windows.Items); state != "" {
+		state := describeBlockingState(&predecessor.Value, windows.Items)
+		if state == "" && names[i] == j.After && succeededWithoutStarting(&predecessor.Value, j) {
+			state = "last ran on only some machines, and needs a full run to start it"
+		}
+		if state != "" {
 			lines = append(lines, "it follows "+names[i]+", which "+state+"; see: "+commandHint("why", names[i]))
 		} else {
 			names = append(names, awaitedPredecessors(&predecessor.Value)...)
 		}
 	}
 	return lines
+}
+
+// succeededWithoutStarting reports whether the predecessor's last run was a success on some machines, after which the
+// follower has not started.
+func succeededWithoutStarting(predecessor, follower *api.Job) bool {
+	r := predecessor.LastRun
+	if r == nil || len(r.Subset) == 0 || r.State != saltpeter.RunOK.String() {
+		return false
+	}
+	return follower.LastRun == nil || follower.LastRun.Claimed < r.Claimed
 }
 
 // awaitedPredecessors returns the jobs that must succeed before j starts.

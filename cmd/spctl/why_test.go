@@ -238,3 +238,13 @@ func TestWhyNamesBlockedPredecessor(t *testing.T) {
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "export", FromMillis: 1})
 	assertCommandPrints(t, n, "why load", 0, "it follows export, which is in maintenance")
 }
+
+func TestWhySaysThatPartialRunStartsNoFollower(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("export", nil)
+	n.AddJob("load", func(s *saltpeter.JobStatus) { s.Job.After = "export" })
+	r := n.AddRun("export", n.Now().Add(-time.Hour), "db07")
+	n.FinishTarget(r.Num, 0, saltpeter.OK, 0)
+	n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.Machines = []string{"db07"} })
+	assertCommandPrints(t, n, "why load", 0, "it follows export, which last ran on only some machines")
+}
