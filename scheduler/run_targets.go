@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/sleep"
@@ -46,6 +47,7 @@ func (r *runController) resolveTargets(
 	case picksSubset || (canRunEndBeforeAllStart(job) && len(r.leader.state.View().UsesOf(r.num)) > 0):
 		// Shuffle, so that the same machines don't miss their turn every time.
 		rand.Shuffle(len(machines), func(i, j int) { machines[i], machines[j] = machines[j], machines[i] })
+		machines = dropSurplusCandidates(r.leader.state.View(), run, job, machines, r.leader.options.Wall())
 	}
 	r.watchingInherited = true // nothing has been launched, so nothing is inherited
 	err = r.leader.state.SetTargets(ctx, r.num, machines)
@@ -54,6 +56,48 @@ func (r *runController) resolveTargets(
 		return stepAgain, nil
 	}
 	return stepAgain, r.checkRunAdvanced(err)
+}
+
+// spareCandidates is how many more machines than it needs a run with number_of_targets is offered. They replace
+// machines whose maintenance begins before the list is applied.
+const spareCandidates = 64
+
+// dropSurplusCandidates shortens the shuffled machines of a run with number_of_targets, so that the Raft log doesn't
+// get the whole fleet for every run. The state machine selects the same targets from the shorter list. That list keeps
+// the machines under maintenance, because the run records them.
+//
+// All machines are kept if too few are available, if another run may be using some of them, or if the run is a retry,
+// which prefers certain machines.
+func dropSurplusCandidates(
+	view View, run *saltpeter.Run, job *saltpeter.Job, machines []saltpeter.ResolvedMachine, now time.Time,
+) []saltpeter.ResolvedMachine {
+	limit := job.NumberOfTargets + spareCandidates
+	isRetry := run.Attempt != nil && run.Attempt.Number > 0
+	if job.NumberOfTargets == 0 || len(machines) <= limit || isRetry {
+		return machines
+	}
+	if status, _ := view.Job(run.Job); status.Active > 1 && !job.AllowOverlap {
+		return machines
+	}
+	var kept []saltpeter.ResolvedMachine
+	up, down := 0, 0
+	nowMillis := now.UnixMilli()
+	for _, m := range machines {
+		switch {
+		case view.KeptFrom(m.Machine, nowMillis) != "": // always kept, but not available
+		case m.Up && up < limit:
+			up++
+		case !m.Up && down < spareCandidates:
+			down++
+		default:
+			continue
+		}
+		kept = append(kept, m)
+	}
+	if up < job.NumberOfTargets {
+		return machines
+	}
+	return kept
 }
 
 // canRunEndBeforeAllStart reports whether a run of the job can end before all its machines have started. This happens
