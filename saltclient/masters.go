@@ -181,7 +181,8 @@ func (m *Masters) Resolve(
 	machines := slices.Clone(found.all)
 	wanted := job.NumberOfTargets
 	if len(subset) > 0 {
-		machines = slices.DeleteFunc(machines, func(id string) bool { return !slices.Contains(subset, id) })
+		inSubset := stringSet(subset)
+		machines = slices.DeleteFunc(machines, func(id string) bool { return !inSubset[id] })
 		wanted = 0
 	}
 	var up map[string]bool
