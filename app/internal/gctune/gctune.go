@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"time"
 )
 
 // These constants limit how much the heap may grow between two garbage collections.
@@ -15,17 +16,24 @@ import (
 // A large heap may grow by less than the default of 100%, because most of it is the long-lived replicated state. With
 // the default, a million targets would take twice the memory they need (see "bench record").
 //
-// A small heap may always grow by a fixed amount. Otherwise a busy node would collect dozens of times per second, using
-// a tenth of its CPU time (see "bench runs").
+// A small heap may always grow by a fixed amount. That amount is larger while the node is busy, because it would
+// otherwise use a tenth of its CPU time for collections (see "bench runs" and "bench cluster-steady").
 const (
 	minGrowthPercent = 50
 	maxGrowthPercent = 800      // reached only by heaps of a few MiB
-	minGrowthBytes   = 32 << 20 // allowed growth for small heaps, up to maxGrowthPercent
+	calmGrowthBytes  = 12 << 20 // allowed growth for small heaps, up to maxGrowthPercent
+	busyGrowthBytes  = 32 << 20 // the same, if the last two collections were less than busyInterval apart
+	busyInterval     = time.Second
 )
 
-// growthPercent returns the GC target percentage for a heap with liveBytes of live data.
-func growthPercent(liveBytes uint64) int {
-	return int(min(max(minGrowthBytes*100/max(liveBytes, 1), minGrowthPercent), maxGrowthPercent))
+// growthPercent returns the GC target percentage for a heap with liveBytes of live data. interval is the time
+// between the last two collections.
+func growthPercent(liveBytes uint64, interval time.Duration) int {
+	growthBytes := uint64(calmGrowthBytes)
+	if interval < busyInterval {
+		growthBytes = busyGrowthBytes
+	}
+	return int(min(max(growthBytes*100/max(liveBytes, 1), minGrowthPercent), maxGrowthPercent))
 }
 
 // SetMinGrowth sets the GC target to the lowest percentage, which suits a heap of any size. It is for startup, when the
@@ -44,11 +52,14 @@ func Run(ctx context.Context) error {
 	}
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	current := 0
+	var lastCollection time.Time
 	for {
 		collected := notifyOnNextGC()
 		metrics.Read(live)
+		percent := growthPercent(live[0].Value.Uint64(), time.Since(lastCollection))
+		lastCollection = time.Now()
 		// Changing the target stops the world for a few microseconds, so ignore changes of 10% or less.
-		if percent := growthPercent(live[0].Value.Uint64()); 10*abs(percent-current) > current {
+		if 10*abs(percent-current) > current {
 			debug.SetGCPercent(percent)
 			current = percent
 		}

@@ -5,15 +5,19 @@ import (
 	"runtime"
 	"runtime/debug"
 	"testing"
+	"time"
 )
 
 func TestGrowthPercent(t *testing.T) {
 	for _, c := range []struct {
-		live uint64
-		want int
-	}{{0, 800}, {1 << 20, 800}, {8 << 20, 400}, {32 << 20, 100}, {64 << 20, 50}, {300 << 20, 50}} {
-		if got := growthPercent(c.live); got != c.want {
-			t.Errorf("growthPercent(%d MiB) = %d, want %d", c.live>>20, got, c.want)
+		liveMiB            uint64
+		wantBusy, wantCalm int
+	}{{0, 800, 800}, {1, 800, 800}, {8, 400, 150}, {32, 100, 50}, {64, 50, 50}, {300, 50, 50}} {
+		busy := growthPercent(c.liveMiB<<20, 100*time.Millisecond)
+		calm := growthPercent(c.liveMiB<<20, time.Minute)
+		if busy != c.wantBusy || calm != c.wantCalm {
+			t.Errorf("%d MiB: got %d%% if busy and %d%% if not, want %d%% and %d%%",
+				c.liveMiB, busy, calm, c.wantBusy, c.wantCalm)
 		}
 	}
 }
