@@ -209,7 +209,7 @@ func (b *bench) openBaselineSessions(ctx context.Context, voters int) (*rig.Proc
 			if err != nil {
 				return nil, err
 			}
-			launch := rig.LaunchInfo{Machines: machineNames(ackSessions)}
+			launch := rig.LaunchInfo{Machines: rig.MachineNames(ackSessions)}
 			return fleet, fleet.Call("win", rig.OpenSessionsRequest{LaunchInfo: launch, Parallel: maxConcurrentDials},
 				nil)
 		}

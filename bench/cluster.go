@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter/api/client"
@@ -20,6 +21,7 @@ const clusterFormTimeout = 2 * time.Minute
 // machines.
 type benchCluster struct {
 	nodes    []*benchNode
+	added    int // nodes added so far, including removed ones
 	bench    *bench
 	dir      string
 	spec     rig.NodeSpec
@@ -40,10 +42,9 @@ func (b *bench) startCluster(
 	if err := os.MkdirAll(filepath.Join(c.dir, "config"), 0o700); err != nil {
 		return nil, err
 	}
-	for path, text := range map[string]string{"config/bench.yaml": config, "key": keys.Generate().Hex() + "\n"} {
-		if err := os.WriteFile(filepath.Join(c.dir, path), []byte(text), 0o600); err != nil {
-			return nil, err
-		}
+	key := []byte(keys.Generate().Hex() + "\n")
+	if err := errors.Join(c.writeConfig(config), os.WriteFile(filepath.Join(c.dir, "key"), key, 0o600)); err != nil {
+		return nil, err
 	}
 	for range nodeCount {
 		if _, err := c.addNode(ctx); err != nil {
@@ -67,6 +68,10 @@ func (b *bench) startCluster(
 	return c, c.waitForJobs(ctx, jobs)
 }
 
+func (c *benchCluster) writeConfig(config string) error {
+	return os.WriteFile(filepath.Join(c.dir, "config", "bench.yaml"), []byte(config), 0o600)
+}
+
 // waitForJobs waits until every node has the given number of active jobs.
 func (c *benchCluster) waitForJobs(ctx context.Context, jobs int) error {
 	for _, n := range c.nodes {
@@ -86,7 +91,8 @@ func bindAddr(i int) string {
 
 // addNode starts one more node.
 func (c *benchCluster) addNode(ctx context.Context) (*benchNode, error) {
-	i := len(c.nodes)
+	i := c.added
+	c.added++
 	spec := c.spec
 	spec.Dir = filepath.Join(c.dir, fmt.Sprintf("n%d", i+1))
 	spec.Bind = bindAddr(i)
@@ -99,6 +105,30 @@ func (c *benchCluster) addNode(ctx context.Context) (*benchNode, error) {
 	}
 	c.nodes = append(c.nodes, n)
 	return n, nil
+}
+
+// replaceNode kills a node, removes it from the cluster, and adds a new one.
+func (c *benchCluster) replaceNode(ctx context.Context, old *benchNode) error {
+	if err := errors.Join(old.Kill(), old.log.Close()); err != nil {
+		return err
+	}
+	c.nodes = slices.DeleteFunc(c.nodes, func(n *benchNode) bool { return n == old })
+	leader, err := c.waitForLeader(ctx)
+	if err != nil {
+		return err
+	}
+	api, err := leader.newClient()
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	if _, err := api.RemoveMember(ctx, filepath.Base(old.dir), false); err != nil {
+		return leader.withLogTail(fmt.Errorf("remove a node: %w", err))
+	}
+	if _, err := c.addNode(ctx); err != nil {
+		return err
+	}
+	return c.waitForVoters(ctx, len(c.nodes))
 }
 
 // newClient returns a client for the node's API.

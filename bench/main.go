@@ -28,6 +28,9 @@ import (
 
 // bench holds the options and state that all measurements share.
 type bench struct {
+	program     string // this executable
+	oldProgram  string // bench of an older commit, to compare with; may be empty
+	nodeProgram string // the one of these two that runs the current measurement's nodes
 	dir         string // temporary directory of the current measurement
 	wrapperPath string // path of sp_wrapper
 	profileDir  string // directory for node profiles; empty disables profiling
@@ -55,6 +58,8 @@ func allMeasurements() []measurement {
 		{"cluster-idle",
 			"three nodes with 1,000 idle jobs; also measures disk writes if -dir is on a loop device",
 			4 * time.Minute, measureClusterIdle},
+		{"cluster-steady", "three nodes at 40 starts a second", 4 * time.Minute, measureSteadyLoad},
+		{"pick", "2,000 jobs due at once, each picking one of 8,000 machines", 6 * time.Minute, measurePick},
 		{"awaited", "2,000 machines that catch_up awaits and that never return", 6 * time.Minute,
 			measureCatchUpWaiting},
 		{"sessions", "10,000 TLS sessions that won a claim and sent 64 KiB each", 12 * time.Minute, measureSessions},
@@ -81,6 +86,8 @@ func allMeasurements() []measurement {
 			measureClusterPages},
 		{"cluster-join", "a new node joins and copies 2 GiB of output, at 200 runs per second", 15 * time.Minute,
 			measureClusterJoin},
+		{"rehearsal", "10,000 machines and a month of history, with a kill, a replaced node and a backup", time.Hour,
+			measureRehearsal},
 		{"failover", "time without a leader after a stop; time to the first start after a kill", 3 * time.Hour,
 			measureFailover},
 		{"reads", "write on one node, read on another, while leaders are killed", time.Hour, measureReads},
@@ -107,10 +114,12 @@ func run(args []string) int {
 	baseDir := fs.String("dir", "", "data directory; use a production-like disk (default: the temporary directory)")
 	fs.StringVar(&b.wrapperPath, "wrapper", "bin/sp_wrapper", "the wrapper's binary")
 	fs.StringVar(&b.profileDir, "profile", "", "write CPU profiles of the nodes into this directory")
+	fs.StringVar(&b.oldProgram, "old", "", "also measure the nodes of this other build of bench")
 	fs.BoolVar(&b.longRun, "long", false, "run \"runs\" and \"cluster-runs\" for ten minutes")
 	fs.IntVar(&b.count, "n", 0,
 		"number of trials for \"failover\" (20 of each kind), write/read pairs for \"reads\" (100,000), "+
-			"jobs due per second for \"cluster-runs\" (1,000), or pairs for \"failures\" (5)")
+			"jobs due per second for \"cluster-runs\" (1,000), pairs for \"failures\" (5), "+
+			"or minutes for \"rehearsal\" (20)")
 	fs.StringVar(&b.searchAddr, "search", "",
 		"address of a search server for \"documents\" (make search-up), with 200 runs a second")
 	fs.StringVar(&b.trialsFile, "trials", "bin/failover.trials",
@@ -127,6 +136,10 @@ func run(args []string) int {
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "error:", err)
 		return 2
+	}
+	if b.program, err = os.Executable(); err != nil {
+		fmt.Fprintln(os.Stderr, "error:", err)
+		return 1
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -172,19 +185,31 @@ func selectMeasurements(names []string) ([]measurement, error) {
 	return selected, nil
 }
 
-// runMeasurement runs m in a new temporary directory under baseDir, cleans up, and prints the results.
-func (b *bench) runMeasurement(ctx context.Context, baseDir string, m measurement) (err error) {
+// runMeasurement runs m and prints the results. With -old, it first runs m on the older commit's nodes.
+func (b *bench) runMeasurement(ctx context.Context, baseDir string, m measurement) error {
+	fmt.Fprintf(os.Stderr, "%s: %s …\n", m.name, m.description)
+	start := time.Now()
+	if b.oldProgram != "" {
+		if err := b.measureNodesOf(ctx, b.oldProgram, baseDir, m); err != nil {
+			fmt.Fprintf(os.Stderr, "%s: the old nodes could not be measured: %v\n", m.name, err)
+		}
+		b.table.keepAsOld()
+	}
+	err := b.measureNodesOf(ctx, b.program, baseDir, m)
+	b.table.print(m.name+": "+m.description, time.Since(start))
+	return err
+}
+
+// measureNodesOf runs m with the nodes of program, in a new temporary directory under baseDir, and cleans up.
+func (b *bench) measureNodesOf(ctx context.Context, program, baseDir string, m measurement) (err error) {
+	b.nodeProgram = program
 	if b.dir, err = os.MkdirTemp(baseDir, "sp-bench-"+m.name+"."); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
 	ctx, cancel := context.WithTimeout(ctx, m.timeout)
 	defer cancel()
-	fmt.Fprintf(os.Stderr, "%s: %s …\n", m.name, m.description)
-	start := time.Now()
-	err = errors.Join(m.run(ctx, b), b.killProcesses())
-	b.table.print(m.name+": "+m.description, time.Since(start))
-	return err
+	return errors.Join(m.run(ctx, b), b.killProcesses())
 }
 
 // killProcesses kills the processes that a measurement left behind, including wrappers that its nodes started.

@@ -23,15 +23,11 @@ const allowOverlap = "allow_overlap: i know what i am doing!"
 // baseConfig returns the saltpeter_config section that every node's configuration begins with. It defines the given
 // number of simulated machines. Each element of extra is added as one more line.
 func baseConfig(machines int, extra ...string) string {
-	names := make([]string, machines)
-	for i := range names {
-		names[i] = rig.MachineName(i)
-	}
 	if !slices.ContainsFunc(extra, func(l string) bool { return strings.HasPrefix(l, "default_wrapper_path:") }) {
 		extra = append(extra, "default_wrapper_path: /bin/true")
 	}
 	return "saltpeter_config:\n  launcher: local\n  auth: none\n  local_minions: [" +
-		strings.Join(names, ", ") + "]\n  " + strings.Join(extra, "\n  ") + "\n"
+		strings.Join(rig.MachineNames(machines), ", ") + "]\n  " + strings.Join(extra, "\n  ") + "\n"
 }
 
 // startProcess starts a child process that runs in the named role, such as "node" or "fleet". The parameters are those
@@ -39,7 +35,11 @@ func baseConfig(machines int, extra ...string) string {
 func (b *bench) startProcess(
 	ctx context.Context, role string, spec, ready any, onEvent func(string, json.RawMessage), log *os.File,
 ) (*rig.Proc, error) {
-	p, err := rig.Start(ctx, role, spec, ready, onEvent, log)
+	program := b.program
+	if role == "node" {
+		program = b.nodeProgram
+	}
+	p, err := rig.Start(ctx, program, role, spec, ready, onEvent, log)
 	if err == nil {
 		b.procs = append(b.procs, p)
 	}
@@ -199,15 +199,6 @@ func (n *benchNode) startFleet(ctx context.Context, machines, maxWrappers int) (
 func (b *bench) startBareFleet(ctx context.Context, server rig.BareEndpoint) (*rig.Proc, error) {
 	spec := rig.FleetSpec{Addrs: []string{server.Addr}, Pin: server.Pin, Bare: true, MaxWrappers: runsMaxWrappers}
 	return b.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr)
-}
-
-// machineNames returns the names of the first n simulated machines.
-func machineNames(n int) []string {
-	names := make([]string, n)
-	for i := range names {
-		names[i] = rig.MachineName(i)
-	}
-	return names
 }
 
 // sleep waits for d. It returns the context's error if ctx ends first.

@@ -99,7 +99,7 @@ func (b *bench) bareAcceptRate(ctx context.Context) (float64, error) {
 	}
 	const count = 4000
 	start := time.Now()
-	if err := fleet.Call("live", rig.LaunchInfo{Machines: machineNames(count)}, nil); err != nil {
+	if err := fleet.Call("live", rig.LaunchInfo{Machines: rig.MachineNames(count)}, nil); err != nil {
 		return 0, err
 	}
 	counts := rig.WrapperCounts{Active: 1} // poll at least once

@@ -116,7 +116,8 @@ func (b *bench) bareSessionCost(ctx context.Context) (cost sessionCost, err erro
 	if err != nil {
 		return cost, err
 	}
-	if cost, err = measureSessionCost(server, fleet, rig.LaunchInfo{Machines: machineNames(sessionCount)}); err != nil {
+	launch := rig.LaunchInfo{Machines: rig.MachineNames(sessionCount)}
+	if cost, err = measureSessionCost(server, fleet, launch); err != nil {
 		return cost, err
 	}
 	if err := fleet.Stop(); err != nil {

@@ -91,9 +91,10 @@ func measureStandby(ctx context.Context, b *bench) error {
 		label: "  node memory: all wrappers idle / at the end",
 		value: formatMiB(float64(idle.AnonRSS)) + " / " + formatMiB(float64(after.AnonRSS)),
 	})
-	if stats.Failed > 0 {
+	if stats.Disconnects > 0 {
 		b.table.add(row{
-			label: "  wrappers that failed", value: fmt.Sprintf("%d: %.80s", stats.Failed, stats.FirstError),
+			label: "  wrappers that lost their connection",
+			value: fmt.Sprintf("%d: %.80s", stats.Disconnects, stats.FirstError),
 		})
 	}
 	return errors.Join(fleet.Stop(), n.stop())

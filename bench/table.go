@@ -22,38 +22,58 @@ type row struct {
 type table struct {
 	out        io.Writer
 	rows       []row
-	overBudget int // rows that exceeded their budget, in all measurements so far
+	oldRows    []row // the same measurement with the nodes of an older commit
+	overBudget int   // rows that exceeded their budget, in all measurements so far
 }
 
 func newTable(out io.Writer) *table { return &table{out: out} }
 
-func (t *table) add(r row) {
-	if r.budget != "" && !r.withinBudget {
-		t.overBudget++
+func (t *table) add(r row) { t.rows = append(t.rows, r) }
+
+// keepAsOld turns the collected rows into a column for comparison with the next ones.
+func (t *table) keepAsOld() {
+	t.oldRows = t.rows
+	t.rows = nil
+}
+
+// takeOldValue returns the value of the next old row with the given label, or "" if there is none.
+func (t *table) takeOldValue(label string) string {
+	i := slices.IndexFunc(t.oldRows, func(r row) bool { return r.label == label })
+	if i < 0 {
+		return ""
 	}
-	t.rows = append(t.rows, r)
+	value := t.oldRows[i].value
+	t.oldRows = t.oldRows[i+1:]
+	return value
 }
 
 // print prints the collected rows and then clears them.
 func (t *table) print(title string, elapsed time.Duration) {
 	fmt.Fprintf(t.out, "\n%s (%s)\n", title, elapsed.Round(time.Second))
 	w := tabwriter.NewWriter(t.out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "figure\tmeasured\tlimit in this run\tratio\tbudget\t")
+	oldHeader := ""
+	if len(t.oldRows) > 0 {
+		oldHeader = "old commit"
+	}
+	fmt.Fprintf(w, "figure\tmeasured\t%s\tbaseline\tratio\tbudget\t\n", oldHeader)
 	for _, r := range t.rows {
 		ratio, status := "", ""
 		if r.ratio > 0 {
 			ratio = fmt.Sprintf("%.2f", r.ratio)
 		}
 		if r.budget != "" {
-			status = "over"
-			if r.withinBudget {
-				status = "ok"
+			status = "ok"
+			if !r.withinBudget {
+				status = "over"
+				t.overBudget++
 			}
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", r.label, r.value, r.baseline, ratio, r.budget, status)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+			r.label, r.value, t.takeOldValue(r.label), r.baseline, ratio, r.budget, status)
 	}
 	_ = w.Flush() // a failed write is evident from the missing output
 	t.rows = nil
+	t.oldRows = nil
 }
 
 // formatDuration formats d in microseconds, milliseconds or seconds, depending on its size.

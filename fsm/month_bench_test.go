@@ -22,11 +22,12 @@ var monthBackup = flag.String("month-backup", "",
 // BenchmarkMonth measures the heap size for 30 days of history, and the time to list one page of a machine's runs.
 func BenchmarkMonth(b *testing.B) {
 	for name, shape := range map[string]struct{ jobs, runs, machines int }{
-		"large": {1, 8750, 4000}, "small": {400, 1_000_000, 1},
+		"large": {1, 8750, 4000}, "small": {400, 1_000_000, 1}, "fleet": {1, 8750, 10_000},
 	} {
 		b.Run(name, func(b *testing.B) {
 			settings := saltpeter.DefaultSettings()
 			settings.Auth = "none" // so that a node that restores the backup can be queried at once
+			settings.HistoryTargets = max(settings.HistoryTargets, 2*shape.runs*shape.machines)
 			h := newBenchHarness(b, shape.jobs, settings)
 			h.addMonthOfRuns(shape.runs, shape.machines)
 			heap, v := heapMiB(), h.store.View()

@@ -114,14 +114,23 @@ search-up: needs-search #: run SERVER (elasticsearch-8.19.5) until Ctrl-C
 bench: #: run every Go benchmark in PKG (./...) once
 	go test -run '^$$' -bench . -benchtime 200ms $(or $(PKG),./...)
 
-bench-all: build #: measure whole nodes against their budgets; BENCHFLAGS=-h lists measurements and options
-	go run ./bench $(BENCHFLAGS) all
+OLD_BENCH = $(if $(OLD),bin/old-bench-$(OLD))
+RUN_BENCH = go run ./bench $(if $(OLD),-old $(OLD_BENCH)) $(BENCHFLAGS)
 
-bench-%: build #: run one measurement, such as bench-ticks; N, BENCHFLAGS
-	go run ./bench $(BENCHFLAGS) $(if $(N),-n $(N)) $*
+bin/old-bench-%:
+	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
+	git archive $* | tar -x -C $$old; go build -C $$old -o '$(CURDIR)/$@' ./bench
 
-bench-history: build #: measure a month of history, and a search in 2 GiB of output
-	go run ./bench $(BENCHFLAGS) history search
+.PRECIOUS: bin/old-bench-%
+
+bench-all: build $(OLD_BENCH) #: measure whole nodes, also those of the commit OLD; BENCHFLAGS=-h lists options
+	$(RUN_BENCH) all
+
+bench-%: build $(OLD_BENCH) #: run one measurement, such as bench-ticks; N, OLD, BENCHFLAGS
+	$(RUN_BENCH) $(if $(N),-n $(N)) $*
+
+bench-history: build $(OLD_BENCH) #: measure a month of history, and a search in 2 GiB of output; OLD
+	$(RUN_BENCH) history search
 
 bench-salt: #: measure starts on real Salt against LocalClient; VERSION_SALT=3008
 	@$(MAKE) --no-print-directory integration SALT_BENCH=1 RUN='TestThreeHundredJobsInOneSecond|TestSecondToCommandLatency'

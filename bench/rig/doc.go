@@ -9,4 +9,6 @@
 //
 // The node role assembles package app as cmd/saltpeter does. It uses app's hooks to record when claims were committed,
 // how many bytes were written to the Raft log, and how long snapshots took.
+//
+// The JSON names in requests and responses must not change, so that bench can run the nodes of an older commit.
 package rig

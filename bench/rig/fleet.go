@@ -17,11 +17,12 @@ import (
 
 // FleetSpec configures a fleet of simulated wrappers.
 type FleetSpec struct {
-	Addrs        []string // gateway addresses, used in turn
-	Pin, Cluster string   // an empty Pin disables TLS
-	Seed         []byte   // seed of the Ed25519 key that all machines share
-	Bare         bool     // the server is a bare prototype, so no grants are requested
-	MaxWrappers  int      // limit on concurrent short-lived wrappers
+	Addrs          []string // gateway addresses, used in turn
+	Pin, Cluster   string   // an empty Pin disables TLS
+	Seed           []byte   // seed of the Ed25519 key that all machines share
+	Bare           bool     // the server is a bare prototype, so no grants are requested
+	FailurePercent int      // share of the standby wrappers' commands that print an error and fail
+	MaxWrappers    int      `json:"Lives"` // limit on concurrent short-lived wrappers
 }
 
 // fleetRole simulates many wrappers in one process.
@@ -35,7 +36,8 @@ type fleetRole struct {
 	wg       sync.WaitGroup
 	sessions []*session
 	// standbys are the standby wrappers that the "wait" request started.
-	standbys []*standbyWrapper
+	standbys     []*standbyWrapper
+	standbyDials chan struct{} // a semaphore for their connection attempts
 
 	slots                    chan struct{}
 	finished, failed, active atomic.Int64
@@ -279,8 +281,9 @@ func summarizeLatencies(latencies []time.Duration, chunkSize int) PushStats {
 
 // WrapperCounts counts the short-lived wrappers of a fleet that have finished, have failed, or are still active.
 type WrapperCounts struct {
-	Done, Failed, Active int64
-	FirstError           string // text of the first error
+	Done, Failed int64
+	Active       int64  `json:"Under"`
+	FirstError   string `json:"Trouble"` // text of the first error
 }
 
 func (f *fleetRole) wrapperCounts() (counts WrapperCounts) {

@@ -230,3 +230,12 @@ func (n *nodeRole) acceptMachineKey(machines int) (any, error) {
 
 // MachineName returns the name of the i-th simulated machine.
 func MachineName(i int) string { return fmt.Sprintf("m-%d", i) }
+
+// MachineNames returns the names of the first n simulated machines.
+func MachineNames(n int) []string {
+	names := make([]string, n)
+	for i := range names {
+		names[i] = MachineName(i)
+	}
+	return names
+}

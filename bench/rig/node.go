@@ -56,12 +56,15 @@ type NodeSpec struct {
 	// OfflineMinions, if positive, gives the node a fake Salt master with that many minions that are switched off. The
 	// node then ignores Publish.
 	OfflineMinions int
+	// StandbyMachines is the number of machines in PublishStandby mode. If it is 0, the machines are those of
+	// local_minions, which can't list 10,000.
+	StandbyMachines int
 
 	// The remaining fields apply to cluster members.
-	SharedDir  string   // directory with the shared config, key and machines; empty for a standalone node
+	SharedDir  string   `json:"Shared"` // holds the shared config, key and machines; empty for a standalone node
 	Bind       string   // the node's IP address; it listens on the default ports
 	Join       []string // addresses of all nodes
-	DisableTLS bool     // the gateway serves wrappers without TLS
+	DisableTLS bool     `json:"Plain"` // the gateway serves wrappers without TLS
 }
 
 // NodeInfo holds the addresses and identity that a running node reports to the parent process.
@@ -248,10 +251,11 @@ func (n *nodeRole) hooks() app.Hooks {
 	if n.master != nil {
 		hooks.Salt = n.master
 	} else if n.spec.Publish != PublishRealWrappers {
+		machines := MachineNames(n.spec.StandbyMachines)
 		hooks.Launcher = func(l scheduler.Launcher) scheduler.Launcher {
 			fake := fakeLauncher{Launcher: l, node: n}
 			if n.spec.Publish == PublishStandby {
-				return standbyLauncher{fake}
+				return standbyLauncher{fake, machines}
 			}
 			return fake
 		}

@@ -40,17 +40,14 @@ type Proc struct {
 	mu sync.Mutex // allows one request at a time
 }
 
-// Start runs the current executable again in the given role, and waits until the role has started. The role's first
+// Start runs program, a build of bench, in the given role, and waits until the role has started. The role's first
 // response is decoded into ready, unless ready is nil. If onEvent is not nil, a single goroutine calls it for each
 // event that the process sends. The process writes its standard error to log, and is killed when ctx ends.
 func Start(
-	ctx context.Context, role string, spec, ready any, onEvent func(name string, body json.RawMessage), log *os.File,
+	ctx context.Context, program, role string, spec, ready any, onEvent func(name string, body json.RawMessage),
+	log *os.File,
 ) (*Proc, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
-	cmd := exec.CommandContext(ctx, self, "role", role)
+	cmd := exec.CommandContext(ctx, program, "role", role)
 	cmd.Stderr = log
 	stdin, err := cmd.StdinPipe()
 	if err != nil {

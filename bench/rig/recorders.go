@@ -57,15 +57,17 @@ type ClaimStats struct {
 	Runs, Skips, Others int
 	// For each claimed run, these are the times from its tick until its claim was committed, and until its claim was
 	// proposed.
-	CommitDelays, ProposalDelays []time.Duration
-	Commands                     []ClaimCommand
+	CommitDelays   []time.Duration `json:"Late"`
+	ProposalDelays []time.Duration `json:"Early"`
+	Commands       []ClaimCommand
 }
 
 // ClaimCommand describes one replicated command that claims runs. Size is in bytes. Proposed and Committed are measured
 // from the scheduled time of the command's first claim.
 type ClaimCommand struct {
-	Size                int
-	Proposed, Committed time.Duration
+	Size      int
+	Proposed  time.Duration `json:"Began"`
+	Committed time.Duration `json:"Done"`
 }
 
 // drain returns statistics for the recorded claims and resets the recorder.

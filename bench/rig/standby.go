@@ -4,63 +4,44 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	mathrand "math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/gobwas/ws"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/internal/wire"
-	"github.com/syscollective/saltpeter/scheduler"
 )
 
 const (
-	standbyInstallPath = "bench"
 	// standbyHeartbeatInterval is how often a standby wrapper sends a heartbeat. A node sends no launches to a wrapper
 	// that has been silent for 10 s.
 	standbyHeartbeatInterval = 4 * time.Second
 	// maxStandbyDials is the number of standby wrappers that may be connecting at the same time.
 	maxStandbyDials = 64
+	// standbyRedialDelay is the pause after a failed attempt to reconnect.
+	standbyRedialDelay = 100 * time.Millisecond
 )
 
-// standbyLauncher is a launcher for measurements in which every machine has a standby wrapper, which is already
-// connected and waits for runs. The scheduler should then not need the launcher. So standbyLauncher starts nothing, and
-// only counts the machines that it is asked to launch.
-type standbyLauncher struct{ fakeLauncher }
-
-var _ scheduler.Prestarter = standbyLauncher{}
-
-func (standbyLauncher) Place(*saltpeter.Job) string { return standbyInstallPath }
-
-func (standbyLauncher) Summon(context.Context, *saltpeter.Job, []string, time.Duration) error {
-	return nil
-}
-
-func (standbyLauncher) Judged(*saltpeter.Job) bool { return false }
-
-func (standbyLauncher) Judge(_ context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
-	return machines, nil
-}
-
-// Publish implements scheduler.Launcher.
-func (l standbyLauncher) Publish(_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, _ time.Duration) error {
-	l.node.fallbackLaunches.Add(int64(len(launch.Machines)))
-	return nil
-}
-
-// standbyWrapper is a simulated standby wrapper whose commands finish immediately.
+// standbyWrapper is a simulated standby wrapper whose commands finish immediately. If its node fails, it connects to
+// another one and resumes its runs.
 type standbyWrapper struct {
-	*wrapperConn
+	fleet   *fleetRole
 	machine string
-	writeMu sync.Mutex // serializes writes to the connection
 
-	// The remaining fields belong to the goroutine that runs readLoop. The key of runs is the run's ordinal on this
-	// connection.
+	writeMu sync.Mutex   // serializes writes to the connection, and its replacement
+	conn    *wrapperConn // only the goroutine that runs serve replaces it
+
+	// The remaining fields belong to that goroutine. The key of runs is the run's ordinal.
 	runs            map[int]*standbyRun
 	nextOrdinal     int
 	started         map[string]bool // IDs of the runs that were granted
@@ -71,73 +52,88 @@ type standbyWrapper struct {
 // standbyRun is a run that a node has dispatched to a standby wrapper.
 type standbyRun struct {
 	grantRequest wire.Message
+	secret       []byte
 	runID        string
 	tick         int64
+	isGranted    bool
+	fails        bool
 }
 
 // StandbyStats summarizes the runs that a fleet's standby wrappers started.
 type StandbyStats struct {
 	Starts, Duplicates int
 	P50, P99, Max      time.Duration // time from the tick to the grant
-	Failed             int64
-	FirstError         string
+	Disconnects        int64
+	FirstError         string // the reason for the first disconnect
 }
 
 // startStandbys connects a standby wrapper for each of the machines m-0 to m-(machines-1).
 func (f *fleetRole) startStandbys(machines int) (any, error) {
 	f.standbys = make([]*standbyWrapper, machines)
+	f.standbyDials = make(chan struct{}, maxStandbyDials)
 	g, ctx := errgroup.WithContext(f.ctx)
-	g.SetLimit(maxStandbyDials)
 	for i := range f.standbys {
-		g.Go(func() (err error) {
-			f.standbys[i], err = f.connectStandby(ctx, MachineName(i))
-			return err
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	for _, w := range f.standbys {
-		f.wg.Go(func() {
-			if err := w.readLoop(); f.ctx.Err() == nil {
-				f.recordFailure(fmt.Errorf("%s: %w", w.machine, err))
+		w := &standbyWrapper{fleet: f, machine: MachineName(i), runs: map[int]*standbyRun{}, started: map[string]bool{}}
+		f.standbys[i] = w
+		g.Go(func() error {
+			if err := w.connect(ctx); err != nil {
+				return err
 			}
+			f.wg.Go(w.serve)
+			return nil
 		})
 	}
 	f.wg.Go(f.sendStandbyHeartbeats)
-	return nil, nil
+	return nil, g.Wait()
 }
 
-func (f *fleetRole) connectStandby(ctx context.Context, machine string) (*standbyWrapper, error) {
+// connect connects to the fleet's next gateway, and announces that the wrapper is waiting for launches.
+func (w *standbyWrapper) connect(ctx context.Context) error {
+	f := w.fleet
+	select {
+	case f.standbyDials <- struct{}{}:
+		defer func() { <-f.standbyDials }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	conn, err := dial(ctx, f.nextGateway(), f.tls)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	w := &standbyWrapper{
-		wrapperConn: conn, machine: machine, runs: make(map[int]*standbyRun), started: make(map[string]bool),
+	context.AfterFunc(f.ctx, func() { _ = conn.conn.Close() }) // makes readLoop return
+	if err := w.announce(conn); err != nil {
+		return errors.Join(err, conn.conn.Close())
 	}
+	w.writeMu.Lock()
+	defer w.writeMu.Unlock()
+	w.conn = conn
+	return nil
+}
+
+func (w *standbyWrapper) announce(conn *wrapperConn) error {
 	challenge, err := conn.expect(wire.TypeChallenge)
 	if err != nil {
-		return w, err
+		return err
 	}
 	state := conn.tls.ConnectionState()
 	exporter, err := state.ExportKeyingMaterial(wire.ExporterLabel, nil, 32)
 	if err != nil {
-		return w, err
+		return err
 	}
-	return w, conn.roundTrip(&wire.Message{
+	key := w.fleet.key
+	transcript := wire.StandbyTranscript(w.fleet.spec.Cluster, w.machine, challenge.Challenge, exporter)
+	return conn.roundTrip(&wire.Message{
 		Type:    wire.TypeWait,
 		Version: wire.Version,
-		Machine: machine,
-		BootID:  "boot-" + machine,
-		Host:    machine,
+		Machine: w.machine,
+		BootID:  "boot-" + w.machine,
+		Host:    w.machine,
 		Build:   "bench",
 		Place:   standbyInstallPath,
 		Proof: &wire.IdentityProof{
-			Kind: wire.ProofFileKey,
-			Key:  wire.Bytes(f.key.Public().(ed25519.PublicKey)),
-			Signature: ed25519.Sign(f.key,
-				wire.StandbyTranscript(f.spec.Cluster, machine, challenge.Challenge, exporter)),
+			Kind:      wire.ProofFileKey,
+			Key:       wire.Bytes(key.Public().(ed25519.PublicKey)),
+			Signature: ed25519.Sign(key, transcript),
 		},
 	}, wire.TypeRuns)
 }
@@ -145,54 +141,102 @@ func (f *fleetRole) connectStandby(ctx context.Context, machine string) (*standb
 // sendStandbyHeartbeats sends heartbeats for all standby wrappers until the fleet stops. It spreads them over the
 // heartbeat interval.
 func (f *fleetRole) sendStandbyHeartbeats() {
-	for n := uint64(1); f.ctx.Err() == nil; n++ {
+	const batch = 100
+	for n := uint64(1); ; n++ {
 		for i, w := range f.standbys {
-			if i%100 == 0 {
-				select {
-				case <-time.After(standbyHeartbeatInterval * 100 / time.Duration(len(f.standbys))):
-				case <-f.ctx.Done():
-					return
-				}
+			if i%batch == 0 && !sleep.For(f.ctx, standbyHeartbeatInterval*batch/time.Duration(len(f.standbys))) {
+				return
 			}
-			if err := w.lockAndSend(&wire.Message{Type: wire.TypeBeat, N: n}); err != nil && f.ctx.Err() == nil {
-				f.recordFailure(fmt.Errorf("beat: %w", err))
+			_ = w.send(&wire.Message{Type: wire.TypeBeat, N: n}) // readLoop notices a broken connection
+		}
+	}
+}
+
+func (w *standbyWrapper) send(m *wire.Message) error {
+	w.writeMu.Lock()
+	defer w.writeMu.Unlock()
+	if w.conn == nil {
+		return errors.New("not connected yet")
+	}
+	return w.conn.send(m)
+}
+
+// serve handles the messages of the connected wrapper, and reconnects it, until the fleet stops.
+func (w *standbyWrapper) serve() {
+	ctx := w.fleet.ctx
+	for {
+		err := w.resumeRuns()
+		if err == nil {
+			err = w.readLoop()
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		_ = w.conn.conn.Close() // it is already broken
+		w.fleet.recordFailure(fmt.Errorf("%s: %w", w.machine, err))
+		for w.connect(ctx) != nil {
+			if !sleep.For(ctx, standbyRedialDelay) {
+				return
 			}
 		}
 	}
 }
 
-func (w *standbyWrapper) lockAndSend(m *wire.Message) error {
-	w.writeMu.Lock()
-	defer w.writeMu.Unlock()
-	return w.send(m)
+// resumeRuns asks a new connection for the state of each unfinished run.
+func (w *standbyWrapper) resumeRuns() error {
+	for ordinal := range w.runs {
+		if err := w.resume(ordinal); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *standbyWrapper) resume(ordinal int) error {
+	run := w.runs[ordinal]
+	return w.send(&wire.Message{
+		Type: wire.TypeResume, Run: ordinal, Secret: run.secret,
+		RunNum: run.grantRequest.RunNum, Target: run.grantRequest.Target,
+	})
 }
 
 // readLoop handles the node's messages until an error occurs or the connection ends. It always returns an error.
 func (w *standbyWrapper) readLoop() error {
 	for {
-		m, err := w.read()
+		m, err := w.conn.read()
 		if err != nil {
 			return err
 		}
-		switch m.Type {
-		case wire.TypeLaunch:
+		if m.Type == wire.TypeLaunch {
 			err = w.handleLaunch(m)
-		case wire.TypeGrant:
-			err = w.handleGrant(m.Run)
-		case wire.TypeRetry:
-			err = w.handleRetry(m)
-		case wire.TypeRefused:
-			err = fmt.Errorf("%w: %s", errProtocol, m.Text)
-		case wire.TypeAck:
-			if m.Ended {
-				delete(w.runs, m.Run)
-			}
-		default: // ignore heartbeats
+		} else if run := w.runs[m.Run]; run != nil {
+			err = w.handleRunMessage(run, m)
 		}
 		if err != nil {
 			return err
 		}
 	}
+}
+
+func (w *standbyWrapper) handleRunMessage(run *standbyRun, m *wire.Message) error {
+	switch {
+	case m.Type == wire.TypeGrant:
+		w.recordStart(run)
+		return w.report(run)
+	case m.Type == wire.TypeRefused, m.Type == wire.TypeAck && m.Ended, m.Type == wire.TypeResumed && m.Done:
+		delete(w.runs, m.Run)
+	case m.Type == wire.TypeResumed && run.isGranted:
+		return w.report(run)
+	case m.Type == wire.TypeResumed && m.State == saltpeter.Launched.String():
+		return w.requestGrant(run)
+	case m.Type == wire.TypeRetry:
+		time.Sleep(time.Duration(m.AfterMS) * time.Millisecond) // this blocks only one machine
+		if run.isGranted {
+			return w.resume(m.Run)
+		}
+		return w.requestGrant(run)
+	}
+	return nil
 }
 
 // handleLaunch requests a grant (the permission to start the command) for each run in a launch message.
@@ -203,62 +247,70 @@ func (w *standbyWrapper) handleLaunch(m *wire.Message) error {
 		if err != nil {
 			return fmt.Errorf("%w: run %s", errProtocol, entry.Run)
 		}
-		nonce := make([]byte, len(saltpeter.Nonce{}))
-		_, _ = rand.Read(nonce) // never fails
+		secret := make([]byte, len(saltpeter.Nonce{}))
+		_, _ = rand.Read(secret) // never fails
+		nonce := sha256.Sum256(secret)
 		run := &standbyRun{
-			runID: entry.Run,
-			tick:  tick,
+			secret: secret,
+			runID:  entry.Run,
+			tick:   tick,
+			fails:  mathrand.IntN(100) < w.fleet.spec.FailurePercent,
 			grantRequest: wire.Message{
 				Type:   wire.TypeStart,
 				Run:    w.nextOrdinal,
-				Ask:    1,
 				Launch: m.Launch,
 				RunNum: entry.RunNum,
 				Target: entry.Target,
-				Nonce:  nonce,
+				Nonce:  nonce[:],
 			},
 		}
 		w.runs[w.nextOrdinal] = run
 		w.nextOrdinal++
-		if err := w.lockAndSend(&run.grantRequest); err != nil {
+		if err := w.requestGrant(run); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (w *standbyWrapper) handleGrant(ordinal int) error {
-	run := w.runs[ordinal]
-	if run == nil {
-		return fmt.Errorf("%w: a grant for run %d", errProtocol, ordinal)
+func (w *standbyWrapper) requestGrant(run *standbyRun) error {
+	run.grantRequest.Ask++
+	return w.send(&run.grantRequest)
+}
+
+// recordStart counts the start of the run's command. A grant that is only repeated after a reconnect starts nothing.
+func (w *standbyWrapper) recordStart(run *standbyRun) {
+	if run.isGranted {
+		return
 	}
+	run.isGranted = true
 	if w.started[run.runID] {
 		w.duplicateGrants++
 	}
 	w.started[run.runID] = true
 	w.grantDelays = append(w.grantDelays, time.Since(time.Unix(run.tick, 0)))
-	return errors.Join(w.lockAndSend(&wire.Message{Type: wire.TypeStarted, Run: ordinal, PID: 1}),
-		w.lockAndSend(&wire.Message{Type: wire.TypeResult, Run: ordinal, Seq: 1, Cause: wire.CauseExit}))
 }
 
-// handleRetry repeats a grant request after the delay that a busy node asked for. It blocks readLoop meanwhile, which
-// affects only this one machine.
-func (w *standbyWrapper) handleRetry(m *wire.Message) error {
-	run := w.runs[m.Run]
-	if run == nil {
-		return nil
+// report sends the start, output and result of a run. The node ignores the parts that it already has.
+func (w *standbyWrapper) report(run *standbyRun) error {
+	ordinal := run.grantRequest.Run
+	result := &wire.Message{Type: wire.TypeResult, Run: ordinal, Seq: 1, Cause: wire.CauseExit}
+	w.writeMu.Lock()
+	defer w.writeMu.Unlock()
+	err := w.conn.send(&wire.Message{Type: wire.TypeStarted, Run: ordinal, PID: 1})
+	if run.fails {
+		output := strings.Repeat("copied a file\n", 50) + "error: no space left on the disk of " + w.machine + "\n"
+		frame := wire.AppendFrame(nil, &wire.Frame{Kind: wire.FrameOutput, Run: ordinal, Seq: 1, Data: []byte(output)})
+		err = errors.Join(err, w.conn.writeFrame(ws.NewBinaryFrame(frame)))
+		result.Seq = 2
+		result.Code = 1
 	}
-	time.Sleep(time.Duration(m.AfterMS) * time.Millisecond)
-	run.grantRequest.Ask++
-	return w.lockAndSend(&run.grantRequest)
+	return errors.Join(err, w.conn.send(result))
 }
 
 // stopStandbys disconnects the standby wrappers and returns their statistics.
 func (f *fleetRole) stopStandbys() (any, error) {
 	f.cancel()
-	for _, w := range f.standbys {
-		_ = w.conn.Close() // makes readLoop return
-	}
 	f.wg.Wait()
 	var stats StandbyStats
 	var delays []time.Duration
@@ -274,7 +326,7 @@ func (f *fleetRole) stopStandbys() (any, error) {
 		stats.Max = delays[len(delays)-1]
 	}
 	counts := f.wrapperCounts()
-	stats.Failed = counts.Failed
+	stats.Disconnects = counts.Failed
 	stats.FirstError = counts.FirstError
 	return stats, nil
 }

@@ -16,15 +16,15 @@ import (
 // Usage holds the CPU and memory use of a process.
 type Usage struct {
 	CPU        time.Duration // user and system time since the process started
-	ChildCPU   time.Duration // user and system time of the children that it waited for
+	ChildCPU   time.Duration `json:"Children"` // user and system time of the children that it waited for
 	RSS        int64         // resident bytes
-	AnonRSS    int64         // resident bytes not backed by a file, which excludes the mapped Raft log
+	AnonRSS    int64         `json:"Anon"` // resident bytes not backed by a file, which excludes the mapped Raft log
 	HeapInUse  uint64        // measured after garbage collection, if that was requested
 	StackInUse uint64
 	Goroutines int
 
-	GCDuration     time.Duration // median of three full garbage collections, if they were requested
-	LongestGCPause time.Duration // longest of the last 256 garbage collection pauses
+	GCDuration     time.Duration `json:"Collection"`   // median of three full collections, if they were requested
+	LongestGCPause time.Duration `json:"LongestPause"` // longest of the last 256 garbage collection pauses
 }
 
 // readUsage returns the Usage of this process. If runGC is set, it collects garbage first.
@@ -65,14 +65,21 @@ func readUsage(runGC bool) (any, error) {
 
 // ReadStatusBytes returns a size field of /proc/PID/status, such as VmRSS, in bytes.
 func ReadStatusBytes(pid int, field string) (int64, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	kib, err := readProcField(pid, "status", field)
+	return kib << 10, err
+}
+
+// ReadWrittenBytes returns how many bytes a process has sent to its disks.
+func ReadWrittenBytes(pid int) (int64, error) { return readProcField(pid, "io", "write_bytes") }
+
+func readProcField(pid int, file, field string) (int64, error) {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
 	if err != nil {
 		return 0, err
 	}
 	for line := range strings.Lines(string(b)) {
 		if rest, ok := strings.CutPrefix(line, field+":"); ok {
-			kb, err := strconv.ParseInt(strings.Fields(rest)[0], 10, 64)
-			return kb << 10, err
+			return strconv.ParseInt(strings.Fields(rest)[0], 10, 64)
 		}
 	}
 	return 0, fmt.Errorf("process %d has no %s", pid, field)

@@ -1,0 +1,268 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/bench/rig"
+)
+
+const (
+	rehearsalMachines  = 10_000
+	rehearsalSmallJobs = 500 // each runs on one machine every minute
+	rehearsalMinutes   = 20
+	fleetJob           = "job-00000" // runs on all machines; the generated history has this name
+	fleetJobInterval   = 5 * time.Minute
+)
+
+// rehearsal runs the largest supported fleet on three nodes, and disturbs it as operators and failures would.
+type rehearsal struct {
+	cluster    *benchCluster
+	fleet      *rig.Proc
+	start, end time.Time // the period whose scheduled starts are checked
+	monitor    *rehearsalMonitor
+}
+
+// measureRehearsal runs the "rehearsal" measurement.
+func measureRehearsal(ctx context.Context, b *bench) error {
+	r := &rehearsal{}
+	if err := r.setUp(ctx, b); err != nil {
+		return err
+	}
+	// The fleet's job is due in the first minute of the period, and then every five minutes.
+	r.start = time.Now().Add(30 * time.Second).Truncate(time.Minute).Add(time.Minute)
+	r.end = r.start.Add(time.Duration(cmp.Or(b.count, rehearsalMinutes)) * time.Minute)
+	if err := r.activateJobs(ctx); err != nil {
+		return err
+	}
+	if err := sleep(ctx, time.Until(r.start)); err != nil {
+		return err
+	}
+	r.monitor = startRehearsalMonitor(ctx, r.cluster.nodes, r.start)
+	err := r.disturb(ctx, b)
+	r.monitor.stop()
+	r.monitor.addRows(b.table)
+	if err != nil {
+		return err
+	}
+	return r.addStartRows(ctx, b.table)
+}
+
+// rehearsalConfig returns the configuration. If start is zero, no job has a schedule.
+func rehearsalConfig(start time.Time) string {
+	schedule := func(format string, value int) string {
+		if start.IsZero() {
+			return "never"
+		}
+		return fmt.Sprintf(format, value)
+	}
+	var config strings.Builder
+	config.WriteString(baseConfig(1, "history_targets: 100000000"))
+	fmt.Fprintf(&config, "%s: {schedule: %s, targets: '*', command: 'true'}\n",
+		fleetJob, schedule("'30 %d-59/5 * * * *'", start.UTC().Minute()%5))
+	for i := range rehearsalSmallJobs {
+		fmt.Fprintf(&config, "small-%03d: {schedule: %s, targets: m-%d, command: 'true'}\n",
+			i, schedule("'%d * * * * *'", i%60), i*rehearsalMachines/rehearsalSmallJobs)
+	}
+	return config.String()
+}
+
+// setUp starts the cluster, restores a month of history, and connects the wrappers.
+func (r *rehearsal) setUp(ctx context.Context, b *bench) (err error) {
+	const jobs = rehearsalSmallJobs + 1
+	r.cluster, err = b.startCluster(ctx, "rehearsal", clusterNodes, rehearsalConfig(time.Time{}), jobs,
+		rig.NodeSpec{Publish: rig.PublishStandby, StandbyMachines: rehearsalMachines})
+	if err != nil {
+		return err
+	}
+	leader, err := r.cluster.waitForLeader(ctx)
+	if err != nil {
+		return err
+	}
+	month := monthHistory{name: "fleet", description: "87 million results", targets: 8750 * rehearsalMachines}
+	if err := leader.restoreMonth(ctx, month); err != nil {
+		return leader.withLogTail(err)
+	}
+	if err := r.cluster.waitForJobs(ctx, jobs); err != nil {
+		return err
+	}
+	spec, err := r.cluster.prepareFleet(rehearsalMachines, 1)
+	if err != nil {
+		return err
+	}
+	spec.FailurePercent = 1
+	if r.fleet, err = b.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr); err != nil {
+		return err
+	}
+	return r.fleet.Call("wait", rehearsalMachines, nil)
+}
+
+// activateJobs gives the jobs their schedules, and ends the maintenance that follows a restore.
+func (r *rehearsal) activateJobs(ctx context.Context) error {
+	if err := r.cluster.writeConfig(rehearsalConfig(r.start)); err != nil {
+		return err
+	}
+	return r.withLeader(ctx, func(api *client.Client) error {
+		if _, err := api.Reload(ctx, false); err != nil {
+			return err
+		}
+		_, err := api.MaintenanceOff(ctx, "all", "")
+		return err
+	})
+}
+
+func (r *rehearsal) withLeader(ctx context.Context, f func(*client.Client) error) error {
+	leader, err := r.cluster.waitForLeader(ctx)
+	if err != nil {
+		return err
+	}
+	api, err := leader.newClient()
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	return leader.withLogTail(f(api))
+}
+
+// disturb kills the leader in the middle of the fleet's second run, replaces a node, takes a backup, and waits for the
+// end of the period. One node is left alone, and its disk writes are measured.
+func (r *rehearsal) disturb(ctx context.Context, b *bench) error {
+	c := r.cluster
+	leader, err := c.waitForLeader(ctx)
+	if err != nil {
+		return err
+	}
+	var followers []*benchNode
+	for _, n := range c.nodes {
+		if n != leader {
+			followers = append(followers, n)
+		}
+	}
+	writesBefore, err := followers[0].diskWrites()
+	if err != nil {
+		return err
+	}
+	stopProfile := followers[0].startProfile("rehearsal")
+	kill := r.start.Add(fleetJobInterval + 30*time.Second + 500*time.Millisecond)
+	remaining := r.end.Sub(kill)
+	for _, step := range []struct {
+		label string
+		at    time.Time
+		run   func() error
+	}{
+		{"the killed leader is back after", kill, func() error { return leader.restartLeader(ctx) }},
+		{"a node is replaced in", kill.Add(remaining / 4), func() error { return c.replaceNode(ctx, followers[1]) }},
+		{"a backup takes", kill.Add(remaining / 2), func() error { return r.takeBackup(ctx) }},
+	} {
+		if err := sleep(ctx, time.Until(step.at)); err != nil {
+			return err
+		}
+		start := time.Now()
+		if err := step.run(); err != nil {
+			return fmt.Errorf("%s: %w", step.label, err)
+		}
+		b.table.add(row{label: step.label, value: formatDuration(time.Since(start))})
+		r.monitor.setNodes(c.nodes)
+	}
+	if err := sleep(ctx, time.Until(r.end)); err != nil {
+		return err
+	}
+	writes, err := followers[0].diskWrites()
+	addDiskWriteRows(b.table, writesBefore, writes, r.end.Sub(r.start))
+	return errors.Join(err, stopProfile())
+}
+
+func (r *rehearsal) takeBackup(ctx context.Context) error {
+	const withOutput, stale = true, false
+	return r.withLeader(ctx, func(api *client.Client) error {
+		return api.SaveSnapshot(ctx, io.Discard, withOutput, stale)
+	})
+}
+
+// addStartRows compares the starts that were due with those that the cluster recorded and the wrappers made.
+func (r *rehearsal) addStartRows(ctx context.Context, t *table) error {
+	if err := sleep(ctx, 5*time.Second); err != nil { // the last runs of the period end
+		return err
+	}
+	minutes := int(r.end.Sub(r.start).Minutes())
+	due := minutes*rehearsalSmallJobs + (minutes+4)/5*rehearsalMachines
+	ran := 0
+	err := r.withLeader(ctx, func(api *client.Client) error {
+		runs, err := api.Runs(ctx, url.Values{"since": {r.start.Add(-time.Minute).Format(time.RFC3339)}}, 0)
+		for _, run := range runs.Items {
+			if at := run.Scheduled.Time(); !at.Before(r.start) && at.Before(r.end) {
+				ran += run.Counts["ok"] + run.Counts["failed"]
+			}
+		}
+		return err
+	})
+	var stats rig.StandbyStats
+	if err = errors.Join(err, r.fleet.Call("taken", nil, &stats)); err != nil {
+		return err
+	}
+	t.add(row{
+		label: "starts with a result", value: fmt.Sprint(ran), baseline: fmt.Sprint(due, " due"),
+		budget: "all", withinBudget: ran == due,
+	})
+	t.add(row{
+		label: "  started twice", value: fmt.Sprint(stats.Duplicates), budget: "0", withinBudget: stats.Duplicates == 0,
+	})
+	t.add(row{
+		label: "  from scheduled time to grant: p50 / p99 / max",
+		value: formatDuration(stats.P50) + " / " + formatDuration(stats.P99) + " / " + formatDuration(stats.Max),
+	})
+	t.add(row{label: "  connections that wrappers lost", value: fmt.Sprint(stats.Disconnects)})
+	return nil
+}
+
+// restartLeader kills the leader n, starts it again, and waits until it has the history it had before.
+func (n *benchNode) restartLeader(ctx context.Context) error {
+	before, err := n.state()
+	if err != nil {
+		return err
+	}
+	if !before.Serving {
+		return n.withLogTail(errors.New("it lost the leadership before it was killed"))
+	}
+	if err := errors.Join(n.Kill(), n.log.Close()); err != nil {
+		return err
+	}
+	if err := n.start(ctx); err != nil {
+		return err
+	}
+	return n.waitForState(ctx, "the state to be reloaded",
+		func(s rig.NodeState) bool { return s.Targets >= before.Targets })
+}
+
+// diskWrites holds the bytes that a node has written since its start.
+type diskWrites struct{ total, snapshots int64 }
+
+func (n *benchNode) diskWrites() (writes diskWrites, err error) {
+	state, err := n.state()
+	if err != nil {
+		return writes, err
+	}
+	for _, snapshot := range state.Snapshots {
+		writes.snapshots += snapshot.Bytes
+	}
+	writes.total, err = rig.ReadWrittenBytes(n.PID())
+	return writes, err
+}
+
+func addDiskWriteRows(t *table, before, after diskWrites, period time.Duration) {
+	total := float64(after.total-before.total) / period.Hours()
+	snapshots := float64(after.snapshots-before.snapshots) / period.Hours()
+	t.add(row{label: "a node writes in an hour", value: formatMiB(total)})
+	t.add(row{
+		label: "  of that, snapshots", value: formatMiB(snapshots), ratio: snapshots / total,
+		budget: "< half", withinBudget: snapshots < total/2,
+	})
+}

@@ -1,0 +1,138 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/syscollective/saltpeter/bench/rig"
+)
+
+const (
+	pageBudget       = 300 * time.Millisecond
+	nodeMemoryBudget = 1 << 30
+	pageInterval     = 500 * time.Millisecond // between two requests for any page
+)
+
+// rehearsalPages returns the pages that are requested during a rehearsal, in turn.
+func rehearsalPages() []string {
+	return []string{
+		"", "jobs", "jobs/" + fleetJob, "runs", "runs/LAST", "timeline", "tonight", "machines", "machines?machine=m-0",
+	}
+}
+
+// monitoredNode is the process of a node. It may have ended.
+type monitoredNode struct {
+	pid int
+	api string
+}
+
+// rehearsalMonitor samples the nodes' memory and requests their pages, in two goroutines. Its results may be read after
+// stop has returned.
+type rehearsalMonitor struct {
+	start  time.Time
+	nodes  atomic.Pointer[[]monitoredNode]
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+
+	peakRSS, peakAnon []int64 // of the largest node, for each minute
+	pageTimes         map[string][]time.Duration
+	pageErrors        int // includes the requests to a node that was down or starting
+}
+
+func startRehearsalMonitor(ctx context.Context, nodes []*benchNode, start time.Time) *rehearsalMonitor {
+	m := &rehearsalMonitor{start: start, pageTimes: map[string][]time.Duration{}}
+	m.setNodes(nodes)
+	ctx, m.cancel = context.WithCancel(ctx)
+	m.wg.Go(func() { m.sampleMemory(ctx) })
+	m.wg.Go(func() { m.requestPages(ctx) })
+	return m
+}
+
+func (m *rehearsalMonitor) setNodes(nodes []*benchNode) {
+	var list []monitoredNode
+	for _, n := range nodes {
+		list = append(list, monitoredNode{n.PID(), n.API})
+	}
+	m.nodes.Store(&list)
+}
+
+func (m *rehearsalMonitor) stop() {
+	m.cancel()
+	m.wg.Wait()
+}
+
+func (m *rehearsalMonitor) sampleMemory(ctx context.Context) {
+	for sleep(ctx, time.Second) == nil {
+		minute := int(time.Since(m.start).Minutes())
+		for len(m.peakRSS) <= minute {
+			m.peakRSS = append(m.peakRSS, 0)
+			m.peakAnon = append(m.peakAnon, 0)
+		}
+		for _, n := range *m.nodes.Load() {
+			// A process that has ended uses no memory.
+			rss, _ := rig.ReadStatusBytes(n.pid, "VmRSS")
+			anon, _ := rig.ReadStatusBytes(n.pid, "RssAnon")
+			m.peakRSS[minute] = max(m.peakRSS[minute], rss)
+			m.peakAnon[minute] = max(m.peakAnon[minute], anon)
+		}
+	}
+}
+
+// requestPages requests all pages from one node, and then from the next.
+func (m *rehearsalMonitor) requestPages(ctx context.Context) {
+	for round := 0; ; round++ {
+		for _, page := range rehearsalPages() {
+			if sleep(ctx, pageInterval) != nil {
+				return
+			}
+			nodes := *m.nodes.Load()
+			firstTick := m.start.Add(30 * time.Second)
+			lastTick := firstTick.Add((time.Since(firstTick) - time.Second).Truncate(fleetJobInterval))
+			if strings.Contains(page, "LAST") && time.Since(lastTick) < time.Second {
+				continue // there is no run yet
+			}
+			path := strings.Replace(page, "LAST", fmt.Sprintf("%s_%d", fleetJob, lastTick.Unix()), 1)
+			start := time.Now()
+			if _, err := fetch(ctx, http.DefaultClient, "http://"+nodes[round%len(nodes)].api+"/ui/"+path); err != nil {
+				m.pageErrors++
+				continue
+			}
+			m.pageTimes[page] = append(m.pageTimes[page], time.Since(start))
+		}
+	}
+}
+
+func (m *rehearsalMonitor) addRows(t *table) {
+	peak := slices.Max(append(m.peakRSS, 0))
+	t.add(row{
+		label: "memory (RSS) of the largest node, peak", value: formatMiB(float64(peak)),
+		budget: "< 1 GiB", withinBudget: peak < nodeMemoryBudget,
+	})
+	t.add(row{label: "  in each minute, MiB", value: formatMiBList(m.peakRSS)})
+	t.add(row{label: "  without mapped files", value: formatMiBList(m.peakAnon)})
+	for _, page := range rehearsalPages() {
+		times := m.pageTimes[page]
+		slowest := percentile(times, 100)
+		t.add(row{
+			label: "page /ui/" + page + ": p50 / p95 / max",
+			value: formatDuration(percentile(times, 50)) + " / " + formatDuration(percentile(times, 95)) + " / " +
+				formatDuration(slowest),
+			budget: "≤ 300 ms", withinBudget: len(times) > 0 && slowest <= pageBudget,
+		})
+	}
+	t.add(row{label: "requests for pages that failed", value: fmt.Sprint(m.pageErrors)})
+}
+
+func formatMiBList(sizes []int64) string {
+	var list []string
+	for _, size := range sizes {
+		list = append(list, fmt.Sprint(size>>20))
+	}
+	return strings.Join(list, " ")
+}
