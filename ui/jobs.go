@@ -132,6 +132,19 @@ func (p *page) JobState(j *api.JobSummary) string {
 	}
 }
 
+// NewerPartialRun returns the job's newest run if it succeeded after the run that decides the job's state, or else nil.
+// Such a run covered only some machines.
+func (p *page) NewerPartialRun(j *api.JobSummary) *api.Start {
+	if j.Running != nil || j.Last == nil || len(j.Recent) == 0 {
+		return nil
+	}
+	newest := &j.Recent[len(j.Recent)-1]
+	if newest.State != "ok" || newest.Run == j.Last.ID || newest.At < j.Last.Started {
+		return nil
+	}
+	return newest
+}
+
 // OKCount returns the number of machines that succeeded in the run.
 func (p *page) OKCount(r *api.RunSummary) int { return r.Finished - r.Failed - r.Ignored - r.Skipped }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
@@ -69,4 +70,24 @@ func TestMistypedMachineDoesNotMakeJobFail(t *testing.T) {
 	f := newRolloutFleet()
 	f.addRun("update", f.ago(time.Hour), "on", func(r *saltpeter.Run) { r.Machines = []string{"web-001", "web-002"} })
 	assertPageContains(t, newHandler(t, f), "/ui/", "The only job is fine")
+}
+
+func TestPagesCountOnlyMachinesThatStillFail(t *testing.T) {
+	f := newRolloutFleet("web-002", "web-003")
+	f.addRun("update", f.ago(time.Hour), "xxx")
+	assertOmits(t, assertPageContains(t, newHandler(t, f), "/ui/jobs/update"), "more machine")
+	f.addRun("update", f.ago(time.Minute), "ox")
+	assertPageContains(t, newHandler(t, f), "/ui/jobs/update", "with earlier runs, it fails on 2 machines")
+}
+
+func TestNewerPartialRun(t *testing.T) {
+	job := &api.JobSummary{Last: &api.RunSummary{ID: "full", Started: 1}}
+	job.Recent = []api.Start{{At: 1, State: "ok", Run: "full"}}
+	if got := new(page).NewerPartialRun(job); got != nil {
+		t.Errorf("got %+v, want nil", got)
+	}
+	job.Recent = append(job.Recent, api.Start{At: 2, State: "ok", Run: "partial"})
+	if got := new(page).NewerPartialRun(job); got == nil || got.Run != "partial" {
+		t.Errorf("got %+v, want the partial run", got)
+	}
 }

@@ -133,7 +133,10 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 	}
 	out.FailingMachines = s.summarizeFailingMachines(j, lastLines)
 	if len(out.FailingMachines) > 0 {
-		out.FailingCount = max(len(out.FailsOn), out.Last.Failed, len(out.FailingMachines))
+		out.FailingCount = max(len(out.FailsOn), len(out.FailingMachines))
+		if !hasCompleteFailingMachineList(&status) {
+			out.FailingCount = max(out.FailingCount, out.Last.Failed)
+		}
 	}
 	if out.Running != nil {
 		running := s.summarizeRun(j.LastRun, history.Usual)

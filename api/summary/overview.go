@@ -83,6 +83,8 @@ type jobWithHistory struct {
 	history      *index.Job
 	nextStart    api.Time
 	machineCount int // number of machines in the last full run
+	// nextMachineCount is machineCount, or 0 if the targets were edited since that run.
+	nextMachineCount int
 	// sortKey orders jobs by group and then by name. It joins the two with a newline, which no name can contain.
 	sortKey string
 }
@@ -114,6 +116,9 @@ func (s *Summarizer) allJobs(ctx context.Context) (*sortedJobLists, error) {
 	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
 		info := &jobWithHistory{
 			JobStatus: j, machineCount: s.machineCountOfLastFullRun(&j), sortKey: j.Job.Group + "\n" + j.Job.Name,
+		}
+		if full := s.lastRunOnAllMachines(&j); full != nil && s.hasCurrentTargets(full, &j) {
+			info.nextMachineCount = info.machineCount
 		}
 		jobs = append(jobs, info)
 		names = append(names, j.Job.Name)
@@ -160,7 +165,9 @@ func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, fre
 			frequentCount++
 			continue
 		}
-		next = append(next, api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: j.nextStart, Machines: j.machineCount})
+		next = append(next, api.Planned{
+			Job: j.Job.Name, Group: j.Job.Group, At: j.nextStart, Machines: j.nextMachineCount,
+		})
 	}
 	slices.SortStableFunc(next, func(a, b api.Planned) int { return cmp.Compare(a.At, b.At) })
 	return next[:min(len(next), maxNextListed)], frequentCount

@@ -420,7 +420,7 @@ func (j *jobForecast) addToPlanTotals(out *api.Plan) {
 }
 
 func (j *jobForecast) toAPIUpcomingStart(at int64) api.Planned {
-	return api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: api.Time(at), Machines: j.machineCount}
+	return api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: api.Time(at), Machines: j.nextMachineCount}
 }
 
 func (s *predictedRun) toAPI(summarizer *Summarizer) api.PlannedStart {

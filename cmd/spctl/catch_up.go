@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -77,17 +78,18 @@ func (c *cli) describePendingStarts(j *api.Job) (lines []string) {
 const maxRunsCheckedForRetry = 20
 
 // findRunAwaitingRetry returns the job's newest failed run that is waiting to be retried, or nil if there is none.
+// It ignores the runs whose IDs are in except.
 //
 // It searches the job's recent failed runs, because the job's status doesn't reflect such a run yet. Nor is it always
 // the job's newest run: a catch-up run may have started since.
-func findRunAwaitingRetry(ctx context.Context, cl *client.Client, job string) (*api.Run, error) {
+func findRunAwaitingRetry(ctx context.Context, cl *client.Client, job string, except ...string) (*api.Run, error) {
 	states := saltpeter.RunFailed.String() + "," + saltpeter.RunLaunchFailed.String()
 	runs, err := cl.Runs(ctx, url.Values{"job": {job}, "state": {states}}, maxRunsCheckedForRetry)
 	if err != nil {
 		return nil, err
 	}
 	for i := range runs.Items {
-		if r := &runs.Items[i]; r.Retry != nil && r.Retry.At != 0 {
+		if r := &runs.Items[i]; r.AwaitsRetry() && !slices.Contains(except, r.ID) {
 			return r, nil
 		}
 	}

@@ -33,7 +33,8 @@ func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) [
 	}
 }
 
-// warnAboutInvalidConfig warns if errors in the configuration files may keep an edit of the job from being active.
+// warnAboutInvalidConfig warns if errors in the configuration files may keep an edit from being active. It
+// quotes an error about the given job, if there is one.
 func (c *cli) warnAboutInvalidConfig(ctx context.Context, cl *client.Client, job string) {
 	for _, line := range describeInvalidConfig(ctx, cl, job) {
 		c.warn(line)

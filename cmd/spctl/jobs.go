@@ -48,6 +48,7 @@ func (c *cli) jobsCommand() *cobra.Command {
 		jobs, err := c.findJobs(ctx, cl, cmd, f)
 		return printList(c, jobs, err, emptyMessage, func(jobs []api.Job) {
 			c.showJobs(jobs)
+			c.warnAboutInvalidConfig(ctx, cl, "")
 			c.warnAboutMaintenance(ctx, cl, jobs)
 		})
 	})
@@ -138,6 +139,8 @@ func (c *cli) nextRunCell(j *api.Job) cell {
 	switch {
 	case isNextStartPlanned(j):
 		return cell{c.relativeTime(j.NextPlanned) + " (planned)", plain}
+	case j.Paused != nil && j.Paused.Active && j.Paused.Until != 0 && j.Next >= j.Paused.Until:
+		return cell{c.relativeTime(j.Next) + " (paused now)", yellow}
 	case j.Paused != nil && j.Paused.Active:
 		return cell{"paused", yellow}
 	case isTriggeredByOtherJobs(j):

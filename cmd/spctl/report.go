@@ -88,6 +88,7 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 	if c.wantsJSONOrYAML() {
 		return c.printValue(report)
 	}
+	defer c.warnAboutInvalidConfig(ctx, cl, "")
 	return c.showReport(&report)
 }
 

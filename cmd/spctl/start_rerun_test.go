@@ -139,3 +139,27 @@ func TestRerunPrintsReusedParameters(t *testing.T) {
 		}
 	}
 }
+
+func TestWhyAdvisesRerunOnAllFailingMachines(t *testing.T) {
+	n := newFailingDeployNode("a", "b")
+	addDeployRun(n, time.Hour, "1", "!a", "b")
+	addDeployRun(n, time.Minute, "1", "!b")
+	got := assertCommandPrints(t, n, "why deploy", 0, "spctl start deploy --failed --follow")
+	if strings.Contains(got, "--failed-of") {
+		t.Errorf("why advises a rerun on only some of the machines:\n%s", got)
+	}
+	retry := n.AddRun("deploy", n.Now())
+	n.UpdateRun(retry.Num, func(r *saltpeter.Run) { r.Machines = []string{"a"} })
+	n.EndRun(retry.Num, saltpeter.RunNoTargets, "no machine matched")
+	assertCommandPrints(t, n, "why deploy", 0, "its targets no longer match a; a full run")
+}
+
+func TestWhyShowsTwoPendingRetries(t *testing.T) {
+	n := newFailingDeployNode()
+	for i, machine := range []string{"!a", "!b"} {
+		n.UpdateRun(addDeployRun(n, time.Duration(2-i)*time.Minute, "1", machine).Num, func(r *saltpeter.Run) {
+			r.Attempt = &saltpeter.Attempt{First: r.ID, RetryMillis: n.Now().Add(time.Minute).UnixMilli()}
+		})
+	}
+	assertMatches(t, assertCommandPrints(t, n, "why deploy", 0, "1 machine: b"), "1 machine: a")
+}

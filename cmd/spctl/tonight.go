@@ -24,7 +24,10 @@ func (c *cli) tonightCommand() *cobra.Command {
 		Args: argsInRange(0, "TEXT"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			resp, err := cl.Plan(ctx, buildQuery(map[string]string{"q": firstArgOr(args, ""), "group": group}))
-			return printResponse(c, resp, err, c.showPlan)
+			return printResponse(c, resp, err, func(plan *api.Plan) {
+				c.showPlan(plan)
+				c.warnAboutInvalidConfig(ctx, cl, "")
+			})
 		}),
 	}
 	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")

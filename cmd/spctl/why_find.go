@@ -12,17 +12,18 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// findOtherRunAwaitingRetry returns the job's failed run that is waiting to be retried. It returns nil if there is
-// none, or if diag already includes that run.
+// findOtherRunAwaitingRetry returns the job's newest failed run that is waiting to be retried, among those that diag
+// doesn't include yet. It returns nil if there is none.
 func findOtherRunAwaitingRetry(ctx context.Context, cl *client.Client, diag *jobDiagnosis) (*api.RunDetail, error) {
-	run, err := findRunAwaitingRetry(ctx, cl, diag.Job.Name)
+	var shownIDs []string
+	for _, shown := range []*api.RunDetail{diag.Run, diag.Blocker, diag.Failed} {
+		if shown != nil {
+			shownIDs = append(shownIDs, shown.Run.ID)
+		}
+	}
+	run, err := findRunAwaitingRetry(ctx, cl, diag.Job.Name, shownIDs...)
 	if run == nil {
 		return nil, err
-	}
-	for _, shown := range []*api.RunDetail{diag.Run, diag.Blocker, diag.Failed} {
-		if shown != nil && shown.Run.ID == run.ID {
-			return nil, nil
-		}
 	}
 	detail, err := cl.RunGroups(ctx, run.ID)
 	return &detail.Value, err

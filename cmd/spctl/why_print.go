@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -39,7 +40,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	case diag.Skip != nil:
 		lines = append(lines, c.describeSkip(diag)...)
 	case diag.Run != nil:
-		lines = append(lines, c.describeRun(diag.Run)...)
+		lines = append(lines, c.describeRunOfJob(j, diag.Run)...)
 		if line := endedCatchUpLine(diag.Run.Run.CatchUpStatus); line != "" {
 			lines = append(lines, line)
 		}
@@ -54,12 +55,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	if due.from.IsZero() {
 		lines = append(lines, describeBlockedPredecessors(ctx, cl, j)...)
 	}
-	if diag.Failed != nil {
-		lines = append(lines, c.describeOpenFailures(j, diag.Failed)...)
-	} else if len(j.FailsElsewhere) > 0 {
-		lines = append(lines, "counting earlier runs, it is failing on "+joinFirstNames(j.FailsOn),
-			adviseRerunWhereFailing(j.Name))
-	}
+	lines = append(lines, c.describeOpenFailures(diag)...)
 	if diag.Retrying != nil {
 		lines = append(append(lines, "an earlier run failed and will be retried:"), c.describeRun(diag.Retrying)...)
 	}
@@ -72,11 +68,38 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	c.warnAboutMaintenance(ctx, cl, []api.Job{*j})
 }
 
-// describeOpenFailures returns lines that name the machines on which j has failed and not succeeded since. The lines
-// also describe the run in which it failed there, which is passed in detail.
-func (c *cli) describeOpenFailures(j *api.Job, detail *api.RunDetail) []string {
-	return append([]string{"it has failed on " + joinFirstNames(j.FailsOn) + " and has not succeeded there since:"},
-		c.describeRun(detail)...)
+// describeOpenFailures returns lines that name the machines on which the job has failed and not succeeded since, unless
+// diag.Run shows them all. The lines also describe the last failed run, and say how to clear the failures.
+func (c *cli) describeOpenFailures(diag *jobDiagnosis) (lines []string) {
+	j := &diag.Job
+	isSpread := len(j.FailsElsewhere) > 0
+	switch {
+	case diag.Failed != nil:
+		lines = []string{"it has failed on " + joinFirstNames(j.FailsOn) + " and has not succeeded there since:"}
+		lines = append(lines, c.describeRunOfJob(j, diag.Failed)...)
+	case isSpread:
+		lines = []string{"counting earlier runs, it is failing on " + joinFirstNames(j.FailsOn)}
+	}
+	if !isSpread {
+		return lines
+	}
+	lines = append(lines, "see the earlier failures: "+commandHint("runs", j.Name, "--state", "failed"))
+	if last := cmp.Or(diag.Failed, diag.Run); last != nil {
+		if unmatched := findUnmatchedMachines(last, j.FailsOn); len(unmatched) > 0 {
+			return append(lines, "its targets no longer match "+joinFirstNames(unmatched)+"; "+adviseFullRun(j.Name))
+		}
+	}
+	return append(lines, adviseRerunWhereFailing(j.Name))
+}
+
+// describeRunOfJob is like describeRun. It omits the rerun if the job's failures are spread over several runs, because
+// that would cover only some of them.
+func (c *cli) describeRunOfJob(j *api.Job, detail *api.RunDetail) []string {
+	if len(j.FailsElsewhere) == 0 {
+		return c.describeRun(detail)
+	}
+	lines, _ := c.describeRunResult(detail)
+	return lines
 }
 
 // adviceForSkip returns what the user can do about a skipped start, or "" if there is no advice.

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -46,10 +47,19 @@ func moreLinesSuffix(group *api.MachineGroup) string {
 	return " (and " + count + ")"
 }
 
+// describeRun returns lines that describe a run's result, and say what to do next.
 func (c *cli) describeRun(detail *api.RunDetail) []string {
+	lines, canRerun := c.describeRunResult(detail)
+	if canRerun {
+		lines = append(lines, adviseRerun(detail)...)
+	}
+	return lines
+}
+
+// describeRunResult is like describeRun, but only reports whether a rerun is possible instead of advising one.
+func (c *cli) describeRunResult(detail *api.RunDetail) (lines []string, canRerun bool) {
 	r := &detail.Run
-	lines := []string{c.runSummaryLine(r)}
-	canRerun := false
+	lines = []string{c.runSummaryLine(r)}
 	hasOutput := false
 	silentMachine := ""
 	waitedTooLong := r.EndReason == saltpeter.ReasonTooLate.String()
@@ -97,12 +107,9 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 		lines = append(lines, "find out why "+silentMachine+" did not run it: "+commandHint("doctor", silentMachine))
 	}
 	if r.Retry != nil && r.Retry.Next != "" {
-		return append(lines, "see how the retry went: "+commandHint("runs show", r.Retry.Next))
+		return append(lines, "see how the retry went: "+commandHint("runs show", r.Retry.Next)), false
 	}
-	if canRerun && detail.Job && r.Final() {
-		lines = append(lines, adviseRerun(detail)...)
-	}
-	return lines
+	return lines, canRerun && detail.Job && r.Final()
 }
 
 // adviseRerun returns lines that say how to repeat a finished run where it failed, or why there is no need to.
@@ -118,8 +125,7 @@ func adviseRerun(detail *api.RunDetail) (lines []string) {
 	case areFailedMachinesInMaintenance(detail):
 		return append(lines, "a new run would skip those machines, which are in maintenance; see: spctl maintenance")
 	case check.TargetsChanged && check.JobFailing:
-		return append(lines, "its targets have changed since; a full run that succeeds clears the old failures: "+
-			commandHint("start", r.Job, "--follow"))
+		return append(lines, "its targets have changed since; "+adviseFullRun(r.Job))
 	case check.Warning != "" && check.JobFailing:
 		return append(lines, adviseRerunWhereFailing(r.Job))
 	case check.Warning != "":
@@ -134,6 +140,25 @@ func adviseRerun(detail *api.RunDetail) (lines []string) {
 
 func areFailedMachinesInMaintenance(detail *api.RunDetail) bool {
 	return detail.Rerun != nil && detail.Rerun.InMaintenance == detail.Rerun.Machines
+}
+
+func adviseFullRun(job string) string {
+	return "a full run that succeeds clears the old failures: " + commandHint("start", job, "--follow")
+}
+
+// findUnmatchedMachines returns those of the machines on which a run was meant to run, but that the job didn't match.
+func findUnmatchedMachines(detail *api.RunDetail, machines []string) []string {
+	var unmatched []string
+	if r := &detail.Run; isTargetingProblem(r) && r.State == saltpeter.RunNoTargets.String() && r.Counts["total"] == 0 {
+		unmatched = r.Subset
+	}
+	for i := range detail.Groups {
+		g := &detail.Groups[i]
+		if g.State == saltpeter.Unmatched.String() || g.EndReason == saltpeter.ReasonNotMatched.String() {
+			unmatched = slices.Concat(unmatched, g.Machines)
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(machines), func(name string) bool { return !slices.Contains(unmatched, name) })
 }
 
 func adviseRerunWhereFailing(job string) string {

@@ -184,7 +184,9 @@ func TestWhyReportsInvalidConfiguration(t *testing.T) {
 	const warning = "the configuration files have errors, so new jobs and edits in them are not active"
 	assertMatches(t, assertCommandPrints(t, n, "why new", exitNotFound, warning), "b.yaml:2")
 	assertMatches(t, assertCommandPrints(t, n, "why sync", 0, warning), "a.yaml:1")
-	assertCommandPrints(t, n, "start sync", 0, warning)
+	for _, command := range []string{"start sync", "jobs", "tonight", "report"} {
+		assertCommandPrints(t, n, command, 0, warning)
+	}
 }
 
 func TestWhyQuotesMaintenanceOfEachMachine(t *testing.T) {
@@ -247,4 +249,12 @@ func TestWhySaysThatPartialRunStartsNoFollower(t *testing.T) {
 	n.FinishTarget(r.Num, 0, saltpeter.OK, 0)
 	n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.Machines = []string{"db07"} })
 	assertCommandPrints(t, n, "why load", 0, "it follows export, which last ran on only some machines")
+}
+
+func TestNextStartAfterPauseIsShown(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", func(s *saltpeter.JobStatus) {
+		s.Paused = &saltpeter.Window{Pause: true, FromMillis: 1, UntilMillis: n.Now().Add(time.Minute).UnixMilli()}
+	})
+	assertCommandPrints(t, n, "why dump", 0, "next: in 55m (paused now)")
 }
