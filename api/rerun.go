@@ -21,6 +21,8 @@ type RerunCheck struct {
 	// JobFailing is false if the job has recovered, or if the run's failures don't count because it was killed or
 	// awaits its retry.
 	JobFailing bool `json:"job_failing"`
+	// JobInMaintenance is true if a rerun would be refused now.
+	JobInMaintenance bool `json:"job_in_maintenance,omitempty"`
 	// TargetsChanged is true if the job may no longer match the machines, because its targets were edited.
 	TargetsChanged bool `json:"targets_changed,omitempty"`
 	// NewerRun is the ID of a later run that succeeded on one of the machines, or that used other parameters there.

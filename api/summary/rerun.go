@@ -64,6 +64,8 @@ func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
 	}
 	if job, ok := s.View.Job(r.Job); ok {
 		check.JobFailing = isFailing(&job)
+		check.JobInMaintenance = slices.ContainsFunc(s.windows.forJob(r.Job, job.Job.Group),
+			func(w *saltpeter.Window) bool { return !w.Pause && w.ActiveAt(s.Now.UnixMilli()) })
 		check.TargetsChanged = !s.hasCurrentTargets(r, &job)
 	}
 	latest := findLatestResults(s.View, r.Job, machines, r.Num, func(state saltpeter.TargetState) bool {

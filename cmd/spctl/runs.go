@@ -127,8 +127,8 @@ func (c *cli) machineRunsTable(runs []api.Run) *table {
 }
 
 func (c *cli) runNotesText(r *api.Run) string {
-	return joinNonEmpty(" · ", r.Command, r.Note, cmp.Or(r.Text, failureCountsLine(r)), c.retryLine(r),
-		catchUpParentLine(r), runWaitText(r), r.JobChangeText())
+	return joinNonEmpty(" · ", r.Command, formatParameters(r.Parameters), r.Note, cmp.Or(r.Text, failureCountsLine(r)),
+		c.retryLine(r), catchUpParentLine(r), runWaitText(r), r.JobChangeText())
 }
 
 // startedBy returns who started a run. For a run that another run triggered, such as a retry, it returns that cause

@@ -179,9 +179,7 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 		return withJobHint(reqCtx, cl, req.Job, err)
 	}
 	c.warnAboutInvalidConfig(reqCtx, cl, req.Job)
-	if req.Parent+req.FailedOf == "" { // the user typed the names
-		c.warnAboutUnmatchedMachines(reqCtx, cl, req.Job, req.Machines)
-	}
+	c.warnAboutUnmatchedMachines(reqCtx, cl, req.Job, req.Machines)
 	if !follow {
 		return c.printStartedRun(resp)
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
@@ -19,7 +20,7 @@ type rerunFlags struct {
 func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client.Start) (warning string, err error) {
 	switch {
 	case f == rerunFlags{}:
-		return "", nil
+		return c.describeForgottenParameters(ctx, req), nil
 	case f.failing && (f.runID != "" || len(req.Machines) > 0):
 		return "", usageErrorf("--failed can't be combined with -m or --failed-of").WithHint("leave out one of them")
 	case len(req.Machines) > 0:
@@ -39,6 +40,30 @@ func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client
 		return nil
 	})
 	return warning, err
+}
+
+// describeForgottenParameters returns a warning if req names a machine on which the job failed with parameters, and
+// sets none itself. A success with the defaults would clear that failure. It returns "" after an error.
+func (c *cli) describeForgottenParameters(ctx context.Context, req *client.Start) (warning string) {
+	if len(req.Machines) == 0 || len(req.Parameters) > 0 {
+		return ""
+	}
+	_ = c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+		job, err := cl.Job(ctx, req.Job)
+		failed := job.Value.LastEnd
+		if err != nil || failed == nil || len(failed.Parameters) == 0 {
+			return err
+		}
+		for _, machine := range req.Machines {
+			if slices.Contains(job.Value.FailsOn, machine) && !slices.Contains(job.Value.FailsElsewhere, machine) {
+				warning = "it failed on " + machine + " with " + formatParameters(failed.Parameters) +
+					", but this start uses the defaults; --failed would reuse those values"
+				break
+			}
+		}
+		return nil
+	})
+	return warning
 }
 
 // printReusedParameters prints the parameters that a rerun takes from its parent run, if there are any.

@@ -60,6 +60,7 @@ func TestStartFailedDoesNotMixParameters(t *testing.T) {
 	n := newFailingDeployNode("a", "b")
 	addDeployRun(n, time.Hour, "1", "a", "!b")
 	addDeployRun(n, time.Minute, "2", "!a")
+	assertMatches(t, assertCommandPrints(t, n, "why deploy", 0, "repeat each failed run"), "; with V=2")
 	addr := serve(t, n)
 	code, _, errs := runSpctl(t.Context(), n, addr, nil, "start", "deploy", "--failed")
 	if code == 0 || !strings.Contains(errs, "b failed with other parameters") {
@@ -92,18 +93,20 @@ func TestFailedOfAsksBeforeUndoingNewerRun(t *testing.T) {
 
 func TestWhyAdvisesOnlyUsefulReruns(t *testing.T) {
 	for name, test := range map[string]struct {
-		newerRun    []string
-		failsOn     []string
-		maintenance bool
-		targets     []string // after an edit
-		want        string   // the end of the output
+		newerRun       []string
+		failsOn        []string
+		maintenance    bool
+		jobMaintenance bool
+		targets        []string // after an edit
+		want           string   // the end of the output
 	}{
-		"nothing changed":   {want: "--failed-of RUN --follow\n"},
-		"one repaired":      {newerRun: []string{"a"}, failsOn: []string{"b"}, want: "deploy --failed --follow\n"},
-		"not failing":       {newerRun: []string{"a"}, want: "has since succeeded on a\n"},
-		"other targets":     {targets: []string{"c"}, failsOn: []string{"a"}, want: "start deploy --follow\n"},
-		"all repaired":      {newerRun: []string{"a", "b"}, want: "succeeded on all 2 failed machines\n"},
-		"under maintenance": {maintenance: true, want: "in maintenance; see: spctl maintenance\n"},
+		"nothing changed":       {want: "--failed-of RUN --follow\n"},
+		"one repaired":          {newerRun: []string{"a"}, failsOn: []string{"b"}, want: "deploy --failed --follow\n"},
+		"not failing":           {newerRun: []string{"a"}, want: "has since succeeded on a\n"},
+		"other targets":         {targets: []string{"c"}, failsOn: []string{"a"}, want: "start deploy --follow\n"},
+		"all repaired":          {newerRun: []string{"a", "b"}, want: "succeeded on all 2 failed machines\n"},
+		"job under maintenance": {jobMaintenance: true, want: "job is in maintenance; see: spctl maintenance\n"},
+		"under maintenance":     {maintenance: true, want: "in maintenance; see: spctl maintenance\n"},
 	} {
 		n := newFailingDeployNode(test.failsOn...)
 		old := addDeployRun(n, time.Hour, "1", "!a", "!b")
@@ -115,6 +118,9 @@ func TestWhyAdvisesOnlyUsefulReruns(t *testing.T) {
 		}
 		if test.newerRun != nil {
 			addDeployRun(n, time.Minute, "1", test.newerRun...)
+		}
+		if test.jobMaintenance {
+			n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "deploy", FromMillis: 1})
 		}
 		if test.maintenance {
 			n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a"})
@@ -162,4 +168,15 @@ func TestWhyShowsTwoPendingRetries(t *testing.T) {
 		})
 	}
 	assertMatches(t, assertCommandPrints(t, n, "why deploy", 0, "1 machine: b"), "1 machine: a")
+}
+
+func TestStartWarnsAboutForgottenParameters(t *testing.T) {
+	for args, wantWarning := range map[string]bool{"-m a": true, "-m b": false, "-m a V=3": false} {
+		n := newFailingDeployNode("a")
+		addDeployRun(n, time.Hour, "2", "!a", "b")
+		_, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, strings.Fields("start deploy "+args)...)
+		if strings.Contains(errs, "it failed on a with V=2") != wantWarning {
+			t.Errorf("%s printed %s; want a warning: %t", args, errs, wantWarning)
+		}
+	}
 }

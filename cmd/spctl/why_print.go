@@ -55,7 +55,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	if due.from.IsZero() {
 		lines = append(lines, describeBlockedPredecessors(ctx, cl, j)...)
 	}
-	lines = append(lines, c.describeOpenFailures(diag)...)
+	lines = append(lines, c.describeOpenFailures(ctx, cl, diag)...)
 	if diag.Retrying != nil {
 		lines = append(append(lines, "an earlier run failed and will be retried:"), c.describeRun(diag.Retrying)...)
 	}
@@ -70,7 +70,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 
 // describeOpenFailures returns lines that name the machines on which the job has failed and not succeeded since, unless
 // diag.Run shows them all. The lines also describe the last failed run, and say how to clear the failures.
-func (c *cli) describeOpenFailures(diag *jobDiagnosis) (lines []string) {
+func (c *cli) describeOpenFailures(ctx context.Context, cl *client.Client, diag *jobDiagnosis) (lines []string) {
 	j := &diag.Job
 	isSpread := len(j.FailsElsewhere) > 0
 	switch {
@@ -88,6 +88,9 @@ func (c *cli) describeOpenFailures(diag *jobDiagnosis) (lines []string) {
 		if unmatched := findUnmatchedMachines(last, j.FailsOn); len(unmatched) > 0 {
 			return append(lines, "its targets no longer match "+joinFirstNames(unmatched)+"; "+adviseFullRun(j.Name))
 		}
+	}
+	if failing, err := cl.FailingMachines(ctx, j.Name); err == nil && failing.Value.ParameterConflict != "" {
+		return append(lines, failing.Value.ParameterConflict+"; repeat each failed run with --failed-of")
 	}
 	return append(lines, adviseRerunWhereFailing(j.Name))
 }

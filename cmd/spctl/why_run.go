@@ -27,6 +27,7 @@ func (c *cli) runSummaryLine(r *api.Run) string {
 	if r.Text != "" {
 		line += " (" + r.Text + ")"
 	}
+	line = joinNonEmpty("; with ", line, formatParameters(r.Parameters))
 	if r.KilledBy != "" && !r.KilledAfterEnd {
 		line += "; killed by " + r.KilledBy
 	}
@@ -122,6 +123,8 @@ func adviseRerun(detail *api.RunDetail) (lines []string) {
 	switch {
 	case check.Machines > 0 && check.Succeeded == check.Machines:
 		return lines
+	case check.JobInMaintenance:
+		return append(lines, "it can't be run again while the job is in maintenance; see: spctl maintenance")
 	case areFailedMachinesInMaintenance(detail):
 		return append(lines, "a new run would skip those machines, which are in maintenance; see: spctl maintenance")
 	case check.TargetsChanged && check.JobFailing:
@@ -158,7 +161,8 @@ func findUnmatchedMachines(detail *api.RunDetail, machines []string) []string {
 			unmatched = slices.Concat(unmatched, g.Machines)
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(machines), func(name string) bool { return !slices.Contains(unmatched, name) })
+	isMatched := func(name string) bool { return !slices.Contains(unmatched, name) }
+	return slices.DeleteFunc(slices.Clone(machines), isMatched)
 }
 
 func adviseRerunWhereFailing(job string) string {
