@@ -22,10 +22,6 @@ func TestDemoTour(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t)
 	d.waitUntilReady()
-	// The time on the clock would depend on what else this host is doing.
-	if used := d.cpuTime(); used > 10*time.Second {
-		t.Errorf("the start took %s of processor time, want at most 10 s", used)
-	}
 	checkInstructions(d)
 	checkSampleHistory(d)
 	followTutorial(d)

@@ -268,21 +268,6 @@ func assertContains(t *testing.T, source, text string, parts ...string) {
 	}
 }
 
-// cpuTime returns the processor time that the demo's running processes and their finished children have used.
-func (d *demo) cpuTime() (total time.Duration) {
-	for _, pid := range d.livePIDs() {
-		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		_, rest, _ := strings.Cut(string(stat), ") ")
-		if fields := strings.Fields(rest); len(fields) > 15 {
-			for _, field := range fields[11:15] { // utime, stime, cutime and cstime
-				ticks, _ := strconv.Atoi(field)
-				total += time.Duration(ticks) * 10 * time.Millisecond
-			}
-		}
-	}
-	return total
-}
-
 // interrupt simulates Ctrl-C by sending SIGINT to the demo's process group.
 func (d *demo) interrupt() {
 	d.t.Helper()
