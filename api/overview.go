@@ -45,10 +45,12 @@ type Overview struct {
 
 // Planned is an upcoming start of a job.
 type Planned struct {
-	Job      string `json:"job"`
-	Group    string `json:"group"`
-	At       Time   `json:"at"`
-	Machines int    `json:"machines"` // number of machines in the job's last full run, or in the planned start
+	Job   string `json:"job"`
+	Group string `json:"group"`
+	At    Time   `json:"at"`
+	// Machines is the number of machines that the start names, or else that of the job's last full run. It is 0 if the
+	// job's targets were edited since that run.
+	Machines int `json:"machines"`
 	// InMaintenance is how many of those machines will be in maintenance. It is set in a [Plan] and an [Overview].
 	InMaintenance int `json:"in_maintenance,omitempty"`
 	// PlannedStart is set if a user planned this start.

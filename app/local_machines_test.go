@@ -2,6 +2,8 @@ package app
 
 import (
 	"context"
+	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -86,6 +88,47 @@ func TestSimulatedMachineIsVerifiedOnEveryNode(t *testing.T) {
 					t.Errorf("%s accepted the proof of local-1 for local-2", node)
 				}
 			}
+		}
+	})
+}
+
+// The scheduler passes only a part of a large fleet to the state machine. The run must still get enough machines, and
+// record all those under maintenance (G5).
+func TestPickFromLargeFleetRespectsMaintenance(t *testing.T) {
+	const machinesPerGroup, wanted = 200, 3
+	var machines []string
+	for i := range machinesPerGroup {
+		machines = append(machines, fmt.Sprint("db-", i), fmt.Sprint("web-", i))
+	}
+	withCustomCluster(t, func(tc *testCluster) {
+		tc.adjustOptions = func(name string, _ *Options) {
+			tc.writeConfig(name, fmt.Sprintf(
+				"saltpeter_config: {launcher: local, auth: none, default_wrapper_path: /none, local_minions: [%s]}\n"+
+					"j: {schedule: never, targets: '*', number_of_targets: %d, command: 'true'}\n",
+				strings.Join(machines, ", "), wanted))
+		}
+	}, func(tc *testCluster) {
+		time.Sleep(10 * time.Second) // fake time
+		leader, ctx, actor := tc.leader(), tc.t.Context(), saltpeter.Actor{Name: "ann"}
+		window := saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "db-*", Pattern: true}
+		if _, err := leader.apiBackend.SetWindow(ctx, actor, window); err != nil {
+			tc.t.Fatal(err)
+		}
+		run, err := leader.apiBackend.Start(ctx, actor, saltpeter.StartRequest{Job: "j"})
+		if err != nil {
+			tc.t.Fatal(err)
+		}
+		time.Sleep(2 * time.Second)
+		got := map[string]int{}
+		leader.state.View().TargetsOf(run.Num, 0, func(target saltpeter.Target) bool {
+			group, _, _ := strings.Cut(target.Machine, "-")
+			got[group+" "+target.State.String()]++
+			return true
+		})
+		// The picked machines don't start the command, because there is no wrapper.
+		want := map[string]int{"db maintenance": machinesPerGroup, "web not-started": wanted}
+		if !maps.Equal(got, want) {
+			tc.t.Errorf("targets = %v, want %v", got, want)
 		}
 	})
 }

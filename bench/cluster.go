@@ -107,12 +107,8 @@ func (c *benchCluster) addNode(ctx context.Context) (*benchNode, error) {
 	return n, nil
 }
 
-// replaceNode kills a node, removes it from the cluster, and adds a new one.
-func (c *benchCluster) replaceNode(ctx context.Context, old *benchNode) error {
-	if err := errors.Join(old.Kill(), old.log.Close()); err != nil {
-		return err
-	}
-	c.nodes = slices.DeleteFunc(c.nodes, func(n *benchNode) bool { return n == old })
+// withLeader waits for a leader, and calls f with a client for it.
+func (c *benchCluster) withLeader(ctx context.Context, f func(*client.Client) error) error {
 	leader, err := c.waitForLeader(ctx)
 	if err != nil {
 		return err
@@ -122,8 +118,21 @@ func (c *benchCluster) replaceNode(ctx context.Context, old *benchNode) error {
 		return err
 	}
 	defer api.Close()
-	if _, err := api.RemoveMember(ctx, filepath.Base(old.dir), false); err != nil {
-		return leader.withLogTail(fmt.Errorf("remove a node: %w", err))
+	return leader.withLogTail(f(api))
+}
+
+// replaceNode kills a node, removes it from the cluster, and adds a new one.
+func (c *benchCluster) replaceNode(ctx context.Context, old *benchNode) error {
+	if err := errors.Join(old.Kill(), old.log.Close()); err != nil {
+		return err
+	}
+	c.nodes = slices.DeleteFunc(c.nodes, func(n *benchNode) bool { return n == old })
+	err := c.withLeader(ctx, func(api *client.Client) error {
+		_, err := api.RemoveMember(ctx, filepath.Base(old.dir), false)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("remove a node: %w", err)
 	}
 	if _, err := c.addNode(ctx); err != nil {
 		return err

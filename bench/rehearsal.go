@@ -105,31 +105,18 @@ func (r *rehearsal) setUp(ctx context.Context, b *bench) (err error) {
 	return r.fleet.Call("wait", rehearsalMachines, nil)
 }
 
-// activateJobs gives the jobs their schedules, and ends the maintenance that follows a restore.
+// activateJobs sets the jobs' schedules, and ends the maintenance that follows a restore.
 func (r *rehearsal) activateJobs(ctx context.Context) error {
 	if err := r.cluster.writeConfig(rehearsalConfig(r.start)); err != nil {
 		return err
 	}
-	return r.withLeader(ctx, func(api *client.Client) error {
+	return r.cluster.withLeader(ctx, func(api *client.Client) error {
 		if _, err := api.Reload(ctx, false); err != nil {
 			return err
 		}
 		_, err := api.MaintenanceOff(ctx, "all", "")
 		return err
 	})
-}
-
-func (r *rehearsal) withLeader(ctx context.Context, f func(*client.Client) error) error {
-	leader, err := r.cluster.waitForLeader(ctx)
-	if err != nil {
-		return err
-	}
-	api, err := leader.newClient()
-	if err != nil {
-		return err
-	}
-	defer api.Close()
-	return leader.withLogTail(f(api))
 }
 
 // disturb kills the leader in the middle of the fleet's second run, replaces a node, takes a backup, and waits for the
@@ -182,7 +169,7 @@ func (r *rehearsal) disturb(ctx context.Context, b *bench) error {
 
 func (r *rehearsal) takeBackup(ctx context.Context) error {
 	const withOutput, stale = true, false
-	return r.withLeader(ctx, func(api *client.Client) error {
+	return r.cluster.withLeader(ctx, func(api *client.Client) error {
 		return api.SaveSnapshot(ctx, io.Discard, withOutput, stale)
 	})
 }
@@ -195,7 +182,7 @@ func (r *rehearsal) addStartRows(ctx context.Context, t *table) error {
 	minutes := int(r.end.Sub(r.start).Minutes())
 	due := minutes*rehearsalSmallJobs + (minutes+4)/5*rehearsalMachines
 	ran := 0
-	err := r.withLeader(ctx, func(api *client.Client) error {
+	err := r.cluster.withLeader(ctx, func(api *client.Client) error {
 		runs, err := api.Runs(ctx, url.Values{"since": {r.start.Add(-time.Minute).Format(time.RFC3339)}}, 0)
 		for _, run := range runs.Items {
 			if at := run.Scheduled.Time(); !at.Before(r.start) && at.Before(r.end) {

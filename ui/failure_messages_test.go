@@ -74,7 +74,7 @@ func TestSearchFindsEveryShownMessage(t *testing.T) {
 	}
 }
 
-func TestTimelineSaysThatMessagesWereNotRead(t *testing.T) {
+func TestTimelineReportsUnreadMessages(t *testing.T) {
 	f := newNightlyFleet()
 	f.addFailedRun("dump", 2*time.Hour, "xo", "disk is full")
 	f.addFailedRun("dump", time.Hour, "ox", "bad password")

@@ -24,7 +24,7 @@ type fakeFleet struct {
 	leaderSilence time.Duration // added to the time since the last contact with a leader
 	pagesBuilt    atomic.Int64
 	jobScans      atomic.Int64 // iterations over all jobs
-	isOutputSlow  bool         // reading output lasts until the caller gives up
+	isOutputSlow  bool         // reading output lasts until its context ends
 	transferredTo string       // target of the last leadership transfer
 }
 

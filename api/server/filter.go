@@ -34,11 +34,13 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 		Causes:      summary.SplitNames(c.params["cause"]),
 		Outcome:     stateFilterParam(c, "outcome", saltpeter.ParseTargetState, api.MachineWords()),
 	}
-	query.Unsuccessful = c.params["state"] == api.StateUnsuccessful
-	if slices.Contains(strings.Split(c.params["state"], ","), api.StateUnsuccessful) && !query.Unsuccessful {
+	switch states := strings.Split(c.params["state"], ","); {
+	case len(states) > 1 && slices.Contains(states, api.StateUnsuccessful):
 		c.recordParamError(saltpeter.Errorf(saltpeter.CodeInvalid, "the state %s can't be combined with other states",
 			api.StateUnsuccessful))
-	} else if !query.Unsuccessful {
+	case states[0] == api.StateUnsuccessful:
+		query.Unsuccessful = true
+	default:
 		query.State = stateFilterParam(c, "state", saltpeter.ParseRunState,
 			append(api.RunWords(), api.StateUnsuccessful))
 	}

@@ -15,9 +15,11 @@ import (
 // summarizeRun returns the summary of r. Unlike basicRunSummary, it includes what an unfinished run is waiting for, and
 // the command of an spctl exec run.
 func (s *Summarizer) summarizeRun(r *saltpeter.Run, usual time.Duration) api.RunSummary {
-	out := basicRunSummary(r, usual)
+	var out api.RunSummary
 	if job, found := s.View.Definition(r.Digest); found {
 		out = summarizeRunOfJob(r, job, usual)
+	} else {
+		out = basicRunSummary(r, usual)
 	}
 	out.Retry = currentAttemptOf(s.View, r)
 	if !r.State.Final() {

@@ -25,16 +25,12 @@ func jobChangeOf(v View, r *saltpeter.Run) string {
 	}
 	job, exists := v.Job(r.Job)
 	switch {
-	case exists && job.Digest == r.Digest:
-		return ""
-	case blockingRunID(v, r) != "": // a queued run gets the latest definition, or is dropped
-		return ""
-	case exists:
-		return api.JobEdited
-	case r.StartedMillis == 0 && v.WaitsFor(r.Num) != "": // it is dropped when it gets its first resource
-		return ""
-	default:
+	case !exists && !willBeDropped(v, r):
 		return api.JobRemoved
+	case exists && job.Digest != r.Digest && blockingRunID(v, r) == "": // a queued run gets the latest definition
+		return api.JobEdited
+	default:
+		return ""
 	}
 }
 
@@ -52,16 +48,23 @@ func willBeDropped(v View, r *saltpeter.Run) bool {
 // although the state machine drops it only when it is due. It also says if a maintenance or pause will drop it.
 func currentAttemptOf(v View, r *saltpeter.Run) *api.Attempt {
 	attempt := attemptToAPI(r.Attempt)
-	if hasScheduledRetry(r) && jobChangeOf(v, r) == api.JobRemoved {
+	switch {
+	case !hasScheduledRetry(r):
+	case !awaitsRetry(v, r):
 		attempt.At = 0
 		attempt.Dropped = retryOfRemovedJobText
-	} else if hasScheduledRetry(r) {
+	default:
 		windows := newMaintenanceWindowIndex(v, attempt.At.Time()).forJob(r.Job, r.Group)
 		if reason := skipReasonAt(windows, int64(attempt.At)); reason != 0 {
 			attempt.BlockedBy = reason.String()
 		}
 	}
 	return attempt
+}
+
+// awaitsRetry reports whether r has a scheduled retry, and its job has not been removed.
+func awaitsRetry(v View, r *saltpeter.Run) bool {
+	return hasScheduledRetry(r) && jobChangeOf(v, r) != api.JobRemoved
 }
 
 func hasScheduledRetry(r *saltpeter.Run) bool { return r.Attempt != nil && r.Attempt.RetryMillis != 0 }

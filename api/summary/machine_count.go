@@ -30,13 +30,17 @@ func (s *Summarizer) lastRunOnAllMachines(j *saltpeter.JobStatus) (full *saltpet
 	return full
 }
 
-// machineCountOfLastFullRun returns the number of machines in the job's last finished run, or 0 if there is none. It
-// ignores runs that were limited to a subset of the job's machines.
-func (s *Summarizer) machineCountOfLastFullRun(j *saltpeter.JobStatus) int {
-	if r := s.lastRunOnAllMachines(j); r != nil {
-		return r.Counts.Total()
+// countMachines returns the number of machines in the job's last full run, and the number expected in its next one.
+// Both are 0 if there was no full run. next is also 0 if the job's targets setting has changed since.
+func (s *Summarizer) countMachines(j *saltpeter.JobStatus) (last, next int) {
+	r := s.lastRunOnAllMachines(j)
+	if r == nil {
+		return 0, 0
 	}
-	return 0
+	if !s.hasCurrentTargets(r, j) {
+		return r.Counts.Total(), 0
+	}
+	return r.Counts.Total(), r.Counts.Total()
 }
 
 // ExpectedMachines estimates on how many machines the job's next run will be. It uses the last finished run that was
@@ -47,11 +51,8 @@ func (s *Summarizer) ExpectedMachines(job string) int {
 	if !ok {
 		return 0
 	}
-	r := s.lastRunOnAllMachines(&j)
-	if r == nil || !s.hasCurrentTargets(r, &j) {
-		return 0
-	}
-	return r.Counts.Total()
+	_, next := s.countMachines(&j)
+	return next
 }
 
 // hasCurrentTargets reports whether the job's targets setting, which selects its machines, is the same now as it was

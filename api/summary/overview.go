@@ -114,12 +114,8 @@ func (s *Summarizer) allJobs(ctx context.Context) (*sortedJobLists, error) {
 	jobs := []*jobWithHistory{}
 	names := []string{}
 	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		info := &jobWithHistory{
-			JobStatus: j, machineCount: s.machineCountOfLastFullRun(&j), sortKey: j.Job.Group + "\n" + j.Job.Name,
-		}
-		if full := s.lastRunOnAllMachines(&j); full != nil && s.hasCurrentTargets(full, &j) {
-			info.nextMachineCount = info.machineCount
-		}
+		info := &jobWithHistory{JobStatus: j, sortKey: j.Job.Group + "\n" + j.Job.Name}
+		info.machineCount, info.nextMachineCount = s.countMachines(&j)
 		jobs = append(jobs, info)
 		names = append(names, j.Job.Name)
 		return true

@@ -75,7 +75,9 @@ func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
 // upcomingPlannedStart converts p, a planned start of the job j, to an entry for a list of upcoming starts.
 func (s *Summarizer) upcomingPlannedStart(j *jobWithHistory, p *saltpeter.PlannedStart) api.Planned {
 	start := s.plannedStartToAPI(p)
-	out := api.Planned{Job: start.Job, Group: start.Group, At: start.At, Machines: j.machineCount, PlannedStart: &start}
+	out := api.Planned{
+		Job: start.Job, Group: start.Group, At: start.At, Machines: j.nextMachineCount, PlannedStart: &start,
+	}
 	if len(start.Subset) > 0 {
 		out.Machines = len(start.Subset)
 	}

@@ -198,3 +198,26 @@ func TestPlanGivesNoTimeOrResourceToMachinesInMaintenance(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanForgetsMachineCountAfterEditOfTargets(t *testing.T) {
+	for targets, want := range map[string]int{"db*": 2, "web*": 0} {
+		n := apitest.New()
+		addDailyJob(n, "dump", "22:00", time.Minute, "db1 db2", func(j *saltpeter.Job) { j.Targets = []string{"db*"} })
+		n.AddJob("dump", func(s *saltpeter.JobStatus) {
+			if targets != "db*" {
+				s.Digest = saltpeter.DigestOf([]byte("edited"))
+			}
+			s.Job.Schedule.Hour = "22"
+			s.Job.Targets = []string{targets}
+		})
+		var got []int
+		for _, hour := range mustPlan(t, n, summary.JobFilter{}).Hours {
+			for _, start := range hour.Listed {
+				got = append(got, start.Machines)
+			}
+		}
+		if len(got) != 1 || got[0] != want {
+			t.Errorf("targets %s: machine counts = %v, want only %d", targets, got, want)
+		}
+	}
+}

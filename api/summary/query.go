@@ -191,7 +191,7 @@ func (m *runMatcher) matchesRemainingConditions(r *saltpeter.Run, t *saltpeter.T
 	switch {
 	case m.selects != nil && !m.selects(r):
 		return false
-	case m.Unsuccessful && !m.countsAsFailed(r):
+	case m.Unsuccessful && (!r.Class().IsUnsuccessful() || awaitsRetry(m.view, r)):
 		return false
 	case m.LastAttempts && m.wasRetriedInPeriod(r):
 		return false
@@ -220,11 +220,6 @@ func (m *runMatcher) wasRetriedInPeriod(r *saltpeter.Run) bool {
 	}
 	retry, ok := m.view.RunByID(r.Attempt.Next)
 	return ok && retry.ClaimedMillis < m.UntilMillis
-}
-
-func (m *runMatcher) countsAsFailed(r *saltpeter.Run) bool {
-	run := currentRunOf(m.view, r)
-	return run.CountsAsFailed()
 }
 
 func hasMachineInState(r *saltpeter.Run, wanted func(saltpeter.TargetState) bool) bool {

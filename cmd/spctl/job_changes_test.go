@@ -51,25 +51,19 @@ func TestPendingRetryOfChangedJob(t *testing.T) {
 	assertMatches(t, assertCommandPrints(t, n, "report", 0, "1 failed, 1 still running"), `^gone +removed `)
 }
 
-func TestRemovedJobsWaitingRunIsNotSaidToContinue(t *testing.T) {
-	n := apitest.New()
-	n.AddJob("holder", nil)
-	n.BlockOnResource(n.AddRun("gone", n.Now(), "web1"), n.AddRun("holder", n.Now(), "web1"), "disk")
-	if got := assertCommandPrints(t, n, "why gone", 0, "it waits for disk"); strings.Contains(got, "continues") {
-		t.Errorf("the run will be dropped, but why printed:\n%s", got)
-	}
-}
-
-func TestRemovedJobsWaitingRunIsSaidToBeDropped(t *testing.T) {
+func TestWaitingRunOfRemovedJob(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("holder", nil)
 	waiting := n.AddRun("gone", n.Now(), "web1")
 	n.BlockOnResource(waiting, n.AddRun("holder", n.Now(), "web1"), "disk")
 	for _, command := range []string{"config reload", "why gone", "runs show " + waiting.ID} {
-		assertCommandPrints(t, n, command, 0, "the job was removed, so this run will be dropped")
+		got := assertCommandPrints(t, n, command, 0, "the job was removed, so this run will be dropped")
+		if strings.Contains(got, "continues") {
+			t.Errorf("the run will be dropped, but %s printed:\n%s", command, got)
+		}
 	}
 	n.UpdateRun(waiting.Num, func(r *saltpeter.Run) { r.Splay = &saltpeter.SplayProgress{NextMillis: 1} })
-	if got := assertCommandPrints(t, n, "why gone", 0, "it waits for"); strings.Contains(got, "dropped") {
+	if got := assertCommandPrints(t, n, "why gone", 0, "this run continues"); strings.Contains(got, "dropped") {
 		t.Errorf("a run that waits for its splay delay may still start, but why printed:\n%s", got)
 	}
 }

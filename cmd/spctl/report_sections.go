@@ -168,7 +168,7 @@ func (c *cli) showRunningSection(runs []api.Run) {
 	}
 }
 
-// reasonRanNowhere is the reason that a report gives for a run that skipped all its machines. The run's text has the
+// reasonRanNowhere is the reason in a report for a run that skipped all its machines. The run's text has the
 // cause, which may be machine maintenance, a pause or the job's removal.
 const reasonRanNowhere = "skipped"
 

@@ -167,7 +167,7 @@ func (t *table) resultColumn() int {
 	return slices.IndexFunc(t.header, func(name string) bool { return strings.HasSuffix(name, "RESULT") })
 }
 
-// hasOverlongResult reports whether a result is wider than its column, which would push the rest of its row aside.
+// hasOverlongResult reports whether a result is wider than its column, which would misalign the rest of its row.
 func (t *table) hasOverlongResult() bool {
 	column := t.resultColumn()
 	if column < 0 {

@@ -69,7 +69,7 @@ func describeBlockingState(j *api.Job, windows []api.Window) string {
 	}
 	next := nextStartInMaintenance(j)
 	switch {
-	case j.Paused != nil:
+	case j.Paused != nil && j.Paused.Active:
 		return "is paused"
 	case next != nil && next.InMaintenance == next.Machines:
 		return next.MaintenanceText()

@@ -237,11 +237,16 @@ func TestWhyNamesBlockedPredecessor(t *testing.T) {
 	})
 	assertCommandPrints(t, n, "why mail", 0, "it follows load, which is paused")
 	assertCommandPrints(t, n, "why mail --at 06:30", 0, "was not started by load then")
+	n.AddJob("load", func(s *saltpeter.JobStatus) {
+		s.Job.After = "export"
+		s.Paused = &saltpeter.Window{Pause: true, FromMillis: 1, UntilMillis: 2} // it has ended
+	})
+	assertCommandPrints(t, n, "why mail", 0, "it follows export, which is failing")
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "export", FromMillis: 1})
 	assertCommandPrints(t, n, "why load", 0, "it follows export, which is in maintenance")
 }
 
-func TestWhySaysThatPartialRunStartsNoFollower(t *testing.T) {
+func TestWhyReportsThatPartialRunStartsNoFollower(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("export", nil)
 	n.AddJob("load", func(s *saltpeter.JobStatus) { s.Job.After = "export" })

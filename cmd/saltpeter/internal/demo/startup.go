@@ -17,7 +17,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// The names of the demo's tokens. They differ so that users can tell their own actions from the demo's setup.
+// The names of the demo's tokens. They differ so that users can distinguish their own actions from the demo's setup.
 const (
 	userName  = "demo" // the proxy signs in with it
 	setupName = "demo-setup"
