@@ -105,9 +105,24 @@ func startProcess(t *testing.T, cmd *exec.Cmd) *process {
 	return p
 }
 
+// waitForOutput waits until the process has printed text. It fails the test at once if the process exits without that.
 func (p *process) waitForOutput(text string) {
 	p.t.Helper()
-	p.waitFor(fmt.Sprintf("%q", text), func() bool { return strings.Contains(p.output(), text) })
+	p.waitFor(fmt.Sprintf("%q", text), func() bool { return p.hasExited() || p.hasPrinted(text) })
+	if !p.hasPrinted(text) {
+		p.t.Fatalf("the process exited without printing %q; output:\n%s", text, p.output())
+	}
+}
+
+func (p *process) hasPrinted(text string) bool { return strings.Contains(p.output(), text) }
+
+func (p *process) hasExited() bool {
+	select {
+	case <-p.exited:
+		return true
+	default:
+		return false
+	}
 }
 
 func (p *process) waitFor(description string, condition func() bool) {
@@ -161,12 +176,13 @@ func startDemoOn(t *testing.T, subnet, pipe string) *demo {
 	return d
 }
 
-func (d *demo) waitForMessage(text string) { d.t.Helper(); d.waitForOutput(text) }
+// readyMessage is in the last line of the demo's instructions.
+const readyMessage = "Ctrl-C stops the demo"
 
 // waitUntilReady waits until the demo has printed its instructions.
 func (d *demo) waitUntilReady() {
 	d.t.Helper()
-	d.waitForOutput("Ctrl-C stops the demo")
+	d.waitForOutput(readyMessage)
 }
 
 // printedCommand returns the first command in the demo's instructions that contains substring.

@@ -18,7 +18,7 @@ func TestDemoSecondInterrupt(t *testing.T) {
 	d := startDemo(t)
 	d.waitUntilReady()
 	d.interrupt()
-	d.waitForMessage("stopping runs")
+	d.waitForOutput("stopping runs")
 	d.interrupt()
 	d.assertExitCode(130)
 	d.assertCleanedUp()

@@ -3,6 +3,7 @@ package demo
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/cmd/saltpeter/internal/demo/history"
 	"github.com/syscollective/saltpeter/cmd/saltpeter/internal/demo/sample"
@@ -39,36 +41,60 @@ func (d *demo) startCluster(ctx context.Context) (token string, err error) {
 	if err := group.Wait(); err != nil {
 		return "", err
 	}
-	setup, err := d.newSetupClient(ctx)
-	if err != nil {
+	if token, err = d.createToken(ctx, userName); err != nil {
 		return "", err
 	}
-	defer setup.Close()
-	created, err := setup.CreateToken(ctx, userName, "admin", 0)
+	return token, d.loadHistory(ctx, backup.Bytes())
+}
+
+// loadHistory restores the backup with the sample history, ends the maintenance and starts the first live runs.
+func (d *demo) loadHistory(ctx context.Context, backup []byte) error {
+	setup, err := d.newSetupClient(ctx)
 	if err != nil {
-		return "", fmt.Errorf("create a token: %w", err)
+		return err
 	}
-	const dryRun, foreign = false, true
-	if _, err := setup.RestoreSnapshot(ctx, &backup, dryRun, foreign); err != nil {
-		return "", fmt.Errorf("restore the sample history: %w", err)
+	defer setup.Close()
+	if err := d.retry(ctx, "restore the sample history", func() error {
+		const dryRun, foreign = false, true
+		_, err := setup.RestoreSnapshot(ctx, bytes.NewReader(backup), dryRun, foreign)
+		return err
+	}); err != nil {
+		return err
 	}
-	if _, err := setup.MaintenanceOff(ctx, "all", ""); err != nil {
-		return "", fmt.Errorf("end the maintenance after the restore: %w", err)
+	if err := d.retry(ctx, "end the maintenance after the restore", func() error {
+		_, err := setup.MaintenanceOff(ctx, "all", "")
+		return err
+	}); err != nil {
+		return err
 	}
-	return created.Value.Secret, startFirstRuns(ctx, setup)
+	return d.retry(ctx, "start the first runs", func() error { return startFirstRuns(ctx, setup) })
 }
 
 // newSetupClient returns a client whose actions are attributed to setupName.
 func (d *demo) newSetupClient(ctx context.Context) (*client.Client, error) {
-	created, err := d.client.CreateToken(ctx, setupName, "admin", 0)
+	token, err := d.createToken(ctx, setupName)
 	if err != nil {
-		return nil, fmt.Errorf("create a token: %w", err)
+		return nil, err
 	}
 	addrs, err := client.ParseAddrs("http://" + d.nodeAddresses(d.APIPort)[0])
 	if err != nil {
 		return nil, err
 	}
-	return client.New(client.Config{Addrs: addrs, Token: created.Value.Secret})
+	return client.New(client.Config{Addrs: addrs, Token: token})
+}
+
+// createToken creates an admin token and returns its secret.
+func (d *demo) createToken(ctx context.Context, name string) (secret string, err error) {
+	err = d.retry(ctx, "create a token", func() error {
+		// An earlier attempt may have created the token without returning its secret.
+		if _, err := d.client.RevokeToken(ctx, name); err != nil && saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
+			return err
+		}
+		created, err := d.client.CreateToken(ctx, name, "admin", 0)
+		secret = created.Value.Secret
+		return err
+	})
+	return secret, err
 }
 
 // formCluster starts the nodes, initializes the cluster and waits until it is healthy. It leaves the cluster in
@@ -93,8 +119,11 @@ func (d *demo) formCluster(ctx context.Context) error {
 	d.initialized = true
 	// The restore would forget a run that starts now, and its command would still hold the job's lock.
 	span := client.Span{Reason: "the demo is loading its sample history"}
-	if _, err := d.client.MaintenanceOn(ctx, "all", "", span); err != nil {
-		return fmt.Errorf("begin maintenance: %w", err)
+	if err := d.retry(ctx, "begin maintenance", func() error {
+		_, err := d.client.MaintenanceOn(ctx, "all", "", span)
+		return err
+	}); err != nil {
+		return err
 	}
 	return d.waitFor(ctx, "the cluster is not healthy", func() bool { return d.isHealthy(ctx) })
 }
@@ -107,6 +136,24 @@ func startFirstRuns(ctx context.Context, setup *client.Client) error {
 		if err != nil && saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 			return fmt.Errorf("start %s: %w", job, err)
 		}
+	}
+	return nil
+}
+
+// retry repeats step while it fails with a temporary error. On an overloaded host, the nodes can be without a leader
+// for longer than a request waits.
+func (d *demo) retry(ctx context.Context, description string, step func() error) error {
+	var stepErr error
+	waitErr := d.waitFor(ctx, "timed out", func() bool {
+		stepErr = step()
+		if stepErr == nil || ctx.Err() != nil || !api.Retryable(saltpeter.CodeOf(stepErr)) {
+			return true
+		}
+		d.printf("The nodes are slow to answer. Trying again to %s …\n", description)
+		return false
+	})
+	if err := errors.Join(stepErr, waitErr); err != nil {
+		return fmt.Errorf("%s: %w", description, err)
 	}
 	return nil
 }
