@@ -82,7 +82,7 @@ var allowedImports = map[string][]string{
 
 	"cmd/saltpeter": {"cmd/saltpeter/internal/demo", "app", "app/member", "config",
 		"internal/buildinfo", "internal/dnscache", "integration/crash/seams"},
-	"cmd/saltpeter/internal/demo": {"api/client", "config", "fsm", "internal/backup", "internal/cronexpr",
+	"cmd/saltpeter/internal/demo": {"api", "api/client", "config", "fsm", "internal/backup", "internal/cronexpr",
 		"internal/entry", "internal/keys", "internal/match", "internal/outlog", "internal/plain", "internal/saltstate",
 		"internal/sleep", "internal/zones"},
 	"cmd/spctl": {"docs", "internal/script", "internal/zones", "internal/backup", "api", "api/client", "config",
