@@ -29,7 +29,8 @@ type MachineSummary struct {
 	State string `json:"state"`
 	// Recent lists the machine's latest results, oldest first.
 	Recent []Start `json:"recent"`
-	// Failed7d is the number of runs that failed on this machine in the last 7 days.
+	// Failed7d is the number of runs that failed on this machine in the last 7 days. It includes runs that were stopped
+	// before they reached the machine.
 	Failed7d int `json:"failed_7d"`
 	// Failures has the details of those failed runs. It is null if there are none.
 	Failures *RankedMachine `json:"failures"`

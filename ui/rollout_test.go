@@ -124,3 +124,11 @@ func TestPagesExplainExitCodeOfSignal(t *testing.T) {
 		assertPageContains(t, newHandler(t, f), path, "exit code 139 (probably SIGSEGV, a crash)")
 	}
 }
+
+func TestLeftOutMachinesHaveFailuresInAPIButNotOnPage(t *testing.T) {
+	f := newRolloutFleet()
+	f.addRun("update", f.ago(time.Hour), "xcc")
+	h := newHandler(t, f)
+	assertPageContains(t, h, "/api/v1/summaries/machines?state=failed", `"web-001"`, `"web-002"`, `"web-003"`)
+	assertOmits(t, assertPageContains(t, h, "/ui/machines?state=failed", "web-001"), "web-002", "web-003")
+}

@@ -66,6 +66,7 @@ func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, erro
 	}
 	p.summarizer = p.c.srv.summaries.SummarizerFor(view)
 	p.summarizer.Stale = stale
+	p.summarizer.IgnoreLeftOut = true
 	return p.summarizer, nil
 }
 

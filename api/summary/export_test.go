@@ -1,4 +1,8 @@
 package summary
 
+import "github.com/syscollective/saltpeter/api"
+
 // RankMachinesWithBudget is like RankMachines, but takes the work budget as a parameter.
-var RankMachinesWithBudget = rankMachinesWithBudget
+func RankMachinesWithBudget(v View, q RunQuery, limit, budget int) api.MachineRanking {
+	return rankMachinesWithBudget(v, q, limit, budget, countsAgainstMachine)
+}

@@ -50,7 +50,12 @@ func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFa
 	if r := s.rankings[group]; r != nil {
 		return r
 	}
-	ranked := RankMachines(s.View, RunQuery{SinceMillis: s.Now.Add(-week).UnixMilli(), Group: group}, math.MaxInt)
+	counts := func(t *saltpeter.Target) bool { return !t.WasOnlyNamed() }
+	if s.IgnoreLeftOut {
+		counts = countsAgainstMachine
+	}
+	query := RunQuery{SinceMillis: s.Now.Add(-week).UnixMilli(), Group: group}
+	ranked := rankMachinesWithBudget(s.View, query, math.MaxInt, maxRankingWork, counts)
 	r := &weeklyMachineFailureRanking{
 		byMachine: make(map[string]*api.RankedMachine, ranked.Total), group: group, cutAt: ranked.CutAt,
 	}

@@ -26,10 +26,14 @@ const (
 // score is the sum, over all jobs, of the square root of that count. Several failing jobs thus outweigh one job that
 // runs often.
 func RankMachines(v View, q RunQuery, limit int) api.MachineRanking {
-	return rankMachinesWithBudget(v, q, limit, maxRankingWork)
+	return rankMachinesWithBudget(v, q, limit, maxRankingWork, countsAgainstMachine)
 }
 
-func rankMachinesWithBudget(v View, q RunQuery, limit, budget int) api.MachineRanking {
+// rankMachinesWithBudget is like RankMachines. It stops when the budget is used up, and counts only the failures that
+// satisfy counts.
+func rankMachinesWithBudget(
+	v View, q RunQuery, limit, budget int, counts func(*saltpeter.Target) bool,
+) api.MachineRanking {
 	original := q
 	q.Outcome = func(s saltpeter.TargetState) bool {
 		return index.IsFailure(s) && (original.Outcome == nil || original.Outcome(s))
@@ -45,7 +49,7 @@ func rankMachinesWithBudget(v View, q RunQuery, limit, budget int) api.MachineRa
 		budget -= workPerRun + r.Counts.Total()
 		counter.beginRun(r)
 		if t != nil {
-			if countsAgainstMachine(t) {
+			if counts(t) {
 				counter.addFailure(t.Machine)
 			}
 			return true
@@ -53,7 +57,7 @@ func rankMachinesWithBudget(v View, q RunQuery, limit, budget int) api.MachineRa
 		if r.Counts[saltpeter.NotStarted] > 0 {
 			budget -= r.Counts.Total() * workPerFailure
 		}
-		findFailedMachines(v, r, q.Outcome, func(machine string) {
+		findFailedMachines(v, r, q.Outcome, counts, func(machine string) {
 			budget -= workPerFailure + len(original.Machines)*workPerFailure/4
 			if matchesAnyPattern(original.Machines, machine) {
 				counter.addFailure(machine)
@@ -78,16 +82,18 @@ func countsAgainstMachine(t *saltpeter.Target) bool {
 	return !failure.WasCanceledBeforeStart(t) && !t.WasOnlyNamed()
 }
 
-// findFailedMachines calls yield for each machine in r whose state satisfies wanted, unless the machine is not to blame
-// (see countsAgainstMachine). It is slower if the command never started on some machines, because it then has to decode
-// all of r's targets.
-func findFailedMachines(v View, r *saltpeter.Run, wanted func(saltpeter.TargetState) bool, yield func(machine string)) {
+// findFailedMachines calls yield for each machine in r whose state satisfies wanted. If the command never started on
+// some machines, the failures must also satisfy counts. That is slower, because all of r's targets are then decoded.
+func findFailedMachines(
+	v View, r *saltpeter.Run, wanted func(saltpeter.TargetState) bool, counts func(*saltpeter.Target) bool,
+	yield func(machine string),
+) {
 	if r.Counts[saltpeter.NotStarted] == 0 {
 		v.FindOutcomes(r.Num, wanted, yield)
 		return
 	}
 	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-		if wanted(t.State) && countsAgainstMachine(&t) {
+		if wanted(t.State) && counts(&t) {
 			yield(t.Machine)
 		}
 		return true

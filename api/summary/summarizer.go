@@ -64,10 +64,14 @@ type Matcher interface {
 
 // Summarizer builds summaries from one view of the replicated state, at one point in time.
 type Summarizer struct {
-	service         *Service
-	View            View
-	Now             time.Time
-	Stale           bool // true if no leader has confirmed that the view is current
+	service *Service
+	View    View
+	Now     time.Time
+	Stale   bool // true if no leader has confirmed that the view is current
+	// IgnoreLeftOut makes Machines and Machine count no failure for a machine that a stopped run left out. The pages
+	// set it, because they show which machines are at fault. The API counts every result that is a failure.
+	IgnoreLeftOut bool
+
 	windows         *maintenanceWindowIndex
 	failingByGroup  func() map[string]failingJobCounts // computed on first use
 	directFollowers func() map[string][]string         // computed on first use
