@@ -119,8 +119,8 @@ func (r *rehearsal) activateJobs(ctx context.Context) error {
 	})
 }
 
-// disturb kills the leader in the middle of the fleet's second run, replaces a node, takes a backup, and waits for the
-// end of the period. One node is left alone, and its disk writes are measured.
+// disturb kills the leader in the middle of the fleet's second run (in a short period, the first), replaces a node,
+// takes a backup, and waits for the end of the period. One node is left alone, and its disk writes are measured.
 func (r *rehearsal) disturb(ctx context.Context, b *bench) error {
 	c := r.cluster
 	leader, err := c.waitForLeader(ctx)
@@ -138,7 +138,10 @@ func (r *rehearsal) disturb(ctx context.Context, b *bench) error {
 		return err
 	}
 	stopProfile := followers[0].startProfile("rehearsal")
-	kill := r.start.Add(fleetJobInterval + 30*time.Second + 500*time.Millisecond)
+	kill := r.start.Add(30*time.Second + 500*time.Millisecond)
+	if r.end.Sub(r.start) > 2*fleetJobInterval {
+		kill = kill.Add(fleetJobInterval)
+	}
 	remaining := r.end.Sub(kill)
 	for _, step := range []struct {
 		label string
@@ -181,12 +184,14 @@ func (r *rehearsal) addStartRows(ctx context.Context, t *table) error {
 	}
 	minutes := int(r.end.Sub(r.start).Minutes())
 	due := minutes*rehearsalSmallJobs + (minutes+4)/5*rehearsalMachines
-	ran := 0
+	byState := map[string]int{}
 	err := r.cluster.withLeader(ctx, func(api *client.Client) error {
 		runs, err := api.Runs(ctx, url.Values{"since": {r.start.Add(-time.Minute).Format(time.RFC3339)}}, 0)
 		for _, run := range runs.Items {
 			if at := run.Scheduled.Time(); !at.Before(r.start) && at.Before(r.end) {
-				ran += run.Counts["ok"] + run.Counts["failed"]
+				for state, count := range run.Counts {
+					byState[state] += count
+				}
 			}
 		}
 		return err
@@ -195,10 +200,16 @@ func (r *rehearsal) addStartRows(ctx context.Context, t *table) error {
 	if err = errors.Join(err, r.fleet.Call("taken", nil, &stats)); err != nil {
 		return err
 	}
+	ran := byState["ok"] + byState["failed"]
 	t.add(row{
 		label: "starts with a result", value: fmt.Sprint(ran), baseline: fmt.Sprint(due, " due"),
 		budget: "all", withinBudget: ran == due,
 	})
+	for _, state := range []string{"launched", "granted", "started", "not-started", "unreachable", "lost"} {
+		if byState[state] > 0 {
+			t.add(row{label: "  " + state + " instead", value: fmt.Sprint(byState[state])})
+		}
+	}
 	t.add(row{
 		label: "  started twice", value: fmt.Sprint(stats.Duplicates), budget: "0", withinBudget: stats.Duplicates == 0,
 	})

@@ -239,9 +239,22 @@ func (w *standbyWrapper) handleRunMessage(run *standbyRun, m *wire.Message) erro
 	return nil
 }
 
-// handleLaunch requests a grant (the permission to start the command) for each run in a launch message.
+// hasRun reports whether the wrapper is already working on the run with the given ID. A new leader repeats launches.
+func (w *standbyWrapper) hasRun(id string) bool {
+	for _, run := range w.runs {
+		if run.runID == id {
+			return true
+		}
+	}
+	return false
+}
+
+// handleLaunch requests a grant (the permission to start the command) for each new run in a launch message.
 func (w *standbyWrapper) handleLaunch(m *wire.Message) error {
 	for _, entry := range m.Runs {
+		if w.hasRun(entry.Run) {
+			continue
+		}
 		_, tickText, _ := strings.Cut(entry.Run, "_")
 		tick, err := strconv.ParseInt(tickText, 10, 64)
 		if err != nil {
