@@ -28,6 +28,10 @@ func (v fakeView) TargetsOf(_ uint64, _ uint32, yield func(saltpeter.Target) boo
 	}
 }
 
+func (v fakeView) Outcomes(run uint64, yield func(uint32, string, saltpeter.TargetState) bool) {
+	v.TargetsOf(run, 0, func(t saltpeter.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
+}
+
 // Every attempt in a retry chain must list all stored attempts and their combined result.
 func TestAddAttemptsListsWholeRetryChain(t *testing.T) {
 	runs := map[string]*saltpeter.Run{

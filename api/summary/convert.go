@@ -146,9 +146,9 @@ func runToAPIOrNil(r *saltpeter.Run) *api.Run {
 func FailedMachinesOfRun(v View, r *saltpeter.Run) []string {
 	names := []string{}
 	caughtUp := CaughtUpMachines(v, r)
-	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-		if (index.IsFailure(t.State) || t.State == saltpeter.Killed) && !caughtUp[t.Machine] {
-			names = append(names, t.Machine)
+	v.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
+		if (index.IsFailure(state) || state == saltpeter.Killed) && !caughtUp[machine] {
+			names = append(names, machine)
 		}
 		return true
 	})

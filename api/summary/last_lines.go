@@ -201,13 +201,18 @@ func newOutputTailCache() outputTailCache {
 // runResultsKey is the cache key for data that is derived from a run's results. It includes the number of machines in
 // each state, so the key changes when a new result arrives.
 type runResultsKey struct {
-	run    uint64
-	counts saltpeter.Counts
+	run     uint64
+	claimed int64 // distinguishes runs that have the same number before and after a restore
+	counts  saltpeter.Counts
+}
+
+func resultsKeyOf(r *saltpeter.Run) runResultsKey {
+	return runResultsKey{r.Num, r.ClaimedMillis, r.Counts}
 }
 
 // firstFailedTarget returns the first target on which r failed.
 func (c *outputTailCache) firstFailedTarget(v View, r *saltpeter.Run) (found saltpeter.Target, ok bool) {
-	key := runResultsKey{r.Num, r.Counts}
+	key := resultsKeyOf(r)
 	from, _ := c.firstFailures.Get(key)
 	v.TargetsOf(r.Num, from, func(t saltpeter.Target) bool {
 		ok = index.IsFailureInRun(r, t.State)

@@ -50,12 +50,13 @@ func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFa
 	if r := s.rankings[group]; r != nil {
 		return r
 	}
-	counts := func(t *saltpeter.Target) bool { return !t.WasOnlyNamed() }
-	if s.IgnoreLeftOut {
-		counts = countsAgainstMachine
+	ranker := machineRanker{
+		view: s.View, budget: maxRankingWork, counts: countsAgainstMachine, cache: s.service.failedMachines,
 	}
-	query := RunQuery{SinceMillis: s.Now.Add(-week).UnixMilli(), Group: group}
-	ranked := rankMachinesWithBudget(s.View, query, math.MaxInt, maxRankingWork, counts)
+	if !s.IgnoreLeftOut {
+		ranker.counts = func(t *saltpeter.Target) bool { return !t.WasOnlyNamed() }
+	}
+	ranked := ranker.rank(RunQuery{SinceMillis: s.Now.Add(-week).UnixMilli(), Group: group}, math.MaxInt)
 	r := &weeklyMachineFailureRanking{
 		byMachine: make(map[string]*api.RankedMachine, ranked.Total), group: group, cutAt: ranked.CutAt,
 	}
@@ -107,9 +108,11 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 			out.Fine = append(out.Fine, m.Name)
 			return
 		}
-		machine.Recent = recentResults(m)
 		out.Notable = append(out.Notable, machine)
 	})
+	if err != nil {
+		return out, err
+	}
 	slices.SortFunc(out.Notable, func(a, b api.MachineSummary) int {
 		return cmp.Or(cmp.Compare(machineSortKey(&a), machineSortKey(&b)), cmp.Compare(b.Failed7d, a.Failed7d),
 			cmp.Compare(a.Name, b.Name))
@@ -121,7 +124,22 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 	out.Down = out.Down[:min(len(out.Down), maxDownMachines)]
 	out.Notable = out.Notable[:min(len(out.Notable), maxListedMachines)]
 	out.Fine = out.Fine[:min(len(out.Fine), maxListedMachines)]
-	return out, err
+	out.Notable = slices.Clone(out.Notable) // releases the machines that are not listed
+	return out, s.addRecentResults(ctx, out.Notable)
+}
+
+// addRecentResults sets the field Recent of each machine.
+func (s *Summarizer) addRecentResults(ctx context.Context, machines []api.MachineSummary) error {
+	byName := make(map[string]*api.MachineSummary, len(machines))
+	for i := range machines {
+		machines[i].Recent = []api.Start{}
+		byName[machines[i].Name] = &machines[i]
+	}
+	return s.service.index.Fleet(ctx, s.View.Index(), func(m *index.Machine) {
+		if machine := byName[m.Name]; machine != nil {
+			machine.Recent = recentResults(m)
+		}
+	})
 }
 
 // machineSortKey returns a machine's sort key in the machine list. First come machines that failed in runs where the

@@ -176,3 +176,25 @@ type NodeStatus struct {
 	Launcher string
 	Feed     api.FeedInfo
 }
+
+// findTargetsInState calls yield for each target of a run whose state satisfies wanted, until yield returns false. It
+// decodes only those targets, which is much faster than TargetsOf if they are few.
+func findTargetsInState(
+	v View, run uint64, wanted func(saltpeter.TargetState) bool, yield func(saltpeter.Target) bool,
+) {
+	var positions []uint32
+	v.Outcomes(run, func(position uint32, _ string, state saltpeter.TargetState) bool {
+		if wanted(state) {
+			positions = append(positions, position)
+		}
+		return true
+	})
+	// One call of TargetsOf covers each range of consecutive targets.
+	for more := true; more && len(positions) > 0; {
+		v.TargetsOf(run, positions[0], func(t saltpeter.Target) bool {
+			positions = positions[1:]
+			more = yield(t)
+			return more && len(positions) > 0 && positions[0] == t.Ref.Target+1
+		})
+	}
+}

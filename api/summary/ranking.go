@@ -8,6 +8,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/cache"
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
@@ -26,14 +27,30 @@ const (
 // score is the sum, over all jobs, of the square root of that count. Several failing jobs thus outweigh one job that
 // runs often.
 func RankMachines(v View, q RunQuery, limit int) api.MachineRanking {
-	return rankMachinesWithBudget(v, q, limit, maxRankingWork, countsAgainstMachine)
+	return machineRanker{view: v, budget: maxRankingWork, counts: countsAgainstMachine}.rank(q, limit)
 }
 
-// rankMachinesWithBudget is like RankMachines. It stops when the budget is used up, and counts only the failures that
-// satisfy counts.
-func rankMachinesWithBudget(
-	v View, q RunQuery, limit, budget int, counts func(*saltpeter.Target) bool,
-) api.MachineRanking {
+// machineRanker holds the options of a ranking.
+type machineRanker struct {
+	view   View
+	budget int                          // the work after which the ranking is cut off
+	counts func(*saltpeter.Target) bool // decides about failures in runs whose command didn't start everywhere
+	cache  *failedMachineCache          // may be nil; must be nil if the query selects outcomes
+}
+
+// failedMachineCache holds the names of the machines on which large runs failed. Their results are on disk, and the
+// list of machines needs a week of them for each request.
+type failedMachineCache = cache.Map[runResultsKey, []string]
+
+// Limits on a failedMachineCache.
+const (
+	maxCachedRuns     = 8192 // a week of four jobs that run every five minutes
+	minCachedRunSize  = 500  // machines in the run
+	maxCachedFailures = 500  // for each run
+)
+
+func (m machineRanker) rank(q RunQuery, limit int) api.MachineRanking {
+	v, budget := m.view, m.budget
 	original := q
 	q.Outcome = func(s saltpeter.TargetState) bool {
 		return index.IsFailure(s) && (original.Outcome == nil || original.Outcome(s))
@@ -49,7 +66,7 @@ func rankMachinesWithBudget(
 		budget -= workPerRun + r.Counts.Total()
 		counter.beginRun(r)
 		if t != nil {
-			if counts(t) {
+			if m.counts(t) {
 				counter.addFailure(t.Machine)
 			}
 			return true
@@ -57,7 +74,7 @@ func rankMachinesWithBudget(
 		if r.Counts[saltpeter.NotStarted] > 0 {
 			budget -= r.Counts.Total() * workPerFailure
 		}
-		findFailedMachines(v, r, q.Outcome, counts, func(machine string) {
+		m.findFailedMachines(r, q.Outcome, func(machine string) {
 			budget -= workPerFailure + len(original.Machines)*workPerFailure/4
 			if matchesAnyPattern(original.Machines, machine) {
 				counter.addFailure(machine)
@@ -82,22 +99,34 @@ func countsAgainstMachine(t *saltpeter.Target) bool {
 	return !failure.WasCanceledBeforeStart(t) && !t.WasOnlyNamed()
 }
 
-// findFailedMachines calls yield for each machine in r whose state satisfies wanted. If the command never started on
-// some machines, the failures must also satisfy counts. That is slower, because all of r's targets are then decoded.
-func findFailedMachines(
-	v View, r *saltpeter.Run, wanted func(saltpeter.TargetState) bool, counts func(*saltpeter.Target) bool,
-	yield func(machine string),
+// findFailedMachines calls yield for each machine in r whose state satisfies wanted, and whose failure counts.
+func (m machineRanker) findFailedMachines(
+	r *saltpeter.Run, wanted func(saltpeter.TargetState) bool, yield func(machine string),
 ) {
-	if r.Counts[saltpeter.NotStarted] == 0 {
-		v.FindOutcomes(r.Num, wanted, yield)
+	if r.Counts[saltpeter.NotStarted] > 0 {
+		findTargetsInState(m.view, r.Num, wanted, func(t saltpeter.Target) bool {
+			if m.counts(&t) {
+				yield(t.Machine)
+			}
+			return true
+		})
 		return
 	}
-	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-		if wanted(t.State) && counts(&t) {
-			yield(t.Machine)
-		}
-		return true
-	})
+	isCacheable := m.cache != nil && r.State.Final() && r.Counts.Total() >= minCachedRunSize &&
+		r.Counts.Total()-int(r.Counts[saltpeter.OK]) <= maxCachedFailures
+	if !isCacheable {
+		m.view.FindOutcomes(r.Num, wanted, yield)
+		return
+	}
+	key := resultsKeyOf(r)
+	names, ok := m.cache.Get(key)
+	if !ok {
+		m.view.FindOutcomes(r.Num, wanted, func(machine string) { names = append(names, machine) })
+		m.cache.Add(key, names)
+	}
+	for _, name := range names {
+		yield(name)
+	}
 }
 
 // failureCounter counts failures by machine and job. Runs must be added newest first.

@@ -9,6 +9,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/cache"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
@@ -34,8 +35,9 @@ type Service struct {
 	tails      outputTailCache
 	slowdowns  slowdownCache
 
-	searchLimiter searchLimiter
-	actionEvents  userActionEventCache
+	failedMachines *failedMachineCache
+	searchLimiter  searchLimiter
+	actionEvents   userActionEventCache
 }
 
 // New returns a Service for cfg. It starts no goroutines.
@@ -44,9 +46,10 @@ func New(cfg Config) *Service {
 		cfg.Show = saltpeter.Problem.String
 	}
 	return &Service{
-		Config:        cfg,
-		tails:         newOutputTailCache(),
-		searchLimiter: newSearchLimiter(),
+		Config:         cfg,
+		tails:          newOutputTailCache(),
+		searchLimiter:  newSearchLimiter(),
+		failedMachines: cache.New[runResultsKey, []string](maxCachedRuns),
 		index: index.New(cfg.Touched, func(ctx context.Context) (index.View, error) {
 			return cfg.Node.Read(ctx, true)
 		}),

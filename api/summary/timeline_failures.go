@@ -26,14 +26,15 @@ type mainCause struct {
 // mainCauseOf returns the most frequent cause of failure among the machines of the failed run r. If the reader's
 // deadline has passed, the result covers only the machines read so far, and its message may be empty.
 func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainCause {
-	key := runResultsKey{r.Num, r.Counts}
+	key := resultsKeyOf(r)
 	if cause, ok := l.service.tails.mainCauses.Get(key); ok {
 		return cause
 	}
 	var tally failure.Tally
 	reads, isReadable := 0, true
-	l.view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-		if !index.IsFailureInRun(r, t.State) || failure.WasCanceledBeforeStart(&t) {
+	isFailure := func(state saltpeter.TargetState) bool { return index.IsFailureInRun(r, state) }
+	findTargetsInState(l.view, r.Num, isFailure, func(t saltpeter.Target) bool {
+		if failure.WasCanceledBeforeStart(&t) {
 			return true
 		}
 		_, isReadable = l.outputTailOf(&t)

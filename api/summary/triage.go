@@ -203,7 +203,7 @@ func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineRead
 		return len(job.failures) < maxMachines
 	}
 	view := lastLines.view
-	view.TargetsOf(job.LastEnd.Num, 0, addTarget)
+	findTargetsInState(view, job.LastEnd.Num, index.IsFailure, addTarget)
 	job.otherRuns = map[string]string{}
 	for _, result := range job.findFailuresOutsideLastEnd(view) {
 		if t, ok := view.FindTarget(result.run.Num, result.machine); ok && len(job.failures) < maxMachines {

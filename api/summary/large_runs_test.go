@@ -1,0 +1,74 @@
+package summary_test
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+func TestFindTargetsInStateYieldsMatchesUntilStopped(t *testing.T) {
+	n := apitest.New()
+	failed := []string{"a", "c", "d", "f"}
+	run := addFinishedRun(n, "job", time.Hour, []string{"a", "b", "c", "d", "e", "f"}, failed...)
+	view := newSummarizer(t, n).View
+	for limit := 1; limit <= len(failed)+1; limit++ {
+		var got []string
+		summary.FindTargetsInState(view, run, index.IsFailure, func(target saltpeter.Target) bool {
+			got = append(got, target.Machine)
+			return len(got) < limit
+		})
+		if want := failed[:min(limit, len(failed))]; !slices.Equal(got, want) {
+			t.Errorf("with limit %d: got %v, want %v", limit, got, want)
+		}
+	}
+}
+
+// outcomeReadCounter counts the runs whose failed machines are read.
+type outcomeReadCounter struct {
+	summary.View
+	reads int
+}
+
+func (c *outcomeReadCounter) FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, yield func(string)) {
+	c.reads++
+	c.View.FindOutcomes(run, wanted, yield)
+}
+
+func TestMachineListReadsLargeRunAgainOnlyAfterLateResult(t *testing.T) {
+	n := apitest.New()
+	machines := make([]string, 1000)
+	for i := range machines {
+		machines[i] = fmt.Sprintf("m%03d", i)
+	}
+	run := addFinishedRun(n, "job", time.Hour, machines, "m001", "m002")
+	service := summary.New(summary.Config{Node: n, Now: n.Now, Log: slog.New(slog.DiscardHandler)})
+	assertFailed := func(wantReads int, want ...string) {
+		t.Helper()
+		view := &outcomeReadCounter{View: newSummarizer(t, n).View}
+		list, err := service.SummarizerFor(view).Machines(t.Context(), "", "failed", "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		for _, m := range list.Notable {
+			got = append(got, m.Name)
+			if len(m.Recent) != 1 {
+				t.Errorf("%s has %d recent results, want 1", m.Name, len(m.Recent))
+			}
+		}
+		if !slices.Equal(got, want) || view.reads != wantReads {
+			t.Errorf("got %v after %d reads, want %v after %d", got, view.reads, want, wantReads)
+		}
+	}
+	assertFailed(1, "m001", "m002")
+	assertFailed(0, "m001", "m002")
+	n.FinishTarget(run, 1, saltpeter.OK, 0)
+	assertFailed(1, "m002")
+}
