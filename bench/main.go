@@ -119,7 +119,7 @@ func run(args []string) int {
 	fs.IntVar(&b.count, "n", 0,
 		"number of trials for \"failover\" (20 of each kind), write/read pairs for \"reads\" (100,000), "+
 			"jobs due per second for \"cluster-runs\" (1,000), pairs for \"failures\" (5), "+
-			"or minutes for \"rehearsal\" (20)")
+			"seconds for \"waiting\" (60), or minutes for \"rehearsal\" (20)")
 	fs.StringVar(&b.searchAddr, "search", "",
 		"address of a search server for \"documents\" (make search-up), with 200 runs a second")
 	fs.StringVar(&b.trialsFile, "trials", "bin/failover.trials",

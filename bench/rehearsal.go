@@ -215,7 +215,7 @@ func (r *rehearsal) addStartRows(ctx context.Context, t *table) error {
 	})
 	t.add(row{
 		label: "  from scheduled time to grant: p50 / p99 / max",
-		value: formatDuration(stats.P50) + " / " + formatDuration(stats.P99) + " / " + formatDuration(stats.Max),
+		value: formatGrantDelays(stats),
 	})
 	t.add(row{label: "  connections that wrappers lost", value: fmt.Sprint(stats.Disconnects)})
 	return nil

@@ -26,12 +26,13 @@ type emitFunc func(event string, body any)
 // roles returns the available roles by name.
 func roles() map[string]role {
 	return map[string]role{
-		"node":      new(nodeRole),
-		"fleet":     new(fleetRole),
-		"bare-ws":   new(bareWebSocketRole),
-		"bare-raft": new(bareRaftRole),
-		"bare-http": new(bareHTTPRole),
-		"receiver":  new(receiverRole),
+		"node":         new(nodeRole),
+		"fleet":        new(fleetRole),
+		"bare-ws":      new(bareWebSocketRole),
+		"bare-standby": new(bareStandbyRole),
+		"bare-raft":    new(bareRaftRole),
+		"bare-http":    new(bareHTTPRole),
+		"receiver":     new(receiverRole),
 	}
 }
 
