@@ -11,7 +11,7 @@ import (
 
 // maxRedundantAppendDelay is the longest time that a redundant AppendEntries request is delayed. The request is then
 // sent anyway, in case the follower missed something.
-const maxRedundantAppendDelay = 250 * time.Millisecond
+const maxRedundantAppendDelay = time.Second
 
 // redundantAppendDelayer delays AppendEntries requests that contain nothing new for the follower. Raft sends such a
 // request every commitTimeout, so that followers learn of commits quickly. Without the delay, these requests would be
@@ -115,6 +115,12 @@ func (h *heartbeatAcks) record(id raft.ServerID, sentAt time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.sentAt[id] = sentAt
+}
+
+func (h *heartbeatAcks) lastSentAt(id raft.ServerID) time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.sentAt[id]
 }
 
 // lastMajorityAckTime returns when this leader last had contact with a majority of the voters. For each voter, it uses

@@ -204,6 +204,8 @@ func (n *Node) openPeerPortMux(raftLog *raftLogger) {
 		addrState:        &n.addrState,
 		deduper:          deduper,
 		heartbeats:       heartbeatAcks{sentAt: map[raft.ServerID]time.Time{}},
+
+		minHeartbeatInterval: n.cfg.Timings.Heartbeat / heartbeatsPerTimeout,
 	}
 }
 

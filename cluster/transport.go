@@ -10,13 +10,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// transport extends Raft's network transport in four ways:
+// transport extends Raft's network transport in five ways:
 //
 //   - It records when this node last accepted a leader's heartbeat. Raft's LastContact can't be used for this, because
 //     Raft also resets it when this node grants a vote or steps down as the leader, even after a long pause.
 //   - It blocks replication to a node that is down until the node responds again (see downFollowerGate).
 //   - It requests no votes until another node has connected to this one (see address_change.go).
 //   - It delays redundant AppendEntries requests (see redundantAppendDelayer).
+//   - It sends fewer heartbeats than Raft asks for (see heartbeatsPerTimeout).
 type transport struct {
 	*raft.NetworkTransport
 	contact    *leaderContactTracker
@@ -25,7 +26,13 @@ type transport struct {
 	deduper    *redundantAppendDelayer
 	heartbeats heartbeatAcks
 	roundTrips rttTracker
+
+	minHeartbeatInterval time.Duration
 }
+
+// heartbeatsPerTimeout limits the heartbeats that a follower gets within its heartbeat timeout. Raft would send about
+// seven, which is most of an idle cluster's work.
+const heartbeatsPerTimeout = 3
 
 // RequestVote implements raft.Transport. It fails until another member has dialed this node's ID and reached this
 // process. Before that, this process could be running on a copy of the real member's data directory (see
@@ -59,6 +66,14 @@ func (t *transport) AppendEntries(
 func (t *transport) sendHeartbeat(
 	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
+	// Only an acknowledged heartbeat delays the next one, so a follower that is back is found as early as possible.
+	if wait := time.Until(t.heartbeats.lastSentAt(id).Add(t.minHeartbeatInterval)); wait > 0 {
+		select {
+		case <-time.After(wait):
+		case <-t.gate.closing:
+			return ErrClosed
+		}
+	}
 	sentAt := time.Now()
 	if err := t.NetworkTransport.AppendEntries(id, target, args, resp); err != nil {
 		t.deduper.recordResult(id, args, false)

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // A follower that was down for a long time receives entries as soon as it is back. So the cluster keeps committing even
@@ -66,6 +68,24 @@ func TestRemovedNodeIsNotDialed(t *testing.T) {
 		time.Sleep(time.Second)
 		if dialedWithin(10 * time.Second) {
 			t.Error("a removed node was dialed")
+		}
+	})
+}
+
+// Heartbeats are most of an idle cluster's work. Fewer than two per timeout would risk needless elections.
+func TestIdleLeaderSendsThreeHeartbeatsPerTimeout(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
+		n, follower := tc.nodes[leader], raft.ServerID(tc.otherIDs(leader)[0])
+		const timeouts = 20
+		sendTimes := map[time.Time]bool{}
+		for end := time.Now().Add(timeouts * n.cfg.Timings.Heartbeat); time.Now().Before(end); {
+			time.Sleep(5 * time.Millisecond)
+			sendTimes[n.transport.heartbeats.lastSentAt(follower)] = true
+		}
+		if got := len(sendTimes); got < 3*timeouts || got > 3*timeouts+2 {
+			t.Errorf("sent %d heartbeats in %d timeouts, want %d", got, timeouts, 3*timeouts)
 		}
 	})
 }

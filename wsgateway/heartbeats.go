@@ -6,9 +6,9 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // maxHeartbeatsPerCall limits how many heartbeats are forwarded in one Leader.Heard call. 4,096 of them are about 64
@@ -22,29 +22,38 @@ type heartbeatForwarder struct {
 	leader Leader
 	limits Limits
 	log    *slog.Logger
+	added  chan struct{} // signals a new heartbeat, so that an idle node needs no timer
 
 	mu   sync.Mutex
 	refs map[saltpeter.TargetRef]struct{}
 }
 
 func newHeartbeatForwarder(leader Leader, limits Limits, log *slog.Logger) *heartbeatForwarder {
-	return &heartbeatForwarder{leader: leader, limits: limits, log: log, refs: map[saltpeter.TargetRef]struct{}{}}
+	return &heartbeatForwarder{
+		leader: leader, limits: limits, log: log,
+		added: make(chan struct{}, 1), refs: map[saltpeter.TargetRef]struct{}{},
+	}
 }
 
 func (h *heartbeatForwarder) add(ref saltpeter.TargetRef) {
 	h.mu.Lock()
 	h.refs[ref] = struct{}{}
 	h.mu.Unlock()
+	select {
+	case h.added <- struct{}{}:
+	default:
+	}
 }
 
 func (h *heartbeatForwarder) run(ctx context.Context) {
-	ticker := time.NewTicker(h.limits.HeardEvery)
-	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-h.added:
+		}
+		if !sleep.For(ctx, h.limits.HeardEvery) {
+			return
 		}
 		if err := h.flush(ctx); err != nil && ctx.Err() == nil {
 			h.log.Debug("failed to report heartbeats", "err", err)

@@ -31,8 +31,10 @@ import (
 const (
 	joinInterval = 2 * time.Second
 	// streamTimeout limits one TCP exchange, including the dial and any wait for an unresponsive peer.
-	streamTimeout    = time.Second
-	broadcastTimeout = 200 * time.Millisecond // for update and leave messages
+	streamTimeout = time.Second
+	// broadcastInterval is how often a node sends queued update and leave messages, and how long it waits for its own
+	// to be sent. Each interval wakes an idle node.
+	broadcastInterval = 400 * time.Millisecond
 	// rejoinAtNewAddrDelay is how long a node must be gone before it may rejoin with a different address.
 	rejoinAtNewAddrDelay = time.Millisecond
 	// fullSyncInterval is how often two nodes exchange their full state. The exchange picks up a new address that was
@@ -137,6 +139,7 @@ func (g *Gossip) memberlistConfig(
 	conf.AdvertiseAddr = g.resolveIP(g.cfg.Advertise)
 	conf.TCPTimeout = streamTimeout
 	conf.DeadNodeReclaimTime = rejoinAtNewAddrDelay
+	conf.GossipInterval = broadcastInterval
 	conf.PushPullInterval = fullSyncInterval
 	conf.Delegate = g.delegate
 	conf.Alive = g.delegate
@@ -170,7 +173,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	for ticker := time.NewTicker(joinInterval); ; {
 		g.joinMissingMembers(ctx)
 		if about := g.cfg.About(); about != g.announced {
-			if err := g.list.UpdateNode(broadcastTimeout); err != nil {
+			if err := g.list.UpdateNode(broadcastInterval); err != nil {
 				g.log.Debug("update not sent", "err", err)
 			}
 			g.announced = about
@@ -184,7 +187,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 		if g.closed.Load() { // memberlist panics if Leave is called after Shutdown
 			return nil
 		}
-		if err := g.list.Leave(broadcastTimeout); err != nil {
+		if err := g.list.Leave(broadcastInterval); err != nil {
 			g.log.Debug("failed to announce that this node is leaving", "err", err)
 		}
 		return nil
