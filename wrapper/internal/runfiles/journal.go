@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter/internal/fileutil"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
@@ -34,7 +33,7 @@ type JournalEntry struct {
 
 // Journal records on disk which commands may be running.
 type Journal interface {
-	// Write stores an entry. The entry is durable if Write returns nil.
+	// Write stores an entry. If it returns nil, the entry outlives the wrapper.
 	Write(entry JournalEntry) error
 	// Remove deletes an entry, after its command has ended or failed to start.
 	Remove(entry JournalEntry) error
@@ -42,7 +41,8 @@ type Journal interface {
 	Orphans() ([]JournalEntry, error)
 }
 
-// FileJournal is a Journal that keeps one file per command. Files are written atomically.
+// FileJournal is a Journal that keeps one file per command. Files are written atomically, but not synced: no command
+// survives a power loss, and a sync on a busy disk would delay the start.
 type FileJournal struct {
 	dir       string
 	reserve   spareFilePool
@@ -81,9 +81,13 @@ func (j *FileJournal) Write(entry JournalEntry) error {
 	if err := os.MkdirAll(j.dir, 0o700); err != nil {
 		return fmt.Errorf("make journal: %w", err)
 	}
-	err = fileutil.WriteAtomic(j.entryPath(entry), encoded)
+	path := j.entryPath(entry)
+	tempPath := path + ".new"
+	err = writeAndRename(tempPath, path, encoded)
 	if errors.Is(err, unix.ENOSPC) {
-		err = j.writeUsingSpareFile(j.entryPath(entry), encoded)
+		if err = j.reserve.moveSpareFileTo(tempPath); err == nil {
+			err = writeAndRename(tempPath, path, encoded)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("write journal: %w", err)
@@ -91,30 +95,23 @@ func (j *FileJournal) Write(entry JournalEntry) error {
 	return nil
 }
 
-// writeUsingSpareFile writes data to path atomically, even on a full disk. It reuses a file from the pool of spare
-// files instead of creating one.
-func (j *FileJournal) writeUsingSpareFile(path string, data []byte) error {
-	tempPath := path + ".new"
-	if err := j.reserve.moveSpareFileTo(tempPath); err != nil {
-		return err
-	}
+// writeAndRename writes data to a temporary file, which it creates if necessary, and renames that file to path.
+func writeAndRename(tempPath, path string, data []byte) error {
 	defer os.Remove(tempPath) // does nothing after a successful rename
-	f, err := os.OpenFile(tempPath, os.O_WRONLY, 0)
+
+	// O_TRUNC would free the block of a spare file.
+	f, err := os.OpenFile(tempPath, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
 	_, err = f.Write(data)
-	if err := errors.Join(err, f.Truncate(int64(len(data))), f.Sync(), f.Close()); err != nil {
+	if err := errors.Join(err, f.Truncate(int64(len(data))), f.Close()); err != nil {
 		return err
 	}
-	if err := os.Rename(tempPath, path); err != nil {
-		return err
-	}
-	return fileutil.SyncDir(j.dir)
+	return os.Rename(tempPath, path)
 }
 
-// Remove implements Journal. It does not sync, because an entry that reappears after a power loss has an old boot ID
-// and is ignored.
+// Remove implements Journal.
 func (j *FileJournal) Remove(entry JournalEntry) error {
 	if err := j.reserve.recycle(j.entryPath(entry)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove journal entry: %w", err)
@@ -144,7 +141,7 @@ func (j *FileJournal) Orphans() ([]JournalEntry, error) {
 		}
 		var entry JournalEntry
 		if err := json.Unmarshal(encoded, &entry); err != nil {
-			// Entries are written atomically, so no wrapper wrote this file.
+			// Entries are written atomically, so this one is from before a power loss.
 			os.Remove(path)
 			continue
 		}

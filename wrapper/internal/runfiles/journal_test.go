@@ -71,6 +71,24 @@ func TestJournalOrphans(t *testing.T) {
 	}
 }
 
+// Entries are not synced, so a power loss can leave one empty or cut off.
+func TestJournalRemovesDamagedEntries(t *testing.T) {
+	dir := t.TempDir()
+	j := NewFileJournal(dir, "boot-1")
+	for size := range 2 {
+		entry := JournalEntry{RunNum: uint64(size), BootID: "boot-0"}
+		if err := errors.Join(j.Write(entry), os.Truncate(j.entryPath(entry), int64(size))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, err := j.Orphans(); err != nil || len(got) != 0 {
+		t.Errorf("orphans = %+v, %v, want none", got, err)
+	}
+	if left := journalFiles(dir); len(left) != 0 {
+		t.Errorf("journal files = %v, want none", left)
+	}
+}
+
 // A full disk must not keep jobs from starting, because one of them may be the job that frees up space.
 func TestLockAndJournalOnFullDisk(t *testing.T) {
 	dir := t.TempDir()
