@@ -3,14 +3,9 @@
 package salt
 
 import (
-	"bufio"
-	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -83,65 +78,4 @@ func TestStandbyWrappersSurviveMasterOutage(t *testing.T) {
 		}
 	}
 	env.stopAndVerify()
-}
-
-// localClientLatencyScript repeatedly runs "date" on one minion. For each call, it prints the seconds from the start of
-// the call until the command ran.
-const localClientLatencyScript = `
-import json, sys, time, salt.client, salt.config
-client, out = salt.client.LocalClient(mopts=salt.config.master_config(sys.argv[1])), []
-for i in range(int(sys.argv[3])):
-    began = time.time()
-    got = client.cmd(sys.argv[2], "cmd.run", ["date +%s.%N"])
-    out.append(float(got[sys.argv[2]]) - began)
-    time.sleep(0.3)
-print(json.dumps(out))
-`
-
-// This test measures the latency from the scheduled second to the command's first instruction, with and without standby
-// wrappers. For comparison, it also measures Salt's LocalClient in a process that is already running.
-func TestSecondToCommandLatency(t *testing.T) {
-	if os.Getenv("SALT_BENCH") == "" {
-		t.Skip("measures: make bench-salt")
-	}
-	env := newTestEnv(t, nil)
-	file := filepath.Join(env.cluster.Dir, "seconds")
-	env.writeJobs("second", map[string]map[string]any{"second": {
-		"schedule":      "* * * * * *",
-		"command":       "date +%s.%N >> " + file,
-		"targets":       "m1",
-		"target_type":   "glob",
-		"allow_overlap": "i know what i am doing!",
-	}})
-	latencies := map[string][]float64{}
-	for range 3 {
-		cmd := exec.CommandContext(env.ctx, env.salt.Python, "-c", localClientLatencyScript,
-			filepath.Join(env.salt.Masters[0].Conf, "master"), "m1", "10")
-		out, err := cmd.Output()
-		env.must(err)
-		var samples []float64
-		env.must(json.Unmarshal(out, &samples))
-		latencies["LocalClient.cmd"] = append(latencies["LocalClient.cmd"], samples...)
-		for _, standby := range []bool{false, true} {
-			env.setStandbyWrappers(standby)
-			time.Sleep(20 * time.Second) // until the setting is active and any standby wrappers are ready
-			env.must(os.Truncate(file, 0))
-			time.Sleep(30 * time.Second)
-			f, err := os.Open(file)
-			env.must(err)
-			for lines := bufio.NewScanner(f); lines.Scan(); {
-				startedAt, err := strconv.ParseFloat(lines.Text(), 64)
-				env.must(err)
-				name := fmt.Sprintf("waiting_wrappers: %t", standby)
-				latencies[name] = append(latencies[name], startedAt-float64(int64(startedAt)))
-			}
-			f.Close()
-		}
-	}
-	for name, samples := range latencies {
-		slices.Sort(samples)
-		t.Logf("%s: %d starts, p50 %.1f ms, p99 %.1f ms",
-			name, len(samples), 1000*samples[len(samples)/2], 1000*samples[len(samples)*99/100])
-	}
-	env.must(env.cluster.StopAll())
 }
