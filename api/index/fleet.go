@@ -12,9 +12,11 @@ import (
 // Limits on the machine summaries.
 const (
 	maxMachines = 100_000 // the machines with the newest runs are kept
-	// The history is loaded in steps of about resultsPerStep results. Each run counts as runOverhead extra results.
-	resultsPerStep = 1_000_000
-	runOverhead    = 50
+	// The history is loaded in steps of about resultsPerStep results, because readers wait for a step to end. Each run
+	// counts as runOverhead extra results, and each result that must be decoded as decodeOverhead.
+	resultsPerStep = 250_000
+	runOverhead    = 20
+	decodeOverhead = 5
 )
 
 // Machine summarizes a machine's recent results.
@@ -108,7 +110,7 @@ func (x *Index) loadOlderRuns(view View) {
 			}
 			return true
 		})
-		work += runOverhead + r.Counts.Total()
+		work += runOverhead + r.Counts.Total() + decodeOverhead*len(needed)
 		// One call of TargetsOf covers each range of consecutive targets.
 		for rest := needed; len(rest) > 0; {
 			view.TargetsOf(r.Num, rest[0], func(t saltpeter.Target) bool {
@@ -161,7 +163,7 @@ func (x *Index) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 	}
 	m := x.fleet[t.Machine]
 	if m == nil {
-		m = &Machine{Name: t.Machine}
+		m = &Machine{Name: t.Machine, Results: make([]Result, 0, maxRecent)}
 		x.fleet[t.Machine] = m
 	}
 	m.recordResult(r, t)
@@ -233,10 +235,13 @@ func updateRecentResults(list []Result, res Result, include bool) []Result {
 func (x *Index) evictMachines(view View) {
 	retained := map[uint64]bool{} // cached, because thousands of machines can share a run
 	for name, m := range x.fleet {
-		if !retained[m.lastRunNumber()] {
-			_, retained[m.lastRunNumber()] = view.Run(m.lastRunNumber())
+		last := m.lastRunNumber()
+		if retained[last] {
+			continue
 		}
-		if !retained[m.lastRunNumber()] {
+		if _, ok := view.Run(last); ok {
+			retained[last] = true
+		} else {
 			delete(x.fleet, name)
 		}
 	}

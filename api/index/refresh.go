@@ -9,7 +9,7 @@ import (
 const refreshInterval = 5 * time.Second
 
 // loadStepDelay is the pause between two steps of loading the history after startup.
-const loadStepDelay = 500 * time.Millisecond
+const loadStepDelay = 125 * time.Millisecond
 
 // RefreshLoop updates the summaries periodically until ctx ends, so that the first reader after a quiet period does not
 // have to wait for a large update.

@@ -82,6 +82,7 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 		CutAt:   ranking.cutAt,
 	}
 	nodeVersion := s.service.Node.Status(ctx).Version
+	var notable []*api.MachineSummary
 	err := s.service.index.Fleet(ctx, s.View.Index(), func(m *index.Machine) {
 		if !strings.Contains(m.Name, query) {
 			return
@@ -108,23 +109,24 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 			out.Fine = append(out.Fine, m.Name)
 			return
 		}
-		out.Notable = append(out.Notable, machine)
+		notable = append(notable, &machine)
 	})
 	if err != nil {
 		return out, err
 	}
-	slices.SortFunc(out.Notable, func(a, b api.MachineSummary) int {
-		return cmp.Or(cmp.Compare(machineSortKey(&a), machineSortKey(&b)), cmp.Compare(b.Failed7d, a.Failed7d),
+	slices.SortFunc(notable, func(a, b *api.MachineSummary) int {
+		return cmp.Or(cmp.Compare(machineSortKey(a), machineSortKey(b)), cmp.Compare(b.Failed7d, a.Failed7d),
 			cmp.Compare(a.Name, b.Name))
 	})
 	slices.Sort(out.Fine)
 	slices.Sort(out.Down)
-	out.NotableCount = len(out.Notable)
+	out.NotableCount = len(notable)
 	out.FineCount = len(out.Fine)
 	out.Down = out.Down[:min(len(out.Down), maxDownMachines)]
-	out.Notable = out.Notable[:min(len(out.Notable), maxListedMachines)]
 	out.Fine = out.Fine[:min(len(out.Fine), maxListedMachines)]
-	out.Notable = slices.Clone(out.Notable) // releases the machines that are not listed
+	for _, machine := range notable[:min(len(notable), maxListedMachines)] {
+		out.Notable = append(out.Notable, *machine)
+	}
 	return out, s.addRecentResults(ctx, out.Notable)
 }
 
