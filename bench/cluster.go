@@ -17,6 +17,9 @@ import (
 // clusterFormTimeout limits how long it may take to form a cluster.
 const clusterFormTimeout = 2 * time.Minute
 
+// maxClusterNodes is the number of addresses for one cluster's nodes, including removed ones.
+const maxClusterNodes = 9
+
 // benchCluster is a cluster of nodes on this host. The nodes share their configuration, cluster key and simulated
 // machines.
 type benchCluster struct {
@@ -36,9 +39,10 @@ func (b *bench) startCluster(
 	c := &benchCluster{bench: b, dir: filepath.Join(b.dir, name), launches: make(chan rig.LaunchInfo, 1<<14)}
 	c.spec = spec
 	c.spec.SharedDir = c.dir
-	for i := range 9 {
-		c.spec.Join = append(c.spec.Join, bindAddr(i))
+	for i := range maxClusterNodes {
+		c.spec.Join = append(c.spec.Join, bindAddr(b.clusters*maxClusterNodes+i))
 	}
+	b.clusters++
 	if err := os.MkdirAll(filepath.Join(c.dir, "config"), 0o700); err != nil {
 		return nil, err
 	}
@@ -95,7 +99,7 @@ func (c *benchCluster) addNode(ctx context.Context) (*benchNode, error) {
 	c.added++
 	spec := c.spec
 	spec.Dir = filepath.Join(c.dir, fmt.Sprintf("n%d", i+1))
-	spec.Bind = bindAddr(i)
+	spec.Bind = spec.Join[i]
 	if err := os.MkdirAll(spec.Dir, 0o700); err != nil {
 		return nil, err
 	}

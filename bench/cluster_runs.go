@@ -15,6 +15,10 @@ const (
 	clusterMaxWrappers    = 256     // simulated wrappers that run concurrently
 	clusterHistoryTargets = 100_000 // the history_targets setting
 	clusterSlices         = 10
+
+	runsOffered       = 1000 // jobs that are due in every second
+	runsSliceDuration = 10 * time.Second
+	runsMachines      = 16
 )
 
 // measureClusterRuns measures how many runs per second a three-node cluster takes from their creation to their result.
@@ -22,7 +26,6 @@ const (
 // nodes.
 //
 // The wrappers don't use TLS, because both ends of each connection would do their TLS work on the same two cores.
-// Another measurement covers the cost of TLS.
 func measureClusterRuns(ctx context.Context, b *bench) error {
 	offered := runsOffered
 	if b.count > 0 {

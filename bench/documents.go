@@ -17,6 +17,8 @@ const (
 	documentsRealServerJobs = 200 // jobs due every second when a real search server is used
 	documentsPerRun         = 4   // the start and end of the run, and of its one target
 	documentsPairs          = 3   // pairs of slices, without and with a search server
+
+	documentsHistoryTargets = 20_000 // the history_targets setting, reached within 30 seconds
 )
 
 // measureSearchServerExport measures whether writing every run to a search server, such as Elasticsearch, delays the
@@ -41,7 +43,7 @@ func measureSearchServerExport(ctx context.Context, b *bench) error {
 		fmt.Fprintf(&jobs, "job-%04d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n",
 			i, i%runsMachines, allowOverlap)
 	}
-	historySetting := fmt.Sprintf("history_targets: %d", runsHistoryTargets)
+	historySetting := fmt.Sprintf("history_targets: %d", documentsHistoryTargets)
 	configWithout := baseConfig(runsMachines, historySetting) + jobs.String()
 	configWith := baseConfig(runsMachines, historySetting, "elasticsearch: "+server) + jobs.String()
 	n, err := b.startNode(ctx, "documents", configWithout, offered, rig.PublishInstantResults, 0)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -42,17 +40,13 @@ func measureFailover(ctx context.Context, b *bench) error {
 	if b.count > 0 {
 		want = b.count
 	}
-	results, err := readTrials(b.trialsFile)
-	if err != nil {
-		return err
-	}
+	results := map[string][]time.Duration{}
 	config := baseConfig(2) + "tick: {schedule: '* * * * * *', targets: m-0, command: 'true', " + allowOverlap + "}\n" +
 		"probe: {schedule: '0 0 1 1 *', targets: m-1, command: 'true', " + allowOverlap + "}\n"
 	c, err := b.startCluster(ctx, "failover", clusterNodes, config, 2, rig.NodeSpec{Publish: rig.PublishInstantResults})
 	if err != nil {
 		return err
 	}
-	start := time.Now()
 	badTicksTotal := 0
 	for trial := 1; len(results[trialStopped]) < want || len(results[trialKilled]) < want; trial++ {
 		kind, measure := trialKilled, c.measureCrashFailover
@@ -65,17 +59,14 @@ func measureFailover(ctx context.Context, b *bench) error {
 		}
 		badTicksTotal += badTicks
 		results[kind] = append(results[kind], elapsed)
-		if err := appendTrial(b.trialsFile, kind, elapsed); err != nil {
-			return err
-		}
 		fmt.Fprintf(os.Stderr, "%s %s, %d of %d and %d of %d\n",
 			kind, formatDuration(elapsed), len(results[trialStopped]), want, len(results[trialKilled]), want)
 	}
-	b.addFailoverRows(results, badTicksTotal, time.Since(start))
+	b.addFailoverRows(results, badTicksTotal)
 	return nil
 }
 
-func (b *bench) addFailoverRows(results map[string][]time.Duration, badTicksTotal int, elapsed time.Duration) {
+func (b *bench) addFailoverRows(results map[string][]time.Duration, badTicksTotal int) {
 	budgets := map[string]map[int]time.Duration{
 		trialStopped: {100: 100 * time.Millisecond},
 		trialKilled:  {50: 1200 * time.Millisecond, 99: 1800 * time.Millisecond},
@@ -92,7 +83,7 @@ func (b *bench) addFailoverRows(results map[string][]time.Duration, badTicksTota
 		}
 	}
 	b.table.add(row{
-		label:        "ticks lost or duplicated in " + elapsed.Round(time.Second).String(),
+		label:        "ticks lost or duplicated",
 		value:        strconv.Itoa(badTicksTotal),
 		budget:       "0",
 		withinBudget: badTicksTotal == 0,
@@ -256,38 +247,4 @@ func countBadTicks(ctx context.Context, n *benchNode, from, to time.Time) (badTi
 		}
 	}
 	return badTicks, nil
-}
-
-// readTrials reads the results of earlier invocations, grouped by kind of trial. A missing file means that there are
-// none.
-func readTrials(path string) (map[string][]time.Duration, error) {
-	results := map[string][]time.Duration{}
-	f, err := os.Open(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return results, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	lines := bufio.NewScanner(f)
-	for lines.Scan() {
-		kind, ns, _ := strings.Cut(lines.Text(), " ")
-		n, err := strconv.ParseInt(ns, 10, 64)
-		if err != nil || (kind != trialStopped && kind != trialKilled) {
-			return nil, fmt.Errorf("%s: %q is not a valid trial (expected stopped or killed, then nanoseconds)",
-				path, lines.Text())
-		}
-		results[kind] = append(results[kind], time.Duration(n))
-	}
-	return results, lines.Err()
-}
-
-func appendTrial(path, kind string, elapsed time.Duration) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		return err
-	}
-	_, err = fmt.Fprintf(f, "%s %d\n", kind, elapsed.Nanoseconds())
-	return errors.Join(err, f.Close())
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/bench/rig"
 )
 
@@ -20,6 +21,10 @@ type monthHistory struct {
 	rssBudget               int64 // bytes
 }
 
+func largeRunsMonth() monthHistory {
+	return monthHistory{"large", "35 million results of 4,000 machines", 1, 4000, 35_000_000, 300 << 20}
+}
+
 // measureHistory measures a node with a month of history, once with very large runs and once with many small ones.
 func measureHistory(ctx context.Context, b *bench) error {
 	emptyRestartTime, err := b.timeEmptyRestart(ctx)
@@ -27,7 +32,7 @@ func measureHistory(ctx context.Context, b *bench) error {
 		return err
 	}
 	for _, m := range []monthHistory{
-		{"large", "35 million results of 4,000 machines", 1, 4000, 35_000_000, 300 << 20},
+		largeRunsMonth(),
 		{"small", "a million runs on one machine", 400, 1, 1_000_000, 150 << 20},
 	} {
 		if err := b.measureMonth(ctx, m, emptyRestartTime); err != nil {
@@ -142,6 +147,29 @@ func (n *benchNode) restoreMonth(ctx context.Context, m monthHistory) error {
 	return err
 }
 
+// restoreMonth restores the history on the leader, and waits until all nodes have the given number of jobs again.
+func (c *benchCluster) restoreMonth(ctx context.Context, m monthHistory, jobs int) error {
+	leader, err := c.waitForLeader(ctx)
+	if err != nil {
+		return err
+	}
+	if err := leader.restoreMonth(ctx, m); err != nil {
+		return leader.withLogTail(err)
+	}
+	return c.waitForJobs(ctx, jobs)
+}
+
+// resumeAfterRestore activates the configuration files, and ends the maintenance that follows a restore.
+func (c *benchCluster) resumeAfterRestore(ctx context.Context) error {
+	return c.withLeader(ctx, func(api *client.Client) error {
+		if _, err := api.Reload(ctx, false); err != nil {
+			return err
+		}
+		_, err := api.MaintenanceOff(ctx, "all", "")
+		return err
+	})
+}
+
 // addAPIPageRows times API requests for pages from the middle of the history, and adds the times to the results table.
 // The baseline is a request for the node's version, which has the smallest response.
 func (n *benchNode) addAPIPageRows(ctx context.Context, m monthHistory) error {
@@ -214,4 +242,35 @@ func medianRequestTime(ctx context.Context, url string) (time.Duration, error) {
 		times[i] = time.Since(start)
 	}
 	return percentile(times, 50), nil
+}
+
+// restart kills the node and starts it again. It returns the time until the node leads and isRestored accepts its
+// state.
+func (n *benchNode) restart(ctx context.Context, isRestored func(rig.NodeState) bool) (time.Duration, error) {
+	if err := n.Kill(); err != nil {
+		return 0, err
+	}
+	if err := n.log.Close(); err != nil {
+		return 0, err
+	}
+	start := time.Now()
+	if err := n.start(ctx); err != nil {
+		return 0, err
+	}
+	err := n.waitForState(ctx, "the state to be reloaded",
+		func(s rig.NodeState) bool { return s.Serving && isRestored(s) })
+	return time.Since(start), err
+}
+
+// timeEmptyRestart returns the restart time of a node whose replicated state is empty.
+func (b *bench) timeEmptyRestart(ctx context.Context) (time.Duration, error) {
+	n, err := b.startNode(ctx, "empty", baseConfig(1), 0, rig.PublishNothing, 0)
+	if err != nil {
+		return 0, err
+	}
+	elapsed, err := n.restart(ctx, func(rig.NodeState) bool { return true })
+	if err != nil {
+		return 0, err
+	}
+	return elapsed, n.stop()
 }

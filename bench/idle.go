@@ -13,29 +13,7 @@ import (
 	"github.com/syscollective/saltpeter/bench/rig"
 )
 
-const idleDuration = 30 * time.Second
-
-// measureIdle measures the CPU use of a node with 10,000 jobs, none of which is due. The baseline is a node with one
-// job.
-func measureIdle(ctx context.Context, b *bench) error {
-	oneJobLoad, err := b.measureIdleCPULoad(ctx, 1, idleDuration/2)
-	if err != nil {
-		return err
-	}
-	manyJobsLoad, err := b.measureIdleCPULoad(ctx, 10_000, idleDuration)
-	if err != nil {
-		return err
-	}
-	b.table.add(row{
-		label:        "10,000 idle jobs, share of one core",
-		value:        fmt.Sprintf("%.2f %%", manyJobsLoad*100),
-		baseline:     fmt.Sprintf("%.2f %% (one job)", oneJobLoad*100),
-		ratio:        manyJobsLoad / oneJobLoad,
-		budget:       "< 2 %",
-		withinBudget: manyJobsLoad < 0.02,
-	})
-	return nil
-}
+const idleDuration = time.Minute
 
 // measureClusterIdle measures three nodes with 1,000 jobs, none of which is due. It reports disk writes only if -dir is
 // on a loop device, because no other process affects that device's write counter.
@@ -59,7 +37,7 @@ func measureClusterIdle(ctx context.Context, b *bench) error {
 	}
 	bytesBefore, onLoopDevice := loopDeviceBytesWritten(b.dir)
 	start := time.Now()
-	if err := sleep(ctx, 2*idleDuration); err != nil {
+	if err := sleep(ctx, idleDuration); err != nil {
 		return err
 	}
 	cpuAfter, entriesAfter, err := c.cpuAndLogEntries()
@@ -140,35 +118,4 @@ func idleJobsConfig(jobs int) string {
 			i, i%60, i/60%60, dueAt.Hour())
 	}
 	return config.String()
-}
-
-// measureIdleCPULoad starts a node with the given number of idle jobs and returns the fraction of a core that it uses.
-func (b *bench) measureIdleCPULoad(ctx context.Context, jobs int, duration time.Duration) (float64, error) {
-	n, err := b.startNode(ctx, fmt.Sprintf("idle-%d", jobs), baseConfig(1)+idleJobsConfig(jobs), jobs,
-		rig.PublishNothing, 0)
-	if err != nil {
-		return 0, err
-	}
-	// Wait until the garbage from loading the configuration has been collected.
-	if err := sleep(ctx, 5*time.Second); err != nil {
-		return 0, err
-	}
-	stopProfile := n.startProfile(fmt.Sprintf("idle-%d", jobs))
-	before, err := n.Usage(true)
-	if err != nil {
-		return 0, err
-	}
-	start := time.Now()
-	if err := sleep(ctx, duration); err != nil {
-		return 0, err
-	}
-	after, err := n.Usage(false)
-	if err != nil {
-		return 0, err
-	}
-	load := (after.CPU - before.CPU).Seconds() / time.Since(start).Seconds()
-	if err := stopProfile(); err != nil {
-		return 0, err
-	}
-	return load, n.stop()
 }

@@ -35,13 +35,13 @@ type bench struct {
 	wrapperPath string // path of sp_wrapper
 	profileDir  string // directory for node profiles; empty disables profiling
 	longRun     bool
-	count       int // number of trials, pairs or jobs; 0 selects the measurement's default
+	count       int // number of trials, jobs, seconds or minutes; 0 selects the measurement's default
 	// searchAddr is the address of a real search server for the "documents" measurement. If it is empty, a fake server
 	// counts the documents.
 	searchAddr string
-	trialsFile string // file that stores the results of "failover" trials
 	table      *table
 	procs      []*rig.Proc // child processes of the current measurement
+	clusters   int         // clusters that the current measurement has started
 }
 
 // measurement is a benchmark that can be selected by name on the command line.
@@ -54,34 +54,27 @@ type measurement struct {
 func allMeasurements() []measurement {
 	return []measurement{
 		{"ticks", "1,000 and 10,000 jobs due in one second", 6 * time.Minute, measureTicks},
-		{"idle", "10,000 idle jobs", 3 * time.Minute, measureIdle},
 		{"cluster-idle",
 			"three nodes with 1,000 idle jobs; also measures disk writes if -dir is on a loop device",
 			4 * time.Minute, measureClusterIdle},
 		{"cluster-steady", "three nodes at 40 starts a second", 4 * time.Minute, measureSteadyLoad},
+		{"cluster-history", "the same with 35 million results, beside empty nodes; restart of a killed node",
+			10 * time.Minute, measureSteadyLoadWithHistory},
 		{"pick", "2,000 jobs due at once, each picking one of 8,000 machines", 6 * time.Minute, measurePick},
-		{"awaited", "2,000 machines that catch_up awaits and that never return", 6 * time.Minute,
-			measureCatchUpWaiting},
-		{"sessions", "10,000 TLS sessions that won a claim and sent 64 KiB each", 12 * time.Minute, measureSessions},
-		{"record", "1,000,000 targets in the replicated state", 15 * time.Minute, measureLargeState},
 		{"history", "a month of history: 35 million results, a million runs", 20 * time.Minute, measureHistory},
 		{"search", "search 2 GiB of output for a word", 15 * time.Minute, measureSearch},
 		{"outlog", "restart with 2 GiB of output", 15 * time.Minute, measureRestartWithOutput},
 		{"wrapper", "start, memory and size of sp_wrapper", 3 * time.Minute, measureWrapper},
 		{"run-cost", "CPU of a run on its machine", 5 * time.Minute, measureRunCost},
-		{"cron", "the next tick of a schedule", 3 * time.Minute, measureCron},
 		{"flood", "a job that writes 10 GB", 5 * time.Minute, measureFlood},
-		{"push", "claims while 200 wrappers send output at full speed", 5 * time.Minute, measureOutputFlood},
-		{"runs", "runs per second through one node", 15 * time.Minute, measureRuns},
 		{"waiting", "one run per second on 4,000 machines with standby wrappers", 5 * time.Minute, measureStandby},
 		{"documents", "claims with and without writing every run to a search server", 5 * time.Minute,
 			measureSearchServerExport},
 		{"failures", "5,000 failing runs in a minute, with and without notifications", 12 * time.Minute,
 			measureFailures},
 		{"cluster-runs", "runs per second through three nodes", 20 * time.Minute, measureClusterRuns},
-		{"cluster-push", "the same as push, on three nodes", 6 * time.Minute, measureClusterOutputFlood},
-		{"cluster-words", "acked output chunks per second on three nodes vs. a bare prototype",
-			8 * time.Minute, measureClusterAckRate},
+		{"cluster-push", "claims while 200 wrappers send output at full speed", 6 * time.Minute,
+			measureClusterOutputFlood},
 		{"cluster-pages", "list 5,000 jobs, 50 per page, on a follower: stale and strong reads", 5 * time.Minute,
 			measureClusterPages},
 		{"cluster-join", "a new node joins and copies 2 GiB of output, at 200 runs per second", 15 * time.Minute,
@@ -90,8 +83,6 @@ func allMeasurements() []measurement {
 			measureRehearsal},
 		{"failover", "time without a leader after a stop; time to the first start after a kill", 3 * time.Hour,
 			measureFailover},
-		{"reads", "write on one node, read on another, while leaders are killed", time.Hour, measureReads},
-		{"words", "acked output chunks per second vs. a bare prototype", 8 * time.Minute, measureAckRate},
 	}
 }
 
@@ -115,15 +106,13 @@ func run(args []string) int {
 	fs.StringVar(&b.wrapperPath, "wrapper", "bin/sp_wrapper", "the wrapper's binary")
 	fs.StringVar(&b.profileDir, "profile", "", "write CPU profiles of the nodes into this directory")
 	fs.StringVar(&b.oldProgram, "old", "", "also measure the nodes of this other build of bench")
-	fs.BoolVar(&b.longRun, "long", false, "run \"runs\" and \"cluster-runs\" for ten minutes")
+	fs.BoolVar(&b.longRun, "long", false, "run \"cluster-runs\" for ten minutes")
 	fs.IntVar(&b.count, "n", 0,
-		"number of trials for \"failover\" (20 of each kind), write/read pairs for \"reads\" (100,000), "+
+		"number of trials for \"failover\" (20 of each kind), "+
 			"jobs due per second for \"cluster-runs\" (1,000), pairs for \"failures\" (5), "+
 			"seconds for \"waiting\" (60), or minutes for \"rehearsal\" (20)")
 	fs.StringVar(&b.searchAddr, "search", "",
 		"address of a search server for \"documents\" (make search-up), with 200 runs a second")
-	fs.StringVar(&b.trialsFile, "trials", "bin/failover.trials",
-		"file that \"failover\" appends each trial to; trials already in it are included")
 	fs.Usage = func() { printUsage(fs) }
 	err := fs.Parse(args)
 	if errors.Is(err, flag.ErrHelp) {
@@ -203,6 +192,7 @@ func (b *bench) runMeasurement(ctx context.Context, baseDir string, m measuremen
 // measureNodesOf runs m with the nodes of program, in a new temporary directory under baseDir, and cleans up.
 func (b *bench) measureNodesOf(ctx context.Context, program, baseDir string, m measurement) (err error) {
 	b.nodeProgram = program
+	b.clusters = 0
 	if b.dir, err = os.MkdirTemp(baseDir, "sp-bench-"+m.name+"."); err != nil {
 		return err
 	}

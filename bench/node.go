@@ -20,6 +20,9 @@ const configLoadTimeout = time.Minute
 // allowOverlap is the job setting that lets runs of one job overlap.
 const allowOverlap = "allow_overlap: i know what i am doing!"
 
+// longTimeouts are settings that keep a node from giving up on machines whose simulated wrappers are slow to connect.
+var longTimeouts = []string{"start_window: 15m", "silence_to_ping: 10m"}
+
 // baseConfig returns the saltpeter_config section that every node's configuration begins with. It defines the given
 // number of simulated machines. Each element of extra is added as one more line.
 func baseConfig(machines int, extra ...string) string {
@@ -54,7 +57,7 @@ type benchNode struct {
 	spec     rig.NodeSpec
 	log      *os.File
 	bench    *bench
-	launches chan rig.LaunchInfo // receives the node's launches in PublishTell mode
+	launches chan rig.LaunchInfo // receives the node's launches in PublishAsEvent mode
 }
 
 // startNode starts a standalone node with the given configuration in a new directory. It waits until the node is the
@@ -192,13 +195,6 @@ func (n *benchNode) startFleet(ctx context.Context, machines, maxWrappers int) (
 		Addrs: []string{n.Gateway}, Pin: n.Pin, Cluster: n.Cluster, Seed: seed, MaxWrappers: maxWrappers,
 	}
 	return n.bench.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr)
-}
-
-// startBareFleet starts a process of simulated wrappers that connect to a bare server. That is a minimal server that
-// takes the place of a node to measure a baseline.
-func (b *bench) startBareFleet(ctx context.Context, server rig.BareEndpoint) (*rig.Proc, error) {
-	spec := rig.FleetSpec{Addrs: []string{server.Addr}, Pin: server.Pin, Bare: true, MaxWrappers: runsMaxWrappers}
-	return b.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr)
 }
 
 // sleep waits for d. It returns the context's error if ctx ends first.

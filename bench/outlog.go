@@ -77,3 +77,63 @@ func readAllFiles(dir string) (size int64, elapsed time.Duration, err error) {
 	}
 	return size, time.Since(start), nil
 }
+
+func (b *bench) addSnapshotRows(snapshots []rig.SnapshotStats) {
+	if len(snapshots) == 0 {
+		b.table.add(row{label: "snapshot", value: "none was taken", budget: "< 5 ms", withinBudget: false})
+		return
+	}
+	var longest time.Duration
+	for _, s := range snapshots {
+		longest = max(longest, s.Pause)
+	}
+	last := snapshots[len(snapshots)-1]
+	b.table.add(row{
+		label:        fmt.Sprintf("pause for a snapshot, longest of %d", len(snapshots)),
+		value:        formatDuration(longest),
+		budget:       "< 5 ms",
+		withinBudget: longest < 5*time.Millisecond,
+	})
+	b.table.add(row{
+		label: fmt.Sprintf("  last: written with %d targets", last.Targets),
+		value: formatDuration(last.Write) + ", " + formatMiB(float64(last.Bytes)),
+	})
+}
+
+// addRestartRows kills and restarts the node twice, and reports the slower restart and the memory use afterwards. Then
+// it stops the node.
+func (b *bench) addRestartRows(
+	ctx context.Context, n *benchNode, emptyRestartTime time.Duration, description string,
+	isRestored func(rig.NodeState) bool,
+) error {
+	var slowest time.Duration
+	for range 2 {
+		elapsed, err := n.restart(ctx, isRestored)
+		if err != nil {
+			return err
+		}
+		slowest = max(slowest, elapsed)
+	}
+	usage, err := n.Usage(true)
+	if err != nil {
+		return err
+	}
+	b.table.add(row{
+		label:        "kill -9 and start with " + description,
+		value:        formatDuration(slowest),
+		baseline:     formatDuration(emptyRestartTime) + " (an empty node)",
+		ratio:        float64(slowest) / float64(emptyRestartTime),
+		budget:       "< 10 s",
+		withinBudget: slowest < 10*time.Second,
+	})
+	b.addMemoryRows("after a restart", usage)
+	return n.stop()
+}
+
+func (b *bench) addMemoryRows(when string, u rig.Usage) {
+	b.table.add(row{
+		label: "RSS " + when, value: formatMiB(float64(u.RSS)), budget: "< 300 MiB", withinBudget: u.RSS < 300<<20,
+	})
+	b.table.add(row{label: "  anonymous (the rest is the mapped log)", value: formatMiB(float64(u.AnonRSS))})
+	b.table.add(row{label: "  heap in use", value: formatMiB(float64(u.HeapInUse))})
+}

@@ -15,29 +15,12 @@ const (
 	pushDuration  = 20 * time.Second
 	pushChunkSize = 32 << 10 // the chunk size that sp_wrapper uses for continuous output
 	pushWindow    = 32       // unacknowledged chunks allowed, as in sp_wrapper
+
+	maxConcurrentDials = 64
 )
 
-// systemUnderTest is a single node or a cluster that simulated wrappers can connect to.
-type systemUnderTest interface {
-	launchJob(ctx context.Context, job string) (rig.LaunchInfo, error)
-	startFleet(ctx context.Context, machines, maxWrappers int) (*rig.Proc, error)
-	claimsDuring(f func() error) (rig.ClaimStats, error)
-	startProfile(name string) (stop func() error)
-	stop() error
-}
-
-// measureOutputFlood runs the "push" measurement. It measures how late scheduled runs are claimed while wrappers send
-// output as fast as the node accepts it. The baseline is the same node before the output starts.
-func measureOutputFlood(ctx context.Context, b *bench) error {
-	n, err := b.startNode(ctx, "push", pushConfig(), pushJobs+1, rig.PublishAsEvent, 0)
-	if err != nil {
-		return err
-	}
-	return b.runPush(ctx, n)
-}
-
-// measureClusterOutputFlood is like measureOutputFlood, but uses three nodes. The wrappers' connections are spread over
-// the nodes in round-robin order.
+// measureClusterOutputFlood measures how late three nodes claim scheduled runs while wrappers send output as fast as
+// the nodes accept it. The baseline is the same cluster before the output starts.
 func measureClusterOutputFlood(ctx context.Context, b *bench) error {
 	c, err := b.startCluster(ctx, "push", clusterNodes, pushConfig(), pushJobs+1,
 		rig.NodeSpec{Publish: rig.PublishAsEvent})
@@ -58,12 +41,12 @@ func pushConfig() string {
 	return config.String()
 }
 
-func (b *bench) runPush(ctx context.Context, system systemUnderTest) error {
-	launch, err := system.launchJob(ctx, "pusher")
+func (b *bench) runPush(ctx context.Context, c *benchCluster) error {
+	launch, err := c.launchJob(ctx, "pusher")
 	if err != nil {
 		return err
 	}
-	fleet, err := system.startFleet(ctx, pushWrappers, 0)
+	fleet, err := c.startFleet(ctx, pushWrappers, 0)
 	if err != nil {
 		return err
 	}
@@ -71,14 +54,14 @@ func (b *bench) runPush(ctx context.Context, system systemUnderTest) error {
 		nil); err != nil {
 		return err
 	}
-	baseline, err := system.claimsDuring(func() error { return sleep(ctx, pushDuration/2) })
+	baseline, err := c.claimsDuring(func() error { return sleep(ctx, pushDuration/2) })
 	if err != nil {
 		return err
 	}
-	stopProfile := system.startProfile("push")
+	stopProfile := c.startProfile("push")
 	var stats rig.PushStats
 	start := time.Now()
-	duringPush, err := system.claimsDuring(func() error {
+	duringPush, err := c.claimsDuring(func() error {
 		return fleet.Call("push", rig.PushRequest{
 			Duration: pushDuration, ChunkSize: pushChunkSize, Window: pushWindow,
 		}, &stats)
@@ -121,7 +104,7 @@ func (b *bench) runPush(ctx context.Context, system systemUnderTest) error {
 	if err := fleet.Stop(); err != nil {
 		return err
 	}
-	return system.stop()
+	return c.stop()
 }
 
 // claimsDuring returns the claims that the node committed while f ran.

@@ -40,7 +40,10 @@ func measureRehearsal(ctx context.Context, b *bench) error {
 	// The fleet's job is due in the first minute of the period, and then every five minutes.
 	r.start = time.Now().Add(30 * time.Second).Truncate(time.Minute).Add(time.Minute)
 	r.end = r.start.Add(time.Duration(cmp.Or(b.count, rehearsalMinutes)) * time.Minute)
-	if err := r.activateJobs(ctx); err != nil {
+	if err := r.cluster.writeConfig(rehearsalConfig(r.start)); err != nil {
+		return err
+	}
+	if err := r.cluster.resumeAfterRestore(ctx); err != nil {
 		return err
 	}
 	if err := sleep(ctx, time.Until(r.start)); err != nil {
@@ -83,15 +86,8 @@ func (r *rehearsal) setUp(ctx context.Context, b *bench) (err error) {
 	if err != nil {
 		return err
 	}
-	leader, err := r.cluster.waitForLeader(ctx)
-	if err != nil {
-		return err
-	}
 	month := monthHistory{name: "fleet", description: "87 million results", targets: 8750 * rehearsalMachines}
-	if err := leader.restoreMonth(ctx, month); err != nil {
-		return leader.withLogTail(err)
-	}
-	if err := r.cluster.waitForJobs(ctx, jobs); err != nil {
+	if err := r.cluster.restoreMonth(ctx, month, jobs); err != nil {
 		return err
 	}
 	spec, err := r.cluster.prepareFleet(rehearsalMachines, 1)
@@ -103,20 +99,6 @@ func (r *rehearsal) setUp(ctx context.Context, b *bench) (err error) {
 		return err
 	}
 	return r.fleet.Call("wait", rehearsalMachines, nil)
-}
-
-// activateJobs sets the jobs' schedules, and ends the maintenance that follows a restore.
-func (r *rehearsal) activateJobs(ctx context.Context) error {
-	if err := r.cluster.writeConfig(rehearsalConfig(r.start)); err != nil {
-		return err
-	}
-	return r.cluster.withLeader(ctx, func(api *client.Client) error {
-		if _, err := api.Reload(ctx, false); err != nil {
-			return err
-		}
-		_, err := api.MaintenanceOff(ctx, "all", "")
-		return err
-	})
 }
 
 // disturb kills the leader in the middle of the fleet's second run (in a short period, the first), replaces a node,
@@ -159,7 +141,10 @@ func (r *rehearsal) disturb(ctx context.Context, b *bench) error {
 		if err := step.run(); err != nil {
 			return fmt.Errorf("%s: %w", step.label, err)
 		}
-		b.table.add(row{label: step.label, value: formatDuration(time.Since(start))})
+		b.table.add(row{
+			label: fmt.Sprintf("second %.0f: %s", start.Sub(r.start).Seconds(), step.label),
+			value: formatDuration(time.Since(start)),
+		})
 		r.monitor.setNodes(c.nodes)
 	}
 	if err := sleep(ctx, time.Until(r.end)); err != nil {

@@ -42,7 +42,8 @@ type rehearsalMonitor struct {
 
 	peakRSS, peakAnon []int64 // of the largest node, for each minute
 	pageTimes         map[string][]time.Duration
-	pageErrors        int // includes the requests to a node that was down or starting
+	slowRequests      []string // the page and second of each request that exceeded pageBudget
+	pageErrors        int      // includes the requests to a node that was down or starting
 }
 
 func startRehearsalMonitor(ctx context.Context, nodes []*benchNode, start time.Time) *rehearsalMonitor {
@@ -103,7 +104,12 @@ func (m *rehearsalMonitor) requestPages(ctx context.Context) {
 				m.pageErrors++
 				continue
 			}
-			m.pageTimes[page] = append(m.pageTimes[page], time.Since(start))
+			elapsed := time.Since(start)
+			m.pageTimes[page] = append(m.pageTimes[page], elapsed)
+			if elapsed > pageBudget {
+				m.slowRequests = append(m.slowRequests,
+					fmt.Sprintf("second %.0f: /ui/%s, %s", start.Sub(m.start).Seconds(), page, formatDuration(elapsed)))
+			}
 		}
 	}
 }
@@ -116,8 +122,10 @@ func (m *rehearsalMonitor) addRows(t *table) {
 	})
 	t.add(row{label: "  in each minute, MiB", value: formatMiBList(m.peakRSS)})
 	t.add(row{label: "  without mapped files", value: formatMiBList(m.peakAnon)})
+	answered := 0
 	for _, page := range rehearsalPages() {
 		times := m.pageTimes[page]
+		answered += len(times)
 		slowest := percentile(times, 100)
 		t.add(row{
 			label: "page /ui/" + page + ": p50 / p95 / max",
@@ -125,6 +133,10 @@ func (m *rehearsalMonitor) addRows(t *table) {
 				formatDuration(slowest),
 			budget: "≤ 300 ms", withinBudget: len(times) > 0 && slowest <= pageBudget,
 		})
+	}
+	t.add(row{label: "pages that took longer", value: fmt.Sprint(len(m.slowRequests), " of ", answered)})
+	for _, request := range m.slowRequests {
+		t.add(row{label: "  " + request})
 	}
 	t.add(row{label: "requests for pages that failed", value: fmt.Sprint(m.pageErrors)})
 }

@@ -2,9 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/syscollective/saltpeter/bench/rig"
 )
@@ -15,25 +18,48 @@ const (
 	steadySamples         = 60 // one per second
 )
 
-// measureSteadyLoad measures the CPU and memory use of three nodes that start 40 runs a second. The wrappers are
-// simulated in another process.
-func measureSteadyLoad(ctx context.Context, b *bench) error {
+// steadyJobs is the number of jobs in steadyConfig.
+const steadyJobs = steadyStartsPerSecond + 1
+
+// steadyConfig returns the configuration for 40 starts a second. The job without a schedule owns the generated history.
+func steadyConfig() string {
 	var config strings.Builder
-	config.WriteString(baseConfig(steadyStartsPerSecond))
+	config.WriteString(baseConfig(steadyStartsPerSecond, "history_targets: 40000000"))
+	config.WriteString(fleetJob + ": {schedule: never, targets: '*', command: 'true'}\n")
 	for i := range steadyStartsPerSecond {
 		fmt.Fprintf(&config, "tick-%02d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n",
 			i, i, allowOverlap)
 	}
-	c, err := b.startCluster(ctx, "steady", clusterNodes, config.String(), steadyStartsPerSecond,
+	return config.String()
+}
+
+// startSteadyCluster starts three nodes that start 40 runs a second, and a process that simulates their wrappers. If
+// month is not nil, the nodes get that history first.
+func (b *bench) startSteadyCluster(ctx context.Context, name string, month *monthHistory) (*benchCluster, error) {
+	c, err := b.startCluster(ctx, name, clusterNodes, steadyConfig(), steadyJobs,
 		rig.NodeSpec{Publish: rig.PublishAsEvent})
 	if err != nil {
-		return err
+		return nil, err
+	}
+	if month != nil {
+		if err := errors.Join(c.restoreMonth(ctx, *month, steadyJobs), c.resumeAfterRestore(ctx)); err != nil {
+			return nil, err
+		}
 	}
 	fleet, err := c.startFleet(ctx, steadyStartsPerSecond, clusterMaxWrappers)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	go forwardLaunches(ctx, c.launches, fleet)
+	return c, nil
+}
+
+// measureSteadyLoad measures the CPU and memory use of three nodes that start 40 runs a second.
+func measureSteadyLoad(ctx context.Context, b *bench) error {
+	c, err := b.startSteadyCluster(ctx, "steady", nil)
+	if err != nil {
+		return err
+	}
 	if err := sleep(ctx, steadyWarmUp); err != nil {
 		return err
 	}
@@ -57,6 +83,60 @@ func measureSteadyLoad(ctx context.Context, b *bench) error {
 	b.table.add(row{label: "  memory (RSS) of all three nodes, median", value: formatMiB(median(rss))})
 	b.table.add(row{label: "  their share of one core", value: fmt.Sprintf("%.1f %%", cores*100)})
 	return stopProfile()
+}
+
+// measureSteadyLoadWithHistory compares the CPU use of a cluster with a month of history with that of an empty one.
+// Both run at the same time, so that other load on the host affects them alike. It then kills the first one's leader.
+func measureSteadyLoadWithHistory(ctx context.Context, b *bench) error {
+	month := largeRunsMonth()
+	full, err := b.startSteadyCluster(ctx, "full", &month)
+	if err != nil {
+		return err
+	}
+	empty, err := b.startSteadyCluster(ctx, "empty", nil)
+	if err != nil {
+		return err
+	}
+	if err := sleep(ctx, steadyWarmUp); err != nil {
+		return err
+	}
+	stopProfile := full.startProfile("full")
+	var withHistory, baseline timeSlice
+	var g errgroup.Group
+	g.Go(func() (err error) {
+		withHistory, err = measureSlice(ctx, full, steadySamples*time.Second)
+		return err
+	})
+	g.Go(func() (err error) {
+		baseline, err = measureSlice(ctx, empty, steadySamples*time.Second)
+		return err
+	})
+	if err := errors.Join(g.Wait(), stopProfile(), empty.stop()); err != nil {
+		return err
+	}
+	b.table.add(row{
+		label: "runs finished per second", value: formatRate(withHistory.runsPerSecond),
+		baseline: formatRate(baseline.runsPerSecond) + " (empty nodes)",
+	})
+	b.table.add(row{
+		label: "  share of one core", value: fmt.Sprintf("%.1f %%", withHistory.cores*100),
+		baseline: fmt.Sprintf("%.1f %%", baseline.cores*100), ratio: withHistory.cores / baseline.cores,
+		budget: "≤ 1.15 ×", withinBudget: withHistory.cores <= 1.15*baseline.cores,
+	})
+	leader, err := full.waitForLeader(ctx)
+	if err != nil {
+		return err
+	}
+	start := time.Now()
+	if err := leader.restartLeader(ctx); err != nil {
+		return err
+	}
+	elapsed := time.Since(start)
+	b.table.add(row{
+		label: "the killed leader is back after", value: formatDuration(elapsed),
+		budget: "≤ 5 s", withinBudget: elapsed <= 5*time.Second,
+	})
+	return nil
 }
 
 // totalRSS returns the resident bytes of all nodes together.

@@ -109,3 +109,5 @@ func median(values []float64) float64 {
 	slices.Sort(values)
 	return values[len(values)/2]
 }
+
+func formatRate(v float64) string { return fmt.Sprintf("%.0f/s", v) }

@@ -18,7 +18,7 @@ const (
 )
 
 // measureTicks measures how soon claims are committed when many jobs are due in the same second. It starts no wrappers,
-// because the "runs" measurement covers the cost of a run after its claim.
+// because the "cluster-runs" measurement covers the cost of a run after its claim.
 func measureTicks(ctx context.Context, b *bench) error {
 	for _, scenario := range []struct {
 		jobs   int
@@ -143,7 +143,7 @@ func (b *bench) bareCommitTime(name string, commands []rig.ClaimCommand) (time.D
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return 0, err
 	}
-	voter, err := rig.OpenBareVoter(rig.BareSpec{Dir: dir})
+	voter, err := rig.OpenBareVoter(dir)
 	if err != nil {
 		return 0, err
 	}

@@ -161,8 +161,7 @@ func (a *applier) finishRunIfDone(r *run) {
 // queued runs.
 func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	s := a.s
-	// Drop the machine index. Lookups in finished runs are rare, and the maps for a million targets would take 31 MiB
-	// (measured by the "record" benchmark).
+	// Drop the machine index. Lookups in finished runs are rare, and the maps for a million targets would take 31 MiB.
 	r.State = state
 	r.draft = nil
 	r.byMachine = nil

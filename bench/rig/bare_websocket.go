@@ -1,9 +1,7 @@
 package rig
 
 import (
-	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"net"
 	"net/http"
@@ -91,37 +89,3 @@ func (b *bareServer) close() error {
 	}
 	return err
 }
-
-// bareWebSocketRole is the role of a bare WebSocket server that immediately acknowledges every message.
-type bareWebSocketRole struct{ bareServer }
-
-func (b *bareWebSocketRole) setUp(json.RawMessage, emitFunc) (any, error) {
-	return b.serve(func(ws *websocket.Conn) {
-		ctx := context.Background()
-		for {
-			_, msg, err := ws.Read(ctx)
-			if err != nil {
-				return
-			}
-			f, err := wire.ParseFrame(msg)
-			if err != nil || ws.Write(ctx, websocket.MessageText, encodeBareAck(f.Seq+1)) != nil {
-				return
-			}
-		}
-	})
-}
-
-// encodeBareAck returns the message with which a bare prototype acknowledges all sequence numbers below next.
-func encodeBareAck(next uint64) []byte {
-	b, err := json.Marshal(struct {
-		Type string `json:"type"`
-		Next uint64 `json:"next"`
-	}{"ack", next})
-	if err != nil {
-		return nil // unreachable: a string and a number always encode
-	}
-	return b
-}
-
-func (b *bareWebSocketRole) handlers() map[string]handler { return commonHandlers() }
-func (b *bareWebSocketRole) tearDown() error              { return b.close() }

@@ -20,7 +20,6 @@ type FleetSpec struct {
 	Addrs          []string // gateway addresses, used in turn
 	Pin, Cluster   string   // an empty Pin disables TLS
 	Seed           []byte   // seed of the Ed25519 key that all machines share
-	Bare           bool     // the server is a bare prototype, so no grants are requested
 	FailurePercent int      // share of the standby wrappers' commands that print an error and fail
 	MaxWrappers    int      `json:"Lives"` // limit on concurrent short-lived wrappers
 }
@@ -71,9 +70,7 @@ func (f *fleetRole) configure(spec FleetSpec) (err error) {
 			return err
 		}
 	}
-	if !f.spec.Bare {
-		f.key = ed25519.NewKeyFromSeed(f.spec.Seed)
-	}
+	f.key = ed25519.NewKeyFromSeed(f.spec.Seed)
 	f.slots = make(chan struct{}, max(f.spec.MaxWrappers, 1))
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	return nil
@@ -83,8 +80,6 @@ func (f *fleetRole) handlers() map[string]handler {
 	handlers := commonHandlers()
 	handlers["win"] = withArg(f.openSessions)
 	handlers["push"] = withArg(f.push)
-	handlers["pace"] = withArg(f.pushPaced)
-	handlers["send"] = withArg(f.sendOutput)
 	handlers["live"] = withArg(f.startWrappers)
 	handlers["wait"] = withArg(f.startStandbys)
 	handlers["taken"] = func(json.RawMessage) (any, error) { return f.stopStandbys() }
@@ -111,9 +106,6 @@ func (f *fleetRole) openSessions(req OpenSessionsRequest) (any, error) {
 				return fmt.Errorf("dial %d: %w", i, err)
 			}
 			sessions[i] = &session{wrapperConn: conn}
-			if f.spec.Bare {
-				return nil
-			}
 			if err := conn.obtainGrant(f.credentialsFor(&req.LaunchInfo, machine)); err != nil {
 				return fmt.Errorf("win on %s: %w", machine, err)
 			}
@@ -123,7 +115,7 @@ func (f *fleetRole) openSessions(req OpenSessionsRequest) (any, error) {
 	err := g.Wait()
 	elapsed := time.Since(start)
 	f.sessions = append(f.sessions, slices.DeleteFunc(sessions, func(s *session) bool { return s == nil })...)
-	if err == nil && !f.spec.Bare {
+	if err == nil {
 		f.startHeartbeats()
 	}
 	return elapsed, err
@@ -176,33 +168,6 @@ func (f *fleetRole) recordFailure(err error) {
 	f.firstError.CompareAndSwap(nil, &text)
 }
 
-// sendOutput sends kib KiB of output on every session, in chunks of 16 KiB, and waits for the acks.
-func (f *fleetRole) sendOutput(kib int) (any, error) {
-	start := time.Now()
-	var g errgroup.Group
-	g.SetLimit(64)
-	for _, s := range f.sessions {
-		g.Go(func() error {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			data := make([]byte, 16<<10)
-			for sent := 0; sent < kib; sent += 16 {
-				if _, err := s.sendChunk(nil, data); err != nil {
-					return err
-				}
-			}
-			for s.nextUnacked <= s.lastSent {
-				if _, err := s.read(); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-	}
-	err := g.Wait()
-	return time.Since(start), err
-}
-
 // PushRequest asks a fleet to send output on every session, as fast as the window of unacknowledged chunks allows.
 type PushRequest struct {
 	Duration          time.Duration
@@ -211,8 +176,8 @@ type PushRequest struct {
 
 // PushStats holds the throughput and ack latency that a fleet measured while sending output.
 type PushStats struct {
-	Chunks, Bytes uint64 // acknowledged before the time was up
-	P50, P99      time.Duration
+	Bytes    uint64 // acknowledged before the time was up
+	P50, P99 time.Duration
 }
 
 func (f *fleetRole) push(req PushRequest) (any, error) {
@@ -234,49 +199,13 @@ func (f *fleetRole) push(req PushRequest) (any, error) {
 		})
 	}
 	err := g.Wait()
-	stats := summarizeLatencies(latencies, req.ChunkSize)
-	return PushStats{
-		Chunks: chunks.Load(), Bytes: chunks.Load() * uint64(req.ChunkSize), P50: stats.P50, P99: stats.P99,
-	}, err
-}
-
-// PacedPushRequest asks a fleet to send one output chunk on every session at a fixed interval.
-type PacedPushRequest struct {
-	Duration, Interval time.Duration
-	ChunkSize          int
-}
-
-func (f *fleetRole) pushPaced(req PacedPushRequest) (any, error) {
-	var mu sync.Mutex
-	var latencies []time.Duration
-	deadline := time.Now().Add(req.Duration)
-	var g errgroup.Group
-	for i, s := range f.sessions {
-		g.Go(func() error {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			// Spread the sessions evenly over the interval.
-			time.Sleep(req.Interval * time.Duration(i) / time.Duration(len(f.sessions)))
-			sample, err := s.pushPaced(deadline, req.Interval, req.ChunkSize)
-			mu.Lock()
-			defer mu.Unlock()
-			latencies = append(latencies, sample...)
-			return err
-		})
-	}
-	err := g.Wait()
-	return summarizeLatencies(latencies, req.ChunkSize), err
-}
-
-// summarizeLatencies computes statistics from the ack latencies, one for each chunk. It sorts latencies in place.
-func summarizeLatencies(latencies []time.Duration, chunkSize int) PushStats {
-	stats := PushStats{Chunks: uint64(len(latencies)), Bytes: uint64(len(latencies) * chunkSize)}
+	stats := PushStats{Bytes: chunks.Load() * uint64(req.ChunkSize)}
 	if len(latencies) > 0 {
 		slices.Sort(latencies)
 		stats.P50 = latencies[len(latencies)/2]
 		stats.P99 = latencies[len(latencies)*99/100]
 	}
-	return stats
+	return stats, err
 }
 
 // WrapperCounts counts the short-lived wrappers of a fleet that have finished, have failed, or are still active.
@@ -326,9 +255,6 @@ func (f *fleetRole) runWrapper(creds *credentials) error {
 		return err
 	}
 	defer conn.conn.Close()
-	if f.spec.Bare {
-		return nil
-	}
 	if err := conn.runToCompletion(creds); err != nil {
 		return fmt.Errorf("live on %s: %w", creds.machine, err)
 	}

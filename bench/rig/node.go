@@ -53,9 +53,6 @@ type NodeSpec struct {
 	Dir     string
 	Publish string
 	Output  int // bytes that each target of OutputJob reports in PublishInstantResults mode
-	// OfflineMinions, if positive, gives the node a fake Salt master with that many minions that are switched off. The
-	// node then ignores Publish.
-	OfflineMinions int
 	// StandbyMachines is the number of machines in PublishStandby mode. If it is 0, the machines are those of
 	// local_minions, which can't list 10,000.
 	StandbyMachines int
@@ -92,7 +89,6 @@ type nodeRole struct {
 
 	store          atomic.Pointer[fsm.Store] // replaced when the node's membership state changes
 	clusterNode    atomic.Pointer[cluster.Node]
-	master         *offlineMaster // nil unless spec.OfflineMinions is set
 	claims         claimRecorder
 	logCounts      logCounter
 	snapshots      snapshotRecorder
@@ -114,9 +110,6 @@ func (n *nodeRole) setUp(raw json.RawMessage, emit emitFunc) (any, error) {
 		return nil, err
 	}
 	n.emit = emit
-	if n.spec.OfflineMinions > 0 {
-		n.master = newOfflineMaster(n.spec.OfflineMinions)
-	}
 	n.addrs = make(map[string]net.Addr)
 	settings, err := n.nodeSettings()
 	if err != nil {
@@ -248,9 +241,7 @@ func (n *nodeRole) hooks() app.Hooks {
 	if n.spec.DisableTLS {
 		hooks.Gateway = func(c *wsgateway.Config) { c.TLS = nil }
 	}
-	if n.master != nil {
-		hooks.Salt = n.master
-	} else if n.spec.Publish != PublishRealWrappers {
+	if n.spec.Publish != PublishRealWrappers {
 		machines := MachineNames(n.spec.StandbyMachines)
 		hooks.Launcher = func(l scheduler.Launcher) scheduler.Launcher {
 			fake := fakeLauncher{Launcher: l, node: n}
@@ -274,7 +265,6 @@ type NodeState struct {
 	Snapshots  []SnapshotStats // snapshots taken since the process started
 	Readers    int             // change feed readers, such as search servers
 	Behind     uint64          // events not yet read, summed over all readers
-	Pinged     int64           // machines that the fake Salt master was asked to ping since the process started
 }
 
 func (n *nodeRole) handlers() map[string]handler {
@@ -291,12 +281,7 @@ func (n *nodeRole) handlers() map[string]handler {
 		for _, r := range view.Readers() {
 			backlog += view.NextEventSeq() - r.Next
 		}
-		pinged := int64(0)
-		if n.master != nil {
-			pinged = n.master.pinged.Load()
-		}
 		return NodeState{
-			Pinged:     pinged,
 			Readers:    len(view.Readers()),
 			Behind:     backlog,
 			Serving:    clusterNode.Status().Serving,

@@ -28,9 +28,7 @@ func roles() map[string]role {
 	return map[string]role{
 		"node":         new(nodeRole),
 		"fleet":        new(fleetRole),
-		"bare-ws":      new(bareWebSocketRole),
 		"bare-standby": new(bareStandbyRole),
-		"bare-raft":    new(bareRaftRole),
 		"bare-http":    new(bareHTTPRole),
 		"receiver":     new(receiverRole),
 	}

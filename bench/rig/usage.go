@@ -1,7 +1,6 @@
 package rig
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"runtime"
@@ -15,13 +14,11 @@ import (
 
 // Usage holds the CPU and memory use of a process.
 type Usage struct {
-	CPU        time.Duration // user and system time since the process started
-	ChildCPU   time.Duration `json:"Children"` // user and system time of the children that it waited for
-	RSS        int64         // resident bytes
-	AnonRSS    int64         `json:"Anon"` // resident bytes not backed by a file, which excludes the mapped Raft log
-	HeapInUse  uint64        // measured after garbage collection, if that was requested
-	StackInUse uint64
-	Goroutines int
+	CPU       time.Duration // user and system time since the process started
+	ChildCPU  time.Duration `json:"Children"` // user and system time of the children that it waited for
+	RSS       int64         // resident bytes
+	AnonRSS   int64         `json:"Anon"` // resident bytes not backed by a file, which excludes the mapped Raft log
+	HeapInUse uint64        // measured after garbage collection, if that was requested
 
 	GCDuration     time.Duration `json:"Collection"`   // median of three full collections, if they were requested
 	LongestGCPause time.Duration `json:"LongestPause"` // longest of the last 256 garbage collection pauses
@@ -41,8 +38,6 @@ func readUsage(runGC bool) (any, error) {
 	runtime.ReadMemStats(&memStats)
 	u := Usage{
 		HeapInUse:      memStats.HeapInuse,
-		StackInUse:     memStats.StackInuse,
-		Goroutines:     runtime.NumGoroutine(),
 		GCDuration:     collections[1],
 		LongestGCPause: time.Duration(slices.Max(memStats.PauseNs[:])),
 	}
@@ -110,7 +105,6 @@ func commonHandlers() map[string]handler {
 			runtime.GC()
 			return nil, pprof.WriteHeapProfile(f)
 		}),
-		"mark": func(json.RawMessage) (any, error) { return time.Now(), nil },
 	}
 }
 

@@ -279,30 +279,6 @@ func (c *wrapperConn) push(deadline time.Time, size, window int) (acked uint64, 
 	}
 }
 
-// pushPaced sends one chunk per interval until the deadline, and waits for each ack. It returns the ack latency of
-// every chunk.
-func (c *wrapperConn) pushPaced(
-	deadline time.Time, interval time.Duration, size int,
-) (latencies []time.Duration, err error) {
-	data := make([]byte, size)
-	_, _ = rand.Read(data) // never fails
-	var buf []byte
-	for due := time.Now(); due.Before(deadline); due = due.Add(interval) {
-		time.Sleep(time.Until(due))
-		start := time.Now()
-		if buf, err = c.sendChunk(buf, data); err != nil {
-			return latencies, err
-		}
-		for c.nextUnacked <= c.lastSent {
-			if _, err := c.read(); err != nil {
-				return latencies, err
-			}
-		}
-		latencies = append(latencies, time.Since(start))
-	}
-	return latencies, nil
-}
-
 func pinnedTLSConfig(pin string) (*tls.Config, error) {
 	parsed, err := keys.ParsePin(pin)
 	if err != nil {

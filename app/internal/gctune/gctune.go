@@ -14,10 +14,10 @@ import (
 // These constants limit how much the heap may grow between two garbage collections.
 //
 // A large heap may grow by less than the default of 100%, because most of it is the long-lived replicated state. With
-// the default, a million targets would take twice the memory they need (see "bench record").
+// the default, a million targets would take twice the memory they need.
 //
 // A small heap may always grow by a fixed amount. That amount is larger while the node is busy, because it would
-// otherwise use a tenth of its CPU time for collections (see "bench runs" and "bench cluster-steady").
+// otherwise use a tenth of its CPU time for collections (see "bench cluster-runs" and "bench cluster-steady").
 const (
 	minGrowthPercent = 50
 	maxGrowthPercent = 800      // reached only by heaps of a few MiB
