@@ -231,7 +231,7 @@ func (n *benchNode) outputDir() string { return filepath.Join(n.dir, "data", "se
 // waitForSegments waits until the node's output segments are at least as large as the leader's.
 func (n *benchNode) waitForSegments(ctx context.Context, leader *benchNode) error {
 	for {
-		got, want := totalFileSize(n.outputDir()), totalFileSize(leader.outputDir())
+		got, want := totalSegmentSize(n.outputDir()), totalSegmentSize(leader.outputDir())
 		if got >= want {
 			return nil
 		}
@@ -241,11 +241,12 @@ func (n *benchNode) waitForSegments(ctx context.Context, leader *benchNode) erro
 	}
 }
 
-// totalFileSize returns the size of the files in a directory. What doesn't exist yet or any more counts as empty.
-func totalFileSize(dir string) (total int64) {
+// totalSegmentSize returns the size of the segment files in a directory. What doesn't exist yet or any more counts as
+// empty. Index files don't count, because a node writes them only with its next snapshot.
+func totalSegmentSize(dir string) (total int64) {
 	entries, _ := os.ReadDir(dir)
 	for _, entry := range entries {
-		if info, err := entry.Info(); err == nil {
+		if info, err := entry.Info(); err == nil && filepath.Ext(entry.Name()) == ".seg" {
 			total += info.Size()
 		}
 	}
