@@ -336,6 +336,7 @@ func (n *Node) admitNode(ctx context.Context, req JoinRequest) (JoinResponse, er
 			return JoinResponse{}, n.wrapMembershipErr(err)
 		}
 		n.log.Info("node admitted", "node", req.Name, "id", req.ID, "addr", req.Addr)
+		trySend(n.memberAdmitted)
 		return JoinResponse{Outcome: Admitted}, nil
 	}
 	if resp.Outcome == Refused {

@@ -12,8 +12,10 @@ import (
 )
 
 const (
-	// reconcileInterval is how often the leader checks for members to promote and for addresses to update.
-	reconcileInterval = 250 * time.Millisecond
+	// reconcileInterval is how often the leader checks for addresses to update. While there is a member to promote, it
+	// checks every promotionCheckInterval instead.
+	reconcileInterval      = time.Second
+	promotionCheckInterval = 250 * time.Millisecond
 	// maxPromotionLag is how many entries a non-voter may be behind when it is promoted to voter. Some lag is allowed
 	// because the leader keeps appending entries.
 	maxPromotionLag = 64
@@ -61,10 +63,12 @@ func (n *Node) wrapMembershipErr(err error) error {
 // reconcileMembersLoop runs on the leader. It writes changed addresses to the Raft configuration, and promotes
 // non-voters that have caught up.
 func (n *Node) reconcileMembersLoop(ctx context.Context) {
-	ticker := time.NewTicker(reconcileInterval)
-	defer ticker.Stop()
 	for {
+		interval := reconcileInterval
 		for _, m := range n.Members() {
+			if !m.Voter {
+				interval = promotionCheckInterval
+			}
 			if err := n.reconcileMember(ctx, m); err != nil && ctx.Err() == nil {
 				n.log.Debug("failed to reconcile member", "node", m.ID, "err", err)
 			}
@@ -72,7 +76,8 @@ func (n *Node) reconcileMembersLoop(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-n.memberAdmitted:
+		case <-time.After(interval):
 		}
 	}
 }

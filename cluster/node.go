@@ -58,6 +58,7 @@ type Node struct {
 	leading        atomic.Pointer[leadership]
 	transferring   atomic.Bool
 	membershipLock chan struct{} // held during a membership change
+	memberAdmitted chan struct{} // wakes reconcileMembersLoop; capacity 1
 	closing        chan struct{} // closed when Run starts to shut down or Close is called
 	closeOnce      sync.Once
 	failed         chan struct{} // closed once failErr is set
@@ -86,6 +87,7 @@ func Open(cfg Config) (*Node, error) {
 		log:            cfg.Logger.With("component", "cluster"),
 		leaderChange:   newChangeNotifier(),
 		membershipLock: make(chan struct{}, 1),
+		memberAdmitted: make(chan struct{}, 1),
 		closing:        make(chan struct{}),
 		failed:         make(chan struct{}),
 	}
