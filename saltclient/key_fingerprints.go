@@ -43,7 +43,7 @@ type keyFingerprintCache struct {
 func (m *Masters) watchKeys(ctx context.Context) {
 	for {
 		m.forEachConnection(func(c *masterConnection) { c.refreshFingerprints(ctx) })
-		if !sleep.For(ctx, fingerprintPollInterval) {
+		if !sleep.UntilNextPoll(ctx, fingerprintPollInterval) {
 			return
 		}
 	}

@@ -58,7 +58,7 @@ func (w *EventForwarder) Lead(ctx context.Context, term commit.TermProposer) err
 				return nil
 			})
 		}
-		if !sleep.For(ctx, settingsPollInterval) {
+		if !sleep.UntilNextPoll(ctx, settingsPollInterval) {
 			return g.Wait()
 		}
 	}
@@ -96,7 +96,7 @@ func (w *EventForwarder) deliverEventsToDestination(
 // waitForDestinationChange blocks until the settings no longer assign dest to the named feed reader, or until ctx ends.
 func (w *EventForwarder) waitForDestinationChange(ctx context.Context, name string, dest destinationConfig) {
 	for w.destinationOfFeedReader(name) == dest &&
-		sleep.For(ctx, settingsPollInterval) { //nolint:revive // the loop only waits
+		sleep.UntilNextPoll(ctx, settingsPollInterval) { //nolint:revive // the loop only waits
 	}
 }
 

@@ -211,7 +211,7 @@ func (g *DiskGuard) ReleaseReserve() error {
 // Watch checks the free space periodically until ctx ends. It creates the reserve file once there is enough space for
 // it.
 func (g *DiskGuard) Watch(ctx context.Context) error {
-	for sleep.For(ctx, diskCheckInterval) {
+	for sleep.UntilNextPoll(ctx, diskCheckInterval) {
 		free, total := g.Free()
 		if total == 0 {
 			continue
@@ -260,7 +260,7 @@ const diskFullProblem = "the leader's disk is nearly full and no node with free 
 // with free space. If there is none, this node remains the leader and [DiskGuard.Problem] reports that.
 func (g *DiskGuard) TransferIfNearlyFull(ctx context.Context, voters Voters) error {
 	defer g.noSuccessor.Store(false)
-	for sleep.For(ctx, diskCheckInterval) {
+	for sleep.UntilNextPoll(ctx, diskCheckInterval) {
 		if !g.nearlyFull.Load() {
 			g.noSuccessor.Store(false)
 			continue

@@ -64,7 +64,7 @@ func (g *Gateways) All() []string {
 func (g *Gateways) Announce(ctx context.Context, setURLs func(urls []string)) error {
 	for {
 		setURLs(g.All())
-		if !sleep.For(ctx, announceInterval) {
+		if !sleep.UntilNextPoll(ctx, announceInterval) {
 			return nil
 		}
 	}

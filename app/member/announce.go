@@ -67,7 +67,7 @@ func (a *Announcer) Run(ctx context.Context) error {
 				a.Log.Debug("failed to update this node's record, will retry", "err", err)
 			}
 		}
-		if !sleep.For(ctx, announceInterval) {
+		if !sleep.UntilNextPoll(ctx, announceInterval) {
 			return nil
 		}
 	}

@@ -17,7 +17,7 @@ const leaderContactTimeout = 5 * time.Second
 // for other clusters with the same key, and detects whether the node was removed.
 func (m *Membership) watchMembership(ctx context.Context) error {
 	var lastScan time.Time
-	for sleep.For(ctx, joinInterval) {
+	for sleep.UntilNextPoll(ctx, joinInterval) {
 		if !m.identity().Log {
 			if err := m.checkAndRecordRaftLogExists(); err != nil {
 				return err

@@ -21,7 +21,7 @@ import (
 const (
 	// minFetchInterval is how often a node checks for missing segments. While fetching makes no progress, the interval
 	// doubles up to maxFetchInterval.
-	minFetchInterval = 500 * time.Millisecond
+	minFetchInterval = time.Second
 	maxFetchInterval = 30 * time.Second
 	// maxChunkBytes is the maximum amount of segment or output data in one response.
 	maxChunkBytes = 256 << 10
@@ -123,7 +123,7 @@ func (s SegmentReplicator) readChunk(req segmentRequest) (segmentChunk, error) {
 
 // Fetch keeps fetching the segments that this node lacks, until ctx ends.
 func (s SegmentReplicator) Fetch(ctx context.Context) error {
-	for interval := minFetchInterval; sleep.For(ctx, interval); {
+	for interval := minFetchInterval; sleep.UntilNextPoll(ctx, interval); {
 		outputOK := s.fetchMissingSegments(ctx, s.segmentStore(false), false)
 		feedOK := s.fetchMissingSegments(ctx, s.segmentStore(true), true)
 		if outputOK && feedOK {

@@ -19,6 +19,15 @@ func For(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// pollOffset keeps polls away from the start of a second, when jobs are due.
+const pollOffset = 500 * time.Millisecond
+
+// UntilNextPoll is like [For], but sleeps only until the next multiple of interval on the clock. Loops that poll with
+// it wake an idle process together, which costs much less CPU time than waking it once for each loop.
+func UntilNextPoll(ctx context.Context, interval time.Duration) bool {
+	return For(ctx, interval-time.Duration(time.Now().Add(pollOffset).UnixNano())%interval)
+}
+
 // NotifyNonBlocking signals the goroutine that receives from c, without blocking. c must have a buffer of one, so that
 // the signal is kept until the next receive.
 func NotifyNonBlocking(c chan<- struct{}) {

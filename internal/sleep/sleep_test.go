@@ -20,3 +20,22 @@ func TestFor(t *testing.T) {
 		}
 	})
 }
+
+func TestUntilNextPollWakesLoopsTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now() // a whole minute
+		for _, step := range []struct{ work, interval, want time.Duration }{
+			{0, time.Second, 500 * time.Millisecond},
+			{0, time.Second, 1500 * time.Millisecond},
+			{300 * time.Millisecond, time.Second, 2500 * time.Millisecond},
+			{0, 2 * time.Second, 3500 * time.Millisecond},
+			{0, 2 * time.Second, 5500 * time.Millisecond},
+		} {
+			time.Sleep(step.work)
+			if ok := UntilNextPoll(t.Context(), step.interval); !ok || time.Since(start) != step.want {
+				t.Errorf("UntilNextPoll(%s) = %t at %s, want true at %s",
+					step.interval, ok, time.Since(start), step.want)
+			}
+		}
+	})
+}
