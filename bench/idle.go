@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
@@ -13,26 +14,34 @@ import (
 	"github.com/syscollective/saltpeter/bench/rig"
 )
 
-const idleDuration = time.Minute
+const (
+	clusterIdleName = "cluster-idle"
+	idleDuration    = time.Minute
+)
 
 // measureClusterIdle measures three nodes with 1,000 jobs, none of which is due. It reports disk writes only if -dir is
 // on a loop device, because no other process affects that device's write counter.
+//
+// With -old, the older commit's nodes run at the same time, because the cost of a wakeup varies from minute to minute.
 func measureClusterIdle(ctx context.Context, b *bench) error {
-	c, err := b.startCluster(ctx, "quiet", clusterNodes, baseConfig(1)+idleJobsConfig(1000), 1000,
-		rig.NodeSpec{Publish: rig.PublishNothing})
+	c, err := b.startIdleCluster(ctx, "quiet", b.program)
 	if err != nil {
 		return err
+	}
+	old := &benchCluster{}
+	if b.oldProgram != "" {
+		if old, err = b.startIdleCluster(ctx, "old", b.oldProgram); err != nil {
+			return err
+		}
 	}
 	// Wait until the writes from startup have reached the disk.
 	if err := sleep(ctx, 20*time.Second); err != nil {
 		return err
 	}
-	var stopProfiles []func() error
-	for i, n := range c.nodes {
-		stopProfiles = append(stopProfiles, n.startProfile(fmt.Sprintf("quiet-%d", i+1)))
-	}
+	stopProfile := c.startProfile("quiet")
+	oldBefore, oldErr := old.usage()
 	cpuBefore, entriesBefore, err := c.cpuAndLogEntries()
-	if err != nil {
+	if err = errors.Join(err, oldErr); err != nil {
 		return err
 	}
 	bytesBefore, onLoopDevice := loopDeviceBytesWritten(b.dir)
@@ -40,24 +49,25 @@ func measureClusterIdle(ctx context.Context, b *bench) error {
 	if err := sleep(ctx, idleDuration); err != nil {
 		return err
 	}
+	oldAfter, oldErr := old.usage()
 	cpuAfter, entriesAfter, err := c.cpuAndLogEntries()
-	if err != nil {
-		return err
-	}
 	hours := time.Since(start).Hours()
 	bytesAfter, _ := loopDeviceBytesWritten(b.dir)
-	for _, stopProfile := range stopProfiles {
-		if err := stopProfile(); err != nil {
-			return err
-		}
+	if err = errors.Join(err, oldErr, stopProfile()); err != nil {
+		return err
 	}
 	load := (cpuAfter - cpuBefore).Hours() / hours
-	b.table.add(row{
+	cpuRow := row{
 		label:        "three idle nodes, 1,000 jobs, share of one core",
 		value:        fmt.Sprintf("%.2f %%", load*100),
 		budget:       "< 3 %",
 		withinBudget: load < 0.03,
-	})
+	}
+	if oldLoad := (oldAfter.CPU - oldBefore.CPU).Hours() / hours; oldLoad > 0 {
+		cpuRow.baseline = fmt.Sprintf("%.2f %% (old commit)", oldLoad*100)
+		cpuRow.ratio = load / oldLoad
+	}
+	b.table.add(cpuRow)
 	entriesPerHour := float64(entriesAfter-entriesBefore) / hours
 	b.table.add(row{
 		label:        "entries an hour",
@@ -65,7 +75,7 @@ func measureClusterIdle(ctx context.Context, b *bench) error {
 		budget:       "< 200",
 		withinBudget: entriesPerHour < 200,
 	})
-	if onLoopDevice {
+	if onLoopDevice && b.oldProgram == "" {
 		mibPerHour := float64(bytesAfter-bytesBefore) / (1 << 20) / hours
 		b.table.add(row{
 			label:        "written to their disk in an hour",
@@ -75,6 +85,13 @@ func measureClusterIdle(ctx context.Context, b *bench) error {
 		})
 	}
 	return nil
+}
+
+// startIdleCluster starts three nodes of the given build of bench, with 1,000 jobs that are not due.
+func (b *bench) startIdleCluster(ctx context.Context, name, program string) (*benchCluster, error) {
+	b.nodeProgram = program
+	return b.startCluster(ctx, name, clusterNodes, baseConfig(1)+idleJobsConfig(1000), 1000,
+		rig.NodeSpec{Publish: rig.PublishNothing})
 }
 
 // cpuAndLogEntries returns the total CPU time of all nodes, and the number of Raft log entries that the first node has

@@ -54,7 +54,7 @@ type measurement struct {
 func allMeasurements() []measurement {
 	return []measurement{
 		{"ticks", "1,000 and 10,000 jobs due in one second", 6 * time.Minute, measureTicks},
-		{"cluster-idle",
+		{clusterIdleName,
 			"three nodes with 1,000 idle jobs; also measures disk writes if -dir is on a loop device",
 			4 * time.Minute, measureClusterIdle},
 		{"cluster-steady", "three nodes at 40 starts a second", 4 * time.Minute, measureSteadyLoad},
@@ -174,11 +174,12 @@ func selectMeasurements(names []string) ([]measurement, error) {
 	return selected, nil
 }
 
-// runMeasurement runs m and prints the results. With -old, it first runs m on the older commit's nodes.
+// runMeasurement runs m and prints the results. With -old, it first runs m on the older commit's nodes, unless m
+// starts those nodes itself.
 func (b *bench) runMeasurement(ctx context.Context, baseDir string, m measurement) error {
 	fmt.Fprintf(os.Stderr, "%s: %s …\n", m.name, m.description)
 	start := time.Now()
-	if b.oldProgram != "" {
+	if b.oldProgram != "" && m.name != clusterIdleName {
 		if err := b.measureNodesOf(ctx, b.oldProgram, baseDir, m); err != nil {
 			fmt.Fprintf(os.Stderr, "%s: the old nodes could not be measured: %v\n", m.name, err)
 		}
