@@ -27,21 +27,6 @@ func measureClusterOutputFlood(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	return b.runPush(ctx, c)
-}
-
-func pushConfig() string {
-	var config strings.Builder
-	config.WriteString(baseConfig(pushWrappers, longTimeouts...))
-	config.WriteString("pusher: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true', output_limit: 256MiB}\n")
-	for i := range pushJobs {
-		fmt.Fprintf(&config, "job-%02d: {schedule: '* * * * * *', targets: m-0, command: 'true', %s}\n",
-			i, allowOverlap)
-	}
-	return config.String()
-}
-
-func (b *bench) runPush(ctx context.Context, c *benchCluster) error {
 	launch, err := c.launchJob(ctx, "pusher")
 	if err != nil {
 		return err
@@ -105,6 +90,17 @@ func (b *bench) runPush(ctx context.Context, c *benchCluster) error {
 		return err
 	}
 	return c.stop()
+}
+
+func pushConfig() string {
+	var config strings.Builder
+	config.WriteString(baseConfig(pushWrappers, longTimeouts...))
+	config.WriteString("pusher: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true', output_limit: 256MiB}\n")
+	for i := range pushJobs {
+		fmt.Fprintf(&config, "job-%02d: {schedule: '* * * * * *', targets: m-0, command: 'true', %s}\n",
+			i, allowOverlap)
+	}
+	return config.String()
 }
 
 // claimsDuring returns the claims that the node committed while f ran.

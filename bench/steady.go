@@ -42,7 +42,10 @@ func (b *bench) startSteadyCluster(ctx context.Context, name string, month *mont
 		return nil, err
 	}
 	if month != nil {
-		if err := errors.Join(c.restoreMonth(ctx, *month, steadyJobs), c.resumeAfterRestore(ctx)); err != nil {
+		if err := c.restoreMonth(ctx, *month, steadyJobs); err != nil {
+			return nil, err
+		}
+		if err := c.resumeAfterRestore(ctx); err != nil {
 			return nil, err
 		}
 	}

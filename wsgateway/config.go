@@ -142,7 +142,7 @@ type Limits struct {
 	BatchBytes int64
 	// BatchLinger is how long the first update of a Report call waits for more updates.
 	BatchLinger time.Duration
-	// HeardEvery is the interval at which heartbeats are forwarded to the leader.
+	// HeardEvery is how long heartbeats are collected before they are forwarded to the leader.
 	HeardEvery time.Duration
 	// ProveEvery is the interval at which the key of a standby wrapper's machine is verified again.
 	ProveEvery time.Duration

@@ -39,10 +39,7 @@ func (h *heartbeatForwarder) add(ref saltpeter.TargetRef) {
 	h.mu.Lock()
 	h.refs[ref] = struct{}{}
 	h.mu.Unlock()
-	select {
-	case h.added <- struct{}{}:
-	default:
-	}
+	sleep.NotifyNonBlocking(h.added)
 }
 
 func (h *heartbeatForwarder) run(ctx context.Context) {
