@@ -139,7 +139,8 @@ type Timings struct {
 	SnapshotBytes int64
 	// SnapshotEvery is how often Raft checks whether SnapshotLogs is reached. The default is 2 minutes.
 	SnapshotEvery time.Duration
-	// SnapshotLogs is the number of new entries that triggers a snapshot. The default is 16,384.
+	// SnapshotLogs is the number of new entries that triggers a snapshot. The default is 16,384, or one
+	// for every 8 KiB of the last snapshot if that is more.
 	SnapshotLogs uint64
 	// TrailingLogs is the number of entries that stay in the log after a snapshot. The default is 1,000.
 	TrailingLogs uint64
@@ -162,7 +163,7 @@ func (t Timings) withDefaults() Timings {
 	t.StallTicks = cmp.Or(t.StallTicks, 10)
 	t.SnapshotBytes = cmp.Or(t.SnapshotBytes, defaultSnapshotBytes)
 	t.SnapshotEvery = cmp.Or(t.SnapshotEvery, 2*time.Minute)
-	t.SnapshotLogs = cmp.Or(t.SnapshotLogs, 16384)
+	t.SnapshotLogs = cmp.Or(t.SnapshotLogs, defaultSnapshotLogs)
 	t.TrailingLogs = cmp.Or(t.TrailingLogs, 1000)
 	t.MaxConnections = cmp.Or(t.MaxConnections, 512)
 	return t
@@ -185,4 +186,10 @@ func (c *Config) validate() error {
 	return errors.Join(errs...)
 }
 
-const defaultSnapshotBytes = 32 << 20
+const (
+	defaultSnapshotBytes = 32 << 20
+	defaultSnapshotLogs  = 16384
+	// snapshotBytesPerEntry is how much snapshot data a node may write for each log entry. It is half of the 16 KiB
+	// that bbolt writes to commit the smallest entry.
+	snapshotBytesPerEntry = 8 << 10
+)

@@ -305,6 +305,25 @@ func TestSnapshotDueTriggersAndRetries(t *testing.T) {
 	})
 }
 
+func TestSnapshotThresholdFollowsSnapshotSize(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc := newTestCluster(t, "a")
+		tc.configure = func(_ string, cfg *Config) { cfg.Timings.SnapshotLogs = 0 }
+		n := tc.start("a")
+		defer tc.stop("a")
+		for _, step := range []struct {
+			size int64
+			want uint64
+		}{{0, 16384}, {400 << 20, 51200}, {1 << 20, 16384}} {
+			n.fsm.snapshotSize.Store(step.size)
+			time.Sleep(5 * time.Second)
+			if got := n.raft.ReloadableConfig().SnapshotThreshold; got != step.want {
+				t.Errorf("with a snapshot of %d bytes: threshold %d, want %d", step.size, got, step.want)
+			}
+		}
+	})
+}
+
 // Power fails while writes are blocked. Acknowledged commands must survive, and the blocked ones must not be
 // acknowledged.
 func TestPowerLossKeepsAckedCommands(t *testing.T) {

@@ -26,6 +26,8 @@ import (
 
 // testFSM is a state machine that records every command in order. It fails to apply the command "halt".
 type testFSM struct {
+	snapshotSize atomic.Int64 // what SnapshotSize reports
+
 	mu            sync.Mutex // guards the fields below
 	Lines         []string
 	Index         uint64
@@ -35,6 +37,8 @@ type testFSM struct {
 
 	worked atomic.Uint64
 }
+
+func (f *testFSM) SnapshotSize() int64 { return f.snapshotSize.Load() }
 
 func (f *testFSM) Apply(log *raft.Log) any {
 	f.mu.Lock()

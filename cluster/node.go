@@ -412,6 +412,7 @@ func (n *Node) snapshotLoop(ctx context.Context) {
 		case <-ticker.C:
 		}
 		saver.saveIfIdle(n, false)
+		n.scaleSnapshotThreshold()
 		since := time.Since(last)
 		if failed && since < snapshotRetryDelay {
 			continue
@@ -428,6 +429,24 @@ func (n *Node) snapshotLoop(ctx context.Context) {
 			n.log.Warn("take snapshot", "err", err)
 		}
 		n.metrics.snapshots.WithLabelValues(outcome).Inc()
+	}
+}
+
+// scaleSnapshotThreshold raises the number of entries after which Raft takes a snapshot, if snapshots are large. They
+// would otherwise account for most disk writes.
+func (n *Node) scaleSnapshotThreshold() {
+	sizer, ok := n.fsmAdapter.inner.(SnapshotSizer)
+	if !ok || n.cfg.Timings.SnapshotLogs < defaultSnapshotLogs {
+		return
+	}
+	conf := n.raft.ReloadableConfig()
+	threshold := max(n.cfg.Timings.SnapshotLogs, uint64(sizer.SnapshotSize()/snapshotBytesPerEntry))
+	if threshold == conf.SnapshotThreshold {
+		return
+	}
+	conf.SnapshotThreshold = threshold
+	if err := n.raft.ReloadConfig(conf); err != nil {
+		n.log.Warn("set snapshot threshold", "err", err)
 	}
 }
 
