@@ -4,5 +4,6 @@
 // Each node has one [Service], which holds the caches that requests share. [Service.SummarizerFor] returns a
 // [Summarizer], which builds summaries from one immutable [View] of the replicated state.
 //
-// The package is independent of HTTP, never changes the replicated state, and starts no goroutines.
+// The package is independent of HTTP and never changes the replicated state. Only [Service.RefreshIndex] starts a
+// goroutine, and it waits for that goroutine before it returns.
 package summary

@@ -9,3 +9,8 @@ func RankMachinesWithBudget(v View, q RunQuery, limit, budget int) api.MachineRa
 
 // FindTargetsInState exposes findTargetsInState.
 var FindTargetsInState = findTargetsInState
+
+// WeeklyFailuresOf returns a machine's failures in the ranking that the list of machines uses.
+func WeeklyFailuresOf(s *Summarizer, machine string) int {
+	return s.rankMachinesByWeeklyFailures("").byMachine[machine].Failed
+}

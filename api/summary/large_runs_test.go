@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -41,13 +42,37 @@ func (c *outcomeReadCounter) FindOutcomes(run uint64, wanted func(saltpeter.Targ
 	c.View.FindOutcomes(run, wanted, yield)
 }
 
-func TestMachineListReadsLargeRunAgainOnlyAfterLateResult(t *testing.T) {
-	n := apitest.New()
+func thousandMachines() []string {
 	machines := make([]string, 1000)
 	for i := range machines {
 		machines[i] = fmt.Sprintf("m%03d", i)
 	}
-	run := addFinishedRun(n, "job", time.Hour, machines, "m001", "m002")
+	return machines
+}
+
+func TestRefreshIndexPrefetchesFailedMachinesOfLargeRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := apitest.New()
+		service := summary.New(summary.Config{
+			Node: n, Touched: index.NewChangeTracker(), Now: n.Now, Log: slog.New(slog.DiscardHandler),
+		})
+		go func() { _ = service.RefreshIndex(t.Context()) }()
+		for _, age := range []time.Duration{6 * 24 * time.Hour, time.Hour} {
+			time.Sleep(time.Minute)
+			addFinishedRun(n, "job", age, thousandMachines(), "m001")
+		}
+		time.Sleep(time.Minute)
+		view := &outcomeReadCounter{View: newSummarizer(t, n).View}
+		failed := summary.WeeklyFailuresOf(service.SummarizerFor(view), "m001")
+		if failed != 2 || view.reads != 0 {
+			t.Errorf("got %d failures after %d reads, want 2 after 0", failed, view.reads)
+		}
+	})
+}
+
+func TestMachineListReadsLargeRunAgainOnlyAfterLateResult(t *testing.T) {
+	n := apitest.New()
+	run := addFinishedRun(n, "job", time.Hour, thousandMachines(), "m001", "m002")
 	service := summary.New(summary.Config{Node: n, Now: n.Now, Log: slog.New(slog.DiscardHandler)})
 	assertFailed := func(wantReads int, want ...string) {
 		t.Helper()

@@ -2,14 +2,17 @@ package summary
 
 import (
 	"cmp"
+	"context"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/internal/cache"
 	"github.com/syscollective/saltpeter/internal/failure"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // Limits on one ranking. Work is measured in units of the time needed to read one machine's packed result.
@@ -48,6 +51,34 @@ const (
 	minCachedRunSize  = 500  // machines in the run
 	maxCachedFailures = 500  // for each run
 )
+
+const (
+	prefetchInterval = 20 * time.Second
+	// prefetchOverlap is how far a prefetch reaches back into the previous one, for runs that were unfinished then.
+	prefetchOverlap = 15 * time.Minute
+)
+
+// prefetchFailedMachinesLoop fills the failedMachineCache until ctx ends. Without it, the first request for the list of
+// machines would have to read a week of results.
+func (s *Service) prefetchFailedMachinesLoop(ctx context.Context) {
+	var prefetched saltpeter.Run // the newest run at the previous prefetch
+	for sleep.UntilNextPoll(ctx, prefetchInterval) {
+		view, err := s.Node.Read(ctx, true)
+		if err != nil {
+			continue // readers get the error from their own calls
+		}
+		newest := newestRunBeforeNumber(view, saltpeter.RunFilter{}, 0)
+		if newest == nil || (newest.Num == prefetched.Num && prefetched.State.Final()) {
+			continue
+		}
+		since := max(s.Now().Add(-week).UnixMilli(), prefetched.ClaimedMillis-prefetchOverlap.Milliseconds())
+		ranker := machineRanker{
+			view: view, budget: maxRankingWork, counts: countsAgainstMachine, cache: s.failedMachines,
+		}
+		ranker.rank(RunQuery{SinceMillis: since}, 0)
+		prefetched = *newest
+	}
+}
 
 func (m machineRanker) rank(q RunQuery, limit int) api.MachineRanking {
 	v, budget := m.view, m.budget

@@ -58,7 +58,12 @@ func New(cfg Config) *Service {
 
 // RefreshIndex keeps the cached job and machine summaries up to date until ctx is done. It requires the change tracker
 // in [Config.Touched].
-func (s *Service) RefreshIndex(ctx context.Context) error { return s.index.RefreshLoop(ctx) }
+func (s *Service) RefreshIndex(ctx context.Context) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { s.prefetchFailedMachinesLoop(ctx) })
+	return s.index.RefreshLoop(ctx)
+}
 
 // Matcher resolves a target expression to machines, by asking the launcher (such as Salt).
 type Matcher interface {
