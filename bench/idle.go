@@ -4,12 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"strconv"
 	"strings"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter/bench/rig"
 )
@@ -44,7 +40,7 @@ func measureClusterIdle(ctx context.Context, b *bench) error {
 	if err = errors.Join(err, oldErr); err != nil {
 		return err
 	}
-	bytesBefore, onLoopDevice := loopDeviceBytesWritten(b.dir)
+	bytesBefore, deviceErr := deviceBytesWritten(b.dir)
 	start := time.Now()
 	if err := sleep(ctx, idleDuration); err != nil {
 		return err
@@ -52,7 +48,7 @@ func measureClusterIdle(ctx context.Context, b *bench) error {
 	oldAfter, oldErr := old.usage()
 	cpuAfter, entriesAfter, err := c.cpuAndLogEntries()
 	hours := time.Since(start).Hours()
-	bytesAfter, _ := loopDeviceBytesWritten(b.dir)
+	bytesAfter, _ := deviceBytesWritten(b.dir)
 	if err = errors.Join(err, oldErr, stopProfile()); err != nil {
 		return err
 	}
@@ -75,7 +71,7 @@ func measureClusterIdle(ctx context.Context, b *bench) error {
 		budget:       "< 200",
 		withinBudget: entriesPerHour < 200,
 	})
-	if onLoopDevice && b.oldProgram == "" {
+	if deviceErr == nil && isOnLoopDevice(b.dir) && b.oldProgram == "" {
 		mibPerHour := float64(bytesAfter-bytesBefore) / (1 << 20) / hours
 		b.table.add(row{
 			label:        "written to their disk in an hour",
@@ -107,24 +103,6 @@ func (c *benchCluster) cpuAndLogEntries() (cpu time.Duration, entries int64, err
 	s, err := c.nodes[0].state()
 	return cpu, s.LogEntries, err
 }
-
-// loopDeviceBytesWritten returns the number of bytes written to the loop device that holds dir. It returns false if dir
-// is not on a loop device or the counter can't be read.
-func loopDeviceBytesWritten(dir string) (int64, bool) {
-	var stat unix.Stat_t
-	if err := unix.Stat(dir, &stat); err != nil || unix.Major(stat.Dev) != loopDeviceMajor {
-		return 0, false
-	}
-	text, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(stat.Dev), unix.Minor(stat.Dev)))
-	fields := strings.Fields(string(text))
-	if err != nil || len(fields) < 7 {
-		return 0, false
-	}
-	sectors, err := strconv.ParseInt(fields[6], 10, 64)
-	return sectors * 512, err == nil
-}
-
-const loopDeviceMajor = 7
 
 // idleJobsConfig returns the YAML for daily jobs that are next due in about twelve hours.
 func idleJobsConfig(jobs int) string {

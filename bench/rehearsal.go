@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/syscollective/saltpeter/api/client"
@@ -46,6 +47,7 @@ func measureRehearsal(ctx context.Context, b *bench) error {
 	if err := r.cluster.resumeAfterRestore(ctx); err != nil {
 		return err
 	}
+	syscall.Sync() // the restore's writes must not be measured
 	if err := sleep(ctx, time.Until(r.start)); err != nil {
 		return err
 	}
@@ -102,7 +104,7 @@ func (r *rehearsal) setUp(ctx context.Context, b *bench) (err error) {
 }
 
 // disturb kills the leader in the middle of the fleet's second run (in a short period, the first), replaces a node,
-// takes a backup, and waits for the end of the period. One node is left alone, and its disk writes are measured.
+// takes a backup and a snapshot, and waits for the end of the period. It measures the disk writes before the kill.
 func (r *rehearsal) disturb(ctx context.Context, b *bench) error {
 	c := r.cluster
 	leader, err := c.waitForLeader(ctx)
@@ -115,14 +117,14 @@ func (r *rehearsal) disturb(ctx context.Context, b *bench) error {
 			followers = append(followers, n)
 		}
 	}
-	writesBefore, err := followers[0].diskWrites()
-	if err != nil {
-		return err
-	}
 	stopProfile := followers[0].startProfile("rehearsal")
 	kill := r.start.Add(30*time.Second + 500*time.Millisecond)
 	if r.end.Sub(r.start) > 2*fleetJobInterval {
 		kill = kill.Add(fleetJobInterval)
+	}
+	writeRate, err := r.measureDiskWrites(ctx, b.dir, kill.Truncate(time.Minute).Add(10*time.Second))
+	if err != nil {
+		return err
 	}
 	remaining := r.end.Sub(kill)
 	for _, step := range []struct {
@@ -133,6 +135,7 @@ func (r *rehearsal) disturb(ctx context.Context, b *bench) error {
 		{"the killed leader is back after", kill, func() error { return leader.restartLeader(ctx) }},
 		{"a node is replaced in", kill.Add(remaining / 4), func() error { return c.replaceNode(ctx, followers[1]) }},
 		{"a backup takes", kill.Add(remaining / 2), func() error { return r.takeBackup(ctx) }},
+		{"a snapshot takes", kill.Add(remaining * 3 / 4), func() error { return followers[0].takeSnapshot(ctx) }},
 	} {
 		if err := sleep(ctx, time.Until(step.at)); err != nil {
 			return err
@@ -150,9 +153,7 @@ func (r *rehearsal) disturb(ctx context.Context, b *bench) error {
 	if err := sleep(ctx, time.Until(r.end)); err != nil {
 		return err
 	}
-	writes, err := followers[0].diskWrites()
-	addDiskWriteRows(b.table, writesBefore, writes, r.end.Sub(r.start))
-	return errors.Join(err, stopProfile())
+	return errors.Join(followers[0].addDiskRows(b.table, writeRate), stopProfile())
 }
 
 func (r *rehearsal) takeBackup(ctx context.Context) error {
@@ -225,27 +226,59 @@ func (n *benchNode) restartLeader(ctx context.Context) error {
 		func(s rig.NodeState) bool { return s.Targets >= before.Targets })
 }
 
-// diskWrites holds the bytes that a node has written since its start.
-type diskWrites struct{ total, snapshots int64 }
+// diskWriteRate holds what one node writes in an hour, apart from snapshots.
+type diskWriteRate struct{ bytes, entries float64 }
 
-func (n *benchNode) diskWrites() (writes diskWrites, err error) {
-	state, err := n.state()
-	if err != nil {
-		return writes, err
+// measureDiskWrites measures the nodes' writes until the given time. Nothing else may write to their disk.
+func (r *rehearsal) measureDiskWrites(ctx context.Context, dir string, until time.Time) (diskWriteRate, error) {
+	hours := time.Until(until).Hours()
+	_, entriesBefore, stateErr := r.cluster.cpuAndLogEntries()
+	bytesBefore, err := deviceBytesWritten(dir)
+	if err := errors.Join(stateErr, err); err != nil {
+		return diskWriteRate{}, err
 	}
-	for _, snapshot := range state.Snapshots {
-		writes.snapshots += snapshot.Bytes
+	if err := sleep(ctx, time.Until(until)); err != nil {
+		return diskWriteRate{}, err
 	}
-	writes.total, err = rig.ReadWrittenBytes(n.PID())
-	return writes, err
+	_, entries, stateErr := r.cluster.cpuAndLogEntries()
+	bytes, err := deviceBytesWritten(dir)
+	return diskWriteRate{
+		bytes: float64(bytes-bytesBefore) / clusterNodes / hours, entries: float64(entries-entriesBefore) / hours,
+	}, errors.Join(stateErr, err)
 }
 
-func addDiskWriteRows(t *table, before, after diskWrites, period time.Duration) {
-	total := float64(after.total-before.total) / period.Hours()
-	snapshots := float64(after.snapshots-before.snapshots) / period.Hours()
+// takeSnapshot makes the node take a snapshot, and waits until it is written.
+func (n *benchNode) takeSnapshot(ctx context.Context) error {
+	before, err := n.state()
+	if err = errors.Join(err, n.Call("snapshot", nil, nil)); err != nil {
+		return err
+	}
+	return n.waitForState(ctx, "a snapshot",
+		func(s rig.NodeState) bool { return len(s.Snapshots) > len(before.Snapshots) })
+}
+
+// addDiskRows reports the disk use of a node that has taken a snapshot. A rehearsal is shorter than the time between
+// two snapshots, so their share is calculated: a node takes one each hour to delete dropped output, and one after as
+// many entries as [cluster.Timings] says.
+func (n *benchNode) addDiskRows(t *table, rate diskWriteRate) error {
+	state, stateErr := n.state()
+	space, err := n.diskSpace()
+	if err := errors.Join(stateErr, err); err != nil {
+		return err
+	}
+	const snapshotBytesPerEntry = 8 << 10
+	snapshotSize := float64(state.Snapshots[len(state.Snapshots)-1].Bytes)
+	snapshots := max(snapshotSize, rate.entries*snapshotBytesPerEntry)
+	total := rate.bytes + snapshots
+	t.add(row{label: "disk space of a node, with job logs", value: formatMiB(float64(space))})
+	t.add(row{
+		label: "its snapshots: number / size", value: fmt.Sprint(len(state.Snapshots), " / ", formatMiB(snapshotSize)),
+	})
+	t.add(row{label: "log entries in an hour", value: fmt.Sprintf("%.0f", rate.entries)})
 	t.add(row{label: "a node writes in an hour", value: formatMiB(total)})
 	t.add(row{
 		label: "  of that, snapshots", value: formatMiB(snapshots), ratio: snapshots / total,
 		budget: "< half", withinBudget: snapshots < total/2,
 	})
+	return nil
 }

@@ -42,8 +42,8 @@ type rehearsalMonitor struct {
 
 	peakRSS, peakAnon []int64 // of the largest node, for each minute
 	pageTimes         map[string][]time.Duration
-	slowRequests      []string // the page and second of each request that exceeded pageBudget
-	pageErrors        int      // includes the requests to a node that was down or starting
+	slowRequests      []row // the requests that exceeded pageBudget
+	pageErrors        int   // includes the requests to a node that was down or starting
 }
 
 func startRehearsalMonitor(ctx context.Context, nodes []*benchNode, start time.Time) *rehearsalMonitor {
@@ -99,18 +99,33 @@ func (m *rehearsalMonitor) requestPages(ctx context.Context) {
 				continue // there is no run yet
 			}
 			path := strings.Replace(page, "LAST", fmt.Sprintf("%s_%d", fleetJob, lastTick.Unix()), 1)
-			start := time.Now()
-			if _, err := fetch(ctx, http.DefaultClient, "http://"+nodes[round%len(nodes)].api+"/ui/"+path); err != nil {
-				m.pageErrors++
-				continue
-			}
-			elapsed := time.Since(start)
-			m.pageTimes[page] = append(m.pageTimes[page], elapsed)
-			if elapsed > pageBudget {
-				m.slowRequests = append(m.slowRequests,
-					fmt.Sprintf("second %.0f: /ui/%s, %s", start.Sub(m.start).Seconds(), page, formatDuration(elapsed)))
-			}
+			m.timePage(ctx, "http://"+nodes[round%len(nodes)].api, page, path)
 		}
+	}
+}
+
+// timePage requests the page at path from a node. As a baseline, it requests the node's smallest answer at the same
+// time.
+func (m *rehearsalMonitor) timePage(ctx context.Context, nodeURL, page, path string) {
+	start := time.Now()
+	baseline := make(chan time.Duration, 1)
+	go func() {
+		_, _ = fetch(ctx, http.DefaultClient, nodeURL+"/healthz") // if the node is down, the page fails too
+		baseline <- time.Since(start)
+	}()
+	_, err := fetch(ctx, http.DefaultClient, nodeURL+"/ui/"+path)
+	elapsed := time.Since(start)
+	smallest := <-baseline
+	if err != nil {
+		m.pageErrors++
+		return
+	}
+	m.pageTimes[page] = append(m.pageTimes[page], elapsed)
+	if elapsed > pageBudget {
+		m.slowRequests = append(m.slowRequests, row{
+			label: fmt.Sprintf("  second %.0f: /ui/%s", start.Sub(m.start).Seconds(), page),
+			value: formatDuration(elapsed), baseline: formatDuration(smallest) + " (/healthz)",
+		})
 	}
 }
 
@@ -136,7 +151,7 @@ func (m *rehearsalMonitor) addRows(t *table) {
 	}
 	t.add(row{label: "pages that took longer", value: fmt.Sprint(len(m.slowRequests), " of ", answered)})
 	for _, request := range m.slowRequests {
-		t.add(row{label: "  " + request})
+		t.add(request)
 	}
 	t.add(row{label: "requests for pages that failed", value: fmt.Sprint(m.pageErrors)})
 }

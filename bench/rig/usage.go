@@ -60,21 +60,14 @@ func readUsage(runGC bool) (any, error) {
 
 // ReadStatusBytes returns a size field of /proc/PID/status, such as VmRSS, in bytes.
 func ReadStatusBytes(pid int, field string) (int64, error) {
-	kib, err := readProcField(pid, "status", field)
-	return kib << 10, err
-}
-
-// ReadWrittenBytes returns how many bytes a process has sent to its disks.
-func ReadWrittenBytes(pid int) (int64, error) { return readProcField(pid, "io", "write_bytes") }
-
-func readProcField(pid int, file, field string) (int64, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0, err
 	}
 	for line := range strings.Lines(string(b)) {
 		if rest, ok := strings.CutPrefix(line, field+":"); ok {
-			return strconv.ParseInt(strings.Fields(rest)[0], 10, 64)
+			kib, err := strconv.ParseInt(strings.Fields(rest)[0], 10, 64)
+			return kib << 10, err
 		}
 	}
 	return 0, fmt.Errorf("process %d has no %s", pid, field)
