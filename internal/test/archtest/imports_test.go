@@ -50,7 +50,7 @@ var allowedImports = map[string][]string{
 	"api/index": {},
 	"api/summary": {"api", "api/index", "internal/cronexpr", "internal/plain", "internal/suggest", "internal/grep",
 		"internal/saltstate", "internal/script", "internal/jobparams", "internal/units", "internal/failure",
-		"internal/cache"},
+		"internal/cache", "internal/sleep"},
 	"api/server": {"api", "api/index", "api/summary", "internal/cronexpr", "internal/ratelimit", "internal/plain",
 		"internal/bounded", "internal/jobparams"},
 	"api/client":  {"api", "internal/bounded", "internal/sleep"},
