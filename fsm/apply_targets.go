@@ -11,6 +11,14 @@ import (
 var noHostInfo = unique.Make(hostInfo{})
 
 func (c *SetTargets) apply(a *applier) any {
+	result := a.setTargets(c)
+	if _, accepted := result.(Done); accepted && c.Launch && a.s.rulesActive(CodeRules5) {
+		return a.launchBatch(c.Run, 0, false)
+	}
+	return result
+}
+
+func (a *applier) setTargets(c *SetTargets) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}

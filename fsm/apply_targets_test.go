@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -41,6 +42,41 @@ func TestSetTargetsInParts(t *testing.T) {
 		t.Fatal("a second target list changed the run's targets")
 	}
 	mustReject(t, h.applyAsLeader(&SetTargets{Run: 99, Last: true}), saltpeter.CodeNotFound)
+}
+
+func TestSetTargetsWithLaunchEqualsTwoCommands(t *testing.T) {
+	for name, down := range map[string][]int{"all up": nil, "one down": {1}, "all down": {0, 1, 2}} {
+		t.Run(name, func(t *testing.T) {
+			newCommand := func(launch bool) (*harness, *SetTargets) {
+				h := newHarness(t)
+				mustAccept(t, h.apply(&Rules5{}))
+				job := testJob("j")
+				job.Batch.Size = 2
+				h.configure(saltpeter.DefaultSettings(), job)
+				h.now += 1000
+				return h, &SetTargets{
+					Run: h.claim("j", t0+1).Run, Attempt: "1", Last: true, Machines: []string{"a", "b", "c"},
+					Down: down, Launch: launch,
+				}
+			}
+			separate, setTargets := newCommand(false)
+			mustAccept(t, separate.applyAsLeader(setTargets))
+			want := separate.applyAsLeader(&LaunchBatch{Run: setTargets.Run})
+			combined, setTargets := newCommand(true)
+			for range 2 { // a command is repeated if its outcome is unknown
+				if got := combined.applyAsLeader(setTargets); !reflect.DeepEqual(got, want) {
+					t.Errorf("result %+v, want %+v", got, want)
+				}
+				num := setTargets.Run
+				if got, want := combined.run(num), separate.run(num); !reflect.DeepEqual(got, want) {
+					t.Errorf("run %+v, want %+v", got, want)
+				}
+				if got, want := combined.events(), separate.events(); !reflect.DeepEqual(got, want) {
+					t.Errorf("events %+v, want %+v", got, want)
+				}
+			}
+		})
+	}
 }
 
 // With number_of_targets, a machine that is down fails the run only if too few other machines are up.

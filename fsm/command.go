@@ -198,6 +198,8 @@ type SetTargets struct {
 	Last     bool     `cbor:"4,keyasint,omitempty"`
 	Machines []string `cbor:"5,keyasint,omitempty"`
 	Down     []int    `cbor:"6,keyasint,omitempty"` // indexes in Machines of the machines that are down
+	// Launch makes the command also do the work of a LaunchBatch for the first batch, and return its result.
+	Launch bool `cbor:"7,keyasint,omitempty" since:"42,launch with the targets"`
 }
 
 // LaunchBatch launches a run's next batch under a new launch ID.

@@ -29,6 +29,7 @@ type Rules4 struct{}
 //   - Combinations of job keys such as "uses", "after" and "parameters" are fixed.
 //   - Runs and targets record the reason why they ended.
 //   - Some stored messages are reworded.
+//   - SetTargets can also launch the first batch.
 type Rules5 struct{}
 
 // AllRules returns the commands that activate each set of behavior changes, from Rules1 to the newest.

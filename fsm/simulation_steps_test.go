@@ -129,6 +129,7 @@ func (sim *simulation) driveRun() {
 				setTargets.Down = append(setTargets.Down, i)
 			}
 		}
+		setTargets.Launch = sim.chance(30, "launch at once")
 		sim.apply(setTargets)
 	case r.State == saltpeter.RunClaimed:
 		sim.apply(&EndRun{

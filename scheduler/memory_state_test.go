@@ -144,6 +144,15 @@ func (s memoryState) SetTargets(_ context.Context, num uint64, machines []saltpe
 	})
 }
 
+func (s memoryState) SetTargetsAndLaunch(
+	ctx context.Context, num uint64, machines []saltpeter.ResolvedMachine,
+) (*saltpeter.Launch, error) {
+	if err := s.SetTargets(ctx, num, machines); err != nil {
+		return nil, err
+	}
+	return s.LaunchBatch(ctx, num, 0)
+}
+
 func (s memoryState) LaunchBatch(_ context.Context, num uint64, batch int) (*saltpeter.Launch, error) {
 	return s.launch(num, batch, false)
 }

@@ -50,12 +50,27 @@ func (r *runController) resolveTargets(
 		machines = dropSurplusCandidates(r.leader.state.View(), run, job, machines, r.leader.options.Wall())
 	}
 	r.watchingInherited = true // nothing has been launched, so nothing is inherited
+	if canLaunchWithTargets(r.leader.state.View(), run, job) {
+		launch, err := r.leader.state.SetTargetsAndLaunch(ctx, r.num, machines)
+		if launch != nil {
+			r.startPublishing(ctx, launch, job)
+		}
+		return stepAgain, r.checkRunAdvanced(err)
+	}
 	err = r.leader.state.SetTargets(ctx, r.num, machines)
 	if err == nil && job.Queue == saltpeter.QueueReplace {
 		// If the list was only used to kill an earlier run's commands, the run stays claimed and is resolved again.
 		return stepAgain, nil
 	}
 	return stepAgain, r.checkRunAdvanced(err)
+}
+
+// canLaunchWithTargets reports whether the run's first batch is due as soon as its targets are known. For other runs,
+// performNextStep must first check a delay, a deadline or a resource, or launch without wrappers.
+func canLaunchWithTargets(view View, run *saltpeter.Run, job *saltpeter.Job) bool {
+	deadline, _ := view.StartBy(run.Num)
+	return job.UseWrapper && job.Splay == 0 && deadline == 0 && job.Queue != saltpeter.QueueReplace &&
+		len(view.UsesOf(run.Num)) == 0
 }
 
 // spareCandidates is how many more machines than it needs a run with number_of_targets is offered. They replace

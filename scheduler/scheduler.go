@@ -70,6 +70,10 @@ type ReplicatedState interface {
 	ApplyConfig(ctx context.Context, candidate PendingConfig, now time.Time) error
 	// SetTargets records the run's machines in the order in which they were selected. The first complete list wins.
 	SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error
+	// SetTargetsAndLaunch is like SetTargets, but may also launch the first batch. It returns nil if it did not.
+	SetTargetsAndLaunch(
+		ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine,
+	) (*saltpeter.Launch, error)
 	// LaunchBatch launches the batch with the given zero-based number. Calling it again for the same batch returns the
 	// same launch. It returns nil if the batch has no machines left to launch.
 	LaunchBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error)

@@ -130,21 +130,40 @@ func estimateStringSize(s string) int { return len(s) + 3 }
 
 // SetTargets commits the machines of a run, in several parts if necessary.
 func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error {
+	_, err := l.proposeTargets(ctx, run, machines, false)
+	return err
+}
+
+// SetTargetsAndLaunch is like SetTargets followed by LaunchBatch for the first batch, but needs one commit less. While
+// an older node is a member, it only sets the targets and returns nil.
+func (l *Leadership) SetTargetsAndLaunch(
+	ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine,
+) (*saltpeter.Launch, error) {
+	result, err := l.proposeTargets(ctx, run, machines, l.committer.view().RulesActive(fsm.CodeRules5))
+	launched, _ := result.(fsm.BatchLaunched)
+	return launched.Launch, err
+}
+
+// proposeTargets commits the machines in parts that fit into a log entry, and returns the result of the last part.
+func (l *Leadership) proposeTargets(
+	ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine, launch bool,
+) (result any, err error) {
 	attempt := uuid.New()
 	parts := Split(machines, func(m saltpeter.ResolvedMachine) int { return len(m.Machine) + 8 })
 	for i, part := range parts {
 		cmd := &fsm.SetTargets{Run: run, Attempt: attempt, Part: i, Last: i == len(parts)-1}
+		cmd.Launch = launch && cmd.Last
 		for k, m := range part {
 			cmd.Machines = append(cmd.Machines, m.Machine)
 			if !m.Up {
 				cmd.Down = append(cmd.Down, k)
 			}
 		}
-		if _, err := l.Propose(ctx, cluster.Normal, cmd); err != nil {
-			return err
+		if result, err = l.Propose(ctx, cluster.Normal, cmd); err != nil {
+			return nil, err
 		}
 	}
-	return nil
+	return result, nil
 }
 
 // LaunchBatch records that wrappers are about to be started on one batch of a run's machines. The result tells the

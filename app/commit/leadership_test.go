@@ -138,3 +138,27 @@ func TestApplyConfigWithTenThousandJobs(t *testing.T) {
 		}
 	}
 }
+
+func TestSetTargetsAndLaunchLaunchesOnlyWithRules5(t *testing.T) {
+	machines := make([]saltpeter.ResolvedMachine, 20_000) // too many for one command
+	for i := range machines {
+		machines[i] = saltpeter.ResolvedMachine{Machine: fmt.Sprintf("web-%05d.example.com", i), Up: true}
+	}
+	for rules, wantLaunched := range map[fsm.Command]int{&fsm.Rules4{}: 0, &fsm.Rules5{}: len(machines)} {
+		store := apptest.NewStore(t, nil)
+		store.MustApply(rules)
+		store.Activate(apptest.NewJob("job"))
+		request := saltpeter.StartRequest{Job: "job", Key: "k"}
+		num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
+		launch, err := newTestCommitter(store, store).Leadership(1).SetTargetsAndLaunch(t.Context(), num, machines)
+		if err != nil {
+			t.Fatal(err)
+		}
+		run, _ := store.View().Run(num)
+		launched := int(run.Counts[saltpeter.Launched])
+		if run.Counts.Total() != len(machines) || launched != wantLaunched || (launch != nil) != (launched > 0) {
+			t.Errorf("%T: %d targets, %d launched, has a launch: %t; want %d launched",
+				rules, run.Counts.Total(), launched, launch != nil, wantLaunched)
+		}
+	}
+}

@@ -134,7 +134,7 @@ func (w *world) checkMaintenance(log []*committedEntry) {
 				}
 			case *fsm.CatchUp, *fsm.StartPlanned:
 				w.checkDeferredRunMaintenance(model, entry, cmd, millis)
-			case *fsm.LaunchBatch:
+			case *fsm.LaunchBatch, *fsm.SetTargets:
 				w.checkLaunchMaintenance(model, launched, entry, i)
 			case *fsm.StartTarget:
 				if r, ok := entry.results[i].(fsm.GrantResult); ok && r.Granted && !granted[c.Ask.Ref] {
@@ -162,7 +162,7 @@ func (w *world) checkDeferredRunMaintenance(model *windowModel, entry *committed
 	}
 }
 
-// checkLaunchMaintenance checks that command i of entry, a LaunchBatch, launches nothing that is under maintenance.
+// checkLaunchMaintenance checks that command i of entry launches nothing that is under maintenance.
 func (w *world) checkLaunchMaintenance(
 	model *windowModel, launched map[saltpeter.LaunchID]bool, entry *committedEntry, i int,
 ) {
@@ -183,7 +183,8 @@ func (w *world) checkLaunchMaintenance(
 	})
 	// A run that waited for its first resource slot must not begin during maintenance either.
 	win := model.findForJob(jobName, false, entry.envelopes[i].Millis)
-	if usesResources && win != nil && entry.cmds[i].(*fsm.LaunchBatch).Batch == 0 {
+	batch, isLaunchBatch := entry.cmds[i].(*fsm.LaunchBatch)
+	if usesResources && win != nil && (!isLaunchBatch || batch.Batch == 0) {
 		w.history.failf("G5", "%s was launched at %d under %+v", result.Launch.RunID, entry.index, *win)
 	}
 }

@@ -268,7 +268,7 @@ func (c *commitLog) logCommands(proc *nodeProcess, commit *committedEntry) {
 		case *fsm.StartTarget:
 			c.w.history.logf("#%d term %d (%s) %T run %d.%d on %s → %+v", commit.index, commit.term, proc.node.name,
 				cmd, body.Ask.Ref.Run, body.Ask.Ref.Target, body.Ask.Sight.Machine, commit.results[i])
-		case *fsm.LaunchBatch:
+		case *fsm.LaunchBatch, *fsm.SetTargets:
 			launch := saltpeter.LaunchID(0)
 			if r, ok := commit.results[i].(fsm.BatchLaunched); ok && r.Launch != nil {
 				launch = r.Launch.ID
