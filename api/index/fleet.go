@@ -102,11 +102,22 @@ func (x *Index) loadOlderRuns(view View) {
 	work := 0
 	x.unloadedBelow = 0
 	var needed []uint32
+	// complete holds, by target index, machines whose summaries need no older successes. Runs tend to list their
+	// machines in the same order, so this avoids most map lookups.
+	var complete []string
 	view.Runs(before, func(r *saltpeter.Run) bool {
 		needed = needed[:0]
 		view.Outcomes(r.Num, func(target uint32, name string, state saltpeter.TargetState) bool {
+			if int(target) == len(complete) {
+				complete = append(complete, "")
+			}
+			if state == saltpeter.OK && complete[target] == name {
+				return true
+			}
 			if m := x.fleet[name]; m == nil || m.hasRoomForOlderResult(state) {
 				needed = append(needed, target)
+			} else if state == saltpeter.OK {
+				complete[target] = name
 			}
 			return true
 		})
