@@ -97,3 +97,36 @@ func TestMachineListReadsLargeRunAgainOnlyAfterLateResult(t *testing.T) {
 	n.FinishTarget(run, 1, saltpeter.OK, 0)
 	assertFailed(1, "m002")
 }
+
+// slowOutcomesView takes 100 ms to read the results of a run.
+type slowOutcomesView struct{ summary.View }
+
+func (v slowOutcomesView) Outcomes(run uint64, yield func(uint32, string, saltpeter.TargetState) bool) {
+	time.Sleep(100 * time.Millisecond)
+	v.View.Outcomes(run, yield)
+}
+
+func TestTimelineReadsLargeRunsOverSeveralRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := apitest.New()
+		n.AddJob("job", nil)
+		for age := 5 * time.Hour; age > 0; age -= time.Hour {
+			addFinishedRun(n, "job", age, thousandMachines(), "m001")
+		}
+		service := summary.New(summary.Config{Node: n, Now: n.Now, Log: slog.New(slog.DiscardHandler)})
+		summarizer := service.SummarizerFor(slowOutcomesView{newSummarizer(t, n).View})
+		for _, wantUnread := range []int{3, 1, 0} {
+			timeline, err := summarizer.Timeline(t.Context(), n.Now().Add(-6*time.Hour), n.Now(), summary.JobFilter{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			runs := map[bool]int{}
+			for _, event := range timeline.Events {
+				runs[event.Unread] += event.N
+			}
+			if runs[true] != wantUnread || runs[false] != 5-wantUnread {
+				t.Errorf("%d runs were read and %d not, want %d unread of 5", runs[false], runs[true], wantUnread)
+			}
+		}
+	})
+}

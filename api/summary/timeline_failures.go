@@ -58,6 +58,21 @@ func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainCause {
 	return cause
 }
 
+// mainCauseWithinDeadline is like mainCauseOf, but doesn't begin to read a large run after the deadline. Finding the
+// failed machines of such a run takes about a millisecond, even if none of their output is read.
+func (l *lastOutputLineReader) mainCauseWithinDeadline(r *saltpeter.Run) mainCause {
+	_, isCached := l.service.tails.mainCauses.Get(resultsKeyOf(r))
+	if !isCached && r.Counts.Total() >= minCachedRunSize && time.Now().After(l.deadline) {
+		return unreadCause(r)
+	}
+	return l.mainCauseOf(r)
+}
+
+// unreadCause returns the cause of a failed run whose machines were not read in time.
+func unreadCause(r *saltpeter.Run) mainCause {
+	return mainCause{Cause: failure.NewCause("", r.State.String(), 0, ""), isTimedOut: true}
+}
+
 // runWithCause is a failed run and its main cause.
 type runWithCause struct {
 	run   *saltpeter.Run
@@ -101,7 +116,7 @@ func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelin
 		lanes = slices.DeleteFunc(lanes, func(lane *timelineJobHistory) bool { return len(lane.failedRuns) <= round })
 		for _, lane := range lanes[:min(len(lanes), maxFailureReads-len(runs))] {
 			r, _ := s.View.Run(lane.failedRuns[round])
-			runs = append(runs, runWithCause{r, lastLines.mainCauseOf(r)})
+			runs = append(runs, runWithCause{r, lastLines.mainCauseWithinDeadline(r)})
 		}
 	}
 	alignMainCauses(runs)
@@ -109,7 +124,7 @@ func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelin
 	var ordered []*failureSeries
 	for _, r := range runs {
 		if r.cause.isTimedOut {
-			r.cause = mainCause{Cause: failure.NewCause("", r.run.State.String(), 0, ""), isTimedOut: true}
+			r.cause = unreadCause(r.run)
 		}
 		key := seriesKey{r.run.Job, r.cause.Kind, r.cause.isTimedOut}
 		if byKey[key] == nil {
