@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -107,17 +108,10 @@ func (r *rehearsal) setUp(ctx context.Context, b *bench) (err error) {
 // takes a backup and a snapshot, and waits for the end of the period. It measures the disk writes before the kill.
 func (r *rehearsal) disturb(ctx context.Context, b *bench) error {
 	c := r.cluster
-	leader, err := c.waitForLeader(ctx)
+	before, err := c.nodes[0].state()
 	if err != nil {
 		return err
 	}
-	var followers []*benchNode
-	for _, n := range c.nodes {
-		if n != leader {
-			followers = append(followers, n)
-		}
-	}
-	stopProfile := followers[0].startProfile("rehearsal")
 	kill := r.start.Add(30*time.Second + 500*time.Millisecond)
 	if r.end.Sub(r.start) > 2*fleetJobInterval {
 		kill = kill.Add(fleetJobInterval)
@@ -126,6 +120,12 @@ func (r *rehearsal) disturb(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
+	leader, err := c.waitForLeader(ctx)
+	if err != nil {
+		return err
+	}
+	followers := slices.DeleteFunc(slices.Clone(c.nodes), func(n *benchNode) bool { return n == leader })
+	stopProfile := followers[0].startProfile("rehearsal")
 	remaining := r.end.Sub(kill)
 	for _, step := range []struct {
 		label string
@@ -153,7 +153,9 @@ func (r *rehearsal) disturb(ctx context.Context, b *bench) error {
 	if err := sleep(ctx, time.Until(r.end)); err != nil {
 		return err
 	}
-	return errors.Join(followers[0].addDiskRows(b.table, writeRate), stopProfile())
+	after, err := followers[0].state()
+	b.table.add(row{label: "elections", value: fmt.Sprint(after.Term - before.Term), baseline: "1 or 2 for the kills"})
+	return errors.Join(err, followers[0].addDiskRows(b.table, writeRate), stopProfile())
 }
 
 func (r *rehearsal) takeBackup(ctx context.Context) error {

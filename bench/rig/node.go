@@ -257,6 +257,7 @@ func (n *nodeRole) hooks() app.Hooks {
 // NodeState summarizes a node's replicated state and Raft log.
 type NodeState struct {
 	Serving    bool // the node is doing the leader's work
+	Term       uint64
 	Jobs       int
 	Unfinished int
 	Targets    int
@@ -281,10 +282,12 @@ func (n *nodeRole) handlers() map[string]handler {
 		for _, r := range view.Readers() {
 			backlog += view.NextEventSeq() - r.Next
 		}
+		status := clusterNode.Status()
 		return NodeState{
 			Readers:    len(view.Readers()),
 			Behind:     backlog,
-			Serving:    clusterNode.Status().Serving,
+			Serving:    status.Serving,
+			Term:       status.Term,
 			Jobs:       view.JobCount(),
 			Unfinished: view.UnfinishedCount(),
 			Targets:    view.TargetCount(),

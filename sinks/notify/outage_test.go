@@ -15,8 +15,7 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// maxOutageHeapBytes is the most memory that a channel may use while its receiver is down. docs/performance.md quotes
-// this number.
+// maxOutageHeapBytes is the most memory that a channel may use while its receiver is down.
 const maxOutageHeapBytes = 40 << 20
 
 // failureFeed is a change feed with a backlog of failed runs, and 84 new failures per second for an hour. It generates
