@@ -125,6 +125,10 @@ func (r *rehearsal) disturb(ctx context.Context, b *bench) error {
 		return err
 	}
 	followers := slices.DeleteFunc(slices.Clone(c.nodes), func(n *benchNode) bool { return n == leader })
+	atKill, err := followers[0].state()
+	if err != nil {
+		return err
+	}
 	stopProfile := followers[0].startProfile("rehearsal")
 	remaining := r.end.Sub(kill)
 	for _, step := range []struct {
@@ -155,6 +159,10 @@ func (r *rehearsal) disturb(ctx context.Context, b *bench) error {
 	}
 	after, err := followers[0].state()
 	b.table.add(row{label: "elections", value: fmt.Sprint(after.Term - before.Term), baseline: "1 or 2 for the kills"})
+	b.table.add(row{
+		label: "snapshots of one node since the kill", value: fmt.Sprint(len(after.Snapshots) - len(atKill.Snapshots)),
+		baseline: "1 requested",
+	})
 	return errors.Join(err, followers[0].addDiskRows(b.table, writeRate), stopProfile())
 }
 
@@ -273,9 +281,6 @@ func (n *benchNode) addDiskRows(t *table, rate diskWriteRate) error {
 	snapshots := max(snapshotSize, rate.entries*snapshotBytesPerEntry)
 	total := rate.bytes + snapshots
 	t.add(row{label: "disk space of a node, with job logs", value: formatMiB(float64(space))})
-	t.add(row{
-		label: "its snapshots: number / size", value: fmt.Sprint(len(state.Snapshots), " / ", formatMiB(snapshotSize)),
-	})
 	t.add(row{label: "log entries in an hour", value: fmt.Sprintf("%.0f", rate.entries)})
 	t.add(row{label: "a node writes in an hour", value: formatMiB(total)})
 	t.add(row{

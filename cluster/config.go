@@ -139,8 +139,8 @@ type Timings struct {
 	SnapshotBytes int64
 	// SnapshotEvery is how often Raft checks whether SnapshotLogs is reached. The default is 2 minutes.
 	SnapshotEvery time.Duration
-	// SnapshotLogs is the number of new entries that triggers a snapshot. The default is 16,384, or one
-	// for every 8 KiB of the last snapshot if that is more.
+	// SnapshotLogs is the number of new entries that triggers a snapshot. The default is 16,384, or one for every
+	// 8 KiB of the last snapshot if that is more.
 	SnapshotLogs uint64
 	// TrailingLogs is the number of entries that stay in the log after a snapshot. The default is 1,000.
 	TrailingLogs uint64
