@@ -102,7 +102,7 @@ func (x *Index) loadOlderRuns(view View) {
 	work := 0
 	x.unloadedBelow = 0
 	var needed []uint32
-	// complete holds, by target index, machines whose summaries need no older successes. Runs tend to list their
+	// complete holds, by target index, machines whose summaries need no older successes. Most runs list their
 	// machines in the same order, so this avoids most map lookups.
 	var complete []string
 	view.Runs(before, func(r *saltpeter.Run) bool {
