@@ -10,6 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// pageRankingTimeout is a page's [summary.Summarizer.RankingTimeout]. The API waits for the whole ranking.
+const pageRankingTimeout = 100 * time.Millisecond
+
 // PageRequest is an authorized request for a web page. It has passed the same access check as an API request, and
 // offers the page the same operations as the API.
 type PageRequest struct {
@@ -67,6 +70,7 @@ func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, erro
 	p.summarizer = p.c.srv.summaries.SummarizerFor(view)
 	p.summarizer.Stale = stale
 	p.summarizer.IgnoreLeftOut = true
+	p.summarizer.RankingTimeout = pageRankingTimeout
 	return p.summarizer, nil
 }
 

@@ -106,6 +106,34 @@ func (v slowOutcomesView) Outcomes(run uint64, yield func(uint32, string, saltpe
 	v.View.Outcomes(run, yield)
 }
 
+func (v slowOutcomesView) FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, yield func(string)) {
+	time.Sleep(100 * time.Millisecond)
+	v.View.FindOutcomes(run, wanted, yield)
+}
+
+func TestMachineListReadsLargeRunsUntilRankingTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := apitest.New()
+		for age := 7 * time.Hour; age > 0; age -= time.Hour {
+			addFinishedRun(n, "job", age, thousandMachines(), "m001")
+		}
+		service := summary.New(summary.Config{Node: n, Now: n.Now, Log: slog.New(slog.DiscardHandler)})
+		for _, request := range []struct {
+			timeout    time.Duration
+			wantFailed int
+		}{{150 * time.Millisecond, 2}, {150 * time.Millisecond, 4}, {0, 7}, {time.Nanosecond, 7}} {
+			summarizer := service.SummarizerFor(slowOutcomesView{newSummarizer(t, n).View})
+			summarizer.RankingTimeout = request.timeout
+			failed := summary.WeeklyFailuresOf(summarizer, "m001")
+			list, err := summarizer.Machines(t.Context(), "", "", "")
+			if err != nil || failed != request.wantFailed || (list.CutAt != 0) != (failed < 7) {
+				t.Errorf("timeout %v: %d failures, cut at %v, error %v; want %d failures",
+					request.timeout, failed, list.CutAt, err, request.wantFailed)
+			}
+		}
+	})
+}
+
 func TestTimelineReadsLargeRunsOverSeveralRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := apitest.New()

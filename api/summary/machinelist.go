@@ -56,6 +56,9 @@ func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFa
 	if !s.IgnoreLeftOut {
 		ranker.counts = func(t *saltpeter.Target) bool { return !t.WasOnlyNamed() }
 	}
+	if s.RankingTimeout > 0 {
+		ranker.deadline = time.Now().Add(s.RankingTimeout)
+	}
 	ranked := ranker.rank(RunQuery{SinceMillis: s.Now.Add(-week).UnixMilli(), Group: group}, math.MaxInt)
 	r := &weeklyMachineFailureRanking{
 		byMachine: make(map[string]*api.RankedMachine, ranked.Total), group: group, cutAt: ranked.CutAt,

@@ -39,6 +39,9 @@ type machineRanker struct {
 	budget int                          // the work after which the ranking is cut off
 	counts func(*saltpeter.Target) bool // decides about failures in runs whose command didn't start everywhere
 	cache  *failedMachineCache          // may be nil; must be nil if the query selects outcomes
+	// After the deadline, the ranking is cut off at the first large run that is not in the cache. It must be zero,
+	// which means no deadline, if cache is nil.
+	deadline time.Time
 }
 
 // failedMachineCache holds the names of the machines on which large runs failed. Their results are on disk, and the
@@ -72,12 +75,48 @@ func (s *Service) prefetchFailedMachinesLoop(ctx context.Context) {
 			continue
 		}
 		since := max(s.Now().Add(-week).UnixMilli(), prefetched.ClaimedMillis-prefetchOverlap.Milliseconds())
-		ranker := machineRanker{
-			view: view, budget: maxRankingWork, counts: countsAgainstMachine, cache: s.failedMachines,
-		}
-		ranker.rank(RunQuery{SinceMillis: since}, 0)
+		s.prefetchFailedMachines(view, since)
 		prefetched = *newest
 	}
+}
+
+// prefetchFailedMachines caches the large runs since the given time, newest first, as far as a ranking would read them.
+func (s *Service) prefetchFailedMachines(view View, sinceMillis int64) {
+	budget := maxRankingWork
+	q := RunQuery{SinceMillis: sinceMillis, Outcome: index.IsFailure}
+	q.Walk(view, 0, budget/workPerRun, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		if isCacheableRun(r) {
+			loadFailedMachines(s.failedMachines, view, r)
+		}
+		budget -= workPerRun + r.Counts.Total()
+		return budget > 0
+	})
+}
+
+// isCacheableRun reports whether r belongs in a failedMachineCache.
+func isCacheableRun(r *saltpeter.Run) bool {
+	return r.State.Final() && r.Counts[saltpeter.NotStarted] == 0 && r.Counts.Total() >= minCachedRunSize &&
+		r.Counts.Total()-int(r.Counts[saltpeter.OK]) <= maxCachedFailures
+}
+
+// loadFailedMachines returns the machines on which r failed. It reads and caches them if they are not in c.
+func loadFailedMachines(c *failedMachineCache, view View, r *saltpeter.Run) []string {
+	key := resultsKeyOf(r)
+	if names, ok := c.Get(key); ok {
+		return names
+	}
+	var names []string
+	view.FindOutcomes(r.Num, index.IsFailure, func(machine string) { names = append(names, machine) })
+	return c.Add(key, names)
+}
+
+// isTooLateToRead reports whether r would have to be read into the cache, although the deadline has passed.
+func (m machineRanker) isTooLateToRead(r *saltpeter.Run) bool {
+	if m.deadline.IsZero() || !isCacheableRun(r) {
+		return false
+	}
+	_, isCached := m.cache.Get(resultsKeyOf(r))
+	return !isCached && time.Now().After(m.deadline)
 }
 
 func (m machineRanker) rank(q RunQuery, limit int) api.MachineRanking {
@@ -91,7 +130,7 @@ func (m machineRanker) rank(q RunQuery, limit int) api.MachineRanking {
 	}
 	counter := failureCounter{byMachine: map[string]*machineFailureCounts{}, jobIDs: map[string]int32{}}
 	next := q.Walk(v, 0, budget/workPerRun, func(r *saltpeter.Run, t *saltpeter.Target) bool {
-		if budget <= 0 {
+		if budget <= 0 || m.isTooLateToRead(r) {
 			return false
 		}
 		budget -= workPerRun + r.Counts.Total()
@@ -143,19 +182,11 @@ func (m machineRanker) findFailedMachines(
 		})
 		return
 	}
-	isCacheable := m.cache != nil && r.State.Final() && r.Counts.Total() >= minCachedRunSize &&
-		r.Counts.Total()-int(r.Counts[saltpeter.OK]) <= maxCachedFailures
-	if !isCacheable {
+	if m.cache == nil || !isCacheableRun(r) {
 		m.view.FindOutcomes(r.Num, wanted, yield)
 		return
 	}
-	key := resultsKeyOf(r)
-	names, ok := m.cache.Get(key)
-	if !ok {
-		m.view.FindOutcomes(r.Num, wanted, func(machine string) { names = append(names, machine) })
-		m.cache.Add(key, names)
-	}
-	for _, name := range names {
+	for _, name := range loadFailedMachines(m.cache, m.view, r) {
 		yield(name)
 	}
 }

@@ -79,6 +79,9 @@ type Summarizer struct {
 	// IgnoreLeftOut makes Machines and Machine count no failure for a machine that a stopped run left out. The pages
 	// set it, because they show which machines are at fault. The API counts every result that is a failure.
 	IgnoreLeftOut bool
+	// RankingTimeout limits how long Machines and Machine read large runs from disk, as they must soon after a node has
+	// started. They then count only the newer failures. Zero means no limit.
+	RankingTimeout time.Duration
 
 	windows         *maintenanceWindowIndex
 	failingByGroup  func() map[string]failingJobCounts // computed on first use
