@@ -57,3 +57,33 @@ func TestDropSurplusCandidates(t *testing.T) {
 		}
 	}
 }
+
+// launchConditionsView is a View of one run's deadline and resources.
+type launchConditionsView struct {
+	View
+	deadline  int64
+	resources []string
+}
+
+func (v launchConditionsView) StartBy(uint64) (int64, string) { return v.deadline, "" }
+
+func (v launchConditionsView) UsesOf(uint64) []string { return v.resources }
+
+func TestCanLaunchWithTargetsOnlyIfNothingMustBeCheckedFirst(t *testing.T) {
+	for name, test := range map[string]struct {
+		job  saltpeter.Job
+		view launchConditionsView
+		want bool
+	}{
+		"plain job":  {job: saltpeter.Job{UseWrapper: true}, want: true},
+		"no wrapper": {},
+		"splay":      {job: saltpeter.Job{UseWrapper: true, Splay: 1}},
+		"replace":    {job: saltpeter.Job{UseWrapper: true, Queue: saltpeter.QueueReplace}},
+		"deadline":   {job: saltpeter.Job{UseWrapper: true}, view: launchConditionsView{deadline: 1}},
+		"resource":   {job: saltpeter.Job{UseWrapper: true}, view: launchConditionsView{resources: []string{"db"}}},
+	} {
+		if got := canLaunchWithTargets(test.view, &saltpeter.Run{}, &test.job); got != test.want {
+			t.Errorf("%s: got %v, want %v", name, got, test.want)
+		}
+	}
+}

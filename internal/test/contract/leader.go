@@ -3,6 +3,7 @@ package contract
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,6 +16,9 @@ import (
 type Leader interface {
 	Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error)
 	SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error
+	SetTargetsAndLaunch(
+		ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine,
+	) (*saltpeter.Launch, error)
 	LaunchBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error)
 	EndTargets(ctx context.Context, run uint64, ends []saltpeter.TargetEnd) error
 	EndRun(ctx context.Context, run uint64, state saltpeter.RunState, text string) error
@@ -49,6 +53,8 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 		leader, view := newLeader(t, job)
 		startUnix := time.Now().Unix()
 		time.Sleep(time.Minute)
+		// The steps refer to runs by their index in runs, because a skipped start may use up a run number.
+		runs := []uint64{0}
 		claim := func(c saltpeter.Claim) string {
 			c.Job = "j"
 			c.Tick = startUnix + c.Tick
@@ -64,26 +70,29 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 				return fmt.Sprint(got, err)
 			}
 			outcomes := []string{"", "run", "skipped", "decided", "stale", "early"}
-			return fmt.Sprint(outcomes[got[0].Outcome], " ", got[0].Run)
+			if !slices.Contains(runs, got[0].Run) {
+				runs = append(runs, got[0].Run)
+			}
+			return fmt.Sprint(outcomes[got[0].Outcome], " ", slices.Index(runs, got[0].Run))
 		}
-		describeRun := func(run uint64, err error) string {
+		describeRun := func(run int, err error) string {
 			if err != nil {
 				return err.Error()
 			}
-			r, _ := view().Run(run)
+			r, _ := view().Run(runs[run])
 			text := r.State.String()
-			view().TargetsOf(run, 0, func(target saltpeter.Target) bool {
+			view().TargetsOf(runs[run], 0, func(target saltpeter.Target) bool {
 				text += " " + target.Machine + ":" + target.State.String()
 				return true
 			})
 			return text
 		}
-		setTargets := func(run uint64, machines ...saltpeter.ResolvedMachine) string {
-			return describeRun(run, leader.SetTargets(t.Context(), run, machines))
+		setTargets := func(run int, machines ...saltpeter.ResolvedMachine) string {
+			return describeRun(run, leader.SetTargets(t.Context(), runs[run], machines))
 		}
 		var ids []saltpeter.LaunchID
-		launch := func(run uint64, batch int) string {
-			got, err := leader.LaunchBatch(t.Context(), run, batch)
+		launch := func(run, batch int) string {
+			got, err := leader.LaunchBatch(t.Context(), runs[run], batch)
 			switch {
 			case err != nil:
 				return string(saltpeter.CodeOf(err))
@@ -93,8 +102,15 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 			ids = append(ids, got.ID)
 			return strings.Join(got.Machines, " ")
 		}
-		endTarget := func(run uint64, e saltpeter.TargetEnd) string {
-			return describeRun(run, leader.EndTargets(t.Context(), run, []saltpeter.TargetEnd{e}))
+		setTargetsAndLaunch := func(run int, machines ...saltpeter.ResolvedMachine) string {
+			got, err := leader.SetTargetsAndLaunch(t.Context(), runs[run], machines)
+			if got == nil {
+				return "no launch; " + describeRun(run, err)
+			}
+			return strings.Join(got.Machines, " ") + "; " + describeRun(run, err)
+		}
+		endTarget := func(run int, e saltpeter.TargetEnd) string {
+			return describeRun(run, leader.EndTargets(t.Context(), runs[run], []saltpeter.TargetEnd{e}))
 		}
 		for i, step := range []struct{ got, want string }{
 			{claim(saltpeter.Claim{Tick: 10}), "run 1"},
@@ -105,10 +121,11 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 			{claim(saltpeter.Claim{Tick: 12, Last: 20, Count: 9, Skip: saltpeter.SkipMissed}), "skipped 0"},
 			{claim(saltpeter.Claim{Tick: 20}), "skipped 0"},
 			{claim(saltpeter.Claim{Tick: 21}), "run 2"},
-			{claim(saltpeter.Claim{Tick: 60}), "run 3"},
+			{claim(saltpeter.Claim{Tick: 22}), "run 3"},
+			{claim(saltpeter.Claim{Tick: 60}), "run 4"},
 			{fmt.Sprint(leader.PullMarks(t.Context(), startUnix+20)), "<nil>"},
 			{claim(saltpeter.Claim{Tick: 21}), "run 2"},
-			{claim(saltpeter.Claim{Tick: 60}), "run 3"},
+			{claim(saltpeter.Claim{Tick: 60}), "run 4"},
 			{claim(saltpeter.Claim{Tick: 59}), "decided 0"},
 
 			{launch(1, 0), "none"},
@@ -128,13 +145,17 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 			{launch(1, 1), "conflict"},
 			{endTarget(1, saltpeter.TargetEnd{Target: 1, From: saltpeter.Launched, State: saltpeter.Unreachable}),
 				"failed a:not-started c:unreachable"},
-			{describeRun(1, leader.EndRun(t.Context(), 1, saltpeter.RunNoTargets, "")),
+			{describeRun(1, leader.EndRun(t.Context(), runs[1], saltpeter.RunNoTargets, "")),
 				"failed a:not-started c:unreachable"},
 
 			{setTargets(2, saltpeter.ResolvedMachine{Machine: "a", Up: true}, saltpeter.ResolvedMachine{Machine: "b"}),
 				"running a:waiting b:unreachable"},
-			{describeRun(3, leader.EndRun(t.Context(), 3, saltpeter.RunNoTargets, "")), "no-targets"},
+			{describeRun(3, leader.EndRun(t.Context(), runs[3], saltpeter.RunNoTargets, "")), "no-targets"},
 			{setTargets(3, saltpeter.ResolvedMachine{Machine: "a", Up: true}), "no-targets"},
+			{setTargetsAndLaunch(3, saltpeter.ResolvedMachine{Machine: "a", Up: true}), "no launch; no-targets"},
+
+			{setTargetsAndLaunch(4, saltpeter.ResolvedMachine{Machine: "a", Up: true},
+				saltpeter.ResolvedMachine{Machine: "b"}), "a; running a:launched b:unreachable"},
 		} {
 			if step.got != step.want {
 				t.Errorf("step %d: %q, want %q", i+1, step.got, step.want)
