@@ -34,7 +34,7 @@ func (r *runController) matchMachines(
 	if !isScheduledOnAllMachines {
 		return r.leader.resolveMachinesViaLauncher(ctx, settings, job, run.Machines, needUp)
 	}
-	matched, ok, unresponsive := r.leader.prefetcher.cachedTargets(job)
+	matched, ok, unresponsive := r.leader.prefetcher.cachedTargets(settings, job)
 	if ok && (!needUp || r.allHaveStandbyWrapper(settings, job, matched)) {
 		return dedupeResolvedMachines(matched, false), nil
 	}

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"context"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -68,6 +69,7 @@ type upcomingTick struct {
 // targetMatchCacheEntry caches the machines that one target expression matches.
 type targetMatchCacheEntry struct {
 	machines     []saltpeter.ResolvedMachine
+	localMinions []string  // the setting local_minions during the last successful query
 	resolvedAt   time.Time // start of the last successful query; zero if there was none
 	lastQueryAt  time.Time // start of the most recent query
 	querying     bool
@@ -221,7 +223,8 @@ func (p *targetPrefetcher) resolveTargets(
 	entry.querying = true
 	entry.lastQueryAt = now
 	p.mu.Unlock()
-	matched, err := p.leader.resolveMachinesViaLauncher(ctx, p.leader.state.View().Settings(), job, nil, false)
+	settings := p.leader.state.View().Settings()
+	matched, err := p.leader.resolveMachinesViaLauncher(ctx, settings, job, nil, false)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry.querying = false
@@ -237,6 +240,7 @@ func (p *targetPrefetcher) resolveTargets(
 		return nil, false
 	}
 	entry.machines = matched
+	entry.localMinions = settings.LocalMinions
 	entry.resolvedAt = now
 	return matched, true
 }
@@ -339,7 +343,7 @@ func (p *targetPrefetcher) pruneUnusedCacheEntries() {
 // cachedTargets returns the cached list of machines that a job matches. If there is no fresh list, ok is false, and
 // launcherDown reports whether the reason is an unresponsive launcher.
 func (p *targetPrefetcher) cachedTargets(
-	job *saltpeter.Job,
+	settings *saltpeter.Settings, job *saltpeter.Job,
 ) (matched []saltpeter.ResolvedMachine, ok, launcherDown bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -347,7 +351,8 @@ func (p *targetPrefetcher) cachedTargets(
 	if entry == nil {
 		return nil, false, false
 	}
-	if !entry.resolvedAt.IsZero() && time.Since(entry.resolvedAt) < maxCachedMatchAge {
+	isFresh := !entry.resolvedAt.IsZero() && time.Since(entry.resolvedAt) < maxCachedMatchAge
+	if isFresh && slices.Equal(entry.localMinions, settings.LocalMinions) {
 		return entry.machines, true, false
 	}
 	if !entry.isLauncherUnresponsive() {

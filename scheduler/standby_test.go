@@ -204,6 +204,26 @@ func TestPrefetchResolvesTargetsBeforeTick(t *testing.T) {
 	})
 }
 
+func TestEditOfLocalMinionsOutdatesPrefetchedTargets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := newStandbyHarness(t, nil)
+		defer h.depose()
+		h.lead()
+		time.Sleep(55 * time.Second)
+		machines := []string{"a", "c"}
+		h.launcher.mu.Lock()
+		h.launcher.machines = machines
+		h.launcher.mu.Unlock()
+		h.model.mu.Lock()
+		h.model.settings.LocalMinions = machines
+		h.model.mu.Unlock()
+		time.Sleep(6 * time.Second)
+		if got, want := drainLogLines(h, "publish"), "+60 publish 10 to a c"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
 // While no master responds, a new leader has no confirmations from the machines, so it dispatches to the machines of
 // the job's last run.
 func TestNewLeaderUsesLastRunWhenGrainsAreUnconfirmed(t *testing.T) {
