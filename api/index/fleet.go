@@ -34,6 +34,7 @@ type Result struct {
 	Run       uint64
 	Began, At int64 // start and end in Unix ms; At is 0 until there is an outcome
 	State     saltpeter.TargetState
+	EndReason saltpeter.EndReason
 	Target    uint32
 }
 
@@ -183,11 +184,12 @@ func (x *Index) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 // recordResult adds or updates the machine's result in run r.
 func (m *Machine) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 	res := Result{
-		Run:    r.Num,
-		Target: t.Ref.Target,
-		Began:  cmp.Or(t.StartedMillis, t.LaunchedMillis, r.ClaimedMillis),
-		At:     t.EndedMillis,
-		State:  t.State,
+		Run:       r.Num,
+		Target:    t.Ref.Target,
+		Began:     cmp.Or(t.StartedMillis, t.LaunchedMillis, r.ClaimedMillis),
+		At:        t.EndedMillis,
+		State:     t.State,
+		EndReason: t.EndReason,
 	}
 	m.Results = updateRecentResults(m.Results, res, true)
 	m.Failed = updateRecentResults(m.Failed, res, IsFailure(t.State))

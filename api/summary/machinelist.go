@@ -172,6 +172,9 @@ func (s *Summarizer) summarizeMachine(
 		Last:    []api.MachineRun{},
 	}
 	for _, r := range m.Results {
+		if r.EndReason == saltpeter.ReasonRestored {
+			continue // a restore marks unfinished targets as lost, whether or not their machines respond
+		}
 		switch {
 		case r.State == saltpeter.Unreachable:
 			out.State = machineUnreachable
