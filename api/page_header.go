@@ -18,7 +18,8 @@ type Frame struct {
 	Cluster string `json:"cluster"`
 	Node    string `json:"node"`   // name of the responding node
 	Leader  string `json:"leader"` // empty if no leader is known
-	// LeaderLost is when the node last had contact with a leader. It is set only while no leader is known.
+	// LeaderLost is when the node last had contact with a leader or, if it has had none since it started, the time of
+	// its last log entry. It is set only while no leader is known.
 	LeaderLost Time `json:"leader_lost"`
 	// AgeMillis is the age of the data in milliseconds. It is 0 if a leader confirmed that the data is current.
 	AgeMillis int64  `json:"age_ms"`

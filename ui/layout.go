@@ -41,13 +41,12 @@ func (p *page) Notice() *noticeBanner {
 	switch {
 	case frame.Leader == "":
 		text := "No job starts until more than half of the nodes can reach each other. " +
-			"Running commands continue, and their results are kept."
+			"Running commands continue, and their results are kept. " +
+			"This page shows the last state that " + frame.Node + " knows"
 		if frame.LeaderLost != 0 {
-			text = "The leader was lost at " + formatTime(frame.LeaderLost.Time().In(p.zone), p.now) + ". " + text
+			text += ", as of " + formatTime(frame.LeaderLost.Time().In(p.zone), p.now)
 		}
-		return &noticeBanner{
-			"bad", "No leader", text + " This page shows the last state that " + frame.Node + " knows.",
-		}
+		return &noticeBanner{"bad", "No leader", text + "."}
 	case frame.Banner != "":
 		return &noticeBanner{
 			"warn", "Open", "Authentication is off: anyone who can reach this port can start and kill jobs.",
