@@ -31,6 +31,7 @@ type tickClaimLoop struct {
 	jobsChanged    chan struct{} // signals that jobs or high-water marks changed; capacity 1
 	configRequests chan applyConfigRequest
 	done           chan struct{} // closed when the loop exits
+	committing     chan struct{} // holds a value while claims are being committed; capacity 1
 	pendingConfigs []applyConfigRequest
 
 	// lastPrefetchSecond is the Unix second in which upcoming ticks were last sent to the prefetcher.
@@ -53,6 +54,7 @@ func newTickClaimLoop(l *leadership, p *tickPlanner) *tickClaimLoop {
 	return &tickClaimLoop{
 		leader: l, planner: p, wallClock: newClockMonitor(l.options, l.log),
 		jobsChanged: make(chan struct{}, 1), configRequests: make(chan applyConfigRequest), done: make(chan struct{}),
+		committing: make(chan struct{}, 1),
 	}
 }
 
@@ -157,7 +159,9 @@ func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (repla
 		if len(claims) == 0 {
 			return replan, nil
 		}
+		c.committing <- struct{}{}
 		results, err := c.leader.state.Claim(ctx, claims)
+		<-c.committing
 		if err != nil {
 			return false, fmt.Errorf("claim %d scheduled times: %w", len(claims), err)
 		}
@@ -169,6 +173,12 @@ func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (repla
 		}
 	}
 	return replan, nil
+}
+
+// waitForClaims waits until the claims that the loop has proposed, if any, are committed or have failed.
+func (c *tickClaimLoop) waitForClaims() {
+	c.committing <- struct{}{}
+	<-c.committing
 }
 
 // startDuePlannedStarts proposes runs for the planned starts that are due, and reports whether there were any. A

@@ -38,6 +38,9 @@ func (p *runControllerPool) superviseControllers(ctx context.Context) {
 	p.leader.state.View().Unfinished(start)
 	p.leader.state.View().Backs(start)
 	p.pending.consume(ctx, func(runs []uint64) {
+		// Thousands of claims take several log entries. Controllers that started after the first entry would only slow
+		// down the others, because their own commands come later in the log.
+		p.leader.loop.waitForClaims()
 		view := p.leader.state.View()
 		for _, num := range runs {
 			if run, ok := view.Run(num); ok && needsRunController(run) {
