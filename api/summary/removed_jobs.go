@@ -54,14 +54,21 @@ func newPseudoJob(name, group string) *jobWithHistory {
 	}
 }
 
-// removedJobsWithRunsBetween returns a pseudo-job for each removed job of group that has a run in the period. An empty
-// group means all groups.
-func (s *Summarizer) removedJobsWithRunsBetween(group string, from, to time.Time) (jobs []*jobWithHistory) {
+// removedJobsWithStartsBetween returns a pseudo-job for each removed job of group that has a run or a skipped start in
+// the period. An empty group means all groups.
+func (s *Summarizer) removedJobsWithStartsBetween(group string, from, to time.Time) (jobs []*jobWithHistory) {
 	for _, j := range RemovedJobs(s.View) {
-		filter := saltpeter.RunFilter{Job: j.Name, SinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1}
 		isListedAsExec := j.Name == saltpeter.ExecJob // see execPseudoJob
-		if (group == "" || j.Group == group) && !isListedAsExec && newestRunBeforeNumber(s.View, filter, 0) != nil {
-			jobs = append(jobs, newPseudoJob(j.Name, j.Group))
+		if isListedAsExec || (group != "" && j.Group != group) {
+			continue
+		}
+		job := newPseudoJob(j.Name, j.Group)
+		for _, skip := range s.skippedStartsBetween(j.Name, from.Unix(), to.Unix()) {
+			job.Skipped += skip.Count
+		}
+		filter := saltpeter.RunFilter{Job: j.Name, SinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1}
+		if job.Skipped > 0 || newestRunBeforeNumber(s.View, filter, 0) != nil {
+			jobs = append(jobs, job)
 		}
 	}
 	return jobs

@@ -52,7 +52,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 	if j := s.execPseudoJob(); j != nil && (filter.Group == "" || filter.Group == j.Job.Group) {
 		jobs = append(jobs, j)
 	}
-	jobs = append(jobs, s.removedJobsWithRunsBetween(filter.Group, from, to)...)
+	jobs = append(jobs, s.removedJobsWithStartsBetween(filter.Group, from, to)...)
 	out.HistoryFrom = HistoryStartAfter(s.View, &RunQuery{SinceMillis: from.UnixMilli()})
 	jobs = slices.DeleteFunc(jobs, func(j *jobWithHistory) bool { return !matchesQuery(j) })
 	blocked := &blockedRuns{}
