@@ -7,6 +7,8 @@ type Timeline struct {
 	Skipped int `json:"skipped"` // number of skipped starts, and of runs that skipped all their machines
 	// Killed is the number of killed runs. The OK count includes them.
 	Killed int `json:"killed,omitempty"`
+	// Running is the number of unfinished runs. The OK count includes them.
+	Running int `json:"running,omitempty"`
 	// Lanes has one entry for each job with a failed or killed run or a skipped start, most recent problem first. A
 	// search adds the other matching jobs. There are at most 60 lanes.
 	Lanes []Lane   `json:"lanes"`

@@ -252,6 +252,12 @@ func TestTimelineShowsKilledRuns(t *testing.T) {
 		`aria-label="dump: 1 ok, 1 killed"`)
 }
 
+func TestTimelineDoesNotCountUnfinishedRunsAsSucceeded(t *testing.T) {
+	f := newNightlyFleet()
+	f.AddRun("dump", f.ago(time.Minute), "k")
+	assertPageContains(t, newHandler(t, f), "/ui/timeline", "3 runs succeeded", "1 run is in progress")
+}
+
 func TestLongTimelineIsLabeledWithDates(t *testing.T) {
 	f := newNightlyFleet()
 	f.addFailedRun("dump", time.Hour, "x", "no such table")

@@ -37,8 +37,8 @@ const maxUnfoldedFailures = 12
 // ListedHealthyJobs returns up to maxListedJobs of the jobs that had neither a failed run nor a skipped start.
 func (t *timelineData) ListedHealthyJobs() []string { return t.Calm[:min(len(t.Calm), maxListedJobs)] }
 
-// SucceededCount returns the number of runs that neither failed nor were killed.
-func (t *timelineData) SucceededCount() int { return t.OK - t.Killed }
+// SucceededCount returns the number of finished runs that neither failed nor were killed.
+func (t *timelineData) SucceededCount() int { return t.OK - t.Killed - t.Running }
 
 // NotDueCount returns the number of jobs that have no start in the timeline's period, neither past nor upcoming.
 func (t *timelineData) NotDueCount() int { return t.Quiet - t.Later }

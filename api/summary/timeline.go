@@ -29,11 +29,12 @@ const (
 // timelineJobHistory accumulates one job's runs and skips for a timeline.
 type timelineJobHistory struct {
 	*jobWithHistory
-	runCount    int
-	killedCount int
-	failedRuns  []uint64                                                  // run numbers
-	spans       struct{ ok, failed, killed, blocked, running []api.Span } // newest first
-	skips       []saltpeter.Skip
+	runCount     int
+	killedCount  int
+	runningCount int
+	failedRuns   []uint64                                                  // run numbers
+	spans        struct{ ok, failed, killed, blocked, running []api.Span } // newest first
+	skips        []saltpeter.Skip
 	// lastProblem is the time of the last failed or killed run or skipped start, in Unix milliseconds, or 0.
 	lastProblem int64
 }
@@ -65,6 +66,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 	for _, lane := range lanes {
 		out.Failed += len(lane.failedRuns)
 		out.Killed += lane.killedCount
+		out.Running += lane.runningCount
 		out.OK += lane.runCount - len(lane.failedRuns)
 		for _, skip := range blocked.byJobAndText[lane.Job.Name] {
 			out.Skipped += int(skip.Count)
@@ -137,6 +139,7 @@ func (s *Summarizer) collectTimelineHistories(
 			spans = &lane.spans.ok
 		case saltpeter.ClassUnfinished:
 			spans = &lane.spans.running
+			lane.runningCount++
 		case saltpeter.ClassInMaintenance:
 			spans = &lane.spans.blocked
 			blocked.add(r)
