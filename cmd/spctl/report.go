@@ -68,6 +68,15 @@ func (p *periodReport) period() (since, until api.Time) {
 	return timeFromQuery(span, "since"), timeFromQuery(span, "until")
 }
 
+// hasSkipsOutsidePeriod reports whether a series of skipped starts began before the period or ended after it. Only the
+// first and last time of a series are stored, so its share of the period can't be counted exactly.
+func (p *periodReport) hasSkipsOutsidePeriod() bool {
+	since, until := p.period()
+	return slices.ContainsFunc(p.Skips, func(s api.JobSkip) bool {
+		return s.Count > 1 && (s.First < since || (until != 0 && s.Last > until))
+	})
+}
+
 func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, since, until string) error {
 	report := periodReport{Failed: []api.Run{}, Running: []api.Run{}}
 	var err error
@@ -185,6 +194,9 @@ func (c *cli) showReport(report *periodReport) error {
 	c.showFailedSection(report)
 	c.showRunningSection(report.Running)
 	c.showSkippedSection(report.Skips)
+	if report.hasSkipsOutsidePeriod() {
+		c.stdoutUnlessQuiet("TIMES includes starts outside the period; see FIRST and LAST\n")
+	}
 	if job := firstFailedOrSkippedJob(report); job != "" {
 		c.stderrUnlessQuiet("\nwhy, and what to do: %s\n", commandHint("why", job))
 	}

@@ -189,6 +189,21 @@ func TestReportListsMaintenanceOfAllMachinesAsSkip(t *testing.T) {
 	}
 }
 
+func TestReportSaysWhenSkipsExtendBeyondItsPeriod(t *testing.T) {
+	const note = "TIMES includes starts outside the period"
+	periods := map[string]bool{"--since 4h": false, "--since 2h": true, "--since 4h --until 2h": true}
+	for period, wantNote := range periods {
+		n := apitest.New()
+		n.AddJob("sync", func(s *saltpeter.JobStatus) { s.Skipped = 3 })
+		last := n.Now().Add(-time.Hour).Unix()
+		n.AddSkips("sync", saltpeter.Skip{Reason: saltpeter.SkipPaused, First: last - 7200, Last: last, Count: 3})
+		got := assertCommandPrints(t, n, "report "+period, 0, "Did not run")
+		if strings.Contains(got, note) != wantNote {
+			t.Errorf("report %s printed %s; want the note: %t", period, got, wantNote)
+		}
+	}
+}
+
 func TestReportGivesOwnTextOfDroppedRuns(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", nil)
