@@ -31,8 +31,11 @@ type tickClaimLoop struct {
 	jobsChanged    chan struct{} // signals that jobs or high-water marks changed; capacity 1
 	configRequests chan applyConfigRequest
 	done           chan struct{} // closed when the loop exits
-	committing     chan struct{} // holds a value while claims are being committed; capacity 1
 	pendingConfigs []applyConfigRequest
+
+	// committing holds a value while claims are being committed; capacity 1. It is not a mutex, because synctest's
+	// clock stands still while a goroutine waits for one.
+	committing chan struct{}
 
 	// lastPrefetchSecond is the Unix second in which upcoming ticks were last sent to the prefetcher.
 	lastPrefetchSecond int64

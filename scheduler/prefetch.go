@@ -69,9 +69,9 @@ type upcomingTick struct {
 // targetMatchCacheEntry caches the machines that one target expression matches.
 type targetMatchCacheEntry struct {
 	machines     []saltpeter.ResolvedMachine
-	localMinions []string  // the setting local_minions during the last successful query
-	resolvedAt   time.Time // start of the last successful query; zero if there was none
-	lastQueryAt  time.Time // start of the most recent query
+	settings     *saltpeter.Settings // of the last successful query; nil if there was none
+	resolvedAt   time.Time           // start of the last successful query; zero if there was none
+	lastQueryAt  time.Time           // start of the most recent query
 	querying     bool
 	failed       bool      // whether the last query failed with a temporary error
 	failingSince time.Time // start of the first of the consecutive failed queries; zero if the last query didn't fail
@@ -207,6 +207,7 @@ func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *prefet
 func (p *targetPrefetcher) resolveTargets(
 	ctx context.Context, key string, job *saltpeter.Job, dueAt time.Time,
 ) (matched []saltpeter.ResolvedMachine, ok bool) {
+	settings := p.leader.state.View().Settings()
 	p.mu.Lock()
 	entry := p.matches[key]
 	if entry == nil {
@@ -214,7 +215,7 @@ func (p *targetPrefetcher) resolveTargets(
 		p.matches[key] = entry
 	}
 	now := time.Now()
-	cached := !entry.resolvedAt.IsZero()
+	cached := entry.hasMachinesFor(settings)
 	ageWhenDue := func() time.Duration { return now.Sub(entry.resolvedAt) + max(0, dueAt.Sub(p.leader.options.Wall())) }
 	if entry.querying || (cached && ageWhenDue() <= matchRefreshAge) {
 		defer p.mu.Unlock()
@@ -223,7 +224,6 @@ func (p *targetPrefetcher) resolveTargets(
 	entry.querying = true
 	entry.lastQueryAt = now
 	p.mu.Unlock()
-	settings := p.leader.state.View().Settings()
 	matched, err := p.leader.resolveMachinesViaLauncher(ctx, settings, job, nil, false)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -240,7 +240,7 @@ func (p *targetPrefetcher) resolveTargets(
 		return nil, false
 	}
 	entry.machines = matched
-	entry.localMinions = settings.LocalMinions
+	entry.settings = settings
 	entry.resolvedAt = now
 	return matched, true
 }
@@ -318,6 +318,13 @@ func (p *targetPrefetcher) cannotConfirmMatchOnMinions(job *saltpeter.Job) bool 
 	return !entry.confirmingSince.IsZero() && time.Since(entry.confirmingSince) >= minResolveTimeout
 }
 
+// hasMachinesFor reports whether the entry has a list of machines from the launcher that the settings describe.
+func (e *targetMatchCacheEntry) hasMachinesFor(settings *saltpeter.Settings) bool {
+	return e.settings != nil && e.settings.Launcher == settings.Launcher &&
+		slices.Equal(e.settings.LocalMinions, settings.LocalMinions) &&
+		slices.Equal(e.settings.SaltAPI, settings.SaltAPI)
+}
+
 // isLauncherUnresponsive reports whether the last query to the launcher failed, or the current query is overdue.
 func (e *targetMatchCacheEntry) isLauncherUnresponsive() bool {
 	return e.failed || (e.querying && time.Since(e.lastQueryAt) >= minResolveTimeout)
@@ -351,8 +358,7 @@ func (p *targetPrefetcher) cachedTargets(
 	if entry == nil {
 		return nil, false, false
 	}
-	isFresh := !entry.resolvedAt.IsZero() && time.Since(entry.resolvedAt) < maxCachedMatchAge
-	if isFresh && slices.Equal(entry.localMinions, settings.LocalMinions) {
+	if entry.hasMachinesFor(settings) && time.Since(entry.resolvedAt) < maxCachedMatchAge {
 		return entry.machines, true, false
 	}
 	if !entry.isLauncherUnresponsive() {

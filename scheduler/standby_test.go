@@ -204,24 +204,31 @@ func TestPrefetchResolvesTargetsBeforeTick(t *testing.T) {
 	})
 }
 
-func TestEditOfLocalMinionsOutdatesPrefetchedTargets(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h, _ := newStandbyHarness(t, nil)
-		defer h.depose()
-		h.lead()
-		time.Sleep(55 * time.Second)
-		machines := []string{"a", "c"}
-		h.launcher.mu.Lock()
-		h.launcher.machines = machines
-		h.launcher.mu.Unlock()
-		h.model.mu.Lock()
-		h.model.settings.LocalMinions = machines
-		h.model.mu.Unlock()
-		time.Sleep(6 * time.Second)
-		if got, want := drainLogLines(h, "publish"), "+60 publish 10 to a c"; got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	})
+func TestEditOfLauncherSettingsOutdatesPrefetchedTargets(t *testing.T) {
+	for name, edit := range map[string]func(*saltpeter.Settings){
+		"launcher":      func(s *saltpeter.Settings) { s.Launcher = saltpeter.LauncherLocal },
+		"local_minions": func(s *saltpeter.Settings) { s.LocalMinions = []string{"a", "c"} },
+		"salt_api":      func(s *saltpeter.Settings) { s.SaltAPI = []saltpeter.SaltAPI{{URL: "https://salt-2"}} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h, _ := newStandbyHarness(t, nil)
+				defer h.depose()
+				h.lead()
+				time.Sleep(55 * time.Second) // the targets of the first tick are prefetched by now
+				h.launcher.mu.Lock()
+				h.launcher.machines = []string{"a", "c"}
+				h.launcher.mu.Unlock()
+				h.model.mu.Lock()
+				edit(&h.model.settings)
+				h.model.mu.Unlock()
+				time.Sleep(6 * time.Second)
+				if got, want := drainLogLines(h, "publish"), "+60 publish 10 to a c"; got != want {
+					t.Errorf("got %q, want %q", got, want)
+				}
+			})
+		})
+	}
 }
 
 // While no master responds, a new leader has no confirmations from the machines, so it dispatches to the machines of
