@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -88,6 +89,7 @@ func TestOverviewWithoutLeaderShowsLastState(t *testing.T) {
 	body := get(t, newHandler(t, f), "/ui/").Body.String()
 	for _, want := range []string{
 		"No job has started since 07:01", `role="alert"`, "3 min</time> old", "backup_databases",
+		"knows, as of 07:01",
 	} {
 		if !strings.Contains(body, want) {
 			t.Errorf("the page does not contain %q", want)
@@ -246,6 +248,20 @@ func TestPageShowsOwnChangeImmediately(t *testing.T) {
 	if !strings.Contains(get(t, h, "/ui/", "Cookie", "ui_seen="+strconv.Itoa(n+1)).Body.String(), ">fresh</a>") {
 		t.Errorf("a page cached before the change was served")
 	}
+}
+
+// G6 lets a page lag behind other users' changes for about a second.
+func TestCachedPageExpiresAfterOneSecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newSampleFleet()
+		h := newHandler(t, f)
+		get(t, h, "/ui/")
+		f.AddJob("fresh", nil)
+		time.Sleep(time.Second)
+		if !strings.Contains(get(t, h, "/ui/").Body.String(), ">fresh</a>") {
+			t.Error("the page lacks a job that was added a second ago")
+		}
+	})
 }
 
 // Each form is submitted, and its effect is then checked through the API.

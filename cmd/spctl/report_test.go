@@ -189,7 +189,7 @@ func TestReportListsMaintenanceOfAllMachinesAsSkip(t *testing.T) {
 	}
 }
 
-func TestReportSaysWhenSkipsExtendBeyondItsPeriod(t *testing.T) {
+func TestReportPrintsNoteForSkipsOutsideItsPeriod(t *testing.T) {
 	const note = "TIMES includes starts outside the period"
 	periods := map[string]bool{"--since 4h": false, "--since 2h": true, "--since 4h --until 2h": true}
 	for period, wantNote := range periods {
