@@ -124,6 +124,15 @@ func (h *runHistory) Get(num uint64) (*run, bool) {
 	return b.readRun(i), true
 }
 
+// has reports whether the run with the given number exists, without decoding it.
+func (h *runHistory) has(num uint64) bool {
+	if _, ok := h.unpacked.Get(num); ok {
+		return true
+	}
+	_, _, ok := h.findEncodedRun(num)
+	return ok
+}
+
 // findByLaunch returns the run that contains the given launch, for reading only, or nil.
 func (h *runHistory) findByLaunch(id saltpeter.LaunchID) (found *run) {
 	if num, ok := h.byLaunch.Get(int64(id)); ok {

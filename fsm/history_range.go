@@ -10,15 +10,21 @@ import (
 // HistoryFrom returns the time at which the named job's history of runs and skips begins, in Unix milliseconds. An
 // empty name means all jobs. It returns 0 if there are no runs.
 //
-// It ignores a job's last success and last failure, because retention keeps those longer than the job's other runs.
+// Retention keeps a job's last success and last failure longer than its other runs. Such a run is ignored if newer runs
+// may have been deleted.
 func (v *View) HistoryFrom(name string) int64 {
 	s := v.s
-	var oldest, from int64
+	var oldest, completeSince, from int64
+	var previous uint64
 	visit := func(r *run) bool {
 		oldest = cmp.Or(oldest, r.ClaimedMillis)
+		if previous == 0 || s.mayLackRunsBetween(previous, r.Num) {
+			completeSince = r.ClaimedMillis
+		}
+		previous = r.Num
 		// If Len equals LastRun, no run has ever been deleted.
 		if uint64(s.runs.Len()) == s.LastRun || (r.State.Final() && !s.isLastToBeDeleted(r)) {
-			from = r.ClaimedMillis
+			from = completeSince
 		}
 		return from == 0
 	}
@@ -39,6 +45,25 @@ func (v *View) HistoryFrom(name string) int64 {
 		from = max(from, j.skips[0].First*1000)
 	}
 	return from
+}
+
+// mayLackRunsBetween reports whether a run with a number between first and last may be missing from the history. To
+// bound its cost, it returns true if there are more than maxLookBackRuns such runs.
+func (s *state) mayLackRunsBetween(first, last uint64) bool {
+	num := first
+	for range maxLookBackRuns {
+		num++
+		if !s.runs.has(num) {
+			num += epochRunNumberGap // the numbers continue there after a restore
+		}
+		if num == last {
+			return false
+		}
+		if !s.runs.has(num) {
+			return true
+		}
+	}
+	return true
 }
 
 // isLastToBeDeleted reports whether r is among the runs that retention deletes last: an active job's newest success and

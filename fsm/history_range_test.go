@@ -76,6 +76,26 @@ func TestHistoryFromIgnoresOldLastSuccess(t *testing.T) {
 	assertStartsAtRun(3)
 }
 
+func TestHistoryFromIsUnchangedByRestore(t *testing.T) {
+	for restoreAfter := range 3 {
+		h := newHarnessWithHistory(t, 0)
+		for i, code := range []int{0, 1, 1} {
+			h.now += hourMillis
+			h.runToEnd("small", code)
+			h.runToEnd("large", code)
+			if i == restoreAfter {
+				mustAccept(t, h.restore("id", h.takeBackup(true)))
+				h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
+			}
+		}
+		for _, job := range []string{"", "small"} {
+			if got, want := h.store.View().HistoryFrom(job), h.run(1).ClaimedMillis; got != want {
+				t.Errorf("restore after round %d: HistoryFrom(%q) = %d, want %d", restoreAfter, job, got, want)
+			}
+		}
+	}
+}
+
 func TestInactiveJobsListsRemovedJobsWithRuns(t *testing.T) {
 	h := newHarnessWithHistory(t, 0)
 	h.runToEnd("small", 0)
