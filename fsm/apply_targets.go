@@ -1,14 +1,10 @@
 package fsm
 
 import (
-	"fmt"
 	"slices"
-	"unique"
 
 	"github.com/syscollective/saltpeter"
 )
-
-var noHostInfo = unique.Make(hostInfo{})
 
 func (c *SetTargets) apply(a *applier) any {
 	result := a.setTargets(c)
@@ -64,129 +60,6 @@ func (a *applier) setTargets(c *SetTargets) any {
 		a.selectTargets(r)
 	}
 	return Done{}
-}
-
-// selectTargets creates r's targets from the machines that the run matched. The list of those machines, r.draft, must
-// be complete.
-//
-//   - It selects the first number_of_targets available machines. If the run names its machines, it selects all of them.
-//   - Some machines get their result immediately: those that are under maintenance, busy or down, and those that the
-//     run names but the job does not match.
-//   - Busy and down machines get no target if enough other machines are available.
-func (a *applier) selectTargets(r *run) {
-	draft := r.draft
-	def := a.s.definitionByDigest(r.Digest).job
-	limit := def.NumberOfTargets
-	if len(r.Machines) > 0 {
-		limit = 0
-	}
-	repick := r.Attempt != nil && len(r.Attempt.Instead) > 0
-	if repick {
-		limit = len(r.Attempt.Instead)
-		a.orderMachinesForRetry(r, draft, def.Retry.Lost)
-	}
-	r.draft, r.ReplaceAttempt = nil, ""
-	r.State = saltpeter.RunRunning
-	seen := make(map[string]bool, len(draft.Machines))
-	targets := make([]target, 0, len(draft.Machines))
-	var busy map[unique.Handle[string]]string
-	if !def.AllowOverlap && (def.Overlap == saltpeter.OverlapMachine || a.s.rulesActive(CodeRules3)) {
-		a.endSupersededRetries(r, draft.Machines)
-		busy = a.s.machinesBusyWithOtherRuns(r)
-	}
-	r.AllSelected = !repick
-	for i, name := range draft.Machines {
-		if seen[name] {
-			continue
-		}
-		seen[name] = true
-		t := a.newTarget(name, draft.Down[i])
-		if busyRunID := busy[t.machine]; busyRunID != "" && !t.State.IsSkipped() {
-			t.State = saltpeter.Overlapping
-			t.Code = 0
-			t.EndedMillis = a.env.Millis
-			t.Text = fmt.Sprintf(a.s.textForActiveRules(machineBusyFormat), busyRunID)
-		}
-		if t.State.IsSkipped() {
-			t.State = a.s.stateForSkippedTarget(r, name, t.State)
-			t.Code = int32(t.State.Code())
-		}
-		switch {
-		case t.State.Final():
-			r.AllSelected = false
-		case limit > 0 && r.Selected >= limit:
-			r.AllSelected = false
-			continue
-		default:
-			r.Selected++
-		}
-		targets = append(targets, t)
-	}
-	if r.Selected > 0 && r.Selected == limit {
-		targets = slices.DeleteFunc(targets, func(t target) bool {
-			return t.State == saltpeter.Unreachable || t.State == saltpeter.Overlapping
-		})
-	}
-	missing := r.Machines
-	if repick && len(targets) == 0 {
-		missing = r.Attempt.Instead
-	}
-	for _, name := range missing {
-		if !seen[name] {
-			seen[name] = true
-			t := newWaitingTarget(name)
-			t.State = saltpeter.NotStarted
-			t.Code = int32(saltpeter.NotStarted.Code())
-			t.EndedMillis = a.env.Millis
-			t.Text = notMatchedText
-			a.s.setTargetEndReason(&t, saltpeter.ReasonNotMatched)
-			if a.s.isRetryOfEditedJob(r) || r.Cause == saltpeter.CauseCatchUp { // the job no longer matches it
-				t.State, t.Code = saltpeter.Unmatched, 0
-			}
-			targets = append(targets, t)
-		}
-	}
-	r.BatchSize = def.Batch.SizeFor(r.Selected)
-	if a.s.waitsForSplayBeforeLaunch(r) {
-		r.Splay = new(saltpeter.SplayProgress)
-		sortBySplay(targets, def, r.BatchSize)
-	}
-	r.setTargets(targets)
-	if a.s.rulesActive(CodeRules2) {
-		r.DownAtStart = int(r.Counts[saltpeter.Unreachable])
-	}
-	if len(targets) > 0 {
-		a.s.namedMachines -= len(r.requestedMachines())
-	}
-	a.s.targetCount += len(targets)
-	for i := range r.numTargets() {
-		a.s.updateFailuresFromTarget(r, r.targetAt(i))
-		a.emitEventIfTargetEnded(r, i)
-	}
-	a.queueForResources(r, 0)
-	a.markRunChanged(r.Num)
-	a.finishRunIfDone(r)
-}
-
-func newWaitingTarget(name string) target {
-	return target{machine: unique.Make(name), host: noHostInfo, targetStatus: targetStatus{Batch: -1, NextSeq: 1}}
-}
-
-// newTarget returns the target for a matched machine. Normally the target is waiting for its launch. If the machine is
-// under maintenance or down, the target already has its result.
-func (a *applier) newTarget(name string, down bool) target {
-	t := newWaitingTarget(name)
-	if w := a.s.windows.activeForMachine(name, a.env.Millis); w != nil {
-		t.State = saltpeter.InMaintenance
-		t.EndedMillis = a.env.Millis
-		t.Text = describeWindow(w)
-	} else if down {
-		t.State = saltpeter.Unreachable
-		t.Code = int32(saltpeter.Unreachable.Code())
-		t.EndedMillis = a.env.Millis
-		t.Text = "did not answer the ping before the launch"
-	}
-	return t
 }
 
 // emitEventIfTargetEnded appends the result of target i to the change feed. It does nothing if the target has no result

@@ -10,10 +10,13 @@ import (
 // This file derives what a retry needs to know about earlier attempts. If a job runs on only some of its matching
 // machines (number_of_targets), any of them can do the work, so its retry picks machines again.
 
+// replacesFailedMachines reports whether r is a retry that may pick other machines than those that failed.
+func (r *run) replacesFailedMachines() bool { return r.Attempt != nil && len(r.Attempt.Instead) > 0 }
+
 // requestedMachines returns the machine names that r was created with, if any. Normally r runs on these machines. If r
 // is a retry that picks new machines, they are instead the failed machines that it replaces.
 func (r *run) requestedMachines() []string {
-	if r.Attempt != nil && len(r.Attempt.Instead) > 0 {
+	if r.replacesFailedMachines() {
 		return r.Attempt.Instead
 	}
 	return r.Machines
@@ -58,6 +61,7 @@ const (
 //   - Machines that have not failed in an earlier attempt come first. Lost and unreachable ones come last.
 //   - Machines that already succeeded, or may still be running the command, are removed.
 //   - If retryLost is true, a lost machine is kept unless it has reconnected.
+//   - The machines in machinesExcludedFromRetry are removed too.
 func (a *applier) orderMachinesForRetry(r *run, draft *partialMachineList, retryLost bool) {
 	penalty := make(map[string]int)
 	a.s.eachAttempt(r, func(attempt *run) bool {
@@ -74,9 +78,10 @@ func (a *applier) orderMachinesForRetry(r *run, draft *partialMachineList, retry
 		}
 		return true
 	})
+	excluded := a.s.machinesExcludedFromRetry(r)
 	var order []int
 	for i, name := range draft.Machines {
-		if penalty[name] >= 0 {
+		if penalty[name] >= 0 && !excluded[name] {
 			order = append(order, i)
 		}
 	}
@@ -88,6 +93,79 @@ func (a *applier) orderMachinesForRetry(r *run, draft *partialMachineList, retry
 		down[to] = draft.Down[from]
 	}
 	draft.Machines, draft.Down = machines, down
+}
+
+// machinesExcludedFromRetry returns the machines that retry must not pick, because they would run the job or be counted
+// a second time:
+//
+//   - machines whose result in an earlier attempt is final, for example because they were killed or run manually
+//   - machines on which another run has succeeded since the first attempt
+//
+// It returns nil until the cluster has upgraded to Rules5.
+func (s *state) machinesExcludedFromRetry(retry *run) map[string]bool {
+	if !s.rulesActive(CodeRules5) {
+		return nil
+	}
+	excluded := make(map[string]bool)
+	first := retry.Num
+	s.eachAttempt(retry, func(attempt *run) bool {
+		first = min(first, attempt.Num)
+		for _, retried := range attempt.requestedMachines() {
+			delete(excluded, retried)
+		}
+		for i := range attempt.numTargets() {
+			if t := attempt.targetAt(i); !t.State.IsSkipped() {
+				excluded[t.machine.Value()] = true // unless the next attempt retries it
+			}
+		}
+		return true
+	})
+	for _, machine := range s.machinesSucceededAfter(retry.Job, first) {
+		excluded[machine] = true
+	}
+	for _, machine := range retry.Attempt.Instead { // these still needed the retry when it was created
+		delete(excluded, machine)
+	}
+	return excluded
+}
+
+// machinesSucceededAfter returns the machines on which the job succeeded in runs newer than runNum. It reads at most
+// maxLookBackRuns runs, and may return duplicates.
+func (s *state) machinesSucceededAfter(job string, runNum uint64) (machines []string) {
+	j, ok := s.jobs.Get(job)
+	if !ok {
+		return nil
+	}
+	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]) {
+		r, ok := s.runs.Get(num)
+		if !ok || num <= runNum {
+			break
+		}
+		for i := range r.numTargets() {
+			if t := r.targetAt(i); t.State == saltpeter.OK {
+				machines = append(machines, t.machine.Value())
+			}
+		}
+	}
+	return machines
+}
+
+// clearReplacedFailures clears the job's failures on the machines that the failed retry r replaced with others. Only
+// the machines that took their place still need to succeed. It does nothing until the cluster has upgraded to Rules5.
+func (s *state) clearReplacedFailures(r *run) {
+	if !s.rulesActive(CodeRules5) || !r.replacesFailedMachines() {
+		return
+	}
+	tookPart := make(map[string]bool)
+	for i := range r.numTargets() {
+		t := r.targetAt(i)
+		tookPart[t.machine.Value()] = !t.State.IsSkipped()
+	}
+	for _, machine := range r.Attempt.Instead {
+		if !tookPart[machine] {
+			s.clearMachineFailure(r.Job, machine, r.Num)
+		}
+	}
 }
 
 // recordNoRetryReason stores in r.Attempt why a failed run is not retried, if its job has retries configured.

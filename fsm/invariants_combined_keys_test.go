@@ -6,7 +6,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// checkCombinedKeys checks that one command kept the guarantees of the job keys "uses", "splay" and "overlap: replace".
+// checkCombinedKeys checks that one command kept the guarantees of the job keys "uses", "splay",
+// "number_of_targets" and "overlap: replace".
 func checkCombinedKeys(t testingT, before, after *state, c Command, env Envelope) {
 	t.Helper()
 	if c.Code() == CodeRestore || c.Code() == CodeBeginEpoch {
@@ -14,6 +15,9 @@ func checkCombinedKeys(t testingT, before, after *state, c Command, env Envelope
 	}
 	for _, r := range after.runs.all() {
 		oldRun, ok := before.runs.Get(r.Num)
+		if ok && oldRun.numTargets() == 0 && before.rulesActive(CodeRules5) {
+			checkNumberOfTargets(t, after, r)
+		}
 		for i := uint32(0); ok && i < oldRun.numTargets(); i++ {
 			old, current := oldRun.targetAt(i), r.targetAt(i)
 			if old.State == saltpeter.Waiting && current.holdsResourceSlots() {
@@ -25,6 +29,15 @@ func checkCombinedKeys(t testingT, before, after *state, c Command, env Envelope
 				checkReplacedTarget(t, before, r, current.machine.Value(), c, env)
 			}
 		}
+	}
+}
+
+// checkNumberOfTargets checks that a run that picks its machines has no more of them than its job asks for.
+func checkNumberOfTargets(t testingT, s *state, r *run) {
+	t.Helper()
+	limit := s.definitionByDigest(r.Digest).job.NumberOfTargets
+	if used := r.Counts.Total() - r.Counts.Skipped(); limit > 0 && len(r.Machines) == 0 && used > limit {
+		t.Fatalf("%s has %d machines, but number_of_targets is %d", r.ID, used, limit)
 	}
 }
 

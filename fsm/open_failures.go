@@ -24,6 +24,7 @@ import (
 //     machine (reassignFailuresToNewerRuns). That run is then responsible for it.
 //   - It is cleared when the same run or a newer one succeeds on that machine (clearMachineFailure), or succeeds for
 //     the whole job (clearFailuresAfterFullRun). The success of an older run never clears a newer failure.
+//   - With number_of_targets, it is also cleared when a retry has used another machine (clearReplacedFailures).
 //
 // A job that could not be started at all has an open failure with an empty machine name.
 //
@@ -147,6 +148,7 @@ func (s *state) updateFailuresFromRun(r *run) {
 		s.confirmFailuresOfRun(r)
 		if r.State == saltpeter.RunFailed && wholeJob {
 			s.clearMachineFailure(r.Job, "", r.Num) // the job did start, so its failures are now tracked per machine
+			s.clearReplacedFailures(r)
 		}
 		return
 	}
@@ -251,17 +253,23 @@ func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
 // stateForSkippedTarget returns the state to record for a machine that r must skip. Normally that is skipState, which
 // does not count as a failure.
 //
-// It returns NotStarted instead if r was meant to retry a failure on that machine. Otherwise the failure would be
-// cleared although the command never ran. This exception applies once the cluster has upgraded to Rules5.
+// It returns NotStarted instead if r was meant to retry a failure on that machine, or picked it in place of a failed
+// one. Otherwise the failure would be cleared although the command never ran. This exception applies once the cluster
+// has upgraded to Rules5.
 func (s *state) stateForSkippedTarget(r *run, machine string, skipState saltpeter.TargetState) saltpeter.TargetState {
-	if !s.rulesActive(CodeRules5) || r.retryNumber() == 0 || len(r.Machines) == 0 {
-		return skipState
-	}
-	failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: machine})
-	if failure.LastRun == r.Num && failure.ConfirmedRun != 0 {
+	if s.rulesActive(CodeRules5) && (r.replacesFailedMachines() || s.retriesFailureOn(r, machine)) {
 		return saltpeter.NotStarted
 	}
 	return skipState
+}
+
+// retriesFailureOn reports whether r is a retry that is responsible for the job's failure on the given machine.
+func (s *state) retriesFailureOn(r *run, machine string) bool {
+	if r.retryNumber() == 0 || len(r.requestedMachines()) == 0 {
+		return false
+	}
+	failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: machine})
+	return failure.LastRun == r.Num && failure.ConfirmedRun != 0
 }
 
 // ownsUnresolvedFailure reports whether the job still has an unresolved failure on t's machine, and r is responsible

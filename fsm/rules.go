@@ -26,7 +26,7 @@ type Rules4 struct{}
 
 // Rules5 is the command that activates the state machine's fifth set of behavior changes:
 //
-//   - Combinations of job keys such as "uses", "after" and "parameters" are fixed.
+//   - Combinations of job keys such as "uses", "after", "parameters" and "number_of_targets" are fixed.
 //   - Runs and targets record the reason why they ended.
 //   - Some stored messages are reworded.
 //   - SetTargets can also launch the first batch.

@@ -119,17 +119,17 @@ func (s memoryState) SetTargets(_ context.Context, num uint64, machines []saltpe
 				up++
 			}
 		}
-		// If enough machines are up, the machines that are down are not needed.
-		enough := limit > 0 && up >= limit
+		missing := limit - up // with a limit, only this many of the machines that are down become targets
 		for _, machine := range machines {
 			t := saltpeter.Target{
 				Ref: saltpeter.TargetRef{Run: num, Target: uint32(len(run.targets))}, Machine: machine.Machine,
 			}
 			switch {
-			case !machine.Up && enough:
+			case !machine.Up && limit > 0 && missing <= 0:
 				continue
 			case !machine.Up:
 				t.State = saltpeter.Unreachable
+				missing--
 			case limit > 0 && selected == limit:
 				continue
 			default:

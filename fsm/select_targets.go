@@ -1,0 +1,196 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"unique"
+
+	"github.com/syscollective/saltpeter"
+)
+
+var noHostInfo = unique.Make(hostInfo{})
+
+// selectTargets creates r's targets from the machines that the run matched. The list of those machines, r.draft, must
+// be complete.
+//
+//   - It selects the first number_of_targets available machines. If the run names its machines, it selects all of them.
+//   - Some machines get their result immediately: those that are under maintenance, busy or down, and those that the
+//     run names but the job does not match.
+//   - Busy and down machines get no target if enough other machines are available.
+func (a *applier) selectTargets(r *run) {
+	matched := r.draft
+	def := a.s.definitionByDigest(r.Digest).job
+	if r.replacesFailedMachines() {
+		a.orderMachinesForRetry(r, matched, def.Retry.Lost)
+	}
+	r.draft, r.ReplaceAttempt = nil, ""
+	r.State = saltpeter.RunRunning
+
+	limit := a.s.targetLimit(r, def)
+	targets := a.pickTargets(r, def, matched, limit)
+	switch {
+	case limit > 0 && r.Selected == limit:
+		targets = slices.DeleteFunc(targets, func(t target) bool {
+			return t.State == saltpeter.Unreachable || t.State == saltpeter.Overlapping
+		})
+	case limit > 0 && a.s.rulesActive(CodeRules5):
+		targets = a.recordMachineShortage(r, targets, limit-r.Selected)
+	case len(r.Machines) > 0, len(targets) == 0:
+		targets = append(targets, a.unmatchedTargets(r, targets)...)
+	}
+
+	r.BatchSize = def.Batch.SizeFor(r.Selected)
+	if a.s.waitsForSplayBeforeLaunch(r) {
+		r.Splay = new(saltpeter.SplayProgress)
+		sortBySplay(targets, def, r.BatchSize)
+	}
+	r.setTargets(targets)
+	if a.s.rulesActive(CodeRules2) {
+		r.DownAtStart = int(r.Counts[saltpeter.Unreachable])
+	}
+	if len(targets) > 0 {
+		a.s.namedMachines -= len(r.requestedMachines())
+	}
+	a.s.targetCount += len(targets)
+	for i := range r.numTargets() {
+		a.s.updateFailuresFromTarget(r, r.targetAt(i))
+		a.emitEventIfTargetEnded(r, i)
+	}
+	a.queueForResources(r, 0)
+	a.markRunChanged(r.Num)
+	a.finishRunIfDone(r)
+}
+
+// targetLimit returns how many machines r should run on, or 0 for all that it matches.
+func (s *state) targetLimit(r *run, def *saltpeter.Job) int {
+	if len(r.Machines) > 0 {
+		return 0
+	}
+	if !r.replacesFailedMachines() {
+		return def.NumberOfTargets
+	}
+	failed := len(r.Attempt.Instead)
+	if !s.rulesActive(CodeRules5) {
+		return failed
+	}
+	// More machines may have failed than the job needs, for example if number_of_targets was lowered since.
+	stillNeeded := max(def.NumberOfTargets-r.Attempt.Before.Counted(), 1)
+	return min(failed, stillNeeded)
+}
+
+// pickTargets returns waiting targets for the first limit available machines, and ended targets for all unavailable
+// machines. A limit of 0 means no limit. It also sets r.Selected and r.AllSelected.
+func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachineList, limit int) []target {
+	var busy map[unique.Handle[string]]string
+	if !def.AllowOverlap && (def.Overlap == saltpeter.OverlapMachine || a.s.rulesActive(CodeRules3)) {
+		a.endSupersededRetries(r, matched.Machines)
+		busy = a.s.machinesBusyWithOtherRuns(r)
+	}
+	r.AllSelected = !r.replacesFailedMachines()
+	seen := make(map[string]bool, len(matched.Machines))
+	targets := make([]target, 0, len(matched.Machines))
+	for i, name := range matched.Machines {
+		if seen[name] {
+			continue
+		}
+		seen[name] = true
+		t := a.newTarget(name, matched.Down[i])
+		if busyRunID := busy[t.machine]; busyRunID != "" && !t.State.IsSkipped() {
+			t.setStateAndCode(saltpeter.Overlapping)
+			t.EndedMillis = a.env.Millis
+			t.Text = fmt.Sprintf(a.s.textForActiveRules(machineBusyFormat), busyRunID)
+		}
+		if t.State.IsSkipped() && limit == 0 { // with a limit, another machine may take its place
+			t.setStateAndCode(a.s.stateForSkippedTarget(r, name, t.State))
+		}
+		switch {
+		case t.State.Final():
+			r.AllSelected = false
+		case limit > 0 && r.Selected >= limit:
+			r.AllSelected = false
+			continue
+		default:
+			r.Selected++
+		}
+		targets = append(targets, t)
+	}
+	return targets
+}
+
+// recordMachineShortage adjusts the targets of a run that found fewer available machines than number_of_targets. For
+// each machine that is missing, at most one unavailable machine counts as failed. They are chosen in this order:
+//
+//  1. machines that failed in the previous attempt, and are now busy or under maintenance
+//  2. machines that are down; the remaining ones are removed from targets
+//  3. machines that failed in the previous attempt, and no longer match the job
+func (a *applier) recordMachineShortage(r *run, targets []target, missing int) []target {
+	unmatched := a.unmatchedTargets(r, targets)
+	for i := range targets {
+		t := &targets[i]
+		if missing > 0 && t.State.IsSkipped() && a.s.retriesFailureOn(r, t.machine.Value()) {
+			t.setStateAndCode(saltpeter.NotStarted)
+			missing--
+		}
+	}
+	kept := targets[:0]
+	for _, t := range targets {
+		if t.State == saltpeter.Unreachable {
+			if missing == 0 {
+				continue
+			}
+			missing--
+		}
+		kept = append(kept, t)
+	}
+	return append(kept, unmatched[:min(missing, len(unmatched))]...)
+}
+
+// unmatchedTargets returns an ended target for each machine that r asked for, but that is not among the matched ones.
+func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target) {
+	seen := make(map[string]bool, len(matched))
+	for i := range matched {
+		seen[matched[i].machine.Value()] = true
+	}
+	for _, name := range r.requestedMachines() {
+		if seen[name] {
+			continue
+		}
+		seen[name] = true
+		t := newWaitingTarget(name)
+		t.setStateAndCode(saltpeter.NotStarted)
+		t.EndedMillis = a.env.Millis
+		t.Text = notMatchedText
+		a.s.setTargetEndReason(&t, saltpeter.ReasonNotMatched)
+		if a.s.isRetryOfEditedJob(r) || r.Cause == saltpeter.CauseCatchUp { // the job no longer matches it
+			t.setStateAndCode(saltpeter.Unmatched)
+		}
+		unmatched = append(unmatched, t)
+	}
+	return unmatched
+}
+
+// setStateAndCode sets the state and its standard exit code. It updates no counts, so t must not be part of a run yet.
+func (t *target) setStateAndCode(state saltpeter.TargetState) {
+	t.State = state
+	t.Code = int32(state.Code())
+}
+
+func newWaitingTarget(name string) target {
+	return target{machine: unique.Make(name), host: noHostInfo, targetStatus: targetStatus{Batch: -1, NextSeq: 1}}
+}
+
+// newTarget returns the target for a matched machine. Normally the target is waiting for its launch. If the machine is
+// under maintenance or down, the target already has its result.
+func (a *applier) newTarget(name string, down bool) target {
+	t := newWaitingTarget(name)
+	if w := a.s.windows.activeForMachine(name, a.env.Millis); w != nil {
+		t.State = saltpeter.InMaintenance
+		t.EndedMillis = a.env.Millis
+		t.Text = describeWindow(w)
+	} else if down {
+		t.setStateAndCode(saltpeter.Unreachable)
+		t.EndedMillis = a.env.Millis
+		t.Text = "did not answer the ping before the launch"
+	}
+	return t
+}

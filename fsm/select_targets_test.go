@@ -1,0 +1,132 @@
+package fsm
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// failSubsetJob configures job "j" with number_of_targets and three retries, and returns a run of it that has ended on
+// machines a, b and so on with the given exit codes.
+func (h *harness) failSubsetJob(codes ...int) uint64 {
+	h.configure(saltpeter.DefaultSettings(), subsetJob(len(codes), 3, false))
+	_, launch := h.launchRun("j", t0+1, "a", "b", "c")
+	h.endTargets(launch, codes...)
+	return launch.Run
+}
+
+// failWithAllMachinesDown returns a run of a job that needs one machine, and found a, b and c down.
+func (h *harness) failWithAllMachinesDown() uint64 {
+	h.configure(saltpeter.DefaultSettings(), subsetJob(1, 3, false))
+	run := h.startManually("j", nil)
+	mustAccept(h.t, h.applyAsLeader(&SetTargets{
+		Run: run, Attempt: "1", Last: true, Machines: []string{"a", "b", "c"}, Down: []int{0, 1, 2},
+	}))
+	return run
+}
+
+func TestRunCountsNoMoreThanNumberOfTargets(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
+		want := map[bool]int{false: 3, true: 1}[isRules5]
+		run := h.failWithAllMachinesDown()
+		if got := h.run(run); got.State != saltpeter.RunFailed || got.Counts.Counted() != want {
+			t.Errorf("the run is %s on %d machines, want failed on %d", got.State, got.Counts.Counted(), want)
+		}
+		if _, got := h.retryOnMatched(run, "a", "b", "c"); len(got) != want {
+			t.Errorf("the retry ran on %q, want %d machines", got, want)
+		}
+	})
+}
+
+func TestRetryOfRunFromOldRulesKeepsNumberOfTargets(t *testing.T) {
+	h := newHarness(t)
+	h.apply(&Rules4{})
+	run := h.failWithAllMachinesDown()
+	h.apply(&Rules5{})
+	if _, got := h.retryOnMatched(run, "a", "b", "c"); len(got) != 1 {
+		t.Errorf("the retry ran on %q, want one machine", got)
+	}
+}
+
+func TestRetryUsesLoweredNumberOfTargets(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	run := h.failSubsetJob(1, 1, 1)
+	h.configure(saltpeter.DefaultSettings(), subsetJob(2, 3, false))
+	if _, got := h.retryOnMatched(run, "a", "b", "c"); len(got) != 2 {
+		t.Errorf("the retry ran on %q, want two machines", got)
+	}
+}
+
+func TestRetryDoesNotPickMachineOfManualRun(t *testing.T) {
+	for name, test := range map[string]struct {
+		machine string
+		code    int
+		matched []string
+		want    []string
+	}{
+		"fixed":                   {"a", 0, []string{"a", "b", "c"}, []string{"b", "c"}},
+		"failed again":            {"a", 1, []string{"a", "b", "c"}, []string{"b", "c"}},
+		"not part of any attempt": {"d", 0, []string{"d", "a", "b", "c"}, []string{"a", "b", "c"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHarnessWithNewestRules(t)
+			run := h.failSubsetJob(1, 1, 1)
+			h.endTargets(h.launchManually("j", []string{test.machine}), test.code)
+			if _, got := h.retryOnMatched(run, test.matched...); !slices.Equal(got, test.want) {
+				t.Errorf("the retry ran on %q, want %q", got, test.want)
+			}
+		})
+	}
+}
+
+func TestRetryWithTooFewMachinesFails(t *testing.T) {
+	for name, test := range map[string]struct {
+		inMaintenance, matched, wantFailing []string
+	}{
+		"some in maintenance":     {[]string{"b"}, []string{"a", "b"}, []string{"b"}},
+		"all in maintenance":      {[]string{"a", "b", "c"}, []string{"c", "a", "b"}, []string{"a", "b"}},
+		"the replacement is down": {[]string{"b"}, []string{"a", "b", "-c"}, []string{"b"}},
+		"one no longer matches":   {nil, []string{"a"}, []string{"b"}},
+		"a replacement is up":     {[]string{"b"}, []string{"a", "b", "c"}, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHarnessWithNewestRules(t)
+			run := h.failSubsetJob(1, 1)
+			for _, machine := range test.inMaintenance {
+				h.startMaintenance(machine)
+			}
+			if launch, _ := h.retryOnMatched(run, test.matched...); launch != nil {
+				h.endAll(launch, 0)
+			}
+			h.assertFailing("j", 0, test.wantFailing...)
+			retry := h.store.View().newestRun("j")
+			wantRetry := len(test.wantFailing) > 0 && len(test.inMaintenance) > 0
+			if retry.Counts.Counted() != 2 || retry.TriedAgain() != wantRetry {
+				t.Errorf("counts = %v, attempt = %+v; want 2 machines, and another retry: %t",
+					retry.Counts, retry.Attempt, wantRetry)
+			}
+		})
+	}
+}
+
+func TestRetryFailsIfReplacementEntersMaintenance(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	launch, _ := h.retryOnMatched(h.failSubsetJob(1), "a", "b")
+	h.startMaintenance("b")
+	h.requestGrant(launch, 0, 1)
+	if _, got := h.retryOnMatched(launch.Run, "a", "b"); !slices.Equal(got, []string{"a"}) {
+		t.Errorf("the second retry ran on %q, want a", got)
+	}
+}
+
+func TestJobRecoversWithoutReplacedMachine(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	launch, _ := h.retryOnMatched(h.failSubsetJob(0, 1), "a", "b", "c")
+	h.endAll(launch, 1)
+	h.assertFailing("j", 0, "c")
+	h.endAll(h.launchManually("j", []string{"c"}), 0)
+	if got := h.lastEventSuccess(); got != "yes" {
+		t.Errorf("success of the job = %q, want yes", got)
+	}
+}
