@@ -4,7 +4,8 @@ package api
 type FailingMachines struct {
 	// Run is the ID of the job's last failed run. Pass it as the parent of the rerun, which then uses its parameters.
 	Run string `json:"run"`
-	// Machines lists where the job has failed and not succeeded since. It is omitted if the job failed as a whole.
+	// Machines lists where the job has failed and not succeeded since, up to the job's number_of_targets. It is omitted
+	// if the job failed as a whole.
 	Machines []string `json:"machines,omitempty"`
 	// ParameterConflict explains why the parameters of Run may be wrong for one of the machines. It is usually empty.
 	ParameterConflict string `json:"parameter_conflict,omitempty"`

@@ -22,9 +22,33 @@ func SelectFailingMachines(v View, job string) (failing api.FailingMachines, err
 		return api.FailingMachines{}, err
 	}
 	if last, ok := v.RunByID(failing.Run); ok {
+		failing.Machines = limitToNumberOfTargets(v, last, failing.Machines)
 		failing.ParameterConflict = findParameterConflict(v, last, failing.Machines)
 	}
 	return failing, nil
+}
+
+// limitToNumberOfTargets shortens the list of machines for a rerun to the job's number_of_targets, preferring those
+// that failed in the run last. Such a job can be failing on more machines than it may use at once, because each run
+// picks other ones. If a user named more machines for the run last, the rerun may use as many.
+func limitToNumberOfTargets(v View, last *saltpeter.Run, machines []string) []string {
+	status, ok := v.Job(last.Job)
+	if !ok || status.Job.NumberOfTargets == 0 {
+		return machines
+	}
+	limit := max(status.Job.NumberOfTargets, len(last.Machines))
+	if len(machines) <= limit {
+		return machines
+	}
+	var newest, older []string
+	for _, machine := range machines {
+		if t, ok := v.FindTarget(last.Num, machine); ok && targetFailed(&t) {
+			newest = append(newest, machine)
+		} else {
+			older = append(older, machine)
+		}
+	}
+	return append(newest, older...)[:limit]
 }
 
 // findParameterConflict returns "" if each of the machines last failed with the parameters of the run last. Otherwise

@@ -1,0 +1,31 @@
+package summary_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+func TestRerunKeepsNumberOfTargets(t *testing.T) {
+	for numberOfTargets, want := range [][]string{{"a", "b", "c"}, {"c"}, {"c", "a"}} {
+		n := apitest.New()
+		n.AddJob("backup", func(j *saltpeter.JobStatus) {
+			j.Job.NumberOfTargets = numberOfTargets
+			j.FailsOn = []string{"a", "b", "c"}
+		})
+		run := n.AddRun("backup", n.Now().Add(-time.Hour), "c")
+		n.UpdateTarget(run.Num, 0, func(t *saltpeter.Target) { t.State = saltpeter.Failed })
+		view, err := n.Read(t.Context(), false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := summary.SelectFailingMachines(view, "backup")
+		if err != nil || !slices.Equal(got.Machines, want) {
+			t.Errorf("number_of_targets %d: got %q, %v, want %q", numberOfTargets, got.Machines, err, want)
+		}
+	}
+}
