@@ -62,17 +62,25 @@ type Options struct {
 type Launcher struct {
 	options           Options
 	simulatedMachines func() map[string]bool
+	machinesDigest    func() string // changes if a machine is added or removed
 }
 
 // New returns a Launcher with the given options.
 func New(options Options) *Launcher {
-	return &Launcher{options: options, simulatedMachines: sync.OnceValue(func() map[string]bool {
-		simulated := map[string]bool{}
-		for _, m := range options.Machines() {
-			simulated[m] = true
-		}
-		return simulated
-	})}
+	return &Launcher{
+		options: options,
+		simulatedMachines: sync.OnceValue(func() map[string]bool {
+			simulated := map[string]bool{}
+			for _, m := range options.Machines() {
+				simulated[m] = true
+			}
+			return simulated
+		}),
+		machinesDigest: sync.OnceValue(func() string {
+			names := slices.Sorted(slices.Values(options.Machines()))
+			return saltpeter.DigestOf([]byte(strings.Join(names, "\n"))).String()
+		}),
+	}
 }
 
 // DefaultBase returns the default value of Options.Base: the directory in which all wrappers on this host keep their
@@ -182,13 +190,14 @@ func summarizeErrors(errs []error) error {
 
 // Place returns the key that determines which standby wrappers (wrappers started ahead of time) can run the job. Jobs
 // with the same key share those wrappers. The key includes the host name, because simulated machines belong to one
-// host. It implements scheduler.Prestarter.
+// host. It also depends on the set of machines, so that the wrapper of a removed machine gets no more launches. It
+// implements scheduler.Prestarter.
 func (l *Launcher) Place(job *saltpeter.Job) string {
 	host, err := os.Hostname()
 	if err != nil {
 		return ""
 	}
-	return host + " " + l.options.Base + " " + job.WrapperPath
+	return host + " " + l.options.Base + " " + job.WrapperPath + " " + l.machinesDigest()
 }
 
 // Judged reports whether the job's target expression depends on data that each machine must check itself, such as

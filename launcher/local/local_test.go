@@ -58,6 +58,18 @@ func TestResolveMatchesTargets(t *testing.T) {
 	}
 }
 
+func TestPlaceChangesWithSetOfMachines(t *testing.T) {
+	place := func(machines ...string) string {
+		return New(Options{Machines: func() []string { return machines }}).Place(&saltpeter.Job{})
+	}
+	if place("a", "b") == place("a") {
+		t.Error("the standby wrapper of a removed machine would still get launches")
+	}
+	if place("a", "b") != place("b", "a") {
+		t.Error("reordering the machines would replace their standby wrappers")
+	}
+}
+
 func TestResolveRejectsInvalidTargets(t *testing.T) {
 	for kind, expr := range map[string]string{"grain": "os:Debian", "pcre": "(", "compound": "G@os:Debian"} {
 		l := New(Options{Machines: func() []string { return nil }})
