@@ -13,37 +13,38 @@ const (
 	ClassFailed
 	// ClassKilled means that the run was killed.
 	ClassKilled
-	// ClassInMaintenance means that the run started nowhere, because its machines were under maintenance, or
-	// because it was dropped while it waited for a resource. [Run.Text] says which. It counts as a skipped start.
-	ClassInMaintenance
+	// ClassSkipped means that the run started nowhere, because its machines were busy or under maintenance, or because
+	// it was canceled while it waited. [Run.Text] says which. It counts as a skipped start.
+	ClassSkipped
 	// ClassEmptyCatchUp means that the machines of a catch-up run were unavailable again. The run is not counted,
 	// because the scheduled run has already counted them.
 	ClassEmptyCatchUp
 )
 
-// ClassifyRun returns the class of a run with the given state, cause and number of machines under maintenance.
-func ClassifyRun(state RunState, cause string, inMaintenance int) RunClass {
+// Class returns the run's class.
+func (r *Run) Class() RunClass {
 	switch {
-	case !state.Final():
+	case !r.State.Final():
 		return ClassUnfinished
-	case state == RunOK:
+	case r.State == RunOK:
 		return ClassOK
-	case state == RunKilled:
+	case r.State == RunKilled:
 		return ClassKilled
-	case state == RunNoTargets && inMaintenance > 0:
-		return ClassInMaintenance
-	case state == RunNoTargets && cause == CauseCatchUp:
+	case r.State != RunNoTargets:
+		return ClassFailed
+	case r.Counts[InMaintenance] > 0:
+		return ClassSkipped
+	case r.Cause == CauseCatchUp:
 		return ClassEmptyCatchUp
+	case r.Counts[Overlapping] > 0, r.EndReason == ReasonCanceled:
+		return ClassSkipped
 	default:
 		return ClassFailed
 	}
 }
 
-// Class returns the run's class.
-func (r *Run) Class() RunClass { return ClassifyRun(r.State, r.Cause, int(r.Counts[InMaintenance])) }
-
 // IsUnsuccessful reports whether runs of this class failed or were killed.
 func (c RunClass) IsUnsuccessful() bool { return c == ClassFailed || c == ClassKilled }
 
 // DidNotRun reports whether runs of this class started on no machine, for a reason that is not a failure.
-func (c RunClass) DidNotRun() bool { return c == ClassInMaintenance || c == ClassEmptyCatchUp }
+func (c RunClass) DidNotRun() bool { return c == ClassSkipped || c == ClassEmptyCatchUp }

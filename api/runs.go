@@ -161,16 +161,23 @@ func (r *Run) AwaitsRetry() bool { return r.Retry != nil && r.Retry.At != 0 }
 //
 //   - a run that is waiting to be retried
 //   - a catch-up run (a late run for machines that missed a scheduled one) whose machines were unavailable again
-//   - a run that started on no machine because of maintenance
+//   - a run that was skipped (see [Run.WasSkipped])
 func (r *Run) CountsAsFailed() bool { return r.class().IsUnsuccessful() && !r.AwaitsRetry() }
 
-// WasBlockedByMaintenance reports whether the run started nowhere, because its machines were under maintenance or it
-// was dropped while it waited for a resource. Text says which.
-func (r *Run) WasBlockedByMaintenance() bool { return r.class() == saltpeter.ClassInMaintenance }
+// WasSkipped reports whether the run started nowhere, because its machines were busy or under maintenance, or because
+// it was canceled while it waited. Text says which.
+func (r *Run) WasSkipped() bool { return r.class() == saltpeter.ClassSkipped }
 
 func (r *Run) class() saltpeter.RunClass {
-	state, _ := saltpeter.ParseRunState(r.State) // an unknown state counts as unfinished
-	return saltpeter.ClassifyRun(state, r.Cause, r.Counts[saltpeter.InMaintenance.String()])
+	run := saltpeter.Run{Cause: r.Cause}
+	run.State, _ = saltpeter.ParseRunState(r.State) // an unknown state counts as unfinished
+	for _, state := range []saltpeter.TargetState{saltpeter.InMaintenance, saltpeter.Overlapping} {
+		run.Counts[state] = uint32(r.Counts[state.String()])
+	}
+	if r.EndReason == saltpeter.ReasonCanceled.String() {
+		run.EndReason = saltpeter.ReasonCanceled
+	}
+	return run.Class()
 }
 
 // Final reports whether the run is finished.

@@ -96,8 +96,8 @@ type RunSummary struct {
 	Ignored int `json:"ignored,omitempty"`
 	// Skipped is the number of machines that took no part in the run, for example because of maintenance.
 	Skipped int `json:"skipped,omitempty"`
-	// DidNotRun is true if the state is "no-targets" but the run is no failure: its machines were under maintenance, or
-	// it is a catch-up run whose machines were unavailable again.
+	// DidNotRun is true if the state is "no-targets" but the run is no failure: it was skipped (see [Run.WasSkipped]),
+	// or it is a catch-up run whose machines were unavailable again.
 	DidNotRun bool `json:"did_not_run,omitempty"`
 	// UsualMillis is the job's usual duration, or 0 if unknown.
 	UsualMillis int64         `json:"usual_ms"`

@@ -107,7 +107,7 @@ func (v countingView) InactiveJobs(yield func(name, group string)) {
 }
 
 // addRun adds a run with one machine for each letter of outcomes: o is ok, x failed, k killed, m in maintenance, w
-// waiting, n not started, c canceled and s started.
+// waiting, b busy, n not started, c canceled and s started.
 func (f *fakeFleet) addRun(
 	job string, started time.Time, outcomes string, edits ...func(*saltpeter.Run),
 ) *saltpeter.Run {
@@ -118,6 +118,7 @@ func (f *fakeFleet) addRun(
 		'n': saltpeter.NotStarted,
 		'c': saltpeter.NotStarted,
 		'm': saltpeter.InMaintenance,
+		'b': saltpeter.Overlapping,
 		'w': saltpeter.Waiting,
 		's': saltpeter.Started,
 	}

@@ -49,6 +49,8 @@ func TestPagesClassifyRunsAlike(t *testing.T) {
 			want{"3 runs were killed", "3 killed", "killed", ">3 killed<", true}},
 		"maintenance": {"m", saltpeter.RunNoTargets, "tick",
 			want{"3 starts were skipped", "3 did not start", "skip", ">3 skipped<", false}},
+		"all machines busy": {"b", saltpeter.RunNoTargets, "tick",
+			want{"3 starts were skipped", "3 did not start", "skip", ">3 skipped<", false}},
 		"empty catch-up": {"", saltpeter.RunNoTargets, saltpeter.CauseCatchUp,
 			want{"nothing ran", "3 did not start", "skip", "0 runs, 0 failed", false}},
 	} {

@@ -119,7 +119,7 @@ func (m *runsPerMinuteCounter) adjustMinuteCount(entry *runCounterEntry, delta i
 		count.Killed += delta
 	case saltpeter.ClassFailed:
 		count.Failed += delta
-	case saltpeter.ClassInMaintenance:
+	case saltpeter.ClassSkipped:
 		count.Skipped += delta
 	case saltpeter.ClassEmptyCatchUp: // not counted
 	}

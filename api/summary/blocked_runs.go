@@ -14,7 +14,7 @@ import (
 // job that runs every minute.
 const maxEmptyRunsPerJob = 1500
 
-// blockedRuns counts the runs of class [saltpeter.ClassInMaintenance]. They are shown as skipped starts. Only a run's
+// blockedRuns counts the runs of class [saltpeter.ClassSkipped]. They are shown as skipped starts. Only a run's
 // text says why its machines were skipped, so the runs are grouped by that text.
 type blockedRuns struct {
 	byJobAndText map[string]map[string]saltpeter.Skip
@@ -71,7 +71,7 @@ func (s *Summarizer) findBlockedRuns(group string, since time.Time) *blockedRuns
 	}
 	s.View.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		reads[r.Job]++
-		if r.Class() == saltpeter.ClassInMaintenance {
+		if r.Class() == saltpeter.ClassSkipped {
 			blocked.add(r)
 			blocked.isIncomplete = blocked.isIncomplete || reads[r.Job] == maxEmptyRunsPerJob
 		}

@@ -140,7 +140,7 @@ func (s *Summarizer) collectTimelineHistories(
 		case saltpeter.ClassUnfinished:
 			spans = &lane.spans.running
 			lane.runningCount++
-		case saltpeter.ClassInMaintenance:
+		case saltpeter.ClassSkipped:
 			spans = &lane.spans.blocked
 			blocked.add(r)
 			lane.lastProblem = max(lane.lastProblem, r.ClaimedMillis)

@@ -131,7 +131,7 @@ func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, period 
 			p.OK++
 		case r.CountsAsFailed():
 			p.Failed = append(p.Failed, r)
-		case r.WasBlockedByMaintenance():
+		case r.WasSkipped():
 			p.Skips = append(p.Skips, api.JobSkip{Job: r.Job, Group: r.Group, Skip: api.Skip{
 				Reason: reasonRanNowhere, Count: 1, First: r.Claimed, Last: r.Claimed, Detail: r.Text,
 			}})

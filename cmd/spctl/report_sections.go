@@ -169,7 +169,7 @@ func (c *cli) showRunningSection(runs []api.Run) {
 }
 
 // reasonRanNowhere is the reason in a report for a run that skipped all its machines. The run's text has the
-// cause, which may be machine maintenance, a pause or the job's removal.
+// cause, which may be machine maintenance, overlap, a pause or the job's removal.
 const reasonRanNowhere = "skipped"
 
 // skipGroup holds skipped starts that have the same reason.
