@@ -141,8 +141,9 @@ func CheckTokenName(name string) error {
 	return nil
 }
 
-// LaunchKey records which of the cluster's keys is used for the launches with ID From and later. A launch starts one
-// batch of a run's machines, and its credentials are derived from that key.
+// LaunchKey records a switch to another cluster key. From is the ID of the first launch that uses the new key.
+//
+// A launch starts one batch of a run's machines. The launch's credentials are derived from the cluster key.
 type LaunchKey struct {
 	_    struct{} `cbor:",toarray"`
 	From LaunchID

@@ -43,16 +43,17 @@ type ClaimOutcome uint8
 
 // The possible outcomes of a claim.
 const (
-	// ClaimRun means that a run was created, either now or by an earlier proposal of the same claim.
+	// ClaimRun means that the scheduled time has a run. If the claim is a repeat, the run existed already.
 	ClaimRun ClaimOutcome = iota + 1
 	// ClaimSkipped means that the tick was recorded as skipped.
 	ClaimSkipped
-	// ClaimDecided means that the tick has no run and can't get one, because it is not after the job's high-water mark,
-	// the time up to which all ticks have been handled.
+	// ClaimDecided means that the claim came too late to create a run. The job's schedule (its high-water mark) has
+	// already reached or passed the claimed time, and no run exists for that time.
 	ClaimDecided
-	// ClaimStale means that the job definition is no longer active, so the caller must plan again.
+	// ClaimStale means that the claim is based on an outdated job definition. The caller must recompute the job's
+	// schedule.
 	ClaimStale
-	// ClaimEarly means that the tick is later than the timestamp of the log entry that contains the claim.
+	// ClaimEarly means that the claimed time is still in the future, according to the log entry's timestamp.
 	ClaimEarly
 )
 

@@ -21,7 +21,8 @@ const (
 	// machine went silent, a second event with the confirmed result may follow.
 	EventMachineResult
 	EventRunFinished
-	// EventOverlap means that a tick was skipped because an earlier run was still active. [Event.Text] names that run.
+	// EventOverlap means that a scheduled start was skipped because an earlier run was still active. [Event.Text] names
+	// the earlier run.
 	EventOverlap
 	// EventNoTargets means that the job matched no machines.
 	EventNoTargets
@@ -44,23 +45,30 @@ const (
 	// EventKnownFailureCleared means that a job's failure is no longer marked as known, because a user removed the mark
 	// or the job succeeded.
 	EventKnownFailureCleared
-	// EventRetryDropped means that a failed run's planned retry, which its run-finished event announced, was canceled.
-	// The run's failure is then final, unless [Event.State] is "ok".
+	// EventRetryDropped means that the planned retry of a failed run was canceled. The run-finished event had announced
+	// this retry. The failure is now final, unless [Event.State] is "ok".
 	EventRetryDropped
 	// EventAlertRaised means that an [Alert] began and users should be notified. [Event.State] holds the alert's kind.
 	EventAlertRaised
 	// EventAlertEnded means that an [Alert] is resolved and users should be notified.
 	EventAlertEnded
-	// EventOutput means that machines of a run succeeded with output, which [Event.Channels] should receive.
-	// [Event.OK] is the number of those machines, and [Event.Ref] is the first one. A machine with a late result
-	// ([Target.Replaced]) is never among them: it gets its own event, in which [Event.Again] is true.
+	// EventOutput means that a run has output to send to [Event.Channels]. It covers the machines that succeeded and
+	// printed something. [Event.OK] counts these machines, and [Event.Ref] identifies the first.
+	//
+	// If a machine's result arrives late ([Target.Replaced]), the machine gets a separate event instead, with
+	// [Event.Again] set.
 	EventOutput
 	// EventStartPlanned means that a user created a [PlannedStart]. [Event.Run] is its ID, and [Event.Since] its time.
 	EventStartPlanned
-	// EventStartDropped means that a [PlannedStart] ended without a run, or that its run skipped machines.
-	// [Event.Run] is its ID, [Event.Since] its time, [Event.State] its final state and [Event.Text] the reason.
-	// [Event.Actor] is the user who planned it, [Event.Name] is the user who canceled it, if any, and [Event.Channels]
-	// lists the channels to notify.
+	// EventStartDropped means that a [PlannedStart] did not run on some or all of its machines. The fields are:
+	//
+	//   - [Event.Run]: the start's ID
+	//   - [Event.Since]: the planned time
+	//   - [Event.State]: the start's final state
+	//   - [Event.Text]: the reason
+	//   - [Event.Actor]: the user who planned the start
+	//   - [Event.Name]: the user who canceled the start, if any
+	//   - [Event.Channels]: the channels to notify
 	EventStartDropped
 )
 

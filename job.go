@@ -324,9 +324,9 @@ const (
 	PackagedWrapperPath = "/usr/bin/sp_wrapper"
 )
 
-// WrapperSearchPaths returns the two paths at which to look for a job's wrapper binary. The first is always
-// configuredPath. If that is one of the two standard install locations, the second is the other location. Otherwise the
-// second is configuredPath too.
+// WrapperSearchPaths returns the two paths at which to look for a job's wrapper binary: configuredPath and a fallback.
+// [WrapperPath] and [PackagedWrapperPath] are each other's fallback. A custom path has no fallback, and is returned
+// twice.
 func WrapperSearchPaths(configuredPath string) (first, second string) {
 	switch configuredPath {
 	case WrapperPath:
@@ -345,9 +345,8 @@ func (j *Job) SplayDelay(machine string) time.Duration {
 	return time.Duration(delay) //nolint:gosec // less than Splay
 }
 
-// SplayProgress tracks the staggered start of a run's machines, each of which waits for its own delay (see
-// [Job.Splay]). It records whose delay is over, and when the next delay ends. The Due and BatchEnd fields are indexes
-// into the run's targets.
+// SplayProgress tracks the staggered start of a run's machines. Each machine waits for its own delay (see [Job.Splay]).
+// The Due and BatchEnd fields are indexes into the run's targets.
 type SplayProgress struct {
 	BeganMillis int64  `cbor:"1,keyasint,omitempty"` // when the current batch's delays began
 	NextMillis  int64  `cbor:"2,keyasint,omitempty"` // when the next delay ends; 0 if the batch has none left

@@ -184,9 +184,12 @@ func (r *Run) TriggeringRunID() string {
 	return r.After
 }
 
-// Variables returns the environment variables that a run adds to those of its job. These are the run's parameters and,
-// if another job triggered the run, SP_AFTER. SP_AFTER holds the ID of the triggering run, or "" if there was no such
-// run.
+// Variables returns the environment variables that are specific to this run:
+//
+//   - the run's parameters
+//   - SP_AFTER, if another job triggered this run
+//
+// SP_AFTER holds the ID of the triggering run. It is empty if the trigger was a missed start.
 func (r *Run) Variables() map[string]string {
 	after := r.TriggeringRunID()
 	if after == "" && r.Cause != CauseAfter {
@@ -275,14 +278,16 @@ const (
 	SkipOverlap
 	// SkipPaused means that the job was paused.
 	SkipPaused
-	// SkipMissed means that the tick was older than misfire_grace by the time it could be claimed.
+	// SkipMissed means that the leader handled the scheduled time too late: the delay exceeded the job's misfire_grace.
 	SkipMissed
 	// SkipNoLauncher means that no launcher was configured to start wrappers.
 	SkipNoLauncher
 	// SkipShadow means that another scheduler runs the job, and this cluster only records the tick.
 	SkipShadow
-	// SkipChanged means that the job was deleted or rescheduled while all nodes were down, or that an edit of the job
-	// prevented a [PlannedStart].
+	// SkipChanged means that a change to the job prevented the start. There are two cases:
+	//
+	//   - The job was deleted or rescheduled while all nodes were down.
+	//   - An edit of the job prevented a [PlannedStart].
 	SkipChanged
 )
 

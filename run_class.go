@@ -16,8 +16,8 @@ const (
 	// ClassSkipped means that the run started nowhere, because its machines were busy or under maintenance, or because
 	// it was canceled while it waited. [Run.Text] says which. It counts as a skipped start.
 	ClassSkipped
-	// ClassEmptyCatchUp means that the machines of a catch-up run were unavailable again. The run is not counted,
-	// because the scheduled run has already counted them.
+	// ClassEmptyCatchUp means that a catch-up run found its machines still unavailable. Statistics omit the run, so
+	// that the machines are counted only once, in the scheduled run.
 	ClassEmptyCatchUp
 )
 
@@ -46,5 +46,6 @@ func (r *Run) Class() RunClass {
 // IsUnsuccessful reports whether runs of this class failed or were killed.
 func (c RunClass) IsUnsuccessful() bool { return c == ClassFailed || c == ClassKilled }
 
-// DidNotRun reports whether runs of this class started on no machine, for a reason that is not a failure.
+// DidNotRun reports whether runs of this class were skipped on all machines. A run that failed to start counts as
+// failed instead.
 func (c RunClass) DidNotRun() bool { return c == ClassSkipped || c == ClassEmptyCatchUp }

@@ -16,9 +16,9 @@ const (
 
 // The possible values of the salt_launch setting, which selects the Salt function that starts wrappers.
 const (
-	// SaltLaunchRunAll is built into every minion.
+	// SaltLaunchRunAll starts wrappers with a Salt function that is built into every minion.
 	SaltLaunchRunAll = "cmd.run_all"
-	// SaltLaunchModule requires Saltpeter's execution module to be installed on all minions.
+	// SaltLaunchModule starts wrappers with Saltpeter's own Salt module, which must be installed on all minions.
 	SaltLaunchModule = "saltpeter.launch"
 )
 
@@ -161,8 +161,9 @@ type SearchAccess struct {
 	Insecure     bool   `json:"insecure,omitempty"`
 }
 
-// AllowsStandby reports whether wrappers may be started in advance to wait for launches. This requires wrappers that
-// authenticate by key: a token is valid for only one launch, and does not identify a machine.
+// AllowsStandby reports whether wrappers may be started in advance to wait for launches. A waiting wrapper must
+// authenticate with its machine's key. A token would not work, because it identifies a single launch rather than a
+// machine.
 func (s *Settings) AllowsStandby() bool { return !s.NoneWaits && s.WrapperIdentity != IdentityToken }
 
 // SecretVariables returns the names of the nodes' environment variables that hold secrets under these settings.
@@ -210,13 +211,11 @@ func (s *Settings) IsSet(key string) bool {
 	return json.Unmarshal(s.Written, &written) == nil && written[key] != nil
 }
 
-// WithMonthOfHistory returns a copy of the settings in which the history limits are raised to keep about a month of
-// runs. Limits that the configuration files set are left unchanged.
-//
-// The limits decide which runs are deleted, and all nodes must delete the same runs even if their releases differ. The
-// raised values are therefore fixed by version 4 of the state machine's rules (fsm.Rules4). Changing them requires a
-// new rules version.
+// WithMonthOfHistory returns a copy of the settings with history limits that keep about a month of runs. Limits set in
+// the configuration files are left unchanged.
 func (s Settings) WithMonthOfHistory() Settings {
+	// All nodes must delete the same runs, even if their releases differ. These values are therefore part of
+	// fsm.Rules4, and changing them requires a new rules version.
 	defaults := DefaultSettings()
 	if s.HistoryAge == defaults.HistoryAge && !s.IsSet("history_age") {
 		s.HistoryAge = 35 * 24 * time.Hour

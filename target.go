@@ -42,11 +42,11 @@ const (
 	Unmatched
 )
 
-// targetStateTable defines each target state's display name, whether it is final, its default exit code, and the states
-// that may follow it. A Failed target has the command's own exit code instead of the default.
+// targetStateTable describes each target state: its display name, whether it is final, its default exit code, and the
+// allowed next states. A Failed target uses the command's own exit code.
 //
-// One transition is not listed: a result that was assumed because the wrapper went silent may be replaced once by a
-// confirmed result.
+// The table omits one transition. When a wrapper goes silent, the leader assumes a result. A confirmed result may later
+// replace the assumed result, once.
 var targetStateTable = [...]struct {
 	name  string
 	final bool
@@ -150,9 +150,11 @@ type Nonce [32]byte
 // whose hash has this prefix.
 const executionNoncePrefix = "granted by its launch "
 
-// WrapperlessNonce returns the placeholder nonce for a launch that runs the command without a wrapper. Such a launch
-// needs no separate permission to start. No known secret hashes to this nonce, so no wrapper can report for the
-// launch's targets.
+// WrapperlessNonce returns the placeholder nonce for a launch that runs the command without a wrapper. The launch
+// itself is the permission to start.
+//
+// A real nonce is the hash of a wrapper's secret. The placeholder matches no known secret, so a wrapper can't use it to
+// send reports.
 func WrapperlessNonce(launch LaunchID) Nonce {
 	var n Nonce
 	copy(n[:], executionNoncePrefix)
@@ -221,7 +223,6 @@ type Target struct {
 	EndReason EndReason
 }
 
-// WasOnlyNamed reports whether the machine is in the run only because a user asked for it by name, although the job's
-// targets did not match it. The user may have mistyped the name, so such a target is no evidence that the machine
-// exists.
+// WasOnlyNamed reports whether a user asked for this machine by name, but the job did not match it. The name may be a
+// typo, so the machine may not exist.
 func (t *Target) WasOnlyNamed() bool { return t.State == NotStarted && t.EndReason == ReasonNotMatched }

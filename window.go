@@ -36,11 +36,10 @@ func ParseScope(name string) (Scope, bool) {
 	return 0, false
 }
 
-// Window is a maintenance window or a job's pause. While it is active, nothing that it covers may start. It is active
-// from FromMillis until UntilMillis, unless it is canceled earlier.
+// Window is a maintenance window or a job's pause. It prevents starts from FromMillis until UntilMillis, or until it is
+// canceled.
 //
-// Windows are kept for a while after they end, so that a scheduled time inside a window is skipped even if the leader
-// handles it later.
+// An ended window is kept for a while. The leader may handle a scheduled time late, and must still know to skip it.
 type Window struct {
 	Scope       Scope  `cbor:"1,keyasint"`
 	Name        string `cbor:"2,keyasint,omitempty"` // name of the group, job or machine; empty for ScopeAll

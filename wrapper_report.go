@@ -133,8 +133,8 @@ const MaxExecWithin = 20 * time.Second
 
 // GrantTTL returns how long a wrapper has to start the command, measured from its request for permission (a grant).
 //
-// lostAfter is how long a wrapper may be silent before its target is recorded as lost. The result is a third of that,
-// capped at [MaxExecWithin], so that no command starts after its target was recorded as lost.
+// A machine is recorded as lost once its wrapper has been silent for lostAfter. The command must never start after that
+// point. The result is therefore a third of lostAfter, capped at [MaxExecWithin].
 func GrantTTL(lostAfter time.Duration) time.Duration { return min(MaxExecWithin, lostAfter/3) }
 
 // StartTimeout returns how long the wrapper has to start the command, measured from its request for permission.
@@ -145,8 +145,8 @@ func (s *CommandSpec) StartTimeout() time.Duration {
 	return MaxExecWithin
 }
 
-// ResumeRequest is a wrapper's request, after it has reconnected, to continue its work on a target. The wrapper
-// identifies itself to the gateway with its secret, and the gateway sets Nonce to the hash of that secret.
+// ResumeRequest is a reconnected wrapper's request to continue its work on a target. The wrapper sends its secret to
+// the gateway as proof of identity. The gateway sets Nonce to the hash of the secret.
 type ResumeRequest struct {
 	Ref   TargetRef `cbor:"1,keyasint"`
 	Nonce Nonce     `cbor:"2,keyasint"`
@@ -178,7 +178,10 @@ type UpdateKind uint8
 // The update kinds. Their values are stored in log entries, so add new kinds only at the end.
 const (
 	// UpdateStarted reports that the command was started. It has no sequence number, and is sent again after a
-	// reconnect. For a command without a wrapper, its AtMillis is the time from the grant to the publish.
+	// reconnect.
+	//
+	// For a command without a wrapper, [Update.AtMillis] is a delay: from the permission to start until Salt sent out
+	// the command.
 	UpdateStarted UpdateKind = iota + 1
 	// UpdateOutput carries a chunk of output.
 	UpdateOutput

@@ -10,14 +10,15 @@ import (
 // Alerts are decided from the replicated state alone, so users are notified of each change exactly once, whichever node
 // is the leader. Readers of the change feed deliver the notifications (sinks/notify).
 
-// minAlertEvents is how many recent notifications are always kept, so that users can list them. Up to
-// maxPendingOutputEvents of them are about output.
+// minAlertEvents is the minimum number of recent notifications to keep for display. This includes up to
+// maxPendingOutputEvents notifications that deliver job output.
 const minAlertEvents = 100
 
-// updateJobAlertLegacy raises or ends the job's alert when r finishes, or when a late result changes r's outcome. Only
-// the last attempt of a retried run counts. alreadyFailed is true if r was a failure before this change.
+// updateJobAlertLegacy raises or ends the job's alert according to r's outcome. It is called when r finishes, and again
+// if a late result changes the outcome. alreadyFailed is true if r's previous outcome was a failure. If a run is
+// retried, only the last attempt affects the alert.
 //
-// Once the cluster has upgraded to Rules3, updateJobHealth is used instead.
+// The Rules3 upgrade replaces this function with updateJobHealth.
 func (a *applier) updateJobAlertLegacy(r *run, alreadyFailed bool) {
 	j := a.s.mutableJob(r.Job)
 	if !a.s.rulesActive(CodeRules2) || j == nil || !j.Active || j.StatusRun != r.Num || r.TriedAgain() {
@@ -49,9 +50,10 @@ func (a *applier) recordFailureAndAlert(j *job, r *run, alreadyFailed bool, even
 	}
 }
 
-// firstFailureMillis returns when the first attempt of r ended, if r's job has retries. Retries delay the alert, and a
-// maintenance that begins meanwhile must not suppress it. The result is anyTime for other runs, and until the cluster
-// has upgraded to Rules5.
+// firstFailureMillis returns when the first attempt of r ended. The alert waits for the last retry, but the failure
+// dates from the first attempt. Maintenance that begins between the attempts must not suppress the alert.
+//
+// It returns the placeholder anyTime if the job has no retries. Before the Rules5 upgrade, it always does.
 func (s *state) firstFailureMillis(r *run) int64 {
 	if !s.rulesActive(CodeRules5) || r.Attempt == nil {
 		return anyTime
@@ -62,7 +64,8 @@ func (s *state) firstFailureMillis(r *run) int64 {
 	return anyTime
 }
 
-// anyTime is a time of failure that is later than the beginning of every maintenance.
+// anyTime is a placeholder for the time of a failure. Maintenance suppresses an alert only if the maintenance began
+// before the failure. With this value, that check always passes.
 const anyTime = math.MaxInt64
 
 // runFailed reports whether r counts as a failure of its job. A run that a user killed does not count, and neither does
@@ -81,8 +84,8 @@ func runFailed(r *run) bool {
 	}
 }
 
-// failedOnlyUnderMaintenance reports whether r failed only on machines that are under maintenance at nowMillis. It
-// ignores a maintenance that began after failedMillis.
+// failedOnlyUnderMaintenance reports whether all of r's failed machines are under maintenance at nowMillis. The
+// maintenance must have begun by the time of the failure, failedMillis.
 func (s *state) failedOnlyUnderMaintenance(r *run, failedMillis, nowMillis int64) bool {
 	anyFailed, tally := false, r.CumulativeCounts()
 	// Some machines failed in an earlier attempt.
@@ -125,7 +128,8 @@ func (a *applier) raiseAlert(j *job, kind saltpeter.AlertKind, e saltpeter.Event
 	a.raiseAlertForFailureAt(j, kind, e, anyTime)
 }
 
-// raiseAlertForFailureAt is like raiseAlert, but ignores a maintenance that began after failedMillis.
+// raiseAlertForFailureAt raises an alert about a failure of j that happened at failedMillis. The alert may be
+// suppressed, for example by maintenance that had already begun at that time.
 func (a *applier) raiseAlertForFailureAt(j *job, kind saltpeter.AlertKind, e saltpeter.Event, failedMillis int64) {
 	def := a.s.definitionByDigest(j.Digest).job
 	if a.changingEpoch || !a.s.shouldRaiseAlert(j, def, kind, failedMillis, a.env.Millis) {

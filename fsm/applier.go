@@ -9,9 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// sideEffects lets commands write to the output store and the change feed, which are outside the replicated state.
-// Repeating a write is harmless, because both ignore data that they already have (see outlog.Store and outlog.Feed). If
-// a write fails, this package's Store halts.
+// sideEffects lets commands write to two places outside the replicated state: the output store (outlog.Store) and the
+// change feed (outlog.Feed). Writes are idempotent. A failed write halts the state machine.
 type sideEffects interface {
 	appendOutput(key outlog.Key, f outlog.Frame)
 	dropOutput(run uint64)

@@ -7,8 +7,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxRevokedTokens is how many of the most recently revoked tokens are remembered. A repeated PutToken can't revive a
-// remembered token, and a client that presents one can be told that it was revoked.
+// maxRevokedTokens is the number of recently revoked tokens to remember. Remembering a token keeps a repeated PutToken
+// command from reviving it. It also lets the API tell a client that its token was revoked.
 const maxRevokedTokens = 250
 
 // maxKeyIDBytes is the maximum length of a launch key's ID.
@@ -164,8 +164,10 @@ func (s *state) launchKeysInUse(millis int64) []saltpeter.LaunchKey {
 	return list
 }
 
-// lostResultTimeoutMillis is how long after a run's end its lost machines are still expected to report. A disconnected
-// site should be back by then. Until then, the key used to launch the run can't be removed, unless the run is killed.
+// lostResultTimeoutMillis is how long to wait for a lost machine's result, counted from the end of the run. A
+// disconnected site should be back within this time.
+//
+// During the wait, the cluster key that launched the run can't be removed. Killing the run ends the wait.
 const lostResultTimeoutMillis = 7 * 24 * 3600 * 1000
 
 // eachRunExpectingReports calls visit once for each run whose wrappers may still report. These are:

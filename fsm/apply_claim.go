@@ -106,8 +106,8 @@ func (s *state) previousClaimResult(j *job, tick int64) (saltpeter.ClaimResult, 
 	return saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}, true
 }
 
-// isLeaderSuppliedSkipReason reports whether a skip reason is one that only the leader's scheduler can know. The state
-// machine accepts such reasons from the leader, and determines all others itself.
+// isLeaderSuppliedSkipReason reports whether the leader may give this reason for skipping a run. Some reasons, such as
+// a missed start, are known only to the leader's scheduler. The state machine works out all other reasons itself.
 func (s *state) isLeaderSuppliedSkipReason(reason saltpeter.SkipReason) bool {
 	return isMissedStart(reason) || (reason == saltpeter.SkipChanged && s.rulesActive(CodeRules3))
 }
@@ -119,10 +119,8 @@ func isMissedStart(reason saltpeter.SkipReason) bool {
 }
 
 // runForScheduledTime returns j's run for the given scheduled time (tick), or nil.
-//
-// It also finds runs for ticks later than j.HighWaterMark, the last tick handled. Such runs exist if a clock was ahead,
-// and a PullMarks command then lowered that mark.
 func (s *state) runForScheduledTime(j *job, tick int64) (found *run) {
+	// A tick beyond the high-water mark can have a run too: a clock was ahead, and PullMarks then lowered the mark.
 	if tick > j.HighWaterMark {
 		i, ok := slices.BinarySearchFunc(j.futureTicks, tick, func(c tickRunPair, tick int64) int {
 			return cmp.Compare(c.tick, tick)
@@ -140,8 +138,10 @@ func (s *state) runForScheduledTime(j *job, tick int64) (found *run) {
 	return found
 }
 
-// rebuildFutureRunIndex recomputes j.futureTicks, which lists the runs scheduled later than j.HighWaterMark, the last
-// scheduled time handled. Such runs exist only if a clock was ahead, and a PullMarks command then lowered that mark.
+// rebuildFutureRunIndex recomputes j.futureTicks, the list of runs that are ahead of j's schedule (j.HighWaterMark).
+//
+// The list is normally empty. A clock that is ahead creates runs too early. Those runs enter the list when a PullMarks
+// command rewinds the schedule.
 func (s *state) rebuildFutureRunIndex(j *job) {
 	j.futureTicks = nil
 	// Start above 0, which is the tick of manual runs.
@@ -156,12 +156,11 @@ func sortByTick(list []tickRunPair) {
 	slices.SortFunc(list, func(a, b tickRunPair) int { return cmp.Compare(a.tick, b.tick) })
 }
 
-// skipForClaim decides whether to skip the scheduled times (ticks) from c.Tick through lastTick, and returns the reason
-// in a Skip. Its Reason is 0 if a run can start.
-//
-// The claim c may already carry a skip reason from the leader. If a maintenance window or pause covers all the ticks,
-// that is reported instead, because the job would not have run anyway.
+// skipForClaim decides whether j must skip the scheduled times from c.Tick through lastTick. It returns a Skip with the
+// reason, or the zero Skip if a run can start.
 func (a *applier) skipForClaim(j *job, def *saltpeter.Job, c *saltpeter.Claim, lastTick int64) saltpeter.Skip {
+	// The claim may carry a skip reason from the leader. A window that covers all the ticks takes precedence, because
+	// the job would not have run anyway.
 	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
 		if a.s.isLeaderSuppliedSkipReason(c.Skip) {
 			return w.ActiveAt(c.Tick*1000) && w.ActiveAt(lastTick*1000)
@@ -201,12 +200,11 @@ func (s *state) isInShadowMode(group string) bool {
 	return s.rulesActive(CodeRules2) && s.revision.Settings.IsGroupInShadowMode(group)
 }
 
-// overlapCountsAsMissedStart chooses the skip reason for a start that overlaps an active run. It returns true to record
-// the start as missed, and false to record it as an overlap.
+// overlapCountsAsMissedStart reports whether to record an overlapping start as "missed" rather than as "overlap".
 //
-// The start counts as missed if only a scheduling delay caused the overlap: the job is making up for late starts, and
-// its runs normally take less than the schedule's interval. That interval is measured from previousTick, the last
-// scheduled time handled before c.
+// After a scheduling delay, several overdue starts of a job arrive together and collide. If the job normally finishes
+// within its interval, the delay is the real cause, so the result is true. The interval is the time from previousTick
+// to c.Tick.
 func (a *applier) overlapCountsAsMissedStart(j *job, c *saltpeter.Claim, previousTick int64) bool {
 	if !a.s.rulesActive(CodeRules1) || !a.catchingUp[j.Name] {
 		return false
@@ -256,8 +254,8 @@ func (j *job) skipHistory() []saltpeter.Skip {
 	return append(slices.Clip(j.skips), j.lastSkip)
 }
 
-// maxSkipHistoryEntries returns how many entries each job may keep in its history of skipped runs. Entries from the
-// last hour may exceed this limit.
+// maxSkipHistoryEntries returns the maximum length of a job's history of skipped runs. A history may grow longer in
+// order to keep the last hour's entries.
 func (s *state) maxSkipHistoryEntries() int {
 	if !s.rulesActive(CodeRules4) {
 		return minSkipSeriesPerJob
@@ -347,12 +345,10 @@ func (a *applier) newRun(j *job, def *saltpeter.Job, idSecond int64) *run {
 	}}
 }
 
-// unusedRunID returns a free run ID, made of the job's name and a Unix time in seconds. If the ID for the given second
-// is taken by a run or a planned start, it uses a later second.
-//
-// It searches with doubling steps instead of one second at a time, because a job that starts more than once per second
-// uses up IDs far into the future.
+// unusedRunID returns a free run ID, made of the job's name and a Unix time in seconds. It tries the given second
+// first, and then later ones. The IDs of planned starts count as taken.
 func (s *state) unusedRunID(job string, second int64) string {
+	// A job that starts more than once per second uses up IDs far into the future, so search in doubling steps.
 	idAt := func(offset int) string { return formatRunID(job, second+int64(offset)) }
 	isFree := func(offset int) bool {
 		id := idAt(offset)

@@ -227,8 +227,8 @@ func (a *applier) replaceJobs(oldJobs, newJobs []saltpeter.JobDigest) (summary s
 	return summary
 }
 
-// restartScheduleAt makes the job ignore all scheduled times up to and including now, in Unix seconds. It also makes
-// the next skip start a new entry in the skip history, so that no entry spans the ignored times.
+// restartScheduleAt makes the job ignore all scheduled times up to and including now, in Unix seconds. It also closes
+// the current entry of the skip history, so that the ignored times don't appear as skipped.
 func (j *job) restartScheduleAt(now int64) {
 	j.HighWaterMark = max(j.HighWaterMark, now)
 	j.SkipSeriesOpen = false

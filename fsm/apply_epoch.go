@@ -13,8 +13,8 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// epochRunNumberGap is added to the run counter after a restore or recovery, which begins a new epoch. The gap prevents
-// the reuse of run numbers from the lost state, which wrappers may still refer to.
+// epochRunNumberGap is added to the run counter after a restore or recovery. The newest runs may have been lost, but
+// wrappers may still refer to them by number. The gap keeps new runs from reusing those numbers.
 const epochRunNumberGap = 1 << 32
 
 func (c *BeginEpoch) apply(a *applier) any {
@@ -80,8 +80,8 @@ func (a *applier) endRunInterruptedByRestore(r *run) (ended int) {
 	return ended
 }
 
-// markPastTicksDecided treats all scheduled times (ticks) up to now as handled, so that jobs don't catch up on them
-// after a restore.
+// markPastTicksDecided advances every job's schedule to the current time. After a restore, this keeps jobs from running
+// for scheduled times in the past.
 func (a *applier) markPastTicksDecided() {
 	var names []string
 	a.s.jobs.Scan(func(name string, j *job) bool {
@@ -210,11 +210,11 @@ func (c *Restore) apply(a *applier) any {
 	return result
 }
 
-// swapInRestoredState replaces the current state with one from a backup. It keeps the cluster's ID, nodes and tokens,
-// and the counters whose numbers must not be reused.
+// swapInRestoredState replaces the current state with one from a backup. It keeps the cluster's ID, nodes and tokens.
+// It also keeps the counters, so that no number is reused.
 //
-// It returns how many bytes of output the restored runs have lost, because neither the backup nor the output store has
-// them.
+// Some output of the restored runs may be in neither the backup nor the output store. missingBytes is the size of that
+// output.
 func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	s := a.s
 	a.discardPartialOutputPack()
@@ -294,11 +294,13 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	return missingBytes
 }
 
-// carryOverJobProgress copies each job's last handled scheduled time (HighWaterMark), last success and alert from the
-// old state into the restored state s. It modifies s in place, so no View may refer to s yet.
+// carryOverJobProgress copies each job's progress from the old state into the restored state s. Progress means the
+// position in the schedule (HighWaterMark), the last success and the alert.
 //
-// This keeps scheduled times that were handled after the backup from running again, even if the clock goes back or a
-// removed job is added again.
+// A job may have run since the backup was taken. Keeping its position prevents a repeat of those runs, even if the
+// clock goes back or a removed job is added again.
+//
+// s is modified in place, so no View may refer to s yet.
 func (s *state) carryOverJobProgress(old *state) {
 	old.jobs.Scan(func(name string, oldJob *job) bool {
 		j, ok := s.jobs.Get(name)

@@ -50,18 +50,19 @@ func (c *Kill) apply(a *applier) any {
 	return result
 }
 
-// canKillFinishedRun reports whether the given targets may be killed although their run has finished. A kill is
-// accepted if a lost machine may still be running the command. A repeated Kill command is also accepted, because it
-// must return the same result.
+// canKillFinishedRun reports whether to accept a Kill command for the given targets of the finished run r. It returns
+// true in two cases:
+//
+//   - A lost machine may still be running the job.
+//   - The Kill command is a repeat, and must get the same result as the first time.
 func (a *applier) canKillFinishedRun(r *run, indexes []uint32) bool {
 	return slices.ContainsFunc(indexes, func(i uint32) bool {
 		return r.targetAt(i).nonce != nil || a.wasKilledByThisKillCommand(r.targetAt(i))
 	})
 }
 
-// wasKilledByThisKillCommand reports whether the Kill command being applied is the one that ended t, before t had
-// permission to start. It compares timestamps, so it also returns true if the command is a repeat and its first copy
-// ended t.
+// wasKilledByThisKillCommand reports whether the current Kill command ended t while t was still waiting for permission
+// to start. A repeat of the command has the same timestamp, and counts as the same command.
 func (a *applier) wasKilledByThisKillCommand(t *target) bool {
 	return t.State == saltpeter.Killed && t.GrantedMillis == 0 && t.EndedMillis == a.env.Millis
 }

@@ -37,9 +37,9 @@ func (c *MarkKnown) apply(a *applier) any {
 	return Done{}
 }
 
-// clearKnownFailure removes j's known-failure mark, if it has one. It needs no check for nodes that run an older
-// version, because no mark can exist until every node supports MarkKnown.
+// clearKnownFailure removes j's known-failure mark, if it has one.
 func (a *applier) clearKnownFailure(j *job, actor string) {
+	// No version check is needed: a mark can only exist once every node supports MarkKnown.
 	if j.KnownFailure == nil {
 		return
 	}

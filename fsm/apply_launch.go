@@ -99,11 +99,11 @@ func (a *applier) pickNextBatchTargets(r *run) []uint32 {
 	return picked
 }
 
-// recheckRunWaitingForResource checks whether a run that has been waiting for a shared resource should still start. It
-// returns the reason to cancel the run, such as the job's removal, or "" if there is none. It always returns "" if r
-// uses no resources or has already launched a batch.
+// recheckRunWaitingForResource checks whether r should still start after waiting for a shared resource. For example,
+// the job may have been removed during the wait. It returns the reason to cancel r, or "" to let r proceed. Since the
+// Rules5 upgrade, it also stores the reason in r.Text.
 //
-// Once the cluster has upgraded to Rules5, it also stores the reason in r.Text.
+// Only runs that use resources are checked, and only before their first launch.
 func (a *applier) recheckRunWaitingForResource(r *run) string {
 	if len(a.s.resourcesOf(r)) == 0 || len(r.Batches) > 0 {
 		return ""
@@ -127,8 +127,8 @@ func (a *applier) targetSkipReason(t *target, runCancelReason string) string {
 	return ""
 }
 
-// skipTarget ends the waiting target i without launching it. The target's state becomes InMaintenance, or NotStarted if
-// this run retries a failure on that machine (see stateForSkippedTarget).
+// skipTarget ends the waiting target i without launching it. The target's state normally becomes InMaintenance. If r
+// was meant to retry a failure on the machine, the state becomes NotStarted, which counts as a failure.
 func (a *applier) skipTarget(r *run, i uint32, reason string) {
 	r.AllSelected = false
 	state := a.s.stateForSkippedTarget(r, r.targetAt(i).machine.Value(), saltpeter.InMaintenance)

@@ -142,7 +142,8 @@ func (a *applier) startManualRun(
 	return RunStarted{Run: r.Num, RunID: r.ID}
 }
 
-// newManualRun is like newRun, and also fills in the fields that come from req.
+// newManualRun returns a new run of j for the user's request req. The caller must add the run to the state with
+// registerNewRun.
 func (a *applier) newManualRun(j *job, def *saltpeter.Job, req *saltpeter.StartRequest, cause string) *run {
 	r := a.newRun(j, def, a.env.Tick())
 	a.s.namedMachines += len(req.Machines)

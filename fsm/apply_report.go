@@ -43,9 +43,8 @@ func (a *applier) applyReport(report *saltpeter.Report) {
 
 // reasonToRejectReport returns why a wrapper's report is rejected, or "" if it is accepted.
 //
-// Until the target has a final result, only the wrapper that got permission to start the command may report. It
-// identifies itself with a nonce. The nonce is deleted once the result is final, so later reports are accepted from any
-// wrapper and answered with "done".
+// Only one wrapper has permission to run a target's command, and a report must carry that wrapper's nonce. The nonce is
+// deleted once the target's result is final. From then on, every report is accepted and answered with "done".
 func (a *applier) reasonToRejectReport(report *saltpeter.Report) string {
 	r, ok := a.s.runs.Get(report.Ref.Run)
 	if !ok || report.Ref.Target >= r.numTargets() {
@@ -105,9 +104,10 @@ func (a *applier) applyUpdate(r *run, i uint32, update *saltpeter.Update) {
 	}
 }
 
-// checkUpdateInSequence reports whether the update has the sequence number that target i expects next. If the number is
-// too high, it records the gap. It then returns false for all further updates of that target in the Report command
-// being applied.
+// checkUpdateInSequence reports whether the update has the sequence number that target i expects next.
+//
+// A higher number means that an update is missing. The gap is recorded, and the target's remaining updates in this
+// Report command fail the check too.
 func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Update) bool {
 	ref := saltpeter.TargetRef{Run: r.Num, Target: i}
 	next := r.targetAt(i).NextSeq
@@ -137,9 +137,10 @@ func (a *applier) recordStarted(r *run, i uint32, update *saltpeter.Update) {
 	}
 }
 
-// commandStartMillis returns when the command of t started, given the first update about it. With a wrapper, that is
-// the time of the update, because a wrapper reports the start at once. Without one, the first update may already be the
-// result, so it uses the time at which the command was sent out through Salt.
+// commandStartMillis returns when t's command started. update must be the first update for t.
+//
+// A wrapper reports the start at once, so the start time is normally the current time. A command without a wrapper may
+// report nothing until it ends. Its start time is the moment it was sent through Salt.
 func (a *applier) commandStartMillis(t *target, update *saltpeter.Update) int64 {
 	if !a.s.rulesActive(CodeRules5) || t.nonce == nil || !t.nonce.IsWrapperless() {
 		return a.env.Millis
@@ -214,9 +215,8 @@ func resultFromUpdate(update *saltpeter.Update) targetResult {
 	return result
 }
 
-// recordCommandNotStarted records that a wrapper had permission to run the command, but did not and will not run it. If
-// the leader had assumed that the machine was lost, this result replaces that assumption. It does nothing if the
-// command is known to have started.
+// recordCommandNotStarted records that a wrapper has declined to run the command, after getting permission. This
+// replaces an assumed result of "lost". The update is ignored if the command is known to have started.
 func (a *applier) recordCommandNotStarted(r *run, i uint32, update *saltpeter.Update) {
 	t := r.targetAt(i)
 	if t.StartedMillis != 0 {
@@ -235,8 +235,8 @@ func (a *applier) recordCommandNotStarted(r *run, i uint32, update *saltpeter.Up
 	a.recordConfirmedResult(r, i, result)
 }
 
-// recordConfirmedResult records a result that the wrapper of target i reported. It ends the target if that is still in
-// progress. If the leader had already assumed a result, the reported one replaces it.
+// recordConfirmedResult records the result reported by the wrapper of target i. An unfinished target ends with this
+// result. If the leader had already assumed a result, the assumed result is replaced.
 func (a *applier) recordConfirmedResult(r *run, i uint32, result targetResult) {
 	t := r.targetAt(i)
 	switch {

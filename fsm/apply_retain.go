@@ -16,8 +16,8 @@ const (
 	minAssumedRunAgeMillis  = 24 * 3600 * 1000
 	idempotencyKeyTTLMillis = 24 * 3600 * 1000
 	restoreDraftTTLMillis   = 3600 * 1000 // counted from the last part received
-	// removedJobTTLSeconds is how long a removed job keeps its high-water mark. If the job is added again, no tick is
-	// repeated unless the clock went back by more than this.
+	// removedJobTTLSeconds is how long to remember a removed job's position in its schedule (the high-water mark). This
+	// keeps a re-added job from running twice for one scheduled time, even if the clock goes back by up to this much.
 	removedJobTTLSeconds = 25 * 3600
 )
 
@@ -63,12 +63,14 @@ func (c *Retain) apply(a *applier) any {
 	return round.result
 }
 
-// maxRetentionClockStepMillis limits how far the clock that retention uses can move in one check by the leader. If the
-// wall clock jumps ahead by a month, history is then lost in steps of minutes, which leaves time to notice. Checks
-// happen every few seconds, so the clock still catches up quickly after a long shutdown.
+// maxRetentionClockStepMillis is the largest step that the retention clock can take at once. That clock follows the
+// wall clock, and determines when history expires.
+//
+// Without the limit, a wall clock that jumps ahead by a month would delete a month of history at once. Small steps
+// leave time to notice. The leader takes a step every few seconds, so catching up after a long shutdown is still quick.
 const maxRetentionClockStepMillis = 10 * 60 * 1000
 
-// overfullIntervalMillis is how long a job may have more than history_runs runs before another Retain command is due.
+// overfullIntervalMillis is the interval between Retain commands while a job exceeds the history_runs limit.
 const overfullIntervalMillis = 60 * 1000
 
 // outputLimitFor returns how many bytes of output may remain stored after the Retain command c.
@@ -88,9 +90,11 @@ func (v *View) OutputLimitFollowsDiskSize() bool { return v.s.activeLimits.ByDis
 // OutputBytes returns the size of the stored output of all runs, as counted against the output_total limit.
 func (v *View) OutputBytes() int64 { return int64(v.s.outputBytes) }
 
-// RetentionDue reports whether the leader should now propose the given Retain command, which deletes old history. It
-// returns true at once if the history exceeds a cluster-wide size limit. If no limit is exceeded, a command is normally
-// due only every ten minutes (maxRetentionClockStepMillis), to avoid needless log entries.
+// RetentionDue reports whether it is time for the leader to propose the given Retain command, which deletes old
+// history.
+//
+// Normally a command is due only every ten minutes (maxRetentionClockStepMillis), to avoid needless log entries. It is
+// due at once if the history exceeds a cluster-wide size limit.
 func (v *View) RetentionDue(nowMillis int64, proposal *Retain) bool {
 	s := v.s
 	elapsed := nowMillis - s.RetentionClock
@@ -108,11 +112,13 @@ func (v *View) RetentionDue(nowMillis int64, proposal *Retain) bool {
 	}
 }
 
-// advanceRetentionClock moves the retention clock toward nowMillis, by at most maxRetentionClockStepMillis. It returns
-// the time that counts as "now" when computing the age of runs, which is never later than nowMillis.
+// advanceRetentionClock advances the clock that determines the age of runs. The clock moves toward nowMillis by at most
+// maxRetentionClockStepMillis. The result is the clock's time, capped at nowMillis.
 //
-// The clock does not move if the system time may be wrong (clockSuspect), or if the previous Retain command left work
-// unfinished.
+// The clock stands still in two cases:
+//
+//   - The system time may be wrong (clockSuspect).
+//   - The previous Retain command left work unfinished.
 func (s *state) advanceRetentionClock(nowMillis int64, clockSuspect bool) int64 {
 	if clockSuspect || s.LastRetain.Retained.More {
 		return min(nowMillis, s.RetentionClock)
@@ -160,12 +166,11 @@ func (rt *retentionPass) canExpireRun(r *run) bool {
 	return age >= minRunAgeMillis && !mayGetLateResult && !isNeeded
 }
 
-// mustKeepRun reports whether r must be kept regardless of any limit. A run must be kept if:
+// mustKeepRun reports whether r must be kept regardless of any limit. That is true in these cases:
 //
-//   - it is unfinished or awaits a retry
-//   - one of its machines was lost and has reconnected
-//   - the job's schedule was rewound to before the run's scheduled time, so that the job would run for that time again
-//     if the run were deleted
+//   - r is unfinished or awaits a retry.
+//   - One of r's machines was lost and has reconnected.
+//   - The job's schedule was rewound to before r. Deleting r would let the job run twice for the same scheduled time.
 func (rt *retentionPass) mustKeepRun(r *run) bool {
 	j, ok := rt.s.jobs.Get(r.Job)
 	tickIsAhead := ok && r.Tick > j.HighWaterMark
@@ -201,11 +206,12 @@ func (rt *retentionPass) enforceClusterWideLimits() (more bool) {
 // Retain command.
 //
 // It deletes in three passes, each oldest first:
-//   - runs that canExpireRun allows
-//   - other runs, including recent ones, except each job's newest success and failure
-//   - those newest successes and failures
 //
-// Runs that mustKeepRun protects are never deleted.
+//   - runs that may expire normally (see canExpireRun)
+//   - all other runs, except each job's newest success and newest failure
+//   - each job's newest success and newest failure
+//
+// Runs that are still needed, such as unfinished runs, are never deleted (see mustKeepRun).
 func (rt *retentionPass) dropRunsUntilWithinLimit(onlyWithOutput bool, isOverLimit func() bool) (more bool) {
 	passes := [...]func(*run) bool{
 		rt.canExpireRun,
@@ -279,11 +285,8 @@ func (rt *retentionPass) enforceRunsPerJob() (more bool) {
 	return false
 }
 
-// runsBeyondPerJobLimit returns the job's deletable runs beyond the history_runs limit, oldest first. It also returns
-// how many runs it scanned.
-//
-// The scan stops at the first run created within the last hour, because later runs are too young to delete. A run that
-// a wrong clock dated in the future does not stop the scan.
+// runsBeyondPerJobLimit returns the runs to delete so that the job fits its history_runs limit, oldest first. Runs from
+// the last hour are too young to delete. scanned is the number of runs examined.
 func (rt *retentionPass) runsBeyondPerJobLimit(name string) (nums []uint64, scanned int) {
 	j, ok := rt.s.jobs.Get(name)
 	if !ok || len(j.Runs) <= rt.s.limits.Runs {
@@ -297,6 +300,8 @@ func (rt *retentionPass) runsBeyondPerJobLimit(name string) (nums []uint64, scan
 		if len(nums) == excess || !ok {
 			break
 		}
+		// Stop at the first young run, because later runs are younger still. A run that a wrong clock dated in the
+		// future does not stop the scan.
 		if r.ClaimedMillis > rt.now-minRunAgeMillis && r.ClaimedMillis <= rt.a.env.Millis {
 			break
 		}
@@ -338,10 +343,10 @@ func (a *applier) dropRun(r *run) {
 	}
 }
 
-// removeRun removes run number num from j.Runs. Views may share that slice, so it copies the slice before changing any
-// element, unless it already did so in the state's current generation, gen. It closes the gap by moving the earlier
-// elements, because the run is usually near the start.
+// removeRun removes run number num from j.Runs. gen is the state's current copy-on-write generation.
 func (j *job) removeRun(num, gen uint64) {
+	// Views may share j.Runs, so copy it once per generation before changing an element. The run is usually near the
+	// start, so close the gap by moving the earlier elements.
 	if i := slices.Index(j.Runs, num); i >= 0 {
 		if i > 0 && j.runsGen != gen {
 			j.Runs = slices.Clone(j.Runs)

@@ -46,11 +46,11 @@ func (c *StartTarget) apply(a *applier) any {
 	return a.grantCommandStart(r, req)
 }
 
-// responseToStartRequest answers a wrapper that asks to start the command after the decision was already made: t has
-// permission to start, or has ended. It changes nothing.
+// responseToStartRequest answers a late or repeated request to start t's command. It changes nothing. t must already
+// have ended or have permission to start.
 //
-// The request is refused, unless the command has not started yet and nonce identifies the wrapper that already has the
-// permission.
+// Only the wrapper that holds the permission, identified by nonce, is granted it again. Once the command has started,
+// every request is refused.
 func (t *target) responseToStartRequest(nonce saltpeter.Nonce) GrantResult {
 	switch {
 	case t.State == saltpeter.Granted && t.nonce != nil && *t.nonce == nonce && !nonce.IsWrapperless():
@@ -66,8 +66,8 @@ func (t *target) responseToStartRequest(nonce saltpeter.Nonce) GrantResult {
 	}
 }
 
-// flagDuplicateMachineID sets flagTwoHosts on target i if two hosts appear to share one machine ID. It detects this by
-// comparing boot IDs: that of the given wrapper, and that of the wrapper that was allowed to start the command.
+// flagDuplicateMachineID sets flagTwoHosts on target i if two hosts appear to share one machine ID. The target stores
+// the boot ID of the host that runs its command. A wrapper with a different boot ID indicates a second host.
 func (a *applier) flagDuplicateMachineID(r *run, i uint32, wrapper *saltpeter.WrapperInfo) {
 	if r.targetAt(i).isDuplicateMachineID(wrapper) {
 		r.mutableTarget(i).Flags |= flagTwoHosts
@@ -80,11 +80,11 @@ func (t *target) isDuplicateMachineID(wrapper *saltpeter.WrapperInfo) bool {
 		wrapper.BootID != t.host.Value().bootID
 }
 
-// DecidedGrant answers a wrapper's request to start a command without writing a log entry, if possible. The answer is
-// only reliable after a raft barrier.
+// DecidedGrant tries to answer a wrapper's start request from the current state, which saves a log entry. The caller
+// must first wait for a raft barrier, so that the view is up to date.
 //
-// The decided result is true if a StartTarget or RefuseLock command for this target would change nothing. In that case,
-// the GrantResult is what StartTarget would return.
+// If decided is true, result is the answer that a StartTarget command would give. If decided is false, the request
+// would change the state, and needs a StartTarget or RefuseLock command.
 func (v *View) DecidedGrant(
 	ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (result GrantResult, decided bool) {
@@ -100,9 +100,9 @@ func (v *View) DecidedGrant(
 }
 
 // grantCommandStart gives the requesting wrapper permission to start the command. It refuses if the machine is under
-// maintenance or the request is too late. The target must be in state Launched, which implies that it has not been
-// killed.
+// maintenance or the request is too late. The target must be in state Launched.
 func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantResult {
+	// There is no need to check for a kill: a killed target is no longer in state Launched.
 	i := req.Ref.Target
 	if w := a.s.windows.activeForMachine(req.Sight.Machine, a.env.Millis); w != nil {
 		state := a.s.stateForSkippedTarget(r, req.Sight.Machine, saltpeter.InMaintenance)

@@ -140,9 +140,11 @@ func (c *EndTargets) apply(a *applier) any {
 	return Done{}
 }
 
-// isValidEndForSilentMachine reports whether the leader may change a target from oldState to newState because its
-// machine does not respond. A target that has permission to start may only become Lost (exit code 253). A target that
-// is still waiting for permission may become NotStarted (254) or Unreachable (255).
+// isValidEndForSilentMachine reports whether a target may move from oldState to newState when its machine stops
+// responding. The valid new states, with their exit codes, are:
+//
+//   - before permission to start: NotStarted (254) or Unreachable (255)
+//   - after permission to start: Lost (253)
 func isValidEndForSilentMachine(oldState, newState saltpeter.TargetState) bool {
 	switch oldState {
 	case saltpeter.Waiting, saltpeter.Launched:
@@ -154,9 +156,9 @@ func isValidEndForSilentMachine(oldState, newState saltpeter.TargetState) bool {
 	}
 }
 
-// commandMayHaveRun reports whether the command may have run on a machine that fell silent in lastState. If so, the
-// leader can only assume a result. If not, the result is certain: the machine never got permission to start, and never
-// will.
+// commandMayHaveRun reports whether a silent machine may have run the command, given its last known state. That is true
+// if the machine had permission to start, and the leader can then only assume a result. A machine that fell silent
+// before getting permission will never run the command.
 func commandMayHaveRun(lastState saltpeter.TargetState) bool {
 	return lastState == saltpeter.Granted || lastState == saltpeter.Started
 }

@@ -13,8 +13,8 @@ import (
 // replacesFailedMachines reports whether r is a retry that may pick other machines than those that failed.
 func (r *run) replacesFailedMachines() bool { return r.Attempt != nil && len(r.Attempt.Instead) > 0 }
 
-// requestedMachines returns the machine names that r was created with, if any. Normally r runs on these machines. If r
-// is a retry that picks new machines, they are instead the failed machines that it replaces.
+// requestedMachines returns the machine names that r was created with, if any. For a retry, these are the failed
+// machines, even if the retry picks other machines to run on.
 func (r *run) requestedMachines() []string {
 	if r.replacesFailedMachines() {
 		return r.Attempt.Instead
@@ -56,12 +56,14 @@ const (
 	penaltyUnreachable = 1000 // for each attempt in which it was lost or unreachable
 )
 
-// orderMachinesForRetry sorts and filters the candidate machines in draft, for a retry that picks new machines.
+// orderMachinesForRetry sorts the candidate machines in draft, best first, for a retry that picks new machines.
+// Machines without a failed attempt come first. Lost and unreachable machines come last.
 //
-//   - Machines that have not failed in an earlier attempt come first. Lost and unreachable ones come last.
-//   - Machines that already succeeded, or may still be running the command, are removed.
-//   - If retryLost is true, a lost machine is kept unless it has reconnected.
-//   - The machines in machinesExcludedFromRetry are removed too.
+// It also removes the machines that:
+//
+//   - have already succeeded
+//   - were lost and may still be running the command (if retryLost is true, only the reconnected ones)
+//   - are listed by machinesExcludedFromRetry
 func (a *applier) orderMachinesForRetry(r *run, draft *partialMachineList, retryLost bool) {
 	penalty := make(map[string]int)
 	a.s.eachAttempt(r, func(attempt *run) bool {
@@ -95,13 +97,13 @@ func (a *applier) orderMachinesForRetry(r *run, draft *partialMachineList, retry
 	draft.Machines, draft.Down = machines, down
 }
 
-// machinesExcludedFromRetry returns the machines that retry must not pick, because they would run the job or be counted
-// a second time:
+// machinesExcludedFromRetry returns the machines that the given retry must not pick. This keeps a machine from running
+// the job twice, or being counted twice. A machine is excluded in two cases:
 //
-//   - machines whose result in an earlier attempt is final, for example because they were killed or run manually
-//   - machines on which another run has succeeded since the first attempt
+//   - Its result from an earlier attempt stands, for example because a user killed the command or reran it manually.
+//   - It has succeeded in another run since the first attempt.
 //
-// It returns nil until the cluster has upgraded to Rules5.
+// Before the Rules5 upgrade, the result is nil.
 func (s *state) machinesExcludedFromRetry(retry *run) map[string]bool {
 	if !s.rulesActive(CodeRules5) {
 		return nil
@@ -150,8 +152,11 @@ func (s *state) machinesSucceededAfter(job string, runNum uint64) (machines []st
 	return machines
 }
 
-// clearReplacedFailures clears the job's failures on the machines that the failed retry r replaced with others. Only
-// the machines that took their place still need to succeed. It does nothing until the cluster has upgraded to Rules5.
+// clearReplacedFailures clears the job's failures on machines that a retry has replaced. For example, the job failed on
+// web-1, and the retry r picked web-2 instead and failed too. Now only web-2 needs to succeed, so the failure on web-1
+// is cleared.
+//
+// It does nothing before the Rules5 upgrade.
 func (s *state) clearReplacedFailures(r *run) {
 	if !s.rulesActive(CodeRules5) || !r.replacesFailedMachines() {
 		return
@@ -217,10 +222,10 @@ func formatRepeatCount(n int) string {
 	return fmt.Sprintf("%d times", n)
 }
 
-// describeLostMachines returns a text such as "web-1 was lost". It covers the machines that were lost in r or an
-// earlier attempt, and may still be running the command.
+// describeLostMachines returns a text such as "web-1 was lost", or "" if no machine is lost. Lost machines may still be
+// running the command. The text covers r and its earlier attempts.
 //
-// It returns "" if there are no such machines, or if r has other failures that could be retried.
+// It also returns "" if r has other failures that could be retried.
 func (s *state) describeLostMachines(r *run) string {
 	var names []string
 	hasOtherFailures := false

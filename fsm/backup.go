@@ -118,9 +118,10 @@ func backUpFrames(w *backup.Writer, r *run, key outlog.Key, endSeq uint64, read 
 	return nil
 }
 
-// CheckBackup reads the state in a backup the same way as Restore, and returns an error if it is invalid. It also
-// returns the highest command code that the backup's cluster had applied. A node too old to know that code would halt
-// during the restore.
+// CheckBackup returns an error if the state in a backup is too damaged or too new to restore.
+//
+// It also returns the highest command code used by the backed-up cluster. Every node must support that code; an older
+// node would halt during the restore.
 func CheckBackup(chunks [][]byte) (used Code, err error) {
 	preview, err := PreviewBackup(chunks, saltpeter.DefaultSettings(), 0)
 	return preview.Used, err

@@ -129,8 +129,8 @@ func (bb *blockBuilder) addEncodedRun(numOffset, flags uint8, targetCount int, l
 	bb.targetCount += targetCount
 }
 
-// addRunAndUpdateSummary is like addEncodedRun, but also adds r to the block's summary. Searches use the summary to
-// skip blocks without a match.
+// addRunAndUpdateSummary adds r to the block, and to the summary that lets searches skip the block. The caller must
+// have just appended r's encoding to bb.data.
 func (bb *blockBuilder) addRunAndUpdateSummary(r *run, large *encodedTargets) {
 	bb.addEncodedRun(uint8(r.Num-bb.first), searchFlagsOf(r), r.Counts.Total(), large)
 	bb.minEndedMillis = min(bb.minEndedMillis, r.EndedMillis)
@@ -144,8 +144,8 @@ func (bb *blockBuilder) addRunAndUpdateSummary(r *run, large *encodedTargets) {
 	}
 }
 
-// finish writes the encoded runs to file, and returns the completed block. The runs refer to shared strings by their
-// index in symbols. If the block replaces another one (old), it reuses that block's Bloom filter where possible.
+// finish writes the encoded runs to file, and returns the completed block. symbols is the string table that the runs
+// were encoded with. old is the block being replaced, or nil. Its Bloom filter is reused where possible.
 func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *runBlock) *runBlock {
 	b := bb.runBlock
 	b.rows = slices.Clone(b.rows)
@@ -281,7 +281,8 @@ func (b *runBlock) eachRunReverse(wantsRow func(encodedRunRef) bool, yield func(
 	return b.eachEncodedRunReverse(wantsRow, func(i int, row *encodedRun) bool { return yield(b.decodeRun(i, row)) })
 }
 
-// eachEncodedRunReverse is like eachRunReverse, but passes each run to yield without decoding it.
+// eachEncodedRunReverse calls yield for the block's runs, newest first, without decoding them. wanted is an optional
+// filter. The result is false if yield stopped the iteration.
 func (b *runBlock) eachEncodedRunReverse(wanted func(encodedRunRef) bool, yield func(int, *encodedRun) bool) bool {
 	var data []byte
 	var row encodedRun

@@ -2,6 +2,6 @@
 
 package fsm
 
-// maxSupportedCode is the highest command code that this build accepts. The baseprogram tag builds a binary that knows
-// no commands after BaseCode, like the oldest version, for the upgrade tests in integration/form.
+// maxSupportedCode is the highest command code that this build accepts. With the baseprogram build tag, the binary
+// imitates the oldest release. The upgrade tests in integration/form use that binary.
 const maxSupportedCode = BaseCode

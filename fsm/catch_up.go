@@ -16,8 +16,8 @@ import (
 // Unreachable is a confirmed result, so the scheduled run never starts on an awaited machine. A machine is no longer
 // awaited once any run of the job gets a grant there. Together, these give at most one start per machine and tick.
 
-// maxCatchUpTries is how many catch-up runs may fail to reach a machine. The limit keeps a machine that only answers
-// pings from causing a run every minute.
+// maxCatchUpTries is the maximum number of catch-up runs for one unreachable machine. A broken machine may answer pings
+// but never start the job. Without the limit, it would cause a new run every minute.
 const maxCatchUpTries = 10
 
 // catchUpState records which scheduled run a job is catching up on. Catching up means running the job later on the
@@ -75,8 +75,8 @@ func (s *state) stopAwaitingAllMachines(job string) {
 // failureLimitText is the catchUpState.EndText for a job that has reached stop_after_failures.
 const failureLimitText = "too many machines failed (stop_after_failures)"
 
-// endCatchUp makes j stop waiting for unreachable machines to catch up on, and records the reason. It does nothing if j
-// is not waiting for any.
+// endCatchUp makes j stop waiting for unreachable machines to come back, and records the reason. It only affects a job
+// that is waiting.
 func (s *state) endCatchUp(j *job, reason string) {
 	if s.awaitsAnyMachine(j.Name) {
 		ended := *j.CatchUp
@@ -86,7 +86,7 @@ func (s *state) endCatchUp(j *job, reason string) {
 	}
 }
 
-// endAllCatchUps is like endCatchUp, for all jobs.
+// endAllCatchUps makes all jobs stop waiting for unreachable machines to come back, and records the reason.
 func (s *state) endAllCatchUps(reason string) {
 	for _, name := range slices.All(s.jobs.Keys()) {
 		if s.awaitsAnyMachine(name) {
@@ -99,8 +99,8 @@ func (s *state) endAllCatchUps(reason string) {
 // has ended (see catchUpState.EndText).
 func (r *run) describeKill() string { return r.KilledBy + " killed " + r.ID }
 
-// catchUpDeadline returns the time until which j may catch up, in Unix milliseconds, or 0 if it can't. It follows the
-// job's current definition.
+// catchUpDeadline returns when j stops waiting for unreachable machines to come back, in Unix milliseconds. It uses the
+// job's current catch_up setting. It returns 0 if j has no run to catch up on.
 func (s *state) catchUpDeadline(j *job) int64 {
 	if j.CatchUp == nil || !j.Active {
 		return 0
@@ -150,23 +150,27 @@ func (s *state) isPartOfCatchUp(j *job, r *run) bool {
 	return first.Num == j.CatchUp.Run || (first.Cause == saltpeter.CauseCatchUp && first.Parent == j.CatchUp.RunID)
 }
 
-// hasAwaitedMachines reports whether r is a scheduled run whose unreachable machines may still catch up. Such a run
-// must not expire from the history: users need it to see those machines, and kill it to stop waiting for them.
+// hasAwaitedMachines reports whether the job is still waiting for machines that missed the scheduled run r.
+//
+// During the wait, r must stay in the history. Users look at r to see the missing machines, and can kill r to end the
+// wait.
 func (s *state) hasAwaitedMachines(r *run, nowMillis int64) bool {
 	j, ok := s.jobs.Get(r.Job)
 	return ok && j.CatchUp != nil && j.CatchUp.Run == r.Num && s.canKillEndCatchUp(r, nowMillis)
 }
 
-// canKillEndCatchUp reports whether killing the whole run r would also stop its job from catching up on unreachable
-// machines. That is the case if r is part of the current catch-up, and the job is still waiting for machines at
-// nowMillis.
+// canKillEndCatchUp reports whether killing the whole run r would also end a catch-up, the job's wait for unreachable
+// machines. Both of these must hold:
+//
+//   - r belongs to the job's current catch-up.
+//   - The job is still waiting for machines at nowMillis.
 func (s *state) canKillEndCatchUp(r *run, nowMillis int64) bool {
 	j, _ := s.jobs.Get(r.Job)
 	return s.isPartOfCatchUp(j, r) && nowMillis <= s.catchUpDeadline(j) && s.awaitsAnyMachine(r.Job)
 }
 
-// awaitsAnyMachine reports whether the job is waiting for at least one unreachable machine in order to catch up. A
-// machine does not count after maxCatchUpTries catch-up runs. The catch_up deadline is ignored.
+// awaitsAnyMachine reports whether the job is waiting for an unreachable machine to come back. The job gives up on a
+// machine after maxCatchUpTries catch-up runs. This function does not check the catch_up deadline.
 func (s *state) awaitsAnyMachine(job string) (found bool) {
 	s.awaited.Ascend(awaitedMachine{Job: job}, func(m awaitedMachine) bool {
 		found = m.Job == job && m.Tries < maxCatchUpTries
@@ -175,7 +179,7 @@ func (s *state) awaitsAnyMachine(job string) (found bool) {
 	return found
 }
 
-// awaitsAnyMachineOf reports whether the job of the catch-up run r still awaits one of r's machines.
+// awaitsAnyMachineOf reports whether at least one machine of the catch-up run r still needs to catch up.
 func (s *state) awaitsAnyMachineOf(r *run) bool {
 	return slices.ContainsFunc(r.Machines, func(machine string) bool {
 		_, isAwaited := s.awaited.Get(awaitedMachine{Job: r.Job, Machine: machine})
@@ -183,7 +187,8 @@ func (s *state) awaitsAnyMachineOf(r *run) bool {
 	})
 }
 
-// updateAwaitedMachines updates which machines j awaits, after its run r has finished.
+// updateAwaitedMachines updates j's list of unreachable machines that still need to catch up. It is called when j's run
+// r has finished.
 func (a *applier) updateAwaitedMachines(j *job, r *run) {
 	s := a.s
 	if !j.Active || a.changingEpoch {
@@ -222,7 +227,8 @@ func (s *state) wasStoppedEarly(r *run) bool {
 	return r.Counts[saltpeter.NotStarted] > 0 && s.reachedFailureLimit(r)
 }
 
-// reasonNotToCatchUp returns why no machine may catch up on the finished scheduled run r, or "" if they may.
+// reasonNotToCatchUp checks whether unreachable machines may later make up for missing the finished scheduled run r. It
+// returns "" if they may, and otherwise the reason.
 func (s *state) reasonNotToCatchUp(r *run) string {
 	def := s.definitionByDigest(r.Digest).job
 	switch {
@@ -236,10 +242,11 @@ func (s *state) reasonNotToCatchUp(r *run) string {
 	return ""
 }
 
-// awaitUnreachableMachines makes j wait for the machines that were unreachable in r, so that they can catch up. It
-// stops waiting for the machines of any earlier run.
+// awaitUnreachableMachines records the machines that were unreachable in r, so that j can run on them when they come
+// back. The new list replaces any earlier list.
 //
-// Normally r and scheduled are the same run. If the scheduled run got no machines at all, r is its retry.
+// The scheduled argument is the first attempt of r. Normally that is r itself. r is a retry only if the first attempt
+// got no machines at all.
 func (s *state) awaitUnreachableMachines(j *job, scheduled, r *run) {
 	s.stopAwaitingAllMachines(j.Name)
 	def := s.definitionByDigest(r.Digest).job
@@ -268,8 +275,8 @@ func (s *state) awaitUnreachableMachines(j *job, scheduled, r *run) {
 	}
 }
 
-// recordCatchUpResults updates the machines that j is waiting for, after the catch-up run r has finished. The job keeps
-// waiting for one of r's machines only if it was unreachable again, under maintenance, or busy with another run.
+// recordCatchUpResults removes the machines of the finished catch-up run r from j's waiting list. A machine stays on
+// the list if it was unreachable again, under maintenance, or busy with another run.
 func (s *state) recordCatchUpResults(j *job, r *run) {
 	if r.numTargets() == 0 && r.State == saltpeter.RunNoTargets && r.EndReason != saltpeter.ReasonCanceled {
 		for _, machine := range r.Machines { // the job's targets no longer match them
@@ -293,7 +300,8 @@ func (s *state) recordCatchUpResults(j *job, r *run) {
 	}
 }
 
-// machinesReadyToCatchUp returns the awaited machines on which j could start at nowMillis, sorted by name.
+// machinesReadyToCatchUp returns the machines that missed j's scheduled run and are allowed to catch up at nowMillis.
+// They are sorted by name.
 func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []awaitedMachine) {
 	if nowMillis > s.catchUpDeadline(j) {
 		return nil
@@ -323,8 +331,8 @@ func (s *state) isCatchUpBlockedByActiveRun(j *job, def *saltpeter.Job) (wait bo
 	return wait || j.ActiveRuns >= s.activeRunLimit(j)
 }
 
-// isCatchingUpOnFailuresOf reports whether an unfinished catch-up run includes a machine on which r failed. A retry of
-// r would run on that same machine.
+// isCatchingUpOnFailuresOf reports whether a retry of r would collide with an unfinished catch-up run. They collide if
+// the catch-up run includes one of r's failed machines.
 func (s *state) isCatchingUpOnFailuresOf(r *run) (found bool) {
 	if !s.rulesActive(CodeRules5) {
 		return false
@@ -341,9 +349,11 @@ func (s *state) isCatchingUpOnFailuresOf(r *run) (found bool) {
 	return found
 }
 
-// isCatchUpFailureOutsideRetry reports whether the given failure happened on a machine that the retry r left out
-// because of a catch-up run. That is the case if r retries a scheduled run, and the command failed in a catch-up run
-// for the same scheduled run. A success of r then says nothing about that failure.
+// isCatchUpFailureOutsideRetry reports whether the failure belongs to a catch-up run rather than to the retry r. Both
+// runs must stem from the same scheduled run.
+//
+// For example, web-1 is unreachable in the scheduled run, and later fails in a catch-up run. The retry r then leaves
+// web-1 out. Even if r succeeds, web-1 is still failing.
 func (s *state) isCatchUpFailureOutsideRetry(failure openFailure, r *run) bool {
 	last, ok := s.runs.Get(failure.LastRun)
 	if !ok || r.retryNumber() == 0 {
@@ -356,9 +366,11 @@ func (s *state) isCatchUpFailureOutsideRetry(failure openFailure, r *run) bool {
 	return last.retryNumber() > 0 || (isTarget && last.targetAt(i).State != saltpeter.Unreachable)
 }
 
-// catchUpFailedOutsideRetry reports whether the job has an unresolved failure from a catch-up run, on a machine that
-// the retry r left out. If so, the job has not succeeded as a whole, even if r has. It returns false unless r retries
-// the scheduled run that was being caught up on.
+// catchUpFailedOutsideRetry reports whether a failed catch-up run keeps the job from succeeding, even if the retry r
+// succeeds.
+//
+// A scheduled run can be followed by both a retry and a catch-up run. The retry leaves out the catch-up run's machines,
+// so their failures stay unresolved. The result is false unless both runs stem from the same scheduled run.
 func (s *state) catchUpFailedOutsideRetry(r *run) (found bool) {
 	if r.retryNumber() == 0 {
 		return false
@@ -370,8 +382,9 @@ func (s *state) catchUpFailedOutsideRetry(r *run) (found bool) {
 	return found
 }
 
-// CatchUp is the command that runs a job on machines that were unreachable in its scheduled run, and have now answered
-// a ping. It ignores machines that the job is no longer waiting for, and those on which the job can't start now.
+// CatchUp is the command that runs a job on machines that were unreachable at the scheduled time. It is proposed when
+// the machines answer a ping again. A machine is left out if it no longer needs to catch up, or can't start the job
+// now.
 type CatchUp struct {
 	Job      string   `cbor:"1,keyasint" since:"42,catch_up"`
 	Machines []string `cbor:"2,keyasint" since:"42,catch_up"`
@@ -412,10 +425,10 @@ func (c *CatchUp) apply(a *applier) any {
 	return Done{}
 }
 
-// CatchUpCandidates calls yield for each job that could start a catch-up run at nowMillis. It passes the machines on
-// which the job can start as soon as they are reachable again.
+// CatchUpCandidates calls yield for each job that could start a catch-up run at nowMillis. yield also receives the
+// machines that missed the scheduled run and are allowed to catch up. They may still be unreachable.
 //
-// It is cheap: it reads no finished runs, and visits only jobs that are waiting for machines.
+// The call is cheap: it reads no finished runs, and visits only jobs that are waiting for machines.
 func (v *View) CatchUpCandidates(nowMillis int64, yield func(job string, machines []string)) {
 	next, ok := v.s.awaited.Min()
 	for ok {
@@ -431,8 +444,8 @@ func (v *View) CatchUpCandidates(nowMillis int64, yield func(job string, machine
 	}
 }
 
-// AwaitedMachines returns the machines that may still catch up on the given scheduled run, sorted by name, and the time
-// until which they may, in Unix milliseconds. It returns nil for any other run.
+// AwaitedMachines returns the machines that missed the given scheduled run and may still catch up, sorted by name.
+// untilMillis is their deadline, in Unix milliseconds. It returns nil if the job is not catching up on this run.
 func (v *View) AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []string, untilMillis int64) {
 	j, ok := v.s.jobs.Get(run.Job)
 	if !ok || nowMillis > v.s.catchUpDeadline(j) || j.CatchUp == nil {
@@ -448,8 +461,8 @@ func (v *View) AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []
 	return namesOfAwaitedMachines(awaited), v.s.catchUpDeadline(j)
 }
 
-// CatchUpEndText explains to users why the job has stopped catching up on the unreachable machines of a finished
-// scheduled run. It returns "" if some of them may still catch up, or if the job never waited for them.
+// CatchUpEndText explains to users why the job has stopped waiting for the run's unreachable machines. The run must be
+// a finished scheduled run. The result is "" if the job is still waiting, or never waited.
 func (v *View) CatchUpEndText(run *saltpeter.Run, nowMillis int64) string {
 	j, ok := v.s.jobs.Get(run.Job)
 	if !ok || j.CatchUp == nil || run.Num > j.CatchUp.Run {

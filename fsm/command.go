@@ -224,11 +224,10 @@ type Report struct {
 	Reports []saltpeter.Report `cbor:"1,keyasint"`
 }
 
-// EndTargets is the command that ends targets whose machines don't respond. It records the results that the leader has
-// inferred for them.
+// EndTargets is the command that ends targets whose machines don't respond. The leader infers their results.
 //
-// An element of Ends whose From and State fields are equal has a special meaning: a lost machine had reconnected, and
-// has now stopped responding again. That machine does not block overlapping runs until it sends another update.
+// The command also handles a lost machine that reconnected and then fell silent again. The machine's entry in Ends then
+// has From equal to State. The machine stops blocking new runs of the job, until it sends another update.
 type EndTargets struct {
 	Run  uint64                `cbor:"1,keyasint"`
 	Ends []saltpeter.TargetEnd `cbor:"2,keyasint"`
@@ -264,9 +263,10 @@ type LiftWindow struct {
 // Retain is the command that deletes history beyond the retention limits. Each command deletes a bounded amount, so
 // that it applies quickly.
 //
-// The Round field is a sequence number (see View.NextRetentionNumber), so that a repeated command deletes nothing more.
-// If Round is 0, the command is always applied. It then computes the age of history from its own timestamp, instead of
-// from the state's RetentionClock, which limits the effect of clock jumps.
+// Round is a sequence number that makes the command safe to repeat (see View.NextRetentionNumber). Ages are measured
+// with the state's RetentionClock, which dampens clock jumps.
+//
+// A Round of 0 turns off both safeguards: the command is always applied, and measures ages from its own timestamp.
 type Retain struct {
 	Round uint64 `cbor:"1,keyasint,omitempty"`
 	Doubt bool   `cbor:"2,keyasint,omitempty"` // the proposer's clock may be wrong, so ages must not advance
@@ -292,14 +292,13 @@ type SetNode struct {
 }
 
 // PullMarks is the command that rewinds the jobs' schedules after a clock was wrongly ahead. Each job has a high-water
-// mark: the latest scheduled time that it has run or skipped. The command moves every mark that is later than the To
-// field back to To.
+// mark: the latest scheduled time that it has run or skipped. The command sets each mark to min(mark, To).
 type PullMarks struct {
 	To int64 `cbor:"1,keyasint"` // a tick, in Unix seconds
 }
 
 // BeginEpoch is the command that resets all work in progress after a restore, or after recovery from a lost majority.
-// It advances the epoch, which counts those events.
+// It advances the epoch, a counter of restores and recoveries.
 type BeginEpoch struct {
 	Epoch  uint64 `cbor:"1,keyasint"`
 	Reason string `cbor:"2,keyasint,omitempty"`
@@ -361,8 +360,8 @@ type LoseSegments struct {
 	Segments []LostSegment `cbor:"3,keyasint"`
 }
 
-// ExecuteBatch is like LaunchBatch, but for jobs that Salt runs without a wrapper. The launch itself gives the targets
-// permission to start. Their results arrive in a Report that uses saltpeter.WrapperlessNonce.
+// ExecuteBatch is the command that launches a run's next batch directly through Salt, without a wrapper. The targets
+// get permission to start right away. Their results arrive in a Report that carries saltpeter.WrapperlessNonce.
 type ExecuteBatch struct {
 	Run   uint64 `cbor:"1,keyasint"`
 	Batch int    `cbor:"2,keyasint,omitempty"` // zero-based
@@ -450,8 +449,9 @@ type encodedCommand struct {
 
 var (
 	cborEncoder = must(cbor.CoreDetEncOptions().EncMode())
-	// commandDecoder accepts invalid UTF-8, because cborEncoder writes it (for example in a launcher's error or a
-	// machine's name). A command that can't be decoded would halt the cluster.
+	// commandDecoder decodes commands from CBOR. It must accept everything that cborEncoder writes, because an
+	// undecodable command halts the cluster. That includes invalid UTF-8, for example in a launcher's error or a
+	// machine's name.
 	commandDecoder = must(cbor.DecOptions{
 		DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: 1 << 20, MaxMapPairs: 1 << 20, MaxNestedLevels: 16,
 		UTF8: cbor.UTF8DecodeInvalid,

@@ -36,9 +36,8 @@ func (s *state) buildDependentJobIndex() dependentJobIndex {
 // triggerOnSuccessJobs starts the jobs that are configured to run when r's job succeeds. It does so at most once per
 // run.
 //
-// The caller decides what counts as a success. For example, a run on only some machines counts if it fixed the job's
-// remaining failures. Until the cluster has upgraded to Rules3, however, nothing is started unless r is a successful
-// run of the whole job.
+// The caller decides whether r counts as a success. For example, a partial run counts if it fixed the job's remaining
+// failures. Before the Rules3 upgrade, r must also be a successful run of the whole job.
 func (a *applier) triggerOnSuccessJobs(r *run) {
 	names := a.s.dependents.onSuccess[r.Job]
 	wholeJob := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
@@ -130,10 +129,10 @@ func (a *applier) startDependentJob(j *job, parentID string) {
 	a.registerNewRun(j, next)
 }
 
-// inheritTriggeringRun gives r, which is a retry or rerun of the run original, the same triggering run. That is the run
-// of another job whose outcome started this job; commands get its ID in SP_AFTER.
+// inheritTriggeringRun copies the ID of the triggering run from the original run to its retry or rerun, r. When job A's
+// outcome starts job B, A's run is the triggering run. B's commands get the ID in SP_AFTER.
 //
-// It does nothing if original is nil, or until the cluster has upgraded to Rules5.
+// original may be nil. Nothing is copied before the Rules5 upgrade.
 func (s *state) inheritTriggeringRun(r, original *run) {
 	if s.rulesActive(CodeRules5) && original != nil && original.Job == r.Job {
 		r.After = original.TriggeringRunID()
@@ -155,7 +154,8 @@ func (a *applier) checkJobCanStart(j *job, def *saltpeter.Job, machines []string
 	return a.checkShadowModeAndOverlap(j, def, machines, ignoredRun)
 }
 
-// checkShadowModeAndOverlap is like checkJobCanStart, but ignores maintenance and pauses.
+// checkShadowModeAndOverlap checks whether shadow mode or an active run keeps j from starting on the given machines. It
+// returns a Skip with the reason, or the zero Skip if j can start. It does not check for maintenance or pauses.
 func (a *applier) checkShadowModeAndOverlap(
 	j *job, def *saltpeter.Job, machines []string, ignoredRun *run,
 ) saltpeter.Skip {

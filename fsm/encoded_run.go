@@ -114,10 +114,10 @@ func (row *encodedRun) decodeInto(r *run, symbols []hashedSymbol) error {
 	return nil
 }
 
-// runFieldCodec encodes or decodes the fields that most runs have. Each method works in both directions, so the fields
-// need to be listed only once.
+// runFieldCodec encodes or decodes the common fields of a run. Each method works in both directions, so one list of
+// fields serves both.
 //
-// Encoding sets each field to zero, so that only the uncommon fields remain in the run afterward.
+// Encoding a field also sets it to zero. This leaves only the uncommon fields, which the caller encodes as CBOR.
 type runFieldCodec struct {
 	buf                []byte
 	writing, malformed bool

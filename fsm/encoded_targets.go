@@ -154,7 +154,8 @@ func encodeTimeDelta(previous *int64, millis int64) uint64 {
 	return uint64(distance + int64(boolToInt(distance >= 0)))
 }
 
-// decodeTimeDelta is the inverse of encodeTimeDelta.
+// decodeTimeDelta decodes a time that was stored as an offset from *previous, and sets *previous to the result. The
+// value 0 means "never", and leaves *previous unchanged.
 func decodeTimeDelta(previous *int64, v uint64) int64 {
 	if v == 0 {
 		return 0

@@ -36,7 +36,7 @@ func formatGroups(groups []string) string {
 }
 
 // checkWindowAccess rejects a maintenance window or pause that could affect jobs outside the requester's permitted
-// groups. It is like checkScopeAccess, but also rejects wildcard patterns if the requester is limited to groups.
+// groups. Wildcard patterns require access to all groups.
 func (a *applier) checkWindowAccess(w *saltpeter.Window) *Refusal {
 	if w.Pattern && len(a.env.Groups) > 0 {
 		return a.rejectForbidden("%q may match machines of other groups", w.Name)

@@ -42,7 +42,7 @@ type runPackingConfig struct {
 	eager           bool   // also pack the runs that are read most often
 }
 
-// unpackedRunWeight is the estimated cost of an unpacked run, relative to one target, which has weight 1.
+// unpackedRunWeight is the estimated cost of keeping a run in memory. One run costs as much as this many targets.
 const unpackedRunWeight = 128
 
 // defaultRunPackingConfig returns the configuration for production. Runs are packed into compact blocks once about 500
@@ -51,8 +51,8 @@ func defaultRunPackingConfig(file *spill.File) runPackingConfig {
 	return runPackingConfig{spillFile: file, runsPerBlock: 128, minLargeTargets: 16, sweepThreshold: 64 << 10}
 }
 
-// endTimeIndexKey is an index key that sorts finished runs by end time. The index also holds blocks of runs; a block
-// sorts before every run that it contains.
+// endTimeIndexKey is an index key that sorts finished runs by end time. A key can also stand for a whole block of runs.
+// A block sorts just before its earliest run.
 type endTimeIndexKey struct {
 	millis   int64
 	num      uint64
@@ -183,8 +183,8 @@ func (h *runHistory) addToPackingBacklog(r *run) {
 	h.pendingInEntry++
 }
 
-// getMutableRun returns a run that may be modified in the copy-on-write generation gen, or nil if the run doesn't
-// exist. It copies or decodes the run if necessary.
+// getMutableRun returns run number num for modification, or nil if it doesn't exist. It copies or decodes the run if
+// necessary. gen is the state's current copy-on-write generation.
 func (h *runHistory) getMutableRun(num, gen uint64) *run {
 	r, isUnpacked := h.unpacked.Get(num)
 	if isUnpacked && r.gen == gen {

@@ -7,11 +7,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// HistoryFrom returns the time at which the named job's history of runs and skips begins, in Unix milliseconds. An
-// empty name means all jobs. It returns 0 if there are no runs.
+// HistoryFrom returns when the named job's history of runs and skips begins, in Unix milliseconds. An empty name means
+// all jobs. It returns 0 if there are no runs.
 //
-// Retention keeps a job's last success and last failure longer than its other runs. Such a run is ignored if newer runs
-// may have been deleted.
+// A job's last success and last failure are kept longer than other runs, so a gap may follow them. In that case, the
+// history begins after the gap.
 func (v *View) HistoryFrom(name string) int64 {
 	s := v.s
 	var oldest, completeSince, from int64
@@ -47,8 +47,8 @@ func (v *View) HistoryFrom(name string) int64 {
 	return from
 }
 
-// mayLackRunsBetween reports whether a run with a number between first and last may be missing from the history. To
-// bound its cost, it returns true if there are more than maxLookBackRuns such runs.
+// mayLackRunsBetween reports whether the history may have a gap between the run numbers first and last. To bound its
+// cost, it gives up after maxLookBackRuns runs and returns true.
 func (s *state) mayLackRunsBetween(first, last uint64) bool {
 	num := first
 	for range maxLookBackRuns {
@@ -77,9 +77,11 @@ func (s *state) isLastToBeDeleted(r *run) bool {
 	return j.LastOK == r.Num || j.LastFail == r.Num || isStatusRun
 }
 
-// isSkipHistoryFull reports whether j's history of skipped runs has reached its maximum length. The history always
-// leaves room for one more entry, so it is already full at one entry below the limit.
-func (s *state) isSkipHistoryFull(j *job) bool { return len(j.skips)+2 >= s.maxSkipHistoryEntries() }
+// isSkipHistoryFull reports whether j's history of skipped runs has reached its maximum length.
+func (s *state) isSkipHistoryFull(j *job) bool {
+	// Add one for j.lastSkip, and one for the spare entry that the history always leaves room for.
+	return len(j.skips)+2 >= s.maxSkipHistoryEntries()
+}
 
 // LastSkips returns the recent entries of the job's history of skipped runs, oldest first. It includes every entry that
 // ended at or after sinceTick, and at least the newest minCount entries.

@@ -17,8 +17,8 @@ func (h *runHistory) Scan(yield func(*run) bool) {
 	h.scanWithoutDecoding(yield, func(b *runBlock, i int, row *encodedRun) bool { return yield(b.decodeRun(i, row)) })
 }
 
-// scanWithoutDecoding is like Scan, but passes the runs that are stored in compact blocks to yieldRow, without decoding
-// them. In-memory runs go to yieldUnpacked.
+// scanWithoutDecoding visits every run, oldest first. In-memory runs go to yieldUnpacked. Runs in compact blocks go to
+// yieldRow, still encoded.
 func (h *runHistory) scanWithoutDecoding(
 	yieldUnpacked func(*run) bool, yieldRow func(*runBlock, int, *encodedRun) bool,
 ) {
@@ -49,8 +49,10 @@ func (h *runHistory) scanBackward(
 	h.scanBackwardFiltered(maxNum, wantsBlock, wantsRow, func(*runBlock, int, *encodedRun) bool { return true }, yield)
 }
 
-// scanBackwardFiltered is like scanBackward, with an extra filter. mayPass is called with each encoded run before
-// decoding, and the run is skipped if mayPass returns false.
+// scanBackwardFiltered calls yield for each run with Num <= from, newest first. yield must not modify the runs.
+//
+// A run in a compact block is decoded and visited only if it passes three filters: wantsBlock, wantsRow and mayPass.
+// In-memory runs are not filtered.
 func (h *runHistory) scanBackwardFiltered(
 	from uint64, wantsBlock func(*runBlock) bool, wantsRow func(encodedRunRef) bool,
 	mayPass func(*runBlock, int, *encodedRun) bool,
@@ -127,7 +129,8 @@ func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
 	flush(nil)
 }
 
-// scanBackwardAmong is like scanBackward, but only visits the runs whose numbers are in nums, which must be sorted.
+// scanBackwardAmong calls yield for the runs listed in nums, newest first. nums must be sorted, and yield must not
+// modify the runs. wantsBlock and wantsRow filter the runs in compact blocks. In-memory runs are not filtered.
 func (h *runHistory) scanBackwardAmong(
 	nums []uint64, wantsBlock func(*runBlock) bool, wantsRow func(encodedRunRef) bool, yield func(*run) bool,
 ) {

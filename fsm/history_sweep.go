@@ -1,12 +1,13 @@
 package fsm
 
-// maxSymbols limits the size of the string table that packed runs share. Once the table exceeds this number plus two
-// symbols per job, a new one is started. An old table is freed with the last run that uses it, so the names of
-// short-lived machines don't accumulate.
+// maxSymbols limits the size of the string table that packed runs share. Each job raises the limit by two.
+//
+// When the table is full, a new table is started. The old table is freed once its runs are deleted. This keeps the
+// names of short-lived machines from piling up.
 const maxSymbols = 128 << 10
 
-// isFullyFinished reports whether the run is finished, and no lost machine has reconnected with the command still
-// running. Such a run rarely changes again.
+// isFullyFinished reports whether the run is finished and unlikely to change again. It returns false while a lost
+// machine is back and still running the command.
 func (r *run) isFullyFinished() bool { return r.State.Final() && r.Backs == 0 }
 
 // packFinishedRunsStep moves some finished runs from memory into compact blocks. It continues the current pass over the
@@ -35,8 +36,8 @@ func (s *state) packFinishedRunsStep() {
 	}
 }
 
-// packNextRunBlock moves the finished runs in the next range of run numbers from memory into a compact block. It
-// returns the cost of the work, on the same scale as unpackedRunWeight.
+// packNextRunBlock moves one block's worth of finished runs from memory into a compact block. It returns an estimate of
+// the work done. Each packed run counts as unpackedRunWeight units.
 func (s *state) packNextRunBlock() (work int) {
 	h := &s.runs
 	var runs []*run
@@ -104,10 +105,10 @@ func (h *runHistory) packRunsIntoBlock(firstNum uint64, runs []*run) int {
 	return b.liveRows
 }
 
-// shouldKeepRunInMemory reports whether it is too early to move r into a compact block. There are two such cases:
+// shouldKeepRunInMemory reports whether it is too early to move r into a compact block. That is true in two cases:
 //
 //   - Job listings display r, as the job's status or as its newest run.
-//   - r's block also covers the newest run number, so new runs may still be added to it.
+//   - r belongs in the newest block, which is still filling up.
 func (s *state) shouldKeepRunInMemory(j *job, r *run) bool {
 	shown := false
 	if j != nil && j.Active {

@@ -32,8 +32,8 @@ func (a *applier) updateJobStats(j *job, r *run, justFinished, recovered bool) {
 	}
 }
 
-// succeededAsFullRun reports whether r succeeded as a run of the whole job (see isFullRunOfJob). It returns false if r
-// skipped a machine that was busy with another run, because the job may be hanging there.
+// succeededAsFullRun reports whether r succeeded and covered the whole job (see isFullRunOfJob). It returns false if r
+// skipped a busy machine, because an earlier run may be stuck on that machine.
 func (s *state) succeededAsFullRun(r *run) bool {
 	return r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && r.CumulativeCounts()[saltpeter.Overlapping] == 0
 }

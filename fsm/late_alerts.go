@@ -57,8 +57,8 @@ func (s *state) needsLateAlert(r *run, nowMillis int64) bool {
 	return s.shouldRaiseLateAlert(j, r, nowMillis)
 }
 
-// shouldRaiseLateAlert reports whether j may raise an alert at nowMillis about its late run r. An open lateness alert
-// about an earlier run does not suppress the new alert if it is at least lateAlertIntervalMillis old.
+// shouldRaiseLateAlert reports whether j may raise an alert at nowMillis about its late run r. A lateness alert about
+// an earlier run suppresses the new alert, but only for lateAlertIntervalMillis.
 func (s *state) shouldRaiseLateAlert(j *job, r *run, nowMillis int64) bool {
 	def := s.definitionByDigest(j.Digest).job
 	return s.shouldRaiseAlert(s.withoutStaleLateAlert(j, r, nowMillis), def, saltpeter.AlertLate, anyTime, nowMillis)
@@ -74,13 +74,13 @@ func (s *state) latenessMillis(j *job, r *run, unixMillis int64) int64 {
 	return unixMillis - s.scheduledMillis(r) - within.Milliseconds()
 }
 
-// lateAlertIntervalMillis is the minimum time between alerts for a job whose runs are all late.
+// lateAlertIntervalMillis is the minimum time between lateness alerts for a job that is late run after run.
 const lateAlertIntervalMillis = 3600 * 1000
 
-// withoutStaleLateAlert returns a copy of j without its stale lateness alert, so that a new alert can be raised for r.
-// An alert is stale if it is about an earlier run and at least lateAlertIntervalMillis old.
+// withoutStaleLateAlert returns a copy of j without its stale lateness alert, so that r can get a new alert. An alert
+// about an earlier run becomes stale after lateAlertIntervalMillis.
 //
-// It returns j itself if there is no stale alert, or if the cluster has not upgraded to Rules3.
+// If there is no stale alert, it returns j itself. Before the Rules3 upgrade, alerts never become stale.
 func (s *state) withoutStaleLateAlert(j *job, r *run, millis int64) *job {
 	alert := j.Alert
 	if !s.rulesActive(CodeRules3) || alert == nil || alert.Kind != saltpeter.AlertLate {
@@ -108,12 +108,11 @@ func (s *state) inSameRetryChain(r *run, otherID string) bool {
 
 // updateAlertAfterSuccess updates j's alert after the run r has succeeded. Normally it ends the alert.
 //
-// Once the cluster has upgraded to Rules3, lateness alerts are treated differently if r finished after its deadline:
+// Since the Rules3 upgrade, special rules apply if r finished late:
 //
-//   - An open lateness alert ends only if it was raised while r was in progress. Otherwise it stays until a run
-//     finishes on time.
-//   - A new lateness alert may be raised, because the leader's periodic check can miss a run that ends just after its
-//     deadline.
+//   - A lateness alert that was raised during r ends.
+//   - An older lateness alert stays open until a run finishes on time.
+//   - r may get a new lateness alert. The leader only checks periodically, so it can miss a run that is barely late.
 func (a *applier) updateAlertAfterSuccess(j *job, r *run, event saltpeter.Event) {
 	lateness := a.s.latenessMillis(j, r, r.EndedMillis)
 	alert := j.Alert

@@ -40,9 +40,10 @@ func (s *state) updateHistoryLimits() {
 	s.limits.AllRuns = max(2_000_000, s.limits.Targets/25)
 }
 
-// maxInMemoryTargets returns how many targets may exist in total in runs that can't be packed into compact blocks yet.
-// It is the history_targets limit, capped at a million so that a larger history does not raise it. The cap applies once
-// the cluster has upgraded to Rules4.
+// maxInMemoryTargets returns the limit on the total number of targets in runs that must stay in memory.
+//
+// The limit is the history_targets setting. Since the Rules4 upgrade, it is capped at a million, so that it does not
+// grow with a long history.
 func (s *state) maxInMemoryTargets() int {
 	if s.rulesActive(CodeRules4) {
 		return min(s.limits.Targets, 1_000_000)
@@ -93,7 +94,7 @@ func (a *applier) checkWindowLimit(list ...saltpeter.Window) *Refusal {
 //
 //   - the number of the job's active runs
 //   - the number of stored idempotency keys
-//   - the number of machines named by runs whose targets are not resolved yet
+//   - the total number of machine names in runs that have no targets yet
 func (a *applier) checkManualRunLimits(j *job, req *saltpeter.StartRequest) *Refusal {
 	s := a.s
 	limit := s.activeRunLimit(j)
@@ -117,10 +118,10 @@ func (a *applier) checkManualRunLimits(j *job, req *saltpeter.StartRequest) *Ref
 	}
 }
 
-// activeRunLimit returns how many active runs j may have. That is how many runs fit into maxInMemoryTargets, if each
-// has as many machines as the run shown as the job's status. The result is always between minActiveRunsLimit and
-// maxActiveRunsLimit.
+// activeRunLimit returns how many active runs j may have. A job with more machines gets a lower limit, so that its runs
+// fit in memory. The result is always between minActiveRunsLimit and maxActiveRunsLimit.
 func (s *state) activeRunLimit(j *job) int {
+	// Assume that every run has as many machines as the run shown as the job's status.
 	machines := 1
 	if last, ok := s.runs.Get(j.StatusRun); ok {
 		machines = max(int(last.numTargets()), 1)

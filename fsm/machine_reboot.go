@@ -34,9 +34,9 @@ func (s *state) trackAssumedResults(r *run) {
 
 // canEndTargetAfterReboot reports whether t may be ended because its machine rebooted. All of these must hold:
 //
-//   - The wrapper that got permission to start t reported a boot ID.
-//   - No second host has used the same machine ID.
-//   - t was not marked as lost by a restore. Such a target dates from before the restore.
+//   - t's wrapper reported a boot ID when it got permission to start.
+//   - Only one host has used t's machine ID.
+//   - t is not left over from before a restore of the cluster.
 func (s *state) canEndTargetAfterReboot(t *target) bool {
 	assumedLost := t.State == saltpeter.Lost && t.hasFlag(flagAssumed) && t.endReason() != saltpeter.ReasonRestored
 	mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || assumedLost

@@ -17,13 +17,11 @@ const (
 	maxPendingOutputEvents = 80
 )
 
-// emitRunOutputEvent emits the event that sends the output of r's successful targets to the job's output channels. It
-// is called when r finishes, whatever the run's outcome. Targets whose result arrived late are left out, because each
-// gets its own event.
-//
-// It emits nothing for a run that is ended by a restore or recovery. That run may already have finished in the state
-// that was lost.
+// emitRunOutputEvent emits an event that sends r's output to the job's output channels. It is called when r finishes,
+// whatever the outcome. The event covers only successful targets. A target with a late result gets a separate event
+// instead.
 func (a *applier) emitRunOutputEvent(r *run) {
+	// Emit nothing during a restore or recovery: the run may already have finished in the state that was lost.
 	channels := a.s.outputChannels(r)
 	if len(channels) == 0 || a.changingEpoch {
 		return
@@ -81,10 +79,9 @@ func (s *state) outputChannels(r *run) []string {
 	})
 }
 
-// emitOutputEvent fills in e as an output event of r. It appends the event to the change feed, and to the list of
-// recent notifications. Each channel's output is delivered by its own change feed reader, which is created here if it
-// doesn't exist yet.
+// emitOutputEvent emits e as an output event of r, and adds it to the list of recent notifications.
 func (a *applier) emitOutputEvent(r *run, e saltpeter.Event) {
+	// Each channel needs its own change feed reader to deliver output. Create the reader on first use.
 	for _, channel := range e.Channels {
 		a.s.addFeedReader(saltpeter.OutputReaderOfChannel(channel), a.env.Millis)
 	}

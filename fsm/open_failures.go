@@ -92,15 +92,17 @@ func (s *state) isFullRunOfJob(r *run) bool {
 	return len(r.Machines) == 0 || retriesWholeJob || hasEnoughMachines
 }
 
-// isFailure reports whether the target has ended with a result that counts as a failure. A machine that a user
-// named, but that the job does not match, is not a failure of the job.
+// isFailure reports whether the target has ended with a result that counts as a failure. A user may ask for a machine
+// that the job does not match; that mistake does not count.
 func (t *target) isFailure() bool {
 	return t.State.Final() && t.State != saltpeter.OK && !t.State.IsSkipped() &&
 		t.endReason() != saltpeter.ReasonNotMatched
 }
 
-// updateFailuresFromTarget records or clears the job's failure on t's machine, according to t's result. It is called
-// without waiting for r to finish, because another run may succeed on the same machine in the meantime.
+// updateFailuresFromTarget records or clears the job's failure on t's machine, according to t's result.
+//
+// It is called as soon as t has a result, even if r is unfinished. That way, another run that succeeds on the machine
+// in the meantime can clear the failure.
 func (s *state) updateFailuresFromTarget(r *run, t *target) {
 	if !s.rulesActive(CodeRules3) {
 		return
@@ -166,8 +168,8 @@ func (s *state) updateFailuresFromRun(r *run) {
 	}
 }
 
-// recordLaunchFailure records that the job failed on the given machine, because r could not be launched there. Until
-// the cluster has upgraded to Rules5, this overwrites the failure of a newer run.
+// recordLaunchFailure records a failure of the job on a machine where r could not be launched. If a newer run has
+// already failed on the machine, the newer failure is kept. This protection requires the Rules5 upgrade.
 func (s *state) recordLaunchFailure(r *run, machine string) {
 	failure := openFailure{Job: r.Job, Machine: machine, LastRun: r.Num, ConfirmedRun: r.Num}
 	if existing, ok := s.openFailures.Get(failure); ok && s.rulesActive(CodeRules5) {
@@ -177,11 +179,11 @@ func (s *state) recordLaunchFailure(r *run, machine string) {
 	s.openFailures.Set(failure)
 }
 
-// clearFailuresAfterFullRun clears the job's per-machine failures after r has succeeded as a run of the whole job. It
-// keeps the failures on two kinds of machines, where r did not run:
+// clearFailuresAfterFullRun clears the job's per-machine failures after r has succeeded as a run of the whole job. A
+// machine keeps its failure if r left it out for one of these reasons:
 //
-//   - machines that r skipped because another run was in progress there
-//   - machines that failed in a catch-up run, if r is only a retry of the scheduled run
+//   - The machine was busy with another run.
+//   - r is a retry, and a catch-up run had taken over the machine.
 func (s *state) clearFailuresAfterFullRun(r *run) {
 	failures := s.openFailuresOf(r.Job)
 	if len(failures) == 0 {
@@ -200,8 +202,8 @@ func (s *state) clearFailuresAfterFullRun(r *run) {
 	}
 }
 
-// confirmFailuresOfRun makes the per-machine failures of r count against the job's health. It does nothing unless r as
-// a whole failed. It ignores unreachable machines that the job tolerates.
+// confirmFailuresOfRun makes r's per-machine failures count against the job's health, if r as a whole failed.
+// Unreachable machines are exempt if the job tolerates them.
 func (s *state) confirmFailuresOfRun(r *run) {
 	for i := uint32(0); i < r.numTargets() && runFailed(r); i++ {
 		t := r.targetAt(i)
@@ -233,10 +235,10 @@ func (s *state) reassignFailuresToRetry(failedRun, retry *run) {
 	}
 }
 
-// reassignFailuresToNewerRuns makes newer runs responsible for r's failures, on the machines where such runs are in
-// progress. It is called before r is retried, so that the retry skips those machines.
+// reassignFailuresToNewerRuns hands r's failures over to newer runs, before r is retried.
 //
-// The newer run then either succeeds and clears the failure, or is retried itself.
+// For example, r failed on web-1, and a newer run is now in progress on web-1. The retry then skips web-1. The newer
+// run either succeeds and clears the failure, or gets a retry of its own.
 func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
 	if !s.rulesActive(CodeRules5) || def.AllowOverlap {
 		return
@@ -253,9 +255,8 @@ func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
 // stateForSkippedTarget returns the state to record for a machine that r must skip. Normally that is skipState, which
 // does not count as a failure.
 //
-// It returns NotStarted instead if r was meant to retry a failure on that machine, or picked it in place of a failed
-// one. Otherwise the failure would be cleared although the command never ran. This exception applies once the cluster
-// has upgraded to Rules5.
+// A retry must not clear a failure merely by skipping the failed machine or its substitute. Since the Rules5 upgrade,
+// these machines get NotStarted, which counts as a failure.
 func (s *state) stateForSkippedTarget(r *run, machine string, skipState saltpeter.TargetState) saltpeter.TargetState {
 	if s.rulesActive(CodeRules5) && (r.replacesFailedMachines() || s.retriesFailureOn(r, machine)) {
 		return saltpeter.NotStarted
@@ -263,7 +264,7 @@ func (s *state) stateForSkippedTarget(r *run, machine string, skipState saltpete
 	return skipState
 }
 
-// retriesFailureOn reports whether r is a retry that is responsible for the job's failure on the given machine.
+// retriesFailureOn reports whether r is the retry that is meant to fix the job's failure on the given machine.
 func (s *state) retriesFailureOn(r *run, machine string) bool {
 	if r.retryNumber() == 0 || len(r.requestedMachines()) == 0 {
 		return false
@@ -272,17 +273,17 @@ func (s *state) retriesFailureOn(r *run, machine string) bool {
 	return failure.LastRun == r.Num && failure.ConfirmedRun != 0
 }
 
-// ownsUnresolvedFailure reports whether the job still has an unresolved failure on t's machine, and r is responsible
-// for it. r stops being responsible when a newer run fails there or takes the failure over, as a retry does.
+// ownsUnresolvedFailure reports whether r owns an unresolved failure on t's machine. The owner is the newest run that
+// failed on the machine, until a retry or a newer run takes over.
 //
-// It always returns true until the cluster has upgraded to Rules3.
+// Before the Rules3 upgrade, it always returns true.
 func (s *state) ownsUnresolvedFailure(r *run, t *target) bool {
 	failure, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
 	return !s.rulesActive(CodeRules3) || (isOpen && failure.LastRun == r.Num)
 }
 
-// effectiveTargetState returns the state of target t in the finished run r, but returns OK for a failure that another
-// run has since fixed. That correction applies once the cluster has upgraded to Rules3.
+// effectiveTargetState returns the state of target t in the finished run r, taking later runs into account. If t failed
+// and another run has fixed the failure, the result is OK. Before the Rules3 upgrade, the result is always t.State.
 func (s *state) effectiveTargetState(r *run, t *target) saltpeter.TargetState {
 	_, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
 	if s.rulesActive(CodeRules3) && t.isFailure() && !isOpen {
@@ -291,8 +292,8 @@ func (s *state) effectiveTargetState(r *run, t *target) saltpeter.TargetState {
 	return t.State
 }
 
-// newestFailedRun returns the number of the job's newest run with an unresolved failure, or 0 if there is none. It
-// considers only failures that count against the job's health, and ignores deleted, unfinished and retried runs.
+// newestFailedRun returns the number of the newest run whose failure still counts against the job's health, or 0. It
+// ignores deleted, unfinished and retried runs.
 func (s *state) newestFailedRun(job string) (newest uint64) {
 	lastChecked := uint64(0)
 	s.eachOpenFailure(job, func(failure openFailure) bool {
@@ -319,12 +320,11 @@ func (s *state) isFailingOrAwaitingRetry(j *job) bool {
 	return j.FailureStreak > 0 || len(s.runsAwaitingRetry(j.Name)) > 0
 }
 
-// hasUnresolvedFullRunFailure reports whether the newest run of the whole job j failed, and no later run has made up
-// for that by succeeding and triggering the dependent jobs. It also detects a failure that a manual run has taken over,
-// which j.FailureStreak misses.
-//
-// It always returns false until the cluster has upgraded to Rules5.
+// hasUnresolvedFullRunFailure reports whether j has yet to recover from a failure of its newest full run. The job has
+// recovered once a later run succeeds and triggers the dependent jobs. Before the Rules5 upgrade, the result is always
+// false.
 func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
+	// Checking j.FailureStreak would not be enough: it misses a failure that a manual run has taken over.
 	if !s.rulesActive(CodeRules5) {
 		return false
 	}
@@ -339,8 +339,8 @@ func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
 	return false
 }
 
-// hasRecovered reports whether the finished run r makes j healthy: r succeeded at least in part, and no failure counts
-// against j any more.
+// hasRecovered reports whether the finished run r makes j healthy. For that, r must have succeeded at least in part,
+// and all failures that counted against j must be resolved.
 func (a *applier) hasRecovered(j *job, r *run) bool {
 	tally := r.CumulativeCounts()
 	// A partly failed run counts too, because other runs may have cleared its failures.
@@ -437,10 +437,11 @@ func (s *state) rebuildOpenFailures() {
 	}
 }
 
-// firstRunToReplay returns the number of the oldest run that must be replayed to rebuild j's unresolved failures.
+// firstRunToReplay returns the run number at which to start replaying j's history, to rebuild its unresolved failures.
+// It picks the older of these two runs:
 //
-// It finds the newest run that succeeded, or that failed and is not retried, and returns that run's first attempt. If
-// an even older run is still active, it returns that run instead.
+//   - the first attempt of the job's latest success or final failure
+//   - the job's oldest active run
 func (s *state) firstRunToReplay(j *job) (from uint64) {
 	for _, num := range slices.Backward(j.Runs) {
 		r, ok := s.runs.Get(num)
@@ -465,8 +466,8 @@ func (s *state) firstRunToReplay(j *job) (from uint64) {
 	return from
 }
 
-// replayFailureTracking updates the job's unresolved per-machine failures from the results of an existing run. It is
-// for runs that began before the Rules3 upgrade, which introduced failure tracking.
+// replayFailureTracking updates the job's unresolved per-machine failures from the results of r. The Rules3 upgrade
+// introduces failure tracking, and uses this function to process the runs that already exist.
 func (s *state) replayFailureTracking(r *run) {
 	if r.Attempt != nil && r.Attempt.Number > 0 {
 		if previous := s.runs.findByID(r.Parent); previous != nil {
@@ -481,10 +482,10 @@ func (s *state) replayFailureTracking(r *run) {
 	}
 }
 
-// recordMissedStart records a failure of the job because it was due but could not be started. A failure is only cleared
-// by a run with the same or a higher number. This one therefore uses up a new run number, so that runs that already
-// exist can't clear it.
+// recordMissedStart records a failure for a job that was due but could not be started. Only a run created after this
+// call can clear the failure.
 func (s *state) recordMissedStart(job string) {
+	// A run only clears failures up to its own number, so use up a new number.
 	s.LastRun++
 	s.openFailures.Set(openFailure{Job: job, LastRun: s.LastRun, ConfirmedRun: s.LastRun})
 }

@@ -79,18 +79,16 @@ func (r *run) eachBusyMachine(yield func(unique.Handle[string]) bool) {
 	}
 }
 
-// silentLaunchMillis is how long to wait for a launched machine to request its start. After that, the silent machine no
-// longer keeps the job's next run from starting on other machines.
+// silentLaunchMillis is how long a machine may take to respond to a launch. If it stays silent for longer, the job's
+// next run may start on the other machines.
 const silentLaunchMillis = 5000
 
-// blocksNewRunsOfJob reports whether the active run r keeps a new run of its job from starting at all. If not, the new
-// run starts and skips only the busy machines.
+// blocksNewRunsOfJob reports whether the active run r blocks a new run of its job entirely. Normally it does.
 //
-// Normally r does block new runs. There are two exceptions:
+// In two cases, the new run may start, and skips only the busy machines:
 //
 //   - r covers only some of the job's machines, as a retry does.
-//   - Some of r's machines have finished, and none of the others has responded to its launch in time (see
-//     silentLaunchMillis).
+//   - r has finished on some machines. All the rest have left their launch unanswered for silentLaunchMillis.
 func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
 	counts := &r.Counts
 	switch {
@@ -190,8 +188,8 @@ func (r *run) onlyBusyMachine() (name string) {
 }
 
 // predictMatchedMachines returns the machines that j will probably match, or nil if that can't be predicted. If the job
-// lists its machines by name, it returns that list. Otherwise it returns the machines of the newest run that used the
-// job's current definition and was not limited to named machines.
+// lists its machines by name, the result is that list. Otherwise the machines are taken from the newest full run with
+// the same job definition.
 func (s *state) predictMatchedMachines(j *job, def *saltpeter.Job) (names []string) {
 	isLiteralGlob := def.TargetType == "glob" && !slices.ContainsFunc(def.Targets, saltpeter.IsPattern)
 	if def.TargetType == "list" || isLiteralGlob {

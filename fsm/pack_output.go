@@ -9,8 +9,8 @@ import (
 // PackOutput is the command that compacts the output of finished runs. It replaces a run's per-machine output with a
 // single pack (see outlog.Store.BuildPack).
 //
-// The command carries the pack's bytes, because a node with missing output could not compute them. A run is packed only
-// once; output that a lost machine sends later is stored separately.
+// The command carries the finished pack, because some nodes may lack the output needed to build it. A run is packed
+// only once. Late output from a lost machine is stored separately.
 type PackOutput struct {
 	Parts []PackPart `cbor:"1,keyasint" since:"40,packed output"`
 }
@@ -105,11 +105,11 @@ func (r *run) hasOutputToPack() bool {
 	return r.numTargets() > 1 && r.storedBytes > 0 && r.PackedBytes == 0 && !r.OutputDropped
 }
 
-// RunsToPack returns the runs whose output can be compacted into one pack, oldest first. It includes runs that are
-// still active, because their output may be packed later.
+// RunsToPack returns the runs whose output is waiting to be compacted, oldest first. Active runs are included, because
+// they may need compacting later.
 //
-// It scans at most limit runs, backward from beforeNum (exclusive) to minNum (inclusive). A beforeNum of 0 starts at
-// the newest run. To continue the scan, pass the returned next as beforeNum. If next is 0, the scan is complete.
+// It scans the run numbers in [minNum, beforeNum) backward, and stops after limit runs. A beforeNum of 0 starts at the
+// newest run. next is the beforeNum for the following call, or 0 if the scan is complete.
 func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, next uint64) {
 	v.s.runs.scanBackward(beforeNum-1, func(*runBlock) bool { return true }, func(encodedRunRef) bool { return true },
 		func(r *run) bool {

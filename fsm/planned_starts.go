@@ -21,7 +21,8 @@ const (
 	// maxPlannedStarts limits the planned starts of all jobs, including those that are kept after they ended.
 	maxPlannedStarts    = 10_000
 	maxPlanAheadSeconds = 366 * 24 * 3600
-	// onTimeMillis is how late a planned start may be, however short its job's misfire_grace is.
+	// onTimeMillis is the minimum grace period for a late planned start. It applies if the job's misfire_grace is
+	// shorter.
 	onTimeMillis = 2000
 )
 
@@ -110,7 +111,7 @@ func (set *plannedStartSet) pruneEnded(millis int64) {
 	}
 }
 
-// planStart stores req, whose At field is set, as a planned start of j.
+// planStart stores a request to start j at a later time, req.At.
 func (a *applier) planStart(j *job, def *saltpeter.Job, req *saltpeter.StartRequest) any {
 	if refusal := a.checkPlannedStart(req); refusal != nil {
 		return refusal
@@ -386,10 +387,10 @@ func (a *applier) cancelStartsPlannedByToken(name string) {
 	}
 }
 
-// cancelPlannedStartsAfterRestore cancels all pending planned starts after a restore or recovery. The log entries that
-// were lost may already have run or canceled them.
+// cancelPlannedStartsAfterRestore cancels all pending planned starts after a restore or recovery. The state may be out
+// of date, so a start that looks pending may already have run or been canceled.
 //
-// Users are notified only about starts that are not due yet, because the others have probably run.
+// Users are notified only about future starts. Overdue starts have probably run.
 func (a *applier) cancelPlannedStartsAfterRestore() {
 	const reason = "the cluster was restored or recovered"
 	for _, p := range a.s.planned.allPending() {
@@ -437,8 +438,8 @@ func (v *View) PlannedStarts(job string) []saltpeter.PlannedStart {
 	return list
 }
 
-// DuePlannedStarts returns the IDs of up to limit planned starts that are due at nowMillis. It also returns when the
-// earliest other start is due, or 0 if there is none.
+// DuePlannedStarts returns the IDs of the planned starts that are due at nowMillis, up to the given limit. next is the
+// due time of the first remaining start, or 0 if none remains.
 func (v *View) DuePlannedStarts(nowMillis int64, limit int) (due []string, next int64) {
 	return dueEntries(v.s.planned.pending, nowMillis, limit)
 }

@@ -136,7 +136,8 @@ func (s *state) describeParameterMismatch(j *job, r *run) string {
 	return fmt.Sprintf(parametersChangedFormat, problem.Message)
 }
 
-// parametersChangedFormat truncates its argument, which may quote a long value.
+// parametersChangedFormat is the message for a run whose parameters are no longer valid. The detail may quote a long
+// value, so it is truncated.
 const parametersChangedFormat = "the job's parameters have changed: %.300s"
 
 // waitingRunCancelReason returns why the waiting run r should no longer start, or "" if it still should. Pausing the
@@ -161,9 +162,9 @@ func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 	}
 }
 
-// startDeadline returns the latest time, in Unix milliseconds, at which r's machines may start. It returns 0 if the job
-// has no start_within setting. The start_within period begins at the scheduled time, which for a retry is that of the
-// first attempt.
+// startDeadline returns the latest time at which r's machines may start, in Unix milliseconds. The deadline is the
+// scheduled time plus the job's start_within setting. A retry uses the scheduled time of its first attempt. The result
+// is 0 if start_within is not set.
 func (s *state) startDeadline(r *run) int64 {
 	within := s.definitionForStartDeadline(r).StartWithin
 	if within <= 0 {
@@ -172,9 +173,8 @@ func (s *state) startDeadline(r *run) int64 {
 	return s.scheduledMillis(r) + within.Milliseconds()
 }
 
-// definitionForStartDeadline returns the job definition from which r's start_within deadline is taken. Normally that is
-// the run's own definition. A queued run uses the job's current definition instead, once the cluster has upgraded to
-// Rules5.
+// definitionForStartDeadline returns the job definition that supplies r's start_within setting. Normally that is the
+// run's own definition. Since the Rules5 upgrade, a queued run uses the job's current definition.
 func (s *state) definitionForStartDeadline(r *run) *saltpeter.Job {
 	if j, ok := s.jobs.Get(r.Job); ok && j.Active && s.rulesActive(CodeRules5) && s.blockingRun(r) != nil {
 		return s.definitionByDigest(j.Digest).job
@@ -227,8 +227,8 @@ func (v *View) StartBy(num uint64) (millis int64, reason string) {
 	return millis, v.s.describeMissedStartDeadline(r)
 }
 
-// startDeadlineWithSplay returns the latest time at which r's machines may start, or 0 if there is no deadline. It
-// extends the start_within deadline by the job's splay (maximum start delay) for each batch that has begun.
+// startDeadlineWithSplay returns r's start_within deadline plus an allowance for splay, the job's maximum start delay.
+// Every batch begun so far adds one splay. It returns 0 if there is no deadline.
 func (s *state) startDeadlineWithSplay(r *run) int64 {
 	millis := s.startDeadline(r)
 	if millis == 0 {
@@ -237,8 +237,7 @@ func (s *state) startDeadlineWithSplay(r *run) int64 {
 	return millis + r.numBatchesBegun()*s.definitionByDigest(r.Digest).job.Splay.Milliseconds()
 }
 
-// launchGraceMillis is the extra time for a launch that was sent just before the start_within deadline to reach its
-// machine.
+// launchGraceMillis extends the start_within deadline, so that a last-moment launch has time to reach its machine.
 const launchGraceMillis = 5000
 
 // reasonTooLateToStart returns why it is too late for a machine of r to start, for example after an outage. It returns

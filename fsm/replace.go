@@ -16,9 +16,9 @@ func (s *state) replacesEarlierRuns(r *run) bool {
 	return s.definitionByDigest(r.Digest).job.Queue == saltpeter.QueueReplace && r.retryNumber() == 0
 }
 
-// replacesOnlyOnSharedMachines reports whether r replaces earlier runs of its job machine by machine. It then kills
-// their commands only on the machines that it needs, instead of killing the whole runs. This applies to jobs set to
-// "overlap: replace", once the cluster has upgraded to Rules5.
+// replacesOnlyOnSharedMachines reports whether r kills earlier runs of its job only on the machines that r needs. Since
+// the Rules5 upgrade, this is how "overlap: replace" works. Before the upgrade, earlier runs are killed on all
+// machines.
 func (s *state) replacesOnlyOnSharedMachines(r *run) bool {
 	return s.rulesActive(CodeRules5) && s.replacesEarlierRuns(r)
 }
@@ -47,10 +47,10 @@ func (a *applier) killReplacedRunsAtCreation(r *run) {
 	}
 }
 
-// killCommandsBeingReplaced makes way for the new run r of a job set to "overlap: replace". It kills the commands of
-// the job's earlier runs on the machines that r has matched. The list of those machines, r.draft, must be complete.
+// killCommandsBeingReplaced implements "overlap: replace" for the new run r. On each machine that r has matched, it
+// kills the job's earlier commands. The list of matched machines, r.draft, must be complete.
 //
-// It reports whether r can use those machines as its targets now. If not, r has to wait or has been ended.
+// It returns true if r can proceed now, and false if r must wait or has been ended.
 func (a *applier) killCommandsBeingReplaced(r *run) bool {
 	draft, digest := r.draft, r.Digest
 	r.ReplaceAttempt = draft.Attempt
@@ -114,8 +114,8 @@ func (a *applier) describeMaintenanceConflict(r *run) string {
 	return ""
 }
 
-// killReplacedTargets kills the given targets of an earlier run to make way for its replacement. The earlier run counts
-// as killed if it has no other unfinished targets.
+// killReplacedTargets kills the given targets of an earlier run, to make way for the replacement run. If these include
+// all of the earlier run's unfinished targets, the whole run counts as killed.
 func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacement *run) {
 	actor := saltpeter.KilledByNextStart + replacement.ID
 	survivors := earlier.Counts.Unfinished()
@@ -136,9 +136,11 @@ func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacemen
 	a.finishRunIfDone(earlier)
 }
 
-// blocksReplacementRun reports whether the replacement run must still wait for r. It must wait while r has no targets
-// yet, or while one of r's commands is being killed. If the replacement names its machines, only commands on those
-// machines count.
+// blocksReplacementRun reports whether the replacement run must still wait for the earlier run r. That is true in two
+// cases:
+//
+//   - r has no targets yet.
+//   - r's command is still being killed on a machine that the replacement may need.
 func (r *run) blocksReplacementRun(replacement *run) bool {
 	if r.State == saltpeter.RunClaimed {
 		return true

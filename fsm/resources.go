@@ -35,11 +35,11 @@ func newResourceUsage() resourceUsage {
 
 func (u resourceUsage) clone() resourceUsage { return resourceUsage{u.inUse.Copy(), u.queues.Copy()} }
 
-// resourceQueueEntry is a run's place in the queue for a resource.
+// resourceQueueEntry is a run's place in the queue for a resource. There are two kinds of queue:
 //
-// A per-machine queue serves the oldest run first. A fleet-wide queue, whose entries have an empty machine field,
-// serves the run that holds the fewest slots first. If two runs hold equally many, the one with the lower value in the
-// turn field goes first (see resourceQueueTieBreaker).
+//   - In a per-machine queue, the oldest run goes first.
+//   - In a fleet-wide queue, the run with the fewest slots goes first. The lower turn wins a tie (see
+//     resourceQueueTieBreaker). The machine field is empty.
 type resourceQueueEntry struct {
 	resource, machine string
 	rank              int
@@ -84,9 +84,8 @@ func (s *state) resourcesOf(r *run) []string {
 	return uses
 }
 
-// applyResourceChange recomputes the resource usage after the settings have changed, and makes the leader check all
-// waiting runs again. This is needed because the new settings may have added a limit, either for all jobs or per
-// machine.
+// applyResourceChange recomputes the resource usage after the settings have changed. New settings can affect existing
+// runs, by adding a limit for all jobs or per machine. It also makes the leader check all waiting runs again.
 func (a *applier) applyResourceChange(old *saltpeter.Settings) {
 	if len(old.Resources)+len(a.s.revision.Settings.Resources) == 0 {
 		return
@@ -95,10 +94,10 @@ func (a *applier) applyResourceChange(old *saltpeter.Settings) {
 	a.wakeAllWaitingRuns()
 }
 
-// endRunsOfRemovedResources cancels the waiting targets of runs that would otherwise start without a resource limit.
-// That happens if a run's job and one of its resources were both removed from the configuration.
+// endRunsOfRemovedResources handles runs whose job and resource were both removed from the configuration. Nothing would
+// limit these runs any more, so it cancels their waiting targets.
 //
-// It must be called after applyResourceChange. It does nothing until the cluster has upgraded to Rules5.
+// It must be called after applyResourceChange. It does nothing before the Rules5 upgrade.
 func (a *applier) endRunsOfRemovedResources() {
 	if !a.s.rulesActive(CodeRules5) {
 		return
@@ -213,14 +212,12 @@ func (a *applier) updateResourceUsage(r *run, t *target, oldState saltpeter.Targ
 
 // canLaunchNextBatch reports whether r's next batch may be launched. Normally the previous batch must have ended.
 //
-// It is enough that no target is still in state Launched if the next machines are not held back by batch_size, but by
-// one of these:
-//
-//   - their start delay (splay)
-//   - a lack of resource slots, if the job uses the wrapper (without it, the leader tracks only one launch at a time)
+// Some runs are launched in parts because of start delays (splay) or scarce resource slots, rather than batch_size.
+// These runs only wait until every target has left the state Launched.
 func (s *state) canLaunchNextBatch(r *run) bool {
 	counts := &r.Counts
 	job := s.definitionByDigest(r.Digest).job
+	// Without the wrapper, the leader tracks only one launch at a time.
 	limitedBySlotsOnly := len(s.resourcesOf(r)) > 0 && job.Batch.Size == 0 && job.UseWrapper
 	if r.Splay != nil || limitedBySlotsOnly {
 		return counts[saltpeter.Launched] == 0
@@ -264,11 +261,10 @@ func (s *state) updateFleetResourceQueues(r *run) {
 	r.queueRank, r.queueTurn = rank, turn
 }
 
-// resourceQueueTieBreaker returns the value that decides r's place in a resource queue, among runs that hold equally
-// many slots. The lowest value goes first. The value is the time of r's last launch, so these runs take turns. For a
-// run without a launch, it is the time of creation.
+// resourceQueueTieBreaker returns r's sort key for ties in a resource queue. Runs tie if they hold equally many slots.
 //
-// Until the cluster has upgraded to Rules5, it returns 0, so the oldest run always wins.
+// The key is the time of r's last launch, or r's creation time before the first launch. The lowest key goes first, so
+// tied runs take turns. Before the Rules5 upgrade, the key is always 0, and the oldest run wins.
 func (s *state) resourceQueueTieBreaker(r *run) saltpeter.LaunchID {
 	if !s.rulesActive(CodeRules5) {
 		return 0
@@ -286,8 +282,8 @@ func (a *applier) queueForResources(r *run, from uint32) {
 	a.usageChanged = a.usageChanged || len(a.s.resourcesOf(r)) > 0
 }
 
-// queueForResources adds r to the queues of its resources. A per-machine queue gets an entry for each waiting target
-// whose splay (start delay) has elapsed. Targets before index firstTarget are ignored.
+// queueForResources adds r to the queues of its resources. For a per-machine resource, each waiting target is queued
+// separately, starting at index firstTarget. A target is queued only once its splay (start delay) has elapsed.
 func (s *state) queueForResources(r *run, firstTarget uint32) {
 	for _, resource := range s.resourcesOf(r) {
 		for i := firstTarget; s.revision.Settings.Resources[resource].Each && i < r.numTargetsPastSplayDelay(); i++ {
@@ -322,17 +318,11 @@ func (s *state) eachRunQueuedForResource(resource, machine string, yield func(nu
 		})
 }
 
-// reservesResourceSlot reports whether a free resource slot is held back for the waiting run with number runNum. An
-// empty machine name means a fleet-wide slot. Without reservations, a run that needs two busy resources might never get
-// both.
+// reservesResourceSlot reports whether the waiting run runNum may reserve a free resource slot on the given machine. An
+// empty machine name means a fleet-wide slot.
 //
-// Normally it returns true. Once the cluster has upgraded to Rules5, there are two exceptions for runs that use both
-// per-machine and fleet-wide resources:
-//
-//   - A per-machine slot is reserved only on the machine that the run launches next, because its other machines may
-//     wait for hours.
-//   - No fleet-wide slot is reserved while that next machine can't get its per-machine slots. Two runs could otherwise
-//     deadlock, because the two kinds of queue are ordered differently.
+// Normally it may. Without reservations, a run that needs two busy resources might never get both. Since the Rules5
+// upgrade, reservations are restricted for runs that mix per-machine and fleet-wide resources.
 func (s *state) reservesResourceSlot(runNum uint64, machine string) bool {
 	if !s.rulesActive(CodeRules5) {
 		return true
@@ -348,8 +338,11 @@ func (s *state) reservesResourceSlot(runNum uint64, machine string) bool {
 	}
 	next := r.firstTargetReadyToLaunch().machine.Value()
 	if machine != "" {
+		// Reserve only on the machine that is launched next. The run's other machines may wait for hours.
 		return machine == next
 	}
+	// Reserve a fleet-wide slot only if the next machine can get its per-machine slots. Two runs could otherwise
+	// deadlock, because the two kinds of queue are ordered differently.
 	unlimited := resourceSlotBudget{s, r, uses, math.MaxInt}
 	return unlimited.hasSlotFor(next, 0)
 }
@@ -444,8 +437,8 @@ func (a *applier) wakeFleetResourceQueues() {
 	a.usageChanged = false
 }
 
-// wakeResourceQueue prompts the leader to launch the runs at the front of a resource's queue, by marking them as
-// changed. It wakes as many runs as there are free slots.
+// wakeResourceQueue wakes one run for each free slot of a resource, starting at the front of the queue. Waking marks a
+// run as changed, which prompts the leader to launch it.
 func (a *applier) wakeResourceQueue(resource, machine string) {
 	free := a.s.freeResourceSlots(resource, machine)
 	if free == math.MaxInt || free == 0 {

@@ -41,8 +41,8 @@ func (l retentionLimits) atLeast(other retentionLimits) retentionLimits {
 // isLowerThan reports whether any limit in l is lower than its value in other.
 func (l retentionLimits) isLowerThan(other retentionLimits) bool { return l.atLeast(other) != l }
 
-// retentionLimitsOf returns the history limits that the settings specify. Once the cluster has upgraded to Rules4,
-// which stores history compactly, unset limits default to a month of history.
+// retentionLimitsOf returns the history limits that the settings specify. Since the Rules4 upgrade, history is stored
+// compactly, and the default limits keep a month of runs.
 func (s *state) retentionLimitsOf(settings saltpeter.Settings) retentionLimits {
 	byDisk := false
 	if s.rulesActive(CodeRules4) {
@@ -85,8 +85,8 @@ func (a *applier) delayDeletionAfterRestore() {
 	}
 }
 
-// deletionDelayEndMillis returns when a recently lowered history limit takes effect, in Unix milliseconds. It returns 0
-// if no such change is pending.
+// deletionDelayEndMillis returns the time at which a lowered history limit will take effect, in Unix milliseconds. It
+// returns 0 if no lowered limit is pending.
 func (s *state) deletionDelayEndMillis() int64 {
 	if s.DelayedLimits.SinceMillis == 0 {
 		return 0
@@ -103,8 +103,8 @@ func (s *state) endDeletionDelayIfDue(now int64) {
 	}
 }
 
-// DeletionDelayEndMillis returns when a recently lowered history limit takes effect, in Unix milliseconds. It returns 0
-// if no such change is pending.
+// DeletionDelayEndMillis returns the time at which a lowered history limit will take effect, in Unix milliseconds. It
+// returns 0 if no lowered limit is pending.
 func (v *View) DeletionDelayEndMillis() int64 { return v.s.deletionDelayEndMillis() }
 
 // OutputAndFeedLimits returns the size limits in effect for output (output_total) and for the change feed (feed_total).

@@ -7,14 +7,14 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// enforceOutputLimit deletes output until it fits in the output_total limit, and reports whether work remains for
-// another Retain command. It is used once the cluster has upgraded to Rules5.
+// enforceOutputLimit deletes output until the total fits in output_total. It reports whether work remains for another
+// Retain command. It is used since the Rules5 upgrade.
 //
-// Each job's newest success and newest failure lose their output last, unless it is larger than the whole limit. The
-// steps are:
+// Each job's newest success and newest failure are protected: they lose their output last. A run that exceeds the whole
+// limit on its own gets no protection. The steps are:
 //
-//   - Divide the limit fairly among the jobs. Delete the oldest output of the jobs that exceed their share.
-//   - Do the same again, but divide only the space that is left after those newest runs.
+//   - Give each job a fair share of the limit, and delete its oldest output beyond that share.
+//   - Subtract the protected output from the limit, and repeat the first step.
 //   - Delete the output of each job's newest success.
 //   - Delete the output of each job's newest failure.
 func (rt *retentionPass) enforceOutputLimit() (more bool) {
@@ -67,9 +67,8 @@ func (rt *retentionPass) enforceOutputLimit() (more bool) {
 	return false
 }
 
-// protectedOutputBytes returns how many bytes of j's output must not be deleted. The output of active runs is always
-// protected. Three more runs are protected if isProtected returns true for them: the job's newest success, its newest
-// failure, and the run shown as its status.
+// protectedOutputBytes returns how many bytes of j's output must be kept. The output of active runs is always kept.
+// isProtected decides about three more runs: the job's newest success, its newest failure, and j.StatusRun.
 func (s *state) protectedOutputBytes(j *job, isProtected func(*run) bool) (bytes uint64) {
 	s.eachActiveRun(j.Name, func(r *run) bool {
 		bytes += r.outputSize()

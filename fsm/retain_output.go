@@ -36,14 +36,12 @@ func (s *state) markOutputMissing(r *run) (bytes uint64) {
 	return bytes
 }
 
-// trimOutputToFairShares deletes output until the total is within the limit. It does not delete the runs themselves.
-// Only jobs above their fair share of the limit lose output, starting with the job that has the most. It reports
-// whether work remains for another Retain command.
+// trimOutputToFairShares deletes output until the total is within the limit, but keeps the runs. It reports whether
+// work remains for another Retain command.
 //
-// exemptBytes returns how much of a job's output does not count against its share.
-//
-// A job's runs are visited once for each function in keepFuncs. In each pass, a run keeps its output if that function
-// returns true.
+// Each job gets a fair share of the limit, plus exemptBytes(job). Jobs above that amount are trimmed, largest first.
+// Trimming a job takes one pass per function in keepFuncs. The function returns true for the runs to spare in that
+// pass.
 func (rt *retentionPass) trimOutputToFairShares(
 	exemptBytes func(*job) uint64, keepFuncs ...func(*run) bool,
 ) (more bool) {

@@ -111,8 +111,8 @@ func (s *state) runsAwaitingRetry(job string) (nums []uint64) {
 	return nums
 }
 
-// supersedingRun returns a newer run that makes a retry of r unnecessary, or nil. Once the cluster has upgraded to
-// Rules3, the newer run must be a full run of the job, and not a retry.
+// supersedingRun returns a newer run that makes retrying r unnecessary, or nil. Since the Rules3 upgrade, only the
+// first attempt of a full run qualifies.
 func (s *state) supersedingRun(j *job, r *run) *run {
 	for _, num := range slices.Backward(j.Runs) {
 		newer, ok := s.runs.Get(num)
@@ -129,9 +129,10 @@ func (s *state) supersedingRun(j *job, r *run) *run {
 	return nil
 }
 
-// hasRetryableTargets checks the targets of the finished run r for a retry. anyRetryable is true if at least one target
-// could be retried. anyOpen is true if such a target also still needs the retry, because no newer run has fixed its
-// failure or taken it over.
+// hasRetryableTargets reports whether the finished run r has anything to retry.
+//
+//   - anyRetryable is true if some target failed in a way that allows a retry.
+//   - anyOpen is true if one of those failures still needs the retry. Newer runs may have fixed or taken over the rest.
 func (s *state) hasRetryableTargets(r *run, retryLost bool) (anyRetryable, anyOpen bool) {
 	for i := uint32(0); i < r.numTargets() && !anyOpen; i++ {
 		t := r.targetAt(i)
@@ -146,8 +147,10 @@ func (s *state) hasRetryableTargets(r *run, retryLost bool) (anyRetryable, anyOp
 	return anyRetryable, anyOpen
 }
 
-// isRetryable reports whether the target failed and its command is certainly not running. If retryLost is true, a lost
-// target that has not reconnected also qualifies, although its command may then run twice.
+// isRetryable reports whether the target has failed and is safe to retry.
+//
+// A lost target may still be running its command, so a retry could run the command twice. Set retryLost to accept that
+// risk. A lost target that has reconnected is never retryable.
 func (t *target) isRetryable(retryLost bool) bool {
 	switch t.State {
 	case saltpeter.Failed, saltpeter.TimedOut, saltpeter.NotStarted, saltpeter.Unreachable, saltpeter.Lost:
@@ -174,11 +177,11 @@ func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []st
 	return machines, others
 }
 
-// machinesToRetryAfterFailedLaunch returns the machines on which to retry r after r could not be launched at all. They
-// are the machines that r was created with.
+// machinesToRetryAfterFailedLaunch returns the machines for a retry of r, a run whose launch failed entirely. Normally
+// these are the machines that r was created with.
 //
-// If the job sets catch_up, a catch-up run may have started on some of them since. Machines that a newer run has
-// handled are therefore left out.
+// If the job sets catch_up, newer runs may have handled some of the machines in the meantime. Those machines are left
+// out.
 func (s *state) machinesToRetryAfterFailedLaunch(r *run) []string {
 	if len(r.Machines) == 0 || s.definitionByDigest(r.Digest).job.CatchUp == 0 {
 		return r.requestedMachines()
@@ -189,11 +192,11 @@ func (s *state) machinesToRetryAfterFailedLaunch(r *run) []string {
 	})
 }
 
-// retryPostponementMillis is how long a retry waits before it checks again whether a catch-up run has ended.
+// retryPostponementMillis is the delay before a retry is tried again, when a catch-up run is in its way.
 const retryPostponementMillis = 30_000
 
-// postponeRetry moves the scheduled retry of r to retryPostponementMillis from now. It is used while a catch-up run is
-// in progress on a machine where r failed. The result of that run decides whether the machine still needs the retry.
+// postponeRetry reschedules the retry of r for retryPostponementMillis from now. It is used while a catch-up run is in
+// progress on one of r's failed machines. The catch-up run may make the retry unnecessary on that machine.
 func (a *applier) postponeRetry(r *run) {
 	a.s.untrackRetry(r)
 	attempt := *r.Attempt
@@ -279,8 +282,8 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 	}
 }
 
-// cancelRetry cancels the scheduled retry of r and records the reason. That makes r the last attempt, so the job's
-// health and alert are updated from r's outcome.
+// cancelRetry cancels the scheduled retry of r and records the reason. r's outcome is now final, so it also updates the
+// job's health and alert.
 func (a *applier) cancelRetry(r *run, reason string) {
 	a.s.untrackRetry(r)
 	attempt := *r.Attempt
@@ -296,7 +299,7 @@ func (a *applier) cancelRetry(r *run, reason string) {
 	a.updateJobAlertLegacy(r, false)
 }
 
-// nothingToRetryText is the reason for canceling a retry when other runs have handled all of its machines.
+// nothingToRetryText explains a canceled retry: other runs have already handled all the failed machines.
 const nothingToRetryText = "each of its machines has succeeded or failed in another run since"
 
 // cancelJobRetries cancels all scheduled retries of a job.
@@ -320,8 +323,8 @@ func (a *applier) cancelAllRetries(reason string) {
 
 // cancelSupersededRetries cancels j's scheduled retries if the newer run makes them unnecessary.
 //
-// Once the cluster has upgraded to Rules3, the newer run must be a full run of the job, and not a retry. Until then,
-// any newer run qualifies, and only the job's newest run can have a scheduled retry.
+// Since the Rules3 upgrade, only the first attempt of a full run has this effect. Before the upgrade, every new run
+// does, so a job has at most one scheduled retry.
 func (a *applier) cancelSupersededRetries(j *job, newer *run) {
 	if a.s.rulesActive(CodeRules3) {
 		if a.s.isFullRunOfJob(newer) && newer.retryNumber() == 0 {
@@ -338,11 +341,10 @@ func (a *applier) cancelSupersededRetries(j *job, newer *run) {
 	}
 }
 
-// endSupersededRetries cancels older retries on the given machines, where they have not started yet. A newer run of the
-// whole job has matched those machines, and should run there. Otherwise the retries would run instead of it, with
-// outdated parameters.
+// endSupersededRetries makes older retries give way to a newer full run on the given machines. It cancels only targets
+// that have yet to start. A retry may have outdated parameters, so the newer run takes priority.
 //
-// It does nothing until the cluster has upgraded to Rules5.
+// It does nothing before the Rules5 upgrade.
 func (a *applier) endSupersededRetries(newer *run, machines []string) {
 	if !a.s.rulesActive(CodeRules5) || len(newer.Machines) > 0 || newer.retryNumber() > 0 {
 		return
@@ -390,8 +392,11 @@ func supersededRetryMessage(r *run) string {
 	return "another start came first: " + r.ID
 }
 
-// propagateLateResultToRetries updates the counts and outcomes of r's retries after a late result arrived for target i.
-// oldState is the target's state before that result. Retries that ran on the same machine again are not affected.
+// propagateLateResultToRetries passes a late result for target i on to r's retries. A retry's counts and outcome
+// include the results of earlier attempts, so they must be corrected. oldState is the target's state before the late
+// result.
+//
+// A retry that ran on the target's machine has its own result, and is left unchanged.
 func (a *applier) propagateLateResultToRetries(r *run, i uint32, oldState saltpeter.TargetState) {
 	machine := r.targetAt(i).machine.Value()
 	newState := r.targetAt(i).State

@@ -5,8 +5,7 @@ package fsm
 // which changes nothing else. The leader proposes that command automatically once every member supports it. Earlier
 // entries are always applied under the old rules, including when the log is replayed.
 
-// Rules1 is the command that upgrades the cluster to the first set of behavior changes since the state machine's
-// original version.
+// Rules1 is the command that activates the state machine's first set of behavior changes.
 type Rules1 struct{}
 
 // Rules2 is the command that activates the state machine's second set of behavior changes.
@@ -26,7 +25,7 @@ type Rules4 struct{}
 
 // Rules5 is the command that activates the state machine's fifth set of behavior changes:
 //
-//   - Combinations of job keys such as "uses", "after", "parameters" and "number_of_targets" are fixed.
+//   - It fixes bugs in jobs that combine settings such as "uses", "after", "parameters" and "number_of_targets".
 //   - Runs and targets record the reason why they ended.
 //   - Some stored messages are reworded.
 //   - SetTargets can also launch the first batch.
@@ -38,9 +37,8 @@ func AllRules() []Command { return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &R
 // NewestRules returns the command that activates the newest rules.
 func NewestRules() Command { return &Rules5{} }
 
-// RulesCommandForFeature returns the upgrade command (such as Rules3) that the cluster must apply before it can use a
-// feature. The argument is the command code in the feature's `since` struct tag. The result is the oldest upgrade
-// command whose own code is at least that high.
+// RulesCommandForFeature returns the upgrade command, such as Rules3, that enables a feature. code is the number in the
+// feature's `since` struct tag. The result is the oldest upgrade command with Code() >= code.
 func RulesCommandForFeature(code Code) Command {
 	for _, rules := range AllRules() {
 		if rules.Code() >= code {
@@ -65,8 +63,8 @@ func (*Rules4) Code() Code { return CodeRules4 }
 // Code implements [Command].
 func (*Rules5) Code() Code { return CodeRules5 }
 
-// apply does nothing for Rules1 to Rules4. Store.applyCommand has already activated the rules by recording the
-// command's code.
+// apply has nothing to do, here and in Rules2 to Rules4. Store.applyCommand records the code of every command, and that
+// alone activates the rules.
 func (*Rules1) apply(*applier) any { return Done{} }
 func (*Rules2) apply(*applier) any { return Done{} }
 func (*Rules3) apply(*applier) any { return Done{} }
@@ -79,10 +77,10 @@ func (*Rules5) apply(a *applier) any {
 
 // rulesActive reports whether the cluster has activated a version of the state machine's behavior. rulesCode names the
 // version, such as CodeRules3.
-//
-// Applying any command with a higher code also activates that version, because every release that knows the command
-// also supports the version.
-func (s *state) rulesActive(rulesCode Code) bool { return s.HighestCode >= rulesCode }
+func (s *state) rulesActive(rulesCode Code) bool {
+	// Any command with a higher code also activates the rules: a release that knows the command supports them too.
+	return s.HighestCode >= rulesCode
+}
 
 // recordCommandCode records that a command with this code was applied. If the code activates a new version of the state
 // machine's behavior, it also builds the data that this version needs.

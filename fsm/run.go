@@ -93,17 +93,17 @@ type hostInfo struct{ bootID, host, version string }
 type targetFlags uint16
 
 const (
-	// flagAssumed means that the result is assumed rather than confirmed.
+	// flagAssumed means that the leader inferred the result, because the machine reported none.
 	flagAssumed targetFlags = 1 << iota
 	// flagReplaced means that a confirmed result replaced an assumed one.
 	flagReplaced
-	// flagReconnected means that the grant holder is back after an assumed result, and still runs the command.
+	// flagReconnected means that the machine was assumed lost, but its wrapper is back and still running the command.
 	flagReconnected
 	// flagTwoHosts means that wrappers with two different boot IDs used this machine's ID.
 	flagTwoHosts
-	// flagKilling means that a kill was requested and the command has not been confirmed as ended.
+	// flagKilling means that a kill was requested, and the command may still be running.
 	flagKilling
-	// flagDone means that the grant holder's final result is recorded.
+	// flagDone means that the target's wrapper has reported its final result.
 	flagDone
 	// flagSoftTimeout means that the soft timeout event has been emitted.
 	flagSoftTimeout

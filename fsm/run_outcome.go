@@ -53,11 +53,12 @@ func outcomeIgnoringUnreachable(job *saltpeter.Job, succeeded, unreachable, coun
 // some machines don't.
 func hasThresholds(job *saltpeter.Job) bool { return job.Unreachable != 0 || job.Success != 0 }
 
-// outcomeByThresholds returns a run's outcome under the job's "success" and "unreachable" thresholds, given the run's
-// machine counts.
+// outcomeByThresholds computes a run's outcome from its machine counts and the job's two thresholds:
 //
-// Unreachable machines are ignored, up to the "unreachable" threshold. Above it, they all count as ordinary failures,
-// and the "success" threshold still decides. That way, a more tolerant job never gets a worse outcome.
+//   - "unreachable": up to this share, unreachable machines are ignored. If there are more, they all count as failed.
+//   - "success": this share of the counted machines must succeed.
+//
+// Exceeding "unreachable" does not by itself fail the run, so adding that threshold never makes an outcome worse.
 func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int) runOutcome {
 	if unreachable == counted { // a run that reached no machine never succeeds
 		return runOutcome{state: saltpeter.RunFailed, text: "no machine was reached"}

@@ -10,13 +10,12 @@ import (
 
 var noHostInfo = unique.Make(hostInfo{})
 
-// selectTargets creates r's targets from the machines that the run matched. The list of those machines, r.draft, must
-// be complete.
+// selectTargets creates r's targets from its matched machines. The list of matches, r.draft, must be complete.
 //
-//   - It selects the first number_of_targets available machines. If the run names its machines, it selects all of them.
-//   - Some machines get their result immediately: those that are under maintenance, busy or down, and those that the
-//     run names but the job does not match.
-//   - Busy and down machines get no target if enough other machines are available.
+// It selects the first number_of_targets available machines. If the run names its machines, all of them are selected.
+//
+// A machine gets its result immediately if it is under maintenance, busy or down. So does a named machine that the job
+// does not match. If enough machines are available, the busy and down machines are left out instead.
 func (a *applier) selectTargets(r *run) {
 	matched := r.draft
 	def := a.s.definitionByDigest(r.Digest).job
@@ -78,8 +77,9 @@ func (s *state) targetLimit(r *run, def *saltpeter.Job) int {
 	return min(failed, stillNeeded)
 }
 
-// pickTargets returns waiting targets for the first limit available machines, and ended targets for all unavailable
-// machines. A limit of 0 means no limit. It also sets r.Selected and r.AllSelected.
+// pickTargets creates targets for the matched machines. Available machines get a waiting target, until limit is reached
+// (0 means no limit). Each unavailable machine gets a target that has already ended. It also sets r.Selected and
+// r.AllSelected.
 func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachineList, limit int) []target {
 	var busy map[unique.Handle[string]]string
 	if !def.AllowOverlap && (def.Overlap == saltpeter.OverlapMachine || a.s.rulesActive(CodeRules3)) {
@@ -117,12 +117,14 @@ func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachin
 	return targets
 }
 
-// recordMachineShortage adjusts the targets of a run that found fewer available machines than number_of_targets. For
-// each machine that is missing, at most one unavailable machine counts as failed. They are chosen in this order:
+// recordMachineShortage handles a run that found fewer available machines than number_of_targets. The missing argument
+// is the shortfall. Up to that many unavailable machines count as failed, chosen in this order:
 //
-//  1. machines that failed in the previous attempt, and are now busy or under maintenance
-//  2. machines that are down; the remaining ones are removed from targets
-//  3. machines that failed in the previous attempt, and no longer match the job
+//   - machines that failed in the previous attempt, and are now busy or under maintenance
+//   - machines that are down
+//   - machines that failed in the previous attempt, and no longer match the job
+//
+// Any further machines that are down are removed from the returned targets.
 func (a *applier) recordMachineShortage(r *run, targets []target, missing int) []target {
 	unmatched := a.unmatchedTargets(r, targets)
 	for i := range targets {
@@ -145,7 +147,8 @@ func (a *applier) recordMachineShortage(r *run, targets []target, missing int) [
 	return append(kept, unmatched[:min(missing, len(unmatched))]...)
 }
 
-// unmatchedTargets returns an ended target for each machine that r asked for, but that is not among the matched ones.
+// unmatchedTargets returns a target for each of r's requested machines that is missing from matched. These targets have
+// already ended.
 func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target) {
 	seen := make(map[string]bool, len(matched))
 	for i := range matched {

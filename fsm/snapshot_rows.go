@@ -7,11 +7,11 @@ import (
 	"unique"
 )
 
-// encodedRunsRecord is a snapshot record that holds finished runs in compact form. The Rows field has two items per
-// run: the difference from the previous run's number, and the length-prefixed encodedRun.
+// encodedRunsRecord is a snapshot record that holds finished runs in compact form. For each run, Rows holds the
+// delta-encoded run number, followed by the length-prefixed encodedRun.
 //
-// Shared strings (symbols) are numbered across the whole snapshot, in order of first use. Equal states therefore
-// produce equal bytes, however each node stores its runs.
+// Equal states must produce identical snapshots on all nodes. Shared strings (symbols) are therefore renumbered in
+// order of their first use in the snapshot.
 type encodedRunsRecord struct {
 	_       struct{}    `cbor:",toarray"`
 	Symbols [][4]string // symbols that this record introduces: text, boot ID, host, version
@@ -20,7 +20,8 @@ type encodedRunsRecord struct {
 
 const (
 	packedRunsFlushBytes = 256 << 10 // size at which an encodedRunsRecord is flushed
-	// A run that exceeds either limit is written as a runRecord with pages, instead of as a row.
+	// maxRowTargets and maxRowBytes limit the size of one run in an encodedRunsRecord. A larger run is written as a
+	// runRecord, followed by pages of targets.
 	maxRowTargets = 100_000
 	maxRowBytes   = 16 << 20
 )

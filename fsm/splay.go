@@ -11,10 +11,10 @@ import (
 // holds its resource slots. So if a run uses resources, each machine is launched only after its delay (see Run.Splay).
 // The targets within each batch are sorted by delay, so the targets that are due always form a prefix of the list.
 
-// waitsForSplayBeforeLaunch reports whether each machine of the new run r waits out its splay (start delay) before it
-// is launched. If not, the machine is launched first, and the wrapper does the waiting.
+// waitsForSplayBeforeLaunch reports whether the leader handles the splay (per-machine start delay) of the new run r.
 //
-// It returns true for jobs that have a splay and use resources, once the cluster has upgraded to Rules5.
+// Normally each machine is launched at once, and its wrapper waits. If the job uses resources, the leader delays the
+// launch instead. This requires the Rules5 upgrade.
 func (s *state) waitsForSplayBeforeLaunch(r *run) bool {
 	return s.rulesActive(CodeRules5) && s.definitionByDigest(r.Digest).job.Splay > 0 && len(s.resourcesOf(r)) > 0
 }
@@ -56,8 +56,8 @@ func (r *run) firstTargetReadyToLaunch() *target {
 	return nil
 }
 
-// releaseTargetsPastSplayDelay adds r's machines to their resource queues once their splay (per-machine start delay)
-// has elapsed. If a batch has ended, it starts the delays of the next batch.
+// releaseTargetsPastSplayDelay finds the targets of r whose splay (per-machine start delay) has elapsed, and adds them
+// to the resource queues. The delays of a batch begin when the previous batch has ended.
 func (a *applier) releaseTargetsPastSplayDelay(r *run) {
 	if r.Splay == nil || r.Counts[saltpeter.Waiting] == 0 {
 		return

@@ -168,8 +168,8 @@ type tickRunPair struct {
 	run  uint64
 }
 
-// timeKey is an index key that sorts by time, then by ID. Entries need not be inserted in order of time. An entry that
-// was wrongly dated in the future simply sorts last.
+// timeKey is an index key that sorts by time, then by ID. Insertion order does not matter, so an entry with a wrong
+// future date can't hold up other entries.
 type timeKey[T cmp.Ordered] struct {
 	millis int64
 	id     T
@@ -180,8 +180,8 @@ func newTimeIndex[T cmp.Ordered]() *btree.BTreeG[timeKey[T]] {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// dueEntries returns the IDs of up to limit entries of index whose time is at most nowMillis. It also returns the time
-// of the earliest other entry, or 0 if there is none.
+// dueEntries returns the IDs of the index entries that are due at nowMillis, up to the given limit. next is the due
+// time of the first remaining entry, or 0 if none remains.
 func dueEntries[T cmp.Ordered](index *btree.BTreeG[timeKey[T]], nowMillis int64, limit int) (due []T, next int64) {
 	index.Scan(func(key timeKey[T]) bool {
 		if key.millis > nowMillis || len(due) == limit {
@@ -338,8 +338,8 @@ func (s *state) definitionByDigest(d saltpeter.Digest) *jobDefinition {
 
 // addDefinitionRef changes the reference count of a job definition by delta.
 //
-// An unreferenced definition is kept until the next configuration revision is activated. That revision may still need
-// it, because a proposer does not upload definitions that the cluster already has.
+// A definition with a count of 0 is kept until the next configuration revision is activated. Uploads omit the
+// definitions that the cluster already has, so an upload in progress may rely on this definition.
 func (s *state) addDefinitionRef(d saltpeter.Digest, delta int) {
 	def := s.definitionByDigest(d)
 	if def == nil {

@@ -227,8 +227,8 @@ func (st *Store) Feed() *outlog.Feed {
 	return st.feed
 }
 
-// storeEffects is a Store in its role as sideEffects: it performs a command's writes to the output store and the change
-// feed. Any error halts the Store.
+// storeEffects implements the sideEffects interface for a Store. It writes to the output store and the change feed. Any
+// error halts the Store.
 type storeEffects Store
 
 func (e *storeEffects) haltOnError(err error) {

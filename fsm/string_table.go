@@ -9,7 +9,7 @@ type internedSymbol struct {
 	host unique.Handle[hostInfo]
 }
 
-// hashedSymbol is a shared string together with the hash of its text.
+// hashedSymbol is an entry of the string table, together with the hash of its text.
 type hashedSymbol struct {
 	internedSymbol
 	hash uint64

@@ -88,8 +88,8 @@ const maxLookBackRuns = 200
 
 // runShownAsJobStatus returns the run whose outcome is displayed for j. Normally that is j.StatusRun.
 //
-// While that run is being retried, it returns the newest earlier run that finished without a retry. The job therefore
-// shows its previous outcome until the last retry has ended.
+// While j.StatusRun is being retried, the job keeps showing its previous outcome. The result is then the newest earlier
+// run with a final outcome.
 func (v *View) runShownAsJobStatus(j *job) *saltpeter.Run {
 	last, _ := v.Run(j.StatusRun)
 	if last == nil || !last.TriedAgain() {
@@ -183,8 +183,8 @@ func (v *View) Unfinished(yield func(*saltpeter.Run) bool) {
 	})
 }
 
-// Retries returns up to limit runs whose retry is due at nowMillis. It also returns when the earliest other retry is
-// due, or 0 if there is none.
+// Retries returns the runs whose retry is due at nowMillis, up to the given limit. next is the due time of the first
+// remaining retry, or 0 if none remains.
 func (v *View) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
 	return dueEntries(v.s.retriesByTime, nowMillis, limit)
 }
@@ -330,11 +330,10 @@ func (v *View) LaunchKey(id saltpeter.LaunchID) string {
 	return ""
 }
 
-// KeysInUse returns the runs that may still be running at nowMillis, grouped by the ID of the cluster key that launched
-// them. The runs are in no particular order.
+// KeysInUse maps the ID of each cluster key to the runs that still need the key at nowMillis, in no particular order.
 //
-// If a run has lost contact with a machine, the run counts as possibly running for a week. Runs launched before any key
-// was set are listed under the empty ID.
+// A run needs its launch key for as long as it may be running. With a lost machine, that is until a week after the
+// run's end. The empty ID holds the runs from before the first key was set.
 func (v *View) KeysInUse(nowMillis int64) map[string][]*saltpeter.Run {
 	out := make(map[string][]*saltpeter.Run)
 	v.s.eachRunExpectingReports(nowMillis, func(r *run) {

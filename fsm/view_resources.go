@@ -97,9 +97,9 @@ func (s *state) isBlockedByResource(r *run, resource string) bool {
 	return free <= s.countReservationsAhead(r, resource, machine, free)
 }
 
-// resourceQueueMachineKey returns the name of the machine in whose queue r waits for a resource. A per-machine resource
-// has one queue for each machine, and r waits in that of the next machine it will launch on. A fleet-wide resource has
-// a single queue, so the result is "".
+// resourceQueueMachineKey returns the machine name that identifies r's queue for a resource. A per-machine resource has
+// one queue per machine, and the result is r's next machine to launch. A fleet-wide resource has a single queue, and
+// the result is "".
 func (s *state) resourceQueueMachineKey(r *run, resource string) string {
 	if !s.revision.Settings.Resources[resource].Each {
 		return ""

@@ -7,7 +7,7 @@ const RestoredKey = restoredKeyBit
 // RestoredOutputs calls yield for each run whose output was restored from a backup. It passes the output's key in the
 // output store, and the run's number.
 //
-// It is expensive, because it reads every run that has output. Further restored runs appear only when [View.Epoch]
+// The call is expensive, because it reads every run that has output. A second call finds nothing new until [View.Epoch]
 // changes.
 func (v *View) RestoredOutputs(yield func(key, num uint64) bool) {
 	hasOutput := func(ref encodedRunRef) bool { return ref.flags&rowHasOutput != 0 }

@@ -7,11 +7,12 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// endedWindowTTLMillis is how long a maintenance window is kept after it has ended. This is longer than the decision to
-// run or skip a tick can be delayed.
+// endedWindowTTLMillis is how long a maintenance window is kept after it has ended. The leader may handle a scheduled
+// time late, and then still needs the window. The value exceeds the longest possible delay.
 const endedWindowTTLMillis = 25 * 3600 * 1000
 
-// maxStoredWindows is how many maintenance windows are stored before ended ones are deleted early, oldest first.
+// maxStoredWindows limits the number of stored maintenance windows. Above the limit, ended windows are deleted early,
+// oldest first.
 const maxStoredWindows = 10_000
 
 // windowSet holds the maintenance windows and pauses. It indexes them by scope and name, so that starting or listing a
@@ -102,17 +103,19 @@ func isActiveOrPlanned(w *saltpeter.Window, nowMillis int64) bool {
 
 // isWindowActive reports whether the maintenance window w is in effect at unixMillis.
 //
-// The start time is compared only for a window that was planned for later. Any other window takes effect as soon as it
-// is committed, and so does a cancellation. This keeps the result correct even if the current leader's clock is behind.
+// A window that was planned for later begins at its start time. All other windows begin as soon as they are committed,
+// even if the current leader's clock is behind. A cancellation also takes effect at once.
 func isWindowActive(w *saltpeter.Window, unixMillis int64) bool {
 	return isActiveOrPlanned(w, unixMillis) && (!w.Planned || unixMillis >= w.FromMillis)
 }
 
-// windowBlocksScheduledRun reports whether the maintenance window w prevents the run scheduled at tick, which is in
-// Unix seconds. It does if w is active at nowMillis, was active at tick, or was canceled after tick.
+// windowBlocksScheduledRun reports whether the maintenance window w prevents the run scheduled at tick (Unix seconds).
+// That is true in three cases:
 //
-// Because of the last condition, canceling a window does not start the runs that were due earlier. They are recorded as
-// skipped instead.
+//   - w is active at nowMillis.
+//   - w was active at tick.
+//   - w was canceled after tick. This keeps overdue runs from starting when a window is canceled. They are recorded as
+//     skipped.
 func windowBlocksScheduledRun(w *saltpeter.Window, tick, nowMillis int64) bool {
 	hadStarted := !w.Planned || w.OffMillis > w.FromMillis
 	canceled := w.OffMillis != 0 && w.OffMillis <= nowMillis && hadStarted
@@ -165,8 +168,10 @@ func (ws *windowSet) activeForMachine(machine string, nowMillis int64) *saltpete
 
 // setWindow adds a maintenance window or pause. It returns the stored window, and whether anything changed.
 //
-// A window that starts now replaces an equivalent active window, and keeps the earlier start time. A window planned for
-// later replaces only an equivalent one with the same start time.
+// win may replace an old window with the same scope, name, kind and source:
+//
+//   - If win starts now, it replaces the active window and inherits that window's start time.
+//   - If win starts later, it replaces the window planned for the same time.
 func (s *state) setWindow(win saltpeter.Window) (saltpeter.Window, bool) {
 	replaces := func(old *saltpeter.Window) bool {
 		if win.Planned {
@@ -196,11 +201,11 @@ func canceledWindow(w *saltpeter.Window, nowMillis int64) *saltpeter.Window {
 	return &c
 }
 
-// cancelWindows cancels the active and planned maintenance windows that are equivalent to template. It returns whether
-// it canceled any, and their number.
+// cancelWindows cancels the active and planned windows with the same scope, name, kind and source as template. changed
+// is true if this call canceled a window.
 //
-// The number includes windows that were already canceled at exactly nowMillis, so that a repeated command returns the
-// same result.
+// count is the number of windows canceled at exactly nowMillis, by this call or an earlier one. A repeated command
+// therefore gets the same count.
 func (s *state) cancelWindows(template saltpeter.Window, nowMillis int64) (changed bool, count int) {
 	for _, old := range s.windows.forScope(template.Scope, template.Name) {
 		if !areEquivalentWindows(old, &template) {
@@ -218,18 +223,18 @@ func (s *state) cancelWindows(template saltpeter.Window, nowMillis int64) (chang
 	return changed, count
 }
 
-// maxClockSkewMillis is how much the clocks of two leaders may differ while a majority agrees with both. It also covers
-// commands of one leader that are committed out of order.
+// maxClockSkewMillis is how far timestamps in the log may go backward while all clocks count as correct. Two leaders'
+// clocks can differ slightly, even if a majority of nodes agrees with each. One leader's commands can also be committed
+// out of order.
 const maxClockSkewMillis = 2000
 
-// clampFutureWindowCancellations repairs the cancellation times of maintenance windows that a wrong clock put in the
-// future, by setting them to now. Otherwise a canceled window, which users can no longer see, would keep causing
-// skipped runs. A time at most maxClockSkewMillis ahead is left alone, because the cancellation may really have come
-// after the run's scheduled time.
+// clampFutureWindowCancellations repairs maintenance windows that were canceled while a clock was ahead. Their
+// cancellation time lies in the future, so they are hidden from users but still cause skipped runs. The repair sets the
+// cancellation time to now.
 //
-// It is called when a scheduled run is claimed. The clock can be trusted then, because a majority of nodes has agreed
-// with it.
+// It is called when a scheduled run is claimed. At that point, a majority of nodes has confirmed the current time.
 func (s *state) clampFutureWindowCancellations(now int64) {
+	// Tolerate maxClockSkewMillis: such a cancellation may really have come after the run's scheduled time.
 	if s.windows.lastOffMillis <= now+maxClockSkewMillis {
 		return
 	}

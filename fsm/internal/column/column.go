@@ -244,11 +244,10 @@ func (c *Column) CopyTo(dst []uint64, start int) {
 	}
 }
 
-// CountValues calls yield with values from the column, each with a number of occurrences. n is the length of the
-// column.
+// CountValues counts how often each value occurs in the column, and passes the counts to yield in no particular order.
+// n is the length of the column.
 //
-// The calls come in no particular order, and the same value may be passed several times, so the caller must add up the
-// counts. If all numbers are equal, one call can report them all.
+// A value's count may come in one call or be split across several, so the caller must add up the counts.
 func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
 	if c.width == 0 {
 		for k := 0; c.outliers != nil && k < c.outliers.count; k++ {
