@@ -9,9 +9,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// sideEffects lets commands write to two places outside the replicated state: the output store (outlog.Store) and the
-// change feed (outlog.Feed). Writes are idempotent. A failed write halts the state machine.
-type sideEffects interface {
+// outputAndFeedSink lets commands write to two places outside the replicated state: the output store (outlog.Store) and
+// the change feed (outlog.Feed). Writes are idempotent. A failed write halts the state machine.
+type outputAndFeedSink interface {
 	appendOutput(key outlog.Key, f outlog.Frame)
 	dropOutput(run uint64)
 	dropKey(key outlog.Key)
@@ -32,7 +32,7 @@ type applier struct {
 	s       *state
 	env     *Envelope
 	term    uint64 // raft term of the entry
-	effects sideEffects
+	effects outputAndFeedSink
 	// seqGaps holds the targets whose updates in the current Report command skipped a sequence number. All later
 	// numbered updates for those targets are ignored, so that repeating the command can't accept updates that were
 	// rejected the first time.

@@ -65,9 +65,9 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	a.s.pruneSkips(j, a.env.Tick())
 	def := s.definitionByDigest(j.Digest).job
 	a.catchingUp[j.Name] = a.catchingUp[j.Name] || claim.Cause == saltpeter.CauseMisfire
-	if skip := a.skipForClaim(j, def, claim, lastTick); skip.Reason != 0 {
+	if skip := a.checkScheduledRunCanStart(j, def, claim, lastTick); skip.Reason != 0 {
 		if skip.Reason == saltpeter.SkipOverlap && a.overlapCountsAsMissedStart(j, claim, previousTick) {
-			detail := fmt.Sprintf(a.s.textForActiveRules(missedThenOverlapFormat), skip.Detail)
+			detail := fmt.Sprintf(a.s.wordingForClusterVersion(missedThenOverlapFormat), skip.Detail)
 			skip = saltpeter.Skip{Reason: saltpeter.SkipMissed, Detail: detail}
 		}
 		skip.First = claim.Tick
@@ -122,7 +122,7 @@ func isMissedStart(reason saltpeter.SkipReason) bool {
 func (s *state) runForScheduledTime(j *job, tick int64) (found *run) {
 	// A tick beyond the high-water mark can have a run too: a clock was ahead, and PullMarks then lowered the mark.
 	if tick > j.HighWaterMark {
-		i, ok := slices.BinarySearchFunc(j.futureTicks, tick, func(c tickRunPair, tick int64) int {
+		i, ok := slices.BinarySearchFunc(j.futureTicks, tick, func(c scheduledRunRef, tick int64) int {
 			return cmp.Compare(c.tick, tick)
 		})
 		if !ok {
@@ -146,19 +146,21 @@ func (s *state) rebuildFutureRunIndex(j *job) {
 	j.futureTicks = nil
 	// Start above 0, which is the tick of manual runs.
 	s.runs.eachRunInTickRange(j.Runs, max(j.HighWaterMark, 0)+1, math.MaxInt64, func(r *run) bool {
-		j.futureTicks = append(j.futureTicks, tickRunPair{r.Tick, r.Num})
+		j.futureTicks = append(j.futureTicks, scheduledRunRef{r.Tick, r.Num})
 		return true
 	})
 	sortByTick(j.futureTicks)
 }
 
-func sortByTick(list []tickRunPair) {
-	slices.SortFunc(list, func(a, b tickRunPair) int { return cmp.Compare(a.tick, b.tick) })
+func sortByTick(list []scheduledRunRef) {
+	slices.SortFunc(list, func(a, b scheduledRunRef) int { return cmp.Compare(a.tick, b.tick) })
 }
 
-// skipForClaim decides whether j must skip the scheduled times from c.Tick through lastTick. It returns a Skip with the
-// reason, or the zero Skip if a run can start.
-func (a *applier) skipForClaim(j *job, def *saltpeter.Job, c *saltpeter.Claim, lastTick int64) saltpeter.Skip {
+// checkScheduledRunCanStart decides whether j must skip the scheduled times from c.Tick through lastTick. It returns a
+// Skip with the reason, or the zero Skip if a run can start.
+func (a *applier) checkScheduledRunCanStart(
+	j *job, def *saltpeter.Job, c *saltpeter.Claim, lastTick int64,
+) saltpeter.Skip {
 	// The claim may carry a skip reason from the leader. A window that covers all the ticks takes precedence, because
 	// the job would not have run anyway.
 	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
@@ -169,7 +171,7 @@ func (a *applier) skipForClaim(j *job, def *saltpeter.Job, c *saltpeter.Claim, l
 	})
 	switch {
 	case w != nil:
-		return newWindowSkip(w)
+		return newSkipForWindow(w)
 	case c.Skip != saltpeter.SkipMissed && a.s.isInShadowMode(j.Group):
 		// Shadow mode also takes precedence over a missing launcher.
 		return saltpeter.Skip{Reason: saltpeter.SkipShadow}
@@ -185,9 +187,9 @@ func (a *applier) skipForClaim(j *job, def *saltpeter.Job, c *saltpeter.Claim, l
 	return saltpeter.Skip{}
 }
 
-// newWindowSkip returns the record of a start that is skipped because of w, a maintenance window or pause. The caller
-// fills in the skipped times.
-func newWindowSkip(w *saltpeter.Window) saltpeter.Skip {
+// newSkipForWindow returns the record of a start that is skipped because of w, a maintenance window or pause. The
+// caller fills in the skipped times.
+func newSkipForWindow(w *saltpeter.Window) saltpeter.Skip {
 	if w.Pause {
 		return saltpeter.Skip{Reason: saltpeter.SkipPaused, Detail: describeWindow(w)}
 	}

@@ -39,7 +39,7 @@ func (c *ForgetNode) apply(a *applier) any {
 	}
 	if old, ok := a.s.nodes.Delete(c.ID); ok {
 		a.emitEvent(saltpeter.Event{
-			Type: saltpeter.EventNodeChanged, Actor: old.Name, Text: a.s.textForActiveRules(nodeRemovedText),
+			Type: saltpeter.EventNodeChanged, Actor: old.Name, Text: a.s.wordingForClusterVersion(nodeRemovedText),
 		})
 	}
 	return Done{}
@@ -221,7 +221,7 @@ func (a *applier) replaceJobs(oldJobs, newJobs []saltpeter.JobDigest) (summary s
 		j.Active, j.FailureStreak = false, 0
 		a.endAlert(j, saltpeter.Event{Text: "the job was removed"})
 		s.endCatchUpIfDisabled(j)
-		s.trackRemovedJob(j)
+		s.markRemovedJobForPruning(j)
 		summary.Removed++
 	}
 	return summary
@@ -234,9 +234,9 @@ func (j *job) restartScheduleAt(now int64) {
 	j.SkipSeriesOpen = false
 }
 
-// trackRemovedJob adds j to the jobs that pruneRemovedJobs will delete, if j was removed from the configuration and has
-// no runs left.
-func (s *state) trackRemovedJob(j *job) {
+// markRemovedJobForPruning adds j to the jobs that pruneRemovedJobs will delete, if j was removed from the
+// configuration and has no runs left.
+func (s *state) markRemovedJobForPruning(j *job) {
 	if !j.Active && len(j.Runs) == 0 {
 		s.removedJobs.Set(j.Name, struct{}{})
 	}

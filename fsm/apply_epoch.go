@@ -52,7 +52,7 @@ func (a *applier) resetAfterRestoreOrRecovery(reason string) (ended int) {
 	a.cancelPlannedStartsAfterRestore()
 	s.endAllCatchUps("the cluster was restored or recovered")
 	a.changingEpoch = false
-	a.markPastTicksDecided()
+	a.advanceSchedulesToNow()
 	s.setWindow(saltpeter.Window{
 		Scope: saltpeter.ScopeAll, FromMillis: a.env.Millis, Actor: a.env.Actor, Reason: reason,
 	})
@@ -80,9 +80,9 @@ func (a *applier) endRunInterruptedByRestore(r *run) (ended int) {
 	return ended
 }
 
-// markPastTicksDecided advances every job's schedule to the current time. After a restore, this keeps jobs from running
-// for scheduled times in the past.
-func (a *applier) markPastTicksDecided() {
+// advanceSchedulesToNow advances every job's schedule to the current time. After a restore, this keeps jobs from
+// running for scheduled times in the past.
+func (a *applier) advanceSchedulesToNow() {
 	var names []string
 	a.s.jobs.Scan(func(name string, j *job) bool {
 		if j.HighWaterMark < a.env.Tick() {
@@ -244,7 +244,7 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 				incomplete.OutputNotRestored = true
 			}
 		}
-		restored.packFinishedRunsStep()
+		restored.packSomeFinishedRuns()
 		return true
 	})
 	old.runs.Scan(func(r *run) bool {
@@ -279,7 +279,7 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	restored.DroppedEarly = old.DroppedEarly
 	restored.Readers = old.Readers
 	restored.PackDraft = old.PackDraft
-	restored.recordCommandCode(old.HighestCode)
+	restored.raiseHighestCommandCode(old.HighestCode)
 	restored.AlertEvents = old.AlertEvents
 	restored.ClusterAlerts = old.ClusterAlerts
 	restored.DiskLimit = old.DiskLimit
@@ -307,7 +307,7 @@ func (s *state) carryOverJobProgress(old *state) {
 		if !ok {
 			j = &job{Name: name, Group: oldJob.Group, Digest: oldJob.Digest}
 			s.jobs.Set(name, j)
-			s.trackRemovedJob(j)
+			s.markRemovedJobForPruning(j)
 		}
 		j.HighWaterMark = max(j.HighWaterMark, oldJob.HighWaterMark)
 		j.LastSuccessMillis = max(j.LastSuccessMillis, oldJob.LastSuccessMillis)

@@ -22,7 +22,7 @@ func (c *Kill) apply(a *applier) any {
 	actor := cmp.Or(a.env.Actor, "somebody")
 	cancelsRetry := r.awaitsRetry() && len(c.Machines) == 0 // killing the whole run also cancels its retry
 	isRepeat := r.KilledBy == actor && r.KilledMillis == a.env.Millis
-	endsCatchUp := len(c.Machines) == 0 && a.s.canKillEndCatchUp(r, a.env.Millis)
+	endsCatchUp := len(c.Machines) == 0 && a.s.killWouldEndCatchUp(r, a.env.Millis)
 	if r.State.Final() && !cancelsRetry && !endsCatchUp && !a.canKillFinishedRun(r, indexes) && !isRepeat {
 		return newRefusal(saltpeter.CodeConflict, "run %s is finished (%s)", r.ID, r.State)
 	}

@@ -36,7 +36,7 @@ func (a *applier) applyReport(report *saltpeter.Report) {
 		if r.targetAt(i).hasFlag(flagDone) {
 			break
 		}
-		a.applyUpdate(r, i, &report.Updates[k])
+		a.applyWrapperUpdate(r, i, &report.Updates[k])
 	}
 	a.finishRunIfDone(r)
 }
@@ -72,9 +72,9 @@ func (a *applier) reportResponse(report *saltpeter.Report) saltpeter.ReportRespo
 	return resp
 }
 
-// applyUpdate applies one update from the wrapper that runs target i. An update that is out of order is ignored; the
-// response tells the wrapper which sequence number is expected.
-func (a *applier) applyUpdate(r *run, i uint32, update *saltpeter.Update) {
+// applyWrapperUpdate applies one update from the wrapper that runs target i. An update that is out of order is ignored;
+// the response tells the wrapper which sequence number is expected.
+func (a *applier) applyWrapperUpdate(r *run, i uint32, update *saltpeter.Update) {
 	switch update.Kind {
 	case saltpeter.UpdateStarted:
 		a.recordStarted(r, i, update)

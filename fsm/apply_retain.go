@@ -162,7 +162,7 @@ func (rt *retentionPass) dropRun(num uint64) bool {
 func (rt *retentionPass) canExpireRun(r *run) bool {
 	age := rt.now - r.EndedMillis
 	mayGetLateResult := r.assumedCount != 0 && age < minAssumedRunAgeMillis
-	isNeeded := rt.s.isLastToBeDeleted(r) || rt.mustKeepRun(r) || rt.s.hasAwaitedMachines(r, rt.now)
+	isNeeded := rt.s.hasRetentionPriority(r) || rt.mustKeepRun(r) || rt.s.hasPendingCatchUp(r, rt.now)
 	return age >= minRunAgeMillis && !mayGetLateResult && !isNeeded
 }
 
@@ -196,7 +196,7 @@ func (rt *retentionPass) enforceClusterWideLimits() (more bool) {
 	}
 	if rt.s.rulesActive(CodeRules4) {
 		return rt.dropRunsUntilWithinLimit(false, rt.s.exceedsRunOrTargetLimit) ||
-			rt.trimOutputToFairShares(noExemptBytes, rt.s.isLastToBeDeleted, func(*run) bool { return false })
+			rt.trimOutputToFairShares(noExemptBytes, rt.s.hasRetentionPriority, func(*run) bool { return false })
 	}
 	return rt.dropRunsUntilWithinLimit(false, rt.s.exceedsRunOrTargetLimit) ||
 		rt.dropRunsUntilWithinLimit(true, rt.exceedsOutputLimit)
@@ -215,7 +215,7 @@ func (rt *retentionPass) enforceClusterWideLimits() (more bool) {
 func (rt *retentionPass) dropRunsUntilWithinLimit(onlyWithOutput bool, isOverLimit func() bool) (more bool) {
 	passes := [...]func(*run) bool{
 		rt.canExpireRun,
-		func(r *run) bool { return !rt.s.isLastToBeDeleted(r) && !rt.mustKeepRun(r) },
+		func(r *run) bool { return !rt.s.hasRetentionPriority(r) && !rt.mustKeepRun(r) },
 		func(r *run) bool { return !rt.mustKeepRun(r) },
 	}
 	until := rt.now - minRunAgeMillis
@@ -339,7 +339,7 @@ func (a *applier) dropRun(r *run) {
 	if j := s.mutableJob(r.Job); j != nil {
 		j.removeRun(r.Num, s.gen)
 		j.outputBytes -= r.outputSize()
-		s.trackRemovedJob(j)
+		s.markRemovedJobForPruning(j)
 	}
 }
 

@@ -152,12 +152,12 @@ func (s *state) machinesSucceededAfter(job string, runNum uint64) (machines []st
 	return machines
 }
 
-// clearReplacedFailures clears the job's failures on machines that a retry has replaced. For example, the job failed on
-// web-1, and the retry r picked web-2 instead and failed too. Now only web-2 needs to succeed, so the failure on web-1
-// is cleared.
+// clearReplacedMachineFailures clears the job's failures on machines that a retry has replaced. For example, the job
+// failed on web-1, and the retry r picked web-2 instead and failed too. Now only web-2 needs to succeed, so the failure
+// on web-1 is cleared.
 //
 // It does nothing before the Rules5 upgrade.
-func (s *state) clearReplacedFailures(r *run) {
+func (s *state) clearReplacedMachineFailures(r *run) {
 	if !s.rulesActive(CodeRules5) || !r.replacesFailedMachines() {
 		return
 	}
@@ -199,7 +199,7 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 	case r.KilledBy != "":
 		return "killed by " + r.KilledBy
 	case !j.Active:
-		return a.s.textForActiveRules(jobRemovedText)
+		return a.s.wordingForClusterVersion(jobRemovedText)
 	case a.changingEpoch:
 		return "a backup was restored"
 	}
@@ -207,12 +207,12 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 		return lostText + ", and the command may still run there (`retry: {lost: true}` retries those too)"
 	}
 	if r.retryNumber() >= retry.Times {
-		return fmt.Sprintf(a.s.textForActiveRules(retryLimitFormat), formatRepeatCount(retry.Times))
+		return fmt.Sprintf(a.s.wordingForClusterVersion(retryLimitFormat), formatRepeatCount(retry.Times))
 	}
 	if r.CumulativeCounts()[saltpeter.Killed] > 0 && a.s.rulesActive(CodeRules5) {
 		return "killed machines are not retried"
 	}
-	return a.s.textForActiveRules(noMachineToRetryText)
+	return a.s.wordingForClusterVersion(noMachineToRetryText)
 }
 
 func formatRepeatCount(n int) string {

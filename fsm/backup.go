@@ -147,7 +147,7 @@ func PreviewBackup(chunks [][]byte, fileSettings saltpeter.Settings, nowMillis i
 	if preview.Pushed {
 		active = s.revision.Settings
 	}
-	s.recordCommandCode(CodeRules4) // the default limits of Rules4 apply once the backup is restored
+	s.raiseHighestCommandCode(CodeRules4) // the default limits of Rules4 apply once the backup is restored
 	preview.Deletes = s.estimateExcessHistory(s.retentionLimitsOf(active), nowMillis)
 	return preview, nil
 }

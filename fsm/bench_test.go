@@ -234,7 +234,7 @@ func addFinishedRuns(h *harness, runs, machineCount int) {
 			(&Report{Reports: []saltpeter.Report{rep}}).apply(a)
 		}
 		a.changed = Change{}
-		s.packFinishedRunsStep()
+		s.packSomeFinishedRuns()
 	}
 	h.now = a.env.Millis
 }

@@ -47,7 +47,7 @@ const (
 	rowOutputDropped
 )
 
-func searchFlagsOf(r *run) uint8 {
+func runFilterFlags(r *run) uint8 {
 	return uint8(int(r.State) |
 		rowHasOutput*boolToInt(r.outputSize() > 0) |
 		rowNotAllOK*boolToInt(r.Counts.NotAllOK()) |
@@ -132,7 +132,7 @@ func (bb *blockBuilder) addEncodedRun(numOffset, flags uint8, targetCount int, l
 // addRunAndUpdateSummary adds r to the block, and to the summary that lets searches skip the block. The caller must
 // have just appended r's encoding to bb.data.
 func (bb *blockBuilder) addRunAndUpdateSummary(r *run, large *encodedTargets) {
-	bb.addEncodedRun(uint8(r.Num-bb.first), searchFlagsOf(r), r.Counts.Total(), large)
+	bb.addEncodedRun(uint8(r.Num-bb.first), runFilterFlags(r), r.Counts.Total(), large)
 	bb.minEndedMillis = min(bb.minEndedMillis, r.EndedMillis)
 	bb.maxActiveUntilMillis = max(bb.maxActiveUntilMillis, r.ActiveUntilMillis())
 	bb.claimed.add(r.ClaimedMillis)

@@ -33,24 +33,26 @@ type catchUpState struct {
 	EndText string `cbor:"6,keyasint,omitempty"`
 }
 
-// awaitedMachine is a machine that was unreachable in a job's scheduled run. The job waits for it to come back, and
-// then runs there to catch up. Snapshots store the struct as an array.
-type awaitedMachine struct {
+// machineAwaitingCatchUp is a machine that was unreachable in a job's scheduled run. The job waits for it to come back,
+// and then runs there to catch up. Snapshots store the struct as an array.
+type machineAwaitingCatchUp struct {
 	_       struct{} `cbor:",toarray"`
 	Job     string   `cbor:"-"`
 	Machine string
 	Tries   int // number of catch-up runs that included the machine
 }
 
-func newAwaitedMachines() *btree.BTreeG[awaitedMachine] {
-	less := func(a, b awaitedMachine) bool { return a.Job < b.Job || (a.Job == b.Job && a.Machine < b.Machine) }
+func newCatchUpMachineIndex() *btree.BTreeG[machineAwaitingCatchUp] {
+	less := func(a, b machineAwaitingCatchUp) bool {
+		return a.Job < b.Job || (a.Job == b.Job && a.Machine < b.Machine)
+	}
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// awaitedMachinesOf returns the unreachable machines that the job is waiting for in order to catch up, sorted by name.
-// It returns them even after the catch_up deadline.
-func (s *state) awaitedMachinesOf(job string) (list []awaitedMachine) {
-	s.awaited.Ascend(awaitedMachine{Job: job}, func(m awaitedMachine) bool {
+// machinesAwaitingCatchUp returns the unreachable machines that the job is waiting for in order to catch up, sorted by
+// name. It returns them even after the catch_up deadline.
+func (s *state) machinesAwaitingCatchUp(job string) (list []machineAwaitingCatchUp) {
+	s.awaited.Ascend(machineAwaitingCatchUp{Job: job}, func(m machineAwaitingCatchUp) bool {
 		if m.Job == job {
 			list = append(list, m)
 		}
@@ -59,15 +61,15 @@ func (s *state) awaitedMachinesOf(job string) (list []awaitedMachine) {
 	return list
 }
 
-func (s *state) stopAwaitingMachine(job, machine string) {
-	key := awaitedMachine{Job: job, Machine: machine}
+func (s *state) removeCatchUpMachine(job, machine string) {
+	key := machineAwaitingCatchUp{Job: job, Machine: machine}
 	if _, ok := s.awaited.Get(key); ok { // Delete would copy shared nodes even for a missing key
 		s.awaited.Delete(key)
 	}
 }
 
-func (s *state) stopAwaitingAllMachines(job string) {
-	for _, m := range s.awaitedMachinesOf(job) {
+func (s *state) clearCatchUpMachines(job string) {
+	for _, m := range s.machinesAwaitingCatchUp(job) {
 		s.awaited.Delete(m)
 	}
 }
@@ -78,18 +80,18 @@ const failureLimitText = "too many machines failed (stop_after_failures)"
 // endCatchUp makes j stop waiting for unreachable machines to come back, and records the reason. It only affects a job
 // that is waiting.
 func (s *state) endCatchUp(j *job, reason string) {
-	if s.awaitsAnyMachine(j.Name) {
+	if s.hasMachinesToCatchUp(j.Name) {
 		ended := *j.CatchUp
 		ended.EndText = reason
 		j.CatchUp = &ended
-		s.stopAwaitingAllMachines(j.Name)
+		s.clearCatchUpMachines(j.Name)
 	}
 }
 
 // endAllCatchUps makes all jobs stop waiting for unreachable machines to come back, and records the reason.
 func (s *state) endAllCatchUps(reason string) {
 	for _, name := range slices.All(s.jobs.Keys()) {
-		if s.awaitsAnyMachine(name) {
+		if s.hasMachinesToCatchUp(name) {
 			s.endCatchUp(s.mutableJob(name), reason)
 		}
 	}
@@ -119,7 +121,7 @@ func (s *state) endCatchUpIfDisabled(j *job) {
 	} else {
 		s.endCatchUp(j, jobRemovedText.current)
 	}
-	s.stopAwaitingAllMachines(j.Name) // also those without tries left
+	s.clearCatchUpMachines(j.Name) // also those without tries left
 	if j.CatchUp.EndText == "" {
 		j.CatchUp = nil
 	}
@@ -150,46 +152,46 @@ func (s *state) isPartOfCatchUp(j *job, r *run) bool {
 	return first.Num == j.CatchUp.Run || (first.Cause == saltpeter.CauseCatchUp && first.Parent == j.CatchUp.RunID)
 }
 
-// hasAwaitedMachines reports whether the job is still waiting for machines that missed the scheduled run r.
+// hasPendingCatchUp reports whether the job is still waiting for machines that missed the scheduled run r.
 //
 // During the wait, r must stay in the history. Users look at r to see the missing machines, and can kill r to end the
 // wait.
-func (s *state) hasAwaitedMachines(r *run, nowMillis int64) bool {
+func (s *state) hasPendingCatchUp(r *run, nowMillis int64) bool {
 	j, ok := s.jobs.Get(r.Job)
-	return ok && j.CatchUp != nil && j.CatchUp.Run == r.Num && s.canKillEndCatchUp(r, nowMillis)
+	return ok && j.CatchUp != nil && j.CatchUp.Run == r.Num && s.killWouldEndCatchUp(r, nowMillis)
 }
 
-// canKillEndCatchUp reports whether killing the whole run r would also end a catch-up, the job's wait for unreachable
+// killWouldEndCatchUp reports whether killing the whole run r would also end a catch-up, the job's wait for unreachable
 // machines. Both of these must hold:
 //
 //   - r belongs to the job's current catch-up.
 //   - The job is still waiting for machines at nowMillis.
-func (s *state) canKillEndCatchUp(r *run, nowMillis int64) bool {
+func (s *state) killWouldEndCatchUp(r *run, nowMillis int64) bool {
 	j, _ := s.jobs.Get(r.Job)
-	return s.isPartOfCatchUp(j, r) && nowMillis <= s.catchUpDeadline(j) && s.awaitsAnyMachine(r.Job)
+	return s.isPartOfCatchUp(j, r) && nowMillis <= s.catchUpDeadline(j) && s.hasMachinesToCatchUp(r.Job)
 }
 
-// awaitsAnyMachine reports whether the job is waiting for an unreachable machine to come back. The job gives up on a
-// machine after maxCatchUpTries catch-up runs. This function does not check the catch_up deadline.
-func (s *state) awaitsAnyMachine(job string) (found bool) {
-	s.awaited.Ascend(awaitedMachine{Job: job}, func(m awaitedMachine) bool {
+// hasMachinesToCatchUp reports whether the job is waiting for an unreachable machine to come back. The job gives up on
+// a machine after maxCatchUpTries catch-up runs. This function does not check the catch_up deadline.
+func (s *state) hasMachinesToCatchUp(job string) (found bool) {
+	s.awaited.Ascend(machineAwaitingCatchUp{Job: job}, func(m machineAwaitingCatchUp) bool {
 		found = m.Job == job && m.Tries < maxCatchUpTries
 		return m.Job == job && !found
 	})
 	return found
 }
 
-// awaitsAnyMachineOf reports whether at least one machine of the catch-up run r still needs to catch up.
-func (s *state) awaitsAnyMachineOf(r *run) bool {
+// isCatchUpRunStillNeeded reports whether at least one machine of the catch-up run r still needs to catch up.
+func (s *state) isCatchUpRunStillNeeded(r *run) bool {
 	return slices.ContainsFunc(r.Machines, func(machine string) bool {
-		_, isAwaited := s.awaited.Get(awaitedMachine{Job: r.Job, Machine: machine})
+		_, isAwaited := s.awaited.Get(machineAwaitingCatchUp{Job: r.Job, Machine: machine})
 		return isAwaited
 	})
 }
 
-// updateAwaitedMachines updates j's list of unreachable machines that still need to catch up. It is called when j's run
+// updateCatchUpMachines updates j's list of unreachable machines that still need to catch up. It is called when j's run
 // r has finished.
-func (a *applier) updateAwaitedMachines(j *job, r *run) {
+func (a *applier) updateCatchUpMachines(j *job, r *run) {
 	s := a.s
 	if !j.Active || a.changingEpoch {
 		return
@@ -205,7 +207,7 @@ func (a *applier) updateAwaitedMachines(j *job, r *run) {
 	coversAllMachines := len(r.requestedMachines()) == 0 && (r.numTargets() > 0 || r.KilledBy != "")
 	switch {
 	case first.Tick != 0 && coversAllMachines && (j.CatchUp == nil || first.Num > j.CatchUp.Run):
-		s.awaitUnreachableMachines(j, first, r)
+		s.planCatchUpForUnreachable(j, first, r)
 	case !s.isPartOfCatchUp(j, r):
 	case r.KilledBy != "":
 		s.endCatchUp(j, r.describeKill())
@@ -219,7 +221,7 @@ func (a *applier) updateAwaitedMachines(j *job, r *run) {
 // reachedFailureLimit reports whether r's own failures have reached stop_after_failures.
 func (s *state) reachedFailureLimit(r *run) bool {
 	def := s.definitionByDigest(r.Digest).job
-	return def.StopAfter.Reached(r.countFailuresForStop(def))
+	return def.StopAfter.Reached(r.countsForFailureLimit(def))
 }
 
 // wasStoppedEarly reports whether stop_after_failures has kept r from starting on some machines.
@@ -242,15 +244,15 @@ func (s *state) reasonNotToCatchUp(r *run) string {
 	return ""
 }
 
-// awaitUnreachableMachines records the machines that were unreachable in r, so that j can run on them when they come
+// planCatchUpForUnreachable records the machines that were unreachable in r, so that j can run on them when they come
 // back. The new list replaces any earlier list.
 //
 // The scheduled argument is the first attempt of r. Normally that is r itself. r is a retry only if the first attempt
 // got no machines at all.
-func (s *state) awaitUnreachableMachines(j *job, scheduled, r *run) {
-	s.stopAwaitingAllMachines(j.Name)
+func (s *state) planCatchUpForUnreachable(j *job, scheduled, r *run) {
+	s.clearCatchUpMachines(j.Name)
 	def := s.definitionByDigest(r.Digest).job
-	failed, total := r.countFailuresForStop(def)
+	failed, total := r.countsForFailureLimit(def)
 	j.CatchUp = &catchUpState{
 		Run: scheduled.Num, RunID: scheduled.ID, Tick: scheduled.Tick, Failed: failed, Total: total,
 		EndText: s.reasonNotToCatchUp(r),
@@ -260,7 +262,7 @@ func (s *state) awaitUnreachableMachines(j *job, scheduled, r *run) {
 	}
 	for i := range r.numTargets() {
 		if t := r.targetAt(i); t.State == saltpeter.Unreachable {
-			s.awaited.Set(awaitedMachine{Job: j.Name, Machine: t.machine.Value()})
+			s.awaited.Set(machineAwaitingCatchUp{Job: j.Name, Machine: t.machine.Value()})
 		}
 	}
 	// Later runs may have reached some of the machines while r was unfinished.
@@ -269,7 +271,7 @@ func (s *state) awaitUnreachableMachines(j *job, scheduled, r *run) {
 		later, ok := s.runs.Get(num)
 		for i := uint32(0); ok && num != r.Num && i < later.numTargets(); i++ {
 			if t := later.targetAt(i); t.GrantedMillis != 0 {
-				s.stopAwaitingMachine(j.Name, t.machine.Value())
+				s.removeCatchUpMachine(j.Name, t.machine.Value())
 			}
 		}
 	}
@@ -280,18 +282,18 @@ func (s *state) awaitUnreachableMachines(j *job, scheduled, r *run) {
 func (s *state) recordCatchUpResults(j *job, r *run) {
 	if r.numTargets() == 0 && r.State == saltpeter.RunNoTargets && r.EndReason != saltpeter.ReasonCanceled {
 		for _, machine := range r.Machines { // the job's targets no longer match them
-			s.stopAwaitingMachine(j.Name, machine)
+			s.removeCatchUpMachine(j.Name, machine)
 		}
 	}
 	for i := range r.numTargets() {
 		switch t := r.targetAt(i); t.State {
 		case saltpeter.Unreachable, saltpeter.InMaintenance, saltpeter.Overlapping:
 		default:
-			s.stopAwaitingMachine(j.Name, t.machine.Value())
+			s.removeCatchUpMachine(j.Name, t.machine.Value())
 		}
 	}
 	def := s.definitionByDigest(j.Digest).job
-	failed, _ := r.countFailuresForStop(def)
+	failed, _ := r.countsForFailureLimit(def)
 	updated := *j.CatchUp
 	updated.Failed += failed
 	j.CatchUp = &updated
@@ -302,7 +304,7 @@ func (s *state) recordCatchUpResults(j *job, r *run) {
 
 // machinesReadyToCatchUp returns the machines that missed j's scheduled run and are allowed to catch up at nowMillis.
 // They are sorted by name.
-func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []awaitedMachine) {
+func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []machineAwaitingCatchUp) {
 	if nowMillis > s.catchUpDeadline(j) {
 		return nil
 	}
@@ -311,7 +313,7 @@ func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []awaited
 		return nil
 	}
 	busy := s.busyMachines(j.Name)
-	return slices.DeleteFunc(s.awaitedMachinesOf(j.Name), func(m awaitedMachine) bool {
+	return slices.DeleteFunc(s.machinesAwaitingCatchUp(j.Name), func(m machineAwaitingCatchUp) bool {
 		isBusy := len(busy) > 0 && busy[unique.Make(m.Machine)] != ""
 		return m.Tries >= maxCatchUpTries || isBusy || s.windows.activeForMachine(m.Machine, nowMillis) != nil
 	})
@@ -331,9 +333,9 @@ func (s *state) isCatchUpBlockedByActiveRun(j *job, def *saltpeter.Job) (wait bo
 	return wait || j.ActiveRuns >= s.activeRunLimit(j)
 }
 
-// isCatchingUpOnFailuresOf reports whether a retry of r would collide with an unfinished catch-up run. They collide if
+// catchUpBlocksRetry reports whether a retry of r would collide with an unfinished catch-up run. They collide if
 // the catch-up run includes one of r's failed machines.
-func (s *state) isCatchingUpOnFailuresOf(r *run) (found bool) {
+func (s *state) catchUpBlocksRetry(r *run) (found bool) {
 	if !s.rulesActive(CodeRules5) {
 		return false
 	}
@@ -349,12 +351,12 @@ func (s *state) isCatchingUpOnFailuresOf(r *run) (found bool) {
 	return found
 }
 
-// isCatchUpFailureOutsideRetry reports whether the failure belongs to a catch-up run rather than to the retry r. Both
+// failedInSiblingCatchUp reports whether the failure belongs to a catch-up run rather than to the retry r. Both
 // runs must stem from the same scheduled run.
 //
 // For example, web-1 is unreachable in the scheduled run, and later fails in a catch-up run. The retry r then leaves
 // web-1 out. Even if r succeeds, web-1 is still failing.
-func (s *state) isCatchUpFailureOutsideRetry(failure openFailure, r *run) bool {
+func (s *state) failedInSiblingCatchUp(failure openFailure, r *run) bool {
 	last, ok := s.runs.Get(failure.LastRun)
 	if !ok || r.retryNumber() == 0 {
 		return false
@@ -366,17 +368,17 @@ func (s *state) isCatchUpFailureOutsideRetry(failure openFailure, r *run) bool {
 	return last.retryNumber() > 0 || (isTarget && last.targetAt(i).State != saltpeter.Unreachable)
 }
 
-// catchUpFailedOutsideRetry reports whether a failed catch-up run keeps the job from succeeding, even if the retry r
+// hasFailedSiblingCatchUp reports whether a failed catch-up run keeps the job from succeeding, even if the retry r
 // succeeds.
 //
 // A scheduled run can be followed by both a retry and a catch-up run. The retry leaves out the catch-up run's machines,
 // so their failures stay unresolved. The result is false unless both runs stem from the same scheduled run.
-func (s *state) catchUpFailedOutsideRetry(r *run) (found bool) {
+func (s *state) hasFailedSiblingCatchUp(r *run) (found bool) {
 	if r.retryNumber() == 0 {
 		return false
 	}
 	s.eachOpenFailure(r.Job, func(failure openFailure) bool {
-		found = failure.ConfirmedRun != 0 && s.isCatchUpFailureOutsideRetry(failure, r)
+		found = failure.ConfirmedRun != 0 && s.failedInSiblingCatchUp(failure, r)
 		return !found
 	})
 	return found
@@ -403,7 +405,7 @@ func (c *CatchUp) apply(a *applier) any {
 		return Done{}
 	}
 	answered := slices.Sorted(slices.Values(c.Machines))
-	ready := slices.DeleteFunc(s.machinesReadyToCatchUp(j, a.env.Millis), func(m awaitedMachine) bool {
+	ready := slices.DeleteFunc(s.machinesReadyToCatchUp(j, a.env.Millis), func(m machineAwaitingCatchUp) bool {
 		_, found := slices.BinarySearch(answered, m.Machine)
 		return !found
 	})
@@ -434,10 +436,10 @@ func (v *View) CatchUpCandidates(nowMillis int64, yield func(job string, machine
 	for ok {
 		j, _ := v.s.jobs.Get(next.Job)
 		if ready := v.s.machinesReadyToCatchUp(j, nowMillis); len(ready) > 0 {
-			yield(j.Name, namesOfAwaitedMachines(ready))
+			yield(j.Name, catchUpMachineNames(ready))
 		}
 		ok = false
-		v.s.awaited.Ascend(awaitedMachine{Job: j.Name + "\x00"}, func(m awaitedMachine) bool {
+		v.s.awaited.Ascend(machineAwaitingCatchUp{Job: j.Name + "\x00"}, func(m machineAwaitingCatchUp) bool {
 			next, ok = m, true
 			return false
 		})
@@ -455,10 +457,10 @@ func (v *View) AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []
 	if run.Num != j.CatchUp.Run && !isRetry {
 		return nil, 0
 	}
-	awaited := slices.DeleteFunc(v.s.awaitedMachinesOf(j.Name), func(m awaitedMachine) bool {
+	awaited := slices.DeleteFunc(v.s.machinesAwaitingCatchUp(j.Name), func(m machineAwaitingCatchUp) bool {
 		return m.Tries >= maxCatchUpTries
 	})
-	return namesOfAwaitedMachines(awaited), v.s.catchUpDeadline(j)
+	return catchUpMachineNames(awaited), v.s.catchUpDeadline(j)
 }
 
 // CatchUpEndText explains to users why the job has stopped waiting for the run's unreachable machines. The run must be
@@ -468,7 +470,7 @@ func (v *View) CatchUpEndText(run *saltpeter.Run, nowMillis int64) string {
 	if !ok || j.CatchUp == nil || run.Num > j.CatchUp.Run {
 		return ""
 	}
-	awaited := v.s.awaitedMachinesOf(j.Name)
+	awaited := v.s.machinesAwaitingCatchUp(j.Name)
 	machines := units.FormatCount(len(awaited), "machine")
 	switch {
 	case run.Num < j.CatchUp.Run:
@@ -477,7 +479,7 @@ func (v *View) CatchUpEndText(run *saltpeter.Run, nowMillis int64) string {
 		return j.CatchUp.EndText
 	case len(awaited) == 0:
 		return "later runs have covered all unreachable machines that the job still targets"
-	case !v.s.awaitsAnyMachine(j.Name):
+	case !v.s.hasMachinesToCatchUp(j.Name):
 		return fmt.Sprintf("%s stayed unreachable in %d catch-up runs", machines, maxCatchUpTries)
 	case nowMillis > v.s.catchUpDeadline(j):
 		limit := units.FormatDuration(v.s.definitionByDigest(j.Digest).job.CatchUp)
@@ -486,7 +488,7 @@ func (v *View) CatchUpEndText(run *saltpeter.Run, nowMillis int64) string {
 	return ""
 }
 
-func namesOfAwaitedMachines(list []awaitedMachine) (names []string) {
+func catchUpMachineNames(list []machineAwaitingCatchUp) (names []string) {
 	for _, m := range list {
 		names = append(names, m.Machine)
 	}

@@ -444,7 +444,7 @@ func TestAwaitedMachinesSurviveSnapshotButNotRestore(t *testing.T) {
 	h := newCatchUpHarness(t, nil)
 	h.runScheduled(0, "a")
 	loaded, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), eagerPacking)
-	if err != nil || len(loaded.awaitedMachinesOf("j")) != 1 {
+	if err != nil || len(loaded.machinesAwaitingCatchUp("j")) != 1 {
 		t.Fatalf("load the snapshot: %v, or it lacks the awaited machine", err)
 	}
 	mustAccept(t, h.restore("r", h.takeBackup(false)))
@@ -472,7 +472,7 @@ func TestRetentionKeepsRunWhileItsMachinesAreAwaited(t *testing.T) {
 func TestCatchUpOutlivesItsScheduledRun(t *testing.T) {
 	h := newCatchUpHarness(t, nil)
 	scheduled, _ := h.store.state.runs.Get(h.runScheduled(0, "a").Num)
-	(&applier{s: h.store.state, effects: (*storeEffects)(h.store)}).dropRun(scheduled)
+	(&applier{s: h.store.state, effects: (*outputAndFeedWriter)(h.store)}).dropRun(scheduled)
 	h.store.view = nil
 	h.assertCandidates("a")
 }

@@ -149,7 +149,7 @@ func (a *applier) checkJobCanStart(j *job, def *saltpeter.Job, machines []string
 		return isWindowActive(w, a.env.Millis)
 	})
 	if w != nil {
-		return newWindowSkip(w)
+		return newSkipForWindow(w)
 	}
 	return a.checkShadowModeAndOverlap(j, def, machines, ignoredRun)
 }
@@ -177,6 +177,6 @@ func (a *applier) checkShadowModeAndOverlap(
 		return saltpeter.Skip{}
 	}
 	skip := a.s.newOverlapSkip(blocker)
-	skip.Detail = fmt.Sprintf(a.s.textForActiveRules(runActiveFormat), blocker)
+	skip.Detail = fmt.Sprintf(a.s.wordingForClusterVersion(runActiveFormat), blocker)
 	return skip
 }

@@ -52,7 +52,7 @@ func (row encodedRun) appendWithRemappedSymbols(b []byte, oldSymbols []hashedSym
 	if len(targets) == 0 {
 		return b
 	}
-	return appendRemappedTargets(b, targets, row.targetCount, oldSymbols, newTable)
+	return appendTargetsWithNewSymbols(b, targets, row.targetCount, oldSymbols, newTable)
 }
 
 // emptyRunCBOR is the CBOR encoding of a run with no fields set.

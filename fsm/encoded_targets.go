@@ -64,7 +64,7 @@ type targetColumns struct {
 func appendEncodedTargets(b []byte, r *run, table *stringTable) []byte {
 	n := int(r.numTargets())
 	if r.packed != nil {
-		return appendRemappedTargets(b, r.packed.bytes(), n, r.packed.symbols, table)
+		return appendTargetsWithNewSymbols(b, r.packed.bytes(), n, r.packed.symbols, table)
 	}
 	cells := make([]uint64, n*(columnCount+1)) // column by column, with the hosts last
 	var texts []string
@@ -115,9 +115,9 @@ func appendEncodedTargets(b []byte, r *run, table *stringTable) []byte {
 	return b
 }
 
-// appendRemappedTargets appends the n encoded targets in packed to b, for use with another string table. Encoded
+// appendTargetsWithNewSymbols appends the n encoded targets in packed to b, for use with another string table. Encoded
 // targets refer to their hosts by index. Each index into oldSymbols is replaced by the same host's index in newTable.
-func appendRemappedTargets(b, packed []byte, n int, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
+func appendTargetsWithNewSymbols(b, packed []byte, n int, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
 	var col column.Column
 	var buf [16]uint64
 	tail, _ := col.Read(packed, n)

@@ -31,7 +31,7 @@ func (a *applier) setTargetState(r *run, i uint32, to saltpeter.TargetState) *ta
 	r.Counts[to]++
 	t.State = to
 	if to == saltpeter.Granted {
-		a.s.stopAwaitingMachine(r.Job, t.machine.Value())
+		a.s.removeCatchUpMachine(r.Job, t.machine.Value())
 	}
 	a.updateResourceUsage(r, t, from, heldSlots)
 	a.markRunChanged(r.Num)
@@ -67,7 +67,7 @@ func (a *applier) setExitCodeAndResultFlags(r *run, t *target, result targetResu
 	if result.assumed {
 		t.Flags |= flagAssumed
 		r.assumedCount++
-		a.s.trackAssumedResults(r)
+		a.s.updateAssumedResultIndex(r)
 	} else {
 		t.Flags &^= flagKilling
 	}
@@ -83,7 +83,7 @@ func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
 	from := r.targetAt(i).State
 	t := a.setTargetState(r, i, result.state)
 	r.assumedCount--
-	a.s.trackAssumedResults(r)
+	a.s.updateAssumedResultIndex(r)
 	t.Text = result.text
 	a.setExitCodeAndResultFlags(r, t, result)
 	t.Flags |= flagReplaced
@@ -150,7 +150,7 @@ func (a *applier) finishRunIfDone(r *run) {
 		return
 	}
 	if r.Counts.Unfinished() == 0 {
-		a.finishRun(r, a.evaluateRun(r))
+		a.finishRun(r, a.decideFinalRunState(r))
 		return
 	}
 	a.releaseTargetsPastSplayDelay(r)
@@ -170,7 +170,7 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	s.unfinished.Delete(r.Num)
 	s.trackActiveRun(r)
 	s.runs.indexFinishedRun(r)
-	s.trackAssumedResults(r)
+	s.updateAssumedResultIndex(r)
 	s.updateFleetResourceQueues(r)
 	if r.numTargets() > 0 {
 		a.wakePerMachineResourceQueues(r, "")
@@ -191,7 +191,7 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 		j.recordLatestOutcome(r)
 		a.scheduleRetry(j, r)
 		a.recordNoRetryReason(j, r)
-		a.updateAwaitedMachines(j, r)
+		a.updateCatchUpMachines(j, r)
 		if r.awaitsRetry() && s.isFullRunOfJob(r) {
 			s.forgetDependencySuccess(j.Name)
 		}
@@ -233,7 +233,7 @@ func (s *state) describeWhyNoMachineRan(r *run) string {
 	case r.numTargets() == 0:
 		return "no machine matched"
 	case int(r.Counts[saltpeter.Unmatched]) == int(r.numTargets()):
-		return s.textForActiveRules(noneMatchedOwnDataText)
+		return s.wordingForClusterVersion(noneMatchedOwnDataText)
 	case r.Counts[saltpeter.Unreachable] > 0:
 		return "the machines to catch up on were unreachable again"
 	case r.Counts[saltpeter.Unmatched] > 0:
@@ -253,7 +253,7 @@ func (a *applier) recomputeOutcome(r *run) {
 	if a.s.rulesActive(CodeRules3) {
 		alreadyFailed = a.s.hasConfirmedFailure(r.Job, r.Num)
 	}
-	r.State = a.evaluateRun(r)
+	r.State = a.decideFinalRunState(r)
 	j := a.s.mutableJob(r.Job)
 	if j != nil {
 		j.recordLatestOutcome(r)
@@ -261,7 +261,7 @@ func (a *applier) recomputeOutcome(r *run) {
 	a.s.updateFailuresFromRun(r)
 	wasFailing := j != nil && a.s.isFailingOrAwaitingRetry(j)
 	if r.State == saltpeter.RunOK && r.awaitsRetry() {
-		a.cancelRetry(r, a.s.textForActiveRules(lateSuccessText))
+		a.cancelRetry(r, a.s.wordingForClusterVersion(lateSuccessText))
 	}
 	if a.s.rulesActive(CodeRules3) && j != nil {
 		a.updateJobHealth(j, r, false, alreadyFailed, wasFailing && a.hasRecovered(j, r))

@@ -18,10 +18,10 @@ func (a *applier) checkGroupAccess(subject, group string) *Refusal {
 	if len(a.env.Groups) == 0 || slices.Contains(a.env.Groups, group) {
 		return nil
 	}
-	return a.rejectForbidden("%s is in group %s", subject, group)
+	return a.newForbiddenRefusal("%s is in group %s", subject, group)
 }
 
-func (a *applier) rejectForbidden(format string, args ...any) *Refusal {
+func (a *applier) newForbiddenRefusal(format string, args ...any) *Refusal {
 	refusal := newRefusal(saltpeter.CodeForbidden, format, args...)
 	refusal.Message = cmp.Or(a.env.Actor, "the caller") + " may act on jobs of " + formatGroups(a.env.Groups) +
 		" only, and " + refusal.Message
@@ -39,7 +39,7 @@ func formatGroups(groups []string) string {
 // groups. Wildcard patterns require access to all groups.
 func (a *applier) checkWindowAccess(w *saltpeter.Window) *Refusal {
 	if w.Pattern && len(a.env.Groups) > 0 {
-		return a.rejectForbidden("%q may match machines of other groups", w.Name)
+		return a.newForbiddenRefusal("%q may match machines of other groups", w.Name)
 	}
 	return a.checkScopeAccess(w.Scope, w.Name)
 }
@@ -60,8 +60,8 @@ func (a *applier) checkScopeAccess(scope saltpeter.Scope, name string) *Refusal 
 		}
 		return a.checkGroupAccess("job "+name, j.Group)
 	case saltpeter.ScopeMachine:
-		return a.rejectForbidden("jobs of other groups run on %s too", name)
+		return a.newForbiddenRefusal("jobs of other groups run on %s too", name)
 	default:
-		return a.rejectForbidden("this covers all jobs")
+		return a.newForbiddenRefusal("this covers all jobs")
 	}
 }

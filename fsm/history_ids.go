@@ -58,8 +58,8 @@ func (h *runHistory) findByID(id string) *run {
 	return nil
 }
 
-// numberOf returns the number of the run with the given ID, or 0 if there is none.
-func (h *runHistory) numberOf(id string) uint64 {
+// runNumByID returns the number of the run with the given ID, or 0 if there is none.
+func (h *runHistory) runNumByID(id string) uint64 {
 	if r := h.findByID(id); r != nil {
 		return r.Num
 	}

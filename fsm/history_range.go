@@ -18,12 +18,12 @@ func (v *View) HistoryFrom(name string) int64 {
 	var previous uint64
 	visit := func(r *run) bool {
 		oldest = cmp.Or(oldest, r.ClaimedMillis)
-		if previous == 0 || s.mayLackRunsBetween(previous, r.Num) {
+		if previous == 0 || s.mayHaveHistoryGap(previous, r.Num) {
 			completeSince = r.ClaimedMillis
 		}
 		previous = r.Num
 		// If Len equals LastRun, no run has ever been deleted.
-		if uint64(s.runs.Len()) == s.LastRun || (r.State.Final() && !s.isLastToBeDeleted(r)) {
+		if uint64(s.runs.Len()) == s.LastRun || (r.State.Final() && !s.hasRetentionPriority(r)) {
 			from = completeSince
 		}
 		return from == 0
@@ -47,9 +47,9 @@ func (v *View) HistoryFrom(name string) int64 {
 	return from
 }
 
-// mayLackRunsBetween reports whether the history may have a gap between the run numbers first and last. To bound its
+// mayHaveHistoryGap reports whether the history may have a gap between the run numbers first and last. To bound its
 // cost, it gives up after maxLookBackRuns runs and returns true.
-func (s *state) mayLackRunsBetween(first, last uint64) bool {
+func (s *state) mayHaveHistoryGap(first, last uint64) bool {
 	num := first
 	for range maxLookBackRuns {
 		num++
@@ -66,9 +66,9 @@ func (s *state) mayLackRunsBetween(first, last uint64) bool {
 	return true
 }
 
-// isLastToBeDeleted reports whether r is among the runs that retention deletes last: an active job's newest success and
-// newest failure. Once the cluster has upgraded to Rules3, the run shown as the job's status also qualifies.
-func (s *state) isLastToBeDeleted(r *run) bool {
+// hasRetentionPriority reports whether r is among the runs that retention deletes last: an active job's newest success
+// and newest failure. Once the cluster has upgraded to Rules3, the run shown as the job's status also qualifies.
+func (s *state) hasRetentionPriority(r *run) bool {
 	j, ok := s.jobs.Get(r.Job)
 	if !ok || !j.Active {
 		return false

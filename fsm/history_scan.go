@@ -129,9 +129,9 @@ func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
 	flush(nil)
 }
 
-// scanBackwardAmong calls yield for the runs listed in nums, newest first. nums must be sorted, and yield must not
+// scanListedRunsBackward calls yield for the runs listed in nums, newest first. nums must be sorted, and yield must not
 // modify the runs. wantsBlock and wantsRow filter the runs in compact blocks. In-memory runs are not filtered.
-func (h *runHistory) scanBackwardAmong(
+func (h *runHistory) scanListedRunsBackward(
 	nums []uint64, wantsBlock func(*runBlock) bool, wantsRow func(encodedRunRef) bool, yield func(*run) bool,
 ) {
 	var b *runBlock
@@ -169,7 +169,7 @@ func (h *runHistory) scanBackwardAmong(
 // maxTick, inclusive.
 func (h *runHistory) eachRunInTickRange(nums []uint64, minTick, maxTick int64, yield func(*run) bool) {
 	wantsBlock := func(b *runBlock) bool { return b.ticks.overlaps(minTick, maxTick) || minTick <= 0 }
-	h.scanBackwardAmong(nums, wantsBlock, func(encodedRunRef) bool { return true }, func(r *run) bool {
+	h.scanListedRunsBackward(nums, wantsBlock, func(encodedRunRef) bool { return true }, func(r *run) bool {
 		return r.Tick < minTick || r.Tick > maxTick || yield(r)
 	})
 }
@@ -234,7 +234,7 @@ func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *
 		end, found := slices.BinarySearch(j.Runs, from)
 		nums := j.Runs[:end+boolToInt(found)]
 		begin, _ := slices.BinarySearch(nums, filter.Lowest)
-		v.s.runs.scanBackwardAmong(nums[begin:], wantsBlock, wantsRow, visit)
+		v.s.runs.scanListedRunsBackward(nums[begin:], wantsBlock, wantsRow, visit)
 	}
 }
 

@@ -10,11 +10,11 @@ const maxSymbols = 128 << 10
 // machine is back and still running the command.
 func (r *run) isFullyFinished() bool { return r.State.Final() && r.Backs == 0 }
 
-// packFinishedRunsStep moves some finished runs from memory into compact blocks. It continues the current pass over the
+// packSomeFinishedRuns moves some finished runs from memory into compact blocks. It continues the current pass over the
 // in-memory runs, or starts a new pass if enough runs have accumulated.
 //
 // It is called after each log entry, and its work is roughly proportional to what that entry added.
-func (s *state) packFinishedRunsStep() {
+func (s *state) packSomeFinishedRuns() {
 	h := &s.runs
 	budget := 2*int(h.runsPerBlock)*unpackedRunWeight + 4*h.pendingInEntry*unpackedRunWeight
 	h.pendingInEntry = 0

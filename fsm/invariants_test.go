@@ -99,7 +99,7 @@ func checkConsistent(t testingT, s *state) {
 		} else {
 			unfinished++
 		}
-		if s.runs.numberOf(r.ID) != r.Num {
+		if s.runs.runNumByID(r.ID) != r.Num {
 			t.Fatalf("run %d is not found by its ID %s", r.Num, r.ID)
 		}
 		for _, b := range r.Batches {

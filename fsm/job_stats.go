@@ -26,7 +26,7 @@ func (a *applier) updateJobStats(j *job, r *run, justFinished, recovered bool) {
 	// clock that was ahead does not stay.
 	isNewest := justFinished || r.EndedMillis > j.LastSuccessMillis
 	recovered = recovered && r.Counts[saltpeter.Overlapping] == 0
-	succeeded := a.s.succeededAsFullRun(r) && !a.s.catchUpFailedOutsideRetry(r)
+	succeeded := a.s.succeededAsFullRun(r) && !a.s.hasFailedSiblingCatchUp(r)
 	if isNewest && (recovered || succeeded) {
 		j.LastSuccessMillis = r.EndedMillis
 	}

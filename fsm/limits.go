@@ -30,7 +30,7 @@ func (v *View) HistoryLimits() HistoryLimits { return v.s.limits }
 // updateHistoryLimits recomputes the active history limits from the settings. If a limit was lowered recently, its
 // previous value applies until the deletion delay is over.
 func (s *state) updateHistoryLimits() {
-	s.activeLimits = s.retentionLimitsOf(s.revision.Settings).atLeast(s.DelayedLimits.Limits)
+	s.activeLimits = s.retentionLimitsOf(s.revision.Settings).fieldwiseMax(s.DelayedLimits.Limits)
 	s.limits = HistoryLimits{s.activeLimits.AgeMillis, s.activeLimits.Runs, s.activeLimits.Targets, math.MaxInt}
 	if !s.rulesActive(CodeRules4) {
 		return

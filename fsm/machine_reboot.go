@@ -22,9 +22,9 @@ func (v *View) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
 	})
 }
 
-// trackAssumedResults updates r's entry in the assumedRuns index. A run belongs there if it is finished, but one of
-// its results is only assumed because the machine never reported it.
-func (s *state) trackAssumedResults(r *run) {
+// updateAssumedResultIndex updates r's entry in the assumedRuns index. A run belongs there if it is finished, but one
+// of its results is only assumed because the machine never reported it.
+func (s *state) updateAssumedResultIndex(r *run) {
 	if r.State.Final() && r.assumedCount > 0 {
 		s.assumedRuns.Set(r.endTimeKey())
 	} else {

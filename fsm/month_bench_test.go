@@ -113,7 +113,7 @@ func (h *harness) addMonthOfRuns(runs, machines int) {
 		r.setTargets(fleet)
 		s.targetCount += machines
 		if machines == 1 {
-			a.effects = (*storeEffects)(h.store)
+			a.effects = (*outputAndFeedWriter)(h.store)
 			r.mutableTarget(0).NextSeq++
 			a.storeOutputFrame(r, r.mutableTarget(0), 0, &outlog.Frame{
 				Seq: 1, Kind: outlog.Data, Data: fmt.Appendf(nil, "copied %d files\n", rng.IntN(1000)),
@@ -121,6 +121,6 @@ func (h *harness) addMonthOfRuns(runs, machines int) {
 			a.effects = noEffects{}
 		}
 		a.finishRunIfDone(r)
-		s.packFinishedRunsStep()
+		s.packSomeFinishedRuns()
 	}
 }

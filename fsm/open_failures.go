@@ -24,7 +24,7 @@ import (
 //     machine (reassignFailuresToNewerRuns). That run is then responsible for it.
 //   - It is cleared when the same run or a newer one succeeds on that machine (clearMachineFailure), or succeeds for
 //     the whole job (clearFailuresAfterFullRun). The success of an older run never clears a newer failure.
-//   - With number_of_targets, it is also cleared when a retry has used another machine (clearReplacedFailures).
+//   - With number_of_targets, it is also cleared when a retry has used another machine (clearReplacedMachineFailures).
 //
 // A job that could not be started at all has an open failure with an empty machine name.
 //
@@ -147,10 +147,10 @@ func (s *state) updateFailuresFromRun(r *run) {
 		return
 	}
 	if r.numTargets() > 0 {
-		s.confirmFailuresOfRun(r)
+		s.countFailuresAgainstHealth(r)
 		if r.State == saltpeter.RunFailed && wholeJob {
 			s.clearMachineFailure(r.Job, "", r.Num) // the job did start, so its failures are now tracked per machine
-			s.clearReplacedFailures(r)
+			s.clearReplacedMachineFailures(r)
 		}
 		return
 	}
@@ -196,15 +196,15 @@ func (s *state) clearFailuresAfterFullRun(r *run) {
 		}
 	}
 	for _, failure := range failures {
-		if !busy[failure.Machine] && !s.isCatchUpFailureOutsideRetry(failure, r) {
+		if !busy[failure.Machine] && !s.failedInSiblingCatchUp(failure, r) {
 			s.clearMachineFailure(failure.Job, failure.Machine, r.Num)
 		}
 	}
 }
 
-// confirmFailuresOfRun makes r's per-machine failures count against the job's health, if r as a whole failed.
+// countFailuresAgainstHealth makes r's per-machine failures count against the job's health, if r as a whole failed.
 // Unreachable machines are exempt if the job tolerates them.
-func (s *state) confirmFailuresOfRun(r *run) {
+func (s *state) countFailuresAgainstHealth(r *run) {
 	for i := uint32(0); i < r.numTargets() && runFailed(r); i++ {
 		t := r.targetAt(i)
 		tolerated := t.State == saltpeter.Unreachable && r.Ignored > 0
@@ -245,7 +245,7 @@ func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
 	}
 	busy := s.busyMachines(r.Job)
 	for _, failure := range s.openFailuresOf(r.Job) {
-		if newer := s.runs.numberOf(busy[unique.Make(failure.Machine)]); failure.LastRun == r.Num && newer > r.Num {
+		if newer := s.runs.runNumByID(busy[unique.Make(failure.Machine)]); failure.LastRun == r.Num && newer > r.Num {
 			failure.LastRun = newer
 			s.openFailures.Set(failure)
 		}
@@ -331,7 +331,7 @@ func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
 	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]) {
 		r, _ := s.runs.Get(num)
 		if r.Followed || s.isFullRunOfJob(r) {
-			// An ok retry has started no jobs if a catch-up run had failed (see catchUpFailedOutsideRetry).
+			// An ok retry has started no jobs if a catch-up run had failed (see hasFailedSiblingCatchUp).
 			mayAwaitCatchUp := r.State == saltpeter.RunOK && r.retryNumber() > 0 && j.CatchUp != nil
 			return !r.Followed && (runFailed(r) || mayAwaitCatchUp)
 		}
@@ -399,7 +399,7 @@ func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, r
 	isDecisive := justFinished || j.Runs[len(j.Runs)-1] == r.Num
 	// A success of the whole job starts the dependent jobs even if other failures are open by now.
 	wholeJobSucceeded := isDecisive && r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && !r.TriedAgain()
-	if recovered || (wholeJobSucceeded && !s.catchUpFailedOutsideRetry(r)) {
+	if recovered || (wholeJobSucceeded && !s.hasFailedSiblingCatchUp(r)) {
 		a.triggerOnSuccessJobs(r)
 	}
 }
@@ -418,13 +418,13 @@ func (s *state) rebuildOpenFailures() {
 		if last := (&View{s}).runShownAsJobStatus(j); last != nil {
 			j.StatusRun = last.Num
 		}
-		from := s.firstRunToReplay(j)
+		from := s.firstRunForFailureRebuild(j)
 		for _, num := range j.Runs {
 			if num < from {
 				continue
 			}
 			if r, ok := s.runs.Get(num); ok {
-				s.replayFailureTracking(r)
+				s.rebuildFailuresFromRun(r)
 			}
 		}
 		if j.Alert != nil && j.Alert.Kind == saltpeter.AlertMissed {
@@ -437,12 +437,12 @@ func (s *state) rebuildOpenFailures() {
 	}
 }
 
-// firstRunToReplay returns the run number at which to start replaying j's history, to rebuild its unresolved failures.
-// It picks the older of these two runs:
+// firstRunForFailureRebuild returns the run number at which to start replaying j's history, to rebuild its unresolved
+// failures. It picks the older of these two runs:
 //
 //   - the first attempt of the job's latest success or final failure
 //   - the job's oldest active run
-func (s *state) firstRunToReplay(j *job) (from uint64) {
+func (s *state) firstRunForFailureRebuild(j *job) (from uint64) {
 	for _, num := range slices.Backward(j.Runs) {
 		r, ok := s.runs.Get(num)
 		if !ok || !r.State.Final() || r.TriedAgain() {
@@ -453,7 +453,7 @@ func (s *state) firstRunToReplay(j *job) (from uint64) {
 		}
 		from = num
 		if r.Attempt != nil {
-			from = cmp.Or(s.runs.numberOf(r.Attempt.First), from)
+			from = cmp.Or(s.runs.runNumByID(r.Attempt.First), from)
 		}
 		break
 	}
@@ -466,9 +466,9 @@ func (s *state) firstRunToReplay(j *job) (from uint64) {
 	return from
 }
 
-// replayFailureTracking updates the job's unresolved per-machine failures from the results of r. The Rules3 upgrade
+// rebuildFailuresFromRun updates the job's unresolved per-machine failures from the results of r. The Rules3 upgrade
 // introduces failure tracking, and uses this function to process the runs that already exist.
-func (s *state) replayFailureTracking(r *run) {
+func (s *state) rebuildFailuresFromRun(r *run) {
 	if r.Attempt != nil && r.Attempt.Number > 0 {
 		if previous := s.runs.findByID(r.Parent); previous != nil {
 			s.reassignFailuresToRetry(previous, r)

@@ -48,7 +48,7 @@ func (m *openFailureModel) recordRun(s *state, r *run) {
 	}
 	if r.retryNumber() > 0 && m.firstAttempt[r.Num] == 0 {
 		// Use 1 if retention has deleted the first run.
-		m.firstAttempt[r.Num] = max(s.runs.numberOf(r.Attempt.First), 1)
+		m.firstAttempt[r.Num] = max(s.runs.runNumByID(r.Attempt.First), 1)
 	}
 	if s.firstAttemptOf(r).Cause == saltpeter.CauseCatchUp {
 		m.catchUps[r.Num] = true

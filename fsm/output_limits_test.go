@@ -106,7 +106,7 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 				t.Errorf("after a snapshot: outputBytes = %d, want %d (err = %v)", s.outputBytes, want, err)
 			}
 			h.report(ref, 1, resultUpdate(3, 0))
-			a := &applier{s: h.store.state, env: &Envelope{}, effects: (*storeEffects)(h.store)}
+			a := &applier{s: h.store.state, env: &Envelope{}, effects: (*outputAndFeedWriter)(h.store)}
 			a.dropRun(h.store.state.mutableRun(ref.Run))
 			if h.store.state.outputBytes != 0 {
 				t.Errorf("outputBytes = %d after the run was deleted, want 0", h.store.state.outputBytes)

@@ -157,7 +157,7 @@ func (s *state) findOverlapBlocker(
 		return blocker == nil
 	})
 	if blocker != nil {
-		return overlapBlocker{runID: blocker.ID, machine: blocker.onlyBusyMachine()}
+		return overlapBlocker{runID: blocker.ID, machine: blocker.soleBusyMachineName()}
 	}
 	// see endSupersededRetries
 	supersedesRetries := len(machines) == 0 && ignoredRun == nil && s.rulesActive(CodeRules5)
@@ -168,7 +168,7 @@ func (s *state) findOverlapBlocker(
 	var first overlapBlocker
 	for _, name := range machines {
 		id := busy[unique.Make(name)]
-		if id == "" || (supersedesRetries && s.runs.findByID(id).isUnstartedRetryOn(name)) {
+		if id == "" || (supersedesRetries && s.runs.findByID(id).isRetryWaitingToStartOn(name)) {
 			return overlapBlocker{}
 		}
 		first = cmp.Or(first, overlapBlocker{runID: id, machine: name})
@@ -176,8 +176,8 @@ func (s *state) findOverlapBlocker(
 	return first
 }
 
-// onlyBusyMachine returns the machine's name if the run is in progress on exactly one machine, or else "".
-func (r *run) onlyBusyMachine() (name string) {
+// soleBusyMachineName returns the machine's name if the run is in progress on exactly one machine, or else "".
+func (r *run) soleBusyMachineName() (name string) {
 	if r.Counts.Unfinished()+r.Backs == 1 {
 		r.eachBusyMachine(func(machine unique.Handle[string]) bool {
 			name = machine.Value()
@@ -210,9 +210,9 @@ func (s *state) predictMatchedMachines(j *job, def *saltpeter.Job) (names []stri
 	return names
 }
 
-// countFailuresForStop returns the two numbers that are checked against the job's stop_after_failures setting: how many
-// of r's machines count as failed, and how many machines take part in r.
-func (r *run) countFailuresForStop(def *saltpeter.Job) (failed, total int) {
+// countsForFailureLimit returns the two numbers that are checked against the job's stop_after_failures setting: how
+// many of r's machines count as failed, and how many machines take part in r.
+func (r *run) countsForFailureLimit(def *saltpeter.Job) (failed, total int) {
 	counts := &r.Counts
 	failed = counts.Counted() - int(counts[saltpeter.OK]) - r.DownAtStart
 	total = counts.Total() - counts.Skipped()
@@ -226,7 +226,7 @@ func (r *run) countFailuresForStop(def *saltpeter.Job) (failed, total int) {
 // enforceStopAfterFailures ends all waiting targets of r if the run has reached the job's stop_after_failures limit.
 func (a *applier) enforceStopAfterFailures(r *run) {
 	def := a.s.definitionByDigest(r.Digest).job
-	failed, total := r.countFailuresForStop(def)
+	failed, total := r.countsForFailureLimit(def)
 	if !def.StopAfter.Reached(failed, total) {
 		return
 	}

@@ -28,8 +28,8 @@ type PackPart struct {
 	Data  []byte `cbor:"6,keyasint"`
 }
 
-// partialPackUpload tracks the upload of a run's compacted output (a pack) until its last part arrives.
-type partialPackUpload struct {
+// partialOutputPack tracks the upload of a run's compacted output (a pack) until its last part arrives.
+type partialOutputPack struct {
 	Key        uint64 `cbor:"1,keyasint"` // output key under which the parts are stored
 	OutputSize uint64 `cbor:"2,keyasint"` // copied from PackPart.Takes
 	NextPart   int    `cbor:"3,keyasint"`
@@ -44,12 +44,12 @@ func (c *PackOutput) apply(a *applier) any {
 		return refusal
 	}
 	for i := range c.Parts {
-		a.applyPackPart(&c.Parts[i])
+		a.storeOutputPackPart(&c.Parts[i])
 	}
 	return Done{}
 }
 
-func (a *applier) applyPackPart(part *PackPart) {
+func (a *applier) storeOutputPackPart(part *PackPart) {
 	s, draft := a.s, &a.s.PackDraft
 	r, ok := s.runs.Get(part.Run)
 	if !ok || !r.isFullyFinished() || !r.hasOutputToPack() {
@@ -63,7 +63,7 @@ func (a *applier) applyPackPart(part *PackPart) {
 	}
 	if part.Part == 0 {
 		a.discardPartialOutputPack()
-		*draft = partialPackUpload{Key: r.outputStoreKey(), OutputSize: part.Takes}
+		*draft = partialOutputPack{Key: r.outputStoreKey(), OutputSize: part.Takes}
 	}
 	if draft.Key != r.outputStoreKey() || draft.OutputSize != part.Takes || draft.NextPart != part.Part {
 		return
@@ -78,7 +78,7 @@ func (a *applier) applyPackPart(part *PackPart) {
 	draft.Bytes += uint64(outlog.FrameOverhead(key, &frame) + len(frame.Data))
 	if part.Last {
 		s.setPackedOutputSize(s.mutableRun(part.Run), r.storedBytes, draft.Bytes)
-		*draft = partialPackUpload{}
+		*draft = partialOutputPack{}
 	}
 }
 
@@ -87,7 +87,7 @@ func (a *applier) discardPartialOutputPack() {
 	if draft := a.s.PackDraft; draft.NextPart > 0 {
 		a.effects.dropKey(outlog.PackKey(draft.Key))
 	}
-	a.s.PackDraft = partialPackUpload{}
+	a.s.PackDraft = partialOutputPack{}
 }
 
 // setPackedOutputSize records the sizes of r's output after it was compacted into a pack, and updates the output

@@ -215,7 +215,7 @@ func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) saltpeter.Ski
 		return !w.Pause && windowBlocksScheduledRun(w, p.Request.At, a.env.Millis)
 	})
 	if w != nil {
-		return newWindowSkip(w)
+		return newSkipForWindow(w)
 	}
 	if a.s.isInShadowMode(j.Group) { // SkipShadow would claim that the other scheduler makes this start
 		return jobChanged("group %s is now in shadow mode", j.Group)
@@ -261,7 +261,7 @@ func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) saltpe
 
 // dropPlannedStartAndNotify ends the pending start p without a run, and notifies the job's channels.
 func (a *applier) dropPlannedStartAndNotify(p *plannedStart, state, reason string) {
-	a.emitStartDropped(a.dropPlannedStart(p, state, reason), p.Notify)
+	a.emitPlannedStartDropped(a.dropPlannedStart(p, state, reason), p.Notify)
 }
 
 // notifyIfPlannedRunSkippedMachines notifies the job's channels if the finished run r comes from a planned start, and
@@ -280,7 +280,7 @@ func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
 	if reason == "" || pickedOthers {
 		return
 	}
-	a.emitStartDropped(saltpeter.Event{
+	a.emitPlannedStartDropped(saltpeter.Event{
 		Type: saltpeter.EventStartDropped, Job: r.Job, Group: r.Group, Run: r.ID, Actor: r.Actor,
 		Since: a.s.scheduledMillis(r), State: saltpeter.StartSkipped, Text: reason, Counted: r.Counts.Counted(),
 	}, def.Notify)
@@ -316,9 +316,9 @@ func (r *run) describeSkippedMachines() string {
 		count, r.numTargets(), first, r.ID)
 }
 
-// emitStartDropped emits an event about a planned start that did not run, on some or all of its machines. The event
-// goes to the job's current notification channels. If the job was removed, it goes to channelsIfRemoved instead.
-func (a *applier) emitStartDropped(event saltpeter.Event, channelsIfRemoved []string) {
+// emitPlannedStartDropped emits an event about a planned start that did not run, on some or all of its machines. The
+// event goes to the job's current notification channels. If the job was removed, it goes to channelsIfRemoved instead.
+func (a *applier) emitPlannedStartDropped(event saltpeter.Event, channelsIfRemoved []string) {
 	event.Channels = channelsIfRemoved
 	if j, ok := a.s.jobs.Get(event.Job); ok && j.Active {
 		event.Channels = a.s.definitionByDigest(j.Digest).job.Notify

@@ -144,7 +144,7 @@ const parametersChangedFormat = "the job's parameters have changed: %.300s"
 // job does not cancel a manual run.
 func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 	if !j.Active {
-		return a.s.textForActiveRules(jobRemovedText)
+		return a.s.wordingForClusterVersion(jobRemovedText)
 	}
 	isManual := r.Cause == saltpeter.CauseManual || r.Cause == saltpeter.CauseRerun
 	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
@@ -155,7 +155,7 @@ func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 		return describeWindow(w)
 	case a.s.isInShadowMode(j.Group):
 		return "another scheduler starts the jobs of this group"
-	case r.Cause == saltpeter.CauseCatchUp && !a.s.awaitsAnyMachineOf(r):
+	case r.Cause == saltpeter.CauseCatchUp && !a.s.isCatchUpRunStillNeeded(r):
 		return "catching up has ended"
 	default:
 		return ""

@@ -318,12 +318,12 @@ func (s *state) eachRunQueuedForResource(resource, machine string, yield func(nu
 		})
 }
 
-// reservesResourceSlot reports whether the waiting run runNum may reserve a free resource slot on the given machine. An
-// empty machine name means a fleet-wide slot.
+// mayReserveResourceSlot reports whether the waiting run runNum may reserve a free resource slot on the given machine.
+// An empty machine name means a fleet-wide slot.
 //
 // Normally it may. Without reservations, a run that needs two busy resources might never get both. Since the Rules5
 // upgrade, reservations are restricted for runs that mix per-machine and fleet-wide resources.
-func (s *state) reservesResourceSlot(runNum uint64, machine string) bool {
+func (s *state) mayReserveResourceSlot(runNum uint64, machine string) bool {
 	if !s.rulesActive(CodeRules5) {
 		return true
 	}
@@ -354,7 +354,7 @@ func (s *state) countReservationsAhead(r *run, resource, machine string, limit i
 		if num == r.Num || n >= limit {
 			return false
 		}
-		n += boolToInt(s.reservesResourceSlot(num, machine))
+		n += boolToInt(s.mayReserveResourceSlot(num, machine))
 		return true
 	})
 	return n
@@ -446,7 +446,7 @@ func (a *applier) wakeResourceQueue(resource, machine string) {
 	}
 	a.s.eachRunQueuedForResource(resource, machine, func(num uint64) bool {
 		a.markRunChanged(num)
-		free -= boolToInt(a.s.reservesResourceSlot(num, machine))
+		free -= boolToInt(a.s.mayReserveResourceSlot(num, machine))
 		return free > 0
 	})
 }

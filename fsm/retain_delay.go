@@ -26,8 +26,8 @@ type delayedRetentionLimits struct {
 	SinceMillis int64           `cbor:"2,keyasint"` // when a limit was last lowered
 }
 
-// atLeast returns l with each limit raised to at least its value in other.
-func (l retentionLimits) atLeast(other retentionLimits) retentionLimits {
+// fieldwiseMax returns l with each limit raised to at least its value in other.
+func (l retentionLimits) fieldwiseMax(other retentionLimits) retentionLimits {
 	return retentionLimits{
 		AgeMillis: max(l.AgeMillis, other.AgeMillis),
 		Runs:      max(l.Runs, other.Runs),
@@ -39,7 +39,7 @@ func (l retentionLimits) atLeast(other retentionLimits) retentionLimits {
 }
 
 // isLowerThan reports whether any limit in l is lower than its value in other.
-func (l retentionLimits) isLowerThan(other retentionLimits) bool { return l.atLeast(other) != l }
+func (l retentionLimits) isLowerThan(other retentionLimits) bool { return l.fieldwiseMax(other) != l }
 
 // retentionLimitsOf returns the history limits that the settings specify. Since the Rules4 upgrade, history is stored
 // compactly, and the default limits keep a month of runs.

@@ -32,12 +32,12 @@ func (v *View) WouldDelete(newSettings saltpeter.Settings, nowMillis int64) Dele
 // estimateExcessHistory estimates how much history the given limits would delete at nowMillis.
 func (s *state) estimateExcessHistory(limits retentionLimits, nowMillis int64) (excess DeletionEstimate) {
 	results := s.targetCount + s.emptyRuns
-	remove := func(sample runSample) {
+	remove := func(sample weightedRunSample) {
 		excess.Runs += sample.count
 		excess.Output += int64(sample.count) * sample.output
 		results -= sample.count * sample.results
 	}
-	var kept []runSample
+	var kept []weightedRunSample
 	s.jobs.Scan(func(_ string, j *job) bool {
 		total := len(j.Runs)
 		expired := sort.Search(total, func(i int) bool {
@@ -53,7 +53,7 @@ func (s *state) estimateExcessHistory(limits retentionLimits, nowMillis int64) (
 		}
 		return true
 	})
-	slices.SortFunc(kept, func(a, b runSample) int {
+	slices.SortFunc(kept, func(a, b weightedRunSample) int {
 		return cmp.Or(cmp.Compare(boolToInt(a.deletedLast), boolToInt(b.deletedLast)), cmp.Compare(a.num, b.num))
 	})
 	for _, sample := range kept {
@@ -69,9 +69,9 @@ func (s *state) estimateExcessHistory(limits retentionLimits, nowMillis int64) (
 	return excess
 }
 
-// runSample is one run that stands in for several consecutive runs of its job in an estimate. The count field says how
-// many.
-type runSample struct {
+// weightedRunSample is one run that stands in for several consecutive runs of its job in an estimate. The count field
+// says how many.
+type weightedRunSample struct {
 	num         uint64
 	count       int
 	results     int   // how much the run counts toward history_targets
@@ -81,12 +81,12 @@ type runSample struct {
 
 // sampleRuns returns evenly spaced samples of the runs with the given numbers. Together, the samples represent all of
 // those runs.
-func (s *state) sampleRuns(nums []uint64) (samples []runSample) {
+func (s *state) sampleRuns(nums []uint64) (samples []weightedRunSample) {
 	for group := range slices.Chunk(nums, 1+s.runs.Len()/maxSamples) {
 		r, _ := s.runs.Get(group[(len(group)-1)/2])
-		samples = append(samples, runSample{
+		samples = append(samples, weightedRunSample{
 			num: r.Num, count: len(group), results: max(int(r.numTargets()), 1), output: int64(r.outputSize()),
-			deletedLast: s.isLastToBeDeleted(r),
+			deletedLast: s.hasRetentionPriority(r),
 		})
 	}
 	return samples

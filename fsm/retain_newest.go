@@ -31,7 +31,7 @@ func (rt *retentionPass) enforceOutputLimit() (more bool) {
 		rt.outputLimit += max(int64(failure.outputSize())-rt.outputLimit/2, 0)
 	}
 	keep := func(r *run) bool {
-		return r.Num == exempt || (s.isLastToBeDeleted(r) && int64(r.outputSize()) <= rt.outputLimit)
+		return r.Num == exempt || (s.hasRetentionPriority(r) && int64(r.outputSize()) <= rt.outputLimit)
 	}
 	if rt.trimOutputToFairShares(noExemptBytes, keep) {
 		return true

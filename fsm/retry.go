@@ -31,7 +31,7 @@ func (c *RetryRuns) apply(a *applier) any {
 		if r.awaitsRetry() && r.Attempt.RetryMillis <= a.env.Millis {
 			a.startRetry(r)
 		}
-		result.Runs[i] = a.s.runs.numberOf(r.Attempt.Next)
+		result.Runs[i] = a.s.runs.runNumByID(r.Attempt.Next)
 	}
 	return result
 }
@@ -210,10 +210,10 @@ func (a *applier) postponeRetry(r *run) {
 func (a *applier) startRetry(r *run) {
 	j := a.s.mutableJob(r.Job)
 	if j == nil || !j.Active {
-		a.cancelRetry(r, a.s.textForActiveRules(jobRemovedText))
+		a.cancelRetry(r, a.s.wordingForClusterVersion(jobRemovedText))
 		return
 	}
-	if a.s.isCatchingUpOnFailuresOf(r) {
+	if a.s.catchUpBlocksRetry(r) {
 		a.postponeRetry(r)
 		return
 	}
@@ -270,13 +270,13 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 	skip := a.checkJobCanStart(j, def, machines, r)
 	switch {
 	case r.retryNumber() >= def.Retry.Times:
-		return a.s.textForActiveRules(noRetriesLeftText)
+		return a.s.wordingForClusterVersion(noRetriesLeftText)
 	case skip.Reason != 0:
 		return skip.Detail
 	case len(machines) == 0 && r.State == saltpeter.RunFailed:
-		return a.s.textForActiveRules(noMachineToRetryText)
+		return a.s.wordingForClusterVersion(noMachineToRetryText)
 	case a.s.namedMachines+len(machines) > a.s.maxInMemoryTargets():
-		return a.s.textForActiveRules(tooManyUnresolvedText)
+		return a.s.wordingForClusterVersion(tooManyUnresolvedText)
 	default:
 		return ""
 	}
@@ -359,7 +359,7 @@ func (a *applier) endSupersededRetries(newer *run, machines []string) {
 	for _, num := range retries {
 		r := a.s.mutableRun(num)
 		for _, machine := range machines {
-			if r.isUnstartedRetryOn(machine) {
+			if r.isRetryWaitingToStartOn(machine) {
 				i, _ := r.findMachine(machine)
 				a.endTarget(r, i, notStartedResult(saltpeter.ReasonCanceled, supersededRetryMessage(newer)))
 			}
@@ -368,8 +368,8 @@ func (a *applier) endSupersededRetries(newer *run, machines []string) {
 	}
 }
 
-// isUnstartedRetryOn reports whether r is a retry that has yet to get permission to start on the given machine.
-func (r *run) isUnstartedRetryOn(machine string) bool {
+// isRetryWaitingToStartOn reports whether r is a retry that has yet to get permission to start on the given machine.
+func (r *run) isRetryWaitingToStartOn(machine string) bool {
 	i, ok := r.findMachine(machine)
 	if !ok || r.retryNumber() <= 0 {
 		return false
@@ -401,7 +401,7 @@ func (a *applier) propagateLateResultToRetries(r *run, i uint32, oldState saltpe
 	machine := r.targetAt(i).machine.Value()
 	newState := r.targetAt(i).State
 	for r.Attempt != nil && r.Attempt.Next != "" {
-		r = a.s.mutableRun(a.s.runs.numberOf(r.Attempt.Next))
+		r = a.s.mutableRun(a.s.runs.runNumByID(r.Attempt.Next))
 		if r == nil || r.Attempt == nil {
 			return
 		}

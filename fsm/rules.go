@@ -82,9 +82,9 @@ func (s *state) rulesActive(rulesCode Code) bool {
 	return s.HighestCode >= rulesCode
 }
 
-// recordCommandCode records that a command with this code was applied. If the code activates a new version of the state
-// machine's behavior, it also builds the data that this version needs.
-func (s *state) recordCommandCode(code Code) {
+// raiseHighestCommandCode records that a command with this code was applied. If the code activates a new version of the
+// state machine's behavior, it also builds the data that this version needs.
+func (s *state) raiseHighestCommandCode(code Code) {
 	hadRules3 := s.rulesActive(CodeRules3)
 	hadRules4 := s.rulesActive(CodeRules4)
 	hadRules5 := s.rulesActive(CodeRules5)

@@ -90,10 +90,10 @@ func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int
 	return outcome
 }
 
-// evaluateRun computes the outcome of a run whose targets have all ended, and returns the run's final state. The caller
-// must set that state. evaluateRun itself sets r.Ignored, the number of unreachable machines that don't count, and may
-// set the explanation in r.Text.
-func (a *applier) evaluateRun(r *run) saltpeter.RunState {
+// decideFinalRunState computes the outcome of a run whose targets have all ended, and returns the run's final state.
+// The caller must set that state. decideFinalRunState itself sets r.Ignored, the number of unreachable machines that
+// don't count, and may set the explanation in r.Text.
+func (a *applier) decideFinalRunState(r *run) saltpeter.RunState {
 	job := a.s.definitionByDigest(r.Digest).job
 	outcome := r.computeOutcome(job)
 	r.Ignored = outcome.ignored

@@ -96,12 +96,12 @@ func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachin
 		seen[name] = true
 		t := a.newTarget(name, matched.Down[i])
 		if busyRunID := busy[t.machine]; busyRunID != "" && !t.State.IsSkipped() {
-			t.setStateAndCode(saltpeter.Overlapping)
+			t.setStateAndExitCode(saltpeter.Overlapping)
 			t.EndedMillis = a.env.Millis
-			t.Text = fmt.Sprintf(a.s.textForActiveRules(machineBusyFormat), busyRunID)
+			t.Text = fmt.Sprintf(a.s.wordingForClusterVersion(machineBusyFormat), busyRunID)
 		}
 		if t.State.IsSkipped() && limit == 0 { // with a limit, another machine may take its place
-			t.setStateAndCode(a.s.stateForSkippedTarget(r, name, t.State))
+			t.setStateAndExitCode(a.s.stateForSkippedTarget(r, name, t.State))
 		}
 		switch {
 		case t.State.Final():
@@ -130,7 +130,7 @@ func (a *applier) recordMachineShortage(r *run, targets []target, missing int) [
 	for i := range targets {
 		t := &targets[i]
 		if missing > 0 && t.State.IsSkipped() && a.s.retriesFailureOn(r, t.machine.Value()) {
-			t.setStateAndCode(saltpeter.NotStarted)
+			t.setStateAndExitCode(saltpeter.NotStarted)
 			missing--
 		}
 	}
@@ -160,20 +160,21 @@ func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target
 		}
 		seen[name] = true
 		t := newWaitingTarget(name)
-		t.setStateAndCode(saltpeter.NotStarted)
+		t.setStateAndExitCode(saltpeter.NotStarted)
 		t.EndedMillis = a.env.Millis
 		t.Text = notMatchedText
 		a.s.setTargetEndReason(&t, saltpeter.ReasonNotMatched)
 		if a.s.isRetryOfEditedJob(r) || r.Cause == saltpeter.CauseCatchUp { // the job no longer matches it
-			t.setStateAndCode(saltpeter.Unmatched)
+			t.setStateAndExitCode(saltpeter.Unmatched)
 		}
 		unmatched = append(unmatched, t)
 	}
 	return unmatched
 }
 
-// setStateAndCode sets the state and its standard exit code. It updates no counts, so t must not be part of a run yet.
-func (t *target) setStateAndCode(state saltpeter.TargetState) {
+// setStateAndExitCode sets the state and its standard exit code. It updates no counts, so t must not be part of a run
+// yet.
+func (t *target) setStateAndExitCode(state saltpeter.TargetState) {
 	t.State = state
 	t.Code = int32(state.Code())
 }
@@ -191,7 +192,7 @@ func (a *applier) newTarget(name string, down bool) target {
 		t.EndedMillis = a.env.Millis
 		t.Text = describeWindow(w)
 	} else if down {
-		t.setStateAndCode(saltpeter.Unreachable)
+		t.setStateAndExitCode(saltpeter.Unreachable)
 		t.EndedMillis = a.env.Millis
 		t.Text = "did not answer the ping before the launch"
 	}

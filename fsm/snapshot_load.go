@@ -55,7 +55,7 @@ func (l *snapshotLoader) loadRecord(kind recordKind, body []byte) error {
 	case kindRun:
 		return l.loadRunRecord(body)
 	case kindPage:
-		return l.loadPageRecord(body)
+		return l.loadTargetPageRecord(body)
 	case kindStartKey:
 		var k idempotencyRecord
 		if err := snapshotDecoder.Unmarshal(body, &k); err != nil {
@@ -109,7 +109,7 @@ func (l *snapshotLoader) loadHeaderRecord(body []byte) error {
 	if draft := head.partialConfigUpload; draft.NextPart > 0 {
 		s.configDraft = &draft
 	}
-	l.loadRestoreRecord(&head.Restored)
+	l.loadRestoreStatusRecord(&head.Restored)
 	rev := head.Revision.Revision
 	rev.Settings = saltpeter.DefaultSettings()
 	s.revision = &rev
@@ -192,7 +192,7 @@ func (l *snapshotLoader) loadRunRecord(body []byte) error {
 	return nil
 }
 
-func (l *snapshotLoader) loadPageRecord(body []byte) error {
+func (l *snapshotLoader) loadTargetPageRecord(body []byte) error {
 	var record targetPageRecord
 	if err := snapshotDecoder.Unmarshal(body, &record); err != nil {
 		return fmt.Errorf("page: %w", err)
@@ -252,7 +252,7 @@ func (l *snapshotLoader) finish() error {
 		if j.Active && l.s.definitionByDigest(j.Digest) == nil {
 			err = fmt.Errorf("job %q has no definition", j.Name)
 		}
-		l.s.trackRemovedJob(j)
+		l.s.markRemovedJobForPruning(j)
 		sortByTick(j.futureTicks)
 		return err == nil
 	})
@@ -284,9 +284,9 @@ func (l *snapshotLoader) finishCurrentRun() error {
 		r.indexMachines()
 	}
 	// A snapshot from before Rules4 has no rows, so its runs are packed while it loads, to save memory. That must not
-	// happen for a newer snapshot, because finishRunBlock would overwrite the blocks that packFinishedRunsStep creates.
+	// happen for a newer snapshot, because finishRunBlock would overwrite the blocks that packSomeFinishedRuns creates.
 	if !l.s.rulesActive(CodeRules4) {
-		l.s.packFinishedRunsStep()
+		l.s.packSomeFinishedRuns()
 	}
 	return nil
 }
@@ -313,7 +313,7 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 	if j != nil {
 		j.outputBytes += r.outputSize()
 		if r.Tick > max(j.HighWaterMark, 0) {
-			j.futureTicks = append(j.futureTicks, tickRunPair{r.Tick, r.Num})
+			j.futureTicks = append(j.futureTicks, scheduledRunRef{r.Tick, r.Num})
 		}
 	}
 	if r.Counts.Total() == 0 {
@@ -330,7 +330,7 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 		s.trackActiveRun(r)
 	}
 	if r.assumedCount > 0 {
-		s.trackAssumedResults(r)
+		s.updateAssumedResultIndex(r)
 	}
 	if r.awaitsRetry() {
 		s.trackRetry(r)
@@ -338,7 +338,7 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 	return j, nil
 }
 
-func (l *snapshotLoader) loadRestoreRecord(record *restoreRecord) {
+func (l *snapshotLoader) loadRestoreStatusRecord(record *restoreStatusRecord) {
 	s := l.s
 	s.lastRestore = record.lastRestoreResult
 	if record.NextPart == 0 {

@@ -32,7 +32,7 @@ type snapshotHeaderRecord struct {
 	Outputs  outlog.Manifest     `cbor:"14,keyasint"`
 	Events   outlog.Manifest     `cbor:"15,keyasint"`
 	Tokens   []saltpeter.Token   `cbor:"21,keyasint,omitempty"`
-	Restored restoreRecord       `cbor:"24,keyasint,omitzero"`
+	Restored restoreStatusRecord `cbor:"24,keyasint,omitzero"`
 }
 
 type revisionRecord struct {
@@ -40,8 +40,8 @@ type revisionRecord struct {
 	Settings []byte `cbor:"6,keyasint,omitempty"` // JSON
 }
 
-// restoreRecord holds the result of the last completed restore, and the progress of an unfinished one.
-type restoreRecord struct {
+// restoreStatusRecord holds the result of the last completed restore, and the progress of an unfinished one.
+type restoreStatusRecord struct {
 	_ struct{} `cbor:",toarray"`
 	lastRestoreResult
 	DraftID  string
@@ -55,15 +55,15 @@ type jobRecord struct {
 	Skips        []saltpeter.Skip `cbor:"13,keyasint,omitempty"`
 	OpenFailures []openFailure    `cbor:"19,keyasint,omitempty"`
 	// BlockingRuns maps an index in Skips to that skip's BlockingRun, for which the encoding of a skip has no room.
-	BlockingRuns map[int]string   `cbor:"21,keyasint,omitempty"`
-	Awaited      []awaitedMachine `cbor:"23,keyasint,omitempty"`
+	BlockingRuns map[int]string           `cbor:"21,keyasint,omitempty"`
+	Awaited      []machineAwaitingCatchUp `cbor:"23,keyasint,omitempty"`
 	// SkippedPlannedStarts is like BlockingRuns, for a skip's PlannedStart.
 	SkippedPlannedStarts map[int]string `cbor:"26,keyasint,omitempty"`
 }
 
 func (s *state) newJobRecord(j *job) *jobRecord {
 	record := &jobRecord{job: *j, Skips: j.skipHistory(), OpenFailures: s.openFailuresOf(j.Name)}
-	record.Awaited = s.awaitedMachinesOf(j.Name)
+	record.Awaited = s.machinesAwaitingCatchUp(j.Name)
 	record.BlockingRuns = map[int]string{}
 	record.SkippedPlannedStarts = map[int]string{}
 	for i, skip := range record.Skips {
@@ -107,7 +107,7 @@ func newSnapshotHeaderRecord(s *state, outputs, events outlog.Manifest) *snapsho
 		Outputs:         outputs,
 		Events:          events,
 		Tokens:          s.tokens.Values(),
-		Restored:        restoreRecord{lastRestoreResult: s.lastRestore},
+		Restored:        restoreStatusRecord{lastRestoreResult: s.lastRestore},
 	}
 	if s.configDraft != nil {
 		h.partialConfigUpload = *s.configDraft

@@ -40,13 +40,13 @@ type encodedRunsWriter struct {
 // form, because older versions can't read packed runs.
 func (w *snapshotWriter) writeRuns(s *state) {
 	if !s.rulesActive(CodeRules4) {
-		s.runs.Scan(func(r *run) bool { return w.writeRunWithPages(*r) })
+		s.runs.Scan(func(r *run) bool { return w.writeRunAndTargetPages(*r) })
 		return
 	}
 	writer := &encodedRunsWriter{snapshotWriter: w, symbols: newStringTable()}
 	s.runs.scanWithoutDecoding(func(r *run) bool {
 		if !r.isFullyFinished() {
-			return writer.flush() && w.writeRunWithPages(*r)
+			return writer.flush() && w.writeRunAndTargetPages(*r)
 		}
 		writer.row = appendEncodedRun(writer.row[:0], r, writer.symbols)
 		if r.numTargets() > 0 {
@@ -56,7 +56,9 @@ func (w *snapshotWriter) writeRuns(s *state) {
 	}, func(b *runBlock, i int, row *encodedRun) bool {
 		writer.row = row.appendWithRemappedSymbols(writer.row[:0], b.symbols, writer.symbols)
 		if large := b.separatelyStoredTargetsAt(i); large != nil {
-			writer.row = appendRemappedTargets(writer.row, large.bytes(), large.count, large.symbols, writer.symbols)
+			writer.row = appendTargetsWithNewSymbols(
+				writer.row, large.bytes(), large.count, large.symbols, writer.symbols,
+			)
 		}
 		return writer.addEncodedRun(b.runNumber(i), row.targetCount, func() *run { return b.decodeRun(i, row) })
 	})
@@ -67,7 +69,7 @@ func (w *snapshotWriter) writeRuns(s *state) {
 // that is too large is instead fetched with loadRun and written as separate records.
 func (w *encodedRunsWriter) addEncodedRun(num uint64, targetCount int, loadRun func() *run) bool {
 	if targetCount > maxRowTargets || len(w.row) > maxRowBytes {
-		return w.flush() && w.writeRunWithPages(*loadRun())
+		return w.flush() && w.writeRunAndTargetPages(*loadRun())
 	}
 	w.rows = binary.AppendUvarint(binary.AppendUvarint(w.rows, num-w.lastNum), uint64(len(w.row)))
 	w.rows = append(w.rows, w.row...)
@@ -90,7 +92,7 @@ func (w *encodedRunsWriter) flush() bool {
 	return w.writeRecord(kindRows, &record)
 }
 
-func (w *snapshotWriter) writeRunWithPages(r run) bool {
+func (w *snapshotWriter) writeRunAndTargetPages(r run) bool {
 	r.decodeTargetsInPlace()
 	w.writeRecord(kindRun, newRunRecord(&r))
 	for _, p := range r.pages {

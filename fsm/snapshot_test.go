@@ -378,7 +378,7 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	r.Command = "c"
 	r.OutputDropped = true
 	r.PackedBytes = 1
-	h.store.state.PackDraft = partialPackUpload{Key: 1, OutputSize: 1, NextPart: 1, Bytes: 1}
+	h.store.state.PackDraft = partialOutputPack{Key: 1, OutputSize: 1, NextPart: 1, Bytes: 1}
 	r.Parameters = map[string]string{"A": "1"}
 	r.OnFailureStarted = true
 	r.EndReason = saltpeter.ReasonReplaced
@@ -456,7 +456,7 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	h.store.state.mutableRun(4).PlannedFor = 1
 	h.store.state.mutableJob("a").CatchUp = &catchUpState{Run: 1, RunID: "a_1", Tick: 1, Failed: 1, Total: 1}
 	h.store.state.mutableJob("a").lastSkip.PlannedStart = "a_2"
-	h.store.state.awaited.Set(awaitedMachine{Job: "a", Machine: "m", Tries: 1})
+	h.store.state.awaited.Set(machineAwaitingCatchUp{Job: "a", Machine: "m", Tries: 1})
 	h.store.state.planned.put(&plannedStart{
 		PlannedStart: saltpeter.PlannedStart{
 			ID: "a_2", State: "s", Request: saltpeter.StartRequest{At: 2}, Group: "g", Actor: "a", Origin: "o",

@@ -28,13 +28,13 @@ type state struct {
 
 	runs            runHistory
 	unfinished      *btree.Map[uint64, struct{}]
-	reconnectedRuns *btree.Map[uint64, struct{}]   // runs with a reconnected target
-	activeRuns      *btree.BTreeG[jobRunKey]       // runs that count for overlap, by job
-	assumedRuns     *btree.BTreeG[timeKey[uint64]] // finished runs with an assumed result, by end time
-	retriesByTime   *btree.BTreeG[timeKey[uint64]] // runs that await a retry, by due time
-	retriesByJob    *btree.BTreeG[jobRunKey]       // runs that await a retry, by job
-	openFailures    *btree.BTreeG[openFailure]     // see open_failures.go
-	awaited         *btree.BTreeG[awaitedMachine]  // see catch_up.go
+	reconnectedRuns *btree.Map[uint64, struct{}]          // runs with a reconnected target
+	activeRuns      *btree.BTreeG[jobRunKey]              // runs that count for overlap, by job
+	assumedRuns     *btree.BTreeG[timeKey[uint64]]        // finished runs with an assumed result, by end time
+	retriesByTime   *btree.BTreeG[timeKey[uint64]]        // runs that await a retry, by due time
+	retriesByJob    *btree.BTreeG[jobRunKey]              // runs that await a retry, by job
+	openFailures    *btree.BTreeG[openFailure]            // see open_failures.go
+	awaited         *btree.BTreeG[machineAwaitingCatchUp] // see catch_up.go
 	planned         plannedStartSet
 	overfullJobs    *btree.Map[string, struct{}] // jobs with more runs than history_runs
 	removedJobs     *btree.Map[string, struct{}] // inactive jobs that have no runs
@@ -95,7 +95,7 @@ type clusterMetadata struct {
 	// modified.
 	AlertEvents   []saltpeter.Event      `cbor:"30,keyasint,omitempty"`
 	ClusterAlerts []saltpeter.Alert      `cbor:"31,keyasint,omitempty"`
-	PackDraft     partialPackUpload      `cbor:"32,keyasint,omitzero"`
+	PackDraft     partialOutputPack      `cbor:"32,keyasint,omitzero"`
 	DelayedLimits delayedRetentionLimits `cbor:"33,keyasint,omitzero"`
 	DiskLimit     DiskLimit              `cbor:"34,keyasint,omitzero"`
 }
@@ -159,11 +159,11 @@ type job struct {
 	untrimmed  []uint64 // sorted; never modified in place
 	// futureTicks lists, in order, the ticks that already had a run when PullMarks lowered the high-water mark below
 	// them. The mark may have passed some of them since. The slice is never modified in place.
-	futureTicks []tickRunPair
+	futureTicks []scheduledRunRef
 }
 
-// tickRunPair pairs a scheduled time (tick) with the number of the run that was created for it.
-type tickRunPair struct {
+// scheduledRunRef pairs a scheduled time (tick) with the number of the run that was created for it.
+type scheduledRunRef struct {
 	tick int64
 	run  uint64
 }
@@ -261,7 +261,7 @@ func newState(p runPackingConfig) *state {
 		retriesByJob:    newJobRunIndex(),
 		activeRuns:      newJobRunIndex(),
 		openFailures:    newOpenFailures(),
-		awaited:         newAwaitedMachines(),
+		awaited:         newCatchUpMachineIndex(),
 		planned:         newPlannedStartSet(),
 		overfullJobs:    new(btree.Map[string, struct{}]),
 		removedJobs:     new(btree.Map[string, struct{}]),

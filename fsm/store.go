@@ -68,7 +68,7 @@ func New(opts Options) *Store {
 	}
 	st := &Store{opts: opts, state: newState(p), haltCh: make(chan struct{})}
 	if opts.Shelf != nil {
-		opts.Shelf.OnReadError = st.haltWithLock
+		opts.Shelf.OnReadError = st.lockAndHalt
 	}
 	return st
 }
@@ -91,8 +91,8 @@ func (st *Store) halt(err error) {
 	}
 }
 
-// haltWithLock is like halt, but acquires st.mu itself.
-func (st *Store) haltWithLock(err error) {
+// lockAndHalt is like halt, but acquires st.mu itself.
+func (st *Store) lockAndHalt(err error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	st.halt(err)
@@ -136,7 +136,7 @@ func (st *Store) Apply(log *raft.Log) any {
 		st.halt(fmt.Errorf("entry %d: %w", log.Index, err))
 	}
 	results := make([]any, len(cmds))
-	a := &applier{s: st.state, term: log.Term, effects: (*storeEffects)(st)}
+	a := &applier{s: st.state, term: log.Term, effects: (*outputAndFeedWriter)(st)}
 	a.changed.Index = log.Index
 	a.changed.Empty = len(cmds) == 0
 	for i, cmd := range cmds {
@@ -145,7 +145,7 @@ func (st *Store) Apply(log *raft.Log) any {
 	haltErr := st.haltErr
 	if haltErr == nil {
 		st.state.Index = log.Index
-		st.state.packFinishedRunsStep()
+		st.state.packSomeFinishedRuns()
 	}
 	st.view = nil
 	st.mu.Unlock()
@@ -172,7 +172,7 @@ func (st *Store) applyCommand(a *applier, index uint64, cmd []byte) any {
 	env.Millis = min(max(env.Millis, 1), maxMillis)
 	a.env = &env
 	if code := c.Code(); code > BaseCode {
-		a.s.recordCommandCode(code)
+		a.s.raiseHighestCommandCode(code)
 	}
 	result := c.apply(a)
 	a.wakeFleetResourceQueues()
@@ -227,33 +227,33 @@ func (st *Store) Feed() *outlog.Feed {
 	return st.feed
 }
 
-// storeEffects implements the sideEffects interface for a Store. It writes to the output store and the change feed. Any
-// error halts the Store.
-type storeEffects Store
+// outputAndFeedWriter implements the outputAndFeedSink interface for a Store. It writes to the output store and the
+// change feed. Any error halts the Store.
+type outputAndFeedWriter Store
 
-func (e *storeEffects) haltOnError(err error) {
+func (e *outputAndFeedWriter) haltOnError(err error) {
 	if err != nil {
 		e.halt(err)
 	}
 }
 
-func (e *storeEffects) halt(err error)  { (*Store)(e).halt(err) }
-func (e *storeEffects) reportProgress() { e.progress.Add(1) }
+func (e *outputAndFeedWriter) halt(err error)  { (*Store)(e).halt(err) }
+func (e *outputAndFeedWriter) reportProgress() { e.progress.Add(1) }
 
-func (e *storeEffects) appendOutput(k outlog.Key, frame outlog.Frame) {
+func (e *outputAndFeedWriter) appendOutput(k outlog.Key, frame outlog.Frame) {
 	e.haltOnError(e.output.Append(k, frame))
 }
-func (e *storeEffects) dropOutput(run uint64)   { e.haltOnError(e.output.DropRun(run)) }
-func (e *storeEffects) dropKey(k outlog.Key)    { e.haltOnError(e.output.Drop(k)) }
-func (e *storeEffects) compact(from, to uint64) { e.haltOnError(e.output.Compact(from, to)) }
-func (e *storeEffects) markSegmentsLost(feed bool, lost []outlog.SegmentInfo) {
+func (e *outputAndFeedWriter) dropOutput(run uint64)   { e.haltOnError(e.output.DropRun(run)) }
+func (e *outputAndFeedWriter) dropKey(k outlog.Key)    { e.haltOnError(e.output.Drop(k)) }
+func (e *outputAndFeedWriter) compact(from, to uint64) { e.haltOnError(e.output.Compact(from, to)) }
+func (e *outputAndFeedWriter) markSegmentsLost(feed bool, lost []outlog.SegmentInfo) {
 	if feed {
 		e.haltOnError(e.feed.DiscardLostSegments(lost))
 		return
 	}
 	e.haltOnError(e.output.DiscardLostSegments(lost))
 }
-func (e *storeEffects) trimFeed(limit int64) { e.haltOnError(e.feed.Trim(limit)) }
-func (e *storeEffects) appendEvent(seq uint64, b []byte, limit int64) {
+func (e *outputAndFeedWriter) trimFeed(limit int64) { e.haltOnError(e.feed.Trim(limit)) }
+func (e *outputAndFeedWriter) appendEvent(seq uint64, b []byte, limit int64) {
 	e.haltOnError(e.feed.Append(seq, b, limit))
 }

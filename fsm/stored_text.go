@@ -1,39 +1,39 @@
 package fsm
 
-// rulesVersionedText holds the old and the current wording of a message that is stored in the replicated state. All
+// oldAndNewWording holds the old and the current wording of a message that is stored in the replicated state. All
 // nodes must store the same text, so they use the old wording until the cluster has upgraded to Rules5.
-type rulesVersionedText struct{ old, current string }
+type oldAndNewWording struct{ old, current string }
 
 var (
-	missedThenOverlapFormat = rulesVersionedText{
+	missedThenOverlapFormat = oldAndNewWording{
 		"nobody led in time, and %s was in progress afterwards",
 		"there was no leader at the scheduled time, and then %s was still running",
 	}
-	machineBusyFormat = rulesVersionedText{"%s still goes on here", "%s is still running on this machine"}
-	runActiveFormat   = rulesVersionedText{"%s goes on", "%s is still running"}
-	retryLimitFormat  = rulesVersionedText{"its job is tried again %s at most", "the retry limit is reached (%s)"}
+	machineBusyFormat = oldAndNewWording{"%s still goes on here", "%s is still running on this machine"}
+	runActiveFormat   = oldAndNewWording{"%s goes on", "%s is still running"}
+	retryLimitFormat  = oldAndNewWording{"its job is tried again %s at most", "the retry limit is reached (%s)"}
 
-	noRetriesLeftText    = rulesVersionedText{"the job is not tried again any more", "no retries are left"}
-	noMachineToRetryText = rulesVersionedText{
+	noRetriesLeftText    = oldAndNewWording{"the job is not tried again any more", "no retries are left"}
+	noMachineToRetryText = oldAndNewWording{
 		"no machine is left on which it certainly ended",
 		"it has no failed machine that can be retried",
 	}
-	tooManyUnresolvedText = rulesVersionedText{
+	tooManyUnresolvedText = oldAndNewWording{
 		"too many machines are named by runs that have none yet (history_targets)",
 		"too many machines are waiting in unresolved runs (history_targets)",
 	}
-	noneMatchedOwnDataText = rulesVersionedText{
+	noneMatchedOwnDataText = oldAndNewWording{
 		"no machine matched by its own data",
 		"no machine's own grains or pillar match the targets",
 	}
-	jobRemovedText  = rulesVersionedText{"the job is no longer there", "the job was removed"}
-	lateSuccessText = rulesVersionedText{"it is ok after all", "a late result made the run succeed"}
-	nodeRemovedText = rulesVersionedText{"no member any more", "removed from the cluster"}
+	jobRemovedText  = oldAndNewWording{"the job is no longer there", "the job was removed"}
+	lateSuccessText = oldAndNewWording{"it is ok after all", "a late result made the run succeed"}
+	nodeRemovedText = oldAndNewWording{"no member any more", "removed from the cluster"}
 )
 
-// textForActiveRules returns the current wording of a message if the cluster has upgraded to Rules5, and otherwise the
-// old wording.
-func (s *state) textForActiveRules(text rulesVersionedText) string {
+// wordingForClusterVersion returns the current wording of a message if the cluster has upgraded to Rules5, and
+// otherwise the old wording.
+func (s *state) wordingForClusterVersion(text oldAndNewWording) string {
 	if s.rulesActive(CodeRules5) {
 		return text.current
 	}

@@ -5,11 +5,11 @@ import "testing"
 func TestStoredTextChangesOnlyWithRules5(t *testing.T) {
 	h := newHarness(t)
 	h.apply(&Rules4{})
-	if got := h.store.state.textForActiveRules(noRetriesLeftText); got != "the job is not tried again any more" {
+	if got := h.store.state.wordingForClusterVersion(noRetriesLeftText); got != "the job is not tried again any more" {
 		t.Errorf("text under Rules4 = %q, want the old wording", got)
 	}
 	h.apply(&Rules5{})
-	if got := h.store.state.textForActiveRules(noRetriesLeftText); got != "no retries are left" {
+	if got := h.store.state.wordingForClusterVersion(noRetriesLeftText); got != "no retries are left" {
 		t.Errorf("text under Rules5 = %q, want the new wording", got)
 	}
 }

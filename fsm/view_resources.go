@@ -80,7 +80,7 @@ func (v *View) WaitsFor(num uint64) string {
 		if name == saltpeter.AllJobsResource {
 			part = "the limit for all jobs"
 		}
-		if ahead := v.s.countReservationsAhead(r, name, v.s.resourceQueueMachineKey(r, name),
+		if ahead := v.s.countReservationsAhead(r, name, v.s.machineOfResourceQueue(r, name),
 			maxReportedAhead); ahead > 0 {
 			part += " (" + units.FormatOrdinal(ahead+1) + " in line)"
 		}
@@ -92,15 +92,15 @@ func (v *View) WaitsFor(num uint64) string {
 // isBlockedByResource reports whether the waiting run r can't get a slot of the given resource for its next machine.
 // That is the case if no slot is free, or if all free slots are reserved for runs ahead of r.
 func (s *state) isBlockedByResource(r *run, resource string) bool {
-	machine := s.resourceQueueMachineKey(r, resource)
+	machine := s.machineOfResourceQueue(r, resource)
 	free := s.freeResourceSlots(resource, machine)
 	return free <= s.countReservationsAhead(r, resource, machine, free)
 }
 
-// resourceQueueMachineKey returns the machine name that identifies r's queue for a resource. A per-machine resource has
+// machineOfResourceQueue returns the machine name that identifies r's queue for a resource. A per-machine resource has
 // one queue per machine, and the result is r's next machine to launch. A fleet-wide resource has a single queue, and
 // the result is "".
-func (s *state) resourceQueueMachineKey(r *run, resource string) string {
+func (s *state) machineOfResourceQueue(r *run, resource string) string {
 	if !s.revision.Settings.Resources[resource].Each {
 		return ""
 	}
