@@ -1,7 +1,7 @@
 package api
 
-// CatchUpStatus reports on the machines that were unreachable in a scheduled run. If the job has the catch_up setting,
-// they run the job late (catch up) when they come back in time.
+// CatchUpStatus reports on the machines that missed a scheduled run because they were unreachable. A job with the
+// catch_up setting waits a limited time for these machines. Each machine that comes back runs the job late.
 type CatchUpStatus struct {
 	// Run is the ID of the scheduled run. Killing it ends the wait.
 	Run string `json:"run"`

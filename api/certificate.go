@@ -27,11 +27,11 @@ const (
 	shortLivedCertThreshold = 60 * 24 * time.Hour
 )
 
-// expiryWarningPeriodFor returns how long before cert's expiry the warnings should begin. That is normally
-// expiryWarningPeriod.
+// expiryWarningPeriodFor returns how long before cert expires the warnings should begin.
 //
-// A short-lived certificate from a CA gets only a tenth of its lifetime, so that it is renewed automatically before the
-// warnings begin. This does not apply to self-signed certificates, because they are probably renewed by hand.
+// Short-lived certificates from a CA are usually renewed automatically. Their warning period is only a tenth of their
+// lifetime, so that the renewal comes first. All other certificates get expiryWarningPeriod. That includes self-signed
+// ones, which are probably renewed manually.
 func expiryWarningPeriodFor(cert *x509.Certificate) time.Duration {
 	lifetime := cert.NotAfter.Sub(cert.NotBefore)
 	selfSigned := bytes.Equal(cert.RawIssuer, cert.RawSubject)

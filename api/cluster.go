@@ -6,10 +6,11 @@ import (
 
 // Thresholds for a healthy cluster member.
 const (
-	// HealthyLag is the number of log entries by which a healthy member may lag behind the leader. Until a returning
-	// member has caught up, commits depend on the other members.
+	// HealthyLag is how many log entries a member may be behind the leader and still count as healthy. Lag matters
+	// because a member can't help to commit new entries until it has caught up.
 	HealthyLag = 256
-	// ClockShown is how far a member's clock may differ from the leader's before the difference is reported to users.
+	// ClockShown is the threshold for showing clock skew to users. Skew is the difference between a member's clock and
+	// the leader's.
 	ClockShown = time.Second
 )
 

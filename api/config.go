@@ -146,7 +146,8 @@ type ConfigDetail struct {
 	History []Revision `json:"history"` // newest first; at most 20
 }
 
-// JobWarnings lists what the responding node found in its configuration files about one job, except for errors.
+// JobWarnings lists the configuration warnings about one job. They come from the responding node's own files. Errors
+// are not included.
 type JobWarnings struct {
 	// Warnings has up to 20 entries. If there is no such job, it includes notes, which say why the entry is not a job.
 	Warnings []saltpeter.Problem `json:"warnings"`

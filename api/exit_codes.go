@@ -6,7 +6,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// signalExitCodeBase is added to a signal's number in the exit code of a command that the signal ended.
+// signalExitCodeBase is the offset of exit codes that stand for signals. A command killed by signal N exits with 128+N.
 const signalExitCodeBase = 128
 
 // signalDescriptions describes the signals that commonly end a command, by their numbers on Linux.
@@ -27,8 +27,10 @@ var signalDescriptions = map[int]string{
 	25: "SIGXFSZ, a file size limit",
 }
 
-// SignalText names the signal that ended a failed command, or returns "" if there is no sign of one. signal is 0 if
-// none was recorded. The exit code then only suggests one, because a command can exit with any code.
+// SignalText names the signal that ended a failed command. It returns "" if nothing points to a signal.
+//
+// Pass 0 for signal if none was recorded. SignalText then guesses from the exit code: 143 gives "probably SIGTERM".
+// This is only a guess, because a command can exit with any code.
 func SignalText(code, signal int) string {
 	const rebootExitCode = signalExitCodeBase + 9 // also recorded for a command that a reboot interrupted
 	switch {
@@ -54,8 +56,10 @@ func ExitCodeText(code, signal int) string {
 	return fmt.Sprintf("exit code %d", code)
 }
 
-// FailureText describes a machine's failure by its message, which may be empty. It adds the exit code if that suggests
-// a signal, or if there is no message. For states other than "failed", it returns the message.
+// FailureText returns the text to show for a machine's failure. Normally that is just message. The state "failed" has
+// two special cases:
+//   - If message is empty, the text describes the exit code.
+//   - If the exit code suggests a signal, the text has both the exit code and message.
 func FailureText(state string, code int, message string) string {
 	switch {
 	case state != saltpeter.Failed.String():

@@ -7,8 +7,10 @@ type FailedRuns struct {
 	Groups []FailedRunGroup `json:"groups"`
 }
 
-// FailedRunGroup describes failed runs of one job that have a similar error message. If a run has several messages, it
-// is grouped by the most frequent one among the machines that still fail, or else among all of them.
+// FailedRunGroup describes one job's failed runs that have a similar error message.
+//
+// The machines of one run may fail with different messages. The most frequent message then decides the run's group. If
+// some of the machines are still failing, only their messages are counted.
 type FailedRunGroup struct {
 	Job string `json:"job"`
 	// JobState is the job's current state: "failing", "known" (failing, and marked as known), "removed", or else the

@@ -43,11 +43,11 @@ func (r *RunSummary) FailureCounts() FailureCounts {
 	return counts
 }
 
-// Text returns the text that follows the word "failed" or "killed", such as "on 1 of 6, 4 not started". Machines that
-// never started or were skipped get their own counts, so that they are taken for neither failures nor successes. It
-// returns "" if no machine failed, was killed or was not started.
+// Text formats the counts, such as "on 1 of 6, 4 not started". The text is meant to follow the word "failed" or
+// "killed". It is empty if Failed, Killed and NotStarted are all 0.
 //
-// formatShare formats the first count, as in "1 of 6", and formatNumber formats the others.
+// NotStarted and Skipped are shown separately, so that users don't mistake them for failures or successes. formatShare
+// formats the first count ("1 of 6"), and formatNumber formats the rest.
 func (c FailureCounts) Text(formatShare func(count, total int) string, formatNumber func(int) string) string {
 	suffix := func(count int, label string) string {
 		if count == 0 {

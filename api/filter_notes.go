@@ -1,10 +1,10 @@
 package api
 
-// FilterNotes explains why a filtered list may lack what the caller is looking for, for example because a job name is
-// mistyped. Responses omit it if there is nothing to explain.
+// FilterNotes explains why a filtered list may have fewer results than expected. For example, a job name in the filter
+// may be mistyped. Responses omit the notes if there is nothing to explain.
 //
-// The names in the filters are checked only for the first page, and only if that page is empty or a filter lists
-// several names.
+// Only the first page has notes about names. If that page has results, only filters that list several names are
+// checked.
 type FilterNotes struct {
 	// Unknown lists up to 10 names and patterns from the filters that match nothing, so they may be mistyped.
 	Unknown []UnknownName `json:"unknown,omitempty"`

@@ -128,7 +128,8 @@ type Job struct {
 	Written json.RawMessage `json:"written,omitempty"`
 }
 
-// StartInMaintenance returns the entry of StartsInMaintenance for the given time, or nil.
+// StartInMaintenance looks up the start at the given time in j.StartsInMaintenance, which lists upcoming starts with
+// machines under maintenance. It returns nil if the start is not listed.
 func (j *Job) StartInMaintenance(at Time) *Planned {
 	for i := range j.StartsInMaintenance {
 		if j.StartsInMaintenance[i].At == at {
@@ -183,8 +184,8 @@ func HasText(name, text string) bool {
 	return strings.Contains(name, text) || (saltpeter.IsPattern(text) && saltpeter.MatchPattern(text, name))
 }
 
-// JobHasText reports whether a search for text finds a job: the name matches as in [HasText], or the description
-// contains text, ignoring case.
+// JobHasText reports whether a job's name or description matches a search text. The name is matched with [HasText],
+// which allows wildcards. The description is matched by substring, ignoring case.
 func JobHasText(name, description, text string) bool {
 	return HasText(name, text) || strings.Contains(strings.ToLower(description), strings.ToLower(text))
 }

@@ -63,9 +63,9 @@ type Alert struct {
 	Channels []string `json:"channels"`
 }
 
-// Notification describes a message to users, and its delivery status on each channel. Most notifications say that an
-// alert was raised or has ended. Those of the kinds "output" and "start-dropped" report one-time events instead, so no
-// notification about their end follows.
+// Notification describes a message to users, and its delivery status on each channel. Most notifications come in pairs:
+// one when an alert is raised, and one when it ends. The kinds "output" and "start-dropped" report one-time events, so
+// they have no second notification.
 type Notification struct {
 	Time Time `json:"time"`
 	// Over is true if the alert ended, and false if it was raised.
@@ -105,8 +105,8 @@ func Masked(address string) string {
 	return u.Scheme + "://" + u.Host + "/…"
 }
 
-// OverText says why the alert ended: "removed" if its job was removed, and otherwise "ok again". Every other end of a
-// job's alert names the run that succeeded.
+// OverText says why the alert ended: "ok again", or "removed" if the job was removed. A job's recovery always names the
+// successful run, so an empty n.Run means removal.
 func (n *Notification) OverText() string {
 	if n.Job != "" && n.Run == "" {
 		return "removed"

@@ -36,10 +36,10 @@ type Stretch struct {
 	Remark string
 }
 
-// Stretches splits a chunk of output at each gap (a place where bytes are missing), so that the text on both sides is
-// not read as one line. chunkOffset is the chunk's byte offset in the whole output.
+// Stretches splits a chunk of output at each gap, a place where bytes are missing. This keeps the text before and after
+// a gap from being read as one line. chunkOffset is the chunk's byte offset in the whole output.
 //
-// A gap at the very end of a chunk belongs to the next chunk, so it is included only if isLastChunk is true.
+// A gap at the very end of the chunk is left for the next chunk, unless isLastChunk is true.
 func Stretches(text []byte, chunkOffset int64, gaps []saltpeter.Gap, isLastChunk bool) (parts []Stretch) {
 	for _, gap := range gaps {
 		n := gap.Offset - chunkOffset

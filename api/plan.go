@@ -86,8 +86,10 @@ const (
 	CollisionMachine  = "machine"  // runs share a machine for a minute or longer
 )
 
-// Collision is a conflict that a [Plan] predicts. Either a run is still in progress when its job is due again, or runs
-// need more slots than a resource has, or runs share a machine.
+// Collision is a conflict between runs, predicted by a [Plan]. There are three kinds:
+//   - A job is due again while it is still running.
+//   - Runs need more slots than a shared resource has.
+//   - Runs use the same machine at the same time.
 type Collision struct {
 	Kind     string   `json:"kind"` // "overrun", "resource" or "machine"
 	At       Time     `json:"at"`

@@ -1,6 +1,6 @@
 package api
 
-// FailingMachines selects the machines for a rerun of a failing job.
+// FailingMachines lists the machines on which a job is failing, so that a client can rerun the job on them.
 type FailingMachines struct {
 	// Run is the ID of the job's last failed run. Pass it as the parent of the rerun, which then uses its parameters.
 	Run string `json:"run"`
@@ -11,7 +11,8 @@ type FailingMachines struct {
 	ParameterConflict string `json:"parameter_conflict,omitempty"`
 }
 
-// RerunCheck says what has happened since a run on the machines where it failed or was killed.
+// RerunCheck helps a user decide whether to repeat an unsuccessful run. It covers the machines on which the run failed
+// or was killed, and reports what has changed since.
 type RerunCheck struct {
 	// Machines is the number of machines that a rerun would include.
 	Machines int `json:"machines"`

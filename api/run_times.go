@@ -2,10 +2,11 @@ package api
 
 import "time"
 
-// minReportedWait is the shortest wait that is separated from a run's duration. A normal launch takes less.
+// minReportedWait is the shortest launch delay that is reported as waiting time. Shorter delays are normal, and count
+// as part of the run's duration.
 const minReportedWait = 10 * time.Second
 
-// RunTimes holds when a run was created, launched on its first machine, and ended. See [Run].
+// RunTimes holds a run's three timestamps: its creation, its first launch on a machine, and its end. See [Run].
 type RunTimes struct{ Claimed, Started, Ended Time }
 
 // Times returns the run's times.

@@ -86,7 +86,8 @@ const (
 // UsesOldDefinition reports whether the run is unfinished, and its job was edited or removed after it was created.
 func (r *Run) UsesOldDefinition() bool { return r.JobChange != "" && !r.Final() }
 
-// JobChangeText says what an edit or the removal of its job means for the run. It returns "" if nothing is affected.
+// JobChangeText explains what happens to the run now that its job has been edited or removed. It returns "" if the run
+// is not affected.
 func (r *Run) JobChangeText() string {
 	switch {
 	case r.WillBeDropped:
@@ -164,8 +165,11 @@ func (r *Run) AwaitsRetry() bool { return r.Retry != nil && r.Retry.At != 0 }
 //   - a run that was skipped (see [Run.WasSkipped])
 func (r *Run) CountsAsFailed() bool { return r.class().IsUnsuccessful() && !r.AwaitsRetry() }
 
-// WasSkipped reports whether the run started nowhere, because its machines were busy or under maintenance, or because
-// it was canceled while it waited. Text says which.
+// WasSkipped reports whether the run ended without starting on any machine, for one of these reasons:
+//   - Its machines were busy or under maintenance.
+//   - It was canceled while waiting.
+//
+// r.Text gives the reason.
 func (r *Run) WasSkipped() bool { return r.class() == saltpeter.ClassSkipped }
 
 func (r *Run) class() saltpeter.RunClass {

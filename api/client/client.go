@@ -161,11 +161,11 @@ type request struct {
 	extraTimeout       time.Duration // added to responseTimeout if the node is expected to take long
 }
 
-// send sends a request and returns the response, whose body the caller must close. Any status other than 2xx and 304 is
-// returned as an error.
+// send sends a request and returns the response. The caller must close the body. Any status other than 2xx and 304
+// becomes an error.
 //
-// If the client allows stale reads and a read fails because there is no leader, send repeats it as a stale read of the
-// node's local state. Later reads are then sent as stale reads at once, without waiting for a leader.
+// A normal read fails while the cluster has no leader. If the client allows stale reads, send then asks for the node's
+// local state instead. Later reads use this fallback at once, without waiting for a leader.
 func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	if !c.allowStale || r.method != http.MethodGet || r.neverStale {
 		resp, err := c.sendWithRetries(ctx, r)

@@ -37,11 +37,11 @@ func (c *Client) PushConfig(ctx context.Context, p api.ConfigPush) (Answer[api.C
 	return got, explainNotFoundAsOldNode(err)
 }
 
-// UseFiles discards a configuration that was pushed through the API, and makes the cluster use the configuration files
-// on its nodes again. If dryRun is true, it only reports what would change.
+// UseFiles switches the cluster back to the configuration files on its nodes. This discards the configuration that was
+// pushed through the API. With dryRun, UseFiles only reports what would change.
 //
-// The parameter named from is the number of the pushed revision that the caller expects to discard. If another revision
-// is active, nothing changes. Pass 0 to skip this check.
+// To guard against a concurrent push, set from to the revision number that you mean to discard. Nothing changes if
+// another revision is active. Pass 0 to skip this check.
 func (c *Client) UseFiles(ctx context.Context, from uint64, dryRun bool) (Answer[api.Reloaded], error) {
 	got, err := doJSONRequest[api.Reloaded](ctx, c, request{
 		method:       http.MethodPost,

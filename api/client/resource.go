@@ -139,8 +139,8 @@ func (c *Client) WaitRun(
 	return longPoll[api.Run](ctx, c, "runs/"+pathEscape(id), url.Values{}, tag, wait)
 }
 
-// WaitNewest long-polls a job's newest run, in the same way as WaitRun. The result is a list with that one run, or an
-// empty list if the job has never run.
+// WaitNewest long-polls a job's newest run. The result is a list with that one run, or an empty list if the job has
+// never run. See [Client.WaitRun] for the tag and wait parameters.
 func (c *Client) WaitNewest(
 	ctx context.Context, job, tag string, wait time.Duration,
 ) (result Answer[api.Page[api.Run]], newTag string, err error) {

@@ -20,7 +20,7 @@ type sseEvent struct {
 // streamEvents sends one request, and calls handle for each server-sent event in the response. If handle returns an
 // error, the stream ends and stopped is true.
 //
-// Pass true for follow if the stream stays open for new events. Such a request never falls back to a stale read.
+// Set follow for a stream that stays open for new events. This disables the fallback to stale reads.
 func (c *Client) streamEvents(
 	ctx context.Context, path string, query url.Values, follow bool, handle func(sseEvent) error,
 ) (stopped bool, err error) {

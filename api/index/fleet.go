@@ -12,8 +12,9 @@ import (
 // Limits on the machine summaries.
 const (
 	maxMachines = 100_000 // the machines with the newest runs are kept
-	// The history is loaded in steps of about resultsPerStep results, because readers wait for a step to end. Each run
-	// counts as runOverhead extra results, and each result that must be decoded as decodeOverhead.
+	// resultsPerStep is roughly how many machine results are loaded from the history in one step. Steps must be short,
+	// because they block readers. Other work is measured in the same unit: reading a run costs runOverhead, and
+	// decoding a result costs decodeOverhead.
 	resultsPerStep = 250_000
 	runOverhead    = 20
 	decodeOverhead = 5
@@ -54,7 +55,8 @@ func (x *Index) Fleet(ctx context.Context, index uint64, yield func(*Machine)) e
 	return nil
 }
 
-// Machine is like Fleet for a single machine. It does not call yield if the machine is unknown.
+// Machine calls yield with the summary of the named machine, if the machine is known. The summary is valid only during
+// the call. See [Index.Fleet] for which machines are known.
 func (x *Index) Machine(ctx context.Context, name string, index uint64, yield func(*Machine)) error {
 	x.fleetMu.Lock()
 	defer x.fleetMu.Unlock()
@@ -138,9 +140,9 @@ func (x *Index) loadOlderRuns(view View) {
 	})
 }
 
-// hasRoomForOlderResult reports whether m would keep a result with the given state that is older than those it already
-// has. That is the case if a list for such results is not full, or if the result is a success and m does not yet know
-// when the machine last reported.
+// hasRoomForOlderResult reports whether m's summary still needs an older result with the given state. Any result is
+// needed until m.Results is full. A failure is needed until m.Failed is full. A success is needed while the time of the
+// machine's last report is unknown.
 func (m *Machine) hasRoomForOlderResult(state saltpeter.TargetState) bool {
 	if len(m.Results) < maxRecent {
 		return true
@@ -167,8 +169,10 @@ func (x *Index) loadNextHistoryBatch(ctx context.Context) bool {
 	return x.unloadedBelow != 0
 }
 
-// recordResult adds t, one machine's result in run r, to that machine's summary. It skips a machine that a user named
-// but the job's targets didn't match, because the name may be a typo. x.fleetMu must be held.
+// recordResult adds the result t of run r to the summary of t's machine. x.fleetMu must be held.
+//
+// A user may request a machine that is not among the job's targets. Its result is ignored, because the name may be a
+// typo.
 func (x *Index) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 	if t.WasOnlyNamed() {
 		return
@@ -205,8 +209,8 @@ func IsFailure(s saltpeter.TargetState) bool {
 	return s.Final() && s != saltpeter.OK && s != saltpeter.Killed && !s.IsSkipped()
 }
 
-// lastSeenMillis returns when t's machine was last heard from during the run, in Unix milliseconds. The end time counts
-// only if the machine reported the result itself, not if the cluster assumed a result after the machine went silent.
+// lastSeenMillis returns when t's machine last reported during the run, in Unix milliseconds. When a machine goes
+// silent, the cluster assumes a result for it. An assumed result does not count as a report.
 func lastSeenMillis(t *saltpeter.Target) int64 {
 	at := max(t.GrantedMillis, t.StartedMillis)
 	switch t.State {

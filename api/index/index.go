@@ -135,7 +135,7 @@ type RecentRun struct {
 	isPartial bool // the run was limited to some of the job's machines
 }
 
-// MaxInARow is the limit at which Job.InARow stops counting.
+// MaxInARow caps Job.InARow, the length of a job's streak of failures or successes.
 const MaxInARow = 100
 
 // Job returns the summary of a job. The summary is at least as recent as the log entry with the given index.

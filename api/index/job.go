@@ -51,14 +51,16 @@ func toRecentRun(r *saltpeter.Run) RecentRun {
 	return s
 }
 
-// IsRunFailure reports whether every run in state s has failed. For a run that matched no machine, the state is not
-// enough to tell: see [IsJobFailure].
+// IsRunFailure reports whether the run state s always means failure. It returns false for RunNoTargets, which is only
+// sometimes a failure. Use [IsJobFailure] to cover that case.
 func IsRunFailure(s saltpeter.RunState) bool {
 	return s == saltpeter.RunFailed || s == saltpeter.RunLaunchFailed
 }
 
-// IsJobFailure reports whether r counts as a failure of its job: it failed, or the job's targets matched no machine. A
-// run that was killed or canceled does not count, and neither does one whose machines were busy or under maintenance.
+// IsJobFailure reports whether r counts as a failure of its job. Failed runs count, and so do runs whose target
+// expression matched no machine. These runs don't count:
+//   - killed or canceled runs
+//   - runs skipped because their machines were busy or under maintenance
 func IsJobFailure(r *saltpeter.Run) bool {
 	if r.State != saltpeter.RunNoTargets {
 		return IsRunFailure(r.State)
@@ -83,11 +85,12 @@ func medianDuration(runs []RecentRun) time.Duration {
 	return time.Duration(durations[len(durations)/2]) * time.Millisecond
 }
 
-// latestRunCount is the number of consecutive successful runs that show a change in a job's duration.
+// latestRunCount is how many successful runs in a row it takes to change a job's expected duration.
 const latestRunCount = 3
 
-// expectedDuration returns the median duration of the latest successful runs on all machines, if they all took longer
-// than usual or all took less. Otherwise it returns usual.
+// expectedDuration predicts how long a job's next run will take. Normally it returns usual. But if the last few
+// successful runs were all slower, or all faster, it returns their median. Catch-up runs and runs limited to some
+// machines are ignored.
 func expectedDuration(runs []RecentRun, usual time.Duration) time.Duration {
 	var latest []time.Duration
 	for _, r := range slices.Backward(runs) {

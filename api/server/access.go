@@ -94,8 +94,8 @@ func (c *apiCall) authorize(need Need) error {
 	return err
 }
 
-// checkAccess is like authorize, but does not log. It uses this node's copy of the active settings, because access must
-// not depend on having a leader.
+// checkAccess returns an error unless the caller has the given permission. It logs nothing. It reads the settings from
+// this node's local state, so that access works without a leader.
 func (c *apiCall) checkAccess(need Need) error {
 	view, err := c.srv.cfg.Node.Read(c.r.Context(), true)
 	if err == nil && view.Settings().Auth == "none" {
@@ -186,11 +186,11 @@ func (c *apiCall) authenticate(view summary.View) (principal, error) {
 	}, nil
 }
 
-// lookupValidToken returns the token with the given hash, or an error if the token is unknown, revoked or expired.
-// parseErr is the error from parsing the request's credentials. If it is not nil, it is returned without a lookup.
+// lookupValidToken returns the token with the given hash. An unknown, revoked or expired token is an error. parseErr is
+// any error from parsing the request's credentials, and is returned as is.
 //
-// An unknown token may have just been created, so the lookup is repeated after catching up with the leader. This second
-// lookup is skipped if the client, identified by limitKey, has failed too often and so appears to be guessing.
+// A new token may not have reached this node yet. So after a miss, the node catches up with the leader and looks again.
+// A client with too many failures is probably guessing, and gets no second lookup. limitKey identifies the client.
 func (c *apiCall) lookupValidToken(
 	view summary.View, hash saltpeter.Digest, limitKey string, parseErr error,
 ) (saltpeter.Token, error) {

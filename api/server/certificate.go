@@ -44,8 +44,8 @@ func (c *certReloader) getCertificate(*tls.ClientHelloInfo) (*tls.Certificate, e
 	return c.active, nil
 }
 
-// refreshActiveCert switches to the certificate on disk, unless that would replace a valid certificate with an invalid
-// one. The exception is needed because the files may be half written or hold an expired certificate. c.mu must be held.
+// refreshActiveCert switches to the certificate on disk. The files may be half written or hold an expired certificate,
+// so it never replaces a valid certificate with an invalid one. c.mu must be held.
 func (c *certReloader) refreshActiveCert() {
 	now := time.Now()
 	if now.Sub(c.lastCheck) > certCheckInterval {

@@ -42,8 +42,8 @@ func (c *apiCall) requestTokenHash() (hash saltpeter.Digest, present bool, err e
 	return hash, false, nil
 }
 
-// checkSameSite rejects requests that another site's page made, so that such a page can't use the user's session
-// cookie. The exception is navigation: a user may follow a link from any site.
+// checkSameSite rejects cross-site requests, so that other websites can't use the user's session cookie. Following a
+// link from another site is allowed.
 func (c *apiCall) checkSameSite() error {
 	h := c.r.Header
 	isRead := c.r.Method == http.MethodGet || c.r.Method == http.MethodHead

@@ -82,12 +82,13 @@ func (c *apiCall) startExecCommand(body api.ExecBody) error {
 	return c.respond(http.StatusCreated, started)
 }
 
-// checkJobParameters validates the parameters of a manual run against the job's definition. It stores a hash of that
-// definition in req.Digest, so that the start is rejected if the job changes after this check.
+// checkJobParameters validates the parameters of a manual run against the job's definition.
 //
-// It stores no hash for a start that is planned for a later time, because those parameters are checked again when the
-// start is due. A client can therefore repeat such a request and get the same planned start, even if the job was edited
-// in between.
+// For an immediate start, it stores the definition's hash in req.Digest. The start is then rejected if the job changes
+// after this check.
+//
+// A start planned for later gets no hash, because its parameters are checked again when it is due. Without the hash, a
+// repeated request returns the same planned start even if the job was edited in between.
 func (c *apiCall) checkJobParameters(req *saltpeter.StartRequest) error {
 	view, err := c.readStateForRequest()
 	if err != nil {

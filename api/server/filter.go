@@ -75,8 +75,8 @@ func (c *apiCall) filterNameNotes(view summary.View, query *summary.RunQuery, is
 	return c.srv.summaries.SummarizerFor(view).CheckFilterNames(c.r.Context(), query, isEmpty)
 }
 
-// addOtherFailuresNote returns notes with [api.FilterNotes.OtherFailures] set if that applies to query, which found no
-// runs. Like filterNameNotes, it skips later pages and long polls.
+// addOtherFailuresNote helps a client whose query for the state "failed" found nothing. If there are unsuccessful runs
+// in other states, it returns notes with OtherFailures set. Later pages and long polls don't get this note.
 func (c *apiCall) addOtherFailuresNote(
 	notes *api.FilterNotes, view summary.View, query *summary.RunQuery,
 ) *api.FilterNotes {
@@ -89,8 +89,9 @@ func (c *apiCall) addOtherFailuresNote(
 	return notes
 }
 
-// filterNameAndPeriodNotes returns the same notes as filterNameNotes. On the last page, it adds a note if the query's
-// time range begins before the stored run history does.
+// filterNameAndPeriodNotes returns notes that explain why a list of runs may be incomplete. The first page gets notes
+// about unknown names in the filters. The last page gets a note if the query reaches back further than the stored
+// history.
 func (c *apiCall) filterNameAndPeriodNotes(
 	view summary.View, query *summary.RunQuery, isEmpty, isLastPage bool,
 ) *api.FilterNotes {

@@ -63,8 +63,8 @@ func checkGroupsNotOmitted(settings *saltpeter.OIDC, claims map[string]any, name
 			"or use app roles, with groups_claim: roles in saltpeter_config")
 }
 
-// groupsHaveNoRoleError returns the error for a user none of whose groups is mapped to a role. The error lists the
-// groups that the OpenID provider sent, because the cause is often just that their names are not the expected ones.
+// groupsHaveNoRoleError returns the sign-on error for a user whose groups grant no role. Often the OpenID provider just
+// names the groups differently than the configuration does. The error therefore lists the names that the provider sent.
 func groupsHaveNoRoleError(settings *saltpeter.OIDC, groups []string, name string) error {
 	if len(groups) == 0 {
 		return saltpeter.Errorf(saltpeter.CodeForbidden,

@@ -54,9 +54,10 @@ func (p *PageRequest) FailedMachines(ctx context.Context, run string) ([]string,
 	return summary.FailedMachinesOfRun(view, r), nil
 }
 
-// RerunFailed starts a new run of a job, only on the machines where the job is currently failing. The run uses the
-// parameters of the job's last failed run, and is refused if a machine failed with other ones. key is the request's
-// idempotency key.
+// RerunFailed starts a job again on the machines where it is currently failing. key is the request's idempotency key.
+//
+// The new run reuses the parameters of the job's last failed run. If any machine failed with different parameters,
+// RerunFailed returns an error.
 func (p *PageRequest) RerunFailed(ctx context.Context, job, key, note string) (api.Run, error) {
 	view, err := p.withContext(ctx).readStateForRequest()
 	if err != nil {

@@ -10,7 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// pageRankingTimeout is a page's [summary.Summarizer.RankingTimeout]. The API waits for the whole ranking.
+// pageRankingTimeout limits how long a web page spends ranking machines by their failures. API requests have no time
+// limit. See [summary.Summarizer.RankingTimeout].
 const pageRankingTimeout = 100 * time.Millisecond
 
 // PageRequest is an authorized request for a web page. It has passed the same access check as an API request, and

@@ -59,7 +59,7 @@ func readRoute(h routeFunc, params ...string) route {
 	return route{handle: h, params: params, need: NeedRead}
 }
 
-// longPollRoute is like readRoute, but the client may also wait for a change. See watch.go.
+// longPollRoute returns a GET route that lets the client wait for a change (see watch.go). It requires read access.
 func longPollRoute(h routeFunc, params ...string) route {
 	return route{handle: h, params: append(params, longPollParams...), need: NeedRead, longRunning: true}
 }

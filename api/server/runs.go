@@ -190,7 +190,8 @@ func (c *apiCall) killRunOnMachines(runID string, machines []string) (api.Killed
 	return c.killExistingRun(view, run, machines)
 }
 
-// killExistingRun is like killRunOnMachines, for a run that was found in view.
+// killExistingRun kills run on the given machines, or on all of its machines if the list is empty. The run must come
+// from view.
 func (c *apiCall) killExistingRun(view summary.View, run *saltpeter.Run, machines []string) (api.Killed, error) {
 	for _, machine := range machines {
 		if _, err := summary.FindMachine(view, run, machine); err != nil {

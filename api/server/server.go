@@ -397,8 +397,8 @@ func (c *apiCall) beginStream() (release func(), err error) {
 	return func() { limiter.release(c.caller.limitKey) }, nil
 }
 
-// resetWriteDeadline gives the connection a write deadline again, streamWriteTimeout from now. Streaming handlers run
-// without the usual deadline, so they call it when they finish, to limit the time for writing the rest of the response.
+// resetWriteDeadline sets the connection's write deadline to streamWriteTimeout from now. Streaming handlers run
+// without a deadline. They call this method at the end, so that the final writes can't block forever.
 func (c *apiCall) resetWriteDeadline() {
 	deadline := time.Now().Add(streamWriteTimeout)
 	if err := http.NewResponseController(c.w).SetWriteDeadline(deadline); err != nil {

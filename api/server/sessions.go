@@ -17,8 +17,8 @@ import (
 
 const (
 	maxSessionsPerUser = 20 // a further session revokes the oldest
-	// tokenHeadroom is how far below the limit the number of tokens is kept, by revoking sessions. It lets several
-	// nodes create tokens at the same time.
+	// tokenHeadroom is the number of token slots to keep free, so that several nodes can create tokens at the same
+	// time. Slots are freed by revoking sessions.
 	tokenHeadroom = 10
 	// maxEvictedTokens limits how many tokens are revoked before a new one is created, because each revocation takes a
 	// write to the replicated state.
@@ -40,12 +40,13 @@ func sessionUser(session *saltpeter.Token) string {
 	return session.Name[:max(strings.LastIndexByte(session.Name, '-'), 0)]
 }
 
-// evictTokens revokes old tokens to make room for a new one. It revokes expired sessions, which are the tokens that
-// single sign-on creates. If the given user has too many sessions, it also revokes that user's oldest ones. user is
-// empty if the new token is not a session.
+// evictTokens makes room for a new token by revoking up to maxEvictedTokens old ones. It mostly revokes sessions, which
+// are the tokens created by single sign-on. The candidates are:
+//   - expired sessions
+//   - the given user's oldest sessions, if that user has too many
+//   - near the cluster's token limit: any expired token, and then anyone's oldest sessions
 //
-// If the cluster is near its token limit, it also revokes other expired tokens, and then the oldest sessions of other
-// users. One call revokes at most maxEvictedTokens tokens.
+// Pass an empty user if the new token is not a session.
 func (c *apiCall) evictTokens(user string) error {
 	view, err := c.srv.cfg.Node.Read(c.r.Context(), false)
 	if err != nil {

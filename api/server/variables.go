@@ -14,8 +14,8 @@ const (
 	// maxTotalVariablesSize limits the total size of a request's variables, in bytes, so that they fit into one log
 	// entry.
 	maxTotalVariablesSize = 240 << 10
-	// maxVariablesJSONSize limits the size of a request's variables as JSON, so that they fit into one wrapper message
-	// together with the largest job.
+	// maxVariablesJSONSize limits the JSON size of a request's variables, in bytes. The variables and the job
+	// definition are sent to the wrapper in one message. This limit leaves room for the largest possible job.
 	maxVariablesJSONSize = 512 << 10
 
 	oversizedVariableHint = "put the data in a file on the machines, and pass its path"

@@ -163,8 +163,8 @@ func (c *apiCall) waitForChange(changed <-chan struct{}, timeout <-chan time.Tim
 // the write's response.
 const minIndexHeader = "X-Saltpeter-Min-Index"
 
-// minIndexTimeout is how long a stale read waits for this node to catch up with the client's minimum index. After that,
-// the read goes through the leader.
+// minIndexTimeout is how long a stale read waits for this node to catch up. The client names the required Raft index in
+// minIndexHeader. After the timeout, the read goes through the leader.
 const minIndexTimeout = 2 * time.Second
 
 // parseMinRaftIndex returns the Raft index that the client requires this node to have applied, or 0 if the request sets

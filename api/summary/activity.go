@@ -12,7 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// activityReadTimeout limits how long each source of actions is read for one response.
+// activityReadTimeout limits the time spent collecting user actions for one response. It applies separately to each
+// source, such as the run history or the event feed.
 const activityReadTimeout = 70 * time.Millisecond
 
 // ActivityQuery filters the log of user actions. A zero field matches everything.
@@ -110,8 +111,8 @@ func (c *userActionCollector) buildPage() (items []api.Action, before api.Time) 
 	return items, c.completeFrom
 }
 
-// walkRuns calls yield for each run that matches q, until yield returns false or time runs out. If it stops early, it
-// raises c.completeFrom, the time before which actions may be missing.
+// walkRuns calls yield for each run that matches q, until yield returns false or time runs out. An early stop leaves
+// older runs unread, so the cutoff time is recorded in c.completeFrom.
 func (c *userActionCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool) {
 	q.Person = c.Person
 	q.Group = c.Group
@@ -180,10 +181,10 @@ func (c *userActionCollector) newActionOnRun(r *saltpeter.Run, kind, verb, perso
 	}
 }
 
-// addMaintenanceActions adds the user actions that set or ended maintenance windows and pauses. Events older than
-// eventsFrom (Unix milliseconds) may be missing.
+// addMaintenanceActions adds an action for each time a user set or ended a maintenance window or pause.
 //
-// It combines two sources. Only the replicated state has a window's end time, and only the events say who ended it.
+// It needs two sources: the replicated state has each window's end time, and the events say who ended the window.
+// Events older than eventsFrom (Unix milliseconds) may be missing.
 func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, eventsFrom int64) {
 	type windowStart struct {
 		scope  saltpeter.Scope

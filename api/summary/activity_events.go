@@ -32,9 +32,8 @@ type cachedEventRange struct {
 	events      []saltpeter.Event
 }
 
-// read loads more events from the feed until the deadline, and returns all cached events. If older events are missing,
-// the result is complete only from the time completeFrom on, in Unix milliseconds. If nothing is missing, completeFrom
-// is 0.
+// read loads more events from the feed until the deadline, and returns all cached events. Events older than
+// completeFrom (Unix milliseconds) may be missing. completeFrom is 0 if the list is complete.
 func (c *userActionEventCache) read(
 	ctx context.Context, feed Feed, epoch uint64, deadline time.Time,
 ) (events []saltpeter.Event, completeFrom int64, err error) {

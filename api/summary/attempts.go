@@ -29,8 +29,8 @@ func (s *Summarizer) retryChainOf(r *saltpeter.Run) (attempts []*saltpeter.Run) 
 	return attempts
 }
 
-// countIgnoredUnreachable returns how many of r's machines were unreachable but don't count as failed, because the job
-// tolerates that. It can be less than r.Ignored, which for a retry also covers the earlier attempts.
+// countIgnoredUnreachable counts the unreachable machines in r that the job tolerates. It counts only this attempt,
+// whereas r.Ignored also includes earlier attempts.
 func countIgnoredUnreachable(r *saltpeter.Run) int {
 	return min(r.Ignored, int(r.Counts[saltpeter.Unreachable]))
 }
@@ -51,7 +51,7 @@ func addRetryChain(detail *api.RunDetail, attempts []*saltpeter.Run, usual time.
 	}
 }
 
-// SuccessfulRetryOf returns the ID of the later attempt with which the given run succeeded, or "" if there is none.
+// SuccessfulRetryOf returns the ID of the given run's successful retry, or "" if there is none.
 func (s *Summarizer) SuccessfulRetryOf(runID string) string {
 	r, ok := s.View.RunByID(runID)
 	if !ok || !r.TriedAgain() {

@@ -10,12 +10,13 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// maxEmptyRunsPerJob limits how many of a job's runs without machines the overview reads. It covers a whole day of a
-// job that runs every minute.
+// maxEmptyRunsPerJob limits how many empty runs the overview reads per job. An empty run is one that had no machine to
+// run on. The limit is enough for one run per minute for a whole day.
 const maxEmptyRunsPerJob = 1500
 
-// blockedRuns counts the runs of class [saltpeter.ClassSkipped]. They are shown as skipped starts. Only a run's
-// text says why its machines were skipped, so the runs are grouped by that text.
+// blockedRuns counts runs that were created but then skipped, for example because all their machines were busy
+// ([saltpeter.ClassSkipped]). Users see them as skipped starts. The runs are grouped by Run.Text, the only record of
+// the reason.
 type blockedRuns struct {
 	byJobAndText map[string]map[string]saltpeter.Skip
 	isIncomplete bool // some older runs were not read
@@ -36,7 +37,8 @@ func (b *blockedRuns) add(r *saltpeter.Run) {
 	b.byJobAndText[r.Job][r.Text] = skip
 }
 
-// summarize returns one summary for each text of the given jobs' blocked runs, sorted by text.
+// summarize groups the skipped runs of the given jobs by reason (Run.Text). It returns one summary per reason, in
+// alphabetical order.
 func (b *blockedRuns) summarize(jobs []*jobWithHistory) (summaries []api.SkipSummary) {
 	groupByText := map[string]*skippedStartGroup{}
 	for _, j := range jobs {
@@ -59,7 +61,7 @@ func (b *blockedRuns) summarize(jobs []*jobWithHistory) (summaries []api.SkipSum
 	return summaries
 }
 
-// findBlockedRuns returns the blocked runs since the given time. An empty group means all jobs.
+// findBlockedRuns counts the runs of a job group that were skipped since the given time. An empty group means all jobs.
 func (s *Summarizer) findBlockedRuns(group string, since time.Time) *blockedRuns {
 	blocked := &blockedRuns{}
 	reads := map[string]int{}

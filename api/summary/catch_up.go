@@ -7,14 +7,16 @@ import (
 
 const (
 	maxCatchUpRunsListed = 20
-	// maxAwaitingRunLookback limits how many of a job's scheduled runs are checked for awaited machines. The run that
-	// has them is the newest finished one that got machines.
+	// maxAwaitingRunLookback limits how many scheduled runs are read to find a job's catch-up status. The status comes
+	// from the newest finished run that had machines.
 	maxAwaitingRunLookback = 200
 )
 
-// catchUpStatusOfRun reports on the machines that were unreachable in r and may run the job late (catch up): which of
-// them the job still waits for, and which catch-up runs have started. r is a scheduled run or one of its retries. The
-// result is nil if there is nothing to report.
+// catchUpStatusOfRun reports on the machines that missed r because they were unreachable. When they come back, they may
+// run the job late, in a catch-up run. The status lists the machines still awaited and the catch-up runs so far. It is
+// nil if there is nothing to report.
+//
+// r must be a scheduled run or one of its retries.
 func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 	if r.Cause == saltpeter.CauseRetry && r.Attempt != nil {
 		if first, ok := s.View.RunByID(r.Attempt.First); ok {
@@ -77,8 +79,9 @@ func wasKilledAfterEnd(r *saltpeter.Run) bool {
 	return r.KilledBy != "" && r.State.Final() && r.KilledMillis >= r.EndedMillis && !affectedCommands
 }
 
-// CaughtUpMachines returns the machines that were unreachable in r, but have since succeeded in a catch-up run or are
-// part of an unfinished one. Rerunning r on them would run the command twice.
+// CaughtUpMachines returns the machines that missed r but need no rerun. They were unreachable in r, and then got a
+// late (catch-up) run. That run has either succeeded on them or is still in progress, so a rerun would execute the
+// command twice.
 func CaughtUpMachines(v View, r *saltpeter.Run) map[string]bool {
 	if r.Counts[saltpeter.Unreachable] == 0 {
 		return nil
@@ -108,9 +111,10 @@ func CaughtUpMachines(v View, r *saltpeter.Run) map[string]bool {
 	return caughtUp
 }
 
-// catchUpRunsAfter returns the later catch-up runs for the same scheduled time as r, and their retries. A catch-up run
-// runs the job on machines that were unreachable at that time. r may be a scheduled run, a catch-up run, or a retry of
-// either. For a retry, "later" means after its first attempt.
+// catchUpRunsAfter returns the catch-up runs that followed r, including their retries. A catch-up run repeats a
+// scheduled run on machines that were unreachable. Only runs for r's scheduled time are returned.
+//
+// r may be a scheduled run or a catch-up run. If r is a retry, its first attempt is used instead.
 func catchUpRunsAfter(v View, r *saltpeter.Run) (runs []*saltpeter.Run) {
 	if r.Cause == saltpeter.CauseRetry && r.Attempt != nil {
 		if first, ok := v.RunByID(r.Attempt.First); ok {

@@ -24,9 +24,13 @@ type predictedRunConflict struct {
 	runs []*predictedRun
 }
 
-// addRunConflictsToPlan predicts conflicts between runs, and adds them to out if they involve a job that the plan's
-// filter selects. A conflict is a job that overlaps itself, a shortage of a shared resource, or runs that share a
-// machine. A very frequent job is checked only for the first kind, because it would conflict with every other job.
+// addRunConflictsToPlan predicts conflicts between runs and adds them to out. There are three kinds:
+//   - A job overlaps its own previous run.
+//   - A shared resource has too few slots.
+//   - Several runs use the same machine.
+//
+// Very frequent jobs are checked only for the first kind, because they would conflict with every other job. A conflict
+// is reported only if one of its jobs matches the plan's filter.
 func (f *runForecaster) addRunConflictsToPlan(out *api.Plan, jobs []jobForecast, starts []*predictedRun) {
 	var overruns, resources []predictedRunConflict
 	for i := range jobs {

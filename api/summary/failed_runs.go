@@ -13,8 +13,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
-// failedRunsReadTimeout limits how long [Summarizer.FailedRuns] reads messages. It is longer than lastLineTimeout,
-// because a command-line client asks only once.
+// failedRunsReadTimeout limits how long [Summarizer.FailedRuns] reads failure messages. It is longer than
+// lastLineTimeout, because a command-line client does not refresh: its first response must be as complete as possible.
 const failedRunsReadTimeout = 5 * time.Second
 
 // failedRunGroup is an [api.FailedRunGroup] while runs are added to it.
@@ -31,11 +31,11 @@ type failedRunGroupKey struct {
 	unread bool
 }
 
-// FailedRuns returns the failed runs that match q, grouped by job and failure message. [api.Run.CountsAsFailed] decides
-// which runs are failed.
+// FailedRuns returns the failed runs that match q, grouped by job and failure message. See [api.Run.CountsAsFailed] for
+// what counts as failed.
 //
-// Only a limited number of messages can be read. The jobs therefore take turns, each with its newest run first, so that
-// a constantly failing job can't use up the limit.
+// It reads the messages of a limited number of runs. It visits the jobs round-robin, newest run first, so that one
+// constantly failing job can't use up the limit.
 func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns, error) {
 	queues := s.listFailedRunsByJob(ctx, q)
 	lastLines := s.newLastOutputLineReader(ctx)
@@ -76,8 +76,9 @@ func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns
 	return api.FailedRuns{Groups: sorted}, ctx.Err()
 }
 
-// preferOpenFailures returns the most frequent cause among the machines of r on which the job still fails, so that a
-// repaired machine doesn't hide a broken one. If there is no such machine, it returns cause, the main cause of r.
+// preferOpenFailures picks the cause of failure to show for r. Some of r's machines may have recovered since, and their
+// errors should not hide a machine that is still broken. So it returns the most frequent cause among the machines that
+// still fail. The fallback is the cause argument, which covers all of r's machines.
 func (l *lastOutputLineReader) preferOpenFailures(r *saltpeter.Run, cause mainCause) mainCause {
 	if cause.others == 0 {
 		return cause
@@ -103,7 +104,8 @@ func (l *lastOutputLineReader) preferOpenFailures(r *saltpeter.Run, cause mainCa
 	return cause
 }
 
-// hasOpenFailure reports whether r failed in a place where its job still fails: on a machine, or as a whole.
+// hasOpenFailure reports whether any of r's failures is still unresolved. A failure is resolved by a later success. It
+// may concern one machine or the job as a whole.
 func hasOpenFailure(v View, r *saltpeter.Run) bool {
 	j, _ := v.Job(r.Job)
 	return slices.ContainsFunc(j.FailsOn, func(machine string) bool {
@@ -114,14 +116,15 @@ func hasOpenFailure(v View, r *saltpeter.Run) bool {
 	})
 }
 
-// madeJobFailOn reports whether r's result on machine counts as a failure of the job. The results of a killed run
-// don't, nor does that of a machine that a user named but the job doesn't match.
+// madeJobFailOn reports whether r's result on machine counts as a failure of the job. It ignores killed runs. It also
+// ignores a manually requested machine that is not among the job's targets.
 func madeJobFailOn(v View, r *saltpeter.Run, machine string) bool {
 	t, found := v.FindTarget(r.Num, machine)
 	return found && r.State == saltpeter.RunFailed && index.IsFailureInRun(r, t.State) && !t.WasOnlyNamed()
 }
 
-// addCurrentMachineStates sets JobFailsElsewhere and MachineRecovered in sorted groups.
+// addCurrentMachineStates adds the current situation to groups of past failures. It notes whether each group's machine
+// has recovered, and on which other machines the job is failing. The groups of each job must be adjacent.
 func (s *Summarizer) addCurrentMachineStates(groups []api.FailedRunGroup) {
 	for i := range groups {
 		g := &groups[i]
@@ -163,7 +166,8 @@ func (s *Summarizer) newFailedRunGroup(newest *saltpeter.Run, unread bool) *fail
 	}}
 }
 
-// currentJobState returns the [api.FailedRunGroup.JobState] of r's job.
+// currentJobState returns the current state of r's job, such as "failing" or "removed". [api.FailedRunGroup.JobState]
+// lists the values.
 func (s *Summarizer) currentJobState(r *saltpeter.Run) string {
 	j, exists := s.View.Job(r.Job)
 	switch {
@@ -201,7 +205,8 @@ func (g *failedRunGroup) toAPI() api.FailedRunGroup {
 	return out
 }
 
-// sortFailedRunGroups returns the groups in the order of [api.FailedRuns.Groups].
+// sortFailedRunGroups returns the groups in display order, with the most urgent jobs first. See [api.FailedRuns.Groups]
+// for the full order.
 func sortFailedRunGroups(groups map[failedRunGroupKey]*failedRunGroup) []api.FailedRunGroup {
 	lastByJob := map[string]api.Time{}
 	for _, g := range groups {

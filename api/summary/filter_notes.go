@@ -21,11 +21,11 @@ const (
 	nameLookupTimeout = 50 * time.Millisecond
 )
 
-// CheckFilterNames reports the names in q that match nothing or that belong to removed jobs. It returns nil if there
-// are none.
+// CheckFilterNames looks for mistakes in q's filters: unknown names, and names of removed jobs. It returns nil if it
+// finds none.
 //
-// isEmpty says whether the query found no runs. If it found some, a filter with a single name must be valid, so only
-// filters with several names are checked.
+// isEmpty says whether the query's result was empty. Any result proves that the single-name filters are valid, so those
+// are checked only if isEmpty is true.
 func (s *Summarizer) CheckFilterNames(ctx context.Context, q *RunQuery, isEmpty bool) *api.FilterNotes {
 	var notes api.FilterNotes
 	if q.Job != "" && (isEmpty || strings.Contains(q.Job, ",")) {
@@ -47,8 +47,8 @@ func (s *Summarizer) CheckFilterNames(ctx context.Context, q *RunQuery, isEmpty 
 	return &notes
 }
 
-// HasOtherFailures reports whether q asks for runs in the state "failed", and misses unsuccessful runs because they are
-// in another state.
+// HasOtherFailures reports whether a query for the state "failed" overlooks other unsuccessful runs, such as runs that
+// could not be launched. It returns false if q does not filter on that state.
 func (s *Summarizer) HasOtherFailures(q RunQuery) bool {
 	wantsState := q.State
 	if wantsState == nil || !wantsState(saltpeter.RunFailed) {
@@ -59,9 +59,10 @@ func (s *Summarizer) HasOtherFailures(q RunQuery) bool {
 	return s.hasRecentRun(q)
 }
 
-// HistoryStartAfter returns the time at which the stored history of q's jobs begins, if q asks for an earlier time.
-// Otherwise it returns 0. The time that q asks for is q.SinceMillis or, if that is unset, q.UntilMillis. If both are
-// unset, the result is 0.
+// HistoryStartAfter checks whether q reaches back further than the stored history of its jobs. If so, it returns the
+// time at which the history begins. Otherwise it returns 0.
+//
+// It checks q.SinceMillis, falling back to q.UntilMillis. A query without a period always gives 0.
 func HistoryStartAfter(v View, q *RunQuery) api.Time {
 	begin := q.SinceMillis
 	if begin == 0 {
@@ -129,8 +130,8 @@ func (s *Summarizer) checkMachineNames(ctx context.Context, names []string) []ap
 	})
 }
 
-// checkPersonName returns name as an unknown name, with suggestions, if no run or action by that person is found.
-// Actions on API tokens count only if mayListTokens is true, which means that the caller may see them.
+// checkPersonName checks the "person" filter for a typo. If the named user has no recorded run or action, it returns
+// one entry that suggests similar names. Actions on API tokens are searched only if mayListTokens is true.
 func (s *Summarizer) checkPersonName(ctx context.Context, name string, mayListTokens bool) []api.UnknownName {
 	if s.hasRecentRun(RunQuery{Person: name}) {
 		return nil
@@ -156,7 +157,8 @@ func (s *Summarizer) checkPersonName(ctx context.Context, name string, mayListTo
 	}}
 }
 
-// CheckActivityNames is like [Summarizer.CheckFilterNames], for an activity query that found nothing.
+// CheckActivityNames looks for an unknown group or person in q's filters, to explain an empty activity log. It returns
+// nil if all names are known.
 func (s *Summarizer) CheckActivityNames(ctx context.Context, q *ActivityQuery) *api.FilterNotes {
 	var unknown []api.UnknownName
 	if q.Group != "" {
@@ -180,9 +182,9 @@ func (s *Summarizer) hasRecentRun(q RunQuery) (found bool) {
 	return found
 }
 
-// findUnknownNames returns an entry for each name or pattern that matches nothing in sortedKnown, up to
-// maxUnknownNames. filter says which filter the names came from, such as "job". subject begins each entry's message, as
-// "no job" does in "no job is named x".
+// findUnknownNames reports the names and patterns that match nothing in sortedKnown. It returns at most maxUnknownNames
+// entries. filter and subject label the entries. For example, the filter "job" uses the subject "no job", which gives
+// the message "no job is named x".
 func findUnknownNames(filter, subject string, names, sortedKnown []string) (unknown []api.UnknownName) {
 	for _, name := range names {
 		if len(unknown) == maxUnknownNames {

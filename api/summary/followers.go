@@ -23,7 +23,8 @@ func (s *Summarizer) Followers(job string) []string {
 	return chain[1:]
 }
 
-// indexDirectFollowers maps each job's name to the jobs that name it in after.
+// indexDirectFollowers maps each job to the jobs that run directly after it. If job b has the setting "after: a", the
+// entry for a contains b.
 func (s *Summarizer) indexDirectFollowers() map[string][]string {
 	followers := map[string][]string{}
 	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
@@ -35,8 +36,8 @@ func (s *Summarizer) indexDirectFollowers() map[string][]string {
 	return followers
 }
 
-// applyWindows marks start as skipped if one of the job's maintenance windows or pauses covers it. If start is skipped
-// for that reason or because of a predecessor, it is added to j.blockedStarts.
+// applyWindows marks start as skipped if it falls within one of the given maintenance windows or pauses. It records a
+// skipped start in j.blockedStarts, even if the start was already skipped because of a predecessor job.
 func (j *jobForecast) applyWindows(start *predictedRun, windows []*saltpeter.Window) {
 	if reason := skipReasonAt(windows, start.at); reason != 0 {
 		start.skipReason = reason
@@ -52,14 +53,18 @@ func (j *jobForecast) applyWindows(start *predictedRun, windows []*saltpeter.Win
 // resources, and start the job's followers.
 func (s *predictedRun) runsOnMachines() bool { return s.skipReason == 0 && !s.runsNowhere }
 
-// addStartWithoutMachines adds a start that runs nowhere to j.blockedStarts.
+// addStartWithoutMachines records that j's start at the given time is blocked because all its machines are in
+// maintenance.
 func (j *jobForecast) addStartWithoutMachines(at int64) {
 	j.blockedStarts = append(j.blockedStarts,
 		predictedRun{at: at, skipReason: saltpeter.SkipMaintenance, runsNowhere: true})
 }
 
-// predictFirstTrigger sets firstTrigger of the frequent job j. startFrom returns j's first start at or after a time, or
-// 0 if there is none. All times are in Unix milliseconds.
+// predictFirstTrigger finds j's first start that can trigger dependent jobs, and stores the time in j.firstTrigger. A
+// start qualifies if at least one of its machines is outside maintenance. This method is for jobs that start too often
+// to be listed.
+//
+// startFrom(t) must return j's first start at or after t, or 0 if there is none. Times are in Unix milliseconds.
 func (f *runForecaster) predictFirstTrigger(j *jobForecast, startFrom func(int64) int64) {
 	if j.firstStart == 0 {
 		return
@@ -80,8 +85,9 @@ func (f *runForecaster) predictFirstTrigger(j *jobForecast, startFrom func(int64
 	j.addStartWithoutMachines(j.firstStart)
 }
 
-// predictBlockedDependentStarts returns the starts that j misses because a maintenance window or pause blocks one of
-// its predecessors. Each has the time of the predecessor's blocked start.
+// predictBlockedDependentStarts predicts the starts that j will miss because of its predecessors, the jobs that trigger
+// it. When maintenance or a pause blocks a predecessor, j does not start either. Each missed start gets the time of the
+// predecessor's blocked start.
 func (f *runForecaster) predictBlockedDependentStarts(j *jobForecast) (starts []predictedRun) {
 	names := j.Job.Predecessors()
 	for _, name := range names {

@@ -17,9 +17,10 @@ func CountRuns(v View, q *RunQuery, beforeNum uint64, budget int) (out api.RunCo
 	return out, next
 }
 
-// historyStart returns the time at which the stored run history begins. If q names a single job, that is the history of
-// this job, and laterStartByJob is empty. Otherwise it is the history of all jobs, and laterStartByJob gives the start
-// for each selected job whose own history is shorter.
+// historyStart returns when the stored run history begins.
+//
+// If q names a single job, the time is for that job alone, and laterStartByJob is empty. Otherwise the time is for the
+// whole cluster. Some of q's jobs may have a shorter history, and laterStartByJob holds their start times.
 func historyStart(v View, q *RunQuery) (from api.Time, laterStartByJob map[string]api.Time) {
 	m := q.newMatcher(v)
 	from = api.Time(v.HistoryFrom(m.filter.Job))

@@ -94,9 +94,9 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 	return out
 }
 
-// lastFinishedRunToReport returns the run that the API shows as the job's last finished run. That is status.LastEnd,
-// with one exception: the newest run is shown if it was killed or found no machines, and was not limited to some
-// machines.
+// lastFinishedRunToReport chooses which finished run the API shows for a job. Normally it returns status.LastEnd. If
+// the newest run was killed or found no machines, it returns that run instead. This exception applies only to runs
+// meant for all of the job's machines.
 func lastFinishedRunToReport(status *saltpeter.JobStatus) *saltpeter.Run {
 	last := status.LastRun
 	if last == nil || len(last.Machines) > 0 {
@@ -119,7 +119,8 @@ func failingMachineNames(j *saltpeter.JobStatus) (machines []string) {
 	return machines
 }
 
-// FailsOutsideLastEnd returns the job's [api.Job.FailsElsewhere].
+// FailsOutsideLastEnd returns the machines on which the job is still failing because of earlier runs. It omits the
+// machines that failed in the job's last finished run. See [api.Job.FailsElsewhere].
 func FailsOutsideLastEnd(v View, j *saltpeter.JobStatus) []string {
 	last := lastFinishedRunToReport(j)
 	if last == nil {
@@ -232,7 +233,8 @@ func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSumma
 	}
 }
 
-// summarizeRunOfJob is like [basicRunSummary], but also marks the run as partial if job picks only some machines.
+// summarizeRunOfJob returns a summary of r, a run of job. The run is marked as partial if the job uses only some of its
+// machines each time (number_of_targets).
 func summarizeRunOfJob(r *saltpeter.Run, job *saltpeter.Job, usualDuration time.Duration) api.RunSummary {
 	summary := basicRunSummary(r, usualDuration)
 	summary.Partial = summary.Partial || job.NumberOfTargets > 0

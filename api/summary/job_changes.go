@@ -5,10 +5,11 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// retryOfRemovedJobText is the reason why the pending retry of a removed job won't start.
+// retryOfRemovedJobText tells users why a pending retry won't start after its job is removed.
 const retryOfRemovedJobText = "the job was removed (unless it is added back before the retry is due)"
 
-// currentRunOf is like [RunOf], but includes what configuration changes since the claim mean for the run.
+// currentRunOf converts r to its API form. The job may have been edited or removed since r was created. Unlike [RunOf],
+// this function reports how that affects the run.
 func currentRunOf(v View, r *saltpeter.Run) api.Run {
 	out := RunOf(r)
 	out.JobChange = jobChangeOf(v, r)
@@ -17,7 +18,8 @@ func currentRunOf(v View, r *saltpeter.Run) api.Run {
 	return out
 }
 
-// jobChangeOf returns the [api.Run.JobChange] of r.
+// jobChangeOf returns [api.JobEdited] or [api.JobRemoved] if r's job has changed since r was created. It returns "" if
+// there is no change to report. See [api.Run.JobChange].
 func jobChangeOf(v View, r *saltpeter.Run) string {
 	isOver := r.State.Final() && !hasScheduledRetry(r)
 	if isOver || r.Cause == saltpeter.CauseExec {
@@ -34,7 +36,8 @@ func jobChangeOf(v View, r *saltpeter.Run) string {
 	}
 }
 
-// willBeDropped reports whether r belongs to a removed job, and waits for an earlier run or for its first resource.
+// willBeDropped reports whether r is a queued run whose job has been removed. Queued means that r has not started, and
+// is waiting for an earlier run or a shared resource.
 func willBeDropped(v View, r *saltpeter.Run) bool {
 	if r.State.Final() || r.Cause == saltpeter.CauseExec || r.StartedMillis != 0 {
 		return false
@@ -44,8 +47,10 @@ func willBeDropped(v View, r *saltpeter.Run) bool {
 	return !exists && !mayWaitForSplay && v.WaitsFor(r.Num) != ""
 }
 
-// currentAttemptOf returns r's attempt in its API form. It reports the scheduled retry of a removed job as dropped,
-// although the state machine drops it only when it is due. It also says if a maintenance or pause will drop it.
+// currentAttemptOf returns r's retry status in its API form, and predicts whether a pending retry will start.
+//
+// If the job was removed, the retry is shown as dropped right away, before the state machine drops it at its due time.
+// If a maintenance window or pause covers that time, the retry is shown as blocked.
 func currentAttemptOf(v View, r *saltpeter.Run) *api.Attempt {
 	attempt := attemptToAPI(r.Attempt)
 	switch {

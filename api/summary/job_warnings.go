@@ -28,8 +28,8 @@ func (s *Summarizer) JobWarnings(ctx context.Context, job string) api.JobWarning
 	return out
 }
 
-// isPathOfJob reports whether path, the dotted path of a key, belongs to the job. Job names may contain dots, so the
-// path belongs to the longest name that it starts with.
+// isPathOfJob reports whether a configuration key, such as "backup.timeout", belongs to the given job. Job names may
+// contain dots, so the longest matching name wins: "db.backup.timeout" belongs to the job "db.backup" rather than "db".
 func (s *Summarizer) isPathOfJob(path, job string) bool {
 	if !strings.HasPrefix(path+".", job+".") {
 		return false

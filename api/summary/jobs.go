@@ -193,9 +193,8 @@ func (s *Summarizer) upcomingStartTimes(j *jobWithHistory) []api.Time {
 	return next
 }
 
-// upcomingExcludedDays returns the first few days within the next year on which an exception (schedule.Except) keeps
-// the job from running. It leaves out days that merely fall between the schedule's "every" intervals, because those
-// would be most days.
+// upcomingExcludedDays returns the next few days that schedule.Except excludes, such as holidays. It looks one year
+// ahead. Days skipped by an "every" interval are not listed, because there would be too many.
 func (s *Summarizer) upcomingExcludedDays(schedule *saltpeter.Schedule) (days []api.DayOff) {
 	if schedule.Except == "" {
 		return nil
@@ -216,9 +215,8 @@ func (s *Summarizer) upcomingExcludedDays(schedule *saltpeter.Schedule) (days []
 	return days
 }
 
-// machinesWhereJobFails returns the machines on which the job is failing. If the job's status lists none, it returns
-// the machines that failed in the run j.LastEnd. The status has no such list while the cluster has a node with an older
-// version.
+// machinesWhereJobFails returns the machines on which the job is failing. The job's status normally lists them, but the
+// list is empty while any node runs an older version. The fallback is the machines that failed in the run j.LastEnd.
 func (s *Summarizer) machinesWhereJobFails(j *jobWithHistory) []string {
 	names := failingMachineNames(&j.JobStatus)
 	if len(names) > 0 {

@@ -100,8 +100,8 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 	return tail, true
 }
 
-// findEarlierAttempt returns the failure that t was meant to retry, if t did not start, for example because of
-// maintenance. That failure explains the machine's result better than t does.
+// findEarlierAttempt finds the failure behind a retry that never started. For example, maintenance may have blocked the
+// retry on t's machine. The machine's failure in the earlier attempt then tells the user more than t does.
 func (l *lastOutputLineReader) findEarlierAttempt(t *saltpeter.Target) (earlier saltpeter.Target, found bool) {
 	if t.State != saltpeter.NotStarted || failure.WasCanceledBeforeStart(t) {
 		return earlier, false

@@ -30,8 +30,9 @@ func (s *Summarizer) lastRunOnAllMachines(j *saltpeter.JobStatus) (full *saltpet
 	return full
 }
 
-// countMachines returns the number of machines in the job's last full run, and the number expected in its next one.
-// Both are 0 if there was no full run. next is also 0 if the job's targets setting has changed since.
+// countMachines returns how many machines the job ran on last time, and how many are expected next time. It ignores
+// runs that were limited to some machines. A count of 0 means unknown. In particular, next is 0 if the job's targets
+// have been edited since.
 func (s *Summarizer) countMachines(j *saltpeter.JobStatus) (last, next int) {
 	r := s.lastRunOnAllMachines(j)
 	if r == nil {

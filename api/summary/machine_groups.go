@@ -104,8 +104,9 @@ func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail o
 	return key.withOutput(tail.normalizedDigest, &g.message), tail
 }
 
-// nameIgnoredInMessage returns the machine name that is ignored when t's message is compared with others. It is empty
-// for a machine under maintenance: that message names a window, and quotes the reason that a user gave.
+// nameIgnoredInMessage returns the machine name to mask in t's message, so that messages from different machines
+// compare equal. It returns "" for a machine under maintenance. That machine's message only describes the maintenance
+// window and the user's reason, so it is compared as is.
 func nameIgnoredInMessage(t *saltpeter.Target) string {
 	if t.State == saltpeter.InMaintenance {
 		return ""
@@ -113,7 +114,8 @@ func nameIgnoredInMessage(t *saltpeter.Target) string {
 	return t.Machine
 }
 
-// withOutput returns the key for a machine with the given digest of its last lines, and the given message.
+// withOutput returns a copy of k that also identifies a machine's output. lastLines is the digest of the end of the
+// output. message is the line that explains the machine's result.
 func (k machineGroupKey) withOutput(lastLines saltpeter.Digest, message *failure.Message) machineGroupKey {
 	k.normalizedDigest = saltpeter.DigestOf(append(lastLines[:], message.Key...))
 	if k.state.Final() && k.state != saltpeter.OK {
@@ -147,8 +149,8 @@ func (g *machineGrouper) addTarget(t *saltpeter.Target) *machineGroup {
 	return group
 }
 
-// addMoreLinesOfMachine updates group.MoreLines, the number of output lines besides the one that is shown, to cover the
-// machine t. Call it before adding t to the group.
+// addMoreLinesOfMachine updates a group's count of hidden output lines for a new member, t. A group shows one line of
+// output, and group.MoreLines counts the rest. Call this method before adding t to the group.
 func (g *machineGrouper) addMoreLinesOfMachine(group *api.MachineGroup, t *saltpeter.Target) {
 	tail, _ := g.lastLines.outputTailOf(t) // keyOf has read it
 	moreLines := max(tail.lineCount-1, 0)
@@ -158,9 +160,9 @@ func (g *machineGrouper) addMoreLinesOfMachine(group *api.MachineGroup, t *saltp
 	mergeMoreLines(group, moreLines, t.Stored > tailSizeOf(t) || t.LeftOut > 0)
 }
 
-// mergeMoreLines combines group.MoreLines, the number of output lines that are not shown, with the count of machines
-// that join the group. It keeps the smaller count. It marks the result as a lower bound if the counts differ, or if
-// atLeast says that moreLines is one.
+// mergeMoreLines updates a group's count of hidden output lines (group.MoreLines) when machines join the group.
+// moreLines is the count for the new machines, and atLeast marks it as a lower bound. If the two counts differ, the
+// group keeps the smaller one as a lower bound.
 func mergeMoreLines(group *api.MachineGroup, moreLines int, atLeast bool) {
 	group.MoreLinesAtLeast = group.MoreLinesAtLeast || atLeast || moreLines != group.MoreLines
 	group.MoreLines = min(group.MoreLines, moreLines)
@@ -188,8 +190,10 @@ func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 	group.Machines = append(group.Machines, t.Machine)
 }
 
-// regroupMachinesNamedByOthers moves a failed machine that is alone in its group to the machines with the same output,
-// if they were apart only because the message names that machine (see [failure.Group.Reparse]).
+// regroupMachinesNamedByOthers fixes the grouping of a failed machine whose name appears in a shared error message.
+//
+// Suppose that all machines print "cannot reach db1". Each machine's own name is masked before comparing, so db1 ends
+// up alone in its group. This method moves db1 into the group of the other machines. See [failure.Group.Reparse].
 func (g *machineGrouper) regroupMachinesNamedByOthers() {
 	machines := map[machineGroupKey]int{}
 	for _, key := range g.order {

@@ -19,7 +19,8 @@ const (
 	machineUnreachable = "unreachable"
 	machineSilent      = "silent" // the machine was lost during a run
 	machineMaintenance = "maintenance"
-	// machineFailed and machineOld are only filters. They are never a machine's state.
+	// machineFailed and machineOld are extra values for filtering the machine list. The API never reports them as a
+	// machine's state.
 	machineFailed = "failed"
 	machineOld    = "old"
 )

@@ -18,7 +18,8 @@ type maintenanceCountKey struct {
 	windows             string // the positions of the active windows in maintenanceWindowIndex.machineWindows
 }
 
-// addMachinesInMaintenance sets [api.Planned.InMaintenance] in the listed starts that won't be skipped.
+// addMachinesInMaintenance records, for each start in plan, how many of its machines will be in maintenance. It ignores
+// skipped starts.
 func (s *Summarizer) addMachinesInMaintenance(plan *api.Plan) {
 	for i := range plan.Frequent {
 		s.setInMaintenance(&plan.Frequent[i].Planned)
@@ -50,7 +51,8 @@ func (s *Summarizer) setInMaintenance(start *api.Planned) {
 	}
 }
 
-// startsWithMachinesInMaintenance returns the value of [api.Job.StartsInMaintenance].
+// startsWithMachinesInMaintenance checks the job's next few starts, and returns those with at least one machine in
+// maintenance. See [api.Job.StartsInMaintenance].
 func (s *Summarizer) startsWithMachinesInMaintenance(job *api.Job) (starts []api.Planned) {
 	status, ok := s.View.Job(job.Name)
 	if !ok || len(s.windows.machineWindows) == 0 {
@@ -73,27 +75,30 @@ func (s *Summarizer) startsWithMachinesInMaintenance(job *api.Job) (starts []api
 	return starts
 }
 
-// MachinesInMaintenanceAt returns how many of a job's machines will be in maintenance at the given time.
+// MachinesInMaintenanceAt returns how many of a job's machines will be in maintenance at the given time. If subset is
+// not empty, it checks only those machines.
 //
-// If subset is not empty, it checks only those machines. Otherwise it checks the machines of the job's last run that
-// was not limited to a subset. If there is no such run or the job's targets have changed, it checks the machines that
-// the targets name literally. It returns 0 if the job picks new machines for each run.
+// Otherwise it has to predict the job's machines:
+//   - Normally it uses the machines of the job's last run on all targets.
+//   - If that run is missing or the targets have changed, it uses the literal machine names in the targets.
+//   - If the job picks new machines for each run, the result is 0.
 //
-// It reads the run history only if a maintenance window for machines is active at that time.
+// The run history is read only if some machine is in maintenance at that time.
 func (s *Summarizer) MachinesInMaintenanceAt(job string, subset []string, at api.Time) (count int) {
 	count, _ = s.countMachinesInMaintenance(job, subset, at)
 	return count
 }
 
-// runsNowhere reports whether all machines of a start are in maintenance at the given time, in Unix milliseconds. Such
-// a start takes no time and no resource. It is no success, so it doesn't start the job's followers.
+// runsNowhere reports whether all of a job's machines are in maintenance at the given time, in Unix milliseconds. If
+// subset is not empty, it checks only those machines. With all machines in maintenance, a start does nothing: it takes
+// no time, uses no resource and triggers no dependent jobs.
 func (s *Summarizer) runsNowhere(job string, subset []string, at int64) bool {
 	count, total := s.countMachinesInMaintenance(job, subset, api.Time(at))
 	return count > 0 && count == total
 }
 
-// countMachinesInMaintenance is like [Summarizer.MachinesInMaintenanceAt], but also returns how many machines it
-// checked.
+// countMachinesInMaintenance returns how many of a job's machines will be in maintenance at the given time, and how
+// many it checked. [Summarizer.MachinesInMaintenanceAt] describes which machines are checked.
 func (s *Summarizer) countMachinesInMaintenance(job string, subset []string, at api.Time) (count, total int) {
 	active := s.activeMachineWindows(int64(at))
 	if len(active) == 0 {

@@ -80,9 +80,8 @@ func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []saltpete
 	return out, warnings
 }
 
-// firstAffectedStartPerJob returns, for each job, the first scheduled or planned start that the maintenance windows
-// would block. The list is sorted by time. For each job that has a blocked scheduled start, it also calls visit with
-// the job's schedule.
+// firstAffectedStartPerJob returns each job's first start that the maintenance windows would block, sorted by time. It
+// considers both scheduled starts and planned manual starts. It also calls visit with each affected schedule.
 func (c *maintenanceCoverage) firstAffectedStartPerJob(visit func(*cronexpr.Schedule)) []api.Next {
 	firstByJob := map[string]api.Time{}
 	for _, p := range slices.Backward(c.affectedPlannedStarts()) {
@@ -151,10 +150,10 @@ func (s *Summarizer) knownMachines(ctx context.Context, queryLauncher bool) []st
 	return slices.Sorted(maps.Keys(known))
 }
 
-// forEachCoveredName calls onMatch for each of sortedNames that a maintenance window covers.
+// forEachCoveredName calls onMatch for each name in sortedNames that matches a maintenance window.
 //
-// It returns a warning, such as "no job is named x", for each window that covers none of them. The noun argument
-// supplies the word "job". An empty list of names produces no warnings.
+// It returns a warning for each window that matches nothing. If noun is "job", the warning reads "no job is named x".
+// There are no warnings if sortedNames is empty.
 func (c *maintenanceCoverage) forEachCoveredName(sortedNames []string, noun string, onMatch func(string)) []string {
 	warnings := []string{}
 	for _, w := range c.windows {
@@ -194,8 +193,9 @@ func (c *maintenanceCoverage) coversRun(r *saltpeter.Run) bool {
 	return false
 }
 
-// preventsRunStart reports whether the maintenance windows will keep r from starting. That is so if r is still queued,
-// unless the windows are for individual machines. The caller must have checked that the windows cover r.
+// preventsRunStart reports whether the maintenance windows will keep r from starting. They can stop only a run that is
+// still queued. Windows for individual machines never stop a whole run. The caller must have checked that the windows
+// cover r.
 func (c *maintenanceCoverage) preventsRunStart(r *saltpeter.Run) bool {
 	return c.windows[0].Scope != saltpeter.ScopeMachine && r.StartedMillis == 0 &&
 		c.summarizer.View.WaitsFor(r.Num) != ""

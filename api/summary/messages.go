@@ -25,12 +25,12 @@ const (
 	maxChartSteps  = 64
 )
 
-// Messages searches the output of runs for search.Text, and groups the matching lines by similarity. Callers should set
-// a time limit in search.Budget.
+// Messages searches the output of runs for search.Text, and groups similar matching lines. Callers should set a time
+// limit in search.Budget.
 //
-// If search.Text is empty, it takes one line per machine instead: the line that explains the machine's result.
-// search.Outcome selects these machines, and defaults to the failed ones. With search.Unsuccessful, a run that has no
-// such machine is represented by the reason why it ended.
+// If search.Text is empty, Messages groups one line per failed machine instead, typically its error message. Set
+// search.Outcome to select machines with other results. A run may have no selected machine at all. If
+// search.Unsuccessful is set, that run's end reason is used as its line.
 func (s *Summarizer) Messages(ctx context.Context, search Search) (api.Messages, error) {
 	// This value is replaced once the oldest run is known.
 	groups := newOutputLineGrouper(&search, nil, s.Now.UnixMilli())

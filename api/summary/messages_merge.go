@@ -8,14 +8,16 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
-// lineGroup is a group of similar output lines that can take over another group of type G.
+// lineGroup is a mergeable group of similar output lines. G is the implementing type.
 type lineGroup[G any] interface {
 	similarLines() *failure.Group
 	merge(other G)
 }
 
-// mergeReparsedGroups merges groups that differ only because the lines of one name their own machine (see
-// [failure.Group.Reparse]).
+// mergeReparsedGroups merges groups of lines that were split only by the masking of machine names.
+//
+// Suppose that all machines print "cannot reach db1". Each machine's own name is masked before comparing, so db1's line
+// lands in a separate group. This function joins the two groups. See [failure.Group.Reparse].
 func mergeReparsedGroups[G lineGroup[G]](byKey map[string]G) {
 	if len(byKey) < 2 {
 		return
@@ -46,7 +48,7 @@ func (g *runLineGroup) merge(other *runLineGroup) {
 
 func (g *outputLineGroup) similarLines() *failure.Group { return &g.lines }
 
-// merge adds the lines of other, which come from other runs than those of g.
+// merge adds another group's lines to g. The two groups must have no run in common.
 func (g *outputLineGroup) merge(other *outputLineGroup) {
 	names := slices.Concat(g.JobNames, other.JobNames)
 	if other.Last > g.Last {

@@ -14,8 +14,8 @@ import (
 
 // Limits on the comparison of two outputs.
 const (
-	// maxComparedBytes is how much of the end of an output is compared. The successful output that serves as the
-	// reference gets four times this limit.
+	// maxComparedBytes limits the comparison of a run's output with that of an earlier, successful run. Only this many
+	// bytes are read from the end of the newer output. Four times as many are read from the earlier output.
 	maxComparedBytes = 128 << 10
 	maxNewLines      = 20
 	// maxSuccessLookback is the number of runs that are searched for a success on the same machine.
@@ -80,9 +80,11 @@ func normalizedLines(tail []byte, t *saltpeter.Target) iter.Seq2[string, string]
 	}
 }
 
-// findEarlierSuccessfulRun returns an earlier run of r's job that succeeded on machine and still has its output, and
-// that machine's result. It prefers the newest such run. If it finds none, it returns a run that succeeded on another
-// machine, with that machine's result. If that fails too, found is nil.
+// findEarlierSuccessfulRun finds an earlier success of r's job, to compare output with. It returns the run and the
+// successful machine's result. found is nil if there is none.
+//
+// It prefers the newest success on the given machine, and falls back to a success on any other machine. It skips runs
+// whose output was deleted.
 func (s *Summarizer) findEarlierSuccessfulRun(
 	r *saltpeter.Run, machine string,
 ) (found *saltpeter.Run, successTarget saltpeter.Target) {

@@ -15,8 +15,8 @@ import (
 // Limits on a plan.
 const (
 	maxPlanRange = 48 * time.Hour
-	// planLookback is how far ahead of the requested period the forecast starts, because earlier runs may continue into
-	// the period.
+	// planLookback makes a forecast begin this long before the requested period. Runs that start earlier may still be
+	// running during the period.
 	planLookback    = 12 * time.Hour
 	maxPlanStarts   = 100_000 // starts that are examined
 	maxPlanListed   = 1500
@@ -305,10 +305,11 @@ func (f *runForecaster) predictFrequentJobStart(
 	}
 }
 
-// predictDependentJobStarts predicts the starts of a job that is triggered by other jobs. Such a job starts once all of
-// its predecessors have finished since its last start.
+// predictDependentJobStarts predicts the starts of j, a job that is triggered by other jobs (its predecessors). j
+// starts each time that all predecessors have finished another run.
 //
-// If all predecessors start too often to be listed, it marks this job as frequent too and returns nil.
+// If every predecessor starts too often to be listed, then so does j. In that case j is marked as frequent, and the
+// result is nil.
 func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*saltpeter.Window) (starts []predictedRun) {
 	var predecessors []*jobForecast
 	readyAt := int64(0) // when all frequent predecessors have run once

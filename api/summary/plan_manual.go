@@ -6,8 +6,9 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
-// loadPlannedStarts adds each planned start in the forecast period to its job in f.jobs. Starts of removed jobs have no
-// entry there, so it returns them. isSelected reports whether the plan's filter selects a job.
+// loadPlannedStarts loads the planned manual starts in the forecast period, and attaches each to its job in f.jobs.
+// Removed jobs are not in f.jobs, so their starts are returned instead. isSelected reports whether a job matches the
+// plan's filter.
 func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool) (ofRemovedJobs []*predictedRun) {
 	for _, p := range f.summarizer.View.PlannedStarts("") {
 		// A start that is already due is about to happen.
@@ -33,13 +34,15 @@ func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool)
 	return ofRemovedJobs
 }
 
-// isOnSubset reports whether s is a retry, or a planned start that names its machines. The forecast lists such a start,
-// but predicts no overlaps, conflicts or dependent starts for it, because those depend on the machines.
+// isOnSubset reports whether s is limited to some of its job's machines. That is true of retries, and of planned starts
+// with a machine list. The forecast only lists these starts. It does not predict their overlaps, conflicts or dependent
+// starts, which vary with the machines involved.
 func (s *predictedRun) isOnSubset() bool {
 	return s.retryOf != nil || (s.planned != nil && len(s.planned.Request.Machines) > 0)
 }
 
-// subset returns the machines to which s, a retry or a planned start, is limited. It is empty if there is no limit.
+// subset returns the machines that s is limited to. An empty list means all of the job's machines. s must be a retry or
+// a planned start.
 func (s *predictedRun) subset(view View) []string {
 	if s.retryOf != nil {
 		return FailedMachinesOfRun(view, s.retryOf)
@@ -47,9 +50,9 @@ func (s *predictedRun) subset(view View) []string {
 	return s.planned.Request.Machines
 }
 
-// addRemainingPlannedStarts adds to job.starts the planned starts that predictJobStarts leaves out. Normally these are
-// the starts that are limited to some machines. If the job runs too often for its starts to be listed, they are all of
-// its planned starts.
+// addRemainingPlannedStarts completes job.starts with two kinds of planned starts, which predictJobStarts omits:
+//   - starts that are limited to some machines
+//   - all planned starts of a very frequent job
 func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
 	for _, start := range job.plannedStarts {
 		if !job.frequent && !start.isOnSubset() {

@@ -67,8 +67,8 @@ func (s *Summarizer) plannedStartToAPI(p *saltpeter.PlannedStart) api.PlannedMan
 	return out
 }
 
-// collidesWithSchedule reports whether the job has a scheduled start in the same second as req, and can't run twice at
-// a time.
+// collidesWithSchedule reports whether the planned start req falls in the same second as a scheduled start of its job.
+// It always returns false if the job allows overlapping runs.
 func (s *Summarizer) collidesWithSchedule(req *saltpeter.StartRequest) bool {
 	j, ok := s.View.Job(req.Job)
 	if !ok || j.Job.AllowOverlap {
@@ -106,8 +106,8 @@ func (s *Summarizer) predictPlannedStartSkip(req *saltpeter.StartRequest) (reaso
 	return 0, ""
 }
 
-// describeMachinesInMaintenance returns a warning if a planned start names machines that are in maintenance at its
-// time, and "" otherwise.
+// describeMachinesInMaintenance returns a warning for the planned start req. The warning lists the requested machines
+// that will be skipped because of maintenance. It is empty if there are none.
 func (s *Summarizer) describeMachinesInMaintenance(req *saltpeter.StartRequest) string {
 	covered := slices.DeleteFunc(slices.Clone(req.Machines), func(machine string) bool {
 		return s.windows.forMachineAt(machine, req.At*1000) == nil
@@ -138,8 +138,10 @@ func (s *Summarizer) NextPlannedStart(job string) api.Time {
 	return 0
 }
 
-// AddPendingStarts fills in the job's planned starts, and its catch-up status: the machines that missed a scheduled run
-// and may still run it late. It also lists the next starts that have machines in maintenance.
+// AddPendingStarts adds these details about future starts to job:
+//   - the planned manual starts
+//   - the machines that missed a scheduled run and may still catch up
+//   - the next starts that have machines in maintenance
 func (s *Summarizer) AddPendingStarts(job *api.Job) {
 	job.NextPlanned = s.NextPlannedStart(job.Name)
 	job.PlannedStarts = s.PlannedStarts(job.Name)
@@ -147,8 +149,8 @@ func (s *Summarizer) AddPendingStarts(job *api.Job) {
 	job.StartsInMaintenance = s.startsWithMachinesInMaintenance(job)
 }
 
-// newNotStartedError returns the not-found error for a request that uses the ID of the planned start p as a run ID,
-// although p has not become a run.
+// newNotStartedError returns a not-found error saying that the planned start p has no run. Clients get this error when
+// they use p's ID as a run ID.
 func newNotStartedError(p *saltpeter.PlannedStart) error {
 	err := saltpeter.Errorf(saltpeter.CodeNotFound, "run %s has not started: it is planned for %s",
 		p.ID, units.FormatUTC(p.Request.At))

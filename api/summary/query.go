@@ -54,14 +54,13 @@ func SplitNames(text string) (names []string) {
 const runReadCost = 64
 
 // Walk calls yield for each matching run with a number below beforeNum, newest first. A beforeNum of 0 starts at the
-// newest run. The second argument of yield is nil, unless the query names exactly one machine: then it is that
-// machine's state in the run.
+// newest run. If the query names exactly one machine, yield also gets that machine's target. Otherwise the target is
+// nil.
 //
-// The walk stops when yield returns false, or after reading as many runs as the budget allows. A budget of 0 means no
-// limit.
+// The walk stops when yield returns false, or after reading about budget runs. A budget of 0 means no limit.
 //
-// To continue, pass the result as beforeNum. The result is 0 at the end of the history. A run for which yield returned
-// false is visited again.
+// To continue, call Walk again with next as beforeNum. If yield returned false, the new walk begins with that same run.
+// next is 0 at the end of the history.
 func (q *RunQuery) Walk(
 	v View, beforeNum uint64, budget int, yield func(*saltpeter.Run, *saltpeter.Target) bool,
 ) (next uint64) {
@@ -160,7 +159,8 @@ func (q *RunQuery) newMatcher(v View) *runMatcher {
 	return m
 }
 
-// indexedFilter returns the query's cheap conditions: those that a View can check without reading non-matching runs.
+// indexedFilter returns the part of the query that is cheap to evaluate, such as the job and the period. A View can
+// look up the matching runs directly, without a scan.
 func (q *RunQuery) indexedFilter(v View) saltpeter.RunFilter {
 	return saltpeter.RunFilter{
 		Job: q.newMatcher(v).filter.Job, SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis,
@@ -168,7 +168,7 @@ func (q *RunQuery) indexedFilter(v View) saltpeter.RunFilter {
 	}
 }
 
-// singleMachine returns the machine that the query names, or an empty string unless it names exactly one.
+// singleMachine returns the machine's name if the query names exactly one machine. Otherwise it returns "".
 func (q *RunQuery) singleMachine() string {
 	if len(q.Machines) == 1 && !saltpeter.IsPattern(q.Machines[0]) {
 		return q.Machines[0]
@@ -182,9 +182,10 @@ func hasOrHadJob(v View, name string) bool {
 	return found
 }
 
-// matchesRemainingConditions reports whether r satisfies the query's conditions that m.filter does not check, such as
-// Machines and Outcome. t is normally nil. If the query names a single machine, the caller may pass that machine's
-// state in r as t, to save the lookup.
+// matchesRemainingConditions finishes matching r, a run that has already passed m.filter. It checks the rest of the
+// query, such as Machines and Outcome.
+//
+// t is optional. If the query names a single machine, passing that machine's target saves a lookup.
 func (m *runMatcher) matchesRemainingConditions(r *saltpeter.Run, t *saltpeter.Target) bool {
 	// If t is set, the view had to read the run's other machines to find it.
 	m.work += runReadCost + boolToInt(t != nil)*r.Counts.Total()/8

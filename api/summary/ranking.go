@@ -23,17 +23,17 @@ const (
 	maxRankedJobs  = 10
 )
 
-// RankMachines returns up to limit machines with failures in the runs that match q, worst first. It reads only the
-// failed machines of those runs.
+// RankMachines ranks machines by their failures in the runs that match q. It returns up to limit machines, worst first.
+// It reads only the results of failed machines.
 //
-// The ranking counts isolated failures: runs that failed on a machine but succeeded on nearly all others. A machine's
-// score is the sum, over all jobs, of the square root of that count. Several failing jobs thus outweigh one job that
-// runs often.
+// The score is based on isolated failures, where a run failed on this machine but succeeded on nearly all others. A job
+// with n isolated failures adds sqrt(n) to the machine's score. Several failing jobs thus outweigh one job that runs
+// often.
 func RankMachines(v View, q RunQuery, limit int) api.MachineRanking {
 	return machineRanker{view: v, budget: maxRankingWork, counts: countsAgainstMachine}.rank(q, limit)
 }
 
-// machineRanker holds the options of a ranking.
+// machineRanker ranks machines by their failures, within limits on work and time.
 type machineRanker struct {
 	view   View
 	budget int                          // the work after which the ranking is cut off
@@ -44,8 +44,8 @@ type machineRanker struct {
 	deadline time.Time
 }
 
-// failedMachineCache holds the names of the machines on which large runs failed. Their results are on disk, and the
-// list of machines needs a week of them for each request.
+// failedMachineCache caches the names of the failed machines for each large run. Without it, every request for the
+// machine list would read a week of results from disk.
 type failedMachineCache = cache.Map[runResultsKey, []string]
 
 // Limits on a failedMachineCache.
@@ -57,7 +57,8 @@ const (
 
 const (
 	prefetchInterval = 20 * time.Second
-	// prefetchOverlap is how far a prefetch reaches back into the previous one, for runs that were unfinished then.
+	// prefetchOverlap is the overlap between the periods of two consecutive prefetches. It lets the second prefetch
+	// pick up runs that were still unfinished during the first.
 	prefetchOverlap = 15 * time.Minute
 )
 
@@ -80,7 +81,8 @@ func (s *Service) prefetchFailedMachinesLoop(ctx context.Context) {
 	}
 }
 
-// prefetchFailedMachines caches the large runs since the given time, newest first, as far as a ranking would read them.
+// prefetchFailedMachines warms the failedMachineCache with the large runs since sinceMillis, newest first. It stops
+// after maxRankingWork, because the machine ranking reads no further either.
 func (s *Service) prefetchFailedMachines(view View, sinceMillis int64) {
 	budget := maxRankingWork
 	q := RunQuery{SinceMillis: sinceMillis, Outcome: index.IsFailure}
@@ -93,7 +95,8 @@ func (s *Service) prefetchFailedMachines(view View, sinceMillis int64) {
 	})
 }
 
-// isCacheableRun reports whether r belongs in a failedMachineCache.
+// isCacheableRun reports whether r's failed machines should be cached. The run must be large and finished, with a
+// limited number of failures and no machine in the state NotStarted.
 func isCacheableRun(r *saltpeter.Run) bool {
 	return r.State.Final() && r.Counts[saltpeter.NotStarted] == 0 && r.Counts.Total() >= minCachedRunSize &&
 		r.Counts.Total()-int(r.Counts[saltpeter.OK]) <= maxCachedFailures
@@ -110,7 +113,8 @@ func loadFailedMachines(c *failedMachineCache, view View, r *saltpeter.Run) []st
 	return c.Add(key, names)
 }
 
-// isTooLateToRead reports whether r would have to be read into the cache, although the deadline has passed.
+// isTooLateToRead reports whether the ranking must stop at r for lack of time. After the deadline, the ranking stops at
+// the first large run that is missing from the cache.
 func (m machineRanker) isTooLateToRead(r *saltpeter.Run) bool {
 	if m.deadline.IsZero() || !isCacheableRun(r) {
 		return false
@@ -162,14 +166,15 @@ func (m machineRanker) rank(q RunQuery, limit int) api.MachineRanking {
 	return out
 }
 
-// countsAgainstMachine reports whether t's failure should be blamed on its machine. There are two cases in which it
-// should not. The command never started because the run was stopped, or a user named a machine that the job does not
-// match, which may be a typo.
+// countsAgainstMachine reports whether t's failure should be blamed on its machine. It returns false in two cases:
+//   - The run was stopped before the command started.
+//   - A user requested a machine outside the job's targets, so the name may be a typo.
 func countsAgainstMachine(t *saltpeter.Target) bool {
 	return !failure.WasCanceledBeforeStart(t) && !t.WasOnlyNamed()
 }
 
-// findFailedMachines calls yield for each machine in r whose state satisfies wanted, and whose failure counts.
+// findFailedMachines calls yield for each failed machine in r. wanted selects the states that count as failed. m.counts
+// can exclude failures that are not the machine's fault.
 func (m machineRanker) findFailedMachines(
 	r *saltpeter.Run, wanted func(saltpeter.TargetState) bool, yield func(machine string),
 ) {

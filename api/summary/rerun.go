@@ -28,9 +28,11 @@ func SelectFailingMachines(v View, job string) (failing api.FailingMachines, err
 	return failing, nil
 }
 
-// limitToNumberOfTargets shortens the list of machines for a rerun to the job's number_of_targets, preferring those
-// that failed in the run last. Such a job can be failing on more machines than it may use at once, because each run
-// picks other ones. If a user named more machines for the run last, the rerun may use as many.
+// limitToNumberOfTargets trims the machine list for a rerun to the job's number_of_targets setting. With that setting,
+// each run picks different machines. Over time, the job can thus fail on more machines than one run may use.
+//
+// Machines that failed in the last run are kept first. If a user gave that run a longer machine list, its length
+// becomes the limit.
 func limitToNumberOfTargets(v View, last *saltpeter.Run, machines []string) []string {
 	status, ok := v.Job(last.Job)
 	if !ok || status.Job.NumberOfTargets == 0 {
@@ -51,8 +53,8 @@ func limitToNumberOfTargets(v View, last *saltpeter.Run, machines []string) []st
 	return append(newest, older...)[:limit]
 }
 
-// findParameterConflict returns "" if each of the machines last failed with the parameters of the run last. Otherwise
-// it describes one that did not.
+// findParameterConflict checks whether a rerun on the given machines can reuse last.Parameters. If a machine's latest
+// failure may have had different parameters, it returns a message that names the machine. Otherwise it returns "".
 func findParameterConflict(v View, last *saltpeter.Run, machines []string) string {
 	if status, _ := v.Job(last.Job); len(last.Parameters) == 0 && status.Job != nil && len(status.Job.Parameters) == 0 {
 		return ""
@@ -72,8 +74,8 @@ func findParameterConflict(v View, last *saltpeter.Run, machines []string) strin
 	return ""
 }
 
-// CheckRerun returns what has happened since r on the machines where it failed or was killed. It returns nil if r is
-// unfinished, or there are no such machines.
+// CheckRerun helps a user decide whether to repeat r. It looks at the machines on which r failed or was killed, and
+// reports what has changed since. It returns nil if r is unfinished or has no machines to rerun.
 func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
 	if !r.State.Final() || int(r.Counts[saltpeter.OK])+r.Counts.Skipped() == r.Counts.Total() {
 		return nil
@@ -116,8 +118,9 @@ func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
 	return check
 }
 
-// describeNewerResults returns the text of [api.RerunCheck.Warning]. success is a newer ok result, and changed is a
-// newer result with other parameters. One of them may be nil.
+// describeNewerResults returns a warning that a rerun may be obsolete, such as "the job has since succeeded on web-1".
+// The warning is based on two results from newer runs: a successful one (success), and one with different parameters
+// (changed). One of the two may be nil.
 func describeNewerResults(check *api.RerunCheck, success, changed *latestResult) string {
 	var parts []string
 	switch {
@@ -147,8 +150,8 @@ type latestResult struct {
 	run     *saltpeter.Run
 }
 
-// findLatestResults returns the newest result of a job on each of the machines, among the states that satisfy wanted.
-// It reads at most maxStreakRuns runs, and only those with a number above afterRun.
+// findLatestResults returns a job's newest result on each of the given machines. It skips a result if wanted rejects
+// its state. It reads only runs newer than the run number afterRun, and at most maxStreakRuns of them.
 func findLatestResults(
 	v View, job string, machines []string, afterRun uint64, wanted func(saltpeter.TargetState) bool,
 ) map[string]*latestResult {

@@ -72,8 +72,9 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	return out, nil
 }
 
-// MachinesInSameGroup returns the machines of a run that have the same result and output as the given machine, which
-// must have failed or been killed. The grouping and the query filter are those of [Summarizer.Run].
+// MachinesInSameGroup returns the machines of a run that ended like the given machine, with the same result and output.
+// The given machine must have failed or been killed. See [Summarizer.Run] for how machines are grouped, and how query
+// filters them.
 func (s *Summarizer) MachinesInSameGroup(ctx context.Context, id, machine, query string) ([]string, error) {
 	r, err := FindRun(s.View, id)
 	if err != nil {

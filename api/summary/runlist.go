@@ -37,8 +37,8 @@ func (q RunQuery) walkWithDeadline(
 	}
 }
 
-// walkOneBatch is like [RunQuery.Walk], but covers only about runsPerWalkStep runs. Its work is bounded, however few
-// runs match.
+// walkOneBatch examines about runsPerWalkStep runs, and calls yield for those that match. It thus returns quickly even
+// if matches are rare. See [RunQuery.Walk] for how to continue with the next batch.
 func (q RunQuery) walkOneBatch(
 	v View, before uint64, yield func(*saltpeter.Run, *saltpeter.Target) bool,
 ) (next uint64) {

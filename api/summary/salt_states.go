@@ -65,8 +65,8 @@ func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (ap
 	return collector.toAPI(end), err
 }
 
-// runsMayBeDeleted reports whether runs in the query's period may have been deleted from the history. It tells that
-// case from a history that is short only because the job or the cluster is new.
+// runsMayBeDeleted reports whether runs in the query's period may have been deleted from the history. A short history
+// alone does not imply deletion, because the job or the cluster may simply be new.
 func runsMayBeDeleted(v View, q *RunQuery) bool {
 	if job, ok := v.Job(q.Job); ok && job.Trimmed {
 		return true
@@ -118,8 +118,8 @@ type saltStateTotal struct {
 	firstMachine string
 }
 
-// markIfCauseDiffers notes that the Salt state failed for several reasons, if cause differs from t.Cause. It does so by
-// setting t.CauseMachine to the machine that t.Cause came from.
+// markIfCauseDiffers records that the Salt state has several causes of failure, if cause differs from t.Cause. The mark
+// is a non-empty t.CauseMachine, which names the machine that reported t.Cause.
 func (t *saltStateTotal) markIfCauseDiffers(cause string) {
 	if cause != t.Cause {
 		t.CauseMachine = t.firstMachine

@@ -10,15 +10,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/saltstate"
 )
 
-// signalExitCodeBase is added to a signal's number in the exit code of a command that the signal ended. A reboot is
-// recorded as SIGKILL.
+// signalExitCodeBase is the offset of exit codes that stand for signals. A command killed by signal N exits with 128+N.
+// A reboot is recorded as SIGKILL.
 const signalExitCodeBase = 128
 
-// addUnansweredMachines adds an error entry to c for each machine that began to apply Salt states, but ended
-// unsuccessfully without reporting any. That happens if the machine was lost or rebooted, for example.
+// addUnansweredMachines adds an error entry to c for each machine that failed before reporting its Salt states. For
+// example, the machine may have rebooted while applying them.
 //
-// It checks only the runs whose output the search has read; end says how far the search got. The caller must have
-// acquired the searchLimiter.
+// It checks only the runs already searched, up to the position in end. The caller must have acquired the searchLimiter.
 func (s *Summarizer) addUnansweredMachines(ctx context.Context, c *saltStateCollector, end api.SearchEnd) error {
 	addRun := func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		if r.Num < end.Before {
@@ -39,11 +38,11 @@ func (s *Summarizer) addUnansweredMachines(ctx context.Context, c *saltStateColl
 	return ctx.Err()
 }
 
-// addUnansweredMachinesOfRun adds an error entry for each machine in r that began to apply Salt states, but ended
-// unsuccessfully without reporting any.
+// addUnansweredMachinesOfRun adds an error entry for each machine in r that started, but failed before reporting its
+// Salt states.
 //
-// mayLackOutput means that the run's output may be deleted or unreadable. A machine whose command exited by itself is
-// then assumed to have reported its states.
+// The states are read from the run's output. Set mayLackOutput if that output may be deleted or unreadable. A missing
+// report then proves nothing, so commands that exited by themselves get no entry.
 func (c *saltStateCollector) addUnansweredMachinesOfRun(v View, r *saltpeter.Run, mayLackOutput bool) {
 	var states runSaltStates
 	answered := cmp.Or(c.answeredByRun[r.Num], new(bitSet))

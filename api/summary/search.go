@@ -87,8 +87,8 @@ func newMatchingLine(r *saltpeter.Run, t *saltpeter.Target, line *grep.Line, pat
 	return newFoundLine(r, t, outputStartMillis(r, t)+line.AtMillis, pattern.Excerpt(line.Text, maxLineBytes))
 }
 
-// outputStartMillis returns the time, in Unix milliseconds, to which the timestamps of t's output lines are relative.
-// That is when the command started or, if that is unknown, the latest earlier step of its launch.
+// outputStartMillis returns the base time for the relative timestamps in t's output, in Unix milliseconds. Normally
+// this is when the command started. If that is unknown, it is the time of the last recorded launch step.
 func outputStartMillis(r *saltpeter.Run, t *saltpeter.Target) int64 {
 	return cmp.Or(t.StartedMillis, t.GrantedMillis, t.LaunchedMillis, r.ClaimedMillis)
 }
@@ -117,8 +117,8 @@ type matchedLineWithSortKey struct {
 	*api.FoundLine
 }
 
-// add counts a matching line. It also stores the line, as returned by format, if it is among the run's first maxLines
-// matches, ordered by machine and position. It reports whether the number of stored lines grew.
+// add counts a matching line, and reports whether the number of stored lines grew. Only the run's first maxLines
+// matches are stored, ordered by machine and position. format is called to build a line for storage.
 func (m *runSearchMatches) add(line *grep.Line, maxLines int, format func() api.FoundLine) bool {
 	m.count++
 	m.machines.add(int(line.Ref.Target))

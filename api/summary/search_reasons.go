@@ -11,12 +11,15 @@ import (
 // Pages and spctl show the recorded reason for a failure, such as a timeout, where they would show a line of output. So
 // a search covers those reasons too.
 
-// reasonBatchRuns is how many unsuccessful runs are searched for reasons before the results are passed on.
+// reasonBatchRuns is the batch size, in runs, for searching the recorded failure reasons. Matches are delivered after
+// each batch.
 const reasonBatchRuns = 100
 
-// searchReasonsAndEmitRuns finishes the runs with numbers above completedAbove, whose output has been fully scanned. It
-// searches their failure reasons (texts that are recorded with a result, outside the output), and then passes the runs
-// to onRun. It reports whether the scan should continue.
+// searchReasonsAndEmitRuns completes the search of all runs numbered above completedAbove, and passes them to onRun. It
+// reports whether the scan should continue.
+//
+// The output of these runs has already been scanned. Their failure reasons are stored outside the output, so they are
+// searched here.
 func (s *runOutputScanner[T]) searchReasonsAndEmitRuns(completedAbove uint64) bool {
 	if !s.includesReasons {
 		return s.emitCompletedRuns(completedAbove)
@@ -32,9 +35,11 @@ func (s *runOutputScanner[T]) searchReasonsAndEmitRuns(completedAbove uint64) bo
 	}
 }
 
-// searchFailureReasons matches the search against the failure reasons of the next batch of unsuccessful runs, newest
-// first. A reason is a text that is recorded with a result, outside the output. Only runs with numbers above limit are
-// searched. After the call, all runs with numbers above searchedAbove are done.
+// searchFailureReasons searches the failure reasons of the next batch of unsuccessful runs. A failure reason is a text
+// stored with a result, outside the command's output.
+//
+// The search goes from newer to older runs, and stops before the run numbered limit. On return, all runs numbered above
+// searchedAbove are done.
 func (s *runOutputScanner[T]) searchFailureReasons(limit uint64) (searchedAbove uint64) {
 	withFailures, withoutMachines := s.matcher.filter, s.matcher.filter
 	withFailures.NotAllOK = true

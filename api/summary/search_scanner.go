@@ -19,14 +19,14 @@ const (
 	maxConcurrentSearches = 4
 	// searchAdmitTimeout is how long a new search waits for another one to finish.
 	searchAdmitTimeout = 2 * time.Second
-	// maxSearchOvertime is how long a search may exceed its time budget if it has not completed a single run yet.
+	// maxSearchOvertime is the extra time that a search gets, beyond its budget, to finish its first run.
 	maxSearchOvertime = 10 * time.Second
 	// maxBufferedItems limits the runs and lines that a search keeps in memory.
 	maxBufferedItems = 20_000
 	// bytesPerTurn is the amount of output that a search reads before it lets other searches run.
 	bytesPerTurn = 256 << 10
-	// maxExtraPendingRuns is how many more runs a search may buffer than it still has to return. It has a second use:
-	// after this many runs were deferred to a later scan one by one, half of the remaining runs are deferred at once.
+	// maxExtraPendingRuns limits the surplus runs in a search's buffer. A search that still needs n runs may buffer
+	// n+maxExtraPendingRuns. deferOldestRunToNextScan also uses this number, to decide when to halve the scan's range.
 	maxExtraPendingRuns = 256
 )
 
@@ -64,8 +64,8 @@ func (l searchLimiter) yieldWorkerSlotWhile(f func()) {
 	f()
 }
 
-// newSearchProgress describes how far back a search has read. beforeNum is the boundary: runs with lower numbers are
-// unread. The search is complete once it has read the run oldestInScope.
+// newSearchProgress describes how far back a search has read. Runs numbered below beforeNum are still unread.
+// oldestInScope is the last run that the search has to read.
 func newSearchProgress(v View, beforeNum uint64, oldestInScope *saltpeter.Run) api.SearchEnd {
 	if beforeNum <= oldestInScope.Num {
 		return api.SearchEnd{Complete: true}
@@ -249,11 +249,10 @@ func (s *runOutputScanner[T]) getOrAddPendingRun(num uint64) *partiallyScannedRu
 	return entry
 }
 
-// deferOldestRunToNextScan frees memory by dropping the oldest buffered run from this scan. The next scan reads that
-// run again.
+// deferOldestRunToNextScan frees memory by dropping the oldest buffered run. The next scan reads that run again.
 //
-// Every maxExtraPendingRuns calls, it also drops the older half of the runs that remain to be scanned. Otherwise a file
-// that stores 100,000 small runs, oldest first, would make the scanner buffer and drop every one of them.
+// Dropping runs one by one can be slow: if a file stores 100,000 small runs, oldest first, each would be buffered and
+// then dropped. So after every maxExtraPendingRuns calls, the older half of the remaining runs is deferred at once.
 func (s *runOutputScanner[T]) deferOldestRunToNextScan() {
 	oldest, _, _ := s.pending.Min()
 	s.floor = oldest + 1

@@ -19,9 +19,9 @@ type searchRunRange struct {
 	deadline       time.Time // zero if there is no time limit
 }
 
-// runSearchWhenAdmitted waits for the node's searchLimiter, and then calls searchRuns with the range of runs to search.
-// It skips the call if that range is empty. If the search reaches its last page, the result also says when the stored
-// history begins.
+// runSearchWhenAdmitted runs a search under the node's limit on concurrent searches. It waits for a free slot, and then
+// calls searchRuns with the range of runs to search, if there are any. On the search's last page, it adds the start
+// time of the stored history to the result.
 func (s *Summarizer) runSearchWhenAdmitted(
 	ctx context.Context, search *Search, searchRuns func(searchRunRange) (api.SearchEnd, error),
 ) (api.SearchEnd, error) {
@@ -62,9 +62,11 @@ func (s *Search) oldestAndNewestRun(v View) (oldest, newest *saltpeter.Run) {
 	return newestRunBeforeNumber(v, filter, uint64(lowest)+1), newest
 }
 
-// reportHistoryStart records in end whether the searched period begins before the stored history. If so, it sets
-// end.HistoryFrom to the start of the history. In end.ShorterJobs it counts the jobs whose own history begins later
-// than both.
+// reportHistoryStart adds a warning to end if the search reaches back further than the stored history. It then sets
+// end.HistoryFrom to the start of the history.
+//
+// Some jobs keep a shorter history than the rest. end.ShorterJobs counts how many of them lack part of the searched
+// period.
 func (s *Search) reportHistoryStart(v View, end *api.SearchEnd) {
 	from, shorter := historyStart(v, &s.RunQuery)
 	if int64(from) > s.SinceMillis {
@@ -75,9 +77,11 @@ func (s *Search) reportHistoryStart(v View, end *api.SearchEnd) {
 	}
 }
 
-// countMissingOutput counts the runs in a search whose output is no longer stored, back to run number lowestNum. The
-// caller must have acquired the searchLimiter. Between batches of runs, it lets other searches take a turn and calls
-// keepAlive.
+// countMissingOutput counts the runs that could not be searched because their output is no longer stored. It goes back
+// as far as the run numbered lowestNum.
+//
+// The caller must have acquired the searchLimiter. After each batch of runs, other searches get a turn and keepAlive is
+// called.
 func (s *Summarizer) countMissingOutput(
 	ctx context.Context, search *Search, lowestNum uint64, keepAlive func(),
 ) api.MissingOutput {

@@ -26,8 +26,8 @@ type skipGroupKey struct {
 	minute int64
 }
 
-// recentSkippedStarts returns the result of [View.LastSkips] without the skips from shadow mode. In that mode another
-// scheduler starts the jobs, so those starts were not really missed.
+// recentSkippedStarts returns a job's recent skipped starts. since and minCount are passed to [View.LastSkips]. Skips
+// from shadow mode are omitted: in that mode another scheduler starts the jobs, so nothing was really missed.
 func (s *Summarizer) recentSkippedStarts(job string, since int64, minCount int) []saltpeter.Skip {
 	all := s.View.LastSkips(job, since, minCount)
 	if !slices.ContainsFunc(all, isShadowModeSkip) {
@@ -58,7 +58,7 @@ func (s *Summarizer) skippedStartsBetween(job string, fromUnix, toUnix int64) (s
 func isShadowModeSkip(s saltpeter.Skip) bool { return s.Reason == saltpeter.SkipShadow }
 
 // summarizeSkippedStarts summarizes the skipped starts of the given jobs in a period, newest first. periodEndUnix is in
-// seconds. The result includes the period's blocked runs.
+// seconds. The result also includes the runs in blocked, which were created but then skipped.
 func (s *Summarizer) summarizeSkippedStarts(
 	jobs []*jobWithHistory, blocked *blockedRuns, periodStart time.Time, periodEndUnix int64,
 ) []api.SkipSummary {
@@ -99,8 +99,9 @@ func (s *Summarizer) summarizeSkippedStarts(
 	return out[:min(len(out), maxSkipSummaries)]
 }
 
-// mergeRepeatedSkipGroups merges groups of skipped starts that have the same jobs and reason into the newest of them.
-// It does not merge groups caused by maintenance windows or pauses, because different users may have set those.
+// mergeRepeatedSkipGroups merges groups of skipped starts that have the same jobs and reason. The newest group absorbs
+// the older ones. Groups caused by maintenance windows or pauses stay separate, because each may be due to a different
+// user.
 func mergeRepeatedSkipGroups(newestFirst []*skippedStartGroup) []*skippedStartGroup {
 	newestByKey := map[string]*skippedStartGroup{}
 	return slices.DeleteFunc(newestFirst, func(group *skippedStartGroup) bool {

@@ -60,9 +60,9 @@ func (s *Summarizer) feedReaderStatuses() []api.Reader {
 	return append(out, sinksAwaitingClusterUpgrade(s.View)...)
 }
 
-// sinksAwaitingClusterUpgrade returns a status entry for each Elasticsearch or OpenSearch server that is configured but
-// receives no events yet. Delivery begins once all nodes are upgraded, because nodes of the first release can't tell
-// which events were already delivered.
+// sinksAwaitingClusterUpgrade returns the status of the configured Elasticsearch and OpenSearch servers that receive no
+// events yet. Saltpeter's first release can't track which events were delivered. Delivery therefore begins only after
+// every node has been upgraded.
 func sinksAwaitingClusterUpgrade(v View) (out []api.Reader) {
 	settings := v.Settings()
 	for _, server := range [...]struct{ name, address string }{

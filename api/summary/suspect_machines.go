@@ -2,12 +2,13 @@ package summary
 
 import "github.com/syscollective/saltpeter"
 
-// findSuspectMachines returns the machine that probably causes each job's failure. It omits jobs without such a
-// machine. The job must fail on only that machine, and there must be some evidence against it:
+// findSuspectMachines maps each failing job to the machine that is probably at fault. Jobs without a suspect are
+// omitted.
 //
-//   - The machine doesn't answer.
+// A suspect must be the job's only failing machine. One of these must also be true:
+//   - The machine doesn't respond.
 //   - The job succeeds on other machines.
-//   - Several jobs fail there with the same message, and no job fails with that message elsewhere.
+//   - Several jobs fail with the same message, all of them on this machine.
 func (s *Summarizer) findSuspectMachines(jobs []*failingJobAnalysis) map[*failingJobAnalysis]string {
 	type messageOnMachine struct{ key, machine string }
 	jobsWithMessage := map[string]int{}
@@ -41,8 +42,8 @@ func (s *Summarizer) findSuspectMachines(jobs []*failingJobAnalysis) map[*failin
 	return suspects
 }
 
-// succeedsOnSomeMachine reports whether a machine succeeded in the job's last run, or in the full run before it if the
-// last run was limited to some machines.
+// succeedsOnSomeMachine reports whether the job recently succeeded on at least one machine. It checks the last finished
+// run. That run may have been limited to a few machines, so it also checks the last run on all machines.
 func (s *Summarizer) succeedsOnSomeMachine(j *saltpeter.JobStatus) bool {
 	if j.LastEnd.Counts[saltpeter.OK] > 0 {
 		return true

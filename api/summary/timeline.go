@@ -110,10 +110,11 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 	return out, nil
 }
 
-// collectTimelineHistories gathers each job's runs and skipped starts in a period, for a timeline. It reads the runs in
-// one pass without keeping them in memory, because a month can have millions. It adds the blocked runs to blocked.
+// collectTimelineHistories gathers each job's runs and skipped starts in a period, for a timeline. Runs that were
+// created but then skipped are also counted in blocked.
 //
-// If there are too many runs, it omits the older successful ones, and returns the cutoff time as cutAt.
+// A month can have millions of runs, so they are read in one pass and not kept in memory. If there are too many,
+// successful runs older than cutAt are omitted.
 func (s *Summarizer) collectTimelineHistories(
 	ctx context.Context, jobs []*jobWithHistory, blocked *blockedRuns, from, to time.Time,
 ) (lanes []*timelineJobHistory, cutAt api.Time) {

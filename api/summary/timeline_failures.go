@@ -12,7 +12,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
-// maxCauseReads limits the failed machines of one run whose messages are compared.
+// maxCauseReads limits how many machines' failure messages are read to find a run's most frequent cause of failure.
 const maxCauseReads = 300
 
 // mainCause is the most frequent cause among the failures of a run. It is not modified once it is built.
@@ -58,8 +58,9 @@ func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainCause {
 	return cause
 }
 
-// mainCauseWithinDeadline is like mainCauseOf, but doesn't begin to read a large run after the deadline. Finding the
-// failed machines of such a run takes about a millisecond, even if none of their output is read.
+// mainCauseWithinDeadline returns the most frequent cause of failure in r. After the reader's deadline, it returns a
+// placeholder for large runs that are not cached. Merely listing the failed machines of a large run takes about a
+// millisecond.
 func (l *lastOutputLineReader) mainCauseWithinDeadline(r *saltpeter.Run) mainCause {
 	_, isCached := l.service.tails.mainCauses.Get(resultsKeyOf(r))
 	if !isCached && r.Counts.Total() >= minCachedRunSize && time.Now().After(l.deadline) {
@@ -68,7 +69,8 @@ func (l *lastOutputLineReader) mainCauseWithinDeadline(r *saltpeter.Run) mainCau
 	return l.mainCauseOf(r)
 }
 
-// unreadCause returns the cause of a failed run whose machines were not read in time.
+// unreadCause returns a placeholder cause for the failed run r. It is used when there was no time to read r's failure
+// messages.
 func unreadCause(r *saltpeter.Run) mainCause {
 	return mainCause{Cause: failure.NewCause("", r.State.String(), 0, ""), isTimedOut: true}
 }
@@ -79,7 +81,8 @@ type runWithCause struct {
 	cause mainCause
 }
 
-// alignMainCauses applies [failure.AlignCauses] to the runs of each job.
+// alignMainCauses makes equivalent causes of failure compare equal across the runs of each job. Without it, "cannot
+// reach db1" would count as a different cause when db1 itself prints it. See [failure.AlignCauses].
 func alignMainCauses(runs []runWithCause) {
 	causesByJob := map[string][]*failure.Cause{}
 	for _, r := range runs {
@@ -100,9 +103,11 @@ type failureSeries struct {
 	cause failure.Cause
 }
 
-// timelineFailureEvents returns one timeline event for each job and main cause. It reads the jobs' failed runs
-// round-robin, newest first, so that a constantly failing job can't hide the others. The runs that it can't read
-// in time form one event for each job.
+// timelineFailureEvents turns failed runs into timeline events. Runs with the same job and cause of failure share one
+// event.
+//
+// Time is limited, so it visits the jobs round-robin, newest run first. This keeps one constantly failing job from
+// hiding the rest. Runs still unread at the deadline share one event per job.
 func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelineJobHistory) []api.TimelineEvent {
 	type seriesKey struct {
 		job    string

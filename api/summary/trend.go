@@ -24,7 +24,8 @@ const (
 // minSlowdown is the smallest increase in duration that counts as slower. The job must also take at least 50% longer.
 const minSlowdown = 5 * time.Second
 
-// weeksPerMonth is how far back a trend looks. It compares with each of these weeks.
+// weeksPerMonth is how many weeks a duration trend looks back. A job's current duration is compared with its duration
+// in each of those weeks.
 const weeksPerMonth = 4
 
 // jobDurationTrend reports when a job last succeeded, and whether it has become slower.

@@ -113,10 +113,10 @@ func (s *Summarizer) detectNewFailure(j *jobWithHistory, cutoffMillis int64) *fa
 	return &failingJobAnalysis{jobWithHistory: j, sinceMillis: j.LastEnd.EndedMillis, newMachines: newMachines}
 }
 
-// failureStreakStart returns when the job began to fail: the end time of the first of its consecutive failed runs, in
-// Unix milliseconds. If that was before cutoffMillis, it may return any time before the cutoff.
+// failureStreakStart returns when the job's current streak of failures began, in Unix milliseconds. That is when the
+// first failed run ended. The search stops at cutoffMillis, so any earlier result only means "before the cutoff".
 //
-// It reads the run history because the JobStatus.Failures counter restarts after a restore.
+// It reads the run history rather than JobStatus.Failures, because a restore resets that counter.
 func (s *Summarizer) failureStreakStart(j *jobWithHistory, cutoffMillis int64) int64 {
 	streakStart := j.LastEnd.EndedMillis
 	fixedMachines := 0
@@ -156,8 +156,8 @@ func hasCompleteFailingMachineList(j *saltpeter.JobStatus) bool {
 	return len(j.FailsOn) > 0 && len(j.FailsOn) < maxFailsOnLen && !slices.Contains(j.FailsOn, "")
 }
 
-// stillFailsOn reports whether the job is still failing on a machine that failed in the job's last failed run. Don't
-// call it for other machines: if the job's list of failing machines is incomplete, it assumes that the answer is yes.
+// stillFailsOn reports whether the job is still failing on machine. If the job's list of failing machines is
+// incomplete, it assumes so. Call it only for machines that failed in the job's last failed run.
 func (j *jobWithHistory) stillFailsOn(machine string) bool {
 	return !hasCompleteFailingMachineList(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
 }
@@ -218,8 +218,8 @@ func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineRead
 	job.canceled = canceled.Causes()
 }
 
-// findFailuresOutsideLastEnd returns the latest failure of each machine on which the job still fails, except the
-// machines that failed in LastEnd. It searches only the job's recent runs.
+// findFailuresOutsideLastEnd returns the unresolved failures left over from the job's earlier runs: the latest one for
+// each machine. It omits machines that also failed in the last run (j.LastEnd). It searches only recent runs.
 func (j *jobWithHistory) findFailuresOutsideLastEnd(v View) (failures []*latestResult) {
 	if !hasCompleteFailingMachineList(&j.JobStatus) {
 		return nil
@@ -291,7 +291,9 @@ func (s *Summarizer) groupByCause(candidates []*failingJobAnalysis) []api.Troubl
 	return out
 }
 
-// alignMainMessages applies [failure.AlignCauses] to the most frequent message of each job that is not grouped yet.
+// alignMainMessages makes equivalent failure messages compare equal across jobs. Without it, "cannot reach db1" would
+// count as a different message when db1 itself prints it. It looks only at the most frequent message of each ungrouped
+// job. See [failure.AlignCauses].
 func alignMainMessages(jobs []*failingJobAnalysis) {
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(job *failingJobAnalysis) bool {
 		return job.grouped || len(job.messages) == 0
@@ -330,8 +332,9 @@ func groupBySharedKey(
 	return groups
 }
 
-// mostCommonFailureMessage returns the failure message that is shared by the most jobs on one machine, and the number
-// of those jobs. If the machine name is empty, it compares each job's most frequent message instead.
+// mostCommonFailureMessage looks at how the jobs failed on the given machine. It returns the most common message, and
+// the number of jobs with that message. If machine is empty, it uses each job's most frequent message across all
+// machines.
 func mostCommonFailureMessage(jobs []*failingJobAnalysis, machine string) (common *failure.Cause, maxCount int) {
 	counts := map[string]int{}
 	merged := map[string]*failure.Cause{}
@@ -401,8 +404,9 @@ func (s *Summarizer) summarizeFailingJob(job *failingJobAnalysis) api.FailingJob
 	return out
 }
 
-// countNotStartedMachines counts the job's failing machines (j.FailsOn) whose latest failure was that the command never
-// started. It looks through several recent runs, because a rerun may have covered only some of the machines.
+// countNotStartedMachines counts the machines on which the job is failing because its command never started. Only each
+// machine's latest failure counts. It reads several recent runs, because the last one may have covered only some
+// machines.
 func (s *Summarizer) countNotStartedMachines(j *jobWithHistory) (count int) {
 	runs := s.recentFinishedRuns(j)
 	if !slices.ContainsFunc(runs, func(r *saltpeter.Run) bool { return r.Counts[saltpeter.NotStarted] > 0 }) {

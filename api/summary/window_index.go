@@ -79,7 +79,8 @@ func (x *maintenanceWindowIndex) activeForMachine(machine string) *saltpeter.Win
 	return x.forMachineAt(machine, x.nowMillis)
 }
 
-// forMachineAt is like activeForMachine, but for a future time in Unix milliseconds.
+// forMachineAt returns a maintenance window that covers machine at a future time, given in Unix milliseconds. It
+// returns nil if there is none.
 func (x *maintenanceWindowIndex) forMachineAt(machine string, millis int64) *saltpeter.Window {
 	for _, w := range slices.Concat(x.exact[windowKey{saltpeter.ScopeMachine, machine}], x.patterns) {
 		if w.CoversMachine(machine) && w.ActiveAt(millis) {
