@@ -20,7 +20,7 @@ type Minute struct{ OK, Failed, Killed, Skipped int }
 
 // runsPerMinuteCounter counts the runs of the last hour, by job group and by minute of creation.
 type runsPerMinuteCounter struct {
-	runs   []runCounterEntry // sorted by run number
+	runs   []countedRun // sorted by run number
 	counts map[minuteAndJobGroup]*Minute
 }
 
@@ -29,9 +29,9 @@ type minuteAndJobGroup struct {
 	group  string
 }
 
-// runCounterEntry remembers the minute, job group and outcome under which a run was counted, so that the count can be
+// countedRun remembers the minute, job group and outcome under which a run was counted, so that the count can be
 // corrected later.
-type runCounterEntry struct {
+type countedRun struct {
 	num   uint64
 	key   minuteAndJobGroup
 	class saltpeter.RunClass
@@ -77,7 +77,7 @@ func (m *runsPerMinuteCounter) countNewRuns(view View, firstMinute int64) {
 		if r.Num <= newest || minute < firstMinute || len(m.runs)-oldLen == maxCountedRuns {
 			return false
 		}
-		m.runs = append(m.runs, runCounterEntry{r.Num, minuteAndJobGroup{minute, r.Group}, r.Class()})
+		m.runs = append(m.runs, countedRun{r.Num, minuteAndJobGroup{minute, r.Group}, r.Class()})
 		m.adjustMinuteCount(&m.runs[len(m.runs)-1], 1)
 		return true
 	})
@@ -105,7 +105,7 @@ func (m *runsPerMinuteCounter) dropOldRuns(firstMinute int64) {
 	}
 }
 
-func (m *runsPerMinuteCounter) adjustMinuteCount(entry *runCounterEntry, delta int) {
+func (m *runsPerMinuteCounter) adjustMinuteCount(entry *countedRun, delta int) {
 	count := m.counts[entry.key]
 	if count == nil {
 		count = new(Minute)
@@ -127,7 +127,7 @@ func (m *runsPerMinuteCounter) adjustMinuteCount(entry *runCounterEntry, delta i
 
 // updateRun updates the counts for a changed run, if that run is already counted.
 func (m *runsPerMinuteCounter) updateRun(r *saltpeter.Run) {
-	i, found := slices.BinarySearchFunc(m.runs, r.Num, func(entry runCounterEntry, num uint64) int {
+	i, found := slices.BinarySearchFunc(m.runs, r.Num, func(entry countedRun, num uint64) int {
 		return cmp.Compare(entry.num, num)
 	})
 	if found {
@@ -135,7 +135,7 @@ func (m *runsPerMinuteCounter) updateRun(r *saltpeter.Run) {
 	}
 }
 
-func (m *runsPerMinuteCounter) updateOutcome(entry *runCounterEntry, r *saltpeter.Run) {
+func (m *runsPerMinuteCounter) updateOutcome(entry *countedRun, r *saltpeter.Run) {
 	if class := r.Class(); class != entry.class {
 		m.adjustMinuteCount(entry, -1)
 		entry.class = class

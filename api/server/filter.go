@@ -62,12 +62,12 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 	return query
 }
 
-// filterNameNotes returns notes that tell the client which names in query's filters are unknown, or nil if there is
+// notesOnUnknownNames returns notes that tell the client which names in query's filters are unknown, or nil if there is
 // nothing to report. isEmpty says whether the query found nothing.
 //
 // Only the first page of a list gets notes. Long polls get none, because they rebuild their response after every
 // change.
-func (c *apiCall) filterNameNotes(view summary.View, query *summary.RunQuery, isEmpty bool) *api.FilterNotes {
+func (c *apiCall) notesOnUnknownNames(view summary.View, query *summary.RunQuery, isEmpty bool) *api.FilterNotes {
 	hasNames := query.Job+query.Group+query.Person != "" || len(query.Machines) > 0
 	if !hasNames || c.params["cursor"] != "" || c.params["wait"] != "" {
 		return nil
@@ -75,9 +75,9 @@ func (c *apiCall) filterNameNotes(view summary.View, query *summary.RunQuery, is
 	return c.srv.summaries.SummarizerFor(view).CheckFilterNames(c.r.Context(), query, isEmpty)
 }
 
-// addOtherFailuresNote helps a client whose query for the state "failed" found nothing. If there are unsuccessful runs
-// in other states, it returns notes with OtherFailures set. Later pages and long polls don't get this note.
-func (c *apiCall) addOtherFailuresNote(
+// addUnsuccessfulRunsHint helps a client whose query for the state "failed" found nothing. If there are unsuccessful
+// runs in other states, it returns notes with OtherFailures set. Later pages and long polls don't get this note.
+func (c *apiCall) addUnsuccessfulRunsHint(
 	notes *api.FilterNotes, view summary.View, query *summary.RunQuery,
 ) *api.FilterNotes {
 	if c.params["cursor"] != "" || c.params["wait"] != "" ||
@@ -89,13 +89,13 @@ func (c *apiCall) addOtherFailuresNote(
 	return notes
 }
 
-// filterNameAndPeriodNotes returns notes that explain why a list of runs may be incomplete. The first page gets notes
+// notesOnMissingResults returns notes that explain why a list of runs may be incomplete. The first page gets notes
 // about unknown names in the filters. The last page gets a note if the query reaches back further than the stored
 // history.
-func (c *apiCall) filterNameAndPeriodNotes(
+func (c *apiCall) notesOnMissingResults(
 	view summary.View, query *summary.RunQuery, isEmpty, isLastPage bool,
 ) *api.FilterNotes {
-	notes := c.filterNameNotes(view, query, isEmpty)
+	notes := c.notesOnUnknownNames(view, query, isEmpty)
 	if !isLastPage || c.params["wait"] != "" {
 		return notes
 	}

@@ -10,7 +10,7 @@ func (c *apiCall) countRuns() error {
 		if next != 0 {
 			counts.NextCursor = encodeNumericCursor(cursorRuns, next)
 		}
-		counts.Notes = c.filterNameNotes(view, &query, len(counts.States) == 0)
+		counts.Notes = c.notesOnUnknownNames(view, &query, len(counts.States) == 0)
 		return counts, nil
 	})
 }
@@ -27,7 +27,7 @@ func (c *apiCall) rankMachinesByFailures() error {
 	limit := c.limitParam()
 	return c.respondFromView(func(view summary.View) (any, error) {
 		ranking := summary.RankMachines(view, query, limit)
-		ranking.Notes = c.filterNameAndPeriodNotes(view, &query, ranking.Total == 0, ranking.CutAt == 0)
+		ranking.Notes = c.notesOnMissingResults(view, &query, ranking.Total == 0, ranking.CutAt == 0)
 		return ranking, nil
 	})
 }

@@ -44,7 +44,7 @@ func (c *apiCall) listJobs() error {
 			}
 			page.items = append(page.items, item)
 		}
-		page.notes = c.filterNameNotes(view, &summary.RunQuery{Group: group}, len(jobs) == 0)
+		page.notes = c.notesOnUnknownNames(view, &summary.RunQuery{Group: group}, len(jobs) == 0)
 		return page, nil
 	})
 }

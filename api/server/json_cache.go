@@ -94,6 +94,6 @@ func (p preencodedListPage) encodeWithETag() (body []byte, tag string, err error
 		sums = append(sums, item.sum[:]...)
 	}
 	body = append(append(body, `],"next_cursor":"`...), p.nextCursor...) // cursors need no JSON escaping
-	body, err = appendPageEnd(append(body, '"'), p.index, p.notes)
+	body, err = appendPageJSONTrailer(append(body, '"'), p.index, p.notes)
 	return body, computeETag(append(sums, p.nextCursor...)), err
 }

@@ -119,7 +119,7 @@ func (c *apiCall) setMaintenanceWindows(
 	if err != nil {
 		return nil, err
 	}
-	windows, err := expandMaintenanceTemplate(view, template, template.Name)
+	windows, err := maintenanceWindowPerName(view, template, template.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -134,9 +134,9 @@ func (c *apiCall) setMaintenanceWindows(
 	return c.srv.cfg.Node.SetWindows(c.r.Context(), c.actor, windows)
 }
 
-// expandMaintenanceTemplate returns one copy of template for each name in nameList. If template.Pause is set, it
+// maintenanceWindowPerName returns one copy of template for each name in nameList. If template.Pause is set, it
 // returns only template itself, because a pause applies to exactly one job.
-func expandMaintenanceTemplate(
+func maintenanceWindowPerName(
 	view summary.View, template saltpeter.Window, nameList string,
 ) ([]saltpeter.Window, error) {
 	if template.Pause {

@@ -373,7 +373,7 @@ func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, 
 		return err
 	}
 	token := saltpeter.Token{
-		Name:          sessionName(name, rand.Text()),
+		Name:          sessionTokenName(name, rand.Text()),
 		Role:          role,
 		Groups:        allowedGroups,
 		Hash:          saltpeter.DigestOf([]byte(secret)),

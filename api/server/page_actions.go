@@ -85,7 +85,7 @@ func (p *PageRequest) Kill(ctx context.Context, run string, machines []string) (
 func (p *PageRequest) SetWindow(
 	ctx context.Context, scope, name string, isPause bool, reason string, endTime api.Time,
 ) (api.Window, error) {
-	return p.setWindow(ctx, scope, saltpeter.Window{Name: name, Pause: isPause},
+	return p.setMaintenanceOrPause(ctx, scope, saltpeter.Window{Name: name, Pause: isPause},
 		api.MaintenanceBody{PauseBody: api.PauseBody{Reason: reason, Until: endTime}})
 }
 
@@ -94,21 +94,21 @@ func (p *PageRequest) SetWindow(
 func (p *PageRequest) PlanMaintenance(
 	ctx context.Context, scope, name, reason string, startTime, endTime api.Time,
 ) (api.Window, error) {
-	return p.setWindow(ctx, scope, saltpeter.Window{Name: name},
+	return p.setMaintenanceOrPause(ctx, scope, saltpeter.Window{Name: name},
 		api.MaintenanceBody{PauseBody: api.PauseBody{Reason: reason, Until: endTime}, From: startTime})
 }
 
-func (p *PageRequest) setWindow(
+func (p *PageRequest) setMaintenanceOrPause(
 	ctx context.Context, scope string, w saltpeter.Window, body api.MaintenanceBody,
 ) (_ api.Window, err error) {
-	if w.Scope, err = parsePageScope(scope); err != nil {
+	if w.Scope, err = parseMaintenanceScope(scope); err != nil {
 		return api.Window{}, err
 	}
 	body.Forever = body.Until == 0
 	return p.withContext(ctx).startMaintenanceOrPause(w, body)
 }
 
-func parsePageScope(text string) (saltpeter.Scope, error) {
+func parseMaintenanceScope(text string) (saltpeter.Scope, error) {
 	scope, ok := saltpeter.ParseScope(text)
 	if !ok {
 		return scope, saltpeter.Errorf(saltpeter.CodeInvalid, "there is no scope %q", text)
@@ -119,7 +119,7 @@ func parsePageScope(text string) (saltpeter.Scope, error) {
 // SplitWindowNames returns the names and patterns in the list that a user entered for a maintenance window. It returns
 // nil if the scope or the list is invalid.
 func SplitWindowNames(view summary.View, scope, list string) []string {
-	parsedScope, err := parsePageScope(scope)
+	parsedScope, err := parseMaintenanceScope(scope)
 	if err != nil {
 		return nil
 	}
@@ -132,7 +132,7 @@ func SplitWindowNames(view summary.View, scope, list string) []string {
 
 // EndWindow ends a maintenance window or pause that SetWindow started.
 func (p *PageRequest) EndWindow(ctx context.Context, scope, name string, pause bool) (api.Lifted, error) {
-	parsedScope, err := parsePageScope(scope)
+	parsedScope, err := parseMaintenanceScope(scope)
 	if err != nil {
 		return api.Lifted{}, err
 	}
@@ -204,7 +204,7 @@ func (p *PageRequest) Impact(ctx context.Context, scope, name string, endTime ap
 func (p *PageRequest) ImpactBetween(
 	ctx context.Context, scope, name string, startTime, endTime api.Time,
 ) (api.Impact, error) {
-	parsedScope, err := parsePageScope(scope)
+	parsedScope, err := parseMaintenanceScope(scope)
 	if err != nil {
 		return api.Impact{}, err
 	}
@@ -213,7 +213,7 @@ func (p *PageRequest) ImpactBetween(
 		return api.Impact{}, err
 	}
 	template := saltpeter.Window{Scope: parsedScope, FromMillis: int64(startTime), UntilMillis: int64(endTime)}
-	windows, err := expandMaintenanceTemplate(summarizer.View, template, name)
+	windows, err := maintenanceWindowPerName(summarizer.View, template, name)
 	if err == nil {
 		err = checkMaintenanceNamesExist(summarizer.View, windows)
 	}

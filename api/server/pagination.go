@@ -27,13 +27,13 @@ func (p etagListPage[T]) encodeWithETag() (body []byte, tag string, err error) {
 		return nil, "", err
 	}
 	tag = computeETag(body)
-	body, err = appendPageEnd(bytes.TrimRight(body, "}\n"), p.Index, p.Notes)
+	body, err = appendPageJSONTrailer(bytes.TrimRight(body, "}\n"), p.Index, p.Notes)
 	return body, tag, err
 }
 
-// appendPageEnd appends the "index" and "notes" keys and the closing brace to body, the unfinished JSON of an api.Page.
-// These keys are added separately because the page's ETag does not cover them.
-func appendPageEnd(body []byte, index uint64, notes *api.FilterNotes) ([]byte, error) {
+// appendPageJSONTrailer appends the "index" and "notes" keys and the closing brace to body, the unfinished JSON of an
+// api.Page. These keys are added separately because the page's ETag does not cover them.
+func appendPageJSONTrailer(body []byte, index uint64, notes *api.FilterNotes) ([]byte, error) {
 	body = strconv.AppendUint(append(body, `,"index":`...), index, 10)
 	if notes != nil {
 		encoded, err := encodeJSON(notes)

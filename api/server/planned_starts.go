@@ -22,7 +22,7 @@ func (c *apiCall) listPlannedStarts() error {
 		}
 		page, err := paginate(c, view, cursorPlannedStarts, found)
 		if len(found) == 0 {
-			page.Notes = c.filterNameNotes(view, &summary.RunQuery{Job: c.params["job"], Group: group}, true)
+			page.Notes = c.notesOnUnknownNames(view, &summary.RunQuery{Job: c.params["job"], Group: group}, true)
 		}
 		return page, err
 	})

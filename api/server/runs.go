@@ -27,9 +27,9 @@ func (c *apiCall) listRuns() error {
 		if next != 0 {
 			page.NextCursor = encodeNumericCursor(cursorRuns, next)
 		}
-		page.Notes = c.filterNameAndPeriodNotes(view, &query, len(runs) == 0, next == 0)
+		page.Notes = c.notesOnMissingResults(view, &query, len(runs) == 0, next == 0)
 		if len(runs) == 0 {
-			page.Notes = c.addOtherFailuresNote(page.Notes, view, &query)
+			page.Notes = c.addUnsuccessfulRunsHint(page.Notes, view, &query)
 		}
 		return page, nil
 	})

@@ -72,7 +72,7 @@ func setSearchNextCursor(end *api.SearchEnd) {
 func (c *apiCall) getGroupedOutputLines() error {
 	return c.serveSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
 		messages, err := summarizer.Messages(c.r.Context(), search)
-		messages.Notes = c.filterNameNotes(summarizer.View, &search.RunQuery, err == nil && messages.Runs == 0)
+		messages.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, err == nil && messages.Runs == 0)
 		return c.respondWithSearchResult(&messages, &messages.SearchEnd, err)
 	})
 }
@@ -88,7 +88,7 @@ func (c *apiCall) listSaltStates() error {
 	return c.serveSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
 		states, err := summarizer.SaltStates(c.r.Context(),
 			summary.SaltStateSearch{Search: search, Run: c.params["run"], Results: results})
-		states.Notes = c.filterNameNotes(summarizer.View, &search.RunQuery, err == nil && states.Total == 0)
+		states.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, err == nil && states.Total == 0)
 		return c.respondWithSearchResult(&states, &states.SearchEnd, err)
 	})
 }
@@ -103,7 +103,7 @@ func (c *apiCall) searchRunOutput() error {
 			return c.sendSearchEvents(summarizer, search)
 		}
 		found, err := summarizer.Search(c.r.Context(), search)
-		found.Notes = c.filterNameNotes(summarizer.View, &search.RunQuery, err == nil && len(found.Items) == 0)
+		found.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, err == nil && len(found.Items) == 0)
 		return c.respondWithSearchResult(&found, &found.SearchEnd, err)
 	})
 }
@@ -144,7 +144,7 @@ func (c *apiCall) sendSearchEvents(summarizer *summary.Summarizer, search summar
 	}
 	setSearchNextCursor(&end)
 	if err == nil {
-		end.Notes = c.filterNameNotes(summarizer.View, &search.RunQuery, isEmpty)
+		end.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, isEmpty)
 		events.queueEvent("end", end.NextCursor, end)
 	} else if c.r.Context().Err() == nil {
 		problem := api.NewProblem(err)

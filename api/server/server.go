@@ -292,7 +292,7 @@ func (s *Server) routeHandler(origin Origin, findRoutes func(*http.Request) (map
 			c.respondError(err)
 			return
 		}
-		rt, ok := methods[routeMethod(r)]
+		rt, ok := methods[methodWithHeadAsGet(r)]
 		if !ok {
 			c.respondAllowedMethods(methods)
 			return
@@ -338,7 +338,7 @@ func (c *apiCall) recoverPanic(w *responseStartRecorder) {
 	panic(http.ErrAbortHandler)
 }
 
-func routeMethod(r *http.Request) string {
+func methodWithHeadAsGet(r *http.Request) string {
 	if r.Method == http.MethodHead {
 		return http.MethodGet
 	}

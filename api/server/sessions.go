@@ -30,9 +30,9 @@ func isSignOnSession(token *saltpeter.Token) bool {
 	return strings.HasPrefix(token.Origin, signOnOrigin+" ")
 }
 
-// sessionName returns the token name for a user's new single sign-on session: the user's name, a hyphen, and the first
-// six characters of random in lower case. sessionUser recovers the user's name from it.
-func sessionName(user, random string) string {
+// sessionTokenName returns the token name for a user's new single sign-on session: the user's name, a hyphen, and the
+// first six characters of random in lower case. sessionUser recovers the user's name from it.
+func sessionTokenName(user, random string) string {
 	return user + "-" + strings.ToLower(random[:6])
 }
 

@@ -78,7 +78,7 @@ func (c *apiCall) listAllSkippedStarts() error {
 			addSkips(job.Name, job.Group)
 		}
 		page, err := paginate(c, view, cursorSkips, found)
-		page.Notes = c.filterNameNotes(view, &summary.RunQuery{Group: group}, len(found) == 0)
+		page.Notes = c.notesOnUnknownNames(view, &summary.RunQuery{Group: group}, len(found) == 0)
 		return page, err
 	})
 }

@@ -88,7 +88,7 @@ func (c *apiCall) previewMaintenanceImpact() error {
 		template.UntilMillis = until.UnixMilli()
 	}
 	return c.respondFromView(func(view summary.View) (any, error) {
-		windows, err := expandMaintenanceTemplate(view, template, name)
+		windows, err := maintenanceWindowPerName(view, template, name)
 		if err != nil {
 			// No maintenance can have such a name, so report an empty impact with a warning.
 			return api.Impact{Next: []api.Next{}, Warnings: []string{api.NewProblem(err).Detail}}, nil

@@ -207,7 +207,7 @@ func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, ev
 		}
 	}
 	for _, e := range events {
-		w, ok := windowOfEvent(&e)
+		w, ok := maintenanceWindowOfEvent(&e)
 		if !ok {
 			continue
 		}

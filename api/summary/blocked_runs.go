@@ -14,15 +14,15 @@ import (
 // run on. The limit is enough for one run per minute for a whole day.
 const maxEmptyRunsPerJob = 1500
 
-// blockedRuns counts runs that were created but then skipped, for example because all their machines were busy
+// skippedRunCounts counts runs that were created but then skipped, for example because all their machines were busy
 // ([saltpeter.ClassSkipped]). Users see them as skipped starts. The runs are grouped by Run.Text, the only record of
 // the reason.
-type blockedRuns struct {
+type skippedRunCounts struct {
 	byJobAndText map[string]map[string]saltpeter.Skip
 	isIncomplete bool // some older runs were not read
 }
 
-func (b *blockedRuns) add(r *saltpeter.Run) {
+func (b *skippedRunCounts) add(r *saltpeter.Run) {
 	if b.byJobAndText == nil {
 		b.byJobAndText = map[string]map[string]saltpeter.Skip{}
 	}
@@ -39,7 +39,7 @@ func (b *blockedRuns) add(r *saltpeter.Run) {
 
 // summarize groups the skipped runs of the given jobs by reason (Run.Text). It returns one summary per reason, in
 // alphabetical order.
-func (b *blockedRuns) summarize(jobs []*jobWithHistory) (summaries []api.SkipSummary) {
+func (b *skippedRunCounts) summarize(jobs []*jobWithHistory) (summaries []api.SkipSummary) {
 	groupByText := map[string]*skippedStartGroup{}
 	for _, j := range jobs {
 		for text, skip := range b.byJobAndText[j.Job.Name] {
@@ -61,9 +61,10 @@ func (b *blockedRuns) summarize(jobs []*jobWithHistory) (summaries []api.SkipSum
 	return summaries
 }
 
-// findBlockedRuns counts the runs of a job group that were skipped since the given time. An empty group means all jobs.
-func (s *Summarizer) findBlockedRuns(group string, since time.Time) *blockedRuns {
-	blocked := &blockedRuns{}
+// countSkippedRuns counts the runs of a job group that were skipped since the given time. An empty group means all
+// jobs.
+func (s *Summarizer) countSkippedRuns(group string, since time.Time) *skippedRunCounts {
+	blocked := &skippedRunCounts{}
 	reads := map[string]int{}
 	filter := saltpeter.RunFilter{
 		Group:       group,

@@ -48,7 +48,7 @@ func (f *runForecaster) addRunConflictsToPlan(out *api.Plan, jobs []jobForecast,
 	startsByResource := map[string][]*predictedRun{}
 	settings := f.summarizer.View.Settings()
 	for _, start := range starts {
-		if !start.runsOnMachines() || start.isOnSubset() {
+		if !start.willRunOnAnyMachine() || start.isOnMachineSubset() {
 			continue
 		}
 		if start.end-start.at >= minSharedMillis {
@@ -185,7 +185,7 @@ func (f *runForecaster) findMachineConflicts(
 		windows := f.summarizer.activeMachineWindows(start.at)
 		successors := map[*concurrentRuns]*concurrentRuns{}
 		f.summarizer.View.Outcomes(start.job.LastEnd.Num, func(_ uint32, machine string, _ saltpeter.TargetState) bool {
-			if !start.running && f.summarizer.isMachineCovered(windows, machine) {
+			if !start.running && f.summarizer.isMachineInWindows(windows, machine) {
 				f.comparisons++
 				return true
 			}

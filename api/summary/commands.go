@@ -21,7 +21,7 @@ func (s *Summarizer) summarizeRun(r *saltpeter.Run, usual time.Duration) api.Run
 	} else {
 		out = basicRunSummary(r, usual)
 	}
-	out.Retry = currentAttemptOf(s.View, r)
+	out.Retry = retryStatusOf(s.View, r)
 	if !r.State.Final() {
 		out.WaitsFor = s.View.WaitsFor(r.Num)
 	}
@@ -75,7 +75,7 @@ func describeExecScope(v View, r *saltpeter.Run) string {
 
 // blockingRunID returns the ID of the earlier run that r is queued behind, or "" if there is none.
 func blockingRunID(v View, r *saltpeter.Run) string {
-	view, ok := v.(queueView)
+	view, ok := v.(queuedRunsView)
 	if !ok {
 		return ""
 	}
@@ -85,26 +85,26 @@ func blockingRunID(v View, r *saltpeter.Run) string {
 	return ""
 }
 
-// execPseudoJob returns a placeholder job under which job lists show the one-off commands ("spctl exec"). It returns
-// nil if the history has no such command, or if a configured job has the same name as the placeholder.
-func (s *Summarizer) execPseudoJob() *jobWithHistory {
+// placeholderJobForExecRuns returns a placeholder job under which job lists show the one-off commands ("spctl exec").
+// It returns nil if the history has no such command, or if a configured job has the same name as the placeholder.
+func (s *Summarizer) placeholderJobForExecRuns() *jobWithHistory {
 	if _, exists := s.View.Job(saltpeter.ExecJob); exists {
 		return nil
 	}
 	var found *jobWithHistory
 	s.View.RunsOfJob(saltpeter.ExecJob, 0, func(*saltpeter.Run) bool {
-		found = newPseudoJob(saltpeter.ExecJob, saltpeter.ExecJob)
+		found = newPlaceholderJob(saltpeter.ExecJob, saltpeter.ExecJob)
 		return false
 	})
 	return found
 }
 
 // HasExecRuns reports whether the history contains a run of spctl exec.
-func (s *Summarizer) HasExecRuns() bool { return s.execPseudoJob() != nil }
+func (s *Summarizer) HasExecRuns() bool { return s.placeholderJobForExecRuns() != nil }
 
 // RecentExecRuns returns the 50 newest runs of one-off commands, which users start with "spctl exec".
 func (s *Summarizer) RecentExecRuns(ctx context.Context) []api.JobStart {
-	j := s.execPseudoJob()
+	j := s.placeholderJobForExecRuns()
 	if j == nil {
 		return nil
 	}

@@ -41,7 +41,7 @@ func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns
 	lastLines := s.newLastOutputLineReader(ctx)
 	lastLines.deadline = time.Now().Add(failedRunsReadTimeout)
 	groups := map[failedRunGroupKey]*failedRunGroup{}
-	addRun := func(key failedRunGroupKey, r *saltpeter.Run, cause mainCause) {
+	addRun := func(key failedRunGroupKey, r *saltpeter.Run, cause mainFailureCause) {
 		if groups[key] == nil {
 			groups[key] = s.newFailedRunGroup(r, key.unread)
 		}
@@ -61,25 +61,25 @@ func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns
 		r, _ := s.View.Run(queue[0])
 		if reads < maxFailureReads && time.Now().Before(lastLines.deadline) {
 			if cause := lastLines.mainCauseOf(r); cause.isComplete || time.Now().Before(lastLines.deadline) {
-				readRuns = append(readRuns, runWithCause{r, lastLines.preferOpenFailures(r, cause)})
+				readRuns = append(readRuns, runWithCause{r, lastLines.causeOnStillFailingMachines(r, cause)})
 				continue
 			}
 		}
-		addRun(failedRunGroupKey{job: r.Job, unread: true}, r, mainCause{})
+		addRun(failedRunGroupKey{job: r.Job, unread: true}, r, mainFailureCause{})
 	}
-	alignMainCauses(readRuns)
+	unifyEquivalentCauses(readRuns)
 	for _, r := range readRuns {
 		addRun(failedRunGroupKey{job: r.run.Job, kind: r.cause.Kind}, r.run, r.cause)
 	}
 	sorted := sortFailedRunGroups(groups)
-	s.addCurrentMachineStates(sorted)
+	s.addMachineRecoveryStatus(sorted)
 	return api.FailedRuns{Groups: sorted}, ctx.Err()
 }
 
-// preferOpenFailures picks the cause of failure to show for r. Some of r's machines may have recovered since, and their
-// errors should not hide a machine that is still broken. So it returns the most frequent cause among the machines that
-// still fail. The fallback is the cause argument, which covers all of r's machines.
-func (l *lastOutputLineReader) preferOpenFailures(r *saltpeter.Run, cause mainCause) mainCause {
+// causeOnStillFailingMachines picks the cause of failure to show for r. Some of r's machines may have recovered since,
+// and their errors should not hide a machine that is still broken. So it returns the most frequent cause among the
+// machines that still fail. The fallback is the cause argument, which covers all of r's machines.
+func (l *lastOutputLineReader) causeOnStillFailingMachines(r *saltpeter.Run, cause mainFailureCause) mainFailureCause {
 	if cause.others == 0 {
 		return cause
 	}
@@ -112,20 +112,20 @@ func hasOpenFailure(v View, r *saltpeter.Run) bool {
 		if machine == "" {
 			return r.Counts.Counted() == 0 && index.IsJobFailure(r)
 		}
-		return madeJobFailOn(v, r, machine)
+		return countsAsJobFailureOn(v, r, machine)
 	})
 }
 
-// madeJobFailOn reports whether r's result on machine counts as a failure of the job. It ignores killed runs. It also
-// ignores a manually requested machine that is not among the job's targets.
-func madeJobFailOn(v View, r *saltpeter.Run, machine string) bool {
+// countsAsJobFailureOn reports whether r's result on machine counts as a failure of the job. It ignores killed runs. It
+// also ignores a manually requested machine that is not among the job's targets.
+func countsAsJobFailureOn(v View, r *saltpeter.Run, machine string) bool {
 	t, found := v.FindTarget(r.Num, machine)
 	return found && r.State == saltpeter.RunFailed && index.IsFailureInRun(r, t.State) && !t.WasOnlyNamed()
 }
 
-// addCurrentMachineStates adds the current situation to groups of past failures. It notes whether each group's machine
+// addMachineRecoveryStatus adds the current situation to groups of past failures. It notes whether each group's machine
 // has recovered, and on which other machines the job is failing. The groups of each job must be adjacent.
-func (s *Summarizer) addCurrentMachineStates(groups []api.FailedRunGroup) {
+func (s *Summarizer) addMachineRecoveryStatus(groups []api.FailedRunGroup) {
 	for i := range groups {
 		g := &groups[i]
 		j, exists := s.View.Job(g.Job)
@@ -134,9 +134,9 @@ func (s *Summarizer) addCurrentMachineStates(groups []api.FailedRunGroup) {
 		}
 		newest, _ := s.View.Run(g.Newest.Num)
 		g.MachineRecovered = g.Machine != "" && hasCompleteFailingMachineList(&j) &&
-			!slices.Contains(j.FailsOn, g.Machine) && madeJobFailOn(s.View, newest, g.Machine)
+			!slices.Contains(j.FailsOn, g.Machine) && countsAsJobFailureOn(s.View, newest, g.Machine)
 		if i == 0 || groups[i-1].Job != g.Job {
-			g.JobFailsElsewhere = failingMachinesOutsideRun(s.View, &j, g.Newest.Num)
+			g.JobFailsElsewhere = machinesFailingFromOtherRuns(s.View, &j, g.Newest.Num)
 		}
 	}
 }
@@ -162,7 +162,7 @@ func (s *Summarizer) listFailedRunsByJob(ctx context.Context, q RunQuery) (lists
 func (s *Summarizer) newFailedRunGroup(newest *saltpeter.Run, unread bool) *failedRunGroup {
 	return &failedRunGroup{FailedRunGroup: api.FailedRunGroup{
 		Job: newest.Job, JobState: s.currentJobState(newest), First: api.Time(newest.EndedMillis),
-		Newest: currentRunOf(s.View, newest), Unread: unread,
+		Newest: runToAPIWithJobChanges(s.View, newest), Unread: unread,
 	}}
 }
 
@@ -184,7 +184,7 @@ func (s *Summarizer) currentJobState(r *saltpeter.Run) string {
 	}
 }
 
-func (g *failedRunGroup) add(r *saltpeter.Run, cause mainCause) {
+func (g *failedRunGroup) add(r *saltpeter.Run, cause mainFailureCause) {
 	g.Count++
 	g.First = min(g.First, api.Time(r.EndedMillis))
 	g.Last = max(g.Last, api.Time(r.EndedMillis))

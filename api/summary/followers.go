@@ -23,9 +23,9 @@ func (s *Summarizer) Followers(job string) []string {
 	return chain[1:]
 }
 
-// indexDirectFollowers maps each job to the jobs that run directly after it. If job b has the setting "after: a", the
+// indexDependentJobs maps each job to the jobs that run directly after it. If job b has the setting "after: a", the
 // entry for a contains b.
-func (s *Summarizer) indexDirectFollowers() map[string][]string {
+func (s *Summarizer) indexDependentJobs() map[string][]string {
 	followers := map[string][]string{}
 	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
 		for _, predecessor := range j.Job.Predecessors() {
@@ -36,9 +36,9 @@ func (s *Summarizer) indexDirectFollowers() map[string][]string {
 	return followers
 }
 
-// applyWindows marks start as skipped if it falls within one of the given maintenance windows or pauses. It records a
-// skipped start in j.blockedStarts, even if the start was already skipped because of a predecessor job.
-func (j *jobForecast) applyWindows(start *predictedRun, windows []*saltpeter.Window) {
+// skipIfPausedOrInMaintenance marks start as skipped if it falls within one of the given maintenance windows or pauses.
+// It records a skipped start in j.blockedStarts, even if the start was already skipped because of a predecessor job.
+func (j *jobForecast) skipIfPausedOrInMaintenance(start *predictedRun, windows []*saltpeter.Window) {
 	if reason := skipReasonAt(windows, start.at); reason != 0 {
 		start.skipReason = reason
 		start.blockedBy = nil
@@ -49,28 +49,28 @@ func (j *jobForecast) applyWindows(start *predictedRun, windows []*saltpeter.Win
 	}
 }
 
-// runsOnMachines reports whether the start is expected to run on any machine. Only then does it take time and
+// willRunOnAnyMachine reports whether the start is expected to run on any machine. Only then does it take time and
 // resources, and start the job's followers.
-func (s *predictedRun) runsOnMachines() bool { return s.skipReason == 0 && !s.runsNowhere }
+func (s *predictedRun) willRunOnAnyMachine() bool { return s.skipReason == 0 && !s.runsNowhere }
 
-// addStartWithoutMachines records that j's start at the given time is blocked because all its machines are in
+// addMaintenanceBlockedStart records that j's start at the given time is blocked because all its machines are in
 // maintenance.
-func (j *jobForecast) addStartWithoutMachines(at int64) {
+func (j *jobForecast) addMaintenanceBlockedStart(at int64) {
 	j.blockedStarts = append(j.blockedStarts,
 		predictedRun{at: at, skipReason: saltpeter.SkipMaintenance, runsNowhere: true})
 }
 
-// predictFirstTrigger finds j's first start that can trigger dependent jobs, and stores the time in j.firstTrigger. A
-// start qualifies if at least one of its machines is outside maintenance. This method is for jobs that start too often
-// to be listed.
+// predictFirstRunnableStart finds j's first start that can trigger dependent jobs, and stores the time in
+// j.firstTrigger. A start qualifies if at least one of its machines is outside maintenance. This method is for jobs
+// that start too often to be listed.
 //
 // startFrom(t) must return j's first start at or after t, or 0 if there is none. Times are in Unix milliseconds.
-func (f *runForecaster) predictFirstTrigger(j *jobForecast, startFrom func(int64) int64) {
+func (f *runForecaster) predictFirstRunnableStart(j *jobForecast, startFrom func(int64) int64) {
 	if j.firstStart == 0 {
 		return
 	}
 	for at := j.firstStart; at != 0 && at < f.to; {
-		if !f.summarizer.runsNowhere(j.Job.Name, nil, at) {
+		if !f.summarizer.allMachinesInMaintenance(j.Job.Name, nil, at) {
 			j.firstTrigger = at
 			return
 		}
@@ -82,7 +82,7 @@ func (f *runForecaster) predictFirstTrigger(j *jobForecast, startFrom func(int64
 		}
 		at = startFrom(nextEnd)
 	}
-	j.addStartWithoutMachines(j.firstStart)
+	j.addMaintenanceBlockedStart(j.firstStart)
 }
 
 // predictBlockedDependentStarts predicts the starts that j will miss because of its predecessors, the jobs that trigger

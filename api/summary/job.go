@@ -126,11 +126,12 @@ func FailsOutsideLastEnd(v View, j *saltpeter.JobStatus) []string {
 	if last == nil {
 		return nil
 	}
-	return failingMachinesOutsideRun(v, j, last.Num)
+	return machinesFailingFromOtherRuns(v, j, last.Num)
 }
 
-// failingMachinesOutsideRun returns the machines on which a job is failing, except those that failed in the given run.
-func failingMachinesOutsideRun(v View, j *saltpeter.JobStatus, run uint64) []string {
+// machinesFailingFromOtherRuns returns the machines on which a job is failing, except those that failed in the given
+// run.
+func machinesFailingFromOtherRuns(v View, j *saltpeter.JobStatus, run uint64) []string {
 	names := failingMachineNames(j)
 	if len(names) == 0 {
 		return nil

@@ -8,26 +8,26 @@ import (
 // retryOfRemovedJobText tells users why a pending retry won't start after its job is removed.
 const retryOfRemovedJobText = "the job was removed (unless it is added back before the retry is due)"
 
-// currentRunOf converts r to its API form. The job may have been edited or removed since r was created. Unlike [RunOf],
-// this function reports how that affects the run.
-func currentRunOf(v View, r *saltpeter.Run) api.Run {
+// runToAPIWithJobChanges converts r to its API form. The job may have been edited or removed since r was created.
+// Unlike [RunOf], this function reports how that affects the run.
+func runToAPIWithJobChanges(v View, r *saltpeter.Run) api.Run {
 	out := RunOf(r)
-	out.JobChange = jobChangeOf(v, r)
-	out.WillBeDropped = willBeDropped(v, r)
-	out.Retry = currentAttemptOf(v, r)
+	out.JobChange = jobChangeSinceRunCreated(v, r)
+	out.WillBeDropped = isQueuedRunOfRemovedJob(v, r)
+	out.Retry = retryStatusOf(v, r)
 	return out
 }
 
-// jobChangeOf returns [api.JobEdited] or [api.JobRemoved] if r's job has changed since r was created. It returns "" if
-// there is no change to report. See [api.Run.JobChange].
-func jobChangeOf(v View, r *saltpeter.Run) string {
+// jobChangeSinceRunCreated returns [api.JobEdited] or [api.JobRemoved] if r's job has changed since r was created. It
+// returns "" if there is no change to report. See [api.Run.JobChange].
+func jobChangeSinceRunCreated(v View, r *saltpeter.Run) string {
 	isOver := r.State.Final() && !hasScheduledRetry(r)
 	if isOver || r.Cause == saltpeter.CauseExec {
 		return ""
 	}
 	job, exists := v.Job(r.Job)
 	switch {
-	case !exists && !willBeDropped(v, r):
+	case !exists && !isQueuedRunOfRemovedJob(v, r):
 		return api.JobRemoved
 	case exists && job.Digest != r.Digest && blockingRunID(v, r) == "": // a queued run gets the latest definition
 		return api.JobEdited
@@ -36,9 +36,9 @@ func jobChangeOf(v View, r *saltpeter.Run) string {
 	}
 }
 
-// willBeDropped reports whether r is a queued run whose job has been removed. Queued means that r has not started, and
-// is waiting for an earlier run or a shared resource.
-func willBeDropped(v View, r *saltpeter.Run) bool {
+// isQueuedRunOfRemovedJob reports whether r is a queued run whose job has been removed. Queued means that r has not
+// started, and is waiting for an earlier run or a shared resource.
+func isQueuedRunOfRemovedJob(v View, r *saltpeter.Run) bool {
 	if r.State.Final() || r.Cause == saltpeter.CauseExec || r.StartedMillis != 0 {
 		return false
 	}
@@ -47,11 +47,11 @@ func willBeDropped(v View, r *saltpeter.Run) bool {
 	return !exists && !mayWaitForSplay && v.WaitsFor(r.Num) != ""
 }
 
-// currentAttemptOf returns r's retry status in its API form, and predicts whether a pending retry will start.
+// retryStatusOf returns r's retry status in its API form, and predicts whether a pending retry will start.
 //
 // If the job was removed, the retry is shown as dropped right away, before the state machine drops it at its due time.
 // If a maintenance window or pause covers that time, the retry is shown as blocked.
-func currentAttemptOf(v View, r *saltpeter.Run) *api.Attempt {
+func retryStatusOf(v View, r *saltpeter.Run) *api.Attempt {
 	attempt := attemptToAPI(r.Attempt)
 	switch {
 	case !hasScheduledRetry(r):
@@ -69,7 +69,7 @@ func currentAttemptOf(v View, r *saltpeter.Run) *api.Attempt {
 
 // awaitsRetry reports whether r has a scheduled retry, and its job has not been removed.
 func awaitsRetry(v View, r *saltpeter.Run) bool {
-	return hasScheduledRetry(r) && jobChangeOf(v, r) != api.JobRemoved
+	return hasScheduledRetry(r) && jobChangeSinceRunCreated(v, r) != api.JobRemoved
 }
 
 func hasScheduledRetry(r *saltpeter.Run) bool { return r.Attempt != nil && r.Attempt.RetryMillis != 0 }

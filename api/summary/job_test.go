@@ -27,7 +27,7 @@ func TestLastEndForAPIWhileJobFails(t *testing.T) {
 }
 
 func TestJobStateWhileFirstRunAwaitsRetry(t *testing.T) {
-	job := newPseudoJob("dump", "")
+	job := newPlaceholderJob("dump", "")
 	job.LastRun = &saltpeter.Run{State: saltpeter.RunFailed, Attempt: &saltpeter.Attempt{RetryMillis: 1}}
 	s := New(Config{Now: time.Now}).SummarizerFor(emptyView{})
 	if got := s.summarizeJob(job, nil).State; got != "failed" {

@@ -16,7 +16,7 @@ func (s *Summarizer) JobWarnings(ctx context.Context, job string) api.JobWarning
 	_, isActive := s.View.Job(job)
 	for _, p := range s.service.Node.Status(ctx).UnmergedProblems {
 		isWanted := p.Level == "warning" || (p.Level == "note" && !isActive)
-		if !isWanted || p.Python || !s.isPathOfJob(p.Path, job) {
+		if !isWanted || p.Python || !s.isConfigKeyOfJob(p.Path, job) {
 			continue
 		}
 		p.Source = "" // not every user may see the files' contents
@@ -28,9 +28,10 @@ func (s *Summarizer) JobWarnings(ctx context.Context, job string) api.JobWarning
 	return out
 }
 
-// isPathOfJob reports whether a configuration key, such as "backup.timeout", belongs to the given job. Job names may
-// contain dots, so the longest matching name wins: "db.backup.timeout" belongs to the job "db.backup" rather than "db".
-func (s *Summarizer) isPathOfJob(path, job string) bool {
+// isConfigKeyOfJob reports whether a configuration key, such as "backup.timeout", belongs to the given job. Job names
+// may contain dots, so the longest matching name wins: "db.backup.timeout" belongs to the job "db.backup" rather than
+// "db".
+func (s *Summarizer) isConfigKeyOfJob(path, job string) bool {
 	if !strings.HasPrefix(path+".", job+".") {
 		return false
 	}

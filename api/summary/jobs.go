@@ -124,7 +124,7 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 		return api.JobDetail{}, err
 	}
 	j := &jobWithHistory{JobStatus: status, history: history, nextStart: s.nextStartOf(&status, history.Usual)}
-	j.machineCount, j.nextMachineCount = s.countMachines(&status)
+	j.machineCount, j.nextMachineCount = s.lastAndNextMachineCount(&status)
 	lastLines := s.newLastOutputLineReader(ctx)
 	out := api.JobDetail{
 		JobSummary: s.summarizeJob(j, lastLines),

@@ -186,33 +186,33 @@ func sanitizeLine(text string) string { return plain.SingleLine(text, maxLineByt
 // machine and the most frequent cause of failure.
 type outputTailCache struct {
 	byTarget      *cache.Map[outputTailKey, outputTail]
-	firstFailures *cache.Map[runResultsKey, uint32]
-	mainCauses    *cache.Map[runResultsKey, mainCause]
+	firstFailures *cache.Map[runResultsCacheKey, uint32]
+	mainCauses    *cache.Map[runResultsCacheKey, mainFailureCause]
 }
 
 func newOutputTailCache() outputTailCache {
 	return outputTailCache{
 		byTarget:      cache.New[outputTailKey, outputTail](maxCacheEntries),
-		firstFailures: cache.New[runResultsKey, uint32](maxCacheEntries),
-		mainCauses:    cache.New[runResultsKey, mainCause](maxCachedCauses),
+		firstFailures: cache.New[runResultsCacheKey, uint32](maxCacheEntries),
+		mainCauses:    cache.New[runResultsCacheKey, mainFailureCause](maxCachedCauses),
 	}
 }
 
-// runResultsKey is the cache key for data that is derived from a run's results. It includes the number of machines in
-// each state, so the key changes when a new result arrives.
-type runResultsKey struct {
+// runResultsCacheKey is the cache key for data that is derived from a run's results. It includes the number of machines
+// in each state, so the key changes when a new result arrives.
+type runResultsCacheKey struct {
 	run     uint64
 	claimed int64 // distinguishes runs that have the same number before and after a restore
 	counts  saltpeter.Counts
 }
 
-func resultsKeyOf(r *saltpeter.Run) runResultsKey {
-	return runResultsKey{r.Num, r.ClaimedMillis, r.Counts}
+func runResultsCacheKeyOf(r *saltpeter.Run) runResultsCacheKey {
+	return runResultsCacheKey{r.Num, r.ClaimedMillis, r.Counts}
 }
 
 // firstFailedTarget returns the first target on which r failed.
 func (c *outputTailCache) firstFailedTarget(v View, r *saltpeter.Run) (found saltpeter.Target, ok bool) {
-	key := resultsKeyOf(r)
+	key := runResultsCacheKeyOf(r)
 	from, _ := c.firstFailures.Get(key)
 	v.TargetsOf(r.Num, from, func(t saltpeter.Target) bool {
 		ok = index.IsFailureInRun(r, t.State)

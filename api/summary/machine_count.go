@@ -30,15 +30,15 @@ func (s *Summarizer) lastRunOnAllMachines(j *saltpeter.JobStatus) (full *saltpet
 	return full
 }
 
-// countMachines returns how many machines the job ran on last time, and how many are expected next time. It ignores
-// runs that were limited to some machines. A count of 0 means unknown. In particular, next is 0 if the job's targets
-// have been edited since.
-func (s *Summarizer) countMachines(j *saltpeter.JobStatus) (last, next int) {
+// lastAndNextMachineCount returns how many machines the job ran on last time, and how many are expected next time. It
+// ignores runs that were limited to some machines. A count of 0 means unknown. In particular, next is 0 if the job's
+// targets have been edited since.
+func (s *Summarizer) lastAndNextMachineCount(j *saltpeter.JobStatus) (last, next int) {
 	r := s.lastRunOnAllMachines(j)
 	if r == nil {
 		return 0, 0
 	}
-	if !s.hasCurrentTargets(r, j) {
+	if !s.targetsUnchangedSince(r, j) {
 		return r.Counts.Total(), 0
 	}
 	return r.Counts.Total(), r.Counts.Total()
@@ -52,13 +52,13 @@ func (s *Summarizer) ExpectedMachines(job string) int {
 	if !ok {
 		return 0
 	}
-	_, next := s.countMachines(&j)
+	_, next := s.lastAndNextMachineCount(&j)
 	return next
 }
 
-// hasCurrentTargets reports whether the job's targets setting, which selects its machines, is the same now as it was
-// for the run r.
-func (s *Summarizer) hasCurrentTargets(r *saltpeter.Run, j *saltpeter.JobStatus) bool {
+// targetsUnchangedSince reports whether the job's targets setting, which selects its machines, is the same now as it
+// was for the run r.
+func (s *Summarizer) targetsUnchangedSince(r *saltpeter.Run, j *saltpeter.JobStatus) bool {
 	if r.Digest == j.Digest {
 		return true
 	}

@@ -97,17 +97,17 @@ func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail o
 		tail, key.outputRead = g.lastLines.outputTailOf(t)
 		g.unread += boolToInt(!key.outputRead)
 	}
-	g.message.Parse(cmp.Or(tail.message, failure.MessageForTarget(t, "")), nameIgnoredInMessage(t))
+	g.message.Parse(cmp.Or(tail.message, failure.MessageForTarget(t, "")), machineNameToMask(t))
 	if t.State == saltpeter.OK {
 		key.variant = tail.exactDigest
 	}
 	return key.withOutput(tail.normalizedDigest, &g.message), tail
 }
 
-// nameIgnoredInMessage returns the machine name to mask in t's message, so that messages from different machines
+// machineNameToMask returns the machine name to mask in t's message, so that messages from different machines
 // compare equal. It returns "" for a machine under maintenance. That machine's message only describes the maintenance
 // window and the user's reason, so it is compared as is.
-func nameIgnoredInMessage(t *saltpeter.Target) string {
+func machineNameToMask(t *saltpeter.Target) string {
 	if t.State == saltpeter.InMaintenance {
 		return ""
 	}
@@ -143,27 +143,27 @@ func (g *machineGrouper) addTarget(t *saltpeter.Target) *machineGroup {
 	group.Identical = group.Identical && tail.exactDigest == group.tail.exactDigest
 	group.messages.Add(&g.message)
 	if g.appliesStates && t.State == saltpeter.Failed && key.outputRead {
-		g.addMoreLinesOfMachine(&group.MachineGroup, t)
+		g.updateHiddenLineCount(&group.MachineGroup, t)
 	}
 	addMachineToGroup(&group.MachineGroup, t)
 	return group
 }
 
-// addMoreLinesOfMachine updates a group's count of hidden output lines for a new member, t. A group shows one line of
+// updateHiddenLineCount updates a group's count of hidden output lines for a new member, t. A group shows one line of
 // output, and group.MoreLines counts the rest. Call this method before adding t to the group.
-func (g *machineGrouper) addMoreLinesOfMachine(group *api.MachineGroup, t *saltpeter.Target) {
+func (g *machineGrouper) updateHiddenLineCount(group *api.MachineGroup, t *saltpeter.Target) {
 	tail, _ := g.lastLines.outputTailOf(t) // keyOf has read it
 	moreLines := max(tail.lineCount-1, 0)
 	if group.Count == 0 {
 		group.MoreLines = moreLines
 	}
-	mergeMoreLines(group, moreLines, t.Stored > tailSizeOf(t) || t.LeftOut > 0)
+	mergeHiddenLineCount(group, moreLines, t.Stored > tailSizeOf(t) || t.LeftOut > 0)
 }
 
-// mergeMoreLines updates a group's count of hidden output lines (group.MoreLines) when machines join the group.
+// mergeHiddenLineCount updates a group's count of hidden output lines (group.MoreLines) when machines join the group.
 // moreLines is the count for the new machines, and atLeast marks it as a lower bound. If the two counts differ, the
 // group keeps the smaller one as a lower bound.
-func mergeMoreLines(group *api.MachineGroup, moreLines int, atLeast bool) {
+func mergeHiddenLineCount(group *api.MachineGroup, moreLines int, atLeast bool) {
 	group.MoreLinesAtLeast = group.MoreLinesAtLeast || atLeast || moreLines != group.MoreLines
 	group.MoreLines = min(group.MoreLines, moreLines)
 }
@@ -190,33 +190,33 @@ func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 	group.Machines = append(group.Machines, t.Machine)
 }
 
-// regroupMachinesNamedByOthers fixes the grouping of a failed machine whose name appears in a shared error message.
+// mergeGroupsSplitByHostname fixes the grouping of a failed machine whose name appears in a shared error message.
 //
 // Suppose that all machines print "cannot reach db1". Each machine's own name is masked before comparing, so db1 ends
 // up alone in its group. This method moves db1 into the group of the other machines. See [failure.Group.Reparse].
-func (g *machineGrouper) regroupMachinesNamedByOthers() {
+func (g *machineGrouper) mergeGroupsSplitByHostname() {
 	machines := map[machineGroupKey]int{}
 	for _, key := range g.order {
-		machines[key.withoutVariant()] += g.groups[key].Count
+		machines[key.ignoringMessageNumbers()] += g.groups[key].Count
 	}
 	var order []machineGroupKey
 	for _, oldKey := range g.order {
 		group, key := g.groups[oldKey], oldKey
 		findKey := func(m *failure.Message) bool {
 			key = oldKey.withOutput(group.tail.normalizedDigest, m)
-			if machines[key.withoutVariant()] == 0 {
+			if machines[key.ignoringMessageNumbers()] == 0 {
 				key = oldKey.withOutput(group.tail.nameAsTextDigest, m)
 			}
-			return machines[key.withoutVariant()] > 0
+			return machines[key.ignoringMessageNumbers()] > 0
 		}
-		isAlone := machines[oldKey.withoutVariant()] == 1
+		isAlone := machines[oldKey.ignoringMessageNumbers()] == 1
 		if !isAlone || !index.IsFailure(oldKey.state) || !group.messages.Reparse(findKey) {
 			order = append(order, oldKey)
 			continue
 		}
 		delete(g.groups, oldKey)
-		machines[oldKey.withoutVariant()]--
-		machines[key.withoutVariant()]++
+		machines[oldKey.ignoringMessageNumbers()]--
+		machines[key.ignoringMessageNumbers()]++
 		if into := g.groups[key]; into != nil {
 			into.merge(group)
 			continue
@@ -236,11 +236,11 @@ func (g *machineGrouper) mergeGroupsDifferingInNumbers() {
 	machines := map[machineGroupKey]int{}
 	first := map[machineGroupKey]*machineGroup{}
 	for _, key := range g.order {
-		variants[key.withoutVariant()]++
-		machines[key.withoutVariant()] += g.groups[key].Count
+		variants[key.ignoringMessageNumbers()]++
+		machines[key.ignoringMessageNumbers()] += g.groups[key].Count
 	}
 	g.order = slices.DeleteFunc(g.order, func(key machineGroupKey) bool {
-		group, similar := g.groups[key], key.withoutVariant()
+		group, similar := g.groups[key], key.ignoringMessageNumbers()
 		allDiffer := key.state != saltpeter.OK && variants[similar] >= 3 && variants[similar] == machines[similar]
 		if variants[similar] <= maxNumericVariants && !allDiffer {
 			return false
@@ -255,14 +255,14 @@ func (g *machineGrouper) mergeGroupsDifferingInNumbers() {
 	})
 }
 
-func (k machineGroupKey) withoutVariant() machineGroupKey {
+func (k machineGroupKey) ignoringMessageNumbers() machineGroupKey {
 	k.variant = saltpeter.Digest{}
 	return k
 }
 
 // machinesGroupedWith returns all machines that are in the same group as machine, including machine itself.
 func (g *machineGrouper) machinesGroupedWith(machine string) []string {
-	g.regroupMachinesNamedByOthers()
+	g.mergeGroupsSplitByHostname()
 	g.mergeGroupsDifferingInNumbers()
 	for _, key := range g.order {
 		if names := g.groups[key].Machines; slices.Contains(names, machine) {
@@ -275,7 +275,7 @@ func (g *machineGrouper) machinesGroupedWith(machine string) []string {
 // sortedGroups returns the groups in the order failed, running, waiting and successful. Within each of these, the
 // largest group comes first.
 func (g *machineGrouper) sortedGroups() []api.MachineGroup {
-	g.regroupMachinesNamedByOthers()
+	g.mergeGroupsSplitByHostname()
 	g.mergeGroupsDifferingInNumbers()
 	slices.SortStableFunc(g.order, func(a, b machineGroupKey) int {
 		return cmp.Or(cmp.Compare(targetStateSortKey(a.state), targetStateSortKey(b.state)),
@@ -309,7 +309,7 @@ func (g *machineGroup) merge(other *machineGroup) {
 	g.Count += other.Count
 	g.Machines = append(g.Machines, other.Machines...)
 	g.messages.Merge(&other.messages)
-	mergeMoreLines(&g.MachineGroup, other.MoreLines, other.MoreLinesAtLeast)
+	mergeHiddenLineCount(&g.MachineGroup, other.MoreLines, other.MoreLinesAtLeast)
 	g.MinMillis = min(g.MinMillis, other.MinMillis)
 	g.MaxMillis = max(g.MaxMillis, other.MaxMillis)
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// maintenanceCountKey is the cache key for the number of a job's machines that are in maintenance. It holds the job's
-// target expression rather than its name, because thousands of jobs share a few expressions.
-type maintenanceCountKey struct {
+// maintenanceCountCacheKey is the cache key for the number of a job's machines that are in maintenance. It holds the
+// job's target expression rather than its name, because thousands of jobs share a few expressions.
+type maintenanceCountCacheKey struct {
 	targetType, targets string
 	machineCount        int
 	windows             string // the positions of the active windows in maintenanceWindowIndex.machineWindows
@@ -22,7 +22,7 @@ type maintenanceCountKey struct {
 // skipped starts.
 func (s *Summarizer) addMachinesInMaintenance(plan *api.Plan) {
 	for i := range plan.Frequent {
-		s.setInMaintenance(&plan.Frequent[i].Planned)
+		s.setMaintenanceMachineCount(&plan.Frequent[i].Planned)
 	}
 	for _, hour := range plan.Hours {
 		for i := range hour.Listed {
@@ -33,13 +33,13 @@ func (s *Summarizer) addMachinesInMaintenance(plan *api.Plan) {
 			if r, isRetry := s.View.RunByID(start.RetryOf); isRetry {
 				start.InMaintenance = s.MachinesInMaintenanceAt(start.Job, FailedMachinesOfRun(s.View, r), start.At)
 			} else {
-				s.setInMaintenance(&start.Planned)
+				s.setMaintenanceMachineCount(&start.Planned)
 			}
 		}
 	}
 }
 
-func (s *Summarizer) setInMaintenance(start *api.Planned) {
+func (s *Summarizer) setMaintenanceMachineCount(start *api.Planned) {
 	var subset []string
 	if start.PlannedStart != nil {
 		subset = start.PlannedStart.Subset
@@ -60,7 +60,7 @@ func (s *Summarizer) startsWithMachinesInMaintenance(job *api.Job) (starts []api
 	}
 	add := func(at api.Time) {
 		start := api.Planned{Job: job.Name, Group: job.Group, At: cmp.Or(at, api.TimeOf(s.Now))}
-		s.setInMaintenance(&start)
+		s.setMaintenanceMachineCount(&start)
 		start.At = at
 		if start.InMaintenance > 0 {
 			starts = append(starts, start)
@@ -89,10 +89,10 @@ func (s *Summarizer) MachinesInMaintenanceAt(job string, subset []string, at api
 	return count
 }
 
-// runsNowhere reports whether all of a job's machines are in maintenance at the given time, in Unix milliseconds. If
-// subset is not empty, it checks only those machines. With all machines in maintenance, a start does nothing: it takes
-// no time, uses no resource and triggers no dependent jobs.
-func (s *Summarizer) runsNowhere(job string, subset []string, at int64) bool {
+// allMachinesInMaintenance reports whether all of a job's machines are in maintenance at the given time, in Unix
+// milliseconds. If subset is not empty, it checks only those machines. With all machines in maintenance, a start does
+// nothing: it takes no time, uses no resource and triggers no dependent jobs.
+func (s *Summarizer) allMachinesInMaintenance(job string, subset []string, at int64) bool {
 	count, total := s.countMachinesInMaintenance(job, subset, api.Time(at))
 	return count > 0 && count == total
 }
@@ -105,25 +105,25 @@ func (s *Summarizer) countMachinesInMaintenance(job string, subset []string, at 
 		return 0, 0
 	}
 	if len(subset) > 0 {
-		return s.countCoveredMachines(active, subset), len(subset)
+		return s.countMachinesInWindows(active, subset), len(subset)
 	}
 	j, ok := s.View.Job(job)
 	if !ok || j.Job.NumberOfTargets > 0 {
 		return 0, 0
 	}
 	r := s.lastRunOnAllMachines(&j)
-	if r == nil || r.Counts.Total() == 0 || !s.hasCurrentTargets(r, &j) {
+	if r == nil || r.Counts.Total() == 0 || !s.targetsUnchangedSince(r, &j) {
 		names := slices.Compact(slices.Sorted(slices.Values(literalTargets(j.Job))))
-		return s.countCoveredMachines(active, names), len(names)
+		return s.countMachinesInWindows(active, names), len(names)
 	}
 	total = r.Counts.Total()
-	key := maintenanceCountKey{j.Job.TargetType, strings.Join(j.Job.Targets, "\n"), total, fmt.Sprint(active)}
+	key := maintenanceCountCacheKey{j.Job.TargetType, strings.Join(j.Job.Targets, "\n"), total, fmt.Sprint(active)}
 	cached, _ := s.maintenanceCounts.Load(key)
 	if count, ok := cached.(int); ok {
 		return count, total
 	}
 	s.View.Outcomes(r.Num, func(_ uint32, machine string, _ saltpeter.TargetState) bool {
-		count += boolToInt(s.isMachineCovered(active, machine))
+		count += boolToInt(s.isMachineInWindows(active, machine))
 		return true
 	})
 	s.maintenanceCounts.Store(key, count)
@@ -141,13 +141,13 @@ func (s *Summarizer) activeMachineWindows(at int64) (active []int) {
 	return active
 }
 
-func (s *Summarizer) isMachineCovered(active []int, machine string) bool {
+func (s *Summarizer) isMachineInWindows(active []int, machine string) bool {
 	return slices.ContainsFunc(active, func(i int) bool { return s.windows.machineWindows[i].CoversMachine(machine) })
 }
 
-func (s *Summarizer) countCoveredMachines(active []int, machines []string) (count int) {
+func (s *Summarizer) countMachinesInWindows(active []int, machines []string) (count int) {
 	for _, machine := range machines {
-		count += boolToInt(s.isMachineCovered(active, machine))
+		count += boolToInt(s.isMachineInWindows(active, machine))
 	}
 	return count
 }

@@ -41,7 +41,7 @@ func (s *Summarizer) Messages(ctx context.Context, search Search) (api.Messages,
 			return groups.toAPI(search.Limit), err
 		}
 	}
-	end, err := s.runSearchWhenAdmitted(ctx, &search, func(scope searchRunRange) (api.SearchEnd, error) {
+	end, err := s.runSearchWithLimiter(ctx, &search, func(scope searchRunRange) (api.SearchEnd, error) {
 		groups = newOutputLineGrouper(&search, scope.oldest, s.Now.UnixMilli())
 		if pattern == nil {
 			return s.groupLastOutputLines(ctx, &search, scope, groups)
@@ -125,7 +125,7 @@ func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *Run
 		return err == nil
 	})
 	if !anyMatched && q.Unsuccessful && (len(q.Machines) == 0 || r.State == saltpeter.RunKilled) {
-		g.addLine(&messages, newEndReasonLine(r))
+		g.addLine(&messages, runEndReasonAsFoundLine(r))
 	}
 	if anyMissing && r.OutputDropped {
 		countRunWithMissingOutput(&g.missing, r)
@@ -134,8 +134,8 @@ func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *Run
 	return err
 }
 
-// newEndReasonLine returns a line that says why r ended without success, although no machine failed.
-func newEndReasonLine(r *saltpeter.Run) api.FoundLine {
+// runEndReasonAsFoundLine returns a line that says why r ended without success, although no machine failed.
+func runEndReasonAsFoundLine(r *saltpeter.Run) api.FoundLine {
 	reason := r.Text
 	if r.State == saltpeter.RunKilled {
 		reason = "killed by " + r.KilledBy
@@ -255,7 +255,7 @@ func (g *outputLineGrouper) addRun(r *saltpeter.Run, messages *runLineGroups) {
 	job := g.jobs.idFor(r.Job)
 	g.out.Runs++
 	g.out.Chart[step]++
-	mergeReparsedGroups(messages.byKey)
+	mergeLinesSplitByHostname(messages.byKey)
 	for key, msg := range messages.byKey {
 		g.allMachines.addAll(&msg.machines)
 		group := g.byKey[key]
@@ -289,7 +289,7 @@ func (g *outputLineGrouper) addRun(r *saltpeter.Run, messages *runLineGroups) {
 // toAPI returns up to limit groups of similar lines, sorted by the number of runs that printed them, highest first. A
 // limit of 0 means no limit.
 func (g *outputLineGrouper) toAPI(limit int) api.Messages {
-	mergeReparsedGroups(g.byKey)
+	mergeLinesSplitByHostname(g.byKey)
 	out := g.out
 	out.Messages = len(g.byKey)
 	out.Machines = g.allMachines.size()

@@ -8,17 +8,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
-// lineGroup is a mergeable group of similar output lines. G is the implementing type.
-type lineGroup[G any] interface {
+// mergeableLineGroup is a mergeable group of similar output lines. G is the implementing type.
+type mergeableLineGroup[G any] interface {
 	similarLines() *failure.Group
 	merge(other G)
 }
 
-// mergeReparsedGroups merges groups of lines that were split only by the masking of machine names.
+// mergeLinesSplitByHostname merges groups of lines that were split only by the masking of machine names.
 //
 // Suppose that all machines print "cannot reach db1". Each machine's own name is masked before comparing, so db1's line
 // lands in a separate group. This function joins the two groups. See [failure.Group.Reparse].
-func mergeReparsedGroups[G lineGroup[G]](byKey map[string]G) {
+func mergeLinesSplitByHostname[G mergeableLineGroup[G]](byKey map[string]G) {
 	if len(byKey) < 2 {
 		return
 	}

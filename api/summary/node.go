@@ -77,8 +77,8 @@ type View interface {
 	Tokens() []saltpeter.Token
 }
 
-// queueView is an optional extension of [View] for runs that are queued behind other runs.
-type queueView interface {
+// queuedRunsView is an optional extension of [View] for runs that are queued behind other runs.
+type queuedRunsView interface {
 	// Held returns the earlier run that the given run is waiting for, or nil if it is not waiting.
 	Held(run uint64) *saltpeter.Run
 }

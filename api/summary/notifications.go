@@ -81,12 +81,12 @@ func newNotificationDonePredicate(v View) func(channel string, e *saltpeter.Even
 	for _, r := range v.Readers() {
 		next[r.Name] = r.Next
 	}
-	return func(channel string, e *saltpeter.Event) bool { return e.Seq < next[readerForEvent(channel, e)] }
+	return func(channel string, e *saltpeter.Event) bool { return e.Seq < next[feedReaderNameForEvent(channel, e)] }
 }
 
-// readerForEvent returns the name of the event feed reader that delivers e to a notification channel. Each channel has
-// two readers: one for command output, and one for all other events.
-func readerForEvent(channel string, e *saltpeter.Event) string {
+// feedReaderNameForEvent returns the name of the event feed reader that delivers e to a notification channel. Each
+// channel has two readers: one for command output, and one for all other events.
+func feedReaderNameForEvent(channel string, e *saltpeter.Event) string {
 	if e.Type == saltpeter.EventOutput {
 		return saltpeter.OutputReaderOfChannel(channel)
 	}
@@ -96,7 +96,7 @@ func readerForEvent(channel string, e *saltpeter.Event) string {
 // wasNotificationAbandoned reports whether the notification for an event will never be delivered to the channel.
 func wasNotificationAbandoned(v View, channel string, e *saltpeter.Event) bool {
 	return slices.ContainsFunc(v.Readers(), func(r saltpeter.FeedReader) bool {
-		return r.Name == readerForEvent(channel, e) && r.NotTold.Has(e.Seq)
+		return r.Name == feedReaderNameForEvent(channel, e) && r.NotTold.Has(e.Seq)
 	})
 }
 

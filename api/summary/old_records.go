@@ -18,8 +18,9 @@ func runEndReason(r *saltpeter.Run) saltpeter.EndReason {
 	return r.EndReason
 }
 
-// windowOfEvent returns the maintenance window or pause that e sets or ends. It returns false for other events.
-func windowOfEvent(e *saltpeter.Event) (w saltpeter.Window, ok bool) {
+// maintenanceWindowOfEvent returns the maintenance window or pause that e sets or ends. It returns false for other
+// events.
+func maintenanceWindowOfEvent(e *saltpeter.Event) (w saltpeter.Window, ok bool) {
 	if e.Type != saltpeter.EventWindowSet && e.Type != saltpeter.EventWindowLifted {
 		return w, false
 	}

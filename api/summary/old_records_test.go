@@ -9,18 +9,18 @@ import (
 
 // The summaries find these interfaces by a type assertion, which would fail silently.
 var (
-	_ queueView = (*fsm.View)(nil)
-	_ retryView = (*fsm.View)(nil)
+	_ queuedRunsView     = (*fsm.View)(nil)
+	_ pendingRetriesView = (*fsm.View)(nil)
 )
 
-func TestWindowOfEvent(t *testing.T) {
+func TestMaintenanceWindowOfEvent(t *testing.T) {
 	want := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "backup", Pause: true, Actor: "mira", Reason: "disk (b)"}
 	for name, e := range map[string]saltpeter.Event{
 		"old record": {Actor: "mira", Text: `pause of job "backup" by mira (disk (b))`},
 		"new record": {Actor: "mira", Text: "any wording", Window: &want},
 	} {
 		e.Type = saltpeter.EventWindowSet
-		if got, ok := windowOfEvent(&e); !ok || got != want {
+		if got, ok := maintenanceWindowOfEvent(&e); !ok || got != want {
 			t.Errorf("%s: got %+v, want %+v", name, got, want)
 		}
 	}

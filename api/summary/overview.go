@@ -62,10 +62,10 @@ func (s *Summarizer) Overview(ctx context.Context, group string, newFailureCutof
 	}
 	out.Next, out.FrequentLeftOut = s.nextStarts(jobs)
 	for i := range out.Next {
-		s.setInMaintenance(&out.Next[i])
+		s.setMaintenanceMachineCount(&out.Next[i])
 	}
 	since := s.Now.Add(-recentPeriod)
-	out.Skipped = s.summarizeSkippedStarts(jobs, s.findBlockedRuns(group, since), since, farFuture)
+	out.Skipped = s.summarizeSkippedStarts(jobs, s.countSkippedRuns(group, since), since, farFuture)
 	out.Running, out.RunningCount = s.unfinishedRuns(jobs, group)
 	out.Retrying, out.RetryingCount = s.summarizePendingRetries(group)
 	for _, w := range s.View.Windows() {
@@ -115,7 +115,7 @@ func (s *Summarizer) allJobs(ctx context.Context) (*sortedJobLists, error) {
 	names := []string{}
 	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
 		info := &jobWithHistory{JobStatus: j, sortKey: j.Job.Group + "\n" + j.Job.Name}
-		info.machineCount, info.nextMachineCount = s.countMachines(&j)
+		info.machineCount, info.nextMachineCount = s.lastAndNextMachineCount(&j)
 		jobs = append(jobs, info)
 		names = append(names, j.Job.Name)
 		return true

@@ -13,15 +13,15 @@ const (
 	maxRetriesListed = 10 // in an overview
 )
 
-// retryView is an optional extension of [View] for pending retries.
-type retryView interface {
+// pendingRetriesView is an optional extension of [View] for pending retries.
+type pendingRetriesView interface {
 	// Retries returns up to limit runs whose retry is due at nowMillis, earliest first, and when the next one is due.
 	Retries(nowMillis int64, limit int) (due []uint64, next int64)
 }
 
 // runsAwaitingRetry returns the failed runs that wait for a retry, with the earliest retry first.
 func (s *Summarizer) runsAwaitingRetry() (runs []*saltpeter.Run) {
-	view, ok := s.View.(retryView)
+	view, ok := s.View.(pendingRetriesView)
 	if !ok {
 		return nil
 	}
@@ -45,7 +45,7 @@ func (s *Summarizer) summarizePendingRetries(group string) (runs []api.RunSummar
 		count++
 		if count <= maxRetriesListed {
 			run := summarizeRunOfJob(r, j.Job, 0)
-			run.Retry = currentAttemptOf(s.View, r)
+			run.Retry = retryStatusOf(s.View, r)
 			runs = append(runs, run)
 		}
 	}

@@ -216,7 +216,7 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 		starts = append(starts, predictedRun{at: at})
 	}
 	for _, start := range job.plannedStarts {
-		if !start.isOnSubset() {
+		if !start.isOnMachineSubset() {
 			starts = append(starts, start)
 		}
 	}
@@ -229,7 +229,7 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 		start.job = job
 		start.end = start.at
 		if !start.running && start.planned == nil {
-			job.applyWindows(start, windows)
+			job.skipIfPausedOrInMaintenance(start, windows)
 		}
 		if start.skipReason == 0 && start.at < busyUntil {
 			start.collides = true
@@ -243,12 +243,13 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 				start.end = busyUntil
 			}
 		}
-		if start.skipReason == 0 && !start.running && f.summarizer.runsNowhere(job.Job.Name, nil, start.at) {
+		if start.skipReason == 0 && !start.running &&
+			f.summarizer.allMachinesInMaintenance(job.Job.Name, nil, start.at) {
 			start.runsNowhere = true
 			start.end = start.at
-			job.addStartWithoutMachines(start.at)
+			job.addMaintenanceBlockedStart(start.at)
 		}
-		if start.runsOnMachines() {
+		if start.willRunOnAnyMachine() {
 			start.end += expected
 			if start.running {
 				// An unfinished run may be overdue, so it can't end before now.
@@ -261,7 +262,7 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 			if start.skipReason == 0 {
 				job.firstStart = cmp.Or(job.firstStart, start.at)
 			}
-			if start.runsOnMachines() {
+			if start.willRunOnAnyMachine() {
 				job.firstTrigger = cmp.Or(job.firstTrigger, start.at)
 			}
 		}
@@ -284,11 +285,11 @@ func (f *runForecaster) predictFrequentJobStart(
 	firstDue := at * 1000
 	at, due = nextStartOutsideMaintenance(schedule, windows, at-1)
 	if !due || at*1000 >= f.to {
-		j.applyWindows(&predictedRun{at: firstDue}, windows)
+		j.skipIfPausedOrInMaintenance(&predictedRun{at: firstDue}, windows)
 		return
 	}
 	j.firstStart = at * 1000
-	f.predictFirstTrigger(j, func(millis int64) int64 {
+	f.predictFirstRunnableStart(j, func(millis int64) int64 {
 		if next, isDue := nextStartOutsideMaintenance(schedule, windows, (millis-1)/1000); isDue {
 			return next * 1000
 		}
@@ -334,9 +335,11 @@ func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*sal
 			j.isDue = true
 			j.firstStart = firstTimeOutsideMaintenance(windows, readyAt, f.to)
 			if j.firstStart == 0 {
-				j.applyWindows(&predictedRun{at: readyAt}, windows)
+				j.skipIfPausedOrInMaintenance(&predictedRun{at: readyAt}, windows)
 			}
-			f.predictFirstTrigger(j, func(at int64) int64 { return firstTimeOutsideMaintenance(windows, at, f.to) })
+			f.predictFirstRunnableStart(j, func(at int64) int64 {
+				return firstTimeOutsideMaintenance(windows, at, f.to)
+			})
 		}
 		return nil
 	}
@@ -344,7 +347,7 @@ func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*sal
 		var next predictedRun
 		for _, predecessor := range predecessors {
 			i := slices.IndexFunc(predecessor.starts, func(s predictedRun) bool {
-				return s.runsOnMachines() && s.end > last
+				return s.willRunOnAnyMachine() && s.end > last
 			})
 			if i < 0 || predecessor.starts[i].end >= f.to {
 				return starts

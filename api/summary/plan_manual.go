@@ -34,16 +34,16 @@ func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool)
 	return ofRemovedJobs
 }
 
-// isOnSubset reports whether s is limited to some of its job's machines. That is true of retries, and of planned starts
-// with a machine list. The forecast only lists these starts. It does not predict their overlaps, conflicts or dependent
-// starts, which vary with the machines involved.
-func (s *predictedRun) isOnSubset() bool {
+// isOnMachineSubset reports whether s is limited to some of its job's machines. That is true of retries, and of planned
+// starts with a machine list. The forecast only lists these starts. It does not predict their overlaps, conflicts or
+// dependent starts, which vary with the machines involved.
+func (s *predictedRun) isOnMachineSubset() bool {
 	return s.retryOf != nil || (s.planned != nil && len(s.planned.Request.Machines) > 0)
 }
 
-// subset returns the machines that s is limited to. An empty list means all of the job's machines. s must be a retry or
-// a planned start.
-func (s *predictedRun) subset(view View) []string {
+// machineSubset returns the machines that s is limited to. An empty list means all of the job's machines. s must be a
+// retry or a planned start.
+func (s *predictedRun) machineSubset(view View) []string {
 	if s.retryOf != nil {
 		return FailedMachinesOfRun(view, s.retryOf)
 	}
@@ -55,13 +55,13 @@ func (s *predictedRun) subset(view View) []string {
 //   - all planned starts of a very frequent job
 func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
 	for _, start := range job.plannedStarts {
-		if !job.frequent && !start.isOnSubset() {
+		if !job.frequent && !start.isOnMachineSubset() {
 			continue
 		}
 		if s := f.summarizer; len(s.windows.machineWindows) > 0 {
-			start.runsNowhere = s.runsNowhere(job.Job.Name, start.subset(s.View), start.at)
+			start.runsNowhere = s.allMachinesInMaintenance(job.Job.Name, start.machineSubset(s.View), start.at)
 		}
-		if start.runsOnMachines() {
+		if start.willRunOnAnyMachine() {
 			start.end += job.history.Expected.Milliseconds()
 		}
 		job.starts = append(job.starts, start)

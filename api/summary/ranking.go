@@ -46,7 +46,7 @@ type machineRanker struct {
 
 // failedMachineCache caches the names of the failed machines for each large run. Without it, every request for the
 // machine list would read a week of results from disk.
-type failedMachineCache = cache.Map[runResultsKey, []string]
+type failedMachineCache = cache.Map[runResultsCacheKey, []string]
 
 // Limits on a failedMachineCache.
 const (
@@ -104,7 +104,7 @@ func isCacheableRun(r *saltpeter.Run) bool {
 
 // loadFailedMachines returns the machines on which r failed. It reads and caches them if they are not in c.
 func loadFailedMachines(c *failedMachineCache, view View, r *saltpeter.Run) []string {
-	key := resultsKeyOf(r)
+	key := runResultsCacheKeyOf(r)
 	if names, ok := c.Get(key); ok {
 		return names
 	}
@@ -113,13 +113,13 @@ func loadFailedMachines(c *failedMachineCache, view View, r *saltpeter.Run) []st
 	return c.Add(key, names)
 }
 
-// isTooLateToRead reports whether the ranking must stop at r for lack of time. After the deadline, the ranking stops at
-// the first large run that is missing from the cache.
-func (m machineRanker) isTooLateToRead(r *saltpeter.Run) bool {
+// isUncachedPastDeadline reports whether the ranking must stop at r for lack of time. After the deadline, the ranking
+// stops at the first large run that is missing from the cache.
+func (m machineRanker) isUncachedPastDeadline(r *saltpeter.Run) bool {
 	if m.deadline.IsZero() || !isCacheableRun(r) {
 		return false
 	}
-	_, isCached := m.cache.Get(resultsKeyOf(r))
+	_, isCached := m.cache.Get(runResultsCacheKeyOf(r))
 	return !isCached && time.Now().After(m.deadline)
 }
 
@@ -134,7 +134,7 @@ func (m machineRanker) rank(q RunQuery, limit int) api.MachineRanking {
 	}
 	counter := failureCounter{byMachine: map[string]*machineFailureCounts{}, jobIDs: map[string]int32{}}
 	next := q.Walk(v, 0, budget/workPerRun, func(r *saltpeter.Run, t *saltpeter.Target) bool {
-		if budget <= 0 || m.isTooLateToRead(r) {
+		if budget <= 0 || m.isUncachedPastDeadline(r) {
 			return false
 		}
 		budget -= workPerRun + r.Counts.Total()

@@ -46,8 +46,8 @@ func IsRemovedJob(v View, name string) (removed bool) {
 	return removed
 }
 
-// newPseudoJob returns a job without a schedule, which represents runs that belong to no active job.
-func newPseudoJob(name, group string) *jobWithHistory {
+// newPlaceholderJob returns a job without a schedule, which represents runs that belong to no active job.
+func newPlaceholderJob(name, group string) *jobWithHistory {
 	return &jobWithHistory{
 		JobStatus: saltpeter.JobStatus{Job: &saltpeter.Job{Name: name, Group: group, OneOff: true}},
 		history:   &index.Job{},
@@ -58,11 +58,11 @@ func newPseudoJob(name, group string) *jobWithHistory {
 // the period. An empty group means all groups.
 func (s *Summarizer) removedJobsWithStartsBetween(group string, from, to time.Time) (jobs []*jobWithHistory) {
 	for _, j := range RemovedJobs(s.View) {
-		isListedAsExec := j.Name == saltpeter.ExecJob // see execPseudoJob
+		isListedAsExec := j.Name == saltpeter.ExecJob // see placeholderJobForExecRuns
 		if isListedAsExec || (group != "" && j.Group != group) {
 			continue
 		}
-		job := newPseudoJob(j.Name, j.Group)
+		job := newPlaceholderJob(j.Name, j.Group)
 		for _, skip := range s.skippedStartsBetween(j.Name, from.Unix(), to.Unix()) {
 			job.Skipped += skip.Count
 		}
@@ -79,5 +79,5 @@ func (s *Summarizer) RecentStartsOfRemovedJob(ctx context.Context, name string) 
 	if !IsRemovedJob(s.View, name) {
 		return nil
 	}
-	return s.jobStartHistory(newPseudoJob(name, ""), s.newLastOutputLineReader(ctx))
+	return s.jobStartHistory(newPlaceholderJob(name, ""), s.newLastOutputLineReader(ctx))
 }

@@ -92,12 +92,12 @@ func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
 		check.JobFailing = isFailing(&job)
 		check.JobInMaintenance = slices.ContainsFunc(s.windows.forJob(r.Job, job.Job.Group),
 			func(w *saltpeter.Window) bool { return !w.Pause && w.ActiveAt(s.Now.UnixMilli()) })
-		check.TargetsChanged = !s.hasCurrentTargets(r, &job)
+		check.TargetsChanged = !s.targetsUnchangedSince(r, &job)
 	}
 	latest := findLatestResults(s.View, r.Job, machines, r.Num, func(state saltpeter.TargetState) bool {
 		return !state.IsSkipped() && state != saltpeter.NotStarted && state != saltpeter.Unreachable
 	})
-	var success, changed *latestResult
+	var success, changed *latestMachineResult
 	for _, machine := range machines {
 		result, ok := latest[machine]
 		if !ok {
@@ -121,7 +121,7 @@ func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
 // describeNewerResults returns a warning that a rerun may be obsolete, such as "the job has since succeeded on web-1".
 // The warning is based on two results from newer runs: a successful one (success), and one with different parameters
 // (changed). One of the two may be nil.
-func describeNewerResults(check *api.RerunCheck, success, changed *latestResult) string {
+func describeNewerResults(check *api.RerunCheck, success, changed *latestMachineResult) string {
 	var parts []string
 	switch {
 	case check.Succeeded == 1:
@@ -143,8 +143,8 @@ func describeNewerResults(check *api.RerunCheck, success, changed *latestResult)
 	return strings.Join(parts, ", and ")
 }
 
-// latestResult is a machine's state in the newest run of a job that included it.
-type latestResult struct {
+// latestMachineResult is a machine's state in the newest run of a job that included it.
+type latestMachineResult struct {
 	machine string
 	state   saltpeter.TargetState
 	run     *saltpeter.Run
@@ -154,12 +154,12 @@ type latestResult struct {
 // its state. It reads only runs newer than the run number afterRun, and at most maxStreakRuns of them.
 func findLatestResults(
 	v View, job string, machines []string, afterRun uint64, wanted func(saltpeter.TargetState) bool,
-) map[string]*latestResult {
+) map[string]*latestMachineResult {
 	pending := make(map[string]bool, len(machines))
 	for _, machine := range machines {
 		pending[machine] = true
 	}
-	latest := map[string]*latestResult{}
+	latest := map[string]*latestMachineResult{}
 	runsRead := 0
 	v.RunsOfJob(job, 0, func(r *saltpeter.Run) bool {
 		if r.Num <= afterRun {
@@ -168,7 +168,7 @@ func findLatestResults(
 		v.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
 			if pending[machine] && wanted(state) {
 				delete(pending, machine)
-				latest[machine] = &latestResult{machine, state, r}
+				latest[machine] = &latestMachineResult{machine, state, r}
 			}
 			return len(pending) > 0
 		})

@@ -56,7 +56,7 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	attempts := s.retryChainOf(r)
 	addRetryChain(&out, attempts, history.Usual)
 	for i, attempt := range attempts {
-		out.Attempts[i].Retry = currentAttemptOf(s.View, attempt)
+		out.Attempts[i].Retry = retryStatusOf(s.View, attempt)
 	}
 	grouper := machineGrouper{
 		lastLines:      s.newLastOutputLineReader(ctx),
@@ -175,7 +175,7 @@ func (s *Summarizer) Output(ctx context.Context, run, machine string) (Output, e
 // FullRun converts a run to its API form. Unlike [RunOf], it includes the run's catch-up status and, for a one-off
 // command, the request that started it.
 func (s *Summarizer) FullRun(r *saltpeter.Run) api.Run {
-	out := currentRunOf(s.View, r)
+	out := runToAPIWithJobChanges(s.View, r)
 	out.CatchUpStatus = s.catchUpStatusOfRun(r)
 	out.Exec = ExecRequestOf(s.View, r)
 	return out

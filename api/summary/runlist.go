@@ -62,7 +62,7 @@ func (p *runPage) add(r *saltpeter.Run, t *saltpeter.Target) bool {
 	if len(p.runs) == p.limit {
 		return false
 	}
-	item := currentRunOf(p.view, r)
+	item := runToAPIWithJobChanges(p.view, r)
 	if t != nil {
 		item.Machine = new(MachineOf(t))
 	}

@@ -33,7 +33,7 @@ type SaltStateSearch struct {
 // reads only the runs of jobs that apply states.
 func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (api.SaltStates, error) {
 	collector := saltStateCollector{
-		search: &search, machines: nameInterner{}, byKey: map[saltStateKey]*saltStateTotal{},
+		search: &search, machines: nameInterner{}, byKey: map[saltStateKey]*saltStateAggregate{},
 		answeredByRun: map[uint64]*bitSet{},
 	}
 	appliesStates := s.newSaltStateRunPredicate()
@@ -52,22 +52,22 @@ func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (ap
 	scanner := runOutputScanner[runSaltStates]{
 		onLine: collector.addLine, onRun: collector.addRun, keepAlive: func(uint64) bool { return true },
 	}
-	end, err := s.runSearchWhenAdmitted(ctx, &search.Search, func(scope searchRunRange) (api.SearchEnd, error) {
+	end, err := s.runSearchWithLimiter(ctx, &search.Search, func(scope searchRunRange) (api.SearchEnd, error) {
 		end, err := scanner.scan(ctx, s, &search.Search, scope, pattern)
 		if err != nil {
 			return end, err
 		}
-		return end, s.addUnansweredMachines(ctx, &collector, end)
+		return end, s.addMissingStateReports(ctx, &collector, end)
 	})
-	if end.HistoryFrom != 0 && !runsMayBeDeleted(s.View, &search.RunQuery) {
+	if end.HistoryFrom != 0 && !historyMayBeTrimmed(s.View, &search.RunQuery) {
 		end.HistoryFrom = 0
 	}
 	return collector.toAPI(end), err
 }
 
-// runsMayBeDeleted reports whether runs in the query's period may have been deleted from the history. A short history
-// alone does not imply deletion, because the job or the cluster may simply be new.
-func runsMayBeDeleted(v View, q *RunQuery) bool {
+// historyMayBeTrimmed reports whether runs in the query's period may have been deleted from the history. A short
+// history alone does not imply deletion, because the job or the cluster may simply be new.
+func historyMayBeTrimmed(v View, q *RunQuery) bool {
 	if job, ok := v.Job(q.Job); ok && job.Trimmed {
 		return true
 	}
@@ -108,10 +108,10 @@ func (s *Summarizer) newSaltStateRunPredicate() func(*saltpeter.Run) bool {
 type saltStateKey struct{ result, function, id string }
 
 // runSaltStates holds the states that one run's output mentions.
-type runSaltStates map[saltStateKey]*saltStateTotal
+type runSaltStates map[saltStateKey]*saltStateAggregate
 
-// saltStateTotal is an [api.SaltState] whose machines are still being collected.
-type saltStateTotal struct {
+// saltStateAggregate is an [api.SaltState] whose machines are still being collected.
+type saltStateAggregate struct {
 	api.SaltState
 	machines bitSet
 	// firstMachine is the machine that Cause was taken from.
@@ -120,7 +120,7 @@ type saltStateTotal struct {
 
 // markIfCauseDiffers records that the Salt state has several causes of failure, if cause differs from t.Cause. The mark
 // is a non-empty t.CauseMachine, which names the machine that reported t.Cause.
-func (t *saltStateTotal) markIfCauseDiffers(cause string) {
+func (t *saltStateAggregate) markIfCauseDiffers(cause string) {
 	if cause != t.Cause {
 		t.CauseMachine = t.firstMachine
 	}
@@ -130,7 +130,7 @@ func (t *saltStateTotal) markIfCauseDiffers(cause string) {
 type saltStateCollector struct {
 	search    *SaltStateSearch
 	machines  nameInterner
-	byKey     map[saltStateKey]*saltStateTotal
+	byKey     map[saltStateKey]*saltStateAggregate
 	uncounted int
 	truncated bool
 	// answeredByRun maps a run's number to the indexes of its unsuccessful machines that printed a state line.
@@ -160,7 +160,7 @@ func (c *saltStateCollector) addLine(
 // that created a new entry in states.
 func (c *saltStateCollector) addState(states *runSaltStates, machine string, line saltstate.Line) bool {
 	key := saltStateKey{strings.ReplaceAll(string(line.Outcome), " ", "-"), line.Function, line.ID}
-	if !c.isWanted(key) {
+	if !c.matchesSearch(key) {
 		return false
 	}
 	if line.Outcome == saltstate.Error {
@@ -177,7 +177,7 @@ func (c *saltStateCollector) addState(states *runSaltStates, machine string, lin
 		if *states == nil {
 			*states = runSaltStates{}
 		}
-		total = &saltStateTotal{
+		total = &saltStateAggregate{
 			SaltState:    api.SaltState{Result: key.result, Function: line.Function, ID: line.ID, Cause: line.Cause},
 			firstMachine: machine,
 		}
@@ -188,7 +188,7 @@ func (c *saltStateCollector) addState(states *runSaltStates, machine string, lin
 	return !known
 }
 
-func (c *saltStateCollector) isWanted(key saltStateKey) bool {
+func (c *saltStateCollector) matchesSearch(key saltStateKey) bool {
 	hasWantedResult := len(c.search.Results) == 0 || slices.Contains(c.search.Results, key.result)
 	if !hasWantedResult || c.search.Text == "" {
 		return hasWantedResult
@@ -226,7 +226,7 @@ func (c *saltStateCollector) addRun(r *saltpeter.Run, states *runSaltStates) boo
 }
 
 func (c *saltStateCollector) toAPI(end api.SearchEnd) api.SaltStates {
-	var totals []*saltStateTotal
+	var totals []*saltStateAggregate
 	for _, total := range c.byKey {
 		total.MachineCount = total.machines.size()
 		totals = append(totals, total)
@@ -251,7 +251,7 @@ func (c *saltStateCollector) toAPI(end api.SearchEnd) api.SaltStates {
 	return out
 }
 
-func compareSaltStates(a, b *saltStateTotal) int {
+func compareSaltStates(a, b *saltStateAggregate) int {
 	severity := api.SaltStateResults()
 	return cmp.Or(
 		cmp.Compare(slices.Index(severity, a.Result), slices.Index(severity, b.Result)),

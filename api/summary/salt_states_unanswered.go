@@ -14,17 +14,17 @@ import (
 // A reboot is recorded as SIGKILL.
 const signalExitCodeBase = 128
 
-// addUnansweredMachines adds an error entry to c for each machine that failed before reporting its Salt states. For
+// addMissingStateReports adds an error entry to c for each machine that failed before reporting its Salt states. For
 // example, the machine may have rebooted while applying them.
 //
 // It checks only the runs already searched, up to the position in end. The caller must have acquired the searchLimiter.
-func (s *Summarizer) addUnansweredMachines(ctx context.Context, c *saltStateCollector, end api.SearchEnd) error {
+func (s *Summarizer) addMissingStateReports(ctx context.Context, c *saltStateCollector, end api.SearchEnd) error {
 	addRun := func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		if r.Num < end.Before {
 			return false
 		}
 		if r.Counts.NotAllOK() {
-			c.addUnansweredMachinesOfRun(s.View, r, r.OutputDropped || end.Unreadable > 0)
+			c.addMissingStateReportsOfRun(s.View, r, r.OutputDropped || end.Unreadable > 0)
 		}
 		return true
 	}
@@ -38,12 +38,12 @@ func (s *Summarizer) addUnansweredMachines(ctx context.Context, c *saltStateColl
 	return ctx.Err()
 }
 
-// addUnansweredMachinesOfRun adds an error entry for each machine in r that started, but failed before reporting its
+// addMissingStateReportsOfRun adds an error entry for each machine in r that started, but failed before reporting its
 // Salt states.
 //
 // The states are read from the run's output. Set mayLackOutput if that output may be deleted or unreadable. A missing
 // report then proves nothing, so commands that exited by themselves get no entry.
-func (c *saltStateCollector) addUnansweredMachinesOfRun(v View, r *saltpeter.Run, mayLackOutput bool) {
+func (c *saltStateCollector) addMissingStateReportsOfRun(v View, r *saltpeter.Run, mayLackOutput bool) {
 	var states runSaltStates
 	answered := cmp.Or(c.answeredByRun[r.Num], new(bitSet))
 	addTarget := func(t saltpeter.Target) bool {
@@ -51,7 +51,8 @@ func (c *saltStateCollector) addUnansweredMachinesOfRun(v View, r *saltpeter.Run
 		exitedNormally := t.State == saltpeter.Failed && t.Code < signalExitCodeBase
 		mayHaveAnswered := mayLackOutput && exitedNormally
 		if mayHaveStarted && !mayHaveAnswered {
-			c.addState(&states, t.Machine, saltstate.Line{Outcome: saltstate.Error, Cause: describeUnanswered(&t)})
+			c.addState(&states, t.Machine,
+				saltstate.Line{Outcome: saltstate.Error, Cause: describeMissingSaltResponse(&t)})
 		}
 		return false
 	}
@@ -70,7 +71,7 @@ func isUnsuccessfulEnd(s saltpeter.TargetState) bool {
 	return s == saltpeter.Failed || s == saltpeter.TimedOut || s == saltpeter.Killed || s == saltpeter.Lost
 }
 
-func describeUnanswered(t *saltpeter.Target) string {
+func describeMissingSaltResponse(t *saltpeter.Target) string {
 	cause := "no answer from Salt: " + t.State.String()
 	if t.State == saltpeter.Failed {
 		cause += fmt.Sprintf(" with %d", t.Code)

@@ -78,7 +78,7 @@ func (s *Summarizer) StreamSearch(
 		onRun:     func(r *saltpeter.Run, m *runSearchMatches) bool { return yield(m.toAPI(r), r.Num) },
 		keepAlive: func(before uint64) bool { return yield(nil, before) },
 	}
-	return s.runSearchWhenAdmitted(ctx, &search, func(scope searchRunRange) (api.SearchEnd, error) {
+	return s.runSearchWithLimiter(ctx, &search, func(scope searchRunRange) (api.SearchEnd, error) {
 		return scanner.scan(ctx, s, &search, scope, pattern)
 	})
 }

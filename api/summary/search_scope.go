@@ -19,10 +19,10 @@ type searchRunRange struct {
 	deadline       time.Time // zero if there is no time limit
 }
 
-// runSearchWhenAdmitted runs a search under the node's limit on concurrent searches. It waits for a free slot, and then
+// runSearchWithLimiter runs a search under the node's limit on concurrent searches. It waits for a free slot, and then
 // calls searchRuns with the range of runs to search, if there are any. On the search's last page, it adds the start
 // time of the stored history to the result.
-func (s *Summarizer) runSearchWhenAdmitted(
+func (s *Summarizer) runSearchWithLimiter(
 	ctx context.Context, search *Search, searchRuns func(searchRunRange) (api.SearchEnd, error),
 ) (api.SearchEnd, error) {
 	var scope searchRunRange

@@ -60,7 +60,7 @@ func isShadowModeSkip(s saltpeter.Skip) bool { return s.Reason == saltpeter.Skip
 // summarizeSkippedStarts summarizes the skipped starts of the given jobs in a period, newest first. periodEndUnix is in
 // seconds. The result also includes the runs in blocked, which were created but then skipped.
 func (s *Summarizer) summarizeSkippedStarts(
-	jobs []*jobWithHistory, blocked *blockedRuns, periodStart time.Time, periodEndUnix int64,
+	jobs []*jobWithHistory, blocked *skippedRunCounts, periodStart time.Time, periodEndUnix int64,
 ) []api.SkipSummary {
 	groupByKey := map[skipGroupKey]*skippedStartGroup{}
 	var groups []*skippedStartGroup

@@ -14,20 +14,20 @@ const (
 	maxTrendsPerList = 500 // the remaining jobs are checked by the next requests
 )
 
-// slowdownCache remembers which jobs have become slower.
-type slowdownCache struct {
+// jobSlowdownCache remembers which jobs have become slower.
+type jobSlowdownCache struct {
 	mu    sync.Mutex // guards the fields below
 	epoch uint64
-	byJob map[string]slowdown
+	byJob map[string]jobSlowdownCheck
 }
 
-type slowdown struct {
+type jobSlowdownCheck struct {
 	slowerThan string // as in [api.Trend]
 	checkedAt  time.Time
 }
 
 // findSlowerJobs checks which jobs have become slower. The result is keyed by name, and must not be modified.
-func (s *Summarizer) findSlowerJobs(allJobs []*jobWithHistory) map[string]slowdown {
+func (s *Summarizer) findSlowerJobs(allJobs []*jobWithHistory) map[string]jobSlowdownCheck {
 	cache := &s.service.slowdowns
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
@@ -35,10 +35,10 @@ func (s *Summarizer) findSlowerJobs(allJobs []*jobWithHistory) map[string]slowdo
 		cache.byJob = nil
 		cache.epoch = s.View.Epoch()
 	}
-	current := make(map[string]slowdown, len(cache.byJob))
+	current := make(map[string]jobSlowdownCheck, len(cache.byJob))
 	var expired []string
 	for _, j := range allJobs {
-		if !slices.ContainsFunc(j.history.Recent, isLongEnoughToBeSlower) {
+		if !slices.ContainsFunc(j.history.Recent, qualifiesForSlowdownCheck) {
 			continue
 		}
 		name := j.Job.Name
@@ -49,12 +49,12 @@ func (s *Summarizer) findSlowerJobs(allJobs []*jobWithHistory) map[string]slowdo
 	}
 	slices.SortFunc(expired, func(a, b string) int { return current[a].checkedAt.Compare(current[b].checkedAt) })
 	for _, name := range expired[:min(len(expired), maxTrendsPerList)] {
-		current[name] = slowdown{s.jobDurationTrend(name).SlowerThan, s.Now}
+		current[name] = jobSlowdownCheck{s.jobDurationTrend(name).SlowerThan, s.Now}
 	}
 	cache.byJob = current
 	return current
 }
 
-func isLongEnoughToBeSlower(r index.RecentRun) bool {
+func qualifiesForSlowdownCheck(r index.RecentRun) bool {
 	return isRunOK(r.State) && r.Took >= minSlowdown.Milliseconds()
 }

@@ -33,7 +33,7 @@ type Service struct {
 	index      *index.Index
 	tickCounts scheduledStartCountCache
 	tails      outputTailCache
-	slowdowns  slowdownCache
+	slowdowns  jobSlowdownCache
 
 	failedMachines *failedMachineCache
 	searchLimiter  searchLimiter
@@ -49,7 +49,7 @@ func New(cfg Config) *Service {
 		Config:         cfg,
 		tails:          newOutputTailCache(),
 		searchLimiter:  newSearchLimiter(),
-		failedMachines: cache.New[runResultsKey, []string](maxCachedRuns),
+		failedMachines: cache.New[runResultsCacheKey, []string](maxCachedRuns),
 		index: index.New(cfg.Touched, func(ctx context.Context) (index.View, error) {
 			return cfg.Node.Read(ctx, true)
 		}),
@@ -93,7 +93,7 @@ type Summarizer struct {
 	rankingsMu sync.Mutex                              // guards rankings
 	rankings   map[string]*weeklyMachineFailureRanking // keyed by group; each is built on first use
 
-	maintenanceCounts sync.Map // from maintenanceCountKey to the result of MachinesInMaintenanceAt
+	maintenanceCounts sync.Map // from maintenanceCountCacheKey to the result of MachinesInMaintenanceAt
 }
 
 // SummarizerFor returns a Summarizer for the view v at the current time.
@@ -101,7 +101,7 @@ func (s *Service) SummarizerFor(v View) *Summarizer {
 	now := s.Now()
 	summarizer := &Summarizer{service: s, View: v, Now: now, windows: newMaintenanceWindowIndex(v, now)}
 	summarizer.failingByGroup = sync.OnceValue(summarizer.countFailingJobs)
-	summarizer.directFollowers = sync.OnceValue(summarizer.indexDirectFollowers)
+	summarizer.directFollowers = sync.OnceValue(summarizer.indexDependentJobs)
 	return summarizer
 }
 

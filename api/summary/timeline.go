@@ -50,13 +50,13 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 		return out, err
 	}
 	matchesQuery := s.newJobMatcher(ctx, filter.Query)
-	if j := s.execPseudoJob(); j != nil && (filter.Group == "" || filter.Group == j.Job.Group) {
+	if j := s.placeholderJobForExecRuns(); j != nil && (filter.Group == "" || filter.Group == j.Job.Group) {
 		jobs = append(jobs, j)
 	}
 	jobs = append(jobs, s.removedJobsWithStartsBetween(filter.Group, from, to)...)
 	out.HistoryFrom = HistoryStartAfter(s.View, &RunQuery{SinceMillis: from.UnixMilli()})
 	jobs = slices.DeleteFunc(jobs, func(j *jobWithHistory) bool { return !matchesQuery(j) })
-	blocked := &blockedRuns{}
+	blocked := &skippedRunCounts{}
 	lanes, cutAt := s.collectTimelineHistories(ctx, jobs, blocked, from, to)
 	out.CutAt = cutAt
 	if ctx.Err() != nil {
@@ -116,7 +116,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 // A month can have millions of runs, so they are read in one pass and not kept in memory. If there are too many,
 // successful runs older than cutAt are omitted.
 func (s *Summarizer) collectTimelineHistories(
-	ctx context.Context, jobs []*jobWithHistory, blocked *blockedRuns, from, to time.Time,
+	ctx context.Context, jobs []*jobWithHistory, blocked *skippedRunCounts, from, to time.Time,
 ) (lanes []*timelineJobHistory, cutAt api.Time) {
 	lanes = make([]*timelineJobHistory, len(jobs))
 	byName := make(map[string]*timelineJobHistory, len(jobs))

@@ -15,8 +15,8 @@ import (
 // maxCauseReads limits how many machines' failure messages are read to find a run's most frequent cause of failure.
 const maxCauseReads = 300
 
-// mainCause is the most frequent cause among the failures of a run. It is not modified once it is built.
-type mainCause struct {
+// mainFailureCause is the most frequent cause among the failures of a run. It is not modified once it is built.
+type mainFailureCause struct {
 	*failure.Cause
 	others     int  // number of other causes
 	isComplete bool // all failed machines were read
@@ -25,8 +25,8 @@ type mainCause struct {
 
 // mainCauseOf returns the most frequent cause of failure among the machines of the failed run r. If the reader's
 // deadline has passed, the result covers only the machines read so far, and its message may be empty.
-func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainCause {
-	key := resultsKeyOf(r)
+func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainFailureCause {
+	key := runResultsCacheKeyOf(r)
 	if cause, ok := l.service.tails.mainCauses.Get(key); ok {
 		return cause
 	}
@@ -48,7 +48,7 @@ func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainCause {
 		tally.Add("", r.State.String(), 0, sanitizeLine(r.Text))
 	}
 	causes := tally.Causes()
-	cause := mainCause{
+	cause := mainFailureCause{
 		Cause: causes[0], others: len(causes) - 1, isComplete: isReadable && reads < maxCauseReads,
 		isTimedOut: !isReadable && !time.Now().Before(l.deadline),
 	}
@@ -61,29 +61,29 @@ func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainCause {
 // mainCauseWithinDeadline returns the most frequent cause of failure in r. After the reader's deadline, it returns a
 // placeholder for large runs that are not cached. Merely listing the failed machines of a large run takes about a
 // millisecond.
-func (l *lastOutputLineReader) mainCauseWithinDeadline(r *saltpeter.Run) mainCause {
-	_, isCached := l.service.tails.mainCauses.Get(resultsKeyOf(r))
+func (l *lastOutputLineReader) mainCauseWithinDeadline(r *saltpeter.Run) mainFailureCause {
+	_, isCached := l.service.tails.mainCauses.Get(runResultsCacheKeyOf(r))
 	if !isCached && r.Counts.Total() >= minCachedRunSize && time.Now().After(l.deadline) {
-		return unreadCause(r)
+		return placeholderFailureCause(r)
 	}
 	return l.mainCauseOf(r)
 }
 
-// unreadCause returns a placeholder cause for the failed run r. It is used when there was no time to read r's failure
-// messages.
-func unreadCause(r *saltpeter.Run) mainCause {
-	return mainCause{Cause: failure.NewCause("", r.State.String(), 0, ""), isTimedOut: true}
+// placeholderFailureCause returns a placeholder cause for the failed run r. It is used when there was no time to read
+// r's failure messages.
+func placeholderFailureCause(r *saltpeter.Run) mainFailureCause {
+	return mainFailureCause{Cause: failure.NewCause("", r.State.String(), 0, ""), isTimedOut: true}
 }
 
 // runWithCause is a failed run and its main cause.
 type runWithCause struct {
 	run   *saltpeter.Run
-	cause mainCause
+	cause mainFailureCause
 }
 
-// alignMainCauses makes equivalent causes of failure compare equal across the runs of each job. Without it, "cannot
-// reach db1" would count as a different cause when db1 itself prints it. See [failure.AlignCauses].
-func alignMainCauses(runs []runWithCause) {
+// unifyEquivalentCauses makes equivalent causes of failure compare equal across the runs of each job. Without it,
+// "cannot reach db1" would count as a different cause when db1 itself prints it. See [failure.AlignCauses].
+func unifyEquivalentCauses(runs []runWithCause) {
 	causesByJob := map[string][]*failure.Cause{}
 	for _, r := range runs {
 		causesByJob[r.run.Job] = append(causesByJob[r.run.Job], r.cause.Cause)
@@ -97,8 +97,8 @@ func alignMainCauses(runs []runWithCause) {
 	}
 }
 
-// failureSeries holds the failed runs of a job that have the same main cause.
-type failureSeries struct {
+// sameCauseFailures holds the failed runs of a job that have the same main cause.
+type sameCauseFailures struct {
 	event api.TimelineEvent
 	cause failure.Cause
 }
@@ -124,16 +124,16 @@ func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelin
 			runs = append(runs, runWithCause{r, lastLines.mainCauseWithinDeadline(r)})
 		}
 	}
-	alignMainCauses(runs)
-	byKey := map[seriesKey]*failureSeries{}
-	var ordered []*failureSeries
+	unifyEquivalentCauses(runs)
+	byKey := map[seriesKey]*sameCauseFailures{}
+	var ordered []*sameCauseFailures
 	for _, r := range runs {
 		if r.cause.isTimedOut {
-			r.cause = unreadCause(r.run)
+			r.cause = placeholderFailureCause(r.run)
 		}
 		key := seriesKey{r.run.Job, r.cause.Kind, r.cause.isTimedOut}
 		if byKey[key] == nil {
-			byKey[key] = &failureSeries{}
+			byKey[key] = &sameCauseFailures{}
 			ordered = append(ordered, byKey[key])
 		}
 		byKey[key].addOlderRun(r.run, r.cause)
@@ -145,7 +145,7 @@ func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelin
 	return events
 }
 
-func (s *failureSeries) addOlderRun(r *saltpeter.Run, cause mainCause) {
+func (s *sameCauseFailures) addOlderRun(r *saltpeter.Run, cause mainFailureCause) {
 	e := &s.event
 	at := cmp.Or(unixSecondsToAPITime(r.Tick), api.Time(r.ClaimedMillis))
 	if e.N == 0 {

@@ -205,7 +205,7 @@ func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineRead
 	view := lastLines.view
 	findTargetsInState(view, job.LastEnd.Num, index.IsFailure, addTarget)
 	job.otherRuns = map[string]string{}
-	for _, result := range job.findFailuresOutsideLastEnd(view) {
+	for _, result := range job.findOlderOpenFailures(view) {
 		if t, ok := view.FindTarget(result.run.Num, result.machine); ok && len(job.failures) < maxMachines {
 			job.otherRuns[result.machine] = result.run.ID
 			addTarget(t)
@@ -218,13 +218,13 @@ func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineRead
 	job.canceled = canceled.Causes()
 }
 
-// findFailuresOutsideLastEnd returns the unresolved failures left over from the job's earlier runs: the latest one for
+// findOlderOpenFailures returns the unresolved failures left over from the job's earlier runs: the latest one for
 // each machine. It omits machines that also failed in the last run (j.LastEnd). It searches only recent runs.
-func (j *jobWithHistory) findFailuresOutsideLastEnd(v View) (failures []*latestResult) {
+func (j *jobWithHistory) findOlderOpenFailures(v View) (failures []*latestMachineResult) {
 	if !hasCompleteFailingMachineList(&j.JobStatus) {
 		return nil
 	}
-	machines := failingMachinesOutsideRun(v, &j.JobStatus, j.LastEnd.Num)
+	machines := machinesFailingFromOtherRuns(v, &j.JobStatus, j.LastEnd.Num)
 	if len(machines) == 0 {
 		return nil
 	}
@@ -271,7 +271,7 @@ func (s *Summarizer) groupByCause(candidates []*failingJobAnalysis) []api.Troubl
 		}
 		out = append(out, s.summarizeFailureGroup("machine", machine, jobs))
 	}
-	alignMainMessages(candidates)
+	unifyEquivalentMessages(candidates)
 	for _, jobs := range groupBySharedKey(candidates, func(job *failingJobAnalysis) string {
 		if m := job.failureMessageOnMachine(""); m != nil {
 			return fmt.Sprint(m.Kind)
@@ -291,10 +291,10 @@ func (s *Summarizer) groupByCause(candidates []*failingJobAnalysis) []api.Troubl
 	return out
 }
 
-// alignMainMessages makes equivalent failure messages compare equal across jobs. Without it, "cannot reach db1" would
-// count as a different message when db1 itself prints it. It looks only at the most frequent message of each ungrouped
-// job. See [failure.AlignCauses].
-func alignMainMessages(jobs []*failingJobAnalysis) {
+// unifyEquivalentMessages makes equivalent failure messages compare equal across jobs. Without it, "cannot reach db1"
+// would count as a different message when db1 itself prints it. It looks only at the most frequent message of each
+// ungrouped job. See [failure.AlignCauses].
+func unifyEquivalentMessages(jobs []*failingJobAnalysis) {
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(job *failingJobAnalysis) bool {
 		return job.grouped || len(job.messages) == 0
 	})
@@ -386,7 +386,7 @@ func (s *Summarizer) summarizeFailingJob(job *failingJobAnalysis) api.FailingJob
 		Messages: []api.MachineLine{},
 	}
 	out.NotStarted = jobSummary.Last.NotStarted
-	out.FailsElsewhere = len(failingMachinesOutsideRun(s.View, &job.JobStatus, job.LastEnd.Num)) > 0
+	out.FailsElsewhere = len(machinesFailingFromOtherRuns(s.View, &job.JobStatus, job.LastEnd.Num)) > 0
 	if hasCompleteFailingMachineList(&job.JobStatus) {
 		out.Machines = len(job.FailsOn)
 		out.NotStarted = s.countNotStartedMachines(job.jobWithHistory)

@@ -11,19 +11,19 @@ import (
 // maintenanceWindowIndex indexes the active and planned maintenance windows and pauses by scope and name.
 type maintenanceWindowIndex struct {
 	nowMillis int64
-	exact     map[windowKey][]*saltpeter.Window
+	exact     map[maintenanceWindowKey][]*saltpeter.Window
 	patterns  []*saltpeter.Window // windows whose names contain wildcards
 
 	machineWindows []*saltpeter.Window // all windows for machines, with or without wildcards
 }
 
-type windowKey struct {
+type maintenanceWindowKey struct {
 	scope saltpeter.Scope
 	name  string
 }
 
 func newMaintenanceWindowIndex(v View, now time.Time) *maintenanceWindowIndex {
-	x := &maintenanceWindowIndex{nowMillis: now.UnixMilli(), exact: map[windowKey][]*saltpeter.Window{}}
+	x := &maintenanceWindowIndex{nowMillis: now.UnixMilli(), exact: map[maintenanceWindowKey][]*saltpeter.Window{}}
 	for _, w := range v.Windows() {
 		if w.End() != 0 && w.End() <= x.nowMillis {
 			continue
@@ -34,7 +34,7 @@ func newMaintenanceWindowIndex(v View, now time.Time) *maintenanceWindowIndex {
 		if w.Pattern {
 			x.patterns = append(x.patterns, &w)
 		} else {
-			key := windowKey{w.Scope, w.Name}
+			key := maintenanceWindowKey{w.Scope, w.Name}
 			x.exact[key] = append(x.exact[key], &w)
 		}
 	}
@@ -46,7 +46,7 @@ func (x *maintenanceWindowIndex) forJob(job, group string) (found []*saltpeter.W
 	if len(x.exact) == 0 && len(x.patterns) == 0 {
 		return nil
 	}
-	for _, key := range []windowKey{
+	for _, key := range []maintenanceWindowKey{
 		{saltpeter.ScopeAll, ""}, {saltpeter.ScopeGroup, group}, {saltpeter.ScopeJob, job},
 	} {
 		found = append(found, x.exact[key]...)
@@ -82,7 +82,7 @@ func (x *maintenanceWindowIndex) activeForMachine(machine string) *saltpeter.Win
 // forMachineAt returns a maintenance window that covers machine at a future time, given in Unix milliseconds. It
 // returns nil if there is none.
 func (x *maintenanceWindowIndex) forMachineAt(machine string, millis int64) *saltpeter.Window {
-	for _, w := range slices.Concat(x.exact[windowKey{saltpeter.ScopeMachine, machine}], x.patterns) {
+	for _, w := range slices.Concat(x.exact[maintenanceWindowKey{saltpeter.ScopeMachine, machine}], x.patterns) {
 		if w.CoversMachine(machine) && w.ActiveAt(millis) {
 			return w
 		}
