@@ -44,10 +44,9 @@ func (b apiBackend) Read(ctx context.Context, allowStale bool) (summary.View, er
 	return preJoinStateView{view, &settings}, nil
 }
 
-// preJoinStateView is the state that the API reads on a node that has not joined a cluster yet. Its authentication
-// settings come from the node's configuration files, because there is no replicated state.
-//
-// These settings control who may initialize a cluster on this node. They then become the new cluster's settings.
+// preJoinStateView is the API's view of the state before this node has joined a cluster. There is no replicated state
+// yet, so the authentication settings come from the node's configuration files. These settings control who may
+// initialize a cluster, and the new cluster inherits them.
 type preJoinStateView struct {
 	*fsm.View
 	settings *saltpeter.Settings
@@ -123,10 +122,10 @@ func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm
 	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "run %s is no longer in the history", result.RunID)
 }
 
-// checkLauncherAvailable rejects a manual run if nothing can start its commands, for example because there is no Salt
-// master. Unlike a scheduled run, which is skipped in that case, a manual run would wait in vain.
+// checkLauncherAvailable rejects a manual run if commands can't be started, for example because there is no Salt
+// master. The run would otherwise wait in vain. (A scheduled run is skipped instead.)
 //
-// It accepts a repeated request whose run already exists, so that the caller gets that run.
+// A retried request passes if its first attempt already created the run. The caller then gets that run.
 func (b apiBackend) checkLauncherAvailable(ctx context.Context, req *saltpeter.StartRequest) error {
 	if b.launcherFor(b.state.View().Settings()) != nil {
 		return nil
@@ -159,8 +158,9 @@ func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64,
 	return result.Ended + result.Pending, err
 }
 
-// countKilledTargets counts the machines on which a run was killed. If machines is not empty, it counts only those.
-// wasKilled is true if the count is above 0, or if machines is empty and the run as a whole was killed.
+// countKilledTargets counts the machines on which a run was killed. A non-empty machines list acts as a filter.
+//
+// wasKilled is true if count is above 0. Without a filter, it is also true if the run itself was killed.
 func countKilledTargets(view *fsm.View, run uint64, machines []string) (count int, wasKilled bool) {
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
 		if t.State == saltpeter.Killed && (len(machines) == 0 || slices.Contains(machines, t.Machine)) {
@@ -210,10 +210,10 @@ func (b apiBackend) PutToken(ctx context.Context, actor saltpeter.Actor, t saltp
 	return result.Token, err
 }
 
-// RevokeToken revokes an API token, and cancels the starts that were planned with it.
+// RevokeToken revokes an API token, and cancels the starts that were planned with that token.
 //
-// The other nodes need no notification, because a node catches up with the leader before it accepts a token. The one
-// exception is a read request on a node that has no contact with the leader.
+// The revocation applies on all nodes at once, because each node catches up with the leader before accepting a token.
+// However, a node that is cut off from the leader may still accept the token for reads.
 func (b apiBackend) RevokeToken(
 	ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
 ) (saltpeter.Token, error) {

@@ -72,14 +72,14 @@ func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership)
 	})
 }
 
-// errNewEpoch ends runLeaderComponents when a restore or recovery begins a new epoch of the replicated state. The
-// leader then restarts its work, as at the start of a term.
+// errNewEpoch means that a restore or recovery has replaced the replicated state. The leader then restarts its
+// components, as if it had just been elected.
 var errNewEpoch = errors.New("a new epoch began")
 
-// runLeaderComponents runs the scheduler and the other leader-only components until leadership is lost. It also
-// returns, with errNewEpoch, when a restore or recovery replaces the replicated state.
+// runLeaderComponents runs the scheduler and the other leader-only components until leadership is lost.
 //
-// Set wasRestored after such a replacement, so that the configuration files override the restored configuration.
+// If a restore or recovery replaces the replicated state, it returns errNewEpoch. Call it again with wasRestored set,
+// so that the configuration files override the restored configuration.
 func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leadership, wasRestored bool) error {
 	newEpoch := a.changes.NextEpoch()
 	if err := errors.Join(leadership.UpgradeToNewestRules(ctx),
@@ -162,8 +162,8 @@ func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership
 	}
 }
 
-// ignoreLeadershipLoss returns err unless err only means that this node is no longer the leader. In that case it waits
-// until ctx is done, and returns nil.
+// ignoreLeadershipLoss filters out errors caused by losing leadership. For those, it waits until ctx is done and
+// returns nil. It returns other errors unchanged.
 func ignoreLeadershipLoss(ctx context.Context, err error) error {
 	if err == nil {
 		return nil

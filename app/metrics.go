@@ -147,11 +147,10 @@ func workingChannelGauges(readers []saltpeter.FeedReader) map[string]float64 {
 	return gauges
 }
 
-// hasFailedOrSkipped reports whether the job's status shows an unsuccessful run or a skipped start.
+// hasFailedOrSkipped reports whether a job has had an unsuccessful run or a skipped start.
 //
-// It decides the last-success metric of a job that has never succeeded. If the result is true, the metric is exported
-// as 0, so that alerts on the time since the last success fire. Otherwise the metric is omitted, so that a new job that
-// is waiting for its first start raises no alert.
+// This matters for the last-success metric of a job that has never succeeded. A failing job exports 0, so that alerts
+// fire. A job that is still waiting for its first start exports nothing.
 func hasFailedOrSkipped(status *saltpeter.JobStatus) bool {
 	endedBadly := status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK
 	return endedBadly || status.Failures > 0 || status.Skipped > 0

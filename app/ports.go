@@ -225,9 +225,9 @@ func (a *App) openGateway() error {
 	return nil
 }
 
-// checkPeerPortAvailable returns an error if the port for traffic between nodes can't be opened. Call it before a
-// standalone node restarts as a cluster member. A standalone node does not open that port, so another of its listeners
-// may be using the same number.
+// checkPeerPortAvailable checks that this node can open its port for traffic between nodes. Call it before a standalone
+// node restarts as a cluster member. A standalone node never opens that port, so a conflict with its other ports would
+// have gone unnoticed.
 func (a *App) checkPeerPortAvailable() error {
 	if err := a.listenAddrs.Check(false); err != nil {
 		return err

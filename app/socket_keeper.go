@@ -28,8 +28,8 @@ type keptOpenSocket struct {
 	inUse      bool   // the most recently created node listens on this socket
 }
 
-// listen returns a listener for addr. It reuses a socket that was kept open, or else creates one with the open function
-// and keeps that. Set markInUse to protect the socket from the next call of closeUnused.
+// listen returns a listener for addr, reusing a kept socket if there is one. Otherwise it calls open, and keeps the new
+// socket for later reuse. Set markInUse to protect the socket from the next call of closeUnused.
 func (h *socketKeeper) listen(addr string, markInUse bool, open func() (net.Listener, error)) (net.Listener, error) {
 	if h == nil {
 		return open()
@@ -67,9 +67,8 @@ func (h *socketKeeper) listen(addr string, markInUse bool, open func() (net.List
 
 // duplicateSocket returns a second descriptor for a listener's socket.
 //
-// It avoids the listener's File method, because passing that method's result to net.FileListener briefly puts the
-// shared socket into blocking mode. A listener that calls Accept at that moment can't be closed until a client
-// connects.
+// The listener's File method is unsafe for this purpose. With a file from that method, net.FileListener briefly makes
+// the socket blocking. An Accept at that moment would make Close hang until a client connects.
 func duplicateSocket(ln syscall.Conn) (*os.File, error) {
 	raw, err := ln.SyscallConn()
 	if err != nil {
@@ -86,8 +85,8 @@ func duplicateSocket(ln syscall.Conn) (*os.File, error) {
 	return os.NewFile(uintptr(duplicate), "listener"), nil
 }
 
-// closeUnused closes the sockets that the node no longer needs after a restart, meaning those not marked as in use. It
-// then clears all marks for the next restart.
+// closeUnused closes the sockets that the node has not reused since its restart. It then clears the inUse flag of the
+// remaining sockets, to prepare for the next restart.
 func (h *socketKeeper) closeUnused() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -18,8 +18,8 @@ import (
 	"github.com/syscollective/saltpeter/ui"
 )
 
-// startupResponseDelay is how long clients wait for a starting node before the startup server takes over. If startup
-// takes longer, as it does with thousands of jobs, clients get an error that shows the progress.
+// startupResponseDelay is how long a starting node keeps API clients waiting. After that, they get an error that shows
+// the startup's progress. A node with thousands of jobs takes longer than this to start.
 const startupResponseDelay = time.Second
 
 // startupServer responds to API requests with "this node is starting" until the real API server is ready.

@@ -15,8 +15,8 @@ const (
 	// statusInterval is how often the node reports its status to systemd, unless the watchdog requires a shorter
 	// interval.
 	statusInterval = 5 * time.Second
-	// progressTimeout is how long the known leader may show no activity before this node stops pinging the watchdog. It
-	// also applies if this node is the leader.
+	// progressTimeout is how long the leader may be inactive. After that, this node stops pinging systemd's watchdog.
+	// The leader may be this node itself.
 	progressTimeout = 10 * time.Second
 	// openTimeout is how long a node may take to open, which includes loading all of its stored data.
 	openTimeout = 5 * time.Minute
@@ -89,7 +89,8 @@ func (n *systemdNotifier) checkNodeHealth() (healthy bool, description string) {
 	return time.Since(since) < progressTimeout || isLeaderActiveOrUnknown(&status), description
 }
 
-// isLeaderActiveOrUnknown reports whether a node has seen recent activity from its leader, or knows of no leader.
+// isLeaderActiveOrUnknown reports whether the leader was active within progressTimeout. It is also true if no leader is
+// known.
 func isLeaderActiveOrUnknown(status *cluster.Status) bool {
 	return status.LeaderID == "" || (status.ContactKnown && status.ContactAge < progressTimeout)
 }

@@ -31,17 +31,19 @@ import (
 // must confirm the move.
 
 const (
-	// addressCheckInterval is how often a node checks its own address while its Raft traffic is blocked or it knows of
-	// no leader.
+	// addressCheckInterval is how often a node rechecks its own address. The checks repeat only while Raft traffic is
+	// blocked or no leader is known.
 	addressCheckInterval = time.Second
-	// electionTimeoutsToIdentify is how long another node may take to report its identity, in election timeouts.
+	// electionTimeoutsToIdentify is the timeout for asking another node for its identity, as a multiple of the election
+	// timeout.
 	electionTimeoutsToIdentify = 3
 )
 
-// errAddressUnconfirmed is the error for Raft connections from or to a node whose address is not confirmed.
+// errAddressUnconfirmed means that this node blocks Raft connections, in both directions, until its address is
+// confirmed.
 var errAddressUnconfirmed = errors.New("this node's address is not confirmed")
 
-// errNotReachedByPeer is the error for this node's vote requests until another node has connected to this one.
+// errNotReachedByPeer means that this node may not request votes yet, because no other node has connected to it.
 var errNotReachedByPeer = errors.New("no other node has reached this one at its address")
 
 // AddressStatus is the result of one node's check of another member's address. It is empty if the check failed.
@@ -49,10 +51,9 @@ type AddressStatus string
 
 // The results of an address check.
 const (
-	// AddressKnown means that the member responds at the address that the checking node already has for it.
+	// AddressKnown means that the member still responds at its known address.
 	AddressKnown AddressStatus = "known"
-	// AddressFree means that the member responds at its new address and not at the old one, so the move can be
-	// confirmed.
+	// AddressFree means that the member responds only at its new address. The move can be confirmed.
 	AddressFree AddressStatus = "free"
 	// AddressConfirmed means that the checking node has confirmed and saved the member's new address.
 	AddressConfirmed AddressStatus = "taken"
@@ -97,9 +98,11 @@ func (n *Node) addrInRaftConfig(id string) string {
 	return ""
 }
 
-// isOwnAddressConfirmed reports whether this node's advertised address is confirmed. It is if it matches the Raft
-// configuration, or if it is a new address that the other voters have approved. The result is also true if this node is
-// not in the configuration, or has no other voters to ask.
+// isOwnAddressConfirmed reports whether this node may use its advertised address. That is true in these cases:
+//   - The address matches the Raft configuration.
+//   - The address is new, and the other voters have approved it.
+//   - There are no other voters to ask.
+//   - This node is not in the Raft configuration.
 func (n *Node) isOwnAddressConfirmed() bool {
 	addr := n.addrInRaftConfig(n.cfg.ID)
 	return addr == "" || len(n.otherVoters()) == 0 || n.addressBook.resolve(n.cfg.ID, addr) == n.cfg.Advertise
@@ -136,16 +139,16 @@ func (n *Node) watchOwnAddress(ctx context.Context) {
 	}
 }
 
-// Insist forces an address change: it retries the confirmation of this node's new address, and requires fewer voters
-// than usual. Call it only when an operator has declared that no other node uses this node's ID. It returns "" on
-// success, and otherwise the reason why Raft traffic is still blocked.
+// Insist forces a change of this node's address, by asking for confirmation again with fewer approvals required. An
+// operator must first have declared that no other node uses this node's ID. Insist returns the reason why Raft traffic
+// is still blocked, or "" on success.
 func (n *Node) Insist(ctx context.Context) (reason string) {
 	n.addrState.forced.Store(true)
 	n.checkOwnAddress(ctx)
 	return n.addrState.raftBlockedReason()
 }
 
-// addressApprovalPoll holds the other voters' answers to the question of whether they accept this node's address.
+// addressApprovalPoll holds the other voters' responses to a check of this node's address.
 type addressApprovalPoll struct {
 	responses map[string]JoinResponse // by voter ID
 	voters    int                     // number of voters, including this node
@@ -169,9 +172,9 @@ func (p addressApprovalPoll) allApprove(others []Member) bool {
 
 // requiredApprovals returns how many other voters must approve this node's new address.
 //
-// Normally, so many must approve that the rest can't form a majority with a process that may still run at the old
-// address. For example, both of the other voters must approve in a cluster of three. If an operator forces the change,
-// a simple majority including this node is enough.
+// A copy of this node may still be running at the old address. The approvals must leave that copy too few voters for a
+// majority. In a cluster of three, this takes both other voters. If an operator forces the change, a simple majority
+// including this node is enough.
 func (p addressApprovalPoll) requiredApprovals(forced bool) int {
 	quorum := p.voters/2 + 1
 	if forced {
@@ -180,8 +183,8 @@ func (p addressApprovalPoll) requiredApprovals(forced bool) int {
 	return p.voters - quorum + 1
 }
 
-// rejectionReason returns why a voter considers this node's data directory a duplicate or out of date, or "" if no
-// voter does. If several voters object, the one with the lowest ID is quoted.
+// rejectionReason returns a voter's objection to this node, or "" if there is none. A voter objects if this node's data
+// directory is a duplicate or out of date. If several voters object, the lowest voter ID wins.
 func (p addressApprovalPoll) rejectionReason() string {
 	for _, id := range slices.Sorted(maps.Keys(p.responses)) {
 		switch resp := p.responses[id]; resp.Outcome {
@@ -194,9 +197,11 @@ func (p addressApprovalPoll) rejectionReason() string {
 	return ""
 }
 
-// findUnderreplicatedCommit returns the highest commit index that any voter reported. The result missing is true if
-// fewer than a majority of the voters have that entry in their logs. A majority once stored every committed entry, so
-// some data directories must then be older copies. Voters that did not respond are assumed to have the entry.
+// findUnderreplicatedCommit checks whether voters have lost a committed entry, which means that their data directories
+// are old copies.
+//
+// commitIndex is the highest commit index that any voter reported. A majority of the voters should have that entry, and
+// missing is true if fewer do. Unresponsive voters are assumed to have it.
 func (p addressApprovalPoll) findUnderreplicatedCommit(ownLastIndex uint64) (commitIndex uint64, missing bool) {
 	for _, resp := range p.responses {
 		commitIndex = max(commitIndex, resp.Commit)
@@ -289,8 +294,8 @@ func (n *Node) unconfirmedAddressReason(poll addressApprovalPoll) string {
 // confirmOwnAddress asks the other voters to save this node's new address, and then saves it locally. It returns the
 // reason for a failure, or "" on success.
 //
-// The caller has already polled the voters, but another node with the same ID may have contacted them since. So their
-// new responses are checked too: none may object and, unless alreadyConfirmed is set, enough must approve.
+// A copy of this node may have contacted the voters since the caller polled them. So their responses are checked again,
+// and any objection is a failure. The approvals are also recounted, unless alreadyConfirmed is set.
 func (n *Node) confirmOwnAddress(ctx context.Context, alreadyConfirmed bool) (reason string) {
 	poll := n.pollVotersAboutAddress(ctx, true)
 	if reason := poll.rejectionReason(); reason != "" {
@@ -367,8 +372,8 @@ func (n *Node) identifyNodeTimeout() time.Duration {
 	return electionTimeoutsToIdentify * n.cfg.Timings.Election
 }
 
-// isLogAheadOf reports whether this node's log is more up to date than that of the node that sent resp. If so, this
-// node's Raft configuration is also at least as recent.
+// isLogAheadOf reports whether this node has a newer log than the sender of resp. If so, this node's Raft configuration
+// is at least as recent as the sender's.
 func (n *Node) isLogAheadOf(resp JoinResponse) bool {
 	term := n.lastLogTerm()
 	return term > resp.LastTerm || (term == resp.LastTerm && n.raft.LastIndex() > resp.Last)

@@ -16,8 +16,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// JoinRequest is sent by a node that wants to join the cluster, or to check that it is still a member. A JoinRequest
-// can also be a mere query, which never changes the membership. The field named Returns marks such a query.
+// JoinRequest is a node's request to join the cluster, or to check that it is still a member. If the Returns field is
+// true, the request is only a query and never changes the membership.
 type JoinRequest struct {
 	ID, Name  string
 	Addr      string // address of the sender's node port
@@ -48,7 +48,7 @@ const (
 	Admitted JoinOutcome = "admitted"
 	// Refused means that the node was rejected for a reason that retrying will not fix.
 	Refused JoinOutcome = "refused"
-	// Removed means that the node has a log of this cluster but is no longer a member.
+	// Removed means that the node is a former member, and still has the cluster's Raft log.
 	Removed JoinOutcome = "removed"
 	// RetryLater means that no leader could decide, so the node should retry.
 	RetryLater JoinOutcome = "later"
@@ -112,16 +112,15 @@ func (n *Node) Who(ctx context.Context, addr string) (JoinResponse, error) {
 // the same data directory.
 func (n *Node) Instance() string { return n.addrState.instance }
 
-// Outdated checks whether this node's data directory is an older copy, and returns the reason if it is. A node with
-// such a directory would vote without entries that it has acknowledged. Call Outdated before Run, while Raft is not yet
-// contacting other nodes.
+// Outdated checks whether this node's data directory is an old copy. The node would then vote without entries that it
+// has acknowledged. Call Outdated before Run, while Raft is not yet contacting other nodes.
 //
-// It asks the other members whether this node's log was once longer, and uses the first response that says so.
-// originalAddr is the address of the process that runs on the newer directory, if known. If no such response arrives
-// before ctx ends, both results are empty, because a node that may be healthy must not be locked out.
+// It asks the other members whether this node's log was once longer. The first member to say yes supplies the reason.
+// If that member knows of a process running on the newer directory, originalAddr is the address of that process.
 //
-// Outdated does nothing if this node has a new address that is not confirmed yet. Confirming the address includes the
-// same check (see address_change.go).
+// Both results are empty in two cases:
+//   - No member says yes before ctx ends. The node may be healthy, so it is allowed to start.
+//   - This node has a new, unconfirmed address. Confirming the address includes the same check (see address_change.go).
 func (n *Node) Outdated(ctx context.Context) (reason, originalAddr string) {
 	if !n.isOwnAddressConfirmed() {
 		return "", ""
@@ -230,8 +229,9 @@ func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) erro
 	return err
 }
 
-// handleMembershipQuery answers a JoinRequest that is only a query and never changes the membership. It checks whether
-// the sender's log has lost entries. If req.Where is set, it also checks the sender's address (see checkMemberAddress).
+// handleMembershipQuery answers a JoinRequest that is only a query. It checks whether the sender's log has lost
+// entries. If req.Where is set, it also checks the sender's address (see checkMemberAddress). It never adds or removes
+// a member.
 func (n *Node) handleMembershipQuery(ctx context.Context, req JoinRequest) JoinResponse {
 	resp := n.addOwnIdentityToResponse(JoinResponse{Outcome: Admitted})
 	if req.ClusterID != n.cfg.ClusterID || req.ClusterID == "" {
@@ -345,8 +345,8 @@ func (n *Node) admitNode(ctx context.Context, req JoinRequest) (JoinResponse, er
 	return resp, nil
 }
 
-// checkJoinRequest decides the response to req by comparing its sender with the current members. If the sender is new
-// and conflicts with no member, the response has an empty Outcome.
+// checkJoinRequest compares the sender of req with the current members, and returns the response. An empty Outcome
+// means that the sender is a new node without conflicts.
 func (n *Node) checkJoinRequest(req JoinRequest) JoinResponse {
 	reject := func(format string, args ...any) JoinResponse {
 		return JoinResponse{Outcome: Refused, Reason: fmt.Sprintf(format, args...)}

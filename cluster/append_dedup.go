@@ -61,8 +61,8 @@ func (d *redundantAppendDelayer) mustSendNow(id raft.ServerID, args *raft.Append
 		d.acked[id] != followerLogPositionAfter(args)
 }
 
-// waitForEntries waits up to maxRedundantAppendDelay for entries that the follower does not have yet, and adds them to
-// the request. It returns an error if this node is closing or is no longer the follower's leader.
+// waitForEntries waits up to maxRedundantAppendDelay for new log entries, and adds them to the request. It fails if
+// this node is closing or no longer leads the follower.
 func (d *redundantAppendDelayer) waitForEntries(id raft.ServerID, args *raft.AppendEntriesRequest) error {
 	timer := time.NewTimer(maxRedundantAppendDelay)
 	defer timer.Stop()
@@ -92,8 +92,8 @@ func (d *redundantAppendDelayer) waitForEntries(id raft.ServerID, args *raft.App
 	return nil
 }
 
-// cachedEntriesAfter returns the cached log entries that follow args.PrevLogEntry. It returns only entries of the
-// request's term, which no other leader can have written.
+// cachedEntriesAfter returns the cached log entries that follow args.PrevLogEntry. It stops at an entry from a term
+// other than args.Term, because another leader may have written that entry.
 func (d *redundantAppendDelayer) cachedEntriesAfter(args *raft.AppendEntriesRequest) (entries []*raft.Log) {
 	for index := args.PrevLogEntry + 1; len(entries) < maxAppendEntries; index++ {
 		log := new(raft.Log)

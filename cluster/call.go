@@ -25,14 +25,13 @@ func WithLeaderWait(ctx context.Context, maxWait time.Duration) context.Context 
 	return context.WithValue(ctx, leaderWaitContextKey{}, maxWait)
 }
 
-// Call sends a request to the leader's Handler, directly if this node is the leader, and otherwise in one network hop.
+// Call sends a request to the leader's Handler, and returns the Handler's result.
 //
-// Call retries while no leader is known or the receiver is no longer the leader, because the request has then certainly
-// not been handled. So ctx should have a deadline or come from WithLeaderWait. An error that wraps ErrUnknown means
-// that the request may have been handled.
+// If this node is the leader, the Handler receives req directly. Otherwise Call gets the payload from encode and sends
+// it in one network hop. The result is then a []byte.
 //
-// The encode function returns the payload for req, and is called only if the request goes to another node. Call returns
-// the Handler's result, which is a []byte if it comes from another node.
+// Call retries until it finds the current leader, so ctx should have a deadline or come from WithLeaderWait. It retries
+// only requests that were certainly not handled. If the request may have been handled, the error wraps ErrUnknown.
 func (n *Node) Call(
 	ctx context.Context, prio Priority, kind byte, req any, encode func() ([]byte, error),
 ) (any, error) {
@@ -119,10 +118,10 @@ func wrapAsNotLeader(err error) error {
 	return fmt.Errorf("%w: %w", ErrNotLeader, err)
 }
 
-// callLeader makes one attempt to send a request frame to the leader, and returns the response payload.
-//
-// If this node is the leader, it calls handleLocally, or handleFrame if handleLocally is nil. If another node is the
-// leader and f has no payload yet, it calls encode to create the payload, unless encode is nil.
+// callLeader makes one attempt to send a request frame to the leader, and returns the response payload. Both callbacks
+// are optional:
+//   - encode creates f's payload if it is missing. It is called only if the leader is another node.
+//   - handleLocally handles the request if the leader is this node. The default is handleFrame.
 func (n *Node) callLeader(
 	ctx context.Context, f *frame, encode func() ([]byte, error), handleLocally func(context.Context) error,
 ) ([]byte, error) {
@@ -326,8 +325,8 @@ func (p *peerLinkPool) getOrDial(peer Member) (*peerLink, error) {
 	return l, nil
 }
 
-// drainAllLinksExcept makes the links to all nodes except keepID stop accepting calls and close. It is called when the
-// leader changes, so that calls to a disconnected former leader don't wait for that node to come back.
+// drainAllLinksExcept gracefully closes the links to all nodes except keepID. It is called when the leader changes.
+// Calls to an unreachable former leader would otherwise keep waiting for that node.
 func (p *peerLinkPool) drainAllLinksExcept(keepID string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -189,7 +189,8 @@ func (c *Config) validate() error {
 const (
 	defaultSnapshotBytes = 32 << 20
 	defaultSnapshotLogs  = 16384
-	// snapshotBytesPerEntry is how much snapshot data a node may write for each log entry. It is half of the 16 KiB
-	// that bbolt writes to commit the smallest entry.
+	// snapshotBytesPerEntry makes large snapshots less frequent. After a snapshot of N bytes, Raft waits for at least
+	// N/snapshotBytesPerEntry log entries before taking the next. For comparison, bbolt writes twice as much (16 KiB)
+	// to commit the smallest entry.
 	snapshotBytesPerEntry = 8 << 10
 )

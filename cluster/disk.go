@@ -18,8 +18,8 @@ import (
 
 const (
 	raftLogFileName = "raft.db"
-	// snapshotsKept is the number of snapshots on disk: the newest, and the previous one for an operator to inspect.
-	// gaplessSnapshotStore decides whether Raft may use the previous one.
+	// snapshotsKept is the number of snapshots on disk. The older one is kept for operators to inspect. Raft can fall
+	// back to it only if gaplessSnapshotStore allows that.
 	snapshotsKept = 2
 	// fileLockTimeout is how long to wait for the previous process to release the log file.
 	fileLockTimeout = time.Second

@@ -5,11 +5,11 @@ import (
 	"fmt"
 )
 
-// checkMemberAddress determines whether the request's sender is at its known address, has moved, or is a duplicate of a
-// running member. It writes the answer to resp. The check dials both the known and the advertised address, to see which
-// process responds.
+// checkMemberAddress finds out where the sender of req is running, and writes the answer to resp. The sender may be at
+// its known address, may have moved, or may be a copy of a running member. To tell which, this node dials both the
+// known and the advertised address.
 //
-// If the sender has moved and asks for confirmation (req.Settle), its new address is saved.
+// If req.Settle is set, a moved sender's new address is saved.
 func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *JoinResponse) {
 	configuredAddr := n.addrInRaftConfig(req.ID)
 	if configuredAddr == "" {
@@ -51,9 +51,11 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 	}
 }
 
-// findDuplicateNodeAddr returns the address of a second process that has the same node ID as the request's sender, or
-// "" if there is none. It dials the known address of that ID with a short timeout, because the process there may be the
-// sender itself, which does not accept connections yet.
+// findDuplicateNodeAddr looks for a second process with the sender's node ID. It returns that process's address, or ""
+// if there is none.
+//
+// It dials the known address of that ID. The timeout is short, because the address may lead to the sender itself. The
+// sender is still starting and would not answer.
 func (n *Node) findDuplicateNodeAddr(ctx context.Context, req JoinRequest) string {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
 	defer cancel()

@@ -13,9 +13,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/entry"
 )
 
-// AppliedIndexer is an optional interface for a state machine. AppliedIndex returns the index of the last entry that
-// the state includes. Without this interface, a follower that has just restored a snapshot can't complete a Barrier
-// call until the next entry arrives.
+// AppliedIndexer is an optional interface for a state machine. AppliedIndex returns the index of the last applied
+// entry.
+//
+// A follower uses it to learn its position after restoring a snapshot. Otherwise Barrier calls would have to wait for
+// the next entry.
 type AppliedIndexer interface {
 	AppliedIndex() uint64
 }
@@ -162,8 +164,8 @@ func (a *fsmAdapter) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// madeProgress reports whether the state machine's progress counter (see ProgressReporter) differs from *lastWorked,
-// and stores the current value there for the next check.
+// madeProgress reports whether the state machine's progress counter (see ProgressReporter) has changed since the last
+// check. *lastWorked holds the counter's value between checks.
 func (a *fsmAdapter) madeProgress(lastWorked *uint64) bool {
 	worker, ok := a.inner.(ProgressReporter)
 	if !ok {

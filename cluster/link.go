@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// maxOpenRequests is the number of requests per priority that may be outstanding on one link. Further requests wait on
-// the sender's side, so that one priority never blocks another on the connection.
+// maxOpenRequests limits the unanswered requests on one link, for each priority. The sender holds back further
+// requests, so that they can't block other priorities on the shared connection.
 var maxOpenRequests = [numPriorities]int{High: 2048, Normal: 512, Low: 128}
 
 const (
@@ -149,9 +149,10 @@ func (l *peerLink) err() error {
 	return l.closeErr
 }
 
-// run connects to the peer and exchanges frames until the connection breaks or ctx ends. It also stops after l.retire
-// has closed the link to new calls, once the link is idle or drainTimeout has passed. It then fails all pending calls,
-// with ErrUnknown if they were sent and errNotSent otherwise.
+// run connects to the peer and exchanges frames until the connection breaks or ctx ends. Calling l.retire also stops
+// it, after waiting up to drainTimeout for pending calls.
+//
+// Any remaining calls then fail. Sent calls get ErrUnknown, and unsent calls get errNotSent.
 func (l *peerLink) run(ctx context.Context) {
 	err := l.runConn(ctx)
 	l.mu.Lock()

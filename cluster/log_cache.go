@@ -33,9 +33,10 @@ func (c *logCache) get(index uint64, log *raft.Log) bool {
 	return true
 }
 
-// put adds entries that were just stored, and evicts the oldest ones if the cache is over its limit. If a new entry
-// would leave a gap, the cache is emptied first. If its index is already cached, the cached entries from that index on
-// are removed first.
+// put caches newly stored entries, and evicts the oldest entries to stay within the size limit.
+//
+// The cached range stays contiguous. An entry that would leave a gap replaces the whole cache. An entry with an already
+// cached index replaces everything from that index on.
 func (c *logCache) put(logs []*raft.Log) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

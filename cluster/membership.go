@@ -46,9 +46,8 @@ type leaderMemberListHint struct {
 	index uint64
 }
 
-// saveLeaderMemberListHint saves the member list from a successful join response. It ignores the response if its term
-// is older than the term of this node's last log entry. Such a response can come from a node that was excluded by
-// disaster recovery (see Recover).
+// saveLeaderMemberListHint saves the member list from a successful join response. It ignores a response with an older
+// term than this node's last log entry. The sender may have been dropped from the cluster by Recover.
 func (n *Node) saveLeaderMemberListHint(resp JoinResponse) {
 	if resp.Outcome != Admitted || resp.ClusterID != n.cfg.ClusterID || resp.Term < n.lastLogTerm() {
 		return
@@ -64,14 +63,13 @@ func (n *Node) lastLogTerm() uint64 {
 	return term
 }
 
-// acceptsPeer reports whether the given node of this cluster may open connections to this node for Raft traffic and
-// requests. Members always may.
+// acceptsPeer reports whether the node with the given ID may connect for Raft traffic and requests. Members always may.
 //
-// This node's Raft configuration can be outdated, and must not lock out the leader that would update it. So non-members
-// are accepted in two cases:
-//   - This node is missing from its own configuration, as after restoring a snapshot from before it joined.
-//   - The other node is in a newer member list from a join response (see leaderMemberListHint). This is needed because
-//     all other members may have been replaced while this node was down.
+// This node's member list can be outdated, and may even lack the current leader. So unlisted nodes of this cluster are
+// accepted in two cases:
+//   - The list lacks this node itself. This happens after restoring a snapshot taken before this node joined.
+//   - The caller is in a newer list from a join response (see leaderMemberListHint). All other members may have been
+//     replaced while this node was down.
 func (n *Node) acceptsPeer(id string) bool {
 	hasSelf := false
 	for _, m := range n.Members() {
@@ -190,11 +188,11 @@ func (n *Node) Status() Status {
 	}
 }
 
-// LeaderContact returns the time since this node last had contact with a leader that had a majority. The second result
-// is false if there has been no such contact since Open.
-//
-// A follower measures from the last heartbeat that it accepted. The leader measures from when it sent the last entry
-// that a majority stored. An idle leader uses the last heartbeat that a majority acknowledged.
+// LeaderContact returns the time since this node's last contact with a majority-backed leader. known is false if there
+// was no contact since Open. The time of contact depends on this node's role:
+//   - Follower: when it last accepted a heartbeat.
+//   - Leader: when it sent the last entry stored by a majority.
+//   - Idle leader: when it sent the last heartbeat acknowledged by a majority.
 func (n *Node) LeaderContact() (age time.Duration, known bool) { return n.contact.age() }
 
 // LeaderID returns the ID of the current leader as far as this node knows, or "" if it knows of none.

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// reconcileInterval is how often the leader checks for addresses to update. While there is a member to promote, it
-	// checks every promotionCheckInterval instead.
+	// reconcileInterval is how often the leader checks for changed member addresses. While a non-voter awaits
+	// promotion, promotionCheckInterval applies instead.
 	reconcileInterval      = time.Second
 	promotionCheckInterval = 250 * time.Millisecond
 	// maxPromotionLag is how many entries a non-voter may be behind when it is promoted to voter. Some lag is allowed
@@ -106,8 +106,8 @@ func (n *Node) reconcileMember(ctx context.Context, m Member) error {
 
 // updateMemberAddress changes m's address in the Raft configuration to addr.
 //
-// The configuration may still list addr for a second member, which has moved away from it. To free the address, the
-// second member's ID is first stored in its place as a placeholder. A later update gives that member its real address.
+// Addresses must be unique, but addr may still be listed as another member's old address. That member then gets a
+// placeholder address (its ID) until a later update sets the real one.
 func (n *Node) updateMemberAddress(ctx context.Context, m Member, addr string) error {
 	for _, other := range n.Members() {
 		if other.ID != m.ID && n.addrInRaftConfig(other.ID) == addr {

@@ -19,9 +19,9 @@ import (
 const (
 	maxAppendEntries    = 64 // entries per AppendEntries request; at most 16 MiB
 	maxIdleConnsPerPeer = 3  // size of Raft's connection pool
-	// commitTimeout is Raft's CommitTimeout. If no further entry follows, a follower learns of a commit with a delay of
-	// between one and two such timeouts. Linearizable reads on a follower wait that long, so Raft's default of 50 ms is
-	// too slow (see the cluster-pages benchmark).
+	// commitTimeout is Raft's CommitTimeout. In a quiet cluster, a follower learns of a commit after one to two times
+	// this duration. That delays linearizable reads on the follower, so Raft's default of 50 ms is too slow (see the
+	// cluster-pages benchmark).
 	commitTimeout = 10 * time.Millisecond
 	// shutdownTimeout is how long Run and Close wait for goroutines, which a hung disk could block forever.
 	// failedShutdownTimeout applies instead if the node has already failed.

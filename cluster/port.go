@@ -29,8 +29,8 @@ const (
 	maxHandshakes  = 64 // limit on connections that have not completed the handshake
 )
 
-// errNotRunning is the error for Raft's dials between Open and Run. It keeps Raft from requesting votes before the node
-// is running.
+// errNotRunning is returned when Raft dials another node before Run is called. This keeps Raft from requesting votes
+// too early.
 var errNotRunning = errors.New("the node is not running yet")
 
 // errConnRejected is wrapped by the errors that explain why an incoming connection was rejected.
@@ -218,12 +218,13 @@ func (p *peerPortMux) serverHandshake(
 	return conn, hello.kind, hello.fromID, conn.SetDeadline(time.Time{})
 }
 
-// checkConnectionHeader validates the first message of an accepted connection. It rejects a caller that meant to dial a
-// different node, or that claims an ID other than certID, the ID in its TLS certificate. Non-members and nodes of other
-// clusters may connect only to send a join request.
+// checkConnectionHeader validates the first message of an accepted connection:
+//   - The caller must not be asking for a different node.
+//   - The caller's claimed ID must match certID, the ID in its TLS certificate.
+//   - The caller must be a member of this cluster, unless it is sending a join request.
 //
-// If a member has dialed this node by its ID, checkConnectionHeader also sets p.addrState.reached. Until then, this
-// node may not request votes (see address_change.go).
+// When a member dials this node by ID, checkConnectionHeader also sets p.addrState.reached. That flag allows this node
+// to request votes (see address_change.go).
 func (p *peerPortMux) checkConnectionHeader(hello connectionHeader, certID string) error {
 	switch {
 	case hello.kind != connKindRaft && hello.kind != connKindLink && hello.kind != connKindJoin:

@@ -17,8 +17,8 @@ const (
 	maxEntryCommands   = 1024
 	maxEntriesInFlight = 2       // entries passed to Raft whose outcome is still pending
 	maxQueuedBytes     = 4 << 20 // per priority; further proposals block until there is space
-	// proposalOverhead is added to a proposal's size when it is counted against maxQueuedBytes, so that the number of
-	// empty proposals is also limited.
+	// proposalOverhead is the number of extra bytes that each proposal counts toward maxQueuedBytes. Without it, empty
+	// proposals could queue up without limit.
 	proposalOverhead = 128
 )
 

@@ -81,9 +81,9 @@ func (p *proposer) enqueue(item *proposal) error {
 	return nil
 }
 
-// tryAddEmptyProposal queues an empty proposal, with which the watchdog tests that commits still work. It never blocks,
-// and returns nil if the proposer is closed or the queue is full. A full queue needs no test, because other entries
-// will be committed.
+// tryAddEmptyProposal queues an empty proposal without blocking. The watchdog uses it to test that commits still work.
+// The result is nil if the proposer is closed or the queue is full. In a full queue, the waiting proposals serve as the
+// test.
 func (p *proposer) tryAddEmptyProposal() *proposal {
 	item := &proposal{prio: High, done: make(chan struct{})}
 	if !p.capacity[High].TryAcquire(item.queueCost()) || p.enqueue(item) != nil {
@@ -121,11 +121,12 @@ func (p *proposer) run(ctx context.Context) {
 	}
 }
 
-// shouldSubmitBatch reports whether to submit the queued proposals to Raft now, as one log entry. A batch is submitted
-// when it is full or has waited long enough (overdue), unless maxEntriesInFlight entries are already in flight.
-//
-// If no entry is in flight, a batch is also submitted once it has as many proposals as the previous batch. The previous
-// batch's callers have then probably all proposed again, so waiting for more is unlikely to help.
+// shouldSubmitBatch reports whether to submit the queued proposals to Raft now, as one log entry. At most
+// maxEntriesInFlight entries may be in flight. Within that limit, any of these reasons is enough:
+//   - The batch is full.
+//   - The batch has waited long enough (overdue).
+//   - Nothing is in flight, and the batch has as many proposals as the previous one. All active callers have then
+//     probably proposed, so waiting is unlikely to help.
 func (p *proposer) shouldSubmitBatch(overdue bool) bool {
 	if !p.hasQueuedProposals() {
 		return false
@@ -144,11 +145,10 @@ func (p *proposer) shouldSubmitBatch(overdue bool) bool {
 	}
 }
 
-// batchLingerTime returns how long to wait for more proposals before submitting a batch as one log entry.
+// batchLingerTime returns how long to collect proposals before submitting them as one log entry.
 //
-// While another entry is in flight, the wait is about as long as one disk sync, because a second small entry would slow
-// down all callers. When no entry is in flight, the wait is shorter: just long enough for the previous batch's callers
-// to propose again.
+// While an entry is being committed, a second small entry would slow down all callers. The wait is then about one disk
+// sync. Otherwise it is shorter: just long enough for recent callers to send their next proposals.
 func (p *proposer) batchLingerTime() time.Duration {
 	if p.inFlight.Load() == 0 {
 		return p.node.cfg.Timings.Linger / 5

@@ -12,16 +12,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// recoveryTermIncrement is how much Recover increases the term. It is so large that no leader among the lost nodes can
-// have written an entry with the same index and term as the recovery's entry.
+// recoveryTermIncrement is how much Recover increases the Raft term. The lost nodes may have held further elections.
+// The large jump ensures that the recovery's log entry can't have the same term as one of theirs.
 const recoveryTermIncrement = 1 << 20
 
 // ErrNothingToRecover means that a data directory contains no Raft state.
 var ErrNothingToRecover = errors.New("there is no raft state")
 
-// Lost describes the cluster that a stopped node belonged to, for recovery after the other nodes are lost. It holds the
-// members and the last index and term of the Raft log, as recorded in the node's data directory. InspectDataDir and
-// Recover return it.
+// Lost describes a cluster that has lost its majority, as recorded in one stopped node's data directory. It holds the
+// members and the position of the last Raft log entry. InspectDataDir and Recover return it.
 type Lost struct {
 	Members   []Member // from the latest configuration in the log, committed or not
 	LastIndex uint64

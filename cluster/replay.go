@@ -18,12 +18,11 @@ import (
 // committedIndexKey is the key in Raft's stable store for the index of an entry that is known to be committed.
 const committedIndexKey = "Committed"
 
-// highestKnownCommittedIndex returns the highest log index that is certainly committed, judging only by the local
-// store, or 0 if there is none. It examines the index that commitIndexSaver saved, and the entries from firstIndex to
-// lastIndex.
-//
-// A leader has at most maxEntriesInFlight uncommitted command entries. So an entry is committed if that many command
-// entries of the same term follow it.
+// highestKnownCommittedIndex returns the highest log index that the local store proves to be committed, or 0. There are
+// two sources of proof:
+//   - The index saved by commitIndexSaver.
+//   - The log from firstIndex to lastIndex. A leader has at most maxEntriesInFlight uncommitted command entries. So in
+//     each term, all command entries except the last maxEntriesInFlight are committed.
 func (s *checksumStore) highestKnownCommittedIndex(firstIndex, lastIndex uint64) uint64 {
 	saved, err := s.GetUint64([]byte(committedIndexKey))
 	if err != nil || saved > lastIndex { // no index was saved, or the log was truncated
@@ -102,16 +101,15 @@ func (a *fsmAdapter) lastAppendTime() time.Time {
 	return a.lastAppendedAt
 }
 
-// commitIndexSaver saves the index of the last applied entry, which is known to be committed, in the stable store. A
-// restart replays only entries that are certainly committed, and the log alone does not prove that for the newest
-// entries.
+// commitIndexSaver saves the index of the last applied entry in the stable store. After a restart, this index shows how
+// much of the log is committed and safe to replay. The log alone can't show whether its newest entries are committed.
 type commitIndexSaver struct {
 	lastSeen, saved uint64
 }
 
-// saveIfIdle saves the applied index if the node is idle or stopping. It is called every Timings.Tick, and the node
-// counts as idle if the index has not changed since the previous call. It skips the write if no commands were applied
-// since the last save.
+// saveIfIdle saves the applied index if the node is idle or stopping. Call it every Timings.Tick. The node is idle if
+// the index is the same as in the previous call. The index is written only if a command was applied since the last
+// save.
 func (s *commitIndexSaver) saveIfIdle(n *Node, stopping bool) {
 	applied := n.fsmAdapter.appliedIndex()
 	lastCommand := n.fsmAdapter.lastCommandIndex.Load()

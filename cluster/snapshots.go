@@ -13,11 +13,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// gaplessSnapshotStore is a snapshot store that hides outdated snapshots from Raft during startup. A snapshot is
-// outdated if entries are missing between its end and the first entry of the log.
+// gaplessSnapshotStore hides snapshots from Raft during startup if they are too old to connect to the log.
 //
-// If the newest snapshot can't be loaded, Raft falls back to an older one, even if the log entries between the two were
-// compacted. Without this store, those entries would be lost unnoticed.
+// When the newest snapshot can't be loaded, Raft falls back to an older one. Suppose that one ends at entry 100, and
+// the compacted log starts at entry 200. Raft would silently lose the entries in between.
 type gaplessSnapshotStore struct {
 	raft.SnapshotStore
 	first, last uint64 // the log's last contiguous range; last is 0 if the log is empty
@@ -61,8 +60,8 @@ func (u *gaplessSnapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	return usable, nil
 }
 
-// isUsable reports whether restoring the snapshot and replaying the log would leave no entry missing. If the log is
-// empty or ends before the snapshot's last entry, only the newest snapshot on disk is usable.
+// isUsable reports whether the snapshot and the log together cover every entry. If the log is empty or ends before the
+// snapshot does, the snapshot must be the newest on disk.
 func (u *gaplessSnapshotStore) isUsable(meta *raft.SnapshotMeta) bool {
 	if u.last == 0 || meta.Index > u.last {
 		return u.newest == "" || meta.ID == u.newest

@@ -13,11 +13,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// TransferLeadership transfers leadership to a reachable voter whose log is as long as this node's. It returns nil once
-// this node is no longer the leader. If it returns ErrNotLeader or ErrNoSuccessor, nothing was changed.
+// TransferLeadership transfers leadership to a reachable voter with an up-to-date log. It returns nil once this node is
+// no longer the leader. ErrNotLeader and ErrNoSuccessor mean that nothing was changed.
 //
-// If a transfer starts but does not succeed, this node is marked as failed, which makes Run return. After such a
-// transfer, Raft could reject all writes forever, even in later terms.
+// A transfer that fails midway can leave Raft rejecting all writes forever, even in later terms. In that case this node
+// is marked as failed, and Run returns.
 func (n *Node) TransferLeadership(ctx context.Context) error { return n.TransferTo(ctx, "") }
 
 // TransferTo is like TransferLeadership, but transfers leadership to the voter with the given id. If id is empty, any

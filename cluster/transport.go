@@ -30,12 +30,12 @@ type transport struct {
 	minHeartbeatInterval time.Duration
 }
 
-// heartbeatsPerTimeout limits the heartbeats that a follower gets within its heartbeat timeout. Raft would send about
-// seven, which is most of an idle cluster's work.
+// heartbeatsPerTimeout is the most heartbeats to send to a follower per heartbeat timeout. Raft by itself would send
+// about seven, and they would be most of an idle cluster's work.
 const heartbeatsPerTimeout = 3
 
-// RequestVote implements raft.Transport. It fails until another member has dialed this node's ID and reached this
-// process. Before that, this process could be running on a copy of the real member's data directory (see
+// RequestVote implements raft.Transport. It fails until another member has connected to this node by ID. That
+// connection proves that this process is the real member, and not running on a copied data directory (see
 // address_change.go).
 func (t *transport) RequestVote(
 	id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,

@@ -36,12 +36,12 @@ func (m *stuckCallMonitor) isStuck(lastFinished *uint64) bool {
 	return same && m.active.Load() > 0
 }
 
-// idleTicksBeforeEmptyEntry is how many watchdog ticks an idle leader waits before it commits an empty entry to prove
-// that it still can. Until then, the watchdog relies on the diskProbe.
+// idleTicksBeforeEmptyEntry is the number of watchdog ticks between test commits on an idle leader. Each test commits
+// an empty entry. Between tests, the watchdog relies on the diskProbe.
 const idleTicksBeforeEmptyEntry = 300
 
-// yieldsBeforeStallRecheck is how many times the watchdog yields to other goroutines before it rechecks an operation
-// that seems stalled. A commit needs about half that many turns of the scheduler.
+// yieldsBeforeStallRecheck is how many times the watchdog yields the processor to let a seemingly stalled operation
+// finish. A commit needs about half this many yields.
 const yieldsBeforeStallRecheck = 32
 
 // watchdog monitors the node until ctx ends, and returns an error if the node stops making progress. Raft does not

@@ -90,8 +90,8 @@ func (c *Committer) proposeNewCommandType(
 	return result, err
 }
 
-// ProposeWithMembers is the variant of Propose for callers that have already blocked membership changes with
-// HoldMembers. Pass the member list that HoldMembers supplied.
+// ProposeWithMembers commits cmd from inside a HoldMembers callback, where membership changes are already blocked. Pass
+// the callback's member list. Elsewhere, use [Committer.Propose].
 func (c *Committer) ProposeWithMembers(
 	ctx context.Context, members []cluster.Member, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {

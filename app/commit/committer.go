@@ -55,8 +55,9 @@ func (c *Committer) Propose(
 }
 
 // proposeWithRetry proposes a command, and retries while the outcome is unknown. The caller must have checked that all
-// members support the command. An error from a retry always wraps cluster.ErrUnknown, because an earlier attempt may
-// still be committed.
+// members support the command.
+//
+// If a retry fails to commit, the first attempt may still succeed. The error therefore wraps cluster.ErrUnknown.
 func (c *Committer) proposeWithRetry(
 	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {

@@ -52,9 +52,11 @@ func (l *Leadership) View() scheduler.View { return l.committer.view() }
 // Claim commits the scheduler's claims, and returns their results in the same order. A claim decides whether a job runs
 // at one scheduled time.
 //
-// The claims are split into commands that each fit into a log entry. The commands are proposed concurrently, so that a
-// later one does not wait behind the runs that an earlier one started. If any job has several claims, they are proposed
-// in order instead, because a claim also settles all earlier scheduled times of its job.
+// A long list is split into several log entries. These are normally proposed concurrently, so that the first runs to
+// start don't delay the remaining claims.
+//
+// A claim also settles all earlier scheduled times of its job. So if a job has several claims, the entries are proposed
+// in order.
 func (l *Leadership) Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error) {
 	// The 80 bytes cover the digest, the ticks and CBOR's overhead.
 	parts := Split(claims, func(c saltpeter.Claim) int { return len(c.Job) + 80 })
@@ -134,8 +136,8 @@ func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []salt
 	return err
 }
 
-// SetTargetsAndLaunch is like SetTargets followed by LaunchBatch for the first batch, but needs one commit less. While
-// an older node is a member, it only sets the targets and returns nil.
+// SetTargetsAndLaunch records a run's machines and the launch of their first batch together, which saves one commit. If
+// a member is too old for that, it records only the machines and returns a nil launch.
 func (l *Leadership) SetTargetsAndLaunch(
 	ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine,
 ) (*saltpeter.Launch, error) {
@@ -231,8 +233,8 @@ func (l *Leadership) EndRun(ctx context.Context, run uint64, state saltpeter.Run
 	return err
 }
 
-// PullMarks rewinds the jobs' schedules after a clock was ahead. Each job has a mark: the latest scheduled time that
-// has been handled. PullMarks lowers every mark that is later than maxTick (in Unix seconds) to maxTick.
+// PullMarks rewinds the jobs' schedules to maxTick (in Unix seconds). This is needed after a clock ran ahead. Each job
+// remembers its last handled scheduled time, called its mark. Marks later than maxTick are set to maxTick.
 func (l *Leadership) PullMarks(ctx context.Context, maxTick int64) error {
 	_, err := l.Propose(ctx, cluster.Normal, &fsm.PullMarks{To: maxTick})
 	return err

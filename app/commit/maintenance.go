@@ -46,12 +46,12 @@ func (e maintenanceEntry) addTo(fm *saltpeter.FileMaintenance) {
 	}
 }
 
-// Maintain starts and ends maintenance windows so that they match wanted, the list from the configuration files. If
-// isComplete is false, that list may lack entries, so no window is ended.
+// Maintain starts and ends maintenance windows to match wanted, the list from the configuration files. Pass false for
+// isComplete if the list may lack entries. Maintain then only starts windows.
 //
-// Activating a configuration also sets its windows, but that misses two cases. Windows for wildcards and groups can't
-// be set until all members support them. And windows must take effect even if an error in a file prevents the
-// activation.
+// Activating a configuration normally sets its windows. Maintain covers the two remaining cases:
+//   - A window for a wildcard or group had to wait until all members supported it.
+//   - An error in a file prevented the activation. The windows must still take effect.
 func (l *Leadership) Maintain(ctx context.Context, wanted saltpeter.FileMaintenance, isComplete bool) error {
 	on, off := diffMaintenance(l.committer.view().Windows(), wanted)
 	if !isComplete {

@@ -13,8 +13,8 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// FinishPushRequest asks the leader to commit the last part of a pushed configuration, which activates that
-// configuration. It can be passed to scheduler.Scheduler.Apply in place of a [Revision].
+// FinishPushRequest asks the leader to activate a configuration that a user pushed. The configuration is sent in parts,
+// and this request carries the last part. Like a [Revision], it can be passed to scheduler.Scheduler.Apply.
 type FinishPushRequest struct {
 	By   saltpeter.Actor  `cbor:"1,keyasint"`
 	Part *fsm.ApplyConfig `cbor:"2,keyasint"`

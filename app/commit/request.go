@@ -61,8 +61,9 @@ func ProposeViaLeader[Result any](
 	return res, err
 }
 
-// ProposeViaLeaderWithRetryFlag is like [ProposeViaLeader], but also reports whether the request was retried. With that
-// flag, the caller can tell that a rejection may be due to its own earlier attempt.
+// ProposeViaLeaderWithRetryFlag commits cmd through the leader, and reports whether the request was retried. A retry
+// may be rejected only because the first attempt succeeded. Callers that need not detect this can use
+// [ProposeViaLeader].
 func ProposeViaLeaderWithRetryFlag[Result any](
 	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
 ) (res Result, retried bool, err error) {

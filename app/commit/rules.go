@@ -29,11 +29,11 @@ func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelop
 	return err
 }
 
-// requestFSMRulesUpgrade asks the leader to raise the state machine's rules (its behavior version) far enough to
-// support the given values.
+// requestFSMRulesUpgrade asks the leader to enable the features that the given values use. The leader does so by
+// raising the state machine's rules (its behavior version).
 //
-// Call it before sending those values in a command. A leader that is too old rejects this request, but would silently
-// drop the command's unknown fields.
+// Call it before sending the values in a command. An old leader would silently drop the command's unknown fields,
+// whereas this request fails with an error.
 func requestFSMRulesUpgrade(ctx context.Context, c *peer.Client, actor saltpeter.Actor, values ...any) error {
 	newest, feature := 0, ""
 	for _, v := range values {

@@ -16,8 +16,7 @@ import (
 // paths are tried.
 const maxLocalSelfChecks = 8
 
-// localWrapperSelfCheck is one run of a wrapper binary's self-check on this host, with its inputs and its result. The
-// host stands in for a machine that it simulates.
+// localWrapperSelfCheck holds the inputs and the result of one wrapper self-check for a simulated machine on this host.
 type localWrapperSelfCheck struct {
 	path, machine string
 	out           []byte

@@ -28,9 +28,10 @@ const (
 	// maxMachineClockSkew is how far a machine's clock may be off without a warning. A wrong clock affects only the
 	// timestamps in the machine's own logs.
 	maxMachineClockSkew = 5 * time.Second
-	// maxExcerptBytes limits how much of a message from Salt or a wrapper is shown. The limit also hides the minion's
-	// environment, which some Salt versions print after a command that can't be run: the command alone is longer than
-	// the limit.
+	// maxExcerptBytes limits the length of a message quoted from Salt or a wrapper.
+	//
+	// The limit also hides the minion's environment. When a command can't be run, some Salt versions print the command
+	// and then the environment. The excerpt ends within the command.
 	maxExcerptBytes = 160
 )
 
@@ -159,8 +160,9 @@ var (
 	lacksCachedData = func(s saltclient.KeyStatus) bool { return s.Blank }
 )
 
-// hasCachedGrainsAndPillar reports whether any Salt master that accepted the machine's key has cached its grains and
-// pillar, as far as is known. One master is enough, because a machine may be connected to only one.
+// hasCachedGrainsAndPillar reports whether a Salt master has cached the machine's grains and pillar, as far as is
+// known. Only masters that accepted the machine's key count. One is enough, because the machine need not be connected
+// to all.
 func (c *machineChecker) hasCachedGrainsAndPillar() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Keys(c.machine.AcceptedKeys)),
 		func(master string) bool { return !c.machine.KeyStatus[master].Blank })
@@ -351,9 +353,8 @@ func (c *machineChecker) checkGateways(dialed []wire.DialCheckResult) {
 	}
 }
 
-// checkClock checks that the machine's clock agrees with this node's. The machine read machineTime at some point
-// between this node's request and the reply, so any time in that interval is correct. For a time outside it, the skew
-// is the distance to the interval.
+// checkClock checks that the machine's clock agrees with this node's. If it does, machineTime lies between the time of
+// this node's request and the time of the reply. The skew is how far machineTime lies outside that interval.
 func (c *machineChecker) checkClock(machineTime time.Time) {
 	skew := time.Duration(0)
 	if behind := machineTime.Sub(c.requestedAt); behind < 0 {

@@ -70,7 +70,8 @@ func (f *findings) checkMasters(states []saltclient.MasterState) {
 	}
 }
 
-// explainSilentMaster returns the likely cause and the fix for a master that responds while none of its minions do.
+// explainSilentMaster returns the likely reason why none of a working master's minions respond, and a hint for fixing
+// it.
 func explainSilentMaster(s *saltclient.MasterState) (reason, hint string) {
 	hint = "delete minion_master.pub in the minions' pki_dir (/etc/salt/pki/minion), and restart salt-minion there"
 	if s.NewKey {

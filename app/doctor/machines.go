@@ -75,11 +75,11 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 	return f.Findings, nil
 }
 
-// findMasterWithSilentMinions looks for a Salt master that explains why a machine does not respond. keys holds that
-// machine's accepted key on each master, by master name.
+// findMasterWithSilentMinions looks for a Salt master to blame for an unresponsive machine. A master is silent if none
+// of its minions respond. If all of the machine's working masters are silent, the result is one of them. Otherwise it
+// is nil.
 //
-// It considers only the working masters that have such a key. If none of them gets a response from any minion, it
-// returns one of them. Otherwise it returns nil.
+// keys identifies the machine's masters. It maps each master's name to the machine's accepted key.
 func findMasterWithSilentMinions(
 	keys map[string][]byte, masters []saltclient.MasterState,
 ) (silent *saltclient.MasterState) {

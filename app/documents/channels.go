@@ -23,8 +23,8 @@ type channelConfig struct {
 	outputOnly bool
 }
 
-// channelConfigForFeedReader returns the configuration of the notification channel that the named reader of the event
-// feed delivers to, or nil if there is none.
+// channelConfigForFeedReader returns the configuration of a feed reader's notification channel. It returns nil if the
+// reader belongs to no channel.
 func channelConfigForFeedReader(settings *saltpeter.Settings, readerName string) destinationConfig {
 	for i := range settings.Channels {
 		c := &settings.Channels[i]

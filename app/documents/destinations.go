@@ -18,9 +18,9 @@ type destinationConfig interface {
 	minInterval() time.Duration
 }
 
-// builtinDestinations maps the name of each built-in feed reader to a function that finds the reader's destination in
-// the settings. The function returns nil if the destination is not configured. Package fsm creates and deletes the
-// readers' cursors based on the same settings.
+// builtinDestinations has a lookup function for each built-in reader of the event feed, by reader name. Each function
+// returns the reader's configured destination, or nil. Package fsm uses the same settings to decide which readers have
+// a cursor.
 var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConfig{
 	saltpeter.ReaderElasticsearch: func(s *saltpeter.Settings) destinationConfig {
 		return newSearchConfig(s.Elasticsearch, s.ElasticsearchIndex, s.ElasticsearchAccess)
@@ -31,8 +31,7 @@ var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConf
 	saltpeter.ReaderHeartbeat: func(*saltpeter.Settings) destinationConfig { return heartbeatURLDestination{} },
 }
 
-// destinationOfFeedReader returns where the named reader of the event feed is configured to deliver events, or nil if
-// it has no destination.
+// destinationOfFeedReader returns the configured destination for a feed reader's events, or nil if there is none.
 func (w *EventForwarder) destinationOfFeedReader(name string) destinationConfig {
 	settings := w.State.View().Settings()
 	if name == saltpeter.ReaderHeartbeat &&

@@ -93,7 +93,7 @@ func (w *EventForwarder) deliverEventsToDestination(
 	}
 }
 
-// waitForDestinationChange blocks until the settings no longer assign dest to the named feed reader, or until ctx ends.
+// waitForDestinationChange blocks until the named feed reader's destination differs from dest, or until ctx ends.
 func (w *EventForwarder) waitForDestinationChange(ctx context.Context, name string, dest destinationConfig) {
 	for w.destinationOfFeedReader(name) == dest &&
 		sleep.UntilNextPoll(ctx, settingsPollInterval) { //nolint:revive // the loop only waits

@@ -34,8 +34,9 @@ func (c ClusterLeadership) Known(digest string) bool {
 
 // Have reports whether all or most members have configuration files with the given digest. It implements [Leadership].
 //
-// The result's Came field says whether another member received those files while the configuration with activeDigest
-// was active. Older members don't report this, so Came is always true until the whole cluster supports fsm.CodeRules2.
+// activeDigest identifies the active configuration. The result's Came field is true if the files are newer: they
+// reached another member while that configuration was active. Old members don't report when files arrive, so Came is
+// always true until all members support fsm.CodeRules2.
 func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFiles {
 	members, count := c.Members(), 0
 	out := MembersWithSameFiles{Came: !c.Roster.State.View().RulesActive(fsm.CodeRules2)}

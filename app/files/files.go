@@ -264,7 +264,7 @@ func (f *Files) problemsWhileFilesIgnored() (out []saltpeter.Problem) {
 		f.node.SecurityWarnings(f.pushed.Settings)...)
 }
 
-// activationProblem explains why the leader's configuration files are not active although they are valid.
+// activationProblem explains why the leader could not activate its valid configuration files.
 func (f *Files) activationProblem() saltpeter.Problem {
 	p := saltpeter.Problem{
 		File:    f.node.ConfigDir,
@@ -283,14 +283,14 @@ func (f *Files) activationProblem() saltpeter.Problem {
 	return p
 }
 
-// isFreshInstall reports whether this is a standalone node that has never had a configuration file. For any other node,
-// missing files are an error.
+// isFreshInstall reports whether this node is standalone and has never had a configuration file. Only then is an empty
+// configuration directory acceptable.
 func (f *Files) isFreshInstall() bool {
 	return f.latest.Counts.Files == 0 && f.standalone && len(f.savedSettings) == 0
 }
 
-// restartImpactWarnings returns a warning if the given settings would change this node's listen addresses at its next
-// restart, or would make that restart fail.
+// restartImpactWarnings warns about the effect of the given settings on this node's next restart. Two effects cause a
+// warning: the restart would fail, or the listen addresses would change.
 func (f *Files) restartImpactWarnings(settings saltpeter.Settings) []saltpeter.Problem {
 	p := saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning}
 	current := config.ListenAddresses(*f.node, f.startSettings)

@@ -16,8 +16,7 @@ import (
 const (
 	// schedulerPollInterval is how often a new leader retries activation while its scheduler has not started yet.
 	schedulerPollInterval = 10 * time.Millisecond
-	// heldBackRetryInterval is how often a leader rechecks whether it may activate the configuration files that it has
-	// held back.
+	// heldBackRetryInterval is how often the leader retries a blocked activation of its configuration files.
 	heldBackRetryInterval = 2 * time.Second
 )
 
@@ -57,8 +56,8 @@ type MembersWithSameFiles struct {
 	Came bool
 }
 
-// activationTriggers records the events that allow the leader to replace the active configuration with its own files,
-// such as a file change or a forced reload.
+// activationTriggers holds the leader's reasons to activate its configuration files, such as a file change or a forced
+// reload.
 type activationTriggers struct {
 	changed  bool   // the files changed while this node was the leader
 	forced   bool   // a user forced the reload, or the replicated state was restored
@@ -67,7 +66,7 @@ type activationTriggers struct {
 	by       string // the user who made the request
 }
 
-// merge returns the receiver's triggers combined with those of a user's request.
+// merge adds a user's request to the triggers, and returns the result.
 func (in activationTriggers) merge(request activationTriggers) activationTriggers {
 	in.forced = in.forced || request.forced
 	in.useFiles = in.useFiles || request.useFiles
@@ -78,8 +77,8 @@ func (in activationTriggers) merge(request activationTriggers) activationTrigger
 }
 
 const (
-	// startupActivationPeriod is the time after a node's start during which ActivateAtStartup may activate the node's
-	// files. Those files may have changed while all nodes were down.
+	// startupActivationPeriod is how long a node counts as just started. ActivateAtStartup activates files only during
+	// this period, to pick up edits made while all nodes were down.
 	startupActivationPeriod = time.Minute
 	// startupAgreementTimeout is how long ActivateAtStartup waits for other nodes to announce the same files. No job
 	// starts during that time.
@@ -202,8 +201,7 @@ func (f *Files) activateFilesIfAllowed(
 	return nil
 }
 
-// newFilesIgnoredError returns the error that explains that the configuration files are ignored, because a user has
-// pushed the active configuration.
+// newFilesIgnoredError returns the error for configuration files that are overridden by a pushed configuration.
 func newFilesIgnoredError(pushed *saltpeter.Revision, diff *api.ConfigChanges) error {
 	reason := "revision " + fmt.Sprint(pushed.Number) + " was pushed by " + pushed.Actor
 	if diff != nil && !diff.Empty() {
@@ -214,14 +212,15 @@ func newFilesIgnoredError(pushed *saltpeter.Revision, diff *api.ConfigChanges) e
 	}
 }
 
-// checkMayReplaceActiveConfig returns an *activationBlockedError if the leader's files must not replace the active
-// configuration.
+// checkMayReplaceActiveConfig keeps the leader from activating outdated configuration files. A new leader can have such
+// files if a user is still copying an update from node to node.
 //
-// Files that changed while this node was the leader are allowed, unless they would undo newer changes.
+// Unless a user forces the activation, one of these conditions must hold:
+//   - The files changed during this leadership, and undo no newer changes.
+//   - Most members have the files, which were never active and undo no newer changes.
+//   - All members have the files, and at least one received them after the last activation.
 //
-// Other files may be outdated, because leadership can move while a user is copying files from node to node. They are
-// allowed only if enough nodes have them: a majority if the files were never active, and all nodes if they were active
-// before.
+// Otherwise the result is an *activationBlockedError.
 func (f *Files) checkMayReplaceActiveConfig(leader Leadership, c *configComparison, pending activationTriggers) error {
 	digest := c.files.Digest
 	activeDigest := c.active.FilesDigest
@@ -259,8 +258,8 @@ func (f *Files) checkMayReplaceActiveConfig(leader Leadership, c *configComparis
 // errMaintenanceNotActive means that the configuration files are active except for some of their maintenance windows.
 var errMaintenanceNotActive = errors.New("some maintenance windows in the files are not active yet")
 
-// applyMaintenanceWindows activates the maintenance windows in the configuration files. This is a separate step because
-// activating the configuration can leave some windows out, and does not happen at all while any file has errors.
+// applyMaintenanceWindows activates the maintenance windows from the configuration files. Activating the configuration
+// is not enough: that step can omit some windows, and an error in any file prevents it.
 func (f *Files) applyMaintenanceWindows(
 	ctx context.Context, leader Leadership, files *config.Result, changed bool,
 ) error {
@@ -278,8 +277,8 @@ func (f *Files) applyMaintenanceWindows(
 	return nil
 }
 
-// requestActivation queues a user's request to activate the configuration files, for [Files.Lead] to process. The
-// request can override the checks that block activation. It expires when the leader term ends.
+// requestActivation queues a user's request to activate the configuration files. [Files.Lead] processes the queue. A
+// request can force the activation of blocked files. Queued requests expire at the end of the leader's term.
 func (f *Files) requestActivation(request activationTriggers) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

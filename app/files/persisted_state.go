@@ -16,8 +16,8 @@ import (
 // stateFile is the file in the data directory that stores the persistedConfigBaseline.
 const stateFile = "files.json"
 
-// persistedConfigBaseline records which configuration a node's files are based on. It is saved to disk to survive a
-// restart.
+// persistedConfigBaseline remembers the last active configuration that matched this node's files. It is saved to disk
+// to survive a restart.
 type persistedConfigBaseline struct {
 	// Holds describes the configuration that this node's files are based on: the last active configuration that they
 	// matched.
@@ -67,8 +67,8 @@ func (f *Files) NotifyApplied() {
 	sleep.NotifyNonBlocking(f.applied)
 }
 
-// compareWithActive compares the latest configuration files with the active configuration, and updates the record of
-// which configuration the files are based on. The result is cached until either side changes.
+// compareWithActive compares the latest configuration files with the active configuration. The result is cached until
+// either one changes. It also updates the baseline on disk (see persistedConfigBaseline).
 func (f *Files) compareWithActive(active *saltpeter.Revision) configComparison {
 	f.stateMu.Lock()
 	defer f.stateMu.Unlock()
@@ -158,8 +158,7 @@ func (f *Files) savePersistedState() {
 	}
 }
 
-// BaseDigest returns the digest of the configuration that was active in the cluster at the time of the last change to
-// this node's files.
+// BaseDigest returns the digest of the cluster's active configuration, as of the last change to this node's files.
 func (f *Files) BaseDigest() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -18,7 +18,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
-// maxPushAttempts is how many times a push is tried when its parts get interleaved with those of another push.
+// maxPushAttempts limits the attempts to push a configuration. A push is sent in parts, and must start over if a
+// concurrent push interrupts it.
 const maxPushAttempts = 5
 
 // Pusher replaces the active configuration with files that a user pushes. It works on any node.
@@ -114,8 +115,8 @@ func previewPush(view *fsm.View, files *config.Result) (api.ConfigPushed, error)
 	return out, err
 }
 
-// Reload rereads the leader's configuration files, like [Files.Reload]. A dry run previews a switch from a pushed
-// configuration back to the files. For a dry run, Reload adds an estimate of how much history that switch would delete.
+// Reload rereads the leader's configuration files by calling [Files.Reload]. For a dry run, it also estimates how much
+// history would be deleted if the files replaced the pushed configuration.
 func (p Pusher) Reload(ctx context.Context, req ReloadRequest) (api.FilesRead, error) {
 	out, err := p.Files.Reload(ctx, req)
 	p.Files.stateMu.Lock()
@@ -199,8 +200,8 @@ func newInvalidFilesError(files *config.Result) error {
 	return e
 }
 
-// newOutdatedFilesError returns the error for pushed files that are based on baseRevision instead of the active
-// revision. The error lists what the files would change, and which newer edits they would undo.
+// newOutdatedFilesError returns the error for a push of outdated files. The user edited baseRevision, but another
+// revision is now active. The error lists what the push would change, and which newer edits it would undo.
 func newOutdatedFilesError(view *fsm.View, baseRevision uint64, changes *api.ConfigChanges) error {
 	active := view.Revision()
 	if active.Number == 0 || baseRevision > active.Number {

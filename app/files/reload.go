@@ -108,11 +108,10 @@ func truncateChanges(changes *api.ConfigChanges) *api.ConfigChanges {
 	return &out
 }
 
-// problemsForReloadResponse returns the configuration problems to report after a reload. These are normally the same as
-// [Files.Problems].
+// problemsForReloadResponse returns the configuration problems to report after a reload.
 //
-// While a pushed configuration overrides the files, there are two differences. Errors are not downgraded to
-// warnings. Unless dryRun is set, an extra problem explains why the files are ignored.
+// A pushed configuration may be overriding the files. In that case errors stay errors, whereas [Files.Problems] turns
+// them into warnings. The result then also explains why the files are ignored, except in a dry run.
 func (f *Files) problemsForReloadResponse(dryRun bool) []saltpeter.Problem {
 	f.mu.Lock()
 	pushed := f.pushed != nil

@@ -197,8 +197,8 @@ func (f *Findings) checkConfigFiles(m *api.ClusterMember, activeDigest string) {
 	f.Add(api.LevelWarn, "files", m.Name, hint, "its configuration files differ from the active configuration")
 }
 
-// addPushedConfigFinding adds a check that says that the nodes' own files are ignored because a user pushed a
-// configuration. The check lists the nodes whose files differ from that configuration.
+// addPushedConfigFinding adds a note that a pushed configuration overrides the nodes' own files. The note lists the
+// nodes whose files differ from that configuration.
 func (f *Findings) addPushedConfigFinding(status *api.Cluster) {
 	var differing []string
 	for i := range status.Members {

@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxClaimSamples is the number of recent claims for which the leader remembers the lag, which is the delay from a
-// run's scheduled time to its claim.
+// maxClaimSamples is how many samples of scheduler lag the leader keeps. A sample is the delay from a run's scheduled
+// time to its creation.
 const maxClaimSamples = 1000
 
 // ClaimStats measures the scheduler's lag: the delay between a run's scheduled time and its claim (the log entry that

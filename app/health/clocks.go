@@ -41,8 +41,8 @@ type ClockSkewMonitor struct {
 	problem atomic.Pointer[string] // set while this node remains the leader although its clock is off
 }
 
-// Problem explains why this node is still the leader although its clock may be wrong: either the leadership transfer
-// failed, or no majority agrees on the time. It returns "" if there is no such problem.
+// Problem returns a warning if this node keeps leading with a clock that may be wrong, and "" otherwise. This happens
+// when a leadership transfer fails, or when no majority agrees on the time.
 func (c *ClockSkewMonitor) Problem() string {
 	if reason := c.problem.Load(); reason != nil {
 		return *reason
@@ -50,11 +50,11 @@ func (c *ClockSkewMonitor) Problem() string {
 	return ""
 }
 
-// Agreed returns how far this node's clock is ahead of the voters' median, and whether this node is the only voter. It
-// implements scheduler.ClockComparer.
+// Agreed returns how far this node's clock is ahead of the voters' median. alone is true if this node is the only
+// voter. Agreed implements scheduler.ClockComparer.
 //
-// It fails if no majority agrees on the time. It also fails while [ClockSkewMonitor.Problem] reports a problem with
-// this node's clock.
+// It fails if no majority agrees on the time, or if this node's clock has a known problem (see
+// [ClockSkewMonitor.Problem]).
 func (c *ClockSkewMonitor) Agreed(ctx context.Context) (ahead time.Duration, alone bool, err error) {
 	others := c.Voters.otherVoters()
 	if len(others) == 0 {

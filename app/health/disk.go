@@ -31,8 +31,8 @@ const (
 	// maxReserveBytes is the size of the reserve file on a large disk. It is enough for a snapshot and for hours of
 	// claims, starts and results.
 	maxReserveBytes = 64 << 20
-	// minFreeBytesForOutput is the free disk space below which output is no longer accepted. A small disk needs only
-	// MinFreeDiskPercent percent free.
+	// minFreeBytesForOutput is the free disk space that a node needs to accept output. On a small disk,
+	// MinFreeDiskPercent applies instead.
 	minFreeBytesForOutput = 4 * maxReserveBytes
 )
 
@@ -60,8 +60,8 @@ func (g *DiskGuard) NearlyFull() bool { return g.nearlyFull.Load() }
 // should reclaim any space that it can right away.
 func (g *DiskGuard) LowOnSpace() bool { return g.lowOnSpace.Load() }
 
-// Problem returns a message if this node is the leader, its disk is nearly full, and no other node can take over.
-// Otherwise it returns "".
+// Problem returns a warning if this leader's disk is nearly full and no other node can take over. Otherwise it returns
+// "".
 func (g *DiskGuard) Problem() string {
 	if g.noSuccessor.Load() {
 		return diskFullProblem
@@ -118,8 +118,8 @@ func targetFreeBytes(total uint64) uint64 {
 	return minFreeBytes(total) + min(minFreeBytesForOutput, total/8)
 }
 
-// minOutputBytes is how much output is always kept, even on a full disk. If that much does not fit, other data is
-// filling the disk.
+// minOutputBytes is the amount of job output that is kept even on a full disk. It is too small to be the reason why the
+// disk is full.
 const minOutputBytes = 16 << 20
 
 // OutputCapacity returns how many bytes of job output the disk can hold, including the outputBytes already stored. It
@@ -142,11 +142,11 @@ const (
 	maxAutoOutputBytes = 8 << 30
 )
 
-// StorageLimits derives two size limits from the nodes' disks: one for stored output and one for the change feed. A
-// limit of 0 means that the configured limit (output_total or feed_total) applies. The output limit can exceed
-// output_total only if mayRaiseOutput is true.
-//
-// If a lack of space lowers the output limit, the last result is the ID of the node with the least room for output.
+// StorageLimits derives size limits, in bytes, from the nodes' disks. The results are:
+//   - output: the limit for stored output, or 0 to use the output_total setting. It exceeds that setting only if
+//     mayRaiseOutput is true.
+//   - feed: the limit for the change feed, or 0 to use the feed_total setting.
+//   - node: the ID of the node with the least room for output. It is set only if that node lowers the limit.
 func StorageLimits(
 	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaiseOutput bool,
 ) (output, feed int64, node string) {

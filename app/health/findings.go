@@ -33,9 +33,9 @@ func (f *Findings) AddMachine(level, check, id, hint, format string, args ...any
 // OneLine formats a multi-line error, such as the joined errors of several masters, as a single line.
 func OneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
 
-// AddMasters appends a check result for each Salt master that has a problem. The level is failure if none of the
-// master's minions respond. Any other problem is only a warning, because running commands survive the loss of a master
-// for an hour.
+// AddMasters appends a check result for each Salt master that has a problem. A master fails the check if none of its
+// minions respond. Other problems are only warnings, because running commands can continue for an hour without a
+// master.
 func (f *Findings) AddMasters(masters []api.SaltMaster) {
 	for i := range masters {
 		m := &masters[i]

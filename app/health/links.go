@@ -7,10 +7,11 @@ import (
 )
 
 const (
-	// maxRoundTripMillis is the longest round trip at which leadership is stable. It scales with raft_multiplier.
+	// maxRoundTripMillis is the highest acceptable round-trip time between nodes. A slower network can make leadership
+	// unstable. The value is multiplied by the raft_multiplier setting.
 	maxRoundTripMillis = 150
-	// electionWarningThreshold is the number of leaders in ten minutes that triggers a warning. A rolling restart of
-	// all nodes causes fewer.
+	// electionWarningThreshold is how many elections within ten minutes trigger a warning. A rolling restart of all
+	// nodes stays below this number.
 	electionWarningThreshold = 6
 	maxRaftMultiplier        = 10
 )

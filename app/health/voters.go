@@ -20,8 +20,7 @@ func (v Voters) otherVoters() []cluster.Member {
 	return slices.DeleteFunc(v.Reports.node.Members(), func(m cluster.Member) bool { return m.Self || !m.Voter })
 }
 
-// transferTo transfers leadership to a voter. A nil error means that this node's leadership has ended, even if it ended
-// for another reason.
+// transferTo transfers leadership to a voter. Losing leadership in some other way also counts as success.
 func (v Voters) transferTo(ctx context.Context, id string) error {
 	if err := v.Reports.node.TransferTo(ctx, id); !errors.Is(err, cluster.ErrNotLeader) && ctx.Err() == nil {
 		return err

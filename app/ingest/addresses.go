@@ -26,12 +26,10 @@ type Gateways struct {
 	Own string
 }
 
-// URLsForJob returns the gateway URLs that a job's wrappers dial. This node's URL comes before those of the other
-// members.
+// URLsForJob returns the gateway URLs for a job's wrappers: first this node's, then those of the other members.
 //
-// If the job sets saltpeter_server_host, for example to a load balancer, that address goes in front of all others. It
-// is listed twice, which tells wrappers to prefer it. They then don't have to wait for a timeout if the nodes' own
-// addresses are behind a firewall.
+// A job can set saltpeter_server_host, for example to a load balancer. That address then leads the list and appears
+// twice, which marks it as preferred. This spares wrappers a timeout when the nodes are behind a firewall.
 func (g *Gateways) URLsForJob(job *saltpeter.Job) []string {
 	urls := g.All()
 	own, err := url.Parse(urls[0])

@@ -88,10 +88,9 @@ func (k *LaunchKeys) LocalMachineKey(
 	return name, key, ok
 }
 
-// CheckKeyFile returns an error if the key file lacks a key that unfinished runs need. The error stops the node,
-// because the wrappers of those runs could not connect to it.
-//
-// The check waits until this node has caught up with the leader, so that the list of unfinished runs is current.
+// CheckKeyFile checks that the key file has the keys for all unfinished runs. Without a run's key, this node can't
+// accept that run's wrappers, so an error stops the node. CheckKeyFile first catches up with the leader, to get the
+// current list of runs.
 func (k *LaunchKeys) CheckKeyFile(ctx context.Context) error {
 	for {
 		if err := k.Barrier(ctx); err == nil {

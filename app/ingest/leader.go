@@ -51,10 +51,10 @@ func NewLeader(options Options) *Leader {
 	}
 }
 
-// Hello answers a newly connected wrapper with the runs that were launched on its machine.
+// Hello tells a newly connected wrapper which runs were launched on its machine.
 //
-// If it finds none, it waits for a Raft barrier and looks again, in case its state was stale. A stale non-empty answer
-// is harmless, because each command still needs the leader's permission to start.
+// This node's state may be stale. So before answering "not found", Hello waits for a Raft barrier and looks again.
+// Returning stale runs is harmless, because the wrapper still needs the leader's permission to start each one.
 func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
 	l.options.Launched(info)
 	view := l.options.State.View()
@@ -105,9 +105,10 @@ func lookupRunAndJob(view *fsm.View, ref saltpeter.TargetRef) (run *saltpeter.Ru
 	return run, job, ok
 }
 
-// Start decides whether a wrapper may start its command and, if so, returns what the wrapper needs to run it. The
-// decision is normally made by committing the request to the Raft log. If committing would change nothing, Start waits
-// for a Raft barrier and answers from the replicated state.
+// Start decides whether a wrapper may start its command. If so, the response includes the command to run.
+//
+// Start normally commits the request to the Raft log. If the replicated state already determines the answer, Start only
+// waits for a Raft barrier.
 func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
 	// A granted target's silence is measured from its request, so record the contact before the commit. A request for
 	// another machine's target does not count as contact.
@@ -143,11 +144,11 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 	return resp, nil
 }
 
-// lookupGrantDecision answers a wrapper's request to start its command, if that is possible without a commit. Otherwise
-// it returns decided == false. It waits for a Raft barrier before it answers from the replicated state.
+// lookupGrantDecision tries to answer a wrapper's start request without a commit. decided is false if a commit is
+// needed. An answer from the replicated state waits for a Raft barrier.
 //
-// If another wrapper already got the permission and then went silent, the request is refused at once. The machine may
-// just have rebooted, and committing the request would wrongly record that two hosts share the machine's name.
+// One case is refused at once: another wrapper already has the permission, but has stopped responding. The machine may
+// have rebooted. A commit would mistake the two wrappers for two hosts with the same machine name.
 func (l *Leader) lookupGrantDecision(
 	ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (outcome fsm.GrantResult, decided bool, err error) {
@@ -173,14 +174,14 @@ func (l *Leader) remainingDelaySinceLaunch(target *saltpeter.Target, delay time.
 		0))*time.Millisecond
 }
 
-// maxOldWrapperDelay is how long an old wrapper keeps asking for permission to start. It applies to wrappers that don't
-// support splay, the per-machine start delay.
+// maxOldWrapperDelay is the longest start delay (splay) that the leader can impose on an old wrapper. Old wrappers
+// don't delay the start themselves, and they stop asking for permission after this time.
 const maxOldWrapperDelay = 14 * time.Minute
 
 // remainingSplayDelay returns how much is left of the target's splay, a per-machine delay before the command starts.
 //
-// Only old wrapper versions need this. They don't apply the delay themselves, so the leader tells them to ask again
-// later. They give up after maxOldWrapperDelay, so a longer splay is scaled down to fit.
+// Old wrappers don't apply the splay themselves, so the leader tells them to ask again later. These wrappers give up
+// after maxOldWrapperDelay. A longer splay is scaled down to fit that limit.
 func (l *Leader) remainingSplayDelay(target *saltpeter.Target) time.Duration {
 	run, job, ok := lookupRunAndJob(l.options.State.View(), target.Ref)
 	if !ok || target.State != saltpeter.Launched || job.Splay == 0 || run.Splay != nil {
@@ -296,8 +297,8 @@ func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) 
 
 // Heartbeats records that the wrappers of the given targets are still alive.
 //
-// If a target was assumed lost, Heartbeats marks it as running again, so that the check for overlapping runs sees it.
-// It does so by committing a "started" report on the wrapper's behalf, because the wrapper sends that report only once.
+// A target may have been assumed lost. It must then be marked as running again, to prevent overlapping runs. That takes
+// a "started" report, which a wrapper sends only once. So Heartbeats commits the report itself.
 func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (struct{}, error) {
 	view := l.options.State.View()
 	var reconnected []saltpeter.Report
@@ -356,9 +357,9 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 	return responses, nil
 }
 
-// dropUpdatesFromFirstOutput drops the first update that carries output and all later ones, and reports whether it
-// dropped any. The wrapper resends them later. Updates without a sequence number are kept, because a wrapper sends
-// those only once.
+// dropUpdatesFromFirstOutput cuts the list before the first update with output, and reports whether there was one. The
+// wrapper resends the dropped updates later. Updates without a sequence number are never resent, so they are always
+// kept.
 func dropUpdatesFromFirstOutput(updates []saltpeter.Update) (kept []saltpeter.Update, deferred bool) {
 	for i := range updates {
 		deferred = deferred || len(updates[i].Data) > 0

@@ -13,7 +13,8 @@ import (
 // could still fill the Raft log with tiny chunks. A correct wrapper stays far below this limit. It sends at most ten
 // chunks per second, even while catching up, because it merges the small chunks that are waiting.
 const (
-	// chunks per target before the limit applies; most commands have fewer
+	// chunksExemptFromLimit is how many chunks of output a target may send before the rate limit applies. Most commands
+	// send fewer.
 	chunksExemptFromLimit = 1000
 	chunkInterval         = 50 * time.Millisecond // average time between chunks at the limit
 	chunkBurst            = 500
@@ -28,8 +29,8 @@ type throttledReport struct {
 	deferred bool // some numbered updates were omitted and must be sent again
 }
 
-// throttleReport returns the updates of a wrapper's report that the rate limit allows to be committed now. Output
-// beyond the storage limit is discarded, and only its size is recorded.
+// throttleReport applies the output limits to a wrapper's report, and returns the updates to commit now. Updates over
+// the rate limit are postponed. Output over the storage limit is discarded, and only its size is recorded.
 func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (result throttledReport) {
 	target, known := view.Target(report.Ref)
 	if target.Done || (target.Won && target.Nonce != report.Nonce) {
@@ -65,9 +66,10 @@ func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (resul
 	return result
 }
 
-// outputRateLimitCost returns the cost of a wrapper's update for the output rate limit, counted in chunks. nextSeq is
-// the sequence number that the state machine expects next. The update with that number is free if it is large or among
-// the target's first ones.
+// outputRateLimitCost returns how many chunks a wrapper's update counts toward the output rate limit.
+//
+// Large updates are free, and so are a target's first updates. To be free, they must arrive in order: their sequence
+// number must be nextSeq.
 func outputRateLimitCost(update *saltpeter.Update, nextSeq uint64) int {
 	if update.Seq == 0 {
 		return 0

@@ -24,8 +24,7 @@ func (m *Membership) AdvertiseAddr() (string, error) {
 	})
 }
 
-// stubDNSLookup is a lookup function that returns a placeholder address for any name, without querying DNS. It is used
-// where a failed lookup must not cause an error.
+// stubDNSLookup replaces a DNS lookup with one that always succeeds. It returns a placeholder address for any name.
 func stubDNSLookup(string) ([]string, error) { return []string{"0.0.0.0"}, nil }
 
 // Addresses returns the addresses at which other nodes may be found: first those of the members, then the join

@@ -73,13 +73,13 @@ func (a *Announcer) Run(ctx context.Context) error {
 	}
 }
 
-// minAnnouncedIndexAge is how long an entry must have been in this node's Raft log before the node announces the
-// entry's index. The delay lets a cluster start from disk backups that were taken at slightly different times, without
-// rejecting any of them as outdated.
+// minAnnouncedIndexAge is how long a node waits before announcing that its Raft log has reached an index. A node whose
+// log later falls short of that index is rejected as outdated. The delay lets a cluster start from disk backups taken
+// at slightly different times.
 const minAnnouncedIndexAge = time.Hour
 
-// delayedLogIndex provides the Raft log index that this node had applied some time ago, at least minAnnouncedIndexAge.
-// That is the index that the node announces to the cluster.
+// delayedLogIndex trails this node's applied Raft log index by at least minAnnouncedIndexAge. The node announces this
+// older index to the cluster.
 type delayedLogIndex struct {
 	aged, candidate uint64
 	candidateAt     time.Time // when the log reached candidate

@@ -18,8 +18,7 @@ const (
 	duplicateClusterScanInterval = 5 * time.Second
 	// identifyTimeout is how long a node may take to identify itself. It allows for slow links.
 	identifyTimeout = 3 * time.Second
-	// duplicateClusterTTL is how long a node of another cluster with the same key is still reported after it was last
-	// seen.
+	// duplicateClusterTTL is how long to remember a sighting of another cluster that uses this cluster's key.
 	duplicateClusterTTL = 30 * time.Second
 )
 
@@ -66,8 +65,11 @@ func (m *Membership) DuplicateClusters() map[string]string {
 	return out
 }
 
-// Faults returns a message for each membership problem that [Membership.Problem] does not report. There are two kinds:
-// this node can't take part in elections until its address is confirmed, or another cluster uses the same key.
+// Faults returns messages about two kinds of membership problem:
+//   - This node can't take part in elections, because its address is unconfirmed.
+//   - Another cluster uses the same key.
+//
+// [Membership.Problem] reports all other kinds.
 func (m *Membership) Faults() []string {
 	faults := m.unconfirmedAddressFaults()
 	duplicates := m.DuplicateClusters()

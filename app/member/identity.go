@@ -42,8 +42,8 @@ type State int
 const (
 	// Standalone is a single-node cluster whose node port is closed.
 	Standalone State = iota
-	// Undecided is a node that ran alone and is now configured to join others. It stays idle, because the others may
-	// run the same jobs.
+	// Undecided is a formerly standalone node that is now configured to join other nodes. It starts no jobs, because
+	// those nodes may already be running the same jobs.
 	Undecided
 	// Waiting is a node that is asking to be admitted. It never forms a cluster on its own.
 	Waiting

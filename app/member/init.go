@@ -68,9 +68,11 @@ func (m *Membership) checkNoExistingCluster(ctx context.Context) error {
 	return nil
 }
 
-// saveClusterIDAndRestart records that this node is a member of the given cluster, triggers a restart, and returns the
-// cluster ID. Set isFounder if this node is creating the cluster. If two concurrent calls both set it, the first call's
-// clusterID is saved, and both calls return that ID.
+// saveClusterIDAndRestart records this node's membership in a cluster, triggers a restart, and returns the saved
+// cluster ID.
+//
+// Set isFounder if this node is creating the cluster. If two calls race to create it, the first clusterID wins and both
+// calls return that ID.
 func (m *Membership) saveClusterIDAndRestart(clusterID string, isFounder bool) (string, error) {
 	err := m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
 		switch {

@@ -56,8 +56,8 @@ func (m *Membership) joinUntilAdmitted(ctx context.Context) error {
 	}
 }
 
-// restartWithNewID gives this node a new ID and restarts it, so that hosts that were cloned from one another stop
-// sharing an ID. The ID changes only if the node is not a member yet, so no data is tied to the old one.
+// restartWithNewID gives this node a new ID and restarts it. This resolves an ID conflict between cloned hosts. A node
+// that has already joined a cluster keeps its ID, because data is tied to that ID.
 func (m *Membership) restartWithNewID(reason string) error {
 	m.opts.Log.Warn("assigning a new id to this node", "reason", reason)
 	return m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
@@ -90,9 +90,12 @@ func (m *Membership) sendJoinRequests(ctx context.Context) (verdict cluster.Join
 	return m.summarizeJoinResponses(addrs, responses)
 }
 
-// summarizeJoinResponses reduces the responses to this node's join requests to one outcome and a message for users. An
-// answer of "admitted" or "removed" takes precedence over a refusal. Without any of these, the outcome is
-// cluster.RetryLater, or outcomeKeyMismatch if all other nodes have a different key.
+// summarizeJoinResponses reduces the responses to this node's join requests to one outcome and a message for users. The
+// outcome is the first of these that applies:
+//   - cluster.Admitted or cluster.Removed, if any node gave that answer.
+//   - cluster.Refused, if any node refused.
+//   - outcomeKeyMismatch, if all other nodes have a different key.
+//   - cluster.RetryLater.
 func (m *Membership) summarizeJoinResponses(
 	addrs []string, responses []joinResponseOrError,
 ) (cluster.JoinResponse, string) {

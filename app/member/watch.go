@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// leaderContactTimeout is how long a member may have no contact with a leader before it asks the other nodes whether it
-// is still a member.
+// leaderContactTimeout is how long a member waits to hear from a leader. After that, it asks the other nodes whether it
+// was removed.
 const leaderContactTimeout = 5 * time.Second
 
 // watchMembership monitors this node's membership until ctx ends. It records when the node first has a Raft log, looks

@@ -14,18 +14,18 @@ import (
 // refers to them.
 
 const (
-	// maxRetiredBytes is the total size of retired files at which compaction pauses. A retired file is an old segment
-	// file that will be deleted after the next snapshot. Compacting this much writes up to half as many bytes in new
-	// files.
+	// maxRetiredBytes limits the total size of old segment files that await deletion after the next snapshot.
+	// Compaction pauses at this limit. The files that replace them take at most half as much space.
 	maxRetiredBytes = 256 << 20
-	// cleanupSnapshotInterval is the minimum time between the snapshots that allow old segment files to be deleted. It
-	// applies while those files total less than maxRetiredBytes. Snapshots are spaced out because each one writes the
-	// whole replicated state.
+	// cleanupSnapshotInterval is the minimum time between snapshots that are taken to free disk space. Old segment
+	// files can be deleted only after a snapshot, but each snapshot writes the whole replicated state. The interval is
+	// ignored once the old files reach maxRetiredBytes.
 	cleanupSnapshotInterval = time.Minute
-	// smallCleanupSnapshotInterval replaces cleanupSnapshotInterval if the files to delete are smaller than a snapshot.
+	// smallCleanupSnapshotInterval is the minimum time between snapshots that are taken to free only a little space,
+	// meaning less than the snapshot's own size.
 	smallCleanupSnapshotInterval = time.Hour
-	// maxCompactDuration is how long compaction may run in each five-second cycle of the leader's housekeeping. The
-	// rest of the cycle lets a node that is fetching segments catch up with the compacted ones.
+	// maxCompactDuration limits one round of compaction. The leader starts a round every five seconds. The pause
+	// between rounds gives a lagging node time to fetch the rewritten segments.
 	maxCompactDuration = 5 * time.Second / 2
 	// pausedCompactionPollInterval is how often paused compaction checks whether the old segment files have been
 	// deleted.

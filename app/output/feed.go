@@ -36,8 +36,8 @@ func (f Feed) Events(firstSeq uint64, yield func(saltpeter.Event) bool) error {
 	return f.Records(firstSeq, func(r sinks.Record) bool { return yield(r.Event) })
 }
 
-// Records calls yield for each event like [Feed.Events], but also passes the event's stored bytes. The bytes are valid
-// only during that call.
+// Records calls yield for each event in order, starting at sequence number firstSeq, until yield returns false. Each
+// record includes the event's stored bytes, which are valid only until yield returns.
 func (f Feed) Records(firstSeq uint64, yield func(sinks.Record) bool) error {
 	store := f.state.Feed()
 	if store == nil {

@@ -17,8 +17,8 @@ import (
 // be recovered, and no output can be read at all while the node waits for them. The leader therefore asks every member,
 // and abandons the segments that all members lack.
 
-// missingChecksBeforeAbandon is how many checks in a row must find a segment missing on all members before the segment
-// is abandoned. One check is not enough, because it queries the members at different times.
+// missingChecksBeforeAbandon is how many consecutive checks it takes to declare a segment lost. Each check must find
+// the segment missing on all members. A single check could be wrong, because the members answer at different times.
 const missingChecksBeforeAbandon = 2
 
 // missingSegmentsRequest asks a node which segment files it lacks. If Feed is true, it asks about the change feed's
@@ -37,8 +37,8 @@ func (s SegmentReplicator) HandleMissing(ctx context.Context, payload []byte) ([
 	return peer.NewNodeHandler(s.listMissingSegments)(ctx, payload)
 }
 
-// listMissingSegments returns the segments (storage files) that this node needs to fetch. It omits the segments that
-// the node will create itself as it applies the rest of the Raft log.
+// listMissingSegments returns the segments (storage files) that this node must fetch from other nodes. A segment does
+// not count if applying the rest of the Raft log will create it.
 func (s SegmentReplicator) listMissingSegments(req missingSegmentsRequest) (missingSegmentsResponse, error) {
 	var out missingSegmentsResponse
 	store := s.segmentStore(req.Feed)

@@ -20,7 +20,8 @@ const (
 	newRunsPackTimeLimit = 3 * time.Second
 	// oldRunsPackTimeLimit is how long one call of Pack may spend on runs that ended before this leader term.
 	oldRunsPackTimeLimit = time.Second / 2
-	// maxOldRunsPerScan is how many runs from before this leader term one call of Pack scans.
+	// maxOldRunsPerScan limits how many old runs are scanned per call of Pack. A run is old if it predates this
+	// leader's term.
 	maxOldRunsPerScan = 20_000
 	// maxPackCommandBytes is how many bytes of packed output one command may carry.
 	maxPackCommandBytes = cluster.MaxCommand - 4<<10

@@ -71,8 +71,8 @@ type Reader struct {
 	remote outputChunk
 }
 
-// Open returns a Reader for a target's output. If this node lacks segments, Open fails unless another node can serve
-// the output.
+// Open returns a Reader for a target's output. While this node's copy is incomplete, the Reader uses another node. Open
+// fails if no node can serve the output.
 func (s Store) Open(ctx context.Context, ref saltpeter.TargetRef) (*Reader, error) {
 	r := &Reader{localOutput: localOutput{s, ref}, ctx: ctx}
 	if !s.Incomplete() {
@@ -113,9 +113,8 @@ func (r *Reader) fetchChunk(off int64, size int) (outputChunk, error) {
 // errPeerBehind means that another node has applied fewer log entries than this one.
 var errPeerBehind = errors.New("it is behind this node")
 
-// fetchChunkFromNode requests a chunk of output from one other node. If that node has less output than expected, it may
-// be lagging behind. In that case fetchChunkFromNode fails, unless the node has applied at least as much of the Raft
-// log as this node.
+// fetchChunkFromNode requests a chunk of output from one other node. That node may have less output than expected. If
+// it is also behind this node in the Raft log, the request fails with errPeerBehind.
 func (r *Reader) fetchChunkFromNode(id string, off int64, size int) (outputChunk, error) {
 	view := r.store.state.View()
 	req := outputRequest{Ref: r.ref, Off: off, Size: size}

@@ -151,8 +151,8 @@ func (s *Scanner) buildStorageKeyToRunIndex(
 	return keys, err
 }
 
-// newestRunInSegment returns the highest run number that a segment file may contain, among the runs from scan.MinRun to
-// scan.MaxRun. It returns 0 if the segment can't contain any of them.
+// newestRunInSegment returns the highest run number that a segment file may contain, or 0 if there is none. Only runs
+// from scan.MinRun to scan.MaxRun count.
 func (k storageKeyToRunIndex) newestRunInSegment(segment storageKeyRange, scan *grep.ScanRequest) (newest uint64) {
 	if high := cmp.Or(k.mixed[segment], segment.high); segment.low <= scan.MaxRun && high >= scan.MinRun {
 		newest = min(high, scan.MaxRun)

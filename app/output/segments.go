@@ -65,8 +65,8 @@ func (s SegmentReplicator) WithSpaceLimit(available func() uint64) SegmentReplic
 	return s
 }
 
-// MissingCount returns the number of segment files that this node has yet to fetch, for the output and the change feed
-// together. If either store has all its files but has not indexed them yet, it counts as one missing file.
+// MissingCount returns how many segment files this node still has to fetch. It adds up the output store and the change
+// feed's store. A store that is still indexing its files adds at least 1.
 func (s SegmentReplicator) MissingCount() (n int) {
 	for _, feed := range []bool{false, true} {
 		if store := s.segmentStore(feed); store != nil && !store.Complete() {

@@ -46,11 +46,11 @@ func (s Store) readLocalOutput(ref saltpeter.TargetRef, p []byte, off int64) (in
 	return n, err
 }
 
-// findOutputGaps returns the places where a target's output is missing, in order.
-//
-// Output that was deleted, or left out of a restore, is reported as a gap at the beginning. It goes there because more
-// output can still follow, if a machine that was assumed lost comes back. Any other missing bytes with no recorded
-// position are reported as a gap at the end.
+// findOutputGaps returns the places where a target's output is missing, in order. Two kinds of gap have no recorded
+// position:
+//   - Deleted or unrestored output becomes a gap at the beginning. A lost machine may come back and append more output
+//     after that gap.
+//   - Any other missing bytes become a gap at the end.
 func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
 	view := s.state.View()
 	store := s.state.Output()

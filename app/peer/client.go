@@ -129,7 +129,8 @@ func Ask[Resp any](ctx context.Context, c *Client, id string, kind Kind, req any
 	return resp, nil
 }
 
-// AskBytes is like Ask for callers that use their own encoding. It has no timeout other than that of ctx.
+// AskBytes sends an already encoded request to the node with the given ID, and returns the raw response. Only ctx
+// limits the wait.
 func (c *Client) AskBytes(ctx context.Context, id string, kind Kind, payload []byte) ([]byte, error) {
 	return c.cluster.Ask(ctx, id, kind.priority, kind.Number, payload)
 }

@@ -180,9 +180,10 @@ func toAPIMasters(states []saltclient.MasterState) (out []api.SaltMaster) {
 	return out
 }
 
-// flagMastersWithSilentMinions marks each Salt master that works but gets no response from any minion. It normally sets
-// the master's Problem field. If another master does get responses, it only adds a note, because the minions may be
-// connected to just one of the masters.
+// flagMastersWithSilentMinions sets the Problem field of each working Salt master whose minions are all unresponsive.
+//
+// Minions may be connected to just one of several masters. So if any master gets responses, the silent masters get only
+// a note.
 func flagMastersWithSilentMinions(masters []api.SaltMaster) {
 	anyResponsive := slices.ContainsFunc(masters, func(m api.SaltMaster) bool { return m.Problem == "" && !m.Silent })
 	for i := range masters {
@@ -232,12 +233,10 @@ func (c *Connections) newWrapperStarter() *saltclient.PublicationBuilder {
 
 // NewQueryID returns a random Salt job ID for a request that launches nothing, such as a ping.
 //
-// Salt job IDs are timestamps, and this one lies between one and two hours in the past. Launches use the current time,
-// so a future launch can't get the same ID unless a leader's clock is off by an hour. If one did, minions would ignore
-// that launch as a duplicate.
-//
-// NewQueryID also avoids the IDs of known past launches on the given machines. Reusing such an ID would only lose the
-// response to this request.
+// Salt job IDs are timestamps, and minions ignore an ID that they have seen before. So the ID avoids two collisions:
+//   - With a future launch, which would be lost. Launches use the current time, whereas this ID lies one to two hours
+//     in the past. Only a leader's clock that is an hour off could produce it again.
+//   - With a known past launch on the given machines. That would only lose this request's response.
 func (c *Connections) NewQueryID(machines []string) saltpeter.LaunchID {
 	v := c.opts.State.View()
 	for {

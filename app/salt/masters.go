@@ -57,8 +57,8 @@ func (c *Connections) listMasters() []saltclient.Master {
 	return masters
 }
 
-// newRemoteMasterClient returns a client for the Salt master on another node's host. The client sends this node's Raft
-// term, so that the other node can reject publications from an outdated leader.
+// newRemoteMasterClient returns a client for the Salt master on another node's host. Requests carry this node's Raft
+// term, so that the other node can reject Salt commands from a former leader.
 func (c *Connections) newRemoteMasterClient(name, id string, term func() uint64) *saltclient.Remote {
 	send := func(ctx context.Context, request []byte) ([]byte, error) {
 		b, err := c.opts.Peers.AskBytes(ctx, id, peer.Salt, request)

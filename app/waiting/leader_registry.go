@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// initialSyncTimeout is how long a new leader lets launches wait for the nodes to list their standby wrappers. It
-	// is measured from the start of the leadership.
+	// initialSyncTimeout is how long a new leader waits for all nodes to report their standby wrappers. Launches may be
+	// delayed meanwhile. The time counts from the start of the leadership.
 	initialSyncTimeout = 300 * time.Millisecond
-	// dispatchTimeout limits the delivery of a launch to one node. After a timeout, the leader learns which wrappers
-	// received the launch when they ask for permission to start.
+	// dispatchTimeout limits the delivery of a launch to one node. After a timeout, some wrappers may still have
+	// received the launch. The leader finds out when they ask for permission to start.
 	dispatchTimeout = time.Second
 )
 
@@ -184,19 +184,19 @@ func (r *LeaderRegistry) removeWrapper(node string, state *standbyWrappersOnNode
 	}
 }
 
-// Waits reports whether a standby wrapper is waiting on the machine. Only wrappers with a matching place count, where
-// place is usually the path of the wrapper binary. Waits implements scheduler.StandbyWrappers.
+// Waits reports whether the machine has a standby wrapper for the given place. A place is usually the path of the
+// wrapper binary. Waits implements scheduler.StandbyWrappers.
 func (r *LeaderRegistry) Waits(machine, place string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.wrappers[machineAndWrapperPath{machine, place}]) > 0
 }
 
-// newestStandbyPerHost takes the standby wrappers of one machine name, sorted newest first, and returns the newest one
-// on each host. Hosts are told apart by their boot IDs.
+// newestStandbyPerHost returns the newest standby wrapper on each host. The entries must all have the same machine
+// name, and be sorted newest first. Hosts are identified by boot ID.
 //
-// A machine name normally belongs to one host. If several hosts share it, each of them must get the launch, so that the
-// conflict is detected.
+// Normally there is only one host. If several hosts share a machine name, all must get the launch so that the conflict
+// is detected.
 func newestStandbyPerHost(entries []registeredStandbyWrapper) []registeredStandbyWrapper {
 	if len(entries) < 2 {
 		return entries
@@ -232,9 +232,10 @@ func (r *LeaderRegistry) Hand(
 	return slices.Compact(missed)
 }
 
-// waitForInitialSync waits until every node has sent its list of standby wrappers to this newly elected leader. It
-// gives up initialSyncTimeout after leadership began. It returns false, without waiting, if that deadline had already
-// passed. The result is true after any wait, even one that timed out.
+// waitForInitialSync waits until every node has reported its standby wrappers to this new leader. The deadline is
+// initialSyncTimeout after the start of the leadership.
+//
+// The result says whether the call came before that deadline, not whether all nodes have reported.
 func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 	r.mu.Lock()
 	ready := r.ready

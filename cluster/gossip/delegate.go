@@ -97,9 +97,8 @@ func (d *memberlistDelegate) NotifyAlive(n *memberlist.Node) error {
 	return nil
 }
 
-// peers returns the members that gossip has seen, sorted by ID, and forgets nodes that are no longer members. It does
-// not determine which peers are alive. The State of every returned peer is Gone, and the caller must correct it for the
-// live ones.
+// peers returns the members that gossip has seen, sorted by ID. It also forgets former members. Every returned peer has
+// the State Gone, even if it is alive. The caller must fill in the real State.
 func (d *memberlistDelegate) peers() []Peer {
 	members := d.cfg.Members()
 	d.mu.Lock()

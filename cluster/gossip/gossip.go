@@ -32,13 +32,13 @@ const (
 	joinInterval = 2 * time.Second
 	// streamTimeout limits one TCP exchange, including the dial and any wait for an unresponsive peer.
 	streamTimeout = time.Second
-	// broadcastInterval is how often a node sends queued update and leave messages, and how long it waits for its own
-	// to be sent. Each interval wakes an idle node.
+	// broadcastInterval is how often a node sends its queued gossip messages. Even an idle node wakes up this often. It
+	// is also the timeout for announcing a metadata update or a shutdown.
 	broadcastInterval = 400 * time.Millisecond
 	// rejoinAtNewAddrDelay is how long a node must be gone before it may rejoin with a different address.
 	rejoinAtNewAddrDelay = time.Millisecond
-	// fullSyncInterval is how often two nodes exchange their full state. The exchange picks up a new address that was
-	// announced while the old one still seemed alive.
+	// fullSyncInterval is how often two nodes exchange their full state. This repairs missed address changes: a node
+	// ignores a peer's new address while the old address still seems alive.
 	fullSyncInterval = 10 * time.Second
 )
 

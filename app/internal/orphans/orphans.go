@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// scanInterval is how often Reap scans for zombies. Other code in this process must wait for its own exited children
-// within this time, or they count as orphans.
+// scanInterval is how often Reap scans for zombies. Code that starts a child process must call Wait within this time
+// after the child exits. Otherwise Reap may take the child for an orphan.
 const scanInterval = 10 * time.Second
 
 // Reap reaps orphaned zombies until ctx is done. It returns immediately unless this process is PID 1.

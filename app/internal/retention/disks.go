@@ -29,11 +29,12 @@ type nodeOutputLimit struct {
 	isLowOnSpace bool // the limit comes from free space, not from disk size or the settings
 }
 
-// NextOutputLimit returns the new limit on stored output, given the previous one.
+// NextOutputLimit returns the new limit on stored output. Normally this is the capacity of the node with the least
+// room.
 //
-// Normally the limit is what fits on the node with the least room. If more than that is already stored, the limit is
-// frozen at the stored size, so that the output stops growing but does not shrink. It goes lower only after most nodes
-// have lacked the room for the duration of the history_delay setting.
+// The stored output may already exceed that capacity. The limit is then frozen at the stored size, so the output
+// neither grows nor shrinks. A frozen limit is lowered only if most nodes stay short of space for the whole
+// history_delay.
 func (d OutputLimitInputs) NextOutputLimit(previous fsm.DiskLimit) fsm.DiskLimit {
 	ceiling := d.outputLimitForHosts(nil).bytes
 	current := min(cmp.Or(previous.Bytes, ceiling), ceiling)
