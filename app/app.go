@@ -105,7 +105,7 @@ type App struct {
 	salt   *salt.Connections // this node's connections to machines
 	doctor *doctor.Doctor
 
-	deletionAnnouncer retention.DeletionWarner
+	deletionAnnouncer retention.HistoryDeletionWarner
 }
 
 // listeners holds the node's network listeners: those of the API, and that of the gateway, to which wrappers on the
@@ -166,7 +166,7 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	g.Go(func() error { return a.gossip.Run(ctx) })
 	if a.membership.IsServing() {
-		g.Go(func() error { return a.trackConfigAfterCatchUp(ctx) })
+		g.Go(func() error { return a.catchUpThenTrackConfig(ctx) })
 		g.Go(func() error { return a.salt.Run(ctx) })
 		g.Go(func() error { return a.announcer.Run(ctx) })
 		g.Go(func() error { return a.gateways.Announce(ctx, a.gateway.SetURLs) })
@@ -191,9 +191,9 @@ func (a *App) Run(ctx context.Context) error {
 	return nil
 }
 
-// trackConfigAfterCatchUp keeps comparing the configuration files with the active configuration until ctx is done.
+// catchUpThenTrackConfig keeps comparing the configuration files with the active configuration until ctx is done.
 // Before it begins, it waits for this node to catch up with the Raft log, and then sets a.caughtUp.
-func (a *App) trackConfigAfterCatchUp(ctx context.Context) error {
+func (a *App) catchUpThenTrackConfig(ctx context.Context) error {
 	for {
 		if a.waitForBarrier(ctx) == nil {
 			a.caughtUp.Store(true)

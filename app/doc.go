@@ -5,7 +5,7 @@
 // of [App] show which component does what. This package only wires them together:
 //
 //   - [New] opens a node and creates its components.
-//   - [App.Run] starts the components that run on every node. App.leadTerm starts those that run on the leader.
+//   - [App.Run] starts the components that run on every node. App.serveAsLeader starts those that run on the leader.
 //   - App.newPeerHandlers maps each kind of request from another node to its handler.
 //   - [Serve] runs a node and recreates it whenever its membership state changes.
 //

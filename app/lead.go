@@ -19,9 +19,9 @@ import (
 // housekeepingInterval is how often the leader checks whether retention or compaction is due.
 const housekeepingInterval = 5 * time.Second
 
-// leadTerm does the leader's work for one Raft term. Package cluster calls it once the new leader has applied all log
-// entries of earlier terms.
-func (a *App) leadTerm(ctx context.Context, term uint64) error {
+// serveAsLeader does the leader's work for one Raft term. Package cluster calls it once the new leader has applied all
+// log entries of earlier terms.
+func (a *App) serveAsLeader(ctx context.Context, term uint64) error {
 	if !a.membership.IsServing() {
 		<-ctx.Done()
 		return nil
@@ -135,7 +135,7 @@ func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership
 	defer ticker.Stop()
 	losses := a.segments.NewLossTracker()
 	packer := output.NewPacker(a.state, a.log)
-	retainer := retentionProposer{app: a, leadership: leadership, diskLimit: a.state.View().DiskLimit()}
+	retainer := historyPruner{app: a, leadership: leadership, diskLimit: a.state.View().DiskLimit()}
 	for {
 		select {
 		case <-ctx.Done():

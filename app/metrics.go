@@ -64,8 +64,8 @@ func newHistoryFileGauge(file *spill.File) prometheus.GaugeFunc {
 	}, func() float64 { return float64(file.DiskUsage()) })
 }
 
-// stateCollector is a Prometheus collector that computes metrics from the replicated state on every scrape.
-type stateCollector struct {
+// stateMetricsCollector is a Prometheus collector that computes metrics from the replicated state on every scrape.
+type stateMetricsCollector struct {
 	state      *fsm.Store
 	problems   func() []saltpeter.Problem // returns the problems in this node's configuration files
 	claimStats *health.ClaimStats
@@ -73,7 +73,7 @@ type stateCollector struct {
 }
 
 // Describe implements prometheus.Collector.
-func (c stateCollector) Describe(descs chan<- *prometheus.Desc) {
+func (c stateMetricsCollector) Describe(descs chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		jobLastRunOKDesc, jobLastRunEndDesc, jobSkippedTicksDesc, missedTicksDesc, unfinishedRunsDesc, firingLagDesc,
 		readerLagDesc, readerRejectedDesc, readerDroppedDesc, channelWorkingDesc, configErrorsDesc,
@@ -84,7 +84,7 @@ func (c stateCollector) Describe(descs chan<- *prometheus.Desc) {
 }
 
 // Collect implements prometheus.Collector.
-func (c stateCollector) Collect(out chan<- prometheus.Metric) {
+func (c stateMetricsCollector) Collect(out chan<- prometheus.Metric) {
 	emit := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(desc, kind, value, labels...)
 	}
@@ -115,7 +115,7 @@ func (c stateCollector) Collect(out chan<- prometheus.Metric) {
 		emit(firingLagDesc, prometheus.GaugeValue, float64(p99)/1000)
 	}
 	readers := c.state.View().Readers()
-	for channel, working := range workingChannelGauges(readers) {
+	for channel, working := range channelHealthGauges(readers) {
 		emit(channelWorkingDesc, prometheus.GaugeValue, working, channel)
 	}
 	for _, reader := range readers {
@@ -129,9 +129,9 @@ func (c stateCollector) Collect(out chan<- prometheus.Metric) {
 	emit(configErrorsDesc, prometheus.GaugeValue, float64(countConfigErrors(c.problems())))
 }
 
-// workingChannelGauges returns a gauge value for each notification channel, by name. The value is 0 if a feed reader
+// channelHealthGauges returns a gauge value for each notification channel, by name. The value is 0 if a feed reader
 // that delivers events to the channel reports a problem, and 1 otherwise.
-func workingChannelGauges(readers []saltpeter.FeedReader) map[string]float64 {
+func channelHealthGauges(readers []saltpeter.FeedReader) map[string]float64 {
 	gauges := make(map[string]float64)
 	for _, reader := range readers {
 		if !saltpeter.IsChannelReader(reader.Name) {
@@ -158,7 +158,7 @@ func hasFailedOrSkipped(status *saltpeter.JobStatus) bool {
 
 // feedReaderLag returns the age of the oldest event that a reader of the change feed has yet to read, or 0 if there is
 // none. The reader's position is nextEventNum.
-func (c stateCollector) feedReaderLag(nextEventNum uint64) (age time.Duration) {
+func (c stateMetricsCollector) feedReaderLag(nextEventNum uint64) (age time.Duration) {
 	err := output.NewFeed(c.state, nil).Events(nextEventNum, func(e saltpeter.Event) bool {
 		age = max(c.wallClock().Sub(time.UnixMilli(e.Millis)), 0)
 		return false

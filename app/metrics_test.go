@@ -15,7 +15,7 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-func TestStateCollector(t *testing.T) {
+func TestStateMetricsCollector(t *testing.T) {
 	node := newStandaloneApp(t)
 	problems := func() []saltpeter.Problem {
 		return []saltpeter.Problem{{Level: config.LevelError}, {Level: config.LevelWarning}}
@@ -24,7 +24,7 @@ func TestStateCollector(t *testing.T) {
 	run := node.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "backup", Key: "k"}}).(fsm.RunStarted)
 	node.MustApply(&fsm.EndRun{Run: run.Run, State: saltpeter.RunNoTargets})
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(stateCollector{node.app.state, problems, new(health.ClaimStats), time.Now})
+	registry.MustRegister(stateMetricsCollector{node.app.state, problems, new(health.ClaimStats), time.Now})
 	got := gatherMetrics(t, registry)
 	end := time.Unix(int64(got["saltpeter_job_last_run_end_timestamp_seconds backup"]), 0)
 	if time.Since(end).Abs() > time.Minute {
@@ -65,7 +65,7 @@ func TestLastSuccessAndDurationMetrics(t *testing.T) {
 	}
 	registry := prometheus.NewRegistry()
 	noProblems := func() []saltpeter.Problem { return nil }
-	registry.MustRegister(stateCollector{store.Store, noProblems, new(health.ClaimStats), time.Now})
+	registry.MustRegister(stateMetricsCollector{store.Store, noProblems, new(health.ClaimStats), time.Now})
 	if _, ok := gatherMetrics(t, registry)[success+"bad"]; ok {
 		t.Error("the last success is exported before the cluster tracks it")
 	}
@@ -109,7 +109,7 @@ func gatherMetrics(t *testing.T, registry *prometheus.Registry) map[string]float
 }
 
 func TestChannelWorksOnlyIfBothReadersWork(t *testing.T) {
-	got := workingChannelGauges([]saltpeter.FeedReader{
+	got := channelHealthGauges([]saltpeter.FeedReader{
 		{Name: saltpeter.ReaderHeartbeat},
 		{Name: saltpeter.ReaderOfChannel("a"), Problem: "down"}, {Name: saltpeter.OutputReaderOfChannel("a")},
 		{Name: saltpeter.ReaderOfChannel("b")}, {Name: saltpeter.OutputReaderOfChannel("b"), Problem: "down"},

@@ -40,7 +40,7 @@ func (a *App) open() error {
 	if err := a.openDataDir(); err != nil {
 		return err
 	}
-	startup := a.newStartupServer()
+	startup := a.newStartupProgressServer()
 	defer startup.stop()
 	a.files = files.Open(&a.opts.Node, a.membership.IsStandalone(), a.log.With("component", "config"),
 		func(percent int) { startup.percentRead.Store(int32(percent)) })
@@ -57,7 +57,7 @@ func (a *App) open() error {
 		return err
 	}
 	a.createLeaderComponents()
-	a.createRequestComponents()
+	a.createAPIComponents()
 	return a.openPorts()
 }
 
@@ -146,7 +146,7 @@ func (a *App) createStateMachine() {
 	a.state = fsm.New(fsmOpts)
 	a.compactor = output.NewCompactor(a.state, a.diskGuard.LowOnSpace)
 	a.roster = commit.Roster{ID: a.membership.NodeID, Name: nodeCfg.Name, State: a.state}
-	a.registry.MustRegister(stateCollector{a.state, a.files.Problems, &a.claimStats, a.wallClock})
+	a.registry.MustRegister(stateMetricsCollector{a.state, a.files.Problems, &a.claimStats, a.wallClock})
 }
 
 // openCluster opens the node's Raft storage, its port for other nodes, and gossip.
@@ -169,7 +169,7 @@ func (a *App) openCluster() (err error) {
 		Advertise:   a.membership.NodeID,
 		Peers:       a.opts.Peers,
 		Timings:     a.opts.Timings,
-		Lead:        a.leadTerm,
+		Lead:        a.serveAsLeader,
 		Handler:     a.handleLeaderRequest,
 		PeerHandler: a.handlers.ServeNode,
 		SnapshotDue: a.compactor.SnapshotDue,
@@ -305,8 +305,8 @@ func (a *App) createLeaderComponents() {
 		KeepCopies: a.segments.CheckRemoval, Wall: a.wallClock, Log: a.log}
 }
 
-// createRequestComponents creates the components that serve user requests.
-func (a *App) createRequestComponents() {
+// createAPIComponents creates the components that serve user requests.
+func (a *App) createAPIComponents() {
 	a.apiBackend = apiBackend{a}
 	a.members = &member.ClusterAdmin{
 		Membership: a.membership,

@@ -43,7 +43,7 @@ type Options struct {
 	// Seams holds the test hooks.
 	Seams Hooks
 
-	heldPorts *socketKeeper // set by Serve
+	heldPorts *listenSocketCache // set by Serve
 }
 
 // Hooks lets tests replace or wrap the components of a node. No hook is set in production.

@@ -77,29 +77,29 @@ func (a *App) openNodePort(cfg *cluster.Config) error {
 		}
 	}
 	if cfg.Listener == nil {
-		cfg.Listener = &idleListener{closed: make(chan struct{})}
+		cfg.Listener = &neverAcceptingListener{closed: make(chan struct{})}
 	}
 	a.nodePortOpen = addr != "" && err == nil
 	return nil
 }
 
-// idleListener is a net.Listener that never accepts a connection. Accept blocks until Close is called.
-type idleListener struct {
+// neverAcceptingListener is a net.Listener that never accepts a connection. Accept blocks until Close is called.
+type neverAcceptingListener struct {
 	closed chan struct{}
 	once   sync.Once
 }
 
-func (l *idleListener) Accept() (net.Conn, error) {
+func (l *neverAcceptingListener) Accept() (net.Conn, error) {
 	<-l.closed
 	return nil, net.ErrClosed
 }
 
-func (l *idleListener) Close() error {
+func (l *neverAcceptingListener) Close() error {
 	l.once.Do(func() { close(l.closed) })
 	return nil
 }
 
-func (l *idleListener) Addr() net.Addr { return &net.TCPAddr{} }
+func (l *neverAcceptingListener) Addr() net.Addr { return &net.TCPAddr{} }
 
 // listenTCP opens a port of the given kind, which is "node", "api" or "wrapper". The listener is nil if a test hook
 // chooses not to serve that port.

@@ -12,8 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// retentionProposer proposes the commands that delete old history, during one term as leader.
-type retentionProposer struct {
+// historyPruner proposes the commands that delete old history, during one term as leader.
+type historyPruner struct {
 	app            *App
 	leadership     *commit.Leadership
 	diskLimit      fsm.DiskLimit
@@ -21,7 +21,7 @@ type retentionProposer struct {
 }
 
 // deleteExpiredHistory proposes retention commands until there is nothing left to delete.
-func (r *retentionProposer) deleteExpiredHistory(ctx context.Context) error {
+func (r *historyPruner) deleteExpiredHistory(ctx context.Context) error {
 	a, next := r.app, r.planRetentionCommand(ctx)
 	defer r.logNewWarnings()
 	for {
@@ -40,7 +40,7 @@ func (r *retentionProposer) deleteExpiredHistory(ctx context.Context) error {
 
 // planRetentionCommand returns the next command for deleting old history, with size limits derived from the nodes'
 // disks.
-func (r *retentionProposer) planRetentionCommand(ctx context.Context) fsm.Retain {
+func (r *historyPruner) planRetentionCommand(ctx context.Context) fsm.Retain {
 	a := r.app
 	next := fsm.Retain{Doubt: len(a.clockFaults()) > 0}
 	if !a.state.View().RulesActive(fsm.CodeRules3) {
@@ -51,7 +51,7 @@ func (r *retentionProposer) planRetentionCommand(ctx context.Context) fsm.Retain
 		hosts[a.roster.NameOf(id)] = host
 	}
 	view := a.state.View()
-	disks := retention.OutputLimitInputs{
+	disks := retention.OutputLimitCalculator{
 		Hosts:         hosts,
 		Settings:      *view.Settings(),
 		CanRaiseTotal: view.OutputLimitFollowsDiskSize(),
@@ -70,7 +70,7 @@ func (r *retentionProposer) planRetentionCommand(ctx context.Context) fsm.Retain
 }
 
 // logNewWarnings logs each retention warning once, when it first appears.
-func (r *retentionProposer) logNewWarnings() {
+func (r *historyPruner) logNewWarnings() {
 	warnings := r.app.retentionWarnings()
 	for _, w := range warnings {
 		if !slices.ContainsFunc(r.loggedWarnings, func(old saltpeter.Alert) bool { return old.Name == w.Name }) {

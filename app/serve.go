@@ -36,7 +36,7 @@ func Serve(ctx context.Context, opts Options) error {
 		wg.Go(func() { notifier.run(backgroundCtx) })
 		wg.Go(func() { orphans.Reap(backgroundCtx) })
 	}
-	opts.heldPorts = new(socketKeeper)
+	opts.heldPorts = new(listenSocketCache)
 	defer opts.heldPorts.releaseAll()
 	defer context.AfterFunc(ctx, opts.heldPorts.releaseAll)()
 	for {
@@ -50,15 +50,15 @@ func Serve(ctx context.Context, opts Options) error {
 			"config", a.opts.Node.ConfigDir, "data", a.opts.Node.DataDir)
 		notifier.setNode(a)
 		notifySystemd(daemon.SdNotifyReady)
-		if err := a.runUntilClosed(ctx); !errors.Is(err, ErrRestart) {
+		if err := a.runAndClose(ctx); !errors.Is(err, ErrRestart) {
 			return err
 		}
 	}
 }
 
-// runUntilClosed runs the node and then closes it. It returns ErrRestart only if the node closed cleanly and ctx is not
+// runAndClose runs the node and then closes it. It returns ErrRestart only if the node closed cleanly and ctx is not
 // done.
-func (a *App) runUntilClosed(ctx context.Context) error {
+func (a *App) runAndClose(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() {
 		err := a.Run(ctx)

@@ -12,17 +12,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// socketKeeper keeps the API's listening sockets open while the node restarts within the process. Clients that connect
-// in the meantime wait instead of being refused. A nil *socketKeeper keeps nothing open.
-type socketKeeper struct {
+// listenSocketCache keeps the API's listening sockets open while the node restarts within the process. Clients that
+// connect in the meantime wait instead of being refused. A nil *listenSocketCache keeps nothing open.
+type listenSocketCache struct {
 	mu       sync.Mutex // guards the fields below
-	ports    map[string]*keptOpenSocket
+	ports    map[string]*cachedListenSocket
 	released bool
 }
 
-// keptOpenSocket is a duplicate descriptor of a listening socket. It keeps the socket open after the listener is
+// cachedListenSocket is a duplicate descriptor of a listening socket. It keeps the socket open after the listener is
 // closed.
-type keptOpenSocket struct {
+type cachedListenSocket struct {
 	file       *os.File
 	socketPath string // set only for a unix socket
 	inUse      bool   // the most recently created node listens on this socket
@@ -30,7 +30,9 @@ type keptOpenSocket struct {
 
 // listen returns a listener for addr, reusing a kept socket if there is one. Otherwise it calls open, and keeps the new
 // socket for later reuse. Set markInUse to protect the socket from the next call of closeUnused.
-func (h *socketKeeper) listen(addr string, markInUse bool, open func() (net.Listener, error)) (net.Listener, error) {
+func (h *listenSocketCache) listen(
+	addr string, markInUse bool, open func() (net.Listener, error),
+) (net.Listener, error) {
 	if h == nil {
 		return open()
 	}
@@ -44,7 +46,7 @@ func (h *socketKeeper) listen(addr string, markInUse bool, open func() (net.List
 	if err != nil || h.released {
 		return ln, err
 	}
-	port := &keptOpenSocket{inUse: markInUse}
+	port := &cachedListenSocket{inUse: markInUse}
 	switch l := ln.(type) {
 	case *net.TCPListener:
 		port.file, err = duplicateSocket(l)
@@ -59,7 +61,7 @@ func (h *socketKeeper) listen(addr string, markInUse bool, open func() (net.List
 		return nil, errors.Join(fmt.Errorf("hold %s: %w", addr, err), ln.Close())
 	}
 	if h.ports == nil {
-		h.ports = map[string]*keptOpenSocket{}
+		h.ports = map[string]*cachedListenSocket{}
 	}
 	h.ports[addr] = port
 	return ln, nil
@@ -87,7 +89,7 @@ func duplicateSocket(ln syscall.Conn) (*os.File, error) {
 
 // closeUnused closes the sockets that the node has not reused since its restart. It then clears the inUse flag of the
 // remaining sockets, to prepare for the next restart.
-func (h *socketKeeper) closeUnused() {
+func (h *listenSocketCache) closeUnused() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for addr, p := range h.ports {
@@ -100,7 +102,7 @@ func (h *socketKeeper) closeUnused() {
 }
 
 // closeTCPExcept closes the TCP sockets that are being kept open, except those whose address is in keptAddrs.
-func (h *socketKeeper) closeTCPExcept(keptAddrs []string) {
+func (h *listenSocketCache) closeTCPExcept(keptAddrs []string) {
 	if h == nil {
 		return
 	}
@@ -116,7 +118,7 @@ func (h *socketKeeper) closeTCPExcept(keptAddrs []string) {
 
 // releaseAll closes all sockets and stops keeping new ones open. Call it when the process is about to exit, so that new
 // connections fail immediately.
-func (h *socketKeeper) releaseAll() {
+func (h *listenSocketCache) releaseAll() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.released = true
@@ -126,7 +128,7 @@ func (h *socketKeeper) releaseAll() {
 	h.ports = nil
 }
 
-func (p *keptOpenSocket) close() {
+func (p *cachedListenSocket) close() {
 	if p.socketPath != "" {
 		os.Remove(p.socketPath)
 	}

@@ -100,7 +100,7 @@ func TestAPIAcceptsConnectionsDuringRestart(t *testing.T) {
 func TestHeldSocketStaysNonBlocking(t *testing.T) {
 	addresses := map[string]string{"tcp": "127.0.0.1:0", "unix": "@saltpeter-test-" + rand.Text()}
 	for network, addr := range addresses {
-		var held socketKeeper
+		var held listenSocketCache
 		defer held.releaseAll()
 		ln, err := held.listen(addr, true, func() (net.Listener, error) { return net.Listen(network, addr) })
 		if err != nil {

@@ -22,20 +22,20 @@ import (
 // the startup's progress. A node with thousands of jobs takes longer than this to start.
 const startupResponseDelay = time.Second
 
-// startupServer responds to API requests with "this node is starting" until the real API server is ready.
-type startupServer struct {
-	percentRead atomic.Int32  // how much of the configuration has been read
-	ports       *socketKeeper // nil disables the server
+// startupProgressServer responds to API requests with "this node is starting" until the real API server is ready.
+type startupProgressServer struct {
+	percentRead atomic.Int32       // how much of the configuration has been read
+	ports       *listenSocketCache // nil disables the server
 	log         *slog.Logger
 	listenAddrs config.Listen
 	cancel      context.CancelFunc
 	wg          sync.WaitGroup
 }
 
-// newStartupServer starts a startupServer on the addresses that the node used the last time it ran. If the node has
-// never run, the server uses only the unix socket and any explicitly configured API port.
-func (a *App) newStartupServer() *startupServer {
-	s := &startupServer{ports: a.opts.heldPorts, log: a.log.With("component", "api")}
+// newStartupProgressServer starts a startupProgressServer on the addresses that the node used the last time it ran. If
+// the node has never run, the server uses only the unix socket and any explicitly configured API port.
+func (a *App) newStartupProgressServer() *startupProgressServer {
+	s := &startupProgressServer{ports: a.opts.heldPorts, log: a.log.With("component", "api")}
 	if a.opts.Seams.Listen != nil {
 		s.ports = nil
 	}
@@ -50,7 +50,7 @@ func (a *App) newStartupServer() *startupServer {
 }
 
 // start begins serving in the background on the given listen addresses, once startupResponseDelay has passed.
-func (s *startupServer) start(listen config.Listen, settings *saltpeter.Settings) {
+func (s *startupProgressServer) start(listen config.Listen, settings *saltpeter.Settings) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.listenAddrs, s.cancel = listen, cancel
 	if s.ports == nil {
@@ -80,7 +80,7 @@ func (s *startupServer) start(listen config.Listen, settings *saltpeter.Settings
 
 // switchAddresses moves the server to the configured addresses, once the configuration files have been read. It closes
 // the old ports, because another component may need them.
-func (s *startupServer) switchAddresses(addrs config.Listen, settings saltpeter.Settings) {
+func (s *startupProgressServer) switchAddresses(addrs config.Listen, settings saltpeter.Settings) {
 	s.percentRead.Store(100)
 	if slices.Equal(s.listenAddrs.API, addrs.API) {
 		return
@@ -90,12 +90,12 @@ func (s *startupServer) switchAddresses(addrs config.Listen, settings saltpeter.
 	s.start(addrs, &settings)
 }
 
-func (s *startupServer) stop() {
+func (s *startupProgressServer) stop() {
 	s.cancel()
 	s.wg.Wait()
 }
 
-func (s *startupServer) nodeStartingError() error {
+func (s *startupProgressServer) nodeStartingError() error {
 	progress := "it is opening its stored data"
 	if percent := s.percentRead.Load(); percent < 100 {
 		progress = "it has read " + strconv.Itoa(int(percent)) + "% of its configuration"

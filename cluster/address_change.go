@@ -197,12 +197,12 @@ func (p addressApprovalPoll) rejectionReason() string {
 	return ""
 }
 
-// findUnderreplicatedCommit checks whether voters have lost a committed entry, which means that their data directories
+// findCommitLostByMajority checks whether voters have lost a committed entry, which means that their data directories
 // are old copies.
 //
 // commitIndex is the highest commit index that any voter reported. A majority of the voters should have that entry, and
 // missing is true if fewer do. Unresponsive voters are assumed to have it.
-func (p addressApprovalPoll) findUnderreplicatedCommit(ownLastIndex uint64) (commitIndex uint64, missing bool) {
+func (p addressApprovalPoll) findCommitLostByMajority(ownLastIndex uint64) (commitIndex uint64, missing bool) {
 	for _, resp := range p.responses {
 		commitIndex = max(commitIndex, resp.Commit)
 	}
@@ -267,7 +267,7 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 // unconfirmedAddressReason explains why the voters' responses do not confirm this node's new address. It returns "" if
 // they do.
 func (n *Node) unconfirmedAddressReason(poll addressApprovalPoll) string {
-	if commitIndex, missing := poll.findUnderreplicatedCommit(n.raft.LastIndex()); missing &&
+	if commitIndex, missing := poll.findCommitLostByMajority(n.raft.LastIndex()); missing &&
 		!n.addrState.forced.Load() {
 		return n.describeAddressChange(fmt.Sprintf("entry %d is missing on too many of the nodes that answer: "+
 			"some of their data directories are older copies", commitIndex))

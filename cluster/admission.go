@@ -98,7 +98,7 @@ const joinTimeout = 10 * time.Second
 func (n *Node) RequestJoin(ctx context.Context, addr string) (JoinResponse, error) {
 	resp, err := n.sendJoinRequest(ctx, "", addr, JoinRequest{})
 	if err == nil {
-		n.saveLeaderMemberListHint(resp)
+		n.saveMemberListFromLeader(resp)
 	}
 	return resp, err
 }
@@ -126,16 +126,16 @@ func (n *Node) Outdated(ctx context.Context) (reason, originalAddr string) {
 		return "", ""
 	}
 	others := slices.DeleteFunc(n.Members(), func(m Member) bool { return m.Self })
-	resp, _ := queryMembersUntilOK(ctx, others, func(ctx context.Context, m Member) (JoinResponse, bool) {
+	resp, _ := firstSuccessfulResponse(ctx, others, func(ctx context.Context, m Member) (JoinResponse, bool) {
 		resp, err := n.sendJoinRequest(ctx, m.ID, m.Addr, JoinRequest{Returns: true})
 		return resp, err == nil && resp.Outcome == Outdated
 	})
 	return resp.Reason, resp.At
 }
 
-// queryMembersUntilOK calls query for all members concurrently. As soon as one call succeeds, it cancels the others and
-// returns the successful result.
-func queryMembersUntilOK[T any](
+// firstSuccessfulResponse calls query for all members concurrently. As soon as one call succeeds, it cancels the others
+// and returns the successful result.
+func firstSuccessfulResponse[T any](
 	ctx context.Context, members []Member, query func(context.Context, Member) (result T, ok bool),
 ) (first T, found bool) {
 	ctx, cancel := context.WithCancel(ctx)

@@ -338,12 +338,12 @@ func TestMembershipHintIgnoresStaleResponses(t *testing.T) {
 		otherCluster := current
 		otherCluster.ClusterID = "other"
 		for _, resp := range []JoinResponse{stale, otherCluster} {
-			n.saveLeaderMemberListHint(resp)
+			n.saveMemberListFromLeader(resp)
 			if n.acceptsPeer("z") {
 				t.Errorf("a stale or foreign member list was accepted: %+v", resp)
 			}
 		}
-		n.saveLeaderMemberListHint(current)
+		n.saveMemberListFromLeader(current)
 		if !n.acceptsPeer("z") || n.acceptsPeer("y") {
 			t.Error("after a current member list, z is rejected or unlisted y is accepted")
 		}

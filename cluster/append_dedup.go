@@ -13,14 +13,14 @@ import (
 // sent anyway, in case the follower missed something.
 const maxRedundantAppendDelay = time.Second
 
-// redundantAppendDelayer delays AppendEntries requests that contain nothing new for the follower. Raft sends such a
+// idleAppendEntriesDelayer delays AppendEntries requests that contain nothing new for the follower. Raft sends such a
 // request every commitTimeout, so that followers learn of commits quickly. Without the delay, these requests would be
 // most of an idle cluster's work.
 //
 // If a new entry is stored during the delay, it is added to the request, which is then sent at once.
-type redundantAppendDelayer struct {
+type idleAppendEntriesDelayer struct {
 	store *checksumStore
-	gate  *downFollowerGate
+	gate  *unreachableFollowerGate
 	// transferring reports whether a leadership transfer is in progress. Requests must not be delayed then, because the
 	// transfer waits for their responses.
 	transferring func() bool
@@ -38,7 +38,7 @@ func followerLogPositionAfter(args *raft.AppendEntriesRequest) followerLogPositi
 
 // recordResult records the follower's log position if the follower accepted the request. If the request failed or was
 // rejected, it forgets the position, because an unreachable follower may have restarted.
-func (d *redundantAppendDelayer) recordResult(id raft.ServerID, args *raft.AppendEntriesRequest, accepted bool) {
+func (d *idleAppendEntriesDelayer) recordResult(id raft.ServerID, args *raft.AppendEntriesRequest, accepted bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if accepted {
@@ -54,7 +54,7 @@ func (d *redundantAppendDelayer) recordResult(id raft.ServerID, args *raft.Appen
 //   - It repeats the position that the follower has already acknowledged.
 //   - All entries that precede it are committed.
 //   - No leadership transfer is in progress.
-func (d *redundantAppendDelayer) mustSendNow(id raft.ServerID, args *raft.AppendEntriesRequest) bool {
+func (d *idleAppendEntriesDelayer) mustSendNow(id raft.ServerID, args *raft.AppendEntriesRequest) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.transferring() || len(args.Entries) > 0 || args.LeaderCommitIndex < args.PrevLogEntry ||
@@ -63,7 +63,7 @@ func (d *redundantAppendDelayer) mustSendNow(id raft.ServerID, args *raft.Append
 
 // waitForEntries waits up to maxRedundantAppendDelay for new log entries, and adds them to the request. It fails if
 // this node is closing or no longer leads the follower.
-func (d *redundantAppendDelayer) waitForEntries(id raft.ServerID, args *raft.AppendEntriesRequest) error {
+func (d *idleAppendEntriesDelayer) waitForEntries(id raft.ServerID, args *raft.AppendEntriesRequest) error {
 	timer := time.NewTimer(maxRedundantAppendDelay)
 	defer timer.Stop()
 	for keepWaiting := true; keepWaiting; {
@@ -94,7 +94,7 @@ func (d *redundantAppendDelayer) waitForEntries(id raft.ServerID, args *raft.App
 
 // cachedEntriesAfter returns the cached log entries that follow args.PrevLogEntry. It stops at an entry from a term
 // other than args.Term, because another leader may have written that entry.
-func (d *redundantAppendDelayer) cachedEntriesAfter(args *raft.AppendEntriesRequest) (entries []*raft.Log) {
+func (d *idleAppendEntriesDelayer) cachedEntriesAfter(args *raft.AppendEntriesRequest) (entries []*raft.Log) {
 	for index := args.PrevLogEntry + 1; len(entries) < maxAppendEntries; index++ {
 		log := new(raft.Log)
 		if !d.store.cache.get(index, log) || log.Term != args.Term {

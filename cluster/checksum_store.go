@@ -54,9 +54,9 @@ func (s *checksumStore) err() error {
 	return s.failErr
 }
 
-// fail marks the store as permanently failed and returns its first failure. Only the first failure is reported to the
-// node.
-func (s *checksumStore) fail(op string, cause error) error {
+// markFailed marks the store as permanently failed and returns its first failure. Only the first failure is reported to
+// the node.
+func (s *checksumStore) markFailed(op string, cause error) error {
 	s.mu.Lock()
 	first := s.failErr == nil
 	if first {
@@ -76,17 +76,17 @@ func (s *checksumStore) runStoreOp(op string, call func() error) (err error) {
 	if err := s.err(); err != nil {
 		return err
 	}
-	defer s.calls.begin()()
+	defer s.calls.trackCall()()
 	defer func() {
 		if p := recover(); p != nil { // bbolt panics on corrupt pages
-			err = s.fail(op, fmt.Errorf("panic: %v", p))
+			err = s.markFailed(op, fmt.Errorf("panic: %v", p))
 		}
 	}()
 	err = call()
 	if err == nil || isNotFound(err) {
 		return err
 	}
-	return s.fail(op, err)
+	return s.markFailed(op, err)
 }
 
 // isNotFound reports whether err means that an entry or key does not exist, which is not a store failure. Errors from
@@ -98,9 +98,9 @@ func isNotFound(err error) bool {
 // errKeyNotFound is the error for a missing key in the stable store. Raft recognizes it by its exact text.
 var errKeyNotFound = errors.New("not found")
 
-// goexitOnFailure ends the calling goroutine if err is a store failure, and otherwise returns err. It is used in the
-// methods whose errors would make Raft panic.
-func (s *checksumStore) goexitOnFailure(err error) error {
+// exitGoroutineOnFailure ends the calling goroutine if err is a store failure, and otherwise returns err. It is used in
+// the methods whose errors would make Raft panic.
+func (s *checksumStore) exitGoroutineOnFailure(err error) error {
 	if err != nil && !isNotFound(err) {
 		runtime.Goexit()
 	}
@@ -108,7 +108,7 @@ func (s *checksumStore) goexitOnFailure(err error) error {
 }
 
 // runInOwnGoroutine runs f in a new goroutine and waits for it, so that a store failure does not end the caller's
-// goroutine (see goexitOnFailure). It returns f's error joined with the store's failure, if any.
+// goroutine (see exitGoroutineOnFailure). It returns f's error joined with the store's failure, if any.
 func (s *checksumStore) runInOwnGoroutine(f func() error) (err error) {
 	var group sync.WaitGroup
 	group.Go(func() { err = f() })
@@ -130,7 +130,7 @@ func (s *checksumStore) LastIndex() (index uint64, err error) {
 
 // GetLog implements raft.LogStore. If the entry is damaged, it ends the calling goroutine instead of returning.
 func (s *checksumStore) GetLog(index uint64, log *raft.Log) error {
-	return s.goexitOnFailure(s.readLog(index, log))
+	return s.exitGoroutineOnFailure(s.readLog(index, log))
 }
 
 // readLog is like GetLog, but returns store failures as errors. It is for callers other than Raft.
@@ -212,7 +212,9 @@ func entryChecksum(log *raft.Log) uint32 {
 // Raft would panic or vote twice.
 func (s *checksumStore) Set(key, value []byte) error {
 	checksummed := binary.BigEndian.AppendUint32(append([]byte(nil), value...), valueChecksum(key, value))
-	return s.goexitOnFailure(s.runStoreOp("write "+string(key), func() error { return s.stable.Set(key, checksummed) }))
+	return s.exitGoroutineOnFailure(
+		s.runStoreOp("write "+string(key), func() error { return s.stable.Set(key, checksummed) }),
+	)
 }
 
 // Get implements raft.StableStore.
@@ -256,7 +258,7 @@ func (s *checksumStore) GetUint64(key []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(value) != 8 {
-		return 0, s.fail("read "+string(key), fmt.Errorf("value of %q has %d bytes", key, len(value)))
+		return 0, s.markFailed("read "+string(key), fmt.Errorf("value of %q has %d bytes", key, len(value)))
 	}
 	return binary.BigEndian.Uint64(value), nil
 }
@@ -301,7 +303,7 @@ func (s *checksumStore) verifyStoredTerm(lastIndex uint64) error {
 	}
 	term, err := s.GetUint64([]byte(currentTermKey))
 	if isNotFound(err) || (err == nil && term < log.Term) {
-		return s.fail("check the term",
+		return s.markFailed("check the term",
 			fmt.Errorf("the stored term is %d, the log's is %d: it is damaged", term, log.Term))
 	}
 	return err

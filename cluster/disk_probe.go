@@ -20,7 +20,7 @@ func (p *diskProbe) start() {
 	if p.calls.active.Load() > 0 {
 		return
 	}
-	done := p.calls.begin()
+	done := p.calls.trackCall()
 	go func() { // a hung disk blocks this goroutine forever
 		defer done()
 		p.check()

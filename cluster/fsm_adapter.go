@@ -74,7 +74,7 @@ func newFSMAdapter(inner raft.FSM, onFailure func(error)) *fsmAdapter {
 
 // Apply implements raft.FSM.
 func (a *fsmAdapter) Apply(log *raft.Log) any {
-	defer a.calls.begin()()
+	defer a.calls.trackCall()()
 	a.applyMu.Lock()
 	defer a.applyMu.Unlock()
 	a.raftIndex = log.Index

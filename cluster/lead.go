@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// leadership is one period in which this node serves as the leader. It starts once the newly elected node has committed
-// a barrier entry.
-type leadership struct {
+// activeLeaderTerm is one period in which this node serves as the leader. It starts once the newly elected node has
+// committed a barrier entry.
+type activeLeaderTerm struct {
 	ctx  context.Context // canceled when the leadership ends
 	term uint64
 }
@@ -62,7 +62,7 @@ func (n *Node) runLeaderTerm(ctx context.Context) {
 // serveAsLeader does the leader's work for one term. It starts accepting requests for Config.Handler, keeps the Raft
 // membership up to date, and calls Config.Lead. It returns nil only if ctx has ended.
 func (n *Node) serveAsLeader(ctx context.Context, term uint64) error {
-	n.leading.Store(&leadership{ctx: ctx, term: term})
+	n.leading.Store(&activeLeaderTerm{ctx: ctx, term: term})
 	n.metrics.leading.Set(1)
 	defer n.metrics.leading.Set(0)
 	defer n.leading.Store(nil)
@@ -91,7 +91,7 @@ func (n *Node) serveAsLeader(ctx context.Context, term uint64) error {
 func (n *Node) transferLeadershipOrFail(ctx context.Context, cause error) {
 	n.log.Error("leader tasks stopped, transferring leadership", "err", cause)
 	if err := n.TransferLeadership(ctx); err != nil && !errors.Is(err, ErrNotLeader) && ctx.Err() == nil {
-		n.fail(fmt.Errorf("%w; transfer leadership: %w", cause, err))
+		n.stopWithError(fmt.Errorf("%w; transfer leadership: %w", cause, err))
 	}
 }
 

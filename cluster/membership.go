@@ -38,21 +38,21 @@ func (n *Node) Members() []Member {
 	return members
 }
 
-// leaderMemberListHint is the member list that a leader sent in response to this node's join request. It may be newer
+// memberListFromLeader is the member list that a leader sent in response to this node's join request. It may be newer
 // than this node's Raft configuration.
-type leaderMemberListHint struct {
+type memberListFromLeader struct {
 	members []string
 	// index is the leader's last log index at that time. The hint expires once this node has applied that entry.
 	index uint64
 }
 
-// saveLeaderMemberListHint saves the member list from a successful join response. It ignores a response with an older
+// saveMemberListFromLeader saves the member list from a successful join response. It ignores a response with an older
 // term than this node's last log entry. The sender may have been dropped from the cluster by Recover.
-func (n *Node) saveLeaderMemberListHint(resp JoinResponse) {
+func (n *Node) saveMemberListFromLeader(resp JoinResponse) {
 	if resp.Outcome != Admitted || resp.ClusterID != n.cfg.ClusterID || resp.Term < n.lastLogTerm() {
 		return
 	}
-	n.membershipHint.Store(&leaderMemberListHint{members: resp.Members, index: resp.Index})
+	n.membershipHint.Store(&memberListFromLeader{members: resp.Members, index: resp.Index})
 }
 
 func (n *Node) lastLogTerm() uint64 {
@@ -68,7 +68,7 @@ func (n *Node) lastLogTerm() uint64 {
 // This node's member list can be outdated, and may even lack the current leader. So unlisted nodes of this cluster are
 // accepted in two cases:
 //   - The list lacks this node itself. This happens after restoring a snapshot taken before this node joined.
-//   - The caller is in a newer list from a join response (see leaderMemberListHint). All other members may have been
+//   - The caller is in a newer list from a join response (see memberListFromLeader). All other members may have been
 //     replaced while this node was down.
 func (n *Node) acceptsPeer(id string) bool {
 	hasSelf := false

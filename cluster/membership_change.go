@@ -69,7 +69,7 @@ func (n *Node) reconcileMembersLoop(ctx context.Context) {
 			if !m.Voter {
 				interval = promotionCheckInterval
 			}
-			if err := n.reconcileMember(ctx, m); err != nil && ctx.Err() == nil {
+			if err := n.updateAddressOrPromote(ctx, m); err != nil && ctx.Err() == nil {
 				n.log.Debug("failed to reconcile member", "node", m.ID, "err", err)
 			}
 		}
@@ -82,7 +82,7 @@ func (n *Node) reconcileMembersLoop(ctx context.Context) {
 	}
 }
 
-func (n *Node) reconcileMember(ctx context.Context, m Member) error {
+func (n *Node) updateAddressOrPromote(ctx context.Context, m Member) error {
 	wantAddr := m.Addr
 	if m.Self {
 		wantAddr = n.cfg.Advertise
@@ -155,9 +155,9 @@ func (n *Node) applyMemberChange(ctx context.Context, m Member, change func() ra
 	return nil
 }
 
-// isLeaderInTermWithMember reports whether this node is the leader in the given term, and the node with the given ID is
+// isLeaderOfMember reports whether this node is the leader in the given term, and the node with the given ID is
 // a member.
-func (n *Node) isLeaderInTermWithMember(id string, term uint64) bool {
+func (n *Node) isLeaderOfMember(id string, term uint64) bool {
 	return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && n.addrInRaftConfig(id) != ""
 }
 

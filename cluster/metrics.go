@@ -63,8 +63,8 @@ func newMetrics(contact *leaderContactTracker) *metrics {
 	}
 }
 
-// observeEntry records the outcome of a proposed entry and, if it was committed, its size and latency.
-func (m *metrics) observeEntry(batch *pendingEntry, err error) {
+// observeProposedEntry records the outcome of a proposed entry and, if it was committed, its size and latency.
+func (m *metrics) observeProposedEntry(batch *inFlightLogEntry, err error) {
 	m.entries.WithLabelValues(outcomeLabel(err)).Inc()
 	if err != nil {
 		return

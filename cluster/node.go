@@ -53,9 +53,9 @@ type Node struct {
 	barriers       *barrierBatcher
 	links          *peerLinkPool
 	leaderChange   *changeNotifier
-	membershipHint atomic.Pointer[leaderMemberListHint] // nil if there is none
+	membershipHint atomic.Pointer[memberListFromLeader] // nil if there is none
 
-	leading        atomic.Pointer[leadership]
+	leading        atomic.Pointer[activeLeaderTerm]
 	transferring   atomic.Bool
 	membershipLock chan struct{} // held during a membership change
 	memberAdmitted chan struct{} // wakes reconcileMembersLoop; capacity 1
@@ -110,7 +110,7 @@ func (n *Node) open() error {
 	if err != nil {
 		return err
 	}
-	n.fsmAdapter = newFSMAdapter(n.cfg.FSM, n.fail)
+	n.fsmAdapter = newFSMAdapter(n.cfg.FSM, n.stopWithError)
 	n.proposer, n.barriers = newProposer(n), newBarrierBatcher(n.requestBarrier, n.closing)
 	raftLog := newRaftLogger(n.log)
 	snapshots, err := n.openStores(raftLog)
@@ -157,7 +157,7 @@ func (n *Node) openStores(raftLog *raftLogger) (*gaplessSnapshotStore, error) {
 	if n.cfg.WrapStableStore != nil {
 		stable = n.cfg.WrapStableStore(stable)
 	}
-	n.store = newChecksumStore(log, stable, n.fail)
+	n.store = newChecksumStore(log, stable, n.stopWithError)
 	if err := snapshots.loadLogRange(n.store); err != nil {
 		return nil, err
 	}
@@ -180,14 +180,14 @@ func (n *Node) openPeerPortMux(raftLog *raftLogger) {
 			n.log.Debug("failed to answer join request", "node", peer, "err", err)
 		}
 	}
-	n.links = &peerLinkPool{port: n.port, spawn: n.goIfRunning, links: map[string]*peerLink{}}
-	gate := &downFollowerGate{
-		isLeaderOf: n.isLeaderInTermWithMember,
+	n.links = &peerLinkPool{port: n.port, spawn: n.startGoroutineIfRunning, links: map[string]*peerLink{}}
+	gate := &unreachableFollowerGate{
+		isLeaderOf: n.isLeaderOfMember,
 		changed:    n.leaderChange.changed,
 		closing:    n.closing,
 		down:       map[raft.ServerID]chan struct{}{},
 	}
-	deduper := &redundantAppendDelayer{
+	deduper := &idleAppendEntriesDelayer{
 		store: n.store, gate: gate, transferring: n.transferring.Load, acked: map[raft.ServerID]followerLogPosition{},
 	}
 	networkTransport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
@@ -251,8 +251,8 @@ func (n *Node) newRaft(raftConf *raft.Config, conf raft.Configuration, snapshots
 	})
 }
 
-// fail records err as the node's failure and makes Run return. Only the first failure is kept.
-func (n *Node) fail(err error) {
+// stopWithError records err as the node's failure and makes Run return. Only the first failure is kept.
+func (n *Node) stopWithError(err error) {
 	n.runMu.Lock()
 	defer n.runMu.Unlock()
 	if n.failErr == nil {
@@ -268,8 +268,9 @@ func (n *Node) fatalError() error {
 	return n.failErr
 }
 
-// goIfRunning runs f in a goroutine that Run waits for. If the node is not running, it returns false without calling f.
-func (n *Node) goIfRunning(f func(context.Context)) bool {
+// startGoroutineIfRunning runs f in a goroutine that Run waits for. If the node is not running, it returns false
+// without calling f.
+func (n *Node) startGoroutineIfRunning(f func(context.Context)) bool {
 	n.runMu.Lock()
 	defer n.runMu.Unlock()
 	if n.runCtx == nil || n.runCtx.Err() != nil {
@@ -295,19 +296,19 @@ func (n *Node) Run(ctx context.Context) error {
 	leadCtx, stopLead := context.WithCancel(runCtx)
 	defer stopLead()
 	leadDone := make(chan struct{})
-	n.goIfRunning(func(context.Context) { defer close(leadDone); n.failIfErr(n.leadershipLoop(leadCtx)) })
-	n.goIfRunning(func(ctx context.Context) { n.failIfErr(n.port.run(ctx)) })
-	n.goIfRunning(func(ctx context.Context) { n.failIfErr(n.watchdog(ctx)) })
-	n.goIfRunning(n.proposer.run)
-	n.goIfRunning(func(context.Context) { n.proposer.deliverResults() })
-	n.goIfRunning(func(ctx context.Context) { n.barriers.run(ctx, n.cfg.Timings.RPC) })
+	n.startGoroutineIfRunning(func(context.Context) { defer close(leadDone); n.stopOnError(n.leadershipLoop(leadCtx)) })
+	n.startGoroutineIfRunning(func(ctx context.Context) { n.stopOnError(n.port.run(ctx)) })
+	n.startGoroutineIfRunning(func(ctx context.Context) { n.stopOnError(n.watchdog(ctx)) })
+	n.startGoroutineIfRunning(n.proposer.run)
+	n.startGoroutineIfRunning(func(context.Context) { n.proposer.deliverResults() })
+	n.startGoroutineIfRunning(func(ctx context.Context) { n.barriers.run(ctx, n.cfg.Timings.RPC) })
 	if len(n.otherVoters()) > 0 {
 		n.fsmAdapter.setRestoredIndex(n.replayFrom - 1)
-		n.goIfRunning(n.replayCommittedEntries)
+		n.startGoroutineIfRunning(n.replayCommittedEntries)
 	}
-	n.goIfRunning(n.watchLeader)
-	n.goIfRunning(n.snapshotLoop)
-	n.goIfRunning(n.watchOwnAddress)
+	n.startGoroutineIfRunning(n.watchLeader)
+	n.startGoroutineIfRunning(n.snapshotLoop)
+	n.startGoroutineIfRunning(n.watchOwnAddress)
 
 	select {
 	case <-ctx.Done():
@@ -350,9 +351,9 @@ func (n *Node) markRunning(ctx context.Context) error {
 	return nil
 }
 
-func (n *Node) failIfErr(err error) {
+func (n *Node) stopOnError(err error) {
 	if err != nil {
-		n.fail(err)
+		n.stopWithError(err)
 	}
 }
 
@@ -384,7 +385,7 @@ func (n *Node) waitWithShutdownTimeout(wait func()) bool {
 	case <-done:
 		return true
 	case <-time.After(timeout):
-		n.fail(fmt.Errorf("%w: goroutines still running %v after the node stopped", ErrStalled, timeout))
+		n.stopWithError(fmt.Errorf("%w: goroutines still running %v after the node stopped", ErrStalled, timeout))
 		n.log.Error("goroutines still running", "dur", timeout)
 		return false
 	}

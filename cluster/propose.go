@@ -57,7 +57,7 @@ func (n *Node) submitProposal(ctx context.Context, p *proposal) (commitResult, e
 		return commitResult{}, fmt.Errorf("%w: command of %d bytes (allowed: %d)", ErrTooLarge, p.size, MaxCommand)
 	}
 	p.done = make(chan struct{})
-	if err := n.proposer.add(ctx, p); err != nil {
+	if err := n.proposer.enqueueWhenSpaceFree(ctx, p); err != nil {
 		return commitResult{}, err
 	}
 	return p.wait(ctx)
@@ -91,7 +91,7 @@ const (
 	stateAbandoned
 )
 
-func (p *proposal) queueCost() int64 { return int64(p.size + proposalOverhead) }
+func (p *proposal) sizeInQueue() int64 { return int64(p.size + proposalOverhead) }
 
 func (p *proposal) finish(result commitResult, err error) {
 	p.result, p.err = result, err

@@ -21,7 +21,7 @@ type proposer struct {
 	node          *Node
 	wake          chan struct{}
 	entryDone     chan struct{}
-	pending       chan *pendingEntry
+	pending       chan *inFlightLogEntry
 	capacity      [numPriorities]*semaphore.Weighted
 	inFlight      atomic.Int32
 	lastBatchSize atomic.Int32 // number of proposals in the last completed entry
@@ -35,8 +35,8 @@ type proposer struct {
 	closed   bool
 }
 
-// pendingEntry is an entry that was passed to Raft and whose result has not been delivered yet.
-type pendingEntry struct {
+// inFlightLogEntry is an entry that was passed to Raft and whose result has not been delivered yet.
+type inFlightLogEntry struct {
 	future     raft.ApplyFuture
 	items      []*proposal
 	proposedAt time.Time
@@ -48,7 +48,7 @@ func newProposer(n *Node) *proposer {
 		node:      n,
 		wake:      make(chan struct{}, 1),
 		entryDone: make(chan struct{}, maxEntriesInFlight),
-		pending:   make(chan *pendingEntry, maxEntriesInFlight),
+		pending:   make(chan *inFlightLogEntry, maxEntriesInFlight),
 	}
 	for i := range p.capacity {
 		p.capacity[i] = semaphore.NewWeighted(maxQueuedBytes)
@@ -56,21 +56,21 @@ func newProposer(n *Node) *proposer {
 	return p
 }
 
-// add waits until the queue for the proposal's priority has space, and then enqueues the proposal.
-func (p *proposer) add(ctx context.Context, item *proposal) error {
-	if err := p.capacity[item.prio].Acquire(ctx, item.queueCost()); err != nil {
+// enqueueWhenSpaceFree waits until the queue for the proposal's priority has space, and then enqueues the proposal.
+func (p *proposer) enqueueWhenSpaceFree(ctx context.Context, item *proposal) error {
+	if err := p.capacity[item.prio].Acquire(ctx, item.sizeInQueue()); err != nil {
 		return fmt.Errorf("propose: %w", err)
 	}
 	return p.enqueue(item)
 }
 
 // enqueue appends a proposal to the queue for its priority. The caller must already have reserved space in that queue,
-// by acquiring item.queueCost() from the queue's semaphore in p.capacity.
+// by acquiring item.sizeInQueue() from the queue's semaphore in p.capacity.
 func (p *proposer) enqueue(item *proposal) error {
 	p.mu.Lock()
 	if p.closed {
 		p.mu.Unlock()
-		p.capacity[item.prio].Release(item.queueCost())
+		p.capacity[item.prio].Release(item.sizeInQueue())
 		return ErrClosed
 	}
 	p.queues[item.prio] = append(p.queues[item.prio], item)
@@ -86,7 +86,7 @@ func (p *proposer) enqueue(item *proposal) error {
 // test.
 func (p *proposer) tryAddEmptyProposal() *proposal {
 	item := &proposal{prio: High, done: make(chan struct{})}
-	if !p.capacity[High].TryAcquire(item.queueCost()) || p.enqueue(item) != nil {
+	if !p.capacity[High].TryAcquire(item.sizeInQueue()) || p.enqueue(item) != nil {
 		return nil
 	}
 	return item
@@ -183,7 +183,7 @@ func (p *proposer) submitBatchToRaft() {
 			data = entry.AppendCommand(data, cmd)
 		}
 	}
-	pending := &pendingEntry{items: items, proposedAt: time.Now(), size: len(data)}
+	pending := &inFlightLogEntry{items: items, proposedAt: time.Now(), size: len(data)}
 	p.inFlight.Add(1)
 	if err := p.node.fatalError(); err != nil {
 		pending.future = rejectedFuture{err}
@@ -226,7 +226,7 @@ func (p *proposer) removeFirstLocked(prio, n int) {
 	for _, item := range p.queues[prio][:n] {
 		p.bytes -= item.size
 		p.commands -= len(item.cmds)
-		cost += item.queueCost()
+		cost += item.sizeInQueue()
 	}
 	p.queues[prio] = slices.Delete(p.queues[prio], 0, n)
 	if cost > 0 {
@@ -260,7 +260,7 @@ func (p *proposer) deliverResults() {
 			}
 			item.finish(itemResult, err)
 		}
-		p.node.metrics.observeEntry(pending, err)
+		p.node.metrics.observeProposedEntry(pending, err)
 		p.lastBatchSize.Store(int32(len(pending.items)))
 		p.inFlight.Add(-1)
 		trySend(p.entryDone)
@@ -269,7 +269,7 @@ func (p *proposer) deliverResults() {
 
 // awaitEntry waits until Raft has completed an entry, and returns its result. An error that wraps ErrUnknown means that
 // the entry may have been committed, or may still be. Any other error means that it was not appended to the log.
-func (p *proposer) awaitEntry(pending *pendingEntry) (commitResult, error) {
+func (p *proposer) awaitEntry(pending *inFlightLogEntry) (commitResult, error) {
 	if err := pending.future.Error(); err != nil {
 		switch {
 		case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):

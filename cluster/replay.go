@@ -70,7 +70,7 @@ func (n *Node) replayCommittedEntries(ctx context.Context) {
 
 // applyIfNotYetApplied applies an entry, unless it was already applied.
 func (a *fsmAdapter) applyIfNotYetApplied(log *raft.Log) {
-	defer a.calls.begin()()
+	defer a.calls.trackCall()()
 	a.applyMu.Lock()
 	defer a.applyMu.Unlock()
 	if log.Index > a.stateIndex {

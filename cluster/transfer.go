@@ -45,7 +45,7 @@ func (n *Node) TransferTo(ctx context.Context, id string) error {
 	}
 	if err != nil {
 		err = fmt.Errorf("transfer leadership to %s: %w", successor.ID, err)
-		n.fail(err)
+		n.stopWithError(err)
 		return err
 	}
 	n.log.Info("leadership transferred", "leader", successor.ID, "dur", time.Since(start))
@@ -69,7 +69,7 @@ func (n *Node) findSuccessor(ctx context.Context, id string) (Member, error) {
 	defer cancel()
 	last := n.raft.LastIndex()
 	voters := slices.DeleteFunc(n.otherVoters(), func(m Member) bool { return id != "" && m.ID != id })
-	successor, found := queryMembersUntilOK(ctx, voters, func(ctx context.Context, m Member) (Member, bool) {
+	successor, found := firstSuccessfulResponse(ctx, voters, func(ctx context.Context, m Member) (Member, bool) {
 		return m, n.waitForCatchUp(ctx, m, last)
 	})
 	if !found {

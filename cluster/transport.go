@@ -14,16 +14,16 @@ import (
 //
 //   - It records when this node last accepted a leader's heartbeat. Raft's LastContact can't be used for this, because
 //     Raft also resets it when this node grants a vote or steps down as the leader, even after a long pause.
-//   - It blocks replication to a node that is down until the node responds again (see downFollowerGate).
+//   - It blocks replication to a node that is down until the node responds again (see unreachableFollowerGate).
 //   - It requests no votes until another node has connected to this one (see address_change.go).
-//   - It delays redundant AppendEntries requests (see redundantAppendDelayer).
+//   - It delays redundant AppendEntries requests (see idleAppendEntriesDelayer).
 //   - It sends fewer heartbeats than Raft asks for (see heartbeatsPerTimeout).
 type transport struct {
 	*raft.NetworkTransport
 	contact    *leaderContactTracker
-	gate       *downFollowerGate
+	gate       *unreachableFollowerGate
 	addrState  *ownAddressState
-	deduper    *redundantAppendDelayer
+	deduper    *idleAppendEntriesDelayer
 	heartbeats heartbeatAcks
 	roundTrips rttTracker
 
@@ -103,12 +103,12 @@ func (t *transport) InstallSnapshot(
 	})
 }
 
-// downFollowerGate blocks the leader's requests to a follower after a send has failed, until a heartbeat reaches that
-// follower again.
+// unreachableFollowerGate blocks the leader's requests to a follower after a send has failed, until a heartbeat reaches
+// that follower again.
 //
 // Without the gate, Raft would retry with a backoff that doubles up to 10 s (replicateTo in replication.go of v1.7). A
 // follower that came back would receive no entries for that long, and commits that need the follower would stall.
-type downFollowerGate struct {
+type unreachableFollowerGate struct {
 	// ready is set once Raft has started. isLeaderOf must not be called before that.
 	ready atomic.Bool
 	// isLeaderOf reports whether this node is the leader in the given term, and the node with the given ID is a member.
@@ -121,7 +121,7 @@ type downFollowerGate struct {
 	down map[raft.ServerID]chan struct{}
 }
 
-func (g *downFollowerGate) send(id raft.ServerID, term uint64, send func() error) error {
+func (g *unreachableFollowerGate) send(id raft.ServerID, term uint64, send func() error) error {
 	if err := g.waitUntilUp(id, term); err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (g *downFollowerGate) send(id raft.ServerID, term uint64, send func() error
 	return err
 }
 
-func (g *downFollowerGate) waitUntilUp(id raft.ServerID, term uint64) error {
+func (g *unreachableFollowerGate) waitUntilUp(id raft.ServerID, term uint64) error {
 	for g.ready.Load() {
 		changed := g.changed()
 		g.mu.Lock()
@@ -159,7 +159,7 @@ func (g *downFollowerGate) waitUntilUp(id raft.ServerID, term uint64) error {
 	return nil
 }
 
-func (g *downFollowerGate) markUp(id raft.ServerID) {
+func (g *unreachableFollowerGate) markUp(id raft.ServerID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if recovered := g.down[id]; recovered != nil {

@@ -38,8 +38,8 @@ func TestRestartedFollowerReplicatesImmediately(t *testing.T) {
 	})
 }
 
-// Removing a node that is down must release the requests that downFollowerGate blocks for it. Otherwise Raft keeps
-// sending it heartbeats.
+// Removing a node that is down must release the requests that unreachableFollowerGate blocks for it. Otherwise Raft
+// keeps sending it heartbeats.
 func TestRemovedNodeIsNotDialed(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		var dialed sync.Map // set of dialed addresses

@@ -18,8 +18,8 @@ type stuckCallMonitor struct {
 	active   atomic.Int64
 }
 
-// begin records the start of a call, and returns a function that records its end.
-func (m *stuckCallMonitor) begin() func() {
+// trackCall records the start of a call, and returns a function that records its end.
+func (m *stuckCallMonitor) trackCall() func() {
 	m.active.Add(1)
 	return func() {
 		m.finished.Add(1)

@@ -171,7 +171,7 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert)
 		alerts = append(alerts, saltpeter.Alert{
 			Kind: saltpeter.AlertQuorum,
 			Text: fmt.Sprintf("The cluster can't lose another of its %d nodes%s",
-				status.Voters, unreachableMembersSuffix(&status)),
+				status.Voters, formatUnreachableMembers(&status)),
 		})
 	}
 	if problem := w.Salt(); problem != "" {
@@ -188,9 +188,9 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert)
 	return alerts
 }
 
-// unreachableMembersSuffix lists the unreachable members as a suffix for the text of the quorum alert. It returns "" if
+// formatUnreachableMembers lists the unreachable members as a suffix for the text of the quorum alert. It returns "" if
 // there are none.
-func unreachableMembersSuffix(status *api.Cluster) string {
+func formatUnreachableMembers(status *api.Cluster) string {
 	var names []string
 	for i := range status.Members {
 		if status.Members[i].State == "unreachable" {

@@ -72,11 +72,11 @@ func (c *Committer) CheckVersion(p VersionInfo) (reason string) {
 	return ""
 }
 
-// proposeNewCommandType commits a command of a type that this cluster has never used. It fails unless all members
+// proposeIfAllMembersSupport commits a command of a type that this cluster has never used. It fails unless all members
 // support that type, including non-voters.
 //
 // No node can join during the call. Afterwards, CheckVersion keeps out nodes that don't support the type.
-func (c *Committer) proposeNewCommandType(
+func (c *Committer) proposeIfAllMembersSupport(
 	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (result any, err error) {
 	// A build can be restricted to fewer commands than its source defines.

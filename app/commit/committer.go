@@ -49,7 +49,7 @@ func (c *Committer) Propose(
 		return nil, err
 	}
 	if cmd.Code() > fsm.BaseCode && cmd.Code() > c.view().HighestUsedCode() {
-		return c.proposeNewCommandType(ctx, prio, env, cmd)
+		return c.proposeIfAllMembersSupport(ctx, prio, env, cmd)
 	}
 	return c.proposeWithRetry(ctx, prio, env, cmd)
 }

@@ -56,9 +56,9 @@ func (l *Leadership) applyRevision(ctx context.Context, rev *Revision, now time.
 	return nil
 }
 
-// revisionItem is one item of a configuration revision, such as a job or a maintenance entry. It holds the item's
-// encoded size and a function that adds the item to a command.
-type revisionItem struct {
+// configRevisionEntry is one item of a configuration revision, such as a job or a maintenance entry. It holds the
+// item's encoded size and a function that adds the item to a command.
+type configRevisionEntry struct {
 	size int
 	add  func(*fsm.ApplyConfig)
 }
@@ -70,9 +70,9 @@ func splitRevision(rev *Revision, digests []saltpeter.JobDigest, hasOldMembers b
 	if err != nil {
 		return nil, fmt.Errorf("encode settings: %w", err)
 	}
-	var items []revisionItem
+	var items []configRevisionEntry
 	for _, job := range digests {
-		items = append(items, revisionItem{
+		items = append(items, configRevisionEntry{
 			len(job.Name) + 40, func(c *fsm.ApplyConfig) { c.Jobs = append(c.Jobs, job) },
 		})
 	}
@@ -82,9 +82,10 @@ func splitRevision(rev *Revision, digests []saltpeter.JobDigest, hasOldMembers b
 		maintenance.Jobs = nil
 	}
 	for _, m := range maintenanceEntries(maintenance) {
-		items = append(items, revisionItem{m.encodedSize(), func(c *fsm.ApplyConfig) { m.addTo(&c.Maintenance) }})
+		items = append(items,
+			configRevisionEntry{m.encodedSize(), func(c *fsm.ApplyConfig) { m.addTo(&c.Maintenance) }})
 	}
-	items = append(items, revisionItem{len(settings), func(c *fsm.ApplyConfig) {
+	items = append(items, configRevisionEntry{len(settings), func(c *fsm.ApplyConfig) {
 		c.Last = true
 		c.FilesDigest = rev.Files.Digest
 		c.Settings = settings
@@ -94,7 +95,7 @@ func splitRevision(rev *Revision, digests []saltpeter.JobDigest, hasOldMembers b
 		c.By = rev.By
 	}})
 	var parts []*fsm.ApplyConfig
-	for i, group := range Split(items, func(p revisionItem) int { return p.size }) {
+	for i, group := range Split(items, func(p configRevisionEntry) int { return p.size }) {
 		part := &fsm.ApplyConfig{ID: rev.ID, Part: i}
 		for _, p := range group {
 			p.add(part)

@@ -25,7 +25,7 @@ func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelop
 		feature); err != nil {
 		return err
 	}
-	_, err := c.proposeNewCommandType(ctx, cluster.Normal, env, fsm.RulesCommandForFeature(fsm.Code(newest)))
+	_, err := c.proposeIfAllMembersSupport(ctx, cluster.Normal, env, fsm.RulesCommandForFeature(fsm.Code(newest)))
 	return err
 }
 

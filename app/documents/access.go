@@ -18,7 +18,7 @@ import (
 )
 
 // newSearchServer builds a search server client from its settings.
-func newSearchServer(target searchConfig) (search.Server, error) {
+func newSearchServer(target searchServerConfig) (search.Server, error) {
 	client, err := newHTTPClient(&target.access)
 	if err != nil {
 		return search.Server{}, err

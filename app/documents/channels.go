@@ -200,7 +200,7 @@ func (w *EventForwarder) newMessageComposer() *notify.Composer {
 		Cluster: w.Cluster,
 		Name:    func() string { return w.State.View().Settings().ClusterName },
 		Page:    w.Page,
-		Runs:    notificationRunHistory{w.State},
+		Runs:    runHistoryForNotifications{w.State},
 		Outputs: w.Outputs,
 		Targets: func(id string, first uint32, yield func(saltpeter.Target) bool) {
 			view := w.State.View()
@@ -217,18 +217,18 @@ func (w *EventForwarder) newMessageComposer() *notify.Composer {
 	}
 }
 
-// notificationRunHistory implements notify.RunHistory. It looks up a run's failed targets and retry count in the
+// runHistoryForNotifications implements notify.RunHistory. It looks up a run's failed targets and retry count in the
 // replicated state.
-type notificationRunHistory struct{ state *fsm.Store }
+type runHistoryForNotifications struct{ state *fsm.Store }
 
-func (d notificationRunHistory) Retries(run uint64) int {
+func (d runHistoryForNotifications) Retries(run uint64) int {
 	if r, ok := d.state.View().Run(run); ok && r.Attempt != nil {
 		return r.Attempt.Number
 	}
 	return 0
 }
 
-func (d notificationRunHistory) Wrong(run uint64, limit int) (targets []saltpeter.Target) {
+func (d runHistoryForNotifications) Wrong(run uint64, limit int) (targets []saltpeter.Target) {
 	view := d.state.View()
 	r, ok := view.Run(run)
 	if !ok {

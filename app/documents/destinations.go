@@ -23,10 +23,10 @@ type destinationConfig interface {
 // a cursor.
 var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConfig{
 	saltpeter.ReaderElasticsearch: func(s *saltpeter.Settings) destinationConfig {
-		return newSearchConfig(s.Elasticsearch, s.ElasticsearchIndex, s.ElasticsearchAccess)
+		return newSearchServerConfig(s.Elasticsearch, s.ElasticsearchIndex, s.ElasticsearchAccess)
 	},
 	saltpeter.ReaderOpensearch: func(s *saltpeter.Settings) destinationConfig {
-		return newSearchConfig(s.Opensearch, s.OpensearchIndex, s.OpensearchAccess)
+		return newSearchServerConfig(s.Opensearch, s.OpensearchIndex, s.OpensearchAccess)
 	},
 	saltpeter.ReaderHeartbeat: func(*saltpeter.Settings) destinationConfig { return heartbeatURLDestination{} },
 }
@@ -61,20 +61,20 @@ func (w *EventForwarder) readerNames() []string {
 	return names
 }
 
-// searchConfig is the configuration of an Elasticsearch or OpenSearch destination.
-type searchConfig struct {
+// searchServerConfig is the configuration of an Elasticsearch or OpenSearch destination.
+type searchServerConfig struct {
 	addresses, index string
 	access           saltpeter.SearchAccess
 }
 
-func newSearchConfig(addresses, index string, access saltpeter.SearchAccess) destinationConfig {
+func newSearchServerConfig(addresses, index string, access saltpeter.SearchAccess) destinationConfig {
 	if addresses == "" {
 		return nil
 	}
-	return searchConfig{addresses, index, access}
+	return searchServerConfig{addresses, index, access}
 }
 
-func (c searchConfig) open(w *EventForwarder) (sinks.Destination, error) {
+func (c searchServerConfig) open(w *EventForwarder) (sinks.Destination, error) {
 	server, err := newSearchServer(c)
 	if err != nil {
 		return nil, err
@@ -83,10 +83,10 @@ func (c searchConfig) open(w *EventForwarder) (sinks.Destination, error) {
 		Cluster: w.Cluster,
 		Server:  server,
 		Outputs: w.Outputs,
-		History: searchRunHistory{w.State},
+		History: runHistoryForIndexing{w.State},
 		Feed:    w.Feed,
 		Log:     w.Log,
 	}, nil
 }
 
-func (searchConfig) minInterval() time.Duration { return 0 }
+func (searchServerConfig) minInterval() time.Duration { return 0 }

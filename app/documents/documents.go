@@ -126,10 +126,10 @@ func (c feedCursorStore) Move(ctx context.Context, r saltpeter.FeedReader) error
 	return err
 }
 
-// searchRunHistory implements search.History for the runs that are still in the replicated state.
-type searchRunHistory struct{ state *fsm.Store }
+// runHistoryForIndexing implements search.History for the runs that are still in the replicated state.
+type runHistoryForIndexing struct{ state *fsm.Store }
 
-func (h searchRunHistory) Took(e *saltpeter.Event) (cause string, elapsed time.Duration) {
+func (h runHistoryForIndexing) Took(e *saltpeter.Event) (cause string, elapsed time.Duration) {
 	v := h.state.View()
 	r, ok := v.RunByID(e.Run)
 	if !ok {

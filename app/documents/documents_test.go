@@ -210,7 +210,7 @@ func TestNotificationsOmitIgnoredMachines(t *testing.T) {
 			{Target: 0, From: saltpeter.Waiting, State: saltpeter.Unreachable},
 			{Target: 1, From: saltpeter.Waiting, State: saltpeter.NotStarted},
 		}})
-		got := notificationRunHistory{store.Store}.Wrong(1, 10)
+		got := runHistoryForNotifications{store.Store}.Wrong(1, 10)
 		if len(got) != want || got[want-1].Machine != "b" {
 			t.Errorf("unreachable: %v: failures = %+v, want %d, ending with b", tolerance, got, want)
 		}

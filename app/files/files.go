@@ -34,10 +34,10 @@ type Files struct {
 	changed       chan struct{} // closed and replaced when latest changes
 
 	// The next four fields track activation while this node is the leader.
-	attempted     *config.Result     // newest files that the leader has processed, successfully or not
-	activateErr   error              // why attempted is not active; nil if active or if the files have errors
-	attemptDone   chan struct{}      // closed and replaced when attempted is updated
-	pendingIntent activationTriggers // a user's request that Lead has not picked up yet
+	attempted     *config.Result          // newest files that the leader has processed, successfully or not
+	activateErr   error                   // why attempted is not active; nil if active or if the files have errors
+	attemptDone   chan struct{}           // closed and replaced when attempted is updated
+	pendingIntent configActivationReasons // a user's request that Lead has not picked up yet
 
 	// baseDigest is the digest of the files that were active when this node's files last changed.
 	baseDigest string
@@ -197,7 +197,7 @@ func (f *Files) Problems() []saltpeter.Problem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.pushed != nil {
-		return f.problemsWhileFilesIgnored()
+		return f.problemsInOverriddenFiles()
 	}
 	out := f.fileProblems()
 	if f.isFreshInstall() {
@@ -249,9 +249,9 @@ func (f *Files) fileProblems() []saltpeter.Problem {
 	return out
 }
 
-// problemsWhileFilesIgnored returns the configuration problems to report while a pushed configuration overrides this
+// problemsInOverriddenFiles returns the configuration problems to report while a pushed configuration overrides this
 // node's files. Having no files at all is then not a problem.
-func (f *Files) problemsWhileFilesIgnored() (out []saltpeter.Problem) {
+func (f *Files) problemsInOverriddenFiles() (out []saltpeter.Problem) {
 	if f.latest.Counts.Files > 0 {
 		out = f.fileProblems()
 	}

@@ -56,9 +56,9 @@ type MembersWithSameFiles struct {
 	Came bool
 }
 
-// activationTriggers holds the leader's reasons to activate its configuration files, such as a file change or a forced
-// reload.
-type activationTriggers struct {
+// configActivationReasons holds the leader's reasons to activate its configuration files, such as a file change or a
+// forced reload.
+type configActivationReasons struct {
 	changed  bool   // the files changed while this node was the leader
 	forced   bool   // a user forced the reload, or the replicated state was restored
 	useFiles bool   // a user is switching back to the files after a push
@@ -67,7 +67,7 @@ type activationTriggers struct {
 }
 
 // merge adds a user's request to the triggers, and returns the result.
-func (in activationTriggers) merge(request activationTriggers) activationTriggers {
+func (in configActivationReasons) merge(request configActivationReasons) configActivationReasons {
 	in.forced = in.forced || request.forced
 	in.useFiles = in.useFiles || request.useFiles
 	if request.by != "" {
@@ -94,7 +94,7 @@ func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 	f.beginCalled = true
 	for waited := time.Duration(0); ; waited += startupAgreementTimeout / 20 {
 		files, _ := f.latestFiles()
-		err := f.activateFilesIfAllowed(ctx, leader, files, activationTriggers{})
+		err := f.activateFilesIfAllowed(ctx, leader, files, configActivationReasons{})
 		if _, isHeld := errors.AsType[*activationBlockedError](err); !isHeld {
 			// If there was another error, Lead runs into it again and reports it.
 			return
@@ -114,7 +114,7 @@ func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 // if they have not changed.
 func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) error {
 	lastDigest := f.Digest()
-	pending := activationTriggers{forced: wasRestored}
+	pending := configActivationReasons{forced: wasRestored}
 	f.takeActivationRequests() // discard requests left over from an earlier term
 	defer f.recordActivationAttempt(nil, nil)
 	for {
@@ -163,7 +163,7 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) e
 // activateFilesIfAllowed makes the given files the active configuration, unless they are invalid or already active. It
 // returns an *activationBlockedError if they are not allowed to replace the active configuration.
 func (f *Files) activateFilesIfAllowed(
-	ctx context.Context, leader Leadership, files *config.Result, pending activationTriggers,
+	ctx context.Context, leader Leadership, files *config.Result, pending configActivationReasons,
 ) error {
 	active := leader.Active()
 	compared := f.compareWithActive(active)
@@ -221,7 +221,9 @@ func newFilesIgnoredError(pushed *saltpeter.Revision, diff *api.ConfigChanges) e
 //   - All members have the files, and at least one received them after the last activation.
 //
 // Otherwise the result is an *activationBlockedError.
-func (f *Files) checkMayReplaceActiveConfig(leader Leadership, c *configComparison, pending activationTriggers) error {
+func (f *Files) checkMayReplaceActiveConfig(
+	leader Leadership, c *configComparison, pending configActivationReasons,
+) error {
 	digest := c.files.Digest
 	activeDigest := c.active.FilesDigest
 	requested := pending.forced || (pending.useFiles && c.active.Pushed)
@@ -279,7 +281,7 @@ func (f *Files) applyMaintenanceWindows(
 
 // requestActivation queues a user's request to activate the configuration files. [Files.Lead] processes the queue. A
 // request can force the activation of blocked files. Queued requests expire at the end of the leader's term.
-func (f *Files) requestActivation(request activationTriggers) {
+func (f *Files) requestActivation(request configActivationReasons) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.pendingIntent = f.pendingIntent.merge(request)
@@ -287,11 +289,11 @@ func (f *Files) requestActivation(request activationTriggers) {
 
 // takeActivationRequests returns the queued requests to activate the configuration files, merged into one, and clears
 // the queue.
-func (f *Files) takeActivationRequests() activationTriggers {
+func (f *Files) takeActivationRequests() configActivationReasons {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	request := f.pendingIntent
-	f.pendingIntent = activationTriggers{}
+	f.pendingIntent = configActivationReasons{}
 	return request
 }
 

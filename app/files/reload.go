@@ -31,7 +31,7 @@ func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRea
 		"actor", req.Name, "force", req.Force, "source", req.Source, "dry_run", req.DryRun)
 	// The changes can only be computed before the files are activated.
 	if req.Source {
-		if out.InForce, err = f.reloadAndWaitForActivation(ctx, activationTriggers{}); err != nil {
+		if out.InForce, err = f.reloadAndWaitForActivation(ctx, configActivationReasons{}); err != nil {
 			return out, err
 		}
 		out.Changes = f.unappliedChanges()
@@ -40,7 +40,7 @@ func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRea
 		}
 	}
 	if !req.DryRun {
-		request := activationTriggers{forced: req.Force, useFiles: req.Source, from: req.From}
+		request := configActivationReasons{forced: req.Force, useFiles: req.Source, from: req.From}
 		if req.Force || req.Source {
 			request.by = req.Name
 		}
@@ -68,7 +68,9 @@ func (f *Files) checkNoNewerPush(reviewedRevision uint64, changes *api.ConfigCha
 
 // reloadAndWaitForActivation rereads the configuration files, waits for the attempt to activate them, and reports
 // whether they are active.
-func (f *Files) reloadAndWaitForActivation(ctx context.Context, request activationTriggers) (active bool, err error) {
+func (f *Files) reloadAndWaitForActivation(
+	ctx context.Context, request configActivationReasons,
+) (active bool, err error) {
 	f.requestActivation(request)
 	if _, err := f.watcher.Reload(ctx); err != nil {
 		return false, err

@@ -144,8 +144,8 @@ func offsetFromMedian(offsets []time.Duration, voters int) (time.Duration, error
 	return -median, nil
 }
 
-// skewResult is the result of comparing the leader's clock with those of the other voters.
-type skewResult struct {
+// clockComparison is the result of comparing the leader's clock with those of the other voters.
+type clockComparison struct {
 	skewed    bool          // this node's clock is too far off, or no majority agrees on the time
 	ahead     time.Duration // how far this node's clock is ahead of the median
 	successor string        // ID of the voter that should take over; empty if no majority agrees
@@ -153,30 +153,30 @@ type skewResult struct {
 }
 
 // inconclusive reports whether comparing the clocks again might produce a clearer result.
-func (r skewResult) inconclusive() bool { return r.noQuorum || (r.skewed && r.successor == "") }
+func (r clockComparison) inconclusive() bool { return r.noQuorum || (r.skewed && r.successor == "") }
 
 // evaluateClockSkew decides whether this node's clock is too far off and, if so, which voter should take over. It takes
 // the offsets of the other voters' clocks from this node's, by node ID.
-func evaluateClockSkew(others map[string]time.Duration, voters int) skewResult {
+func evaluateClockSkew(others map[string]time.Duration, voters int) clockComparison {
 	ahead, err := offsetFromMedian(append(slices.Collect(maps.Values(others)), 0), voters)
 	switch {
 	case errors.Is(err, errClocksDisagree):
-		return skewResult{skewed: true}
+		return clockComparison{skewed: true}
 	case err != nil:
-		return skewResult{noQuorum: true}
+		return clockComparison{noQuorum: true}
 	case ahead.Abs() <= MaxClockSkew:
-		return skewResult{}
+		return clockComparison{}
 	}
 	// Pick the voter with the best clock. The voter with the longest log may have a wrong clock too.
 	best := slices.MinFunc(slices.Sorted(maps.Keys(others)), func(x, y string) int {
 		return cmp.Compare((others[x] + ahead).Abs(), (others[y] + ahead).Abs())
 	})
-	return skewResult{skewed: true, ahead: ahead, successor: best}
+	return clockComparison{skewed: true, ahead: ahead, successor: best}
 }
 
 // measureClockSkew compares this node's clock with those of the other voters. It returns as soon as a majority agrees
 // with this node's clock, so that a dead node does not delay a new leader.
-func (c *ClockSkewMonitor) measureClockSkew(ctx context.Context) skewResult {
+func (c *ClockSkewMonitor) measureClockSkew(ctx context.Context) clockComparison {
 	others := c.Voters.otherVoters()
 	voters := len(others) + 1
 	majorityAgrees := func(offsets map[string]time.Duration) bool {
@@ -190,7 +190,7 @@ func (c *ClockSkewMonitor) measureClockSkew(ctx context.Context) skewResult {
 	}
 	offsets := c.queryClockOffsets(ctx, others, majorityAgrees)
 	if majorityAgrees(offsets) {
-		return skewResult{}
+		return clockComparison{}
 	}
 	return evaluateClockSkew(offsets, voters)
 }
@@ -215,7 +215,7 @@ func (c *ClockSkewMonitor) TransferIfSkewed(ctx context.Context) (transferred bo
 // handleClockSkew transfers leadership if the result shows that this node's clock is too far off, and reports whether
 // it did. If no other node can take over, or no majority agrees on the time, this node remains the leader and records a
 // problem. Exiting instead would only cause a restart loop.
-func (c *ClockSkewMonitor) handleClockSkew(ctx context.Context, result skewResult) (transferred bool) {
+func (c *ClockSkewMonitor) handleClockSkew(ctx context.Context, result clockComparison) (transferred bool) {
 	if !result.skewed {
 		c.problem.Store(nil)
 		return false

@@ -37,20 +37,20 @@ func TestEvaluateSkew(t *testing.T) {
 	tests := map[string]struct {
 		others map[string]time.Duration
 		voters int
-		want   skewResult
+		want   clockComparison
 	}{
-		"agrees":      {map[string]time.Duration{"b": s, "c": -s}, 3, skewResult{}},
-		"just within": {map[string]time.Duration{"b": 5 * s, "c": 5 * s}, 3, skewResult{}},
+		"agrees":      {map[string]time.Duration{"b": s, "c": -s}, 3, clockComparison{}},
+		"just within": {map[string]time.Duration{"b": 5 * s, "c": 5 * s}, 3, clockComparison{}},
 		"the odd one": {map[string]time.Duration{"b": 8 * s, "c": 9 * s}, 3,
-			skewResult{skewed: true, ahead: -8 * s, successor: "b"}},
-		"all differ":      {map[string]time.Duration{"b": 16 * s, "c": 8 * s}, 3, skewResult{skewed: true}},
-		"two that differ": {map[string]time.Duration{"b": 12 * s}, 3, skewResult{skewed: true}},
+			clockComparison{skewed: true, ahead: -8 * s, successor: "b"}},
+		"all differ":      {map[string]time.Duration{"b": 16 * s, "c": 8 * s}, 3, clockComparison{skewed: true}},
+		"two that differ": {map[string]time.Duration{"b": 12 * s}, 3, clockComparison{skewed: true}},
 		"two against two": {map[string]time.Duration{"b": 0, "c": 20 * s, "d": 20 * s}, 4,
-			skewResult{skewed: true}},
-		"no majority answers":  {map[string]time.Duration{}, 3, skewResult{noQuorum: true}},
-		"two of five are lost": {map[string]time.Duration{"b": -9 * s, "c": -9 * s}, 5, skewResult{skewed: true}},
+			clockComparison{skewed: true}},
+		"no majority answers":  {map[string]time.Duration{}, 3, clockComparison{noQuorum: true}},
+		"two of five are lost": {map[string]time.Duration{"b": -9 * s, "c": -9 * s}, 5, clockComparison{skewed: true}},
 		"one of five is lost": {map[string]time.Duration{"b": -9 * s, "c": -8 * s, "d": -9 * s}, 5,
-			skewResult{skewed: true, ahead: 8*s + s/2, successor: "b"}},
+			clockComparison{skewed: true, ahead: 8*s + s/2, successor: "b"}},
 	}
 	for name, tt := range tests {
 		if got := evaluateClockSkew(tt.others, tt.voters); got != tt.want {

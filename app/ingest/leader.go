@@ -333,7 +333,7 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 	for i := range reports {
 		deferred := false
 		if diskShort {
-			reports[i].Updates, deferred = dropUpdatesFromFirstOutput(reports[i].Updates)
+			reports[i].Updates, deferred = keepUpdatesBeforeOutput(reports[i].Updates)
 		}
 		admitted[i] = l.throttleReport(view, &reports[i])
 		admitted[i].deferred = admitted[i].deferred || deferred
@@ -357,10 +357,10 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 	return responses, nil
 }
 
-// dropUpdatesFromFirstOutput cuts the list before the first update with output, and reports whether there was one. The
+// keepUpdatesBeforeOutput cuts the list before the first update with output, and reports whether there was one. The
 // wrapper resends the dropped updates later. Updates without a sequence number are never resent, so they are always
 // kept.
-func dropUpdatesFromFirstOutput(updates []saltpeter.Update) (kept []saltpeter.Update, deferred bool) {
+func keepUpdatesBeforeOutput(updates []saltpeter.Update) (kept []saltpeter.Update, deferred bool) {
 	for i := range updates {
 		deferred = deferred || len(updates[i].Data) > 0
 		if !deferred || updates[i].Seq == 0 {

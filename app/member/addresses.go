@@ -36,7 +36,7 @@ func (m *Membership) Addresses(ctx context.Context) []string {
 			out = append(out, other.Addr)
 		}
 	}
-	for _, addr := range m.joinAddresses(ctx) {
+	for _, addr := range m.addressesToJoin(ctx) {
 		if !slices.Contains(out, addr) {
 			out = append(out, addr)
 		}
@@ -44,9 +44,9 @@ func (m *Membership) Addresses(ctx context.Context) []string {
 	return out
 }
 
-// joinAddresses returns the configured addresses for joining a cluster (--join), except this node's own. A host name
+// addressesToJoin returns the configured addresses for joining a cluster (--join), except this node's own. A host name
 // with several IP addresses yields one entry for each.
-func (m *Membership) joinAddresses(ctx context.Context) (out []string) {
+func (m *Membership) addressesToJoin(ctx context.Context) (out []string) {
 	if len(m.opts.Node.Join) == 0 {
 		return nil
 	}

@@ -55,7 +55,7 @@ func (a *Announcer) Self() fsm.NodeRecord {
 
 // Run updates this node's record whenever it differs from [Announcer.Self], until ctx ends.
 func (a *Announcer) Run(ctx context.Context) error {
-	var tracker delayedLogIndex
+	var tracker trailingAppliedIndex
 	for {
 		a.agedLogIndex.Store(tracker.update(time.Now(), a.Roster.State.AppliedIndex()))
 		if self := a.Self(); a.Roster.Lookup(self.ID) != self {
@@ -78,14 +78,14 @@ func (a *Announcer) Run(ctx context.Context) error {
 // at slightly different times.
 const minAnnouncedIndexAge = time.Hour
 
-// delayedLogIndex trails this node's applied Raft log index by at least minAnnouncedIndexAge. The node announces this
-// older index to the cluster.
-type delayedLogIndex struct {
+// trailingAppliedIndex trails this node's applied Raft log index by at least minAnnouncedIndexAge. The node announces
+// this older index to the cluster.
+type trailingAppliedIndex struct {
 	aged, candidate uint64
 	candidateAt     time.Time // when the log reached candidate
 }
 
-func (t *delayedLogIndex) update(now time.Time, applied uint64) (aged uint64) {
+func (t *trailingAppliedIndex) update(now time.Time, applied uint64) (aged uint64) {
 	if now.Sub(t.candidateAt) >= minAnnouncedIndexAge {
 		t.aged = t.candidate
 		t.candidate = applied

@@ -7,7 +7,7 @@ import (
 
 // The log index that a node announces is at least an hour old.
 func TestAgedIndexTracker(t *testing.T) {
-	var tracker delayedLogIndex
+	var tracker trailingAppliedIndex
 	start := time.Now()
 	for _, step := range []struct {
 		after         time.Duration

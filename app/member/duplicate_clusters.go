@@ -102,7 +102,7 @@ func (m *Membership) RecordDuplicateCluster(req cluster.JoinRequest) {
 // the join addresses that belong to no member.
 func (m *Membership) scanForDuplicateClusters(ctx context.Context) {
 	members := m.node.Members()
-	addrs := slices.DeleteFunc(m.joinAddresses(ctx), func(addr string) bool {
+	addrs := slices.DeleteFunc(m.addressesToJoin(ctx), func(addr string) bool {
 		return slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Addr == addr })
 	})
 	// Probe the known duplicates too, because they may have been fixed.

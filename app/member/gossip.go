@@ -47,7 +47,7 @@ func (m *Membership) OpenGossip(keys [][]byte, listen string, filesDigest func()
 					Name: m.opts.Node.Name, Node: advertise, Version: buildinfo.Version(), Files: filesDigest(),
 				}
 			},
-			Members: m.memberHosts, Elsewhere: m.joinHosts, Lookup: m.opts.Lookup, Wall: wall, Log: m.opts.Log,
+			Members: m.memberHosts, Elsewhere: m.hostsToJoin, Lookup: m.opts.Lookup, Wall: wall, Log: m.opts.Log,
 		})
 		if err == nil {
 			return g
@@ -70,10 +70,10 @@ func (m *Membership) memberHosts() map[string]string {
 	return out
 }
 
-// joinHosts returns the host part of each join address (--join). A member whose address has changed may be found at one
-// of these hosts.
-func (m *Membership) joinHosts() (hosts []string) {
-	for _, addr := range m.joinAddresses(context.Background()) {
+// hostsToJoin returns the host part of each join address (--join). A member whose address has changed may be found at
+// one of these hosts.
+func (m *Membership) hostsToJoin() (hosts []string) {
+	for _, addr := range m.addressesToJoin(context.Background()) {
 		if host, _, err := net.SplitHostPort(addr); err == nil {
 			hosts = append(hosts, host)
 		}
@@ -84,7 +84,7 @@ func (m *Membership) joinHosts() (hosts []string) {
 // AlternateAddresses returns the addresses at which to look for members that have moved: the join addresses and those
 // known from gossip. Any node that responds there still has to prove its identity.
 func (m *Membership) AlternateAddresses(g Gossip) []string {
-	out := m.joinAddresses(context.Background())
+	out := m.addressesToJoin(context.Background())
 	if g == nil {
 		return out
 	}

@@ -19,7 +19,7 @@ func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, er
 			WithHint("empty its data directory to reuse it")
 	}
 	if m.Standing == Clustered || m.opts.Static {
-		return m.identity().ClusterID, m.checkOnlyMember()
+		return m.identity().ClusterID, m.checkIsSoleMember()
 	}
 	if err := m.checkNoExistingCluster(ctx); err != nil && !force {
 		return "", err
@@ -36,7 +36,7 @@ func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, er
 // checkNoExistingCluster returns an error if a cluster exists, or might exist, at the join addresses. Two clusters
 // would start the same jobs.
 func (m *Membership) checkNoExistingCluster(ctx context.Context) error {
-	addrs := m.joinAddresses(ctx)
+	addrs := m.addressesToJoin(ctx)
 	responses := m.identifyNodes(ctx, addrs)
 	var clustered, unreachable []string
 	for _, addr := range addrs {
@@ -90,9 +90,9 @@ func (m *Membership) saveClusterIDAndRestart(clusterID string, isFounder bool) (
 	return clusterID, err
 }
 
-// checkOnlyMember returns an error unless this node is the only member of its cluster. It also fails on a newly
+// checkIsSoleMember returns an error unless this node is the only member of its cluster. It also fails on a newly
 // admitted node that knows no members yet.
-func (m *Membership) checkOnlyMember() error {
+func (m *Membership) checkIsSoleMember() error {
 	members := m.node.Members()
 	if len(members) == 1 && members[0].Self {
 		return nil

@@ -39,7 +39,7 @@ func (s Store) readChunk(req outputRequest) (outputChunk, error) {
 	if s.Incomplete() {
 		return outputChunk{}, outlog.ErrSegmentsMissing
 	}
-	output := localOutput{s, req.Ref}
+	output := localOutputReader{s, req.Ref}
 	chunk := outputChunk{
 		Total: output.Size(), Gaps: output.Gaps(), Data: make([]byte, max(0, min(req.Size, maxChunkBytes))),
 	}
@@ -64,7 +64,7 @@ func (s Store) Incomplete() bool {
 
 // Reader reads one target's output. It reads from other nodes until this node has all segments.
 type Reader struct {
-	localOutput
+	localOutputReader
 	ctx      context.Context //nolint:containedctx // the request's context; ReadAt has no context parameter
 	lastPeer string          // ID of the node that responded last
 	// remote holds the size and gaps that another node last reported.
@@ -74,7 +74,7 @@ type Reader struct {
 // Open returns a Reader for a target's output. While this node's copy is incomplete, the Reader uses another node. Open
 // fails if no node can serve the output.
 func (s Store) Open(ctx context.Context, ref saltpeter.TargetRef) (*Reader, error) {
-	r := &Reader{localOutput: localOutput{s, ref}, ctx: ctx}
+	r := &Reader{localOutputReader: localOutputReader{s, ref}, ctx: ctx}
 	if !s.Incomplete() {
 		return r, nil
 	}
@@ -139,7 +139,7 @@ func (r *Reader) fetchChunkFromNode(id string, off int64, size int) (outputChunk
 func (r *Reader) ReadAt(p []byte, off int64) (int, error) {
 	if !r.store.Incomplete() {
 		// A snapshot may be installed at any time, after which this node lacks segments again.
-		if n, err := r.localOutput.ReadAt(p, off); !errors.Is(err, outlog.ErrSegmentsMissing) {
+		if n, err := r.localOutputReader.ReadAt(p, off); !errors.Is(err, outlog.ErrSegmentsMissing) {
 			return n, err
 		}
 	}
@@ -164,7 +164,7 @@ func (r *Reader) readRemote(p []byte, off int64) (int, error) {
 // Size returns the current size of the stored output in bytes.
 func (r *Reader) Size() int64 {
 	if !r.store.Incomplete() {
-		if size := r.localOutput.Size(); !r.store.Incomplete() {
+		if size := r.localOutputReader.Size(); !r.store.Incomplete() {
 			return size
 		}
 	}
@@ -180,7 +180,7 @@ func (r *Reader) Size() int64 {
 // Gaps returns the places where output is missing, in order.
 func (r *Reader) Gaps() []saltpeter.Gap {
 	if !r.store.Incomplete() {
-		return r.localOutput.Gaps()
+		return r.localOutputReader.Gaps()
 	}
 	return r.remote.Gaps
 }

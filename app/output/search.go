@@ -42,7 +42,7 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.ScanRequest) (unreadable 
 	if !store.Complete() {
 		return 0, toSearchError(outlog.ErrSegmentsMissing)
 	}
-	keys, err := s.buildStorageKeyToRunIndex(ctx, view, store, scan)
+	keys, err := s.indexRunsByStorageKey(ctx, view, store, scan)
 	if err != nil || !scan.OnProgress(scan.MaxRun) {
 		return 0, toSearchError(err)
 	}
@@ -103,21 +103,21 @@ func toSearchError(err error) error {
 	return fmt.Errorf("search output: %w", err)
 }
 
-// storageKeyToRunIndex maps storage keys to run numbers. A run's output is normally stored with the run number as its
+// runsByStorageKey maps storage keys to run numbers. A run's output is normally stored with the run number as its
 // key. Only output that was restored from a backup has a different key.
-type storageKeyToRunIndex struct {
+type runsByStorageKey struct {
 	restored restoredRuns
 	// mixed covers the segments that hold both ordinary and restored output. It gives each one's highest ordinary run
 	// number, which the segment's key range does not show.
 	mixed map[storageKeyRange]uint64
 }
 
-// buildStorageKeyToRunIndex builds the mapping from storage keys to run numbers that a search needs. It has to read
+// indexRunsByStorageKey builds the mapping from storage keys to run numbers that a search needs. It has to read
 // segment files only if some output was restored from a backup.
-func (s *Scanner) buildStorageKeyToRunIndex(
+func (s *Scanner) indexRunsByStorageKey(
 	ctx context.Context, view *fsm.View, store *outlog.Store, scan *grep.ScanRequest,
-) (storageKeyToRunIndex, error) {
-	keys := storageKeyToRunIndex{mixed: map[storageKeyRange]uint64{}}
+) (runsByStorageKey, error) {
+	keys := runsByStorageKey{mixed: map[storageKeyRange]uint64{}}
 	hasRestored := false
 	var mixed []storageKeyRange
 	var highest uint64
@@ -153,7 +153,7 @@ func (s *Scanner) buildStorageKeyToRunIndex(
 
 // newestRunInSegment returns the highest run number that a segment file may contain, or 0 if there is none. Only runs
 // from scan.MinRun to scan.MaxRun count.
-func (k storageKeyToRunIndex) newestRunInSegment(segment storageKeyRange, scan *grep.ScanRequest) (newest uint64) {
+func (k runsByStorageKey) newestRunInSegment(segment storageKeyRange, scan *grep.ScanRequest) (newest uint64) {
 	if high := cmp.Or(k.mixed[segment], segment.high); segment.low <= scan.MaxRun && high >= scan.MinRun {
 		newest = min(high, scan.MaxRun)
 	}

@@ -174,7 +174,9 @@ func (s SegmentReplicator) fetchSegment(
 ) error {
 	errs := []error{}
 	for _, id := range s.peers.OtherNodeIDs() {
-		stream := &segmentStream{ctx: ctx, peers: s.peers, peerID: id, req: segmentRequest{Feed: feed, No: want.No}}
+		stream := &remoteSegmentReader{
+			ctx: ctx, peers: s.peers, peerID: id, req: segmentRequest{Feed: feed, No: want.No},
+		}
 		err := stream.fetchChunk()
 		// Leave half of the available space for new output.
 		if err == nil && !feed && s.available != nil && 2*uint64(max(stream.info.Bytes, 0)) > s.available() {
@@ -195,9 +197,9 @@ func (s SegmentReplicator) fetchSegment(
 	return errors.Join(errs...)
 }
 
-// segmentStream reads a segment from another node, one chunk at a time. It stores a context, so it must not outlive the
-// call that created it.
-type segmentStream struct {
+// remoteSegmentReader reads a segment from another node, one chunk at a time. It stores a context, so it must not
+// outlive the call that created it.
+type remoteSegmentReader struct {
 	ctx    context.Context //nolint:containedctx // Read has no context parameter
 	peers  *peer.Client
 	peerID string
@@ -208,7 +210,7 @@ type segmentStream struct {
 
 // fetchChunk fetches the next chunk. It fails if the segment was rewritten meanwhile, because the chunk then belongs to
 // a different file.
-func (r *segmentStream) fetchChunk() error {
+func (r *remoteSegmentReader) fetchChunk() error {
 	chunk, err := peer.Ask[segmentChunk](r.ctx, r.peers, r.peerID, peer.Segment, r.req)
 	if err != nil {
 		return err
@@ -225,7 +227,7 @@ func (r *segmentStream) fetchChunk() error {
 }
 
 // Read implements io.Reader.
-func (r *segmentStream) Read(p []byte) (int, error) {
+func (r *remoteSegmentReader) Read(p []byte) (int, error) {
 	if len(r.data) == 0 {
 		if r.req.Off >= r.info.Bytes {
 			return 0, io.EOF

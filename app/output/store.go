@@ -88,17 +88,17 @@ func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) 
 	return out, err
 }
 
-// localOutput reads a target's output from this node's store only.
-type localOutput struct {
+// localOutputReader reads a target's output from this node's store only.
+type localOutputReader struct {
 	store Store
 	ref   saltpeter.TargetRef
 }
 
-func (o localOutput) ReadAt(p []byte, off int64) (int, error) {
+func (o localOutputReader) ReadAt(p []byte, off int64) (int, error) {
 	return o.store.readLocalOutput(o.ref, p, off)
 }
 
-func (o localOutput) Size() int64 {
+func (o localOutputReader) Size() int64 {
 	if store := o.store.state.Output(); store != nil {
 		key, _ := o.store.outputKey(o.ref)
 		if stat, ok := store.Stat(key); ok {
@@ -113,7 +113,7 @@ func (o localOutput) Size() int64 {
 	return 0
 }
 
-func (o localOutput) Gaps() []saltpeter.Gap {
+func (o localOutputReader) Gaps() []saltpeter.Gap {
 	gaps, err := o.store.findOutputGaps(o.ref)
 	if err != nil {
 		return nil // reading the output itself reports the error
@@ -121,12 +121,12 @@ func (o localOutput) Gaps() []saltpeter.Gap {
 	return gaps
 }
 
-func (o localOutput) Final() bool {
+func (o localOutputReader) Final() bool {
 	target, ok := o.store.state.View().Target(o.ref)
 	return !ok || (target.State.Final() && !target.Back)
 }
 
-func (o localOutput) More() <-chan struct{} { return o.store.changes.Next() }
+func (o localOutputReader) More() <-chan struct{} { return o.store.changes.Next() }
 
 // Output implements sinks.Outputs. It reads a target's output from this node's store.
 func (s Store) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {

@@ -209,7 +209,7 @@ func silentMasterProblem(master string, minions int) string {
 func (c *Connections) buildLaunchPublication(
 	launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
 ) (*saltclient.Publication, error) {
-	return c.newWrapperStarter().Publication(launch, job, window)
+	return c.newPublicationBuilder().Publication(launch, job, window)
 }
 
 // buildStandbyPublication returns the Salt publication (a command sent to minions) that starts a job's wrappers in
@@ -217,10 +217,10 @@ func (c *Connections) buildLaunchPublication(
 func (c *Connections) buildStandbyPublication(
 	job *saltpeter.Job, spread time.Duration,
 ) (*saltclient.Publication, error) {
-	return c.newWrapperStarter().StandbyPublication(job, spread)
+	return c.newPublicationBuilder().StandbyPublication(job, spread)
 }
 
-func (c *Connections) newWrapperStarter() *saltclient.PublicationBuilder {
+func (c *Connections) newPublicationBuilder() *saltclient.PublicationBuilder {
 	settings := c.opts.State.View().Settings()
 	return &saltclient.PublicationBuilder{
 		Cluster:  c.opts.ClusterID,

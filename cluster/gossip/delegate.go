@@ -134,8 +134,8 @@ func (d *memberlistDelegate) setLeftAt(id string, at time.Time) {
 	}
 }
 
-// setRefused records whether a peer refused the connection of a probe.
-func (d *memberlistDelegate) setRefused(id string, refused bool) {
+// setProbeRefused records whether a peer refused the connection of a probe.
+func (d *memberlistDelegate) setProbeRefused(id string, refused bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	p, known := d.seen[id]
@@ -156,7 +156,7 @@ func (d *memberlistDelegate) AckPayload() []byte {
 
 // NotifyPingComplete records the peer's clock offset, assuming that it read its clock halfway through the round trip.
 func (d *memberlistDelegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payload []byte) {
-	d.setRefused(n.Name, false)
+	d.setProbeRefused(n.Name, false)
 	if len(payload) != 8 {
 		return
 	}

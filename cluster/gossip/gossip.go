@@ -111,7 +111,7 @@ func Open(cfg Config) (*Gossip, error) {
 	}
 	g.delegate = newMemberlistDelegate(&g.cfg)
 	logger := log.New(logWriter{g.log}, "", 0)
-	trans, err := newLimitedTransport(host, g.port, logger, g.delegate.setRefused)
+	trans, err := newConnLimitingTransport(host, g.port, logger, g.delegate.setProbeRefused)
 	if err != nil {
 		return nil, fmt.Errorf("open gossip port: %w", err)
 	}
@@ -126,7 +126,7 @@ func Open(cfg Config) (*Gossip, error) {
 }
 
 func (g *Gossip) memberlistConfig(
-	host string, trans *limitedTransport, logger *log.Logger,
+	host string, trans *connLimitingTransport, logger *log.Logger,
 ) (*memberlist.Config, error) {
 	conf := memberlist.DefaultLANConfig()
 	conf.Name = g.cfg.ID

@@ -265,7 +265,7 @@ func TestTransportLimitsConnectionsAndBytes(t *testing.T) {
 	if closed < maxStreams {
 		t.Errorf("%d of %d silent connections were closed, want at least maxStreams", closed, len(conns))
 	}
-	s := &limitedConn{Conn: endlessConn{}, remaining: maxStreamBytes, release: func() {}}
+	s := &readLimitedConn{Conn: endlessConn{}, remaining: maxStreamBytes, release: func() {}}
 	if n, err := io.Copy(io.Discard, s); n != maxStreamBytes || err == nil {
 		t.Errorf("read %d bytes, error %v, want maxStreamBytes and an error", n, err)
 	}

@@ -22,8 +22,9 @@ const (
 
 var errStreamTooLong = errors.New("gossip stream exceeds the size limit")
 
-// limitedTransport wraps memberlist's transport to limit the connections and bytes that unauthenticated peers can use.
-type limitedTransport struct {
+// connLimitingTransport wraps memberlist's transport to limit the connections and bytes that unauthenticated peers can
+// use.
+type connLimitingTransport struct {
 	*memberlist.NetTransport
 	// onProbe reports whether the named peer refused or accepted the TCP connection of a probe.
 	onProbe func(id string, refused bool)
@@ -35,17 +36,17 @@ type limitedTransport struct {
 	group     sync.WaitGroup
 }
 
-// newLimitedTransport opens the port and accepts connections until Shutdown is called.
-func newLimitedTransport(
+// newConnLimitingTransport opens the port and accepts connections until Shutdown is called.
+func newConnLimitingTransport(
 	host string, port int, logger *log.Logger, onProbe func(id string, refused bool),
-) (*limitedTransport, error) {
+) (*connLimitingTransport, error) {
 	inner, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{
 		BindAddrs: []string{host}, BindPort: port, Logger: logger,
 	})
 	if err != nil {
 		return nil, err
 	}
-	t := &limitedTransport{
+	t := &connLimitingTransport{
 		NetTransport: inner,
 		onProbe:      onProbe,
 		streams:      make(chan net.Conn),
@@ -57,7 +58,7 @@ func newLimitedTransport(
 }
 
 // acceptLoop passes incoming connections to memberlist, and closes those that exceed maxStreams.
-func (t *limitedTransport) acceptLoop() {
+func (t *connLimitingTransport) acceptLoop() {
 	for {
 		select {
 		case conn := <-t.NetTransport.StreamCh():
@@ -67,7 +68,9 @@ func (t *limitedTransport) acceptLoop() {
 				_ = conn.Close()
 				continue
 			}
-			limited := &limitedConn{Conn: conn, remaining: maxStreamBytes, release: sync.OnceFunc(func() { <-t.slots })}
+			limited := &readLimitedConn{
+				Conn: conn, remaining: maxStreamBytes, release: sync.OnceFunc(func() { <-t.slots }),
+			}
 			select {
 			case t.streams <- limited:
 			case <-t.done:
@@ -81,7 +84,7 @@ func (t *limitedTransport) acceptLoop() {
 }
 
 // DialAddressTimeout connects to a peer, and reports the result to onProbe if the connection is part of a probe.
-func (t *limitedTransport) DialAddressTimeout(addr memberlist.Address, timeout time.Duration) (net.Conn, error) {
+func (t *connLimitingTransport) DialAddressTimeout(addr memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	conn, err := t.NetTransport.DialAddressTimeout(addr, timeout)
 	// A probe dials after its UDP ping went unanswered, with the time that it has left. Other dials get streamTimeout,
 	// and a firewall may refuse them although the peer answers pings.
@@ -93,10 +96,10 @@ func (t *limitedTransport) DialAddressTimeout(addr memberlist.Address, timeout t
 }
 
 // StreamCh returns the channel of accepted connections.
-func (t *limitedTransport) StreamCh() <-chan net.Conn { return t.streams }
+func (t *connLimitingTransport) StreamCh() <-chan net.Conn { return t.streams }
 
 // Shutdown closes the port.
-func (t *limitedTransport) Shutdown() error {
+func (t *connLimitingTransport) Shutdown() error {
 	// Shut down the inner transport first. It waits for its accepting goroutine, which may be blocked until acceptLoop
 	// receives a connection.
 	err := t.NetTransport.Shutdown()
@@ -105,15 +108,15 @@ func (t *limitedTransport) Shutdown() error {
 	return err
 }
 
-// limitedConn is an accepted connection from which only a limited number of bytes can be read.
-type limitedConn struct {
+// readLimitedConn is an accepted connection from which only a limited number of bytes can be read.
+type readLimitedConn struct {
 	net.Conn
 	remaining int
 	release   func()
 }
 
 // Read reads from the connection, and fails once the limit is reached.
-func (c *limitedConn) Read(p []byte) (int, error) {
+func (c *readLimitedConn) Read(p []byte) (int, error) {
 	if c.remaining == 0 {
 		return 0, errors.Join(errStreamTooLong, io.ErrUnexpectedEOF)
 	}
@@ -123,7 +126,7 @@ func (c *limitedConn) Read(p []byte) (int, error) {
 }
 
 // Close closes the connection, which then no longer counts toward the limit of maxStreams connections.
-func (c *limitedConn) Close() error {
+func (c *readLimitedConn) Close() error {
 	c.release()
 	return c.Conn.Close()
 }

@@ -1,5 +1,6 @@
-// Package retention computes how the nodes' disks limit the stored output ([OutputLimitInputs]), and announces
-// deletions before they happen ([DeletionWarner]). Package fsm does the deleting. This package starts no goroutines.
+// Package retention computes how the nodes' disks limit the stored output ([OutputLimitCalculator]), and announces
+// deletions before they happen ([HistoryDeletionWarner]). Package fsm does the deleting. This package starts no
+// goroutines.
 package retention
 
 import (
@@ -12,8 +13,8 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// OutputLimitInputs holds the inputs from which the leader computes the output limit.
-type OutputLimitInputs struct {
+// OutputLimitCalculator holds the inputs from which the leader computes the output limit.
+type OutputLimitCalculator struct {
 	Hosts         map[string]health.HostReport // by node name; only the nodes that responded
 	Settings      saltpeter.Settings           // with the currently active output_total and feed_total
 	CanRaiseTotal bool                         // large disks may raise the limit above output_total
@@ -35,7 +36,7 @@ type nodeOutputLimit struct {
 // The stored output may already exceed that capacity. The limit is then frozen at the stored size, so the output
 // neither grows nor shrinks. A frozen limit is lowered only if most nodes stay short of space for the whole
 // history_delay.
-func (d OutputLimitInputs) NextOutputLimit(previous fsm.DiskLimit) fsm.DiskLimit {
+func (d OutputLimitCalculator) NextOutputLimit(previous fsm.DiskLimit) fsm.DiskLimit {
 	ceiling := d.outputLimitForHosts(nil).bytes
 	current := min(cmp.Or(previous.Bytes, ceiling), ceiling)
 	limits := d.nodeOutputLimits()
@@ -72,7 +73,7 @@ func (d OutputLimitInputs) NextOutputLimit(previous fsm.DiskLimit) fsm.DiskLimit
 }
 
 // nodeOutputLimits returns the output limit of each node that reported its disk size, lowest first.
-func (d OutputLimitInputs) nodeOutputLimits() []nodeOutputLimit {
+func (d OutputLimitCalculator) nodeOutputLimits() []nodeOutputLimit {
 	var limits []nodeOutputLimit
 	for name, host := range d.Hosts {
 		if host.DiskAll > 0 {
@@ -87,7 +88,7 @@ func (d OutputLimitInputs) nodeOutputLimits() []nodeOutputLimit {
 	return limits
 }
 
-func (d OutputLimitInputs) outputLimitForHosts(hosts map[string]health.HostReport) nodeOutputLimit {
+func (d OutputLimitCalculator) outputLimitForHosts(hosts map[string]health.HostReport) nodeOutputLimit {
 	bytes, _, lowNode := health.StorageLimits(hosts, &d.Settings, d.CanRaiseTotal)
 	return nodeOutputLimit{bytes: cmp.Or(bytes, d.Settings.OutputTotal), isLowOnSpace: lowNode != ""}
 }

@@ -60,7 +60,7 @@ func TestLimit(t *testing.T) {
 	} {
 		var limit fsm.DiskLimit
 		for _, step := range steps {
-			d := OutputLimitInputs{
+			d := OutputLimitCalculator{
 				Hosts:       map[string]health.HostReport{},
 				Settings:    saltpeter.DefaultSettings(),
 				StoredBytes: step.stored * mib,
@@ -87,7 +87,7 @@ func TestWarnings(t *testing.T) {
 		started := store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(i)}})
 		store.MustApply(&fsm.Kill{Run: started.(fsm.RunStarted).Run})
 	}
-	var announcer DeletionWarner
+	var announcer HistoryDeletionWarner
 	assertWarning := func(want string) {
 		t.Helper()
 		got := announcer.Warnings(store.View())

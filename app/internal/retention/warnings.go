@@ -14,9 +14,9 @@ import (
 // maxEstimateAge is how long a deletion estimate is cached. Computing one reads some runs of every job.
 const maxEstimateAge = time.Minute
 
-// DeletionWarner warns that history is about to be deleted, or is already being deleted because a disk is too full. The
-// zero value is ready to use.
-type DeletionWarner struct {
+// HistoryDeletionWarner warns that history is about to be deleted, or is already being deleted because a disk is too
+// full. The zero value is ready to use.
+type HistoryDeletionWarner struct {
 	mu          sync.Mutex // guards the fields below
 	estimate    api.Deletion
 	revision    uint64
@@ -25,7 +25,7 @@ type DeletionWarner struct {
 }
 
 // Warnings returns one alert for each reason why history is deleted early, such as a lowered limit or a full disk.
-func (a *DeletionWarner) Warnings(view *fsm.View) []saltpeter.Alert {
+func (a *HistoryDeletionWarner) Warnings(view *fsm.View) []saltpeter.Alert {
 	var warnings []saltpeter.Alert
 	add := func(name, format string, args ...any) {
 		text := fmt.Sprintf(format, args...)
@@ -59,7 +59,7 @@ func (a *DeletionWarner) Warnings(view *fsm.View) []saltpeter.Alert {
 
 // estimatePendingDeletion estimates how much history is about to be deleted because a retention limit was lowered. A
 // lowered limit takes effect only after a delay. The estimate is zero if no such delay is in progress.
-func (a *DeletionWarner) estimatePendingDeletion(view *fsm.View) api.Deletion {
+func (a *HistoryDeletionWarner) estimatePendingDeletion(view *fsm.View) api.Deletion {
 	delayEnd := view.DeletionDelayEndMillis()
 	if delayEnd == 0 {
 		return api.Deletion{}
