@@ -9,7 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/wrapper"
 )
 
-// compose wraps the session's dependencies in builds with the crashpoints tag. It is nil in release builds.
+// compose adds test hooks that can crash the wrapper. It is set only in builds with the crashpoints tag.
 var compose func(wrapper.Dependencies) wrapper.Dependencies
 
 func main() {

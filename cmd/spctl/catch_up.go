@@ -50,8 +50,8 @@ func catchUpParentLine(r *api.Run) string {
 	return "catches up on " + r.Parent
 }
 
-// endedCatchUpLine says why a run no longer waits for the machines that missed it. It returns "" if the run is still
-// waiting, or never waited.
+// endedCatchUpLine says why a run's catch-up period has ended. During that period, machines that missed the run can
+// still run the job late. It returns "" if the period is still open, or if the run never had one.
 func endedCatchUpLine(status *api.CatchUpStatus) string {
 	if status == nil || status.EndText == "" {
 		return ""
@@ -78,10 +78,10 @@ func (c *cli) describePendingStarts(j *api.Job) (lines []string) {
 const maxRunsCheckedForRetry = 20
 
 // findRunAwaitingRetry returns the job's newest failed run that is waiting to be retried, or nil if there is none.
-// It ignores the runs whose IDs are in except.
+// except lists the IDs of runs to ignore.
 //
-// It searches the job's recent failed runs, because the job's status doesn't reflect such a run yet. Nor is it always
-// the job's newest run: a catch-up run may have started since.
+// It has to search the recent failed runs. The job's status doesn't show the failure yet, and the job's newest run may
+// be a later catch-up run.
 func findRunAwaitingRetry(ctx context.Context, cl *client.Client, job string, except ...string) (*api.Run, error) {
 	states := saltpeter.RunFailed.String() + "," + saltpeter.RunLaunchFailed.String()
 	runs, err := cl.Runs(ctx, url.Values{"job": {job}, "state": {states}}, maxRunsCheckedForRetry)

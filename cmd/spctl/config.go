@@ -73,9 +73,8 @@ func (c *cli) checkCertificate(result *config.Result) {
 	}
 }
 
-// dropMigrationNotes removes the notes that only point out a difference from the Python Saltpeter, this program's
-// predecessor. For files that were written for the predecessor, these differences are reported as warnings instead of
-// notes, and are kept.
+// dropMigrationNotes removes the notes about differences from the Python Saltpeter, this program's predecessor. Users
+// who are migrating still see the differences: files written for the predecessor get warnings instead of notes.
 func dropMigrationNotes(result *config.Result) {
 	count := len(result.Problems)
 	result.Problems = slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool {

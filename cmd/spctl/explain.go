@@ -112,8 +112,8 @@ func (c *cli) explainJobFromFiles(name string, f explainFlags) error {
 	return c.showExplanation(f, &explanation)
 }
 
-// makesScheduleUnreliable reports whether a configuration problem casts doubt on a job's schedule, although the job was
-// parsed. That is the case if the job, or a calendar that it uses, is defined twice.
+// makesScheduleUnreliable reports whether the configuration problem p concerns the job or one of its calendars. For
+// example, a job that is defined twice is still parsed, but may have the wrong schedule.
 func makesScheduleUnreliable(p saltpeter.Problem, job *saltpeter.Job) bool {
 	isUnder := func(path string) bool { return p.Path == path || strings.HasPrefix(p.Path, path+".") }
 	const calendars = "saltpeter_config.calendars"
@@ -124,9 +124,8 @@ func makesScheduleUnreliable(p saltpeter.Problem, job *saltpeter.Job) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return isUnder(calendars + "." + name) })
 }
 
-// describeTriggers returns phrases for the events in other jobs that start a job. The jobs that must succeed become one
-// phrase, such as "dump and sync". The job that must fail becomes another, such as "a failure of backup". Empty job
-// names are ignored.
+// describeTriggers describes which other jobs trigger a job. It returns up to two phrases, such as "dump and sync" for
+// afterSuccessOf and "a failure of backup" for afterFailureOf. Empty job names are ignored.
 func describeTriggers(afterSuccessOf []string, afterFailureOf string) (triggers []string) {
 	names := slices.DeleteFunc(slices.Clone(afterSuccessOf), func(name string) bool { return name == "" })
 	if len(names) > 0 {
@@ -232,9 +231,8 @@ func utcOffset(at time.Time, zone *time.Location) int {
 	return offset
 }
 
-// zoneLabel returns the name to display for the time zone of the given times. The local zone is shown as its
-// abbreviation, such as CET. If that abbreviation differs between the first and the last of the times, the label is
-// "this host".
+// zoneLabel returns the zone name to display next to a list of times. The local zone is abbreviated, as in CET. If the
+// list begins in CET and ends in CEST, for example, the local zone is called "this host" instead.
 func zoneLabel(zone *time.Location, times []time.Time) string {
 	if zone != time.Local || len(times) == 0 {
 		return zone.String()

@@ -191,8 +191,8 @@ func (f *runFollower) allSelectedEnded(machines []api.Machine) bool {
 	return true
 }
 
-// shouldStream reports whether to start streaming a machine's output now. With JSON or YAML output, that includes a
-// machine that has ended without any output, so that its empty output is reported.
+// shouldStream reports whether to start streaming a machine's output now. In the JSON and YAML formats, even empty
+// output is streamed once the machine has ended.
 func (f *runFollower) shouldStream(m *api.Machine) bool {
 	if f.failedOnly && !isFailedMachine(m) {
 		return false
@@ -287,9 +287,9 @@ func (s *outputStream) isRunning() bool {
 	}
 }
 
-// startStream starts a goroutine that prints a machine's output until the machine has a final result. If the machine
-// already has one, the goroutine prints only the output stored so far. That includes a machine that was declared lost
-// and has since reconnected.
+// startStream starts a goroutine that prints a machine's output until the machine has a final result. If the result is
+// already final, it prints only the stored output. The result "lost" counts as final, even if the machine has
+// reconnected.
 func (f *runFollower) startStream(ctx context.Context, m *api.Machine, w *lineWriter) {
 	ctx, cancel := context.WithCancel(ctx)
 	stream := &outputStream{cancel, make(chan struct{}), make(chan struct{})}

@@ -33,10 +33,10 @@ func timeFromQuery(query url.Values, name string) api.Time {
 	return api.TimeOf(t)
 }
 
-// findRunOfInactiveJob returns the newest run of a job that is not in the active configuration, or nil if there is no
-// such run. The name may be that of a removed job, or the one under which spctl exec records its runs.
+// findRunOfInactiveJob looks in the history for a job that is missing from the configuration. It returns the job's
+// newest run, or nil. This finds the runs of removed jobs and of spctl exec.
 //
-// findErr is the error from looking up the job. Unless it is a not-found error, the result is nil.
+// findErr is the error from the caller's lookup of the job. The history is searched only after a not-found error.
 func findRunOfInactiveJob(ctx context.Context, cl *client.Client, job string, findErr error) *api.Run {
 	if saltpeter.CodeOf(findErr) != saltpeter.CodeNotFound {
 		return nil
@@ -57,8 +57,8 @@ func checkJobIsKnown(ctx context.Context, cl *client.Client, job string) error {
 	return withJobHint(ctx, cl, job, err)
 }
 
-// checkJobFilter returns a not-found error if filter, the value of --job, names a single job that is neither active nor
-// has runs. Empty values, lists and patterns are not checked.
+// checkJobFilter returns a not-found error if the --job flag names an unknown job. A job is known if it is in the
+// configuration or has runs. Empty values, lists and patterns are always accepted.
 func checkJobFilter(ctx context.Context, cl *client.Client, filter string) error {
 	if filter == "" || saltpeter.IsPattern(filter) || strings.Contains(filter, ",") {
 		return nil

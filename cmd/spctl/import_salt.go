@@ -26,7 +26,7 @@ type saltImportOptions struct {
 }
 
 var (
-	// masterConfigPath matches the usual names of a master's configuration files, wherever they were copied to.
+	// masterConfigPath matches the usual names of a Salt master's configuration files, in any directory.
 	masterConfigPath = regexp.MustCompile(`/master(\.conf|\.d/[^/]+)?$|/etc/salt/master`)
 	// saltConfigPath matches the configuration files that Salt reads without rendering them.
 	saltConfigPath = regexp.MustCompile(`/(master|minion)$|\.conf$|/etc/salt/(master|minion)\.d/[^/]+$`)
@@ -106,8 +106,10 @@ func (im *saltImportOptions) fetchSchedules(ctx context.Context) (src saltschedu
 	return src, err
 }
 
-// readSource reads the file named by a command-line argument of the form FILE or TARGETS=FILE. If guessMaster is true,
-// the file's path decides whether it belongs to a Salt master, and otherwise --master does.
+// readSource reads a Salt file. arg has the form FILE or TARGETS=FILE.
+//
+// The file can belong to a Salt master or to a minion. If guessMaster is true, this is guessed from the path. Otherwise
+// the --master flag decides.
 func (im *saltImportOptions) readSource(arg string, guessMaster bool) (src saltschedule.Source, err error) {
 	src = saltschedule.Source{Name: arg, Zone: im.zone}
 	targets, file, named := strings.Cut(arg, "=")

@@ -11,8 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// describeInvalidConfig returns lines that say that the node's configuration files have errors, and quote one of them,
-// if possible about the given job. It returns nil if the files are valid or unused, or if the request fails.
+// describeInvalidConfig returns a warning that the node's configuration files have errors. The second line quotes one
+// error, preferably about the given job. It returns nil if the files are valid or unused, or if the request fails.
 func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) []string {
 	status, err := cl.Status(ctx)
 	if err != nil || status.Value.Config.Source == api.SourcePushed {
@@ -33,8 +33,8 @@ func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) [
 	}
 }
 
-// warnAboutInvalidConfig warns if errors in the configuration files may keep an edit from being active. It
-// quotes an error about the given job, if there is one.
+// warnAboutInvalidConfig warns if the configuration files have errors, because recent edits are then not active. It
+// quotes one error, preferably about the given job.
 func (c *cli) warnAboutInvalidConfig(ctx context.Context, cl *client.Client, job string) {
 	for _, line := range describeInvalidConfig(ctx, cl, job) {
 		c.warn(line)

@@ -9,11 +9,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// maxOutdatedRunsListed limits the runs that are named after a configuration change.
+// maxOutdatedRunsListed is the maximum number of runs listed in a warning about edited or removed jobs.
 const maxOutdatedRunsListed = 10
 
-// warnAboutOutdatedRuns names the unfinished runs of jobs that were edited or removed, oldest first. An empty job means
-// all jobs. It omits the runs in alreadyShown, which may contain nil.
+// warnAboutOutdatedRuns prints a warning for each unfinished run whose job was edited or removed, oldest first. If job
+// is "", it checks all jobs. Runs in alreadyShown are skipped; nil elements are allowed.
 func (c *cli) warnAboutOutdatedRuns(ctx context.Context, job string, alreadyShown ...*api.RunDetail) {
 	cl, err := c.apiClient()
 	if err != nil || c.wantsJSONOrYAML() {
@@ -39,8 +39,8 @@ func (c *cli) warnAboutOutdatedRuns(ctx context.Context, job string, alreadyShow
 	}
 }
 
-// jobChangeAdvice says what an edit or the removal of its job means for r, and how to stop a run that continues with
-// the old definition. It returns "" if no change affects r.
+// jobChangeAdvice explains what happens to a run now that its job was edited or removed. If the run still uses the old
+// definition, the text also says how to stop the run. It returns "" if the run is unaffected.
 func jobChangeAdvice(r *api.Run) string {
 	if !r.UsesOldDefinition() {
 		return r.JobChangeText()

@@ -108,7 +108,7 @@ func isTriggeredByOtherJobs(j *api.Job) bool {
 	return j.Never && (j.After != "" || j.AfterFailure != "" || len(j.AfterAll) > 0)
 }
 
-// isNextStartPlanned reports whether a planned start comes before the job's next scheduled start.
+// isNextStartPlanned reports whether the job's next start comes from "spctl start --at" rather than from its schedule.
 func isNextStartPlanned(j *api.Job) bool {
 	return j.NextPlanned != 0 && (j.Next == 0 || j.NextPlanned < j.Next)
 }
@@ -166,9 +166,8 @@ func (c *cli) warnAboutMaintenance(ctx context.Context, cl *client.Client, jobs 
 	}
 }
 
-// failsDespiteLastRun reports whether a job is still failing on some machines, although its newest run doesn't show
-// that, for example because it is unfinished or was killed. A job counts as failing on a machine until it next succeeds
-// there.
+// failsDespiteLastRun reports whether a job has unresolved failures that its newest run doesn't show. For example, the
+// newest run may be unfinished or killed. A failure is resolved when the job next succeeds on the same machine.
 func failsDespiteLastRun(j *api.Job) bool {
 	if len(j.FailsOn) == 0 || j.LastRun == nil || j.LastEnd == nil {
 		return false
@@ -327,8 +326,8 @@ func parametersLine(j *api.Job) string {
 	return strings.Join(parts, ", ")
 }
 
-// waitPolicyLine describes whether a new run of the job waits for the previous run, and the longest time that it may
-// wait to start.
+// waitPolicyLine describes what a new run of the job waits for, and for how long. An example is "for the previous run
+// to finish, at most 5m".
 func waitPolicyLine(j *api.Job) string {
 	var parts []string
 	switch j.Overlap {

@@ -75,8 +75,8 @@ func namesOnlyAJob(ctx context.Context, cl *client.Client, name string) bool {
 	return err == nil
 }
 
-// findOnlyUnfinishedRun returns the ID of the job's unfinished run. If there are several or none, the error is a
-// not-found error, as for any other argument that identifies no run.
+// findOnlyUnfinishedRun returns the ID of the job's unfinished run. It returns a not-found error unless there is
+// exactly one.
 func (c *cli) findOnlyUnfinishedRun(ctx context.Context, cl *client.Client, job string) (string, error) {
 	list, err := cl.Runs(ctx, url.Values{"job": {job}, "state": {"unfinished"}}, 0)
 	if err != nil {

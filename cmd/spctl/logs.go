@@ -115,13 +115,15 @@ func (c *cli) showOrFollowLogs(ctx context.Context, cl *client.Client, name stri
 	return c.showLogs(ctx, cl, run, f)
 }
 
-// maxRunsCheckedForFailures limits the search for a run with failed machines. The node also returns runs whose only
-// failures are unreachable machines that the job ignores.
+// maxRunsCheckedForFailures is how many runs are fetched to find one with a failed machine. One is not enough, because
+// the node's filter also matches unreachable machines that the job ignores.
 const maxRunsCheckedForFailures = 100
 
-// selectRunWithFailures returns the run that spctl logs JOB --failed shows if no machine failed in the job's newest
-// run. That is the latest run with failed machines, unless the whole job has just succeeded. If machines is not empty,
-// the failure must be on one of them.
+// selectRunWithFailures picks the run for "spctl logs JOB --failed" when the newest run has no failures. It normally
+// returns the last run with a failed machine. It returns newest instead if there was no failure, or if newest resolved
+// the failure by succeeding on all machines.
+//
+// A non-empty machines list limits the search to those machines.
 func (c *cli) selectRunWithFailures(
 	ctx context.Context, cl *client.Client, newest *api.Run, machines []string,
 ) (*api.Run, error) {

@@ -303,9 +303,8 @@ func (c *cli) showMaintenanceEnded(scope, name string, ended *api.Lifted) {
 	c.stdoutUnlessQuiet(text, describeScope(scope, name))
 }
 
-// printRemainingMaintenance prints the maintenance windows that still apply after the user has ended one. scope is that
-// of the ended window. If it is "all", the function fetches and prints all of the cluster's windows instead of those
-// passed in.
+// printRemainingMaintenance prints the maintenance windows that still apply after the user has ended one. If the ended
+// window had the scope "all", it fetches and prints every window in the cluster.
 func (c *cli) printRemainingMaintenance(ctx context.Context, cl *client.Client, scope string, remaining []api.Window) {
 	if scope == "all" {
 		if all, err := cl.Maintenance(ctx); err == nil { // ignore errors, because the window has already ended

@@ -18,7 +18,8 @@ import (
 const (
 	// maxUnbrokenCodeBytes is the length up to which inline code, such as a schedule, stays on one line.
 	maxUnbrokenCodeBytes = 30
-	// unbreakableSpace replaces a space until the text is wrapped. Unlike U+00A0, it doesn't separate words.
+	// unbreakableSpace is a placeholder for a space where a line must not be wrapped. U+00A0 would not work, because
+	// the wrapping code treats it as white space.
 	unbreakableSpace = "\u2423"
 )
 
@@ -28,8 +29,8 @@ type markdownRenderer struct {
 	color  bool
 }
 
-// renderManualPage converts a Markdown page of the manual to lines of at most width columns. Only code and very long
-// words can be wider, so that they can be copied.
+// renderManualPage renders a Markdown page of the manual, wrapped to width columns. Code and very long words are never
+// broken, so that they can be copied.
 func renderManualPage(page string, width int, color bool) string {
 	r := &markdownRenderer{[]byte(page), color}
 	parser := goldmark.New(goldmark.WithExtensions(extension.Table)).Parser()
@@ -103,8 +104,8 @@ func indentLines(lines, firstPrefix, prefix string) string {
 
 var trailingComment = regexp.MustCompile(`^( *)(\S.*?) {2,}# (.*)\n$`)
 
-// moveLongComments moves the trailing comments in a code block to lines of their own, above the code that they
-// describe. It moves all of them if any commented line is wider than width, and otherwise none.
+// moveLongComments narrows a code block by moving every trailing comment above its line. If all lines with comments
+// already fit in width, it returns the block unchanged.
 func moveLongComments(code string, width int) string {
 	var moved strings.Builder
 	overflows := false

@@ -56,8 +56,8 @@ func newTooOldToPlanError() error {
 		WithHint("upgrade all nodes first; spctl cluster status shows their versions")
 }
 
-// printAcceptedStart prints the planned start that "spctl start --at" has created. If the request repeated an earlier
-// one, p is the earlier start, which may no longer be pending.
+// printAcceptedStart prints the result of "spctl start --at". A repeated request returns the original start, so p may
+// no longer be pending.
 func (c *cli) printAcceptedStart(p *api.PlannedManualStart) {
 	switch {
 	case c.quiet || c.format == formatName:
@@ -114,8 +114,8 @@ func (c *cli) showPlannedStart(p *api.PlannedManualStart) {
 	c.printPlannedStartWarnings(p)
 }
 
-// checkPlannedStartHasRun returns a not-found error if id belongs to a planned start that has not become a run. The
-// error describes the state of that start. In all other cases, including a failed request, it returns nil.
+// checkPlannedStartHasRun checks that a start planned with "spctl start --at" has become a run. If it hasn't, the
+// result is a not-found error that describes the start's state. An unknown ID or a failed request gives nil.
 func (c *cli) checkPlannedStartHasRun(ctx context.Context, cl *client.Client, id string) error {
 	resp, err := cl.PlannedStart(ctx, id)
 	if err == nil && resp.Value.Run == nil {
@@ -125,7 +125,8 @@ func (c *cli) checkPlannedStartHasRun(ctx context.Context, cl *client.Client, id
 	return nil
 }
 
-// findSkippedPlannedStart returns the planned start that skip is about, or nil if none is stored. skip may be nil.
+// findSkippedPlannedStart fetches the "spctl start --at" request behind a skipped start. It returns nil if skip is nil
+// or no request is stored.
 func findSkippedPlannedStart(ctx context.Context, cl *client.Client, skip *api.JobSkip) *api.PlannedManualStart {
 	if skip == nil || skip.PlannedStart == "" {
 		return nil
@@ -169,7 +170,7 @@ func (c *cli) showPlannedStartsOfJob(starts []api.PlannedManualStart) {
 }
 
 // withRemovedJobHint adds a hint to a "job not found" error. If the job was removed but still has planned starts, the
-// hint points to them. Otherwise it returns the result of withJobHint.
+// hint says how to list them. Otherwise it gives general help, such as similar job names.
 func withRemovedJobHint(ctx context.Context, cl *client.Client, job string, err error) error {
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeNotFound {
 		if starts, listErr := cl.PlannedStarts(ctx, url.Values{"job": {job}}); listErr == nil && len(starts.Items) > 0 {

@@ -68,8 +68,8 @@ func (p *periodReport) period() (since, until api.Time) {
 	return timeFromQuery(span, "since"), timeFromQuery(span, "until")
 }
 
-// hasSkipsOutsidePeriod reports whether a series of skipped starts began before the period or ended after it. Only the
-// first and last time of a series are stored, so its share of the period can't be counted exactly.
+// hasSkipsOutsidePeriod reports whether a series of skipped starts extends beyond the report's period. The report's
+// skip count is then inexact, because a series doesn't store the time of each start.
 func (p *periodReport) hasSkipsOutsidePeriod() bool {
 	since, until := p.period()
 	return slices.ContainsFunc(p.Skips, func(s api.JobSkip) bool {
@@ -140,10 +140,10 @@ func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, period 
 	return nil
 }
 
-// fetchNonOKRuns returns the runs that match query and did not succeed. Successful runs are only counted, because there
-// may be a million of them. It stores that count in p, along with the time when the history begins.
+// fetchNonOKRuns returns the runs that match query, except the successful ones. There may be a million of those, so it
+// only stores their number in p.OK. It also records in p when the history begins.
 //
-// If the node's version is too old to count runs, it returns all matching runs.
+// Older nodes can't count runs. With an older node, the result includes the successful runs.
 func (p *periodReport) fetchNonOKRuns(
 	ctx context.Context, cl *client.Client, query url.Values,
 ) (client.List[api.Run], error) {
@@ -226,9 +226,8 @@ func firstFailedOrSkippedJob(report *periodReport) string {
 	return ""
 }
 
-// countFailedRuns returns the number of failed runs in the report. It sums the groups in p.Failures, so that the
-// summary agrees with the table of those groups. p.Failed is fetched separately and may differ, so it is used only if
-// there are no groups.
+// countFailedRuns returns the number of failed runs in the report. To agree with the printed table, it sums the groups
+// in p.Failures. If there are no groups, it counts p.Failed, which comes from a separate request.
 func (p *periodReport) countFailedRuns() (count int) {
 	for i := range p.Failures {
 		count += p.Failures[i].Count

@@ -168,8 +168,8 @@ func (c *cli) showRunningSection(runs []api.Run) {
 	}
 }
 
-// reasonRanNowhere is the reason in a report for a run that skipped all its machines. The run's text has the
-// cause, which may be machine maintenance, overlap, a pause or the job's removal.
+// reasonRanNowhere is the reason that a report shows when a run skipped all its machines. The exact cause is in the
+// run's text: machine maintenance, overlap, a pause or the job's removal.
 const reasonRanNowhere = "skipped"
 
 // skipGroup holds skipped starts that have the same reason.
@@ -221,8 +221,8 @@ func groupSkips(skips []api.JobSkip) []skipGroup {
 	return append(groups[:kept], mergeSkipGroups(groups[kept:], func(g *skipGroup) string { return g.Reason })...)
 }
 
-// mergeSkipGroups merges the groups that have the same key, and returns the largest first. A merged group keeps its
-// detail only if all its parts have the same one.
+// mergeSkipGroups merges the groups that have the same key, and sorts the result with the largest first. If merged
+// groups differ in their Detail field, the field is cleared.
 func mergeSkipGroups(groups []skipGroup, keyOf func(*skipGroup) string) (merged []skipGroup) {
 	indexByKey := map[string]int{}
 	for _, g := range groups {

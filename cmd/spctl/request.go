@@ -56,8 +56,8 @@ func printResponse[T any](c *cli, resp client.Answer[T], err error, showText fun
 	return c.outErr
 }
 
-// printList is like printResponse, but for a list. If the list is empty and the output format is text, it prints
-// emptyMessage to standard error instead of calling showText.
+// printList prints a list from the API as JSON, YAML or text. Text is printed by showText, except that an empty list
+// prints emptyMessage to standard error. If err is not nil, it only returns err.
 func printList[T any](c *cli, list client.List[T], err error, emptyMessage string, showText func([]T)) error {
 	if err != nil {
 		return err

@@ -254,8 +254,8 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 	}))
 }
 
-// describeStarter says who or what started a run, and from where. The actor of a run that follows another run is
-// always the scheduler, even if a user started the first one, so it is omitted.
+// describeStarter says who or what started a run, and from where. If an earlier run triggered this one, it names the
+// earlier run. The recorded actor would be useless in that case, because it is always the scheduler.
 func describeStarter(r *api.Run) string {
 	switch r.Cause {
 	case saltpeter.CauseRetry:
@@ -378,8 +378,8 @@ func machineNotes(m *api.Machine) string {
 	return strings.Join(parts, " · ")
 }
 
-// machineSignalText names the signal that ended the command on m, or returns "". It suggests a cause only if none is
-// known.
+// machineSignalText names the signal that ended the command on m, or returns "". If the result has no explanation of
+// its own, the text may add a likely cause.
 func machineSignalText(m *api.Machine) string {
 	switch {
 	case m.State == saltpeter.Failed.String() && m.Code != nil && m.Text == "":

@@ -61,8 +61,8 @@ func (c *cli) shadowReportCommand() *cobra.Command {
 	return cmd
 }
 
-// shadowComparison is the result of spctl shadow report. It compares when each job was due with when the Python
-// Saltpeter, the scheduler being replaced, started it.
+// shadowComparison is the result of spctl shadow report. It compares the jobs' scheduled times with the actual starts
+// by the Python Saltpeter, this program's predecessor.
 type shadowComparison struct {
 	Since   string               `json:"since"`
 	Jobs    []jobStartComparison `json:"jobs"`

@@ -22,11 +22,12 @@ type jobDueTimes struct {
 	comparableAfter map[string]int64 // Unix time by job; until then, the job had a different schedule
 }
 
-// fetchDueTimes returns the times at which jobs were due, from the given time on. It derives them from this cluster's
-// runs and skipped starts.
+// fetchDueTimes returns when each job was due since the given time, according to this cluster's runs and skipped
+// starts.
 //
-// It also modifies records, the Python Saltpeter's log. It removes the entries that this cluster wrote there itself,
-// and those from a time for which the job's due times are unknown.
+// It also removes two kinds of entries from records, the Python Saltpeter's log:
+//   - entries written by this cluster
+//   - entries from periods with unknown due times
 func fetchDueTimes(
 	ctx context.Context, cl *client.Client, since time.Time, records *shadow.RunLog,
 ) (*jobDueTimes, error) {
@@ -99,11 +100,10 @@ func compileSchedule(s *api.Schedule) *cronexpr.Schedule {
 	return schedule
 }
 
-// addSkippedStarts adds the due times of s, a series of consecutive skipped starts, except those before sinceUnix. s
-// holds only the first and the last time, so the others are computed from the job's schedule.
+// addSkippedStarts records the due times of a series of skipped starts, from sinceUnix on. The series stores only its
+// first and last time, so the times in between are computed from schedule.
 //
-// If the schedule is nil or no longer matches s, it adds nothing. Instead, it excludes the time up to the end of s from
-// the job's comparison.
+// That is impossible if schedule is nil or has changed. The job is then compared only after the end of the series.
 func (d *jobDueTimes) addSkippedStarts(s *api.JobSkip, schedule *cronexpr.Schedule, sinceUnix int64) {
 	first := s.First.Time().Unix()
 	last := s.Last.Time().Unix()

@@ -123,8 +123,8 @@ const (
 	countTargetsTimeout    = 2 * time.Second
 )
 
-// confirmStart asks for confirmation on a terminal before a run on many machines, or after a warning. at is nil
-// unless the start is planned for later.
+// confirmStart asks the user to confirm a start that has many machines or caused a warning. It asks only on a terminal.
+// at is the planned time, or nil for an immediate start.
 func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time, hasWarning bool) error {
 	if !c.stdinTTY || !c.stdoutTTY {
 		return nil

@@ -15,8 +15,8 @@ type rerunFlags struct {
 	runID   string // --failed-of
 }
 
-// selectRerunMachines limits a start request to the machines that the flags select, if any is set. It returns a warning
-// if newer runs make the rerun questionable.
+// selectRerunMachines applies --failed or --failed-of, which limit a start request to machines where the job failed. It
+// returns a warning if the start may be a mistake, for example because newer runs have already done the work.
 func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client.Start) (warning string, err error) {
 	switch {
 	case f == rerunFlags{}:
@@ -42,8 +42,9 @@ func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client
 	return warning, err
 }
 
-// describeForgottenParameters returns a warning if req names a machine on which the job failed with parameters, and
-// sets none itself. A success with the defaults would clear that failure. It returns "" after an error.
+// describeForgottenParameters returns a warning if the user seems to have forgotten the parameters of a rerun. That is,
+// the job failed on a machine with custom parameters, and req starts it there with the defaults. A success would then
+// hide the original failure. It returns "" if the job can't be fetched.
 func (c *cli) describeForgottenParameters(ctx context.Context, req *client.Start) (warning string) {
 	if len(req.Machines) == 0 || len(req.Parameters) > 0 {
 		return ""

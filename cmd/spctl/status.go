@@ -35,7 +35,7 @@ func (c *cli) runStatus(ctx context.Context, cl *client.Client, _ []string) erro
 	return errorOrExitCode(err, healthy, exitFailed)
 }
 
-// failingJobsTimeout limits how long spctl status waits for the failing jobs, which it can do without.
+// failingJobsTimeout limits how long spctl status waits for the number of failing jobs. That number is optional.
 const failingJobsTimeout = 2 * time.Second
 
 // countFailingJobs returns the number of failing jobs, or 0 if that is unknown.

@@ -45,9 +45,9 @@ var commandSynonyms = map[string][]string{
 	"validate": {"spctl config check"},
 }
 
-// suggestCommands returns the commands that the user may have meant by name, an unknown subcommand of parent. Under
-// spctl itself and "spctl jobs", it first tries known synonyms, and then commands of that name anywhere in spctl.
-// Otherwise it returns parent's subcommands with a similar name.
+// suggestCommands returns suggestions for an unknown subcommand of parent. Normally these are the subcommands with a
+// similar name. If parent is "spctl" or "spctl jobs", it prefers known synonyms, followed by exact matches elsewhere in
+// the command tree.
 func suggestCommands(parent *cobra.Command, name string) []string {
 	isAboutJobs := !parent.HasParent() || parent.Name() == "jobs"
 	if synonyms := commandSynonyms[name]; synonyms != nil && isAboutJobs {
@@ -70,8 +70,8 @@ func findCommandPaths(parent *cobra.Command, name string) (paths []string) {
 	return paths
 }
 
-// withJobHint adds similar job names to a not-found error, and says if the job was removed or the configuration files
-// have errors. It returns other errors unchanged.
+// withJobHint adds the likely cause to a "job not found" error: a misspelled name, a removed job or invalid
+// configuration files. It returns other errors unchanged.
 func withJobHint(ctx context.Context, cl *client.Client, name string, err error) error {
 	apiErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok || apiErr.Code != saltpeter.CodeNotFound {

@@ -159,7 +159,7 @@ func (t *table) removeColumn(name string) {
 	}
 }
 
-// maxResultWidth is the width above which a result is continued below its row on a narrow terminal.
+// maxResultWidth is the width limit of a RESULT cell on a narrow terminal. A longer cell continues below its row.
 const maxResultWidth = 23
 
 // resultColumn returns the index of the RESULT column, or -1 if there is none.
@@ -246,9 +246,10 @@ func (t *table) columnWidths() []int {
 	return widths
 }
 
-// widenColumnsForRow returns the column widths for a row that has unusually long cells, or nil if the row has none. A
-// cell is unusually long if it exceeds naturalWidths, the widths before the table was shrunk to fit the terminal. The
-// result is a copy of sharedWidths, which the other rows use, with room made for those cells.
+// widenColumnsForRow returns a copy of sharedWidths that is widened to fit the row's oversized cells. It returns nil if
+// no cell is oversized.
+//
+// The cell in column i is oversized if it is wider than naturalWidths[i], the column's width on an unlimited terminal.
 func widenColumnsForRow(sharedWidths, naturalWidths []int, row []cell) (rowWidths []int) {
 	for i, item := range row {
 		if width := text.StringWidth(item.text); width > naturalWidths[i] {
@@ -268,8 +269,8 @@ const (
 	minNameWidth           = 24
 )
 
-// shrinkColumns narrows columns until the table is at most maxWidth wide, or all are at their minimum. The first
-// column holds the names that users copy, so it shrinks only once the others are short. It modifies and returns widths.
+// shrinkColumns narrows the columns to fit the table in maxWidth, as far as their minimum widths allow. Users copy
+// names from the first column, so the other columns shrink before it does. It modifies and returns widths.
 func (t *table) shrinkColumns(widths []int, maxWidth int) []int {
 	t.shrinkTextColumns(widths, maxWidth, comfortableColumnWidth)
 	if excess := t.totalWidth(widths) - maxWidth; excess > 0 && widths[0] > minNameWidth {

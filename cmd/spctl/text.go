@@ -172,7 +172,8 @@ func joinNamesWithRest(names []string, total int) string {
 	return joinNamesUpTo(names, total, maxNamesListed)
 }
 
-// joinNamesUpTo is like joinNamesWithRest, with another limit.
+// joinNamesUpTo joins up to limit names with commas and counts the rest, as in "a, b and 3 more". total is the full
+// count, which may exceed len(names).
 func joinNamesUpTo(names []string, total, limit int) string {
 	names = names[:min(len(names), limit)]
 	text := strings.Join(names, ", ")

@@ -12,8 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// findOtherRunAwaitingRetry returns the job's newest failed run that is waiting to be retried, among those that diag
-// doesn't include yet. It returns nil if there is none.
+// findOtherRunAwaitingRetry returns the job's newest failed run that is waiting to be retried, or nil if there is none.
+// It ignores runs that are already in diag.
 func findOtherRunAwaitingRetry(ctx context.Context, cl *client.Client, diag *jobDiagnosis) (*api.RunDetail, error) {
 	var shownIDs []string
 	for _, shown := range []*api.RunDetail{diag.Run, diag.Blocker, diag.Failed} {
@@ -54,8 +54,8 @@ func findDayOff(
 	return "", nextDue, nil
 }
 
-// findBlockingRun returns the earlier run that caused a start to be skipped, because it was still in progress. It
-// returns nil if there is none, or if that run is no longer in the history.
+// findBlockingRun returns the run that was still in progress and so caused diag's skipped start. It returns nil if no
+// run was to blame, or if the run is no longer in the history.
 func findBlockingRun(ctx context.Context, cl *client.Client, diag *jobDiagnosis) (*api.RunDetail, error) {
 	if diag.Skip == nil || diag.Skip.BlockingRun == "" {
 		return nil, nil
@@ -71,11 +71,9 @@ func findBlockingRun(ctx context.Context, cl *client.Client, diag *jobDiagnosis)
 	return &detail.Value, err
 }
 
-// findRunOrSkip finds out what happened when j was due in the given period. It returns the run, or else the skip record
-// that says why there was no run.
+// findRunOrSkip returns the job's run in the given period, or else the record of a skipped start.
 //
-// If period is the zero value, it returns the job's newest run. It then also returns the newest skip, if that is more
-// recent than the run.
+// A zero period selects the newest run. If a start was skipped after that run, both are returned.
 func findRunOrSkip(
 	ctx context.Context, cl *client.Client, j *api.Job, period timeRange,
 ) (*api.Run, *api.JobSkip, error) {

@@ -44,7 +44,7 @@ func (c *cli) describeMissingStart(diag *jobDiagnosis, due timeRange) []string {
 	}
 }
 
-// describeNotDue says that the job's schedule has no start at the given time. It returns "" if there is one.
+// describeNotDue explains why the job is not due at the given time. It returns "" if the job is due.
 func (c *cli) describeNotDue(diag *jobDiagnosis, due timeRange) string {
 	switch {
 	case diag.Off != "":
@@ -61,7 +61,8 @@ func (c *cli) describeNotDue(diag *jobDiagnosis, due timeRange) string {
 	}
 }
 
-// describeScheduleAt explains a missing start by the job's schedule and the length of its history.
+// describeScheduleAt explains why a job has no run at the given time. For example, the job was not due, or the time is
+// in the future or before the stored history.
 func (c *cli) describeScheduleAt(diag *jobDiagnosis, due timeRange) string {
 	notDue := c.describeNotDue(diag, due)
 	next := c.formatTime(diag.Next)

@@ -8,11 +8,11 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// maxPredecessorsChecked limits the requests for the jobs that a job follows.
+// maxPredecessorsChecked limits how many jobs spctl why fetches while it follows a chain of dependencies.
 const maxPredecessorsChecked = 20
 
-// describeBlockedPredecessors returns a line for each job that keeps j from starting, because j follows it directly or
-// through others. It omits jobs that can't be fetched.
+// describeBlockedPredecessors returns a line for each job that is holding up j, for example by being paused. It checks
+// j's direct and indirect dependencies, and skips jobs that can't be fetched.
 func describeBlockedPredecessors(ctx context.Context, cl *client.Client, j *api.Job) (lines []string) {
 	names := awaitedPredecessors(j)
 	if len(names) == 0 {
@@ -42,8 +42,8 @@ func describeBlockedPredecessors(ctx context.Context, cl *client.Client, j *api.
 	return lines
 }
 
-// succeededWithoutStarting reports whether the predecessor's last run was a success on some machines, after which the
-// follower has not started.
+// succeededWithoutStarting reports whether follower is still waiting because predecessor last ran on only some of its
+// machines. A partial run can succeed without triggering the follower.
 func succeededWithoutStarting(predecessor, follower *api.Job) bool {
 	r := predecessor.LastRun
 	if r == nil || len(r.Subset) == 0 || r.State != saltpeter.RunOK.String() {

@@ -68,8 +68,8 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	c.warnAboutMaintenance(ctx, cl, []api.Job{*j})
 }
 
-// describeOpenFailures returns lines that name the machines on which the job has failed and not succeeded since, unless
-// diag.Run shows them all. The lines also describe the last failed run, and say how to clear the failures.
+// describeOpenFailures describes where the job is still failing, its last failed run, and how to clear the failures. It
+// returns nil if diag.Run already shows all the failures.
 func (c *cli) describeOpenFailures(ctx context.Context, cl *client.Client, diag *jobDiagnosis) (lines []string) {
 	j := &diag.Job
 	isSpread := len(j.FailsElsewhere) > 0
@@ -95,8 +95,8 @@ func (c *cli) describeOpenFailures(ctx context.Context, cl *client.Client, diag 
 	return append(lines, adviseRerunWhereFailing(j.Name))
 }
 
-// describeRunOfJob is like describeRun. It omits the rerun if the job's failures are spread over several runs, because
-// that would cover only some of them.
+// describeRunOfJob returns lines that describe a run's result and say what to do next. If the job also has unresolved
+// failures from other runs, it doesn't suggest repeating this run. That would fix only some of the failures.
 func (c *cli) describeRunOfJob(j *api.Job, detail *api.RunDetail) []string {
 	if len(j.FailsElsewhere) == 0 {
 		return c.describeRun(detail)

@@ -10,7 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// isTargetingProblem reports whether a run failed to get any machines, and checking the job's targets might show why.
+// isTargetingProblem reports whether the job's targets may be the reason why a run got no machines.
 func isTargetingProblem(r *api.Run) bool {
 	if r.EndReason != "" || r.Counts[saltpeter.InMaintenance.String()] > 0 {
 		return false
@@ -34,9 +34,8 @@ func (c *cli) runSummaryLine(r *api.Run) string {
 	return joinNonEmpty("; ", line, runWaitText(r), catchUpParentLine(r), c.retryLine(r))
 }
 
-// moreLinesSuffix returns text such as " (and 3 more lines)", to follow the one output line shown for a group of
-// machines that failed to apply Salt states. The lines that it counts describe other states. It returns "" if there are
-// none.
+// moreLinesSuffix returns a suffix such as " (and 3 more lines)", or "". When several Salt states fail, only one line
+// of the output is shown. The suffix counts the lines about the other states.
 func moreLinesSuffix(group *api.MachineGroup) string {
 	if group.MoreLines == 0 {
 		return ""
@@ -57,7 +56,8 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 	return lines
 }
 
-// describeRunResult is like describeRun, but only reports whether a rerun is possible instead of advising one.
+// describeRunResult returns lines that describe a run's result and how to investigate it. It also reports whether the
+// run can be repeated on its failed machines.
 func (c *cli) describeRunResult(detail *api.RunDetail) (lines []string, canRerun bool) {
 	r := &detail.Run
 	lines = []string{c.runSummaryLine(r)}
@@ -113,7 +113,8 @@ func (c *cli) describeRunResult(detail *api.RunDetail) (lines []string, canRerun
 	return lines, canRerun && detail.Job && r.Final()
 }
 
-// adviseRerun returns lines that say how to repeat a finished run where it failed, or why there is no need to.
+// adviseRerun returns advice on repeating a finished run on its failed machines. If a rerun is unnecessary or
+// impossible, the advice says why.
 func adviseRerun(detail *api.RunDetail) (lines []string) {
 	r := &detail.Run
 	check := cmp.Or(detail.Rerun, &api.RerunCheck{}) // older nodes omit it
@@ -149,7 +150,8 @@ func adviseFullRun(job string) string {
 	return "a full run that succeeds clears the old failures: " + commandHint("start", job, "--follow")
 }
 
-// findUnmatchedMachines returns those of the machines on which a run was meant to run, but that the job didn't match.
+// findUnmatchedMachines returns the elements of machines that a run left out because they didn't match the job's
+// targets.
 func findUnmatchedMachines(detail *api.RunDetail, machines []string) []string {
 	var unmatched []string
 	if r := &detail.Run; isTargetingProblem(r) && r.State == saltpeter.RunNoTargets.String() && r.Counts["total"] == 0 {

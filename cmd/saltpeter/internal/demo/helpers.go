@@ -15,7 +15,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// dirVariable is the environment variable that holds the demo's directory, for helpers.
+// dirVariable is the environment variable from which the helper programs read the path of the demo's directory.
 const dirVariable = "SP_DEMO_DIR"
 
 // killLeaderProgram is the name of the helper that shows a failover.

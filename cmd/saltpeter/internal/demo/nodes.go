@@ -30,8 +30,10 @@ func (d *demo) nodeAddresses(port int) (addresses []string) {
 	return addresses
 }
 
-// startNode starts node n, and sends n to d.nodeExits when the node exits. The node runs in its own Unix session, so
-// that Ctrl-C does not reach it. The demo needs the nodes to kill the active runs before it stops them.
+// startNode starts node n, and sends n to d.nodeExits when the node exits.
+//
+// The node must survive Ctrl-C, because the demo still needs it to kill the active runs. It therefore gets its own Unix
+// session.
 func (d *demo) startNode(n int) error {
 	log, err := os.OpenFile(d.path("n%d.log", n), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {

@@ -33,7 +33,7 @@ func (d demoDir) path(format string, args ...any) string {
 	return filepath.Join(d.dir, fmt.Sprintf(format, args...))
 }
 
-// newClient returns a client that uses the first of the given nodes that answers on its socket.
+// newClient returns an API client for the given nodes. The client tries their Unix sockets in order.
 func (d demoDir) newClient(nodes ...int) (*client.Client, error) {
 	var addrs []client.Addr
 	for _, n := range nodes {

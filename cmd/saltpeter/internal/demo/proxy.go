@@ -18,7 +18,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// webhookPath is where the demo's address receives the cluster's notifications.
+// webhookPath is the URL path at which the demo's proxy receives the cluster's notifications.
 const webhookPath = "/demo/ops-chat"
 
 // maxNotificationBytes limits the body of a notification.

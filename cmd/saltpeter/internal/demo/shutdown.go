@@ -85,8 +85,8 @@ func (d *demo) killAllProcesses() {
 
 func (d *demo) nodePIDs() []int { return d.findPIDsByPathArgument(`/n[0-9]`) }
 
-// findPIDsByPathArgument returns the IDs of the processes that have a certain path in the demo's directory as a
-// command-line argument. The pattern is a regular expression for the rest of the path, after the directory's name.
+// findPIDsByPathArgument finds processes by a path on their command line. The path must be the demo's directory
+// followed by pattern, a regular expression. For example, "/n[0-9]" finds a process with the argument DIR/n1.
 func (d demoDir) findPIDsByPathArgument(pattern string) []int {
 	argPattern := regexp.MustCompile("^" + regexp.QuoteMeta(d.dir) + pattern + "$")
 	return findPIDs(func(dir string) bool {

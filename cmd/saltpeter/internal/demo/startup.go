@@ -128,7 +128,7 @@ func (d *demo) formCluster(ctx context.Context) error {
 	return d.waitFor(ctx, "the cluster is not healthy", func() bool { return d.isHealthy(ctx) })
 }
 
-// startFirstRuns starts the jobs from [sample.FirstJobs].
+// startFirstRuns starts a few jobs, so that the demo begins with a run in progress and some new failures.
 func startFirstRuns(ctx context.Context, setup *client.Client) error {
 	for _, job := range sample.FirstJobs() {
 		_, err := setup.Start(ctx, client.Start{Job: job, Key: "first-" + job})
@@ -140,8 +140,8 @@ func startFirstRuns(ctx context.Context, setup *client.Client) error {
 	return nil
 }
 
-// retry repeats step while it fails with a temporary error. On an overloaded host, the nodes can be without a leader
-// for longer than a request waits.
+// retry repeats step while it fails with a temporary error. This is needed on an overloaded host, where a request can
+// time out before the nodes have elected a leader.
 func (d *demo) retry(ctx context.Context, description string, step func() error) error {
 	var stepErr error
 	waitErr := d.waitFor(ctx, "timed out", func() bool {

@@ -121,8 +121,8 @@ func Convert(sources []Source, opts Options) (jobs []Job, notes []Note) {
 	return jobs, notes
 }
 
-// parseFile parses the crontab into r.entries and r.notes. If cron would ignore the file, the result has no entries,
-// and only a note that says why. An ignored file without jobs gets no note either.
+// parseFile parses the crontab into r.entries and r.notes. If cron would ignore the file, both are discarded. If that
+// discards any jobs, a single note says why.
 func (r *crontabParser) parseFile() {
 	if r.src.IsDir {
 		r.addNote(0, true, "is a subdirectory: pass it as an argument to import its files")
@@ -264,8 +264,8 @@ func cutWord(text string) (word, rest string, found bool) {
 // flagsPattern matches the flags that cronie and OpenBSD's cron accept before a command.
 var flagsPattern = regexp.MustCompile(`^-[nqs]+(?:[ \t]+|$)`)
 
-// cutCommandFlags removes the flags that cronie allows in front of a command, such as -n, and adds a note about them.
-// It returns false if there are flags and the crontab is known to be for Debian's cron, where such a line never worked.
+// cutCommandFlags removes cronie's flags, such as -n, from the start of a command, and adds a note about them. Debian's
+// cron can't run a line with flags. If the crontab is known to be for Debian, a line with flags sets ok to false.
 func (r *crontabParser) cutCommandFlags(line int, rest string) (command string, ok bool) {
 	letters := ""
 	for match := flagsPattern.FindString(rest); match != ""; match = flagsPattern.FindString(rest) {

@@ -33,7 +33,7 @@ var commonPrograms = []string{
 	"ansible-playbook",
 }
 
-// programsLikeUsers are the commonPrograms that some sites also use as the name of an account.
+// programsLikeUsers are common program names that can also be user names.
 var programsLikeUsers = []string{"test", "node", "java", "ruby", "docker", "podman", "service", "rsync", "wp", "logger"}
 
 // accountPattern matches everything that could be an account, including DOMAIN\user, user@domain and BSD's user:group.

@@ -73,10 +73,10 @@ func (r *crontabParser) setVariable(line int, name, value string) {
 	}
 }
 
-// setZone applies a CRON_TZ assignment to the lines below it.
-//
-// Debian's cron ignores CRON_TZ, so the assignment is dropped if the crontab is known to be for Debian. If Debian is
-// only a guess, the assignment is applied as its author intended, unless Options.Zone is set.
+// setZone applies a CRON_TZ assignment to the lines below it. Debian's cron ignores CRON_TZ, so setZone also ignores it
+// in two cases:
+//   - The crontab is known to be for Debian.
+//   - The crontab is guessed to be for Debian, and Options.Zone is set.
 func (r *crontabParser) setZone(line int, value string) {
 	if r.flavor == Debian && (r.flavorCertain || r.opts.Zone != "") {
 		r.addNote(line, false,

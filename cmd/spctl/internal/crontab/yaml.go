@@ -31,8 +31,8 @@ func EncodeYAML(jobs []Job) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// yamlComment returns the comment to write above the converted job. It names the crontab line that the job came from,
-// and repeats the comments above that line, unless they became the description.
+// yamlComment returns the comment to write above the converted job. It gives the job's location in the crontab,
+// followed by the original comments. Comments that became the job's description are omitted.
 func (j *Job) yamlComment() string {
 	from := j.Origins[0]
 	if n := len(j.Origins) - 1; n > 0 {

@@ -27,9 +27,8 @@ func abortsScheduler(v any) bool {
 	return isTruthy(fields["splay"]) && isUnusableSplay(fields["splay"])
 }
 
-// hasUnreadableValue reports whether the entry has a value that Salt's scheduler evaluates but this package can't
-// parse. Some of these values, such as a time with a zone, make Salt raise an exception. The entry may therefore keep
-// Salt from running the entries after it.
+// hasUnreadableValue reports whether this package fails to parse the entry's function name, times or splay. Salt may
+// fail on the same value, as it does on a time with a zone. Its scheduler then skips all later entries.
 func (e *scheduleEntry) hasUnreadableValue() bool {
 	probe := &scheduleEntry{fields: e.fields} // collects the differences, which aren't reported
 	if slices.ContainsFunc(functionKeys, func(key string) bool { return e.has(key) && isNotText(e.fields[key]) }) {
@@ -120,11 +119,10 @@ func (r *sourceReader) entryOrder() (names []string) {
 	return names
 }
 
-// markUnreachedEntries marks the entries that Salt never runs because its scheduler fails on an earlier entry. faulty
-// holds the names of the entries on which it fails.
+// markUnreachedEntries excludes entries that Salt never reaches from the import, by setting their obstacle field.
 //
-// Each unreached entry gets an error in its obstacle field, which keeps it from becoming a job. If the order of the
-// entries is unknown, they only get a warning.
+// Salt's scheduler stops at the first entry that raises an exception. faulty lists the entries that raise one. If the
+// order of the entries is unknown, nothing is excluded, and the remaining entries get a warning.
 func (r *sourceReader) markUnreachedEntries(entries []*scheduleEntry, faulty []string) {
 	if len(faulty) == 0 {
 		return
@@ -146,11 +144,10 @@ func (r *sourceReader) markUnreachedEntries(entries []*scheduleEntry, faulty []s
 
 const mayBlockAdvice = "and then skip the entries after it: check that this one ran"
 
-// warnAboutBlockedEntries adds a warning to the entries that Salt may never reach, because its scheduler may fail on an
-// earlier entry. faulty names the entries on which it certainly fails, and unreadable those on which it might.
+// warnAboutBlockedEntries adds a warning to entries that Salt may never reach. Salt's scheduler stops at the first
+// entry that raises an exception. The entries in faulty are certain to raise one, and the entries in unreadable might.
 //
-// Within this file, only the unreadable entries cause warnings, because markUnreachedEntries handles the faulty ones.
-// Both kinds cause a warning for the entries of other files.
+// Entries that follow a faulty entry in the same file are left to markUnreachedEntries.
 func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty, unreadable []string) {
 	if blockers := slices.Concat(faulty, unreadable); len(blockers) > 0 {
 		r.warnAboutBlocker(blockers[0], func(e *scheduleEntry) bool { return e.src.Name != r.src.Name })
@@ -170,8 +167,8 @@ func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty,
 	}
 }
 
-// warnAboutBlocker warns that Salt's scheduler may fail on the named entry and skip those after it. The affects
-// function selects the entries that get the warning: those that might come after the named one.
+// warnAboutBlocker warns that Salt's scheduler may fail on the named entry, and skip all later entries. affects selects
+// the entries that get the warning.
 func (r *sourceReader) warnAboutBlocker(name string, affects func(*scheduleEntry) bool) {
 	r.addWarning("has "+name+", on which Salt's scheduler may fail "+mayBlockAdvice, affects)
 }

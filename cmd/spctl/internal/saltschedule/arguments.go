@@ -13,10 +13,11 @@ import (
 var (
 	// keywordName matches the names that Salt's command line accepts in NAME=VALUE.
 	keywordName = regexp.MustCompile(`^[\pL_][\pL\pN_.-]*$`)
-	// keywordArgument matches the text that salt-call takes for NAME=VALUE. Quoting doesn't help, because salt-call
-	// checks again after it has removed the quotes.
+	// keywordArgument matches an argument that salt-call interprets as NAME=VALUE. Quotes can't prevent this
+	// interpretation, because salt-call checks again after removing them.
 	keywordArgument = regexp.MustCompile(`^[\pL_][\pL\pN_.-]*=([^=\n].*)?\n?$`)
-	// plainText matches text that Salt's command line leaves unchanged, unless it is a YAML keyword.
+	// plainText matches strings that need no YAML quotes on Salt's command line. The caller must still check for YAML
+	// keywords, such as "true".
 	plainText = regexp.MustCompile(`^[A-Za-z/#][A-Za-z0-9_./:@%+,*-]*$`)
 	// shellSafeWord matches words that need no quoting in a shell.
 	shellSafeWord = regexp.MustCompile(`^[A-Za-z0-9_./:@%+,=-]+$`)

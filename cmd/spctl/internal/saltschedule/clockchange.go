@@ -21,9 +21,9 @@ func (e *scheduleEntry) noteClockChanges(p *startPlan) {
 	}
 }
 
-// startsDuringClockChange reports whether one of t's times of day, including its splay (random delay), falls into an
-// hour that a clock change skips or repeats. If t is for a single date, it checks the clock changes around that date.
-// Otherwise it checks those of the next twelve months.
+// startsDuringClockChange reports whether a start in t can fall into an hour that is skipped or repeated for daylight
+// saving time. It allows for the splay (random delay). For repeating starts, it looks twelve months ahead. For a single
+// date, it looks at the surrounding days.
 func (p *startPlan) startsDuringClockChange(t timing) bool {
 	from := p.now
 	to := p.now.AddDate(1, 0, 0)
@@ -47,8 +47,8 @@ func (p *startPlan) startsDuringClockChange(t timing) bool {
 	}
 }
 
-// changedWallClockRange returns the range of wall-clock times that the clock change at the given instant skips or
-// repeats. start is stored as UTC, and length is in seconds.
+// changedWallClockRange returns the local times that a daylight saving change skips or repeats. For example, if clocks
+// jump from 02:00 to 03:00, start is 02:00 and length is 3600 seconds. start is a local clock reading, labeled as UTC.
 func changedWallClockRange(change time.Time) (start time.Time, length int) {
 	_, before := addSeconds(change, -1).Zone()
 	_, after := change.Zone()

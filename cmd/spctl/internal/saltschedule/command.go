@@ -18,10 +18,11 @@ import (
 // directly.
 var shellFunctions = []string{"cmd.run", "cmd.run_all", "cmd.shell", "cmd.run_stdout", "cmd.run_stderr", "cmd.retcode"}
 
-// maskedValue replaces each text in the output of pillar.items since Salt 3008.
+// maskedValue is what Salt's pillar.items prints in place of every string, since Salt 3008.
 const maskedValue = "**********"
 
-// passwordUse matches calls that take a password without naming it, such as "mysqldump -pX" and shadow.set_password.
+// passwordUse matches commands and Salt calls that are known to take a password, such as "mysqldump -pX" and
+// shadow.set_password.
 var passwordUse = regexp.MustCompile(strings.Join([]string{
 	`\b(mysql|mariadb)[\w-]*\s(.*\s)?-p\S|\bsshpass\s|\w\.\w*passw`,
 	`\bcurl\s(.*\s)?(-u|--user)\s|\bredis-cli\s(.*\s)?-a\s|\bmongo\w*\s(.*\s)?-p\s|\bldap\w+\s(.*\s)?-w\s`,
@@ -89,8 +90,7 @@ func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 }
 
 // moveStateOptionsToKeywords turns the optional positional arguments of a function such as state.apply into keyword
-// arguments. The converted job passes "queue" as a keyword argument, and Salt would reject the call if it were also
-// given by position.
+// arguments. This avoids passing "queue" twice, which Salt rejects: the converted job adds it as a keyword argument.
 func (c *saltCall) moveStateOptionsToKeywords() {
 	signature, ok := stateSignatures[c.function]
 	if !ok || len(c.args) <= signature.required || len(c.args) > signature.required+len(signature.optional) {

@@ -10,16 +10,17 @@ import (
 // This file finds the structural errors for which Salt's state compiler refuses a whole file, so that none of its
 // states run. The reference is verify_high and BaseHighState.render_state in salt/state.py.
 
-// checkedRequisites are the requisites whose form all versions of Salt check.
+// checkedRequisites are the requisites (dependencies between states) that every Salt version checks for syntax errors.
 var checkedRequisites = []string{"require", "watch", "prereq", "onchanges"}
 
-// checkedRequisites3008 are the requisites whose form only Salt 3008 checks.
+// checkedRequisites3008 are the additional requisites (dependencies between states) that Salt 3008 checks for syntax
+// errors.
 var checkedRequisites3008 = []string{
 	"require_any", "watch_any", "onchanges_any", "onfail", "onfail_any", "onfail_all", "onfail_stop", "prerequired",
 	"listen",
 }
 
-// only3008 ends the description of an error that older versions of Salt accept.
+// only3008 is appended to the message for an error that is new in Salt 3008.
 const only3008 = " (an error since Salt 3008)"
 
 // stateReference identifies a Salt state by its module and ID, as a requisite such as "require" does.
@@ -131,11 +132,10 @@ func (c *stateChecker) checkState(id, name string, v any) error {
 	return checkStateFunctions(module, functions)
 }
 
-// checkStateFunctions returns an error unless a state has exactly one function name. functions holds every string that
-// Salt would read as the function name.
+// checkStateFunctions returns an error unless a state has exactly one function name.
 //
-// An argument that lacks its colon is such a string too. It could contain a secret, so the error shows only its first
-// word.
+// Salt reads any plain string in a state as a function name, even a mistyped argument such as "- password abc". To
+// avoid revealing a secret, the error quotes only the first word.
 func checkStateFunctions(module string, functions []string) error {
 	switch {
 	case len(functions) == 0 && (module == "require" || module == "watch"):

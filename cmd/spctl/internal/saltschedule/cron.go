@@ -68,8 +68,8 @@ func (e *scheduleEntry) readCron(p *startPlan) error {
 	return nil
 }
 
-// skipsStartOfMarch reports whether a bug in version 2 of Python's croniter can skip March 1 or 2 for these days and
-// months. If the next matching day would be, say, February 31, croniter advances to March 3 and continues from there.
+// skipsStartOfMarch reports whether a schedule with these days and months triggers a bug in croniter 2, Salt's cron
+// library. For example, with the days 1 and 31, croniter treats February 31 as March 3, and so misses March 1.
 func skipsStartOfMarch(days, months []int) bool {
 	for _, februaryLength := range []int{28, 29} {
 		next, endsFebruary := slices.BinarySearch(days, februaryLength)
@@ -96,7 +96,7 @@ func parseCronTimes(hourText, minuteText, secondText string) (times []int) {
 }
 
 // parseCronDays converts the day-of-month, month and day-of-week fields of a Salt cron expression to a job's syntax. If
-// neither t.dom nor t.dow is "*", a day that matches either of them is selected.
+// the result restricts both day fields, a day only has to match one of them.
 func parseCronDays(dom, month, dow string) (t timing, ok bool) {
 	t.month = monthField.format(monthField.expand(month), true)
 	t.dom = convertDaysOfMonth(dom, strings.Contains(dow, "*"))
@@ -123,11 +123,11 @@ func convertDaysOfMonth(text string, otherHasWildcard bool) string {
 	return domField.formatDays(domField.expand(text), text == "*" || otherHasWildcard)
 }
 
-// formatDays formats the values of a day-of-month or day-of-week field. It returns "*" only if all values are selected
-// and mayBeWildcard is true, and never returns a step such as */2.
+// formatDays formats a day-of-month or day-of-week field. A field with all values becomes "*" if mayBeWildcard is true.
+// Any other field is written as values and ranges, never as a step such as */2.
 //
-// This follows Python's croniter. It treats a field with all values as unrestricted only if that field is "*", or the
-// other day field contains a "*". It always treats a step as a restriction.
+// The form matters to croniter, Salt's cron library. A step always counts as a restriction. So does a full range such
+// as 1-31, unless the other day field contains a "*".
 func (f cronField) formatDays(values []int, mayBeWildcard bool) string {
 	return f.format(values, mayBeWildcard && len(values) == f.size())
 }

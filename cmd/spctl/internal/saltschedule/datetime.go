@@ -63,7 +63,7 @@ func parseDateTime(text string) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// strptimeDirectives maps the supported directives of Python's strptime to a pattern and a layout of package time.
+// strptimeDirectives maps each supported directive of Python's strptime to a regular expression and a Go time layout.
 var strptimeDirectives = map[string]struct{ pattern, layout string }{
 	"%Y": {`\d{4}`, "2006"},
 	"%y": {`\d\d`, "06"},

@@ -145,9 +145,8 @@ func (e *scheduleEntry) applyFilter(p *startPlan) error {
 	return nil
 }
 
-// removeExcludedTimes removes the start times that the plan's filter excludes, and reports whether there were any. It
-// also returns the longest splay (random delay), in seconds, that can't push a remaining start out of the allowed part
-// of the day.
+// removeExcludedTimes applies the plan's filter to its start times, and reports whether any were removed. fittingSplay
+// is the number of seconds by which every remaining start can be delayed and still pass the filter.
 func (p *startPlan) removeExcludedTimes() (excluded bool, fittingSplay int) {
 	fittingSplay = maxSplay
 	for i := range p.timings {
@@ -169,11 +168,11 @@ func (f *startFilter) allowsDate(at time.Time, splay int) bool {
 	return !at.Before(f.after) && (f.until.IsZero() || addSeconds(at, splay).Before(f.until))
 }
 
-// limitDays sets the plan's first and last day from the entry's "after" and "until" keys. earliest and latest are the
-// times of a day's first and last start, in seconds since midnight.
+// limitDays sets the plan's first and last day from the entry's "after" and "until" keys. If one of these limits falls
+// between two starts on the same day, that whole day is dropped with a warning. A job's schedule can't begin or end in
+// the middle of a day.
 //
-// A job's schedule can only begin and end on whole days. A day on which only some starts are allowed is therefore left
-// out, with a warning.
+// earliest and latest are the first and last daily start time, in seconds since midnight.
 func (e *scheduleEntry) limitDays(p *startPlan, earliest, latest int) {
 	const difference = "%s falls between its starts on %s, so the job doesn't run on that day"
 	if after := p.filter.after; !after.IsZero() {

@@ -7,11 +7,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// noteFrequency adds a warning that compares how often Salt ran the entry with how often the job runs. It applies only
-// to interval entries that are limited to a part of each day.
+// noteFrequency warns if the job runs more or less often than the Salt entry did. It checks only entries that have both
+// an interval and a daily time window.
 //
-// It warns if the two numbers differ. It also warns whenever the interval was rounded, because the warning about the
-// rounding would by itself suggest a wrong number.
+// A rounded interval always gets this warning, even if the number of runs is the same. The user would otherwise infer a
+// wrong number from the new interval.
 func (e *scheduleEntry) noteFrequency(p *startPlan) {
 	if p.kind != kindInterval || !p.filter.daily {
 		return
@@ -42,11 +42,11 @@ func (e *scheduleEntry) noteFrequency(p *startPlan) {
 		p.filter.key, period, salt, cause, jobStarts)
 }
 
-// saltStartsPerDay returns how many times per day, on average, Salt starts an interval entry that f limits to a part of
-// each day. The average can differ between minions, so it returns the lowest and the highest. dependsOnStartup reports
-// whether it depends on when the minion was started.
+// saltStartsPerDay estimates how often per day Salt runs an entry with the given interval and the daily time window f.
+// The average can differ between minions, so the result is a range. dependsOnStartup is true if the minion's startup
+// time affects the average.
 //
-// Salt postpones an excluded start if the filter is "range" or the entry has a splay. Otherwise it drops that start.
+// Salt normally drops a start outside the window. With a "range" filter or a splay, it postpones the start instead.
 func (e *scheduleEntry) saltStartsPerDay(interval int, f startFilter) (fewest, most float64, dependsOnStartup bool) {
 	allowed := f.timeUntilClosing(f.openingTimeOfDay() % day)
 	if isTruthy(e.fields["splay"]) {
@@ -64,9 +64,9 @@ func (e *scheduleEntry) saltStartsPerDay(interval int, f startFilter) (fewest, m
 	return math.Floor(perCycle) / cycleDays, math.Ceil(perCycle) / cycleDays, allowed%spacing != 0
 }
 
-// postponedStartsPerDay returns the average number of starts per day of an interval entry that may only start in a
-// daily window. A start that falls outside the window is postponed until the window opens, and the pattern repeats from
-// there. allowed is the length of the window. Both arguments are in seconds.
+// postponedStartsPerDay returns the average number of daily starts for an interval within a daily time window. It
+// assumes that a start outside the window is postponed until the window opens. allowed is the window's length. Both
+// arguments are in seconds.
 func postponedStartsPerDay(interval, allowed int) float64 {
 	starts := 1
 	for at := interval; at%day != 0 && at%day < allowed; at += interval {

@@ -29,24 +29,26 @@ var stateSignatures = map[string]struct {
 	"state.template_str": {1, []string{"queue"}},
 }
 
-// commonFunctions are other functions that are often scheduled, and that minions have by default.
+// commonFunctions are frequently scheduled Salt functions that minions have by default. State functions and shell
+// functions are listed separately.
 var commonFunctions = strings.Fields(`cmd.script mine.send mine.update pkg.refresh_db pkg.upgrade
 	saltutil.refresh_grains saltutil.refresh_pillar saltutil.sync_all service.reload service.restart system.reboot
 	test.ping`)
 
-// stateOnlyFunctions are well-known states that have no execution function of the same name.
+// stateOnlyFunctions are well-known Salt functions that exist only in state files, so a schedule can't call them.
 var stateOnlyFunctions = strings.Fields(`archive.extracted cmd.wait cron.absent cron.present file.absent file.directory
 	file.managed file.recurse file.tidied git.latest module.run pkg.installed pkg.latest pkg.removed pkg.uptodate
 	service.dead service.running user.absent user.present`)
 
-// isUnverifiedFunction reports whether a Salt function is outside the well-known ones, so that only a minion can tell
-// whether it exists. It returns false for an empty name, which means that the job runs a shell command.
+// isUnverifiedFunction reports whether this package doesn't know the Salt function. Only a minion can then tell whether
+// the function exists. An empty name stands for a shell command, and gives false.
 func isUnverifiedFunction(function string) bool {
 	return function != "" && !strings.HasPrefix(function, "state.") &&
 		!slices.Contains(commonFunctions, function) && !slices.Contains(shellFunctions, function)
 }
 
-// runnerFunctions holds the runners that Salt 3006 to 3008 have for the names of well-known execution modules.
+// runnerFunctions maps well-known Salt modules to their runners, the functions that a master can run. A nil value means
+// that the module exists only on minions. The lists cover Salt 3006 to 3008.
 var runnerFunctions = map[string][]string{
 	"state": strings.Fields(`event graph graph_highstate orch orch_show_sls orchestrate orchestrate_high
 		orchestrate_show_sls orchestrate_single pause resume rm_pause set_pause sls soft_kill`),
@@ -74,7 +76,8 @@ func (e *scheduleEntry) checkMinionFunction(function string) error {
 	return nil
 }
 
-// checkRunner returns an error if function is known not to be one of Salt's runners.
+// checkRunner checks that function is a Salt runner, a function that a master can run. It accepts any function of an
+// unknown module.
 func checkRunner(function string) error {
 	module, name, _ := strings.Cut(function, ".")
 	runners, known := runnerFunctions[module]

@@ -9,8 +9,8 @@ import (
 // running, and it doesn't show whether a minion can run an entry's function. It also shows the secrets behind the
 // sdb:// values of a minion's configuration as ordinary values.
 
-// HiddenDetailsTemplate is a Jinja template for slsutil.renderer that renders to [HiddenDetails] as JSON. It runs on
-// the minion, so that no arguments of entries reach the master's job cache.
+// HiddenDetailsTemplate is a Jinja template that outputs a minion's [HiddenDetails] as JSON. The minion renders it with
+// Salt's slsutil.renderer. This keeps the arguments of schedule entries out of the master's job cache.
 const HiddenDetailsTemplate = `{% set names = [] %}` +
 	`{% set dropins = salt['file.join'](salt['file.dirname'](opts.conf_file), opts.default_include) %}` +
 	`{% for file in [opts.conf_file] + salt['file.find'](dropins) if salt['file.file_exists'](file) %}` +
@@ -70,7 +70,7 @@ func (h HiddenDetails) restoreFields(schedule map[string]any) {
 	}
 }
 
-// wasCheckedOnMinions reports whether all of the entry's minions have returned their [HiddenDetails].
+// wasCheckedOnMinions reports whether every minion with this entry has supplied the details that schedule.list omits.
 func (e *scheduleEntry) wasCheckedOnMinions() bool {
 	isUnchecked := func(minion string) bool { return e.src.Hidden[minion].Fields == nil }
 	return len(e.targets.minions) > 0 && !slices.ContainsFunc(e.targets.minions, isUnchecked)
@@ -88,9 +88,9 @@ func (r *sourceReader) dropSDBEntries(minion string, schedule map[string]any) {
 	}
 }
 
-// mayHaveDecryptedArguments reports whether the entry's arguments could contain secrets in clear text. Salt may have
-// decrypted them from a pillar, or read them from sdb through an included file. A minion doesn't reveal which values
-// those are, so this is true for every entry from schedule.list that has arguments.
+// mayHaveDecryptedArguments reports whether the entry's arguments could contain secrets in clear text. Salt's
+// schedule.list prints decrypted pillar values and sdb secrets like any other value. All arguments that come from
+// schedule.list are therefore suspect.
 func (e *scheduleEntry) mayHaveDecryptedArguments() bool {
 	return e.listed && (isTruthy(e.fields["args"]) || isTruthy(e.fields["kwargs"]))
 }

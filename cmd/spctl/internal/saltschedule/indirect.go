@@ -17,14 +17,13 @@ var (
 	wordSeparators = regexp.MustCompile(`[\s"'\\=:,\[\]{}]+`)
 )
 
-// reverseConditionKeys are the requisites that add a condition or arguments to the states that they name.
+// reverseConditionKeys are the keys with which one Salt state adds a condition or arguments to another state.
 var reverseConditionKeys = []string{"onchanges_in", "onfail_in", "prereq_in", "use_in"}
 
-// readIndirectChanges finds the states in a state file that change a schedule indirectly. Such a state either calls a
-// function like schedule.delete, or names another state in a requisite like onchanges_in. The entries that it affects
-// are not converted.
-//
-// It adds a note for each call of a schedule function, and reports whether there was one.
+// readIndirectChanges excludes entries from the import if a state in document changes them indirectly. A state can do
+// that in two ways:
+//   - It calls a function such as schedule.delete. This also adds a note and sets hasCall.
+//   - It refers to the entry's state with a key such as onchanges_in.
 func (r *sourceReader) readIndirectChanges(document map[string]any) (hasCall bool) {
 	for _, id := range sortedKeys(document) {
 		declaration, _ := asMap(document[id])
@@ -40,9 +39,8 @@ func (r *sourceReader) readIndirectChanges(document map[string]any) (hasCall boo
 	return hasCall
 }
 
-// readScheduleCall reports whether a state calls a function that changes Salt's schedule, such as schedule.delete.
-// items is the state's argument list. For each such call, it adds a note and keeps the affected entries from being
-// converted.
+// readScheduleCall reports whether a state changes Salt's schedule by calling a function such as schedule.delete. If
+// so, it adds a note and excludes the affected entries from the import. items is the state's argument list.
 func (r *sourceReader) readScheduleCall(id string, items []any) bool {
 	text := id + " " + formatValue(items) // a state's ID is its default name
 	calls := scheduleChange.FindAllStringSubmatch(text, -1)
@@ -59,9 +57,8 @@ func (r *sourceReader) readScheduleCall(id string, items []any) bool {
 	return len(calls) > 0
 }
 
-// readReverseRequisites looks for requisites such as onchanges_in in items, the argument list of the state with the
-// given ID. They add a condition or arguments to the states that they name, so it keeps the entries of those states
-// from being converted.
+// readReverseRequisites handles keys such as onchanges_in, with which one Salt state modifies another. It excludes the
+// modified state's entries from the import. id and items are the ID and arguments of the modifying state.
 func (r *sourceReader) readReverseRequisites(id string, items []any) {
 	for _, item := range items {
 		argument, _ := asMap(item)

@@ -49,8 +49,9 @@ func (e *scheduleEntry) saltInterval() (interval int, err error) {
 	return interval, nil
 }
 
-// readInterval converts the entry's interval to fixed times of day, and stores them in p. If the entry may only run in
-// a daily window, the times are aligned to the start of the window, because Salt runs an overdue entry at that moment.
+// readInterval converts the entry's interval to fixed times of day, and stores them in p. If the entry has a daily time
+// window, the times are counted from its opening. This mimics Salt, which runs an overdue entry as soon as the window
+// opens.
 func (e *scheduleEntry) readInterval(p *startPlan) error {
 	interval, err := e.saltInterval()
 	if err != nil {

@@ -52,7 +52,7 @@ func asMap(v any) (map[string]any, bool) {
 	return m, true
 }
 
-// asTextKeyedMap is like asMap, but returns false if a key is not text.
+// asTextKeyedMap returns v as a Go map. It returns false unless v is a mapping with only string keys.
 func asTextKeyedMap(v any) (map[string]any, bool) {
 	if m, ok := v.(*mapping); !ok || slices.ContainsFunc(m.keys, isNotText) {
 		return nil, false

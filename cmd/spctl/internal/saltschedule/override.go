@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// override records that something in a Salt file disables, removes or changes schedule entries, possibly those of other
-// files. The affected entries are not converted, because the result depends on the order in which Salt merges the
-// files, and that order is unknown.
+// override is a setting in a Salt file that disables, removes or changes schedule entries, even in other files. Its
+// effect depends on the order in which Salt merges the files. That order is unknown, so the affected entries are not
+// imported.
 type override struct {
 	targets targetSet
 	master  bool
@@ -20,8 +20,8 @@ type override struct {
 	warnOnly bool
 }
 
-// addOverride records that the current file disables or changes the entries for which affects returns true, so that
-// they are not converted. This applies only to entries whose minions may also be targets of the file.
+// addOverride excludes entries from the import because the current file disables or changes them. affects selects the
+// entries. It is applied only to entries that may share a minion with the file.
 //
 // reason is shown after the file's name, so it must start with a verb, as in "disables it".
 func (r *sourceReader) addOverride(reason string, affects func(*scheduleEntry) bool) {
@@ -33,8 +33,8 @@ func (r *sourceReader) addOverride(reason string, affects func(*scheduleEntry) b
 	})
 }
 
-// addWarning records a warning for the entries for which affects returns true. It takes the same arguments as
-// addOverride, but the entries still become jobs.
+// addWarning warns that the current file may affect some entries, which are still imported. affects selects the
+// entries. reason is shown after the file's name, so it must start with a verb.
 func (r *sourceReader) addWarning(reason string, affects func(*scheduleEntry) bool) {
 	if !r.listed {
 		r.addOverride(reason, affects)
@@ -42,8 +42,8 @@ func (r *sourceReader) addWarning(reason string, affects func(*scheduleEntry) bo
 	}
 }
 
-// warnAboutInheritedKeys warns about the keys, such as "splay", that a file sets for the whole schedule rather than for
-// one entry. Salt also applies them to the entries of other files, but the import doesn't.
+// warnAboutInheritedKeys warns if a file sets a default, such as "splay", for the whole schedule. Salt applies the
+// default to the entries of all files. The import applies it only within this file.
 func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntries bool) {
 	inherited := inheritedFields(schedule)
 	for _, key := range sortedKeys(inherited) {
@@ -58,9 +58,9 @@ func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntrie
 	}
 }
 
-// overrideMainFile keeps the entries of Salt's main configuration file from being converted if the current source is
-// one of its drop-in files, such as minion.d/x.conf. Salt merges the schedules of drop-in files with each other, and
-// the result replaces the main file's schedule.
+// overrideMainFile handles a drop-in configuration file, such as minion.d/x.conf. In Salt, the schedules of drop-in
+// files replace the schedule in the main file. The main file's entries are therefore excluded from the import. For any
+// other kind of file, it does nothing.
 func (r *sourceReader) overrideMainFile() {
 	mainFile, isDropIn := strings.CutSuffix(filepath.Dir(r.src.Name), ".d")
 	if isDropIn && r.src.Rendered {
@@ -73,8 +73,8 @@ func entryNameMatcher(name string) func(*scheduleEntry) bool {
 	return func(e *scheduleEntry) bool { return e.name == name }
 }
 
-// readBlackout checks whether a pillar sets minion_blackout, which makes a minion refuse all but a few allowed
-// functions. If so, it keeps the entries with other functions from being converted.
+// readBlackout handles the pillar setting minion_blackout, which blocks all but a few functions on a minion. Entries
+// that call a blocked function are excluded from the import.
 func (r *sourceReader) readBlackout(document map[string]any) {
 	if r.src.Rendered || !isTruthy(document["minion_blackout"]) {
 		return
@@ -86,8 +86,8 @@ func (r *sourceReader) readBlackout(document map[string]any) {
 	})
 }
 
-// overrideIfUnusable keeps other entries with e's name from being converted if e is disabled, or lacks a time or a
-// function. Salt merges entries of the same name, so e may disable or change them.
+// overrideIfUnusable handles an entry that is disabled, or lacks a time or a function. Salt merges entries by name, so
+// e may disable or change an entry in another file. Entries with the same name are therefore excluded from the import.
 func (r *sourceReader) overrideIfUnusable(e *scheduleEntry) {
 	switch {
 	case e.isDisabled():
@@ -108,8 +108,8 @@ func (e *scheduleEntry) isComplete() bool {
 	return hasTime && slices.ContainsFunc(functionKeys, e.has)
 }
 
-// dropOverriddenEntries returns the entries that can be converted as they are written. It drops those that an override
-// affects, or that another file defines differently, and adds a note for each.
+// dropOverriddenEntries drops each entry that is disabled, changed or redefined elsewhere, and adds a note about it. It
+// returns the remaining entries.
 func (c *converter) dropOverriddenEntries(entries []*scheduleEntry, overrides []override) (kept []*scheduleEntry) {
 	definitions := make(map[string][]*scheduleEntry)
 	for _, e := range entries {
@@ -130,9 +130,11 @@ func (c *converter) dropOverriddenEntries(entries []*scheduleEntry, overrides []
 	return kept
 }
 
-// checkOverrides returns an error if one of the overrides affects the entry, or if the same minions get a different
-// entry of the same name. definitions holds all entries with that name. If the targets of two such entries only might
-// overlap, it adds a warning instead.
+// checkOverrides returns an error if the entry is overridden or has a conflicting definition. definitions holds all
+// entries with the same name.
+//
+// Two different definitions conflict if they apply to the same minion. If it is unclear whether they do, the entry only
+// gets a warning.
 func (e *scheduleEntry) checkOverrides(overrides []override, definitions []*scheduleEntry) error {
 	for _, o := range overrides {
 		if o.master != e.master || !o.affects(e) || !o.targets.mayOverlap(e.targets) {

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// osTerm matches the start of a target's term that selects an operating system, unless "not" precedes it.
+// osTerm matches the start of an operating system test in a Salt target, such as "G@os:". It skips negated tests, such
+// as "not G@os:".
 const osTerm = `(?i)(^|\(|\band |\bor )\s*[A-Z]@(os|os_family|osfinger|osfullname|kernel):`
 
 var (

@@ -8,8 +8,9 @@ import (
 )
 
 var (
-	// supportedRenderers matches the pipelines whose result can be read from the file, unless it contains Jinja or
-	// ciphertext. The groups are Jinja, the format, and Jinja in the old notation.
+	// supportedRenderers matches the Salt renderer pipelines that can be imported, such as "jinja|yaml|gpg". The file
+	// must still be free of Jinja tags and ciphertext. The capture groups are the "jinja|" prefix, the format, and the
+	// older "_jinja" suffix.
 	supportedRenderers = regexp.MustCompile(`^(jinja\|)?(yaml|json)(?:(_jinja)|(?:\|gpg|\|nacl)*)$`)
 	rendererSeparator  = regexp.MustCompile(`\s*\|\s*`)
 	ciphertextPattern  = regexp.MustCompile(`-----BEGIN PGP MESSAGE-----|NACL\[`)
@@ -37,10 +38,10 @@ func cutRendererLine(text []byte) (rendererLine, []byte) {
 	return line, text[len(first):]
 }
 
-// checkNotEncrypted returns an error if an entry that was read from a file contains ciphertext. This holds even if the
-// file selects no decrypting renderer, because the master's configuration may still make Salt decrypt it.
+// checkNotEncrypted returns an error if the entry contains ciphertext. The file's own renderers don't matter, because
+// decryption can also be configured on the master.
 //
-// Entries from schedule.list are not checked, because they already have the values that Salt passes to the function.
+// Entries from schedule.list always pass, because any decryption has already happened.
 func (e *scheduleEntry) checkNotEncrypted() error {
 	if !e.listed && ciphertextPattern.MatchString(sortedMapping(e.fields).String()) {
 		return errors.New("has an encrypted value: import it with --minions, and move that value to the job's secrets")

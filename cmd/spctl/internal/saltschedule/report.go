@@ -7,10 +7,11 @@ import (
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
 )
 
-// maxNamedMinions is how many minions a note names.
+// maxNamedMinions is the maximum number of minions listed in one note.
 const maxNamedMinions = 5
 
-// maxRepeatedNotes is how often the report repeats a difference. If more entries have it, they share one note.
+// maxRepeatedNotes is the maximum number of entries that get their own copy of the same warning. Above this limit, the
+// entries share one note.
 const maxRepeatedNotes = 3
 
 // noteLeftOut records why an entry doesn't become a job.

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// convertedKey matches the text that Salt's JSON output writes for a key that is a number, a boolean or null.
+// convertedKey matches JSON keys that may originally have been a number, a boolean or null, such as "80" or "true".
 var convertedKey = regexp.MustCompile(`^(-?(0|[1-9]\d*)(\.\d+)?(e[-+]\d+)?|true|false|null)$`)
 
 // readResponses reads the output of Salt's schedule.list, which maps each minion's ID to its response.
@@ -46,11 +46,11 @@ func (r *sourceReader) responseTargets(minion string, responseCount int) targetS
 	return targetSet{minions: []string{minion}}
 }
 
-// noteNestedSchedule adds a note about a schedule that is nested under key, where Salt doesn't look for it. parent is
-// the value of key.
+// noteNestedSchedule adds a note that Salt ignores a schedule because it is nested under key. parent is the value of
+// key.
 //
-// If the file is not known to be a Salt file, it could also be the output of pillar.items, with key as a minion's ID.
-// The note then mentions that possibility.
+// The output of pillar.items looks the same, with a minion's ID as the key. If the file could be that output, the note
+// says so.
 func (r *sourceReader) noteNestedSchedule(key string, parent, schedule map[string]any) {
 	if _, hasScheduleKey := lookUpScheduleKey(parent); r.src.SaltFile || !hasScheduleKey {
 		r.noteMisplacedEntries(key+": ", schedule)
@@ -60,9 +60,8 @@ func (r *sourceReader) noteNestedSchedule(key string, parent, schedule map[strin
 		`in a pillar file, Salt runs only a top-level "schedule" key`, key)
 }
 
-// isResponse reports whether a schedule that is nested under a top-level key is a minion's response to schedule.list. A
-// pillar with a misspelled or nested "schedule" key has the same structure. The decision is therefore based on the
-// file's format and name, and on the keys of the entries.
+// isResponse guesses whether a nested schedule is the output of Salt's schedule.list, rather than a mistake in a
+// pillar. Both have the same structure, so it goes by the file's format, the file's name and the entries' keys.
 func (r *sourceReader) isResponse(schedule map[string]any) bool {
 	if r.isJSON {
 		return !r.src.SaltFile || hasScheduleListKeys(schedule)
@@ -124,9 +123,8 @@ func parseScheduleListResponse(v any) (map[string]any, bool) {
 	return nil, true // the minion's schedule is empty
 }
 
-// undoScheduleListChanges reverts the changes that Salt's schedule.list makes to an entry when it prints it. For a
-// change that can't be reverted, such as sorted keys, it adds a warning. listed is the entry as it appears in the
-// minion's response.
+// undoScheduleListChanges restores an entry that Salt's schedule.list has altered for display. Some changes, such as
+// sorted keys, can't be undone and cause a warning. listed is the entry as schedule.list printed it.
 func (r *sourceReader) undoScheduleListChanges(e *scheduleEntry, listed map[string]any) {
 	// schedule.list adds "enabled" to each entry that lacks it, and then removes the keys whose value is null.
 	if _, hasSaved := listed["saved"]; (hasSaved || r.src.Listed) && !e.has("enabled") {

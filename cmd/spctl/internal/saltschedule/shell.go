@@ -30,7 +30,8 @@ var bashBuiltins = strings.Fields(`. : [ [[ alias bg bind break builtin caller c
 	jobs kill let local logout mapfile popd printf pushd pwd read readarray readonly return select set shift shopt
 	source suspend test time times trap true type typeset ulimit umask unalias unset wait`)
 
-// portableOptions lists the builtins that work the same in any shell, each with the options for which that is true.
+// portableOptions maps each portable shell builtin to its portable options. Portable means that all shells behave the
+// same.
 var portableOptions = map[string]*regexp.Regexp{
 	":": noOptions, "true": noOptions, "false": noOptions, "break": noOptions, "continue": noOptions, "cd": noOptions,
 	"pwd": noOptions, "exit": noOptions, "export": noOptions, "unset": noOptions, "umask": noOptions, "wait": noOptions,
@@ -47,11 +48,9 @@ var (
 	testOptions = regexp.MustCompile(`^-([bcdefghLnprSstuwxz]|eq|ne|[gl][te]|[no]t|ef)$`)
 )
 
-// mayNeedBash reports whether command might behave differently in /bin/sh than in Bash. It returns true when in doubt:
-// builtins, file descriptors and arithmetic count as portable only in known forms.
-//
-// A false positive is harmless, because the job then calls the original Salt function instead of running the command
-// directly.
+// mayNeedBash reports whether command might behave differently in /bin/sh than in Bash. It returns true for any
+// unfamiliar use of builtins, file descriptors or arithmetic. A false positive is harmless: the job just keeps running
+// the command through Salt.
 func mayNeedBash(command string) bool {
 	file, err := syntax.NewParser(syntax.Variant(syntax.LangPOSIX)).Parse(strings.NewReader(command), "")
 	if err != nil || bashSyntax.MatchString(command) {

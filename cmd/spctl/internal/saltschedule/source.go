@@ -18,7 +18,7 @@ var (
 		`^__(mine_interval|master_alive.*|master_failback|proxy_keepalive|ping_master|update_grains)$`)
 )
 
-// inheritedKeys are the keys directly below "schedule" that apply to each entry without such a key of its own.
+// inheritedKeys are the keys that can be set directly under "schedule", as defaults for all entries.
 var inheritedKeys = []string{"splay", "skip_during_range", "skip_function"}
 
 // masterKeys are settings that only a master's configuration has.
@@ -27,7 +27,7 @@ var masterKeys = []string{
 	"publisher_acl", "rest_cherrypy", "runner_dirs", "worker_threads",
 }
 
-// sourceReader collects the entries of one source, and a note for each part that it skips.
+// sourceReader extracts the schedule entries from one file. It records a note for anything that it skips.
 type sourceReader struct {
 	src        *Source // a copy, which the reader completes from the text
 	master     bool
@@ -137,10 +137,10 @@ func isSaltFile(document any) bool {
 	return isSchedule || len(scheduleStates(m)) > 0
 }
 
-// isScheduleListOutput reports whether the documents are the minions' responses to schedule.list.
+// isScheduleListOutput reports whether the documents are the output of Salt's schedule.list.
 //
-// In YAML, such output can look like a pillar with a nested schedule. YAML is therefore accepted only if each response
-// is a string, which is what schedule.list returns by default.
+// In YAML, each minion's response must be a string, as it is by default. A mapping would be ambiguous: it could also be
+// a pillar with a nested schedule.
 func isScheduleListOutput(documents []any, isJSON bool) bool {
 	for _, document := range documents {
 		if isSaltFile(document) {
@@ -195,8 +195,8 @@ func (r *sourceReader) readDocument(file *mapping) {
 	}
 }
 
-// readMinionID makes the source's jobs target the minion named by id, the value of the "id" key in a minion's
-// configuration file. It does nothing if the source already has targets.
+// readMinionID handles the "id" key of a minion's configuration file. If the file has no targets yet, that minion
+// becomes the target of its jobs.
 func (r *sourceReader) readMinionID(id any) {
 	if r.src.Rendered && !r.master && r.src.Targets == "" && isTruthy(id) {
 		r.src.Targets = fmt.Sprint(id)

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// minIntervalForSplay is the shortest interval for which a job's starts are spread out (splayed) by default. Under
-	// Salt, each minion counted the interval from its own startup, so the minions did not all run the job at the same
-	// time.
+	// minIntervalForSplay is the shortest interval that gets a splay (random delay) by default. The splay keeps the
+	// machines from all starting at once. Salt needed none, because each minion counted the interval from its own
+	// startup.
 	minIntervalForSplay = 5 * minute
 	// maxDefaultSplay is the upper limit of the splay that a job gets by default.
 	maxDefaultSplay = 10 * minute
@@ -17,7 +17,7 @@ const (
 	maxSplay = day
 )
 
-// fixedDelay ends the notes about a splay that is longer than the time between starts.
+// fixedDelay is the shared ending of the warnings that a splay (random delay) is longer than the time between starts.
 const fixedDelay = "a machine's delay, which is the same in every run, so some machines always run it less often"
 
 // parseSplay parses an entry's "splay", a random delay, into its minimum and maximum in seconds. v is either a number,
@@ -107,11 +107,12 @@ func (p *startPlan) delay(seconds int) error {
 	return nil
 }
 
-// noteSplayWithFilter handles an entry that has both a splay (random delay) and a filter that excludes some of its
-// starts. skipsStarts says whether the filter does so.
+// noteSplayWithFilter reports a Salt quirk that affects entries with both a splay (random delay) and a time filter.
+// When the filter excludes a start, Salt keeps that start pending:
+//   - A "cron" entry runs as soon as the filter allows. This causes a warning.
+//   - A "when" entry never runs again. This causes an error.
 //
-// Salt remembers an excluded start until the entry has run. A "cron" entry therefore runs as soon as the filter allows,
-// and gets a warning. A "when" entry never runs again, which is an error.
+// skipsStarts is true if the filter excludes at least one start.
 func (e *scheduleEntry) noteSplayWithFilter(p *startPlan, skipsStarts bool) error {
 	if !skipsStarts || !isTruthy(e.fields["splay"]) {
 		return nil

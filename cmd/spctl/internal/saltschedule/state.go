@@ -16,16 +16,18 @@ var stateEntryKeys = []string{
 	"returner", "return_config", "return_kwargs", "run_on_start",
 }
 
-// stateControlKeys are the arguments of a state that don't affect the entry.
+// stateControlKeys are general arguments of a Salt state. They have no effect on the schedule entry.
 var stateControlKeys = []string{
 	"name", "persist", "offline", "test", "order", "failhard", "require_in", "watch_in", "listen", "listen_in",
 	"onchanges_in", "onfail_in", "prereq_in", "use_in",
 }
 
-// stateRequirementKeys are the arguments that name states which must succeed first. They usually do.
+// stateRequirementKeys are the arguments that make a Salt state depend on the success of other states. The import
+// assumes that those states succeed.
 var stateRequirementKeys = []string{"require", "require_any", "watch", "watch_any"}
 
-// stateConditionKeys are the arguments with which only the minion can tell whether the state adds the entry.
+// stateConditionKeys are the arguments that make a Salt state's effect unpredictable. Only the minion can evaluate
+// them.
 var stateConditionKeys = []string{
 	"onlyif", "unless", "creates", "onchanges", "onchanges_any", "onfail", "onfail_any", "onfail_all", "prereq",
 	"names", "use",
@@ -129,8 +131,8 @@ func (s *scheduleState) entryNames() (names []string) {
 	return names
 }
 
-// readExtend reads v, the "extend" section of a state file, which changes states that are defined elsewhere. It keeps
-// the entries of those states from being converted. Like Salt, it matches a state by ID or by name.
+// readExtend reads a state file's "extend" section, which changes states in other files. Entries defined by a changed
+// state are excluded from the import. As in Salt, states are matched by ID or by name.
 func (r *sourceReader) readExtend(v any) {
 	extended, _ := asMap(v)
 	for _, id := range sortedKeys(extended) {
@@ -140,8 +142,8 @@ func (r *sourceReader) readExtend(v any) {
 	}
 }
 
-// readExclude reads v, the "exclude" section of a state file, which removes states by ID or by SLS name. It keeps the
-// entries of those states from being converted.
+// readExclude reads a state file's "exclude" section, which removes states by ID or by SLS name. Entries defined by a
+// removed state are not imported.
 func (r *sourceReader) readExclude(v any) {
 	items, _ := v.([]any)
 	for _, item := range items {
@@ -157,8 +159,8 @@ func (r *sourceReader) readExclude(v any) {
 	}
 }
 
-// matchesSLS reports whether a glob of SLS names may match a file. The root of the state tree is unknown, so it
-// compares only the last part of the name.
+// matchesSLS reports whether an SLS glob such as "web.cron*" may refer to the given state file. It compares only the
+// last component ("cron*"), because the root directory of the states is unknown.
 func matchesSLS(glob, file string) bool {
 	name := path.Base(strings.TrimSuffix(strings.TrimSuffix(file, ".sls"), "/init"))
 	matches, _ := path.Match(glob[strings.LastIndex(glob, ".")+1:], name)
@@ -192,8 +194,8 @@ func (e *scheduleEntry) setStateArguments(state scheduleState) error {
 	return e.checkStateAddsEntry(state)
 }
 
-// checkStateAddsEntry returns an error if a schedule.present state would not add the entry. It covers only the rules of
-// schedule.present and schedule.add that don't apply to entries in a pillar.
+// checkStateAddsEntry returns an error if Salt's schedule.present state would refuse to add the entry. The general
+// rules for all entries are checked elsewhere.
 func (e *scheduleEntry) checkStateAddsEntry(state scheduleState) error {
 	splay, isRange := asMap(e.fields["splay"])
 	switch {

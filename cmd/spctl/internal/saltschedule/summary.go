@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// jobCounts counts the jobs that are affected by each of the most common warnings. Such a warning is shown once for the
-// whole import, instead of once per job.
+// jobCounts holds the number of affected jobs for each common warning. These warnings are shown once per import,
+// instead of once per job.
 type jobCounts struct {
 	onAllMachines, fromScheduleList, withoutZone, withInterval, withDefaultSplay, withCommand int
 	mayHaveSecrets, mayHaveHiddenFields                                                       int

@@ -55,8 +55,8 @@ func (t *targetSet) add(other targetSet) {
 
 func (t *targetSet) matchesAll() bool { return slices.Contains(t.expressions, "*") }
 
-// mayOverlap reports whether some minion could match both an expression of t and an expression of other. Minions that
-// are listed by ID are not compared.
+// mayOverlap reports whether the two sets could have a minion in common. It compares only their target expressions, and
+// ignores minions listed by ID.
 func (t *targetSet) mayOverlap(other targetSet) bool {
 	return slices.ContainsFunc(t.expressions, func(a string) bool {
 		return slices.ContainsFunc(other.expressions, func(b string) bool { return mayMatchSameMinion(a, b) })

@@ -105,7 +105,7 @@ func (e *scheduleEntry) readTimings(p *startPlan) (err error) {
 	return err
 }
 
-// repeatingTimes returns the times of day of all timings that are not for a single date.
+// repeatingTimes returns the times of day of the plan's recurring starts. It omits one-time starts.
 func (p *startPlan) repeatingTimes() (times []int) {
 	for _, t := range p.timings {
 		if t.date.IsZero() {

@@ -67,9 +67,10 @@ func (r *sourceReader) resolveWhens(document, schedule map[string]any) {
 	}
 }
 
-// hasUnreadableWhen reports whether the entry's "when" key has an item that can't be parsed as a time. A string without
-// digits doesn't count, because it is assumed to be a named time. Salt looks such a name up in "whens", and if it is
-// missing there, skips only this entry.
+// hasUnreadableWhen reports whether the entry's "when" key contains a time that can't be parsed.
+//
+// A string without digits, such as "lunch", is accepted as a name from Salt's "whens" setting. Even an undefined name
+// is harmless to other entries.
 func (e *scheduleEntry) hasUnreadableWhen() bool {
 	return slices.ContainsFunc(asList(e.fields["when"]), func(item any) bool {
 		text, isText := item.(string)

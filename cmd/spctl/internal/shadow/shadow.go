@@ -124,8 +124,8 @@ type Result struct {
 }
 
 const (
-	// maxStartDelay is the longest delay after a scheduled time at which a run is still attributed to that time. The
-	// Python Saltpeter never catches up on missed starts, but it may be slow.
+	// maxStartDelay is how late a run can start and still count for its scheduled time. It only has to allow for
+	// slowness, because the Python Saltpeter never catches up on missed starts.
 	maxStartDelay = 10 * time.Minute
 	// duplicateWindow is how soon a second run must follow the first to count as a duplicate. After that, it counts as
 	// a manual run.
@@ -201,8 +201,8 @@ func assignEntriesToTicks(ticks []tickWithRuns, entries []LogEntry) {
 	}
 }
 
-// reassignLateRuns corrects the tick (scheduled start) of runs that began only after the job was due again. If a tick
-// has several runs and the previous tick has none, the first run moves to the previous tick.
+// reassignLateRuns corrects runs that started so late that they were assigned to the next scheduled time (tick). For
+// example, if 10:00 has no run and 10:01 has two, the earlier run moves to 10:00.
 func reassignLateRuns(ticks []tickWithRuns) {
 	for i := 1; i < len(ticks); i++ {
 		tick, previous := &ticks[i], &ticks[i-1]
@@ -298,8 +298,8 @@ func (r *Result) MaxDelay() (longest time.Duration) {
 	return longest
 }
 
-// DeleteFunc removes the entries for which shouldDrop returns true. Callers use it to drop entries that can't be
-// compared, and entries that this cluster itself wrote to the Python Saltpeter's logs or search indices.
+// DeleteFunc removes the entries for which shouldDrop returns true. For example, callers remove this cluster's own
+// entries, since both schedulers can write to the same logs.
 func (r *RunLog) DeleteFunc(shouldDrop func(job string, e *LogEntry) bool) {
 	for job, entries := range r.Jobs {
 		r.Jobs[job] = slices.DeleteFunc(entries, func(e LogEntry) bool { return shouldDrop(job, &e) })

@@ -75,8 +75,8 @@ func (s *simulation) activateConfig(files *config.Result) error {
 	return s.apply("n1", &fsm.InitCluster{ClusterID: "sample"}, fsm.NewestRules(), definitions, revision)
 }
 
-// scheduleTicks adds a simulation step for each of the job's scheduled times (ticks). The step claims the run for that
-// time. A job that runs very often gets steps only for the last frequentHistoryLength of the history.
+// scheduleTicks makes the simulation start a run of the job at each scheduled time (tick). If the job runs very often,
+// only the end of its history is simulated. frequentHistoryLength is the length of that part.
 func (s *simulation) scheduleTicks(job *saltpeter.Job) {
 	schedule := cronexpr.CompileCached(&job.Schedule)
 	tick, ok := schedule.NextUnix(s.now.Unix())

@@ -126,7 +126,8 @@ func (s *simulation) simulateCommand(job *saltpeter.Job, machine string, variabl
 	return result
 }
 
-// updatesOf returns a wrapper's updates for the output and the exit code of a command.
+// updatesOf converts a simulated command's result to the messages that a wrapper would send: one per line of output,
+// and then one with the exit code.
 func updatesOf(result sample.Result) (updates []saltpeter.Update) {
 	add := func(offset time.Duration, update saltpeter.Update) {
 		update.Seq = uint64(len(updates) + 1)

@@ -16,7 +16,7 @@ import (
 // term is the Raft term of the whole history.
 const term = 1
 
-// leaderActor is the actor of the commands that the leader proposes.
+// leaderActor is the name recorded as the author of the simulated leader's commands.
 const leaderActor = "schedule"
 
 // simulation applies commands to a state machine in simulated time.

@@ -66,11 +66,11 @@ func Actions(demoStart time.Time) []Action {
 	}
 }
 
-// FirstJobs returns the jobs to start when the demo begins. They make up for what a restored history lacks: unfinished
-// runs and open notifications.
-//
-// One is a long job, so that a run is in progress. The others fail because of the simulated full disk on one machine.
-// Their failures open notifications, so that the user is also notified when they recover.
+// FirstJobs returns the jobs to start when the demo begins. They provide two things that the restored sample history
+// can't:
+//   - A run in progress. One of the jobs takes a long time.
+//   - Failure notifications. The other jobs fail on a machine with a simulated full disk. Without these notifications,
+//     the user would not be notified when the jobs recover.
 func FirstJobs() []string {
 	return []string{"backup-orders", "migrate-uploads", "check-disk-space", "highstate"}
 }

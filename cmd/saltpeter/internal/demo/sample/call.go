@@ -63,13 +63,12 @@ func (c Call) Simulate() Result {
 	return program(&c)
 }
 
-// succeed returns a successful result with the given lines of output. Its duration is the usual parameter, randomly
-// varied by up to 8%.
+// succeed returns a successful result with the given output. It randomly varies the given duration by up to 8%.
 func (c *Call) succeed(usual time.Duration, lines ...string) Result {
 	return Result{Lines: lines, Duration: usual * time.Duration(c.randomBetween(920, 1080)) / 1000}
 }
 
-// fail is like succeed, with another exit code.
+// fail returns a result with the given exit code and output. It randomly varies the given duration by up to 8%.
 func (c *Call) fail(exitCode int, usual time.Duration, lines ...string) Result {
 	result := c.succeed(usual, lines...)
 	result.ExitCode = exitCode

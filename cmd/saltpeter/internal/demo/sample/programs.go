@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// programs holds the simulated programs by name. They come first in the PATH of every job, including the user's own, so
-// their names differ from those of real programs, except for salt-call.
+// programs holds the simulated programs by name. They come first in every job's PATH, even in jobs that the user adds.
+// Their names are made up, so that they don't hide real programs. The only exception is salt-call.
 var programs = map[string]func(*Call) Result{
 	"bill-customers":    successfulProgram(3*time.Minute, "%d invoices created and sent", 180, 260),
 	"compress-logs":     successfulProgram(12*time.Second, "%d log files compressed", 14, 40),
@@ -74,8 +74,8 @@ func deleteCoreDumps(c *Call) Result {
 	return result
 }
 
-// copyToStorage simulates copying a directory to the backup storage. The backup-warehouse and backup-uploads jobs both
-// run it, and take turns using the storage. The first job's copy is made slow enough that the second job has to wait.
+// copyToStorage simulates copying a directory to the backup storage. Only one job can use the storage at a time. To
+// demonstrate this, the backup-warehouse job copies for so long that backup-uploads has to wait.
 func copyToStorage(c *Call) Result {
 	if c.firstArg() == "/srv/uploads" {
 		return c.succeed(35*time.Minute, progressLines("%d of %d GB copied", 10, c.randomBetween(310, 320))...)
