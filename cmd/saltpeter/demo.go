@@ -33,7 +33,7 @@ func runDemo(args []string) int {
 // runDemoHelper runs one of the demo's helper programs, such as kill-leader, and returns the exit code. Each helper is
 // a link to this executable, and the name in os.Args[0] selects the program.
 func runDemoHelper() int {
-	code, err := demo.RunHelper(os.Args, os.Stdout)
+	code, err := demo.RunHelperProgram(os.Args, os.Stdout)
 	if err != nil {
 		printError(err)
 	}

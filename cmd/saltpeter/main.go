@@ -56,7 +56,7 @@ func printStdout(format string, args ...any) {
 }
 
 func runMain() int {
-	if demo.IsHelper(os.Args[0]) {
+	if demo.IsHelperProgram(os.Args[0]) {
 		return runDemoHelper()
 	}
 	if len(os.Args) > 1 {

@@ -50,9 +50,9 @@ func catchUpParentLine(r *api.Run) string {
 	return "catches up on " + r.Parent
 }
 
-// endedCatchUpLine says why a run's catch-up period has ended. During that period, machines that missed the run can
+// catchUpEndReasonLine says why a run's catch-up period has ended. During that period, machines that missed the run can
 // still run the job late. It returns "" if the period is still open, or if the run never had one.
-func endedCatchUpLine(status *api.CatchUpStatus) string {
+func catchUpEndReasonLine(status *api.CatchUpStatus) string {
 	if status == nil || status.EndText == "" {
 		return ""
 	}
@@ -70,7 +70,7 @@ func (c *cli) describePendingStarts(j *api.Job) (lines []string) {
 		return lines
 	}
 	first := &j.PlannedStarts[0]
-	lines = append(lines, first.Actor+" planned a start for "+c.formatTimeWithDistance(first.At))
+	lines = append(lines, first.Actor+" planned a start for "+c.formatAbsAndRelativeTime(first.At))
 	return append(append(lines, first.Warnings...), "see all planned starts: "+commandHint("jobs planned", j.Name))
 }
 

@@ -22,8 +22,8 @@ import (
 // defaultTimeout is the time limit for all commands except those that follow a run or a stream.
 const defaultTimeout = 30 * time.Second
 
-// environment holds everything that spctl uses from its process, so that tests can replace it.
-type environment struct {
+// processEnv holds everything that spctl uses from its process, so that tests can replace it.
+type processEnv struct {
 	in          io.Reader
 	out, errOut io.Writer
 	stdoutTTY   bool // out is a terminal
@@ -38,7 +38,7 @@ type environment struct {
 
 // cli holds the global flags and the state of one spctl invocation.
 type cli struct {
-	environment
+	processEnv
 	addr        string
 	caFile      string
 	cred        tokenFlags
@@ -55,8 +55,8 @@ type cli struct {
 }
 
 // run executes one command line and returns the exit code.
-func run(ctx context.Context, env environment, args []string) int {
-	c := &cli{environment: env, format: "table", color: "auto"}
+func run(ctx context.Context, env processEnv, args []string) int {
+	c := &cli{processEnv: env, format: "table", color: "auto"}
 	root := c.rootCommand()
 	// Pass a non-nil slice, because cobra uses os.Args for nil.
 	root.SetArgs(append([]string{}, args...))
@@ -88,7 +88,7 @@ func (c *cli) rootCommand() *cobra.Command {
 			"host's unix socket if you may open it, http://127.0.0.1:8888.",
 		Version:           version(),
 		Args:              c.rejectUnknownCommand,
-		RunE:              c.clientRunE(c.runStatus),
+		RunE:              c.clientRunE(c.runStatusCommand),
 		PersistentPreRunE: c.checkGlobalFlags,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
@@ -183,9 +183,9 @@ func (c *cli) requestContext(ctx context.Context) (context.Context, context.Canc
 	return context.WithTimeout(ctx, cmp.Or(c.timeout, defaultTimeout))
 }
 
-// followContext returns the context for a long-running command, such as one that follows a run. It has a deadline only
-// if --timeout is given.
-func (c *cli) followContext(ctx context.Context) (context.Context, context.CancelFunc) {
+// longRunningContext returns the context for a long-running command, such as one that follows a run. It has a deadline
+// only if --timeout is given.
+func (c *cli) longRunningContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	if c.timeout > 0 {
 		return context.WithTimeout(ctx, c.timeout)
 	}

@@ -184,8 +184,8 @@ func TestClusterStatusFitsIn80Columns(t *testing.T) {
 	}
 	var out syncBuffer
 	c := &cli{
-		environment: environment{out: &out, now: apitest.New().Now, getenv: func(string) string { return "" }},
-		color:       "never",
+		processEnv: processEnv{out: &out, now: apitest.New().Now, getenv: func(string) string { return "" }},
+		color:      "never",
 	}
 	c.showCluster(&cluster)
 	for line := range strings.Lines(out.String()) {

@@ -30,7 +30,7 @@ func (c *cli) doctorCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			ctx, cancel := c.followContext(cmd.Context()) // checking a whole fleet takes minutes
+			ctx, cancel := c.longRunningContext(cmd.Context()) // checking a whole fleet takes minutes
 			defer cancel()
 			return c.diagnoseAllMachines(ctx, cl)
 		},

@@ -42,7 +42,7 @@ func (c *cli) eventsCommand() *cobra.Command {
 }
 
 func (c *cli) streamEvents(ctx context.Context, cl *client.Client, req client.EventsAfter) error {
-	ctx, cancel := c.followContext(ctx)
+	ctx, cancel := c.longRunningContext(ctx)
 	defer cancel()
 	req.Trouble = c.printRetrying
 	return cl.Events(ctx, req, func(e client.StreamEvent) error {

@@ -92,7 +92,7 @@ func (c *cli) explainJobFromFiles(name string, f explainFlags) error {
 	errs := slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool { return p.Level != config.LevelError })
 	if i < 0 ||
 		slices.ContainsFunc(errs, func(p saltpeter.Problem) bool {
-			return makesScheduleUnreliable(p, result.Jobs[i])
+			return problemAffectsSchedule(p, result.Jobs[i])
 		}) {
 		c.stderr("%s", config.Format(errs))
 		return saltpeter.Errorf(saltpeter.CodeConfig, "can't explain %s: %s has %s",
@@ -112,9 +112,9 @@ func (c *cli) explainJobFromFiles(name string, f explainFlags) error {
 	return c.showExplanation(f, &explanation)
 }
 
-// makesScheduleUnreliable reports whether the configuration problem p concerns the job or one of its calendars. For
+// problemAffectsSchedule reports whether the configuration problem p concerns the job or one of its calendars. For
 // example, a job that is defined twice is still parsed, but may have the wrong schedule.
-func makesScheduleUnreliable(p saltpeter.Problem, job *saltpeter.Job) bool {
+func problemAffectsSchedule(p saltpeter.Problem, job *saltpeter.Job) bool {
 	isUnder := func(path string) bool { return p.Path == path || strings.HasPrefix(p.Path, path+".") }
 	const calendars = "saltpeter_config.calendars"
 	names := cronexpr.CompileCached(&job.Schedule).ExcludedDateNames()

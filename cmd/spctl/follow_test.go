@@ -35,7 +35,7 @@ type backgroundCommand struct {
 
 func startSpctl(ctx context.Context, n *apitest.Node, addr string, args ...string) *backgroundCommand {
 	r := &backgroundCommand{code: make(chan int, 1)}
-	env := environment{out: &r.out, errOut: &r.errs, now: n.Now, getenv: func(k string) string {
+	env := processEnv{out: &r.out, errOut: &r.errs, now: n.Now, getenv: func(k string) string {
 		return map[string]string{"SPCTL_ADDR": addr}[k]
 	}}
 	go func() { r.code <- run(ctx, env, args) }()
@@ -128,7 +128,7 @@ func TestStartFollowSucceeds(t *testing.T) {
 func TestFollowEndsLastLineOnTerminal(t *testing.T) {
 	for _, tty := range []bool{true, false} {
 		var out syncBuffer
-		f := newRunFollower(&cli{environment: environment{out: &out, stdoutTTY: tty}}, nil, "r", nil)
+		f := newRunFollower(&cli{processEnv: processEnv{out: &out, stdoutTTY: tty}}, nil, "r", nil)
 		f.showStates = true
 		w := f.newWriter("only", 4, true)
 		for _, chunk := range []string{"one\ntw", "o"} {
@@ -431,9 +431,9 @@ func TestFollowPrintsResultAfterOutput(t *testing.T) {
 	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 	var both syncBuffer
 	c := &cli{
-		environment: environment{out: &both, errOut: &both, now: n.Now, getenv: func(string) string { return "" }},
-		addr:        serve(t, n),
-		color:       "never",
+		processEnv: processEnv{out: &both, errOut: &both, now: n.Now, getenv: func(string) string { return "" }},
+		addr:       serve(t, n),
+		color:      "never",
 	}
 	cl, err := c.apiClient()
 	if err != nil {

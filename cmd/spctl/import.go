@@ -27,7 +27,7 @@ import (
 )
 
 func (c *cli) importCommand() *cobra.Command {
-	return c.parentCommand("import", "Convert another scheduler's entries into jobs",
+	return c.newParentCommand("import", "Convert another scheduler's entries into jobs",
 		c.importCrontabCommand(), c.importSaltCommand(), c.importSaltpeterCommand())
 }
 

@@ -48,7 +48,7 @@ done; true`
 // hostCrontabs holds the time zone, cron settings and crontabs that a machine reported.
 type hostCrontabs struct {
 	zone    string
-	host    *crontab.Host
+	host    *crontab.HostCronSetup
 	sources []crontab.Source
 }
 
@@ -165,7 +165,7 @@ func (im *crontabImportOptions) fetchFromMinions(ctx context.Context) ([]crontab
 func (im *crontabImportOptions) parseHostReport(machine, text string) (result hostCrontabs, err error) {
 	hasZone := false
 	var attributes *crontab.FileAttributes // from the last "stat" line, for the next file
-	result.host = &crontab.Host{}
+	result.host = &crontab.HostCronSetup{}
 	for line := range strings.Lines(text) {
 		fields := strings.Fields(line)
 		if len(fields) == 0 {

@@ -98,7 +98,7 @@ func (im *saltImportOptions) fetchSchedules(ctx context.Context) (src saltschedu
 	src = saltschedule.Source{Name: "schedule.list", Zone: im.zone, Rendered: true, Listed: true}
 	// If Salt refuses this call or a minion fails it, the details stay unknown, and the report has a warning instead.
 	_, _ = im.runSalt(ctx, &src.Hidden, "--static", "--hide-timeout", "-C", compoundExpression(im.minions),
-		"slsutil.renderer", "default_renderer=jinja|json", "string="+saltschedule.HiddenDetailsTemplate)
+		"slsutil.renderer", "default_renderer=jinja|json", "string="+saltschedule.MinionDetailsTemplate)
 	if err := ctx.Err(); err != nil {
 		return src, fmt.Errorf("ask Salt: %w", err)
 	}

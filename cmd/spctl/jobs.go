@@ -83,7 +83,7 @@ func (c *cli) showJobs(jobs []api.Job) {
 			elapsed = c.formatRunDuration(r)
 			result = c.runResultCell(r)
 		}
-		if failsDespiteLastRun(j) {
+		if hasFailuresFromOlderRuns(j) {
 			result = cell{result.text + ", still fails on " + joinFirstNames(j.FailsOn), red}
 		}
 		if j.Known != nil {
@@ -108,14 +108,14 @@ func isTriggeredByOtherJobs(j *api.Job) bool {
 	return j.Never && (j.After != "" || j.AfterFailure != "" || len(j.AfterAll) > 0)
 }
 
-// isNextStartPlanned reports whether the job's next start comes from "spctl start --at" rather than from its schedule.
-func isNextStartPlanned(j *api.Job) bool {
+// isNextStartManual reports whether the job's next start comes from "spctl start --at" rather than from its schedule.
+func isNextStartManual(j *api.Job) bool {
 	return j.NextPlanned != 0 && (j.Next == 0 || j.NextPlanned < j.Next)
 }
 
 // nextStartInMaintenance returns the job's next start if any of its machines are in maintenance then, or else nil.
 func nextStartInMaintenance(j *api.Job) *api.Planned {
-	if isNextStartPlanned(j) {
+	if isNextStartManual(j) {
 		return nil // a planned start has its own warnings
 	}
 	return j.StartInMaintenance(j.Next)
@@ -137,7 +137,7 @@ func describeMachineMaintenance(j *api.Job) string {
 // nextRunCell returns when a job is due next, or why it has no next scheduled time.
 func (c *cli) nextRunCell(j *api.Job) cell {
 	switch {
-	case isNextStartPlanned(j):
+	case isNextStartManual(j):
 		return cell{c.relativeTime(j.NextPlanned) + " (planned)", plain}
 	case j.Paused != nil && j.Paused.Active && j.Paused.Until != 0 && j.Next >= j.Paused.Until:
 		return cell{c.relativeTime(j.Next) + " (paused now)", yellow}
@@ -166,9 +166,9 @@ func (c *cli) warnAboutMaintenance(ctx context.Context, cl *client.Client, jobs 
 	}
 }
 
-// failsDespiteLastRun reports whether a job has unresolved failures that its newest run doesn't show. For example, the
-// newest run may be unfinished or killed. A failure is resolved when the job next succeeds on the same machine.
-func failsDespiteLastRun(j *api.Job) bool {
+// hasFailuresFromOlderRuns reports whether a job has unresolved failures that its newest run doesn't show. For example,
+// the newest run may be unfinished or killed. A failure is resolved when the job next succeeds on the same machine.
+func hasFailuresFromOlderRuns(j *api.Job) bool {
 	if len(j.FailsOn) == 0 || j.LastRun == nil || j.LastEnd == nil {
 		return false
 	}

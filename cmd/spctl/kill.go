@@ -51,7 +51,7 @@ func (c *cli) killCommand() *cobra.Command {
 			}
 			ctx, cancel := c.requestContext(cmd.Context())
 			defer cancel()
-			if !namesOnlyAJob(ctx, cl, args[0]) {
+			if !isJobNameNotRunID(ctx, cl, args[0]) {
 				return err
 			}
 			run, err := c.findOnlyUnfinishedRun(ctx, cl, args[0])
@@ -66,8 +66,8 @@ func (c *cli) killCommand() *cobra.Command {
 	return c.completeFirstArg(cmd, (*cli).killableIDs)
 }
 
-// namesOnlyAJob reports whether name is a job's name, and not also a run's ID.
-func namesOnlyAJob(ctx context.Context, cl *client.Client, name string) bool {
+// isJobNameNotRunID reports whether name is a job's name, and not also a run's ID.
+func isJobNameNotRunID(ctx context.Context, cl *client.Client, name string) bool {
 	if _, err := cl.Run(ctx, name); saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
 		return false
 	}

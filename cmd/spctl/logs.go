@@ -98,7 +98,7 @@ func (c *cli) showLogsSince(ctx context.Context, cl *client.Client, job string, 
 }
 
 func (c *cli) showOrFollowLogs(ctx context.Context, cl *client.Client, name string, f logFlags) error {
-	ctx, cancel := c.followContext(ctx)
+	ctx, cancel := c.longRunningContext(ctx)
 	defer cancel()
 	run, err := c.findRun(ctx, cl, name, f.follow)
 	if err != nil {

@@ -1,7 +1,7 @@
 // Command spctl is the command-line client for Saltpeter. It shows jobs, runs and their output, starts and kills runs,
 // and manages maintenance windows and the cluster. It can also check configuration files and schedules without a node.
 //
-// The cli type holds the state of one invocation, and its methods build and run the cobra commands. The environment
+// The cli type holds the state of one invocation, and its methods build and run the cobra commands. The processEnv
 // type holds everything that comes from the process. A table formats text output, and a runFollower prints a run while
 // it is in progress.
 //
@@ -24,7 +24,7 @@ func main() { os.Exit(realMain()) }
 func realMain() int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	return run(ctx, environment{
+	return run(ctx, processEnv{
 		in:         os.Stdin,
 		out:        os.Stdout,
 		errOut:     os.Stderr,

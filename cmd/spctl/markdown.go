@@ -52,7 +52,7 @@ func (r *markdownRenderer) renderBlock(node ast.Node, width int) string {
 	case *ast.Heading:
 		return r.renderHeading(node, width)
 	case *ast.FencedCodeBlock, *ast.CodeBlock:
-		return indentLines(moveLongComments(string(node.Lines().Value(r.source)), width-2), "  ", "  ")
+		return indentLines(moveCommentsAboveCode(string(node.Lines().Value(r.source)), width-2), "  ", "  ")
 	case *ast.List:
 		return r.renderList(node, width)
 	case *ast.Blockquote:
@@ -104,9 +104,9 @@ func indentLines(lines, firstPrefix, prefix string) string {
 
 var trailingComment = regexp.MustCompile(`^( *)(\S.*?) {2,}# (.*)\n$`)
 
-// moveLongComments narrows a code block by moving every trailing comment above its line. If all lines with comments
-// already fit in width, it returns the block unchanged.
-func moveLongComments(code string, width int) string {
+// moveCommentsAboveCode narrows a code block by moving every trailing comment above its line. If all lines with
+// comments already fit in width, it returns the block unchanged.
+func moveCommentsAboveCode(code string, width int) string {
 	var moved strings.Builder
 	overflows := false
 	for line := range strings.Lines(code) {

@@ -27,7 +27,7 @@ func TestWriteErrorFailsCommand(t *testing.T) {
 		"runs", "config check testdata/config/broken", "config push testdata/config/good -y",
 	} {
 		var errs syncBuffer
-		env := environment{
+		env := processEnv{
 			out:        fullDiskWriter{},
 			errOut:     &errs,
 			now:        n.Now,

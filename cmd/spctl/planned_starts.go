@@ -44,7 +44,7 @@ func (c *cli) planStart(ctx context.Context, cl *client.Client, req client.Start
 		}
 	}
 	return printResponse(c, resp, withJobHint(ctx, cl, req.Job, err), func(accepted *api.StartAccepted) {
-		c.printAcceptedStart(&accepted.PlannedStart)
+		c.printNewPlannedStart(&accepted.PlannedStart)
 		if p := &accepted.PlannedStart; p.IsPending() {
 			c.warnAboutUnmatchedMachines(ctx, cl, p.Job, p.Subset)
 		}
@@ -56,9 +56,9 @@ func newTooOldToPlanError() error {
 		WithHint("upgrade all nodes first; spctl cluster status shows their versions")
 }
 
-// printAcceptedStart prints the result of "spctl start --at". A repeated request returns the original start, so p may
+// printNewPlannedStart prints the result of "spctl start --at". A repeated request returns the original start, so p may
 // no longer be pending.
-func (c *cli) printAcceptedStart(p *api.PlannedManualStart) {
+func (c *cli) printNewPlannedStart(p *api.PlannedManualStart) {
 	switch {
 	case c.quiet || c.format == formatName:
 		c.stdout("%s\n", printable(p.ID))
@@ -67,7 +67,7 @@ func (c *cli) printAcceptedStart(p *api.PlannedManualStart) {
 		}
 	case p.IsPending():
 		c.stdout("planned %s for %s\ncancel it with: %s\n",
-			printable(p.ID), c.formatTimeWithDistance(p.At), commandHint("kill", p.ID))
+			printable(p.ID), c.formatAbsAndRelativeTime(p.At), commandHint("kill", p.ID))
 	default:
 		c.stdout("%s\n", printable(c.describePlannedStartState(p)))
 	}
@@ -78,7 +78,7 @@ func (c *cli) printAcceptedStart(p *api.PlannedManualStart) {
 func (c *cli) describePlannedStartState(p *api.PlannedManualStart) string {
 	switch {
 	case p.IsPending():
-		return p.ID + " has not started: it is planned for " + c.formatTimeWithDistance(p.At)
+		return p.ID + " has not started: it is planned for " + c.formatAbsAndRelativeTime(p.At)
 	case p.Run == nil:
 		return p.ID + " has no run (" + p.State + "): " + p.Text
 	case p.Run.Final():
@@ -94,8 +94,8 @@ func (c *cli) printPlannedStartWarnings(p *api.PlannedManualStart) {
 	}
 }
 
-// formatTimeWithDistance formats t with its date and zone, followed by how long ago or how far in the future it is.
-func (c *cli) formatTimeWithDistance(t api.Time) string {
+// formatAbsAndRelativeTime formats t with its date and zone, followed by how long ago or how far in the future it is.
+func (c *cli) formatAbsAndRelativeTime(t api.Time) string {
 	return c.formatTime(t) + " (" + c.relativeTime(t) + ")"
 }
 
@@ -106,7 +106,7 @@ func (c *cli) showPlannedStart(p *api.PlannedManualStart) {
 		ended = c.formatTime(p.Ended)
 	}
 	c.printFields([][2]string{
-		{"Run", p.ID}, {"Job", p.Job}, {"State", p.State}, {"Why", p.Text}, {"Due", c.formatTimeWithDistance(p.At)},
+		{"Run", p.ID}, {"Job", p.Job}, {"State", p.State}, {"Why", p.Text}, {"Due", c.formatAbsAndRelativeTime(p.At)},
 		{"Planned", c.formatTime(p.Planned)}, {"Ended", ended}, {"By", p.Actor + " (" + p.Origin + ")"},
 		{"Note", p.Note}, {"Parameters", formatParameters(p.Parameters)}, {"Machines", joinFirstNames(p.Subset)},
 		{"Repeats", p.Parent},
@@ -160,7 +160,7 @@ func (c *cli) showPlannedStartsOfJob(starts []api.PlannedManualStart) {
 	for i := range starts {
 		p := &starts[i]
 		c.printFields([][2]string{
-			{"Planned", p.ID + " at " + c.formatTimeWithDistance(p.At)},
+			{"Planned", p.ID + " at " + c.formatAbsAndRelativeTime(p.At)},
 			{"", joinNonEmpty(" · ", "by "+p.Actor, plannedStartDetails(p))},
 		})
 		for _, warning := range p.Warnings {

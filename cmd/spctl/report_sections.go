@@ -194,7 +194,7 @@ func (c *cli) showSkippedSection(skips []api.JobSkip) {
 		job, detail := g.jobs[0], g.Detail
 		if len(g.jobs) > 1 {
 			job = units.FormatCount(len(g.jobs), "job")
-			detail = joinNamesWithRest(g.jobs, len(g.jobs))
+			detail = joinNamesTruncated(g.jobs, len(g.jobs))
 		}
 		t.addRow(job, cell{g.Reason, yellow}, g.Count, c.formatMinute(g.First), c.formatMinute(g.Last), detail)
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// parentCommand returns a command that only contains subcommands. Run by itself, it prints its help.
-func (c *cli) parentCommand(name, short string, subcommands ...*cobra.Command) *cobra.Command {
+// newParentCommand returns a command that only contains subcommands. Run by itself, it prints its help.
+func (c *cli) newParentCommand(name, short string, subcommands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   name,
 		Short: short,

@@ -40,15 +40,15 @@ func formatRunResult(r *api.Run) string {
 	case r.State == saltpeter.RunOK.String() && ok == total+counts.Skipped:
 		return fmt.Sprintf("ok on %d", ok)
 	case r.State == saltpeter.RunOK.String():
-		return "ok on " + formatShare(ok, counts.Total) + skippedSuffix
+		return "ok on " + formatCountOfTotal(ok, counts.Total) + skippedSuffix
 	case r.State == saltpeter.RunKilled.String() || r.State == saltpeter.RunFailed.String():
-		return joinNonEmpty(" ", r.State, counts.Text(formatShare, strconv.Itoa))
+		return joinNonEmpty(" ", r.State, counts.Text(formatCountOfTotal, strconv.Itoa))
 	default:
 		return r.State
 	}
 }
 
-func formatShare(count, total int) string { return fmt.Sprintf("%d of %d", count, total) }
+func formatCountOfTotal(count, total int) string { return fmt.Sprintf("%d of %d", count, total) }
 
 // formatRunDuration formats how long a finished run took, not counting the time that it waited to start. For an
 // unfinished run, it formats the time elapsed so far.

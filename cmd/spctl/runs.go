@@ -232,7 +232,7 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		{"State", formatRunResult(r)},
 		{"Waits for", waitsFor},
 		{"Changed", jobChangeAdvice(r)},
-	}, execFields(r), [][2]string{
+	}, oneOffCommandFields(r), [][2]string{
 		{"Why", joinNonEmpty("; ", catchUpParentLine(r), r.Text)},
 		{"Scheduled", c.formatTime(r.Scheduled)},
 		{"Planned", planned},
@@ -240,13 +240,13 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		{"Started", c.formatTime(r.Started)},
 		{"Ended", c.formatTime(r.Ended)},
 		{"Took", joinNonEmpty("; ", c.formatRunDuration(r), runWaitText(r))},
-		{byLabel, describeStarter(r)},
+		{byLabel, describeStartedBy(r)},
 		{"Note", r.Note},
 		{"Parameters", formatParameters(r.Parameters)},
 		{"Machines", stateCountsLine(r)},
 		killed,
 		{"Retry", c.retryLine(r)},
-		{"Awaits", cmp.Or(c.awaitedMachinesLine(r.CatchUpStatus), endedCatchUpLine(r.CatchUpStatus))},
+		{"Awaits", cmp.Or(c.awaitedMachinesLine(r.CatchUpStatus), catchUpEndReasonLine(r.CatchUpStatus))},
 		{"Catch-ups", catchUpRunsLine(r.CatchUpStatus)},
 		{"Reconnected", reconnected},
 		{"Output", output},
@@ -254,9 +254,9 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 	}))
 }
 
-// describeStarter says who or what started a run, and from where. If an earlier run triggered this one, it names the
+// describeStartedBy says who or what started a run, and from where. If an earlier run triggered this one, it names the
 // earlier run. The recorded actor would be useless in that case, because it is always the scheduler.
-func describeStarter(r *api.Run) string {
+func describeStartedBy(r *api.Run) string {
 	switch r.Cause {
 	case saltpeter.CauseRetry:
 		return joinNonEmpty(" of ", "automatic retry", r.Parent) + " (" + r.Origin + ")"
@@ -267,8 +267,9 @@ func describeStarter(r *api.Run) string {
 	}
 }
 
-// execFields returns the fields of spctl runs show that describe a one-off command. They are empty for other runs.
-func execFields(r *api.Run) [][2]string {
+// oneOffCommandFields returns the fields of spctl runs show that describe a one-off command. They are empty for other
+// runs.
+func oneOffCommandFields(r *api.Run) [][2]string {
 	request := r.Exec
 	if request == nil { // older nodes report only the command
 		return [][2]string{{"Command", r.Command}}

@@ -85,8 +85,8 @@ func (c *cli) showSaltStates(all *api.SaltStates) {
 		if c.format == formatName && s.Result == api.StateError { // it has no ID
 			continue
 		}
-		t.addRow(saltStateResultCell(s), s.Function, s.ID, s.Runs, c.formatShortTime(s.Last), c.saltStateMachines(s),
-			s.CauseText(), strings.Join(s.Jobs, ", "), s.LastRun)
+		t.addRow(saltStateResultCell(s), s.Function, s.ID, s.Runs, c.formatShortTime(s.Last),
+			c.formatSaltStateMachines(s), s.CauseText(), strings.Join(s.Jobs, ", "), s.LastRun)
 	}
 	if len(t.rows) > 0 {
 		c.printTable(t)
@@ -110,7 +110,7 @@ func (c *cli) showSaltStatesOfRun(ctx context.Context, cl *client.Client, run st
 	t := &table{header: []string{"RESULT", "FUNCTION", "ID", "MACHINES", "CAUSE"}, wrapLastColumn: true}
 	for i := range resp.Value.Items {
 		s := &resp.Value.Items[i]
-		t.addRow(saltStateResultCell(s), s.Function, s.ID, c.saltStateMachines(s), s.CauseText())
+		t.addRow(saltStateResultCell(s), s.Function, s.ID, c.formatSaltStateMachines(s), s.CauseText())
 	}
 	if len(t.rows) > 0 && c.format != formatName {
 		c.stdout("\n")
@@ -142,9 +142,9 @@ func saltStateResultCell(s *api.SaltState) cell {
 	}
 }
 
-// saltStateMachines lists the first few machines in a Salt state's result, and counts the rest. With -o wide, it lists
-// every machine that the node's response names.
-func (c *cli) saltStateMachines(s *api.SaltState) string {
+// formatSaltStateMachines lists the first few machines in a Salt state's result, and counts the rest. With -o wide, it
+// lists every machine that the node's response names.
+func (c *cli) formatSaltStateMachines(s *api.SaltState) string {
 	const maxNames = 4
 	names := s.Machines
 	if c.format != formatWide {

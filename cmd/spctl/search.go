@@ -72,7 +72,7 @@ func (c *cli) searchCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			ctx, cancel := c.followContext(cmd.Context())
+			ctx, cancel := c.longRunningContext(cmd.Context())
 			defer cancel()
 			found := false
 			end, err := cl.Search(ctx, query, f.limit, func(r client.Answer[api.FoundRun]) error {
@@ -99,14 +99,15 @@ func (c *cli) showFoundRun(r *api.FoundRun) {
 		units.FormatCount(r.Matches, "line"), units.FormatCount(r.Machines, "machine"))
 	for i := range r.Lines {
 		l := &r.Lines[i]
-		c.stdout("  %s  %s  %s  %s\n", c.formatTime(l.Time), printable(l.Machine), formatOutcome(l), printable(l.Line))
+		c.stdout("  %s  %s  %s  %s\n",
+			c.formatTime(l.Time), printable(l.Machine), formatStateAndExitCode(l), printable(l.Line))
 	}
 	if more := r.Matches - len(r.Lines); more > 0 && len(r.Lines) > 0 {
 		c.stdout("  and %d more\n", more)
 	}
 }
 
-func formatOutcome(l *api.FoundLine) string {
+func formatStateAndExitCode(l *api.FoundLine) string {
 	if l.State == saltpeter.Failed.String() {
 		return fmt.Sprintf("%s (%d)", l.State, l.Code)
 	}
@@ -195,7 +196,7 @@ func (c *cli) messagesCommand() *cobra.Command {
 			}
 			query.Set("limit", strconv.Itoa(cmp.Or(f.limit, math.MaxInt32)))
 			messages, err := cl.Messages(ctx, query)
-			if err := printResponse(c, messages, err, c.showMessages); err != nil {
+			if err := printResponse(c, messages, err, c.showMessageGroups); err != nil {
 				return err
 			}
 			return c.reportSearchOutcome(ctx, cl, &f, messages.Value.SearchEnd, len(messages.Value.Items) > 0,
@@ -206,11 +207,11 @@ func (c *cli) messagesCommand() *cobra.Command {
 	return cmd
 }
 
-// showMessage prints one result of "spctl messages". The message gets a line of its own, so that it is never truncated.
-// The lines below it say in which jobs, on which machines and when it occurred.
-func (c *cli) showMessage(m *api.Message) {
+// showMessageGroup prints one result of "spctl messages". The message gets a line of its own, so that it is never
+// truncated. The lines below it say in which jobs, on which machines and when it occurred.
+func (c *cli) showMessageGroup(m *api.Message) {
 	example := &m.Examples[0]
-	text := printable(cmp.Or(m.Text, example.Line, "no output, "+formatOutcome(example)))
+	text := printable(cmp.Or(m.Text, example.Line, "no output, "+formatStateAndExitCode(example)))
 	if c.format == formatName {
 		c.stdout("%s\n", text)
 		return
@@ -233,9 +234,9 @@ func (c *cli) showMessage(m *api.Message) {
 	}
 }
 
-func (c *cli) showMessages(all *api.Messages) {
+func (c *cli) showMessageGroups(all *api.Messages) {
 	for i := range all.Items {
-		c.showMessage(&all.Items[i])
+		c.showMessageGroup(&all.Items[i])
 	}
 	if more := all.Messages - len(all.Items); more > 0 {
 		c.stderrUnlessQuiet("%s not shown: raise --limit\n", units.FormatCount(more, "message"))

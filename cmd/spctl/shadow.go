@@ -19,7 +19,7 @@ import (
 )
 
 func (c *cli) shadowCommand() *cobra.Command {
-	return c.parentCommand("shadow", "Compare this cluster with the scheduler that it will replace",
+	return c.newParentCommand("shadow", "Compare this cluster with the scheduler that it will replace",
 		c.shadowReportCommand())
 }
 
@@ -91,11 +91,11 @@ func (c *cli) runShadowReport(ctx context.Context, cl *client.Client, opts *shad
 	if opts.lateThreshold, err = units.ParseDuration(opts.late); err != nil {
 		return usageErrorf("--late %q is not a duration", opts.late).WithHint("write seconds, or 10s, 1m")
 	}
-	records, err := c.readPythonRecords(ctx, opts)
+	records, err := c.readPythonRunLog(ctx, opts)
 	if err != nil {
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "%v", err)
 	}
-	ctx, cancel := c.followContext(ctx) // a day of a large fleet's runs can exceed the default timeout
+	ctx, cancel := c.longRunningContext(ctx) // a day of a large fleet's runs can exceed the default timeout
 	defer cancel()
 	comparison, err := c.compareStarts(ctx, cl, opts, records)
 	if err != nil {
@@ -108,9 +108,9 @@ func (c *cli) runShadowReport(ctx context.Context, cl *client.Client, opts *shad
 	return nil
 }
 
-// readPythonRecords reads the run history of the Python Saltpeter, this program's predecessor, from its job logs or
+// readPythonRunLog reads the run history of the Python Saltpeter, this program's predecessor, from its job logs or
 // from a search server. This may take longer than the usual request timeout.
-func (c *cli) readPythonRecords(ctx context.Context, opts *shadowReportOptions) (*shadow.RunLog, error) {
+func (c *cli) readPythonRunLog(ctx context.Context, opts *shadowReportOptions) (*shadow.RunLog, error) {
 	if opts.logs != "" {
 		return shadow.ReadLogs(opts.logs, opts.from)
 	}

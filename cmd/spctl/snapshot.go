@@ -21,13 +21,13 @@ import (
 )
 
 func (c *cli) snapshotCommand() *cobra.Command {
-	return c.parentCommand("snapshot", "Save, inspect and restore backups",
+	return c.newParentCommand("snapshot", "Save, inspect and restore backups",
 		c.snapshotSaveCommand(), &cobra.Command{
 			Use:   "inspect FILE",
 			Short: "Check a backup and show what it contains; needs no node",
 			Args:  exactArgs("FILE"),
 			RunE: func(cmd *cobra.Command, args []string) error {
-				ctx, cancel := c.followContext(cmd.Context())
+				ctx, cancel := c.longRunningContext(cmd.Context())
 				defer cancel()
 				return c.inspectBackup(ctx, args[0])
 			},
@@ -48,7 +48,7 @@ func (c *cli) snapshotSaveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			ctx, cancel := c.followContext(cmd.Context())
+			ctx, cancel := c.longRunningContext(cmd.Context())
 			defer cancel()
 			return c.saveBackup(ctx, cl, args[0], f)
 		},
@@ -132,7 +132,7 @@ func (c *cli) snapshotRestoreCommand() *cobra.Command {
 			"Maintenance is turned on, so nothing starts until you end it. Commands running on machines are not " +
 			"touched.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, cancel := c.followContext(cmd.Context())
+			ctx, cancel := c.longRunningContext(cmd.Context())
 			defer cancel()
 			f, err := c.openSeekableBackup(ctx, args[0])
 			if err != nil {

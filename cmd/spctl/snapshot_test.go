@@ -146,7 +146,7 @@ func TestSnapshotFromStandardInput(t *testing.T) {
 	n := apitest.New()
 	runWithStdin := func(args ...string) (code int, out, errs string) {
 		var o, e syncBuffer
-		env := environment{
+		env := processEnv{
 			in:         bytes.NewReader(data),
 			out:        &o,
 			errOut:     &e,

@@ -65,7 +65,7 @@ func runSpctl(
 	ctx context.Context, n *apitest.Node, addr string, vars map[string]string, args ...string,
 ) (code int, out, errs string) {
 	var o, e syncBuffer
-	env := environment{
+	env := processEnv{
 		out: &o, errOut: &e, now: n.Now, socketPath: "/nonexistent",
 		getenv: func(name string) string {
 			if v, ok := vars[name]; ok {
@@ -573,7 +573,7 @@ func TestAddressPrecedence(t *testing.T) {
 		}
 	}()
 	pauseJob := func(vars map[string]string, socket string, args ...string) int {
-		return run(t.Context(), environment{
+		return run(t.Context(), processEnv{
 			out:        io.Discard,
 			errOut:     io.Discard,
 			now:        n.Now,
@@ -618,7 +618,7 @@ func TestAddressFallsBackToPort(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	c := &cli{environment: environment{socketPath: path, getenv: func(string) string { return "" }}}
+	c := &cli{processEnv: processEnv{socketPath: path, getenv: func(string) string { return "" }}}
 	for mode, want := range map[os.FileMode]string{0o666: "unix://" + path, 0: "http://127.0.0.1:8888"} {
 		if err := errors.Join(os.Chmod(dir, 0o755), os.Chmod(path, mode)); err != nil {
 			t.Fatal(err)
@@ -653,8 +653,8 @@ func TestColor(t *testing.T) {
 	}
 	for _, test := range tests {
 		c := &cli{
-			environment: environment{stdoutTTY: test.tty, getenv: func(k string) string { return test.vars[k] }},
-			color:       test.flag,
+			processEnv: processEnv{stdoutTTY: test.tty, getenv: func(k string) string { return test.vars[k] }},
+			color:      test.flag,
 		}
 		if got := c.colorize(red, "x") != "x"; got != test.want {
 			t.Errorf("%+v: colorized = %v, want the opposite", test, got)

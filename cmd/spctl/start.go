@@ -235,7 +235,7 @@ func retryCommandLine(req client.Start, extraOptions ...string) string {
 
 // followStartedRun prints a run's progress until it finishes. If the run does not succeed, spctl exits with exitFailed.
 func (c *cli) followStartedRun(ctx context.Context, cl *client.Client, started *api.Run) error {
-	ctx, cancel := c.followContext(ctx)
+	ctx, cancel := c.longRunningContext(ctx)
 	defer cancel()
 	if !c.wantsJSONOrYAML() {
 		c.stderrUnlessQuiet("%s %s by %s\n", c.colorize(blue, "▶"), printable(started.ID), printable(started.Actor))

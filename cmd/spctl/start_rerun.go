@@ -20,7 +20,7 @@ type rerunFlags struct {
 func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client.Start) (warning string, err error) {
 	switch {
 	case f == rerunFlags{}:
-		return c.describeForgottenParameters(ctx, req), nil
+		return c.missingParametersWarning(ctx, req), nil
 	case f.failing && (f.runID != "" || len(req.Machines) > 0):
 		return "", usageErrorf("--failed can't be combined with -m or --failed-of").WithHint("leave out one of them")
 	case len(req.Machines) > 0:
@@ -42,10 +42,10 @@ func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client
 	return warning, err
 }
 
-// describeForgottenParameters returns a warning if the user seems to have forgotten the parameters of a rerun. That is,
+// missingParametersWarning returns a warning if the user seems to have forgotten the parameters of a rerun. That is,
 // the job failed on a machine with custom parameters, and req starts it there with the defaults. A success would then
 // hide the original failure. It returns "" if the job can't be fetched.
-func (c *cli) describeForgottenParameters(ctx context.Context, req *client.Start) (warning string) {
+func (c *cli) missingParametersWarning(ctx context.Context, req *client.Start) (warning string) {
 	if len(req.Machines) == 0 || len(req.Parameters) > 0 {
 		return ""
 	}

@@ -22,11 +22,11 @@ func (c *cli) statusCommand() *cobra.Command {
 			"broken, the files have errors, no leader is known or no Salt master works. One node being down doesn't " +
 			"count: use spctl cluster health for that.",
 		Args: exactArgs(),
-		RunE: c.clientRunE(c.runStatus),
+		RunE: c.clientRunE(c.runStatusCommand),
 	}
 }
 
-func (c *cli) runStatus(ctx context.Context, cl *client.Client, _ []string) error {
+func (c *cli) runStatusCommand(ctx context.Context, cl *client.Client, _ []string) error {
 	resp, err := cl.Status(ctx)
 	err = printResponse(c, resp, err, func(s *api.Status) { c.showStatus(s, countFailingJobs(ctx, cl, s)) })
 	s := &resp.Value

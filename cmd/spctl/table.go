@@ -59,7 +59,7 @@ func (c *cli) printTable(t *table) {
 		return
 	}
 	if t.wideColumns > 0 && c.format != formatWide {
-		t.keepColumns(len(t.header) - t.wideColumns)
+		t.keepFirstColumns(len(t.header) - t.wideColumns)
 	}
 	maxWidth := math.MaxInt
 	if c.stdoutTTY && c.termWidth > 0 && c.format != formatWide {
@@ -81,7 +81,7 @@ func (c *cli) printTable(t *table) {
 			}
 			b.WriteString(c.colorize(item.color, content))
 			if i < len(row)-1 {
-				b.WriteString(strings.Repeat(" ", max(widths[i]-text.StringWidth(content), 0)+t.gap()))
+				b.WriteString(strings.Repeat(" ", max(widths[i]-text.StringWidth(content), 0)+t.columnGap()))
 			}
 		}
 		b.WriteByte('\n')
@@ -98,14 +98,14 @@ func (c *cli) printTable(t *table) {
 	c.stdout("%s", b.String())
 }
 
-func (t *table) keepColumns(n int) {
+func (t *table) keepFirstColumns(n int) {
 	t.header = t.header[:n]
 	for i := range t.rows {
 		t.rows[i] = t.rows[i][:n]
 	}
 }
 
-func (t *table) gap() int {
+func (t *table) columnGap() int {
 	if t.tight {
 		return 1
 	}
@@ -113,7 +113,7 @@ func (t *table) gap() int {
 }
 
 func (t *table) totalWidth(widths []int) int {
-	total := t.gap() * (len(widths) - 1)
+	total := t.columnGap() * (len(widths) - 1)
 	for _, width := range widths {
 		total += width
 	}
@@ -128,21 +128,21 @@ func (t *table) rearrangeToFit(maxWidth int) (linesBelow []string) {
 		linesBelow = t.cutLastColumn(maxWidth)
 	}
 	for _, name := range t.optional {
-		if !t.fitsComfortably(maxWidth) {
+		if !t.staysReadableAtWidth(maxWidth) {
 			t.removeColumn(name)
 		}
 	}
-	if !t.fitsComfortably(maxWidth) || (maxWidth != math.MaxInt && t.hasOverlongResult()) {
-		for i, rest := range t.cutLongResults() {
+	if !t.staysReadableAtWidth(maxWidth) || (maxWidth != math.MaxInt && t.resultColumnOverflows()) {
+		for i, rest := range t.splitLongResultCells() {
 			linesBelow[i] = wrapBelowRow(rest, maxWidth) + linesBelow[i]
 		}
 	}
 	return linesBelow
 }
 
-// fitsComfortably reports whether the table can be made to fit in maxWidth without becoming hard to read. That means
-// keeping the names in the first column whole, and shrinking no other column below comfortableColumnWidth.
-func (t *table) fitsComfortably(maxWidth int) bool {
+// staysReadableAtWidth reports whether the table can be made to fit in maxWidth without becoming hard to read. That
+// means keeping the names in the first column whole, and shrinking no other column below comfortableColumnWidth.
+func (t *table) staysReadableAtWidth(maxWidth int) bool {
 	widths := t.columnWidths()
 	t.shrinkTextColumns(widths, maxWidth, comfortableColumnWidth)
 	return t.totalWidth(widths) <= maxWidth
@@ -167,8 +167,8 @@ func (t *table) resultColumn() int {
 	return slices.IndexFunc(t.header, func(name string) bool { return strings.HasSuffix(name, "RESULT") })
 }
 
-// hasOverlongResult reports whether a result is wider than its column, which would misalign the rest of its row.
-func (t *table) hasOverlongResult() bool {
+// resultColumnOverflows reports whether a result is wider than its column, which would misalign the rest of its row.
+func (t *table) resultColumnOverflows() bool {
 	column := t.resultColumn()
 	if column < 0 {
 		return false
@@ -177,9 +177,9 @@ func (t *table) hasOverlongResult() bool {
 	return slices.ContainsFunc(t.rows, func(row []cell) bool { return text.StringWidth(row[column].text) > width })
 }
 
-// cutLongResults shortens the long cells of the RESULT column, so that one of them doesn't widen the column for all
-// rows. Each is cut at its first comma. It returns the removed text of each row, or "" for a row that was not cut.
-func (t *table) cutLongResults() []string {
+// splitLongResultCells shortens the long cells of the RESULT column, so that one of them doesn't widen the column for
+// all rows. Each is cut at its first comma. It returns the removed text of each row, or "" for a row that was not cut.
+func (t *table) splitLongResultCells() []string {
 	rests := make([]string, len(t.rows))
 	column := t.resultColumn()
 	if column < 0 {
@@ -205,7 +205,7 @@ func (t *table) cutLastColumn(width int) []string {
 			blocks[i] = wrapBelowRow(row[last].text, width)
 		}
 	}
-	t.keepColumns(last)
+	t.keepFirstColumns(last)
 	return blocks
 }
 

@@ -220,7 +220,7 @@ func TestStartConfirmation(t *testing.T) {
 			srv := httptest.NewServer(s.Handler(server.OriginNetwork))
 			defer srv.Close()
 			var errs syncBuffer
-			env := environment{
+			env := processEnv{
 				in:        strings.NewReader(tt.answer),
 				out:       io.Discard,
 				errOut:    &errs,
@@ -250,7 +250,7 @@ func TestConfirmationInterrupted(t *testing.T) {
 	defer typed.Close()
 	var errs syncBuffer
 	code := make(chan int, 1)
-	env := environment{
+	env := processEnv{
 		in:        in,
 		out:       io.Discard,
 		errOut:    &errs,

@@ -18,7 +18,7 @@ func runOnTerminal(t *testing.T, n *apitest.Node, typed string, args ...string) 
 	t.Helper()
 	var o, e syncBuffer
 	addr := serve(t, n)
-	code = run(t.Context(), environment{
+	code = run(t.Context(), processEnv{
 		in:         strings.NewReader(typed),
 		out:        &o,
 		errOut:     &e,
@@ -97,7 +97,7 @@ func TestKeygenMakesOutputFilePrivate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	code := run(t.Context(), environment{
+	code := run(t.Context(), processEnv{
 		out: f, errOut: io.Discard, now: apitest.New().Now, getenv: func(string) string { return "" },
 	}, []string{"keygen"})
 	if info, err := f.Stat(); err != nil || code != 0 || info.Mode().Perm() != 0o600 || info.Size() == 0 {
@@ -110,7 +110,7 @@ func TestAuthWarningShownOncePerUser(t *testing.T) {
 	addr := serve(t, n)
 	for i, want := range []bool{true, false} {
 		var o, e syncBuffer
-		run(t.Context(), environment{out: &o, errOut: &e, now: n.Now, getenv: func(name string) string {
+		run(t.Context(), processEnv{out: &o, errOut: &e, now: n.Now, getenv: func(name string) string {
 			return map[string]string{"SPCTL_ADDR": addr, "HOME": home}[name]
 		}}, []string{"jobs"})
 		if strings.Contains(e.String(), api.Banner) != want {

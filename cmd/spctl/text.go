@@ -166,9 +166,9 @@ func joinFirstNames(names []string) string {
 	return text
 }
 
-// joinNamesWithRest joins up to maxNamesListed names with commas, and adds how many were left out, as in "a, b and 3
+// joinNamesTruncated joins up to maxNamesListed names with commas, and adds how many were left out, as in "a, b and 3
 // more". The total argument is the full count, which may exceed len(names).
-func joinNamesWithRest(names []string, total int) string {
+func joinNamesTruncated(names []string, total int) string {
 	return joinNamesUpTo(names, total, maxNamesListed)
 }
 

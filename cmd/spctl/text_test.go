@@ -10,7 +10,7 @@ func TestTableLongNameDoesNotPadOtherRows(t *testing.T) {
 	for width, want := range map[int]string{0: long + "  ok", 200: long + "  ok", 50: long[:42] + "…  ok"} {
 		var out syncBuffer
 		c := &cli{
-			environment: environment{
+			processEnv: processEnv{
 				out: &out, stdoutTTY: width > 0, termWidth: width, getenv: func(string) string { return "" },
 			},
 			color: "never",
@@ -35,7 +35,7 @@ func TestTableWrapsLastColumnOnNarrowTerminal(t *testing.T) {
 		30: "ID     HOST\nnginx  web-1\n    the disk is full, so\n    nothing was written\nmotd   web-2\n",
 	} {
 		var out syncBuffer
-		c := &cli{environment: environment{out: &out, stdoutTTY: width > 0, termWidth: width}, color: "never"}
+		c := &cli{processEnv: processEnv{out: &out, stdoutTTY: width > 0, termWidth: width}, color: "never"}
 		states := &table{header: []string{"ID", "HOST", "CAUSE"}, wrapLastColumn: true}
 		states.addRow("nginx", "web-1", cause)
 		states.addRow("motd", "web-2", "")

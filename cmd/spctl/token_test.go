@@ -112,7 +112,7 @@ func TestTokenCreateIntoFile(t *testing.T) {
 	_, socket := serveWithAuth(t, n)
 	create := func(out *os.File, args ...string) (int, string) {
 		var errs syncBuffer
-		env := environment{
+		env := processEnv{
 			out: out, errOut: &errs, now: n.Now, socketPath: "/nonexistent", getenv: func(string) string { return "" },
 		}
 		return run(t.Context(), env,
@@ -170,7 +170,7 @@ func TestAuthWarning(t *testing.T) {
 		{[]string{"status", "-o", "json"}, true},
 	} {
 		var out, errs syncBuffer
-		env := environment{
+		env := processEnv{
 			out: &out, errOut: &errs, now: n.Now, socketPath: "/nonexistent", getenv: func(string) string { return "" },
 		}
 		run(t.Context(), env, append([]string{"--addr", addr}, test.args...))

@@ -25,7 +25,7 @@ func (c *cli) tonightCommand() *cobra.Command {
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			resp, err := cl.Plan(ctx, buildQuery(map[string]string{"q": firstArgOr(args, ""), "group": group}))
 			return printResponse(c, resp, err, func(plan *api.Plan) {
-				c.showPlan(plan)
+				c.showUpcomingStarts(plan)
 				c.warnAboutInvalidConfig(ctx, cl, "")
 			})
 		}),
@@ -35,7 +35,7 @@ func (c *cli) tonightCommand() *cobra.Command {
 	return cmd
 }
 
-func (c *cli) showPlan(plan *api.Plan) {
+func (c *cli) showUpcomingStarts(plan *api.Plan) {
 	c.printFilterNotes(plan.Notes)
 	t := &table{header: []string{"JOB", "NEXT", "TAKES", "MACHINES", "NOTE"}, wrapLastColumn: true}
 	addRow := func(p *api.Planned, usualMillis int64, note string) {
@@ -73,7 +73,7 @@ func (c *cli) showPlan(plan *api.Plan) {
 		c.stderr("there are too many starts to list them all; choose a --group\n")
 	}
 	if c.format != formatName {
-		c.showCollisions(plan)
+		c.showScheduleCollisions(plan)
 	}
 }
 
@@ -94,7 +94,7 @@ func describeExpectedStart(start *api.PlannedStart) string {
 	return joinNonEmpty(" · ", skipped, start.MaintenanceText(), after, planned, retry)
 }
 
-func (c *cli) showCollisions(plan *api.Plan) {
+func (c *cli) showScheduleCollisions(plan *api.Plan) {
 	if len(plan.Collisions) == 0 {
 		return
 	}
@@ -102,7 +102,7 @@ func (c *cli) showCollisions(plan *api.Plan) {
 	t := &table{header: []string{"JOBS", "TIME", "PROBLEM"}, wrapLastColumn: true}
 	for i := range plan.Collisions {
 		collision := &plan.Collisions[i]
-		t.addRow(joinNamesWithRest(collision.Jobs, collision.JobCount), c.formatMinute(collision.At),
+		t.addRow(joinNamesTruncated(collision.Jobs, collision.JobCount), c.formatMinute(collision.At),
 			describeCollision(collision))
 	}
 	c.printTable(t)
@@ -116,6 +116,6 @@ func describeCollision(collision *api.Collision) string {
 		return fmt.Sprintf("they need %d slots of %s, which has %d",
 			collision.Needed, collision.Resource, collision.Places)
 	default:
-		return "they share " + joinNamesWithRest(collision.Machines, collision.MachineCount)
+		return "they share " + joinNamesTruncated(collision.Machines, collision.MachineCount)
 	}
 }

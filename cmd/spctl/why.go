@@ -116,7 +116,7 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 		diag.Run = &detail.Value
 	}
 	if run == nil && skip == nil && at != "" {
-		if diag.Off, diag.Next, err = findDayOff(ctx, cl, &diag.Job, due); err != nil {
+		if diag.Off, diag.Next, err = findExcludedDayReason(ctx, cl, &diag.Job, due); err != nil {
 			return err
 		}
 		from, err := fetchHistoryStart(ctx, cl, name)

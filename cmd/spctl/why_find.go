@@ -29,9 +29,9 @@ func findOtherRunAwaitingRetry(ctx context.Context, cl *client.Client, diag *job
 	return &detail.Value, err
 }
 
-// findDayOff returns why a job's schedule excludes the day of the given period, or "" if it doesn't. It also returns
-// the first scheduled time at or after the period's start.
-func findDayOff(
+// findExcludedDayReason returns why a job's schedule excludes the day of the given period, or "" if it doesn't. It also
+// returns the first scheduled time at or after the period's start.
+func findExcludedDayReason(
 	ctx context.Context, cl *client.Client, j *api.Job, period timeRange,
 ) (reason string, nextDue api.Time, err error) {
 	next, err := cl.NextOf(ctx, j.Name, period.from.Add(-time.Second), 1)

@@ -31,11 +31,11 @@ func (c *cli) describeMissingStart(diag *jobDiagnosis, due timeRange) []string {
 	revision := diag.Revision
 	switch {
 	case revision == nil || revision.Since <= at || at.Time().After(c.now()):
-		return []string{c.describeScheduleAt(diag, due)}
+		return []string{c.explainNoRunAt(diag, due)}
 	case revision.Changed == 0:
 		return []string{noRecord + ": the job was added later, at " + c.formatTime(revision.Since)}
 	case diag.HistoryFrom != 0 && due.contains(diag.Next): // a record would have been deleted
-		return []string{c.describeScheduleAt(diag, due)}
+		return []string{c.explainNoRunAt(diag, due)}
 	default:
 		return []string{
 			noRecord + ": the job was added or last edited later, at " + c.formatTime(revision.Since),
@@ -61,9 +61,9 @@ func (c *cli) describeNotDue(diag *jobDiagnosis, due timeRange) string {
 	}
 }
 
-// describeScheduleAt explains why a job has no run at the given time. For example, the job was not due, or the time is
+// explainNoRunAt explains why a job has no run at the given time. For example, the job was not due, or the time is
 // in the future or before the stored history.
-func (c *cli) describeScheduleAt(diag *jobDiagnosis, due timeRange) string {
+func (c *cli) explainNoRunAt(diag *jobDiagnosis, due timeRange) string {
 	notDue := c.describeNotDue(diag, due)
 	next := c.formatTime(diag.Next)
 	switch {

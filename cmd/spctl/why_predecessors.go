@@ -30,7 +30,7 @@ func describeBlockedPredecessors(ctx context.Context, cl *client.Client, j *api.
 			continue
 		}
 		state := describeBlockingState(&predecessor.Value, windows.Items)
-		if state == "" && names[i] == j.After && succeededWithoutStarting(&predecessor.Value, j) {
+		if state == "" && names[i] == j.After && isBlockedByPartialRun(&predecessor.Value, j) {
 			state = "last ran on only some machines, and needs a full run to start it"
 		}
 		if state != "" {
@@ -42,9 +42,9 @@ func describeBlockedPredecessors(ctx context.Context, cl *client.Client, j *api.
 	return lines
 }
 
-// succeededWithoutStarting reports whether follower is still waiting because predecessor last ran on only some of its
+// isBlockedByPartialRun reports whether follower is still waiting because predecessor last ran on only some of its
 // machines. A partial run can succeed without triggering the follower.
-func succeededWithoutStarting(predecessor, follower *api.Job) bool {
+func isBlockedByPartialRun(predecessor, follower *api.Job) bool {
 	r := predecessor.LastRun
 	if r == nil || len(r.Subset) == 0 || r.State != saltpeter.RunOK.String() {
 		return false

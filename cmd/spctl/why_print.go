@@ -41,7 +41,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 		lines = append(lines, c.describeSkip(diag)...)
 	case diag.Run != nil:
 		lines = append(lines, c.describeRunOfJob(j, diag.Run)...)
-		if line := endedCatchUpLine(diag.Run.Run.CatchUpStatus); line != "" {
+		if line := catchUpEndReasonLine(diag.Run.Run.CatchUpStatus); line != "" {
 			lines = append(lines, line)
 		}
 	case !due.from.IsZero():
@@ -86,13 +86,13 @@ func (c *cli) describeOpenFailures(ctx context.Context, cl *client.Client, diag 
 	lines = append(lines, "see the earlier failures: "+commandHint("runs", j.Name, "--state", "failed"))
 	if last := cmp.Or(diag.Failed, diag.Run); last != nil {
 		if unmatched := findUnmatchedMachines(last, j.FailsOn); len(unmatched) > 0 {
-			return append(lines, "its targets no longer match "+joinFirstNames(unmatched)+"; "+adviseFullRun(j.Name))
+			return append(lines, "its targets no longer match "+joinFirstNames(unmatched)+"; "+fullRunAdvice(j.Name))
 		}
 	}
 	if failing, err := cl.FailingMachines(ctx, j.Name); err == nil && failing.Value.ParameterConflict != "" {
 		return append(lines, failing.Value.ParameterConflict+"; repeat each failed run with --failed-of")
 	}
-	return append(lines, adviseRerunWhereFailing(j.Name))
+	return append(lines, rerunFailingMachinesAdvice(j.Name))
 }
 
 // describeRunOfJob returns lines that describe a run's result and say what to do next. If the job also has unresolved

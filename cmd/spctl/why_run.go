@@ -51,7 +51,7 @@ func moreLinesSuffix(group *api.MachineGroup) string {
 func (c *cli) describeRun(detail *api.RunDetail) []string {
 	lines, canRerun := c.describeRunResult(detail)
 	if canRerun {
-		lines = append(lines, adviseRerun(detail)...)
+		lines = append(lines, rerunAdvice(detail)...)
 	}
 	return lines
 }
@@ -72,7 +72,7 @@ func (c *cli) describeRunResult(detail *api.RunDetail) (lines []string, canRerun
 		if group.State == saltpeter.OK.String() {
 			continue
 		}
-		names := joinNamesWithRest(group.Machines, group.Count)
+		names := joinNamesTruncated(group.Machines, group.Count)
 		state := group.State
 		if group.State == saltpeter.Failed.String() {
 			state += " with " + api.ExitCodeText(group.Code, group.Signal)
@@ -113,9 +113,9 @@ func (c *cli) describeRunResult(detail *api.RunDetail) (lines []string, canRerun
 	return lines, canRerun && detail.Job && r.Final()
 }
 
-// adviseRerun returns advice on repeating a finished run on its failed machines. If a rerun is unnecessary or
+// rerunAdvice returns advice on repeating a finished run on its failed machines. If a rerun is unnecessary or
 // impossible, the advice says why.
-func adviseRerun(detail *api.RunDetail) (lines []string) {
+func rerunAdvice(detail *api.RunDetail) (lines []string) {
 	r := &detail.Run
 	check := cmp.Or(detail.Rerun, &api.RerunCheck{}) // older nodes omit it
 	if check.Warning != "" {
@@ -129,9 +129,9 @@ func adviseRerun(detail *api.RunDetail) (lines []string) {
 	case areFailedMachinesInMaintenance(detail):
 		return append(lines, "a new run would skip those machines, which are in maintenance; see: spctl maintenance")
 	case check.TargetsChanged && check.JobFailing:
-		return append(lines, "its targets have changed since; "+adviseFullRun(r.Job))
+		return append(lines, "its targets have changed since; "+fullRunAdvice(r.Job))
 	case check.Warning != "" && check.JobFailing:
-		return append(lines, adviseRerunWhereFailing(r.Job))
+		return append(lines, rerunFailingMachinesAdvice(r.Job))
 	case check.Warning != "":
 		return lines // --failed-of would repeat the newer runs' work
 	}
@@ -146,7 +146,7 @@ func areFailedMachinesInMaintenance(detail *api.RunDetail) bool {
 	return detail.Rerun != nil && detail.Rerun.InMaintenance == detail.Rerun.Machines
 }
 
-func adviseFullRun(job string) string {
+func fullRunAdvice(job string) string {
 	return "a full run that succeeds clears the old failures: " + commandHint("start", job, "--follow")
 }
 
@@ -167,6 +167,6 @@ func findUnmatchedMachines(detail *api.RunDetail, machines []string) []string {
 	return slices.DeleteFunc(slices.Clone(machines), isMatched)
 }
 
-func adviseRerunWhereFailing(job string) string {
+func rerunFailingMachinesAdvice(job string) string {
 	return "run it again where it still fails: " + commandHint("start", job, "--failed", "--follow")
 }

@@ -24,15 +24,16 @@ const killLeaderProgram = "kill-leader"
 // failoverTimeout is how long kill-leader waits for a new leader.
 const failoverTimeout = 30 * time.Second
 
-// IsHelper reports whether arg0, which is os.Args[0], names one of the demo's helper programs: kill-leader or a
+// IsHelperProgram reports whether arg0, which is os.Args[0], names one of the demo's helper programs: kill-leader or a
 // simulated program. The demo creates these programs as links to this executable.
-func IsHelper(arg0 string) bool {
+func IsHelperProgram(arg0 string) bool {
 	name := filepath.Base(arg0)
-	return name == killLeaderProgram || slices.Contains(sample.Programs(), name)
+	return name == killLeaderProgram || slices.Contains(sample.ProgramNames(), name)
 }
 
-// RunHelper runs kill-leader or a simulated program, depending on args[0]. It returns the exit code for the process.
-func RunHelper(args []string, out io.Writer) (code int, err error) {
+// RunHelperProgram runs kill-leader or a simulated program, depending on args[0]. It returns the exit code for the
+// process.
+func RunHelperProgram(args []string, out io.Writer) (code int, err error) {
 	d := demoDir{os.Getenv(dirVariable)}
 	name := filepath.Base(args[0])
 	switch {
@@ -62,12 +63,12 @@ func (d demoDir) runSimulatedProgram(name string, args []string, out io.Writer) 
 	}
 	_, cleanedErr := os.Stat(d.path(diskCleanedFile))
 	now := time.Now().In(demoStart.Location())
-	result := sample.Call{
+	result := sample.ProgramCall{
 		Program: name, Args: args, Machine: os.Getenv("SP_MACHINE_ID"), Time: now, DemoStart: demoStart,
 		DiskCleaned: cleanedErr == nil,
 	}.Simulate()
 	for i, line := range result.Lines {
-		time.Sleep(time.Until(now.Add(result.LineOffset(i))))
+		time.Sleep(time.Until(now.Add(result.TimeUntilLine(i))))
 		fmt.Fprintln(out, line)
 	}
 	if result.CleansDisk {

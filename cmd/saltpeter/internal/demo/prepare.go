@@ -69,8 +69,8 @@ func (d *demo) prepare() (err error) {
 		return err
 	}
 	return errors.Join(
-		d.linkHelpers(programDir, sample.Programs()...),
-		d.linkHelpers(toolDir, killLeaderProgram),
+		d.linkHelperPrograms(programDir, sample.ProgramNames()...),
+		d.linkHelperPrograms(toolDir, killLeaderProgram),
 		// An empty node file keeps the demo from reading this host's node settings.
 		os.WriteFile(d.path("none.yaml"), []byte("{}\n"), 0o644),
 		os.WriteFile(d.path("key"), []byte(keys.Generate().Hex()+"\n"), 0o600),
@@ -89,7 +89,7 @@ func (d *demo) writeConfig(wrapper string) error {
 	if err := os.Mkdir(d.path(configDir), 0o755); err != nil {
 		return err
 	}
-	if err := sample.WriteConfig(d.path(configDir), sample.Host{
+	if err := sample.WriteConfig(d.path(configDir), sample.HostSettings{
 		Zone: zone.String(), Wrapper: wrapper, WrapperLogDir: d.path("wrapper-log"), ProgramDir: d.path(programDir),
 		WebhookURL: "http://" + d.address() + webhookPath,
 	}); err != nil {
@@ -102,8 +102,9 @@ func (d *demo) writeConfig(wrapper string) error {
 	return nil
 }
 
-// linkHelpers creates a directory in which each of the names is a link to this executable. See [RunHelper].
-func (d *demo) linkHelpers(dir string, names ...string) error {
+// linkHelperPrograms creates a directory in which each of the names is a link to this executable. See
+// [RunHelperProgram].
+func (d *demo) linkHelperPrograms(dir string, names ...string) error {
 	err := os.Mkdir(d.path("%s", dir), 0o755)
 	for _, name := range names {
 		err = errors.Join(err, os.Symlink(d.executable, d.path("%s/%s", dir, name)))

@@ -33,7 +33,7 @@ func (d *demo) startCluster(ctx context.Context) (token string, err error) {
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.Go(func() error { return d.formCluster(groupCtx) })
 	group.Go(func() error {
-		if err := history.Write(groupCtx, &backup, d.files, d.started, d.path("history")); err != nil {
+		if err := history.WriteSampleBackup(groupCtx, &backup, d.files, d.started, d.path("history")); err != nil {
 			return fmt.Errorf("make the sample history: %w", err)
 		}
 		return os.RemoveAll(d.path("history"))
@@ -130,7 +130,7 @@ func (d *demo) formCluster(ctx context.Context) error {
 
 // startFirstRuns starts a few jobs, so that the demo begins with a run in progress and some new failures.
 func startFirstRuns(ctx context.Context, setup *client.Client) error {
-	for _, job := range sample.FirstJobs() {
+	for _, job := range sample.StartupJobs() {
 		_, err := setup.Start(ctx, client.Start{Job: job, Key: "first-" + job})
 		// A conflict means that the schedule has just started the job.
 		if err != nil && saltpeter.CodeOf(err) != saltpeter.CodeConflict {

@@ -34,7 +34,7 @@ type Source struct {
 	// Attributes holds the file's owner and permissions. It is nil if they are not meaningful, as for a copy.
 	Attributes *FileAttributes
 	// Host describes the cron setup of the file's machine. It is nil if the machine was not inspected.
-	Host *Host
+	Host *HostCronSetup
 }
 
 // Options holds the conversion settings that can't be derived from the crontabs.
@@ -114,7 +114,7 @@ func Convert(sources []Source, opts Options) (jobs []Job, notes []Note) {
 		notes = append(notes, r.notes...)
 	}
 	jobs, mergeNotes := mergeEntries(entries, opts.ReservedNames)
-	notes = append(notes, append(mergeNotes, pamNotes(entries)...)...)
+	notes = append(notes, append(mergeNotes, lostPAMSettingsNotes(entries)...)...)
 	slices.SortStableFunc(notes, func(a, b Note) int {
 		return cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Line, b.Line))
 	})

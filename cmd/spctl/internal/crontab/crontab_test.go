@@ -304,7 +304,9 @@ func TestConvertSkipsFilesThatCronIgnores(t *testing.T) {
 			"owned by kim"},
 	} {
 		for cron, want := range map[string]string{Debian: tc.debian, Cronie: tc.cronie} {
-			src := Source{Name: "tab", Path: tc.path, InCronDir: true, Text: []byte(tc.text), Host: &Host{Cron: cron}}
+			src := Source{
+				Name: "tab", Path: tc.path, InCronDir: true, Text: []byte(tc.text), Host: &HostCronSetup{Cron: cron},
+			}
 			if tc.attrs.Owner != "" {
 				src.Attributes = &tc.attrs
 			}
@@ -349,7 +351,10 @@ func TestConvertCronTZ(t *testing.T) {
 	} {
 		text := "CRON_TZ=America/New_York\n0 2 * * * root /x\n" + tc.extraLines
 		jobs, notes := Convert([]Source{
-			{Name: "tab", Path: tc.path, Zone: "Europe/Zurich", Text: []byte(text), Host: &Host{Cron: tc.host}},
+			{
+				Name: "tab", Path: tc.path, Zone: "Europe/Zurich", Text: []byte(text),
+				Host: &HostCronSetup{Cron: tc.host},
+			},
 		}, tc.opts)
 		got := ""
 		for _, n := range notes {
@@ -398,7 +403,7 @@ func TestCutScheduleResolvesRandomTimes(t *testing.T) {
 			Path:      "/etc/cron.d/a",
 			InCronDir: true,
 			Text:      []byte("~ 4 * * * root /x\n0 4 * * * root -n /x\n"),
-			Host:      &Host{Cron: Debian},
+			Host:      &HostCronSetup{Cron: Debian},
 		},
 	}, Options{})
 	if len(jobs) != 0 || len(notes) != 2 || !notes[0].Skipped || !notes[1].Skipped {
@@ -408,14 +413,14 @@ func TestCutScheduleResolvesRandomTimes(t *testing.T) {
 
 // Variables and limits that cron applied through PAM are reported, but only if the machine has any.
 func TestConvertReportsPAMSettings(t *testing.T) {
-	host := &Host{Variables: []string{"http_proxy", "LANG"}, LimitedUsers: []string{"www-data", "@staff"}}
+	host := &HostCronSetup{Variables: []string{"http_proxy", "LANG"}, LimitedUsers: []string{"www-data", "@staff"}}
 	text := []byte("LANG=C\n* * * * * www-data /x\n* * * * * root /y\n")
 	_, notes := Convert([]Source{{Name: "tab", Path: "/etc/crontab", Text: text, Host: host}}, Options{})
 	if len(notes) != 2 || !strings.Contains(notes[0].String(), "(http_proxy)") ||
 		!strings.Contains(notes[1].String(), "(www-data)") {
 		t.Errorf("notes = %v, want one for http_proxy and one for www-data", notes)
 	}
-	_, notes = Convert([]Source{{Name: "tab", Path: "/etc/crontab", Text: text, Host: &Host{}}}, Options{})
+	_, notes = Convert([]Source{{Name: "tab", Path: "/etc/crontab", Text: text, Host: &HostCronSetup{}}}, Options{})
 	if len(notes) != 0 {
 		t.Errorf("without PAM settings: notes = %v, want none", notes)
 	}

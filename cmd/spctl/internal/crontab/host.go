@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Host describes the parts of a machine's cron setup that are outside its crontabs.
-type Host struct {
+// HostCronSetup describes the parts of a machine's cron setup that are outside its crontabs.
+type HostCronSetup struct {
 	Cron      string   // Debian or Cronie
 	Variables []string // names of the variables in /etc/environment and /etc/default/locale
 	// LimitedUsers lists the domains in /etc/security/limits.conf: users, @groups, or * for all users except root.
@@ -16,7 +16,7 @@ type Host struct {
 }
 
 // mayHaveResourceLimits reports whether an entry in /etc/security/limits.conf may apply to the given user.
-func (h *Host) mayHaveResourceLimits(user string) bool {
+func (h *HostCronSetup) mayHaveResourceLimits(user string) bool {
 	return slices.ContainsFunc(h.LimitedUsers, func(domain string) bool {
 		if domain == user {
 			return true
@@ -25,9 +25,9 @@ func (h *Host) mayHaveResourceLimits(user string) bool {
 	})
 }
 
-// pamNotes returns notes about the environment variables and resource limits that cron applied through PAM. The
-// converted jobs don't get them.
-func pamNotes(entries []cronEntry) (notes []Note) {
+// lostPAMSettingsNotes returns notes about the environment variables and resource limits that cron applied through PAM.
+// The converted jobs don't get them.
+func lostPAMSettingsNotes(entries []cronEntry) (notes []Note) {
 	variables := map[string]bool{}
 	users := map[string]bool{}
 	for i := range entries {

@@ -21,15 +21,15 @@ func abortsScheduler(v any) bool {
 		return false
 	case kind == kindWhen:
 		return slices.ContainsFunc(asList(fields["when"]), isNotText)
-	case kind == kindInterval && (e.hasNonNumericInterval() || e.hasNonTextFilterTime()):
+	case kind == kindInterval && (e.hasNonNumericInterval() || e.filterHasNonStringTime()):
 		return true
 	}
 	return isTruthy(fields["splay"]) && isUnusableSplay(fields["splay"])
 }
 
-// hasUnreadableValue reports whether this package fails to parse the entry's function name, times or splay. Salt may
+// hasUnparsableValue reports whether this package fails to parse the entry's function name, times or splay. Salt may
 // fail on the same value, as it does on a time with a zone. Its scheduler then skips all later entries.
-func (e *scheduleEntry) hasUnreadableValue() bool {
+func (e *scheduleEntry) hasUnparsableValue() bool {
 	probe := &scheduleEntry{fields: e.fields} // collects the differences, which aren't reported
 	if slices.ContainsFunc(functionKeys, func(key string) bool { return e.has(key) && isNotText(e.fields[key]) }) {
 		return true
@@ -41,7 +41,7 @@ func (e *scheduleEntry) hasUnreadableValue() bool {
 	if kind == kindInterval && e.hasNonNumericInterval() {
 		return true
 	}
-	if kind == kindWhen && e.hasUnreadableWhen() {
+	if kind == kindWhen && e.hasUnparsableWhenKey() {
 		return true
 	}
 	if (kind == kindCron || kind == kindOnce) && probe.readTimings(&startPlan{kind: kind}) != nil {
@@ -50,10 +50,10 @@ func (e *scheduleEntry) hasUnreadableValue() bool {
 	if _, _, err := parseSplay(e.fields["splay"]); err != nil && isTruthy(e.fields["splay"]) {
 		return true
 	}
-	return slices.ContainsFunc(filterKeys, e.hasUnreadableFilter)
+	return slices.ContainsFunc(filterKeys, e.hasUnparsableFilter)
 }
 
-func (e *scheduleEntry) hasUnreadableFilter(key string) bool {
+func (e *scheduleEntry) hasUnparsableFilter(key string) bool {
 	if key == "after" || key == "until" {
 		_, err := parseAfterOrUntil(key, e.fields[key])
 		return e.has(key) && err != nil
@@ -79,9 +79,9 @@ func (e *scheduleEntry) hasNonNumericInterval() bool {
 	})
 }
 
-// hasNonTextFilterTime reports whether a time in one of the entry's filters, such as "range" or "until", is missing or
-// is not a string. For example, YAML reads an unquoted 17:00 as a number.
-func (e *scheduleEntry) hasNonTextFilterTime() bool {
+// filterHasNonStringTime reports whether a time in one of the entry's filters, such as "range" or "until", is missing
+// or is not a string. For example, YAML reads an unquoted 17:00 as a number.
+func (e *scheduleEntry) filterHasNonStringTime() bool {
 	return slices.ContainsFunc(filterKeys, func(key string) bool {
 		if key == "after" || key == "until" {
 			return e.has(key) && isNotText(e.fields[key])
@@ -150,7 +150,7 @@ const mayBlockAdvice = "and then skip the entries after it: check that this one 
 // Entries that follow a faulty entry in the same file are left to markUnreachedEntries.
 func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty, unreadable []string) {
 	if blockers := slices.Concat(faulty, unreadable); len(blockers) > 0 {
-		r.warnAboutBlocker(blockers[0], func(e *scheduleEntry) bool { return e.src.Name != r.src.Name })
+		r.warnAboutAbortingEntry(blockers[0], func(e *scheduleEntry) bool { return e.src.Name != r.src.Name })
 	}
 	if len(unreadable) == 0 {
 		return
@@ -167,8 +167,8 @@ func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty,
 	}
 }
 
-// warnAboutBlocker warns that Salt's scheduler may fail on the named entry, and skip all later entries. affects selects
-// the entries that get the warning.
-func (r *sourceReader) warnAboutBlocker(name string, affects func(*scheduleEntry) bool) {
+// warnAboutAbortingEntry warns that Salt's scheduler may fail on the named entry, and skip all later entries. affects
+// selects the entries that get the warning.
+func (r *sourceReader) warnAboutAbortingEntry(name string, affects func(*scheduleEntry) bool) {
 	r.addWarning("has "+name+", on which Salt's scheduler may fail "+mayBlockAdvice, affects)
 }

@@ -60,7 +60,7 @@ func checkArguments(args []any, kwargs map[string]any) error {
 			return fmt.Errorf("the keyword %q can't be passed on Salt's command line", name)
 		}
 	}
-	if value, found := findUnsupportedValue([]any{args, sortedMapping(kwargs)}); found {
+	if value, found := findUnsupportedValue([]any{args, newSortedMap(kwargs)}); found {
 		return fmt.Errorf("the argument %.80s can't be carried over: quote it if it is text", value)
 	}
 	return nil
@@ -69,13 +69,13 @@ func checkArguments(args []any, kwargs map[string]any) error {
 // hasMultiKeyMappingArgument reports whether an argument of the entry's function, other than env, contains a mapping
 // with several keys. The order of those keys may matter.
 func (e *scheduleEntry) hasMultiKeyMappingArgument() bool {
-	call, _ := e.readCall()
+	call, _ := e.readFunctionCall()
 	delete(call.kwargs, "env")
 	return containsMultiKeyMapping(call.args) || containsMultiKeyMapping(slices.Collect(maps.Values(call.kwargs)))
 }
 
 func containsMultiKeyMapping(v any) bool {
-	if m, ok := v.(*mapping); ok {
+	if m, ok := v.(*orderedMap); ok {
 		return len(m.keys) > 1 || containsMultiKeyMapping(slices.Collect(maps.Values(m.values)))
 	}
 	list, _ := v.([]any)
@@ -89,7 +89,7 @@ func isKeywordArgument(arg any) bool {
 
 func findUnsupportedValue(v any) (unsupportedValue, bool) {
 	children, _ := v.([]any)
-	if m, ok := v.(*mapping); ok {
+	if m, ok := v.(*orderedMap); ok {
 		for _, key := range m.keys {
 			children = append(children, key, m.values[key])
 		}
@@ -118,7 +118,7 @@ func formatArgument(v any) string {
 func formatValue(v any) string {
 	var items []string
 	switch v := v.(type) {
-	case *mapping:
+	case *orderedMap:
 		for _, key := range v.keys {
 			items = append(items, formatValue(key)+": "+formatValue(v.values[key]))
 		}

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// noteClockChanges adds a warning if the entry starts in an hour that a daylight saving change skips or repeats. Salt
-// compares wall-clock times without a zone, so in that hour it behaves differently from the converted job.
-func (e *scheduleEntry) noteClockChanges(p *startPlan) {
+// warnAboutClockChanges adds a warning if the entry starts in an hour that a daylight saving change skips or repeats.
+// Salt compares wall-clock times without a zone, so in that hour it behaves differently from the converted job.
+func (e *scheduleEntry) warnAboutClockChanges(p *startPlan) {
 	if p.kind == kindInterval || !slices.ContainsFunc(p.timings, p.startsDuringClockChange) {
 		return
 	}
@@ -24,7 +24,7 @@ func (e *scheduleEntry) noteClockChanges(p *startPlan) {
 // startsDuringClockChange reports whether a start in t can fall into an hour that is skipped or repeated for daylight
 // saving time. It allows for the splay (random delay). For repeating starts, it looks twelve months ahead. For a single
 // date, it looks at the surrounding days.
-func (p *startPlan) startsDuringClockChange(t timing) bool {
+func (p *startPlan) startsDuringClockChange(t scheduleTiming) bool {
 	from := p.now
 	to := p.now.AddDate(1, 0, 0)
 	if !t.date.IsZero() {
@@ -36,7 +36,7 @@ func (p *startPlan) startsDuringClockChange(t timing) bool {
 		if !change.After(from) || change.After(to) {
 			return false
 		}
-		start, length := changedWallClockRange(change)
+		start, length := skippedOrRepeatedTimes(change)
 		// Count from the earliest start whose splay reaches the range.
 		first := secondOfDay(start) - p.splay
 		isAffected := func(at int) bool { return (at-first+day)%day < p.splay+length }
@@ -47,9 +47,9 @@ func (p *startPlan) startsDuringClockChange(t timing) bool {
 	}
 }
 
-// changedWallClockRange returns the local times that a daylight saving change skips or repeats. For example, if clocks
+// skippedOrRepeatedTimes returns the local times that a daylight saving change skips or repeats. For example, if clocks
 // jump from 02:00 to 03:00, start is 02:00 and length is 3600 seconds. start is a local clock reading, labeled as UTC.
-func changedWallClockRange(change time.Time) (start time.Time, length int) {
+func skippedOrRepeatedTimes(change time.Time) (start time.Time, length int) {
 	_, before := addSeconds(change, -1).Zone()
 	_, after := change.Zone()
 	return addSeconds(change.UTC(), min(before, after)), max(before, after) - min(before, after)

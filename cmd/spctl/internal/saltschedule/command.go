@@ -40,8 +40,8 @@ var (
 	runnerName = regexp.MustCompile(`^(state\.orch.*|(cache|fileserver|git_pillar|jobs|manage|queue|survey)\..*)$`)
 )
 
-// saltCall is the function call of a schedule entry.
-type saltCall struct {
+// saltFunctionCall is the function call of a schedule entry.
+type saltFunctionCall struct {
 	function string
 	args     []any
 	kwargs   map[string]any
@@ -50,7 +50,7 @@ type saltCall struct {
 // buildCommand returns a partial job that says only what to run. That is either a Salt function call, or a shell
 // command with options such as its user, working directory and environment.
 func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
-	call, err := e.readCall()
+	call, err := e.readFunctionCall()
 	if err != nil {
 		return job, err
 	}
@@ -91,7 +91,7 @@ func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 
 // moveStateOptionsToKeywords turns the optional positional arguments of a function such as state.apply into keyword
 // arguments. This avoids passing "queue" twice, which Salt rejects: the converted job adds it as a keyword argument.
-func (c *saltCall) moveStateOptionsToKeywords() {
+func (c *saltFunctionCall) moveStateOptionsToKeywords() {
 	signature, ok := stateSignatures[c.function]
 	if !ok || len(c.args) <= signature.required || len(c.args) > signature.required+len(signature.optional) {
 		return
@@ -109,7 +109,7 @@ func (c *saltCall) moveStateOptionsToKeywords() {
 	c.args = c.args[:signature.required]
 }
 
-func (e *scheduleEntry) adjustStateRunArguments(call saltCall) {
+func (e *scheduleEntry) adjustStateRunArguments(call saltFunctionCall) {
 	if call.kwargs["queue"] == true {
 		delete(call.kwargs, "queue") // the job always waits for other state runs
 	}
@@ -118,12 +118,12 @@ func (e *scheduleEntry) adjustStateRunArguments(call saltCall) {
 	}
 }
 
-func (e *scheduleEntry) buildRunnerCommand(call saltCall) (job crontab.Job, err error) {
+func (e *scheduleEntry) buildRunnerCommand(call saltFunctionCall) (job crontab.Job, err error) {
 	if e.targets.matchesAll() {
 		return job, errors.New("is a master's entry, so it must not run on all machines: " +
 			"name the minion on that master, as in MINION=FILE")
 	}
-	if err := checkRunner(call.function); err != nil {
+	if err := checkRunnerFunction(call.function); err != nil {
 		return job, err
 	}
 	words, err := formatCall(call.function, call.args, call.kwargs)
@@ -136,7 +136,7 @@ func (e *scheduleEntry) buildRunnerCommand(call saltCall) (job crontab.Job, err 
 	return job, err
 }
 
-func (e *scheduleEntry) readCall() (call saltCall, err error) {
+func (e *scheduleEntry) readFunctionCall() (call saltFunctionCall, err error) {
 	for _, key := range functionKeys {
 		if e.has(key) {
 			call.function, _ = e.fields[key].(string)
@@ -174,9 +174,9 @@ func (e *scheduleEntry) readCall() (call saltCall, err error) {
 	return call, nil
 }
 
-// noteSecrets adds a warning if the entry's arguments or environment variables look like secrets. The warning never
-// includes their values.
-func (e *scheduleEntry) noteSecrets() {
+// warnAboutSecrets adds a warning if the entry's arguments or environment variables look like secrets. The warning
+// never includes their values.
+func (e *scheduleEntry) warnAboutSecrets() {
 	arguments := []any{e.fields["args"], e.fields["kwargs"]}
 	call := []any{e.fields["function"], arguments}
 	subject := "an argument"
@@ -193,10 +193,10 @@ func (e *scheduleEntry) noteSecrets() {
 		subject)
 }
 
-// noteChangedArguments adds a warning for each argument that behaves differently in the converted job than under Salt's
-// scheduler.
-func (e *scheduleEntry) noteChangedArguments(job crontab.Job) {
-	call, _ := e.readCall()
+// warnAboutChangedArguments adds a warning for each argument that behaves differently in the converted job than under
+// Salt's scheduler.
+func (e *scheduleEntry) warnAboutChangedArguments(job crontab.Job) {
+	call, _ := e.readFunctionCall()
 	if strings.Contains(formatValue([]any{e.fields["args"], e.fields["kwargs"]}), `"sdb://`) {
 		e.addDifference("Salt resolves sdb:// values in configuration files, but the job passes them as text")
 	}
@@ -221,7 +221,7 @@ func (e *scheduleEntry) noteChangedArguments(job crontab.Job) {
 
 // moveCommandToKeyword turns the only positional argument of a function such as cmd.run into the keyword argument cmd.
 // Salt's command line would otherwise mistake a command that starts with NAME= for a keyword argument.
-func (c *saltCall) moveCommandToKeyword() error {
+func (c *saltFunctionCall) moveCommandToKeyword() error {
 	if len(c.args) > 0 && c.kwargs["cmd"] != nil {
 		return fmt.Errorf("%s has a command in both args and kwargs, so Salt doesn't run it", c.function)
 	}
@@ -237,7 +237,7 @@ func (c *saltCall) moveCommandToKeyword() error {
 
 // checkShellOptions returns an error if a function such as cmd.run has an option that makes Salt fail before it starts
 // the command.
-func (c *saltCall) checkShellOptions() error {
+func (c *saltFunctionCall) checkShellOptions() error {
 	if timeout, _ := c.kwargs["timeout"].(string); timeout != "" {
 		return errors.New("its timeout is text instead of a number, so Salt doesn't run the command")
 	}
@@ -249,7 +249,7 @@ func (c *saltCall) checkShellOptions() error {
 
 // shellCommand converts a call of a function such as cmd.run to a job that runs the shell command directly. It returns
 // false if the call has arguments that a job can't express.
-func (c *saltCall) shellCommand() (job crontab.Job, ok bool) {
+func (c *saltFunctionCall) shellCommand() (job crontab.Job, ok bool) {
 	for name, v := range c.kwargs {
 		text, isText := v.(string)
 		switch name {

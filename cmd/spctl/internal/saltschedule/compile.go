@@ -20,20 +20,20 @@ var checkedRequisites3008 = []string{
 	"listen",
 }
 
-// only3008 is appended to the message for an error that is new in Salt 3008.
-const only3008 = " (an error since Salt 3008)"
+// since3008Suffix is appended to the message for an error that is new in Salt 3008.
+const since3008Suffix = " (an error since Salt 3008)"
 
 // stateReference identifies a Salt state by its module and ID, as a requisite such as "require" does.
 type stateReference struct{ module, id string }
 
-// stateChecker checks the states of one file.
-type stateChecker struct {
+// stateFileValidator checks the states of one file.
+type stateFileValidator struct {
 	requisites map[stateReference][]stateReference // those seen so far, by the state that has them
 }
 
 // checkStateFile returns the first error that keeps Salt from compiling a state file.
-func checkStateFile(file *mapping) error {
-	c := stateChecker{requisites: make(map[stateReference][]stateReference)}
+func checkStateFile(file *orderedMap) error {
+	c := stateFileValidator{requisites: make(map[stateReference][]stateReference)}
 	for _, key := range file.keys {
 		id, isText := key.(string)
 		if !isText {
@@ -46,7 +46,7 @@ func checkStateFile(file *mapping) error {
 	return nil
 }
 
-func (c *stateChecker) checkTopLevelKey(key string, v any) error {
+func (c *stateFileValidator) checkTopLevelKey(key string, v any) error {
 	switch key {
 	case "include", "exclude":
 		if !isList(v) {
@@ -54,12 +54,12 @@ func (c *stateChecker) checkTopLevelKey(key string, v any) error {
 		}
 		return nil
 	case "extend":
-		return checkExtend(v)
+		return checkExtendSection(v)
 	}
 	if short, _ := v.(string); strings.Contains(short, ".") {
 		return c.checkState(key, short, []any{})
 	}
-	declarations, ok := v.(*mapping)
+	declarations, ok := v.(*orderedMap)
 	if !ok {
 		return errors.New("is not a mapping of states")
 	}
@@ -69,7 +69,7 @@ func (c *stateChecker) checkTopLevelKey(key string, v any) error {
 	return c.checkDeclarations(key, declarations)
 }
 
-func checkExtend(v any) error {
+func checkExtendSection(v any) error {
 	extended, ok := asMap(v)
 	if !ok {
 		return errors.New("is not a mapping")
@@ -83,7 +83,7 @@ func checkExtend(v any) error {
 }
 
 // checkDeclarations returns an error if Salt can't compile the states that a state file declares under one ID.
-func (c *stateChecker) checkDeclarations(id string, declarations *mapping) error {
+func (c *stateFileValidator) checkDeclarations(id string, declarations *orderedMap) error {
 	var modules []string
 	for _, key := range declarations.keys {
 		name, isText := key.(string)
@@ -106,7 +106,7 @@ func (c *stateChecker) checkDeclarations(id string, declarations *mapping) error
 
 // checkState returns an error if Salt can't compile one state. v is the state's argument list. name is either
 // "module.function", or just "module" if the function is an item of that list.
-func (c *stateChecker) checkState(id, name string, v any) error {
+func (c *stateFileValidator) checkState(id, name string, v any) error {
 	if v == nil {
 		return fmt.Errorf("%s has a colon but no arguments", name)
 	}
@@ -123,7 +123,7 @@ func (c *stateChecker) checkState(id, name string, v any) error {
 		switch item := item.(type) {
 		case string:
 			functions = append(functions, item)
-		case *mapping:
+		case *orderedMap:
 			if err := c.checkArgument(stateReference{module, id}, item); err != nil {
 				return err
 			}
@@ -139,7 +139,7 @@ func (c *stateChecker) checkState(id, name string, v any) error {
 func checkStateFunctions(module string, functions []string) error {
 	switch {
 	case len(functions) == 0 && (module == "require" || module == "watch"):
-		return errors.New(module + " is not inside a state" + only3008)
+		return errors.New(module + " is not inside a state" + since3008Suffix)
 	case len(functions) == 0:
 		return fmt.Errorf("%s has no function", module)
 	}
@@ -153,7 +153,7 @@ func checkStateFunctions(module string, functions []string) error {
 
 // checkArgument returns an error if Salt can't compile one item of a state's argument list. Like Salt, it looks only at
 // the item's first key.
-func (c *stateChecker) checkArgument(state stateReference, argument *mapping) error {
+func (c *stateFileValidator) checkArgument(state stateReference, argument *orderedMap) error {
 	if len(argument.keys) == 0 {
 		return errors.New("has an empty argument")
 	}
@@ -165,13 +165,13 @@ func (c *stateChecker) checkArgument(state stateReference, argument *mapping) er
 		return c.checkRequisites(state, key, argument)
 	case slices.Contains(checkedRequisites3008, key):
 		if err := c.checkRequisites(state, key, argument); err != nil {
-			return fmt.Errorf("%w%s", err, only3008)
+			return fmt.Errorf("%w%s", err, since3008Suffix)
 		}
 	}
 	return nil
 }
 
-func (c *stateChecker) checkRequisites(state stateReference, key string, argument *mapping) error {
+func (c *stateFileValidator) checkRequisites(state stateReference, key string, argument *orderedMap) error {
 	items, ok := argument.values[key].([]any)
 	if !ok {
 		return fmt.Errorf("%s is not a list", key)
@@ -216,7 +216,7 @@ func parseRequisite(v any) (ref stateReference, err error) {
 		ref = stateReference{module, fmt.Sprint(id)}
 	}
 	if len(requisite) > 1 {
-		return ref, errors.New("names several states" + only3008)
+		return ref, errors.New("names several states" + since3008Suffix)
 	}
 	return ref, nil
 }

@@ -53,20 +53,20 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 	if err != nil {
 		return err
 	}
-	schedules, err := plan.schedules()
+	schedules, err := plan.toJobSchedules()
 	if err != nil {
 		return err
 	}
 	c.addJobs(e, template, plan, schedules)
-	e.notePlatform(cmp.Or(template.Command, template.Function))
-	e.noteSecrets()
-	e.noteChangedArguments(template)
-	e.noteUnsupportedKeys()
-	e.noteOverlap(len(schedules))
+	e.warnIfNotLinux(cmp.Or(template.Command, template.Function))
+	e.warnAboutSecrets()
+	e.warnAboutChangedArguments(template)
+	e.warnAboutUnsupportedKeys()
+	e.warnAboutConcurrentRuns(len(schedules))
 	c.converted = append(c.converted, e)
 	c.counts.add(e, plan, len(schedules))
-	if function, _, _ := strings.Cut(template.Function, " "); !e.wasCheckedOnMinions() &&
-		isUnverifiedFunction(function) {
+	if function, _, _ := strings.Cut(template.Function, " "); !e.hasDetailsFromAllMinions() &&
+		isUnknownSaltFunction(function) {
 		c.counts.uncheckedFunctions = append(c.counts.uncheckedFunctions, function)
 	}
 	if template.Command != "" && !e.master {
@@ -80,7 +80,7 @@ func (c *converter) addJobs(e *scheduleEntry, job crontab.Job, plan *startPlan, 
 	job.Origins = []string{e.src.Name + ": " + e.name}
 	job.Description = e.findDescription()
 	job.Timezone = e.src.Zone
-	job.Machines, job.TargetType = e.targets.resolve()
+	job.Machines, job.TargetType = e.targets.toJobTargets()
 	job.Overlap = saltpeter.OverlapMachine // Salt counts maxrunning on each minion
 	if plan.splay > 0 {
 		job.Splay = formatSeconds(plan.splay)
@@ -120,8 +120,8 @@ func (e *scheduleEntry) checkEnabled() error {
 	return nil
 }
 
-// noteUnsupportedKeys adds a warning for each key of the entry that is in use but has no equivalent in a job.
-func (e *scheduleEntry) noteUnsupportedKeys() {
+// warnAboutUnsupportedKeys adds a warning for each key of the entry that is in use but has no equivalent in a job.
+func (e *scheduleEntry) warnAboutUnsupportedKeys() {
 	if e.has("return_job") && !isTruthy(e.fields["return_job"]) {
 		e.addDifference("return_job kept its output from the master, but Saltpeter stores it")
 	}
@@ -129,7 +129,7 @@ func (e *scheduleEntry) noteUnsupportedKeys() {
 		if slices.Contains(handledKeys, key) || strings.HasPrefix(key, "_") {
 			continue
 		}
-		if !isTruthy(e.fields[key]) && !isMistakenForEnabled(key) {
+		if !isTruthy(e.fields[key]) && !resemblesEnabledKey(key) {
 			continue
 		}
 		text := cmp.Or(unsupportedKeyNotes[key], e.describeIgnoredKey(key))
@@ -139,15 +139,15 @@ func (e *scheduleEntry) noteUnsupportedKeys() {
 	}
 }
 
-// isMistakenForEnabled reports whether key, which Salt ignores, was probably meant to switch the entry on or off.
-func isMistakenForEnabled(key string) bool {
+// resemblesEnabledKey reports whether key, which Salt ignores, was probably meant to switch the entry on or off.
+func resemblesEnabledKey(key string) bool {
 	return slices.Contains([]string{"enable", "enabled", "disable", "disabled", "active"}, strings.ToLower(key))
 }
 
 // describeIgnoredKey returns the note for a key that has no meaning in Salt's scheduler.
 func (e *scheduleEntry) describeIgnoredKey(key string) string {
 	text := "Salt ignores " + key + ", and so does the job"
-	if isMistakenForEnabled(key) {
+	if resemblesEnabledKey(key) {
 		return text + ", which is active: only enabled: False disables an entry"
 	}
 	if kwargs, _ := asMap(e.fields["kwargs"]); key == "test" && !isTruthy(kwargs["test"]) {
@@ -156,7 +156,7 @@ func (e *scheduleEntry) describeIgnoredKey(key string) string {
 	return text
 }
 
-func (e *scheduleEntry) noteOverlap(jobCount int) {
+func (e *scheduleEntry) warnAboutConcurrentRuns(jobCount int) {
 	maxRunning, _ := toInteger(e.fields["maxrunning"])
 	switch {
 	case e.has("jid_include") && !isTruthy(e.fields["jid_include"]):

@@ -60,17 +60,17 @@ func (e *scheduleEntry) readCron(p *startPlan) error {
 	if !daysOK || hasInvalidSunday || len(t.times) == 0 {
 		return fmt.Errorf("cron: %q is invalid, or its meaning depends on Salt's version", v)
 	}
-	if skipsStartOfMarch(domField.expand(fields[2]), monthField.expand(fields[3])) {
+	if triggersCroniterMarchBug(domField.expand(fields[2]), monthField.expand(fields[3])) {
 		e.addDifference("a bug in Salt 3007's croniter can skip March 1 or 2; the job doesn't")
 	}
-	p.timings = []timing{t}
+	p.timings = []scheduleTiming{t}
 	p.wildcards = fields[0][0] == '*' || fields[1][0] == '*' || fields[5][0] == '*'
 	return nil
 }
 
-// skipsStartOfMarch reports whether a schedule with these days and months triggers a bug in croniter 2, Salt's cron
-// library. For example, with the days 1 and 31, croniter treats February 31 as March 3, and so misses March 1.
-func skipsStartOfMarch(days, months []int) bool {
+// triggersCroniterMarchBug reports whether a schedule with these days and months triggers a bug in croniter 2, Salt's
+// cron library. For example, with the days 1 and 31, croniter treats February 31 as March 3, and so misses March 1.
+func triggersCroniterMarchBug(days, months []int) bool {
 	for _, februaryLength := range []int{28, 29} {
 		next, endsFebruary := slices.BinarySearch(days, februaryLength)
 		if !endsFebruary && next < len(days) && days[0] < days[next]-februaryLength {
@@ -97,7 +97,7 @@ func parseCronTimes(hourText, minuteText, secondText string) (times []int) {
 
 // parseCronDays converts the day-of-month, month and day-of-week fields of a Salt cron expression to a job's syntax. If
 // the result restricts both day fields, a day only has to match one of them.
-func parseCronDays(dom, month, dow string) (t timing, ok bool) {
+func parseCronDays(dom, month, dow string) (t scheduleTiming, ok bool) {
 	t.month = monthField.format(monthField.expand(month), true)
 	t.dom = convertDaysOfMonth(dom, strings.Contains(dow, "*"))
 	switch {
@@ -134,7 +134,7 @@ func (f cronField) formatDays(values []int, mayBeWildcard bool) string {
 
 // dayOfMonthOccurs reports whether any of t's days of the month exists in any of t's months. It is false for February
 // 30, for example. Salt's croniter library fails on such an expression, even if the day of the week would match.
-func dayOfMonthOccurs(t timing) bool {
+func dayOfMonthOccurs(t scheduleTiming) bool {
 	_, schedule, err := cronexpr.Parse("0 0 "+t.dom+" "+t.month+" *", cronexpr.Options{})
 	return err == nil && !schedule.IsNeverDueAfter(time.Unix(0, 0))
 }

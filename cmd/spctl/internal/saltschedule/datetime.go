@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// timeText returns v, the value of the given key, as a string. It returns an error if v is not a string, because Salt's
-// scheduler fails on such a time. For example, YAML reads an unquoted 17:00 as a number.
-func timeText(key string, v any) (string, error) {
+// requireTimeString returns v, the value of the given key, as a string. It returns an error if v is not a string,
+// because Salt's scheduler fails on such a time. For example, YAML reads an unquoted 17:00 as a number.
+func requireTimeString(key string, v any) (string, error) {
 	text, ok := v.(string)
 	if !ok {
 		return "", fmt.Errorf("%s: Salt reads this time as %s and doesn't run the entry: quote it", key, formatValue(v))

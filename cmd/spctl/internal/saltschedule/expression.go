@@ -20,16 +20,16 @@ type jobSchedule struct {
 	expr, dayMatch, every, except string
 }
 
-// schedules converts the plan to job schedules that together cover all its start times. It omits schedules that have no
-// start left in the future, and returns an error if none remains.
-func (p *startPlan) schedules() (schedules []jobSchedule, err error) {
+// toJobSchedules converts the plan to job schedules that together cover all its start times. It omits schedules that
+// have no start left in the future, and returns an error if none remains.
+func (p *startPlan) toJobSchedules() (schedules []jobSchedule, err error) {
 	now := time.Date(p.now.Year(), p.now.Month(), p.now.Day(), 0, 0, secondOfDay(p.now), 0, p.location)
 	for _, t := range p.timings {
 		if cmp.Or(t.date, p.firstDay).Format(time.DateOnly) > lastScheduleDay {
 			return nil, errors.New("starts after " + lastScheduleDay + ", which is the last day that a job can have")
 		}
-		for _, block := range splitIntoBlocks(t.times) {
-			s := p.schedule(t, block)
+		for _, block := range splitIntoCronBlocks(t.times) {
+			s := p.buildJobSchedule(t, block)
 			_, compiled, err := cronexpr.Parse(s.expr,
 				cronexpr.Options{Location: p.location, Or: s.dayMatch == "or", Every: s.every, Except: s.except})
 			if err != nil {
@@ -46,7 +46,7 @@ func (p *startPlan) schedules() (schedules []jobSchedule, err error) {
 	return schedules, nil
 }
 
-func (p *startPlan) schedule(t timing, block timeBlock) (s jobSchedule) {
+func (p *startPlan) buildJobSchedule(t scheduleTiming, block cronTimeBlock) (s jobSchedule) {
 	seconds := secondField.format(block.seconds, p.wildcards)
 	s.expr = minuteField.format(block.minutes, p.wildcards) + " " + hourField.format(block.hours, p.wildcards)
 	if !t.date.IsZero() {
@@ -71,26 +71,27 @@ func (p *startPlan) schedule(t timing, block timeBlock) (s jobSchedule) {
 	return s
 }
 
-// timeBlock is a set of times of day that a single cron expression can express: every combination of its hours, minutes
-// and seconds.
-type timeBlock struct{ hours, minutes, seconds []int }
+// cronTimeBlock is a set of times of day that a single cron expression can express: every combination of its hours,
+// minutes and seconds.
+type cronTimeBlock struct{ hours, minutes, seconds []int }
 
-// splitIntoBlocks groups sorted times of day into a small number of blocks, each of which fits in one cron expression.
-func splitIntoBlocks(times []int) []timeBlock {
-	var perMinute []timeBlock
+// splitIntoCronBlocks groups sorted times of day into a small number of blocks, each of which fits in one cron
+// expression.
+func splitIntoCronBlocks(times []int) []cronTimeBlock {
+	var perMinute []cronTimeBlock
 	for i, at := range times {
 		if i == 0 || at/minute != times[i-1]/minute {
-			perMinute = append(perMinute, timeBlock{hours: []int{at / hour}, minutes: []int{at % hour / minute}})
+			perMinute = append(perMinute, cronTimeBlock{hours: []int{at / hour}, minutes: []int{at % hour / minute}})
 		}
 		last := &perMinute[len(perMinute)-1]
 		last.seconds = append(last.seconds, at%minute)
 	}
-	perHour := mergeBlocks(perMinute, func(b *timeBlock) *[]int { return &b.minutes })
-	return mergeBlocks(perHour, func(b *timeBlock) *[]int { return &b.hours })
+	perHour := mergeCronBlocks(perMinute, func(b *cronTimeBlock) *[]int { return &b.minutes })
+	return mergeCronBlocks(perHour, func(b *cronTimeBlock) *[]int { return &b.hours })
 }
 
-// mergeBlocks merges the blocks that differ only in the given field.
-func mergeBlocks(blocks []timeBlock, field func(*timeBlock) *[]int) (merged []timeBlock) {
+// mergeCronBlocks merges the blocks that differ only in the given field.
+func mergeCronBlocks(blocks []cronTimeBlock, field func(*cronTimeBlock) *[]int) (merged []cronTimeBlock) {
 	index := make(map[string]int)
 	for _, block := range blocks {
 		rest := block

@@ -26,17 +26,17 @@ func (f *startFilter) allows(at int) bool {
 	return !f.daily || (f.from <= at && at < f.to) != f.outside
 }
 
-// openingTimeOfDay returns when a daily filter begins to allow starts, in seconds since midnight.
-func (f *startFilter) openingTimeOfDay() int {
+// dailyWindowStart returns when a daily filter begins to allow starts, in seconds since midnight.
+func (f *startFilter) dailyWindowStart() int {
 	if f.outside {
 		return f.to
 	}
 	return f.from
 }
 
-// timeUntilClosing returns the number of seconds from the given time of day until the filter stops allowing starts. The
-// filter must allow a start at that time. If the filter is not daily, the result is maxSplay.
-func (f *startFilter) timeUntilClosing(at int) int {
+// secondsUntilWindowEnd returns the number of seconds from the given time of day until the filter stops allowing
+// starts. The filter must allow a start at that time. If the filter is not daily, the result is maxSplay.
+func (f *startFilter) secondsUntilWindowEnd(at int) int {
 	switch {
 	case !f.daily:
 		return maxSplay
@@ -102,7 +102,7 @@ func parseRange(key string, v any) (f startFilter, err error) {
 
 // parseAfterOrUntil parses the value of an entry's "after" or "until" key. A time without a date applies each day.
 func parseAfterOrUntil(key string, v any) (f startFilter, err error) {
-	text, err := timeText(key, v)
+	text, err := requireTimeString(key, v)
 	if err != nil {
 		return f, err
 	}
@@ -135,12 +135,12 @@ func (e *scheduleEntry) applyFilter(p *startPlan) error {
 	}
 	splayReachesRange := p.filter.daily && fittingSplay <= p.splay
 	waitsForAfter := !p.filter.after.IsZero() && len(p.repeatingTimes()) > 0
-	if err := e.noteSplayWithFilter(p, excluded || splayReachesRange || waitsForAfter); err != nil {
+	if err := e.checkSplayWithTimeFilter(p, excluded || splayReachesRange || waitsForAfter); err != nil {
 		return err
 	}
 	e.shortenSplay(p, fittingSplay)
 	if times := p.repeatingTimes(); len(times) > 0 {
-		e.limitDays(p, times[0], slices.Max(times)+p.splay)
+		e.setFirstAndLastDay(p, times[0], slices.Max(times)+p.splay)
 	}
 	return nil
 }
@@ -157,10 +157,10 @@ func (p *startPlan) removeExcludedTimes() (excluded bool, fittingSplay int) {
 		excluded = excluded || len(allowed) < len(t.times)
 		t.times = allowed
 		for _, at := range allowed {
-			fittingSplay = min(fittingSplay, p.filter.timeUntilClosing(at))
+			fittingSplay = min(fittingSplay, p.filter.secondsUntilWindowEnd(at))
 		}
 	}
-	p.timings = slices.DeleteFunc(p.timings, func(t timing) bool { return len(t.times) == 0 })
+	p.timings = slices.DeleteFunc(p.timings, func(t scheduleTiming) bool { return len(t.times) == 0 })
 	return excluded, fittingSplay
 }
 
@@ -168,12 +168,12 @@ func (f *startFilter) allowsDate(at time.Time, splay int) bool {
 	return !at.Before(f.after) && (f.until.IsZero() || addSeconds(at, splay).Before(f.until))
 }
 
-// limitDays sets the plan's first and last day from the entry's "after" and "until" keys. If one of these limits falls
-// between two starts on the same day, that whole day is dropped with a warning. A job's schedule can't begin or end in
-// the middle of a day.
+// setFirstAndLastDay sets the plan's first and last day from the entry's "after" and "until" keys. If one of these
+// limits falls between two starts on the same day, that whole day is dropped with a warning. A job's schedule can't
+// begin or end in the middle of a day.
 //
 // earliest and latest are the first and last daily start time, in seconds since midnight.
-func (e *scheduleEntry) limitDays(p *startPlan, earliest, latest int) {
+func (e *scheduleEntry) setFirstAndLastDay(p *startPlan, earliest, latest int) {
 	const difference = "%s falls between its starts on %s, so the job doesn't run on that day"
 	if after := p.filter.after; !after.IsZero() {
 		p.firstDay = startOfDay(addSeconds(after, day-earliest-1))

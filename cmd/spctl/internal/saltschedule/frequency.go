@@ -7,12 +7,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// noteFrequency warns if the job runs more or less often than the Salt entry did. It checks only entries that have both
-// an interval and a daily time window.
+// warnIfRunsPerDayDiffer warns if the job runs more or less often than the Salt entry did. It checks only entries that
+// have both an interval and a daily time window.
 //
 // A rounded interval always gets this warning, even if the number of runs is the same. The user would otherwise infer a
 // wrong number from the new interval.
-func (e *scheduleEntry) noteFrequency(p *startPlan) {
+func (e *scheduleEntry) warnIfRunsPerDayDiffer(p *startPlan) {
 	if p.kind != kindInterval || !p.filter.daily {
 		return
 	}
@@ -48,13 +48,13 @@ func (e *scheduleEntry) noteFrequency(p *startPlan) {
 //
 // Salt normally drops a start outside the window. With a "range" filter or a splay, it postpones the start instead.
 func (e *scheduleEntry) saltStartsPerDay(interval int, f startFilter) (fewest, most float64, dependsOnStartup bool) {
-	allowed := f.timeUntilClosing(f.openingTimeOfDay() % day)
+	allowed := f.secondsUntilWindowEnd(f.dailyWindowStart() % day)
 	if isTruthy(e.fields["splay"]) {
 		start, end, _ := parseSplay(e.fields["splay"]) // applySplay has checked it
-		return postponedStartsPerDay(interval+end, allowed), postponedStartsPerDay(interval+start, allowed), false
+		return startsPerDayIfPostponed(interval+end, allowed), startsPerDayIfPostponed(interval+start, allowed), false
 	}
 	if f.key == "range" {
-		starts := postponedStartsPerDay(interval, allowed)
+		starts := startsPerDayIfPostponed(interval, allowed)
 		return starts, starts, false
 	}
 	// Over one cycle of days, the entry is due once at each of these evenly spaced times of day.
@@ -64,10 +64,10 @@ func (e *scheduleEntry) saltStartsPerDay(interval int, f startFilter) (fewest, m
 	return math.Floor(perCycle) / cycleDays, math.Ceil(perCycle) / cycleDays, allowed%spacing != 0
 }
 
-// postponedStartsPerDay returns the average number of daily starts for an interval within a daily time window. It
+// startsPerDayIfPostponed returns the average number of daily starts for an interval within a daily time window. It
 // assumes that a start outside the window is postponed until the window opens. allowed is the window's length. Both
 // arguments are in seconds.
-func postponedStartsPerDay(interval, allowed int) float64 {
+func startsPerDayIfPostponed(interval, allowed int) float64 {
 	starts := 1
 	for at := interval; at%day != 0 && at%day < allowed; at += interval {
 		starts++

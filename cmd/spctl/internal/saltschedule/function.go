@@ -40,9 +40,9 @@ var stateOnlyFunctions = strings.Fields(`archive.extracted cmd.wait cron.absent 
 	file.managed file.recurse file.tidied git.latest module.run pkg.installed pkg.latest pkg.removed pkg.uptodate
 	service.dead service.running user.absent user.present`)
 
-// isUnverifiedFunction reports whether this package doesn't know the Salt function. Only a minion can then tell whether
-// the function exists. An empty name stands for a shell command, and gives false.
-func isUnverifiedFunction(function string) bool {
+// isUnknownSaltFunction reports whether this package doesn't know the Salt function. Only a minion can then tell
+// whether the function exists. An empty name stands for a shell command, and gives false.
+func isUnknownSaltFunction(function string) bool {
 	return function != "" && !strings.HasPrefix(function, "state.") &&
 		!slices.Contains(commonFunctions, function) && !slices.Contains(shellFunctions, function)
 }
@@ -61,7 +61,7 @@ var runnerFunctions = map[string][]string{
 // checkMinionFunction returns an error if function is known not to exist in Salt. If its module looks like a
 // misspelling of "state", it only adds a warning, because that could be a custom module.
 func (e *scheduleEntry) checkMinionFunction(function string) error {
-	if slices.Contains(stateOnlyFunctions, function) && !e.wasCheckedOnMinions() {
+	if slices.Contains(stateOnlyFunctions, function) && !e.hasDetailsFromAllMinions() {
 		return fmt.Errorf("%s is a state, not a function, so Salt doesn't run it: see state.single", function)
 	}
 	module, name, _ := strings.Cut(function, ".")
@@ -76,9 +76,9 @@ func (e *scheduleEntry) checkMinionFunction(function string) error {
 	return nil
 }
 
-// checkRunner checks that function is a Salt runner, a function that a master can run. It accepts any function of an
-// unknown module.
-func checkRunner(function string) error {
+// checkRunnerFunction checks that function is a Salt runner, a function that a master can run. It accepts any function
+// of an unknown module.
+func checkRunnerFunction(function string) error {
 	module, name, _ := strings.Cut(function, ".")
 	runners, known := runnerFunctions[module]
 	if module == "saltutil" {

@@ -9,9 +9,9 @@ import (
 // running, and it doesn't show whether a minion can run an entry's function. It also shows the secrets behind the
 // sdb:// values of a minion's configuration as ordinary values.
 
-// HiddenDetailsTemplate is a Jinja template that outputs a minion's [HiddenDetails] as JSON. The minion renders it with
-// Salt's slsutil.renderer. This keeps the arguments of schedule entries out of the master's job cache.
-const HiddenDetailsTemplate = `{% set names = [] %}` +
+// MinionDetailsTemplate is a Jinja template that outputs a minion's [MinionScheduleDetails] as JSON. The minion renders
+// it with Salt's slsutil.renderer. This keeps the arguments of schedule entries out of the master's job cache.
+const MinionDetailsTemplate = `{% set names = [] %}` +
 	`{% set dropins = salt['file.join'](salt['file.dirname'](opts.conf_file), opts.default_include) %}` +
 	`{% for file in [opts.conf_file] + salt['file.find'](dropins) if salt['file.file_exists'](file) %}` +
 	`{% set schedule = (salt['file.read'](file) | load_yaml or {}).get('schedule') or {} %}` +
@@ -36,9 +36,9 @@ const HiddenDetailsTemplate = `{% set names = [] %}` +
 	`'whens': whens, 'missing': missing, 'commands': {'blacklist': salt['config.get']('cmd_blacklist_glob'), ` +
 	`'whitelist': salt['config.get']('cmd_whitelist_glob')}} | tojson }}`
 
-// HiddenDetails holds facts about one minion's schedule that the output of Salt's schedule.list doesn't show, such as
-// omitted keys and the order of the entries. The zero value means that nothing is known.
-type HiddenDetails struct {
+// MinionScheduleDetails holds facts about one minion's schedule that the output of Salt's schedule.list doesn't show,
+// such as omitted keys and the order of the entries. The zero value means that nothing is known.
+type MinionScheduleDetails struct {
 	SDBEntries   []string `json:"entries"`       // the entries that have an sdb:// value in their arguments
 	PillarFailed bool     `json:"pillar_failed"` // the pillar has errors, so its entries are missing
 	// Fields holds the omitted keys of each entry, with their values.
@@ -50,17 +50,17 @@ type HiddenDetails struct {
 }
 
 // checkRunnable returns an error if the minion can't run the entry.
-func (h HiddenDetails) checkRunnable(e *scheduleEntry) error {
+func (h MinionScheduleDetails) checkRunnable(e *scheduleEntry) error {
 	if function, _ := e.fields["function"].(string); slices.Contains(h.MissingFunctions, function) {
 		return fmt.Errorf("the function %s is not available, so Salt doesn't run it", function)
 	}
 	return h.Commands.check(e)
 }
 
-// restoreFields completes the entries in a minion's schedule with the keys that Salt's schedule.list omitted.
-func (h HiddenDetails) restoreFields(schedule map[string]any) {
+// restoreOmittedFields completes the entries in a minion's schedule with the keys that Salt's schedule.list omitted.
+func (h MinionScheduleDetails) restoreOmittedFields(schedule map[string]any) {
 	for name, fields := range h.Fields {
-		entry, ok := schedule[name].(*mapping)
+		entry, ok := schedule[name].(*orderedMap)
 		if !ok {
 			continue
 		}
@@ -70,8 +70,9 @@ func (h HiddenDetails) restoreFields(schedule map[string]any) {
 	}
 }
 
-// wasCheckedOnMinions reports whether every minion with this entry has supplied the details that schedule.list omits.
-func (e *scheduleEntry) wasCheckedOnMinions() bool {
+// hasDetailsFromAllMinions reports whether every minion with this entry has supplied the details that schedule.list
+// omits.
+func (e *scheduleEntry) hasDetailsFromAllMinions() bool {
 	isUnchecked := func(minion string) bool { return e.src.Hidden[minion].Fields == nil }
 	return len(e.targets.minions) > 0 && !slices.ContainsFunc(e.targets.minions, isUnchecked)
 }
@@ -81,7 +82,7 @@ func (e *scheduleEntry) wasCheckedOnMinions() bool {
 func (r *sourceReader) dropSDBEntries(minion string, schedule map[string]any) {
 	for _, name := range r.hidden.SDBEntries {
 		if schedule[name] != nil {
-			r.noteSkipped("%s: %s: has sdb:// arguments, which schedule.list shows in clear text: "+
+			r.addSkipNote("%s: %s: has sdb:// arguments, which schedule.list shows in clear text: "+
 				"import the configuration file, and use secrets; see spctl help jobs", minion, name)
 			delete(schedule, name)
 		}

@@ -20,18 +20,18 @@ var (
 // reverseConditionKeys are the keys with which one Salt state adds a condition or arguments to another state.
 var reverseConditionKeys = []string{"onchanges_in", "onfail_in", "prereq_in", "use_in"}
 
-// readIndirectChanges excludes entries from the import if a state in document changes them indirectly. A state can do
-// that in two ways:
+// findIndirectScheduleEdits excludes entries from the import if a state in document changes them indirectly. A state
+// can do that in two ways:
 //   - It calls a function such as schedule.delete. This also adds a note and sets hasCall.
 //   - It refers to the entry's state with a key such as onchanges_in.
-func (r *sourceReader) readIndirectChanges(document map[string]any) (hasCall bool) {
+func (r *sourceReader) findIndirectScheduleEdits(document map[string]any) (hasCall bool) {
 	for _, id := range sortedKeys(document) {
 		declaration, _ := asMap(document[id])
 		for _, key := range sortedKeys(declaration) {
 			items, _ := declaration[key].([]any)
 			r.readReverseRequisites(id, items)
 			module, _, _ := strings.Cut(key, ".")
-			if (module == "module" || module == "cmd") && r.readScheduleCall(id, items) {
+			if (module == "module" || module == "cmd") && r.findScheduleEditCalls(id, items) {
 				hasCall = true
 			}
 		}
@@ -39,16 +39,16 @@ func (r *sourceReader) readIndirectChanges(document map[string]any) (hasCall boo
 	return hasCall
 }
 
-// readScheduleCall reports whether a state changes Salt's schedule by calling a function such as schedule.delete. If
-// so, it adds a note and excludes the affected entries from the import. items is the state's argument list.
-func (r *sourceReader) readScheduleCall(id string, items []any) bool {
+// findScheduleEditCalls reports whether a state changes Salt's schedule by calling a function such as schedule.delete.
+// If so, it adds a note and excludes the affected entries from the import. items is the state's argument list.
+func (r *sourceReader) findScheduleEditCalls(id string, items []any) bool {
 	text := id + " " + formatValue(items) // a state's ID is its default name
 	calls := scheduleChange.FindAllStringSubmatch(text, -1)
 	words := wordSeparators.Split(text, -1)
 	for _, call := range calls {
 		function := call[1]
 		reason := "calls schedule." + function + " in " + id + ": import the result, with --minions"
-		r.noteSkipped("%s", reason)
+		r.addSkipNote("%s", reason)
 		r.addOverride(reason, func(e *scheduleEntry) bool {
 			isNamed := slices.Contains(words, e.name) || strings.Contains(text, formatValue(e.name))
 			return isNamed || function == "purge" || function == "disable"

@@ -66,10 +66,10 @@ func (e *scheduleEntry) readInterval(p *startPlan) error {
 		e.addDifference("a master checks its schedule only every loop_interval, so by default it ran every 1m")
 	}
 	var times []int
-	for at := p.filter.openingTimeOfDay() % p.interval; at < day; at += p.interval {
+	for at := p.filter.dailyWindowStart() % p.interval; at < day; at += p.interval {
 		times = append(times, at)
 	}
-	p.timings = []timing{dailyTiming(times)}
+	p.timings = []scheduleTiming{dailyTiming(times)}
 	p.wildcards = true
 	return nil
 }

@@ -36,7 +36,7 @@ func readJSONValue(tokens *json.Decoder) any {
 		_, _ = tokens.Token() // the closing bracket
 		return list
 	case json.Delim('{'):
-		m := newMapping()
+		m := newOrderedMap()
 		for tokens.More() {
 			key := readJSONValue(tokens)
 			m.set(key, readJSONValue(tokens))

@@ -6,23 +6,23 @@ import (
 	"slices"
 )
 
-// mapping is a YAML mapping or a JSON object. Like Python's dict, it keeps the order of its keys. The order matters
+// orderedMap is a YAML mapping or a JSON object. Like Python's dict, it keeps the order of its keys. The order matters
 // because a Salt state may iterate over a mapping that it gets as an argument.
-type mapping struct {
+type orderedMap struct {
 	keys   []any
 	values map[any]any
 }
 
-func newMapping() *mapping { return &mapping{values: make(map[any]any)} }
+func newOrderedMap() *orderedMap { return &orderedMap{values: make(map[any]any)} }
 
-func (m *mapping) String() string { return formatValue(m) }
+func (m *orderedMap) String() string { return formatValue(m) }
 
-func (m *mapping) has(key any) bool {
+func (m *orderedMap) has(key any) bool {
 	_, ok := m.values[key]
 	return ok
 }
 
-func (m *mapping) set(key, value any) {
+func (m *orderedMap) set(key, value any) {
 	if !m.has(key) {
 		m.keys = append(m.keys, key)
 	}
@@ -31,7 +31,7 @@ func (m *mapping) set(key, value any) {
 
 // addDefaults copies the keys that m lacks from defaults. It puts them before m's own keys, as Salt does for YAML's
 // merge key (<<).
-func (m *mapping) addDefaults(defaults *mapping) {
+func (m *orderedMap) addDefaults(defaults *orderedMap) {
 	added := slices.DeleteFunc(slices.Clone(defaults.keys), m.has)
 	for _, key := range added {
 		m.values[key] = defaults.values[key]
@@ -41,7 +41,7 @@ func (m *mapping) addDefaults(defaults *mapping) {
 
 // asMap returns the contents of v if it is a mapping. Keys such as 1 or true are converted to text.
 func asMap(v any) (map[string]any, bool) {
-	ordered, ok := v.(*mapping)
+	ordered, ok := v.(*orderedMap)
 	if !ok {
 		return nil, false
 	}
@@ -54,15 +54,15 @@ func asMap(v any) (map[string]any, bool) {
 
 // asTextKeyedMap returns v as a Go map. It returns false unless v is a mapping with only string keys.
 func asTextKeyedMap(v any) (map[string]any, bool) {
-	if m, ok := v.(*mapping); !ok || slices.ContainsFunc(m.keys, isNotText) {
+	if m, ok := v.(*orderedMap); !ok || slices.ContainsFunc(m.keys, isNotText) {
 		return nil, false
 	}
 	return asMap(v)
 }
 
-// sortedMapping returns m as a mapping with sorted keys.
-func sortedMapping(m map[string]any) *mapping {
-	sorted := newMapping()
+// newSortedMap returns m as a mapping with sorted keys.
+func newSortedMap(m map[string]any) *orderedMap {
+	sorted := newOrderedMap()
 	for _, key := range sortedKeys(m) {
 		sorted.set(key, m[key])
 	}
@@ -72,7 +72,7 @@ func sortedMapping(m map[string]any) *mapping {
 // findNestedKeys returns the keys of all mappings in v, at any depth, for which matches returns true.
 func findNestedKeys(v any, matches func(key string, value any) bool) (keys []string) {
 	children, _ := v.([]any)
-	if m, ok := v.(*mapping); ok {
+	if m, ok := v.(*orderedMap); ok {
 		for _, key := range m.keys {
 			if matches(fmt.Sprint(key), m.values[key]) {
 				keys = append(keys, fmt.Sprint(key))

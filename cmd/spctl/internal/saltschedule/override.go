@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// override is a setting in a Salt file that disables, removes or changes schedule entries, even in other files. Its
-// effect depends on the order in which Salt merges the files. That order is unknown, so the affected entries are not
-// imported.
-type override struct {
+// entryOverride is a setting in a Salt file that disables, removes or changes schedule entries, even in other files.
+// Its effect depends on the order in which Salt merges the files. That order is unknown, so the affected entries are
+// not imported.
+type entryOverride struct {
 	targets targetSet
 	master  bool
 	reason  string
@@ -28,7 +28,7 @@ func (r *sourceReader) addOverride(reason string, affects func(*scheduleEntry) b
 	if r.listed {
 		return // a response describes only its own minion
 	}
-	r.overrides = append(r.overrides, override{
+	r.overrides = append(r.overrides, entryOverride{
 		targets: parseTargets(r.src.Targets), master: r.master, reason: r.src.Name + " " + reason, affects: affects,
 	})
 }
@@ -48,7 +48,7 @@ func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntrie
 	inherited := inheritedFields(schedule)
 	for _, key := range sortedKeys(inherited) {
 		if !hasEntries && !r.listed {
-			r.noteSkipped("%s: Salt applies it to the entries of other files, but the import doesn't", key)
+			r.addSkipNote("%s: Salt applies it to the entries of other files, but the import doesn't", key)
 		}
 		r.addWarning("sets "+key+" for the whole schedule"+mergeAdvice+"; this job ignores it",
 			func(e *scheduleEntry) bool {
@@ -58,10 +58,10 @@ func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntrie
 	}
 }
 
-// overrideMainFile handles a drop-in configuration file, such as minion.d/x.conf. In Salt, the schedules of drop-in
-// files replace the schedule in the main file. The main file's entries are therefore excluded from the import. For any
-// other kind of file, it does nothing.
-func (r *sourceReader) overrideMainFile() {
+// excludeMainFileIfDropIn handles a drop-in configuration file, such as minion.d/x.conf. In Salt, the schedules of
+// drop-in files replace the schedule in the main file. The main file's entries are therefore excluded from the import.
+// For any other kind of file, it does nothing.
+func (r *sourceReader) excludeMainFileIfDropIn() {
 	mainFile, isDropIn := strings.CutSuffix(filepath.Dir(r.src.Name), ".d")
 	if isDropIn && r.src.Rendered {
 		r.addOverride("replaces this file's whole schedule, so Salt doesn't run it",
@@ -73,26 +73,27 @@ func entryNameMatcher(name string) func(*scheduleEntry) bool {
 	return func(e *scheduleEntry) bool { return e.name == name }
 }
 
-// readBlackout handles the pillar setting minion_blackout, which blocks all but a few functions on a minion. Entries
-// that call a blocked function are excluded from the import.
-func (r *sourceReader) readBlackout(document map[string]any) {
+// readMinionBlackout handles the pillar setting minion_blackout, which blocks all but a few functions on a minion.
+// Entries that call a blocked function are excluded from the import.
+func (r *sourceReader) readMinionBlackout(document map[string]any) {
 	if r.src.Rendered || !isTruthy(document["minion_blackout"]) {
 		return
 	}
 	allowed, _ := document["minion_blackout_whitelist"].([]any)
 	r.addOverride("sets minion_blackout, so Salt doesn't run it", func(e *scheduleEntry) bool {
-		call, _ := e.readCall()
+		call, _ := e.readFunctionCall()
 		return call.function != "saltutil.refresh_pillar" && !slices.Contains(allowed, any(call.function))
 	})
 }
 
-// overrideIfUnusable handles an entry that is disabled, or lacks a time or a function. Salt merges entries by name, so
-// e may disable or change an entry in another file. Entries with the same name are therefore excluded from the import.
-func (r *sourceReader) overrideIfUnusable(e *scheduleEntry) {
+// excludeNameIfUnrunnable handles an entry that is disabled, or lacks a time or a function. Salt merges entries by
+// name, so e may disable or change an entry in another file. Entries with the same name are therefore excluded from the
+// import.
+func (r *sourceReader) excludeNameIfUnrunnable(e *scheduleEntry) {
 	switch {
 	case e.isDisabled():
 		r.addOverride("disables it"+mergeAdvice, entryNameMatcher(e.name))
-	case !e.isComplete():
+	case !e.hasTimeAndFunction():
 		r.addOverride("defines a part of it"+mergeAdvice, entryNameMatcher(e.name))
 	}
 }
@@ -103,17 +104,17 @@ func (e *scheduleEntry) isDisabled() bool {
 	return (e.has("enabled") && !isTruthy(e.fields["enabled"])) || isTruthy(e.fields["dry_run"])
 }
 
-func (e *scheduleEntry) isComplete() bool {
+func (e *scheduleEntry) hasTimeAndFunction() bool {
 	hasTime := e.hasInterval() || slices.ContainsFunc([]string{kindCron, kindWhen, kindOnce}, e.has)
 	return hasTime && slices.ContainsFunc(functionKeys, e.has)
 }
 
 // dropOverriddenEntries drops each entry that is disabled, changed or redefined elsewhere, and adds a note about it. It
 // returns the remaining entries.
-func (c *converter) dropOverriddenEntries(entries []*scheduleEntry, overrides []override) (kept []*scheduleEntry) {
+func (c *converter) dropOverriddenEntries(entries []*scheduleEntry, overrides []entryOverride) (kept []*scheduleEntry) {
 	definitions := make(map[string][]*scheduleEntry)
 	for _, e := range entries {
-		if !e.listed && e.isComplete() && !e.isDisabled() {
+		if !e.listed && e.hasTimeAndFunction() && !e.isDisabled() {
 			definitions[e.name] = append(definitions[e.name], e)
 		}
 	}
@@ -121,7 +122,7 @@ func (c *converter) dropOverriddenEntries(entries []*scheduleEntry, overrides []
 		// Responses are already merged, and disabled or incomplete entries have their own reason.
 		if slices.Contains(definitions[e.name], e) {
 			if err := e.checkOverrides(overrides, definitions[e.name]); err != nil {
-				c.noteLeftOut(e, err)
+				c.recordSkippedEntry(e, err)
 				continue
 			}
 		}
@@ -135,7 +136,7 @@ func (c *converter) dropOverriddenEntries(entries []*scheduleEntry, overrides []
 //
 // Two different definitions conflict if they apply to the same minion. If it is unclear whether they do, the entry only
 // gets a warning.
-func (e *scheduleEntry) checkOverrides(overrides []override, definitions []*scheduleEntry) error {
+func (e *scheduleEntry) checkOverrides(overrides []entryOverride, definitions []*scheduleEntry) error {
 	for _, o := range overrides {
 		if o.master != e.master || !o.affects(e) || !o.targets.mayOverlap(e.targets) {
 			continue

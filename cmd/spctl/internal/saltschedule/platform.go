@@ -17,8 +17,9 @@ var (
 	unixCommand = regexp.MustCompile(`^(mac_|(free|open|net)bsd|aix_|solaris|smartos_)\w*\.|\blaunchctl\s`)
 )
 
-// notePlatform adds a warning if the entry's targets or the job's command suggest an operating system other than Linux.
-func (e *scheduleEntry) notePlatform(command string) {
+// warnIfNotLinux adds a warning if the entry's targets or the job's command suggest an operating system other than
+// Linux.
+func (e *scheduleEntry) warnIfNotLinux(command string) {
 	if slices.ContainsFunc(e.targets.expressions, windowsTarget.MatchString) || windowsCommand.MatchString(command) {
 		e.addDifference("seems to be for Windows, which has no wrapper: " +
 			"the job needs shell and a command there, and no splay; see spctl help salt")

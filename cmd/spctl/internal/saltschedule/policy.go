@@ -16,7 +16,7 @@ type commandPolicy struct {
 
 // check returns an error if the entry calls a function such as cmd.run with a command that the policy forbids.
 func (p commandPolicy) check(e *scheduleEntry) error {
-	call, err := e.readCall()
+	call, err := e.readFunctionCall()
 	isShellCall := err == nil && slices.Contains(shellFunctions, call.function)
 	if !isShellCall {
 		return nil

@@ -16,20 +16,20 @@ var (
 	ciphertextPattern  = regexp.MustCompile(`-----BEGIN PGP MESSAGE-----|NACL\[`)
 )
 
-// rendererLine describes the line, such as #!jinja|yaml, with which an SLS file chooses its renderers.
-type rendererLine struct {
+// rendererShebang describes the line, such as #!jinja|yaml, with which an SLS file chooses its renderers.
+type rendererShebang struct {
 	text                   string // empty if the file has no such line
 	supported, jinja, json bool
 }
 
-// cutRendererLine parses the line, such as #!jinja|yaml, with which an SLS file selects its renderers. It also returns
-// the file's text with that line left blank. A file without such a line gets the default renderers.
-func cutRendererLine(text []byte) (rendererLine, []byte) {
+// cutRendererShebang parses the line, such as #!jinja|yaml, with which an SLS file selects its renderers. It also
+// returns the file's text with that line left blank. A file without such a line gets the default renderers.
+func cutRendererShebang(text []byte) (rendererShebang, []byte) {
 	if !bytes.HasPrefix(text, []byte("#!")) || bytes.HasPrefix(text, []byte("#!/")) {
-		return rendererLine{supported: true, jinja: true}, text
+		return rendererShebang{supported: true, jinja: true}, text
 	}
 	first, _, _ := bytes.Cut(text, []byte("\n"))
-	line := rendererLine{text: strings.TrimSpace(string(first[2:]))}
+	line := rendererShebang{text: strings.TrimSpace(string(first[2:]))}
 	if m := supportedRenderers.FindStringSubmatch(rendererSeparator.ReplaceAllString(line.text, "|")); m != nil {
 		line.supported = true
 		line.jinja = m[1] != "" || m[3] != ""
@@ -43,7 +43,7 @@ func cutRendererLine(text []byte) (rendererLine, []byte) {
 //
 // Entries from schedule.list always pass, because any decryption has already happened.
 func (e *scheduleEntry) checkNotEncrypted() error {
-	if !e.listed && ciphertextPattern.MatchString(sortedMapping(e.fields).String()) {
+	if !e.listed && ciphertextPattern.MatchString(newSortedMap(e.fields).String()) {
 		return errors.New("has an encrypted value: import it with --minions, and move that value to the job's secrets")
 	}
 	return nil

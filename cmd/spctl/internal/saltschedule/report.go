@@ -14,8 +14,8 @@ const maxNamedMinions = 5
 // entries share one note.
 const maxRepeatedNotes = 3
 
-// noteLeftOut records why an entry doesn't become a job.
-func (c *converter) noteLeftOut(e *scheduleEntry, reason error) {
+// recordSkippedEntry records why an entry doesn't become a job.
+func (c *converter) recordSkippedEntry(e *scheduleEntry, reason error) {
 	text := e.name + ": " + reason.Error()
 	if minions := sortedUnique(e.targets.minions); len(minions) > maxNamedMinions {
 		text += fmt.Sprintf(" (on %s and %d more)", strings.Join(minions[:maxNamedMinions], ", "),

@@ -10,8 +10,8 @@ import (
 // convertedKey matches JSON keys that may originally have been a number, a boolean or null, such as "80" or "true".
 var convertedKey = regexp.MustCompile(`^(-?(0|[1-9]\d*)(\.\d+)?(e[-+]\d+)?|true|false|null)$`)
 
-// readResponses reads the output of Salt's schedule.list, which maps each minion's ID to its response.
-func (r *sourceReader) readResponses(document map[string]any) {
+// readMinionResponses reads the output of Salt's schedule.list, which maps each minion's ID to its response.
+func (r *sourceReader) readMinionResponses(document map[string]any) {
 	r.listed = true
 	for _, minion := range sortedKeys(document) {
 		schedule, ok := parseScheduleListResponse(document[minion])
@@ -19,21 +19,21 @@ func (r *sourceReader) readResponses(document map[string]any) {
 		_, r.keysSorted = document[minion].(string)
 		r.hidden = r.src.Hidden[minion]
 		if r.hidden.PillarFailed {
-			r.noteSkipped("%s: its pillar has errors, so its entries are missing: fix it and import again", minion)
+			r.addSkipNote("%s: its pillar has errors, so its entries are missing: fix it and import again", minion)
 		}
 		switch {
 		case !ok && r.src.SaltFile:
-			r.noteSkipped(`%s: is not a top-level "schedule" key`, minion) // the value could be a secret
+			r.addSkipNote(`%s: is not a top-level "schedule" key`, minion) // the value could be a secret
 		case !ok:
-			r.noteSkipped("%s: %s", minion, describeResponse(document[minion]))
-		case !r.keysSorted && !r.isResponse(schedule):
-			r.noteNestedSchedule(minion, response, schedule)
+			r.addSkipNote("%s: %s", minion, describeResponse(document[minion]))
+		case !r.keysSorted && !r.isScheduleListResponse(schedule):
+			r.warnAboutNestedSchedule(minion, response, schedule)
 		case isTruthy(response["minion_blackout"]) && response["schedule"] != nil:
-			r.noteSkipped("%s: its pillar sets minion_blackout, so Salt runs only whitelisted functions", minion)
+			r.addSkipNote("%s: its pillar sets minion_blackout, so Salt runs only whitelisted functions", minion)
 		default:
 			r.dropSDBEntries(minion, schedule)
-			r.hidden.restoreFields(schedule)
-			r.resolveWhens(response, schedule)
+			r.hidden.restoreOmittedFields(schedule)
+			r.resolveNamedTimes(response, schedule)
 			r.readSchedule(r.responseTargets(minion, len(document)), schedule)
 		}
 	}
@@ -46,23 +46,23 @@ func (r *sourceReader) responseTargets(minion string, responseCount int) targetS
 	return targetSet{minions: []string{minion}}
 }
 
-// noteNestedSchedule adds a note that Salt ignores a schedule because it is nested under key. parent is the value of
-// key.
+// warnAboutNestedSchedule adds a note that Salt ignores a schedule because it is nested under key. parent is the value
+// of key.
 //
 // The output of pillar.items looks the same, with a minion's ID as the key. If the file could be that output, the note
 // says so.
-func (r *sourceReader) noteNestedSchedule(key string, parent, schedule map[string]any) {
+func (r *sourceReader) warnAboutNestedSchedule(key string, parent, schedule map[string]any) {
 	if _, hasScheduleKey := lookUpScheduleKey(parent); r.src.SaltFile || !hasScheduleKey {
-		r.noteMisplacedEntries(key+": ", schedule)
+		r.warnAboutMisplacedEntries(key+": ", schedule)
 		return
 	}
-	r.noteSkipped("%s: if this is a minion in the output of pillar.items, use --minions, or --out=json; "+
+	r.addSkipNote("%s: if this is a minion in the output of pillar.items, use --minions, or --out=json; "+
 		`in a pillar file, Salt runs only a top-level "schedule" key`, key)
 }
 
-// isResponse guesses whether a nested schedule is the output of Salt's schedule.list, rather than a mistake in a
-// pillar. Both have the same structure, so it goes by the file's format, the file's name and the entries' keys.
-func (r *sourceReader) isResponse(schedule map[string]any) bool {
+// isScheduleListResponse guesses whether a nested schedule is the output of Salt's schedule.list, rather than a mistake
+// in a pillar. Both have the same structure, so it goes by the file's format, the file's name and the entries' keys.
+func (r *sourceReader) isScheduleListResponse(schedule map[string]any) bool {
 	if r.isJSON {
 		return !r.src.SaltFile || hasScheduleListKeys(schedule)
 	}
@@ -133,9 +133,9 @@ func (r *sourceReader) undoScheduleListChanges(e *scheduleEntry, listed map[stri
 	if r.keysSorted && e.hasMultiKeyMappingArgument() {
 		e.addDifference("schedule.list sorted the keys in its arguments: if their order matters, use --minions")
 	}
-	call, _ := e.readCall()
+	call, _ := e.readFunctionCall()
 	delete(call.kwargs, "env") // the names of variables are always text
-	keys := findNestedKeys([]any{call.args, sortedMapping(call.kwargs)},
+	keys := findNestedKeys([]any{call.args, newSortedMap(call.kwargs)},
 		func(key string, _ any) bool { return convertedKey.MatchString(key) })
 	if len(keys) > 0 && r.isJSON && !r.keysSorted {
 		e.addDifference("JSON turns all keys into text: if %q in its arguments had no quotes, remove them in the job",

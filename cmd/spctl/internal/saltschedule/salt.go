@@ -28,8 +28,8 @@ type Source struct {
 	Rendered bool // Salt reads the text as it is, so braces in it are not Jinja
 	SaltFile bool // the name is that of an SLS or configuration file
 	Listed   bool // the text is known to be the output of schedule.list
-	// Hidden holds each minion's response to [HiddenDetailsTemplate], if the text is the output of schedule.list.
-	Hidden map[string]HiddenDetails
+	// Hidden holds each minion's response to [MinionDetailsTemplate], if the text is the output of schedule.list.
+	Hidden map[string]MinionScheduleDetails
 }
 
 // Options holds the conversion settings that can't be derived from the sources.
@@ -74,7 +74,7 @@ type converter struct {
 	jobs      []crontab.Job
 	notes     []crontab.Note
 	converted []*scheduleEntry
-	counts    jobCounts
+	counts    jobCountsByWarning
 }
 
 // Convert converts Salt schedules to jobs. Identical entries on several minions become one job. It returns an error if
@@ -85,7 +85,7 @@ func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note, err
 		c.usedNames[name] = true
 	}
 	var entries []*scheduleEntry
-	var overrides []override
+	var overrides []entryOverride
 	for _, src := range sources {
 		r := sourceReader{src: &src}
 		if err := r.read(); err != nil {
@@ -97,7 +97,7 @@ func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note, err
 	}
 	for _, e := range mergeEntries(c.dropOverriddenEntries(entries, overrides)) {
 		if err := c.convertEntry(e); err != nil {
-			c.noteLeftOut(e, err)
+			c.recordSkippedEntry(e, err)
 		}
 	}
 	return c.jobs, slices.Concat(c.notes, c.differenceNotes(), c.counts.notes()), nil
@@ -106,7 +106,7 @@ func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note, err
 // mergeKey returns the key by which entries are merged into one job. Two entries have the same key if they differ only
 // in their targets.
 func (e *scheduleEntry) mergeKey() string {
-	return fmt.Sprintf("%q %q %v %v %s", e.name, e.src.Zone, e.master, e.obstacle, sortedMapping(e.fields))
+	return fmt.Sprintf("%q %q %v %v %s", e.name, e.src.Zone, e.master, e.obstacle, newSortedMap(e.fields))
 }
 
 // mergeEntries combines identical entries of several machines into one entry that targets all of them.

@@ -58,18 +58,18 @@ func mayNeedBash(command string) bool {
 	}
 	portable := true
 	syntax.Walk(file, func(node syntax.Node) bool {
-		portable = portable && isPortable(node, command)
+		portable = portable && isPortableShellSyntax(node, command)
 		return portable
 	})
 	return !portable
 }
 
-// isPortable reports whether one node of command's syntax tree works the same in /bin/sh and in Bash. It doesn't check
-// the node's children.
-func isPortable(node syntax.Node, command string) bool {
+// isPortableShellSyntax reports whether one node of command's syntax tree works the same in /bin/sh and in Bash. It
+// doesn't check the node's children.
+func isPortableShellSyntax(node syntax.Node, command string) bool {
 	switch node := node.(type) {
 	case *syntax.CallExpr:
-		return len(node.Args) == 0 || isPortableCall(node.Args)
+		return len(node.Args) == 0 || isPortableShellCommand(node.Args)
 	case *syntax.Redirect:
 		copiesDescriptor := node.Op == syntax.DplOut || node.Op == syntax.DplIn
 		if copiesDescriptor && !portableDescriptor.MatchString(node.Word.Lit()) {
@@ -88,7 +88,7 @@ func isPortable(node syntax.Node, command string) bool {
 	return true
 }
 
-func isPortableCall(words []*syntax.Word) bool {
+func isPortableShellCommand(words []*syntax.Word) bool {
 	name := words[0].Lit()
 	if !slices.Contains(bashBuiltins, name) {
 		return true

@@ -32,28 +32,28 @@ type sourceReader struct {
 	src        *Source // a copy, which the reader completes from the text
 	master     bool
 	isJSON     bool
-	listed     bool          // the source contains responses to schedule.list
-	keysSorted bool          // the current response is YAML text, in which Salt has sorted all keys
-	hidden     HiddenDetails // of the current response
+	listed     bool                  // the source contains responses to schedule.list
+	keysSorted bool                  // the current response is YAML text, in which Salt has sorted all keys
+	hidden     MinionScheduleDetails // of the current response
 	entries    []*scheduleEntry
-	overrides  []override
+	overrides  []entryOverride
 	notes      []crontab.Note
 }
 
-func (r *sourceReader) noteSkipped(format string, args ...any) {
+func (r *sourceReader) addSkipNote(format string, args ...any) {
 	r.notes = append(r.notes, crontab.Note{Source: r.src.Name, Skipped: true, Text: fmt.Sprintf(format, args...)})
 }
 
-func (r *sourceReader) note(format string, args ...any) {
+func (r *sourceReader) addNote(format string, args ...any) {
 	r.notes = append(r.notes, crontab.Note{Source: r.src.Name, Text: fmt.Sprintf(format, args...)})
 }
 
-// noteOnce adds a note, unless the source already has one with the same text. Use it for a note that the responses of
-// several minions could each cause.
-func (r *sourceReader) noteOnce(format string, args ...any) {
+// addUniqueNote adds a note, unless the source already has one with the same text. Use it for a note that the responses
+// of several minions could each cause.
+func (r *sourceReader) addUniqueNote(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	if !slices.ContainsFunc(r.notes, func(n crontab.Note) bool { return n.Text == text }) {
-		r.note("%s", text)
+		r.addNote("%s", text)
 	}
 }
 
@@ -62,12 +62,12 @@ func (r *sourceReader) read() error {
 		return err
 	}
 	text, isUTF16 := decodeText(r.src.Text)
-	renderer := rendererLine{supported: true, jinja: true}
+	renderer := rendererShebang{supported: true, jinja: true}
 	if !r.src.Rendered {
-		renderer, text = cutRendererLine(text)
+		renderer, text = cutRendererShebang(text)
 	}
 	if !renderer.supported {
-		r.noteSkipped("needs the renderer %.80q: import the rendered result, with --minions", renderer.text)
+		r.addSkipNote("needs the renderer %.80q: import the rendered result, with --minions", renderer.text)
 		return nil
 	}
 	r.src.SaltFile = r.src.SaltFile || renderer.text != ""
@@ -75,26 +75,26 @@ func (r *sourceReader) read() error {
 	r.isJSON = isJSON
 	hasJinja := renderer.jinja && jinjaPattern.Match(text) && !isScheduleListOutput(documents, isJSON)
 	if hasJinja && !r.src.Rendered {
-		r.noteSkipped("is a template (%s): import the rendered result, with --minions", locateJinja(r.src.Text))
+		r.addSkipNote("is a template (%s): import the rendered result, with --minions", locateJinja(r.src.Text))
 		return nil
 	}
 	if err != nil {
 		return err
 	}
 	if renderer.json && !isJSON {
-		r.noteSkipped("has the renderer json but is not JSON, so Salt can't read it")
+		r.addSkipNote("has the renderer json but is not JSON, so Salt can't read it")
 		return nil
 	}
 	if isUTF16 && slices.ContainsFunc(documents, isSaltFile) {
-		r.noteSkipped("is UTF-16, so Salt can't read it: if only this copy is, convert it to UTF-8")
+		r.addSkipNote("is UTF-16, so Salt can't read it: if only this copy is, convert it to UTF-8")
 		return nil
 	}
 	if len(documents) > 1 && slices.ContainsFunc(documents, isSaltFile) {
-		r.noteSkipped("has %d documents, so Salt can't read it", len(documents))
+		r.addSkipNote("has %d documents, so Salt can't read it", len(documents))
 		return nil
 	}
 	if hasJinja {
-		r.note("its braces are imported as text: if this file is a template, import the rendered result instead")
+		r.addNote("its braces are imported as text: if this file is a template, import the rendered result instead")
 	}
 	return r.readDocuments(documents)
 }
@@ -109,17 +109,17 @@ func locateJinja(file []byte) string {
 func (r *sourceReader) readDocuments(documents []any) error {
 	documents = slices.DeleteFunc(documents, func(document any) bool { return !isTruthy(document) })
 	if len(documents) == 0 {
-		r.noteSkipped("has no schedule")
+		r.addSkipNote("has no schedule")
 	}
 	for _, document := range documents {
-		m, ok := document.(*mapping)
+		m, ok := document.(*orderedMap)
 		if !ok {
 			return fmt.Errorf("%.80s is not a mapping", formatValue(document))
 		}
 		r.readDocument(m)
 	}
 	if targets := r.src.Targets; strings.Contains(targets, ":") && !isCompound(targets) && len(r.entries) > 0 {
-		r.note("the targets %s are a glob of minion names: to match a grain, write G@%s", targets, targets)
+		r.addNote("the targets %s are a glob of minion names: to match a grain, write G@%s", targets, targets)
 	}
 	namesMinions := func(e *scheduleEntry) bool { return len(e.targets.minions) > 0 }
 	if r.src.Targets != "" && slices.ContainsFunc(r.entries, namesMinions) {
@@ -156,42 +156,42 @@ func isScheduleListOutput(documents []any, isJSON bool) bool {
 	return len(documents) > 0
 }
 
-func (r *sourceReader) readDocument(file *mapping) {
+func (r *sourceReader) readDocument(file *orderedMap) {
 	document, _ := asMap(file)
 	if included := document["include"]; isTruthy(included) {
-		r.note("includes %.80s, which may add or change entries: pass those files too", formatValue(included))
+		r.addNote("includes %.80s, which may add or change entries: pass those files too", formatValue(included))
 	}
 	if isTruthy(document["schedule_returner"]) {
-		r.note("schedule_returner: %s", returnerNote)
+		r.addNote("schedule_returner: %s", returnerNote)
 	}
-	r.readBlackout(document)
+	r.readMinionBlackout(document)
 	r.readCommandPolicy(document)
-	r.readExtend(document["extend"])
-	r.readExclude(document["exclude"])
-	hasScheduleCall := r.readIndirectChanges(document)
+	r.readExtendSection(document["extend"])
+	r.readExcludeSection(document["exclude"])
+	hasScheduleCall := r.findIndirectScheduleEdits(document)
 	if states := scheduleStates(document); len(states) > 0 || hasScheduleCall {
 		r.readStates(file, states)
 		return
 	}
 	if isList(document["schedule"]) {
-		r.noteSkipped("schedule: is a list, so Salt runs none of its entries: remove the dashes before names and keys")
-		r.warnAboutBlocker("a list as its schedule", func(*scheduleEntry) bool { return true })
+		r.addSkipNote("schedule: is a list, so Salt runs none of its entries: remove the dashes before names and keys")
+		r.warnAboutAbortingEntry("a list as its schedule", func(*scheduleEntry) bool { return true })
 		return
 	}
 	schedule, ok := findSchedule(document)
 	_, hasScheduleKey := lookUpScheduleKey(document)
 	switch {
 	case !ok:
-		r.readResponses(document)
+		r.readMinionResponses(document)
 	case hasScheduleKey || (!r.src.SaltFile && hasScheduleListKeys(schedule)):
 		hasMasterKey := slices.ContainsFunc(masterKeys, func(key string) bool { return document[key] != nil })
 		r.master = r.src.Master || (hasMasterKey && !r.src.Minion)
 		r.readMinionID(document["id"])
-		r.overrideMainFile()
-		r.resolveWhens(document, schedule)
+		r.excludeMainFileIfDropIn()
+		r.resolveNamedTimes(document, schedule)
 		r.readSchedule(parseTargets(r.src.Targets), schedule)
 	default:
-		r.noteMisplacedEntries("", schedule)
+		r.warnAboutMisplacedEntries("", schedule)
 	}
 }
 
@@ -200,15 +200,15 @@ func (r *sourceReader) readDocument(file *mapping) {
 func (r *sourceReader) readMinionID(id any) {
 	if r.src.Rendered && !r.master && r.src.Targets == "" && isTruthy(id) {
 		r.src.Targets = fmt.Sprint(id)
-		r.note("its jobs target %s, which is its id: for other minions, write TARGETS=FILE", r.src.Targets)
+		r.addNote("its jobs target %s, which is its id: for other minions, write TARGETS=FILE", r.src.Targets)
 	}
 }
 
-// noteMisplacedEntries reports entries that are not where Salt looks for them.
-func (r *sourceReader) noteMisplacedEntries(prefix string, schedule map[string]any) {
+// warnAboutMisplacedEntries reports entries that are not where Salt looks for them.
+func (r *sourceReader) warnAboutMisplacedEntries(prefix string, schedule map[string]any) {
 	for _, name := range sortedKeys(schedule) {
 		if fields, _ := asMap(schedule[name]); fields["function"] != nil {
-			r.noteSkipped(`%s%s: is not below a top-level "schedule" key, so Salt doesn't run it`, prefix, name)
+			r.addSkipNote(`%s%s: is not below a top-level "schedule" key, so Salt doesn't run it`, prefix, name)
 		}
 	}
 }
@@ -237,8 +237,8 @@ func lookUpScheduleKey(m map[string]any) (map[string]any, bool) {
 // readSchedule adds the entries of a schedule, sorted by name. It omits Salt's internal jobs.
 func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) {
 	if enabled, ok := schedule["enabled"]; ok && !isTruthy(enabled) {
-		expression, _ := targets.resolve()
-		r.noteSkipped("%s: the whole schedule is disabled", strings.Join(expression, ", "))
+		expression, _ := targets.toJobTargets()
+		r.addSkipNote("%s: the whole schedule is disabled", strings.Join(expression, ", "))
 		r.addOverride("disables the whole schedule"+mergeAdvice, func(*scheduleEntry) bool { return true })
 		return
 	}
@@ -253,7 +253,7 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 		}
 		own, ok := asMap(schedule[name])
 		if !ok {
-			r.noteSkipped("%s: is not a mapping, so Salt doesn't run it", name)
+			r.addSkipNote("%s: is not a mapping, so Salt doesn't run it", name)
 			r.addOverride("replaces it"+mergeAdvice, entryNameMatcher(name))
 			continue
 		}
@@ -268,11 +268,11 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 		if r.listed {
 			r.undoScheduleListChanges(e, own)
 		}
-		if !slices.Contains(faulty, name) && e.hasUnreadableValue() {
+		if !slices.Contains(faulty, name) && e.hasUnparsableValue() {
 			unreadable = append(unreadable, name)
 		}
 		e.obstacle = r.hidden.checkRunnable(e)
-		r.overrideIfUnusable(e)
+		r.excludeNameIfUnrunnable(e)
 		entries = append(entries, e)
 	}
 	r.warnAboutInheritedKeys(schedule, len(entries) > 0)

@@ -17,8 +17,9 @@ const (
 	maxSplay = day
 )
 
-// fixedDelay is the shared ending of the warnings that a splay (random delay) is longer than the time between starts.
-const fixedDelay = "a machine's delay, which is the same in every run, so some machines always run it less often"
+// longSplaySuffix is the shared ending of the warnings that a splay (random delay) is longer than the time between
+// starts.
+const longSplaySuffix = "a machine's delay, which is the same in every run, so some machines always run it less often"
 
 // parseSplay parses an entry's "splay", a random delay, into its minimum and maximum in seconds. v is either a number,
 // or a mapping with "start" and "end". The caller handles values that turn the splay off, such as nil.
@@ -56,7 +57,8 @@ func (e *scheduleEntry) applySplay(p *startPlan) error {
 		p.splay = end
 		job := "runs every " + formatSeconds(p.interval)
 		if p.splay >= p.interval {
-			job = "is due every " + formatSeconds(p.interval) + ", but skips the times that pass during " + fixedDelay
+			job = "is due every " + formatSeconds(p.interval) + ", but skips the times that pass during " +
+				longSplaySuffix
 		}
 		e.addDifference("Salt added the splay to each interval, so it ran every %s to %s; the job %s",
 			formatSeconds(interval+start), formatSeconds(interval+end), job)
@@ -66,11 +68,11 @@ func (e *scheduleEntry) applySplay(p *startPlan) error {
 	if gap := p.shortestGap(); end >= gap {
 		job := "doesn't"
 		if p.splay >= gap {
-			job = "skips those that pass during " + fixedDelay
+			job = "skips those that pass during " + longSplaySuffix
 		}
 		e.addDifference("Salt skipped the times that passed while it waited for the splay; the job %s", job)
 	}
-	return p.delay(start)
+	return p.delayStarts(start)
 }
 
 // shortestGap returns a lower bound for the time between two starts.
@@ -91,8 +93,8 @@ func (p *startPlan) shortestGap() int {
 	return gap
 }
 
-// delay moves all starts to a later time.
-func (p *startPlan) delay(seconds int) error {
+// delayStarts moves all starts to a later time.
+func (p *startPlan) delayStarts(seconds int) error {
 	for i := range p.timings {
 		t := &p.timings[i]
 		everyDay := t.dom == "*" && t.month == "*" && t.dow == "*"
@@ -107,13 +109,13 @@ func (p *startPlan) delay(seconds int) error {
 	return nil
 }
 
-// noteSplayWithFilter reports a Salt quirk that affects entries with both a splay (random delay) and a time filter.
-// When the filter excludes a start, Salt keeps that start pending:
+// checkSplayWithTimeFilter reports a Salt quirk that affects entries with both a splay (random delay) and a time
+// filter. When the filter excludes a start, Salt keeps that start pending:
 //   - A "cron" entry runs as soon as the filter allows. This causes a warning.
 //   - A "when" entry never runs again. This causes an error.
 //
 // skipsStarts is true if the filter excludes at least one start.
-func (e *scheduleEntry) noteSplayWithFilter(p *startPlan, skipsStarts bool) error {
+func (e *scheduleEntry) checkSplayWithTimeFilter(p *startPlan, skipsStarts bool) error {
 	if !skipsStarts || !isTruthy(e.fields["splay"]) {
 		return nil
 	}

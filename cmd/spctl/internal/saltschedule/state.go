@@ -33,8 +33,8 @@ var stateConditionKeys = []string{
 	"names", "use",
 }
 
-// scheduleState is a Salt state that manages schedule entries, such as schedule.present.
-type scheduleState struct {
+// saltScheduleState is a Salt state that manages schedule entries, such as schedule.present.
+type saltScheduleState struct {
 	id       string
 	name     string
 	function string // such as "present"
@@ -42,7 +42,7 @@ type scheduleState struct {
 }
 
 // scheduleStates returns the schedule states in a state file, sorted by their ID.
-func scheduleStates(document map[string]any) (states []scheduleState) {
+func scheduleStates(document map[string]any) (states []saltScheduleState) {
 	for _, id := range sortedKeys(document) {
 		declaration, _ := asMap(document[id])
 		if short, ok := document[id].(string); ok { // a state without arguments
@@ -53,7 +53,7 @@ func scheduleStates(document map[string]any) (states []scheduleState) {
 			if !ok {
 				continue
 			}
-			state := scheduleState{id: id, name: id, function: function, args: make(map[string]any)}
+			state := saltScheduleState{id: id, name: id, function: function, args: make(map[string]any)}
 			for _, item := range items {
 				argument, _ := asMap(item)
 				maps.Copy(state.args, argument)
@@ -78,7 +78,7 @@ func stateArguments(declaration map[string]any, function string) ([]any, bool) {
 }
 
 // readStates adds the entries of a file's schedule states, unless Salt can't compile the file.
-func (r *sourceReader) readStates(file *mapping, states []scheduleState) {
+func (r *sourceReader) readStates(file *orderedMap, states []saltScheduleState) {
 	compileErr := checkStateFile(file)
 	removedBy := make(map[string]string)
 	for _, state := range states {
@@ -90,13 +90,13 @@ func (r *sourceReader) readStates(file *mapping, states []scheduleState) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(removedBy)) {
 		if compileErr == nil {
-			r.noteSkipped("%s: has a schedule.%s state", name, removedBy[name])
+			r.addSkipNote("%s: has a schedule.%s state", name, removedBy[name])
 		}
 		r.addOverride("has a schedule."+removedBy[name]+" state for it"+mergeAdvice, entryNameMatcher(name))
 	}
 	for _, state := range states {
 		if compileErr != nil {
-			r.noteSkipped("%s: Salt can't compile this file: %v", state.name, compileErr)
+			r.addSkipNote("%s: Salt can't compile this file: %v", state.name, compileErr)
 			continue
 		}
 		if removedBy[state.name] != "" {
@@ -104,20 +104,20 @@ func (r *sourceReader) readStates(file *mapping, states []scheduleState) {
 		}
 		e := &scheduleEntry{src: r.src, name: state.name, stateID: state.id, targets: parseTargets(r.src.Targets)}
 		if err := e.setStateArguments(state); err != nil {
-			r.noteSkipped("%s: %v", state.name, err)
+			r.addSkipNote("%s: %v", state.name, err)
 			continue
 		}
-		if e.hasUnreadableValue() {
-			r.warnAboutBlocker(e.name, func(other *scheduleEntry) bool { return other != e })
+		if e.hasUnparsableValue() {
+			r.warnAboutAbortingEntry(e.name, func(other *scheduleEntry) bool { return other != e })
 		}
-		r.overrideIfUnusable(e)
+		r.excludeNameIfUnrunnable(e)
 		r.entries = append(r.entries, e)
 	}
 }
 
 // entryNames returns the names of the schedule entries that the state manages. A state with a "names" argument manages
 // several. Each item of that list is either a name, or a mapping from a name to further arguments.
-func (s *scheduleState) entryNames() (names []string) {
+func (s *saltScheduleState) entryNames() (names []string) {
 	if !isTruthy(s.args["names"]) {
 		return []string{s.name}
 	}
@@ -131,9 +131,9 @@ func (s *scheduleState) entryNames() (names []string) {
 	return names
 }
 
-// readExtend reads a state file's "extend" section, which changes states in other files. Entries defined by a changed
-// state are excluded from the import. As in Salt, states are matched by ID or by name.
-func (r *sourceReader) readExtend(v any) {
+// readExtendSection reads a state file's "extend" section, which changes states in other files. Entries defined by a
+// changed state are excluded from the import. As in Salt, states are matched by ID or by name.
+func (r *sourceReader) readExtendSection(v any) {
 	extended, _ := asMap(v)
 	for _, id := range sortedKeys(extended) {
 		r.addOverride("changes it with extend: import the result, with --minions", func(e *scheduleEntry) bool {
@@ -142,9 +142,9 @@ func (r *sourceReader) readExtend(v any) {
 	}
 }
 
-// readExclude reads a state file's "exclude" section, which removes states by ID or by SLS name. Entries defined by a
-// removed state are not imported.
-func (r *sourceReader) readExclude(v any) {
+// readExcludeSection reads a state file's "exclude" section, which removes states by ID or by SLS name. Entries defined
+// by a removed state are not imported.
+func (r *sourceReader) readExcludeSection(v any) {
 	items, _ := v.([]any)
 	for _, item := range items {
 		excluded, ok := asMap(item)
@@ -169,7 +169,7 @@ func matchesSLS(glob, file string) bool {
 
 // setStateArguments sets the entry's fields from the arguments of a schedule.present state. It returns an error if Salt
 // would not, or might not, add the entry to the schedule.
-func (e *scheduleEntry) setStateArguments(state scheduleState) error {
+func (e *scheduleEntry) setStateArguments(state saltScheduleState) error {
 	args := state.args
 	e.fields = make(map[string]any)
 	for _, key := range sortedKeys(args) {
@@ -191,12 +191,12 @@ func (e *scheduleEntry) setStateArguments(state scheduleState) error {
 	if isTruthy(args["offline"]) {
 		e.addDifference("with offline, Salt only saved the entry for the minion's next start: check that it ran")
 	}
-	return e.checkStateAddsEntry(state)
+	return e.checkSchedulePresentArgs(state)
 }
 
-// checkStateAddsEntry returns an error if Salt's schedule.present state would refuse to add the entry. The general
+// checkSchedulePresentArgs returns an error if Salt's schedule.present state would refuse to add the entry. The general
 // rules for all entries are checked elsewhere.
-func (e *scheduleEntry) checkStateAddsEntry(state scheduleState) error {
+func (e *scheduleEntry) checkSchedulePresentArgs(state saltScheduleState) error {
 	splay, isRange := asMap(e.fields["splay"])
 	switch {
 	case isTruthy(state.args["test"]):

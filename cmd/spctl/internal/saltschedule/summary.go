@@ -8,23 +8,23 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// jobCounts holds the number of affected jobs for each common warning. These warnings are shown once per import,
-// instead of once per job.
-type jobCounts struct {
+// jobCountsByWarning holds the number of affected jobs for each common warning. These warnings are shown once per
+// import, instead of once per job.
+type jobCountsByWarning struct {
 	onAllMachines, fromScheduleList, withoutZone, withInterval, withDefaultSplay, withCommand int
 	mayHaveSecrets, mayHaveHiddenFields                                                       int
 
 	uncheckedFunctions []string // one for each entry
 }
 
-func (n *jobCounts) add(e *scheduleEntry, plan *startPlan, jobs int) {
+func (n *jobCountsByWarning) add(e *scheduleEntry, plan *startPlan, jobs int) {
 	if e.targets.defaulted {
 		n.onAllMachines += jobs
 	}
 	if len(e.targets.minions) > 0 {
 		n.fromScheduleList += jobs
 	}
-	if e.listed && !e.wasCheckedOnMinions() {
+	if e.listed && !e.hasDetailsFromAllMinions() {
 		n.mayHaveHiddenFields += jobs
 	}
 	if e.mayHaveDecryptedArguments() {
@@ -41,7 +41,7 @@ func (n *jobCounts) add(e *scheduleEntry, plan *startPlan, jobs int) {
 	}
 }
 
-func (n *jobCounts) notes() (notes []crontab.Note) {
+func (n *jobCountsByWarning) notes() (notes []crontab.Note) {
 	add := func(jobs int, format string) {
 		if jobs > 0 {
 			notes = append(notes, crontab.Note{Text: fmt.Sprintf(format, units.FormatCount(jobs, "job"))})

@@ -83,9 +83,9 @@ func mayMatchSameMinion(a, b string) bool {
 // wildcardTail matches a glob from its first wildcard to its end.
 var wildcardTail = regexp.MustCompile(`[*?[].*`)
 
-// resolve converts the set to a job's targets and target_type settings. An empty targetType selects the default: a
+// toJobTargets converts the set to a job's targets and target_type settings. An empty targetType selects the default: a
 // single target is a glob, and several are a list.
-func (t *targetSet) resolve() (targets []string, targetType string) {
+func (t *targetSet) toJobTargets() (targets []string, targetType string) {
 	all := sortedUnique(slices.Concat(t.minions, t.expressions))
 	switch {
 	case t.matchesAll():

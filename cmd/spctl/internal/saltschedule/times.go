@@ -30,7 +30,7 @@ type startPlan struct {
 	now      time.Time // the current wall-clock time in location
 	location *time.Location
 	filter   startFilter
-	timings  []timing
+	timings  []scheduleTiming
 	interval int // for kindInterval, after rounding
 	splay    int
 	// wildcards allows * in the second, minute and hour, which changes how a job treats clock changes.
@@ -39,17 +39,19 @@ type startPlan struct {
 	firstDay, lastDay time.Time
 }
 
-// timing is a set of days, with the same start times on each.
-type timing struct {
+// scheduleTiming is a set of days, with the same start times on each.
+type scheduleTiming struct {
 	dom, month, dow string    // cron fields
 	date            time.Time // if not zero, the only day
 	times           []int     // sorted
 }
 
-func dailyTiming(times []int) timing { return timing{dom: "*", month: "*", dow: "*", times: times} }
+func dailyTiming(times []int) scheduleTiming {
+	return scheduleTiming{dom: "*", month: "*", dow: "*", times: times}
+}
 
-func datedTiming(at time.Time) timing {
-	return timing{date: startOfDay(at), times: []int{secondOfDay(at)}}
+func singleStartTiming(at time.Time) scheduleTiming {
+	return scheduleTiming{date: startOfDay(at), times: []int{secondOfDay(at)}}
 }
 
 // planStarts works out when Salt starts the entry, and how a job can start at the same times.
@@ -70,8 +72,8 @@ func (e *scheduleEntry) planStarts(now time.Time) (p *startPlan, err error) {
 			return nil, err
 		}
 	}
-	e.noteFrequency(p)
-	e.noteClockChanges(p)
+	e.warnIfRunsPerDayDiffer(p)
+	e.warnAboutClockChanges(p)
 	return p, nil
 }
 
@@ -100,7 +102,7 @@ func (e *scheduleEntry) readTimings(p *startPlan) (err error) {
 	case kindWhen:
 		p.timings, err = parseWhen(e.fields["when"])
 	default:
-		p.timings, err = e.parseOnce()
+		p.timings, err = e.parseOnceKey()
 	}
 	return err
 }

@@ -8,10 +8,10 @@ import (
 
 // parseWhen converts the value of Salt's "when" key, which is one time or a list of times. Weekdays with the same times
 // share a timing.
-func parseWhen(v any) (timings []timing, err error) {
+func parseWhen(v any) (timings []scheduleTiming, err error) {
 	var weekdayTimes [7][]int
 	for _, item := range asList(v) {
-		text, err := timeText("when", item)
+		text, err := requireTimeString("when", item)
 		if err != nil {
 			return nil, err
 		}
@@ -27,19 +27,21 @@ func parseWhen(v any) (timings []timing, err error) {
 			return nil, fmt.Errorf("when: %q is not a time in a form that the import reads, such as Monday 15:00; "+
 				"if it is a name from whens, write that time instead", text)
 		}
-		if !slices.ContainsFunc(timings, func(t timing) bool { return addSeconds(t.date, t.times[0]).Equal(date) }) {
-			timings = append(timings, datedTiming(date))
+		if !slices.ContainsFunc(timings, func(t scheduleTiming) bool {
+			return addSeconds(t.date, t.times[0]).Equal(date)
+		}) {
+			timings = append(timings, singleStartTiming(date))
 		}
 	}
-	timings = slices.DeleteFunc(timings, func(t timing) bool {
+	timings = slices.DeleteFunc(timings, func(t scheduleTiming) bool {
 		return slices.Contains(weekdayTimes[t.date.Weekday()], t.times[0])
 	})
 	return append(weeklyTimings(weekdayTimes), timings...), nil
 }
 
-// resolveWhens replaces each named time in the entries' "when" keys with the time that it stands for. Salt defines
+// resolveNamedTimes replaces each named time in the entries' "when" keys with the time that it stands for. Salt defines
 // these names in "whens", which is either a pillar key or a grain in the minion's configuration.
-func (r *sourceReader) resolveWhens(document, schedule map[string]any) {
+func (r *sourceReader) resolveNamedTimes(document, schedule map[string]any) {
 	if r.master {
 		return
 	}
@@ -51,7 +53,7 @@ func (r *sourceReader) resolveWhens(document, schedule map[string]any) {
 		whens = r.hidden.Whens
 	}
 	for _, name := range sortedKeys(schedule) {
-		entry, ok := schedule[name].(*mapping)
+		entry, ok := schedule[name].(*orderedMap)
 		if !ok || !entry.has("when") {
 			continue
 		}
@@ -60,18 +62,18 @@ func (r *sourceReader) resolveWhens(document, schedule map[string]any) {
 			if text, ok := item.(string); ok && whens[text] != nil {
 				times[i] = whens[text]
 				entry.set("when", times)
-				r.noteOnce("%s: whens defines %q as %s: the job won't follow other or later definitions", name, text,
-					formatValue(times[i]))
+				r.addUniqueNote("%s: whens defines %q as %s: the job won't follow other or later definitions",
+					name, text, formatValue(times[i]))
 			}
 		}
 	}
 }
 
-// hasUnreadableWhen reports whether the entry's "when" key contains a time that can't be parsed.
+// hasUnparsableWhenKey reports whether the entry's "when" key contains a time that can't be parsed.
 //
 // A string without digits, such as "lunch", is accepted as a name from Salt's "whens" setting. Even an undefined name
 // is harmless to other entries.
-func (e *scheduleEntry) hasUnreadableWhen() bool {
+func (e *scheduleEntry) hasUnparsableWhenKey() bool {
 	return slices.ContainsFunc(asList(e.fields["when"]), func(item any) bool {
 		text, isText := item.(string)
 		_, err := parseWhen(item)
@@ -91,7 +93,7 @@ func cutWeekday(text string) (weekdays []int, rest string) {
 	return dowField.expand("*"), text
 }
 
-func weeklyTimings(weekdayTimes [7][]int) (timings []timing) {
+func weeklyTimings(weekdayTimes [7][]int) (timings []scheduleTiming) {
 	for first, times := range weekdayTimes {
 		var weekdays []int
 		var names []string
@@ -113,9 +115,9 @@ func weeklyTimings(weekdayTimes [7][]int) (timings []timing) {
 	return timings
 }
 
-// parseOnce parses the entry's "once" key, the date and time of its only run. The entry's "once_fmt" key gives the
+// parseOnceKey parses the entry's "once" key, the date and time of its only run. The entry's "once_fmt" key gives the
 // format.
-func (e *scheduleEntry) parseOnce() ([]timing, error) {
+func (e *scheduleEntry) parseOnceKey() ([]scheduleTiming, error) {
 	format := "%Y-%m-%dT%H:%M:%S"
 	if e.has("once_fmt") {
 		format, _ = e.fields["once_fmt"].(string)
@@ -125,5 +127,5 @@ func (e *scheduleEntry) parseOnce() ([]timing, error) {
 	if !ok {
 		return nil, fmt.Errorf("once: %s can't be read with the format %q", formatValue(e.fields["once"]), format)
 	}
-	return []timing{datedTiming(at)}, nil
+	return []scheduleTiming{singleStartTiming(at)}, nil
 }

@@ -18,7 +18,7 @@ const (
 )
 
 // parseDocuments parses a sequence of JSON values, or else of YAML documents. Each value in the result is nil or a
-// bool, int64, float64, string, unsupportedValue, []any or *mapping.
+// bool, int64, float64, string, unsupportedValue, []any or *orderedMap.
 func parseDocuments(text []byte) (documents []any, isJSON bool, err error) {
 	documents, jsonErr := parseJSON(text)
 	if jsonErr == nil {
@@ -99,7 +99,7 @@ func (r *yamlResolver) resolveSequence(node *yaml.Node, depth int) (any, error) 
 }
 
 func (r *yamlResolver) resolveMapping(node *yaml.Node, depth int) (any, error) {
-	m := newMapping()
+	m := newOrderedMap()
 	var merges []any
 	for pair := range slices.Chunk(node.Content, 2) {
 		value, err := r.resolve(pair[1], depth+1)
@@ -120,7 +120,7 @@ func (r *yamlResolver) resolveMapping(node *yaml.Node, depth int) (any, error) {
 		m.set(key, value)
 	}
 	for _, merge := range merges {
-		defaults, ok := merge.(*mapping)
+		defaults, ok := merge.(*orderedMap)
 		if !ok {
 			return nil, fmt.Errorf("line %d: << needs a mapping", node.Line)
 		}

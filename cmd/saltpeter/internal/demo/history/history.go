@@ -1,6 +1,6 @@
-// Package history invents the demo's past. [Write] plays the leader, the wrappers and the users against the real state
-// machine in simulated time, and saves the result as a backup that the demo's cluster restores. The package starts no
-// goroutines.
+// Package history invents the demo's past. [WriteSampleBackup] plays the leader, the wrappers and the users against the
+// real state machine in simulated time, and saves the result as a backup that the demo's cluster restores. The package
+// starts no goroutines.
 package history
 
 import (
@@ -27,10 +27,12 @@ const (
 	frequentHistoryLength = 25 * time.Hour
 )
 
-// Write simulates the past runs of the jobs in the given configuration, and writes the resulting state to w as a
-// backup. The end parameter is the time at which this history stops. It must be in the same time zone as the jobs'
+// WriteSampleBackup simulates the past runs of the jobs in the given configuration, and writes the resulting state to w
+// as a backup. The end parameter is the time at which this history stops. It must be in the same time zone as the jobs'
 // schedules. The state machine keeps its files in scratchDir.
-func Write(ctx context.Context, w io.Writer, files *config.Result, end time.Time, scratchDir string) (err error) {
+func WriteSampleBackup(
+	ctx context.Context, w io.Writer, files *config.Result, end time.Time, scratchDir string,
+) (err error) {
 	store := fsm.New(fsm.Options{FS: outlog.OS(), Dir: scratchDir})
 	defer func() { err = errors.Join(err, store.Close()) }()
 	if err := simulateHistory(ctx, store, files, end); err != nil {
@@ -50,7 +52,7 @@ func simulateHistory(ctx context.Context, store *fsm.Store, files *config.Result
 	for _, job := range files.Jobs {
 		s.scheduleTicks(job)
 	}
-	for _, action := range sample.Actions(end) {
+	for _, action := range sample.UserActions(end) {
 		s.scheduleAt(action.Time, func() error { return s.applyAction(action) })
 	}
 	return s.run(ctx)
@@ -97,7 +99,7 @@ func (s *simulation) scheduleTicks(job *saltpeter.Job) {
 
 // applyAction applies the state machine command for something that a user did in the sample history, such as starting a
 // job.
-func (s *simulation) applyAction(action sample.Action) error {
+func (s *simulation) applyAction(action sample.UserAction) error {
 	key := fmt.Sprint("sample-", s.index)
 	switch {
 	case action.Exec != nil:

@@ -25,7 +25,7 @@ func playSample(t *testing.T, zoneName, localTime string) *fsm.View {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	if err := sample.WriteConfig(dir, sample.Host{
+	if err := sample.WriteConfig(dir, sample.HostSettings{
 		Zone: zoneName, Wrapper: "/wrapper", WrapperLogDir: "/log", ProgramDir: "/bin", WebhookURL: "http://127.0.0.1/",
 	}); err != nil {
 		t.Fatal(err)

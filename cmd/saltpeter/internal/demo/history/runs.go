@@ -88,7 +88,7 @@ func (s *simulation) startCommand(launch *saltpeter.Launch, i int, job *saltpete
 	result := s.simulateCommand(job, machine, launch.Variables)
 	result.Duration = min(result.Duration, s.end.Sub(s.now))
 	s.scheduleAt(s.now.Add(result.Duration), func() error {
-		if err := s.apply(machine, report(updatesOf(result)...)); err != nil {
+		if err := s.apply(machine, report(toWrapperUpdates(result)...)); err != nil {
 			return err
 		}
 		if result.ExitCode != 0 && job.Retry.Times > 0 {
@@ -110,10 +110,12 @@ func (s *simulation) startDueRetries() error {
 // simulateCommand returns the output, exit code and duration that a wrapper would report for the job's command. No
 // shell is involved, so the command may contain only plain words and references to the given variables, such as
 // $VERSION.
-func (s *simulation) simulateCommand(job *saltpeter.Job, machine string, variables map[string]string) sample.Result {
+func (s *simulation) simulateCommand(
+	job *saltpeter.Job, machine string, variables map[string]string,
+) sample.ProgramResult {
 	unquoted := strings.ReplaceAll(job.Command, `"`, "")
 	words := strings.Fields(os.Expand(unquoted, func(name string) string { return variables[name] }))
-	result := sample.Call{
+	result := sample.ProgramCall{
 		Program: words[0], Args: words[1:], Machine: machine, Time: s.now, DemoStart: s.end,
 	}.Simulate()
 	if job.Function == "" {
@@ -126,16 +128,16 @@ func (s *simulation) simulateCommand(job *saltpeter.Job, machine string, variabl
 	return result
 }
 
-// updatesOf converts a simulated command's result to the messages that a wrapper would send: one per line of output,
-// and then one with the exit code.
-func updatesOf(result sample.Result) (updates []saltpeter.Update) {
+// toWrapperUpdates converts a simulated command's result to the messages that a wrapper would send: one per line of
+// output, and then one with the exit code.
+func toWrapperUpdates(result sample.ProgramResult) (updates []saltpeter.Update) {
 	add := func(offset time.Duration, update saltpeter.Update) {
 		update.Seq = uint64(len(updates) + 1)
 		update.AtMillis = uint64(offset.Milliseconds())
 		updates = append(updates, update)
 	}
 	for i, line := range result.Lines {
-		add(result.LineOffset(i), saltpeter.Update{Kind: saltpeter.UpdateOutput, Data: []byte(line + "\n")})
+		add(result.TimeUntilLine(i), saltpeter.Update{Kind: saltpeter.UpdateOutput, Data: []byte(line + "\n")})
 	}
 	add(result.Duration, saltpeter.Update{Kind: saltpeter.UpdateResult, Code: result.ExitCode})
 	return updates

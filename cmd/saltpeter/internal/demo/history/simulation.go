@@ -25,13 +25,13 @@ type simulation struct {
 	index    uint64 // of the last log entry
 	now, end time.Time
 
-	events     *btree.BTreeG[event]
+	events     *btree.BTreeG[scheduledStep]
 	eventCount int
 }
 
-// event is a step of the simulation that is due at a simulated time. Events with the same time run in the order in
-// which they were scheduled.
-type event struct {
+// scheduledStep is a step of the simulation that is due at a simulated time. Steps with the same time run in the order
+// in which they were scheduled.
+type scheduledStep struct {
 	time   time.Time
 	number int
 	step   func() error
@@ -42,7 +42,7 @@ func newSimulation(store *fsm.Store, end time.Time) *simulation {
 		store: store,
 		now:   end.Add(-sample.HistoryLength),
 		end:   end,
-		events: btree.NewBTreeG(func(a, b event) bool {
+		events: btree.NewBTreeG(func(a, b scheduledStep) bool {
 			return a.time.Before(b.time) || (a.time.Equal(b.time) && a.number < b.number)
 		}),
 	}
@@ -55,7 +55,7 @@ func (s *simulation) scheduleAt(due time.Time, step func() error) {
 		due = s.end
 	}
 	s.eventCount++
-	s.events.Set(event{due.In(s.end.Location()), s.eventCount, step})
+	s.events.Set(scheduledStep{due.In(s.end.Location()), s.eventCount, step})
 }
 
 // run executes the steps in order until none is left. After each one, the leader advances the unfinished runs.

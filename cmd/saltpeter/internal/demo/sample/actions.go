@@ -10,10 +10,10 @@ import (
 // comparison with runs that are more than a week old.
 const HistoryLength = 8 * day
 
-// Action is something that a person did in the sample history: starting a job (Start), running a one-off command
+// UserAction is something that a person did in the sample history: starting a job (Start), running a one-off command
 // (Exec), setting a pause or maintenance window (Window), or marking a job's failure as known (KnownJob). Exactly one
 // of these fields is set.
-type Action struct {
+type UserAction struct {
 	Time     time.Time
 	Person   string
 	Start    *saltpeter.StartRequest
@@ -23,9 +23,9 @@ type Action struct {
 	Remark   string
 }
 
-// Actions returns the manual actions of the sample history, such as deployments. They take place during office hours on
-// the days before demoStart, in demoStart's time zone.
-func Actions(demoStart time.Time) []Action {
+// UserActions returns the manual actions of the sample history, such as deployments. They take place during office
+// hours on the days before demoStart, in demoStart's time zone.
+func UserActions(demoStart time.Time) []UserAction {
 	at := func(days, hour, minute int) time.Time {
 		y, m, d := demoStart.Date()
 		return time.Date(y, m, d+days, hour, minute, 0, 0, demoStart.Location())
@@ -35,7 +35,7 @@ func Actions(demoStart time.Time) []Action {
 			Job: "deploy-shop", Note: note, Parameters: map[string]string{"VERSION": version},
 		}
 	}
-	return []Action{
+	return []UserAction{
 		{Time: at(-7, 11, 24), Person: "mara", Start: deploy("4.17.0", "new checkout page")},
 		{Time: at(-6, 9, 52), Person: "jonas", Start: &saltpeter.StartRequest{Job: "clean-disk"}},
 		{Time: at(-5, 15, 3), Person: "mara", Start: deploy("4.17.1", "fix rounding of discounts")},
@@ -66,11 +66,11 @@ func Actions(demoStart time.Time) []Action {
 	}
 }
 
-// FirstJobs returns the jobs to start when the demo begins. They provide two things that the restored sample history
+// StartupJobs returns the jobs to start when the demo begins. They provide two things that the restored sample history
 // can't:
 //   - A run in progress. One of the jobs takes a long time.
 //   - Failure notifications. The other jobs fail on a machine with a simulated full disk. Without these notifications,
 //     the user would not be notified when the jobs recover.
-func FirstJobs() []string {
+func StartupJobs() []string {
 	return []string{"backup-orders", "migrate-uploads", "check-disk-space", "highstate"}
 }

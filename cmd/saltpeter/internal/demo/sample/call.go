@@ -17,45 +17,45 @@ const (
 	fullDiskAge     = 3 * time.Hour
 )
 
-// Call is one execution of a simulated program.
-type Call struct {
+// ProgramCall is one execution of a simulated program.
+type ProgramCall struct {
 	Program string
 	Args    []string
 	Machine string
 	Time    time.Time // in the schedules' time zone
 	// DemoStart is when the sample history ends. The incidents in the history are placed relative to it.
 	DemoStart time.Time
-	// DiskCleaned is true once a call has returned [Result.CleansDisk].
+	// DiskCleaned is true once a call has returned [ProgramResult.CleansDisk].
 	DiskCleaned bool
 
 	random *rand.Rand
 }
 
-// Result is the outcome of a simulated program: its output, duration and exit code.
-type Result struct {
+// ProgramResult is the outcome of a simulated program: its output, duration and exit code.
+type ProgramResult struct {
 	Lines      []string
 	Duration   time.Duration
 	ExitCode   int
 	CleansDisk bool // the call has freed the full disk
 }
 
-// LineOffset returns how long after its start the program prints line i. The lines are spread evenly, and the last one
-// comes at the end.
-func (r Result) LineOffset(i int) time.Duration {
+// TimeUntilLine returns how long after its start the program prints line i. The lines are spread evenly, and the last
+// one comes at the end.
+func (r ProgramResult) TimeUntilLine(i int) time.Duration {
 	if len(r.Lines) < 2 {
 		return r.Duration
 	}
 	return r.Duration * time.Duration(i) / time.Duration(len(r.Lines)-1)
 }
 
-// Programs returns the names of the simulated programs.
-func Programs() []string { return slices.Sorted(maps.Keys(programs)) }
+// ProgramNames returns the names of the simulated programs.
+func ProgramNames() []string { return slices.Sorted(maps.Keys(programs)) }
 
 // Simulate returns the result of the call, and has no side effects. Equal calls have equal results.
-func (c Call) Simulate() Result {
+func (c ProgramCall) Simulate() ProgramResult {
 	program, ok := programs[c.Program]
 	if !ok {
-		return Result{Lines: []string{c.Program + ": not found"}, ExitCode: 127}
+		return ProgramResult{Lines: []string{c.Program + ": not found"}, ExitCode: 127}
 	}
 	seed := fnv.New64a()
 	fmt.Fprint(seed, c.Program, c.Machine)
@@ -64,22 +64,22 @@ func (c Call) Simulate() Result {
 }
 
 // succeed returns a successful result with the given output. It randomly varies the given duration by up to 8%.
-func (c *Call) succeed(usual time.Duration, lines ...string) Result {
-	return Result{Lines: lines, Duration: usual * time.Duration(c.randomBetween(920, 1080)) / 1000}
+func (c *ProgramCall) succeed(usual time.Duration, lines ...string) ProgramResult {
+	return ProgramResult{Lines: lines, Duration: usual * time.Duration(c.randomBetween(920, 1080)) / 1000}
 }
 
 // fail returns a result with the given exit code and output. It randomly varies the given duration by up to 8%.
-func (c *Call) fail(exitCode int, usual time.Duration, lines ...string) Result {
+func (c *ProgramCall) fail(exitCode int, usual time.Duration, lines ...string) ProgramResult {
 	result := c.succeed(usual, lines...)
 	result.ExitCode = exitCode
 	return result
 }
 
 // randomBetween returns a random number from low to high, inclusive.
-func (c *Call) randomBetween(low, high int) int { return low + c.random.IntN(high-low+1) }
+func (c *ProgramCall) randomBetween(low, high int) int { return low + c.random.IntN(high-low+1) }
 
 // firstArg returns the first argument, or "" if there is none.
-func (c *Call) firstArg() string {
+func (c *ProgramCall) firstArg() string {
 	if len(c.Args) == 0 {
 		return ""
 	}
@@ -88,15 +88,15 @@ func (c *Call) firstArg() string {
 
 // timeBeforeDemoStart returns how long before the demo's start the call is made. It is positive for a call in the
 // sample history, and negative for a call in the running demo.
-func (c *Call) timeBeforeDemoStart() time.Duration { return c.DemoStart.Sub(c.Time) }
+func (c *ProgramCall) timeBeforeDemoStart() time.Duration { return c.DemoStart.Sub(c.Time) }
 
-// isDuring reports whether the call is made within a period of the sample history. For example, isDuring(9*time.Hour,
-// time.Hour) covers the hour that begins nine hours before the demo's start.
-func (c *Call) isDuring(ago, length time.Duration) bool {
+// isInPastPeriod reports whether the call is made within a period of the sample history. For example,
+// isInPastPeriod(9*time.Hour, time.Hour) covers the hour that begins nine hours before the demo's start.
+func (c *ProgramCall) isInPastPeriod(ago, length time.Duration) bool {
 	return c.timeBeforeDemoStart() <= ago && c.timeBeforeDemoStart() > ago-length
 }
 
-func (c *Call) isDiskFull() bool {
+func (c *ProgramCall) isDiskFull() bool {
 	return c.Machine == fullDiskMachine && c.timeBeforeDemoStart() <= fullDiskAge && !c.DiskCleaned
 }
 

@@ -19,8 +19,8 @@ import (
 //go:embed config/*.yaml
 var configTemplates embed.FS
 
-// Host holds the values in the configuration that depend on the computer that runs the demo.
-type Host struct {
+// HostSettings holds the values in the configuration that depend on the computer that runs the demo.
+type HostSettings struct {
 	Zone          string // IANA name of the schedules' time zone
 	Wrapper       string // path of sp_wrapper
 	WrapperLogDir string
@@ -29,7 +29,7 @@ type Host struct {
 }
 
 // WriteConfig writes the sample configuration files into dir.
-func WriteConfig(dir string, host Host) error {
+func WriteConfig(dir string, host HostSettings) error {
 	files, err := template.New("").Funcs(template.FuncMap{"quote": strconv.Quote}).ParseFS(configTemplates, "config/*")
 	if err != nil {
 		return fmt.Errorf("read the sample jobs: %w", err)

@@ -14,7 +14,7 @@ import (
 func TestJobsCallOnlySimulatedPrograms(t *testing.T) {
 	const programDir = `/tmp/an "odd" name: #1/programs`
 	dir := t.TempDir()
-	if err := WriteConfig(dir, Host{
+	if err := WriteConfig(dir, HostSettings{
 		Zone: "UTC", Wrapper: "/wrapper", WrapperLogDir: "/log", ProgramDir: programDir,
 		WebhookURL: "http://127.0.0.1/",
 	}); err != nil {
@@ -27,7 +27,7 @@ func TestJobsCallOnlySimulatedPrograms(t *testing.T) {
 	}
 	for _, job := range files.Jobs {
 		program, _, _ := strings.Cut(job.Command, " ")
-		if !slices.Contains(Programs(), program) || strings.ContainsAny(job.Command, ";|&<>`(\n") {
+		if !slices.Contains(ProgramNames(), program) || strings.ContainsAny(job.Command, ";|&<>`(\n") {
 			t.Errorf("%s runs %q, want one simulated program", job.Name, job.Command)
 		}
 		if job.Function != "" && job.Env["PATH"] != programDir {

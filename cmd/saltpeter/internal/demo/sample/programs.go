@@ -8,45 +8,47 @@ import (
 
 // programs holds the simulated programs by name. They come first in every job's PATH, even in jobs that the user adds.
 // Their names are made up, so that they don't hide real programs. The only exception is salt-call.
-var programs = map[string]func(*Call) Result{
+var programs = map[string]func(*ProgramCall) ProgramResult{
 	"bill-customers":    successfulProgram(3*time.Minute, "%d invoices created and sent", 180, 260),
 	"compress-logs":     successfulProgram(12*time.Second, "%d log files compressed", 14, 40),
-	"copy-to-storage":   copyToStorage,
-	"delete-core-dumps": deleteCoreDumps,
-	"disk-usage":        diskUsage,
-	"download-rates":    downloadRates,
+	"copy-to-storage":   simulateBackupCopy,
+	"delete-core-dumps": simulateCoreDumpCleanup,
+	"disk-usage":        simulateDiskUsage,
+	"download-rates":    simulateRatesDownload,
 	"drop-sessions":     successfulProgram(2*time.Second, "%d sessions removed", 200, 900),
-	"dump-database":     dumpDatabase,
+	"dump-database":     simulateDatabaseDump,
 	"export-table": successfulProgram(7*time.Minute,
 		"%d orders written to /srv/export/orders.csv", 41000, 52000),
 	"flush-outbox":         successfulProgram(4*time.Second, "%d messages sent, 0 deferred", 40, 320),
-	"import-stock":         importStock,
-	"index-catalog":        indexCatalog,
-	"install-release":      installRelease,
+	"import-stock":         simulateStockImport,
+	"index-catalog":        simulateCatalogIndexing,
+	"install-release":      simulateReleaseInstall,
 	"learn-synonyms":       successfulProgram(4*time.Minute, "%d synonyms added", 3, 40),
-	"load-table":           loadTable,
+	"load-table":           simulateTableLoad,
 	"mail-report":          successfulProgram(40*time.Second, "sales report sent to %d recipients", 12, 12),
 	"mail-subscribers":     successfulProgram(9*time.Minute, "newsletter sent to %d subscribers", 83000, 84000),
 	"make-thumbnails":      successfulProgram(25*time.Second, "%d photos resized", 20, 90),
-	"move-to-object-store": moveToObjectStore,
+	"move-to-object-store": simulateObjectStoreMove,
 	"preload-products":     successfulProgram(45*time.Second, "%d products cached", 5000, 5000),
 	"probe-url":            successfulProgram(200*time.Millisecond, "200 OK in %d ms", 70, 190),
-	"renew-tls":            renewTLS,
+	"renew-tls":            simulateTLSRenewal,
 	"replica-lag":          successfulProgram(time.Second, "the replica is %d ms behind", 4, 380),
-	"salt-call":            saltCall,
+	"salt-call":            simulateSaltCall,
 	"ship-wal":             successfulProgram(5*time.Second, "%d segments archived", 3, 19),
-	"upgrade-packages":     upgradePackages,
+	"upgrade-packages":     simulatePackageUpgrade,
 	"vacuum-tables":        successfulProgram(14*time.Minute, "%d dead rows removed", 600000, 900000),
 	"write-sitemap":        successfulProgram(50*time.Second, "%d URLs written to sitemap.xml", 182000, 183000),
 }
 
 // successfulProgram returns a simulated program that succeeds after about the given duration. The program prints
 // one line: format, filled in with a random number from low to high.
-func successfulProgram(usual time.Duration, format string, low, high int) func(*Call) Result {
-	return func(c *Call) Result { return c.succeed(usual, fmt.Sprintf(format, c.randomBetween(low, high))) }
+func successfulProgram(usual time.Duration, format string, low, high int) func(*ProgramCall) ProgramResult {
+	return func(c *ProgramCall) ProgramResult {
+		return c.succeed(usual, fmt.Sprintf(format, c.randomBetween(low, high)))
+	}
 }
 
-func dumpDatabase(c *Call) Result {
+func simulateDatabaseDump(c *ProgramCall) ProgramResult {
 	lines := []string{`pg_dump: dumping contents of table "customers"`, `pg_dump: dumping contents of table "orders"`}
 	if c.isDiskFull() {
 		return c.fail(1, 2*time.Second, append(lines,
@@ -57,7 +59,7 @@ func dumpDatabase(c *Call) Result {
 		fmt.Sprintf("wrote /var/backups/orders.dump (%d MB)", c.randomBetween(410, 440)))...)
 }
 
-func diskUsage(c *Call) Result {
+func simulateDiskUsage(c *ProgramCall) ProgramResult {
 	if c.isDiskFull() {
 		return c.fail(2, time.Second, "CRITICAL: /var is 100% full; the largest directory is /var/crash (212 GB)")
 	}
@@ -65,7 +67,7 @@ func diskUsage(c *Call) Result {
 	return c.succeed(time.Second, fmt.Sprintf("/var is %d%% full", percent))
 }
 
-func deleteCoreDumps(c *Call) Result {
+func simulateCoreDumpCleanup(c *ProgramCall) ProgramResult {
 	if !c.isDiskFull() {
 		return c.succeed(time.Second, "no core dumps in /var/crash")
 	}
@@ -74,27 +76,27 @@ func deleteCoreDumps(c *Call) Result {
 	return result
 }
 
-// copyToStorage simulates copying a directory to the backup storage. Only one job can use the storage at a time. To
-// demonstrate this, the backup-warehouse job copies for so long that backup-uploads has to wait.
-func copyToStorage(c *Call) Result {
+// simulateBackupCopy simulates copying a directory to the backup storage. Only one job can use the storage at a time.
+// To demonstrate this, the backup-warehouse job copies for so long that backup-uploads has to wait.
+func simulateBackupCopy(c *ProgramCall) ProgramResult {
 	if c.firstArg() == "/srv/uploads" {
 		return c.succeed(35*time.Minute, progressLines("%d of %d GB copied", 10, c.randomBetween(310, 320))...)
 	}
 	return c.succeed(48*time.Minute, progressLines("%d of %d GB copied", 10, c.randomBetween(520, 540))...)
 }
 
-// downloadRates simulates an unreliable download of exchange rates. Every seventh hour, it fails during the minute in
-// which its job is scheduled. The job's retry, one minute later, succeeds.
-func downloadRates(c *Call) Result {
+// simulateRatesDownload simulates an unreliable download of exchange rates. Every seventh hour, it fails during the
+// minute in which its job is scheduled. The job's retry, one minute later, succeeds.
+func simulateRatesDownload(c *ProgramCall) ProgramResult {
 	// A retry that is still pending when the history ends would be canceled.
-	endsHistory := c.isDuring(5*time.Minute, 5*time.Minute)
+	endsHistory := c.isInPastPeriod(5*time.Minute, 5*time.Minute)
 	if c.Time.Minute() == 7 && c.Time.Hour()%7 == 3 && !endsHistory {
 		return c.fail(22, 5*time.Second, "curl: (22) The requested URL returned error: 503")
 	}
 	return c.succeed(2*time.Second, fmt.Sprintf("31 rates updated; 1 EUR = 1.%04d USD", c.randomBetween(810, 890)))
 }
 
-func importStock(c *Call) Result {
+func simulateStockImport(c *ProgramCall) ProgramResult {
 	download := "downloading " + c.firstArg()
 	if c.timeBeforeDemoStart() <= 3*day {
 		return c.fail(60, time.Second, download, "curl: (60) SSL certificate problem: certificate has expired")
@@ -102,9 +104,9 @@ func importStock(c *Call) Result {
 	return c.succeed(20*time.Second, download, fmt.Sprintf("%d stock levels updated", c.randomBetween(7000, 9000)))
 }
 
-// indexCatalog simulates indexing a growing product catalog. It gets slower over the last six days of the sample
-// history.
-func indexCatalog(c *Call) Result {
+// simulateCatalogIndexing simulates indexing a growing product catalog. It gets slower over the last six days of the
+// sample history.
+func simulateCatalogIndexing(c *ProgramCall) ProgramResult {
 	growth := 1 - min(max(c.timeBeforeDemoStart().Hours()/(6*24), 0), 1)
 	usual := 18*time.Minute + time.Duration(growth*float64(36*time.Minute))
 	return c.succeed(usual, progressLines("%d of %d products indexed", 10, 182000+int(growth*95)*1000)...)
@@ -113,7 +115,7 @@ func indexCatalog(c *Call) Result {
 // brokenRelease is the version whose rollout stops after the first batch.
 const brokenRelease = "4.18.0"
 
-func installRelease(c *Call) Result {
+func simulateReleaseInstall(c *ProgramCall) ProgramResult {
 	version := c.firstArg()
 	lines := []string{"leaving the load balancer", "installing shop " + version, "restarting the shop"}
 	if version == brokenRelease {
@@ -123,27 +125,27 @@ func installRelease(c *Call) Result {
 	return c.succeed(6*time.Second, append(lines, "health check passed, back in the load balancer")...)
 }
 
-func loadTable(c *Call) Result {
+func simulateTableLoad(c *ProgramCall) ProgramResult {
 	const reading = "reading /srv/export/orders.csv"
-	if c.isDuring(5*day, day) {
+	if c.isInPastPeriod(5*day, day) {
 		return c.fail(3, 2*time.Minute, reading,
 			`ERROR: duplicate key value violates unique constraint "orders_pkey"`)
 	}
 	return c.succeed(11*time.Minute, reading, fmt.Sprintf("%d orders loaded", c.randomBetween(41000, 52000)))
 }
 
-func moveToObjectStore(c *Call) Result {
+func simulateObjectStoreMove(c *ProgramCall) ProgramResult {
 	return c.succeed(20*time.Minute, progressLines("%d of %d files moved", 600, 60000)...)
 }
 
-func renewTLS(c *Call) Result {
+func simulateTLSRenewal(c *ProgramCall) ProgramResult {
 	daysLeft := 89 - c.Time.YearDay()%60
 	return c.succeed(3*time.Second, fmt.Sprintf("%s is valid for %d more days", c.firstArg(), daysLeft))
 }
 
-func upgradePackages(c *Call) Result {
+func simulatePackageUpgrade(c *ProgramCall) ProgramResult {
 	const reading = "Reading package lists..."
-	if c.Machine == "web-04" && c.isDuring(4*day, day) {
+	if c.Machine == "web-04" && c.isInPastPeriod(4*day, day) {
 		return c.fail(100, 5*time.Second, reading,
 			"E: Could not get lock /var/lib/dpkg/lock-frontend. It is held by process 2817 (apt-get)")
 	}

@@ -22,8 +22,9 @@ func changedState(function, id string) saltStateResult {
 	return saltStateResult{function: function, ID: id, Result: new(true), Changes: map[string]string{"diff": "updated"}}
 }
 
-// saltCall simulates "salt-call --out=json state.apply". The wrapper summarizes its output like that of a real minion.
-func saltCall(c *Call) Result {
+// simulateSaltCall simulates "salt-call --out=json state.apply". The wrapper summarizes its output like that of a real
+// minion.
+func simulateSaltCall(c *ProgramCall) ProgramResult {
 	if !slices.Contains(c.Args, "state.apply") {
 		return c.fail(1, 0, "The demo has no Salt, and simulates only state.apply.")
 	}
@@ -49,8 +50,8 @@ func saltCall(c *Call) Result {
 }
 
 // driftedStates returns the Salt states that a dry run (test=True) reports as needing a change.
-func driftedStates(c *Call) []saltStateResult {
-	if c.Machine != "web-03" || !c.isDuring(6*day, day) {
+func driftedStates(c *ProgramCall) []saltStateResult {
+	if c.Machine != "web-03" || !c.isInPastPeriod(6*day, day) {
 		return nil
 	}
 	drifted := changedState("file.managed", "nginx-conf")
@@ -59,17 +60,17 @@ func driftedStates(c *Call) []saltStateResult {
 }
 
 // appliedStates returns the states that a highstate changes or fails to apply.
-func appliedStates(c *Call) (states []saltStateResult) {
+func appliedStates(c *ProgramCall) (states []saltStateResult) {
 	if c.isDiskFull() {
 		return []saltStateResult{{
 			function: "file.managed", ID: "postgresql-conf", Result: new(false),
 			Comment: "Unable to manage file: [Errno 28] No space left on device",
 		}}
 	}
-	if c.isDuring(9*time.Hour, time.Hour) {
+	if c.isInPastPeriod(9*time.Hour, time.Hour) {
 		states = append(states, changedState("ssh_auth.present", "admin-keys"))
 	}
-	if strings.HasPrefix(c.Machine, "web-") && c.isDuring(2*time.Hour, time.Hour) {
+	if strings.HasPrefix(c.Machine, "web-") && c.isInPastPeriod(2*time.Hour, time.Hour) {
 		states = append(states, changedState("file.managed", "nginx-conf"), changedState("service.running", "nginx"))
 	}
 	if strings.HasPrefix(c.Machine, "lb-") {
