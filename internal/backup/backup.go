@@ -96,7 +96,8 @@ func DecodeFrames(body []byte) ([]Frame, error) {
 	return frames, nil
 }
 
-// decMode limits what malicious input can make the decoder allocate. A valid part has at most MaxPartSize bytes anyway.
+// decMode is the CBOR decoding mode for backups. Its limits keep a malicious file from causing huge allocations. Valid
+// files stay within the limits, because each part has at most MaxPartSize bytes.
 var decMode = mustDecMode(cbor.DecOptions{
 	DupMapKey:        cbor.DupMapKeyEnforcedAPF,
 	MaxArrayElements: MaxPartSize,

@@ -65,8 +65,8 @@ type limitedConn struct {
 
 func (c *limitedConn) Read(p []byte) (int, error) { return c.limited.Read(p) }
 
-// ShortenError wraps an error that may quote another program's response, so that its message is one short line. It
-// returns nil if err is nil.
+// ShortenError wraps err so that its message is one short line. Use it for errors that may quote another program's
+// response. It returns nil if err is nil.
 func ShortenError(err error) error {
 	if err == nil {
 		return nil

@@ -9,8 +9,8 @@ import (
 const (
 	// maxTailBytes is how much a TailBuffer keeps.
 	maxTailBytes = 4 << 10
-	// pipeCloseTimeout is how long a command's child processes may keep its output open after it has exited or was
-	// killed.
+	// pipeCloseTimeout limits the wait for a command's output pipes to close after the command exits or is killed.
+	// Child processes can keep the pipes open.
 	pipeCloseTimeout = 5 * time.Second
 )
 

@@ -5,7 +5,8 @@ import (
 	"net/http"
 )
 
-// MaxHeaderBytes is the value for http.Transport.MaxResponseHeaderBytes. The default is 10 MiB.
+// MaxHeaderBytes limits the size of HTTP response headers. Use it for http.Transport.MaxResponseHeaderBytes, where Go's
+// default is 10 MiB.
 const MaxHeaderBytes = 64 << 10
 
 // Transport returns a transport whose response bodies fail with ErrTooLarge after limit bytes, counted after

@@ -27,7 +27,7 @@ func (s *Schedule) compileFieldsToBitSets(items [7][]fieldItem, eitherDay bool) 
 	return validateWithGronx(items)
 }
 
-// combinesDayFieldsWithOr reports whether a day needs to match only one of the day-of-month and day-of-week fields.
+// combinesDayFieldsWithOr reports whether the schedule means "day of month OR day of week", as opposed to AND.
 // orRequested is the value of Options.Or.
 func (s *Schedule) combinesDayFieldsWithOr(orRequested bool) bool {
 	return orRequested && !startsWithWildcard(s.fields.Dom) && !startsWithWildcard(s.fields.Dow)
@@ -128,16 +128,15 @@ func isWorkday(day, monthLength, firstWeekday int, excludedDays uint32) bool {
 	return day >= 1 && day <= monthLength && dow > 0 && dow < 6 && excludedDays>>day&1 == 0
 }
 
-// validateWithGronx cross-checks each item with a second parser, the gronx cron library, because a schedule that two
-// parsers read differently is unreliable.
-//
-// Items are checked one at a time, because gronx stops parsing a list at the first item that is due. The forms Zn and
-// LW (days before the month's end, last working day) are skipped, because gronx lacks them.
+// validateWithGronx cross-checks each item with a second parser, the gronx cron library. A schedule is unreliable if
+// the two parsers disagree.
 func validateWithGronx(items [7][]fieldItem) (errs Errors) {
 	var checker gronx.SegmentChecker
 	checker.SetRef(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC))
 	for pos, list := range items {
+		// Check one item at a time, because gronx stops parsing a list at the first item that is due.
 		for _, it := range list {
+			// gronx lacks the forms Zn (days before the month's end) and LW (last working day).
 			if it.kind == kindBeforeLast || it.kind == kindLastWorkday {
 				continue
 			}

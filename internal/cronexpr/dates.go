@@ -125,8 +125,8 @@ func (d *Calendars) addToAllDays(it dateSpan) {
 	}
 }
 
-// NameOfListContaining returns the name of the first list that contains the given day. If the day matches an item
-// outside any named list, it returns the text of that item. It returns "" if nothing matches.
+// NameOfListContaining returns the name of the first list that contains the given day, such as "holidays". For a date
+// listed on its own, it returns the date's text, such as "25 dec". It returns "" if nothing matches.
 func (d *Calendars) NameOfListContaining(year, month, day int) string {
 	epochDay := monthStartDay(year, month) + int64(day) - 1
 	for _, list := range d.lists {
@@ -142,7 +142,8 @@ func (d *Calendars) NameOfListContaining(year, month, day int) string {
 	return ""
 }
 
-// Names returns the name of each named list, and the text of each item outside a named list.
+// Names returns a label for each list and each standalone date. For `holidays(25 dec),2026-12-24`, the labels are
+// "holidays" and "2026-12-24".
 func (d *Calendars) Names() (names []string) {
 	for _, list := range d.lists {
 		if list.name != "" {
@@ -156,8 +157,8 @@ func (d *Calendars) Names() (names []string) {
 	return names
 }
 
-// contains reports whether the span includes epochDay, which is counted from 1970-01-01. yearOfDay must be the year in
-// which that day falls. For a yearly span, the occurrence that began in the previous year counts too.
+// contains reports whether the span includes epochDay, which is counted from 1970-01-01. yearOfDay must be that day's
+// year. A yearly span may cross New Year: "24 dec..2 jan" includes January 1.
 func (it dateSpan) contains(epochDay int64, yearOfDay int) bool {
 	if !it.yearly {
 		return it.from <= epochDay && epochDay <= it.to

@@ -11,12 +11,13 @@ import (
 
 const (
 	// maxListedSpans is the maximum number of spans that FormatDateSpans writes as plain dates. Longer lists are
-	// packed. All Saltpeter releases can read plain dates.
+	// compressed. Plain dates are preferred, because all Saltpeter releases can read them.
 	maxListedSpans = 1000
 	// packedPrefix starts the text form of a packed daySet. The rest is the set's uint32 values in little-endian order,
 	// compressed with DEFLATE and encoded as URL-safe base64.
 	packedPrefix = "packed:"
-	// maxPackedSets limits the number of packed sets in one Calendars, because a few bytes of text can unpack to 6 KB.
+	// maxPackedSets limits the number of compressed day sets in a Calendars value. It bounds memory use: each set can
+	// expand from a few bytes of text to 6 KB.
 	maxPackedSets = 100
 )
 

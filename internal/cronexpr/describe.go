@@ -102,11 +102,11 @@ func (s *Schedule) describeInterval() string {
 	return appendOffset(describeStep(hour, 24, "h", "hourly"), offset)
 }
 
-// describeSecond describes the second at which the schedule is due, which must be the only one in its seconds field. It
-// returns "" for second 0.
-//
-// The minute argument is the text of the minutes field. If that is "*", the result has the form ":15". Otherwise it is
-// "second 15", because "every 5 min at :15" would be read as minute 15.
+// describeSecond describes the schedule's seconds field, which must hold a single value. minute is the text of the
+// minutes field. The result is:
+//   - "" for second 0.
+//   - A form such as ":15" if minute is "*".
+//   - A form such as "second 15" otherwise, because "every 5 min at :15" would suggest minute 15.
 func (s *Schedule) describeSecond(minute string) string {
 	second := bits.TrailingZeros64(s.sec)
 	switch {
@@ -128,11 +128,11 @@ func appendOffset(interval, offset string) string {
 	return interval + " at " + offset
 }
 
-// describeStep describes a cron field of the form `*` or `*/n`, such as "every 5 min" for `*/5`. everyUnit is the text
-// for a step of 1, such as "every minute".
+// describeStep describes a cron field of the form `*` or `*/n`. For example, `*/5` becomes "every 5 min". everyUnit is
+// the text for a step of 1, such as "every minute". valueCount is the number of values in the field, such as 60.
 //
-// It returns "" for any other form. It also returns "" if n does not divide valueCount, the number of values in the
-// field (60 for minutes), because the spacing is then uneven where the field wraps around.
+// It returns "" for other forms, and for uneven steps. For example, `*/7` minutes is uneven because 7 does not divide
+// 60.
 func describeStep(text string, valueCount int, unit, everyUnit string) string {
 	if text == "*" || text == "*/1" {
 		return everyUnit

@@ -36,8 +36,9 @@ const (
 	posDom = 3
 	posDow = 5
 
-	// maxFieldLen is the maximum length of a field's text, and maxDaysBeforeLast is the maximum n in Zn.
-	maxFieldLen       = 256
+	// maxFieldLen is the maximum length of a field's text.
+	maxFieldLen = 256
+	// maxDaysBeforeLast is the largest n in the form Zn, which means n days before the last day of the month.
 	maxDaysBeforeLast = 7
 )
 

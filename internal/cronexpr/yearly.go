@@ -6,16 +6,15 @@ import "fmt"
 // 2099.
 const weekdayCycleYears = 28
 
-// newYearlySpan returns a span of days that recurs every year.
-//
-// The span extends into the next year only if lastDay comes before firstDay in every year. For example, in "4th thu
-// nov..4th fri nov" the Friday comes first only if November starts on a Friday. Without the rule, that span would then
-// last a whole year.
+// newYearlySpan returns a span of days that recurs every year. If lastDay always comes before firstDay, as in
+// "24 dec..2 jan", the span ends in the next year.
 func newYearlySpan(firstDay, lastDay annualDay) dateSpan {
 	it := dateSpan{yearly: true, first: firstDay, last: lastDay, wraps: lastDay.month < firstDay.month}
 	if firstDay.month != lastDay.month || firstDay == lastDay {
 		return it
 	}
+	// The order of the two days can vary by year. In "4th thu nov..4th fri nov", the Friday comes first if November
+	// starts on a Friday. That span must not wrap, or it would last a whole year.
 	for year := minYear; year < minYear+weekdayCycleYears; year++ {
 		if firstDay.epochDayInYear(year) <= lastDay.epochDayInYear(year) {
 			return it
@@ -25,11 +24,11 @@ func newYearlySpan(firstDay, lastDay annualDay) dateSpan {
 	return it
 }
 
-// spanInYear returns the first and last day of a yearly span that begins in the given year, as days since 1970-01-01.
-// If to is less than from, the span is empty in that year.
+// spanInYear returns the first and last day of a yearly span, as days since 1970-01-01. year is the year in which the
+// span begins. A result with to < from means that the span is empty in that year.
 //
-// That can't happen if both ends are weekdays, as in "4th thu nov..4th fri nov". The end is then moved forward by whole
-// weeks as needed.
+// A span between two weekdays, such as "4th thu nov..4th fri nov", is never empty. Its end moves forward by whole weeks
+// if necessary.
 func (it dateSpan) spanInYear(year int) (from, to int64) {
 	from = it.first.epochDayInYear(year)
 	if it.wraps {

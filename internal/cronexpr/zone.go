@@ -5,24 +5,24 @@ import (
 	"time"
 )
 
-// zonePeriod is a range [start, end) of Unix seconds during which a time zone's UTC offset does not change.
+// zonePeriod is a range [start, end) of Unix seconds during which a time zone's UTC offset is constant.
 //
-// Schedules handle a change of offset, such as daylight saving time, in one of two ways. An interval schedule has a
-// second, minute or hour field that starts with `*`, and is due whenever the wall clock matches. Any other schedule is
-// a fixed-time schedule, and follows two rules:
-//   - If the change skips matching wall times, the schedule is due once, at the moment of the change.
-//   - If the change repeats wall times, they do not match a second time.
+// Clocks may change between periods, as for daylight saving time. A fixed-time schedule, such as 02:30 daily, is then
+// adjusted:
+//   - If the clocks skip 02:30, the schedule is due once, at the moment of the change.
+//   - If the clocks repeat 02:30, the schedule is due only the first time.
 //
-// These rules apply to changes of up to maxClockShift. After a larger change, such as a zone skipping a date, all
-// schedules simply follow the wall clock.
+// A schedule simply follows the wall clock in two cases:
+//   - It is an interval schedule: its second, minute or hour field starts with `*`.
+//   - The change is larger than maxClockShift, as when a zone skips a date.
 type zonePeriod struct {
 	start, end         int64 // math.MinInt64 or math.MaxInt64 if the period is unbounded on that side
 	offset, prevOffset int64 // seconds east of UTC during the period, and just before start
 }
 
 const (
-	// maxClockShift is the largest clock change, in seconds, for which a schedule with fixed times of day is adjusted
-	// (see zonePeriod).
+	// maxClockShift is the largest clock change, in seconds, that is treated like daylight saving time. Schedules are
+	// not adjusted for larger changes (see zonePeriod).
 	maxClockShift = 3 * 60 * 60
 	// maxOffsetDiff is an upper bound on the difference between any two UTC offsets, in seconds. All offsets are within
 	// 16 hours of UTC.
@@ -87,8 +87,8 @@ func (s *Schedule) Due(unix int64) bool {
 	return s.matchesLocalTime(unix + period.offset)
 }
 
-// matchesTimeSkippedByClockChange reports whether the schedule matches a local time that was skipped when clocks went
-// forward at the start of the period.
+// matchesTimeSkippedByClockChange reports whether the clocks jumped over a scheduled time at the start of the period.
+// For example, a jump from 02:00 to 03:00 skips 02:30.
 func (s *Schedule) matchesTimeSkippedByClockChange(period zonePeriod) bool {
 	if shift := period.offset - period.prevOffset; shift <= 0 || shift > maxClockShift {
 		return false
@@ -97,8 +97,8 @@ func (s *Schedule) matchesTimeSkippedByClockChange(period zonePeriod) bool {
 	return ok && wall < period.start+period.offset
 }
 
-// secondsRepeatedByClockChange returns how many seconds of local time repeat because clocks went back at the start of
-// the period. It returns 0 if they went back by more than maxClockShift.
+// secondsRepeatedByClockChange returns how far the clocks went back at the start of the period, in seconds. It returns
+// 0 for a change larger than maxClockShift.
 func (z zonePeriod) secondsRepeatedByClockChange() int64 {
 	if shift := z.prevOffset - z.offset; shift > 0 && shift <= maxClockShift {
 		return shift

@@ -26,9 +26,10 @@ const (
 	maxRefreshWait = 100 * time.Millisecond
 	// dialDelay is the delay between connection attempts to the addresses of one host.
 	dialDelay = 250 * time.Millisecond
-	// lookupTimeout limits the lookup of a host without cached addresses, and refreshTimeout that of a host with them.
-	// Refreshes time out sooner, so that a query lost during a DNS outage does not delay the next one for long.
-	lookupTimeout  = 10 * time.Second
+	// lookupTimeout limits a DNS lookup for a host that has no cached addresses.
+	lookupTimeout = 10 * time.Second
+	// refreshTimeout limits a DNS lookup that refreshes cached addresses. It is short, so that a query lost in a DNS
+	// outage can be retried soon.
 	refreshTimeout = 3 * time.Second
 	// maxHosts limits the size of the cache. A cluster has only a few node names.
 	maxHosts = 256
@@ -171,8 +172,8 @@ func (c *Cache) recordLookupResult(entry *hostEntry, addrs []string, err error) 
 	return changed
 }
 
-// save writes the cache to its file without blocking lookups. It ignores errors, because without the file a node is at
-// worst slower after a restart.
+// save writes the cache to its file without blocking lookups. It ignores errors, because the file only makes the node
+// faster after a restart.
 func (c *Cache) save() {
 	if c.file == "" {
 		return

@@ -19,7 +19,7 @@ import (
 // Version is the format version that this release writes as the first byte of every entry.
 const Version = 1
 
-// ErrMalformed is wrapped by the error that SplitCommands returns for data that AppendCommand did not produce.
+// ErrMalformed means that a Raft log entry can't be decoded. The errors of SplitCommands wrap it.
 var ErrMalformed = errors.New("malformed log entry")
 
 // AppendCommand adds a command to the Raft log entry in dst, and returns the extended slice. An empty dst starts a new

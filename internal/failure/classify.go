@@ -40,13 +40,13 @@ var (
 		`^exit(ing|ed)?( with)?( status| code)?:? \d+\W*$`, `^\++ `, `^(real|user|sys)\s+\d`, `^node\.js v\d`,
 		`^connection to \S+ closed`, `^make\S*: leaving directory`,
 	)
-	// harmlessPattern matches lines that mention errors without being one.
+	// harmlessPattern matches warnings, hints and similar lines. They are harmless even if they mention an error.
 	harmlessPattern = anyOf(
 		`^(\W*[\d\s:.,/tz+-]*\W*|\S+: )(warn(ing)?|info|debug|notice|note|hint)\b`, `^w: `,
 		`level\W{1,4}(warn(ing)?|info|debug)\b`, `\(ignored\)$`, `^(see|run|try|for more) `, `^\w+warning: `,
 		`(command|query) was: `,
 	)
-	// zeroErrorsPattern matches counts such as "0 errors", and names such as error.log.
+	// zeroErrorsPattern matches harmless uses of words like "error", as in "0 errors" or "error.log".
 	zeroErrorsPattern = anyOf(
 		`\b(0|no|without) (errors?|fail(ed|ures?))\b`, `\b(errors?|fail(ed|ures?)|unreachable) ?[:=] ?0\b`,
 		`[/_.-]errors?\b`, `\berrors?[._/-]\w+`,
@@ -62,7 +62,8 @@ var (
 		`out of memory|allocate memory|(disk|is) full|quota exceeded|input/output error|too many open|does not exist`,
 		`authentication failed|unauthorized|forbidden|expired|segmentation fault|unbound variable|held by process`,
 	)
-	// summaryPattern matches errors that only follow from earlier ones, or say no more than the exit code.
+	// summaryPattern matches errors that report a failure without its cause, such as "exited with code 1" or
+	// "aborting due to previous errors".
 	summaryPattern = anyOf(
 		`(fail(ed|ure)|abort(ed|ing)?|errors?( occurred)?)( (at|on) line \d+| in [\d.]+ ?\w*| after \d+ \w+)?\W*$`,
 		`(exit(ed|ing)?|returned|failed)( with)?( an?)?( non-zero| error| failure| exit)* (status|code|value)\b`,
@@ -74,7 +75,8 @@ var (
 		`\b(finished|completed|ended|done|terminat(ed|ing)) with (\d+ )?(errors?|fail)`,
 		`\b(sending|sent) (\w+ ){0,2}(notification|alert|e?-?mail|report)\b[^:]*$`,
 	)
-	// exceptionPattern matches an exception without a text, whose name is the reason.
+	// exceptionPattern matches errors that give only a name or code as the reason, such as "MemoryError" or
+	// "curl: (7)".
 	exceptionPattern = regexp.MustCompile(`\w(error|exception)$|returned error: \d|^curl: \(\d+\)`)
 )
 
@@ -110,7 +112,8 @@ func normalizeLine(line string) string {
 	return strings.ToLower(string(simple))
 }
 
-// logPrefixPattern matches the time at the start of a simplified line, with the host and program that syslog adds.
+// logPrefixPattern matches a timestamp at the start of a line, optionally followed by syslog's host and program name.
+// The line must come from normalizeLine.
 var logPrefixPattern = regexp.MustCompile(`^\[?(\w{3} +|\d[-/]\d[-/])\d[ t]\d:\d:\d\S* +(\S+ \S+\[\d\]: )?`)
 
 func matchKind(line string) lineKind {
@@ -138,7 +141,8 @@ func matchKind(line string) lineKind {
 	return kindOther
 }
 
-// cleanupErrorPattern matches the errors of programs that exit traps call. They are rarely the cause of a failure.
+// cleanupErrorPattern matches errors from programs such as rm, umount and mail. Scripts often run these programs on
+// exit, so their errors are rarely the cause of a failure.
 var cleanupErrorPattern = regexp.MustCompile(`^(rm|rmdir|umount|kill): |(^|: )(mailx?|sendmail|logger): `)
 
 // isQuotedPythonSource reports whether the last of the given lines is source code that is quoted in a Python traceback.

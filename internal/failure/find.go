@@ -17,17 +17,18 @@ const (
 	// MaxMessageBytes is the length at which a message is truncated.
 	MaxMessageBytes = 300
 
-	// maxLookBack is how many lines before the end a message can be. Stack frames don't count.
+	// maxLookBack is the number of lines at the end of an output to search for a failure message. Stack frames don't
+	// count.
 	maxLookBack = 30
-	// joinedLines is how many of the last lines are shown if none names a cause.
+	// joinedLines is the number of lines to show from the end of an output when the cause of a failure can't be found.
 	joinedLines = 2
 )
 
 // MessageForTarget returns a one-line message that explains a target's result. tail is the end of the target's output.
-//
-// If the command exited with an error, the message comes from [FindMessage]. If the target succeeded or has not
-// finished, it is the last line of tail. In other cases, such as a timeout, it is the reason recorded in t.Text. If the
-// preferred source is empty, the other one (the output or t.Text) is used.
+// The message depends on the result:
+//   - Exited with an error: the most likely cause in tail (see [FindMessage]), or else t.Text.
+//   - Succeeded or unfinished: the last line of tail, or else t.Text.
+//   - Anything else, such as a timeout: t.Text, or else the last line of tail.
 func MessageForTarget(t *saltpeter.Target, tail string) string {
 	reason := plain.SingleLine(t.Text, MaxMessageBytes)
 	switch {
@@ -39,9 +40,8 @@ func MessageForTarget(t *saltpeter.Target, tail string) string {
 	return cmp.Or(reason, LastLine(tail))
 }
 
-// TrimPartialFirstLine returns tail, the end of an output, without its first line, which may have been cut off.
-// outputSize is the size of the whole output. The line is kept if tail is the whole output, or if no other line has any
-// text.
+// TrimPartialFirstLine removes the first line of tail, because that line may be incomplete. tail is the end of an
+// output of outputSize bytes. The line is kept if tail is the whole output, or if all other lines are blank.
 func TrimPartialFirstLine(tail []byte, outputSize uint64) string {
 	text := string(tail)
 	if _, rest, _ := strings.Cut(text, "\n"); outputSize > uint64(len(tail)) && strings.TrimSpace(rest) != "" {
@@ -50,8 +50,8 @@ func TrimPartialFirstLine(tail []byte, outputSize uint64) string {
 	return text
 }
 
-// WasCanceledBeforeStart reports whether the command never started on t because the start was canceled while it waited.
-// This does not count as a failure of the machine.
+// WasCanceledBeforeStart reports whether target t was canceled while it was waiting to start. This does not count as a
+// failure of the machine.
 func WasCanceledBeforeStart(t *saltpeter.Target) bool {
 	return t.State == saltpeter.NotStarted && t.EndReason == saltpeter.ReasonCanceled
 }
@@ -90,7 +90,7 @@ func FindMessage(output string) string {
 	return cmp.Or(joinLastLines(lines), last)
 }
 
-// outputLine is a line of output that shows some text.
+// outputLine is a non-blank line of output with its classification.
 type outputLine struct {
 	text string
 	kind lineKind
@@ -98,9 +98,9 @@ type outputLine struct {
 
 func (l outputLine) namesCause() bool { return l.kind >= kindError }
 
-// classifyLastLines classifies the lines at the end of output, and returns them in reverse order. It reads backward
-// until it finds an error that names a cause, and then continues only while the preceding lines are errors too. It
-// reads at most maxLookBack lines, not counting stack frames.
+// classifyLastLines classifies the lines at the end of output, and returns them last line first. It reads backward to
+// the nearest error that gives a cause. It also includes any errors directly above that line. It reads at most
+// maxLookBack lines, not counting stack frames.
 func classifyLastLines(output string) (lines []outputLine) {
 	raw := strings.Split(output, "\n")
 	foundCause := false
@@ -125,11 +125,11 @@ func classifyLastLines(output string) (lines []outputLine) {
 	return lines
 }
 
-// pickFromAdjacentErrors returns the index of the line that best explains a series of consecutive errors. The lines are
-// in reverse order, so index 0 is the error that was printed last.
+// pickFromAdjacentErrors returns the index of the most informative of several consecutive error lines. The lines are
+// ordered newest first.
 //
-// It picks the latest error with a well-known reason, such as "permission denied", because such an error often causes
-// those after it. If there is none, it returns 0.
+// It picks the newest line with a well-known reason, such as "permission denied". Later errors are often just
+// consequences. If no line has a well-known reason, it returns 0.
 func pickFromAdjacentErrors(lines []outputLine) int {
 	for i, line := range lines {
 		if line.kind == kindReason {
@@ -139,9 +139,9 @@ func pickFromAdjacentErrors(lines []outputLine) int {
 	return 0
 }
 
-// joinLastLines builds a message from the last meaningful lines of an output, for use when no line names the cause of
-// the failure. The lines are passed in reverse order. If a line says that the command has failed, the message ends with
-// that line and omits anything printed after it.
+// joinLastLines joins the last meaningful lines of an output into one message. It is the fallback when the cause of a
+// failure can't be found. The lines are ordered newest first. Output after a summary such as "backup failed" is
+// ignored.
 func joinLastLines(lines []outputLine) string {
 	if i := slices.IndexFunc(lines, func(l outputLine) bool { return l.kind == kindSummary }); i >= 0 {
 		lines = lines[i:]

@@ -69,9 +69,8 @@ func (g *Group) Merge(other *Group) {
 	}
 }
 
-// countAndCompare adds count to the group's number of lines, and compares m with the group's first line. It reports
-// whether all lines so far have the same fixed text, and differ only in values such as numbers and IDs. The caller must
-// record the values of m.
+// countAndCompare counts m as count more lines of the group. It reports whether all lines still have the same fixed
+// text, ignoring values such as numbers and IDs. Recording m's values is left to the caller.
 func (g *Group) countAndCompare(m *Message, count int) bool {
 	if g.count == 0 {
 		g.first = Message{Line: m.Line, Key: slices.Clone(m.Key), values: slices.Clone(m.values)}

@@ -43,8 +43,8 @@ func (m *Message) Parse(line, machine string) {
 	})
 }
 
-// parse implements Parse. nameLengthAt returns the length of the machine's name at a position of the line, or 0 if the
-// name does not begin there.
+// parse splits line into fixed text and values, and stores them in m. The callback nameLengthAt finds the machine's
+// name. It returns the name's length if the name begins at line[start], and 0 otherwise.
 func (m *Message) parse(line string, nameLengthAt func(start int) int) {
 	*m = Message{Line: line, Key: m.Key[:0], values: m.values[:0]}
 	for i := 0; i < len(line); {
@@ -111,9 +111,8 @@ func (m *Message) addValue(start, end int) {
 	m.values = append(m.values, valueSpan{start: start, end: end})
 }
 
-// AppendValues appends the line's values (numbers, IDs and addresses) to dst, each followed by a newline. It omits
-// times and the machine's name. Two lines with the same Key and the same appended values therefore report the same
-// thing, though perhaps at another time or on another machine.
+// AppendValues appends the line's numbers, IDs and addresses to dst, each followed by a newline. It omits times and the
+// machine's name. Together with m.Key, the result identifies a message regardless of when and where it was printed.
 func (m *Message) AppendValues(dst []byte) []byte {
 	for _, v := range m.values {
 		if text := m.Line[v.start:v.end]; !v.isMachine && !isTime(text) {

@@ -2,17 +2,19 @@ package failure
 
 import "slices"
 
-// maxReparsedNames limits the occurrences of a machine's name in one line that Reparse considers. It tries every
-// combination of them.
+// maxReparsedNames limits the work of Reparse when a line mentions the machine's name many times. Reparse tries every
+// combination of the mentions, so it considers only this many.
 const maxReparsedNames = 3
 
-// Reparse parses the group's lines again, with the name of their machine as ordinary text. If db1 prints "cannot reach
-// db1", it then has the same Key as the other machines that print this line. Only other lines can show whether that is
-// the right way to read it, so call Reparse after grouping.
+// Reparse tries to read the machine's name in the group's lines as ordinary text.
 //
-// Reparse passes each way to parse the first line to accept, which typically looks for another group with that Key. It
-// stops at the first that is accepted, and reports whether there was one. Otherwise the group is unchanged. A name that
-// differs between the group's lines always remains the machine's name.
+// Suppose that all machines print "cannot reach db1". On db1 itself, the line is parsed as "cannot reach <machine>",
+// and ends up in a separate group. Reparse can give that group the same Key as the rest. Call it after all lines are
+// grouped.
+//
+// Reparse calls accept with each alternative reading of the first line. Typically, accept looks for another group with
+// the same Key. The group adopts the first accepted reading, and Reparse reports whether the group changed. A name is
+// read as text only if it is the same in all of the group's lines.
 func (g *Group) Reparse(accept func(*Message) bool) bool {
 	if g.isVaried {
 		return false
@@ -44,8 +46,10 @@ func (g *Group) Reparse(accept func(*Message) bool) bool {
 	return false
 }
 
-// valueCountsFor returns the group's value counts for m, which is another way to parse its first line. It returns false
-// if m joins or splits a value that differs between the lines, because the counts of the new value are unknown.
+// valueCountsFor converts the group's value counts to fit m, a new parse of the group's first line.
+//
+// A value that varies between lines must keep its exact position in m. If m splits or extends the value, the new counts
+// are unknown, and valueCountsFor returns false.
 func (g *Group) valueCountsFor(m *Message) ([]valueCounts, bool) {
 	values := make([]valueCounts, len(m.values))
 	for i, v := range m.values {
@@ -64,8 +68,11 @@ func (g *Group) valueCountsFor(m *Message) ([]valueCounts, bool) {
 	return values, true
 }
 
-// AlignCauses gives the same Kind to causes that differ only because one of them names its own machine (see
-// [Group.Reparse]). It replaces elements of causes, and does not modify the causes themselves.
+// AlignCauses repairs the grouping of failures whose message happens to name their own machine. For example,
+// "cannot reach db1" is parsed as "cannot reach <machine>" on db1 only. AlignCauses gives db1's failure the same Kind
+// as on the other machines.
+//
+// It stores changed copies in the slice, and leaves the original Cause values intact.
 func AlignCauses(causes []*Cause) {
 	_, byKind := mergeByKind(causes)
 	for i, c := range causes {

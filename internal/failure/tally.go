@@ -83,7 +83,8 @@ func (t *Tally) Causes() []*Cause {
 	return causes
 }
 
-// mergeByKind returns one new cause for each Kind among causes, both in their original order and by Kind.
+// mergeByKind merges causes of the same Kind into new Cause values. It returns them as a slice in order of first
+// appearance, and also as a map.
 func mergeByKind(causes []*Cause) (merged []*Cause, byKind map[Kind]*Cause) {
 	byKind = make(map[Kind]*Cause, len(causes))
 	for _, c := range causes {

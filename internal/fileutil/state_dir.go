@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// WrapperProgram is the program name to pass to StateDir for the wrapper's state. All wrappers on a host use that
-// directory, whichever machine they run for and whether Salt or the local launcher started them.
+// WrapperProgram is the name to pass to StateDir to get the wrapper's state directory. All wrappers on a host share the
+// directory. That includes the wrappers that the local launcher starts for simulated machines.
 const WrapperProgram = "sp_wrapper"
 
 // StateDir returns the default directory in which a program keeps its state on this host. That is /var/lib/PROGRAM for
@@ -34,9 +34,9 @@ func userStateDir(program string) string {
 
 // MakeStateDir creates dir and its parents, accessible only to this user.
 //
-// If dir is inside the default state directory, StateDir(program), MakeStateDir fails if the default directory belongs
-// to another user. The default may be under /tmp, where another user could have created it first, with links that make
-// this user overwrite or remove other files.
+// The default state directory, StateDir(program), may be under /tmp. An attacker could create it first, and plant links
+// to make this user overwrite or remove files. So if another user owns the default directory, MakeStateDir rejects any
+// dir inside it.
 func MakeStateDir(program, dir string) error {
 	return makePrivateDir(StateDir(program), dir, os.Geteuid())
 }

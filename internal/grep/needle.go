@@ -58,10 +58,10 @@ func minNeedleLength(needles []needle) int {
 	return len(slices.MinFunc(needles, func(a, b needle) int { return len(a.text) - len(b.text) }).text)
 }
 
-// newNeedle returns a needle (a byte string to search for) that finds the given literal.
+// newNeedle converts a literal to a needle, a byte string for fast searching.
 //
-// A case-insensitive needle can't hold a character whose upper and lower case differ in byte length. The literal is
-// split at such characters, and the longest part becomes the needle.
+// Some characters have a different byte length in upper and lower case. A case-insensitive needle can't represent them,
+// so it covers only the longest part of the literal without these characters.
 func newNeedle(literal []rune, ignoreCase bool) needle {
 	var best needle
 	part := needle{exact: true}
@@ -81,11 +81,12 @@ func newNeedle(literal []rune, ignoreCase bool) needle {
 	return best
 }
 
-// encodeWithCaseMask returns the bytes and the bit mask with which to search for r. If ignoreCase is true, the mask
-// holds the bits in which the upper and lower case of r differ. An input byte b matches position i if b|mask[i] ==
-// text[i]. For example, 'A' gives the text "a" and the mask 0x20. ok is false if no mask can represent r.
+// encodeWithCaseMask encodes r for a bytewise search. If ignoreCase is true, mask holds the bits that differ between
+// upper and lower case. For example, 'A' gives the text "a" and the mask 0x20. ok is false if no mask can represent r.
 //
-// The Kelvin sign and the long s are not treated as case variants of k and s.
+// An input byte b matches position i if b|mask[i] == text[i].
+//
+// Unlike in Unicode case folding, k does not match the Kelvin sign, and s does not match the long s.
 func encodeWithCaseMask(r rune, ignoreCase bool) (text, mask []byte, ok bool) {
 	text = utf8.AppendRune(nil, r)
 	mask = make([]byte, len(text))
@@ -134,12 +135,12 @@ func (n *needle) index(s []byte) int {
 	return -1
 }
 
-// findCandidateOffset returns the first offset at which both the first and the last byte of a search string match.
-// startBytes is the text to search, and endBytes is the same text shifted by the string's length minus 1. The masks
-// hold the bits to ignore.
+// findCandidateOffset finds the first offset where a search string might occur. It compares only the string's first and
+// last byte, and ignores the bits in the masks. For a string of n bytes, startBytes begins at text[0] and endBytes at
+// text[n-1].
 //
-// It tests 16 offsets at a time. If it finds no candidate, it returns false and the first untested offset, and the
-// caller must check the rest.
+// It tests 16 offsets at a time, so a few may be left over. If found is false, the caller must check the rest, starting
+// at the returned offset.
 func findCandidateOffset(startBytes, endBytes []byte, first, firstMask, last, lastMask byte) (offset int, found bool) {
 	firstWord := lowBits * uint64(first)
 	firstMaskWord := lowBits * uint64(firstMask)

@@ -16,8 +16,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// MaxPatternBytes is the maximum length of a search text, in bytes. A very long line is searched in parts that overlap
-// by more than this length.
+// MaxPatternBytes is the maximum length of a search text, in bytes. Very long lines are searched in overlapping parts.
+// The overlap exceeds this limit, so a literal match always fits in one part.
 const MaxPatternBytes = 1000
 
 // Pattern is a compiled search that matches lines. It is safe for concurrent use.

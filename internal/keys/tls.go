@@ -21,7 +21,7 @@ const (
 	roleGateway = "gateway"
 )
 
-// ErrPeer is wrapped by the error of a handshake in which this side rejected the peer's certificate.
+// ErrPeer means that this side rejected the peer's certificate. The TLS handshake error wraps it.
 var ErrPeer = errors.New("certificate refused")
 
 // ErrOtherKey means that a peer's certificate does not derive from any key in this keyring. It wraps ErrPeer.
@@ -51,8 +51,8 @@ func (r *Keyring) NodeTLS(nodeID string) (*NodeTLS, error) {
 	return n, nil
 }
 
-// issueTLSCert issues a leaf certificate that names its holder by role ("server" or "gateway") and id. The chain
-// includes the CA's certificate, so that a client that knows only the hash of the CA's key (a Pin) can verify it.
+// issueTLSCert issues a leaf certificate for the given role ("server" or "gateway") and id. The chain includes the CA's
+// certificate, because some clients know only the hash of the CA's key (a Pin).
 func (a certAuthority) issueTLSCert(role, id string, dnsNames []string) (tls.Certificate, error) {
 	chain, key, err := a.issueLeafCert(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: id},
@@ -122,8 +122,9 @@ func (n *NodeTLS) certForServerName(serverName string) *tls.Certificate {
 	return &n.certs[0]
 }
 
-// certForCAs picks this node's client certificate, given the CAs that the server accepts. It uses the newest key whose
-// CA is accepted, or this node's newest key if none is.
+// certForCAs picks this node's client certificate. The node has one certificate for each cluster key, and subjects
+// lists the CAs that the server accepts. It returns the newest accepted certificate, and falls back to the newest
+// overall.
 func (n *NodeTLS) certForCAs(subjects [][]byte) *tls.Certificate {
 	for i, ks := range n.keyring.sets {
 		isOurCA := func(subject []byte) bool { return string(subject) == string(ks.nodeCA.cert.RawSubject) }

@@ -7,12 +7,10 @@ import (
 	"sync"
 )
 
-// frameChain links each frame in a segment to the next frame with the same key, so that a read can jump over other
-// keys' frames.
+// frameChain links each frame in a segment to the next frame with the same key.
 //
-// The store's index only tells in which byte range a key's frames lie, and frames of many other keys may lie between
-// them. Without the links, a read would have to read those frames too. The links are built by scanning the segment
-// once, and are then cached.
+// Frames of many keys are interleaved in a segment, and the store's index records only byte ranges. The links let a
+// read jump over the frames of other keys. They are built by scanning the segment once, and are then cached.
 type frameChain struct {
 	// mu guards the fields below. One reader builds the chain while the others wait.
 	mu        sync.Mutex

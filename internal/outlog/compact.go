@@ -8,13 +8,12 @@ import (
 	"slices"
 )
 
-// NextCompaction returns the first range of segment numbers that is worth passing to Compact. A range qualifies in
-// either of two cases:
-//   - Each of its segments consists at least half of deleted frames. The range is only as long as the remaining frames
-//     fit into one segment.
-//   - Its segments are so small that all their remaining frames fit into half a segment.
+// NextCompaction returns the first range of segment numbers that is worth passing to Compact. Two kinds of range
+// qualify:
+//   - Segments that are each at least half deleted. Their remaining frames must fit into one segment.
+//   - Small segments. Together, their remaining frames must fit into half a segment.
 //
-// Compacting until no range is left keeps the store within twice the size of its undeleted frames.
+// Once no range is left, the store is at most twice as large as its undeleted frames.
 func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -37,14 +36,11 @@ func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	return 0, 0, false
 }
 
-// NextDeletionMarkerCleanup returns a segment to compact when deletion markers take too much space. ok is false unless
-// the markers in sealed segments add up to more than one segment.
+// NextDeletionMarkerCleanup picks a segment to compact so that deletion markers can be freed. A marker can be freed
+// only after its deleted frames are gone from the disk, so it picks the oldest segment with deleted frames. ok is true
+// only if the markers in sealed segments take more space than one full segment.
 //
-// A marker must be kept as long as the frames that it deletes are on disk. The result is therefore the oldest segment
-// that still contains deleted frames.
-//
-// Do not loop until ok is false. Each compaction may just make the next segment the oldest such one, so a loop could
-// rewrite one segment after another.
+// Do not call it in a loop until ok is false. The loop could rewrite one segment after another.
 func (s *Store) NextDeletionMarkerCleanup() (firstNo, lastNo uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -70,8 +66,8 @@ func (s *Store) deadBytes(seg *segment) int64 {
 	return seg.dataBytes - s.index.liveBytes[uint32(seg.No)]
 }
 
-// reclaimableBytes returns how many bytes compacting seg would free. Deleted frames always count. Deletion markers
-// count only if earlierSegmentsClean is true, which means that no earlier segment has deleted frames.
+// reclaimableBytes returns how many bytes compacting seg would free. Compaction always frees deleted frames. If all
+// earlier segments are clean (free of deleted frames), it also frees seg's deletion markers.
 func (s *Store) reclaimableBytes(seg *segment, earlierSegmentsClean bool) int64 {
 	if earlierSegmentsClean {
 		return s.deadBytes(seg) + seg.dropBytes
@@ -83,11 +79,13 @@ func (s *Store) isAtLeastHalfReclaimable(seg *segment, earlierSegmentsClean bool
 	return seg.compactErr == nil && s.reclaimableBytes(seg, earlierSegmentsClean)*2 >= seg.Bytes
 }
 
-// widenCompactionRange returns the range of segment numbers to compact together with sealed[i], a segment of which at
-// least half can be freed. The range also includes:
-//   - The empty segments directly before sealed[i]. They cost nothing to compact, and disappear from the list.
-//   - The following segments of which at least half can be freed. They are added as long as the result fits into one
-//     segment and at most two segments' worth of bytes must be read. Reading is limited because it blocks appends.
+// widenCompactionRange adds neighboring segments to a compaction of sealed[i], and returns the range of segment
+// numbers. At least half of sealed[i] must be reclaimable.
+//
+// Going backward, it adds empty segments, which cost nothing to merge away. Going forward, it adds segments that are at
+// least half reclaimable, within two limits:
+//   - The result must fit into one segment.
+//   - At most two segments' worth of bytes may be read, because reading blocks appends.
 func (s *Store) widenCompactionRange(sealed []*segment, i int, earlierSegmentsClean bool) (from, to uint64) {
 	j := i
 	for keptBytes, readBytes := int64(0), int64(0); j < len(sealed) &&
@@ -107,15 +105,16 @@ func (s *Store) widenCompactionRange(sealed []*segment, i int, earlierSegmentsCl
 	return sealed[i].No, sealed[j-1].Last
 }
 
-// isFullyReclaimable reports whether compaction would keep no frame of seg, so that seg need not be read.
-// earlierSegmentsClean means that no earlier segment has dead (deleted) frames.
+// isFullyReclaimable reports whether compaction can discard all of seg without reading it. earlierSegmentsClean means
+// that all earlier segments are free of deleted frames.
 func (seg *segment) isFullyReclaimable(idx *frameIndex, earlierSegmentsClean bool) bool {
 	return idx.liveBytes[uint32(seg.No)] == 0 && (earlierSegmentsClean || seg.dropBytes == 0)
 }
 
-// countMergeableSegments returns how many segments from the start of the list are small enough to merge into one. The
-// merged result must fit into half a segment. Their size before the merge must not exceed one segment, because appends
-// are blocked while they are read.
+// countMergeableSegments returns how many segments from the start of the list are small enough to merge into one. There
+// are two limits:
+//   - The result must fit into half a segment.
+//   - At most one segment's worth of bytes may be read, because reading blocks appends.
 func (s *Store) countMergeableSegments(sealed []*segment) int {
 	var keptBytes, readBytes int64
 	for i, seg := range sealed {
@@ -128,15 +127,14 @@ func (s *Store) countMergeableSegments(sealed []*segment) int {
 	return len(sealed)
 }
 
-// Compact replaces the sealed segments numbered firstNo to lastNo with a single segment. The new segment contains their
-// undeleted frames and the deletion markers that are still needed, and may be empty. Compact is called from a
-// replicated command, so all nodes end up with the same segment.
+// Compact merges the sealed segments numbered firstNo to lastNo into one new segment, which may be empty. It discards
+// deleted frames and unneeded deletion markers. Compact is called from a replicated command, so all nodes end up with
+// the same segment.
 //
-// A node that has yet to fetch some segments can't build the new one. It marks the new segment as missing, and fetches
-// it from a peer later.
-//
-// The same happens if a source segment is corrupt and Options.PeersHaveCopies is set. Without that option, the node
-// keeps the source segments, and CompactionErr reports the error.
+// A node can't build the new segment in two cases:
+//   - The node has yet to fetch some segments. It marks the new segment as missing, to be fetched from a peer.
+//   - A source segment is corrupt. With Options.PeersHaveCopies, the node marks the new segment as missing. Otherwise
+//     it keeps the source segments, and CompactionErr reports the error.
 func (s *Store) Compact(firstNo, lastNo uint64) error {
 	if err := s.Err(); err != nil {
 		return err
@@ -202,8 +200,8 @@ func (s *Store) abortCompaction(sources []*segment, out *segment, err error) err
 	return nil
 }
 
-// CompactionErr returns the read errors that made earlier compactions give up, or nil. Compact does not return them
-// itself, because it runs in a Raft command, which must not fail over such an error.
+// CompactionErr returns the read errors that aborted earlier compactions, or nil. Compact can't return these errors: it
+// runs in a Raft command, and one node's read error must not fail the command.
 func (s *Store) CompactionErr() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -296,8 +294,8 @@ func (c *compactor) copySegment(seg *segment) error {
 	}
 }
 
-// mustKeepDeletionMarker reports whether a deletion marker for the given run is still needed, because an earlier
-// segment may contain frames that it deletes.
+// mustKeepDeletionMarker reports whether a run's deletion marker is still needed. It is needed while an earlier segment
+// may hold deleted frames of the run.
 func (c *compactor) mustKeepDeletionMarker(run uint64) bool {
 	return slices.ContainsFunc(c.earlierDead, func(s segmentStats) bool { return s.minRun <= run && run <= s.maxRun })
 }

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// smallIndexEntry is a 16-byte form of indexEntry. It can be used for a key whose frames all lie in one small range of
-// a segment, provided that none of the key's output was omitted.
+// smallIndexEntry is a 16-byte form of indexEntry. It can describe only one small range of frames, and has no room to
+// record omitted output.
 type smallIndexEntry struct {
 	seg, off                        uint32
 	diskBytes, storedBytes, lastSeq uint16

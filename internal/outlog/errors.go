@@ -29,7 +29,7 @@ var (
 	ErrBadManifest = errors.New("bad output manifest")
 	// ErrTooLarge means that a frame has more than MaxData bytes.
 	ErrTooLarge = errors.New("output frame too large")
-	// ErrBadKind means that a frame is neither Data nor Skip, or that it sets a field that its kind does not use.
+	// ErrBadKind means that a frame is not a valid Data or Skip frame. An example is a Skip frame that has data.
 	ErrBadKind = errors.New("bad output frame kind")
 )
 

@@ -34,8 +34,8 @@ func newFileCache(fs FS, dir string, maxIdle int) *fileCache {
 	return &fileCache{fs: fs, dir: dir, maxIdle: maxIdle, open: make(map[string]*fileHandle), idle: list.New()}
 }
 
-// acquire returns an open file, which the caller must later pass to c.release. If create is true, the file is created
-// or truncated, so nobody may still need an earlier file of that name.
+// acquire returns an open file, which the caller must later pass to c.release. If create is true, acquire creates or
+// truncates the file. The caller must then be sure that the old contents are no longer needed.
 func (c *fileCache) acquire(name string, create bool) (*fileHandle, error) {
 	if h := c.acquireCached(name, create); h != nil {
 		return h, nil

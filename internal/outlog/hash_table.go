@@ -13,7 +13,8 @@ func (t *hashTable) homeSlot(hash uint64) int { return int(hash & uint64(len(t.s
 
 func (t *hashTable) nextSlot(i int) int { return (i + 1) & (len(t.slots) - 1) }
 
-// find returns the table position of the ID that the matches function accepts, and whether there is one.
+// find looks up an entry ID by its hash, and calls matches to test each candidate. It returns the ID's position in the
+// table, and whether it was found.
 func (t *hashTable) find(hash uint64, matches func(id uint32) bool) (int, bool) {
 	if t.count == 0 {
 		return 0, false

@@ -2,8 +2,8 @@ package outlog
 
 import "slices"
 
-// extent is a byte range in a segment that holds consecutive frames of one key. Frames of other keys may lie between
-// them. The extent records where the range starts, and the total size of the key's own frames.
+// extent locates a series of one key's frames within a segment. It records where the first frame starts, and the total
+// size of the series. Frames of other keys may be interleaved with the series, and don't count toward its size.
 type extent struct {
 	pos        uint64 // position of the first frame's data in the key's stream
 	seqAndSize uint64 // first frame's Seq (upper 40 bits, saturating) and size on disk (lower 24 bits)
@@ -15,11 +15,11 @@ const (
 	extentSizeBits = 24
 	maxExtentSeq   = 1<<(64-extentSizeBits) - 1
 
-	// maxSparseExtent and maxDenseExtent limit the size of an extent. If a key's frames are interleaved with those of
-	// other keys, a new extent starts after maxSparseExtent bytes, which keeps the index below 1% of the size of the
-	// data. Contiguous frames share an extent up to maxDenseExtent bytes.
+	// maxSparseExtent is the size limit in bytes of an extent (frame range) that is interleaved with other keys'
+	// frames. The value keeps the index below 1% of the size of the data.
 	maxSparseExtent = 4 << 10
-	maxDenseExtent  = 128 << 10
+	// maxDenseExtent is the size limit in bytes of an extent whose frames are contiguous.
+	maxDenseExtent = 128 << 10
 )
 
 func newExtent(pos, seq uint64, seg uint32, off int64, diskBytes int) extent {
@@ -212,8 +212,7 @@ func (idx *frameIndex) dropRun(run uint64) {
 	}
 }
 
-// unpackedTargets returns the targets of a run that have frames under their own key, in no particular order. Frames in
-// the run's pack (merged output) don't count.
+// unpackedTargets returns the targets that have output outside the run's pack (merged output), in no particular order.
 func (idx *frameIndex) unpackedTargets(run uint64) (targets []uint32) {
 	if e, ok := idx.compact.get(run); ok {
 		targets = append(targets, e.target)
@@ -232,8 +231,8 @@ func (idx *frameIndex) unpackedTargets(run uint64) (targets []uint32) {
 	return slices.DeleteFunc(targets, func(t uint32) bool { return t == packTarget })
 }
 
-// dropKeysReplacedByPack removes a run's per-target keys once its pack (merged output) is complete. It does nothing
-// unless k and seq identify the pack's last frame.
+// dropKeysReplacedByPack checks whether frame seq of k completes a run's pack (merged output). If so, it removes the
+// keys of the run's targets, because the pack now holds their output.
 func (idx *frameIndex) dropKeysReplacedByPack(k Key, seq uint64) {
 	if !isLastPackPart(k, seq) {
 		return
@@ -352,7 +351,8 @@ func (idx *frameIndex) addFrameSizesToEntry(e *indexEntry, seq, stored, skipped 
 	}
 }
 
-// replaceExtents replaces the extents of k that are in the segments numbered firstSeg to lastSeg.
+// replaceExtents updates the locations of k's frames after a compaction. Within the segments numbered firstSeg to
+// lastSeg, it replaces k's extents (frame ranges) with newExtents.
 func (idx *frameIndex) replaceExtents(k Key, firstSeg, lastSeg uint32, newExtents []extent) {
 	e := new(idx.findOrNew(k))
 	defer idx.save(e)

@@ -2,14 +2,14 @@ package outlog
 
 import "errors"
 
-// DiscardLostSegments gives up on segments that no node has. It replaces each with an empty segment, and discards any
-// part of it that this node has. Reads work again once no other segment is missing. An entry of lost is ignored unless
-// the store has that segment with the same generation (compaction count).
+// DiscardLostSegments gives up on segments that are missing on all nodes, and replaces them with empty segments.
+// Partial local copies are discarded. Reads work again once the store has all other segments.
 //
-// DiscardLostSegments is called from a replicated command, so all nodes end up with the same segment list.
+// Each listed segment must match one of the store's by number and generation (compaction count), or it is ignored. The
+// call comes from a replicated command, so all nodes end up with the same segment list.
 //
-// Deletion markers in the lost segments are lost too. The frames that they deleted reappear in the index, but no caller
-// reads or counts those frames.
+// A lost segment may have held deletion markers, so deleted frames may reappear in the index. That is harmless, because
+// callers never read or count those frames.
 func (s *Store) DiscardLostSegments(lost []SegmentInfo) error {
 	if err := s.Err(); err != nil {
 		return err
@@ -23,8 +23,8 @@ func (s *Store) DiscardLostSegments(lost []SegmentInfo) error {
 	return s.reindexToleratingDamage()
 }
 
-// sealIfNewestSegment starts a new segment if info describes the newest one, so that the caller can then empty or drop
-// the segment that info describes. The newest segment must not be emptied or dropped.
+// sealIfNewestSegment prepares a segment to be emptied or dropped. Neither is allowed for the newest segment. So if
+// info describes the newest segment, a new segment is started.
 func (s *Store) sealIfNewestSegment(info SegmentInfo) error {
 	s.mu.RLock()
 	isHead := s.segs.newest().isSameGeneration(info)

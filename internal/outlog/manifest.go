@@ -6,9 +6,9 @@ import (
 
 const manifestVersion = 1
 
-// Manifest lists the segments of a Store or Feed at one point in time, and is stored in a Raft snapshot. Nodes that
-// have applied the same changes have equal manifests, except for Origin and the fields that say which data a node is
-// missing.
+// Manifest lists the segments of a Store or Feed at one point in time. It is stored in a Raft snapshot.
+//
+// The same changes produce the same manifest on every node. Only Origin and the fields about missing data can differ.
 type Manifest struct {
 	Version uint `cbor:"1,keyasint"`
 	// Origin is the Options.Origin of the store that created the manifest. A store expects the segments of its own
@@ -44,8 +44,8 @@ type SegmentInfo struct {
 
 // isEmpty reports whether compaction left no frames in the segment.
 //
-// An empty segment has no file. It still stays in the segment list, because the list must be the same on all nodes,
-// including those that lack the data to tell that the segment is empty.
+// An empty segment has no file, but stays in the segment list. The list must be the same on all nodes, and a node with
+// missing data can't tell which segments are empty.
 func (i SegmentInfo) isEmpty() bool { return i.Bytes == 0 && !i.Unknown }
 
 func (i SegmentInfo) isMissing() bool { return i.Hole > 0 || i.Unknown }

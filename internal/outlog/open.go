@@ -107,9 +107,11 @@ func (s *Store) loadManifest(m Manifest) error {
 	return nil
 }
 
-// loadSegment checks a segment's file against its manifest entry, and returns the segment and its summary. If the file
-// is absent or different, the segment is normally marked as missing, to be fetched from a peer. But it is an error if
-// this node wrote the manifest (ownManifest) and had the segment at that time.
+// loadSegment checks a segment's file against its manifest entry, and returns the segment and its summary. ownManifest
+// means that this node wrote the manifest.
+//
+// An absent or different file is an error if the manifest shows that this node had the segment. Otherwise the segment
+// is marked as missing, to be fetched from a peer.
 func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segment, *segmentSummary, error) {
 	want := info
 	if !ownManifest && !info.Unknown {
@@ -223,8 +225,8 @@ func (s *Store) verifyPartlyMissingSegment(seg *segment) error {
 	return h.Truncate(seg.Bytes)
 }
 
-// createEmptySegmentFile creates an empty file for seg. It is used for the newest segment, if this node has none of
-// that segment's contents yet.
+// createEmptySegmentFile creates an empty file for seg. The newest segment needs a file for appends, even before its
+// earlier contents have been fetched.
 func (s *Store) createEmptySegmentFile(seg *segment) error {
 	h, err := s.files.acquire(seg.fileName(), true)
 	if err != nil {

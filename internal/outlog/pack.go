@@ -23,17 +23,19 @@ const (
 	packTarget    = math.MaxUint32
 	packHeaderLen = 9
 
-	// LastPart is the Seq of the frame that completes a pack. The parts before it are numbered from 1.
+	// LastPart is the sequence number that marks the final frame of a pack (a run's merged outputs). The pack's earlier
+	// frames are numbered from 1.
 	LastPart = math.MaxUint16
 	// PartBytes is the size of each part of a pack except the last.
 	PartBytes = 64 << 10
 
 	maxPackSize = 32 << 20
-	// maxAlwaysPackedOutputSize is the average output size up to which a run is packed even if its outputs all differ.
-	// For larger outputs, the cost of their index entries is negligible.
+	// maxAlwaysPackedOutputSize is the size limit for a small output, in bytes. If a run's outputs are small on
+	// average, they are always merged into a pack, to save index entries. For larger outputs that saving is negligible,
+	// so they are merged only to remove duplicates.
 	maxAlwaysPackedOutputSize = 4 << 10
-	// packEarlyCheckSize is the size above which BuildPack gives up on an unfinished pack that has saved too little so
-	// far.
+	// packEarlyCheckSize limits wasted work in BuildPack. Once a pack grows beyond this many bytes, BuildPack checks
+	// the savings after each target, and gives up if they are too small.
 	packEarlyCheckSize = 2 << 20
 )
 
@@ -239,8 +241,8 @@ func (p *packDirectory) textLen(output packDirectoryEntry) int {
 	return int(p.textOffsets[output.textID+1]-p.textOffsets[output.textID]) - 1
 }
 
-// forEachFrame calls yield for each frame of one target's output, until yield returns false. A frame's Data is not
-// filled in: it is the range [textStart, textEnd) of the target's text.
+// forEachFrame calls yield for each frame of one target's output, until yield returns false. f.Data is left empty.
+// Instead, textStart and textEnd locate the frame's data in the target's text, as a half-open range.
 func (p *packDirectory) forEachFrame(output packDirectoryEntry, yield func(f Frame, textStart, textEnd int) bool) {
 	d := varintDecoder{buf: p.data[output.framesStart:output.framesEnd]}
 	var prevSeq uint64
@@ -255,8 +257,8 @@ func (p *packDirectory) forEachFrame(output packDirectoryEntry, yield func(f Fra
 	}
 }
 
-// UnpackedTargets returns the targets of a run that have frames under their own key, in ascending order. Frames in the
-// run's pack (merged output) don't count. The only possible error is ErrSegmentsMissing.
+// UnpackedTargets returns the targets that have output outside the run's pack (merged output), in ascending order. The
+// only possible error is ErrSegmentsMissing.
 func (s *Store) UnpackedTargets(run uint64) ([]uint32, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

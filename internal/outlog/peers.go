@@ -65,8 +65,8 @@ func (s *Store) segmentViewByNumber(segNo uint64) (*segmentView, error) {
 	return s.viewOfSegment(s.segs[i]), nil
 }
 
-// Verify checks the segment whose first number is segNo by reading it from disk, before it is sent to a peer. If the
-// segment is damaged, Verify marks it as missing and returns an error.
+// Verify reads a segment from disk and checks it for damage. Call it before sending the segment to a peer. segNo is the
+// segment's SegmentInfo.No. If the segment is damaged, Verify marks it as missing and returns an error.
 func (s *Store) Verify(segNo uint64) error {
 	s.mu.RLock()
 	v, err := s.segmentViewByNumber(segNo)
@@ -224,8 +224,8 @@ func (s *Store) copyToFile(f File, r io.Reader) (checksumReader, error) {
 	}
 }
 
-// Reindex retries building the index. It is needed if all missing segments have been fetched but indexing them failed,
-// so that reads still fail.
+// Reindex retries building the index. The store normally builds the index when the last missing segment arrives. If
+// that fails, reads keep failing until Reindex succeeds.
 func (s *Store) Reindex() error {
 	s.supplyMu.Lock()
 	defer s.supplyMu.Unlock()
@@ -304,12 +304,11 @@ func (s *Store) markMissingIfDamaged(seg *segment, err error) error {
 	return segmentMismatchError(seg.No, err)
 }
 
-// finishReindex completes a rebuild of the index. idx already covers indexedSegs, the first segments of the store.
-// finishReindex adds the remaining segments, and makes idx the store's index. It returns false if the store's first
-// segments have changed in the meantime.
+// finishReindex completes the partly rebuilt index idx, and makes it the store's index. indexedSegs lists the segments
+// that idx already covers. It returns false if the store's segment list no longer starts with indexedSegs.
 //
-// It holds s.mu while it reads the newest segment, which blocks appends. That happens once after a node is restored
-// from a snapshot.
+// Appends are blocked while it reads the newest segment, because it holds s.mu. This pause occurs once after a node is
+// restored from a snapshot.
 func (s *Store) finishReindex(idx *frameIndex, indexedSegs []*segment, allStats []segmentStats) (bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

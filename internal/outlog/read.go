@@ -20,8 +20,10 @@ type readPlan struct {
 	epoch   uint64
 }
 
-// lookupIndexEntry returns the index entry for k. wantPacked says whether the caller believes that the outputs of k's
-// run have been merged into a pack. If the caller is wrong, the error is errPackChanged. The caller must hold s.mu.
+// lookupIndexEntry returns the index entry for k. The caller must hold s.mu.
+//
+// A run's outputs can be packed (merged) in the middle of a read. wantPacked is the state that the caller expects. If
+// the run's actual state differs, the error is errPackChanged.
 func (s *Store) lookupIndexEntry(k Key, wantPacked bool) (indexEntry, error) {
 	if !s.complete {
 		return indexEntry{}, ErrSegmentsMissing
@@ -36,8 +38,8 @@ func (s *Store) lookupIndexEntry(k Key, wantPacked bool) (indexEntry, error) {
 	return e, nil
 }
 
-// planRead returns a plan for reading part of k's output. selectRange receives all of k's extents (frame ranges), and
-// returns the half-open range [i, j) of those to read.
+// planRead returns a plan for reading part of k's output. selectRange chooses the part: it receives all of k's extents
+// (frame ranges), and the plan covers extents[i:j].
 func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, j int)) (*readPlan, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -59,16 +61,16 @@ func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, 
 	return plan, nil
 }
 
-// isReadPlanStale reports whether the store was restored or v's segment was compacted since the plan was made. If so,
-// the caller must ignore its read error and continue with a new plan.
+// isReadPlanStale reports whether a read plan is out of date. That happens when the store is restored, or when v's
+// segment is compacted. If a read fails with a stale plan, the caller must ignore the error and make a new plan.
 func (s *Store) isReadPlanStale(plan *readPlan, v *segmentView) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.epoch != plan.epoch || s.segs.findSameGeneration(v.info) == nil
 }
 
-// forEachFrameIgnoringPack is like Frames, but visits only the frames stored under k itself. It does not look for k in
-// the run's pack (merged output).
+// forEachFrameIgnoringPack calls yield for each frame stored directly under k, starting at fromSeq. Unlike Frames, it
+// does not look inside the run's pack (merged output).
 func (s *Store) forEachFrameIgnoringPack(k Key, wantPacked bool, fromSeq uint64, yield func(Frame) bool) error {
 	nextSeq, stopped := fromSeq, false
 	visit := func(r *record) bool {
@@ -101,8 +103,8 @@ func findExtentBySeq(exts []extent, seq uint64) int {
 	return max(i-1, 0)
 }
 
-// readAtIgnoringPack is like ReadAt, but reads only the frames stored under k itself. It does not look for k in the
-// run's pack (merged output).
+// readAtIgnoringPack fills p from the frames stored directly under k, starting at byte off of their data. Unlike
+// ReadAt, it does not look inside the run's pack (merged output).
 func (s *Store) readAtIgnoringPack(k Key, wantPacked bool, p []byte, off int64) (int, error) {
 	n := 0
 	for {
@@ -193,8 +195,8 @@ func (s *Store) getBuffer() *[]byte {
 	return &b
 }
 
-// maxScanGap is how many bytes of other keys' frames a read will scan past. Beyond that, it jumps from frame to frame
-// with the segment's frameChain.
+// maxScanGap limits how many bytes a read wastes on the frames of other keys. Past the limit, the read stops scanning,
+// and uses the segment's frameChain to jump to the frames that it needs.
 const maxScanGap = 32 << 10
 
 // visitExtentFrames calls visit for each frame of k in one extent. It returns false if visit returned false.

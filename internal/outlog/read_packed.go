@@ -10,7 +10,7 @@ import (
 // The output of a key consists of its frames in the run's pack, followed by its unpacked frames. A read restarts if the
 // run is packed or dropped while the read is in progress.
 
-// errPackChanged means that a run was packed, or that its pack was dropped, after a read started.
+// errPackChanged means that a run's pack (merged output) was created or deleted during a read.
 var errPackChanged = errors.New("the run was packed or its pack was dropped during the read")
 
 // OutputSize describes the size of a key's output.
@@ -86,9 +86,10 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 	})
 }
 
-// RawFramesOfPackedRun calls yield for the frames that are physically stored under k. It is for a run whose outputs
-// were merged into a pack, and does not decode the pack. For the run's PackKey, it yields the pieces of the encoded
-// pack. For a target's key, it yields only the frames that were appended after the merge.
+// RawFramesOfPackedRun calls yield for each frame of k, exactly as it is stored. The run's outputs must have been
+// merged into a pack. The frames depend on k:
+//   - For the run's PackKey, they are the chunks of the encoded pack.
+//   - For a target's key, they are the output that arrived after the merge.
 //
 // It returns the same errors as Frames.
 func (s *Store) RawFramesOfPackedRun(k Key, yield func(Frame) bool) error {
@@ -136,8 +137,8 @@ func ignoreErr(expected, err error) error {
 	return err
 }
 
-// withPackDirectory calls fn with the directory (table of contents) of the pack that holds the merged outputs of k's
-// run. It passes nil if the run has no pack. If the pack changes during the call, it calls fn again.
+// withPackDirectory finds the pack (merged output) of k.Run, and calls fn with the pack's table of contents. It passes
+// nil if the run has no pack. If the pack changes during the call, fn is called again.
 func (s *Store) withPackDirectory(k Key, fn func(*packDirectory) error) error {
 	for {
 		p, err := s.loadPackDirectory(k)
@@ -150,8 +151,8 @@ func (s *Store) withPackDirectory(k Key, fn func(*packDirectory) error) error {
 	}
 }
 
-// loadPackDirectory returns the directory (table of contents) of the pack that holds the merged outputs of k's run. It
-// returns nil if the run has no pack, and an empty directory if the pack is incomplete or invalid.
+// loadPackDirectory finds the pack (merged output) of k.Run, and returns the pack's table of contents. The result is
+// nil if the run has no pack. It is empty if the pack is incomplete or invalid.
 func (s *Store) loadPackDirectory(k Key) (*packDirectory, error) {
 	s.mu.RLock()
 	e, err := s.lookupIndexEntry(PackKey(k.Run), true)

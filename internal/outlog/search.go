@@ -111,9 +111,8 @@ func (s *Store) Search(ctx context.Context, q *SearchQuery) (SearchStats, error)
 	return sr.stats, nil
 }
 
-// isFrameLive reports whether the frame of k at the given segment and offset has not been deleted. A deletion always
-// removes a key's oldest frames, so it is enough to check that k's first remaining frame is at or before that position.
-// With off = 0, it therefore reports whether k has frames in earlier segments.
+// isFrameLive reports whether a frame of k still exists, given the frame's segment and offset. With off = 0, it reports
+// whether k has any frames in earlier segments.
 func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
 	s := sr.store
 	s.mu.RLock()
@@ -137,6 +136,7 @@ func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
 		}
 		first = s.index.firstExtent(&e)
 	}
+	// A deletion always removes a key's oldest frames, so all frames from the first remaining one onward are live.
 	return uint64(first.seg) < seg || (uint64(first.seg) == seg && int64(first.off) <= off)
 }
 
@@ -166,8 +166,8 @@ type searcher struct {
 	continuations, nextContinuations map[Key]MatchedLine
 }
 
-// partialLine holds the last line of one key that the search has read so far in the current segment. The line may
-// continue in a later frame.
+// partialLine is a line of output that may continue in a later frame. While a search reads a segment, it keeps one
+// partialLine for each key.
 type partialLine struct {
 	MatchedLine
 	isContinuation bool // the line may start in an earlier segment
@@ -186,8 +186,8 @@ func (sr *searcher) checkStoreStillSearchable() error {
 	return nil
 }
 
-// keepSegmentFilesOpen opens the files of the first count segments to be searched, so that they can't be deleted before
-// they are read. Segments handled by an earlier call are skipped.
+// keepSegmentFilesOpen opens segment files ahead of the search, so that they stay readable even if they are deleted. It
+// covers the first count segments in search order, and opens each file only once.
 func (sr *searcher) keepSegmentFilesOpen(count int) {
 	for ; sr.pinnedViews < min(count, len(sr.views)); sr.pinnedViews++ {
 		v := sr.views[sr.pinnedViews]
@@ -344,8 +344,10 @@ func (sr *searcher) extendLine(last *partialLine, text []byte) {
 	last.Text = append(last.Text, text...)
 }
 
-// finishLine searches a line that has ended, clears its buffer, and reports whether it matched. If the line may begin
-// in an earlier segment, it is saved instead, to be searched when that segment is read.
+// finishLine searches a line that has ended, clears the line's buffer, and reports whether the line matched.
+//
+// The start of the line may be in an earlier segment, which the search has yet to read. In that case, finishLine only
+// saves the text for later.
 func (sr *searcher) finishLine(last *partialLine) bool {
 	reported := last.reported
 	if last.isContinuation {
@@ -359,15 +361,15 @@ func (sr *searcher) finishLine(last *partialLine) bool {
 	return reported
 }
 
-// saveLineContinuation saves a copy of the end of a line that begins in an earlier segment. The search reads the newest
-// segment first, so it finds the beginning of the line later.
+// saveLineContinuation saves a copy of the second part of a line that spans segments. The search runs from the newest
+// segment to the oldest, so it finds the first part later.
 func (sr *searcher) saveLineContinuation(line MatchedLine) {
 	line.Text = bytes.Clone(line.Text)
 	sr.nextContinuations[line.Key] = line
 }
 
-// searchLastLinesOfSegment searches the last line of each key in the current segment. If such a line ends in a later
-// segment, it is first joined with its saved ending.
+// searchLastLinesOfSegment searches each key's last line in the current segment. A line may continue in a newer
+// segment. The search has already saved that continuation, and joins the two parts here.
 func (sr *searcher) searchLastLinesOfSegment() {
 	for k, continuation := range sr.continuations {
 		i, inSegment := sr.lineByKey[k]

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// saveOutputStartsBeforePacking records where the frames of each of a run's targets start. It is called just before a
-// pack (merged output) replaces those frames, so that a search in progress can still treat them as not deleted. The
-// caller must hold Store.mu.
+// saveOutputStartsBeforePacking remembers where each target's output starts, just before a run's outputs are merged
+// into a pack. The merge removes the original frames from the index. Without the saved positions, a running search
+// would mistake those frames for deleted output. The caller must hold Store.mu.
 func (sr *searcher) saveOutputStartsBeforePacking(run uint64) {
 	idx := sr.store.index
 	for _, target := range idx.unpackedTargets(run) {
@@ -60,10 +60,7 @@ func (sr *searcher) packSize(k Key, off int64) int {
 }
 
 // searchPack searches b, the complete pack (merged outputs) of a run. Targets with identical output share one text in
-// the pack. To save time, searchPack checks each text once, and skips the targets whose text can't match.
-//
-// It never skips a target that has omitted output, or further frames outside the pack. The lines of such a target
-// differ from those of the shared text.
+// the pack, so one quick check of that text can rule them all out.
 func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 	textsStart, hasSkips, err := parsePackHeader(b, uint64(len(b)))
 	unpacked, targetsErr := sr.store.UnpackedTargets(run)
@@ -85,6 +82,8 @@ func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 	defer func() { sr.inPack = false }()
 	for _, output := range p.outputs {
 		_, hasUnpacked := slices.BinarySearch(unpacked, output.target)
+		// A target's lines differ from the shared text if it has frames outside the pack, or omitted output. The quick
+		// check can't rule it out then.
 		if mayMatch[output.textID] || hasUnpacked || (hasSkips && p.hasOmittedOutput(output)) {
 			sr.searchPackedOutput(Key{run, output.target}, p, output, off, hasUnpacked)
 		}
@@ -92,8 +91,7 @@ func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 	return nil
 }
 
-// searchPackedOutput searches one target's part of a run's merged outputs. p.data must hold all of the merged data, not
-// only the directory.
+// searchPackedOutput searches one target's output in a pack (a run's merged outputs). p.data must hold the whole pack.
 func (sr *searcher) searchPackedOutput(
 	k Key, p *packDirectory, output packDirectoryEntry, off int64, hasUnpacked bool,
 ) {

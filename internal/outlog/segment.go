@@ -57,7 +57,7 @@ type segmentList []*segment
 
 func (l segmentList) newest() *segment { return l[len(l)-1] }
 
-// find returns the segment whose first number is segNo, or nil.
+// find returns the segment whose No field equals segNo, or nil.
 func (l segmentList) find(segNo uint64) *segment {
 	i := sort.Search(len(l), func(i int) bool { return l[i].No >= segNo })
 	if i == len(l) || l[i].No != segNo {

@@ -19,13 +19,14 @@ func (s *Store) Manifest() Manifest {
 	return m
 }
 
-// Sync makes all segments listed in m durable, and must succeed before a snapshot that contains m is written. m must
-// come from s.Manifest; if the store was restored since then, Sync returns ErrStale. Sync may run concurrently with
-// appends.
+// Sync makes all segments listed in m durable. It must succeed before m is written to a snapshot. It may run
+// concurrently with appends.
 //
-// Sync also verifies each sealed segment once and writes its index file, so that a snapshot never refers to unreadable
-// data. If a segment is damaged, the store rejects all further changes, because only a restart can rewrite the segment
-// from the Raft log.
+// m must come from s.Manifest. If the store has been restored since that call, Sync returns ErrStale.
+//
+// A snapshot must never refer to unreadable data, so Sync also verifies each sealed segment once and writes the
+// segment's index file. If a segment is damaged, the store rejects all further changes. Only a restart can rewrite the
+// segment from the Raft log.
 func (s *Store) Sync(m Manifest) error {
 	if err := s.Err(); err != nil {
 		return err
@@ -154,9 +155,9 @@ func (s *Store) ensureIndexFile(info SegmentInfo) error {
 	return s.writeIndexFile(info, summary, true)
 }
 
-// DeleteObsoleteSegments deletes the files of the segments that were compacted or dropped before m was created. The
-// caller must ensure that the newest durable snapshot contains m. Files left behind after an error are removed by the
-// next Open.
+// DeleteObsoleteSegments deletes segment files that are no longer needed. m must be the manifest in the newest durable
+// snapshot. A segment is obsolete if it was compacted or dropped before m was created. If a deletion fails, the next
+// Open removes the file.
 func (s *Store) DeleteObsoleteSegments(m Manifest) error {
 	s.mu.Lock()
 	var obsolete []*segment
@@ -178,8 +179,8 @@ func (s *Store) DeleteObsoleteSegments(m Manifest) error {
 	return nil
 }
 
-// makesSegmentObsolete reports whether the given segment was compacted or dropped before m was created. It returns
-// false for a segment that was created after m, because a snapshot in progress may still list that segment.
+// makesSegmentObsolete reports whether m shows that the given segment has been compacted or dropped. A segment newer
+// than m is never obsolete, because a snapshot in progress may still need it.
 func (m Manifest) makesSegmentObsolete(info SegmentInfo) bool {
 	i := sort.Search(len(m.Segments), func(i int) bool { return m.Segments[i].Last >= info.No })
 	if i == len(m.Segments) {

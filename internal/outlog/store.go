@@ -24,7 +24,7 @@ type Options struct {
 const (
 	defaultSegmentBytes = 16 << 20
 	maxSegmentBytes     = 1 << 30
-	// flushThreshold is how many bytes are buffered in memory before they are written to the head's file.
+	// flushThreshold is the size in bytes at which the write buffer is flushed to the newest segment's file.
 	flushThreshold = 64 << 10
 )
 
@@ -66,11 +66,12 @@ type Store struct {
 	packs   packDirectoryCache
 }
 
-// Append adds a frame to the output of k. It ignores the frame as a duplicate if f.Seq is not above the key's last
-// sequence number.
+// Append adds a frame to the output of k. f.Seq must be higher than the key's last sequence number, or the frame is
+// ignored as a duplicate.
 //
-// The caller must check for duplicates too. The store can't detect them while segments are missing, or after the
-// original frame was merged with the run's other outputs.
+// The caller must check for duplicates too, because the store misses them in two cases:
+//   - Segments are missing on this node.
+//   - The original frame has been moved into the run's pack (merged output).
 func (s *Store) Append(k Key, f Frame) error {
 	validData := f.Kind == Data && f.Skipped == 0
 	validSkip := f.Kind == Skip && len(f.Data) == 0
@@ -96,11 +97,10 @@ func (s *Store) hasFrame(k Key, seq uint64) bool {
 	return ok && seq <= e.lastSeq
 }
 
-// Drop deletes the output of the given keys. It can't delete output that has been merged into the run's pack; use
-// DropRun for that.
+// Drop deletes the output of the given keys. To delete output in a run's pack (merged output), use DropRun instead.
 //
-// Drop writes a small deletion marker even for a key without output, because a node with missing segments can't know
-// which keys have output.
+// Drop writes a small deletion marker for every key, even one without output. All nodes must write the same bytes, and
+// a node with missing segments can't tell which keys have output.
 func (s *Store) Drop(keys ...Key) error {
 	for _, k := range keys {
 		if err := s.writeFrame(k, Frame{Kind: kindDropKey}); err != nil {

@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// runsSubcommands are the names that "spctl runs NAME" would not read as a job.
+// runsSubcommands lists the subcommands of "spctl runs". A job with one of these names would be mistaken for the
+// subcommand.
 var runsSubcommands = []string{"show", "machines"}
 
 // SpctlCommand returns the shell command "spctl COMMAND NAME OPTIONS", for use in hints. It quotes the name and the

@@ -59,8 +59,8 @@ func StripEscapes(text string) string {
 	return string(scanner.AppendText(make([]byte, 0, len(text)), []byte(text)))
 }
 
-// AppendText appends part, the next chunk of the stream, to dst, and leaves out its escape sequences. To filter a chunk
-// in place, pass part[:0] as dst.
+// AppendText strips the escape sequences from the next part of the stream, and appends the remaining text to dst. To
+// filter in place, pass part[:0] as dst.
 func (s *EscapeScanner) AppendText(dst, part []byte) []byte {
 	for len(part) > 0 {
 		if *s == inText {

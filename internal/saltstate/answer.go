@@ -33,10 +33,10 @@ type Mask func(text string) string
 
 type stateID struct{ function, id string }
 
-// answerStart matches what follows the opening brace of salt-call's JSON output.
+// answerStart recognizes the start of salt-call's JSON output. It matches the "local" key after the opening brace.
 var answerStart = regexp.MustCompile(`^\s{0,32}"local"\s{0,8}:`)
 
-// maxAnswerStartBytes is the longest text that answerStart matches.
+// maxAnswerStartBytes is the maximum length of a match of answerStart.
 const maxAnswerStartBytes = 48
 
 // ReadAnswer reads the standard output of `salt-call --out=json` to its end, and returns the last JSON result in it. It

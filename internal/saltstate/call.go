@@ -23,20 +23,20 @@ var stateFunctions = []string{
 // unqueuedStateFunctions apply states on the minion, but have no argument "queue".
 var unqueuedStateFunctions = []string{"state.orchestrate", "state.pkg"}
 
-// orchestrationRunners are the names of the runner that applies states on the master.
+// orchestrationRunners lists the aliases of Salt's orchestration runner, which applies states on the master.
 var orchestrationRunners = []string{"state.orchestrate", "state.orch", "state.sls"}
 
-// stateFunctionPattern finds the name of a function or runner that applies states, also within an argument of another
-// function, such as salt.execute.
+// stateFunctionPattern matches the names of Salt functions and runners that apply states, such as state.apply. It
+// matches anywhere in a text, so it also finds a name in the arguments of salt.execute.
 var stateFunctionPattern = regexp.MustCompile(
 	`\b(state|chroot|docker)\.(apply|highstate|high|low|sls|sls_id|single|top|request|` +
 		`orch|orchestrate(_single|_high)?)\b`)
 
-// waitInQueue makes salt-call wait for other state runs on the machine. With queue=True, it would instead hand the work
-// to the minion and exit with 0. The number is how many runs may be ahead.
+// waitInQueue is the argument that makes salt-call wait for other state runs on the machine. Up to 100 runs may be
+// ahead in the queue. The usual queue=True would not wait: salt-call would hand the work to the minion and exit with 0.
 const waitInQueue = "queue=100"
 
-// AppliesStates reports whether the call's result is a set of state results.
+// AppliesStates reports whether the call applies Salt states and returns a result for each, as state.apply does.
 func (c Call) AppliesStates() bool {
 	return c.canQueue() || c.isOneOf(unqueuedStateFunctions...) || slices.Contains(orchestrationRunners, c.runnerName())
 }
@@ -86,9 +86,10 @@ func (c Call) IsTest() bool {
 // such a call hands its work to the minion, and salt-call exits with 0 before any state is applied.
 func (c Call) HasQueueTrue() bool { return c.canQueue() && isTrue(c.keywordArg("queue")) }
 
-// WithWaitInQueue returns the call with the argument queue=100, which makes salt-call wait for other state runs on the
-// machine. It returns the call unchanged if "queue" is already a number or False, or if the function has no such
-// argument.
+// WithWaitInQueue returns the call with queue=100 added, so that salt-call waits for other state runs on the machine.
+// It returns the call unchanged in two cases:
+//   - The call already sets "queue" to a number or False.
+//   - The Salt function doesn't accept "queue".
 func (c Call) WithWaitInQueue() Call {
 	queue := c.keywordArg("queue")
 	if _, err := strconv.Atoi(queue); err == nil || isFalse(queue) || !c.canQueue() {
@@ -98,8 +99,8 @@ func (c Call) WithWaitInQueue() Call {
 	return append(slices.DeleteFunc(slices.Clone(c), isQueue), waitInQueue)
 }
 
-// WithoutFullReturn returns the call without the argument "full_return", if it starts a Salt runner. That argument
-// would make Salt wrap the state results in another structure, whose extra data the summary doesn't show.
+// WithoutFullReturn returns a copy of a Salt runner call without its "full_return" argument. Other calls are copied
+// unchanged. The argument makes Salt wrap the state results in extra data, which the summary doesn't need.
 func (c Call) WithoutFullReturn() Call {
 	return slices.DeleteFunc(slices.Clone(c), func(arg string) bool {
 		return c.runnerName() != "" && strings.HasPrefix(arg, "full_return=")

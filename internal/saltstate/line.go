@@ -15,8 +15,8 @@ const (
 	Changed     Outcome = "changed"
 	WouldChange Outcome = "would change"
 	Failed      Outcome = "failed"
-	// Error is the outcome of a whole run in which Salt applied no states, or gave no result. Its line has only a
-	// cause.
+	// Error means that the whole run failed: Salt applied no states or gave no result. The output line has the form
+	// "error: CAUSE".
 	Error Outcome = "error"
 )
 
@@ -70,7 +70,7 @@ func ParseLine(text string) (Line, bool) {
 	return Line{}, false
 }
 
-// cutID splits the end of a line into the state's ID and the cause of its failure.
+// cutID splits text of the form "ID: CAUSE". The ID may be quoted, and the cause may be absent.
 func cutID(text string) (id, cause string) {
 	if quoted, err := strconv.QuotedPrefix(text); err == nil && text[0] == '"' {
 		id, _ = strconv.Unquote(quoted) // QuotedPrefix has validated the syntax

@@ -29,8 +29,8 @@ func (r *pythonJSONReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// replaceNonFiniteByte returns c, or the matching byte of a zero such as "0.0" if c is part of NaN or Infinity. c must
-// be outside a JSON string. There, an N or I can only be the start of one of these words.
+// replaceNonFiniteByte rewrites NaN to 0.0 and Infinity to 0.000000, one byte per call. It returns all other bytes
+// unchanged. It treats every N or I as the start of NaN or Infinity, so c must be outside a JSON string.
 func (r *pythonJSONReader) replaceNonFiniteByte(c byte) byte {
 	if r.word == "" || r.word[0] != c {
 		switch c {

@@ -2,8 +2,8 @@ package saltstate
 
 import "regexp"
 
-// quotedSourcePatterns match the errors in which Salt quotes a part of an SLS file that may be a command line. The
-// second group is that part. It extends to the end of the message if the text after it has been cut off.
+// quotedSourcePatterns match Salt errors that quote an SLS file and so could reveal a command line. Capture group 2 is
+// the quotation. In a truncated message, the group may extend to the end.
 var quotedSourcePatterns = []*regexp.Regexp{
 	// Unknown requisites. Salt 3008 identifies the state by its name. An argument that is indented too far becomes a
 	// requisite.
@@ -23,13 +23,14 @@ var quotedSourcePatterns = []*regexp.Regexp{
 	regexp.MustCompile(`(Unable to load (?:json|yaml) from )(.*?)(; line \d+$|$)`),
 }
 
-// cycleNamePattern matches a state's name in Salt 3008's description of recursive requisites, which also has the ID.
+// cycleNamePattern matches the 'NAME' field in Salt 3008's error about a dependency cycle. The field can be removed,
+// because the error also gives each state's ID.
 var cycleNamePattern = regexp.MustCompile(`, 'NAME': ('(\\.|[^'\\])*('|$)|"(\\.|[^"\\])*("|$))`)
 
 var firstWordPattern = regexp.MustCompile(`^[\w./-]*`)
 
-// shortenQuotedSource finds the places where a one-line error from Salt quotes an SLS file, and cuts each quotation
-// down to its first word. The quotation may be a command line.
+// shortenQuotedSource hides SLS source code in a one-line error from Salt, because the code may be a command line. It
+// keeps only the first word of each quotation.
 func shortenQuotedSource(message string) string {
 	for _, pattern := range quotedSourcePatterns {
 		message = pattern.ReplaceAllStringFunc(message, func(match string) string {

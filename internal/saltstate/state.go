@@ -17,10 +17,12 @@ const keySeparator = "_|-"
 // noTopFileKey is the key of the placeholder state that a highstate returns if no top file matches the minion.
 const noTopFileKey = "no_|-states_|-states_|-None"
 
-// modulesReturningOutput are the state modules whose "changes" hold the output of a call, even if nothing changed.
+// modulesReturningOutput lists the Salt state modules that put their output in the "changes" field. They fill the field
+// even if nothing changed.
 var modulesReturningOutput = []string{"cmd", "module", "salt"}
 
-// commandFunctionPrefixes match the state functions whose name is, or by custom repeats, a command line or a query.
+// commandFunctionPrefixes identifies Salt state functions such as cmd.run, whose "name" argument usually holds a
+// command line or a query.
 var commandFunctionPrefixes = []string{
 	"cmd.", "cron.present", "cron.absent", "at.", "incron.", "mysql_query.", "junos.cli", "junos.rpc", "nxos.config_",
 }
@@ -30,7 +32,7 @@ func nameIsCommand(function string) bool {
 	return slices.ContainsFunc(commandFunctionPrefixes, hasPrefix)
 }
 
-// maxCommandLines is how many of a failed command's last lines explain its failure.
+// maxCommandLines is the maximum number of lines shown from the end of a failed command's output.
 const maxCommandLines = 2
 
 // maxCauseBytes limits the explanation of one failure.
@@ -166,16 +168,15 @@ func commandFailure(changes json.RawMessage, mask Mask) string {
 
 var commandTimeoutPattern = regexp.MustCompile(`Timed out after [0-9.]+ seconds$`)
 
-// lastLines returns the end of a failed command's output as one line. It takes up to maxCommandLines lines, as far as
-// they fit into maxCauseBytes. One line is not enough, because programs such as systemctl end with advice, and name the
-// problem one line earlier.
-//
-// Going backward from the last line, it stops at an empty or indented line. Indented lines are source code or details.
+// lastLines joins the last lines of a failed command's output into one line. The limits are maxCommandLines and
+// maxCauseBytes. The last line alone is often too little: systemctl, for example, prints the problem and then a line of
+// advice.
 func lastLines(output string) string {
 	lines := strings.Split(output, "\n")
 	last := len(lines) - 1
 	text := condenseMessage(lines[last])
 	for _, line := range slices.Backward(lines[max(len(lines)-maxCommandLines, 0):last]) {
+		// Stop at an empty or indented line. Indented lines are source code or details.
 		if line == "" || unicode.IsSpace(rune(line[0])) || len(line)+len(text) > maxCauseBytes {
 			break
 		}
@@ -184,9 +185,9 @@ func lastLines(output string) string {
 	return text
 }
 
-// firstFileFailure returns the cause of a failed file.recurse state, given Salt's comment on that state. The comment
-// has a section for each file below dir. The result is the section of the alphabetically first failed file, and a count
-// of the others. It returns "" for any other comment.
+// firstFileFailure extracts the cause of a failed file.recurse state from Salt's comment. The comment has a section for
+// each file below dir. The result shows the first failed file in alphabetical order, followed by a count such as
+// "(and 2 more)". It is "" if the comment has a different format.
 func firstFileFailure(comment, dir string) string {
 	heading := "#### " + strings.TrimRight(dir, "/")
 	if dir == "" || !strings.HasPrefix(comment, heading) {
@@ -231,8 +232,8 @@ func condenseMessage(message string) string {
 	return message
 }
 
-// yamlCrash is how Salt 3007 fails while it describes a YAML error in a template. The YAML error, which is the real
-// cause, is earlier in the traceback.
+// yamlCrash is a misleading exception from Salt 3007, which can crash while reporting a YAML error in a template. The
+// real YAML error is earlier in the traceback.
 const yamlCrash = "AttributeError: 'NoneType' object has no attribute 'splitlines'"
 
 var yamlErrorPattern = regexp.MustCompile(`(?m)^yaml\.\w+\.\w+Error: .*(\n.+)*`)

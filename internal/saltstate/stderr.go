@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// maxStderrLines is how many messages from Salt's standard error are shown if Salt gave no result.
+	// maxStderrLines limits the messages that are kept from Salt's standard error. They are shown if Salt gives no
+	// result.
 	maxStderrLines = 10
 	// maxStderrLineBytes is how much of each line of the standard error is read.
 	maxStderrLineBytes = 4 << 10
@@ -17,15 +18,16 @@ var (
 	colorPattern = regexp.MustCompile(`\x1b\[[0-9;]*m`)
 	// logRecordPattern matches the first line of a log record in Salt's default format.
 	logRecordPattern = regexp.MustCompile(`^\[([A-Z][A-Z ]{7})\] (.*)`)
-	// otherLogPattern matches lines that show that Salt is logging in another format (log_fmt_console).
+	// otherLogPattern matches Salt log lines in a custom format (Salt's log_fmt_console setting).
 	otherLogPattern = regexp.MustCompile(`\b(CRITICAL|ERROR|WARNING|INFO|PROFILE|DEBUG|TRACE|GARBAGE)\b|` +
 		`^(\{|---|(stdout|stderr|output): )|File changed:|Made the following changes:|Command ['"]`)
-	// sentencePattern matches a message that begins with a capitalized word, unlike Salt's dumps of changes and of a
-	// command's output.
+	// sentencePattern matches a message that begins with a capitalized word. This separates Salt's error messages from
+	// logged data, such as changes or command output.
 	sentencePattern = regexp.MustCompile(`^[A-Z][A-Za-z]*:? `)
-	// stateDetailPattern matches the sentences that introduce a state's changes or quote its command.
+	// stateDetailPattern matches log messages that reveal a Salt state's changes or command, such as "File changed:".
 	stateDetailPattern = regexp.MustCompile(`^(File changed:|Made the following changes:)|[Cc]ommand:? ['"\[]`)
-	// exitMessagePattern matches the messages that salt-call prints without logging them, just before it exits.
+	// exitMessagePattern matches salt-call's fatal errors, such as "Passed invalid arguments". They are printed as
+	// plain text, not as log records.
 	exitMessagePattern = regexp.MustCompile(`^(Passed invalid arguments|Error running '|Command required for '|` +
 		`'[\w.]+' is not available|Unable to sign_in to master|Attempt to authenticate |No master could be reached|` +
 		`Minion failed to authenticate |(Pillar|Message) timed out|Cannot write to process directory)`)
@@ -33,7 +35,7 @@ var (
 	// yamlDetailPattern matches the lines of a YAML error that give its position or the missing token.
 	yamlDetailPattern = regexp.MustCompile(
 		`^  in "[^"]*", (line \d+, column \d+):?$|^((?:did|could) not find expected .{1,30})$`)
-	// pythonDataPattern matches a line from the start of a Python dictionary or list.
+	// pythonDataPattern matches the start of a Python dictionary or list, and the rest of the line.
 	pythonDataPattern = regexp.MustCompile(`[{\[]\(?b?['"][\w/].*`)
 )
 

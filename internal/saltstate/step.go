@@ -18,11 +18,11 @@ var (
 		`^(ERROR\b|The minion function caused an exception|Passed invalid arguments|'[\w.]+' is not available)`)
 )
 
-// orchestrationStepFailure returns the cause of a failed orchestration step, such as salt.state. Salt's comment on the
-// step only lists the failed minions, so the cause is taken from the results nested in the step. It returns "" if s is
-// not such a step, or if the cause is unknown.
+// orchestrationStepFailure returns the reason why a step of a Salt orchestration failed. It reads the step's nested
+// results, because Salt's own comment only lists the failed minions. It returns "" for an ordinary state, or if the
+// reason is unknown.
 //
-// function is the state's function, and name is its argument "name".
+// function is the step's Salt function, such as salt.state. name is the step's "name" argument.
 func (s *rawState) orchestrationStepFailure(function, name string, mask Mask) string {
 	if !slices.Contains([]string{"salt.state", "salt.function", "salt.runner"}, function) {
 		return ""
@@ -64,8 +64,9 @@ func (s *rawState) orchestrationStepFailure(function, name string, mask Mask) st
 	return condenseMessage(first) + ": " + cause
 }
 
-// nestedStatesFailure returns one line that explains why the states applied by an orchestration step failed, or "" if
-// result shows no failure. It is the line that would come last if a job had applied those states directly.
+// nestedStatesFailure explains in one line why an orchestration step failed. result holds the results of the step's
+// Salt states. It summarizes them like a job's states, and returns the summary's last line. It returns "" if nothing
+// failed.
 func nestedStatesFailure(result json.RawMessage, mask Mask) string {
 	dec := json.NewDecoder(bytes.NewReader(result))
 	dec.UseNumber()
@@ -83,8 +84,8 @@ func nestedStatesFailure(result json.RawMessage, mask Mask) string {
 	return lines[len(lines)-1]
 }
 
-// functionFailure returns the cause of a failed Salt function: a command's last lines, or Salt's error. It returns ""
-// for any other result, which may be data that contains a secret.
+// functionFailure returns the reason why a Salt function failed. That is either the end of a command's output or an
+// error from Salt. Any other result could contain a secret, so it returns "" instead.
 func functionFailure(function string, result json.RawMessage, mask Mask) string {
 	var text string
 	if json.Unmarshal(result, &text) != nil {

@@ -16,8 +16,8 @@ const (
 	ExitPillarError = 5
 )
 
-// brokenTopFileMessage begins the error that Salt logs for a top file with a YAML or Jinja error. Its answer then only
-// says that no top file matches.
+// brokenTopFileMessage is the start of Salt's log message about a YAML or Jinja error in the top file. Only the log
+// shows this cause. Salt's JSON result just says that no top file matches.
 const brokenTopFileMessage = "Unable to render top file"
 
 // SaltCallExit describes how the salt-call process ended: its exit code and its error messages.
@@ -87,12 +87,11 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 	}
 }
 
-// multiNameSuffix returns the text to append to a state's ID if the state has a "names" list, and so has one result per
-// name. It returns "" for other states.
+// multiNameSuffix returns a suffix that tells apart results with the same state ID. A Salt state with a "names" list
+// has one result for each name. For all other states, the suffix is "".
 //
-// The suffix is the name, such as " (nginx)". If the name is a command, which may contain a secret, the suffix is its
-// position in the order of execution, such as " (command 2)". It can't say "2 of 5", because Salt doesn't return the
-// names that its failhard option skips.
+// The suffix is normally the name, such as " (nginx)". Commands may contain secrets, so they are numbered in execution
+// order instead, as in " (command 2)".
 func (a Answer) multiNameSuffix(state stateResult) string {
 	runNumbers := a.runNumbers[stateID{state.Function, state.ID}]
 	if len(runNumbers) == 1 {
@@ -107,6 +106,7 @@ func (a Answer) multiNameSuffix(state stateResult) string {
 			position++
 		}
 	}
+	// The total for "2 of 5" is unknown: Salt doesn't return the names that its failhard option skips.
 	return fmt.Sprintf(" (command %d)", position)
 }
 
@@ -120,7 +120,7 @@ func formatNotRunCount(count int) string {
 }
 
 // describeError returns the error lines for a call that gave no usable state results. It prefers the messages in Salt's
-// answer. It uses standard error only as a fallback, because that repeats the messages with tracebacks and source code.
+// JSON result. Standard error is only a fallback, because it is cluttered with tracebacks and source code.
 func (a Answer) describeError(process SaltCallExit) (lines []string) {
 	if a.isComplete && len(a.runNumbers) == 0 {
 		return []string{ErrorLine("there are no states to apply")}

@@ -19,7 +19,7 @@ var harmlessPrograms = strings.Fields(`
 	tput dig host nslookup ping mailq postqueue exim dpkg dpkg-query rpm trap wait umask ulimit
 `)
 
-// launcherSyntax describes the arguments of a launcher, a program such as nice or sudo that runs another program.
+// launcherSyntax describes the arguments of a prefix command: a program such as nice or sudo that runs another program.
 type launcherSyntax struct {
 	optionsWithValue string // the letters of the short options that take a value
 	positionalArgs   int    // number of positional arguments before the other program's name
@@ -50,7 +50,7 @@ var prefixCommands = map[string]launcherSyntax{
 
 var sshCommand = launcherSyntax{"BbcDEeFIiJLlmOopQRSWw", 1}
 
-// stripLauncherArgs skips the arguments of a launcher such as sudo or nice, and returns the command that it runs.
+// stripLauncherArgs skips the arguments of a prefix command such as sudo or nice. It returns the command that follows.
 func (c launcherSyntax) stripLauncherArgs(args []string) []string {
 	for remaining := c.positionalArgs; len(args) > 0; args = args[1:] {
 		arg := args[0]
@@ -87,9 +87,11 @@ func effectiveCommand(args []string) []string {
 // shells lists the programs that run a script passed with -c.
 var shells = []string{"sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser", "flock"}
 
-// nestedShellScript returns the script that a command passes to another shell, as in "bash -c SCRIPT" or "ssh HOST
-// SCRIPT". ok reports whether there is such a script and it could hide a failure in a pipeline. So ok is false if the
-// shell is started with pipefail, or if an ssh script has no pipe.
+// nestedShellScript extracts SCRIPT from a command such as "bash -c SCRIPT" or "ssh HOST SCRIPT". The caller checks the
+// script for pipelines that hide a failure. ok is false if there is nothing to check:
+//   - The command has no script.
+//   - The shell is started with pipefail.
+//   - The script is passed to ssh and has no pipe.
 func nestedShellScript(args []string) (script string, ok bool) {
 	if command := effectiveCommand(args); len(command) > 0 && command[0] == "ssh" {
 		script = strings.Join(sshCommand.stripLauncherArgs(command[1:]), " ")

@@ -26,12 +26,12 @@ var (
 		`^(?:(?:~|%h|\$\{?(?:HOME|PATH|USER|LOGNAME|PWD|TMPDIR)\}?)?(?:/[\w.+-]+)*/?(?::|$))+$`)
 )
 
-// FindUnexpandedShellSyntax detects shell syntax, such as $HOME or ~, in the value of an environment variable, where no
-// shell will expand it. It reports only clear cases, because a $ may be meant literally, as in a password. isDefined
-// reports whether the job defines a variable.
+// FindUnexpandedShellSyntax looks for shell syntax, such as $HOME or ~, in an environment variable's value. The value
+// is passed on literally, so shell syntax is probably a mistake. Only clear cases are reported, because a password may
+// also contain a $. isDefined reports whether the job defines a variable.
 //
-// found describes the syntax. fix is an export statement to put before the job's command, so that a shell expands the
-// value. Both are empty if nothing is found.
+// The result found describes the syntax. The result fix is an export statement to put before the job's command, where a
+// shell will expand it. Both are empty if the value looks fine.
 func FindUnexpandedShellSyntax(name, value string, isDefined func(name string) bool) (found, fix string) {
 	for _, m := range variablePattern.FindAllStringSubmatch(value, -1) {
 		referenced := cmp.Or(m[1], m[2])

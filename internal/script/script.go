@@ -27,8 +27,9 @@ func (h HiddenFailure) SuggestedCommand() string {
 	return "bash -o pipefail -c '…'"
 }
 
-// FindHiddenFailure returns the first pipeline in command that hides an important failure. It ignores failures of
-// harmless programs such as echo or grep, and pipelines in the arguments of a command, as in kill $(…).
+// FindHiddenFailure returns the first pipeline in command that hides an important failure. For example,
+// "pg_dump | gzip" succeeds even if pg_dump fails. It ignores harmless programs such as echo or grep. It also ignores
+// pipelines inside arguments, as in kill $(…).
 func FindHiddenFailure(command string) (HiddenFailure, bool) {
 	if !strings.Contains(command, "|") {
 		return HiddenFailure{}, false

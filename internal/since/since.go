@@ -11,9 +11,10 @@ import (
 	"sync"
 )
 
-// NewestFieldInUse finds the most recently introduced field that is set in v. Fields that were added after the first
-// release have a tag of the form `since:"CODE,NAME"`, where CODE is higher for newer fields and NAME is shown to users.
-// It returns that field's code and name. The code is 0 if v uses only fields that all versions know.
+// NewestFieldInUse returns the code and name of the most recently introduced field that is set in v.
+//
+// Both come from the tag `since:"CODE,NAME"`, which marks fields added after the first release. CODE is higher for
+// newer fields, and NAME is shown to users. The code is 0 if no tagged field is set.
 func NewestFieldInUse(v any) (code int, name string) {
 	value := reflect.ValueOf(v)
 	if !value.IsValid() {
@@ -31,8 +32,8 @@ type sinceTag struct {
 	name string
 }
 
-// newestFieldFinder searches a value of one type for non-zero fields with a `since` tag, and keeps the highest tag in
-// *newest. A type without such tags has a nil finder, so it costs nothing to search.
+// newestFieldFinder searches v for non-zero fields with a `since` tag, and keeps the highest tag in *newest. Each Go
+// type has its own finder. The finder is nil for a type without `since` tags, so that no search is needed.
 type newestFieldFinder func(v reflect.Value, newest *sinceTag)
 
 var finderCache sync.Map // caches the newestFieldFinder of each reflect.Type

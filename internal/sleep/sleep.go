@@ -19,11 +19,14 @@ func For(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// pollOffset keeps polls away from the start of a second, when jobs are due.
+// pollOffset shifts polling by half a second. Jobs are due on whole seconds, and polls should not compete with them.
 const pollOffset = 500 * time.Millisecond
 
-// UntilNextPoll is like [For], but sleeps only until the next multiple of interval on the clock. Loops that poll with
-// it wake an idle process together, which costs much less CPU time than waking it once for each loop.
+// UntilNextPoll sleeps until the clock reaches the next multiple of interval, shifted by pollOffset. It returns false
+// if ctx is done first.
+//
+// The alignment makes all polling loops wake at the same moment. In an idle process, one shared wakeup costs much less
+// CPU time than many separate ones.
 func UntilNextPoll(ctx context.Context, interval time.Duration) bool {
 	return For(ctx, interval-time.Duration(time.Now().Add(pollOffset).UnixNano())%interval)
 }

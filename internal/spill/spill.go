@@ -39,7 +39,7 @@ type File struct {
 	blockUsers []int32         // for each block of the file, how many allocated slots overlap it
 }
 
-// Open creates a spill file at path and unlinks it immediately, so path only selects the disk.
+// Open creates a temporary file at path and unlinks it immediately. The path only determines which disk holds the data.
 func Open(path string) (*File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {

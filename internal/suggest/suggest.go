@@ -12,9 +12,9 @@ const (
 	maxWordBytes   = 64 // longer words get no suggestions
 )
 
-// Nearest returns the names that are most similar to the user's input, ignoring case, or none if no name is close
-// enough. Two kinds of name are always close enough: one that starts with the input ("web1" for "we"), and one that is
-// the input without its domain ("web1" for "web1.example.org").
+// Nearest returns the names that are most similar to the user's input, ignoring case. The result is empty if all names
+// are too different. Besides typos, it allows for an incomplete name ("we" finds "web1") and an extra domain
+// ("web1.example.org" finds "web1").
 func Nearest(input string, names []string) (best []string) {
 	if input == "" || len(input) > maxWordBytes {
 		return nil
@@ -39,11 +39,11 @@ func Nearest(input string, names []string) (best []string) {
 	return best[:min(len(best), maxSuggestions)]
 }
 
-// Similar is like [Nearest], but for the names of jobs and machines, where users often type only a part. It returns the
-// first of these that is not empty:
-//   - The result of Nearest.
-//   - The names that contain the input ("nightly_dump" for "dump").
-//   - The names whose part before the first dot is close to the input ("db-07.example.net" for "db07").
+// Similar suggests job or machine names for a mistyped or partial input. It tries three searches in order, and stops at
+// the first that finds anything:
+//   - Names with a similar spelling (see [Nearest]).
+//   - Names that contain the input ("dump" finds "nightly_dump").
+//   - Names with a similar spelling before the first dot ("db07" finds "db-07.example.net").
 func Similar(input string, names []string) []string {
 	if nearest := Nearest(input, names); len(nearest) > 0 || input == "" {
 		return nearest

@@ -64,8 +64,8 @@ const (
 	TypeSoftTimeout Type = "soft-timeout"
 )
 
-// StateUnknown is the value of Message.State in the response to a resume request, if the leader has made sure that its
-// state is current and still finds no such run.
+// StateUnknown tells a resuming wrapper that its run does not exist. It is a value of Message.State. The leader gives
+// this response only after confirming that its own state is up to date.
 const StateUnknown = "unknown"
 
 // The values of Message.Cause, which is the reason why a command ended. A declined message has CauseKill or no cause.

@@ -24,8 +24,8 @@ func HandshakeTranscript(cluster, launch, machine string, nonce, challenge, expo
 	)
 }
 
-// StandbyTranscript is like HandshakeTranscript, but for a standby wrapper, which connects before it has been launched.
-// It therefore includes no launch ID or nonce.
+// StandbyTranscript returns the bytes that a standby wrapper signs to prove its machine's identity. A standby wrapper
+// connects ahead of any launch, so the launch ID and nonce of HandshakeTranscript are omitted.
 func StandbyTranscript(cluster, machine string, challenge, exporter []byte) []byte {
 	return joinWithLengths([]byte(waitLabel), []byte(cluster), []byte(machine), challenge, exporter)
 }
