@@ -55,8 +55,8 @@ func invalidSchedule(err error) *Schedule {
 // Err returns the reason why the schedule could not be compiled, or nil.
 func (s *Schedule) Err() error { return s.err }
 
-// parseDatesCached is like ParseCalendars, but caches the result because many jobs share the same text.
-func parseDatesCached(text string) (*Calendars, error) {
+// parseCalendarsCached is like ParseCalendars, but caches the result because many jobs share the same text.
+func parseCalendarsCached(text string) (*Calendars, error) {
 	if d, ok := datesCache.Get(text); ok {
 		return d, nil
 	}

@@ -24,7 +24,7 @@ func (s *Schedule) compileFieldsToBitSets(items [7][]fieldItem, eitherDay bool) 
 			s.days[i][firstWeekday] = combineDayFieldBits(dom, dow, eitherDay)
 		}
 	}
-	return validateWithGronx(items)
+	return crossCheckWithGronxParser(items)
 }
 
 // combinesDayFieldsWithOr reports whether the schedule means "day of month OR day of week", as opposed to AND.
@@ -128,9 +128,9 @@ func isWorkday(day, monthLength, firstWeekday int, excludedDays uint32) bool {
 	return day >= 1 && day <= monthLength && dow > 0 && dow < 6 && excludedDays>>day&1 == 0
 }
 
-// validateWithGronx cross-checks each item with a second parser, the gronx cron library. A schedule is unreliable if
-// the two parsers disagree.
-func validateWithGronx(items [7][]fieldItem) (errs Errors) {
+// crossCheckWithGronxParser cross-checks each item with a second parser, the gronx cron library. A schedule is
+// unreliable if the two parsers disagree.
+func crossCheckWithGronxParser(items [7][]fieldItem) (errs Errors) {
 	var checker gronx.SegmentChecker
 	checker.SetRef(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC))
 	for pos, list := range items {
@@ -140,7 +140,7 @@ func validateWithGronx(items [7][]fieldItem) (errs Errors) {
 			if it.kind == kindBeforeLast || it.kind == kindLastWorkday {
 				continue
 			}
-			if _, err := checker.CheckDue(it.gronxSyntax(), pos); err != nil {
+			if _, err := checker.CheckDue(it.formatForGronxParser(), pos); err != nil {
 				errs = append(errs, FieldError{
 					Field:  fieldSpecs[pos].name,
 					Offset: it.offset,
@@ -155,9 +155,9 @@ func validateWithGronx(items [7][]fieldItem) (errs Errors) {
 	return errs
 }
 
-// gronxSyntax formats the item for the gronx cron library. It writes both ends of every range, because `N/step` has no
-// upper bound in gronx.
-func (it fieldItem) gronxSyntax() string {
+// formatForGronxParser formats the item for the gronx cron library. It writes both ends of every range, because
+// `N/step` has no upper bound in gronx.
+func (it fieldItem) formatForGronxParser() string {
 	switch {
 	case it.kind == kindAny:
 		return "*"

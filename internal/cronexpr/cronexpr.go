@@ -59,10 +59,10 @@ type Schedule struct {
 	lastWallSecond int64 // last wall second of the last matching day, or negative if no day matches
 
 	loc            *time.Location
-	constantOffset bool                       // the zone's UTC offset never changes after 1969
-	offset         int64                      // seconds east of UTC, used if constantOffset is set
-	fixedTime      bool                       // this is a fixed-time schedule (see zonePeriod)
-	cachedPeriod   atomic.Pointer[zonePeriod] // result of the most recent zone lookup
+	constantOffset bool                            // the zone's UTC offset never changes after 1969
+	offset         int64                           // seconds east of UTC, used if constantOffset is set
+	fixedTime      bool                            // this is a fixed-time schedule (see utcOffsetPeriod)
+	cachedPeriod   atomic.Pointer[utcOffsetPeriod] // result of the most recent zone lookup
 
 	fields      Fields
 	description string
@@ -85,14 +85,14 @@ func Compile(fields Fields, opts Options) (*Schedule, error) {
 	if len(errs) > 0 {
 		return nil, errs
 	}
-	s := &Schedule{fields: fields, fixedTime: !isIntervalSchedule(fields)}
+	s := &Schedule{fields: fields, fixedTime: !hasWildcardTimeField(fields)}
 	if errs := s.compileFieldsToBitSets(parsed, opts.Or); len(errs) > 0 {
 		return nil, errs
 	}
 	if errs := s.compileDayFilter(parsed, opts); len(errs) > 0 {
 		return nil, errs
 	}
-	if !opts.Or && !opts.And && hasAmbiguousDays(fields) {
+	if !opts.Or && !opts.And && restrictsBothDayFields(fields) {
 		s.warnings = append(s.warnings, "dom and dow are both restricted: the job runs only on days that match both "+
 			"(write day_match: and to say so, or day_match: or for days that match either)")
 	}
@@ -131,7 +131,7 @@ func (s *Schedule) Location() *time.Location { return s.loc }
 
 func (s *Schedule) setZone(loc *time.Location) {
 	s.loc = cmp.Or(loc, time.UTC)
-	first := zonePeriodAt(s.loc, -maxOffsetDiff)
+	first := utcOffsetPeriodAt(s.loc, -maxOffsetDiff)
 	s.constantOffset = first.end == math.MaxInt64
 	s.offset = first.offset
 }

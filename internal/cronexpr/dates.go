@@ -80,7 +80,7 @@ func ParseCalendars(text string) (*Calendars, error) {
 	}
 	for _, list := range d.lists {
 		for _, it := range list.items {
-			d.addToAllDays(it)
+			d.addSpanToDaySet(it)
 		}
 		for _, set := range list.packed {
 			for month, days := range set {
@@ -115,7 +115,7 @@ func (d *Calendars) addList(name, items string) error {
 	return nil
 }
 
-func (d *Calendars) addToAllDays(it dateSpan) {
+func (d *Calendars) addSpanToDaySet(it dateSpan) {
 	if !it.yearly {
 		d.allDays.addSpan(it.from, it.to)
 		return
@@ -128,7 +128,7 @@ func (d *Calendars) addToAllDays(it dateSpan) {
 // NameOfListContaining returns the name of the first list that contains the given day, such as "holidays". For a date
 // listed on its own, it returns the date's text, such as "25 dec". It returns "" if nothing matches.
 func (d *Calendars) NameOfListContaining(year, month, day int) string {
-	epochDay := monthStartDay(year, month) + int64(day) - 1
+	epochDay := epochDayOfMonthStart(year, month) + int64(day) - 1
 	for _, list := range d.lists {
 		if slices.ContainsFunc(list.packed, func(set *daySet) bool { return set.contains(epochDay) }) {
 			return list.name
@@ -338,16 +338,16 @@ func (r *recurrence) selectedDaysInMonth(d date) (set uint32) {
 		switch {
 		case r.unit == "months",
 			r.unit == "days" && (epochDay-r.from)%int64(r.n) == 0,
-			r.unit == "weeks" && (weekNumber(epochDay)-weekNumber(r.from))%int64(r.n) == 0:
+			r.unit == "weeks" && (weeksSinceEpoch(epochDay)-weeksSinceEpoch(r.from))%int64(r.n) == 0:
 			set |= 1 << day
 		}
 	}
 	return set
 }
 
-// weekNumber returns the number of the week that contains epochDay. Both days and weeks are counted from 1970-01-01,
-// and weeks start on Monday.
-func weekNumber(epochDay int64) int64 { return (epochDay + 3) / 7 }
+// weeksSinceEpoch returns the number of the week that contains epochDay. Both days and weeks are counted from
+// 1970-01-01, and weeks start on Monday.
+func weeksSinceEpoch(epochDay int64) int64 { return (epochDay + 3) / 7 }
 
 // dayFilter restricts a schedule's days according to Options.Every and Options.Except.
 type dayFilter struct {
@@ -360,9 +360,9 @@ type dayFilter struct {
 	matchEither bool
 }
 
-// apply returns the days of d's month that remain after filtering. matchingDays holds the days that match the cron
-// fields. Both are bit sets, with bit n for day n.
-func (f *dayFilter) apply(d date, matchingDays uint32) uint32 {
+// filterDaysInMonth returns the days of d's month that remain after filtering. matchingDays holds the days that match
+// the cron fields. Both are bit sets, with bit n for day n.
+func (f *dayFilter) filterDaysInMonth(d date, matchingDays uint32) uint32 {
 	if f.except != nil {
 		excluded := f.except.allDays[(d.year-minYear)*12+d.month-1]
 		if f.dayItems != nil && excluded != 0 {
@@ -393,7 +393,7 @@ func (s *Schedule) compileDayFilter(items [7][]fieldItem, opts Options) (errs Er
 		}
 	}
 	if opts.Except != "" {
-		if s.filter.except, err = parseDatesCached(opts.Except); err != nil {
+		if s.filter.except, err = parseCalendarsCached(opts.Except); err != nil {
 			errs = append(errs, FieldError{Field: "except", Len: len(opts.Except), Msg: err.Error(), Hint: DateHint})
 		}
 	}
@@ -427,8 +427,8 @@ func (s *Schedule) SkipReason(t time.Time) string {
 		return ""
 	}
 	year, month, day := t.In(s.loc).Date()
-	d := date{year: year, month: int(month), day: day, monthStart: monthStartDay(year, int(month))}
-	if year < minYear || year > maxYear || s.unfilteredDaysInMonth(d)>>day&1 == 0 || s.dayMatches(d) {
+	d := date{year: year, month: int(month), day: day, monthStart: epochDayOfMonthStart(year, int(month))}
+	if year < minYear || year > maxYear || s.daysMatchingCronFields(d)>>day&1 == 0 || s.dayMatches(d) {
 		return ""
 	}
 	// The recurrence takes precedence, because the day would be skipped even without the calendar.

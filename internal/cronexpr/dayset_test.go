@@ -15,7 +15,7 @@ func TestFormatSpansListsFewDaysAsDates(t *testing.T) {
 
 func TestFormatSpansPacksManyDays(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	end := monthStartDay(maxYear+1, 1)
+	end := epochDayOfMonthStart(maxYear+1, 1)
 	want := make([]bool, end)
 	var spans [][2]int64
 	for day := range end {

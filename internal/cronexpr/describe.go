@@ -90,7 +90,7 @@ func (s *Schedule) describeInterval() string {
 		if hour != "*" {
 			return ""
 		}
-		return appendOffset(describeStep(minute, 60, "min", "every minute"), s.describeSecond(minute))
+		return joinIntervalAndOffset(describeStep(minute, 60, "min", "every minute"), s.describeSecondsField(minute))
 	}
 	offset := fmt.Sprintf(":%02d", bits.TrailingZeros64(s.min))
 	switch {
@@ -99,15 +99,15 @@ func (s *Schedule) describeInterval() string {
 	case s.min == 1:
 		offset = ""
 	}
-	return appendOffset(describeStep(hour, 24, "h", "hourly"), offset)
+	return joinIntervalAndOffset(describeStep(hour, 24, "h", "hourly"), offset)
 }
 
-// describeSecond describes the schedule's seconds field, which must hold a single value. minute is the text of the
-// minutes field. The result is:
+// describeSecondsField describes the schedule's seconds field, which must hold a single value. minute is the text of
+// the minutes field. The result is:
 //   - "" for second 0.
 //   - A form such as ":15" if minute is "*".
 //   - A form such as "second 15" otherwise, because "every 5 min at :15" would suggest minute 15.
-func (s *Schedule) describeSecond(minute string) string {
+func (s *Schedule) describeSecondsField(minute string) string {
 	second := bits.TrailingZeros64(s.sec)
 	switch {
 	case second == 0:
@@ -119,9 +119,9 @@ func (s *Schedule) describeSecond(minute string) string {
 	}
 }
 
-// appendOffset joins an interval such as "hourly" and an offset such as ":10" into "hourly at :10". It returns interval
-// unchanged if either argument is empty.
-func appendOffset(interval, offset string) string {
+// joinIntervalAndOffset joins an interval such as "hourly" and an offset such as ":10" into "hourly at :10". It returns
+// interval unchanged if either argument is empty.
+func joinIntervalAndOffset(interval, offset string) string {
 	if interval == "" || offset == "" {
 		return interval
 	}

@@ -82,17 +82,19 @@ func parseFields(f Fields) (items [7][]fieldItem, errs Errors) {
 	return items, errs
 }
 
-// isIntervalSchedule reports whether the second, minute or hour field starts with `*`. Such a schedule simply follows
-// the wall clock when daylight saving time begins or ends (see zonePeriod).
-func isIntervalSchedule(f Fields) bool {
+// hasWildcardTimeField reports whether the second, minute or hour field starts with `*`. Such a schedule simply follows
+// the wall clock when daylight saving time begins or ends (see utcOffsetPeriod).
+func hasWildcardTimeField(f Fields) bool {
 	return slices.ContainsFunc([]string{f.Sec, f.Min, f.Hour}, func(text string) bool {
 		return strings.HasPrefix(trimSpace(text), "*")
 	})
 }
 
-// hasAmbiguousDays reports whether the day-of-month and day-of-week fields are both restricted. Vixie cron then runs on
-// days that match either field, whereas Saltpeter requires both by default.
-func hasAmbiguousDays(f Fields) bool { return !startsWithWildcard(f.Dom) && !startsWithWildcard(f.Dow) }
+// restrictsBothDayFields reports whether the day-of-month and day-of-week fields are both restricted. Vixie cron then
+// runs on days that match either field, whereas Saltpeter requires both by default.
+func restrictsBothDayFields(f Fields) bool {
+	return !startsWithWildcard(f.Dom) && !startsWithWildcard(f.Dow)
+}
 
 func startsWithWildcard(text string) bool {
 	text = trimSpace(text)
@@ -301,7 +303,7 @@ func (p *fieldParser) parseStep(stepText, itemText string, offset int) (int, boo
 // parseValue parses a number or one of the field's names.
 func (p *fieldParser) parseValue(text string, offset int) (int, bool) {
 	if n, ok := parseDigits(text); ok {
-		return n, p.checkRange(n, text, offset)
+		return n, p.checkValueInBounds(n, text, offset)
 	}
 	lower := strings.ToLower(text)
 	if i := slices.Index(p.names, lower); i >= 0 {
@@ -312,7 +314,7 @@ func (p *fieldParser) parseValue(text string, offset int) (int, bool) {
 	return 0, false
 }
 
-func (p *fieldParser) checkRange(n int, text string, offset int) bool {
+func (p *fieldParser) checkValueInBounds(n int, text string, offset int) bool {
 	if n >= p.min && n <= p.max {
 		return true
 	}

@@ -42,16 +42,16 @@ func (s *Schedule) dayMatches(d date) bool {
 
 // dueDaysInMonth returns the days of d's month on which the schedule is due, as a bit set.
 func (s *Schedule) dueDaysInMonth(d date) uint32 {
-	set := s.unfilteredDaysInMonth(d)
+	set := s.daysMatchingCronFields(d)
 	if s.filter != nil && set != 0 {
-		return s.filter.apply(d, set)
+		return s.filter.filterDaysInMonth(d, set)
 	}
 	return set
 }
 
-// unfilteredDaysInMonth returns the days of d's month that match the cron fields, ignoring Options.Every and
+// daysMatchingCronFields returns the days of d's month that match the cron fields, ignoring Options.Every and
 // Options.Except. The bit set is empty if the month or the year does not match.
-func (s *Schedule) unfilteredDaysInMonth(d date) uint32 {
+func (s *Schedule) daysMatchingCronFields(d date) uint32 {
 	y := d.year - minYear
 	if s.mon>>d.month&1 == 0 || uint(y) >= uint(64*len(s.years)) || s.years[y>>6]>>(y&63)&1 == 0 {
 		return 0
@@ -97,7 +97,7 @@ func (s *Schedule) nextMatchingDay(d date) (int64, bool) {
 		if d.year > maxYear {
 			return 0, false
 		}
-		d.monthStart = monthStartDay(d.year, d.month)
+		d.monthStart = epochDayOfMonthStart(d.year, d.month)
 		if days := s.dueDaysInMonth(d); days != 0 {
 			return d.monthStart + int64(bits.TrailingZeros32(days)) - 1, true
 		}
@@ -109,7 +109,7 @@ func (s *Schedule) nextMatchingDay(d date) (int64, bool) {
 func (s *Schedule) endOfLastMatchingDay() int64 {
 	for y := maxYear; y >= minYear; y-- {
 		for m := 12; m >= 1; m-- {
-			monthStart := monthStartDay(y, m)
+			monthStart := epochDayOfMonthStart(y, m)
 			if days := s.dueDaysInMonth(date{year: y, month: m, monthStart: monthStart}); days != 0 {
 				return (monthStart+int64(bits.Len32(days))-1)*daySeconds - 1
 			}
@@ -143,8 +143,8 @@ func dateFromEpochDay(day int64) date {
 	return date{year: y, month: m, day: d, monthStart: day - int64(d) + 1}
 }
 
-// monthStartDay returns the first day of the given month, in days since 1970-01-01. year must be at least 1.
-func monthStartDay(year, month int) int64 {
+// epochDayOfMonthStart returns the first day of the given month, in days since 1970-01-01. year must be at least 1.
+func epochDayOfMonthStart(year, month int) int64 {
 	if month <= 2 {
 		month += 12
 		year--

@@ -59,7 +59,7 @@ func Parse(expr string, opts Options) (Fields, *Schedule, error) {
 	for i := range errs {
 		errs[i].Offset += offsets[errs[i].Field]
 	}
-	if offsets["year"] == 0 && !opts.Or && !opts.And && hasAmbiguousDays(fields) {
+	if offsets["year"] == 0 && !opts.Or && !opts.And && restrictsBothDayFields(fields) {
 		errs = append(errs, FieldError{
 			Field:  scheduleField,
 			Offset: offsets["dom"],

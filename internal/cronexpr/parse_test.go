@@ -250,7 +250,7 @@ func TestScheduleConcurrentUse(t *testing.T) {
 	}
 	var wg sync.WaitGroup
 	for year := 2000; year < 2008; year++ {
-		from := monthStartDay(year, 1) * daySeconds
+		from := epochDayOfMonthStart(year, 1) * daySeconds
 		want := sumOfTicks(from)
 		wg.Go(func() {
 			if got := sumOfTicks(from); got != want {

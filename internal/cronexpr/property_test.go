@@ -174,7 +174,7 @@ func (d generatedSchedule) due(t *rapid.T, at time.Time, or bool) bool {
 }
 
 func genUnixTime(t *rapid.T, name string) int64 {
-	return rapid.Int64Range(-2*daySeconds, monthStartDay(2100, 1)*daySeconds+2*daySeconds).Draw(t, name)
+	return rapid.Int64Range(-2*daySeconds, epochDayOfMonthStart(2100, 1)*daySeconds+2*daySeconds).Draw(t, name)
 }
 
 // TestCompileMatchesGronx compares random schedules with gronx in UTC. It checks every second, minute and hour value,
@@ -245,7 +245,7 @@ func TestNextUnixReturnsFirstDueTime(t *testing.T) {
 		}
 		end := next
 		if !ok {
-			end = monthStartDay(2101, 1) * daySeconds
+			end = epochDayOfMonthStart(2101, 1) * daySeconds
 		}
 		for unix := after + 1; unix < min(end, after+4000); unix++ {
 			if s.Due(unix) {

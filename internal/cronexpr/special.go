@@ -42,7 +42,7 @@ func (p *fieldParser) parseSpecialDayOfMonth(lower, text string, offset int) (fi
 		p.addError(offset, text, "nW needs one day of the month before the W", domHint)
 		return fieldItem{}, false
 	}
-	return fieldItem{kind: kindNearestWorkday, lo: n}, p.checkRange(n, text[:len(text)-1], offset)
+	return fieldItem{kind: kindNearestWorkday, lo: n}, p.checkValueInBounds(n, text[:len(text)-1], offset)
 }
 
 // parseDaysBeforeMonthEnd parses forms such as Z3 and Z0-3, which count days before the last day of the month.

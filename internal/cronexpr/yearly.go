@@ -35,7 +35,7 @@ func (it dateSpan) spanInYear(year int) (from, to int64) {
 		year++
 	}
 	// In a common year, a span that ends on February 29 ends on the 28th.
-	endOfMonth := monthStartDay(year, it.last.month) + int64(monthLen(year, it.last.month)) - 1
+	endOfMonth := epochDayOfMonthStart(year, it.last.month) + int64(monthLen(year, it.last.month)) - 1
 	to = min(it.last.epochDayInYear(year), endOfMonth)
 	if it.first.nth > 0 && it.last.nth > 0 {
 		for to < from {
@@ -48,7 +48,7 @@ func (it dateSpan) spanInYear(year int) (from, to int64) {
 // epochDayInYear returns the date on which the annual day falls in the given year, as days since 1970-01-01. Outside
 // leap years, February 29 becomes March 1.
 func (y annualDay) epochDayInYear(year int) int64 {
-	monthStart := monthStartDay(year, y.month)
+	monthStart := epochDayOfMonthStart(year, y.month)
 	day := y.day
 	if y.nth > 0 {
 		day = firstDateOfWeekdayInMonth(y.day, (int(monthStart%7)+11)%7)

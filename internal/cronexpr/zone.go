@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// zonePeriod is a range [start, end) of Unix seconds during which a time zone's UTC offset is constant.
+// utcOffsetPeriod is a range [start, end) of Unix seconds during which a time zone's UTC offset is constant.
 //
 // Clocks may change between periods, as for daylight saving time. A fixed-time schedule, such as 02:30 daily, is then
 // adjusted:
@@ -15,14 +15,14 @@ import (
 // A schedule simply follows the wall clock in two cases:
 //   - It is an interval schedule: its second, minute or hour field starts with `*`.
 //   - The change is larger than maxClockShift, as when a zone skips a date.
-type zonePeriod struct {
+type utcOffsetPeriod struct {
 	start, end         int64 // math.MinInt64 or math.MaxInt64 if the period is unbounded on that side
 	offset, prevOffset int64 // seconds east of UTC during the period, and just before start
 }
 
 const (
 	// maxClockShift is the largest clock change, in seconds, that is treated like daylight saving time. Schedules are
-	// not adjusted for larger changes (see zonePeriod).
+	// not adjusted for larger changes (see utcOffsetPeriod).
 	maxClockShift = 3 * 60 * 60
 	// maxOffsetDiff is an upper bound on the difference between any two UTC offsets, in seconds. All offsets are within
 	// 16 hours of UTC.
@@ -40,7 +40,7 @@ func (s *Schedule) NextUnix(after int64) (int64, bool) {
 		wall, ok := s.nextMatchingLocalTime(candidate + s.offset)
 		return wall - s.offset, ok
 	}
-	for period := s.cachedZonePeriodAt(candidate); ; period = zonePeriodAt(s.loc, candidate) {
+	for period := s.cachedUTCOffsetPeriodAt(candidate); ; period = utcOffsetPeriodAt(s.loc, candidate) {
 		if s.fixedTime {
 			if candidate == period.start && s.matchesTimeSkippedByClockChange(period) {
 				return candidate, true
@@ -75,7 +75,7 @@ func (s *Schedule) Due(unix int64) bool {
 	if s.constantOffset {
 		return s.matchesLocalTime(unix + s.offset)
 	}
-	period := s.cachedZonePeriodAt(unix)
+	period := s.cachedUTCOffsetPeriodAt(unix)
 	if s.fixedTime {
 		if unix == period.start && s.matchesTimeSkippedByClockChange(period) {
 			return true
@@ -89,7 +89,7 @@ func (s *Schedule) Due(unix int64) bool {
 
 // matchesTimeSkippedByClockChange reports whether the clocks jumped over a scheduled time at the start of the period.
 // For example, a jump from 02:00 to 03:00 skips 02:30.
-func (s *Schedule) matchesTimeSkippedByClockChange(period zonePeriod) bool {
+func (s *Schedule) matchesTimeSkippedByClockChange(period utcOffsetPeriod) bool {
 	if shift := period.offset - period.prevOffset; shift <= 0 || shift > maxClockShift {
 		return false
 	}
@@ -99,29 +99,30 @@ func (s *Schedule) matchesTimeSkippedByClockChange(period zonePeriod) bool {
 
 // secondsRepeatedByClockChange returns how far the clocks went back at the start of the period, in seconds. It returns
 // 0 for a change larger than maxClockShift.
-func (z zonePeriod) secondsRepeatedByClockChange() int64 {
+func (z utcOffsetPeriod) secondsRepeatedByClockChange() int64 {
 	if shift := z.prevOffset - z.offset; shift > 0 && shift <= maxClockShift {
 		return shift
 	}
 	return 0
 }
 
-// cachedZonePeriodAt is like zonePeriodAt, but caches the most recent result.
-func (s *Schedule) cachedZonePeriodAt(unix int64) zonePeriod {
+// cachedUTCOffsetPeriodAt is like utcOffsetPeriodAt, but caches the most recent result.
+func (s *Schedule) cachedUTCOffsetPeriodAt(unix int64) utcOffsetPeriod {
 	if period := s.cachedPeriod.Load(); period != nil && period.start <= unix && unix < period.end {
 		return *period
 	}
-	period := zonePeriodAt(s.loc, unix)
+	period := utcOffsetPeriodAt(s.loc, unix)
 	s.cachedPeriod.Store(&period)
 	return period
 }
 
-// zonePeriodAt returns the period around the given time during which loc's UTC offset is constant. Adjacent periods may
-// have the same offset, because the time package also splits them at year ends and at changes of the zone's name.
-func zonePeriodAt(loc *time.Location, unix int64) zonePeriod {
+// utcOffsetPeriodAt returns the period around the given time during which loc's UTC offset is constant. Adjacent
+// periods may have the same offset, because the time package also splits them at year ends and at changes of the zone's
+// name.
+func utcOffsetPeriodAt(loc *time.Location, unix int64) utcOffsetPeriod {
 	t := time.Unix(unix, 0).In(loc)
 	start, end := t.ZoneBounds()
-	period := zonePeriod{start: math.MinInt64, end: math.MaxInt64}
+	period := utcOffsetPeriod{start: math.MinInt64, end: math.MaxInt64}
 	period.offset = utcOffsetSecondsAt(loc, unix)
 	period.prevOffset = period.offset
 	if !start.IsZero() {

@@ -26,11 +26,11 @@ func mustReadZoneNames(t testing.TB) []string {
 }
 
 // offsetChanges returns the periods from 1970 to 2099 that start with a change of loc's UTC offset.
-func offsetChanges(t testing.TB, loc *time.Location) (changes []zonePeriod) {
+func offsetChanges(t testing.TB, loc *time.Location) (changes []utcOffsetPeriod) {
 	t.Helper()
-	end := monthStartDay(2100, 1) * daySeconds
+	end := epochDayOfMonthStart(2100, 1) * daySeconds
 	for unix := int64(-maxOffsetDiff); unix < end; {
-		period := zonePeriodAt(loc, unix)
+		period := utcOffsetPeriodAt(loc, unix)
 		if period.start > unix || period.end <= unix || period.offset != utcOffsetSecondsAt(loc, unix) {
 			t.Fatalf("%s: period at %d = %+v, want it to contain that time and have its offset", loc, unix, period)
 		}
@@ -45,8 +45,8 @@ func offsetChanges(t testing.TB, loc *time.Location) (changes []zonePeriod) {
 	return changes
 }
 
-// TestZoneChangesAreFarApart checks an assumption behind zonePeriod: consecutive offset changes of a zone are more than
-// twice maxClockShift apart.
+// TestZoneChangesAreFarApart checks an assumption behind utcOffsetPeriod: consecutive offset changes of a zone are more
+// than twice maxClockShift apart.
 func TestZoneChangesAreFarApart(t *testing.T) {
 	for _, name := range mustReadZoneNames(t) {
 		changes := offsetChanges(t, mustLoadLocation(t, name))
@@ -84,7 +84,7 @@ func TestClockChangesInEveryZone(t *testing.T) {
 }
 
 // randomExprNearChange returns a random expression that is likely to be due near the start of period.
-func randomExprNearChange(rng *rand.Rand, period zonePeriod) string {
+func randomExprNearChange(rng *rand.Rand, period utcOffsetPeriod) string {
 	wall := period.start + min(period.prevOffset, period.offset)
 	hour := int(wall/3600%24+24) % 24
 	pick := func(texts ...string) string { return texts[rng.IntN(len(texts))] }
@@ -98,7 +98,7 @@ func randomExprNearChange(rng *rand.Rand, period zonePeriod) string {
 
 // assertDueAroundChange compares NextUnix and Due with referenceDue for several hours before and after the start of
 // period.
-func assertDueAroundChange(t *testing.T, loc *time.Location, period zonePeriod, expr string) {
+func assertDueAroundChange(t *testing.T, loc *time.Location, period utcOffsetPeriod, expr string) {
 	t.Helper()
 	s := mustCompile(t, expr, Options{Location: loc})
 	before, after := int64(4*3600), int64(5*3600)
@@ -133,9 +133,9 @@ func assertDueAroundChange(t *testing.T, loc *time.Location, period zonePeriod, 
 	}
 }
 
-// referenceDue is a literal implementation of the rules documented on zonePeriod, for the change at the start of
+// referenceDue is a literal implementation of the rules documented on utcOffsetPeriod, for the change at the start of
 // period.
-func referenceDue(s *Schedule, period zonePeriod, unix, offset int64) bool {
+func referenceDue(s *Schedule, period utcOffsetPeriod, unix, offset int64) bool {
 	texts := s.fields.texts()
 	interval := texts[0][0] == '*' || texts[1][0] == '*' || texts[2][0] == '*'
 	shift := period.offset - period.prevOffset
@@ -168,7 +168,7 @@ func TestNextBeyondZoneTable(t *testing.T) {
 		}
 		at = next
 	}
-	if want := int(monthStartDay(2099, 1)-monthStartDay(2038, 6)) + 1; days != want {
+	if want := int(epochDayOfMonthStart(2099, 1)-epochDayOfMonthStart(2038, 6)) + 1; days != want {
 		t.Errorf("%d days, want %d", days, want)
 	}
 }

@@ -83,7 +83,8 @@ var (
 // maxCachedKinds limits the size of kindCache.
 const maxCachedKinds = 10_000
 
-// kindCache holds the results of matchKind. The patterns are slow, and a run's machines print nearly the same lines.
+// kindCache holds the results of classifyNormalizedLine. The patterns are slow, and a run's machines print nearly the
+// same lines.
 var kindCache = cache.New[string, lineKind](maxCachedKinds)
 
 // classify returns how well a line of output explains a failure. The caller must remove the line's indentation first.
@@ -92,7 +93,7 @@ func classify(line string) lineKind {
 	if kind, ok := kindCache.Get(line); ok {
 		return kind
 	}
-	return kindCache.Add(line, matchKind(line))
+	return kindCache.Add(line, classifyNormalizedLine(line))
 }
 
 // normalizeLine converts line to lower case and replaces each number with 1, except for a plain 0. For example, "Exit
@@ -116,7 +117,7 @@ func normalizeLine(line string) string {
 // The line must come from normalizeLine.
 var logPrefixPattern = regexp.MustCompile(`^\[?(\w{3} +|\d[-/]\d[-/])\d[ t]\d:\d:\d\S* +(\S+ \S+\[\d\]: )?`)
 
-func matchKind(line string) lineKind {
+func classifyNormalizedLine(line string) lineKind {
 	line = line[len(logPrefixPattern.FindString(line)):]
 	switch {
 	case framePattern.MatchString(line):

@@ -80,8 +80,8 @@ func FindMessage(output string) string {
 		return last
 	}
 	lines := classifyLastLines(output)
-	if i := slices.IndexFunc(lines, outputLine.namesCause); i >= 0 {
-		i += pickFromAdjacentErrors(lines[i:])
+	if i := slices.IndexFunc(lines, outputLine.explainsFailure); i >= 0 {
+		i += indexOfMostInformativeError(lines[i:])
 		if strings.HasSuffix(lines[i].text, ":") && i > 0 { // the reason is on the next line
 			return plain.SingleLine(lines[i].text+" "+lines[i-1].text, MaxMessageBytes)
 		}
@@ -96,7 +96,7 @@ type outputLine struct {
 	kind lineKind
 }
 
-func (l outputLine) namesCause() bool { return l.kind >= kindError }
+func (l outputLine) explainsFailure() bool { return l.kind >= kindError }
 
 // classifyLastLines classifies the lines at the end of output, and returns them last line first. It reads backward to
 // the nearest error that gives a cause. It also includes any errors directly above that line. It reads at most
@@ -125,12 +125,12 @@ func classifyLastLines(output string) (lines []outputLine) {
 	return lines
 }
 
-// pickFromAdjacentErrors returns the index of the most informative of several consecutive error lines. The lines are
-// ordered newest first.
+// indexOfMostInformativeError returns the index of the most informative of several consecutive error lines. The lines
+// are ordered newest first.
 //
 // It picks the newest line with a well-known reason, such as "permission denied". Later errors are often just
 // consequences. If no line has a well-known reason, it returns 0.
-func pickFromAdjacentErrors(lines []outputLine) int {
+func indexOfMostInformativeError(lines []outputLine) int {
 	for i, line := range lines {
 		if line.kind == kindReason {
 			return i

@@ -48,7 +48,7 @@ func (v *valueCounts) add(text string, count int) {
 
 // Add adds a line to the group. It keeps no reference to m.
 func (g *Group) Add(m *Message) {
-	if g.countAndCompare(m, 1) {
+	if g.countLinesAndCheckSameKey(m, 1) {
 		for i, v := range m.values {
 			g.values[i].add(m.Line[v.start:v.end], 1)
 		}
@@ -58,7 +58,7 @@ func (g *Group) Add(m *Message) {
 // Merge adds the lines of other to the group.
 func (g *Group) Merge(other *Group) {
 	g.isVaried = g.isVaried || other.isVaried
-	if other.count == 0 || !g.countAndCompare(&other.first, other.count) {
+	if other.count == 0 || !g.countLinesAndCheckSameKey(&other.first, other.count) {
 		return
 	}
 	for i, v := range other.values {
@@ -69,9 +69,9 @@ func (g *Group) Merge(other *Group) {
 	}
 }
 
-// countAndCompare counts m as count more lines of the group. It reports whether all lines still have the same fixed
-// text, ignoring values such as numbers and IDs. Recording m's values is left to the caller.
-func (g *Group) countAndCompare(m *Message, count int) bool {
+// countLinesAndCheckSameKey counts m as count more lines of the group. It reports whether all lines still have the same
+// fixed text, ignoring values such as numbers and IDs. Recording m's values is left to the caller.
+func (g *Group) countLinesAndCheckSameKey(m *Message, count int) bool {
 	if g.count == 0 {
 		g.first = Message{Line: m.Line, Key: slices.Clone(m.Key), values: slices.Clone(m.values)}
 		g.values = make([]valueCounts, len(m.values))

@@ -62,7 +62,7 @@ func (m *Message) parse(line string, nameLengthAt func(start int) int) {
 		case !isAlnum(c):
 			m.Key = append(m.Key, c)
 		default:
-			n = m.addWord(i)
+			n = m.parseWordAt(i)
 		}
 		i += n
 	}
@@ -74,9 +74,9 @@ func (m *Message) addMachineName(start, end int) {
 	m.values = append(m.values, valueSpan{start, end, true})
 }
 
-// addWord parses the word or address that begins at m.Line[start], and returns its length. It adds fixed text to m.Key,
-// and records addresses, numbers and IDs as values.
-func (m *Message) addWord(start int) (length int) {
+// parseWordAt parses the word or address that begins at m.Line[start], and returns its length. It adds fixed text to
+// m.Key, and records addresses, numbers and IDs as values.
+func (m *Message) parseWordAt(start int) (length int) {
 	rest := m.Line[start:]
 	if length = leadingAddressLength(rest); length > 0 {
 		m.addValue(start, start+length)

@@ -38,7 +38,7 @@ func (g *Group) Reparse(accept func(*Message) bool) bool {
 			}
 			return 0
 		})
-		if values, ok := g.valueCountsFor(&m); ok && !slices.Equal(m.Key, g.first.Key) && accept(&m) {
+		if values, ok := g.remapValueCounts(&m); ok && !slices.Equal(m.Key, g.first.Key) && accept(&m) {
 			*g = Group{first: m, count: g.count, values: values}
 			return true
 		}
@@ -46,11 +46,11 @@ func (g *Group) Reparse(accept func(*Message) bool) bool {
 	return false
 }
 
-// valueCountsFor converts the group's value counts to fit m, a new parse of the group's first line.
+// remapValueCounts converts the group's value counts to fit m, a new parse of the group's first line.
 //
 // A value that varies between lines must keep its exact position in m. If m splits or extends the value, the new counts
-// are unknown, and valueCountsFor returns false.
-func (g *Group) valueCountsFor(m *Message) ([]valueCounts, bool) {
+// are unknown, and remapValueCounts returns false.
+func (g *Group) remapValueCounts(m *Message) ([]valueCounts, bool) {
 	values := make([]valueCounts, len(m.values))
 	for i, v := range m.values {
 		values[i].add(m.Line[v.start:v.end], g.count)

@@ -20,7 +20,7 @@ const MaxNameLen = 200
 // Different names always have different results, so that a user who can name a job can't reach another job's log or
 // lock file. The escaping is reversible, and the hash distinguishes truncated names.
 func SafeName(name string) string {
-	if isPlainName(name) {
+	if isAlreadySafeName(name) {
 		return name
 	}
 	var b strings.Builder
@@ -49,9 +49,9 @@ func SafeName(name string) string {
 	}
 }
 
-// isPlainName is the fast path of SafeName. It reports whether name is ASCII and needs no escaping, like nearly all
-// names.
-func isPlainName(name string) bool {
+// isAlreadySafeName is the fast path of SafeName. It reports whether name is ASCII and needs no escaping, like nearly
+// all names.
+func isAlreadySafeName(name string) bool {
 	if name == "" || len(name) > MaxNameLen || name[0] == '.' {
 		return false
 	}

@@ -160,7 +160,7 @@ func (s *Store) Compact(firstNo, lastNo uint64) error {
 		s.replaceSegments(sources, out, nil)
 		return nil
 	}
-	c := compactor{store: s, out: out, index: idx, relocations: make(map[Key]*newFrameLocations)}
+	c := compactor{store: s, out: out, index: idx, relocations: make(map[Key]*relocatedFrames)}
 	defer c.close()
 	for _, seg := range s.segs[:start] {
 		if seg.dataBytes > c.index.liveBytes[uint32(seg.No)] {
@@ -184,7 +184,7 @@ func (s *Store) abortCompaction(sources []*segment, out *segment, err error) err
 		return storeErr
 	}
 	if removeErr := s.files.remove(out.fileName()); removeErr != nil {
-		return s.fail(fmt.Errorf("remove segment %d: %w", out.No, removeErr))
+		return s.markFailed(fmt.Errorf("remove segment %d: %w", out.No, removeErr))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -213,13 +213,13 @@ func (s *Store) CompactionErr() error {
 }
 
 // replaceSegments replaces the source segments of a compaction with the merged segment, and updates the index.
-func (s *Store) replaceSegments(sources []*segment, merged *segment, relocations map[Key]*newFrameLocations) {
+func (s *Store) replaceSegments(sources []*segment, merged *segment, relocations map[Key]*relocatedFrames) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.replaceSegmentsLocked(sources, merged, relocations)
 }
 
-func (s *Store) replaceSegmentsLocked(sources []*segment, merged *segment, relocations map[Key]*newFrameLocations) {
+func (s *Store) replaceSegmentsLocked(sources []*segment, merged *segment, relocations map[Key]*relocatedFrames) {
 	i := slices.Index(s.segs, sources[0])
 	s.segs = slices.Concat(s.segs[:i], []*segment{merged}, s.segs[i+len(sources):])
 	s.retired = append(s.retired, sources...)
@@ -236,8 +236,8 @@ func (s *Store) replaceSegmentsLocked(sources []*segment, merged *segment, reloc
 	}
 }
 
-// newFrameLocations records where a compaction has written one key's frames in the new segment.
-type newFrameLocations struct {
+// relocatedFrames records where a compaction has written one key's frames in the new segment.
+type relocatedFrames struct {
 	pos     uint64 // position of the next frame's data in the key's stream
 	extents []extent
 }
@@ -247,7 +247,7 @@ type compactor struct {
 	store       *Store
 	index       *frameIndex
 	earlierDead []segmentStats // stats of the segments before the range that have dead frames
-	relocations map[Key]*newFrameLocations
+	relocations map[Key]*relocatedFrames
 	out         *segment
 	outFile     *fileHandle
 	buf         []byte
@@ -315,7 +315,7 @@ func (c *compactor) recordNewLocationIfLive(r *record, oldSeg uint32, oldOff int
 			return false // the key was dropped after this frame and then reused
 		}
 		i := slices.IndexFunc(exts, func(ext extent) bool { return ext.seg >= oldSeg })
-		reloc = &newFrameLocations{pos: exts[i].pos}
+		reloc = &relocatedFrames{pos: exts[i].pos}
 		c.relocations[r.key] = reloc
 	}
 	outSeg := uint32(c.out.No)
@@ -359,12 +359,12 @@ func (c *compactor) flush() error {
 	if c.outFile == nil {
 		h, err := c.store.files.acquire(c.out.fileName(), true)
 		if err != nil {
-			return c.store.fail(fmt.Errorf("create segment %d: %w", c.out.No, err))
+			return c.store.markFailed(fmt.Errorf("create segment %d: %w", c.out.No, err))
 		}
 		c.outFile = h
 	}
 	if _, err := c.outFile.WriteAt(c.buf, c.out.flushed); err != nil {
-		return c.store.fail(fmt.Errorf("write segment %d: %w", c.out.No, err))
+		return c.store.markFailed(fmt.Errorf("write segment %d: %w", c.out.No, err))
 	}
 	c.out.flushed += int64(len(c.buf))
 	c.buf = c.buf[:0]

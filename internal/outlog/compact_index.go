@@ -36,12 +36,12 @@ func (c smallIndexEntry) toIndexEntry(run uint64) indexEntry {
 	}
 }
 
-// singleKeyRunIndex is a memory-saving index with room for only one key per run. Most runs have only one key, because
+// smallEntriesByRun is a memory-saving index with room for only one key per run. Most runs have only one key, because
 // they ran on one machine or their outputs were merged.
 //
 // Entries are grouped into pages of 64 consecutive run numbers. Run numbers have few gaps, so a key costs little more
 // than its 16-byte entry.
-type singleKeyRunIndex struct {
+type smallEntriesByRun struct {
 	pages map[uint64]runIndexPage // keyed by run / 64
 	count int
 }
@@ -54,13 +54,13 @@ type runIndexPage struct {
 
 // findPageAndPosition returns the page that covers the given run, the run's position in it, and whether the run has an
 // entry.
-func (ci *singleKeyRunIndex) findPageAndPosition(run uint64) (runIndexPage, int, bool) {
+func (ci *smallEntriesByRun) findPageAndPosition(run uint64) (runIndexPage, int, bool) {
 	page := ci.pages[run/64]
 	bit := uint64(1) << (run % 64)
 	return page, bits.OnesCount64(page.runBits & (bit - 1)), page.runBits&bit != 0
 }
 
-func (ci *singleKeyRunIndex) get(run uint64) (indexEntry, bool) {
+func (ci *smallEntriesByRun) get(run uint64) (indexEntry, bool) {
 	page, i, ok := ci.findPageAndPosition(run)
 	if !ok {
 		return indexEntry{}, false
@@ -70,7 +70,7 @@ func (ci *singleKeyRunIndex) get(run uint64) (indexEntry, bool) {
 
 // put stores e and reports whether it succeeded. It fails if e is too large for a smallIndexEntry, or if another key of
 // the same run is already stored. After a failure, ci has no entry for e's key.
-func (ci *singleKeyRunIndex) put(e *indexEntry) bool {
+func (ci *smallEntriesByRun) put(e *indexEntry) bool {
 	page, i, occupied := ci.findPageAndPosition(e.run)
 	compact, fits := toSmallIndexEntry(e)
 	switch {
@@ -88,7 +88,7 @@ func (ci *singleKeyRunIndex) put(e *indexEntry) bool {
 }
 
 // remove deletes the entry of run, which must exist.
-func (ci *singleKeyRunIndex) remove(run uint64) {
+func (ci *smallEntriesByRun) remove(run uint64) {
 	page, i, _ := ci.findPageAndPosition(run)
 	page = runIndexPage{page.runBits &^ (1 << (run % 64)), slices.Delete(page.entries, i, i+1)}
 	ci.count--

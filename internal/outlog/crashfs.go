@@ -93,7 +93,7 @@ func (c *CrashFS) Crash() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.crashCount++
-	nodes := c.reachableInodes()
+	nodes := c.inodesThatMaySurviveCrash()
 	lost := make(map[string]bool)
 	for _, change := range c.pendingChanges {
 		// Changes to one name survive in order. Once a change is lost, all later changes to that name are lost too.
@@ -113,9 +113,9 @@ func (c *CrashFS) Crash() {
 	c.names = maps.Clone(c.durable)
 }
 
-// reachableInodes returns all files that may survive a crash. The order is deterministic, so that the outcome depends
-// only on the seed.
-func (c *CrashFS) reachableInodes() []*inode {
+// inodesThatMaySurviveCrash returns all files that may survive a crash. The order is deterministic, so that the outcome
+// depends only on the seed.
+func (c *CrashFS) inodesThatMaySurviveCrash() []*inode {
 	var nodes []*inode
 	for _, name := range slices.Sorted(maps.Keys(c.durable)) {
 		nodes = append(nodes, c.durable[name])

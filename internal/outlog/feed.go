@@ -123,7 +123,7 @@ func (idx *frameIndex) dropExtentsBeforeSegment(k Key, firstKeptSeg uint32) {
 		return
 	}
 	o := idx.getOrCreateOverflow(&e)
-	idx.save(&e)
+	idx.saveEntry(&e)
 	i := slices.IndexFunc(o.extents, func(ext extent) bool { return ext.seg >= firstKeptSeg })
 	if i < 0 {
 		i = len(o.extents)

@@ -64,11 +64,11 @@ const entriesPerSlabBlock = 4096
 
 // frameIndex maps each key to the locations of its frames, and counts the undeleted bytes of each segment.
 //
-// A key's entry is stored in one of two places: in the memory-saving singleKeyRunIndex if it fits there, and otherwise
+// A key's entry is stored in one of two places: in the memory-saving smallEntriesByRun if it fits there, and otherwise
 // in idx.slab, a pool of full-size entries. Two hash tables find the entries in the pool, one by key and one by run.
 // Entries contain no pointers, so the garbage collector does not scan them.
 type frameIndex struct {
-	compact       singleKeyRunIndex
+	compact       smallEntriesByRun
 	slab          [][]indexEntry
 	slabUsed      uint32 // number of slab entries allocated so far, including freed ones
 	freeIDs       []uint32
@@ -81,7 +81,7 @@ type frameIndex struct {
 
 func newFrameIndex() *frameIndex {
 	return &frameIndex{
-		compact: singleKeyRunIndex{pages: make(map[uint64]runIndexPage)}, liveBytes: make(map[uint32]int64),
+		compact: smallEntriesByRun{pages: make(map[uint64]runIndexPage)}, liveBytes: make(map[uint32]int64),
 	}
 }
 
@@ -112,15 +112,15 @@ func (idx *frameIndex) find(k Key) (indexEntry, bool) {
 }
 
 // findOrNew returns a copy of the entry for k, or a new entry if there is none. The caller must pass the modified entry
-// to idx.save before it changes any other key.
+// to idx.saveEntry before it changes any other key.
 func (idx *frameIndex) findOrNew(k Key) indexEntry {
 	e, _ := idx.find(k)
 	e.run, e.target = k.Run, k.Target
 	return e
 }
 
-// save stores an entry that findOrNew returned.
-func (idx *frameIndex) save(e *indexEntry) {
+// saveEntry stores an entry that findOrNew returned.
+func (idx *frameIndex) saveEntry(e *indexEntry) {
 	k := e.key()
 	if slot, ok := idx.findKeySlot(k); ok {
 		*idx.entryAt(idx.byKey.slots[slot] - 1) = *e
@@ -307,7 +307,7 @@ func (idx *frameIndex) getOrCreateOverflow(e *indexEntry) *indexEntryOverflow {
 func (idx *frameIndex) addRecord(r *record, seg uint32, off int64) {
 	idx.dropKeysReplacedByPack(r.key, r.Seq)
 	e := new(idx.findOrNew(r.key))
-	defer idx.save(e)
+	defer idx.saveEntry(e)
 	var last extent
 	if e.overflowID != 0 {
 		if exts := idx.overflows[e.overflowID-1].extents; len(exts) > 0 {
@@ -355,7 +355,7 @@ func (idx *frameIndex) addFrameSizesToEntry(e *indexEntry, seq, stored, skipped 
 // lastSeg, it replaces k's extents (frame ranges) with newExtents.
 func (idx *frameIndex) replaceExtents(k Key, firstSeg, lastSeg uint32, newExtents []extent) {
 	e := new(idx.findOrNew(k))
-	defer idx.save(e)
+	defer idx.saveEntry(e)
 	if e.overflowID == 0 && len(newExtents) == 1 {
 		e.seg = newExtents[0].seg
 		e.off = newExtents[0].off

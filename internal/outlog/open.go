@@ -64,7 +64,7 @@ func (s *Store) Restore(m Manifest) error {
 	}
 	s.mu.RUnlock()
 	if err := s.loadManifest(m); err != nil {
-		return s.fail(err) // files may already have been truncated
+		return s.markFailed(err) // files may already have been truncated
 	}
 	return nil
 }
@@ -291,14 +291,14 @@ func (s *Store) readIndexFile(info SegmentInfo) (*segmentSummary, bool) {
 func (s *Store) writeIndexFile(info SegmentInfo, summary *segmentSummary, sync bool) error {
 	f, err := s.fs.Open(filepath.Join(s.dir, info.indexFileName()), true)
 	if err != nil {
-		return s.fail(fmt.Errorf("create index of segment %d: %w", info.No, err))
+		return s.markFailed(fmt.Errorf("create index of segment %d: %w", info.No, err))
 	}
 	_, err = f.WriteAt(encodeSummary(info, summary), 0)
 	if err == nil && sync {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
-		return s.fail(fmt.Errorf("write index of segment %d: %w", info.No, err))
+		return s.markFailed(fmt.Errorf("write index of segment %d: %w", info.No, err))
 	}
 	return nil
 }

@@ -171,7 +171,7 @@ func (s *Store) receiveSegment(want, offered SegmentInfo, r io.Reader) error {
 	isHead := s.isNewestSegment(want)
 	h, err := s.files.acquire(want.fileName(), wholeFile && !isHead)
 	if err != nil {
-		return s.fail(fmt.Errorf("open segment %d: %w", want.No, err))
+		return s.markFailed(fmt.Errorf("open segment %d: %w", want.No, err))
 	}
 	defer s.files.release(h)
 	got, err := s.copyToFile(h, io.LimitReader(r, size))
@@ -193,7 +193,7 @@ func (s *Store) receiveSegment(want, offered SegmentInfo, r io.Reader) error {
 		err = s.fs.SyncDir(s.dir)
 	}
 	if err != nil {
-		return s.fail(fmt.Errorf("sync segment %d: %w", want.No, err))
+		return s.markFailed(fmt.Errorf("sync segment %d: %w", want.No, err))
 	}
 	return nil
 }
@@ -211,7 +211,7 @@ func (s *Store) copyToFile(f File, r io.Reader) (checksumReader, error) {
 	for {
 		n, err := io.ReadFull(r, buf)
 		if _, writeErr := f.WriteAt(buf[:n], sum.off); writeErr != nil {
-			return sum, s.fail(writeErr)
+			return sum, s.markFailed(writeErr)
 		}
 		sum.crc = crc32.Update(sum.crc, castagnoli, buf[:n])
 		sum.off += int64(n)
@@ -245,7 +245,7 @@ func (s *Store) reindex() error {
 		idx := newFrameIndex()
 		allStats := make([]segmentStats, 0, len(sealed))
 		for _, seg := range sealed {
-			summary, err := s.loadSummary(s.viewWithReadLock(seg))
+			summary, err := s.loadSummary(s.lockAndViewSegment(seg))
 			if err != nil {
 				return s.markMissingIfDamaged(seg, err)
 			}
@@ -258,7 +258,7 @@ func (s *Store) reindex() error {
 	}
 }
 
-func (s *Store) viewWithReadLock(seg *segment) *segmentView {
+func (s *Store) lockAndViewSegment(seg *segment) *segmentView {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.viewOfSegment(seg)

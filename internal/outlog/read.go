@@ -69,9 +69,9 @@ func (s *Store) isReadPlanStale(plan *readPlan, v *segmentView) bool {
 	return s.epoch != plan.epoch || s.segs.findSameGeneration(v.info) == nil
 }
 
-// forEachFrameIgnoringPack calls yield for each frame stored directly under k, starting at fromSeq. Unlike Frames, it
+// forEachRawFrame calls yield for each frame stored directly under k, starting at fromSeq. Unlike Frames, it
 // does not look inside the run's pack (merged output).
-func (s *Store) forEachFrameIgnoringPack(k Key, wantPacked bool, fromSeq uint64, yield func(Frame) bool) error {
+func (s *Store) forEachRawFrame(k Key, wantPacked bool, fromSeq uint64, yield func(Frame) bool) error {
 	nextSeq, stopped := fromSeq, false
 	visit := func(r *record) bool {
 		if r.Seq < nextSeq {
@@ -103,9 +103,9 @@ func findExtentBySeq(exts []extent, seq uint64) int {
 	return max(i-1, 0)
 }
 
-// readAtIgnoringPack fills p from the frames stored directly under k, starting at byte off of their data. Unlike
+// readRawOutputAt fills p from the frames stored directly under k, starting at byte off of their data. Unlike
 // ReadAt, it does not look inside the run's pack (merged output).
-func (s *Store) readAtIgnoringPack(k Key, wantPacked bool, p []byte, off int64) (int, error) {
+func (s *Store) readRawOutputAt(k Key, wantPacked bool, p []byte, off int64) (int, error) {
 	n := 0
 	for {
 		from := uint64(off) + uint64(n)

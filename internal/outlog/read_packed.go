@@ -67,7 +67,7 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 	return s.withPackDirectory(k, func(p *packDirectory) error {
 		output, inPack := p.findTarget(k.Target)
 		if !inPack {
-			return s.forEachFrameIgnoringPack(k, p != nil, fromSeq, visit)
+			return s.forEachRawFrame(k, p != nil, fromSeq, visit)
 		}
 		text := make([]byte, p.textLen(output))
 		if err := s.readPackBytes(k.Run, p.data, text, int(p.textOffsets[output.textID])); err != nil {
@@ -82,7 +82,7 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 		if !more {
 			return nil
 		}
-		return ignoreErr(ErrNoOutput, s.forEachFrameIgnoringPack(k, true, fromSeq, visit))
+		return ignoreErr(ErrNoOutput, s.forEachRawFrame(k, true, fromSeq, visit))
 	})
 }
 
@@ -93,7 +93,7 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 //
 // It returns the same errors as Frames.
 func (s *Store) RawFramesOfPackedRun(k Key, yield func(Frame) bool) error {
-	return ignoreErr(errPackChanged, s.forEachFrameIgnoringPack(k, true, 0, yield))
+	return ignoreErr(errPackChanged, s.forEachRawFrame(k, true, 0, yield))
 }
 
 // ReadAt reads from the concatenated Data frames of k, like io.ReaderAt. It returns io.EOF if it reaches the current
@@ -106,7 +106,7 @@ func (s *Store) ReadAt(k Key, b []byte, off int64) (n int, err error) {
 		output, inPack := p.findTarget(k.Target)
 		n = 0
 		if !inPack {
-			n, err = s.readAtIgnoringPack(k, p != nil, b, off)
+			n, err = s.readRawOutputAt(k, p != nil, b, off)
 			return err
 		}
 		size := int64(p.textLen(output))
@@ -119,7 +119,7 @@ func (s *Store) ReadAt(k Key, b []byte, off int64) (n int, err error) {
 		if n == len(b) {
 			return nil
 		}
-		unpackedBytes, err := s.readAtIgnoringPack(k, true, b[n:], max(off-size, 0))
+		unpackedBytes, err := s.readRawOutputAt(k, true, b[n:], max(off-size, 0))
 		n += unpackedBytes
 		if errors.Is(err, ErrNoOutput) {
 			return io.EOF
@@ -192,7 +192,7 @@ func (s *Store) readPackBytes(run uint64, knownPrefix, dst []byte, off int) erro
 		copy(dst, knownPrefix[min(off, len(knownPrefix)):])
 		return nil
 	}
-	_, err := s.readAtIgnoringPack(PackKey(run), true, dst, int64(off))
+	_, err := s.readRawOutputAt(PackKey(run), true, dst, int64(off))
 	return err
 }
 

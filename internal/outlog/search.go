@@ -250,7 +250,7 @@ func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
 			continue
 		}
 		if r.key.Target == packTarget {
-			scanErr = errors.Join(scanErr, sr.collectAndSearchPack(&r, off))
+			scanErr = errors.Join(scanErr, sr.bufferPackAndSearchIfComplete(&r, off))
 		} else {
 			sr.searchFrame(&r, off)
 		}

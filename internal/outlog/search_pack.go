@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// saveOutputStartsBeforePacking remembers where each target's output starts, just before a run's outputs are merged
+// saveFirstFramePositions remembers where each target's output starts, just before a run's outputs are merged
 // into a pack. The merge removes the original frames from the index. Without the saved positions, a running search
 // would mistake those frames for deleted output. The caller must hold Store.mu.
-func (sr *searcher) saveOutputStartsBeforePacking(run uint64) {
+func (sr *searcher) saveFirstFramePositions(run uint64) {
 	idx := sr.store.index
 	for _, target := range idx.unpackedTargets(run) {
 		e, _ := idx.find(Key{run, target})
@@ -16,9 +16,9 @@ func (sr *searcher) saveOutputStartsBeforePacking(run uint64) {
 	}
 }
 
-// collectAndSearchPack buffers one frame of a pack (a run's merged outputs). After the last frame, it searches the
-// whole pack.
-func (sr *searcher) collectAndSearchPack(r *record, off int64) error {
+// bufferPackAndSearchIfComplete buffers one frame of a pack (a run's merged outputs). After the last frame, it searches
+// the whole pack.
+func (sr *searcher) bufferPackAndSearchIfComplete(r *record, off int64) error {
 	if r.Seq == 1 || r.key != sr.packKey {
 		sr.packKey = r.key
 		sr.packBuf = sr.packBuf[:0]

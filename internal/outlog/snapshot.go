@@ -34,16 +34,16 @@ func (s *Store) Sync(m Manifest) error {
 	s.syncMu.Lock()
 	defer s.syncMu.Unlock()
 	for n := range m.Segments {
-		if err := s.syncManifestEntry(&m, n); err != nil {
+		if err := s.syncNthSegment(&m, n); err != nil {
 			return err
 		}
 	}
 	return s.syncDir()
 }
 
-// syncManifestEntry syncs the segment m.Segments[n]. It holds filesMu so that a concurrent Restore can't remove the
+// syncNthSegment syncs the segment m.Segments[n]. It holds filesMu so that a concurrent Restore can't remove the
 // file, which would look like a disk failure.
-func (s *Store) syncManifestEntry(m *Manifest, n int) error {
+func (s *Store) syncNthSegment(m *Manifest, n int) error {
 	s.filesMu.Lock()
 	defer s.filesMu.Unlock()
 	s.mu.RLock()
@@ -64,7 +64,7 @@ func (s *Store) syncDir() error {
 		return nil
 	}
 	if err := s.fs.SyncDir(s.dir); err != nil {
-		return s.fail(fmt.Errorf("sync output directory: %w", err))
+		return s.markFailed(fmt.Errorf("sync output directory: %w", err))
 	}
 	return nil
 }
@@ -127,16 +127,16 @@ func (s *Store) viewOfSegment(seg *segment) *segmentView {
 func (s *Store) syncSegmentFile(v *segmentView, info SegmentInfo) error {
 	h, err := s.files.acquire(info.fileName(), false)
 	if err != nil {
-		return s.fail(fmt.Errorf("open segment %d: %w", info.No, err))
+		return s.markFailed(fmt.Errorf("open segment %d: %w", info.No, err))
 	}
 	defer s.files.release(h)
 	if unflushed := info.Bytes - v.flushed; unflushed > 0 {
 		if _, err := h.WriteAt(v.tail[:unflushed], v.flushed); err != nil {
-			return s.fail(fmt.Errorf("write segment %d: %w", info.No, err))
+			return s.markFailed(fmt.Errorf("write segment %d: %w", info.No, err))
 		}
 	}
 	if err := h.Sync(); err != nil {
-		return s.fail(fmt.Errorf("sync segment %d: %w", info.No, err))
+		return s.markFailed(fmt.Errorf("sync segment %d: %w", info.No, err))
 	}
 	return nil
 }
@@ -150,7 +150,7 @@ func (s *Store) ensureIndexFile(info SegmentInfo) error {
 	// Only a restart repairs a failure here. Open then truncates the files to an older snapshot, and the Raft log still
 	// has the data.
 	if err != nil {
-		return s.fail(fmt.Errorf("check segment %d: %w", info.No, err))
+		return s.markFailed(fmt.Errorf("check segment %d: %w", info.No, err))
 	}
 	return s.writeIndexFile(info, summary, true)
 }

@@ -147,7 +147,7 @@ func (s *Store) bufferFrame(r *record) int {
 	}
 	if isLastPackPart(r.key, r.Seq) {
 		for _, sr := range s.searches {
-			sr.saveOutputStartsBeforePacking(r.key.Run)
+			sr.saveFirstFramePositions(r.key.Run)
 		}
 	}
 	switch r.Kind {
@@ -186,11 +186,11 @@ func (s *Store) startSegment(segNo uint64) error {
 	}
 	h, err := s.files.acquire(seg.fileName(), true)
 	if err != nil {
-		return s.fail(fmt.Errorf("create segment %d: %w", segNo, err))
+		return s.markFailed(fmt.Errorf("create segment %d: %w", segNo, err))
 	}
 	defer s.files.release(h)
 	if _, err := h.WriteAt([]byte(segmentMagic), 0); err != nil {
-		return s.fail(fmt.Errorf("write segment %d: %w", segNo, err))
+		return s.markFailed(fmt.Errorf("write segment %d: %w", segNo, err))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -223,11 +223,11 @@ func (s *Store) flush() error {
 func (s *Store) writeAt(name string, p []byte, off int64) error {
 	h, err := s.files.acquire(name, false)
 	if err != nil {
-		return s.fail(fmt.Errorf("open %s: %w", name, err))
+		return s.markFailed(fmt.Errorf("open %s: %w", name, err))
 	}
 	defer s.files.release(h)
 	if _, err := h.WriteAt(p, off); err != nil {
-		return s.fail(fmt.Errorf("write %s: %w", name, err))
+		return s.markFailed(fmt.Errorf("write %s: %w", name, err))
 	}
 	return nil
 }
@@ -240,8 +240,9 @@ func (s *Store) Err() error {
 	return s.failErr
 }
 
-// fail marks the store as permanently failed with err, unless it has already failed. It returns the first failure.
-func (s *Store) fail(err error) error {
+// markFailed marks the store as permanently failed with err, unless it has already failed. It returns the first
+// failure.
+func (s *Store) markFailed(err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.failErr == nil {

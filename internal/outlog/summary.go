@@ -167,7 +167,7 @@ func (idx *frameIndex) addSummary(seg uint32, summary *segmentSummary) {
 			e := idx.findOrNew(it.key)
 			idx.appendExtent(&e, newExtent(e.storedBytes, it.firstSeq, seg, it.off, int(it.diskBytes)))
 			idx.addFrameSizesToEntry(&e, it.lastSeq, it.storedBytes, it.skippedBytes)
-			idx.save(&e)
+			idx.saveEntry(&e)
 		}
 	}
 }

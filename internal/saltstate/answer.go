@@ -13,7 +13,7 @@ import (
 // Answer is what salt-call returned after applying Salt states, without the diffs of changed files. The zero value
 // means that Salt gave no result.
 type Answer struct {
-	mask Mask
+	mask MaskSecretsFunc
 	// isComplete is true if the whole answer was read, and consisted only of state results.
 	isComplete bool
 	// runNumbers holds the run number of each result of each state, including those that were already correct. A state
@@ -27,9 +27,9 @@ type Answer struct {
 	looksLikeOrchestration, hasOrchestration bool
 }
 
-// Mask is a function that hides the secrets in a text. Every text from Salt must be masked before it is split,
-// shortened or reformatted.
-type Mask func(text string) string
+// MaskSecretsFunc is a function that hides the secrets in a text. Every text from Salt must be masked before it is
+// split, shortened or reformatted.
+type MaskSecretsFunc func(text string) string
 
 type stateID struct{ function, id string }
 
@@ -42,7 +42,7 @@ const maxAnswerStartBytes = 48
 // ReadAnswer reads the standard output of `salt-call --out=json` to its end, and returns the last JSON result in it. It
 // skips all other text, because Salt states may print to the same output. It decodes one state at a time, and never
 // holds the whole output in memory.
-func ReadAnswer(stdout io.Reader, mask Mask) Answer {
+func ReadAnswer(stdout io.Reader, mask MaskSecretsFunc) Answer {
 	var answer Answer
 	in := bufio.NewReader(stdout)
 	for {
@@ -64,14 +64,14 @@ func ReadAnswer(stdout io.Reader, mask Mask) Answer {
 }
 
 // decodeAnswer decodes the JSON output of salt-call, which has the form {"local": RESULT}.
-func decodeAnswer(dec *json.Decoder, mask Mask) Answer {
+func decodeAnswer(dec *json.Decoder, mask MaskSecretsFunc) Answer {
 	for range 2 { // the brace and the key
 		if _, err := dec.Token(); err != nil {
 			return Answer{}
 		}
 	}
 	answer := Answer{mask: mask, isComplete: true, runNumbers: map[stateID][]float64{}}
-	err := answer.decodeValue(dec)
+	err := answer.decodeReturnValue(dec)
 	end, endErr := dec.Token()
 	lacksStates := answer.looksLikeOrchestration && !answer.hasOrchestration
 	if err != nil || endErr != nil || end != json.Delim('}') || lacksStates {
@@ -80,16 +80,16 @@ func decodeAnswer(dec *json.Decoder, mask Mask) Answer {
 	return answer
 }
 
-// decodeValue decodes the return value of a Salt function such as state.apply into a. The value is normally an object
-// with the result of each state. It may also be a list of errors or a string.
-func (a *Answer) decodeValue(dec *json.Decoder) error {
+// decodeReturnValue decodes the return value of a Salt function such as state.apply into a. The value is normally an
+// object with the result of each state. It may also be a list of errors or a string.
+func (a *Answer) decodeReturnValue(dec *json.Decoder) error {
 	token, err := dec.Token()
 	if err != nil {
 		return err
 	}
 	switch token {
 	case json.Delim('{'):
-		return decodeMembers(dec, a.decodeMember)
+		return decodeMembers(dec, a.decodeReturnObjectMember)
 	case json.Delim('['):
 		a.isComplete = false
 		for dec.More() {
@@ -123,8 +123,8 @@ func decodeMembers(dec *json.Decoder, decode func(dec *json.Decoder, key string)
 	return err
 }
 
-// decodeMember decodes one member of the mapping that a state function returned.
-func (a *Answer) decodeMember(dec *json.Decoder, key string) error {
+// decodeReturnObjectMember decodes one member of the mapping that a state function returned.
+func (a *Answer) decodeReturnObjectMember(dec *json.Decoder, key string) error {
 	switch {
 	case strings.Contains(key, keySeparator):
 		return a.decodeState(dec, key)
@@ -149,7 +149,7 @@ func (a *Answer) decodeOrchestration(dec *json.Decoder) error {
 		return errors.Join(err, errors.New("the orchestration has no result"))
 	}
 	a.hasOrchestration = true
-	return decodeMembers(dec, func(dec *json.Decoder, _ string) error { return a.decodeValue(dec) })
+	return decodeMembers(dec, func(dec *json.Decoder, _ string) error { return a.decodeReturnValue(dec) })
 }
 
 // decodeMessage decodes the next JSON value. If it is a string, it masks its secrets and adds it to a.messages.

@@ -38,7 +38,8 @@ const waitInQueue = "queue=100"
 
 // AppliesStates reports whether the call applies Salt states and returns a result for each, as state.apply does.
 func (c Call) AppliesStates() bool {
-	return c.canQueue() || c.isOneOf(unqueuedStateFunctions...) || slices.Contains(orchestrationRunners, c.runnerName())
+	return c.acceptsQueueArg() || c.isOneOf(unqueuedStateFunctions...) ||
+		slices.Contains(orchestrationRunners, c.runnerName())
 }
 
 // AppliesStatesWithoutSummary reports whether the call seems to apply Salt states through a function whose result this
@@ -54,7 +55,7 @@ func StateFunctions() []string { return slices.Concat(stateFunctions, unqueuedSt
 // for all of them.
 func (c Call) IsMock() bool { return c.AppliesStates() && isPythonTruthy(c.keywordArg("mock")) }
 
-func (c Call) canQueue() bool { return c.isOneOf(stateFunctions...) }
+func (c Call) acceptsQueueArg() bool { return c.isOneOf(stateFunctions...) }
 
 func (c Call) isOneOf(functions ...string) bool {
 	return len(c) > 0 && slices.Contains(functions, c[0])
@@ -84,7 +85,7 @@ func (c Call) IsTest() bool {
 
 // HasQueueTrue reports whether the call applies states with the argument queue=True. If another state run is active,
 // such a call hands its work to the minion, and salt-call exits with 0 before any state is applied.
-func (c Call) HasQueueTrue() bool { return c.canQueue() && isTrue(c.keywordArg("queue")) }
+func (c Call) HasQueueTrue() bool { return c.acceptsQueueArg() && isTrue(c.keywordArg("queue")) }
 
 // WithWaitInQueue returns the call with queue=100 added, so that salt-call waits for other state runs on the machine.
 // It returns the call unchanged in two cases:
@@ -92,7 +93,7 @@ func (c Call) HasQueueTrue() bool { return c.canQueue() && isTrue(c.keywordArg("
 //   - The Salt function doesn't accept "queue".
 func (c Call) WithWaitInQueue() Call {
 	queue := c.keywordArg("queue")
-	if _, err := strconv.Atoi(queue); err == nil || isFalse(queue) || !c.canQueue() {
+	if _, err := strconv.Atoi(queue); err == nil || isFalse(queue) || !c.acceptsQueueArg() {
 		return c
 	}
 	isQueue := func(arg string) bool { return strings.HasPrefix(arg, "queue=") }

@@ -64,14 +64,14 @@ func ParseLine(text string) (Line, bool) {
 			continue
 		}
 		function, rest, _ := strings.Cut(rest, " ")
-		id, cause := cutID(rest)
+		id, cause := splitStateIDAndCause(rest)
 		return Line{outcome, function, id, cause}, strings.Contains(function, ".") && rest != ""
 	}
 	return Line{}, false
 }
 
-// cutID splits text of the form "ID: CAUSE". The ID may be quoted, and the cause may be absent.
-func cutID(text string) (id, cause string) {
+// splitStateIDAndCause splits text of the form "ID: CAUSE". The ID may be quoted, and the cause may be absent.
+func splitStateIDAndCause(text string) (id, cause string) {
 	if quoted, err := strconv.QuotedPrefix(text); err == nil && text[0] == '"' {
 		id, _ = strconv.Unquote(quoted) // QuotedPrefix has validated the syntax
 		return id, strings.TrimPrefix(text[len(quoted):], ": ")

@@ -23,15 +23,15 @@ func (r *pythonJSONReader) Read(p []byte) (int, error) {
 			r.inString = c != '"' && c != '\n' // a newline ends a string in a truncated answer
 		default:
 			r.inString = c == '"'
-			p[i] = r.replaceNonFiniteByte(c)
+			p[i] = r.replaceNaNAndInfinity(c)
 		}
 	}
 	return n, err
 }
 
-// replaceNonFiniteByte rewrites NaN to 0.0 and Infinity to 0.000000, one byte per call. It returns all other bytes
+// replaceNaNAndInfinity rewrites NaN to 0.0 and Infinity to 0.000000, one byte per call. It returns all other bytes
 // unchanged. It treats every N or I as the start of NaN or Infinity, so c must be outside a JSON string.
-func (r *pythonJSONReader) replaceNonFiniteByte(c byte) byte {
+func (r *pythonJSONReader) replaceNaNAndInfinity(c byte) byte {
 	if r.word == "" || r.word[0] != c {
 		switch c {
 		case 'N':

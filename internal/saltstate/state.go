@@ -27,7 +27,7 @@ var commandFunctionPrefixes = []string{
 	"cmd.", "cron.present", "cron.absent", "at.", "incron.", "mysql_query.", "junos.cli", "junos.rpc", "nxos.config_",
 }
 
-func nameIsCommand(function string) bool {
+func takesCommandAsNameArg(function string) bool {
 	hasPrefix := func(prefix string) bool { return strings.HasPrefix(function, prefix) }
 	return slices.ContainsFunc(commandFunctionPrefixes, hasPrefix)
 }
@@ -63,7 +63,7 @@ type stateResult struct {
 
 // toResult converts s to a stateResult. key is the state's key in Salt's output, which holds its module, ID, name and
 // function. It returns false if the state succeeded without changes.
-func (s *rawState) toResult(key string, mask Mask) (stateResult, bool) {
+func (s *rawState) toResult(key string, mask MaskSecretsFunc) (stateResult, bool) {
 	parts := strings.Split(key, keySeparator)
 	function := strings.Join(strings.Fields(parts[0]+"."+parts[len(parts)-1]), "_")
 	idAndName := strings.Split(mask(strings.Join(parts[1:max(len(parts)-1, 2)], keySeparator)), keySeparator)
@@ -72,7 +72,7 @@ func (s *rawState) toResult(key string, mask Mask) (stateResult, bool) {
 		result.ID = mask(id)
 	}
 	var command string
-	if nameIsCommand(function) {
+	if takesCommandAsNameArg(function) {
 		command = strings.Join(idAndName[1:], keySeparator)
 	} else if len(idAndName) == 2 {
 		result.name = idAndName[1]
@@ -97,8 +97,9 @@ func (s *rawState) toResult(key string, mask Mask) (stateResult, bool) {
 		if strings.HasPrefix(comment, "State '"+function+"' was not found") { // it may be a misspelled cmd.run
 			result.name = keepFirstWord(result.name)
 		}
-		result.Cause = cmp.Or(commandFailure(s.Changes, mask), s.orchestrationStepFailure(function, result.name, mask),
-			firstFileFailure(comment, result.name), condenseMessage(comment))
+		result.Cause = cmp.Or(describeCommandFailure(s.Changes, mask),
+			s.describeOrchestrationFailure(function, result.name, mask),
+			describeFirstFailedFile(comment, result.name), condenseMessage(comment))
 	}
 	return result, true
 }
@@ -142,10 +143,10 @@ func (s *rawState) commentText() string {
 	return strings.Join(texts, "\n")
 }
 
-// commandFailure returns the exit code and last output lines of a failed command, given the "changes" field of its Salt
-// state. It returns "" if that field describes no failed command. The state's "comment" field is not used, because it
-// only repeats the command, which may contain a secret.
-func commandFailure(changes json.RawMessage, mask Mask) string {
+// describeCommandFailure returns the exit code and last output lines of a failed command, given the "changes" field of
+// its Salt state. It returns "" if that field describes no failed command. The state's "comment" field is not used,
+// because it only repeats the command, which may contain a secret.
+func describeCommandFailure(changes json.RawMessage, mask MaskSecretsFunc) string {
 	var command struct {
 		Retcode        int
 		Stdout, Stderr string
@@ -163,15 +164,15 @@ func commandFailure(changes json.RawMessage, mask Mask) string {
 	if output == "" {
 		return cause
 	}
-	return cause + ": " + lastLines(output)
+	return cause + ": " + joinLastOutputLines(output)
 }
 
 var commandTimeoutPattern = regexp.MustCompile(`Timed out after [0-9.]+ seconds$`)
 
-// lastLines joins the last lines of a failed command's output into one line. The limits are maxCommandLines and
-// maxCauseBytes. The last line alone is often too little: systemctl, for example, prints the problem and then a line of
-// advice.
-func lastLines(output string) string {
+// joinLastOutputLines joins the last lines of a failed command's output into one line. The limits are maxCommandLines
+// and maxCauseBytes. The last line alone is often too little: systemctl, for example, prints the problem and then a
+// line of advice.
+func joinLastOutputLines(output string) string {
 	lines := strings.Split(output, "\n")
 	last := len(lines) - 1
 	text := condenseMessage(lines[last])
@@ -185,10 +186,10 @@ func lastLines(output string) string {
 	return text
 }
 
-// firstFileFailure extracts the cause of a failed file.recurse state from Salt's comment. The comment has a section for
-// each file below dir. The result shows the first failed file in alphabetical order, followed by a count such as
-// "(and 2 more)". It is "" if the comment has a different format.
-func firstFileFailure(comment, dir string) string {
+// describeFirstFailedFile extracts the cause of a failed file.recurse state from Salt's comment. The comment has a
+// section for each file below dir. The result shows the first failed file in alphabetical order, followed by a count
+// such as "(and 2 more)". It is "" if the comment has a different format.
+func describeFirstFailedFile(comment, dir string) string {
 	heading := "#### " + strings.TrimRight(dir, "/")
 	if dir == "" || !strings.HasPrefix(comment, heading) {
 		return ""

@@ -83,7 +83,7 @@ func (f *StderrFilter) endLine() {
 		line = colorPattern.ReplaceAllString(line, "")
 	}
 	if record := logRecordPattern.FindStringSubmatch(line); record != nil {
-		f.beginRecord(strings.TrimSpace(record[1]), record[2])
+		f.beginLogRecord(strings.TrimSpace(record[1]), record[2])
 		return
 	}
 	switch {
@@ -99,31 +99,31 @@ func (f *StderrFilter) endLine() {
 	case f.inTraceback:
 		f.inTraceback = false
 		if exceptionPattern.MatchString(line) {
-			f.keep(line)
+			f.recordErrorMessage(line)
 		}
 	case exitMessagePattern.MatchString(line):
 		f.hasLogged = true
 		f.inKeptRecord = false
-		f.keep(line)
+		f.recordErrorMessage(line)
 	case f.hasLogged || otherLogPattern.MatchString(line):
 		f.hasLogged = true
 		f.inKeptRecord = false
 	default:
-		f.keep(line)
+		f.recordErrorMessage(line)
 	}
 }
 
-func (f *StderrFilter) beginRecord(level, message string) {
+func (f *StderrFilter) beginLogRecord(level, message string) {
 	isError := level == "ERROR" || level == "CRITICAL"
 	f.hasLogged = true
 	f.inTraceback = false
 	f.inKeptRecord = isError && sentencePattern.MatchString(message) && !stateDetailPattern.MatchString(message)
 	if f.inKeptRecord {
-		f.keep(message)
+		f.recordErrorMessage(message)
 	}
 }
 
-func (f *StderrFilter) keep(line string) {
+func (f *StderrFilter) recordErrorMessage(line string) {
 	message := condenseMessage(pythonDataPattern.ReplaceAllString(line, "…"))
 	if message == "" {
 		return

@@ -18,12 +18,12 @@ var (
 		`^(ERROR\b|The minion function caused an exception|Passed invalid arguments|'[\w.]+' is not available)`)
 )
 
-// orchestrationStepFailure returns the reason why a step of a Salt orchestration failed. It reads the step's nested
+// describeOrchestrationFailure returns the reason why a step of a Salt orchestration failed. It reads the step's nested
 // results, because Salt's own comment only lists the failed minions. It returns "" for an ordinary state, or if the
 // reason is unknown.
 //
 // function is the step's Salt function, such as salt.state. name is the step's "name" argument.
-func (s *rawState) orchestrationStepFailure(function, name string, mask Mask) string {
+func (s *rawState) describeOrchestrationFailure(function, name string, mask MaskSecretsFunc) string {
 	if !slices.Contains([]string{"salt.state", "salt.function", "salt.runner"}, function) {
 		return ""
 	}
@@ -36,7 +36,7 @@ func (s *rawState) orchestrationStepFailure(function, name string, mask Mask) st
 	}
 	appliesStates := function == "salt.state" || strings.HasPrefix(name, "state.")
 	if function == "salt.runner" && appliesStates {
-		return nestedStatesFailure(changes.ByRunner, mask)
+		return describeNestedStatesFailure(changes.ByRunner, mask)
 	}
 	match := failedMinionsPattern.FindStringSubmatch(mask(s.commentText()))
 	if match == nil {
@@ -51,9 +51,9 @@ func (s *rawState) orchestrationStepFailure(function, name string, mask Mask) st
 	case string(result) == "false":
 		cause = "returned False, or no answer"
 	case appliesStates:
-		cause = nestedStatesFailure(result, mask)
+		cause = describeNestedStatesFailure(result, mask)
 	default:
-		cause = functionFailure(name, result, mask)
+		cause = describeFunctionFailure(name, result, mask)
 	}
 	if cause == "" {
 		return ""
@@ -64,19 +64,19 @@ func (s *rawState) orchestrationStepFailure(function, name string, mask Mask) st
 	return condenseMessage(first) + ": " + cause
 }
 
-// nestedStatesFailure explains in one line why an orchestration step failed. result holds the results of the step's
-// Salt states. It summarizes them like a job's states, and returns the summary's last line. It returns "" if nothing
-// failed.
-func nestedStatesFailure(result json.RawMessage, mask Mask) string {
+// describeNestedStatesFailure explains in one line why an orchestration step failed. result holds the results of the
+// step's Salt states. It summarizes them like a job's states, and returns the summary's last line. It returns "" if
+// nothing failed.
+func describeNestedStatesFailure(result json.RawMessage, mask MaskSecretsFunc) string {
 	dec := json.NewDecoder(bytes.NewReader(result))
 	dec.UseNumber()
 	answer := Answer{mask: mask, runNumbers: map[stateID][]float64{}}
-	if answer.decodeValue(dec) != nil {
+	if answer.decodeReturnValue(dec) != nil {
 		return ""
 	}
 	lines, exitCode := answer.summarizeStates(false)
 	if exitCode != ExitStateFailed {
-		lines = answer.describeMessages()
+		lines = answer.messagesAsErrorLines()
 	}
 	if len(lines) == 0 {
 		return ""
@@ -84,19 +84,19 @@ func nestedStatesFailure(result json.RawMessage, mask Mask) string {
 	return lines[len(lines)-1]
 }
 
-// functionFailure returns the reason why a Salt function failed. That is either the end of a command's output or an
-// error from Salt. Any other result could contain a secret, so it returns "" instead.
-func functionFailure(function string, result json.RawMessage, mask Mask) string {
+// describeFunctionFailure returns the reason why a Salt function failed. That is either the end of a command's output
+// or an error from Salt. Any other result could contain a secret, so it returns "" instead.
+func describeFunctionFailure(function string, result json.RawMessage, mask MaskSecretsFunc) string {
 	var text string
 	if json.Unmarshal(result, &text) != nil {
-		return commandFailure(result, mask)
+		return describeCommandFailure(result, mask)
 	}
 	text = strings.TrimSpace(mask(text))
 	if strings.HasPrefix(text, "Passed invalid arguments") {
 		text, _, _ = strings.Cut(text, "\n") // the function's manual follows
 	}
 	if strings.HasPrefix(function, "cmd.") {
-		return cmp.Or(commandTimeoutPattern.FindString(text), lastLines(text))
+		return cmp.Or(commandTimeoutPattern.FindString(text), joinLastOutputLines(text))
 	}
 	if functionErrorPattern.MatchString(text) {
 		return condenseMessage(text)

@@ -54,7 +54,7 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 		if isTest && state.Outcome == Changed {
 			state.Outcome = WouldChange
 		}
-		state.ID += a.multiNameSuffix(state)
+		state.ID += a.suffixForDuplicateStateID(state)
 		if state.hasChanges && !isTest {
 			changes = append(changes, Line{Outcome: Changed, Function: state.Function, ID: state.ID}.String())
 		}
@@ -87,12 +87,12 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 	}
 }
 
-// multiNameSuffix returns a suffix that tells apart results with the same state ID. A Salt state with a "names" list
-// has one result for each name. For all other states, the suffix is "".
+// suffixForDuplicateStateID returns a suffix that tells apart results with the same state ID. A Salt state with a
+// "names" list has one result for each name. For all other states, the suffix is "".
 //
 // The suffix is normally the name, such as " (nginx)". Commands may contain secrets, so they are numbered in execution
 // order instead, as in " (command 2)".
-func (a Answer) multiNameSuffix(state stateResult) string {
+func (a Answer) suffixForDuplicateStateID(state stateResult) string {
 	runNumbers := a.runNumbers[stateID{state.Function, state.ID}]
 	if len(runNumbers) == 1 {
 		return ""
@@ -130,7 +130,7 @@ func (a Answer) describeError(process SaltCallExit) (lines []string) {
 			return []string{ErrorLine(message)}
 		}
 	}
-	if lines = a.describeMessages(); len(lines) > 0 {
+	if lines = a.messagesAsErrorLines(); len(lines) > 0 {
 		return lines
 	}
 	last := ErrorLine(fmt.Sprintf("no usable result from salt-call (exit code %d)", process.ExitCode))
@@ -146,9 +146,9 @@ func (a Answer) describeError(process SaltCallExit) (lines []string) {
 	return append(lines, last)
 }
 
-// describeMessages returns an error line for each message that Salt returned in place of state results. The first
+// messagesAsErrorLines returns an error line for each message that Salt returned in place of state results. The first
 // message is moved to the end, because overviews of runs show only the last line.
-func (a Answer) describeMessages() (lines []string) {
+func (a Answer) messagesAsErrorLines() (lines []string) {
 	heading := ""
 	for _, message := range a.messages {
 		message = condenseMessage(message)

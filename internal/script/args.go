@@ -19,13 +19,14 @@ var harmlessPrograms = strings.Fields(`
 	tput dig host nslookup ping mailq postqueue exim dpkg dpkg-query rpm trap wait umask ulimit
 `)
 
-// launcherSyntax describes the arguments of a prefix command: a program such as nice or sudo that runs another program.
-type launcherSyntax struct {
+// prefixCommandSyntax describes the arguments of a prefix command: a program such as nice or sudo that runs another
+// program.
+type prefixCommandSyntax struct {
 	optionsWithValue string // the letters of the short options that take a value
 	positionalArgs   int    // number of positional arguments before the other program's name
 }
 
-var prefixCommands = map[string]launcherSyntax{
+var prefixCommands = map[string]prefixCommandSyntax{
 	"nice":        {"n", 0},
 	"ionice":      {"cnpPu", 0},
 	"timeout":     {"ks", 1},
@@ -48,10 +49,11 @@ var prefixCommands = map[string]launcherSyntax{
 	"systemd-cat": {"tp", 0},
 }
 
-var sshCommand = launcherSyntax{"BbcDEeFIiJLlmOopQRSWw", 1}
+var sshCommand = prefixCommandSyntax{"BbcDEeFIiJLlmOopQRSWw", 1}
 
-// stripLauncherArgs skips the arguments of a prefix command such as sudo or nice. It returns the command that follows.
-func (c launcherSyntax) stripLauncherArgs(args []string) []string {
+// extractInnerCommand skips the arguments of a prefix command such as sudo or nice. It returns the command that
+// follows.
+func (c prefixCommandSyntax) extractInnerCommand(args []string) []string {
 	for remaining := c.positionalArgs; len(args) > 0; args = args[1:] {
 		arg := args[0]
 		takesValue := len(arg) == 2 && arg[0] == '-' && strings.Contains(c.optionsWithValue, arg[1:])
@@ -70,16 +72,16 @@ func (c launcherSyntax) stripLauncherArgs(args []string) []string {
 	return nil
 }
 
-// effectiveCommand returns the command that args finally runs, after removing prefixes such as sudo and nice. The
+// stripPrefixCommands returns the command that args finally runs, after removing prefixes such as sudo and nice. The
 // result is the program's base name followed by its arguments.
-func effectiveCommand(args []string) []string {
+func stripPrefixCommands(args []string) []string {
 	for len(args) > 0 {
 		name := path.Base(args[0])
 		prefix, ok := prefixCommands[name]
 		if !ok {
 			return append([]string{name}, args[1:]...)
 		}
-		args = prefix.stripLauncherArgs(args[1:])
+		args = prefix.extractInnerCommand(args[1:])
 	}
 	return nil
 }
@@ -93,8 +95,8 @@ var shells = []string{"sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser"
 //   - The shell is started with pipefail.
 //   - The script is passed to ssh and has no pipe.
 func nestedShellScript(args []string) (script string, ok bool) {
-	if command := effectiveCommand(args); len(command) > 0 && command[0] == "ssh" {
-		script = strings.Join(sshCommand.stripLauncherArgs(command[1:]), " ")
+	if command := stripPrefixCommands(args); len(command) > 0 && command[0] == "ssh" {
+		script = strings.Join(sshCommand.extractInnerCommand(command[1:]), " ")
 		return script, strings.Contains(script, "|")
 	} else if len(command) > 0 && slices.Contains(harmlessPrograms, command[0]) {
 		return "", false

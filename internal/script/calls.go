@@ -64,7 +64,7 @@ func FindCalls(command, program string) (calls [][]string) {
 	for _, stmt := range parseScript(command) {
 		syntax.Walk(stmt, func(node syntax.Node) bool {
 			if call, ok := node.(*syntax.CallExpr); ok {
-				if args := effectiveCommand(callArgs(call)); len(args) > 0 && path.Base(args[0]) == program {
+				if args := stripPrefixCommands(callArgs(call)); len(args) > 0 && path.Base(args[0]) == program {
 					calls = append(calls, args[1:])
 				}
 			}

@@ -139,7 +139,7 @@ func (f *hiddenFailureFinder) visitPipeOrAndOrList(cmd *syntax.BinaryCmd, hasLat
 	// With "|| true", the script ignores a failure on purpose.
 	ignoresFailure := cmd.Op == syntax.OrStmt && isCallTo(cmd.Y, "true", ":")
 	if isPipe && !mayStopReadingEarly(cmd.Y) {
-		f.found = HiddenFailure{firstProgramThatMustSucceed(cmd.X), hasLaterCommands}
+		f.found = HiddenFailure{firstCriticalProgram(cmd.X), hasLaterCommands}
 		if f.found.Program != "" {
 			return
 		}
@@ -156,7 +156,7 @@ func mayStopReadingEarly(last *syntax.Stmt) bool {
 	if !ok {
 		return false
 	}
-	args := effectiveCommand(callArgs(call))
+	args := stripPrefixCommands(callArgs(call))
 	if len(args) == 0 {
 		return false
 	}
@@ -168,9 +168,9 @@ func mayStopReadingEarly(last *syntax.Stmt) bool {
 	})
 }
 
-// firstProgramThatMustSucceed returns the first program in pipelineStage whose failure would matter, or "" if there is
+// firstCriticalProgram returns the first program in pipelineStage whose failure would matter, or "" if there is
 // none. Failures of programs such as echo and grep don't matter.
-func firstProgramThatMustSucceed(pipelineStage *syntax.Stmt) (name string) {
+func firstCriticalProgram(pipelineStage *syntax.Stmt) (name string) {
 	syntax.Walk(pipelineStage, func(n syntax.Node) bool {
 		if name != "" {
 			return false
@@ -181,7 +181,7 @@ func firstProgramThatMustSucceed(pipelineStage *syntax.Stmt) (name string) {
 		case *syntax.BinaryCmd:
 			// The right side handles a failure of the left side.
 			if n.Op == syntax.OrStmt && !isCallTo(n.Y, "exit", "return", "false") {
-				name = firstProgramThatMustSucceed(n.Y)
+				name = firstCriticalProgram(n.Y)
 				return false
 			}
 		case *syntax.CallExpr:
@@ -189,12 +189,12 @@ func firstProgramThatMustSucceed(pipelineStage *syntax.Stmt) (name string) {
 			if inner, ok := nestedShellScript(args); ok {
 				for _, stmt := range parseScript(inner) {
 					if name == "" {
-						name = firstProgramThatMustSucceed(stmt)
+						name = firstCriticalProgram(stmt)
 					}
 				}
 				return false
 			}
-			args = effectiveCommand(args)
+			args = stripPrefixCommands(args)
 			if len(args) > 0 && !slices.Contains(harmlessPrograms, args[0]) {
 				name = args[0]
 			}

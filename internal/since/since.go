@@ -21,7 +21,7 @@ func NewestFieldInUse(v any) (code int, name string) {
 		return 0, ""
 	}
 	var newest sinceTag
-	if scan := cachedFieldFinder(value.Type()); scan != nil {
+	if scan := cachedSinceTagScanner(value.Type()); scan != nil {
 		scan(value, &newest)
 	}
 	return newest.code, newest.name
@@ -32,27 +32,27 @@ type sinceTag struct {
 	name string
 }
 
-// newestFieldFinder searches v for non-zero fields with a `since` tag, and keeps the highest tag in *newest. Each Go
-// type has its own finder. The finder is nil for a type without `since` tags, so that no search is needed.
-type newestFieldFinder func(v reflect.Value, newest *sinceTag)
+// sinceTagScanner searches v for non-zero fields with a `since` tag, and keeps the highest tag in *newest. Each Go
+// type has its own scanner. The scanner is nil for a type without `since` tags, so that no search is needed.
+type sinceTagScanner func(v reflect.Value, newest *sinceTag)
 
-var finderCache sync.Map // caches the newestFieldFinder of each reflect.Type
+var scannerCache sync.Map // caches the sinceTagScanner of each reflect.Type
 
-func cachedFieldFinder(t reflect.Type) newestFieldFinder {
-	if scan, ok := finderCache.Load(t); ok {
-		return scan.(newestFieldFinder)
+func cachedSinceTagScanner(t reflect.Type) sinceTagScanner {
+	if scan, ok := scannerCache.Load(t); ok {
+		return scan.(sinceTagScanner)
 	}
-	scan := buildFieldFinder(t)
-	finderCache.Store(t, scan)
+	scan := buildSinceTagScanner(t)
+	scannerCache.Store(t, scan)
 	return scan
 }
 
-func buildFieldFinder(t reflect.Type) newestFieldFinder {
+func buildSinceTagScanner(t reflect.Type) sinceTagScanner {
 	switch t.Kind() {
 	case reflect.Struct:
-		return buildStructFieldFinder(t)
+		return buildStructSinceTagScanner(t)
 	case reflect.Pointer:
-		if scanInner := cachedFieldFinder(t.Elem()); scanInner != nil {
+		if scanInner := cachedSinceTagScanner(t.Elem()); scanInner != nil {
 			return func(v reflect.Value, newest *sinceTag) {
 				if !v.IsNil() {
 					scanInner(v.Elem(), newest)
@@ -60,7 +60,7 @@ func buildFieldFinder(t reflect.Type) newestFieldFinder {
 			}
 		}
 	case reflect.Slice, reflect.Array:
-		if scanInner := cachedFieldFinder(t.Elem()); scanInner != nil {
+		if scanInner := cachedSinceTagScanner(t.Elem()); scanInner != nil {
 			return func(v reflect.Value, newest *sinceTag) {
 				for i := range v.Len() {
 					scanInner(v.Index(i), newest)
@@ -71,8 +71,8 @@ func buildFieldFinder(t reflect.Type) newestFieldFinder {
 	return nil
 }
 
-func buildStructFieldFinder(t reflect.Type) newestFieldFinder {
-	var scans []newestFieldFinder
+func buildStructSinceTagScanner(t reflect.Type) sinceTagScanner {
+	var scans []sinceTagScanner
 	for i := range t.NumField() {
 		field := t.Field(i)
 		if code, name := ParseTag(field); code > 0 {
@@ -82,7 +82,7 @@ func buildStructFieldFinder(t reflect.Type) newestFieldFinder {
 				}
 			})
 		}
-		if scanInner := cachedFieldFinder(field.Type); scanInner != nil {
+		if scanInner := cachedSinceTagScanner(field.Type); scanInner != nil {
 			scans = append(scans, func(v reflect.Value, newest *sinceTag) { scanInner(v.Field(i), newest) })
 		}
 	}

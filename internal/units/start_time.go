@@ -17,16 +17,16 @@ func ParseStartTime(text string, now time.Time, zone *time.Location) (at time.Ti
 	case err != nil && spec.fixedTime.IsZero():
 		return at, TimeSpecHint, err
 	case err != nil:
-		return at, skippedTimeHint(spec.fixedTime), err
+		return at, hintForTimeInDSTGap(spec.fixedTime), err
 	case spec.zone == nil: // the text has a UTC offset
 		return spec.fixedTime, "", nil
 	case spec.IsFixed():
-		return resolveWallTime(wallTimeOf(spec.fixedTime), spec.zone)
+		return resolveWallTime(relabelAsUTC(spec.fixedTime), spec.zone)
 	}
 	for day := dateAsUTCMidnight(now.In(spec.zone)); ; day = day.AddDate(0, 0, 1) {
 		wall := day.Add(spec.timeOfDay)
 		isRightDay := spec.periodDays == 1 || day.Weekday() == spec.weekday
-		isAhead := wall.After(wallTimeOf(now.In(spec.zone))) ||
+		isAhead := wall.After(relabelAsUTC(now.In(spec.zone))) ||
 			slices.ContainsFunc(findWallTimeInstants(wall, spec.zone), now.Before)
 		if isRightDay && isAhead {
 			return resolveWallTime(wall, spec.zone)
@@ -39,7 +39,7 @@ func ParseStartTime(text string, now time.Time, zone *time.Location) (at time.Ti
 func resolveWallTime(wall time.Time, zone *time.Location) (at time.Time, hint string, err error) {
 	at, err = wallTimeInZone(wall, zone)
 	if err != nil {
-		return time.Time{}, skippedTimeHint(at), err
+		return time.Time{}, hintForTimeInDSTGap(at), err
 	}
 	if instants := findWallTimeInstants(wall, zone); len(instants) > 1 {
 		hint = fmt.Sprintf("give a UTC offset: %s or %s",
@@ -50,12 +50,13 @@ func resolveWallTime(wall time.Time, zone *time.Location) (at time.Time, hint st
 	return at, "", nil
 }
 
-func skippedTimeHint(nearby time.Time) string {
+func hintForTimeInDSTGap(nearby time.Time) string {
 	return "choose another time, or give a UTC offset: " + nearby.Format(time.RFC3339)
 }
 
-// wallTimeOf returns t's local date and time of day, relabeled as UTC. For example, 14:00 in Zurich becomes 14:00 UTC.
-func wallTimeOf(t time.Time) time.Time {
+// relabelAsUTC returns t's local date and time of day, relabeled as UTC. For example, 14:00 in Zurich becomes 14:00
+// UTC.
+func relabelAsUTC(t time.Time) time.Time {
 	_, offset := t.Zone()
 	return t.UTC().Add(time.Duration(offset) * time.Second)
 }
@@ -66,7 +67,7 @@ func findWallTimeInstants(wall time.Time, zone *time.Location) (instants []time.
 	for _, days := range []int{-1, 1} { // try the offsets from before and after any change of the clocks
 		_, offset := wall.AddDate(0, 0, days).In(zone).Zone()
 		at := wall.Add(-time.Duration(offset) * time.Second).In(zone)
-		if wallTimeOf(at).Equal(wall) && !slices.ContainsFunc(instants, at.Equal) {
+		if relabelAsUTC(at).Equal(wall) && !slices.ContainsFunc(instants, at.Equal) {
 			instants = append(instants, at)
 		}
 	}
