@@ -20,8 +20,8 @@ type calendar struct {
 	hasErrors bool     // if set, days is incomplete
 }
 
-// namePattern matches valid calendar and resource names. It excludes names that look like a date, and the punctuation
-// with which a schedule stores its excluded days.
+// namePattern matches valid calendar and resource names. A name can't start with a digit, so that it doesn't look like
+// a date. It can't contain commas or parentheses, which are separators in a schedule's stored list of excluded days.
 var namePattern = regexp.MustCompile(`^[\pL_][\pL\pN_-]*$`)
 
 // readCalendars reads the calendars setting. A calendar can list dates, and iCalendar files in the configuration

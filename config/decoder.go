@@ -37,8 +37,7 @@ type sizedValue struct {
 	aliasedSize int // the part of size that comes from aliases
 }
 
-// addChildSizes adds the total size and the aliased size of child to those of d. Each sum is capped at
-// maxAliasedBytes+1.
+// addChildSizes adds child's sizes to d. The sums stop growing just above maxAliasedBytes, so they can't overflow.
 func (d *sizedValue) addChildSizes(child sizedValue) {
 	d.size = min(d.size+child.size, maxAliasedBytes+1)
 	d.aliasedSize = min(d.aliasedSize+child.aliasedSize, maxAliasedBytes+1)

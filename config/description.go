@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// maxDescriptionLength is the maximum number of characters in a job's description, without the final ellipsis of
-	// one that was truncated.
+	// maxDescriptionLength is the maximum number of characters in a job's description. Truncation adds an ellipsis,
+	// which is not counted.
 	maxDescriptionLength = 2000
 	// minTruncatedLength is the number of characters that truncation keeps even if it has to split a word.
 	minTruncatedLength = maxDescriptionLength / 2

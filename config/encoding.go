@@ -65,8 +65,8 @@ func decodeUTF16Or32(data []byte, order binary.ByteOrder, unitSize int) (string,
 	return string(text), nil
 }
 
-// checkUTF8 reports whether src is valid UTF-8, and adds an error if not, because the intended encoding could only be
-// guessed. Invalid bytes in comment lines are replaced instead of rejected.
+// checkUTF8 reports whether src is valid UTF-8. If not, it adds an error to rep instead of guessing the encoding.
+// Comment lines are an exception: their invalid bytes are simply replaced.
 func checkUTF8(src *sourceFile, rep *problemReport) bool {
 	for i, line := range src.lines {
 		if !src.asciiOnly && !utf8.ValidString(line) {

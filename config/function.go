@@ -23,10 +23,10 @@ var (
 	stateOptionKeys        = []string{"test", "pillar", "saltenv", "pillarenv", "exclude"}
 )
 
-// callsSaltFunction reports whether the job uses the "function" key to call a Salt function.
+// callsSaltFunction reports whether the job calls a Salt function through the "function" key.
 //
-// If the job also has a "command", the value must look like a Salt function, such as state.apply. Otherwise "function"
-// is treated as an unknown key, because older files may use it to describe the job.
+// Older files may use that key as a free-text description, next to "command". So in a job with both keys, "function"
+// counts only if its value looks like a Salt function, such as state.apply.
 func (r jobReader) callsSaltFunction() bool {
 	f, ok := r.mapping.field("function")
 	if !ok {
@@ -108,7 +108,8 @@ func (r jobReader) checkFunction(f yamlField) {
 	}
 }
 
-// otherStateFunctions are the functions of Salt's state module whose results aren't summarized, except for show_*.
+// otherStateFunctions lists valid Salt state functions that must not be reported as typos. Saltpeter doesn't summarize
+// their results, so saltstate.StateFunctions omits them. The state.show_* functions are recognized separately.
 var otherStateFunctions = []string{
 	"state.low", "state.request", "state.check_request", "state.clear_request", "state.clear_cache", "state.running",
 	"state.event", "state.enable", "state.disable", "state.list_disabled", "state.pause", "state.resume",
@@ -160,8 +161,8 @@ func (r jobReader) warnIfFunctionExposesSecret() {
 	}
 }
 
-// warnIfFunctionQuotesParameter warns if a function that applies Salt states refers to a job parameter inside single
-// quotes. The shell would not expand it, so the states would receive the literal text "$NAME".
+// warnIfFunctionQuotesParameter warns about a job parameter in single quotes, as in state.apply '$NAME'. The shell
+// would pass the literal text $NAME to Salt. Only functions that apply Salt states are checked.
 func (r jobReader) warnIfFunctionQuotesParameter() {
 	words, _ := script.SplitWords(r.job.Function)
 	if !saltstate.Call(words).AppliesStates() {

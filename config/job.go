@@ -308,10 +308,9 @@ func (r jobReader) readLaunchOptions(s *settingsWithJobDefaults) {
 	j.ServerHost = r.readServerHost("saltpeter_server_host", s.serverHost)
 }
 
-// readWrapperPath returns the configured path of sp_wrapper, the program that runs commands on machines.
-//
-// If the path ends in .py, it warns and returns fallback. Such a path names the Python Saltpeter's wrapper, which is
-// unusable because it doesn't ask the cluster for permission before starting a command.
+// readWrapperPath returns the configured path of sp_wrapper, the program that runs commands on machines. For a path
+// that ends in .py, it warns and returns fallback. The old Python wrapper can't be used, because it starts commands
+// without the cluster's permission.
 func (r *mapReader) readWrapperPath(key, fallback string) string {
 	path := r.readString(key, fallback)
 	if f, ok := r.lookUpKey(key); ok && strings.HasSuffix(path, ".py") {
@@ -379,10 +378,9 @@ func (r jobReader) warnUnknownKey(f yamlField) {
 }
 
 // checkEncodedSize rejects a job that does not fit into one entry of the replicated log.
-//
-// To save time, it encodes the job only if an upper estimate of its size is large. The estimate assumes that each
-// string is stored twice (in its own field and in Job.Written), and that JSON escaping turns each byte into six.
 func (r jobReader) checkEncodedSize(f yamlField) {
+	// To save time, skip encoding a job that is clearly small enough. At worst, each string is stored twice (in its own
+	// field and in Job.Written), and JSON escaping turns each byte into six.
 	if 6*(2*len(r.job.Written)+len(r.job.Schedule.Except)) < maxEncodedSize/2 {
 		return
 	}

@@ -93,8 +93,8 @@ var keySynonyms = map[string]string{
 	"runbook":                   "description",
 }
 
-// missingKeyEffects describes, for use in warnings, what happens if a job lacks a key. It covers only the keys without
-// which a job would run at the wrong time, on the wrong machines or in the wrong way.
+// missingKeyEffects maps a job key to the consequence of leaving it out. Warnings about misspelled keys quote this
+// text. Only keys that affect when, where or how a job runs are listed.
 var missingKeyEffects = map[string]string{
 	"except":            "the job also runs on the days that you meant to skip",
 	"every":             "the job runs at every time of its schedule",
@@ -123,8 +123,7 @@ var nextJobKeySynonyms = map[string]string{
 // argumentKeys lists the keys with which other schedulers pass arguments to a command.
 var argumentKeys = []string{"args", "arguments", "options", "job_args"}
 
-// disablingValueByKey holds the keys with which users try to disable a job, such as "enabled". Each maps to the value
-// that would mean "disabled".
+// disablingValueByKey lists the ways in which users try to disable a job, such as "enabled: false" or "paused: true".
 var disablingValueByKey = map[string]bool{
 	"enabled":  false,
 	"enable":   false,

@@ -19,13 +19,11 @@ type Listen struct {
 	Socket  string // path of the Unix socket
 }
 
-// ListenAddresses returns the addresses on which a node listens.
+// ListenAddresses returns the addresses on which a node listens. The node's own settings override the cluster settings.
+// A specific option overrides a general one: for example, --websocket-host overrides --bind.
 //
-// The node's own settings override the cluster settings. A specific option overrides a general one: for example,
-// --websocket-host overrides --bind.
-//
-// The API is always reachable on a loopback address: the --bind address if that is one, and otherwise 127.0.0.1. To
-// make it listen on the network as well, turn on the -a flag or the api_ws setting.
+// The API is always reachable on loopback: at 127.0.0.1, unless --bind names another loopback address. The -a flag or
+// the api_ws setting opens the API to the network as well.
 func ListenAddresses(n Node, s saltpeter.Settings) Listen {
 	apiPort := s.APIPort
 	wrapperPort := s.WrapperPort
@@ -125,9 +123,9 @@ func addressesOverlap(a, b string) bool {
 	return hostA == hostB || slices.Contains(wildcards, hostA) || slices.Contains(wildcards, hostB)
 }
 
-// Override returns a copy of the cluster settings s with this node's --elasticsearch, --opensearch and --index options
-// applied. The result becomes part of the configuration that this node proposes to the cluster. So these three options,
-// unlike all other node options, affect the other nodes too.
+// Override returns a copy of s with this node's --elasticsearch, --opensearch and --index options applied. The node
+// proposes the resulting settings to the cluster, so these three options affect every node. All other node options are
+// local.
 func (n Node) Override(s saltpeter.Settings) saltpeter.Settings {
 	if n.isSet("elasticsearch") {
 		s.Elasticsearch = n.Elasticsearch

@@ -14,8 +14,8 @@ import (
 // For comparison, 10,000 jobs load within a second.
 const loadTimeout = 2 * time.Minute
 
-// loadMonitor is shared between the goroutine that loads the configuration and the caller that waits for it. It lets
-// the caller abandon a slow load, and tells it which file was being read at a timeout or panic.
+// loadMonitor lets a caller supervise the goroutine that loads the configuration. The caller can abandon a slow load.
+// After a timeout or panic, the caller can see which file was being read.
 type loadMonitor struct {
 	file      atomic.Value // string: the name of the file being read
 	abandoned atomic.Bool

@@ -149,19 +149,19 @@ func (p *parsedFile) rejectMisspelledSection(f yamlField) bool {
 }
 
 // isJob reports whether a YAML mapping defines a job. A job has a command, targets, and either a schedule or a
-// dependency on another job.
-//
-// A mapping that lacks either "command" or "targets", but not both, also counts as a job, so that the missing key is
-// reported later. Templates, which other mappings merge with <<, are exempt from this rule.
+// dependency on another job. A nearly complete job counts too.
 func isJob(m *yamlValue) bool {
 	if !hasScheduleOrDependency(m) {
 		return false
 	}
 	missing := missingJobKeys(m)
+	// One missing key is probably a mistake, which is reported when the job is read. But a template, which other
+	// mappings merge with <<, may be incomplete on purpose.
 	return len(missing) == 0 || (len(missing) == 1 && !m.isMergeSource)
 }
 
-// missingJobKeys returns those of "command" and "targets" that m lacks. A function counts as a command.
+// missingJobKeys checks m for the required keys "command" and "targets", and returns the missing ones. A "function" key
+// can replace "command".
 func missingJobKeys(m *yamlValue) []string {
 	if _, hasFunction := m.field("function"); hasFunction {
 		return missingKeys(m, "targets")

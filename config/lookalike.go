@@ -177,9 +177,9 @@ func canonicalKey(name string) string {
 	}, name)
 }
 
-// normalizeKeySpelling returns the mapping with known keys in their canonical spelling, such as target_type for
-// Target-Type, and warns about each change. It does not modify m. A variant is left unchanged if the canonical key is
-// present too, and is later reported as unknown.
+// normalizeKeySpelling corrects variant spellings of known keys, such as Target-Type to target_type, and warns about
+// each. It returns the corrected mapping without modifying m. If m has both spellings of a key, the variant stays, and
+// is later reported as unknown.
 func (r *problemReport) normalizeKeySpelling(m *yamlValue, path string, known map[string]bool) *yamlValue {
 	out := m
 	for i, f := range m.fields {

@@ -24,7 +24,8 @@ const (
 	// maxChannels limits the number of notification channels, because each channel reads all events independently.
 	maxChannels    = 50
 	maxNotifyAfter = 1000
-	// minOutputInterval is the shortest interval between a job's runs at which notify_output causes no warning.
+	// minOutputInterval guards against floods of messages. A job with notify_output gets a warning if it runs more
+	// often than this.
 	minOutputInterval = 5 * time.Minute
 
 	channelHint = "for example, saltpeter_notify: {ops: {email: ops@example.org, smtp: 'mail.example.org:587'}}"

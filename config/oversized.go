@@ -1,7 +1,8 @@
 package config
 
-// maxReadableSize is the size in bytes above which a job or the settings are rejected without being read. Anything
-// between maxEncodedSize and this size is rejected too, but is read first so that its other problems get reported.
+// maxReadableSize is the size in bytes of the largest job or settings section that is worth validating. Larger ones are
+// rejected immediately. It exceeds the real limit, maxEncodedSize, so that a slightly oversized job still gets its
+// other problems reported.
 const maxReadableSize = 2 * maxEncodedSize
 
 // rejectOversized reports an error and returns true if f is larger than maxReadableSize. A few bytes of YAML aliases

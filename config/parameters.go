@@ -120,8 +120,8 @@ func compileWholeMatch(pattern string) (*regexp.Regexp, error) {
 	return regexp.Compile(`^(?:` + pattern + `)$`)
 }
 
-// warnIfEnvIsNotPassed warns that the variables under "env" won't reach the command. It is for jobs that run without
-// the wrapper (sp_wrapper). Variables that are also job parameters do reach the command, and cause no warning.
+// warnIfEnvIsNotPassed warns that a job without the wrapper (sp_wrapper) doesn't receive its "env" variables. The
+// warning leaves out job parameters, which are always passed.
 func (r jobReader) warnIfEnvIsNotPassed() {
 	const hint = "put the variables into the command"
 	f, ok := r.lookUpKey("env")

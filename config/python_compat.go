@@ -8,10 +8,9 @@ import (
 
 // describeLegacyEscapingBug describes how the Python Saltpeter would have corrupted text when sending it to a machine.
 // It returns "" if the text would have arrived intact.
-//
-// The Python Saltpeter escaped the text with backslashes and embedded it in a YAML string. The escapes were decoded
-// again only if the text contained a single quote.
 func (r jobReader) describeLegacyEscapingBug(text string) string {
+	// The Python Saltpeter escaped the text with backslashes and embedded it in a YAML string. The escapes were decoded
+	// again only if the text contained a single quote.
 	hasSingleQuote := strings.Contains(text, "'")
 	switch {
 	case !strings.ContainsAny(text, "'\"\\\n\t\r"):
@@ -86,9 +85,9 @@ var legacyKeys = []string{
 	"elasticsearch", "opensearch", "default_wrapper_loglevel", "default_saltpeter_server_host", "utc", "hard_timeout",
 }
 
-// detectLegacyConfig sets r.isLegacy if the mapping m looks as if it was written for the Python Saltpeter. The signs
-// are any key from legacyKeys, or all five schedule fields. In a legacy configuration, differences in behavior are
-// reported as warnings instead of notes.
+// detectLegacyConfig sets r.isLegacy if m seems to be written for the Python Saltpeter. It assumes so if m has a key
+// from legacyKeys, or has all five cron fields as separate keys. With r.isLegacy set, notes about changed behavior
+// become warnings.
 func (r *problemReport) detectLegacyConfig(m *yamlValue) {
 	r.isLegacy = r.isLegacy || hasLegacyKeys(m)
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// maxProblemsPerKey is the maximum number of problems of one level that are shown for one YAML key. It mostly affects
-// long lists.
+// maxProblemsPerKey limits the problems shown for one YAML key, such as a long list with many bad items. Errors,
+// warnings and notes are counted separately.
 const maxProblemsPerKey = 5
 
 // problemGroupKey identifies a group of similar problems: those with the same file, YAML key and level. Problems about
@@ -18,14 +18,14 @@ type problemGroupKey struct {
 	python            bool
 }
 
-// problemGroupCount counts similar problems at one YAML key, so that those beyond maxProblemsPerKey can be summarized.
+// problemGroupCount counts the similar problems at one YAML key, for the "N more problems" summary.
 type problemGroupCount struct {
 	total        int
 	summaryIndex int // index in problemReport.problems of the "N more problems" entry
 }
 
-// suppressExcessProblem counts p against the limit of maxProblemsPerKey problems for its YAML key, and reports whether
-// p is over the limit and should be dropped. Dropped problems are summarized in one "N more problems" entry.
+// suppressExcessProblem counts p, and reports whether the caller should drop it. Only the first maxProblemsPerKey
+// similar problems at a YAML key are kept. One "N more problems" entry replaces the rest.
 func (r *problemReport) suppressExcessProblem(p saltpeter.Problem) bool {
 	if p.Path == "" {
 		return false

@@ -51,9 +51,11 @@ func didYouMean[V any](r *problemReport, name string, candidates map[string]V) s
 // maxSuggestionCandidates is the maximum number of known names that didYouMeanIfFewNames searches.
 const maxSuggestionCandidates = 200
 
-// didYouMeanIfFewNames is like didYouMean, but returns "" if there are more than maxSuggestionCandidates known names,
-// to save time. Use it while reading a job. Each job has its own report, so didYouMean's limit on calls per report does
-// not bound the total cost.
+// didYouMeanIfFewNames returns a "did you mean" hint that lists the known names similar to name. To save time, it
+// returns "" if there are more than maxSuggestionCandidates known names.
+//
+// Use it instead of didYouMean while reading a job. didYouMean limits its work only per report, and every job has a
+// report of its own.
 func didYouMeanIfFewNames[V any](r *problemReport, name string, known map[string]V) string {
 	if len(known) > maxSuggestionCandidates {
 		return ""
@@ -133,8 +135,8 @@ func (r *problemReport) noteLegacyDifferencef(pos sourcePosition, path, hint, fo
 	r.addProblem(newProblem(LevelNote, pos, path, hint, fmt.Sprintf(format, args...), true))
 }
 
-// warnPreexistingIssuef adds a warning about a problem that the job would also have had under the Python Saltpeter. It
-// sets Problem.Always, so that the warning is not blamed on the migration to this version.
+// warnPreexistingIssuef adds a warning that is unrelated to migrating from the Python Saltpeter: the job has the
+// problem in both versions. It marks the warning by setting Problem.Always.
 func (r *problemReport) warnPreexistingIssuef(pos sourcePosition, path, hint, format string, args ...any) {
 	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...), false)
 	problem.Always = true

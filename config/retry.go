@@ -102,8 +102,8 @@ func (r jobReader) readSplay() {
 	}
 }
 
-// warnIfReplacingRunMayNotStart warns if a job with "overlap: replace" could kill its previous run and then fail to
-// start the new one. Other keys, such as "start_within", can cause that.
+// warnIfReplacingRunMayNotStart warns about keys that are risky together with "overlap: replace". For example, the old
+// run may be killed, and then "start_within" may expire before the new run starts.
 func (r jobReader) warnIfReplacingRunMayNotStart() {
 	j := r.job
 	f, ok := r.lookUpKey("overlap")
@@ -124,8 +124,8 @@ func (r jobReader) warnIfReplacingRunMayNotStart() {
 	}
 }
 
-// warnIfDelayPastStartDeadline warns if the job's retry delay or its "splay" (the period over which starts are spread)
-// is at least as long as its "start_within" deadline.
+// warnIfDelayPastStartDeadline warns about delays that reach the job's "start_within" deadline. It checks the retry
+// delay and "splay", the period over which starts are spread.
 func (r jobReader) warnIfDelayPastStartDeadline() {
 	limit := r.job.StartWithin
 	if limit == 0 {

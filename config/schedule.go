@@ -201,10 +201,9 @@ func (s *scheduleReader) readDayMatch(key *scheduleInput) {
 	}
 }
 
-// readCronField returns the text of one schedule field, such as "hour", as the Python Saltpeter would have read it. A
-// non-decimal number such as 010 is rejected as ambiguous.
-//
-// For an invalid field, or a missing required one, it returns "*" so that the other fields can still be compiled.
+// readCronField returns the text of one schedule field, such as "hour". It reads the value as the Python Saltpeter did,
+// but rejects ambiguous numbers such as the octal 010. If the field is invalid, it returns "*" so that the other fields
+// can still be compiled. A missing required field also becomes "*".
 func (s *scheduleReader) readCronField(name string) string {
 	f, ok := s.lookUpKey(name)
 	if !ok {

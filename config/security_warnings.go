@@ -31,8 +31,8 @@ func (r settingsReader) apiListensBeyondLoopback() bool {
 	return r.settings.APIWS && !isLoopback(r.settings.APIBind)
 }
 
-// SecurityWarnings returns warnings if this node's own settings open the API to the network while the cluster settings
-// allow access without a token.
+// SecurityWarnings warns if this node's settings expose an unprotected API to the network. The API is unprotected if
+// the cluster settings s allow access without a token.
 func (n *Node) SecurityWarnings(s saltpeter.Settings) []saltpeter.Problem {
 	opensAPI := n.isSet("api") && n.API
 	bindsLoopback := n.isSet("bind") && isLoopback(normalizeAddress(n.Bind))

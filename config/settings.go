@@ -28,8 +28,8 @@ const (
 	minInterval    = 100 * time.Millisecond
 	maxInterval    = 15 * time.Minute
 	minOutputTotal = 1 << 20
-	// minFeedTotal is the size of two segments of the change feed. The feed is trimmed in whole segments and always
-	// keeps the newest one.
+	// minFeedTotal is the lowest valid feed_total, the size limit of the change feed. It allows two segments, because
+	// the feed deletes only whole segments and always keeps the newest.
 	minFeedTotal   = 32 << 20
 	maxTotalSize   = 1 << 40
 	maxHistoryRuns = 10_000_000

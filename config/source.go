@@ -83,15 +83,14 @@ func (s *sourceFile) line(n int) string {
 }
 
 // sourcePosition is a location in a configuration file.
-//
-// Its verbatim field is true if the parsed value appears unchanged at that location, for example without escape
-// sequences. Only then does adding an offset within the value to col give the right column.
 type sourcePosition struct {
 	src       *sourceFile
 	line, col int // one-based; col is in bytes
 	length    int // number of bytes to underline
-	verbatim  bool
-	secret    bool // the line must not be shown
+	// verbatim is true if the value appears in the file exactly as parsed, for example without escape sequences. In
+	// that case, byte i of the value is at column col+i.
+	verbatim bool
+	secret   bool // the line must not be shown
 }
 
 // redacted returns a copy of p whose source line is not shown, because it may contain a secret.

@@ -141,12 +141,10 @@ func (r *syntaxErrorRecoverer) parseLines(from, to int) (*yaml.Node, *syntaxErro
 	return nil, syntaxErr
 }
 
-// findErrorLine returns the one-based number of the line that causes syntaxErr in lines[from:to].
-//
-// The YAML library's own line number often points at the start of the enclosing mapping. So this method finds the
-// longest run of leading lines that parses, and returns the line after it. The library's number is used only for an
-// unquoted *, or if the search fails or exhausts its parsing budget.
+// findErrorLine returns the one-based number of the line that causes syntaxErr in lines[from:to]. The YAML library's
+// own line number is unreliable: it often points at the start of the enclosing mapping.
 func (r *syntaxErrorRecoverer) findErrorLine(from, to int, syntaxErr *syntaxError) int {
+	// For an unquoted *, the library's line number is right.
 	if syntaxErr.line > 0 && findUnquotedAsterisk(r.line(syntaxErr.line)) != nil {
 		return syntaxErr.line
 	}
@@ -157,11 +155,13 @@ func (r *syntaxErrorRecoverer) findErrorLine(from, to int, syntaxErr *syntaxErro
 			}
 		}
 	}
+	// Drop lines from the end until the rest parses. The line dropped last has the error.
 	for n := to - 1; n > from && r.budget > 0; n-- {
 		if _, prefixErr := r.parseLines(from, n); prefixErr == nil {
 			return n + 1
 		}
 	}
+	// The search failed or used up its budget, so fall back to the library's line number.
 	return max(syntaxErr.line, from+1)
 }
 
@@ -173,9 +173,9 @@ var (
 	aliasPattern = regexp.MustCompile(`^\*[A-Za-z_.][\w.-]*$`)
 )
 
-// findUnquotedAsterisk checks whether the value on a YAML line begins with an unquoted *, which YAML mistakes for an
-// alias. If so, it returns the submatch indexes of starValuePattern in the line, and otherwise nil. It ignores
-// well-formed aliases such as *name, even if the anchor is undefined.
+// findUnquotedAsterisk detects a YAML line such as "targets: *.example.com", where YAML mistakes the * for an alias. It
+// returns the submatch indexes of starValuePattern, or nil if the line has no such mistake. A well-formed alias such as
+// *name is accepted, even if its anchor is undefined.
 func findUnquotedAsterisk(text string) []int {
 	loc := starValuePattern.FindStringSubmatchIndex(text)
 	if loc == nil || aliasPattern.MatchString(text[loc[6]:loc[7]]) || strings.Contains(text[loc[6]:loc[7]]+" ", ": ") {

@@ -38,8 +38,9 @@ func (r jobReader) readTargets() {
 	r.warnSuspiciousTargets(f)
 }
 
-// checkLocalLauncherTargets rejects target expressions that the local launcher, which simulates machines on this host,
-// can't evaluate. With the Salt launcher it does nothing, because only Salt knows which expressions it supports.
+// checkLocalLauncherTargets rejects target expressions that the local launcher can't evaluate. The local launcher
+// simulates machines on this host. Targets for the Salt launcher aren't checked, because only Salt knows what it
+// supports.
 func (r jobReader) checkLocalLauncherTargets(s *settingsWithJobDefaults) {
 	if s.Launcher != saltpeter.LauncherLocal {
 		return

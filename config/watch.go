@@ -27,9 +27,9 @@ const (
 // ErrStopped is returned by [Watcher.Reload] after [Watcher.Run] has returned.
 var ErrStopped = errors.New("configuration watcher has stopped")
 
-// Watcher loads a configuration directory and polls it for changes. After a change, it reloads the directory once two
-// polls have found no further change. It passes each result to a callback, even if the result has errors, so the caller
-// is responsible for keeping the last good configuration active.
+// Watcher loads a configuration directory and polls it for changes. It reloads once a change has been stable for two
+// polls. Every result goes to a callback, even a result with errors. The caller must keep the last good configuration
+// active.
 type Watcher struct {
 	dir     string
 	deliver func(*Result)

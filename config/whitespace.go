@@ -28,12 +28,9 @@ func normalizeYAMLLine(line string) string {
 	return line
 }
 
-// normalizeWhitespace replaces non-ASCII spaces and colons that would break the YAML syntax, and warns about invisible
-// line separators.
-//
-// It changes only lines where the fix is certainly right: lines that are not indented, that have a known key, or that
-// begin with the offending character. The remaining lines are left to tryNormalizeWhitespace, which runs after a syntax
-// error.
+// normalizeWhitespace replaces non-ASCII spaces and colons that would break the YAML syntax. It also warns about
+// invisible line separators. It makes only fixes that are certainly right. After a syntax error, tryNormalizeWhitespace
+// tries the uncertain ones.
 func (s *sourceFile) normalizeWhitespace(original *sourceFile, rep *problemReport) {
 	for i, line := range s.lines {
 		if strings.Trim(s.lineEnds[i], "\r\n") != "" {
@@ -50,6 +47,7 @@ func (s *sourceFile) normalizeWhitespace(original *sourceFile, rep *problemRepor
 			continue
 		}
 		key, _, _ := strings.Cut(strings.TrimLeft(normalized, " -"), ":")
+		// The fix is certain if the line begins with the offending character, is not indented, or has a known key.
 		if canonical := canonicalKey(key); offset == 0 || line[0] != ' ' || allKnownKeys()[canonical] {
 			s.applyNormalizedLine(i, normalized, original, rep)
 		}

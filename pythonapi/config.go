@@ -67,17 +67,14 @@ func (s *legacyAPIService) buildConfig(view summary.View) configResponse {
 	return config
 }
 
-// jobInLegacyFormat returns a job's definition as the user wrote it, plus the defaults that the Python Saltpeter filled
-// in. It masks the heartbeat URL and the values of environment variables.
-//
-// The command and group are always strings, because any other type leaves the old UI's job list empty. The seven
-// schedule fields are always present, because the old UI shows them even if the user wrote the schedule in another
-// form.
+// jobInLegacyFormat returns a job's definition as the user wrote it, plus the Python Saltpeter's defaults. It masks the
+// heartbeat URL and the values of environment variables.
 func jobInLegacyFormat(j *saltpeter.Job) map[string]any {
 	out := map[string]any{}
 	if json.Unmarshal(j.Written, &out) != nil || out == nil {
 		out = map[string]any{}
 	}
+	// The old UI shows the seven schedule fields even if the user wrote the schedule in another form.
 	for key, value := range map[string]any{
 		"sec":     j.Schedule.Sec,
 		"min":     j.Schedule.Min,
@@ -93,6 +90,7 @@ func jobInLegacyFormat(j *saltpeter.Job) map[string]any {
 			out[key] = value
 		}
 	}
+	// These must be strings. Any other type leaves the old UI's job list empty.
 	out["command"], out["group"] = j.Command, j.Group
 	if _, written := out["heartbeat_url"]; written { // anyone who has the URL can report a success
 		out["heartbeat_url"] = maskedValue

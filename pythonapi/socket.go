@@ -53,8 +53,8 @@ type browserRequest struct {
 	Timeline *timelineRequest `json:"getTimeline"`
 }
 
-// serveWebSocket serves /ws. It accepts pages from the same host name on any port, because the old UI's example nginx
-// configuration forwards the host without its port.
+// serveWebSocket serves /ws. Its origin check compares host names and ignores ports, because the old UI's example nginx
+// configuration strips the port from the Host header.
 func (s *legacyAPIService) serveWebSocket(w http.ResponseWriter, r *http.Request, origin server.Origin) {
 	pageReq, err := s.Server.AuthorizePage(w, r, origin, server.NeedRead)
 	if err == nil && !isOriginSameHost(r) {
@@ -145,8 +145,8 @@ func (c *browserConn) serve(ctx context.Context) error {
 
 var errConnectionDone = errors.New("the connection is closing")
 
-// waitForWork blocks until there is something to send to the browser, but for at least minUpdateInterval. A request
-// from the browser ends the wait at any time: waitForWork then handles the request and returns.
+// waitForWork blocks until there is something to send to the browser. To limit the rate of updates, it waits at least
+// minUpdateInterval. If the browser sends a request, waitForWork handles it and returns immediately.
 func (c *browserConn) waitForWork(ctx context.Context, changed <-chan struct{}) error {
 	pause := time.After(minUpdateInterval)
 	keepAlive := time.After(keepAliveInterval)
@@ -242,8 +242,8 @@ func (c *browserConn) configVersionNumber(view summary.View) float64 {
 	return serial
 }
 
-// sendStatus sends the browser a status message, which lists the active runs. If the argument "first" is not nil, that
-// run is put at the top of the list, even if it is no longer active.
+// sendStatus sends the list of active runs to the browser. first is an optional run to put at the top of the list, even
+// if it has finished.
 func (c *browserConn) sendStatus(ctx context.Context, status *statusSnapshot, first *orderedObjectEntry) error {
 	running := status.running
 	if first != nil {

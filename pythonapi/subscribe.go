@@ -20,13 +20,13 @@ const (
 
 // jobOutputSubscription streams the output and details of a job's newest run to one browser.
 //
-// The old UI clears a machine's output only when the machine newly appears in a status message, and it ignores chunks
-// that overlap the output it already has. So every run, even a finished one, is sent in this order:
-//   - a status message with no machines, because the UI may already show the run (only for the subscription's first
-//     run)
-//   - a status message that lists all the run's machines
-//   - the output, from the beginning
-//   - the job's details
+// The old UI ignores chunks that overlap output it already has, so old output must be cleared first. The UI clears a
+// machine's output when the machine newly appears in a status message. So every run, even a finished one, is sent in
+// these steps:
+//   - For the subscription's first run only: a status message without machines, in case the UI already shows the run.
+//   - A status message with all of the run's machines.
+//   - The output, from the beginning.
+//   - The job's details.
 type jobOutputSubscription struct {
 	*browserConn
 	job         string
@@ -37,9 +37,8 @@ type jobOutputSubscription struct {
 	hasMore     bool // some output did not fit into the last turn
 }
 
-// jobDetailsVersion identifies the content of a job details message, so that an unchanged message is not sent again.
-// Two versions can be compared with ==, because the values behind the pointer fields are immutable: any change produces
-// a new pointer.
+// jobDetailsVersion is used to avoid sending the same job details twice. Compare versions with ==. Comparing the
+// pointer fields is enough, because the values they point to are immutable.
 type jobDetailsVersion struct {
 	run         *saltpeter.Run
 	paused      *saltpeter.Window

@@ -23,8 +23,8 @@ type bufferedLogFile struct {
 	dirty     bool // written to since the last sync
 }
 
-// open opens the file, creating it and its directory if necessary. If the problem is not limited to this one file, for
-// example because the directory can't be written, the error wraps errDirUnwritable.
+// open opens the file, creating it and its directory if necessary. Errors that affect all log files, such as a
+// read-only directory, wrap errDirUnwritable.
 func (a *bufferedLogFile) open() error {
 	fileSystem := a.batch.logs.disk
 	f, err := fileSystem.open(a.path, true)
@@ -76,8 +76,8 @@ func (a *bufferedLogFile) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// endRecord marks the end of a record, and must be called after each one. If the record is already partly written, it
-// flushes the rest to the same file, so that log rotation never splits a record.
+// endRecord must be called after each record, so that log rotation never splits a record across files. If part of the
+// record has already been flushed, it flushes the rest to the same file.
 func (a *bufferedLogFile) endRecord() error {
 	if !a.midRecord {
 		return nil
@@ -107,9 +107,8 @@ func (a *bufferedLogFile) flush() error {
 	return nil
 }
 
-// reopenIfRotated reopens the log file if another process has renamed or removed it. It then saves a new checkpoint,
-// which is the size to which a rollback truncates the file. It also saves one if another process has only changed the
-// file's size.
+// reopenIfRotated reopens the log file if another process has renamed or removed it. After any outside change to the
+// file's identity or size, it saves the current size as the new checkpoint for rollbacks.
 func (a *bufferedLogFile) reopenIfRotated() error {
 	id, size, err := a.batch.logs.disk.stat(a.path)
 	switch {

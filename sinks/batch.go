@@ -20,12 +20,13 @@ type logWriteBatch struct {
 	unsyncedDirs []string // directories that may have new, unsynced entries
 }
 
-// writeBatch writes events to the log files in dir and syncs them. It returns the sequence number of the first
-// unprocessed event. If it stopped there because that event's command output has not reached this node yet, waitErr is
-// set. If err is set, the files' contents are undefined and must be rolled back.
+// writeBatch writes events to the log files in dir and syncs the files. Its results are:
+//   - next: the sequence number of the first unprocessed event.
+//   - waitErr: set if the batch stopped early to wait for command output to reach this node.
+//   - err: set if writing failed. The files' contents are then undefined and must be rolled back.
 //
-// If a file can't be opened, writeBatch calls onOpenError with the file's name, the sequence number of its first event,
-// and the error. The callback returns nil to skip the file, or an error to abort the batch.
+// onOpenError is called for each file that can't be opened. It receives the file's name, the sequence number of the
+// file's first event, and the error. It returns nil to skip the file, or an error to abort the batch.
 func (l *LogFiles) writeBatch(
 	ctx context.Context, dir string, events eventRange, onOpenError func(string, uint64, error) error,
 ) (next uint64, waitErr, err error) {

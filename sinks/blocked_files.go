@@ -16,8 +16,8 @@ var errStillBlocked = errors.New("log still can't be opened")
 
 const blockedWarning = "a job log can't be opened: its records wait in the change feed"
 
-// skipBlockedFile marks a log file as blocked, which means that it can't be opened although its directory is writable.
-// It always returns nil, so that the batch continues with the other files.
+// skipBlockedFile handles a failure to open a single log file. It marks the file as blocked, to be retried later. It
+// always returns nil, so that the batch continues with the other files.
 func (l *LogFiles) skipBlockedFile(name string, seq uint64, err error) error {
 	l.current.markFileBlocked(name, seq)
 	l.warnThrottled(blockedWarning, "err", err)
@@ -45,7 +45,8 @@ func (l *LogFiles) retryBlockedFiles(ctx context.Context, dir string) error {
 	return nil
 }
 
-// backfillBlockedFile writes the records that a log file missed while it could not be opened, up to the cursor.
+// backfillBlockedFile catches up a log file that could not be opened earlier. It writes the missed records until the
+// file reaches the current cursor.
 func (l *LogFiles) backfillBlockedFile(ctx context.Context, dir, name string) error {
 	if err := l.rollBackPartialWrites(name); err != nil {
 		return err
@@ -77,8 +78,8 @@ func (l *LogFiles) backfillBlockedFile(ctx context.Context, dir, name string) er
 	return nil
 }
 
-// rollBackPartialWrites retries the rollbacks that failed earlier for the named log file. It truncates the file to each
-// checkpoint that is still pending, and removes the checkpoint from the cursor if that succeeds.
+// rollBackPartialWrites removes half-written records from the named log file, after an earlier rollback failed. The
+// cursor holds a checkpoint for each failed rollback. A checkpoint is deleted once its rollback succeeds.
 func (l *LogFiles) rollBackPartialWrites(name string) error {
 	for i := 0; i < len(l.current.Torn); {
 		torn := &l.current.Torn[i]
@@ -94,8 +95,8 @@ func (l *LogFiles) rollBackPartialWrites(name string) error {
 	return nil
 }
 
-// abortBatchOnOpenError wraps err in errStillBlocked. It is passed to writeBatch when a blocked log file is retried, so
-// that another failure to open the file aborts the batch.
+// abortBatchOnOpenError is a callback for writeBatch that aborts the batch with errStillBlocked. It is used when
+// retrying a log file that could not be opened earlier.
 func abortBatchOnOpenError(_ string, _ uint64, err error) error {
 	return fmt.Errorf("%w: %w", errStillBlocked, err)
 }

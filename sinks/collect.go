@@ -6,7 +6,8 @@ import (
 )
 
 const (
-	// systemLogName is the name of the log file for records that belong to no job. No job name escapes to this name.
+	// systemLogName is the name of the log file for records that belong to no job. It can't collide with a job's log
+	// file, because a % in a job name is escaped.
 	systemLogName = "%saltpeter"
 	logSuffix     = ".log"
 )
@@ -35,11 +36,9 @@ type eventRange struct {
 	next  uint64
 }
 
-// readEventRange reads one batch of the change feed's events with sequence numbers in [from, to). It keeps an event
-// only if includeFile returns true for the event's log file.
-//
-// If events are missing because the feed has dropped them, it adds a record about the gap to the log file named by
-// gapLogName.
+// readEventRange reads one batch of events from the change feed, with sequence numbers in [from, to). includeFile
+// filters the events by the name of their log file. If the feed has already dropped some events, the batch gets a
+// record about the gap. That record goes to the log file gapLogName.
 func (l *LogFiles) readEventRange(
 	from, to uint64, gapLogName string, includeFile func(name string) bool,
 ) (eventRange, error) {

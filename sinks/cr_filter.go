@@ -8,8 +8,8 @@ import (
 // maxSegmentBytes is how much of a line segment is held in memory. A longer segment is read again when its line ends.
 const maxSegmentBytes = 64 << 10
 
-// ApplyCarriageReturns removes the text that carriage returns overwrite. Of each line, it keeps the last non-empty
-// segment between carriage returns. To do the same for a stream, use carriageReturnFilter.
+// ApplyCarriageReturns removes the text that carriage returns overwrite. Each line keeps only its last non-empty
+// segment, so "10%\r20%\r" becomes "20%". For a stream, use carriageReturnFilter.
 func ApplyCarriageReturns(text string) string {
 	if !strings.Contains(text, "\r") {
 		return text
@@ -103,8 +103,7 @@ func (f *carriageReturnFilter) appendToSegment(p []byte) {
 	}
 }
 
-// handleCarriageReturn ends the current segment of the line. Unless that segment is empty, it overwrites the previous
-// one.
+// handleCarriageReturn ends the current segment of the line. A non-empty segment replaces the previous segment.
 func (f *carriageReturnFilter) handleCarriageReturn() {
 	if f.current.size > 0 {
 		f.previous, f.current = f.current, f.previous

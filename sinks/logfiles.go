@@ -34,11 +34,11 @@ type Options struct {
 const (
 	// warnInterval is the minimum time between two log messages about the same kind of problem.
 	warnInterval = time.Minute
-	// Writing batches takes at most 1/dutyCycleDivisor of the time, unless that would require a pause of more than
-	// maxIdleIntervals times Options.Interval.
+	// dutyCycleDivisor limits writing to a tenth of the time, through a pause after each batch. The pause is capped at
+	// maxIdleIntervals * Options.Interval.
 	dutyCycleDivisor = 10
 	maxIdleIntervals = 5
-	// maxUnsavedEvents is how many events that produce no record may pass before the cursor is saved.
+	// maxUnsavedEvents forces a save of the cursor after this many events, even if nothing was written to a log file.
 	maxUnsavedEvents = 4096
 )
 
@@ -185,8 +185,9 @@ func (l *LogFiles) writeNextBatch(ctx context.Context, dir string, endSeq uint64
 	return next > from && next < endSeq && waitErr == nil, waitErr
 }
 
-// saveCursorIfNeeded saves the cursor, omitting its file checkpoints, in any of these cases:
-//   - The saved cursor still has file checkpoints.
+// saveCursorIfNeeded saves the cursor between batches. It leaves out the file checkpoints, which are only needed to
+// roll back an unfinished batch. It saves in any of these cases:
+//   - The cursor on disk still has the last batch's checkpoints.
 //   - The set of blocked or partly written files has changed.
 //   - The cursor has advanced by at least minAdvance events.
 func (l *LogFiles) saveCursorIfNeeded(minAdvance uint64) error {
@@ -280,8 +281,8 @@ func (l *LogFiles) warnThrottled(msg string, args ...any) {
 	l.log.Warn(msg, args...)
 }
 
-// getWriteBuffer returns an empty write buffer for a file, reusing an old one if possible. Otherwise it returns nil
-// instead of preallocating, because most files receive only a few records.
+// getWriteBuffer returns a recycled empty buffer, or nil if there is none. It doesn't preallocate, because most files
+// receive only a few records.
 func (l *LogFiles) getWriteBuffer() []byte {
 	n := len(l.freeBuffers)
 	if n == 0 {

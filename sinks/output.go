@@ -58,9 +58,8 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	return true, r.writeReadError(err, r.filter.offset > 0 || len(gaps) > 0)
 }
 
-// gapsAtEventTime returns the gaps (omitted parts) in a command's output that already existed when an event was
-// recorded. omittedBytes is the total that the event reports as omitted, so gaps are taken from the start of the list
-// until their sizes add up to it.
+// gapsAtEventTime returns the gaps (omitted parts) that a command's output had at the time of an event. omittedBytes is
+// the total size of the gaps at that time. The result is the shortest prefix of gaps that reaches this total.
 func gapsAtEventTime(gaps []saltpeter.Gap, omittedBytes uint64) []saltpeter.Gap {
 	for i, g := range gaps {
 		if omittedBytes == 0 {

@@ -152,6 +152,8 @@ func (r *Reader) Run(ctx context.Context) error {
 		delay, resolved := r.doBackgroundWork(ctx, len(events) > 0)
 		r.cursor.Next = next
 		if r.Every > 0 {
+			// Save the cursor after each delivery, so that a new leader repeats at most one delivery. Otherwise save it
+			// rarely, because rescanning unwanted events is harmless.
 			isSaveDue := r.cursorForNextLeader() != r.saved && time.Since(r.savedAt) >= coalesceSaveInterval
 			if len(events) > 0 || resolved || isSaveDue {
 				r.replicateCursor(ctx)
@@ -177,12 +179,11 @@ func (r *Reader) Run(ctx context.Context) error {
 	return nil
 }
 
-// doBackgroundWork lets the destination do its pending work, if it is a BackgroundWorker. It records the worker's
-// problem in the cursor, or clears a problem that is over. The delivered argument says whether events were just
-// delivered.
+// doBackgroundWork runs the destination's pending work, such as retries, if the destination is a BackgroundWorker. It
+// then updates the delivery problem stored in the cursor. Set delivered if events were just delivered.
 //
-// It returns the delay until the worker wants to run again. The resolved result is true if the worker has just finished
-// its pending events or recovered from its problem.
+// delay is the time until the worker wants to run again. resolved is true if the worker has just cleared its backlog or
+// recovered from a problem.
 func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay time.Duration, resolved bool) {
 	var status WorkStatus
 	if worker, ok := r.Place.(BackgroundWorker); ok {
@@ -207,14 +208,12 @@ func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay ti
 	return status.Again, resolved
 }
 
-// waitToBatchEvents pauses before the next read of the feed, so that events accumulate into one delivery. It is used
-// only if r.Every, the minimum time between deliveries, is set.
-//
-// After a delivery, it waits for r.Every. Otherwise it waits only if the feed has no more events to read: until the
-// feed changes or a nonzero delay has passed, and then for coalesceDelay.
-//
-// When r.Every is set, Run saves the cursor after each delivery, so a new leader repeats at most one delivery. It
-// rarely saves the cursor otherwise, because rescanning unwanted events is harmless.
+// waitToBatchEvents pauses before the next read of the feed, so that events accumulate into one delivery. It requires
+// r.Every to be set.
+//   - After a delivery, it waits for r.Every.
+//   - At the end of the feed, it waits for new events, with delay as the timeout (0 means none). It then waits for
+//     coalesceDelay, to let more events arrive.
+//   - Otherwise it returns immediately.
 func (r *Reader) waitToBatchEvents(
 	ctx context.Context, moved <-chan struct{}, delay time.Duration, delivered, more bool,
 ) {
@@ -290,8 +289,8 @@ func (r *Reader) readWantedEvents() (events []Record, next, dropped uint64, err 
 	return events, next, dropped, err
 }
 
-// cursorForNextLeader returns the position in the feed from which the next leader must resume. That is never later than
-// the oldest event that a BackgroundWorker has yet to finish.
+// cursorForNextLeader returns the position in the feed from which the next leader must resume. If a BackgroundWorker
+// still has pending events, the position moves back to include them.
 func (r *Reader) cursorForNextLeader() saltpeter.FeedReader {
 	resume := r.cursor
 	if r.oldestPending != 0 {

@@ -127,8 +127,8 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 	return "/ui/runs/" + pathEscape(id), nil
 }
 
-// idempotencyKey returns the key that keeps a resubmitted Start form from starting a second run. The key includes the
-// user's name, because several users may receive the same cached form and each must start their own run.
+// idempotencyKey returns a key that prevents a second run when a Start form is submitted twice. The key differs for
+// each user, because several users may receive the same cached form.
 func idempotencyKey(pageReq *server.PageRequest, r *http.Request, job string) string {
 	key := r.PostFormValue("key")
 	if key == "" {

@@ -94,10 +94,10 @@ func (a *ansiRenderer) renderWithGaps(
 	return consumed
 }
 
-// mayEndMidLine reports whether the output so far may end without a newline. text is the latest chunk of the output. If
-// that chunk is empty, the last byte is unknown, so the result is true whenever there was earlier output.
+// mayEndMidLine reports whether the output so far may lack a final newline. text is the latest chunk of output.
 func mayEndMidLine(text []byte, hasEarlierOutput bool) bool {
 	if len(text) == 0 {
+		// The last byte of the earlier output is unknown.
 		return hasEarlierOutput
 	}
 	return text[len(text)-1] != '\n'

@@ -40,8 +40,7 @@ type scheduledRetry struct {
 	At     api.Time
 }
 
-// NextAttempt returns the upcoming retry, or nil if none is scheduled. If this run has been retried already, it returns
-// the retry that follows the latest attempt.
+// NextAttempt returns the upcoming retry, or nil if none is scheduled. All attempts of a run return the same retry.
 func (r *runData) NextAttempt() *scheduledRetry {
 	last := r.Detail.Run.Retry
 	if n := len(r.Detail.Attempts); n > 0 {
@@ -61,8 +60,8 @@ func (r *runData) HasPendingRetry() bool {
 // SuccessfulRetryOf returns the ID of the retry of the given run that succeeded, or "" if there is none.
 func (p *page) SuccessfulRetryOf(runID string) string { return p.state.SuccessfulRetryOf(runID) }
 
-// RetrySuccessText says how many of the runs that printed the message m later succeeded on a retry, such as "retry
-// succeeded for 2 of 5". It checks only the runs in m.Examples, and returns "" if none of them had a successful retry.
+// RetrySuccessText returns a note for the failure message m, such as "retry succeeded for 2 of 5". It counts only the
+// runs in m.Examples. It returns "" if no retry succeeded.
 func (p *page) RetrySuccessText(m api.Message) string {
 	count := 0
 	for _, example := range m.Examples {

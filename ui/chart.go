@@ -32,8 +32,8 @@ func (p svgPaths) render(classes ...string) template.HTML {
 	return template.HTML(b.String()) //nolint:gosec // only numbers and constant class names
 }
 
-// chartClass returns the CSS class that charts use for a start in the given state. For didNotRun, see
-// [api.RunSummary.DidNotRun].
+// chartClass returns the CSS class that charts use for a start in the given state. The state "no-targets" is drawn as a
+// failure, or as a skipped start if didNotRun is true.
 func chartClass(state string, didNotRun bool) string {
 	switch class := stateClass(state); {
 	case class == "ok", class == "run", class == "bad":

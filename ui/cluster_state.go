@@ -33,9 +33,9 @@ func (p *page) DownNodesText() string {
 	return joinNames(names, len(names), 4) + " are down"
 }
 
-// encodeClusterState encodes the leader, the nodes that are down and the number of configuration errors as one string.
-// An open page compares these strings to notice a change. The index of the replicated state would not reveal one,
-// because these facts are not part of that state.
+// encodeClusterState returns a string that an open page uses to detect changes in the cluster's health. It encodes the
+// leader, the nodes that are down and the number of configuration errors. These facts aren't replicated, so they can
+// change while the Raft index stays the same.
 func encodeClusterState(leader string, members []api.Member, configErrors int) string {
 	return url.Values{"leader": {leader}, "down": downNodes(members), "errors": {strconv.Itoa(configErrors)}}.Encode()
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// execRunsData is the template data of the page that lists the one-off commands run with spctl exec. These runs belong
-// to no job, so the page uses the URL that a job named "exec" would have.
+// execRunsData is the template data of the page that lists one-off commands from spctl exec. The page is at
+// /ui/jobs/exec, although these runs belong to no job.
 type execRunsData struct{ Starts []*startWithRetries }
 
 func buildExecRunsPage(ctx context.Context, p *page) (string, any, error) {
@@ -22,8 +22,8 @@ func buildExecRunsPage(ctx context.Context, p *page) (string, any, error) {
 // HasCommands reports whether the history has any runs of spctl exec.
 func (p *page) HasCommands() bool { return p.state.HasExecRuns() }
 
-// isExecPseudoJob reports whether the name is the placeholder under which runs of spctl exec are recorded. It returns
-// false if a real job has that name.
+// isExecPseudoJob reports whether job is "exec", the placeholder job name for runs of spctl exec. It returns false if a
+// real job has that name.
 func (p *page) isExecPseudoJob(job string) bool {
 	_, isRealJob := p.state.View.Job(job)
 	return job == saltpeter.ExecJob && !isRealJob

@@ -36,8 +36,8 @@ func (f queryFilters) unknownNameNotes(unknown []api.UnknownName) (notes []unkno
 	return notes
 }
 
-// unknownNamesExceptGroup returns the names in a page's filters that match nothing, according to notes, which may be
-// nil. It omits an unknown job group, because [page.findUnknownGroup] already reports that on every page.
+// unknownNamesExceptGroup returns the filter values that match nothing, such as a misspelled job name. It omits an
+// unknown job group, which every page already reports. notes may be nil.
 func unknownNamesExceptGroup(notes *api.FilterNotes) []api.UnknownName {
 	if notes == nil {
 		return nil
@@ -63,9 +63,8 @@ type unknownNameData struct {
 	List  filterLink // leads to the names that do exist
 }
 
-// buildUnknownNamePage builds the 404 page for a job or machine name that doesn't exist. The page suggests the similar
-// names among the known ones, and uses urlFor to link to their pages. The list argument is a link to the full list,
-// such as "All jobs".
+// buildUnknownNamePage builds the 404 page for a job or machine that doesn't exist. The page suggests similar names
+// from known. urlFor returns the URL for each suggestion. list is a link such as "All jobs".
 func buildUnknownNamePage(
 	p *page, title, name string, known []string, list filterLink, urlFor func(string) string,
 ) (string, any, error) {

@@ -180,9 +180,10 @@ func formatTime(at, now time.Time) string {
 	return dayPrefix(at, now) + at.Format(clockLayout(at, at))
 }
 
-// clockLayout returns the layout for both ends of a period. Whole seconds are most likely scheduled times, so their
-// seconds are shown unless they are zero.
+// clockLayout chooses one time layout for both ends of a period: "15:04" or "15:04:05". Seconds are shown only for
+// scheduled times that fall between full minutes.
 func clockLayout(first, last time.Time) string {
+	// A time without a fraction of a second is most likely a scheduled time.
 	areWholeSeconds := first.Nanosecond() == 0 && last.Nanosecond() == 0
 	if areWholeSeconds && (first.Second() != 0 || last.Second() != 0) {
 		return "15:04:05"

@@ -199,9 +199,9 @@ func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits [
 	return hits
 }
 
-// searchHitsForMaintenance returns search hits that link to the form for beginning maintenance. The search text may be
-// the name of a group or job, or a pattern that matches machines, groups or jobs. The name of a single machine is
-// handled by [page.searchHitsForActions].
+// searchHitsForMaintenance returns search hits that link to the form for beginning maintenance. text may be a group
+// name, a job name, or a pattern such as "db-*". Only patterns match machines here. [page.searchHitsForActions] handles
+// exact machine names.
 func (p *page) searchHitsForMaintenance(ctx context.Context, text string) (hits []quickSearchHit) {
 	add := func(scope, detail string) {
 		hits = append(hits, quickSearchHit{
@@ -229,8 +229,8 @@ func (p *page) searchHitsForMaintenance(ctx context.Context, text string) (hits 
 	return hits
 }
 
-// searchHitsForUnknownMachine offers maintenance for a name that is not among the found names. The search knows only
-// machines on which a job has run, so it misses new ones.
+// searchHitsForUnknownMachine offers to begin maintenance for a name that the search didn't find. The name may belong
+// to a new machine: the search only knows machines that have already run a job.
 func (p *page) searchHitsForUnknownMachine(found *api.Names, name string) []quickSearchHit {
 	_, isJob := p.state.View.Job(name)
 	isKnown := isJob || slices.Contains(p.Frame.Groups, name) ||

@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// runHistogram is a bar chart that shows the start times of the runs that a search for messages found. In SVG units,
-// each time step is 10 wide and the tallest bar is 60 high.
+// runHistogram is a bar chart of search results: the number of matching runs by start time. In SVG units, each time
+// step is 10 wide and the tallest bar is 60 high.
 type runHistogram struct {
 	Width int
 	// BarWidth grows with the number of steps, so that bars have the same width on the screen in every chart.
@@ -27,8 +27,7 @@ type histogramBar struct {
 	Title, URL   string // URL narrows the search to the bar's time step
 }
 
-// newRunHistogram returns a bar chart of when the runs that printed the messages started, or nil if the search found no
-// runs.
+// newRunHistogram charts the runs in the search result m by their start time. It returns nil if there are no runs.
 func (r *runListData) newRunHistogram(p *page, m *api.Messages) *runHistogram {
 	if m.Runs == 0 {
 		return nil

@@ -201,8 +201,8 @@ func (r historyRow) CommonFailure() *api.FirstFailure {
 	return summary.CommonFailure(failures)
 }
 
-// canShareHistoryRow reports whether s can be collapsed into the history row that begins with the given first run. Both
-// must have succeeded, or failed in the same way.
+// canShareHistoryRow reports whether two runs are similar enough to share a row of the job's history table. Both must
+// have succeeded, or failed in the same way. first is the run that begins the row.
 func canShareHistoryRow(first, s *startWithRetries) bool {
 	switch {
 	case s.Skip != nil || s.State != first.State:

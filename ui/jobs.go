@@ -99,7 +99,7 @@ func buildJobListPage(ctx context.Context, p *page) (string, any, error) {
 	return "jobs", data, nil
 }
 
-// dayClausePattern matches the start of the clause about days that follows the time in a schedule's description.
+// dayClausePattern finds a clause such as ", every 2 weeks" or ", except holidays" in a schedule's description.
 var dayClausePattern = regexp.MustCompile(`, (every \d|except )`)
 
 // ScheduleText returns a short description of the job's schedule. A description that includes a time of day also gets
@@ -132,8 +132,8 @@ func (p *page) JobState(j *api.JobSummary) string {
 	}
 }
 
-// NewerPartialRun returns the job's newest run if it succeeded after the run that decides the job's state, or else nil.
-// Such a run covered only some machines.
+// NewerPartialRun returns the job's newest run if it was a success on only a subset of the machines. In that case, the
+// job's displayed state still comes from an older run. Otherwise it returns nil.
 func (p *page) NewerPartialRun(j *api.JobSummary) *api.Start {
 	if j.Running != nil || j.Last == nil || len(j.Recent) == 0 {
 		return nil
@@ -151,9 +151,8 @@ func (p *page) OKCount(r *api.RunSummary) int { return r.Finished - r.Failed - r
 // IgnoredSuffix returns a text such as ", 2 unreachable" for a run's ignored machines, or "" if there are none.
 func (p *page) IgnoredSuffix(r *api.RunSummary) string { return unreachableSuffix(r.Ignored) }
 
-// NotRunSuffix returns a text that counts the machines that did not run the command, such as ", 8 not started, 2
-// unreachable". Pages append it to the number of machines that succeeded, so that users don't assume that all the
-// others failed.
+// NotRunSuffix returns a text such as ", 8 not started, 2 unreachable". Pages append it to the count of successful
+// machines. Without it, users would assume that all other machines failed.
 func (p *page) NotRunSuffix(r *api.RunSummary) string {
 	if r.NotStarted == 0 {
 		return skippedSuffix(r.Skipped) + unreachableSuffix(r.Ignored)

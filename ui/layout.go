@@ -108,14 +108,13 @@ func (p *page) FailedOnText(r *api.RunSummary) string {
 	}
 }
 
-// describeFailedMachines returns the text that follows the word "failed", such as "on 1 of 5 machines, 3 not started".
-// The failed argument includes the notStarted machines, so it is 4 in this example. The total is left out of the text
-// if it is 0 or 1.
+// describeFailedMachines returns the text that follows the word "failed". The count failed includes notStarted. For
+// example, (4, 3, 5) gives "on 1 of 5 machines, 3 not started". A total of 0 or 1 is not shown.
 func describeFailedMachines(failed, notStarted, total int) string {
 	return describeFailureCounts(api.FailureCounts{Total: total, Failed: failed - notStarted, NotStarted: notStarted})
 }
 
-// describeFailureCounts returns the [api.FailureCounts.Text] for pages.
+// describeFailureCounts formats counts as a text such as "on 1 of 5 machines, 3 not started".
 func describeFailureCounts(counts api.FailureCounts) string {
 	formatShare := func(count, total int) string {
 		if total <= 1 {

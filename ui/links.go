@@ -47,8 +47,8 @@ func splitLinks(text string) (segments []textSegment) {
 	return segments
 }
 
-// trimLinkEnd removes the characters that belong to the sentence around a link: everything from the first closing
-// bracket that the link did not open, and trailing punctuation.
+// trimLinkEnd strips sentence punctuation from the end of a link, such as the ")." in "(see https://example.com)." It
+// cuts at the first unmatched closing bracket, and then removes trailing punctuation.
 func trimLinkEnd(link string) string {
 	depth := 0
 	for i, c := range link {

@@ -23,8 +23,8 @@ type maintenanceData struct {
 	known knownNames
 }
 
-// IsUnknownMachine reports whether the maintenance window w is for a machine name or pattern that matches no machine of
-// any run. It returns false as long as no machines are known at all.
+// IsUnknownMachine reports whether the machine name or pattern of the maintenance window w matches no known machine.
+// Machines become known by appearing in a run. Until the first one does, the result is false.
 func (d *maintenanceData) IsUnknownMachine(w api.WindowDetail) bool {
 	return w.Scope == "machine" && len(d.known.coveredBy(&w.Window)) == 0
 }
@@ -32,8 +32,8 @@ func (d *maintenanceData) IsUnknownMachine(w api.WindowDetail) bool {
 // knownNames holds the sorted names of the machines, groups and jobs, keyed by the scope of a maintenance window.
 type knownNames map[string][]string
 
-// listKnownNames returns the names of the existing groups, machines and jobs, to match against the given maintenance
-// windows. It lists machines and jobs only if at least one window has that scope.
+// listKnownNames returns the names of the existing groups, machines and jobs. To save work, it lists machines only if
+// one of the maintenance windows applies to machines. The same goes for jobs.
 func (p *page) listKnownNames(ctx context.Context, windows []api.WindowDetail) knownNames {
 	usesScope := func(scope string) bool {
 		return slices.ContainsFunc(windows, func(w api.WindowDetail) bool { return w.Scope == scope })
@@ -141,11 +141,9 @@ func broadestWindow(windows []api.WindowDetail) (broadest *api.WindowDetail) {
 	return broadest
 }
 
-// describeWindowCounts summarizes maintenance windows and pauses in a text such as "2 machines are in maintenance and 1
-// job is paused". It returns "" if there is nothing to count. A machine, group or job that several windows cover is
-// counted once.
-//
-// The except argument is an optional window. Whatever it covers is not counted.
+// describeWindowCounts summarizes maintenance windows and pauses, as in "2 machines are in maintenance and 1 job is
+// paused". Each machine, group or job is counted once, even if windows overlap. Anything covered by the optional window
+// except is left out. It returns "" if there is nothing to count.
 func describeWindowCounts(windows []api.WindowDetail, except *api.WindowDetail, known knownNames) string {
 	counts := map[string]int{}
 	seen := map[[2]string]bool{}
@@ -296,8 +294,9 @@ func (d maintenanceDraft) previewURL() string {
 		"reason", d.Reason, "edited", edited) + "#begin"
 }
 
-// PreviewKey encodes the form fields that affect the preview of the maintenance window: all except the reason. The key
-// is submitted with the form, to detect whether the user changed them after seeing the preview.
+// PreviewKey identifies the form values that the maintenance preview was computed from. The form submits this key, so
+// the server can detect edits made after the preview. The reason field is left out, because it doesn't affect the
+// preview.
 func (d maintenanceDraft) PreviewKey() string {
 	fields := url.Values{"scope": {d.Scope}, "name": {d.Name}, "from": {d.From}, "for": {cmp.Or(d.For, "forever")}}
 	return fields.Encode()

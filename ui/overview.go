@@ -146,13 +146,13 @@ func (*page) JobNames(jobs []api.FailingJob) string {
 	return joinNames(names, len(jobs), maxNames)
 }
 
-// JobsWithMessageText lists the names of the jobs that fail with the problem's message. It finds them by looking for
-// exactly that message among each job's failure messages. That can miss jobs, for example if their message has a
-// different number in it. It then returns only a count, such as "3 jobs".
+// JobsWithMessageText lists the jobs that share the problem's failure message. If it can't identify all of them, it
+// returns only a count, such as "3 jobs".
 func (p *page) JobsWithMessageText(problem api.Trouble) string {
 	jobs := slices.DeleteFunc(slices.Clone(problem.Jobs), func(j api.FailingJob) bool {
 		return !slices.ContainsFunc(j.Messages, func(m api.MachineLine) bool { return m.Line == problem.Line })
 	})
+	// The exact comparison above can miss jobs, for example if their message contains a different number.
 	if len(jobs) != problem.Saying {
 		return formatCount(problem.Saying, "job", "jobs")
 	}
@@ -174,8 +174,8 @@ func (p *page) FailingOnText(j api.FailingJob) string {
 	return p.FailedOnText(&run)
 }
 
-// MessageCountText returns a note such as "Messages of 20 of the 50 machines." if the failure messages were read for
-// only some of a job's failed machines. It returns "" if they were read for all machines or for none.
+// MessageCountText notes that a job's list of failure messages is incomplete, as in "Messages of 20 of the 50
+// machines." It returns "" if the list covers all failed machines, or none.
 func (*page) MessageCountText(j api.FailingJob) string {
 	failed := j.Machines - j.NotStarted
 	if j.Read == 0 || j.Read >= failed {

@@ -97,7 +97,7 @@ type documentData struct {
 	OtherNodes   []nodeLink
 }
 
-// viewPlaceholder marks the position in a document where the view is inserted.
+// viewPlaceholder marks where a page's content is inserted into the outer HTML document.
 const viewPlaceholder = "<!--view-->"
 
 // ViewPlaceholder returns the HTML comment that marks where the page's content is inserted. A template can't contain

@@ -53,14 +53,14 @@ func regexpMatchesWhole(pattern, value string) bool {
 
 var literalChoicePattern = regexp.MustCompile(`^[\w -]+$`)
 
-// anyTextPattern matches the patterns that accept any text, such as ".*" and "(?s).+".
+// anyTextPattern recognizes catch-all regular expressions, such as ".*" and "(?s).+".
 var anyTextPattern = regexp.MustCompile(`^(\(\?[a-zA-Z]+\))?\^?(\.[*+]|\(\.[*+]\))\$?$`)
 
 const mustMatchPrefix = "must match "
 
-// parameterHint returns the help text beside a job parameter's name in the Start form. It combines the parameter's
-// description with rule, a text that describes the valid values. If there is a description, a rule that lists choices
-// is added in parentheses, and a rule that only quotes a regular expression is left out.
+// parameterHint returns the help text for a job parameter in the Start form, such as "Target color (blue or green)".
+// rule describes the valid values. A rule that merely quotes a regular expression is shown only if there is no
+// description.
 func parameterHint(description, rule string) string {
 	if description == "" || rule == "" || strings.HasPrefix(rule, mustMatchPrefix) {
 		return cmp.Or(description, rule)

@@ -14,9 +14,10 @@ type removedJobData struct {
 	AllRunsURL string
 }
 
-// buildRemovedJobPage builds the page for a job that could not be looked up, where findErr is the lookup's error. The
-// page lists the removed job's remaining runs and planned starts, or is a 404 page if there are none. A findErr other
-// than "not found" is returned unchanged.
+// buildRemovedJobPage builds the page for a job that no longer exists. The page lists the job's remaining runs and
+// planned starts. If there are none, it is a 404 page.
+//
+// findErr is the error from looking up the job. Any error other than "not found" is returned unchanged.
 func buildRemovedJobPage(ctx context.Context, p *page, name string, findErr error) (string, any, error) {
 	if saltpeter.CodeOf(findErr) != saltpeter.CodeNotFound {
 		return "", nil, findErr

@@ -77,9 +77,9 @@ func (p *page) WaitMillis(runID string) int64 {
 	return summary.RunTimesOf(r).Wait().Milliseconds()
 }
 
-// describeWaitCause says what a run of the job waited for, such as the "for storage" in "waited 3 min for storage". The
-// actual cause of a past wait is not recorded, so the text lists the causes that the job's configuration allows. It is
-// "to start" if there are none, or if job is nil.
+// describeWaitCause returns the text that follows "waited 3 min", such as "for storage". The real cause of a past wait
+// is not recorded, so it lists the possible causes from the job's configuration. The fallback is "to start". job may be
+// nil.
 func describeWaitCause(job *saltpeter.Job) string {
 	if job == nil {
 		return "to start"

@@ -58,8 +58,8 @@ type machinePanel struct {
 	NotRestored bool // the reason for Dropped is that a restored backup lacked the output
 }
 
-// IsOutputMissing reports whether the machine has no output to show because the run's output was deleted. It is false
-// for a machine that reconnected after it was given up as lost, because that machine may still send output.
+// IsOutputMissing reports whether the machine's output was deleted, leaving nothing to show. It returns false for a
+// lost machine that has reconnected, because more output may still arrive.
 func (m *machinePanel) IsOutputMissing() bool { return m.Dropped && m.Stored == 0 && !m.Back }
 
 func buildRunPage(ctx context.Context, p *page) (string, any, error) {
@@ -232,8 +232,8 @@ func (r *runData) MachineURL(name string) string {
 	return buildURL("/ui/runs/"+pathEscape(r.Detail.Run.ID), "machine", name, "q", r.Query) + "#panel"
 }
 
-// RerunGroups returns the sets of machines that failed in the same way, each of which can be rerun separately. It
-// returns none if one set contains all failed machines.
+// RerunGroups groups the failed machines by how they failed, so that the user can rerun one group at a time. It returns
+// nil if all of them failed in the same way.
 func (r *runData) RerunGroups() (groups []api.MachineGroup) {
 	for _, g := range r.Detail.Groups {
 		if r.CanRerunGroup(g) {
@@ -297,8 +297,8 @@ func (r *runData) ContainsSelected(names []string) bool {
 	return r.Selected != nil && slices.Contains(names, r.Selected.Machine.Machine)
 }
 
-// maxOutputChunk limits the bytes of output in a page, and in one chunk of the live stream. The script appends output
-// that arrives later.
+// maxOutputChunk limits the bytes of command output in a rendered page, and in each live update. The page's JavaScript
+// appends the updates.
 const maxOutputChunk = 64 << 10
 
 // renderedOutput is a part of a machine's output, rendered as HTML.
@@ -340,8 +340,8 @@ func (p *page) buildMachinePanel(ctx context.Context, run, name string) (*machin
 	return panel, nil
 }
 
-// renderOutputTail renders the last part of a machine's output as HTML. If endOffset lies within the output, it renders
-// the part that ends at that offset instead.
+// renderOutputTail renders the last chunk of a machine's output before endOffset as HTML. An endOffset of 0 or beyond
+// the output means the end of the output.
 func renderOutputTail(stored summary.Output, endOffset int64) (*renderedOutput, error) {
 	final, size := stored.Final(), stored.Size()
 	end := size

@@ -6,9 +6,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
-// exampleMachines holds sample machine names from a run, such as one machine that failed and one that a rerun would
-// include. When there is only one such machine, the page shows its name instead of a count. The samples are taken from
-// all of the run's machines, regardless of the user's search.
+// exampleMachines lets a run's page show a name such as "db07" instead of "1 machine". It holds one machine name for
+// each category, such as failed. The user's search does not affect which machines are chosen.
 type exampleMachines struct {
 	first  string
 	failed string // failed in another way than by not starting
@@ -94,8 +93,8 @@ func (r *runData) describeState() string {
 	}
 }
 
-// describeKill returns the part of a killed run's headline that follows the job's name. It counts the machines unless
-// all of them were killed.
+// describeKill returns the end of a killed run's headline, such as "was killed by alice". If only some machines were
+// killed, it adds how many.
 func (r *runData) describeKill() string {
 	text := "was killed by " + r.Detail.Run.KilledBy
 	if counts := r.Detail.Run.FailureCounts(); counts.Killed > 0 && counts.Killed < counts.Total {
@@ -104,7 +103,8 @@ func (r *runData) describeKill() string {
 	return text
 }
 
-// describeMachines describes count of the run's machines, such as "db07", "all 5 machines" or "2 of 5 machines".
+// describeMachines formats a number of machines relative to the run's total, such as "2 of 5 machines" or "all 5
+// machines". For a run's only machine, it returns the name.
 func (r *runData) describeMachines(count int) string {
 	total := r.Detail.Run.Counts["total"]
 	switch {

@@ -31,7 +31,7 @@ const (
 	inputTimeLayout  = "2006-01-02T15:04" // format of datetime-local inputs
 )
 
-// beforeHistoryHeadline replaces "nothing found" for a period of which no runs are kept.
+// beforeHistoryHeadline is the headline shown when the requested period is older than the stored run history.
 const beforeHistoryHeadline = "That is before the history begins"
 
 // runListData is the template data of the Runs page, which lists either runs or their messages.
@@ -114,11 +114,10 @@ func (f queryFilters) newMenu(label, name string, choices ...string) selectMenu 
 
 // uncachedPageHandler returns a handler for a page that searches the run history. Each request is rendered separately,
 // so that a long search delays no other user. The browser does not refresh the page automatically.
-//
-// A submitted search form is first redirected to a URL with UTC times, which means the same in every time zone.
 func (u *UI) uncachedPageHandler(build pageBuilder) http.Handler {
 	handle := func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
 		p := newPage(r, pageReq)
+		// Redirect a submitted search form to a URL with UTC times, so that the URL can be shared across time zones.
 		if query, changed := normalizeQuery(r.URL.Query(), p.zone); changed {
 			http.Redirect(w, r, strings.TrimSuffix(r.URL.Path+"?"+query.Encode(), "?"), http.StatusSeeOther)
 			return nil
@@ -386,8 +385,8 @@ func (r *runListData) ActiveFilters() string {
 	return strings.Join(active, ", ")
 }
 
-// UngroupedCount returns the number of output lines that could not be grouped with similar lines. It excludes runs
-// whose output is missing, which the search counts separately.
+// UngroupedCount returns how many output lines the search left ungrouped because it found too many distinct messages.
+// Runs with missing output are counted elsewhere.
 func (r *runListData) UngroupedCount() int {
 	if r.Messages == nil {
 		return 0
@@ -446,11 +445,11 @@ func (r *runListData) Highlight(line string) template.HTML {
 	return template.HTML(b.String() + template.HTMLEscapeString(line[copied:])) //nolint:gosec // escaped above
 }
 
-// placeholderPattern matches the placeholders that replace the variable parts in a message's pattern.
+// placeholderPattern matches the placeholders in a message pattern such as "disk # is full on <machine>".
 var placeholderPattern = regexp.MustCompile(`#|<machine>`)
 
-// SearchPhrase returns text with which to search for all runs that printed a message. It is the longest part of the
-// message without variable parts such as numbers, or "" if there is none.
+// SearchPhrase returns a search term for finding other runs with the message m. It picks the message's longest fixed
+// part, such as "is full on" in "disk # is full on <machine>". It returns "" if no part is suitable.
 func (r *runListData) SearchPhrase(m api.Message) (longest string) {
 	for _, part := range placeholderPattern.Split(m.Pattern, -1) {
 		part = strings.TrimSpace(part)

@@ -12,7 +12,7 @@ import (
 const (
 	// maxListedSaltStates is how many states a run's page lists.
 	maxListedSaltStates = 100
-	// saltStatesTimeout is how long a run's page may spend reading the states from the output.
+	// saltStatesTimeout limits the time that a run's page spends parsing Salt state results from the run's output.
 	saltStatesTimeout = 2 * time.Second
 )
 

@@ -90,8 +90,8 @@ func buildBulkActionPage(ctx context.Context, p *page) (string, any, error) {
 	return "selection", data, nil
 }
 
-// bulkActionBlockedReason explains why the user can't rerun a job or, if isRerun is false, acknowledge its failure. It
-// returns "" if the action is possible.
+// bulkActionBlockedReason explains why the user can't perform an action on the job, or returns "" if they can. isRerun
+// selects the action: true to rerun the job, false to acknowledge its failure.
 func (p *page) bulkActionBlockedReason(j *api.JobSummary, isRerun bool) string {
 	action := "maintenance"
 	if isRerun {

@@ -50,9 +50,13 @@ func (p *page) machineChoicesForStart(j *jobData) startMachineChoices {
 	return choices
 }
 
-// readMachineChoice returns the machines chosen in a job's Start form: "all", "some" (the returned names), "failed", or
-// "alike" (those that failed the same way). It rejects a contradictory form, so that the job never starts on unintended
-// machines.
+// readMachineChoice returns which machines the user chose in a job's Start form:
+//   - "all" or "": all of the job's machines.
+//   - "some": the machines in names.
+//   - "failed": the machines that failed.
+//   - "alike": one group of machines that failed in the same way.
+//
+// It rejects a contradictory form, so that the job never starts on unintended machines.
 func readMachineChoice(r *http.Request) (choice string, names []string, err error) {
 	choice = r.PostFormValue("on")
 	names = strings.FieldsFunc(r.PostFormValue("machines"), func(r rune) bool { return r == ',' || r <= ' ' })

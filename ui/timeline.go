@@ -132,11 +132,13 @@ func (p *page) timelinePeriodLinks(period, search string) []filterLink {
 	}
 }
 
-// timelinePeriod returns the time range that the URL's query selects. The query may have a "date" parameter, "since"
-// and "until" parameters, or a "show" parameter. The default is about the last 24 hours and the next hour.
-//
-// The period result says what kind of range it is: "date" for a calendar day in the user's time zone, "night" for last
-// night, "week" for the last seven days, "" for the default, and "range" for anything else.
+// timelinePeriod returns the time range selected by the query parameters "date", "since" and "until", or "show". period
+// is the kind of range:
+//   - "": the default, about the last 24 hours and the next hour.
+//   - "date": a calendar day in the user's time zone.
+//   - "night": last night.
+//   - "week": the last seven days.
+//   - "range": anything else.
 func (p *page) timelinePeriod(query url.Values) (from, to time.Time, period string, err error) {
 	y, m, d := p.now.Date()
 	switch show := query.Get("show"); {
@@ -223,7 +225,7 @@ func (p *page) axisLabels(from, to time.Time) (labels []axisLabel) {
 	return labels
 }
 
-// maxWeekdayAxisLength is the longest period whose days are labeled with weekdays. Longer ones get dates.
+// maxWeekdayAxisLength is the longest time axis that uses weekday names as labels. A longer axis uses dates.
 const maxWeekdayAxisLength = 9 * 24 * time.Hour
 
 // dateAxisLabels returns one label per day. At most six of them have a date, and the others are blank to make room.
@@ -244,7 +246,8 @@ func (a timeAxis) position(t api.Time) int {
 	return int(min(max(int64(t)-a.from, 0), a.to-a.from) * laneWidth / (a.to - a.from))
 }
 
-// minBandWidth is the width from which a span is drawn as a band instead of a single mark.
+// minBandWidth is the minimum width of a band on the timeline, in SVG units. Shorter periods are drawn as a single
+// mark.
 const minBandWidth = 12
 
 // laneSeries lists the kinds of marks in a lane. Successes are above the baseline, failures and kills below it.

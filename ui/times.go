@@ -49,9 +49,8 @@ func parseWindowPeriod(fromText, endText string, now time.Time, zone *time.Locat
 	return period, nil
 }
 
-// resolveStartAndEnd computes the start and end of a maintenance window or pause. The first argument specifies the
-// start. The text argument is the end as the user typed it: a duration or a time. If it is empty or "forever", the
-// returned end is zero.
+// resolveStartAndEnd computes the start and end of a maintenance window or pause. first is the requested start. text is
+// the requested end: a duration, a time or "forever". For "forever" or "", end is the zero time.
 func resolveStartAndEnd(
 	first units.TimeSpec, text string, now time.Time, zone *time.Location,
 ) (start, end time.Time, err error) {
@@ -130,9 +129,9 @@ func (p *page) parseDate(date string) (time.Time, error) {
 	return day, nil
 }
 
-// DateZone returns the name of the time zone in which the URL's "date" parameter is interpreted. That is the "zone"
-// parameter if the URL has both, and the user's time zone otherwise. Forms and links add it to the URL, so that a
-// shared link shows everyone the same period.
+// DateZone returns the name of the time zone for the URL's "date" parameter. The default is the user's zone. A URL with
+// a date can override it with a "zone" parameter. Forms and links add that parameter, so that a shared link shows
+// everyone the same period.
 func (p *page) DateZone() string {
 	if query := p.r.URL.Query(); query.Get("date") != "" && query.Get("zone") != "" {
 		return query.Get("zone")

@@ -40,7 +40,8 @@ const (
 	noonHour    = 12
 )
 
-// maxUnfoldedStarts is the largest number of starts for which a plan shows its hours expanded.
+// maxUnfoldedStarts keeps the Tonight page short. If the page lists more starts than this, its hourly sections begin
+// collapsed.
 const maxUnfoldedStarts = 60
 
 func buildTonightPage(ctx context.Context, p *page) (string, any, error) {

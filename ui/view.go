@@ -186,8 +186,8 @@ func (c *snapshotCache) get(
 	}
 }
 
-// evict removes snap from the cache, unless a newer snapshot has replaced it. This frees memory: a snapshot keeps alive
-// the old version of all state that has changed since it was taken.
+// evict removes snap from the cache, unless a newer snapshot has replaced it. This lets the garbage collector free the
+// outdated state that snap refers to.
 func (c *snapshotCache) evict(snap *stateSnapshot) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// alertTTL is how long Alertmanager keeps an alert that is not repeated. It is longer than any change of leader takes.
-// A resolved alert is repeated for the same time, because an Alertmanager instance that was down may have missed it.
+// alertTTL is how long Alertmanager keeps an alert after last receiving it. It is long enough to outlast a change of
+// leader. Resolved alerts are also resent for this long, to reach Alertmanager instances that were down.
 const alertTTL = time.Hour
 
 const maxAlertsPerRequest = 1000
@@ -35,8 +35,8 @@ type alertmanagerAlert struct {
 	Link        string            `json:"generatorURL,omitempty"`
 }
 
-// alertNames maps each kind of alert to its alertname label. All problems of one job share a single alert, which is
-// updated as they change and ends with the job's next success.
+// alertNames maps each kind of alert to its alertname label. Failed, missed and late runs share a label, so that each
+// job has a single alert. New problems update that alert, and the job's next success ends it.
 var alertNames = map[saltpeter.AlertKind]string{
 	saltpeter.AlertFailed:      "SaltpeterJobFailed",
 	saltpeter.AlertMissed:      "SaltpeterJobFailed",

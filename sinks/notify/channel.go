@@ -23,11 +23,12 @@ const (
 
 	maxResolvedAlerts = 10_000 // limit on the resolved alerts that are repeated
 
-	// probeAfterFailures is the number of failed attempts after which the message itself may be the cause. A notice is
-	// then sent to find out.
+	// probeAfterFailures is the number of failed attempts before a short notice is sent in place of the message. The
+	// notice tests whether the receiver or the message is at fault.
 	probeAfterFailures = 5
-	// outageGracePeriod is how long errors that suggest an outage are not blamed on the message. It is limited because
-	// a message that always causes such an error delays all later ones.
+	// outageGracePeriod is how long a message is retried unchanged while the receiver seems to be down. After that, the
+	// message itself is suspected of causing the errors. Without this limit, one bad message would hold up all later
+	// ones.
 	outageGracePeriod = 15 * time.Minute
 )
 
@@ -115,10 +116,11 @@ func (c *Channel) Wants(e *saltpeter.Event) bool {
 	return isOutput == c.OutputOnly && slices.Contains(e.Channels, c.Name)
 }
 
-// Bring implements sinks.Destination. It sends one message for all events, and retries with backoff until the message
-// is delivered or the events are a day old. A rejected message is shortened or split, as described at messageDelivery.
+// Bring implements sinks.Destination. It combines the events into one message and sends it. If c.OutputOnly is set, it
+// sends one message per run instead, with the run's output.
 //
-// If c.OutputOnly is set, the events are about command output, and Bring sends a separate message for each run.
+// It retries with backoff until the events are a day old. If the receiver rejects a message, Bring shortens or splits
+// the message.
 func (c *Channel) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	if c.OutputOnly {
 		return c.sendOutputs(ctx, events, reporter)

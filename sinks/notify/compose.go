@@ -63,9 +63,8 @@ type Composer struct {
 	Description func(job string) string
 }
 
-// compose builds one message for the events. Details of a failure, such as an excerpt of the command's output, are
-// included only for the first maxDetailedChanges events. It returns nil if there is nothing to report, which happens
-// when all events are output events whose output is blank.
+// compose builds one message for the events. Only the first maxDetailedChanges events get failure details, such as an
+// excerpt of the output. Events that only report blank output are skipped. It returns nil if no events remain.
 func (c *Composer) compose(events []sinks.Record) *Message {
 	changes := make([]Change, 0, len(events))
 	budget := newOutputBudget()
@@ -244,8 +243,8 @@ func (c *Change) fillFromResolvedEvent(e *saltpeter.Event) {
 	}
 }
 
-// describeUncheckedMachines returns a suffix for the title of a recovery, if the successful run skipped machines that
-// were in maintenance. The job may have been failing on exactly those.
+// describeUncheckedMachines returns a caveat for the title of a job's recovery, such as ", but skipped db1 (in
+// maintenance)". The job may still be broken on machines that were in maintenance. It returns "" if the run had none.
 func (c *Composer) describeUncheckedMachines(run string) string {
 	if run == "" || c.Targets == nil {
 		return ""
@@ -379,7 +378,8 @@ func (c *Composer) readOutput(t *saltpeter.Target, start int64, size uint64) str
 	return insertGapPlaceholders(string(b[:n]), start, gaps)
 }
 
-// insertGapPlaceholders inserts a line for each gap within text, which is the output from offset start on.
+// insertGapPlaceholders inserts a placeholder line wherever output was omitted. text is an excerpt of a command's
+// output, and start is the excerpt's byte offset.
 func insertGapPlaceholders(text string, start int64, gaps []saltpeter.Gap) string {
 	size := int64(len(text))
 	for _, g := range slices.Backward(gaps) {
@@ -396,9 +396,8 @@ func joinFirstAndLastLines(head, tail []string) string {
 	return strings.Join(slices.Concat(head, []string{"[…]"}, tail), "\n")
 }
 
-// trimPartialLine removes the first line from text, a tail of some output that may begin in the middle of a line. The
-// carriage return or newline that ends that line is removed too. If only white space would remain, it instead returns
-// an ellipsis followed by the end of text.
+// trimPartialLine removes the first line of an output excerpt, because that line may be incomplete. A line ends at \r
+// or \n. If the excerpt has no other text, it keeps the end of the line and prefixes "…".
 func trimPartialLine(text string) string {
 	if i := strings.IndexAny(text, "\r\n"); i >= 0 && strings.TrimSpace(text[i:]) != "" {
 		return text[i+1:]

@@ -13,22 +13,23 @@ import (
 )
 
 const (
-	// maxSplits limits how often one message is halved, so that a receiver that only accepts short messages is not
-	// flooded when thousands of jobs fail.
+	// maxSplits limits how often a rejected message is split in half. Otherwise thousands of failing jobs could flood a
+	// receiver with short messages.
 	maxSplits = 63
-	// maxSmallMessageChanges is the size up to which a rejected message is split before command output is removed from
-	// it.
+	// maxSmallMessageChanges is the maximum number of changes in a "small" message. When a small message is rejected,
+	// splitting it is preferred to removing its command output.
 	maxSmallMessageChanges = 5
 )
 
-// messageDelivery sends one batch of events to a channel, in order. Each event becomes one Change in a message. If the
-// receiver rejects a message, for example because of its length or a word in it, the delivery tries the following:
-//   - It shortens the message, as long as the text still names every change.
-//   - If that is not possible, it splits the message in half.
-//   - If a single change is rejected at every length, it sends a short notice that a message could not be delivered.
+// messageDelivery sends one batch of events to a channel, in order. Each event becomes one Change in a message.
 //
-// If the receiver accepts the notice, it evidently works, so the rejected change is dropped. If it rejects the notice
-// too, nothing is dropped, and the remaining events are retried as one message.
+// A receiver may reject a message, for example for its length or a forbidden word. The delivery then tries these steps:
+//   - Shorten the message, as long as the text still names every change.
+//   - Split the message in half.
+//   - If even a single change is rejected at every length, send a short "could not be delivered" notice.
+//
+// An accepted notice proves that the receiver works, so the rejected change is dropped. After a rejected notice,
+// nothing is dropped, and all remaining events are retried as one message.
 type messageDelivery struct {
 	channel  *Channel
 	reporter sinks.StatusReporter
@@ -111,13 +112,11 @@ func (d *messageDelivery) prepareNextAttempt(err error) bool {
 	return true
 }
 
-// suggestsOutage reports whether err suggests that the receiver is temporarily down, so that the same message should be
-// sent again later.
-//
-// For a channel that sends alerts, the receiver must have responded that it is unavailable. For a channel that sends
-// command output, any error counts except a rejection of the content. Output is less urgent than alerts, and loses more
-// by being shortened.
+// suggestsOutage reports whether err suggests that the receiver is temporarily down. If so, the message should be
+// retried unchanged.
 func (d *messageDelivery) suggestsOutage(err error) bool {
+	// When in doubt, keep retrying command output: it is less urgent than alerts, and loses more by being shortened.
+	// For alerts, the receiver must have responded that it is unavailable.
 	if d.channel.OutputOnly {
 		return !isContentRejection(err)
 	}
@@ -142,9 +141,8 @@ func (d *messageDelivery) shortenOrSplitMessage() {
 	d.setPendingMessages(slices.Replace(d.parts, 0, 1, part[:half], part[half:]))
 }
 
-// canShortenWithoutSplitting reports whether a rejected message can be resent in a shorter form instead of being split.
-// The caller must already have set d.form to that shorter form. The shortened text must still contain the title of
-// every change.
+// canShortenWithoutSplitting reports whether a rejected message can be shortened and still name every change. Before
+// calling it, set d.form to the level of detail to try.
 func (d *messageDelivery) canShortenWithoutSplitting() bool {
 	changes := d.message.Changes
 	if d.form > formNoOutput || (d.form == formNoOutput && len(changes) <= maxSmallMessageChanges) {
@@ -155,11 +153,11 @@ func (d *messageDelivery) canShortenWithoutSplitting() bool {
 	return short.LeftOut == 0 && !slices.ContainsFunc(changes, isOmitted)
 }
 
-// isRejectionConfirmed reports whether the receiver is known to work and to reject only the current message, which can
-// then be dropped. This is known in two cases:
-//   - The receiver accepted the short notice that this message could not be delivered.
-//   - It accepted such a notice about an earlier message, and rejected this message because of its content.
+// isRejectionConfirmed reports whether the current message is to blame for the errors, and can be dropped. The receiver
+// must first prove that it works, by accepting a short "could not be delivered" notice.
 func (d *messageDelivery) isRejectionConfirmed() bool {
+	// A notice about this message is enough. After a notice about an earlier message, the error must also show that
+	// this message's content was rejected.
 	return d.noticeDelivered || (d.receiverWorks && isContentRejection(d.rejectionErr))
 }
 
@@ -200,8 +198,8 @@ func (d *messageDelivery) recombineSplitMessages() {
 	d.noticeDelivered = false
 }
 
-// restartAsOneMessage starts the delivery over, with all of the given events in one message. It forgets whether the
-// receiver was found to work.
+// restartAsOneMessage starts the delivery over, with all of the given events in one message. It resets d.splits and
+// d.receiverWorks.
 func (d *messageDelivery) restartAsOneMessage(events []sinks.Record) {
 	d.splits, d.receiverWorks = 0, false
 	if len(events) == 0 {

@@ -40,8 +40,8 @@ type Email struct {
 	deferredSince map[string]time.Time // by address: time of the first temporary failure
 }
 
-// deferredRecipientTimeout is how long a message is retried for a recipient with a temporary failure, such as a full
-// mailbox, when other recipients already have it.
+// deferredRecipientTimeout is how long to keep retrying one recipient after a temporary failure, such as a full
+// mailbox. The limit applies only if other recipients already have the message.
 const deferredRecipientTimeout = 15 * time.Minute
 
 // maxReplyBytes limits how much is read from the server on one connection.

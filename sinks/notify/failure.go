@@ -16,9 +16,9 @@ const (
 	maxCauseReads   = 300 // failed machines of one run whose messages are compared
 )
 
-// describeFailure sets the fields of a notification about a failed run: which machines failed, and why the first of
-// them did. If detailed is true, it adds the machines' most frequent failure messages, and an excerpt of the first
-// machine's output.
+// describeFailure fills in a notification about a failed run. It lists the failed machines, and gives the reason for
+// the first machine's failure. If detailed is true, it adds an excerpt of that machine's output, and the run's most
+// frequent failure messages.
 func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed bool) {
 	change.Machines = e.Counted
 	change.Failed = e.Counted - e.OK

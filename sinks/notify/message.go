@@ -78,8 +78,8 @@ const (
 	formNotice // only a notice that the receiver rejects a message
 )
 
-// maxTextBytesByForm limits the text of the shortened forms. Discord accepts 2,000 characters, and some other services
-// 1,024.
+// maxTextBytesByForm limits the text of a shortened message, for each level of detail. The limits suit Discord, which
+// accepts 2,000 characters, and services that accept only 1,024.
 var maxTextBytesByForm = map[int]int{formBrief: 1400, formNoOutput: 900}
 
 // formatChanges renders alert changes as text of at most maxBytes. As space runs out, it switches from full details to
@@ -97,9 +97,11 @@ func formatChanges(changes []Change, maxBytes int) string {
 	return strings.TrimSpace(b.String())
 }
 
-// formatChangeToFit renders c with as much detail as fits in the available bytes. Those bytes are shared by count
-// changes, including c, so a run's output is first shortened to c's share. If the text still doesn't fit, the
-// description is left out. As a last resort only the title is returned, even if it is too long.
+// formatChangeToFit renders c with as much detail as fits in the available bytes. count is the number of changes that
+// must share those bytes, including c. It saves space in this order:
+//   - Shorten the run's output to a fair share of the bytes.
+//   - Omit the description.
+//   - Return only the title, even if the title is too long.
 func formatChangeToFit(c Change, available, count int) string {
 	if c.runOutput != nil && c.Output != "" {
 		share := shareOfBytes(available, count)
@@ -121,7 +123,7 @@ func formatChangeToFit(c Change, available, count int) string {
 // sizeWithoutOutput returns the length in bytes of the formatted change, not counting c.Output.
 func (c *Change) sizeWithoutOutput() int { return len(c.format()) - len(c.Output) }
 
-// limitRunOutput shortens the output in a change of kindOutput to maxBytes. It does nothing to other changes.
+// limitRunOutput shortens c.Output to maxBytes. It applies only to notifications of a run's output (kindOutput).
 func (c *Change) limitRunOutput(maxBytes int) {
 	if c.runOutput != nil && len(c.Output) > maxBytes {
 		c.Output = c.runOutput.format(maxBytes)
@@ -149,8 +151,8 @@ func (c *Change) format() string {
 	return text
 }
 
-// formatMessages returns the failure messages, one per line. It returns "" if only one machine failed and its message
-// already appears at the end of c.Output or c.Reason.
+// formatMessages returns the failure messages, one per line. To avoid repetition, it omits a lone machine's message if
+// c.Output or c.Reason already ends with the same text.
 func (c *Change) formatMessages() string {
 	if len(c.FailedOn) == 1 && len(c.Messages) == 1 {
 		message := strings.TrimPrefix(c.Messages[0], c.FailedOn[0]+": ")
@@ -178,8 +180,8 @@ func (c *Change) formatTimeAndRetries() string {
 	return text
 }
 
-// latestChangePerJobOrAlert returns only the last change for each job and for each cluster alert. It keeps all changes
-// that are not alerts.
+// latestChangePerJobOrAlert removes outdated alert changes. It keeps only the latest change for each job and for each
+// cluster alert. Run output and dropped starts are always kept.
 func latestChangePerJobOrAlert(changes []Change) []Change {
 	type subject struct{ job, name, kind, id string }
 	subjectOf := func(c *Change) subject {
@@ -218,8 +220,8 @@ var countFormats = []struct {
 	{kindStartDropped, "1 start did not go as planned", "%d starts did not go as planned"},
 }
 
-// isJobRemoval reports whether the change ends an alert because its job was removed. Every other end of a job's alert
-// names the run that succeeded.
+// isJobRemoval reports whether an alert ended because its job was removed. An empty c.Run distinguishes this from a
+// recovery, which always names the successful run.
 func (c *Change) isJobRemoval() bool { return c.Over && c.Job != "" && c.Run == "" }
 
 // summaryTitle returns one title for several changes. Only the latest change of each job or cluster alert counts.

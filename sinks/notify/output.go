@@ -18,7 +18,8 @@ import (
 
 // Limits on delivering the output of jobs with notify_output.
 const (
-	// maxOutputMessages limits the messages for one batch of events. Beyond it, several runs share a message.
+	// maxOutputMessages limits the messages sent for one batch of output events. If the batch has more runs than this,
+	// several runs share a message.
 	maxOutputMessages = 200
 	// maxPendingOutputWait is how long a new leader waits to fetch the output from other nodes.
 	maxPendingOutputWait = 10 * time.Minute
@@ -28,7 +29,8 @@ const (
 	maxOutputReadBytes = 32 << 20
 	maxOutputReadTime  = 5 * time.Second
 
-	// maxMachineReadBytes is how much of one machine's output is read. Longer outputs never count as equal.
+	// maxMachineReadBytes limits how much of one machine's output is read. A longer output can't be compared in full,
+	// so it is never grouped with other machines' output.
 	maxMachineReadBytes = 2 << 20
 )
 
@@ -88,11 +90,10 @@ func newOutputBudget() *outputBudget {
 
 func (b *outputBudget) allowsReading() bool { return b.readBytes > 0 && time.Now().Before(b.deadline) }
 
-// describeOutput reads the command output that event e refers to, and stores it in the given Change together with a
-// title. It returns false if the machines printed nothing visible.
+// describeOutput fills in a notification with a run's output and a title. It returns false if the machines printed
+// nothing visible.
 //
-// The output may use only a share of budget, to leave room for later events. remainingEvents is the number of events
-// still to be added to the message, including e.
+// All events in a message share budget. remainingEvents is the number of events that still need a share, including e.
 func (c *Composer) describeOutput(change *Change, e *saltpeter.Event, budget *outputBudget, remainingEvents int) bool {
 	maxBytes := shareOfBytes(budget.textBytes, remainingEvents)
 	output := c.collectOutput(e, budget, maxBytes)
@@ -118,8 +119,8 @@ func (c *Composer) describeOutput(change *Change, e *saltpeter.Event, budget *ou
 	return true
 }
 
-// collectOutput reads the command output of the targets that event e refers to, and groups the machines whose output is
-// identical. It discards outputs that could not appear in a text of at most maxBytes.
+// collectOutput reads the command output for event e, and groups the machines that printed the same text. It keeps only
+// as many outputs as could be shown in maxBytes.
 func (c *Composer) collectOutput(e *saltpeter.Event, budget *outputBudget, maxBytes int) *runOutput {
 	collector := outputCollector{
 		composer: c, budget: budget, maxBytes: maxBytes, groupByHash: make(map[[sha256.Size]byte]*outputGroup),

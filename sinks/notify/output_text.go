@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// minShareBytes is the least space that a change with output gets in a message, as long as there is any left.
+	// minShareBytes is the minimum space for each run's output in a message, until the message is full.
 	minShareBytes = 1 << 10
-	// minGroupBytes is the size below which one group's output is left out instead of being shortened further.
+	// minGroupBytes is the minimum size of a shortened outputGroup. With less space, the group is left out.
 	minGroupBytes = 300
 	// outputNotesBytes is the space reserved for the notes about machines whose output is missing.
 	outputNotesBytes = 200
-	// minOutputBytes is the least space in which a runOutput can show any output.
+	// minOutputBytes is the minimum space that a message needs to show any of a run's output.
 	minOutputBytes = minGroupBytes + outputNotesBytes
 
 	maxMachineNameBytes = 100
@@ -40,8 +40,8 @@ type outputGroup struct {
 	text     string // sanitized, and indented so that it can't pass for a line of the message itself
 }
 
-// shareOfBytes returns how many of the available bytes one change may use when count changes must share them. That is
-// an equal share, raised to minShareBytes as far as the available bytes allow.
+// shareOfBytes divides the available bytes equally among count changes, and returns one share. A share is at least
+// minShareBytes, but never more than is available.
 func shareOfBytes(available, count int) int {
 	return max(available/count, min(available, minShareBytes))
 }
@@ -96,7 +96,7 @@ func writeMissingOutputNote(b *strings.Builder, machines int, reason string) {
 	}
 }
 
-// groupPunctuationBytes is what outputGroup.format adds to the names and the text.
+// groupPunctuationBytes is the length of the colon and line breaks in a formatted outputGroup.
 const groupPunctuationBytes = len(":\n" + "\n\n")
 
 // size returns the length of the group when it is rendered in full.
@@ -104,8 +104,8 @@ func (g *outputGroup) size() int {
 	return len(strings.Join(g.machines, ", ")) + len(g.text) + groupPunctuationBytes
 }
 
-// format renders the group's machine names and output in at most maxBytes. If space is short, the output takes
-// precedence over a long list of machines. maxBytes must be at least minGroupBytes, unless the whole group fits in it.
+// format renders the group's machine names and output in at most maxBytes. If space is short, it shortens the list of
+// machines first. Don't use it to shorten a group to less than minGroupBytes.
 func (g *outputGroup) format(maxBytes int) string {
 	available := maxBytes - groupPunctuationBytes
 	names := joinMachines(g.machines, max(available/4, available-len(g.text)))

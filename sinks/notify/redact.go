@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// longToken matches long alphanumeric parts of a URL or credential. They stay recognizable no matter how a receiver
-// escapes the rest.
+// longToken matches long runs of letters and digits in a URL or credential. Escaping leaves these runs unchanged, so
+// they can be redacted even if a response quotes the secret in escaped form.
 var longToken = regexp.MustCompile(`[A-Za-z0-9]{8,}`)
 
 // redactRequestSecrets hides the request's path, query and credentials wherever the response text repeats them. Error

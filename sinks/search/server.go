@@ -44,8 +44,8 @@ type Server struct {
 	failovers int // number of failed requests; selects the current address
 }
 
-// indexMappings disables date detection, so that the first document of a day can't determine a field's type for all
-// others. For example, the output "2026-12-22" would make the output field a date. Users' index templates still apply.
+// indexMappings disables date detection in each new daily index. Otherwise, if the day's first output were
+// "2026-12-22", the server would expect a date in every later output. Users' index templates still apply.
 const indexMappings = `{"mappings":{"date_detection":false,"properties":{"@timestamp":{"type":"date"}}}}`
 
 // createIndex tries to create a daily index. It returns false if the request should be repeated later. An existing
@@ -162,9 +162,9 @@ var documentErrorTypes = []string{
 	"mapper_parsing_exception", "document_parsing_exception", "strict_dynamic_mapping_exception",
 }
 
-// documentErrorPrefixes lists how the reason of an illegal_argument_exception begins when the document is at fault.
-// Servers also use that exception for problems that an administrator can fix, such as an alias without a write index or
-// a missing pipeline.
+// documentErrorPrefixes identifies errors caused by a bad document, by the start of their reason text. Their type,
+// illegal_argument_exception, is ambiguous. Servers also use that type for setup problems, such as a missing pipeline
+// or an alias without a write index.
 var documentErrorPrefixes = []string{"Document contains at least one immense term", "Limit of total fields"}
 
 func (r *bulkItemResult) isDocumentError() bool {

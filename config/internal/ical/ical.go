@@ -140,11 +140,11 @@ func eventError(e *component, err error) error {
 	return &Error{e.line, fmt.Sprintf("event %s: %v", e.displayName(), err), hint}
 }
 
-// addEvent records the days that each occurrence of e covers as days off. It skips the occurrences in replacedStarts,
-// which other events override.
+// addEvent records every occurrence of the event e as days off. replacedStarts lists occurrences to skip, because other
+// events replace them.
 //
-// calendarMarksDaysOff is true if the calendar explicitly marks some events as days off. An unmarked event then still
-// counts, but gets a warning.
+// Some calendars explicitly mark their days off. If calendarMarksDaysOff is true, an event without the mark causes a
+// warning, but is still recorded.
 func (c *daysOffCollector) addEvent(
 	e *component, zone *time.Location, replacedStarts []dateTime, calendarMarksDaysOff bool,
 ) error {
@@ -212,11 +212,11 @@ func (c *daysOffCollector) excludedStartDays(e *component, t eventTiming, replac
 	return removed, c.reader.chargeWorkBudget(int64(len(replaced) + 3*len(removed)))
 }
 
-// expandRules calls visit for each day that matches one of e's recurrence rules. propertyName selects the rules to use,
-// and is RRULE or EXRULE.
+// expandRules calls visit for each day that matches one of the event's recurrence rules. propertyName is RRULE or
+// EXRULE.
 //
-// The ended result is true if a rule ends before the event's first day, which is how some applications delete a
-// recurring event.
+// Some applications delete a recurring event by making its rule end before the event's first day. In that case, ended
+// is true.
 func (c *daysOffCollector) expandRules(
 	e *component, propertyName string, t eventTiming, visit func(day int64),
 ) (ended bool, _ error) {

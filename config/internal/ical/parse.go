@@ -90,7 +90,8 @@ func splitListProperties(properties []property) iter.Seq[property] {
 
 func removeSpaces(text string) string { return strings.Join(strings.Fields(text), "") }
 
-// lineBreakNormalizer converts all line breaks to \n, and restores the line break between files that were concatenated.
+// lineBreakNormalizer converts all line breaks to \n. It also separates calendar files that were concatenated without a
+// line break.
 var lineBreakNormalizer = strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n",
 	"END:VCALENDARBEGIN:", "END:VCALENDAR\nBEGIN:", "\uFEFFBEGIN:", "\nBEGIN:")
 

@@ -24,8 +24,8 @@ func sequenceOf(e *component) int {
 	return n
 }
 
-// removeSupersededEvents removes outdated revisions of events. An event is outdated if a revision with a higher
-// SEQUENCE number either replaces it, or excludes its date with an EXDATE.
+// removeSupersededEvents removes outdated revisions of events. A revision is outdated if a newer one replaces it or
+// cancels its date with an EXDATE. "Newer" means a higher SEQUENCE number.
 func removeSupersededEvents(events []*component) []*component {
 	newest := make(map[revisionKey]int)
 	for _, e := range events {
@@ -46,11 +46,9 @@ func removeSupersededEvents(events []*component) []*component {
 	})
 }
 
-// removeMovedEvents removes the old revisions of each event that was moved to another date, and warns about them. It
-// keeps the revision with the highest SEQUENCE number.
-//
-// Two events count as revisions of each other only if both their UID and their summary match, because unrelated events
-// can share a UID.
+// removeMovedEvents handles events that were moved to another date. It keeps each event's newest revision (highest
+// SEQUENCE number), and removes the older ones with a warning. Revisions are matched by both UID and summary, because
+// unrelated events can share a UID.
 func (c *daysOffCollector) removeMovedEvents(events []*component) []*component {
 	keyOf := func(e *component) (key [2]string, ok bool) {
 		_, isReplacement := e.property("RECURRENCE-ID")
@@ -72,6 +70,6 @@ func (c *daysOffCollector) removeMovedEvents(events []*component) []*component {
 	})
 }
 
-// maxUIDLength is the length in bytes above which removeSupersededEvents ignores a UID. The limit bounds the cost of
-// hashing the UID once for each EXDATE.
+// maxUIDLength limits the length of an event's UID, in bytes. removeSupersededEvents ignores longer UIDs, which would
+// be slow to hash once for every EXDATE.
 const maxUIDLength = 1000

@@ -260,9 +260,8 @@ func (r *recurrenceRule) matches(day int64) bool {
 
 func (r *recurrenceRule) startOfWeek(day int64) int64 { return day - (weekdayOf(day)-r.weekStart+7)%7 }
 
-// nthWeekdayInPeriod returns a day's position among the days with the same weekday in a month or year, and the total
-// number of such days. For example, the second of four Mondays gives 2 and 4. The first day of the period has
-// dayInPeriod 1.
+// nthWeekdayInPeriod returns which occurrence of its weekday a day is, within a month or year. For example, it returns
+// (2, 4) for the second of four Mondays. dayInPeriod counts from 1.
 func nthWeekdayInPeriod(dayInPeriod, periodLength int) (position, total int) {
 	position = (dayInPeriod + 6) / 7
 	return position, position + (periodLength-dayInPeriod)/7

@@ -119,7 +119,8 @@ func (t *eventTiming) toEventWallTime(s dateTime) int64 {
 	return at.Unix() + int64(offset)
 }
 
-// occurrenceStartDay returns the start day of the event's occurrence at s, which is a date or a date and time.
+// occurrenceStartDay returns the day on which one occurrence of the event starts. s identifies the occurrence by its
+// date, with or without a time.
 func (t *eventTiming) occurrenceStartDay(s dateTime) int64 {
 	wall := t.toEventWallTime(s)
 	if s.isDate {
@@ -178,9 +179,9 @@ func dayOfWallTime(wall int64) int64 {
 	return wall / secondsPerDay
 }
 
-// dayOfLocalMidnight returns the local date, as days since 1970-01-01, of a midnight that was converted to UTC from an
-// unknown time zone. For example, 23:00 UTC on December 24 gives December 25. It assumes that the zone is between
-// UTC-10 (Hawaii) and UTC+13 (New Zealand).
+// dayOfLocalMidnight guesses which date a UTC time stands for, and returns it as days since 1970-01-01. The time is
+// assumed to be midnight in some zone from UTC-10 (Hawaii) to UTC+13 (New Zealand). For example, 23:00 UTC on December
+// 24 is midnight in Berlin, so the result is December 25.
 func dayOfLocalMidnight(wall int64) int64 { return dayOfWallTime(wall + 13*secondsPerHour) }
 
 var separatorRemover = strings.NewReplacer("-", "", ":", "", " ", "", "\t", "")

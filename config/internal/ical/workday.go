@@ -11,13 +11,14 @@ import (
 const appleSpecialDay = "X-APPLE-SPECIAL-DAY"
 
 var (
-	// observanceLabel matches the labels with which Google and Thunderbird begin a description.
+	// observanceLabel matches a label such as "Observance" at the start of an event's description. Google and
+	// Thunderbird use these labels for occasions that are not days off.
 	observanceLabel = regexp.MustCompile(
 		`(?i)^((local|state|worldwide|united nations|annual monthly) )?observances?( in .*| - .*)?(\n|$)`)
-	// googleObservancePattern matches the description of an observance in Google's calendars, in any language. It looks
-	// for the second line, which names the setting that hides observances.
+	// googleObservancePattern recognizes an observance (an occasion that is not a day off) by its description in
+	// Google's calendars. In every language, the second line points to a Google setting for hiding observances.
 	googleObservancePattern = regexp.MustCompile(`^.+\n.*Google.*>`)
-	// commonObservance matches the names of observances that are a day off almost nowhere.
+	// commonObservance matches well-known occasions that are working days almost everywhere, such as Halloween.
 	commonObservance = regexp.MustCompile(`(?i)valentin(e|stag)|halloween|groundhog|april fool|daylight saving`)
 )
 
