@@ -25,32 +25,32 @@ const (
 type yamlDecoder struct {
 	src        *sourceFile
 	rep        *problemReport
-	cache      map[*yaml.Node]sizedValue
+	cache      map[*yaml.Node]yamlValueWithSize
 	inProgress map[*yaml.Node]bool
 	mergedKeys int
 }
 
-// sizedValue is a decoded YAML value with its size.
-type sizedValue struct {
+// yamlValueWithSize is a decoded YAML value with its size.
+type yamlValueWithSize struct {
 	val         *yamlValue
 	size        int // bytes in all keys and values, with aliases expanded
 	aliasedSize int // the part of size that comes from aliases
 }
 
 // addChildSizes adds child's sizes to d. The sums stop growing just above maxAliasedBytes, so they can't overflow.
-func (d *sizedValue) addChildSizes(child sizedValue) {
+func (d *yamlValueWithSize) addChildSizes(child yamlValueWithSize) {
 	d.size = min(d.size+child.size, maxAliasedBytes+1)
 	d.aliasedSize = min(d.aliasedSize+child.aliasedSize, maxAliasedBytes+1)
 }
 
 func newYAMLDecoder(src *sourceFile, rep *problemReport) *yamlDecoder {
 	return &yamlDecoder{
-		src: src, rep: rep, cache: make(map[*yaml.Node]sizedValue), inProgress: make(map[*yaml.Node]bool),
+		src: src, rep: rep, cache: make(map[*yaml.Node]yamlValueWithSize), inProgress: make(map[*yaml.Node]bool),
 	}
 }
 
 // decode returns the value of a node. The value is never nil. An invalid node is reported and decoded as null.
-func (d *yamlDecoder) decode(n *yaml.Node, path string, depth int) sizedValue {
+func (d *yamlDecoder) decode(n *yaml.Node, path string, depth int) yamlValueWithSize {
 	if n.Kind == yaml.AliasNode && n.Alias != nil {
 		if d.inProgress[n.Alias] {
 			return d.rejectNode(n, path, "write the value out", "the anchor %s contains itself", n.Value)
@@ -76,12 +76,12 @@ func (d *yamlDecoder) decode(n *yaml.Node, path string, depth int) sizedValue {
 	return out
 }
 
-func (d *yamlDecoder) decodeByKind(n *yaml.Node, path string, depth int) sizedValue {
+func (d *yamlDecoder) decodeByKind(n *yaml.Node, path string, depth int) yamlValueWithSize {
 	v := d.newValue(n)
 	switch n.Kind {
 	case yaml.ScalarNode:
 		d.decodeScalar(n, v, path)
-		return sizedValue{val: v, size: 1 + len(n.Value)}
+		return yamlValueWithSize{val: v, size: 1 + len(n.Value)}
 	case yaml.SequenceNode:
 		d.checkYAMLTag(n, path, "!!seq")
 		return d.decodeList(n, v, path, depth)
@@ -89,7 +89,7 @@ func (d *yamlDecoder) decodeByKind(n *yaml.Node, path string, depth int) sizedVa
 		d.checkYAMLTag(n, path, "!!map")
 		return d.decodeMapping(n, v, path, depth)
 	default:
-		return sizedValue{val: v, size: 1}
+		return yamlValueWithSize{val: v, size: 1}
 	}
 }
 
@@ -97,11 +97,11 @@ func (d *yamlDecoder) newValue(n *yaml.Node) *yamlValue {
 	return &yamlValue{src: d.src, line: n.Line, charCol: n.Column}
 }
 
-func (d *yamlDecoder) rejectNode(n *yaml.Node, path, hint, format string, args ...any) sizedValue {
+func (d *yamlDecoder) rejectNode(n *yaml.Node, path, hint, format string, args ...any) yamlValueWithSize {
 	v := d.newValue(n)
 	pos := v.pos()
 	d.rep.errorf(pos, path, hint, format, args...)
-	return sizedValue{val: v, size: 1}
+	return yamlValueWithSize{val: v, size: 1}
 }
 
 func (d *yamlDecoder) checkYAMLTag(n *yaml.Node, path, want string) {
@@ -144,9 +144,9 @@ func (d *yamlDecoder) decodeScalar(n *yaml.Node, v *yamlValue, path string) {
 	}
 }
 
-func (d *yamlDecoder) decodeList(n *yaml.Node, v *yamlValue, path string, depth int) sizedValue {
+func (d *yamlDecoder) decodeList(n *yaml.Node, v *yamlValue, path string, depth int) yamlValueWithSize {
 	v.kind = kindList
-	out := sizedValue{val: v, size: 1}
+	out := yamlValueWithSize{val: v, size: 1}
 	for i, child := range n.Content {
 		item := d.decode(child, fmt.Sprintf("%s[%d]", path, i), depth+1)
 		v.list = append(v.list, item.val)
@@ -157,10 +157,10 @@ func (d *yamlDecoder) decodeList(n *yaml.Node, v *yamlValue, path string, depth 
 
 // decodeMapping stores the mapping n in v. As in PyYAML, keys merged with << come first, and the mapping's own keys
 // override them.
-func (d *yamlDecoder) decodeMapping(n *yaml.Node, v *yamlValue, path string, depth int) sizedValue {
+func (d *yamlDecoder) decodeMapping(n *yaml.Node, v *yamlValue, path string, depth int) yamlValueWithSize {
 	v.kind = kindMap
-	out := sizedValue{val: v, size: 1}
-	builder := mapBuilder{mapping: v, index: make(map[string]int, len(n.Content)/2)}
+	out := yamlValueWithSize{val: v, size: 1}
+	builder := yamlMapBuilder{mapping: v, index: make(map[string]int, len(n.Content)/2)}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		if n.Content[i].Tag == "!!merge" {
 			out.addChildSizes(d.applyMergeKey(&builder, n.Content[i+1], path, depth))
@@ -219,13 +219,13 @@ func (d *yamlDecoder) decodeKey(n *yaml.Node, path string) *yamlValue {
 	return v
 }
 
-// mapBuilder adds fields to a mapping. A later field replaces an earlier one with the same name.
-type mapBuilder struct {
+// yamlMapBuilder adds fields to a mapping. A later field replaces an earlier one with the same name.
+type yamlMapBuilder struct {
 	mapping *yamlValue
 	index   map[string]int
 }
 
-func (b *mapBuilder) set(f yamlField) {
+func (b *yamlMapBuilder) set(f yamlField) {
 	if i, ok := b.index[f.name]; ok {
 		b.mapping.fields[i] = f
 		return
@@ -237,7 +237,7 @@ func (b *mapBuilder) set(f yamlField) {
 // applyMergeKey applies a YAML merge (`<<: *x` or `<<: [*x, *y]`) by copying the keys of the referenced mappings into
 // builder. Earlier mappings in the list take precedence. It returns the decoded value of the << key, so that the caller
 // can count its size.
-func (d *yamlDecoder) applyMergeKey(builder *mapBuilder, n *yaml.Node, path string, depth int) sizedValue {
+func (d *yamlDecoder) applyMergeKey(builder *yamlMapBuilder, n *yaml.Node, path string, depth int) yamlValueWithSize {
 	from := d.decode(n, path, depth+1)
 	sources := []*yamlValue{from.val}
 	if from.val.kind == kindList {
@@ -252,7 +252,7 @@ func (d *yamlDecoder) applyMergeKey(builder *mapBuilder, n *yaml.Node, path stri
 		d.mergedKeys += len(sources[i].fields)
 		if d.mergedKeys > maxMergedKeys {
 			d.rejectNode(n, path, "merge smaller mappings", "merges copy more than %d keys in this file", maxMergedKeys)
-			return sizedValue{}
+			return yamlValueWithSize{}
 		}
 		sources[i].isMergeSource = true
 		for _, f := range sources[i].fields {

@@ -53,7 +53,7 @@ func (r jobReader) readFunction() {
 	if f, ok := r.lookUpKey("use_wrapper"); ok && r.job.Shell == "" && r.wrapperDisabled() {
 		r.reportError(f, "leave it out", "function needs sp_wrapper on the machines")
 	}
-	r.rejectArgumentKeys()
+	r.rejectSeparateSaltArgs()
 	f, ok := r.lookUpKey("function")
 	if !ok || (f.val.kind == kindString && r.job.Function == "") {
 		r.reportMissingKey("function", "write function: state.apply")
@@ -161,9 +161,9 @@ func (r jobReader) warnIfFunctionExposesSecret() {
 	}
 }
 
-// warnIfFunctionQuotesParameter warns about a job parameter in single quotes, as in state.apply '$NAME'. The shell
+// warnIfParameterSingleQuoted warns about a job parameter in single quotes, as in state.apply '$NAME'. The shell
 // would pass the literal text $NAME to Salt. Only functions that apply Salt states are checked.
-func (r jobReader) warnIfFunctionQuotesParameter() {
+func (r jobReader) warnIfParameterSingleQuoted() {
 	words, _ := script.SplitWords(r.job.Function)
 	if !saltstate.Call(words).AppliesStates() {
 		return
@@ -179,9 +179,9 @@ func (r jobReader) warnIfFunctionQuotesParameter() {
 
 var variablePattern = regexp.MustCompile(`\$\{?(\w+)`)
 
-// rejectArgumentKeys reports an error for each separate key, such as "args" or "pillar", that tries to pass arguments
-// to the job's Salt function. The hint shows how to write the arguments in the "function" value instead.
-func (r jobReader) rejectArgumentKeys() {
+// rejectSeparateSaltArgs reports an error for each separate key, such as "args" or "pillar", that tries to pass
+// arguments to the job's Salt function. The hint shows how to write the arguments in the "function" value instead.
+func (r jobReader) rejectSeparateSaltArgs() {
 	var found []yamlField
 	words := []string{r.job.Function}
 	for _, key := range slices.Concat(positionalArgumentKeys, keywordArgumentKeys, stateOptionKeys) {

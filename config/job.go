@@ -83,7 +83,7 @@ func readJob(
 	r.readSplay()
 	r.readCatchUp()
 	r.warnIfDelayPastStartDeadline()
-	r.warnIfReplacingRunMayNotStart()
+	r.warnRiskyOverlapReplace()
 	r.readUTCAndGroupKeys()
 	r.readNotifyOptions(settings)
 	r.readNotifyOutput(settings)

@@ -14,16 +14,16 @@ import (
 // For comparison, 10,000 jobs load within a second.
 const loadTimeout = 2 * time.Minute
 
-// loadMonitor lets a caller supervise the goroutine that loads the configuration. The caller can abandon a slow load.
-// After a timeout or panic, the caller can see which file was being read.
-type loadMonitor struct {
+// configLoadWatchdog lets a caller supervise the goroutine that loads the configuration. The caller can abandon a slow
+// load. After a timeout or panic, the caller can see which file was being read.
+type configLoadWatchdog struct {
 	file      atomic.Value // string: the name of the file being read
 	abandoned atomic.Bool
 }
 
 // setCurrentFile records which file is being read. It exits the calling goroutine if the load was abandoned after a
 // timeout.
-func (g *loadMonitor) setCurrentFile(file string) {
+func (g *configLoadWatchdog) setCurrentFile(file string) {
 	if g.abandoned.Load() {
 		runtime.Goexit()
 	}
@@ -33,7 +33,7 @@ func (g *loadMonitor) setCurrentFile(file string) {
 // load parses and validates the configuration files. A panic or timeout becomes an error that names the file, so that a
 // bad file can't take down the node. The result also includes the given readProblems.
 func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Result {
-	guard := new(loadMonitor)
+	guard := new(configLoadWatchdog)
 	cacheCopy := *c
 	loaded := make(chan *Result, 1)
 	panicked := make(chan any, 1)
@@ -43,7 +43,7 @@ func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Resul
 				panicked <- panicValue
 			}
 		}()
-		loaded <- cacheCopy.loadWithoutRecovery(files, readProblems, guard)
+		loaded <- cacheCopy.loadWithoutPanicGuard(files, readProblems, guard)
 	}()
 	failure := saltpeter.Problem{Level: LevelError, Hint: "undo the last change to this file, and report this as a bug"}
 	select {

@@ -260,7 +260,7 @@ type loader struct {
 	jobsByName         map[string]yamlField // the first definition of each job
 	iCals              map[string]*iCalFile // by file name
 	iCalReader         ical.Reader
-	guard              *loadMonitor
+	guard              *configLoadWatchdog
 	today              string // a date such as 2026-12-24
 }
 
@@ -291,9 +291,9 @@ func (l *loader) addFile(file *parsedFile) {
 // buildResult reads the settings, jobs and maintenance sections of all files into a Result. It returns nil if the
 // settings have changed since the cached jobs were read. The caller must then clear the cache and start over.
 func (l *loader) buildResult(cache *parseCache) *Result {
-	l.markSectionFilesAsCurrent(l.channels)
+	l.recordFilesBeingRead(l.channels)
 	channels := readChannels(&l.problemReport, l.channels)
-	l.markSectionFilesAsCurrent(l.configs)
+	l.recordFilesBeingRead(l.configs)
 	configSection := l.mergeConfigSections()
 	s := l.readSettings(configSection, channels)
 	if cache.settings != nil && !s.equivalentTo(cache.settings) {
@@ -329,11 +329,11 @@ func (l *loader) buildResult(cache *parseCache) *Result {
 		}
 	}
 	slices.SortFunc(out.Jobs, func(a, b *saltpeter.Job) int { return strings.Compare(a.Name, b.Name) })
-	known := l.collectKnownNames(out.Jobs, s)
+	known := l.collectMaintenanceNames(out.Jobs, s)
 	warnUnknownTakenOverGroups(&l.problemReport, configSection, known.groups)
 	l.checkDependencies(allJobs)
 	errorsBefore := l.errorCount
-	l.markSectionFilesAsCurrent(l.maintenance)
+	l.recordFilesBeingRead(l.maintenance)
 	out.Maintenance, out.maintenancePos = readMaintenance(&l.problemReport, l.maintenance, known)
 	out.MaintenanceWhole = !l.mayHideMaintenance && l.errorCount == errorsBefore
 	l.warnUnknownNotifyGroups(&s.notify, known.groups)
@@ -346,9 +346,9 @@ func (l *loader) buildResult(cache *parseCache) *Result {
 	return out
 }
 
-// markSectionFilesAsCurrent records that the files containing these sections are now being read. If the load panics or
+// recordFilesBeingRead records that the files containing these sections are now being read. If the load panics or
 // times out, its error names those files.
-func (l *loader) markSectionFilesAsCurrent(sections []yamlField) {
+func (l *loader) recordFilesBeingRead(sections []yamlField) {
 	var files []string
 	for _, section := range sections {
 		files = append(files, section.key.src.name)

@@ -27,14 +27,14 @@ type maintenanceReader struct {
 	positions           map[string]sourcePosition // by machine name
 }
 
-// knownNames holds the machine, group and job names that a saltpeter_maintenance section can refer to. A map is nil if
-// those names can't be determined from the configuration files.
-type knownNames struct{ machines, groups, jobs map[string]bool }
+// validMaintenanceNames holds the machine, group and job names that a saltpeter_maintenance section can refer to. A map
+// is nil if those names can't be determined from the configuration files.
+type validMaintenanceNames struct{ machines, groups, jobs map[string]bool }
 
 // readMaintenance merges the saltpeter_maintenance sections of all files. Global maintenance is on if any section
 // enables it, and the lists of names are combined. It also returns the position of each machine name.
 func readMaintenance(
-	rep *problemReport, sections []yamlField, known knownNames,
+	rep *problemReport, sections []yamlField, known validMaintenanceNames,
 ) (saltpeter.FileMaintenance, map[string]sourcePosition) {
 	m := maintenanceReader{problemReport: rep, positions: make(map[string]sourcePosition)}
 	for _, f := range sections {
@@ -142,10 +142,10 @@ func (m *maintenanceReader) warnIfUnknownName(
 	r.warn(f, didYouMean(m.problemReport, name, knownSet), "%s: %s", name, unknownMessage)
 }
 
-// collectKnownNames returns the job, group and machine names that the files define. Machine names are known only with
-// the local launcher, which simulates the machines on this host.
-func (l *loader) collectKnownNames(jobs []*saltpeter.Job, s *settingsWithJobDefaults) knownNames {
-	known := knownNames{groups: make(map[string]bool), jobs: make(map[string]bool)}
+// collectMaintenanceNames returns the job, group and machine names that the files define. Machine names are known only
+// with the local launcher, which simulates the machines on this host.
+func (l *loader) collectMaintenanceNames(jobs []*saltpeter.Job, s *settingsWithJobDefaults) validMaintenanceNames {
+	known := validMaintenanceNames{groups: make(map[string]bool), jobs: make(map[string]bool)}
 	for _, j := range jobs {
 		known.jobs[j.Name] = true
 		known.groups[j.Group] = true

@@ -147,7 +147,7 @@ func AddFlags(fs *pflag.FlagSet) {
 func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 	n, rep := defaultNode(), new(problemReport)
 	n.Version, _ = fs.GetBool("version")
-	env := envByFlag(environ, rep)
+	env := envValuesByFlagName(environ, rep)
 	fileSource := "default"
 	if v := env["node-file"]; v != "" {
 		n.NodeFile, fileSource = v, "variable"
@@ -188,8 +188,9 @@ func (n *Node) Source(flag string) string {
 // isSet reports whether a setting was set explicitly, by a flag, an environment variable or the node file.
 func (n *Node) isSet(flag string) bool { return n.sources[flag] != "" }
 
-// envByFlag returns the values of the SALTPETER_* variables that correspond to node settings, keyed by flag name.
-func envByFlag(environ []string, rep *problemReport) map[string]string {
+// envValuesByFlagName returns the values of the SALTPETER_* variables that correspond to node settings, keyed by flag
+// name.
+func envValuesByFlagName(environ []string, rep *problemReport) map[string]string {
 	env := make(map[string]string)
 	var known []string
 	for _, o := range nodeOptions() {

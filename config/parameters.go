@@ -35,7 +35,7 @@ func (r jobReader) readParameters() {
 	for _, param := range f.val.fields {
 		path := r.keyPath("parameters." + param.name)
 		if param.val.kind == kindMap {
-			patternField, ok := r.readDescribedParameter(param)
+			patternField, ok := r.readParameterWithDescription(param)
 			if !ok {
 				continue
 			}
@@ -72,7 +72,7 @@ func (r jobReader) readParameters() {
 				"%s has no value unless someone gives one", name)
 		}
 	}
-	r.warnIfFunctionQuotesParameter()
+	r.warnIfParameterSingleQuoted()
 	isParameter := func(name string) bool { return r.job.Parameters[name] != "" }
 	if name := script.FindUnquotedVariable(r.job.Command, isParameter); name != "" && r.job.Shell == "" {
 		command, ok := r.lookUpKey("command")
@@ -87,9 +87,9 @@ func (r jobReader) readParameters() {
 // maxParameterDescriptionLength is the maximum number of characters in a parameter's description.
 const maxParameterDescriptionLength = 200
 
-// readDescribedParameter reads a parameter in the form {pattern: …, description: …}. It stores the description, and
-// returns the pattern's field, or false if there is none.
-func (r jobReader) readDescribedParameter(param yamlField) (yamlField, bool) {
+// readParameterWithDescription reads a parameter in the form {pattern: …, description: …}. It stores the description,
+// and returns the pattern's field, or false if there is none.
+func (r jobReader) readParameterWithDescription(param yamlField) (yamlField, bool) {
 	sub := newMapReader(r.problemReport, param.val, r.keyPath("parameters."+param.name))
 	pattern, hasPattern := sub.lookUpKey("pattern")
 	if !hasPattern {

@@ -26,9 +26,11 @@ func (c *parseCache) reportProgress(done, total, basePercent int) {
 	}
 }
 
-// loadWithoutRecovery parses and validates the configuration files. Unlike [parseCache.load], it neither recovers from
-// panics nor enforces a timeout.
-func (c *parseCache) loadWithoutRecovery(files []File, problems []saltpeter.Problem, guard *loadMonitor) *Result {
+// loadWithoutPanicGuard parses and validates the configuration files. Unlike [parseCache.load], it neither recovers
+// from panics nor enforces a timeout.
+func (c *parseCache) loadWithoutPanicGuard(
+	files []File, problems []saltpeter.Problem, guard *configLoadWatchdog,
+) *Result {
 	l := &loader{
 		jobsByName:         make(map[string]yamlField),
 		iCals:              make(map[string]*iCalFile),
@@ -53,7 +55,7 @@ func (c *parseCache) loadWithoutRecovery(files []File, problems []saltpeter.Prob
 	result := l.buildResult(c)
 	if result == nil {
 		*c = parseCache{progress: c.progress}
-		return c.loadWithoutRecovery(files, problems, guard)
+		return c.loadWithoutPanicGuard(files, problems, guard)
 	}
 	c.files = parsedFiles
 	l.finishResult(result, files, countProblemsAtLevel(problems, LevelError) > 0)

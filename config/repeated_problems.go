@@ -11,15 +11,16 @@ import (
 // warnings and notes are counted separately.
 const maxProblemsPerKey = 5
 
-// problemGroupKey identifies a group of similar problems: those with the same file, YAML key and level. Problems about
-// differences from the Python Saltpeter form separate groups. At most maxProblemsPerKey problems of a group are shown.
-type problemGroupKey struct {
+// similarProblemKey identifies a group of similar problems: those with the same file, YAML key and level. Problems
+// about differences from the Python Saltpeter form separate groups. At most maxProblemsPerKey problems of a group are
+// shown.
+type similarProblemKey struct {
 	file, path, level string
 	python            bool
 }
 
-// problemGroupCount counts the similar problems at one YAML key, for the "N more problems" summary.
-type problemGroupCount struct {
+// similarProblemCount counts the similar problems at one YAML key, for the "N more problems" summary.
+type similarProblemCount struct {
 	total        int
 	summaryIndex int // index in problemReport.problems of the "N more problems" entry
 }
@@ -30,12 +31,12 @@ func (r *problemReport) suppressExcessProblem(p saltpeter.Problem) bool {
 	if p.Path == "" {
 		return false
 	}
-	key := problemGroupKey{p.File, p.Path, p.Level, p.Python}
+	key := similarProblemKey{p.File, p.Path, p.Level, p.Python}
 	if i := strings.LastIndexByte(key.path, '['); i > 0 && strings.HasSuffix(key.path, "]") {
 		key.path = key.path[:i]
 	}
 	if r.repeats == nil {
-		r.repeats = make(map[problemGroupKey]problemGroupCount)
+		r.repeats = make(map[similarProblemKey]similarProblemCount)
 	}
 	count := r.repeats[key]
 	count.total++

@@ -23,7 +23,7 @@ const (
 type problemReport struct {
 	problems        []saltpeter.Problem
 	seen            map[problemDedupKey]bool
-	repeats         map[problemGroupKey]problemGroupCount
+	repeats         map[similarProblemKey]similarProblemCount
 	errorCount      int  // includes duplicate and suppressed errors
 	suggestionCount int  // number of "did you mean" searches so far
 	isLegacy        bool // the files appear to be written for the Python Saltpeter

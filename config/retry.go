@@ -102,9 +102,9 @@ func (r jobReader) readSplay() {
 	}
 }
 
-// warnIfReplacingRunMayNotStart warns about keys that are risky together with "overlap: replace". For example, the old
+// warnRiskyOverlapReplace warns about keys that are risky together with "overlap: replace". For example, the old
 // run may be killed, and then "start_within" may expire before the new run starts.
-func (r jobReader) warnIfReplacingRunMayNotStart() {
+func (r jobReader) warnRiskyOverlapReplace() {
 	j := r.job
 	f, ok := r.lookUpKey("overlap")
 	if !ok || j.Queue != saltpeter.QueueReplace {

@@ -177,9 +177,9 @@ func nonDecimalBase(text string) string {
 	return ""
 }
 
-// intendedNumberText returns what the user probably meant by a number that YAML doesn't read as decimal. It turns the
-// octal 010 into 10, and leaves the base 60 number 1:30 as it is.
-func intendedNumberText(text string) string {
+// suggestDecimalSpelling returns what the user probably meant by a number that YAML doesn't read as decimal. It turns
+// the octal 010 into 10, and leaves the base 60 number 1:30 as it is.
+func suggestDecimalSpelling(text string) string {
 	digits := strings.ReplaceAll(strings.TrimLeft(text, "+-"), "_", "")
 	if nonDecimalBase(text) == "octal" {
 		digits = strings.TrimLeft(digits, "0")

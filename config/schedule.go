@@ -242,9 +242,9 @@ func (s *scheduleReader) rejectInvalidType(f yamlField, text string) bool {
 	base := f.val.nonDecimalBase()
 	switch {
 	case base != "":
-		s.reject(f, fmt.Sprintf("write %s: %s or %s: '%s'", name, text, name, intendedNumberText(f.val.text)),
+		s.reject(f, fmt.Sprintf("write %s: %s or %s: '%s'", name, text, name, suggestDecimalSpelling(f.val.text)),
 			"%s is ambiguous: the Python program read it as %s (%s in YAML), not as %s",
-			f.val.text, text, base, intendedNumberText(f.val.text))
+			f.val.text, text, base, suggestDecimalSpelling(f.val.text))
 	case f.val.kind == kindBool:
 		s.reject(f, fmt.Sprintf("write %s: '*', or a range such as '1-5'", name), "%s is a boolean in YAML", f.val.text)
 	case f.val.kind == kindFloat:

@@ -30,16 +30,16 @@ const (
 type jobOutputSubscription struct {
 	*browserConn
 	job         string
-	polled      bool              // sendUpdates has run before, so the UI can't have shown a new run yet
-	runNum      uint64            // the run that is being sent
-	sentDetails jobDetailsVersion // identifies the details that were sent last
+	polled      bool                  // sendUpdates has run before, so the UI can't have shown a new run yet
+	runNum      uint64                // the run that is being sent
+	sentDetails jobDetailsFingerprint // identifies the details that were sent last
 	positions   map[uint32]sentOutputOffset
 	hasMore     bool // some output did not fit into the last turn
 }
 
-// jobDetailsVersion is used to avoid sending the same job details twice. Compare versions with ==. Comparing the
+// jobDetailsFingerprint is used to avoid sending the same job details twice. Compare versions with ==. Comparing the
 // pointer fields is enough, because the values they point to are immutable.
-type jobDetailsVersion struct {
+type jobDetailsFingerprint struct {
 	run         *saltpeter.Run
 	paused      *saltpeter.Window
 	skipped     uint64
@@ -73,7 +73,7 @@ func (s *jobOutputSubscription) sendUpdates(ctx context.Context, view summary.Vi
 
 func (s *jobOutputSubscription) sendStatusForNewRun(ctx context.Context, view summary.View, r *saltpeter.Run) error {
 	s.runNum = r.Num
-	s.sentDetails = jobDetailsVersion{}
+	s.sentDetails = jobDetailsFingerprint{}
 	s.positions = map[uint32]sentOutputOffset{}
 	allMachines := []string{}
 	view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
@@ -177,7 +177,7 @@ func textWithUTF16Length(p []byte) (text string, units int64) {
 func (s *jobOutputSubscription) sendJobDetailsIfChanged(
 	ctx context.Context, view summary.View, j *saltpeter.JobStatus, found bool,
 ) error {
-	key := jobDetailsVersion{run: j.LastRun, paused: j.Paused, skipped: j.Skipped, valid: true}
+	key := jobDetailsFingerprint{run: j.LastRun, paused: j.Paused, skipped: j.Skipped, valid: true}
 	if s.isVersion31 {
 		for _, pos := range s.positions {
 			key.outputBytes += pos.bytes

@@ -24,13 +24,13 @@ func ApplyCarriageReturns(text string) string {
 
 var newline = []byte{'\n'}
 
-// lineSegment is a piece of a line of output: consecutive bytes without a carriage return or newline.
-type lineSegment struct {
+// crDelimitedSegment is a piece of a line of output: consecutive bytes without a carriage return or newline.
+type crDelimitedSegment struct {
 	start, size int64
 	data        []byte // the segment's bytes, if size is within the limit
 }
 
-func (s *lineSegment) appendBytes(p []byte, offset, limit int64) {
+func (s *crDelimitedSegment) appendBytes(p []byte, offset, limit int64) {
 	if s.size == 0 {
 		s.start, s.data = offset, s.data[:0]
 	}
@@ -50,7 +50,7 @@ type carriageReturnFilter struct {
 	limit  int64                         // maxSegmentBytes, except in tests
 
 	offset            int64 // position in the stream
-	previous, current lineSegment
+	previous, current crDelimitedSegment
 }
 
 // reset prepares the filter for a new stream.

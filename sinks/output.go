@@ -48,7 +48,7 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 		dropped.Bytes = e.Stored + e.LeftOut
 		return true, r.write([]byte(dropped.Placeholder()))
 	}
-	gaps = gapsAtEventTime(gaps, e.LeftOut)
+	gaps = outputGapsAtEventTime(gaps, e.LeftOut)
 	if err == nil {
 		err = r.writeFilteredOutput(gaps, int64(e.Stored))
 	}
@@ -58,9 +58,10 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	return true, r.writeReadError(err, r.filter.offset > 0 || len(gaps) > 0)
 }
 
-// gapsAtEventTime returns the gaps (omitted parts) that a command's output had at the time of an event. omittedBytes is
-// the total size of the gaps at that time. The result is the shortest prefix of gaps that reaches this total.
-func gapsAtEventTime(gaps []saltpeter.Gap, omittedBytes uint64) []saltpeter.Gap {
+// outputGapsAtEventTime returns the gaps (omitted parts) that a command's output had at the time of an event.
+// omittedBytes is the total size of the gaps at that time. The result is the shortest prefix of gaps that reaches this
+// total.
+func outputGapsAtEventTime(gaps []saltpeter.Gap, omittedBytes uint64) []saltpeter.Gap {
 	for i, g := range gaps {
 		if omittedBytes == 0 {
 			return gaps[:i]

@@ -183,10 +183,10 @@ func acknowledgeJobFailure(ctx context.Context, pageReq *server.PageRequest, r *
 }
 
 // readFormPeriod parses the start and end that a user entered in the form to begin maintenance or to pause a job.
-func readFormPeriod(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (windowPeriod, error) {
+func readFormPeriod(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (maintenancePeriod, error) {
 	state, err := pageReq.Summarizer(ctx)
 	if err != nil {
-		return windowPeriod{}, err
+		return maintenancePeriod{}, err
 	}
-	return parseWindowPeriod(r.PostFormValue("from"), r.PostFormValue("for"), state.Now, browserZone(r))
+	return parseMaintenancePeriod(r.PostFormValue("from"), r.PostFormValue("for"), state.Now, browserZone(r))
 }

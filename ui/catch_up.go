@@ -16,6 +16,6 @@ func (p *page) CatchUpRuns(status *api.CatchUpStatus) (runs []api.Run) {
 	return runs
 }
 
-// CanStopWaiting reports whether the page offers the "Stop waiting" button. After a run has finished, the cluster may
+// CanCancelCatchUp reports whether the page offers the "Stop waiting" button. After a run has finished, the cluster may
 // wait to run the job on machines that were unreachable. The button cancels that wait.
-func (r *runData) CanStopWaiting() bool { return r.Final && r.Detail.Run.CatchUpStatus.IsWaiting() }
+func (r *runData) CanCancelCatchUp() bool { return r.Final && r.Detail.Run.CatchUpStatus.IsWaiting() }

@@ -84,8 +84,8 @@ func sparkline(starts []api.Start) template.HTML {
 	return template.HTML(svg) + marks + "</svg>" //nolint:gosec // no user input
 }
 
-// startsChart is the Overview page's chart of job starts per minute, from an hour ago to an hour ahead.
-type startsChart struct {
+// jobStartsChart is the Overview page's chart of job starts per minute, from an hour ago to an hour ahead.
+type jobStartsChart struct {
 	Width   int
 	Paths   template.HTML
 	Labels  []string // five times on the axis; the middle one is now
@@ -96,16 +96,16 @@ type startsChart struct {
 	Planned int
 }
 
-// Vertical layout of a startsChart, which is 100 units high: the position of the baseline, and the longest bars above
-// and below it.
+// Vertical layout of a jobStartsChart, which is 100 units high: the position of the baseline, and the longest bars
+// above and below it.
 const (
 	chartBaseline = 76
 	chartMaxAbove = 72
 	chartMaxBelow = 22
 )
 
-func (p *page) newStartsChart(m api.Minutes) startsChart {
-	chart := startsChart{Width: len(m.OK)}
+func (p *page) newJobStartsChart(m api.Minutes) jobStartsChart {
+	chart := jobStartsChart{Width: len(m.OK)}
 	peak := 1
 	for i := range m.OK {
 		peak = max(peak, m.OK[i]+m.Failed[i], m.Planned[i])

@@ -19,8 +19,8 @@ func buildExecRunsPage(ctx context.Context, p *page) (string, any, error) {
 	return "commands", data, nil
 }
 
-// HasCommands reports whether the history has any runs of spctl exec.
-func (p *page) HasCommands() bool { return p.state.HasExecRuns() }
+// HasExecRuns reports whether the history has any runs of spctl exec.
+func (p *page) HasExecRuns() bool { return p.state.HasExecRuns() }
 
 // isExecPseudoJob reports whether job is "exec", the placeholder job name for runs of spctl exec. It returns false if a
 // real job has that name.

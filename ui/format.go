@@ -177,12 +177,12 @@ func stateLabel(state string) string {
 // formatTime formats at in the shortest form that is unambiguous relative to now: "03:00", "Wed 03:00", "3 Nov 03:00",
 // "3 Nov 2025 03:00".
 func formatTime(at, now time.Time) string {
-	return dayPrefix(at, now) + at.Format(clockLayout(at, at))
+	return dayPrefix(at, now) + at.Format(timeLayoutForRange(at, at))
 }
 
-// clockLayout chooses one time layout for both ends of a period: "15:04" or "15:04:05". Seconds are shown only for
-// scheduled times that fall between full minutes.
-func clockLayout(first, last time.Time) string {
+// timeLayoutForRange chooses one time layout for both ends of a period: "15:04" or "15:04:05". Seconds are shown only
+// for scheduled times that fall between full minutes.
+func timeLayoutForRange(first, last time.Time) string {
 	// A time without a fraction of a second is most likely a scheduled time.
 	areWholeSeconds := first.Nanosecond() == 0 && last.Nanosecond() == 0
 	if areWholeSeconds && (first.Second() != 0 || last.Second() != 0) {

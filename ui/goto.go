@@ -142,7 +142,7 @@ func (p *page) searchHitsForNames(names *api.Names, query string) (hits []quickS
 		hits = append(hits, quickSearchHit{"job", job, "removed", "/ui/jobs/" + pathEscape(job)})
 	}
 	slices.SortStableFunc(hits, func(a, b quickSearchHit) int {
-		return cmp.Compare(rankName(a.Text, query), rankName(b.Text, query))
+		return cmp.Compare(nameMatchRank(a.Text, query), nameMatchRank(b.Text, query))
 	})
 	for _, r := range names.Runs {
 		hits = append(hits, quickSearchHit{"run", r.Job, p.describeRun(&r), "/ui/runs/" + pathEscape(r.ID)})
@@ -150,9 +150,9 @@ func (p *page) searchHitsForNames(names *api.Names, query string) (hits []quickS
 	return hits
 }
 
-// rankName returns how well name matches query. Lower is better. The domain may be left out: the query "db1" is an
+// nameMatchRank returns how well name matches query. Lower is better. The domain may be left out: the query "db1" is an
 // exact match for "db1.example.com".
-func rankName(name, query string) int {
+func nameMatchRank(name, query string) int {
 	name, query = strings.ToLower(name), strings.ToLower(query)
 	switch {
 	case name == query || strings.HasPrefix(name, query+"."):
@@ -209,13 +209,13 @@ func (p *page) searchHitsForMaintenance(ctx context.Context, text string) (hits 
 			buildURL("/ui/maintenance", "scope", scope, "name", text) + "#begin",
 		})
 	}
-	if slices.Contains(p.Frame.Groups, text) && p.MayOnGroup("maintenance", text) {
+	if slices.Contains(p.Frame.Groups, text) && p.HasGroupPermission("maintenance", text) {
 		add("group", "the group")
 	}
-	if j, ok := p.state.View.Job(text); ok && p.MayOnGroup("maintenance", j.Job.Group) {
+	if j, ok := p.state.View.Job(text); ok && p.HasGroupPermission("maintenance", j.Job.Group) {
 		add("job", "the job")
 	}
-	if !saltpeter.IsPattern(text) || !p.May("maintenance") || p.pageReq.Caller().Groups != nil {
+	if !saltpeter.IsPattern(text) || !p.HasPermission("maintenance") || p.pageReq.Caller().Groups != nil {
 		return hits
 	}
 	for _, scope := range []struct {
@@ -234,7 +234,7 @@ func (p *page) searchHitsForMaintenance(ctx context.Context, text string) (hits 
 func (p *page) searchHitsForUnknownMachine(found *api.Names, name string) []quickSearchHit {
 	_, isJob := p.state.View.Job(name)
 	isKnown := isJob || slices.Contains(p.Frame.Groups, name) ||
-		slices.ContainsFunc(found.Machines, func(machine string) bool { return rankName(machine, name) == 0 })
+		slices.ContainsFunc(found.Machines, func(machine string) bool { return nameMatchRank(machine, name) == 0 })
 	if isKnown || len(strings.Fields(name)) != 1 || saltpeter.IsPattern(name) {
 		return nil
 	}
@@ -267,17 +267,17 @@ func (p *page) searchHitsForActions(names *api.Names, verb string) (hits []quick
 		}
 	}
 	for _, r := range names.Runs {
-		allowed := r.Ended == 0 && p.MayOnGroup("kill", r.Group)
+		allowed := r.Ended == 0 && p.HasGroupPermission("kill", r.Group)
 		add("kill", allowed, r.Job, p.describeRun(&r), "/ui/runs/"+pathEscape(r.ID)+"#kill")
 	}
 	for _, j := range names.Jobs {
 		jobURL := "/ui/jobs/" + pathEscape(j.Name)
-		add("start", p.MayOnGroup("start", j.Group), j.Name, "", jobURL+"#start")
-		add("pause", !j.Paused && p.MayOnGroup("maintenance", j.Group), j.Name, "", jobURL+"#pause")
-		add("resume", j.Paused && p.MayOnGroup("maintenance", j.Group), j.Name, "", jobURL+"#resume")
+		add("start", p.HasGroupPermission("start", j.Group), j.Name, "", jobURL+"#start")
+		add("pause", !j.Paused && p.HasGroupPermission("maintenance", j.Group), j.Name, "", jobURL+"#pause")
+		add("resume", j.Paused && p.HasGroupPermission("maintenance", j.Group), j.Name, "", jobURL+"#resume")
 	}
 	for _, m := range names.Machines {
-		allowed := p.May("maintenance") && p.pageReq.Caller().Groups == nil
+		allowed := p.HasPermission("maintenance") && p.pageReq.Caller().Groups == nil
 		add("maintenance", allowed, "for "+m, "", buildURL("/ui/maintenance", "scope", "machine", "name", m)+"#begin")
 	}
 	return hits

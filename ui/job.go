@@ -37,9 +37,9 @@ type historyRow struct {
 	Series []startWithRetries
 }
 
-// SeriesDurationText returns the range of durations for a history table row that combines several runs, such as "12 to
+// DurationRangeText returns the range of durations for a history table row that combines several runs, such as "12 to
 // 14 min". If any of the runs had to wait before starting, it adds the longest wait.
-func (p *page) SeriesDurationText(row historyRow) string {
+func (p *page) DurationRangeText(row historyRow) string {
 	var durations []int64
 	var longestWait int64
 	for _, r := range row.Series {
@@ -117,8 +117,8 @@ func (j *jobData) HasNotStartedMachines() bool {
 	return j.Last.NotStarted > 0 || slices.ContainsFunc(j.FailingMachines, isNotStarted)
 }
 
-// UnlistedFailing returns the number of failing machines that the page doesn't list.
-func (j *jobData) UnlistedFailing() int { return j.FailingCount - len(j.FailingMachines) }
+// HiddenFailingMachineCount returns the number of failing machines that the page doesn't list.
+func (j *jobData) HiddenFailingMachineCount() int { return j.FailingCount - len(j.FailingMachines) }
 
 // TrendText compares the job's current duration with an earlier one: "Takes 11 min, a month ago 3 min". It returns ""
 // if the duration is unknown.

@@ -132,9 +132,9 @@ func (p *page) JobState(j *api.JobSummary) string {
 	}
 }
 
-// NewerPartialRun returns the job's newest run if it was a success on only a subset of the machines. In that case, the
-// job's displayed state still comes from an older run. Otherwise it returns nil.
-func (p *page) NewerPartialRun(j *api.JobSummary) *api.Start {
+// LatestSuccessOnSubset returns the job's newest run if it was a success on only a subset of the machines. In that
+// case, the job's displayed state still comes from an older run. Otherwise it returns nil.
+func (p *page) LatestSuccessOnSubset(j *api.JobSummary) *api.Start {
 	if j.Running != nil || j.Last == nil || len(j.Recent) == 0 {
 		return nil
 	}
@@ -148,12 +148,12 @@ func (p *page) NewerPartialRun(j *api.JobSummary) *api.Start {
 // OKCount returns the number of machines that succeeded in the run.
 func (p *page) OKCount(r *api.RunSummary) int { return r.Finished - r.Failed - r.Ignored - r.Skipped }
 
-// IgnoredSuffix returns a text such as ", 2 unreachable" for a run's ignored machines, or "" if there are none.
-func (p *page) IgnoredSuffix(r *api.RunSummary) string { return unreachableSuffix(r.Ignored) }
+// IgnoredMachinesSuffix returns a text such as ", 2 unreachable" for a run's ignored machines, or "" if there are none.
+func (p *page) IgnoredMachinesSuffix(r *api.RunSummary) string { return unreachableSuffix(r.Ignored) }
 
-// NotRunSuffix returns a text such as ", 8 not started, 2 unreachable". Pages append it to the count of successful
-// machines. Without it, users would assume that all other machines failed.
-func (p *page) NotRunSuffix(r *api.RunSummary) string {
+// MachinesNotRunSuffix returns a text such as ", 8 not started, 2 unreachable". Pages append it to the count of
+// successful machines. Without it, users would assume that all other machines failed.
+func (p *page) MachinesNotRunSuffix(r *api.RunSummary) string {
 	if r.NotStarted == 0 {
 		return skippedSuffix(r.Skipped) + unreachableSuffix(r.Ignored)
 	}

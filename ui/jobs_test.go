@@ -80,14 +80,14 @@ func TestPagesCountOnlyMachinesThatStillFail(t *testing.T) {
 	assertPageContains(t, newHandler(t, f), "/ui/jobs/update", "with earlier runs, it fails on 2 machines")
 }
 
-func TestNewerPartialRun(t *testing.T) {
+func TestLatestSuccessOnSubset(t *testing.T) {
 	job := &api.JobSummary{Last: &api.RunSummary{ID: "full", Started: 1}}
 	job.Recent = []api.Start{{At: 1, State: "ok", Run: "full"}}
-	if got := new(page).NewerPartialRun(job); got != nil {
+	if got := new(page).LatestSuccessOnSubset(job); got != nil {
 		t.Errorf("got %+v, want nil", got)
 	}
 	job.Recent = append(job.Recent, api.Start{At: 2, State: "ok", Run: "partial"})
-	if got := new(page).NewerPartialRun(job); got == nil || got.Run != "partial" {
+	if got := new(page).LatestSuccessOnSubset(job); got == nil || got.Run != "partial" {
 		t.Errorf("got %+v, want the partial run", got)
 	}
 }

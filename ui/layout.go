@@ -12,9 +12,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/zones"
 )
 
-// IsCurrent reports whether a navigation link points to the section that this page belongs to. The page of a run
+// IsActiveNavLink reports whether a navigation link points to the section that this page belongs to. The page of a run
 // belongs to the Jobs section.
-func (p *page) IsCurrent(link string) bool {
+func (p *page) IsActiveNavLink(link string) bool {
 	path := p.NavPath
 	if strings.HasPrefix(path, "/ui/runs/") {
 		path = "/ui/jobs/"
@@ -62,8 +62,8 @@ func (p *page) Notice() *noticeBanner {
 	}
 }
 
-// WindowScope describes the scope of a maintenance window, such as "group db".
-func (p *page) WindowScope(w api.Window) string {
+// MaintenanceScopeText describes the scope of a maintenance window, such as "group db".
+func (p *page) MaintenanceScopeText(w api.Window) string {
 	if w.Scope == "all" {
 		return "everything"
 	}
@@ -75,7 +75,7 @@ func (p *page) WindowScope(w api.Window) string {
 func (p *page) TimeRange(first, last api.Time) string {
 	firstTime := first.Time().In(p.zone)
 	lastTime := last.Time().In(p.zone)
-	layout := clockLayout(firstTime, lastTime)
+	layout := timeLayoutForRange(firstTime, lastTime)
 	from := dayPrefix(firstTime, p.now) + firstTime.Format(layout)
 	to := dayPrefix(lastTime, p.now) + lastTime.Format(layout)
 	if from == to {
@@ -89,9 +89,9 @@ func (p *page) TimeRange(first, last api.Time) string {
 	return from + " to " + to
 }
 
-// FailedOnText describes how many machines of a run failed, such as "on 2 of 5 machines". The text is meant to follow a
-// word such as "failed" or "killed".
-func (p *page) FailedOnText(r *api.RunSummary) string {
+// FailedMachinesText describes how many machines of a run failed, such as "on 2 of 5 machines". The text is meant to
+// follow a word such as "failed" or "killed".
+func (p *page) FailedMachinesText(r *api.RunSummary) string {
 	if r == nil || r.Machines == 0 {
 		return ""
 	}

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// textSegment is a part of a text: either one link, or the text between links.
-type textSegment struct {
+// textOrLink is a part of a text: either one link, or the text between links.
+type textOrLink struct {
 	Text   string
 	IsLink bool
 }
@@ -18,7 +18,7 @@ var linkPattern = regexp.MustCompile(
 	`[A-Za-z][A-Za-z0-9+]*://[^\s\pZ\pC\p{Pi}\p{Pf}<>"\x60„…—、。，；：！？（）「」『』【】]+`)
 
 // splitLinks splits text into its http and https links and the text around them.
-func splitLinks(text string) (segments []textSegment) {
+func splitLinks(text string) (segments []textOrLink) {
 	emitted := 0 // length of the prefix of text that segments covers
 	for offset := 0; ; {
 		match := linkPattern.FindStringIndex(text[offset:])
@@ -36,13 +36,13 @@ func splitLinks(text string) (segments []textSegment) {
 			continue
 		}
 		if start > emitted {
-			segments = append(segments, textSegment{Text: text[emitted:start]})
+			segments = append(segments, textOrLink{Text: text[emitted:start]})
 		}
-		segments = append(segments, textSegment{Text: link, IsLink: true})
+		segments = append(segments, textOrLink{Text: link, IsLink: true})
 		emitted = offset
 	}
 	if emitted < len(text) {
-		segments = append(segments, textSegment{Text: text[emitted:]})
+		segments = append(segments, textOrLink{Text: text[emitted:]})
 	}
 	return segments
 }

@@ -46,8 +46,8 @@ type outputChunk struct {
 	Final bool   `json:"final"`
 }
 
-// followedOutput tracks one machine's output while it is streamed to a browser tab.
-type followedOutput struct {
+// streamedMachineOutput tracks one machine's output while it is streamed to a browser tab.
+type streamedMachineOutput struct {
 	id       string
 	offset   int64
 	renderer ansiRenderer
@@ -63,7 +63,7 @@ type liveStream struct {
 	cluster      *clusterStateCache
 	w            http.ResponseWriter
 	rc           *http.ResponseController
-	outputs      []*followedOutput
+	outputs      []*streamedMachineOutput
 	lastUpdate   stateUpdate
 	lastUpdateAt time.Time
 	lastSentAt   time.Time
@@ -104,7 +104,7 @@ func (s *liveStream) openOutputs(r *http.Request) error {
 		if err != nil || offset < 0 {
 			return saltpeter.Errorf(saltpeter.CodeInvalid, "%q is not a valid offset", fields[3])
 		}
-		out := &followedOutput{id: fields[0], offset: offset, renderer: ansiRenderer{parseTextStyle(fields[4])}}
+		out := &streamedMachineOutput{id: fields[0], offset: offset, renderer: ansiRenderer{parseTextStyle(fields[4])}}
 		// Skip an output that can't be opened now, for example because its node is down, so that the others still work.
 		// The browser requests it again.
 		state, err := s.pageReq.Summarizer(r.Context())
@@ -136,7 +136,7 @@ func (s *liveStream) bufferPendingEvents(ctx context.Context) bool {
 
 // bufferOutputChunk reads the next chunk of a machine's output and appends it to s.buf. It returns false if the read
 // fails.
-func (s *liveStream) bufferOutputChunk(out *followedOutput) bool {
+func (s *liveStream) bufferOutputChunk(out *streamedMachineOutput) bool {
 	out.changed = out.stored.More() // before reading, so that no change is missed
 	final := out.stored.Final()
 	text := make([]byte, max(min(out.stored.Size()-out.offset, maxOutputChunk), 0))

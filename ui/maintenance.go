@@ -20,25 +20,25 @@ type maintenanceData struct {
 	Current, Ended       []api.WindowDetail // Current has the active windows, then the planned ones
 	Draft                maintenanceDraft
 
-	known knownNames
+	known namesByScope
 }
 
 // IsUnknownMachine reports whether the machine name or pattern of the maintenance window w matches no known machine.
 // Machines become known by appearing in a run. Until the first one does, the result is false.
 func (d *maintenanceData) IsUnknownMachine(w api.WindowDetail) bool {
-	return w.Scope == "machine" && len(d.known.coveredBy(&w.Window)) == 0
+	return w.Scope == "machine" && len(d.known.namesInWindow(&w.Window)) == 0
 }
 
-// knownNames holds the sorted names of the machines, groups and jobs, keyed by the scope of a maintenance window.
-type knownNames map[string][]string
+// namesByScope holds the sorted names of the machines, groups and jobs, keyed by the scope of a maintenance window.
+type namesByScope map[string][]string
 
-// listKnownNames returns the names of the existing groups, machines and jobs. To save work, it lists machines only if
+// listNamesByScope returns the names of the existing groups, machines and jobs. To save work, it lists machines only if
 // one of the maintenance windows applies to machines. The same goes for jobs.
-func (p *page) listKnownNames(ctx context.Context, windows []api.WindowDetail) knownNames {
+func (p *page) listNamesByScope(ctx context.Context, windows []api.WindowDetail) namesByScope {
 	usesScope := func(scope string) bool {
 		return slices.ContainsFunc(windows, func(w api.WindowDetail) bool { return w.Scope == scope })
 	}
-	known := knownNames{"group": p.Frame.Groups}
+	known := namesByScope{"group": p.Frame.Groups}
 	if usesScope("machine") {
 		known["machine"] = p.state.MachineNames(ctx)
 	}
@@ -52,9 +52,9 @@ func (p *page) listKnownNames(ctx context.Context, windows []api.WindowDetail) k
 	return known
 }
 
-// coveredBy returns the known machines, groups or jobs that the maintenance window w applies to. If no names of that
-// kind are known yet, it returns just w.Name.
-func (k knownNames) coveredBy(w *api.Window) (covered []string) {
+// namesInWindow returns the known machines, groups or jobs that the maintenance window w applies to. If no names of
+// that kind are known yet, it returns just w.Name.
+func (k namesByScope) namesInWindow(w *api.Window) (covered []string) {
 	names := k[w.Scope]
 	if _, isKnown := slices.BinarySearch(names, w.Name); isKnown || len(names) == 0 {
 		return []string{w.Name}
@@ -75,7 +75,7 @@ type maintenanceDraft struct {
 	Scope, Name, From, For, Reason string
 	Impact                         *api.Impact
 	Problem                        string // why the draft is invalid
-	Period                         windowPeriod
+	Period                         maintenancePeriod
 	DenyReason                     string      // why the user may not begin it
 	Suggestion                     *filterLink // the same name in another scope, where it matches something
 	WasEdited                      bool        // the user tried to begin it with other fields than those previewed
@@ -94,7 +94,7 @@ func buildMaintenancePage(ctx context.Context, p *page) (string, any, error) {
 			data.Ended = append(data.Ended, w)
 		}
 	}
-	data.known = p.listKnownNames(ctx, slices.Concat(data.Current, planned))
+	data.known = p.listNamesByScope(ctx, slices.Concat(data.Current, planned))
 	data.Headline, data.Subheading = p.summarizeMaintenance(data.Current, data.known)
 	data.Current = append(data.Current, planned...)
 	p.Title = data.Headline
@@ -103,7 +103,7 @@ func buildMaintenancePage(ctx context.Context, p *page) (string, any, error) {
 
 // summarizeMaintenance returns a headline and a subheading that describe the active maintenance windows and paused
 // jobs.
-func (p *page) summarizeMaintenance(active []api.WindowDetail, known knownNames) (headline, subheading string) {
+func (p *page) summarizeMaintenance(active []api.WindowDetail, known namesByScope) (headline, subheading string) {
 	const restAsPlanned = "Everything else starts as planned."
 	broadest := broadestWindow(active)
 	others := describeWindowCounts(active, broadest, known)
@@ -113,7 +113,7 @@ func (p *page) summarizeMaintenance(active []api.WindowDetail, known knownNames)
 	if broadest == nil {
 		return capitalize(others), restAsPlanned
 	}
-	headline = capitalize(p.WindowScope(broadest.Window)) + " is in maintenance"
+	headline = capitalize(p.MaintenanceScopeText(broadest.Window)) + " is in maintenance"
 	if broadest.Until != 0 {
 		headline += " until " + formatTime(broadest.Until.Time().In(p.zone), p.now)
 	}
@@ -144,11 +144,11 @@ func broadestWindow(windows []api.WindowDetail) (broadest *api.WindowDetail) {
 // describeWindowCounts summarizes maintenance windows and pauses, as in "2 machines are in maintenance and 1 job is
 // paused". Each machine, group or job is counted once, even if windows overlap. Anything covered by the optional window
 // except is left out. It returns "" if there is nothing to count.
-func describeWindowCounts(windows []api.WindowDetail, except *api.WindowDetail, known knownNames) string {
+func describeWindowCounts(windows []api.WindowDetail, except *api.WindowDetail, known namesByScope) string {
 	counts := map[string]int{}
 	seen := map[[2]string]bool{}
 	if except != nil {
-		for _, name := range known.coveredBy(&except.Window) {
+		for _, name := range known.namesInWindow(&except.Window) {
 			seen[[2]string{except.Scope, name}] = true
 		}
 	}
@@ -157,7 +157,7 @@ func describeWindowCounts(windows []api.WindowDetail, except *api.WindowDetail, 
 		if w.Pause {
 			kind = "pause"
 		}
-		for _, name := range known.coveredBy(&w.Window) {
+		for _, name := range known.namesInWindow(&w.Window) {
 			if key := [2]string{kind, name}; !seen[key] {
 				seen[key] = true
 				counts[kind]++
@@ -193,7 +193,7 @@ func (p *page) previewMaintenance(ctx context.Context) maintenanceDraft {
 	if query.Has("for") {
 		d.For = cmp.Or(query.Get("for"), "forever")
 	}
-	d.DenyReason = p.WindowDenyReason(d.Scope, server.SplitWindowNames(p.state.View, d.Scope, d.Name)...)
+	d.DenyReason = p.MaintenanceDenyReason(d.Scope, server.SplitWindowNames(p.state.View, d.Scope, d.Name)...)
 	if err := d.checkScope(); err != nil {
 		d.Problem = (&rejectedForm{Problem: api.NewProblem(err)}).Message()
 		return d
@@ -205,7 +205,7 @@ func (p *page) previewMaintenance(ctx context.Context) maintenanceDraft {
 		return d
 	}
 	var err error
-	if d.Period, err = parseWindowPeriod(d.From, d.For, p.now, p.zone); err != nil {
+	if d.Period, err = parseMaintenancePeriod(d.From, d.For, p.now, p.zone); err != nil {
 		d.Problem = (&rejectedForm{Problem: api.NewProblem(err)}).Message()
 		return d
 	}
@@ -225,10 +225,10 @@ func (p *page) previewMaintenance(ctx context.Context) maintenanceDraft {
 	return d
 }
 
-// WindowDenyReason explains why the user may not begin or end the maintenance windows or pauses with the given names.
-// It returns "" if they may.
-func (p *page) WindowDenyReason(scope string, names ...string) string {
-	if !p.May("maintenance") {
+// MaintenanceDenyReason explains why the user may not begin or end the maintenance windows or pauses with the given
+// names. It returns "" if they may.
+func (p *page) MaintenanceDenyReason(scope string, names ...string) string {
+	if !p.HasPermission("maintenance") {
 		return p.DenyReason("maintenance")
 	}
 	if p.pageReq.Caller().Groups == nil {
@@ -247,7 +247,7 @@ func (p *page) WindowDenyReason(scope string, names ...string) string {
 		switch {
 		case scope == "job" && !isJob && saltpeter.IsPattern(name):
 			return reason + " A pattern may match jobs of other groups."
-		case (scope == "job" && !isJob) || !p.MayOnGroup("maintenance", group):
+		case (scope == "job" && !isJob) || !p.HasGroupPermission("maintenance", group):
 			return reason
 		}
 	}
@@ -294,10 +294,10 @@ func (d maintenanceDraft) previewURL() string {
 		"reason", d.Reason, "edited", edited) + "#begin"
 }
 
-// PreviewKey identifies the form values that the maintenance preview was computed from. The form submits this key, so
-// the server can detect edits made after the preview. The reason field is left out, because it doesn't affect the
-// preview.
-func (d maintenanceDraft) PreviewKey() string {
+// PreviewFingerprint identifies the form values that the maintenance preview was computed from. The form submits this
+// key, so the server can detect edits made after the preview. The reason field is left out, because it doesn't affect
+// the preview.
+func (d maintenanceDraft) PreviewFingerprint() string {
 	fields := url.Values{"scope": {d.Scope}, "name": {d.Name}, "from": {d.From}, "for": {cmp.Or(d.For, "forever")}}
 	return fields.Encode()
 }
@@ -335,7 +335,7 @@ func beginMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.
 		For:    r.PostFormValue("for"),
 		Reason: r.PostFormValue("reason"),
 	}
-	if r.PostForm.Has("previewed") && r.PostFormValue("previewed") != d.PreviewKey() {
+	if r.PostForm.Has("previewed") && r.PostFormValue("previewed") != d.PreviewFingerprint() {
 		d.WasEdited = true
 		return d.previewURL(), nil
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-func TestParseWindowPeriod(t *testing.T) {
+func TestParseMaintenancePeriod(t *testing.T) {
 	now := time.Date(2026, 12, 22, 23, 0, 0, 500_000, time.UTC)
 	format := func(at api.Time) string {
 		if at == 0 {
@@ -38,7 +38,7 @@ func TestParseWindowPeriod(t *testing.T) {
 		{"22:00", "6", "error"},
 	} {
 		got := "error"
-		if period, err := parseWindowPeriod(test.from, test.end, now, time.UTC); err == nil {
+		if period, err := parseMaintenancePeriod(test.from, test.end, now, time.UTC); err == nil {
 			got = format(period.From) + " " + format(period.Until)
 		}
 		if got != test.want {
@@ -110,7 +110,7 @@ func TestMaintenancePageCountsKnownMachinesOnce(t *testing.T) {
 }
 
 func TestMaintenanceFormPreviewsAgainAfterEdit(t *testing.T) {
-	previewed := maintenanceDraft{Scope: "job", Name: "poll", For: "2h"}.PreviewKey()
+	previewed := maintenanceDraft{Scope: "job", Name: "poll", For: "2h"}.PreviewFingerprint()
 	for field, value := range map[string]string{"scope": "machine", "name": "dump", "from": "22:00", "for": ""} {
 		f := newNightlyFleet()
 		h := newHandler(t, f)

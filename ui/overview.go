@@ -20,7 +20,7 @@ type overviewData struct {
 	Problems, FoldedProblems []api.Trouble
 	UnlistedJobs             int // newly failing jobs that belong to no listed problem
 	Skips, FoldedSkips       []api.SkipSummary
-	Chart                    *startsChart
+	Chart                    *jobStartsChart
 }
 
 // The number of rows that the overview shows before it collapses the rest.
@@ -61,10 +61,12 @@ func buildOverviewPage(ctx context.Context, p *page) (string, any, error) {
 	}
 	data.Problems, data.FoldedProblems = splitVisibleAndCollapsed(overview.Triage.Problems, maxUnfoldedProblems)
 	// Unintended skips come first.
-	slices.SortStableFunc(overview.Skipped, func(a, b api.SkipSummary) int { return skipSortKey(&a) - skipSortKey(&b) })
+	slices.SortStableFunc(overview.Skipped, func(a, b api.SkipSummary) int {
+		return skippedStartSortKey(&a) - skippedStartSortKey(&b)
+	})
 	data.Skips, data.FoldedSkips = splitVisibleAndCollapsed(overview.Skipped, maxUnfoldedSkips)
 	if len(overview.Minutes.OK) > 0 {
-		data.Chart = new(p.newStartsChart(overview.Minutes))
+		data.Chart = new(p.newJobStartsChart(overview.Minutes))
 	}
 	p.Title = data.Headline
 	if p.Frame.Leader == "" {
@@ -88,9 +90,9 @@ func splitVisibleAndCollapsed[T any](all []T, limit int) (visible, folded []T) {
 	return all[:limit], all[limit:]
 }
 
-// skipSortKey sorts unexpected skipped starts first. It returns 1 for intended skips, such as those of a paused job,
-// and 0 for all others.
-func skipSortKey(s *api.SkipSummary) int {
+// skippedStartSortKey sorts unexpected skipped starts first. It returns 1 for intended skips, such as those of a paused
+// job, and 0 for all others.
+func skippedStartSortKey(s *api.SkipSummary) int {
 	if stateClass(s.Reason) == "wait" {
 		return 1
 	}
@@ -121,9 +123,9 @@ func (p *page) overviewHeadline(o *api.Overview) string {
 	}
 }
 
-// SelectionURL returns the URL of the page that confirms an action on several failing jobs. The action is "start" to
+// BulkActionURL returns the URL of the page that confirms an action on several failing jobs. The action is "start" to
 // rerun them, or "known" to acknowledge their failures.
-func (*page) SelectionURL(action string, jobs []api.FailingJob) string {
+func (*page) BulkActionURL(action string, jobs []api.FailingJob) string {
 	query := url.Values{"do": {action}}
 	for i := range jobs {
 		query.Add("job", jobs[i].Name)
@@ -131,9 +133,9 @@ func (*page) SelectionURL(action string, jobs []api.FailingJob) string {
 	return "/ui/failing?" + query.Encode()
 }
 
-// MayOnAnyJob reports whether the user may perform action on at least one of the jobs.
-func (p *page) MayOnAnyJob(action string, jobs []api.FailingJob) bool {
-	return slices.ContainsFunc(jobs, func(j api.FailingJob) bool { return p.MayOnGroup(action, j.Group) })
+// HasPermissionOnAnyJob reports whether the user may perform action on at least one of the jobs.
+func (p *page) HasPermissionOnAnyJob(action string, jobs []api.FailingJob) bool {
+	return slices.ContainsFunc(jobs, func(j api.FailingJob) bool { return p.HasGroupPermission(action, j.Group) })
 }
 
 // JobNames lists the names of the first three jobs, and counts the rest.
@@ -146,9 +148,9 @@ func (*page) JobNames(jobs []api.FailingJob) string {
 	return joinNames(names, len(jobs), maxNames)
 }
 
-// JobsWithMessageText lists the jobs that share the problem's failure message. If it can't identify all of them, it
+// AffectedJobsText lists the jobs that share the problem's failure message. If it can't identify all of them, it
 // returns only a count, such as "3 jobs".
-func (p *page) JobsWithMessageText(problem api.Trouble) string {
+func (p *page) AffectedJobsText(problem api.Trouble) string {
 	jobs := slices.DeleteFunc(slices.Clone(problem.Jobs), func(j api.FailingJob) bool {
 		return !slices.ContainsFunc(j.Messages, func(m api.MachineLine) bool { return m.Line == problem.Line })
 	})
@@ -159,8 +161,8 @@ func (p *page) JobsWithMessageText(problem api.Trouble) string {
 	return p.JobNames(jobs)
 }
 
-// FailingOnText describes how many machines a job is still failing on, such as "on 2 of 5 machines".
-func (p *page) FailingOnText(j api.FailingJob) string {
+// FailingMachinesText describes how many machines a job is still failing on, such as "on 2 of 5 machines".
+func (p *page) FailingMachinesText(j api.FailingJob) string {
 	run := *j.Last
 	isFollowUp := slices.Contains([]string{saltpeter.CauseRerun, saltpeter.CauseRetry, saltpeter.CauseCatchUp},
 		run.Cause)
@@ -171,12 +173,12 @@ func (p *page) FailingOnText(j api.FailingJob) string {
 	}
 	run.Failed = j.Machines
 	run.NotStarted = j.NotStarted
-	return p.FailedOnText(&run)
+	return p.FailedMachinesText(&run)
 }
 
-// MessageCountText notes that a job's list of failure messages is incomplete, as in "Messages of 20 of the 50
+// IncompleteMessagesNote notes that a job's list of failure messages is incomplete, as in "Messages of 20 of the 50
 // machines." It returns "" if the list covers all failed machines, or none.
-func (*page) MessageCountText(j api.FailingJob) string {
+func (*page) IncompleteMessagesNote(j api.FailingJob) string {
 	failed := j.Machines - j.NotStarted
 	if j.Read == 0 || j.Read >= failed {
 		return ""

@@ -84,9 +84,9 @@ type page struct {
 	now     time.Time
 }
 
-// documentData is the template data for the outer HTML document. It is rendered for each user, whereas the content
+// htmlDocumentData is the template data for the outer HTML document. It is rendered for each user, whereas the content
 // inside it may be cached and shared.
-type documentData struct {
+type htmlDocumentData struct {
 	Title        string
 	ETag         string // the view's ETag
 	Index        uint64
@@ -102,7 +102,7 @@ const viewPlaceholder = "<!--view-->"
 
 // ViewPlaceholder returns the HTML comment that marks where the page's content is inserted. A template can't contain
 // the comment literally, because html/template strips comments.
-func (documentData) ViewPlaceholder() template.HTML { return viewPlaceholder }
+func (htmlDocumentData) ViewPlaceholder() template.HTML { return viewPlaceholder }
 
 // WithData returns a copy of p with its Data field replaced. Nested templates receive such a copy so that they can call
 // the page's methods, which need the user's time zone.
@@ -115,11 +115,11 @@ func (p *page) WithData(data any) *page {
 // Now returns the node's current time.
 func (p *page) Now() api.Time { return p.Frame.Now }
 
-// FormKey returns a random idempotency key for a form. If a user submits the form twice, only one run starts.
-func (p *page) FormKey() string { return rand.Text() }
+// NewIdempotencyKey returns a random idempotency key for a form. If a user submits the form twice, only one run starts.
+func (p *page) NewIdempotencyKey() string { return rand.Text() }
 
-// May reports whether the user may perform action: "start", "kill", "maintenance", "diagnose" or "cluster".
-func (p *page) May(action string) bool {
+// HasPermission reports whether the user may perform action: "start", "kill", "maintenance", "diagnose" or "cluster".
+func (p *page) HasPermission(action string) bool {
 	if p.Frame.Leader == "" && action != "diagnose" { // no change can be committed without a leader
 		return false
 	}
@@ -141,11 +141,11 @@ func permissionForAction(action string) server.Need {
 	}
 }
 
-// MayOnGroup reports whether the user may perform the action on the jobs of a group. A user's role may be limited to
-// certain groups.
-func (p *page) MayOnGroup(action, group string) bool {
+// HasGroupPermission reports whether the user may perform the action on the jobs of a group. A user's role may be
+// limited to certain groups.
+func (p *page) HasGroupPermission(action, group string) bool {
 	groups := p.pageReq.Caller().Groups
-	return p.May(action) && (groups == nil || slices.Contains(groups, group))
+	return p.HasPermission(action) && (groups == nil || slices.Contains(groups, group))
 }
 
 // DenyReason explains why the user may not perform the given action.
@@ -154,7 +154,7 @@ func (p *page) DenyReason(action string) string {
 	switch {
 	case p.Frame.Leader == "":
 		return "Not possible without a leader."
-	case p.May(action):
+	case p.HasPermission(action):
 		return "You may act only on " + joinNames(who.Groups, len(who.Groups), 5) + "."
 	case who.Role == "":
 		return "Needs the role " + requiredRoleForAction(action) + "."
@@ -216,8 +216,9 @@ func (p *page) render(ctx context.Context, build pageBuilder) (*renderedView, er
 	return newRenderedView(addGroupToLinks(viewHTML.Bytes(), p.Group), p.Title, status, p.Frame), nil
 }
 
-// Volatile wraps text in markers that exclude it from the page's ETag. Use it for text that changes on every rendering.
-func (p *page) Volatile(text string) string { return volatileStart + text + volatileEnd }
+// ExcludeFromETag wraps text in markers that exclude it from the page's ETag. Use it for text that changes on every
+// rendering.
+func (p *page) ExcludeFromETag(text string) string { return volatileStart + text + volatileEnd }
 
 // TimeWithRelative formats t followed by its distance from now, such as "03:00 in 17 h".
 func (p *page) TimeWithRelative(t api.Time) template.HTML {
@@ -257,8 +258,8 @@ func (p *page) IsSlow(r *api.RunSummary) bool {
 
 func (p *page) millisSince(t api.Time) int64 { return p.now.UnixMilli() - int64(t) }
 
-// ZoneName returns the current abbreviation of the user's time zone, such as "CET".
-func (p *page) ZoneName() string {
+// ZoneAbbr returns the current abbreviation of the user's time zone, such as "CET".
+func (p *page) ZoneAbbr() string {
 	name := p.now.Format("MST")
 	if name[0] == '+' || name[0] == '-' { // the zone has no abbreviation
 		return "UTC" + name

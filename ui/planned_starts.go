@@ -55,6 +55,6 @@ func startNowOrLater(
 	return planned.ID, err
 }
 
-// ZoneLocation returns the full name of the user's time zone, such as "Europe/Zurich". Unlike the abbreviation that
-// ZoneName returns, it stays correct when daylight saving time begins or ends.
-func (p *page) ZoneLocation() string { return p.zone.String() }
+// TimeZoneName returns the full name of the user's time zone, such as "Europe/Zurich". Unlike an abbreviation such as
+// "CET", it stays correct when daylight saving time begins or ends.
+func (p *page) TimeZoneName() string { return p.zone.String() }

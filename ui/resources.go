@@ -48,21 +48,21 @@ func (p *page) WaitText(r *api.RunSummary) template.HTML {
 		return template.HTML("waits for the end of " + link) //nolint:gosec // escaped above
 	}
 	phrase := "waits"
-	if !p.IsOnlyWaiting(r) {
+	if !p.AllUnfinishedAreWaiting(r) {
 		phrase = formatCount(r.Waiting, "machine waits", "machines wait")
 	}
 	link := `<a href="/ui/resources">` + html.EscapeString(r.WaitsFor) + `</a>`
 	return template.HTML(phrase + " for " + link) //nolint:gosec // escaped above
 }
 
-// IsOnlyWaiting reports whether all unfinished machines of a run are waiting.
-func (p *page) IsOnlyWaiting(r *api.RunSummary) bool {
+// AllUnfinishedAreWaiting reports whether all unfinished machines of a run are waiting.
+func (p *page) AllUnfinishedAreWaiting(r *api.RunSummary) bool {
 	return r.WaitsFor != "" && r.Waiting == r.Machines-r.Finished
 }
 
 // RunState returns the state to display for a run in lists.
 func (p *page) RunState(r *api.RunSummary) string {
-	if p.IsOnlyWaiting(r) {
+	if p.AllUnfinishedAreWaiting(r) {
 		return "waiting"
 	}
 	return r.State

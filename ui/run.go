@@ -36,7 +36,7 @@ type runData struct {
 	Predecessor *saltpeter.Run // the run whose end started this one, or nil
 
 	caughtUp map[string]bool // unreachable machines that a rerun omits
-	examples exampleMachines
+	examples headlineMachineNames
 }
 
 // outcomeSection lists the machines of a run that have the same kind of outcome, such as failed or ok.
@@ -83,7 +83,7 @@ func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 	}
 	if run, ok := p.state.View.RunByID(detail.Run.ID); ok {
 		data.caughtUp = summary.CaughtUpMachines(p.state.View, run)
-		data.examples = findExampleMachines(p.state.View, run, data.caughtUp)
+		data.examples = findHeadlineMachineNames(p.state.View, run, data.caughtUp)
 		job, _ := p.state.View.Definition(run.Digest)
 		data.WaitMillis = p.WaitMillis(run.ID)
 		data.WaitCause = describeWaitCause(job)
@@ -201,16 +201,16 @@ func outcomeSectionIndex(state string) int {
 	}
 }
 
-// IsOnlyWaiting reports whether all unfinished machines are waiting for another run or for a resource.
-func (r *runData) IsOnlyWaiting() bool {
+// AllUnfinishedAreWaiting reports whether all unfinished machines are waiting for another run or for a resource.
+func (r *runData) AllUnfinishedAreWaiting() bool {
 	return r.Detail.WaitsFor != "" && r.Unfinished == r.Detail.Run.Counts["waiting"]
 }
 
-// IsExec reports whether the run is a one-off command from spctl exec, which belongs to no job.
-func (r *runData) IsExec() bool { return r.Detail.Run.Cause == saltpeter.CauseExec }
+// IsOneOffCommand reports whether the run is a one-off command from spctl exec, which belongs to no job.
+func (r *runData) IsOneOffCommand() bool { return r.Detail.Run.Cause == saltpeter.CauseExec }
 
-// IsAfterFailure reports whether the failure of another job started this run.
-func (r *runData) IsAfterFailure() bool {
+// WasTriggeredByFailure reports whether the failure of another job started this run.
+func (r *runData) WasTriggeredByFailure() bool {
 	return r.Predecessor != nil && r.Predecessor.State != saltpeter.RunOK
 }
 
@@ -232,9 +232,9 @@ func (r *runData) MachineURL(name string) string {
 	return buildURL("/ui/runs/"+pathEscape(r.Detail.Run.ID), "machine", name, "q", r.Query) + "#panel"
 }
 
-// RerunGroups groups the failed machines by how they failed, so that the user can rerun one group at a time. It returns
-// nil if all of them failed in the same way.
-func (r *runData) RerunGroups() (groups []api.MachineGroup) {
+// RerunnableMachineGroups groups the failed machines by how they failed, so that the user can rerun one group at a
+// time. It returns nil if all of them failed in the same way.
+func (r *runData) RerunnableMachineGroups() (groups []api.MachineGroup) {
 	for _, g := range r.Detail.Groups {
 		if r.CanRerunGroup(g) {
 			groups = append(groups, g)
@@ -249,7 +249,7 @@ func (r *runData) CanRerunGroup(g api.MachineGroup) bool {
 		return false // some of them would run twice
 	}
 	failedOrKilled := stateClass(g.State) == "bad" || g.State == "killed"
-	return r.Final && r.Detail.Job && g.Same && g.Count < r.RerunCount() && failedOrKilled
+	return r.Final && r.Detail.Job && g.Same && g.Count < r.RerunMachineCount() && failedOrKilled
 }
 
 // DurationMillis returns how long the finished run took, not counting the time that it waited to start.
@@ -262,17 +262,17 @@ func (r *runData) IsSlow(now api.Time) bool {
 		end = r.Detail.Run.Ended
 	}
 	elapsed := int64(end-r.Detail.Run.Claimed) - r.WaitMillis
-	return !r.IsOnlyWaiting() && r.Detail.UsualMillis > 0 && elapsed > 2*r.Detail.UsualMillis+10_000
+	return !r.AllUnfinishedAreWaiting() && r.Detail.UsualMillis > 0 && elapsed > 2*r.Detail.UsualMillis+10_000
 }
 
-// RerunCount returns the number of machines that a rerun would include: those that failed, were killed or were
+// RerunMachineCount returns the number of machines that a rerun would include: those that failed, were killed or were
 // unreachable. Machines that have since run the job in a catch-up run are not counted.
-func (r *runData) RerunCount() int { return r.Failed + r.Killed + r.Ignored - len(r.caughtUp) }
+func (r *runData) RerunMachineCount() int { return r.Failed + r.Killed + r.Ignored - len(r.caughtUp) }
 
 // RerunTargetText describes the machines that a rerun would include: the machine's name if there is only one, and
 // otherwise a count such as "3 machines".
 func (r *runData) RerunTargetText() string {
-	return nameOrCountMachines(r.examples.rerun, r.RerunCount())
+	return nameOrCountMachines(r.examples.rerun, r.RerunMachineCount())
 }
 
 // LogsCommand returns the shell command that prints the run's output.
@@ -281,9 +281,9 @@ func (r *runData) LogsCommand() string { return plain.SpctlCommand("logs", r.Det
 // KillCommand returns the shell command that kills the run.
 func (r *runData) KillCommand() string { return plain.SpctlCommand("kill", r.Detail.Run.ID) }
 
-// RerunMachines returns the names of the machines that failed or were killed. The list may be incomplete, because the
+// MachinesToRerun returns the names of the machines that failed or were killed. The list may be incomplete, because the
 // API names only the first 200 machines with the same result.
-func (r *runData) RerunMachines() (names []string) {
+func (r *runData) MachinesToRerun() (names []string) {
 	for _, g := range r.Detail.Groups {
 		if stateClass(g.State) == "bad" || g.State == "killed" {
 			names = append(names, g.Machines...)
@@ -292,8 +292,8 @@ func (r *runData) RerunMachines() (names []string) {
 	return slices.DeleteFunc(names, func(name string) bool { return r.caughtUp[name] })
 }
 
-// ContainsSelected reports whether names includes the selected machine.
-func (r *runData) ContainsSelected(names []string) bool {
+// ContainsSelectedMachine reports whether names includes the selected machine.
+func (r *runData) ContainsSelectedMachine(names []string) bool {
 	return r.Selected != nil && slices.Contains(names, r.Selected.Machine.Machine)
 }
 

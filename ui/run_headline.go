@@ -6,9 +6,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
-// exampleMachines lets a run's page show a name such as "db07" instead of "1 machine". It holds one machine name for
-// each category, such as failed. The user's search does not affect which machines are chosen.
-type exampleMachines struct {
+// headlineMachineNames lets a run's page show a name such as "db07" instead of "1 machine". It holds one machine name
+// for each category, such as failed. The user's search does not affect which machines are chosen.
+type headlineMachineNames struct {
 	first  string
 	failed string // failed in another way than by not starting
 	rerun  string // a rerun would include it
@@ -16,7 +16,9 @@ type exampleMachines struct {
 	calledOff int
 }
 
-func findExampleMachines(v summary.View, r *saltpeter.Run, caughtUp map[string]bool) (examples exampleMachines) {
+func findHeadlineMachineNames(
+	v summary.View, r *saltpeter.Run, caughtUp map[string]bool,
+) (examples headlineMachineNames) {
 	v.Outcomes(r.Num, func(target uint32, machine string, state saltpeter.TargetState) bool {
 		if target == 0 {
 			examples.first = machine
@@ -54,7 +56,7 @@ func nameOrCountMachines(name string, count int) string {
 // headline summarizes the run in one sentence, such as "backup failed on db07".
 func (r *runData) headline() string {
 	subject := r.Detail.Run.Job
-	if r.IsExec() {
+	if r.IsOneOffCommand() {
 		subject = "The command"
 	}
 	return subject + " " + r.describeState() + unreachableSuffix(r.Ignored)
@@ -70,9 +72,9 @@ func (r *runData) describeState() string {
 		return "matched no machine"
 	case run.State == "launch-failed":
 		return "could not be started"
-	case r.IsOnlyWaiting() && r.Detail.BlockingRun != "":
+	case r.AllUnfinishedAreWaiting() && r.Detail.BlockingRun != "":
 		return "is waiting for its previous run to end"
-	case r.IsOnlyWaiting():
+	case r.AllUnfinishedAreWaiting():
 		return "is waiting for " + r.Detail.WaitsFor
 	case run.Counts["total"] == 0 && !r.Final:
 		return "is looking for its machines"
@@ -137,8 +139,8 @@ func (r *runData) describeFailure() string {
 	}
 }
 
-// FailedOnText describes how many of the run's machines failed, such as "on 2 of 5 machines". The text is meant to
-// follow a word such as "failed".
-func (r *runData) FailedOnText() string {
+// FailedMachinesText describes how many of the run's machines failed, such as "on 2 of 5 machines". The text is meant
+// to follow a word such as "failed".
+func (r *runData) FailedMachinesText() string {
 	return describeFailureCounts(r.Detail.Run.FailureCounts())
 }

@@ -385,9 +385,9 @@ func (r *runListData) ActiveFilters() string {
 	return strings.Join(active, ", ")
 }
 
-// UngroupedCount returns how many output lines the search left ungrouped because it found too many distinct messages.
-// Runs with missing output are counted elsewhere.
-func (r *runListData) UngroupedCount() int {
+// UngroupedLineCount returns how many output lines the search left ungrouped because it found too many distinct
+// messages. Runs with missing output are counted elsewhere.
+func (r *runListData) UngroupedLineCount() int {
 	if r.Messages == nil {
 		return 0
 	}
@@ -408,7 +408,7 @@ func (r *runListData) headline(search summary.Search) string {
 		return "Nothing found in the output that is still stored"
 	case n == 0 && search.Text != "":
 		return "No run" + printed
-	case n == 0 && r.UngroupedCount() > 0:
+	case n == 0 && r.UngroupedLineCount() > 0:
 		return "No messages to show"
 	case n == 0 && r.Messages != nil && search.Outcome == nil && !search.Unsuccessful:
 		return "No run failed on a machine"
@@ -497,8 +497,8 @@ func (r *runListData) RunURL(f api.FoundRun) string {
 	return buildURL("/ui/runs/"+pathEscape(f.Run.ID), "machine", machine)
 }
 
-// DurationSinceClaim formats how long a run took, or has been running. It measures from the run's claim, the moment
-// when the cluster recorded its start.
-func (p *page) DurationSinceClaim(r api.Run) template.HTML {
+// RunDurationInList formats how long a run took, not counting the time that it waited to start. For an unfinished
+// run, it shows the time since the cluster recorded the start.
+func (p *page) RunDurationInList(r api.Run) template.HTML {
 	return p.RunDuration(&api.RunSummary{ID: r.ID, Started: r.Claimed, Ended: r.Ended})
 }

@@ -98,10 +98,10 @@ func (p *page) bulkActionBlockedReason(j *api.JobSummary, isRerun bool) string {
 		action = "start"
 	}
 	switch {
-	case !p.MayOnGroup(action, j.Group):
+	case !p.HasGroupPermission(action, j.Group):
 		return p.DenyReason(action)
 	case isRerun && j.Maintenance != nil:
-		return capitalize(p.WindowScope(*j.Maintenance)) + " is in maintenance."
+		return capitalize(p.MaintenanceScopeText(*j.Maintenance)) + " is in maintenance."
 	default:
 		return ""
 	}

@@ -21,11 +21,11 @@ type startMachineChoices struct {
 	InMaintenance, FailedInMaintenance int
 }
 
-// AvailableCount returns the number of the job's machines that are not in maintenance.
-func (c startMachineChoices) AvailableCount() int { return c.MachineCount - c.InMaintenance }
+// NotInMaintenanceCount returns the number of the job's machines that are not in maintenance.
+func (c startMachineChoices) NotInMaintenanceCount() int { return c.MachineCount - c.InMaintenance }
 
-// AvailableFailedCount returns the number of the failed machines that are not in maintenance.
-func (c startMachineChoices) AvailableFailedCount() int {
+// FailedNotInMaintenanceCount returns the number of the failed machines that are not in maintenance.
+func (c startMachineChoices) FailedNotInMaintenanceCount() int {
 	return len(c.FailedMachines) - c.FailedInMaintenance
 }
 

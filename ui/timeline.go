@@ -40,8 +40,8 @@ func (t *timelineData) ListedHealthyJobs() []string { return t.Calm[:min(len(t.C
 // SucceededCount returns the number of finished runs that neither failed nor were killed.
 func (t *timelineData) SucceededCount() int { return t.OK - t.Killed - t.Running }
 
-// NotDueCount returns the number of jobs that have no start in the timeline's period, neither past nor upcoming.
-func (t *timelineData) NotDueCount() int { return t.Quiet - t.Later }
+// JobsNotDueCount returns the number of jobs that have no start in the timeline's period, neither past nor upcoming.
+func (t *timelineData) JobsNotDueCount() int { return t.Quiet - t.Later }
 
 // timelineLane is one job's row in the timeline.
 type timelineLane struct {

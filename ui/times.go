@@ -15,31 +15,31 @@ import (
 
 // Pages accept the same time formats as spctl, and interpret them in the user's time zone.
 
-// windowPeriod is the period of a maintenance window or pause.
-type windowPeriod struct {
+// maintenancePeriod is the period of a maintenance window or pause.
+type maintenancePeriod struct {
 	From  api.Time // 0 means now
 	Until api.Time // 0 means until a user ends it
 }
 
-// parseWindowPeriod parses a period as "spctl maintenance on" does. The start is a time, or empty for now. The end is a
-// duration, a time, or "forever", which is the default.
-func parseWindowPeriod(fromText, endText string, now time.Time, zone *time.Location) (windowPeriod, error) {
+// parseMaintenancePeriod parses a period as "spctl maintenance on" does. The start is a time, or empty for now. The end
+// is a duration, a time, or "forever", which is the default.
+func parseMaintenancePeriod(fromText, endText string, now time.Time, zone *time.Location) (maintenancePeriod, error) {
 	fromText = strings.TrimSpace(fromText)
 	if fromText == "" || strings.EqualFold(fromText, "now") {
 		fromText = now.Format(time.RFC3339Nano)
 	}
 	first, err := units.ParseTimeSpec(fromText, now, zone)
 	if err != nil {
-		return windowPeriod{}, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
+		return maintenancePeriod{}, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
 			WithHint("write a start such as 22:00, sat 22:00 or 2026-12-24 22:00, or leave it empty to begin now")
 	}
 	start, end, err := resolveStartAndEnd(first, strings.TrimSpace(endText), now, cmp.Or(first.Zone(), zone))
 	if err != nil {
-		return windowPeriod{}, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
+		return maintenancePeriod{}, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
 			WithHint("write a duration such as 2h, a time such as 06:00, tomorrow 06:00, sat 22:00 " +
 				"or 2026-12-24 22:00, or forever")
 	}
-	var period windowPeriod
+	var period maintenancePeriod
 	if start.After(now) {
 		period.From = api.TimeOf(start)
 	}
@@ -116,11 +116,11 @@ func parseAbsolutePeriod(since, until string) (from, to time.Time, err error) {
 	return from, to, nil
 }
 
-// parseDate parses the "date" parameter, and returns the start of that day in the zone that DateZone names.
+// parseDate parses the "date" parameter, and returns the start of that day in the zone that DateParamTimeZone names.
 func (p *page) parseDate(date string) (time.Time, error) {
-	zone, err := zones.Load(p.DateZone())
+	zone, err := zones.Load(p.DateParamTimeZone())
 	if err != nil {
-		return time.Time{}, invalidParamError("zone", p.DateZone(), "a time zone, like Europe/Zurich")
+		return time.Time{}, invalidParamError("zone", p.DateParamTimeZone(), "a time zone, like Europe/Zurich")
 	}
 	day, err := time.ParseInLocation(time.DateOnly, date, zone)
 	if err != nil {
@@ -129,10 +129,10 @@ func (p *page) parseDate(date string) (time.Time, error) {
 	return day, nil
 }
 
-// DateZone returns the name of the time zone for the URL's "date" parameter. The default is the user's zone. A URL with
-// a date can override it with a "zone" parameter. Forms and links add that parameter, so that a shared link shows
-// everyone the same period.
-func (p *page) DateZone() string {
+// DateParamTimeZone returns the name of the time zone for the URL's "date" parameter. The default is the user's zone. A
+// URL with a date can override it with a "zone" parameter. Forms and links add that parameter, so that a shared link
+// shows everyone the same period.
+func (p *page) DateParamTimeZone() string {
 	if query := p.r.URL.Query(); query.Get("date") != "" && query.Get("zone") != "" {
 		return query.Get("zone")
 	}

@@ -16,14 +16,14 @@ type upcomingRunsData struct {
 	api.Plan
 	Headline, Query, Date string
 	From, To              string // as the user typed them
-	Hours                 []upcomingHour
+	Hours                 []hourOfUpcomingRuns
 	// BlockingCollisions skip or delay runs. MachineCollisions are jobs that run on a machine at the same time.
 	BlockingCollisions, MachineCollisions []api.Collision
 	Filters                               []filterLink
 }
 
-// upcomingHour is one hour on the Tonight page in which jobs will start or still be running.
-type upcomingHour struct {
+// hourOfUpcomingRuns is one hour on the Tonight page in which jobs will start or still be running.
+type hourOfUpcomingRuns struct {
 	api.PlanHour
 	Label, URL   string
 	BarPercent   int // number of starts, as a percentage of the busiest hour
@@ -124,7 +124,7 @@ func (p *page) buildUpcomingRunsPage(
 			continue
 		}
 		begin := h.From.Time().In(p.zone)
-		hour := upcomingHour{
+		hour := hourOfUpcomingRuns{
 			PlanHour:   h,
 			Label:      formatTime(begin, p.now),
 			BarPercent: (100*h.Starts + busiest - 1) / busiest,
@@ -147,12 +147,12 @@ func (p *page) buildUpcomingRunsPage(
 // IsPast reports whether the whole period is in the past.
 func (d *upcomingRunsData) IsPast() bool { return len(d.Plan.Hours) == 0 }
 
-// UnlistedCount returns the number of starts in the hour that the page does not list.
-func (h upcomingHour) UnlistedCount() int { return h.Starts + h.Skipped - len(h.Listed) }
+// HiddenStartCount returns the number of starts in the hour that the page does not list.
+func (h hourOfUpcomingRuns) HiddenStartCount() int { return h.Starts + h.Skipped - len(h.Listed) }
 
-// CollisionText describes what will happen in a predicted conflict between runs, such as a skipped start or a wait for
-// a resource.
-func (p *page) CollisionText(c api.Collision) string {
+// RunConflictText describes what will happen in a predicted conflict between runs, such as a skipped start or a wait
+// for a resource.
+func (p *page) RunConflictText(c api.Collision) string {
 	machines := joinNames(c.Machines, c.MachineCount, 1)
 	switch c.Kind {
 	case api.CollisionOverrun:

@@ -42,7 +42,7 @@ type renderedView struct {
 }
 
 // newRenderedView prepares rendered HTML for serving. It computes the ETag from the title and the HTML, skipping text
-// that page.Volatile marked as always changing. The markers themselves are removed.
+// that page.ExcludeFromETag marked as always changing. The markers themselves are removed.
 func newRenderedView(html []byte, title string, status int, frame api.Frame) *renderedView {
 	sum := sha256.New()
 	sum.Write([]byte(title))
@@ -244,7 +244,7 @@ func (u *UI) cachedPageHandler(build pageBuilder) http.Handler {
 		groups := strings.Join(who.Groups, "\x00")
 		key := strings.Join([]string{p.RequestURI, who.Role, groups, p.zone.String()}, "\x00\x00")
 		var v *renderedView
-		snap, err := u.snapshots.get(r.Context(), minStateIndex(r), pageReq.Summarizer)
+		snap, err := u.snapshots.get(r.Context(), lastWriteRaftIndex(r), pageReq.Summarizer)
 		if err == nil {
 			p.state = snap.value
 			v, err = snap.getOrRenderView(r.Context(), key, func(ctx context.Context) (*renderedView, error) {
@@ -307,9 +307,9 @@ func cookieValue(r *http.Request, name string) string {
 	return value
 }
 
-// minStateIndex returns the lowest Raft index that a page may be rendered from. It is the index of this browser's last
-// change on any node, so that users see their own writes.
-func minStateIndex(r *http.Request) uint64 {
+// lastWriteRaftIndex returns the lowest Raft index that a page may be rendered from. It is the index of this browser's
+// last change on any node, so that users see their own writes.
+func lastWriteRaftIndex(r *http.Request) uint64 {
 	n, err := strconv.ParseUint(cookieValue(r, "seen"), 10, 64)
 	if err != nil {
 		return 0
@@ -339,7 +339,7 @@ func (u *UI) sendPageFragment(w http.ResponseWriter, r *http.Request, v *rendere
 // sendFullPage sends a complete HTML document, with v as its content and the user's name in the footer.
 func (u *UI) sendFullPage(w http.ResponseWriter, r *http.Request, p *page, v *renderedView) error {
 	var b bytes.Buffer
-	err := templates.ExecuteTemplate(&b, "document", documentData{
+	err := templates.ExecuteTemplate(&b, "document", htmlDocumentData{
 		Title:        v.title,
 		ETag:         v.etag,
 		Index:        v.index,

@@ -70,7 +70,7 @@ func (c *Composer) compose(events []sinks.Record) *Message {
 	budget := newOutputBudget()
 	for i := range events {
 		e := &events[i].Event
-		change := c.toChange(&events[i], i < maxDetailedChanges)
+		change := c.changeFromEvent(&events[i], i < maxDetailedChanges)
 		if e.Type == saltpeter.EventOutput {
 			if isVisible := c.describeOutput(&change, e, budget, len(events)-i); !isVisible {
 				continue
@@ -154,7 +154,7 @@ func (c *Composer) shortenMessage(m *Message, form int) *Message {
 	for i := range changes {
 		changes[i].limitRunOutput(maxTextBytesByForm[formBrief])
 		if form == formNoOutput {
-			changes[i].removeFreeText()
+			changes[i].removeOutputAndDetails()
 		}
 	}
 	short := *m
@@ -172,9 +172,9 @@ func (c *Composer) shortenMessage(m *Message, form int) *Message {
 	return &short
 }
 
-// removeFreeText removes the change's output, reason, failure messages and description. These can contain arbitrary
-// words, which the receiver's content filter may reject.
-func (c *Change) removeFreeText() {
+// removeOutputAndDetails removes the change's output, reason, failure messages and description. These can contain
+// arbitrary words, which the receiver's content filter may reject.
+func (c *Change) removeOutputAndDetails() {
 	c.Output = ""
 	c.Reason = ""
 	c.Messages = nil
@@ -193,7 +193,7 @@ func titlesOnly(changes []Change) []Change {
 	return bare
 }
 
-func (c *Composer) toChange(r *sinks.Record, detailed bool) Change {
+func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 	e := &r.Event
 	change := Change{
 		ID:     r.ID(c.Cluster),
@@ -218,7 +218,7 @@ func (c *Composer) toChange(r *sinks.Record, detailed bool) Change {
 		change.fillFromClusterAlertEvent(e)
 	case change.Over:
 		change.fillFromResolvedEvent(e)
-		change.Title += c.describeUncheckedMachines(e.Run)
+		change.Title += c.describeSkippedMachines(e.Run)
 	case change.Kind == saltpeter.AlertLate:
 		change.fillFromLateRunEvent(e)
 	case change.Kind == saltpeter.AlertFailed:
@@ -243,9 +243,9 @@ func (c *Change) fillFromResolvedEvent(e *saltpeter.Event) {
 	}
 }
 
-// describeUncheckedMachines returns a caveat for the title of a job's recovery, such as ", but skipped db1 (in
+// describeSkippedMachines returns a caveat for the title of a job's recovery, such as ", but skipped db1 (in
 // maintenance)". The job may still be broken on machines that were in maintenance. It returns "" if the run had none.
-func (c *Composer) describeUncheckedMachines(run string) string {
+func (c *Composer) describeSkippedMachines(run string) string {
 	if run == "" || c.Targets == nil {
 		return ""
 	}

@@ -53,7 +53,7 @@ type messageDelivery struct {
 // sendAll sends messages until every event has been delivered or dropped. It returns an error only if ctx is done.
 func (d *messageDelivery) sendAll(ctx context.Context) error {
 	for len(d.parts) > 0 {
-		if d.form == formNotice && d.isRejectionConfirmed() {
+		if d.form == formNotice && d.isMessageAtFault() {
 			d.dropRejectedMessage()
 			continue
 		}
@@ -153,9 +153,9 @@ func (d *messageDelivery) canShortenWithoutSplitting() bool {
 	return short.LeftOut == 0 && !slices.ContainsFunc(changes, isOmitted)
 }
 
-// isRejectionConfirmed reports whether the current message is to blame for the errors, and can be dropped. The receiver
+// isMessageAtFault reports whether the current message is to blame for the errors, and can be dropped. The receiver
 // must first prove that it works, by accepting a short "could not be delivered" notice.
-func (d *messageDelivery) isRejectionConfirmed() bool {
+func (d *messageDelivery) isMessageAtFault() bool {
 	// A notice about this message is enough. After a notice about an earlier message, the error must also show that
 	// this message's content was rejected.
 	return d.noticeDelivered || (d.receiverWorks && isContentRejection(d.rejectionErr))

@@ -104,7 +104,7 @@ func formatChanges(changes []Change, maxBytes int) string {
 //   - Return only the title, even if the title is too long.
 func formatChangeToFit(c Change, available, count int) string {
 	if c.runOutput != nil && c.Output != "" {
-		share := shareOfBytes(available, count)
+		share := fairShareOfBytes(available, count)
 		if share-c.sizeWithoutOutput() < minOutputBytes {
 			c.Description = ""
 		}

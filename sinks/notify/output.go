@@ -95,7 +95,7 @@ func (b *outputBudget) allowsReading() bool { return b.readBytes > 0 && time.Now
 //
 // All events in a message share budget. remainingEvents is the number of events that still need a share, including e.
 func (c *Composer) describeOutput(change *Change, e *saltpeter.Event, budget *outputBudget, remainingEvents int) bool {
-	maxBytes := shareOfBytes(budget.textBytes, remainingEvents)
+	maxBytes := fairShareOfBytes(budget.textBytes, remainingEvents)
 	output := c.collectOutput(e, budget, maxBytes)
 	if output.machineCount() == 0 {
 		return false
@@ -123,8 +123,8 @@ func (c *Composer) describeOutput(change *Change, e *saltpeter.Event, budget *ou
 // as many outputs as could be shown in maxBytes.
 func (c *Composer) collectOutput(e *saltpeter.Event, budget *outputBudget, maxBytes int) *runOutput {
 	collector := outputCollector{
-		composer: c, budget: budget, maxBytes: maxBytes, groupByHash: make(map[[sha256.Size]byte]*outputGroup),
-		groupByText: make(map[[sha256.Size]byte]*outputGroup),
+		composer: c, budget: budget, maxBytes: maxBytes, groupByHash: make(map[[sha256.Size]byte]*identicalOutputGroup),
+		groupByText: make(map[[sha256.Size]byte]*identicalOutputGroup),
 	}
 	found := 0
 	c.Targets(e.Run, e.Ref.Target, func(t saltpeter.Target) bool {
@@ -136,7 +136,9 @@ func (c *Composer) collectOutput(e *saltpeter.Event, budget *outputBudget, maxBy
 	})
 	output := collector.output
 	output.deleted += e.OK - found // the run was deleted, or replaced by an earlier state from a backup
-	slices.SortStableFunc(output.groups, func(a, b *outputGroup) int { return len(b.machines) - len(a.machines) })
+	slices.SortStableFunc(output.groups, func(a, b *identicalOutputGroup) int {
+		return len(b.machines) - len(a.machines)
+	})
 	return &output
 }
 
@@ -147,9 +149,9 @@ type outputCollector struct {
 	maxBytes int
 
 	output      runOutput
-	groupByHash map[[sha256.Size]byte]*outputGroup // by the hash of the output as it was printed
-	groupByText map[[sha256.Size]byte]*outputGroup // by the hash of the output as it is shown
-	minBytes    int                                // size of the groups so far, when shortened as far as possible
+	groupByHash map[[sha256.Size]byte]*identicalOutputGroup // by the hash of the output as it was printed
+	groupByText map[[sha256.Size]byte]*identicalOutputGroup // by the hash of the output as it is shown
+	minBytes    int                                         // size of the groups so far, when fully shortened
 }
 
 func (c *outputCollector) addTarget(t *saltpeter.Target) {
@@ -194,7 +196,7 @@ func (c *outputCollector) addToGroup(machine, printed string, isComplete bool) {
 		c.output.omitted++
 		return
 	}
-	group := &outputGroup{machines: []string{machine}, text: truncateText(text, c.maxBytes)}
+	group := &identicalOutputGroup{machines: []string{machine}, text: truncateText(text, c.maxBytes)}
 	c.output.groups = append(c.output.groups, group)
 	c.minBytes += min(group.size(), minGroupBytes)
 	if isComplete {

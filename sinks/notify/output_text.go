@@ -14,7 +14,7 @@ import (
 const (
 	// minShareBytes is the minimum space for each run's output in a message, until the message is full.
 	minShareBytes = 1 << 10
-	// minGroupBytes is the minimum size of a shortened outputGroup. With less space, the group is left out.
+	// minGroupBytes is the minimum size of a shortened identicalOutputGroup. With less space, the group is left out.
 	minGroupBytes = 300
 	// outputNotesBytes is the space reserved for the notes about machines whose output is missing.
 	outputNotesBytes = 200
@@ -28,21 +28,21 @@ const (
 
 // runOutput is what the successful machines of a run printed. It is not modified after it was collected.
 type runOutput struct {
-	groups []*outputGroup // those with the most machines first
+	groups []*identicalOutputGroup // those with the most machines first
 	// These fields count the machines that are in no group. Their output exceeded a limit, was deleted, or could not be
 	// read.
 	omitted, deleted, unreadable int
 }
 
-// outputGroup is an output and the machines that printed it.
-type outputGroup struct {
+// identicalOutputGroup is an output and the machines that printed it.
+type identicalOutputGroup struct {
 	machines []string
 	text     string // sanitized, and indented so that it can't pass for a line of the message itself
 }
 
-// shareOfBytes divides the available bytes equally among count changes, and returns one share. A share is at least
+// fairShareOfBytes divides the available bytes equally among count changes, and returns one share. A share is at least
 // minShareBytes, but never more than is available.
-func shareOfBytes(available, count int) int {
+func fairShareOfBytes(available, count int) int {
 	return max(available/count, min(available, minShareBytes))
 }
 
@@ -96,17 +96,17 @@ func writeMissingOutputNote(b *strings.Builder, machines int, reason string) {
 	}
 }
 
-// groupPunctuationBytes is the length of the colon and line breaks in a formatted outputGroup.
+// groupPunctuationBytes is the length of the colon and line breaks in a formatted identicalOutputGroup.
 const groupPunctuationBytes = len(":\n" + "\n\n")
 
 // size returns the length of the group when it is rendered in full.
-func (g *outputGroup) size() int {
+func (g *identicalOutputGroup) size() int {
 	return len(strings.Join(g.machines, ", ")) + len(g.text) + groupPunctuationBytes
 }
 
 // format renders the group's machine names and output in at most maxBytes. If space is short, it shortens the list of
 // machines first. Don't use it to shorten a group to less than minGroupBytes.
-func (g *outputGroup) format(maxBytes int) string {
+func (g *identicalOutputGroup) format(maxBytes int) string {
 	available := maxBytes - groupPunctuationBytes
 	names := joinMachines(g.machines, max(available/4, available-len(g.text)))
 	return names + ":\n" + truncateText(g.text, available-len(names)) + "\n\n"

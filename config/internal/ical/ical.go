@@ -79,7 +79,7 @@ type daysOffCollector struct {
 	reader *Reader
 	// deltas holds, for each day, the number of occurrences that begin on it minus those that ended the day before.
 	deltas   []int32
-	warnings warningGroups
+	warnings warningCollector
 }
 
 // addCalendar adds the events of one VCALENDAR.
@@ -156,7 +156,7 @@ func (c *daysOffCollector) addEvent(
 		c.warnings.add(t.warning, e)
 	}
 	lacksDayOffMark := calendarMarksDaysOff && !isMarkedDayOff(e)
-	if t.days > 0 && (isCommonObservance(e) || lacksDayOffMark) {
+	if t.days > 0 && (isWellKnownNonHoliday(e) || lacksDayOffMark) {
 		c.warnings.add(warnLikelyWorkingDay, e)
 	}
 	removed, err := c.excludedStartDays(e, t, replacedStarts)

@@ -19,7 +19,7 @@ func revisionKeyOf(e *component) revisionKey {
 	return revisionKey{e.value("UID"), e.value("DTSTART"), false}
 }
 
-func sequenceOf(e *component) int {
+func revisionNumber(e *component) int {
 	n, _ := strconv.Atoi(e.value("SEQUENCE")) // a missing or invalid SEQUENCE is 0
 	return n
 }
@@ -30,7 +30,7 @@ func removeSupersededEvents(events []*component) []*component {
 	newest := make(map[revisionKey]int)
 	for _, e := range events {
 		key := revisionKeyOf(e)
-		sequence := sequenceOf(e)
+		sequence := revisionNumber(e)
 		if key.uid == "" || len(key.uid) > maxUIDLength || sequence == 0 {
 			continue
 		}
@@ -42,7 +42,7 @@ func removeSupersededEvents(events []*component) []*component {
 	}
 	return slices.DeleteFunc(events, func(e *component) bool {
 		sequence, found := newest[revisionKeyOf(e)]
-		return found && sequenceOf(e) < sequence
+		return found && revisionNumber(e) < sequence
 	})
 }
 
@@ -57,12 +57,12 @@ func (c *daysOffCollector) removeMovedEvents(events []*component) []*component {
 	newest := make(map[[2]string]int)
 	for _, e := range events {
 		if key, ok := keyOf(e); ok {
-			newest[key] = max(newest[key], sequenceOf(e))
+			newest[key] = max(newest[key], revisionNumber(e))
 		}
 	}
 	return slices.DeleteFunc(events, func(e *component) bool {
 		key, ok := keyOf(e)
-		if !ok || max(sequenceOf(e), 0) == newest[key] {
+		if !ok || max(revisionNumber(e), 0) == newest[key] {
 			return false
 		}
 		c.warnings.add(warnMoved, e)

@@ -51,12 +51,14 @@ func newIntSet(members ...int) intSet {
 	return s
 }
 
-// allows reports whether s is nil or contains n.
-func (s intSet) allows(n int) bool { return s == nil || s[n+maxSetValue] }
+// isNilOrContains reports whether s is nil or contains n.
+func (s intSet) isNilOrContains(n int) bool { return s == nil || s[n+maxSetValue] }
 
 // allowsPosition reports whether the set allows the nth of total items. The set may list that position as n, or as a
 // negative number that counts from the end (-1 is the last item).
-func (s intSet) allowsPosition(n, total int) bool { return s.allows(n) || s.allows(n-total-1) }
+func (s intSet) allowsPosition(n, total int) bool {
+	return s.isNilOrContains(n) || s.isNilOrContains(n-total-1)
+}
 
 var badLimitPattern = regexp.MustCompile(`^(COUNT=(0*|-\d+)|INTERVAL=0*|UNTIL=)$`)
 
@@ -215,7 +217,7 @@ func (r *recurrenceRule) appendMatchingDays(days []int64, firstDay, lastDay int6
 	for day := firstDay; day <= lastDay; day++ {
 		steps++
 		if r.months != nil {
-			if year, month, _ := dayNumberToTime(day).Date(); !r.months.allows(int(month)) {
+			if year, month, _ := dayNumberToTime(day).Date(); !r.months.isNilOrContains(int(month)) {
 				day = firstOfMonth(year, month+1) - 1
 				continue
 			}
@@ -235,11 +237,11 @@ func (r *recurrenceRule) matches(day int64) bool {
 	}
 	year, month, monthDay := dayNumberToTime(day).Date()
 	monthLength := int(firstOfMonth(year, month+1)-day) + monthDay - 1
-	if !r.months.allows(int(month)) || !r.monthDays.allowsPosition(monthDay, monthLength) {
+	if !r.months.isNilOrContains(int(month)) || !r.monthDays.allowsPosition(monthDay, monthLength) {
 		return false
 	}
 	yearDay, yearLength := positionInYear(day)
-	if !positions.allows(0) {
+	if !positions.isNilOrContains(0) {
 		n, length := yearDay, yearLength
 		if r.countsWeekdaysWithinMonth() {
 			n, length = monthDay, monthLength
@@ -252,7 +254,7 @@ func (r *recurrenceRule) matches(day int64) bool {
 	if r.weeks != nil && !r.weeks.allowsPosition(nthWeekdayInPeriod(positionInYear(r.startOfWeek(day)+3))) {
 		return false
 	}
-	if r.easterDays != nil && !r.easterDays.allows(int(day-easterSunday(year))) {
+	if r.easterDays != nil && !r.easterDays.isNilOrContains(int(day-easterSunday(year))) {
 		return false
 	}
 	return r.yearDays.allowsPosition(yearDay, yearLength)

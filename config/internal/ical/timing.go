@@ -81,7 +81,7 @@ func (t *eventTiming) setCoveredDays(start, end dateTime) {
 		t.days = dayOfWallTime(length + secondsPerDay/2)
 		deviation := max(length-t.days*secondsPerDay, t.days*secondsPerDay-length)
 		if length == 0 || (t.days > 0 && deviation <= secondsPerHour+60) {
-			t.day = dayOfLocalMidnight(from)
+			t.day = guessDayFromMidnightInUTC(from)
 		} else {
 			t.days = dayOfWallTime(to-1) - t.day + 1
 		}
@@ -134,7 +134,7 @@ func (t *eventTiming) occurrenceStartDay(s dateTime) int64 {
 	clock := wall - dayOfWallTime(wall)*secondsPerDay
 	mayBeMidnight := s.zone == time.UTC && clock%(secondsPerHour/4) == 0 && clock != secondsPerDay/2
 	if t.zone == nil && t.start.wall%secondsPerDay == 0 && mayBeMidnight {
-		return dayOfLocalMidnight(wall)
+		return guessDayFromMidnightInUTC(wall)
 	}
 	return dayOfWallTime(wall)
 }
@@ -143,7 +143,7 @@ func (t *eventTiming) occurrenceStartDay(s dateTime) int64 {
 func (t *eventTiming) lastStartDay(until dateTime) int64 {
 	// Apple ends an all-day series one second before the author's midnight, written in UTC.
 	if t.start.isDate && until.zone == time.UTC && (until.wall+1)%(secondsPerHour/4) == 0 {
-		return dayOfLocalMidnight(until.wall+1) - 1
+		return guessDayFromMidnightInUTC(until.wall+1) - 1
 	}
 	return t.occurrenceStartDay(until)
 }
@@ -179,10 +179,10 @@ func dayOfWallTime(wall int64) int64 {
 	return wall / secondsPerDay
 }
 
-// dayOfLocalMidnight guesses which date a UTC time stands for, and returns it as days since 1970-01-01. The time is
-// assumed to be midnight in some zone from UTC-10 (Hawaii) to UTC+13 (New Zealand). For example, 23:00 UTC on December
-// 24 is midnight in Berlin, so the result is December 25.
-func dayOfLocalMidnight(wall int64) int64 { return dayOfWallTime(wall + 13*secondsPerHour) }
+// guessDayFromMidnightInUTC guesses which date a UTC time stands for, and returns it as days since 1970-01-01. The time
+// is assumed to be midnight in some zone from UTC-10 (Hawaii) to UTC+13 (New Zealand). For example, 23:00 UTC on
+// December 24 is midnight in Berlin, so the result is December 25.
+func guessDayFromMidnightInUTC(wall int64) int64 { return dayOfWallTime(wall + 13*secondsPerHour) }
 
 var separatorRemover = strings.NewReplacer("-", "", ":", "", " ", "", "\t", "")
 

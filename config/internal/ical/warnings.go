@@ -40,10 +40,10 @@ var (
 // maxNamesPerWarning is the maximum number of event names listed in one warning.
 const maxNamesPerWarning = 20
 
-// warningGroups groups a file's events by the reason to warn about them.
-type warningGroups []*warningGroup
+// warningCollector groups a file's events by the reason to warn about them.
+type warningCollector []*eventsWithWarning
 
-type warningGroup struct {
+type eventsWithWarning struct {
 	*warningReason
 	line    int // line of the first event
 	count   int
@@ -52,11 +52,11 @@ type warningGroup struct {
 	latest  *component // the event that was added last
 }
 
-func (w *warningGroups) add(reason *warningReason, e *component) {
-	i := slices.IndexFunc(*w, func(g *warningGroup) bool { return g.warningReason == reason })
+func (w *warningCollector) add(reason *warningReason, e *component) {
+	i := slices.IndexFunc(*w, func(g *eventsWithWarning) bool { return g.warningReason == reason })
 	if i < 0 {
 		i = len(*w)
-		*w = append(*w, &warningGroup{warningReason: reason, line: e.line})
+		*w = append(*w, &eventsWithWarning{warningReason: reason, line: e.line})
 	}
 	g := (*w)[i]
 	if g.latest == e {
@@ -75,7 +75,7 @@ func (w *warningGroups) add(reason *warningReason, e *component) {
 	g.names = append(g.names, name)
 }
 
-func (w *warningGroups) toWarnings() (all []Warning) {
+func (w *warningCollector) toWarnings() (all []Warning) {
 	for _, g := range *w {
 		message := fmt.Sprintf("%s %s: %s", units.FormatCount(g.count, "event"), g.text, strings.Join(g.names, ", "))
 		if g.hasMore {

@@ -38,6 +38,8 @@ func isMarkedDayOff(e *component) bool {
 	return strings.EqualFold(e.value(appleSpecialDay), "WORK-HOLIDAY")
 }
 
-// isCommonObservance reports whether e is named after a well-known occasion that is not a day off, such as Halloween.
-// Such an event suggests that the calendar mixes working days with days off without marking them.
-func isCommonObservance(e *component) bool { return commonObservance.MatchString(e.value("SUMMARY")) }
+// isWellKnownNonHoliday reports whether e is named after a well-known occasion that is not a day off, such as
+// Halloween. Such an event suggests that the calendar mixes working days with days off without marking them.
+func isWellKnownNonHoliday(e *component) bool {
+	return commonObservance.MatchString(e.value("SUMMARY"))
+}
