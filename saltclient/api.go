@@ -26,8 +26,8 @@ const defaultAPITimeout = 10 * time.Second
 // down, until concurrent publishes fail with HTTP 500.
 const maxConcurrentRunners = 4
 
-// maxConcurrentPingPolls limits how many of the concurrent Salt runner calls may poll for ping replies. A machine that
-// is down is polled repeatedly, and launches need runner calls too.
+// maxConcurrentPingPolls limits the concurrent polls for ping replies. Each poll takes one of the slots for Salt runner
+// calls, and launches need those slots too. Without a limit, repeated polls for offline machines could take every slot.
 const maxConcurrentPingPolls = maxConcurrentRunners / 2
 
 // APIOptions holds the address and credentials of a salt-api endpoint. URL, EAuth, User and Password are required.

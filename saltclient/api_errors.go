@@ -34,9 +34,10 @@ func hasHTTPStatus(err error, status int) bool {
 	return ok && e.status == status
 }
 
-// denialMessages are the salt-api errors that a new login can't fix. salt-api responds with 401 both to an expired
-// session and to a missing permission, so only the message distinguishes them. This is the only decision that depends
-// on message text, and it only determines whether to log in again.
+// denialMessages lists the salt-api error messages for which logging in again would not help.
+//
+// salt-api uses status 401 both for an expired session and for a missing permission. Only the message tells the two
+// apart. No other decision depends on message text.
 var denialMessages = []string{"Authorization error", "Authentication failure of type", "Could not authenticate"}
 
 // sessionMayHaveExpired reports whether an HTTP 401 error could be caused by an expired session.

@@ -25,8 +25,8 @@ type masterInfo struct {
 	loaded      bool          // at least one refresh has finished
 }
 
-// masterInfoPendingNote is the note in a health result when the caller's timeout passes before the master's details
-// have been fetched for the first time.
+// masterInfoPendingNote is a placeholder for the master's details in a health result. It is used if the health check
+// times out while the first fetch of the details is still running.
 const masterInfoPendingNote = "version, zmq_filtering and accepted keys are not known yet"
 
 // Health checks the master behind salt-api by publishing test.ping to a target that matches no minion. The publish

@@ -41,12 +41,12 @@ func (a *API) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
 	return a.verifyMatchWithSampleMinion(ctx, e, term, found, found[sample])
 }
 
-// verifyMatchWithSampleMinion checks whether the candidates that Salt's cache.mine returned really match e, because
-// cache.mine returns all minions if none match. It tests one candidate, sampleID, against compoundTerm, which is e in
-// Salt's compound syntax.
+// verifyMatchWithSampleMinion checks whether the candidates really match the expression e. The candidates come from
+// Salt's cache.mine function, which wrongly returns all minions when none match. Testing one candidate, sampleID, is
+// therefore enough.
 //
-// It returns all candidates if the sample matches, and none if it doesn't. It returns ErrExpression if Salt can't
-// evaluate e.
+// It returns all candidates if the sample matches, and none otherwise. It returns ErrExpression if Salt can't evaluate
+// e. compoundTerm must be e in Salt's compound syntax.
 func (a *API) verifyMatchWithSampleMinion(
 	ctx context.Context, e Expression, compoundTerm string, candidates []string, sampleID string,
 ) (MatchResult, error) {
@@ -71,12 +71,10 @@ func (a *API) verifyMatchWithSampleMinion(
 	return MatchResult{}, nil
 }
 
-// matchResultForListTarget splits listedIDs, the minion IDs of a list target, into those that the master knows and
-// those that are missing.
-//
-// returnedIDs is what Salt's cache.mine returned for that target. cache.mine returns all minions when none match. So if
-// returnedIDs has an ID that is not in listedIDs, nothing matched, and all of listedIDs are missing.
+// matchResultForListTarget splits listedIDs into known and missing minions. returnedIDs is the master's answer to a
+// cache.mine query for that list.
 func matchResultForListTarget(listedIDs, returnedIDs []string) MatchResult {
+	// cache.mine returns all minions when none match. So an ID that was not asked for means that nothing matched.
 	ids := sortUnique(slices.Clone(listedIDs))
 	if slices.ContainsFunc(returnedIDs, func(id string) bool { _, ok := slices.BinarySearch(ids, id); return !ok }) {
 		return MatchResult{Missing: ids}

@@ -17,8 +17,8 @@ import (
 // is not delayed.
 
 const (
-	// maxMachinesPerBundledLaunch is the most machines that a launch can have and still share a publication with other
-	// launches. Larger launches gain little.
+	// maxMachinesPerBundledLaunch is the size limit for bundling a launch with others into one Salt job. A launch with
+	// more machines would gain little, and is published on its own.
 	maxMachinesPerBundledLaunch = 16
 	// maxBundleBytes and maxBundleMachines limit the size of a bundle, a publication that carries several launches.
 	// Every minion includes the whole command in its result.
@@ -29,9 +29,13 @@ const (
 	maxBundleOutputBytes = 64 << 10
 )
 
-// bundleScript is a shell script that starts the wrapper $0 once for each "launch:token" word in $1. The word "-" means
-// that this machine's own data does not match the targets of the following launches, and "+" means that it does. For
-// each launch that fails to start, the script prints the launch ID, an exit code and the reason.
+// bundleScript is a shell script that starts one wrapper for each of several launches. $0 is the wrapper's path. $1 is
+// a list of these words:
+//   - "launch:token" is a launch to start.
+//   - "+" means that this machine's own data matches the targets of the launches that follow.
+//   - "-" means that the data does not match.
+//
+// For each launch that fails to start, the script prints the launch ID, an exit code and the reason.
 const bundleScript = `set -f; w=$0; ` + findWrapperScript +
 	`p=$1; shift; own=1; said=$(for x in $p; do case $x in -) own=;; +) own=1;; *) (` +
 	`if [ "$own" ]; then text=$("$w" launch --id "${x%%:*}" --token "${x#*:}" "$@" 2>&1); code=$?; else text="` +
@@ -206,8 +210,8 @@ func multiLaunchCommandTemplate(launches []*pendingLaunch) string {
 	)
 }
 
-// extractLaunchFailure returns the failure of one launch from r, a minion's result for a Salt job that combined several
-// launches. It returns nil if r reports no failure to start that launch's wrapper.
+// extractLaunchFailure returns the failure of the given launch, or nil if r reports none. r must be a minion's result
+// for a bundle, which is one Salt job that starts several launches.
 func (r *Return) extractLaunchFailure(launchID saltpeter.LaunchID) *Return {
 	if r.Refused != "" {
 		return r

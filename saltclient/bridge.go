@@ -22,11 +22,11 @@ const (
 	bridgeProtocol = 1
 	// bridgeStartTimeout is how long bridge.py may take to load Salt. Loading takes 0.2 s once the files are cached.
 	bridgeStartTimeout = 30 * time.Second
-	// bridgeHungTimeout is how long a call may be overdue before a completely silent bridge.py is killed. Silent means
-	// that the process has sent nothing since the call was written.
+	// bridgeHungTimeout is the grace period after a call's deadline. When it ends, bridge.py is killed if it has sent
+	// nothing at all since the request.
 	bridgeHungTimeout = 5 * time.Second
-	// bridgeUnansweredCallTimeout is how long a call may be overdue before bridge.py is killed even though it still
-	// sends other messages.
+	// bridgeUnansweredCallTimeout is the longest wait for a response after a call's deadline. After that, bridge.py is
+	// killed, even if it is still sending other messages.
 	bridgeUnansweredCallTimeout = 30 * time.Second
 	// maxBridgeRestartDelay is the longest delay before bridge.py is restarted.
 	maxBridgeRestartDelay = 30 * time.Second

@@ -314,11 +314,11 @@ func (p *bridgeProcess) supervise(ctx context.Context, stdin io.Closer, hello ch
 	}
 }
 
-// checkForHang returns an error if bridge.py seems to hang, meaning that a call still has no response long after its
-// deadline.
+// checkForHang returns an error if bridge.py seems to hang. The sign of a hang is a call that is still unanswered long
+// after its deadline.
 //
-// It returns the error only the second time that it finds the same call overdue. The first time, this node may just
-// have resumed from a suspension, with the response still unread in the pipe.
+// The same call must be overdue in two checks. One is not enough: this node may just have woken from a suspension, with
+// the response still unread in the pipe.
 func (p *bridgeProcess) checkForHang(now time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

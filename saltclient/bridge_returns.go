@@ -142,11 +142,10 @@ func (c *returnCache) addReturn(jid string, raw rawMinionReturn) {
 	c.evict()
 }
 
-// beginJobCacheLookup returns those of the given minions whose results are not in c yet. The caller must then look them
-// up in the Salt master's own job cache.
+// beginJobCacheLookup returns the minions whose results are still missing from c. The caller must then fetch those
+// results from the Salt master's job cache.
 //
-// These lookups are rate-limited for each job. After it has returned any minions, beginJobCacheLookup returns nil for
-// that job until the next lookup is allowed.
+// Lookups are rate-limited per job. If it is too early for another lookup, the result is nil.
 func (c *returnCache) beginJobCacheLookup(jid string, minions []string, now time.Time) (missing []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -172,8 +171,8 @@ func (c *returnCache) recordJobCacheLookupFailure(jid string) {
 	c.getOrAddJob(jid).nextLookup = time.Time{}
 }
 
-// recordJobCacheLookupSuccess delays the next lookup of a job in the master's job cache, in proportion to how long this
-// lookup took.
+// recordJobCacheLookupSuccess spaces out the queries to the master's job cache for one job. The longer this lookup
+// took, the later the next one is allowed.
 func (c *returnCache) recordJobCacheLookupSuccess(jid string, elapsed time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

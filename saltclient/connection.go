@@ -128,12 +128,13 @@ func queryMaster[T any](
 	return result, err
 }
 
-// publishDeadlineMargin is how much time must be left before a publication's deadline for it to be sent. A healthy
-// master responds faster than this.
+// publishDeadlineMargin is the time reserved for the master to respond to a publish. A Salt job is not sent if its
+// deadline is closer than this. A healthy master needs less.
 const publishDeadlineMargin = 100 * time.Millisecond
 
-// grainsTargetPublishTimeout is the timeout of a publish whose target makes the master scan the grains or pillar of all
-// its minions. It leaves enough time in a launch attempt to try another master.
+// grainsTargetPublishTimeout is the timeout for publishing a Salt job that selects minions by grains or pillar. This is
+// slow, because the master scans the data of all minions. The value still leaves time to try another master in the same
+// launch attempt.
 const grainsTargetPublishTimeout = 15 * time.Second
 
 // publish publishes a Salt job through this master, after waiting for the load limits to allow it. It sends nothing if
@@ -334,8 +335,8 @@ func (c *masterConnection) recordFailure(err error) {
 	c.err, c.contacted = err, true
 }
 
-// updateLastLoggedHealth records whether the master is failing, and reports whether that differs from the previous
-// call. The caller logs the master's health only if it does, so each change is logged once.
+// updateLastLoggedHealth stores whether the master is failing, and reports whether the stored value changed. This lets
+// the caller log each change of health only once.
 func (c *masterConnection) updateLastLoggedHealth(failing bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

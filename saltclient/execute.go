@@ -77,8 +77,7 @@ func wrapperlessCommandEnv(launch *saltpeter.Launch, job *saltpeter.Job) map[str
 	return env
 }
 
-// jobOutputLimit returns how many bytes of a command's output to fetch from Salt. The limit leaves room for JSON
-// escaping, which can turn one byte into six, because bridge.py must send the output in a single line.
+// jobOutputLimit returns how many bytes of a command's output to fetch from Salt.
 func jobOutputLimit(job *saltpeter.Job) int { return int(min(job.OutputLimit, maxBridgeLineBytes/8)) }
 
 // Execute runs a job's command on the launch's machines without the wrapper, at most once on each. It publishes nothing
@@ -89,6 +88,7 @@ func jobOutputLimit(job *saltpeter.Job) int { return int(min(job.OutputLimit, ma
 func (m *Masters) Execute(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time,
 ) (unreached []string, err error) {
+	// bridge.py sends the output as one line of JSON. Leave room for escaping, which can turn one byte into six.
 	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
 		return launch.Machines, errNoMaster
@@ -109,14 +109,13 @@ func (m *Masters) Execute(
 	return unreached, errors.Join(errs...)
 }
 
-// runCommandWithoutWrapper publishes p, the Salt job that runs a command, to the given machines through one master. It
-// returns the machines that certainly did not receive the job.
-//
-// Before publishing, it asks the master which machines it has keys for, and leaves the others out. It can't rely on the
-// recipients listed in the publish response, because an unlisted machine may still have received the job.
+// runCommandWithoutWrapper sends the Salt job p to the given machines through one master. It returns the machines that
+// certainly did not receive the job.
 func (m *Masters) runCommandWithoutWrapper(
 	ctx context.Context, c *masterConnection, p Publication, timeout time.Duration, machines []string,
 ) (unreached []string, err error) {
+	// Ask the master first which machines it has keys for, and publish only to those. The publish response also lists
+	// recipients, but a machine that is missing from that list may still have received the job.
 	queryCtx, cancel := context.WithDeadline(ctx, p.Deadline)
 	defer cancel()
 	known, err := queryMaster(queryCtx, c, min(masterCallTimeout, timeout),
@@ -196,16 +195,16 @@ func (m *Masters) Returned(
 // the full text.
 const maxRejectionTextBytes = 200
 
-// trimmedValue is Salt's replacement for a string that is too long for an event. A minion passes its own return through
-// an event, so the master's job cache then lacks the output too.
+// trimmedValue is the placeholder that Salt puts in an event when a string is too long. The original string is lost.
+// Even the master's job cache lacks it, because the result is already trimmed on the minion.
 const trimmedValue = "VALUE_TRIMMED"
 
 // trimmedOutputText is stored in place of an output that Salt has replaced with trimmedValue.
 const trimmedOutputText = "Salt discarded the output because it exceeds max_event_size (1 MiB by default): " +
 	"print less, or raise that setting on the minion and the master"
 
-// toWrapperlessResult converts r, a minion's result for a command that ran without the wrapper, to a
-// saltpeter.WrapperlessResult. The job's shell is needed to word the error if that shell could not be started.
+// toWrapperlessResult converts a minion's result to a saltpeter.WrapperlessResult. It is for commands that Salt ran
+// directly, without the wrapper. The shell argument is the job's shell, for use in error messages.
 func (r Return) toWrapperlessResult(shell string) saltpeter.WrapperlessResult {
 	if r.TimedOut {
 		r.Stdout = shortenTimeoutMessage(r.Stdout)
@@ -253,10 +252,10 @@ func (m *Masters) Running(
 }
 
 // Stop signals a launch's command and its child processes on the given machines. It sends SIGKILL if hard is true, and
-// SIGTERM otherwise. Minions send no result for a command that was stopped this way.
+// SIGTERM otherwise. Minions send no result for a stopped command.
 //
-// A process that ignores the SIGTERM can't be killed by a later call. The SIGTERM also ends the minion's own process
-// for the Salt job, so the SIGKILL no longer reaches the remaining processes.
+// A SIGKILL after a SIGTERM has no effect, even if the command survived. Salt finds the command through the minion's
+// job process, and the SIGTERM has already ended that process.
 func (m *Masters) Stop(ctx context.Context, launch *saltpeter.Launch, machines []string, hard bool) error {
 	function := "saltutil.term_job"
 	if hard {

@@ -23,8 +23,8 @@ const (
 	maxReturnPollInterval = 2 * time.Second
 )
 
-// maxMinionReplyBytes limits the output that QueryMinions fetches from each machine. A wrapper's report on 64 gateways
-// needs a quarter of this.
+// maxMinionReplyBytes limits the output that QueryMinions fetches from each machine. For comparison, the output of
+// "sp_wrapper check" is about 16 KiB with 64 gateways.
 const maxMinionReplyBytes = 64 << 10
 
 // MinionMatch is a machine that matches a target expression.

@@ -59,8 +59,8 @@ type cachedKey struct {
 	expires time.Time
 }
 
-// lookup returns the cached public key of a minion, or nil. A machine that matches this key may be accepted. A machine
-// that doesn't match must not be rejected for that alone, because its key may have changed since it was cached.
+// lookup returns the cached public key of a minion, or nil. The key may be out of date. It is good enough to accept a
+// machine, but fetch the current key before rejecting one.
 func (k *keyCache) lookup(minion string) []byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -85,12 +85,11 @@ func (k *keyCache) fetch(ctx context.Context, minion string) ([]byte, error) {
 	return key, req.err
 }
 
-// joinOrCreateBatch returns the batch of key requests that will fetch the minion's key, and schedules a new batch if
+// joinOrCreateBatch returns the batched request that will fetch the minion's key. It schedules a new batch if
 // necessary.
-//
-// The returned batch may already be running, and so may miss a very recent key change. That is acceptable, because
-// callers retry after a timeout, and reject a machine only after checking its key twice.
 func (k *keyCache) joinOrCreateBatch(ctx context.Context, minion string) *keyFetchBatch {
+	// A batch that is already running may miss a very recent key change. That is acceptable: callers retry after a
+	// timeout, and check a machine's key twice before they reject the machine.
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if time.Now().Before(k.retryAt) {

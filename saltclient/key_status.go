@@ -63,8 +63,8 @@ func (b *Bridge) Standings(ctx context.Context, minions []string) (statuses map[
 	return statuses, err
 }
 
-// Standings asks the other node for the problems with the given minions' keys or cached data on its master. It returns
-// an error if that node's version does not support the request. It implements keyStatusReader.
+// Standings returns the problems with the given minions' keys or cached data. It queries the Salt master of the remote
+// node, and fails if that node's version is too old for the request. It implements keyStatusReader.
 func (r *Remote) Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindKeyStatuses, Minions: minions})
 	return resp.KeyStatuses, err

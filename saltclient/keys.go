@@ -8,16 +8,17 @@ import (
 	"time"
 )
 
-// keyFallbackDelay is how long [Masters.Keys] waits for the preferred master before it also queries the others. Waiting
-// for a hung master to time out would take too long, because a wrapper itself waits no longer than masterCallTimeout.
+// keyFallbackDelay is the preferred master's head start in [Masters.Keys]. After this delay, the other masters are
+// queried too. The delay is short, because the connecting wrapper gives up after masterCallTimeout.
 const keyFallbackDelay = 500 * time.Millisecond
 
-// Keys returns an iterator over the public keys that the masters have accepted for a machine. It yields cached keys
-// first, and queries the masters only if the caller continues. It asks the first master in order of preference, and
-// asks the others once that master has answered or keyFallbackDelay has passed. Their keys are yielded as they arrive.
+// Keys returns an iterator over the public keys that the masters have accepted for a machine.
 //
-// The iterator yields an error for each master that fails. It yields ErrNoKey only if no master has a key, or if a
-// master has deleted the machine's key.
+// Cached keys come first. If the caller wants more, Keys queries the preferred master. It queries the other masters
+// after the first answer, or after keyFallbackDelay at the latest. Keys are yielded as they arrive.
+//
+// Each failing master yields an error. ErrNoKey is yielded in only two cases: no master has a key, or a master has
+// deleted the machine's key.
 func (m *Masters) Keys(ctx context.Context, machine string) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		conns := m.connectionsHealthyFirst()

@@ -38,9 +38,11 @@ type PublicationBuilder struct {
 	Module bool
 }
 
-// wrapperStartScript is a shell script that executes the wrapper at $0, or at the other standard path (see
-// saltpeter.WrapperSearchPaths). If it finds no executable wrapper, it prints the cause and the fix. Without this
-// check, some versions of Salt would return the minion's whole environment, which would end up in the job cache.
+// wrapperStartScript is a shell script that finds and executes the wrapper. It looks at the path in $0, and at its
+// alternative from saltpeter.WrapperSearchPaths.
+//
+// If there is no executable wrapper, the script prints the cause and the fix. This avoids Salt's own error, which in
+// some versions leaks the minion's whole environment into the job cache.
 const wrapperStartScript = `w=$0; ` + findWrapperScript + `exec "$w" "$@"`
 
 // findWrapperScript is a shell fragment that sets $w to an executable wrapper, or exits with an error message. $w must

@@ -98,9 +98,10 @@ func (h *launchHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchRecord {
 	return record
 }
 
-// recordWrapperConnected records that a launch's wrapper connected from the given machine. If the launch had been sent
-// to the machine again through a different master, that master becomes the machine's preferred master for future
-// launches.
+// recordWrapperConnected records that a launch's wrapper connected from the given machine.
+//
+// It also learns from retries. If the launch was first sent through master A and then through master B, future launches
+// for the machine prefer B.
 func (h *launchHistory) recordWrapperConnected(id saltpeter.LaunchID, machine string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -137,8 +138,7 @@ func (h *launchHistory) recordPing(pinged, answered []string) {
 	}
 }
 
-// missedPingSince reports whether the machine failed to answer its most recent ping, and that failure was after the
-// cutoff time.
+// missedPingSince reports whether the machine missed a ping after the cutoff time. Only the most recent ping counts.
 func (h *launchHistory) missedPingSince(machine string, cutoff time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

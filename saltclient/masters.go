@@ -24,8 +24,9 @@ const (
 	masterCallTimeout = 5 * time.Second
 	// slowMasterMatchWait is how long to wait for the other masters after the first one has matched an expression.
 	slowMasterMatchWait = 2 * time.Second
-	// uncachedMasterMatchWait replaces slowMasterMatchWait if a working master has no cached match for the expression.
-	// The wait is longer because the run would otherwise miss the machines that only this master knows.
+	// uncachedMasterMatchWait is how long to wait for a slow master to match a target expression for the first time. It
+	// is longer than slowMasterMatchWait, because there is no cached result to fall back on. Giving up would drop the
+	// machines that only this master knows.
 	uncachedMasterMatchWait = 4 * time.Second
 	// healthCheckInterval is how often each master's health is checked.
 	healthCheckInterval = 10 * time.Second

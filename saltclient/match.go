@@ -177,11 +177,13 @@ func joinReplyErrors(failures []masterReply[MatchResult]) error {
 }
 
 // selectMastersForMatch chooses which masters to ask for the minions that match a target expression. key is the
-// expression's cache key. A failing master is skipped if it was asked about this expression before and another master
-// works.
+// expression's cache key.
 //
-// The grace result is how long to wait for the other masters after the first one has responded. It is longer if a
-// working master has no cached result for the expression.
+// While any master works, failing masters are skipped. However, every master is asked at least once about each
+// expression.
+//
+// grace is how long to wait for more responses after the first. It is longer if a working master has no cached result
+// to fall back on.
 func selectMastersForMatch(
 	conns []*masterConnection, key string,
 ) (toQuery []*masterConnection, skipped []masterReply[MatchResult], grace time.Duration) {
@@ -202,8 +204,8 @@ func selectMastersForMatch(
 	return toQuery, skipped, grace
 }
 
-// lastMatchedMinions returns the minions that a master last matched for the expression with the given cache key. If the
-// master has never answered for that expression, it returns nil and logs a warning once.
+// lastMatchedMinions returns a master's cached result for a target expression. key is the expression's cache key. If
+// there is no result, it returns nil, and logs a warning the first time.
 func (m *Masters) lastMatchedMinions(c *masterConnection, key string) []string {
 	last, cached := c.lastMatches.lookup(key)
 	if !cached {

@@ -34,9 +34,9 @@ func (r *Return) isTargetMismatch() bool {
 // unmatchedScript runs instead of the real command on a minion whose own data does not match the target.
 var unmatchedScript = fmt.Sprintf(`echo "%s"; exit %d`, unmatchedText, unmatchedCode)
 
-// dataDependentCompoundTerms returns e as the terms of a Salt compound expression, such as "G@os:Debian", if its type
-// can depend on minion data such as grains or pillar. It returns nil for the types that depend only on minion IDs, such
-// as globs and lists.
+// dataDependentCompoundTerms converts e to the terms of a Salt compound expression, such as "G@os:Debian". It converts
+// only expressions that can depend on minion data, such as grains or pillar. It returns nil for expressions that match
+// by minion ID, such as globs and lists.
 func (e Expression) dataDependentCompoundTerms() []string {
 	switch e.Type {
 	case "compound":
@@ -74,24 +74,22 @@ func jinjaMatchCondition(terms []string) string {
 // jinjaString quotes text as a Jinja string literal. Jinja understands Go's escape sequences.
 func jinjaString(text string) string { return strconv.QuoteToASCII(text) }
 
-// publishTargetForMinions returns the Salt target with which to publish a launch to the given minions, which the master
-// has already matched against e.
-//
-// Each minion must also check e against its own grains and pillar. Normally the published command does that, and the
-// target is just the list of minions. But Salt resolves nodegroups only in targets, so if e uses a nodegroup, the
-// target combines e with the list.
+// publishTargetForMinions returns the Salt target for sending a launch to the given minions. The master must already
+// have matched the minions against e. The target is normally a plain list. If e uses a nodegroup, the target is "e and
+// the list".
 func (e Expression) publishTargetForMinions(minions []string) Expression {
+	// Each minion must recheck e against its own grains and pillar. The published command normally does that. It can't
+	// check a nodegroup, because Salt resolves nodegroups only in targets.
 	if !hasNodegroup(e.dataDependentCompoundTerms()) {
 		return Expression{Type: "list", Text: minions}
 	}
 	return e.intersectWithMinions(minions)
 }
 
-// intersectWithMinions returns a Salt target that selects only those of the given minions that also match e.
+// intersectWithMinions returns a Salt target that means "matches e and is one of the given minions".
 //
-// In two cases it omits e, and the target is just the list of minions:
-//   - e depends only on minion IDs.
-//   - e uses no nodegroup, and one of its terms contains whitespace. Salt would split that term in a compound target.
+// It returns just the list of minions if e depends only on minion IDs. It does the same if a term of e contains
+// whitespace, because Salt would split that term. An expression with a nodegroup is never dropped.
 func (e Expression) intersectWithMinions(minions []string) Expression {
 	terms := e.dataDependentCompoundTerms()
 	hasSpace := func(term string) bool { return strings.ContainsFunc(term, unicode.IsSpace) }

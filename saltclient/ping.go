@@ -12,10 +12,11 @@ import (
 )
 
 const (
-	// pingFallbackDelay is how long a ping waits for machines on their preferred masters before it tries all masters.
+	// pingFallbackDelay is the wait before an unanswered ping is repeated through all masters. The first attempt uses
+	// only each machine's preferred master.
 	pingFallbackDelay = 2 * time.Second
-	// pingIdleTimeout ends a run's ping once no further reply has arrived for this long. The remaining machines count
-	// as down. It is longer than a minion on a busy host needs to reply.
+	// pingIdleTimeout is the longest wait for the next reply when a run pings its machines. After that, the remaining
+	// machines count as down. Even a minion on a busy host replies faster.
 	pingIdleTimeout = 5 * time.Second
 	// pingTimeout is the longest time that a run waits for ping replies. It does not include the time to match the
 	// target.
@@ -46,11 +47,11 @@ func (m *Masters) PingEach(ctx context.Context, machines []string, answered func
 	return err
 }
 
-// findUpMachines pings the machines that a job's target matched, and returns those that are up. neededCount is how many
-// machines the job has to run on, or 0 for all.
+// findUpMachines pings the given machines, and returns those that are up. neededCount is how many machines the job
+// needs, or 0 for all.
 //
-// A machine can't be pinged if all the masters that know it are failing. Such a machine is reported as up if the job
-// needs it to reach neededCount. The run then waits for a master to recover.
+// Some machines can't be pinged, because all their masters are failing. If too few machines are up, these machines fill
+// the gap and are reported as up too. The run then waits for a master to recover.
 func (m *Masters) findUpMachines(
 	ctx context.Context, machines []string, filter Expression, found multiMasterMatch, neededCount int,
 ) (map[string]bool, error) {
@@ -85,11 +86,10 @@ func (m *Masters) findUpMachines(
 	return up, nil
 }
 
-// ping returns the machines that reply to a ping. If a filter is given, only the machines that match it reply. The
-// optional onReply callback runs once for each machine that replies.
-//
-// A nonzero idleTimeout ends the ping early when no reply has arrived for that long. The timer starts at the first
-// reply. It restarts when the silent machines are pinged again through all masters.
+// ping returns the machines that reply to a ping. The last three arguments are optional:
+//   - filter restricts the ping to matching machines.
+//   - idleTimeout limits the wait between two replies. It starts over when the ping is retried through all masters.
+//   - onReply is called once for each machine that replies.
 func (m *Masters) ping(
 	ctx context.Context, machines []string, filter Expression, idleTimeout time.Duration, onReply func(machine string),
 ) ([]string, error) {

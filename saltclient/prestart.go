@@ -53,8 +53,9 @@ func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.
 	}, nil
 }
 
-// Place returns the path of the job's wrapper binary, or "" if the job can't use standby (pre-started) wrappers. A
-// standby wrapper can run only the jobs that have the same path as it does. It implements scheduler.Prestarter.
+// Place returns a key for sharing standby (pre-started) wrappers: jobs with the same key use the same wrappers. The key
+// is the path of the job's wrapper binary, or "" if the job can't use standby wrappers. It implements
+// scheduler.Prestarter.
 func (m *Masters) Place(job *saltpeter.Job) string {
 	// The expression depends on minion data, but can't be used in a ping's target.
 	if m.Judged(job) && jobTargetExpression(job).intersectWithMinions([]string{"x"}).Type == "list" {

@@ -58,9 +58,9 @@ func (m *Masters) publishToAllMachines(
 	return newUnreachedError(remaining, errs)
 }
 
-// newUnreachedError returns a saltpeter.UnreachedError for machines that no working master knows, or nil if there are
-// no such machines. The error makes the scheduler publish to them again. A summary of errs is given as the reason for
-// each machine.
+// newUnreachedError returns an error that makes the scheduler publish to the given machines again. It is for machines
+// that no working master knows. Each machine's reason is a summary of errs. The result is nil if the list of machines
+// is empty.
 func newUnreachedError(machines []string, errs []error) error {
 	if len(machines) == 0 {
 		return nil
@@ -125,12 +125,13 @@ func connectionForAttempt(conns []*masterConnection, preferredMaster string, att
 	}
 }
 
-// sendWithFailover sends a Salt job to machines, trying one master after another for each machine until it is reached.
-// It returns the machines that were never reached, and all errors.
+// sendWithFailover sends a Salt job to machines. If a machine is not reached through one master, it tries the next
+// master. It returns the machines that were never reached, and all errors.
 //
-// In each attempt, the split callback divides each master's machines into groups. The send callback runs concurrently
-// for each group, and returns the machines that it did not reach. Its mastersLeft argument is the number of masters
-// still to try, including the current one.
+// Each attempt uses two callbacks:
+//   - split divides one master's machines into groups.
+//   - send publishes to one group, and returns the unreached machines. Calls run concurrently. mastersLeft counts the
+//     masters still to try, including the current one.
 func (m *Masters) sendWithFailover(
 	ctx context.Context, conns []*masterConnection, machines []string, split func(machines []string) []recipientGroup,
 	send func(c *masterConnection, mastersLeft int, part recipientGroup) ([]string, error),
@@ -166,12 +167,12 @@ type recipientGroup struct {
 	machines []string
 }
 
-// splitIntoRecipientGroups splits machines into groups of at most maxMachinesPerListTarget, each of which gets its own
-// Salt job.
+// splitIntoRecipientGroups splits machines into groups that are published to separately. A group normally lists at most
+// maxMachinesPerListTarget machines by name.
 //
-// The exception is a launch that exceeds this size and covers every machine that the job's target expression matched.
-// It gets a single group, with the expression as its Salt target. That may also reach machines that have only recently
-// begun to match. This is harmless, because their wrappers get no permission to start the command.
+// If a large launch covers all of the job's machines, it can use one group with the job's own target expression. The
+// expression may match extra machines by now. This is harmless, because extra machines get no permission to start the
+// command.
 func splitIntoRecipientGroups(launch *saltpeter.Launch, job *saltpeter.Job, machines []string) []recipientGroup {
 	target := jobTargetExpression(job)
 	if launch.AllMatched && len(machines) > maxMachinesPerListTarget && target.isSentToMinionsUnexpanded() {

@@ -14,12 +14,13 @@ const (
 	// probeDueCheckInterval is how often the leader checks whether a probe is due. A probe pings a sample of minions to
 	// verify that they still accept jobs from a master.
 	probeDueCheckInterval = 3 * time.Second
-	// probeDelayAfterReply is how long after a minion's last reply through a master the next test ping is sent.
+	// probeDelayAfterReply is the idle time before a master is tested with a ping to its minions. Any reply from a
+	// minion restarts the delay.
 	probeDelayAfterReply = time.Minute
-	// silentMasterProbeInterval is the time between test pings through a master from which no minion replies.
+	// silentMasterProbeInterval is the time between test pings while none of a master's minions reply.
 	silentMasterProbeInterval = 30 * time.Second
-	// probeSampleSize is how many minions get the first test ping. If none replies, later pings go to up to
-	// maxMachinesPerListTarget.
+	// probeSampleSize is how many minions are pinged to test a master. After a test without replies, the sample grows
+	// to maxMachinesPerListTarget minions.
 	probeSampleSize = 5
 	// maxFailedProbes is the number of consecutive probes without a reply after which a master counts as silent. After
 	// a master starts, its minions need a few seconds to reconnect.
@@ -67,9 +68,9 @@ func (m *Masters) runMinionProbeLoop(ctx context.Context) {
 	}
 }
 
-// ProbeMinions tests now whether each master can reach any minion, and returns the masters' states. It is meant for
-// diagnostics, so it sets MasterState.Silent after just one unanswered probe, where the background monitoring normally
-// waits for several.
+// ProbeMinions tests whether each master can reach any minion right now, and returns the masters' states. It is meant
+// for diagnostics, so one unanswered ping is enough to set MasterState.Silent. Background monitoring normally requires
+// several.
 func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 	m.forEachConnection(func(c *masterConnection) { c.probeMinions(ctx) })
 	conns := m.allConnections()
@@ -83,12 +84,10 @@ func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 	return states
 }
 
-// probeMinions tests whether the master can reach minions, by pinging a random sample of them. If none replies, it
-// records a failed probe.
-//
-// It does nothing if the master has no minions. It also skips a failing master, unless that master's own key has
-// changed since a minion last replied.
+// probeMinions tests whether the master can reach minions, by pinging a random sample. If no minion replies, it records
+// a failed probe. A master without minions is not tested.
 func (c *masterConnection) probeMinions(ctx context.Context) {
+	// A failing master is tested only if its own key has changed since the last reply from a minion.
 	c.mu.Lock()
 	minions := slices.Collect(maps.Keys(c.fingerprints.KeyFingerprints.Marks))
 	sampleSize := probeSampleSize

@@ -40,12 +40,13 @@ const (
 	kindFingerprints
 )
 
-// clockOrigin is the zero point of this node's monotonic clock. Publication deadlines are sent relative to the
-// receiver's origin, because the wall clocks of two nodes may differ by seconds.
+// clockOrigin is the zero point of this node's monotonic clock. Other nodes express the deadlines that they send here
+// as offsets from this point. Wall-clock times would be too imprecise, because nodes may disagree by seconds.
 var clockOrigin = time.Now()
 
-// maxClockSkew is the largest expected difference between the wall clocks of two nodes. After a node's whole host was
-// suspended, only the wall clock shows that a request is stale.
+// maxClockSkew is the largest expected difference between the wall clocks of two nodes. It is the tolerance for
+// checking a request's deadline by the wall clock. That check is needed because the monotonic clock stops while a host
+// is suspended.
 const maxClockSkew = 5 * time.Second
 
 // remoteRequest is a request from a Remote to another node. Kind determines which fields are used.
@@ -139,7 +140,8 @@ func (r *Remote) Publish(ctx context.Context, p *Publication) ([]string, error) 
 	return resp.Minions, err
 }
 
-// remotePingIdleTimeout is how long the other node waits for a further ping reply before it sends the replies so far.
+// remotePingIdleTimeout applies to pings that are forwarded to another node. If no new reply arrives for this long,
+// that node returns the replies it has.
 const remotePingIdleTimeout = time.Second
 
 // Ping implements Master. The other node returns all replies to a request together, so one slow minion would delay them

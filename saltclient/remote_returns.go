@@ -11,7 +11,7 @@ const (
 	// returnsPageBytes is how many bytes of minion results go into one response between nodes. A frame of the cluster
 	// connection holds twice as much.
 	returnsPageBytes = 512 << 10
-	// returnOverheadBytes is the most bytes that an encoded minion result needs in addition to its strings.
+	// returnOverheadBytes is the maximum size of an encoded minion result, not counting its strings.
 	returnOverheadBytes = 128
 )
 
@@ -46,8 +46,8 @@ func (r *Remote) Returns(
 	}
 }
 
-// pageOfReturns returns as many minion results as fit into one response, and reports whether more remain. It skips the
-// first offset bytes of the first result's output, which an earlier page has already carried.
+// pageOfReturns returns as many minion results as fit into one response, and reports whether more remain. One result's
+// output can span several pages. offset is the number of output bytes already sent for returns[0].
 func pageOfReturns(returns []Return, offset int) (page []Return, more bool) {
 	remaining := returnsPageBytes
 	for i := range returns {

@@ -17,7 +17,8 @@ const pwshCommandPrefix = "pwsh -NonInteractive -NoProfile -ExecutionPolicy Bypa
 // windowsHint replaces Salt's error when a Windows minion is asked for /bin/sh.
 const windowsHint = "this machine runs Windows: set shell to cmd, powershell or pwsh in the job"
 
-// shellKwargs returns the arguments that make cmd.run_all use a job's shell. They go with [shellCommandLine].
+// shellKwargs returns the keyword arguments that make Salt's cmd.run_all use the given shell. Build the command itself
+// with [shellCommandLine].
 func shellKwargs(shell string) map[string]any {
 	switch shell {
 	case saltpeter.ShellCmd:
@@ -58,8 +59,9 @@ func encodePowerShellScript(script string) string {
 	return base64.StdEncoding.EncodeToString(encoded)
 }
 
-// unmatchedCommandLine returns the command that a minion runs instead of the real one if its own data does not match
-// the target. It is unmatchedScript translated for the given shell, in the form of cmd.run_all's "cmd" argument.
+// unmatchedCommandLine returns a command line for the given shell that reports "this minion does not match the target".
+// A minion runs it instead of the job's command if its grains or pillar don't match. Pass the result to Salt's
+// cmd.run_all as "cmd".
 func unmatchedCommandLine(shell string) string {
 	switch shell {
 	case saltpeter.ShellCmd:
@@ -86,8 +88,8 @@ func missingShellText(shell string) string {
 	return shell + " is not in the minion's PATH"
 }
 
-// shortenShellStartError reduces Salt's error for a shell that could not be started, such as a missing pwsh, to its
-// reason. The full error can contain the minion's whole environment. Other errors are returned unchanged.
+// shortenShellStartError shortens Salt's "Unable to run command" error to "can't start SHELL: REASON". The full error
+// can contain the minion's whole environment. Other errors are returned unchanged.
 func shortenShellStartError(shell, saltError string) string {
 	if !strings.Contains(saltError, "Unable to run command") {
 		return saltError

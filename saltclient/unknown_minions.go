@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// unknownMinionsError lists the machines that will never start a wrapper although the publish succeeded, so that the
-// run need not wait for them. It maps each machine to the reason: no master has its key, or the minion was renamed. It
+// unknownMinionsError reports that a publish succeeded, but some machines will never start a wrapper. The run need not
+// wait for those machines. The map gives each machine's reason: no master has its key, or the minion was renamed. It
 // implements scheduler.UnknownMachinesError.
 type unknownMinionsError map[string]string
 
@@ -20,8 +20,8 @@ func (e unknownMinionsError) Error() string {
 // Unknown returns the reason why each machine can't be reached.
 func (e unknownMinionsError) Unknown() map[string]string { return e }
 
-// renameDetectionWindow is how long after a missed ping a machine can be treated as the old name of another machine
-// with the same key.
+// renameDetectionWindow is how far back to look for signs that a minion was renamed. The signs are a missed ping under
+// the old name, and a wrapper connection with the same key under a new name.
 const renameDetectionWindow = 10 * time.Minute
 
 // checkRenamedMinions returns an unknownMinionsError if any of the machines seem to have been renamed. A machine seems
@@ -47,9 +47,11 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 	return renamed
 }
 
-// checkMissingKeys returns an unknownMinionsError for those of the given machines whose key no master has accepted. It
-// returns nil if there are none, or if any master fails to answer. It is used to explain why a publish did not reach
-// machines that its target listed by ID.
+// checkMissingKeys checks that each machine has an accepted key on some master. A missing key explains why a publish
+// did not reach a machine.
+//
+// It returns an unknownMinionsError that lists the machines without a key. If any master fails to answer, the check is
+// inconclusive and returns nil.
 func (m *Masters) checkMissingKeys(ctx context.Context, machines []string) error {
 	matches, masterErrs, err := m.MatchMinions(ctx, Expression{Type: "list", Text: machines})
 	if err != nil || len(masterErrs) > 0 {

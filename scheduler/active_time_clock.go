@@ -8,7 +8,8 @@ import (
 const (
 	// silenceSweepInterval is how often the leader checks for silent targets and advances its activeTimeClock.
 	silenceSweepInterval = 250 * time.Millisecond
-	// maxClockStep is the most time that one advance adds to an activeTimeClock.
+	// maxClockStep limits how far an activeTimeClock moves in one step. Any additional time is assumed to have passed
+	// while the process was suspended.
 	maxClockStep = time.Second
 )
 

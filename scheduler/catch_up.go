@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	// catchUpInterval is the time between two rounds of pings to the machines that jobs with catch_up await.
+	// catchUpInterval is how often the leader pings machines that missed a run. If the job has the catch_up setting, a
+	// machine runs the job once it answers again.
 	catchUpInterval = 30 * time.Second
-	// maxCatchUpPings is the maximum number of awaited machines that are pinged at a time.
+	// maxCatchUpPings limits the machines in one ping when the leader checks on machines that missed a run.
 	maxCatchUpPings = 500
 )
 
@@ -57,9 +58,11 @@ func (l *leadership) catchUpOnce(ctx context.Context) {
 	})
 }
 
-// markUnreachableForCatchUp changes a target's outcome, end.State, from NotStarted to Unreachable, so that the machine
-// can run the job later. It does so if the job has the catch_up setting, and the wrapper connected but went silent
-// before it got permission to start. The machine was then probably switched off during its start delay (splay).
+// markUnreachableForCatchUp lets a machine make up a missed run later, by changing end.State from NotStarted to
+// Unreachable. It applies only to jobs with the catch_up setting.
+//
+// It handles one case: the wrapper connected, but went silent before it got permission to start. The machine was
+// probably switched off during its start delay (splay).
 func markUnreachableForCatchUp(view View, target *watchedTarget, end *saltpeter.TargetEnd) {
 	if end.State != saltpeter.NotStarted || !target.reported {
 		return

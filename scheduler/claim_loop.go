@@ -178,7 +178,8 @@ func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (repla
 	return replan, nil
 }
 
-// waitForClaims waits until the claims that the loop has proposed, if any, are committed or have failed.
+// waitForClaims blocks while the loop is committing claims (requests to run or skip a job) to the Raft log. A failed
+// commit also ends the wait.
 func (c *tickClaimLoop) waitForClaims() {
 	c.committing <- struct{}{}
 	<-c.committing

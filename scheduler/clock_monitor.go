@@ -14,17 +14,19 @@ const (
 	// maxClockDrift is how far the wall clock may drift from the monotonic clock between two readings. A larger
 	// difference counts as a jump.
 	maxClockDrift = 2 * time.Second
-	// maxSkewAfterJump is the largest difference from the other nodes' clocks at which a wall clock that jumped is
-	// trusted again. The reference is the median clock of a majority of nodes.
+	// maxSkewAfterJump is the tolerance for trusting the wall clock again after a jump. The clock must be this close to
+	// the median time of a majority of nodes.
 	maxSkewAfterJump = time.Second
-	// clockSettleDelay is how long a single node's clock must be steady after a jump before it is trusted. In a larger
-	// cluster, it is how long the leader's clock may disagree with the majority before the leadership ends.
+	// clockSettleDelay is the time that the wall clock gets to settle after a jump. A standalone node trusts its clock
+	// again after this long without another jump. In a larger cluster, the leader steps down after disagreeing with the
+	// majority for this long.
 	clockSettleDelay = 10 * time.Second
 	// clockRecheckInterval is the time between checks of a wall clock that is not trusted.
 	clockRecheckInterval = 500 * time.Millisecond
 	// alarmLogInterval is the minimum time between log messages about a wall clock that is not trusted.
 	alarmLogInterval = time.Minute
-	// maxLeaderSkew is how far the leader's wall clock may be from the median of a majority of nodes.
+	// maxLeaderSkew is the largest tolerated error of the leader's wall clock. The reference is the median time of a
+	// majority of nodes.
 	maxLeaderSkew = 5 * time.Second
 )
 
@@ -77,7 +79,7 @@ func (c *clockMonitor) trustedNow(ctx context.Context) (now time.Time, jumped bo
 	return reading.wall, false, nil
 }
 
-// clockJumpRecoveryState holds the state of one wait for the wall clock to be trusted again after a jump.
+// clockJumpRecoveryState tracks the recovery from a wall clock jump. The recovery ends when the clock is trusted again.
 type clockJumpRecoveryState struct {
 	lastJump    time.Time // when the wall clock last jumped
 	skewedSince time.Time // when the clock began to disagree with the majority; zero if it doesn't
@@ -142,8 +144,8 @@ func (c *clockMonitor) checkSkew(ctx context.Context, check *clockJumpRecoverySt
 	return false, nil
 }
 
-// offsetFromMajorityClock returns how far this node's wall clock is ahead of a majority of nodes. The result "alone" is
-// true if the cluster has no other nodes. It is [ClockComparer.Agreed] with a timeout.
+// offsetFromMajorityClock returns how far this node's wall clock is ahead of a majority of nodes. The comparison has a
+// timeout. The second result is true in a single-node cluster.
 func (c *clockMonitor) offsetFromMajorityClock(ctx context.Context) (offset time.Duration, alone bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, clockSettleDelay/2)
 	defer cancel()

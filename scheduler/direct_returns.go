@@ -173,8 +173,9 @@ func (w *wrapperlessLaunch) endOverdueTargets(ctx context.Context, unfinished []
 	w.proposeEnds(ends)
 }
 
-// assumedOutcomeIfOverdue returns the outcome Killed or TimedOut for a target that was killed or timed out, but has
-// sent no result within assumeResultDelay. It returns nil for any other target.
+// assumedOutcomeIfOverdue returns the outcome to assume, Killed or TimedOut, when a target's result is overdue. A
+// result is overdue once assumeResultDelay has passed since a kill request or the job's timeout. Until then, it returns
+// nil.
 func (w *wrapperlessLaunch) assumedOutcomeIfOverdue(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
 	end := &saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State}
 	kill := w.kills[t.Machine]

@@ -6,11 +6,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// upMachinesWithoutWrapper returns the machines that received a launch and then answered a ping, but whose wrapper has
-// not connected. They are grouped by launch.
+// upMachinesWithoutWrapper returns the machines that are up but have not connected a wrapper, grouped by launch. A
+// machine counts as up if it answered a ping after receiving the launch.
 //
-// It examines only the targets that selectTargets returns, and calls selectTargets with t.mu held. Limiting the targets
-// keeps the lock time short, which matters because every connecting wrapper needs t.mu.
+// selectTargets chooses the targets to examine, and runs with t.mu held. Keep the selection small, because every
+// connecting wrapper needs that lock.
 func (t *silenceTracker) upMachinesWithoutWrapper(
 	selectTargets func() []*watchedTarget,
 ) map[saltpeter.LaunchID][]string {

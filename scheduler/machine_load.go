@@ -6,20 +6,20 @@ import (
 )
 
 const (
-	// busyAfterConnectPeriod is how long a machine counts as busy with launches after one of its wrappers connects. A
-	// busy machine starts more than ten wrappers per second.
+	// busyAfterConnectPeriod helps to detect that a machine is working through a backlog of launches. The machine
+	// counts as busy for this long after each wrapper connection. During a backlog, more than ten wrappers connect per
+	// second.
 	busyAfterConnectPeriod = 2 * time.Second
-	// launchReorderTolerance is the largest time between two launches that a machine may still start out of order.
+	// launchReorderTolerance allows for machines that start launches out of order. Two launches may swap places if they
+	// are at most this far apart.
 	launchReorderTolerance = time.Second
 )
 
-// targetsOnBusyMachines returns the indexes of the batch's targets whose machine has received the launch, but is still
-// busy with earlier launches.
-//
-// A machine counts as busy if one of its wrappers has just connected, for a launch that is about as old as this one or
-// up to a minute older. If wrappers for newer launches are connecting, the machine is not busy; it has missed this
-// launch.
+// targetsOnBusyMachines returns the indexes of the batch's targets that are delayed by a backlog. Their machines have
+// received this launch, but are still working through earlier launches.
 func (t *silenceTracker) targetsOnBusyMachines(batch *watchedBatch, now time.Duration) map[uint32]bool {
+	// The sign of a backlog is a wrapper that has just connected for a launch from the minute before this one. A
+	// wrapper for a clearly newer launch means that the machine has missed this launch instead.
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	busy := make(map[uint32]bool)
@@ -36,21 +36,23 @@ func (t *silenceTracker) targetsOnBusyMachines(batch *watchedBatch, now time.Dur
 }
 
 const (
-	// maxPendingLaunchesPerMachine is the number of launches that are sent to one machine at a time. The minion forks
-	// for each launch and works for 0.2 s, so this many keep eight cores busy. Many more slow each other down: a launch
-	// cost the host 280 to 310 ms of CPU time with 300 in flight, but only 165 to 230 ms with 4 to 16.
+	// maxPendingLaunchesPerMachine limits how many launches one machine handles at a time. The Salt minion forks for
+	// each launch and works for 0.2 s, so eight launches keep eight cores busy.
+	//
+	// A much higher limit wastes CPU time. With 4 to 16 launches in flight, each cost 165 to 230 ms. With 300 in
+	// flight, each cost 280 to 310 ms.
 	maxPendingLaunchesPerMachine = 8
-	// maxThrottledBatchSize is the largest batch that is held back until one of its machines can accept another launch.
-	// In a larger batch, some machine is soon ready anyway, and searching for that machine would block every connecting
-	// wrapper.
+	// maxThrottledBatchSize is the size limit for delaying a batch while all its machines are busy. Larger batches are
+	// launched at once. One of their many machines will soon be free anyway, and checking them all would hold a lock
+	// that every connecting wrapper needs.
 	maxThrottledBatchSize = 16
 )
 
-// tryReserveMachineCapacity reports whether a batch can be launched now without overloading its machines. If so, the
-// launch counts toward each machine's limit on pending launches.
+// tryReserveMachineCapacity reports whether a batch may be launched now. If so, it counts the launch as pending on each
+// of the batch's machines.
 //
-// It returns false only if every machine of the batch is at that limit, and the batch has at most maxThrottledBatchSize
-// machines.
+// A batch must wait while all its machines are at their limit of pending launches. Batches larger than
+// maxThrottledBatchSize never wait.
 func (t *silenceTracker) tryReserveMachineCapacity(batch *watchedBatch, now, timeout time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -80,12 +82,9 @@ func (m *watchedMachine) canAcceptLaunch(now, timeout time.Duration) bool {
 	return true
 }
 
-// isAwaitingWrapper reports whether the target's wrapper is still expected to connect. That is the case from when
-// tryReserveMachineCapacity admits the launch until the wrapper connects, the launch fails or the timeout passes.
-//
-// The timeout is extended while the machine keeps connecting wrappers for launches of about the same age, because it is
-// then just busy. Wrappers for much later launches don't extend it. They suggest that this launch has failed, and it
-// must not hold up other launches.
+// isAwaitingWrapper reports whether the target's wrapper is still expected to connect. The wait begins when
+// tryReserveMachineCapacity admits the launch. It ends when the wrapper connects, the launch fails or the timeout
+// passes. A busy machine gets extra time.
 func (w *watchedTarget) isAwaitingWrapper(now, timeout time.Duration) bool {
 	if w.admittedAt == never || w.reported || w.failReason != "" {
 		return false
@@ -94,6 +93,8 @@ func (w *watchedTarget) isAwaitingWrapper(now, timeout time.Duration) bool {
 	if now < deadline {
 		return true
 	}
+	// The machine is just busy if wrappers keep connecting for launches of about the same age. Wrappers for much later
+	// launches suggest that this launch has failed, and a failed launch must not hold up others.
 	m := w.machine
 	recentlyConnected := m.lastConnect != never && now < m.lastConnect+timeout
 	return recentlyConnected && m.connectedUpTo < deadline

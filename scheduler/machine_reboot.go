@@ -20,12 +20,14 @@ import (
 const (
 	// rebootText is the explanation that is stored with a target whose machine rebooted.
 	rebootText = "the machine was restarted while the command ran"
-	// minRebootProbeInterval is the shortest time between two checks of whether a machine has rebooted. The first check
-	// is made when its wrapper goes silent. The interval then grows to a quarter of the time since that first check.
+	// minRebootProbeInterval is the shortest time between two checks of whether a machine has rebooted. The checks
+	// begin when a wrapper goes silent, and slow down over time. The interval is a quarter of the time so far, such as
+	// one minute after four minutes.
 	minRebootProbeInterval = 10 * time.Second
 	// maxRebootProbeInterval is the longest time between two checks of whether a machine has rebooted.
 	maxRebootProbeInterval = 2 * time.Minute
-	// rebootCheckPeriod is how long after the end of a run its lost machines are still checked for a reboot.
+	// rebootCheckPeriod limits how long the leader keeps checking whether a lost machine has rebooted. The period
+	// starts when the run ends.
 	rebootCheckPeriod = time.Hour
 	// minSilenceToSuspectReboot is how long a wrapper must be silent before a reboot is suspected, however short
 	// lost_after is.
@@ -57,11 +59,10 @@ func newRebootDetector(l *leadership) *rebootDetector {
 	}
 }
 
-// recordBootID records the boot ID that a newly connected wrapper reported. A changed boot ID means that the machine
-// has rebooted.
+// recordBootID records the boot ID of a newly connected wrapper. A changed boot ID means that the machine has rebooted.
 //
-// It returns true if an earlier wrapper on that machine got permission to run the same launch and then went silent. The
-// caller must then not take the new connection as a sign that the command is still running.
+// It returns true if the wrapper is a duplicate: the machine's original wrapper for this launch got permission to start
+// and then went silent. A duplicate is no evidence that the command is still running.
 func (r *rebootDetector) recordBootID(info *saltpeter.WrapperInfo) (isSuspectLaunch bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -121,9 +122,11 @@ func (r *rebootDetector) run(ctx context.Context) {
 	}
 }
 
-// findSilentTargets returns the targets whose command may be running, but whose wrapper has gone silent. It leaves out
-// targets for which a reboot can't be detected: those without a boot ID, and those whose machine name was used by two
-// hosts.
+// findSilentTargets returns the targets to check for a reboot. Their command may still be running, but their wrapper
+// has gone silent.
+//
+// The check needs a reliable boot ID, so targets without one are omitted. A boot ID is unreliable if two hosts have
+// used the same machine name.
 func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[saltpeter.TargetRef]saltpeter.Target {
 	silent := make(map[saltpeter.TargetRef]saltpeter.Target)
 	consider := func(t saltpeter.Target) {
@@ -158,9 +161,9 @@ func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[sal
 	return silent
 }
 
-// findRebootedTargets returns a Failed outcome for each target whose wrapper is silent and whose machine has since
-// reported a new boot ID. The outcomes are keyed by run number. It also updates r.suspects to the targets that are now
-// silent.
+// findRebootedTargets returns a Failed outcome for each target whose machine has rebooted, keyed by run number. A
+// reboot shows as a silent wrapper, followed by a new boot ID from the same machine. It also refreshes r.suspects, the
+// set of silent targets.
 func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[uint64][]saltpeter.TargetEnd {
 	silent := r.findSilentTargets(view, now)
 	ends := make(map[uint64][]saltpeter.TargetEnd)
@@ -202,8 +205,9 @@ func (r *rebootDetector) takeTargetsDueForProbe(now time.Duration) (targets []sa
 	return targets
 }
 
-// probeBootIDs finds out whether the targets' machines have rebooted. It pings them, and publishes their launches again
-// to the machines that are up. The new wrappers then report their boot IDs.
+// probeBootIDs makes the targets' machines report their boot IDs, which reveal a reboot. It pings the machines, and
+// sends the original launch again to each machine that answers. This starts a new wrapper, which reports the boot ID
+// when it connects.
 func (r *rebootDetector) probeBootIDs(ctx context.Context, view View, targets []saltpeter.Target) {
 	settings := view.Settings()
 	launcher := r.leader.launcherFor(settings)

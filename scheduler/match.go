@@ -22,11 +22,11 @@ const (
 	maxLocalResolves = 2
 )
 
-// matchMachines returns the machines that match the target expression of the run's job. A scheduled run uses the
-// prefetched list if possible, to avoid waiting for the launcher.
+// matchMachines returns the machines that match the job's target expression. A scheduled run uses the prefetched list
+// if possible, to avoid waiting for the launcher.
 //
-// If the launcher is not responding, a scheduled run uses the machines of the job's last run instead, provided that at
-// least one of them has a standby (pre-started) wrapper.
+// If the launcher is not responding, a scheduled run falls back to the machines of the job's last run. The fallback
+// requires a standby (pre-started) wrapper on at least one of those machines.
 func (r *runController) matchMachines(
 	ctx context.Context, settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// pingCollectDelay is how long to collect ping responses before asking the launcher why the responding machines started
-// no wrapper. Batching reduces the number of queries to the launcher.
+// pingCollectDelay is how long ping responses are collected into one batch. The leader then asks the launcher why those
+// machines started no wrapper. Batching reduces the number of queries.
 const pingCollectDelay = 100 * time.Millisecond
 
 // pingResponseTracker tracks the responses to one ping of several machines. If the launcher supports it, each response
@@ -51,8 +51,8 @@ func (t *pingResponseTracker) unresponsiveMachines(machines []string) []string {
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !t.pending[m] })
 }
 
-// fetchLaunchErrorsOfResponders asks the launcher why wrappers have not connected from the machines that answer the
-// ping. It receives those machines from the channel t.responders, and returns when the channel is closed and drained.
+// fetchLaunchErrorsOfResponders looks up launch errors for machines as they answer the ping. These errors explain why a
+// machine is up but has no wrapper. It reads the machines from t.responders until that channel is closed.
 func (t *pingResponseTracker) fetchLaunchErrorsOfResponders(ctx context.Context) {
 	for first := range t.responders {
 		machines := t.collectResponders(first)

@@ -12,8 +12,8 @@ const (
 	// onTimeTolerance is how late a tick may be claimed and still count as on time, regardless of the job's
 	// misfire_grace.
 	onTimeTolerance = 2 * time.Second
-	// maxHighWaterMarkLead is how far in the future a job's last handled tick may be. A later one must have come from a
-	// wrong clock.
+	// maxHighWaterMarkLead is the tolerance for a job's high-water mark, its last handled scheduled time. If the mark
+	// is further in the future than this, a wrong clock must have set it.
 	maxHighWaterMarkLead = 5 * time.Second
 
 	// maxClaimsPerPlan is the maximum number of claims that are proposed together. The remaining ticks go into the next
@@ -150,9 +150,10 @@ func (p *tickPlanner) nextDueTick() (tick int64, job string, ok bool) {
 	return j.nextTick, j.name, true
 }
 
-// upcomingTicks returns the next scheduled time (tick) of each job that is due by horizonUnix, so that its machines can
-// be prefetched. It skips jobs that it has returned within the last prefetchIntervalSeconds. Jobs that are due after
-// horizonUnix add no cost. Both arguments are in Unix seconds.
+// upcomingTicks returns the scheduled times (ticks) to prefetch machines for. These are the next ticks of all jobs that
+// are due by horizonUnix. Later jobs add no cost.
+//
+// Each job is returned at most once every prefetchIntervalSeconds. Both arguments are in Unix seconds.
 func (p *tickPlanner) upcomingTicks(nowUnix, horizonUnix int64) (ticks []*upcomingTick) {
 	var visit func(i int)
 	visit = func(i int) {
@@ -180,12 +181,10 @@ func (p *tickPlanner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter
 }
 
 // planClaims returns up to maxClaimsPerPlan claims for the scheduled times (ticks) that are due, oldest first. A claim
-// either creates a run for one tick or skips a range of ticks. Ticks are skipped if they are too old to run, or if
-// skipReason is not 0.
+// either creates a run for one tick or skips a range of ticks.
 //
-// After a skip, the job gets no more claims until applyClaimResults has seen the result. This is because the skip can
-// be rejected, namely if a leader with a wrong clock has already claimed its first tick. Accepting a later claim would
-// then mark the whole range as handled, with no record of a run or skip for the other ticks.
+// Ticks that are too old to run are skipped. If skipReason is not 0, all due ticks are skipped. After a skip, the job
+// gets no more claims until applyClaimResults is called.
 func (p *tickPlanner) planClaims(now time.Time, skipReason saltpeter.SkipReason) []saltpeter.Claim {
 	var claims []saltpeter.Claim
 	skipped := 0
@@ -216,14 +215,17 @@ func (p *tickPlanner) planClaims(now time.Time, skipReason saltpeter.SkipReason)
 		if hasNext {
 			p.heap.push(j)
 		} else {
+			// After a skip, the job must wait for the result. The skip is rejected if a leader with a wrong clock has
+			// already claimed its first tick. A later claim would then mark the whole range as handled, and the other
+			// ticks would be recorded neither as run nor as skipped.
 			p.heap.remove(j)
 		}
 	}
 	return claims
 }
 
-// missedTickCutoff returns a time in Unix seconds. The job's scheduled times at or before it are too old to run. A
-// scheduled time is too old if its age is at least the job's misfire_grace setting, and more than onTimeTolerance.
+// missedTickCutoff returns the latest scheduled time that is too old to run, in Unix seconds. A scheduled time expires
+// when its age reaches the job's misfire_grace setting. However, a delay of up to onTimeTolerance is always allowed.
 func (j *jobScheduleState) missedTickCutoff(now time.Time) int64 {
 	if j.misfireGrace <= onTimeTolerance {
 		return ceilUnix(now.Add(-onTimeTolerance)) - 1

@@ -17,28 +17,29 @@ const (
 	prefetchLeadTime = 15 * time.Second
 	// prefetchIntervalSeconds is the minimum time between two prefetches for the same job.
 	prefetchIntervalSeconds = 10
-	// matchRefreshAge is the age at which a cached list of matching machines is fetched again. The age is measured at
-	// the time when the job is due.
+	// matchRefreshAge decides when a job's cached list of machines is refreshed. The list is fetched again if it would
+	// be older than this when the job is due.
 	matchRefreshAge = 20 * time.Second
-	// maxCachedMatchAge is the maximum age at which a run may use a cached list of matching machines.
+	// maxCachedMatchAge is how long a cached list of matching machines stays usable for runs.
 	maxCachedMatchAge = 30 * time.Second
-	// maxFallbackAge is how long old information, such as the machines of a job's last run, may be used as the job's
-	// targets while the launcher is unavailable.
+	// maxFallbackAge is the age limit for fallback data. While the launcher is unavailable, a job's machines are taken
+	// from older data, such as the job's last run.
 	maxFallbackAge = time.Hour
 	// grainsConfirmationInterval is how often machines are asked to confirm that their own grains or pillar match a
 	// job.
 	grainsConfirmationInterval = 8 * time.Minute
-	// maxGrainsConfirmationAge is how long a machine's confirmation of its grains or pillar is valid while the launcher
-	// responds.
+	// maxGrainsConfirmationAge is how long to trust a machine's answer that its Salt grains or pillar match a job.
+	// While the launcher is unresponsive, maxFallbackAge applies instead.
 	maxGrainsConfirmationAge = 10 * time.Minute
 	// maxConcurrentPrefetches is the number of target expressions that are prefetched at the same time.
 	maxConcurrentPrefetches = 8
 	// maxStandbyConnectSpread is the longest period over which newly started standby wrappers spread their connections.
 	maxStandbyConnectSpread = 5 * time.Second
-	// connectSpreadPerStandby is how much each standby wrapper adds to the period over which they all connect.
+	// connectSpreadPerStandby staggers the connections of newly started standby wrappers. For example, 500 wrappers
+	// spread their connections over one second.
 	connectSpreadPerStandby = 2 * time.Millisecond
-	// maxStandbysForSubsetJob limits standby wrappers for a job that runs on only some of its matching machines. If
-	// such a job matches more machines than this, no standby wrappers are started for it.
+	// maxStandbysForSubsetJob avoids starting many standby wrappers for a job that picks only a few machines
+	// (number_of_targets). If the job has more candidate machines than this, it gets no standby wrappers.
 	maxStandbysForSubsetJob = 50
 )
 
@@ -46,9 +47,10 @@ const (
 // the machine is down or its wrapper has no standby mode.
 var standbyStartBackoffs = [...]time.Duration{30 * time.Second, 2 * time.Minute, 10 * time.Minute, 30 * time.Minute}
 
-// targetPrefetcher prepares for runs shortly before they are due. It finds the machines that each job matches, and
-// starts standby wrappers on them, which connect ahead of time and wait for the launch. It is only an optimization: a
-// run that finds nothing usable prepared goes through the launcher as usual.
+// targetPrefetcher prepares for runs shortly before they are due. It finds each job's machines and starts a standby
+// wrapper on each machine. A standby wrapper connects ahead of time and waits for the launch.
+//
+// Prefetching is only an optimization. Without it, a run goes through the launcher as usual.
 type targetPrefetcher struct {
 	leader    *leadership
 	upcoming  *inbox[*upcomingTick]
@@ -245,8 +247,8 @@ func (p *targetPrefetcher) resolveTargets(
 	return matched, true
 }
 
-// confirmMatchOnMinions filters the given machines down to those that confirm, from their own Salt grains or pillar
-// data, that they match the job's target expression. Recent confirmations are reused.
+// confirmMatchOnMinions asks the given machines whether they match the job's target expression, and returns those that
+// do. Each machine checks its own Salt grains or pillar data. Recent answers are reused.
 func (p *targetPrefetcher) confirmMatchOnMinions(
 	ctx context.Context, prestarter Prestarter, key string, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) (result []saltpeter.ResolvedMachine) {
@@ -284,11 +286,10 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 	return result
 }
 
-// machinesWithConfirmedMatch returns the machines that recently confirmed, from their own Salt grains or pillar data,
-// that they match the job's target expression. It returns nil if the confirmation is missing or too old. The age limit
-// is longer while the launcher is unresponsive.
+// machinesWithConfirmedMatch returns the machines that recently confirmed that they match the job's target expression.
+// Each machine checked its own Salt grains or pillar data. The caller must not modify the map.
 //
-// The caller must not modify the map.
+// The result is nil if there are no recent answers. Older answers are accepted while the launcher is unresponsive.
 func (p *targetPrefetcher) machinesWithConfirmedMatch(job *saltpeter.Job) map[string]bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -302,9 +303,8 @@ func (p *targetPrefetcher) machinesWithConfirmedMatch(job *saltpeter.Job) map[st
 	return entry.confirmed
 }
 
-// cannotConfirmMatchOnMinions reports whether machines currently can't be asked if they match the job's target, because
-// the launcher is failing or too slow. The question is needed for targets that depend on a machine's own Salt grains or
-// pillar data.
+// cannotConfirmMatchOnMinions reports whether the launcher is too slow or broken to confirm a job's machines.
+// Confirming means asking each machine to check the job's target against its own Salt grains or pillar data.
 func (p *targetPrefetcher) cannotConfirmMatchOnMinions(job *saltpeter.Job) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -318,7 +318,8 @@ func (p *targetPrefetcher) cannotConfirmMatchOnMinions(job *saltpeter.Job) bool 
 	return !entry.confirmingSince.IsZero() && time.Since(entry.confirmingSince) >= minResolveTimeout
 }
 
-// hasMachinesFor reports whether the entry has a list of machines from the launcher that the settings describe.
+// hasMachinesFor reports whether the entry holds a list of machines that is valid under the given settings. A change to
+// the launcher's settings invalidates the list.
 func (e *targetMatchCacheEntry) hasMachinesFor(settings *saltpeter.Settings) bool {
 	return e.settings != nil && e.settings.Launcher == settings.Launcher &&
 		slices.Equal(e.settings.LocalMinions, settings.LocalMinions) &&
@@ -330,8 +331,8 @@ func (e *targetMatchCacheEntry) isLauncherUnresponsive() bool {
 	return e.failed || (e.querying && time.Since(e.lastQueryAt) >= minResolveTimeout)
 }
 
-// pruneUnusedCacheEntries removes the cached target matches, and the backoff state for starting standby wrappers, that
-// have not been used for maxFallbackAge. It does so at most once a minute.
+// pruneUnusedCacheEntries removes the entries that have been unused for maxFallbackAge. It covers both the target
+// matches and the backoffs for starting standby wrappers. It runs at most once a minute.
 func (p *targetPrefetcher) pruneUnusedCacheEntries() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -64,8 +64,8 @@ func (p *launchPublisher) waitForMachineCapacity(ctx context.Context) {
 	}
 }
 
-// republishDelayFactors lists the delays before a launch is sent again to machines whose wrapper has made no contact.
-// They are multiples of silence_to_ping, and apply only if the launcher can't guarantee delivery.
+// republishDelayFactors is the backoff for resending a launch when a wrapper does not connect. Each delay is a multiple
+// of the silence_to_ping setting. The backoff is unused if the launcher guarantees delivery.
 var republishDelayFactors = [...]time.Duration{1, 2, 4}
 
 // publishWithRetry asks the launcher to start wrappers on the given subset of the launch's machines. It repeats the
@@ -161,13 +161,11 @@ func (p *launchPublisher) keepTargetsAwaitingWrapper(launch *saltpeter.Launch) *
 }
 
 // withoutBusyMachines returns a copy of a launch without the busy machines. A busy machine has received the launch, but
-// is still working through earlier ones. Sending it the launch again could start a second wrapper and delay it further.
-//
-// If any machine is removed, the copy's AllMatched field is cleared. That field lets the launcher send to the job's
-// whole target expression, which would include the busy machines.
+// is still working through earlier launches. Resending could start a second wrapper and slow the machine down further.
 func (p *launchPublisher) withoutBusyMachines(launch *saltpeter.Launch) *saltpeter.Launch {
 	busy := p.controller.leader.silence.targetsOnBusyMachines(p.batch, p.controller.leader.clock.now())
 	remaining := filterLaunch(launch, func(target uint32) bool { return !busy[target] })
+	// AllMatched lets the launcher send to the job's whole target expression, which would include the busy machines.
 	remaining.AllMatched = remaining.AllMatched && len(remaining.Targets) == len(launch.Targets)
 	return remaining
 }

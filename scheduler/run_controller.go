@@ -173,9 +173,10 @@ func (r *runController) timerForStartDeadline() <-chan time.Time {
 	return time.After(max(time.UnixMilli(deadline).Sub(r.leader.options.Wall()), silenceSweepInterval))
 }
 
-// nextSplayDelayTimer returns a channel that fires when the run's next machine is due, for a job that staggers its
-// starts (splay). It returns nil if no machine is left, or while a launched machine is still waiting for permission to
-// start.
+// nextSplayDelayTimer returns a channel that fires when the run's next machine is due. It is for jobs that stagger
+// their starts (splay).
+//
+// The channel is nil if no machine is left. It is also nil while an earlier machine is waiting for permission to start.
 func (r *runController) nextSplayDelayTimer() <-chan time.Time {
 	run, ok := r.leader.state.View().Run(r.num)
 	if !ok || run.Splay == nil || run.Splay.NextMillis == 0 || run.Counts[saltpeter.Launched] > 0 {
@@ -184,8 +185,8 @@ func (r *runController) nextSplayDelayTimer() <-chan time.Time {
 	return time.After(max(time.UnixMilli(run.Splay.NextMillis).Sub(r.leader.options.Wall()), minSplayTimerDelay))
 }
 
-// minSplayTimerDelay is the shortest wait for the next machine's staggered start. It prevents a busy loop if the
-// leader's clock is ahead of the times in its log entries.
+// minSplayTimerDelay is the shortest wait for the next machine's staggered start. A start can be due by the leader's
+// clock, but not yet by the timestamps in the Raft log. The minimum prevents a busy loop in that case.
 const minSplayTimerDelay = 20 * time.Millisecond
 
 // buildNotStartedOutcomes returns a NotStarted outcome for each of the run's targets that is in one of the given
@@ -204,8 +205,8 @@ func buildNotStartedOutcomes(
 	return ends
 }
 
-// endSilentTargetsOfFinishedRun proposes outcomes for the targets of a finished run that reconnected after being lost,
-// and then went silent again.
+// endSilentTargetsOfFinishedRun proposes the queued target outcomes of a run that has already finished. These outcomes
+// arise when a lost machine reconnects and then goes silent again.
 func (r *runController) endSilentTargetsOfFinishedRun(ctx context.Context) (controllerStepResult, error) {
 	r.publisher.stop()
 	if ends := r.ends.drain(); len(ends) > 0 {

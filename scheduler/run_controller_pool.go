@@ -50,9 +50,8 @@ func (p *runControllerPool) superviseControllers(ctx context.Context) {
 	})
 }
 
-// needsRunController reports whether the leader still has work to do for a job run. This is true for an unfinished run.
-// It is also true for a finished run in which a machine that was considered lost has reconnected, because that machine
-// may go silent again.
+// needsRunController reports whether the leader still has work to do for a job run. An unfinished run always has work.
+// A finished run has work if a lost machine has reconnected, because the machine may go silent again.
 func needsRunController(run *saltpeter.Run) bool { return !run.State.Final() || run.Backs > 0 }
 
 // startOrWakeController starts the goroutine that advances a run, or wakes that goroutine if it exists.
@@ -71,8 +70,8 @@ func (p *runControllerPool) startOrWakeController(ctx context.Context, wg *sync.
 	})
 }
 
-// remove unregisters a controller that has exited. If the run changed while the controller was exiting, the pool checks
-// the run again. It may need a new controller, because one of its machines may have reconnected.
+// remove unregisters a controller that has exited. The run may have changed during the exit, for example because a
+// machine reconnected. In that case, the pool checks whether the run needs a new controller.
 func (p *runControllerPool) remove(controller *runController) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

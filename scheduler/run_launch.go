@@ -35,8 +35,8 @@ func (r *runController) watchInheritedTargets(view View) {
 // recordSplayDeadlines tells the silence tracker when each machine's start delay ends. The delays come from the job's
 // splay setting, which staggers starts.
 //
-// This is needed only if all wrappers are launched at once and then wait for their delays. It does nothing if the job
-// has no splay, or if the leader launches each machine only after its delay.
+// It applies only when the wrappers wait out the delays themselves. It does nothing when the leader delays the launches
+// instead.
 func (r *runController) recordSplayDeadlines(batch *watchedBatch, job *saltpeter.Job) {
 	run, ok := r.leader.state.View().Run(r.num)
 	if job.Splay == 0 || !ok || run.Splay != nil {

@@ -65,24 +65,27 @@ func (r *runController) resolveTargets(
 	return stepAgain, r.checkRunAdvanced(err)
 }
 
-// canLaunchWithTargets reports whether the run's first batch is due as soon as its targets are known. For other runs,
-// performNextStep must first check a delay, a deadline or a resource, or launch without wrappers.
+// canLaunchWithTargets reports whether the run's first batch can be launched as soon as its machines are known. It
+// returns false if a delay, a deadline or a resource must be checked first. It also returns false for jobs that run
+// without a wrapper.
 func canLaunchWithTargets(view View, run *saltpeter.Run, job *saltpeter.Job) bool {
 	deadline, _ := view.StartBy(run.Num)
 	return job.UseWrapper && job.Splay == 0 && deadline == 0 && job.Queue != saltpeter.QueueReplace &&
 		len(view.UsesOf(run.Num)) == 0
 }
 
-// spareCandidates is how many more machines than it needs a run with number_of_targets is offered. They replace
-// machines whose maintenance begins before the list is applied.
+// spareCandidates is the number of extra candidate machines for a job with the number_of_targets setting. A spare is
+// used if a machine enters maintenance just before the run's targets are selected.
 const spareCandidates = 64
 
-// dropSurplusCandidates shortens the shuffled machines of a run with number_of_targets, so that the Raft log doesn't
-// get the whole fleet for every run. The state machine selects the same targets from the shorter list. That list keeps
-// the machines under maintenance, because the run records them.
+// dropSurplusCandidates shortens the list of candidate machines for a job with the number_of_targets setting. This
+// avoids writing the whole fleet to the Raft log for every run. The list must already be shuffled. Shortening does not
+// change which targets are selected. Machines under maintenance are kept, because the run records them.
 //
-// All machines are kept if too few are available, if another run may be using some of them, or if the run is a retry,
-// which prefers certain machines.
+// The list stays complete in three cases:
+//   - Too few machines are available.
+//   - Another run may be using some of the machines.
+//   - The run is a retry, which prefers certain machines.
 func dropSurplusCandidates(
 	view View, run *saltpeter.Run, job *saltpeter.Job, machines []saltpeter.ResolvedMachine, now time.Time,
 ) []saltpeter.ResolvedMachine {
@@ -132,14 +135,14 @@ func sortMachinesInGivenOrder(machines []saltpeter.ResolvedMachine, names []stri
 	})
 }
 
-// checkRunAdvanced checks the effect of a proposal that should have moved the run out of RunClaimed, the state in which
-// its targets are not known yet. It returns an error if the proposal failed with proposalErr, or if the run is still in
-// that state. The error makes the caller back off instead of querying the launcher in a tight loop.
+// checkRunAdvanced verifies that a proposal to set the run's targets took effect. proposalErr is the proposal's error,
+// if any. A run that is still in the state RunClaimed is also an error. Errors make the caller back off instead of
+// querying the launcher in a tight loop.
 //
-// It is not an error if the run could not advance because it must wait for another run. Such a wait can begin during
-// the proposal, when a lost machine reconnects.
+// A run that is waiting for another run passes the check.
 func (r *runController) checkRunAdvanced(proposalErr error) error {
 	view := r.leader.state.View()
+	// The run can become blocked during the proposal, when a lost machine of another run reconnects.
 	blocked := view.Held(r.num) != nil
 	expectedConflict := blocked && saltpeter.CodeOf(proposalErr) == saltpeter.CodeConflict
 	if proposalErr != nil && !expectedConflict {

@@ -118,8 +118,8 @@ type Launcher interface {
 	Ping(ctx context.Context, machines []string) (answered []string, err error)
 }
 
-// UnknownMachinesError is returned by [Launcher.Publish] if the launch was sent to all machines except some that the
-// launcher does not know. The unknown machines can never be reached.
+// UnknownMachinesError is returned by [Launcher.Publish] if the launcher does not know some of the machines. Those
+// machines can never be reached. The launch was sent to all the others.
 type UnknownMachinesError interface {
 	error
 	// Unknown maps each unknown machine to an explanation.
@@ -231,10 +231,11 @@ func (s *Scheduler) Contact(ref saltpeter.TargetRef) {
 	}
 }
 
-// WrapperConnected records that a wrapper has connected, which normally counts as a sign of life for its target.
+// WrapperConnected records that a wrapper has connected. This normally counts as a sign of life for the wrapper's
+// target.
 //
-// It does not count if an earlier wrapper got permission to run the target's command and then went silent. The new
-// connection says nothing about that command. Only its boot ID is recorded, to detect whether the machine has rebooted.
+// The exception is a second wrapper, started after the one running the command went silent. The second wrapper knows
+// nothing about the command. Only its boot ID is recorded, to detect a reboot.
 func (s *Scheduler) WrapperConnected(info saltpeter.WrapperInfo) {
 	l := s.current.Load()
 	if l != nil && !l.reboots.recordBootID(&info) {
@@ -242,11 +243,11 @@ func (s *Scheduler) WrapperConnected(info saltpeter.WrapperInfo) {
 	}
 }
 
-// Doubts reports whether the scheduler suspects that the target's machine has rebooted. It does so when the wrapper
-// that runs the target's command has gone silent.
+// Doubts reports whether the target's machine is suspected of having rebooted. The suspicion begins when the command's
+// wrapper goes silent.
 //
-// A new boot ID from a machine can mean either a reboot or a second host with the same name. Callers use Doubts to tell
-// the two apart.
+// Callers use it to interpret a new boot ID from the machine. True points to a reboot, and false to a second host with
+// the same name.
 func (s *Scheduler) Doubts(ref saltpeter.TargetRef) bool {
 	l := s.current.Load()
 	return l != nil && l.reboots.isSuspect(ref)

@@ -48,8 +48,8 @@ func decideSilentTargetAction(
 	return newEndTargetAction(target, state, saltpeter.Lost, now, text)
 }
 
-// decideActionBeforeGrant decides whether to end, ping or recheck a silent target that was launched but does not have
-// permission to start yet.
+// decideActionBeforeGrant decides what to do about a silent target: end it, ping its machine or check again later. It
+// covers the time between the launch and the grant (the permission to start).
 func decideActionBeforeGrant(
 	target *watchedTarget, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {

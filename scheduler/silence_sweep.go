@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxPingClockLag is the longest that this process may be suspended during a ping for missing responses to still count.
-// It is measured as the difference between real time and the activeTimeClock.
+// maxPingClockLag guards against blaming machines for the leader's own pause. If this process is suspended for longer
+// during a ping, the ping is inconclusive. The pause is measured by how far the activeTimeClock falls behind real time.
 const maxPingClockLag = 2 * time.Second
 
 // monitorSilentTargets periodically checks for targets that have gone silent, and pings their machines or ends them. It
@@ -39,12 +39,11 @@ func (l *leadership) monitorSilentTargets(ctx context.Context) {
 	}
 }
 
-// watchReconnectedTargets resumes silence detection for wrappers that reconnected after the leader had given up on
-// them. Otherwise the leader would not notice if such a wrapper went silent again, and a job that forbids overlapping
-// runs would be blocked forever.
+// watchReconnectedTargets resumes silence detection for lost wrappers that have reconnected. Otherwise a second silence
+// would go unnoticed, and could block a non-overlapping job forever.
 //
-// It returns the runs that have such wrappers. Pass them to the next call as scannedRuns, so that it can skip the runs
-// that have not changed. A call scans each run's targets at most once, however many of them have reconnected.
+// It returns the runs with reconnected wrappers. Pass the result to the next call as scannedRuns, to skip unchanged
+// runs. Each call scans a run's targets at most once.
 func (l *leadership) watchReconnectedTargets(
 	view View, scannedRuns map[uint64]*saltpeter.Run, now time.Duration,
 ) map[uint64]*saltpeter.Run {

@@ -157,8 +157,8 @@ func (t *silenceTracker) markBatchWrapperless(batch *watchedBatch) {
 	batch.wrapperless = true
 }
 
-// uncontactedTargetsByPublisher finds the targets on the given machines whose wrapper has not connected yet. It returns
-// their indexes, grouped by the publisher that is delivering their launch.
+// uncontactedTargetsByPublisher returns the indexes of the targets that are still waiting for a wrapper to connect. It
+// looks only at the given machines. The result is grouped by the publisher of each target's launch.
 func (t *silenceTracker) uncontactedTargetsByPublisher(machines []string) map[*launchPublisher][]uint32 {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -36,12 +36,14 @@ type Prestarter interface {
 	Judge(ctx context.Context, job *saltpeter.Job, machines []string) (confirmed []string, err error)
 }
 
-// standbyRequestTimeout is how long a standby wrapper may take to ask for permission to start, before the launcher
-// starts another wrapper. The time to answer is not included, because many simultaneous answers can be slow.
+// standbyRequestTimeout is how long a standby wrapper has to react to a launch with a start request. After that, the
+// launcher starts another wrapper. Only the request must arrive in time, because the leader's answer can be slow under
+// load.
 const standbyRequestTimeout = time.Second
 
-// standbyLauncherFor returns the launcher that can start wrappers for the job ahead of time, and the key under which
-// jobs share those wrappers (see [Prestarter.Place]). It returns nil and "" if the job can't use such standby wrappers.
+// standbyLauncherFor returns the launcher for the job's standby (pre-started) wrappers, and a sharing key. Jobs with
+// the same key use the same wrappers (see [Prestarter.Place]). It returns nil and "" if the job can't use standby
+// wrappers.
 func (l *leadership) standbyLauncherFor(settings *saltpeter.Settings, job *saltpeter.Job) (Prestarter, string) {
 	// Standby wrappers only get launches that start immediately, so jobs with a splay can't use them.
 	if l.options.Waiters == nil || !settings.AllowsStandby() || !job.UseWrapper || job.Splay > 0 {

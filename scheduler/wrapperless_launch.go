@@ -33,19 +33,21 @@ type DirectLauncher interface {
 }
 
 const (
-	// maxLeadershipProofAge is how long after proposing a launch this node may still publish its command. The commit of
-	// the launch proves that the node was the leader at that time.
+	// maxLeadershipProofAge keeps a former leader from sending commands. Committing a launch proves that this node was
+	// the leader when it proposed the launch. The command must be sent within this time of the proposal.
 	maxLeadershipProofAge = 2 * time.Second
-	// assumeResultDelay is how long to wait for a result after a timeout or kill before the result is assumed.
+	// assumeResultDelay is how long to wait for a machine's result after a timeout or kill request. After that, the
+	// leader assumes that the command timed out or was killed.
 	assumeResultDelay = 30 * time.Second
 	// minResultPollInterval is the initial interval between polls for results.
 	minResultPollInterval = 200 * time.Millisecond
 	// maxResultPollInterval caps the growing interval between polls for results while targets are unfinished.
 	maxResultPollInterval = 2 * time.Second
-	// lateResultPollInterval is the interval between polls once all targets have a result, but some results are only
-	// assumed.
+	// lateResultPollInterval is the time between polls for overdue results. It applies once every target has an
+	// outcome. A late result replaces the outcome that the leader had assumed.
 	lateResultPollInterval = 30 * time.Second
-	// lateResultPollPeriod is how long polling continues for results that could replace the assumed results.
+	// lateResultPollPeriod is how long the leader keeps polling for overdue results after it has assumed their
+	// outcomes.
 	lateResultPollPeriod = 15 * time.Minute
 	// maxRunningCheckInterval is the longest time between checks of whether the command is still running.
 	maxRunningCheckInterval = 15 * time.Second
@@ -61,11 +63,12 @@ func (l *leadership) wrapperlessLauncherFor(job *saltpeter.Job) DirectLauncher {
 	return launcher
 }
 
-// wrapperlessLaunch tracks one batch of machines on which Salt runs the command directly, without a wrapper process.
-// Tracking lasts until every machine has a result. If the leader had to assume a result, it lasts a while longer, in
-// case the real one still arrives.
+// wrapperlessLaunch tracks a command that Salt runs directly on one batch of machines, without a wrapper process.
 //
-// If an earlier leader launched the batch, this leader only polls for results and never sends the command.
+// Tracking lasts until every machine has a result. An overdue result is replaced by an assumed one, but polling for the
+// real result continues for a while.
+//
+// After a change of leader, the new leader only polls for results. It never sends the command again.
 type wrapperlessLaunch struct {
 	leader *leadership
 	launch *saltpeter.Launch
@@ -263,8 +266,9 @@ func (w *wrapperlessLaunch) executeOnce(ctx context.Context, proposedAt time.Tim
 	return err
 }
 
-// recordPublishDelay records, for each machine, the time from the first attempt to send it the command to the current
-// attempt. Call it before sending, because a machine's result can arrive before the publish call returns.
+// recordPublishDelay records how long retries have delayed the command for the given machines. The delay is measured
+// from the first attempt to send the command. Call it before each attempt, because a result can arrive before the
+// publish call returns.
 func (w *wrapperlessLaunch) recordPublishDelay(machines []string, delay time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -273,9 +277,10 @@ func (w *wrapperlessLaunch) recordPublishDelay(machines []string, delay time.Dur
 	}
 }
 
-// newStartedUpdate returns the update that reports that the command has started on the given machine. Its start time is
-// offset by the time spent on retries to send the command, so that a Salt outage doesn't count towards the command's
-// duration. If an earlier leader sent the command, that time is unknown and the offset is 0.
+// newStartedUpdate returns a "command started" update for the given machine.
+//
+// If sending the command needed retries, the start time moves later by that delay. This keeps a Salt outage out of the
+// command's duration. After a change of leader, the delay is unknown and counts as 0.
 func (w *wrapperlessLaunch) newStartedUpdate(machine string) saltpeter.Update {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -290,9 +295,9 @@ func (w *wrapperlessLaunch) lastPublishedAt() time.Duration {
 	return w.publishedAt
 }
 
-// launchForUnreachedTargets returns a copy of the launch with only the unfinished targets that the command has not
-// reached yet. beingKilled selects between the targets with a pending kill request (true) and those without one
-// (false).
+// launchForUnreachedTargets returns a copy of the launch for the unfinished targets that have yet to receive the
+// command. If beingKilled is true, it includes only targets with a pending kill request. If false, it excludes those
+// targets.
 func (w *wrapperlessLaunch) launchForUnreachedTargets(beingKilled bool) *saltpeter.Launch {
 	unfinished := w.unfinishedTargets()
 	w.mu.Lock()
@@ -314,8 +319,8 @@ func (w *wrapperlessLaunch) narrowLaunchTo(targets []saltpeter.Target) *saltpete
 	return &part
 }
 
-// markTargetsNotStarted records a "not started" outcome for every target in the remaining launch, with the details
-// given in update. Pass only targets whose machines have not received the command.
+// markTargetsNotStarted records a "not started" outcome for every target of the given launch. The update argument
+// supplies the details. The launch must list only machines that never received the command.
 func (w *wrapperlessLaunch) markTargetsNotStarted(
 	ctx context.Context, remaining *saltpeter.Launch, update saltpeter.Update,
 ) {
@@ -335,11 +340,10 @@ func (w *wrapperlessLaunch) markKilledTargetsNotStarted(ctx context.Context) {
 	})
 }
 
-// skipTargetsInMaintenance records a "not started" outcome for machines that entered maintenance before the command
-// reached them. They never receive the command, even if recording the outcome fails.
+// skipTargetsInMaintenance withholds the command from machines that have entered maintenance, and records them as "not
+// started". The command is withheld even if recording fails. Machines that already have the command are unaffected.
 //
-// Call it only right after committing a Raft entry, which ensures that this node's view of the maintenance windows is
-// up to date.
+// Call it only right after committing a Raft entry, so that the maintenance windows are up to date.
 func (w *wrapperlessLaunch) skipTargetsInMaintenance(ctx context.Context) {
 	view := w.leader.state.View()
 	now := w.leader.options.Wall().UnixMilli()
@@ -376,8 +380,7 @@ func (w *wrapperlessLaunch) proposeReports(ctx context.Context, reports []saltpe
 	}
 }
 
-// grantedTargets returns the targets for which this launch holds the permission to start (the grant). It includes only
-// those for which the keep function returns true.
+// grantedTargets returns the targets that this launch has permission to start, filtered by the keep function.
 func (w *wrapperlessLaunch) grantedTargets(keep func(*saltpeter.Target) bool) (targets []saltpeter.Target) {
 	view := w.leader.state.View()
 	nonce := saltpeter.WrapperlessNonce(w.launch.ID)
@@ -406,11 +409,7 @@ func (w *wrapperlessLaunch) recordMachinesAlive(machines []string) {
 }
 
 // pollRunningMachines periodically asks the machines whether the command is still running. Each "yes" counts as a
-// heartbeat, and a machine's first "yes" marks its target as started.
-//
-// A failed query says nothing about the machines, so it counts as a heartbeat for all of them. The exception is
-// errLauncherNeedsWrapper, which means that the configured launcher can't make this query at all. Counting that as a
-// heartbeat would keep the run from ever ending.
+// heartbeat. A machine's first "yes" also marks its target as started.
 func (w *wrapperlessLaunch) pollRunningMachines(ctx context.Context) {
 	for ctx.Err() == nil {
 		interval := min(w.leader.state.View().Settings().LostAfter/4, maxRunningCheckInterval)
@@ -431,6 +430,8 @@ func (w *wrapperlessLaunch) pollRunningMachines(ctx context.Context) {
 			w.recordMachinesAlive(running)
 			w.proposeReports(ctx, w.reportsForNewlyStarted(unfinished, running))
 		} else if !errors.Is(err, errLauncherNeedsWrapper) {
+			// A failed query says nothing about the machines, so it counts as a heartbeat for all of them.
+			// errLauncherNeedsWrapper is excluded: that launcher can never make the query, so the run would never end.
 			w.recordMachinesAlive(names)
 		}
 	}

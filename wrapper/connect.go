@@ -14,11 +14,11 @@ import (
 // backoff starts over.
 const minStableConnAge = 5 * time.Second
 
-// maxLeaderlessDialDelay is the longest delay between attempts to find a better node, while the connected node responds
-// but has lost contact with the leader.
+// maxLeaderlessDialDelay is the longest delay between dials to other nodes while the connected node responds but has no
+// leader.
 //
-// Once a leader is elected, most wrappers hear of it from the node that they are connected to. The remaining wrappers
-// find another node before the cluster assumes that their runs are lost.
+// The delay can be long, because most nodes regain a leader after an election. It is still short enough to leave an
+// isolated node before the cluster assumes that the run is lost.
 const maxLeaderlessDialDelay = 40 * time.Second
 
 // gatewayLink is a session's state for one connection to a node's gateway. It holds the messages that are waiting to be
@@ -230,13 +230,14 @@ func (s *Session) nothingToReport() bool {
 	return s.gotRuns && !s.standby.acceptsLaunches() && !slices.ContainsFunc(s.runs, (*localRun).needsReporting)
 }
 
-// dialOrderAndValidator returns the gateway URLs in the order in which to dial them, and a function that validates a
-// gateway's first message. If the session already has a connection, that function accepts only nodes that are in
-// contact with the leader.
+// dialOrderAndValidator returns the gateway URLs in dialing order, and a validator for a gateway's first message. When
+// replacing a connection, the validator also requires that the new node is in contact with the leader.
 //
-// The node that is currently connected comes last. The others are sorted by how often they have rejected this wrapper,
-// and then with the launch's preferred URLs first. Ties are in random order, so that the wrappers of a large launch
-// don't all connect to one node.
+// The order follows these rules, most important first:
+//   - The currently connected node comes last.
+//   - Nodes that have rejected this wrapper less often come first.
+//   - The launch's preferred URLs come first.
+//   - Ties are random, to spread the wrappers of a large launch over the nodes.
 func (s *Session) dialOrderAndValidator() ([]string, func(*wire.Message) error) {
 	urls := shuffledURLs(s.urls)
 	rank := func(url string) int {
@@ -277,8 +278,8 @@ func (s *Session) updateGatewayURLs(list string) {
 	s.urls, _ = dedupURLs(slices.Concat(s.opts.URLs, reported))
 }
 
-// onDialResult handles the result of a background dial. If the session has no connection, it starts using the new one.
-// Otherwise it keeps the new one as a possible replacement for the current one.
+// onDialResult handles the result of a background dial. A disconnected session uses the new connection at once. A
+// connected session keeps it as a possible replacement.
 func (s *Session) onDialResult(ctx context.Context, result dialResult) {
 	s.dialing = false
 	if result.err != nil {
@@ -440,9 +441,8 @@ func (s *Session) markLinkAccepted(l *gatewayLink) {
 	}
 }
 
-// dropLink closes the gateway connection l, which may be nil. If l was the connection in use, the session switches to
-// the replacement connection, if it has one. A new dial is scheduled if no connection is left, or if l was the
-// replacement.
+// dropLink closes the gateway connection l, which may be nil. If l was in use and a replacement connection is open, the
+// session switches to the replacement. Otherwise it schedules a new dial.
 func (s *Session) dropLink(l *gatewayLink, reason string) {
 	if l == nil {
 		return

@@ -240,14 +240,14 @@ func (e *commandRunner) startCommand(ctx context.Context, proc Process) sessionE
 // errStartHung reports that the child hung before it could execute the command, and had to be killed.
 var errStartHung = errors.New("the file system with its working directory or shell is not responding")
 
-// awaitExec waits for the result of Process.Exec on the done channel. If the exec hangs, for example on a dead file
-// system, awaitExec kills the child process.
+// awaitExec waits for the result of Process.Exec on the done channel.
 //
-// When a kill request arrives or the permission to start expires, awaitExec waits for execKillDelay before it kills the
-// child. The delay lets a healthy child finish the exec, so that the kill request reaches the command itself. If the
-// wrapper was paused, the delay also lets it read a result that has arrived meanwhile.
+// The exec can hang, for example on a dead file system. So a kill request or an expired start permission starts a timer
+// of execKillDelay. When the timer fires, awaitExec kills the child process.
 func (e *commandRunner) awaitExec(ctx context.Context, proc Process, done <-chan error) error {
 	var kills chan time.Duration = e.kills
+	// The delay before forceKill lets a healthy child finish the exec, so that a kill request reaches the command
+	// itself. It also gives a wrapper that was paused time to read a result that has arrived meanwhile.
 	var forceKill <-chan time.Time
 	canceled := ctx.Done()
 	grantExpired := time.After(e.spec.StartTimeout())
@@ -391,21 +391,20 @@ func (e *commandRunner) terminate(proc Process, term *terminationState, cause st
 	term.killTimer.Reset(grace)
 }
 
-// resetOutputDrainTimer restarts the timer that limits how long the remaining output of a command is read, to
-// outputDrainTimeout. It is used when a timeout or kill request finds that the command has already exited.
+// resetOutputDrainTimer allows another outputDrainTimeout for reading the rest of a command's output. It is used after
+// a timeout or kill request, if the command has already exited.
 func (t *terminationState) resetOutputDrainTimer() {
 	t.drainDeadline = time.Now().Add(outputDrainTimeout)
 	t.drainTimer.Reset(outputDrainTimeout)
 }
 
-// shouldKeepReadingOutput reports whether to keep waiting for the end of a command's output, although the deadline for
-// reading it has passed. It returns true if the delay may have a harmless cause:
-//
-//   - The wrapper has not consumed the last chunk of output, or has only just done so.
+// shouldKeepReadingOutput reports whether to extend the expired deadline for reading a command's output. It returns
+// true if the delay may have a harmless cause:
+//   - The wrapper was busy with the previous chunk of output until just now, or still is.
 //   - One of the command's processes is still alive.
 //   - The wrapper was paused past the deadline.
 //
-// If none of these applies, the output is being held open by a process that has left the command's Unix session.
+// Otherwise a detached process, outside the command's Unix session, is holding the output open.
 func (e *commandRunner) shouldKeepReadingOutput(proc Process, term *terminationState) bool {
 	since := e.readingSince.Load()
 	return since == nil || time.Since(*since) < exitPollInterval || proc.AnyAlive() ||

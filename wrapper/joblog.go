@@ -130,8 +130,8 @@ func (l *jobLog) writeOutputEndMarker() error {
 	return l.writeRaw([]byte("\n--- OUTPUT END ---\n"))
 }
 
-// moveOutputToJobLog writes the output that no node has acknowledged to the job's log file on this machine. It is used
-// for runs that the cluster does not know.
+// moveOutputToJobLog writes a run's unacknowledged output to the job's log file on this machine. This preserves the
+// output when the cluster has no record of the run.
 func (s *Session) moveOutputToJobLog(run *localRun) {
 	for run.output.FirstUnackedSeq() < run.output.NextSeq() {
 		frame, nextSeq, err := run.output.ReadFrame(run.output.FirstUnackedSeq())

@@ -78,9 +78,9 @@ func (d *webSocketDialer) Dial(ctx context.Context, url string) (Link, error) {
 	return &webSocketLink{conn: conn, exporter: exporter}, nil
 }
 
-// dialTLS opens a TLS connection. It also returns the connection's exported keying material, a value unique to the
-// connection that is signed as part of the machine's identity proof. Dial needs that value, and so can't leave the TLS
-// handshake to net/http.
+// dialTLS opens a TLS connection, and also returns its exported keying material. That value is unique to the
+// connection, and the machine signs it to prove its identity. The handshake is done here instead of in net/http to get
+// access to the value.
 func (d *webSocketDialer) dialTLS(ctx context.Context, network, addr string) (net.Conn, []byte, error) {
 	raw, err := d.dial(ctx, network, addr)
 	if err != nil {

@@ -135,8 +135,9 @@ func (s *Session) findOrAddRun(entry wire.RunAssignment, launch string) *localRu
 	return run
 }
 
-// startAcquiringJobLock starts acquiring the job's lock in the background, once the run's start delay has passed. If
-// the job allows overlapping runs, it skips the lock, and the run can ask for permission to start.
+// startAcquiringJobLock starts acquiring the job's lock in the background. During the run's start delay, it only
+// schedules a wake-up. A job that allows overlapping runs needs no lock, so its run goes straight to asking for
+// permission to start.
 func (s *Session) startAcquiringJobLock(ctx context.Context, run *localRun) {
 	// The start delay (splay) has not passed yet.
 	if s.now.Before(run.nextRequestAt) {
@@ -162,16 +163,14 @@ func (s *Session) startAcquiringJobLock(ctx context.Context, run *localRun) {
 	})
 }
 
-// acquireJobLock acquires the lock that keeps a job's runs from overlapping. It also fails if the journal shows that an
-// earlier command of the job has outlived its wrapper and is still running.
-//
-// The journal is checked after the lock is taken. A check before that could miss the command of a wrapper that dies in
-// between.
+// acquireJobLock acquires the lock that keeps a job's runs from overlapping. It fails if an earlier command of the job
+// is still running, even if that command's wrapper has died.
 func (s *Session) acquireJobLock(ctx context.Context, req LockRequest) (func(), error) {
 	release, err := s.deps.Locker.Acquire(ctx, req)
 	if err != nil {
 		return nil, err
 	}
+	// Check the journal only after taking the lock. An earlier check could miss a wrapper that dies in between.
 	orphans, err := s.deps.Journal.Orphans()
 	for _, orphan := range orphans {
 		if orphan.Job == req.Job {
@@ -267,8 +266,8 @@ func (s *Session) maybeRequestStart(run *localRun) {
 	s.wakeNoLaterThan(s.now.Add(startRequestTimeout))
 }
 
-// onStartGranted handles the leader's permission to start a run's command. The command starts only if the permission
-// answers a recent enough start request. If it answers an older or unknown request, the wrapper must ask again.
+// onStartGranted handles the leader's permission to start a run's command. The permission is valid for a limited time,
+// counted from the wrapper's request. If that request is too old or unknown, the wrapper must ask again.
 func (s *Session) onStartGranted(run *localRun, msg *wire.Message) {
 	run.granted = true
 	if run.phase != phaseRequesting && run.phase != phaseGrantUnknown {
@@ -302,7 +301,7 @@ func (s *Session) onStartGranted(run *localRun, msg *wire.Message) {
 	}
 }
 
-// startCommandRunner starts the goroutine that executes the command of a run that has permission to start.
+// startCommandRunner executes the run's command in a new goroutine. The run must have permission to start.
 func (s *Session) startCommandRunner(ctx context.Context, run *localRun) {
 	run.phase = phasePreparing
 	if run.spec.Heartbeat > 0 {

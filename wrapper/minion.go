@@ -19,8 +19,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// MinionTracker detects that a Salt minion was renamed while its wrappers were on standby or running commands. After
-// such a rename, the nodes know one machine under two names, and Salt reaches only the new name. All wrappers of the
+// MinionTracker detects when a Salt minion is renamed while its wrappers are running. The existing wrappers keep the
+// old name, but Salt uses only the new name. The cluster then sees one machine under two names. All wrappers of the
 // minion share the tracker's state.
 type MinionTracker interface {
 	// Renamed returns the minion's new name, or "" if the minion last started a wrapper under this wrapper's name.
@@ -38,8 +38,8 @@ const (
 	maxRenames   = 6
 	renameWindow = 24 * time.Hour
 
-	// maxRememberedRuns is the number of started commands that are remembered. A machine starts fewer commands than
-	// this in the time during which a launch can still arrive.
+	// maxRememberedRuns is how many started runs a machine remembers, to detect duplicate launches. It is large enough
+	// to cover the period in which a duplicate can still arrive.
 	maxRememberedRuns = 1024
 )
 
@@ -62,10 +62,9 @@ func newMinionTracker(o *Options) MinionTracker {
 	return o.newFileMinionTracker()
 }
 
-// newFileMinionTracker returns a tracker that detects renames of this wrapper's Salt minion. Its files are in a fixed
-// directory on the host, because a rename may also change the state directory. The state directory is used only if the
-// fixed one can't be created.
+// newFileMinionTracker returns a tracker that detects renames of this wrapper's Salt minion.
 func (o *Options) newFileMinionTracker() *fileMinionTracker {
+	// Prefer a directory that is fixed for the host, because a rename may also change the state directory.
 	dir := filepath.Dir(defaultStateDir(o.Cluster, o.Machine))
 	if fileutil.MakeStateDir(fileutil.WrapperProgram, dir) != nil {
 		dir = o.State
@@ -122,9 +121,8 @@ func (h *minionNameHistory) currentName() string {
 
 // recordMinionName adds this wrapper's machine name to the history of the minion's names.
 //
-// If the minion itself started this wrapper, the name is current and is recorded as the newest. If an older wrapper
-// started this one, the name was inherited and may be outdated. It is then recorded as the oldest, unless it is already
-// in the history.
+// If startedByMinion is true, the name is current and becomes the newest entry. Otherwise the name was inherited from
+// an older wrapper, and may be outdated. An inherited name is added only if it is missing, as the oldest entry.
 func (m *fileMinionTracker) recordMinionName(startedByMinion bool) {
 	history, path := m.readNameHistory()
 	known := slices.ContainsFunc(history.Records, func(r minionNameRecord) bool { return r.Name == m.name })
@@ -168,12 +166,10 @@ func (m *fileMinionTracker) Began(run string) string {
 	return m.otherMinionNameThatStartedRun(run, false)
 }
 
-// otherMinionNameThatStartedRun detects a duplicate run after the minion was renamed. If the minion has already started
-// the run under another name, it returns that name. Otherwise it returns "", and if recordStart is true, it records
-// that the run starts under the current name.
+// otherMinionNameThatStartedRun keeps a renamed minion from starting the same run twice. If the run was already started
+// under another name, it returns that name. Otherwise it returns "".
 //
-// Started runs are kept in a file of fixed-size records, indexed by the run's hash, so no searching or cleanup is
-// needed.
+// If recordStart is true, a first start is also recorded under the current name.
 func (m *fileMinionTracker) otherMinionNameThatStartedRun(run string, recordStart bool) (other string) {
 	history, _ := m.readNameHistory()
 	path, err := m.pathWithSuffix("runs")
@@ -188,6 +184,7 @@ func (m *fileMinionTracker) otherMinionNameThatStartedRun(run string, recordStar
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX); err != nil {
 		return ""
 	}
+	// The file has fixed-size records, indexed by the run's hash, so it needs no searching or cleanup.
 	runHash := hashString(run)
 	formatSlot := func(name string) string { return fmt.Sprintf("%016x %016x\n", runHash, hashString(name)) }
 	ownSlot := formatSlot(m.name)

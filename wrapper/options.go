@@ -211,7 +211,8 @@ func (o *Options) validateWaitOptions() error {
 	return nil
 }
 
-// maxPlaceLength is the longest --place value that a gateway accepts, in bytes.
+// maxPlaceLength is the gateway's size limit for the --place flag, in bytes. The flag determines which jobs a standby
+// wrapper can run.
 const maxPlaceLength = 4096
 
 // validateRequiredFlag returns an error if a required flag is empty, too long, or contains a NUL.
@@ -244,8 +245,8 @@ func parseURLs(list string) ([]string, error) {
 	return urls, nil
 }
 
-// dedupURLs returns the URLs without duplicates. It also returns the preferred URLs, which are those that were listed
-// more than once. Preference is expressed in this way because older wrappers simply ignore the repetition.
+// dedupURLs returns the URLs without duplicates, and separately the preferred URLs. A launch marks a URL as preferred
+// by listing it twice. This convention is compatible with older wrappers, which ignore duplicates.
 func dedupURLs(urls []string) (unique, preferred []string) {
 	for _, u := range urls {
 		switch {

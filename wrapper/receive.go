@@ -71,9 +71,8 @@ func (s *Session) onMessageForRun(l *gatewayLink, attached *attachedRun, msg *wi
 	}
 }
 
-// onHelloResponse handles the gateway's response to the opening hello message. The response lists runs, which may now
-// ask for permission to start. If a run is not listed, or is already past asking, the wrapper sends a resume message
-// for it instead.
+// onHelloResponse handles the gateway's response to the opening hello message. The response lists the runs that may now
+// ask for permission to start. Unlisted runs are resumed instead, and so are runs that have finished asking.
 func (s *Session) onHelloResponse(l *gatewayLink, msg *wire.Message) {
 	if !l.helloPending {
 		// A node also responds to a standby wrapper's drain notice with a runs message.
@@ -113,8 +112,8 @@ func (s *Session) attachRunAndAllowStartRequests(l *gatewayLink, run *localRun) 
 	l.attachRun(attached)
 }
 
-// onRefused handles a rejection from the gateway. The rejection applies to the opening hello message if that is still
-// unanswered, and otherwise to one run.
+// onRefused handles a rejection from the gateway. During the handshake, the rejection applies to the wrapper's hello
+// message. Afterwards, it applies to a single run.
 func (s *Session) onRefused(l *gatewayLink, msg *wire.Message) {
 	if l.helloPending {
 		s.onHelloRefused(l, msg)

@@ -22,16 +22,18 @@ const (
 	maxStartRequestPeriod = 15 * time.Minute
 	// startRequestTimeout is how long to wait for a response before a start request is repeated with a new number.
 	startRequestTimeout = 5 * time.Second
-	// minRequestInterval is the minimum time from one start request to the next, if the first was granted but the grant
-	// could not be used.
+	// minRequestInterval is the minimum time between two requests for permission to start. It applies when the wrapper
+	// must ask again after an unusable permission, such as an expired one.
 	minRequestInterval = time.Second
 	// unhealthyAfter is how long a node may be silent, or out of contact with the leader, before others are tried.
 	unhealthyAfter = 10 * time.Second
 	// finalUpdateTimeout is how long a wrapper keeps trying to deliver a run's final update.
 	finalUpdateTimeout = 30 * 24 * time.Hour
-	// lockedAckTimeout is how long to wait for the gateway to acknowledge a report that the job's lock is held.
+	// lockedAckTimeout is how long to wait for the gateway to acknowledge a "locked" message. That message says that
+	// the wrapper could not get the job's lock.
 	lockedAckTimeout = 5 * time.Second
-	// maxUnackedFrames is the number of a run's sequence numbers that may be in flight.
+	// maxUnackedFrames limits how many output frames a run may send before it must wait for an acknowledgment. Frames
+	// are counted by sequence number.
 	maxUnackedFrames = 32
 
 	defaultHeartbeatInterval = 5 * time.Second
@@ -114,8 +116,8 @@ type Session struct {
 	wg          sync.WaitGroup
 }
 
-// NewSession returns a session for a wrapper. It generates the random secret with which the wrapper proves, after
-// reconnecting, that it is the one that was allowed to start a command.
+// NewSession returns a session for a wrapper, with a new random secret. After a reconnect, the secret proves that this
+// is still the same wrapper.
 func NewSession(opts *Options, deps Dependencies, hostInfo HostInfo, log *slog.Logger) *Session {
 	s := &Session{
 		opts:              opts,
@@ -249,9 +251,9 @@ func (s *Session) wakeNoLaterThan(deadline time.Time) {
 	}
 }
 
-// enforceStartWindows stops each run from asking for permission to start once its start window is used up. The start
-// window is the time that a run is allowed for starting. It counts down only while the wrapper is connected to a
-// responsive node that is in contact with the leader.
+// enforceStartWindows gives up on runs that have waited too long for permission to start. The allowed time is called
+// the start window. The window is paused while the wrapper has no healthy connection. A connection is healthy if the
+// node responds and is in contact with the leader.
 func (s *Session) enforceStartWindows() {
 	if s.current != nil && !s.current.unhealthy(s.now) {
 		s.healthyTime += s.now.Sub(s.healthyTimeUpdatedAt)
@@ -287,19 +289,17 @@ func (s *Session) enforceStartWindows() {
 	}
 }
 
-// expireStartWindow stops a run from asking for permission to start, because its time for starting is used up.
+// expireStartWindow gives up on starting a run, because the time allowed for starting has passed.
 //
-// If a start request is still unanswered, the run first waits for the response, for as long as the requested permission
-// would be valid. It waits because a late permission must be declined. Otherwise the cluster keeps showing the command
-// as possibly running.
-//
-// The wait lasts at least startRequestTimeout, so that a wrapper that was paused can read the messages that arrived
-// meanwhile.
+// If a start request is still unanswered, the run first waits for the response. The response may be a late permission
+// to start, which the wrapper must decline. Otherwise the cluster would keep showing the command as possibly running.
 func (s *Session) expireStartWindow(run *localRun) {
 	if !run.windowExpired {
 		run.windowExpired = true
 		run.windowExpiredAt = s.now
 	}
+	// Wait as long as the requested permission would be valid. Wait at least startRequestTimeout, so that a wrapper
+	// that was paused can read the messages that arrived meanwhile.
 	deadline := run.lastRequestAt.Add(saltpeter.MaxExecWithin)
 	if minDeadline := run.windowExpiredAt.Add(startRequestTimeout); deadline.Before(minDeadline) {
 		deadline = minDeadline
@@ -321,11 +321,11 @@ func (s *Session) expireStartWindow(run *localRun) {
 	}
 }
 
-// checkForLostStartGrant asks the leader, through a resume message, whether it granted one of the run's start requests.
-// It also releases the job's lock.
+// checkForLostStartGrant releases the job's lock, and asks the leader whether the run was granted permission to start.
+// It asks with a resume message.
 //
-// A grant (permission to start) may have been lost, or may be committed hours later when the cluster regains quorum.
-// The wrapper must decline such a grant, or the cluster would show the command as possibly running.
+// A grant can exist without the wrapper knowing. The response may have been lost, or a loss of quorum may delay the
+// grant by hours. The wrapper must decline an unused grant, or the cluster would show the command as possibly running.
 func (s *Session) checkForLostStartGrant(run *localRun) {
 	run.releaseJobLock()
 	run.phase = phaseGrantUnknown
@@ -334,8 +334,9 @@ func (s *Session) checkForLostStartGrant(run *localRun) {
 }
 
 // scheduleResumeMessage schedules a resume message, which asks the connected node how to continue the run. It does
-// nothing if that node already accepts the run's updates. It also does nothing if there is no connection, because each
-// new connection sends resume messages anyway.
+// nothing in two cases:
+//   - The node already accepts the run's updates.
+//   - There is no connection. The next connection sends resume messages anyway.
 func (s *Session) scheduleResumeMessage(run *localRun) {
 	if attached := s.current.findAttachedRun(run); attached != nil && !attached.acceptsUpdates {
 		attached.resumeAt = s.now
@@ -361,8 +362,8 @@ func (s *Session) describeOrphanedCommands() string {
 	return "command may still be running: " + strings.Join(descriptions, ", ")
 }
 
-// helloMessage returns the message that opens a connection when the wrapper still wants to start a command. Its type is
-// hello, or wire.TypeWait for a standby wrapper.
+// helloMessage returns the opening message of a connection. A wrapper sends it only if it may still need to start a
+// command. The type is wire.TypeWait for a standby wrapper, and wire.TypeHello otherwise.
 func (s *Session) helloMessage(l *gatewayLink) *wire.Message {
 	if s.standby != nil {
 		return s.standbyHelloMessage(l)

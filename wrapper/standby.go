@@ -15,8 +15,9 @@ const (
 	standbyIdleTimeout = 5 * time.Minute // a standby wrapper exits after this long without a launch
 	standbyStayTimeout = time.Hour       // how long a node's request to stay overrides standbyIdleTimeout
 	maxStandbyRuns     = 200             // hand over after this many runs, because memory use grows
-	// longCommandThreshold is how long a command may run before its standby wrapper hands over to a successor. Killing
-	// the old wrapper then does not affect later launches.
+	// longCommandThreshold is the running time after which a command counts as long. A standby wrapper with a long
+	// command starts a new wrapper to take over future launches. Those launches are then safe if someone kills the old
+	// wrapper.
 	longCommandThreshold = 10 * time.Second
 	binaryCheckInterval  = 5 * time.Second // between checks whether the binary was replaced
 	handoverRetryDelay   = time.Minute     // after a successor failed to start
@@ -67,8 +68,8 @@ type standbyLinkState struct {
 // all other wrappers.
 func (s *standbyState) acceptsLaunches() bool { return s != nil && !s.draining }
 
-// postponeIdleExit keeps an idle standby wrapper from exiting for the next standbyStayTimeout, if a node has asked for
-// that (stayRequested). The receiver may be nil.
+// postponeIdleExit handles a node's request that an idle standby wrapper keep running. If stayRequested is true, the
+// wrapper stays for another standbyStayTimeout. The receiver may be nil.
 func (s *standbyState) postponeIdleExit(stayRequested bool, now time.Time) {
 	if s != nil && stayRequested {
 		s.stayUntil = now.Add(standbyStayTimeout)
@@ -88,9 +89,8 @@ func (s *Session) initStandby() {
 	}
 }
 
-// standbyHelloMessage returns the first message that a standby wrapper sends on each connection (wire.TypeWait). The
-// message tells the node whether the wrapper still accepts launches. As a side effect, l.registered is set to the same
-// value.
+// standbyHelloMessage returns a standby wrapper's first message on a connection (wire.TypeWait). It records whether the
+// wrapper still accepts launches, both in the message and in l.registered.
 func (s *Session) standbyHelloMessage(l *gatewayLink) *wire.Message {
 	msg := s.newMessageWithWrapperIdentity(wire.TypeWait)
 	l.registered = s.standby.acceptsLaunches()
@@ -101,9 +101,8 @@ func (s *Session) standbyHelloMessage(l *gatewayLink) *wire.Message {
 	return msg
 }
 
-// onStandbyAccepted handles a node's acceptance of this standby wrapper. If this wrapper replaces an older one, it
-// tells the older one that it is ready. It then attaches the unfinished runs to the connection, so that they can start
-// or resume.
+// onStandbyAccepted is called when a node has accepted this standby wrapper. It signals readiness to the wrapper being
+// replaced, if any. It then attaches the unfinished runs to the connection, so that they can start or resume.
 func (s *Session) onStandbyAccepted(l *gatewayLink) {
 	if s.deps.Succession != nil {
 		s.deps.Succession.Ready()
@@ -154,12 +153,11 @@ func (s *Session) minionNameIfRenamed() string {
 	return s.deps.Minion.Renamed()
 }
 
-// messageWithRunIdentity returns a copy of msg with the fields that say which run it is about. It is for messages that
-// are sent before the run has permission to start.
+// messageWithRunIdentity returns a copy of msg with the fields that identify the run. Use it until the run has
+// permission to start.
 //
-// An ordinary wrapper sets only the run's number on this connection. A standby wrapper's hello message names no launch,
-// so it also sets the launch ID, the cluster's numbers for the run and the target, and the nonce (the hash of the run's
-// secret).
+// For an ordinary wrapper, the run's number on this connection is enough. A standby wrapper serves many launches, so it
+// adds the launch ID, run number, target index and nonce. The nonce is the hash of the run's secret.
 func (s *Session) messageWithRunIdentity(attached *attachedRun, msg wire.Message) *wire.Message {
 	msg.Run = attached.number
 	if s.standby == nil {
@@ -311,9 +309,10 @@ func (s *Session) maybeSendDrainNotice(l *gatewayLink) {
 	}
 }
 
-// noMoreLaunchesExpected reports whether a standby wrapper has stopped accepting launches, and no launch can still be
-// on its way. If the wrapper had registered for launches with the connected node, that node must first confirm the
-// stop. The wrapper waits at most drainAckTimeout for the confirmation.
+// noMoreLaunchesExpected reports whether a standby wrapper has received its last launch.
+//
+// After the wrapper stops accepting launches, one may still be in transit. So a wrapper that is registered with a node
+// first waits for the node to confirm the stop. The wait lasts at most drainAckTimeout.
 func (s *Session) noMoreLaunchesExpected() bool {
 	standby := s.standby
 	switch {

@@ -87,8 +87,8 @@ func (b *updateBatcher) countQueuedUpdate(size int64) {
 	b.queuedBytes.Add(size)
 }
 
-// releaseUpdateQuota subtracts committed or dropped updates from the totals of uncommitted updates, and returns their
-// bytes to the memory budget that all sessions share.
+// releaseUpdateQuota frees the quota of updates that were committed or dropped. It lowers the batcher's totals, and
+// returns the bytes to the memory budget that all sessions share.
 func (b *updateBatcher) releaseUpdateQuota(updates int, size int64) {
 	b.queuedUpdates.Add(int64(-updates))
 	b.queuedBytes.Add(-size)

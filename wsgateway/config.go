@@ -59,7 +59,8 @@ type IdentityVerifier interface {
 
 // Errors returned by IdentityVerifier.Verify.
 var (
-	// ErrIdentityRefused means that the machine did not make the proof. The rejection is final.
+	// ErrIdentityRefused means that a machine's proof of identity is invalid, for example because the signature is
+	// wrong. The rejection is final.
 	ErrIdentityRefused = errors.New("identity refused")
 	// ErrIdentityUnavailable means that this node cannot get the machine's key. Another node may be able to.
 	ErrIdentityUnavailable = errors.New("identity unavailable")

@@ -67,11 +67,10 @@ func (TrustAllVerifier) Verify(context.Context, string, *wire.IdentityProof, []b
 	return nil
 }
 
-// LocalMachineKeys verifies the identity of simulated machines, no matter which node's host runs them. It checks proofs
-// of kind wire.ProofFileKey.
-//
-// It first tries the keys that the Derived function computes, which are available on every node. It then tries the key
-// files in the Made field. This host generated those files when an older version of Saltpeter launched a wrapper.
+// LocalMachineKeys verifies the identity of simulated machines on any node's host. It checks proofs of kind
+// wire.ProofFileKey against two sources of keys, in order:
+//   - The Derived function computes keys, and works on every node.
+//   - The Made field reads key files. Older versions of Saltpeter generated these files on this host.
 type LocalMachineKeys struct {
 	Derived func(machine string) []ed25519.PublicKey
 	Made    FileKeys

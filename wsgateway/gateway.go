@@ -154,8 +154,8 @@ func (g *Gateway) serveSessions(ctx context.Context, ln net.Listener) error {
 	return err
 }
 
-// Reset closes all sessions, so that every wrapper reconnects and must prove again that it may report on its runs. Call
-// it when what the wrappers know about their runs may be obsolete, such as after the cluster's state was restored.
+// Reset closes all sessions. Every wrapper must then reconnect, and prove again that it may report on its runs. Call it
+// when the wrappers' state may be obsolete, such as after a restore of the cluster.
 func (g *Gateway) Reset() { g.closeAllSessions(errStateReset) }
 
 func (g *Gateway) closeAllSessions(reason *closeError) {

@@ -84,11 +84,10 @@ func parseWrapperInfo(msg *wire.Message) *saltpeter.WrapperInfo {
 	}
 }
 
-// verifyIdentity checks the machine's proof of identity. If it returns false and no error, it has already sent the
-// response: a rejection, or a request to try another node.
+// verifyIdentity checks the machine's proof of identity.
 //
-// In both cases the wrapper needs a new connection to try again. This way, a key that is unavailable is looked up only
-// once per connection.
+// A result of (false, nil) means that the wrapper has already been rejected or told to try another node. The wrapper
+// can retry only on a new connection. This limits each connection to one failed key lookup.
 func (s *session) verifyIdentity(
 	ctx context.Context, msg *wire.Message, transcript func(exporter []byte) []byte,
 ) (ok bool, err error) {
@@ -170,10 +169,8 @@ func toRunEntries(runs []saltpeter.LaunchedRun) []wire.RunAssignment {
 	return entries
 }
 
-// rejectHello rejects a wrapper's opening (hello) message, and tells the wrapper not to repeat it.
-//
-// The connection stays open, subject to the limits for unauthenticated peers. The wrapper may still use it to resume a
-// run from an earlier connection, which needs no accepted hello.
+// rejectHello sends a final rejection of a wrapper's opening (hello) message. The connection stays open, because the
+// wrapper can still resume an earlier run without a hello. The limits for unauthenticated peers continue to apply.
 func (s *session) rejectHello(text string) error {
 	s.gateway.metrics.requests.WithLabelValues("turned down").Inc()
 	s.helloRejected = true

@@ -63,15 +63,14 @@ func (l *handshakeLimitListener) Accept() (net.Conn, error) {
 	return c, err
 }
 
-// countHandshakes is the HTTP server's ConnState hook. It counts each new connection as a handshake in progress, and
-// stops counting it when it is closed. For a connection that is upgraded to a WebSocket, the HTTP handler stops the
-// count instead, by calling releaseHandshakeSlot.
-//
-// The call to handshakeWG.Add can't race with the Wait in serveSessions, because net/http reports every new connection
-// before http.Server.Serve returns.
+// countHandshakes is the HTTP server's ConnState hook. It counts a connection as a handshake in progress from when it
+// opens until it closes. After a WebSocket upgrade, the HTTP handler must end the count itself, with
+// releaseHandshakeSlot.
 func (g *Gateway) countHandshakes(_ net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
+		// This can't race with the Wait in serveSessions, because net/http reports every new connection before
+		// http.Server.Serve returns.
 		g.handshakeWG.Add(1)
 		g.numHandshakes.Add(1)
 	case http.StateClosed:

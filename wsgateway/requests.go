@@ -32,9 +32,9 @@ const (
 	// minRetryDelay is the shortest time that a wrapper waits before it repeats a request. Random jitter of up to the
 	// same amount is added, so that a fleet does not retry all at once.
 	minRetryDelay = 300 * time.Millisecond
-	// requestCost is the extra charge against a session's rate limit (Limits.Rate) for a message that causes a request
-	// to the leader. Requests are expensive, because each becomes a high-priority log entry or a barrier. The requests
-	// of a launch with the maximum number of runs still fit in Limits.Burst.
+	// requestCost is the extra rate-limit charge for a message that needs an answer from the leader (see Limits.Rate).
+	// These messages are expensive, because each causes a high-priority Raft entry or a barrier. The value is low
+	// enough that all requests of the largest launch fit in Limits.Burst.
 	requestCost = 50
 )
 
@@ -187,9 +187,11 @@ func (s *session) requestStartGrant(
 	})
 }
 
-// wrapperIdentityFor returns the identity to send to the leader in requests about the given target, or nil if there is
-// none. Most wrappers have one identity, from their opening (hello) message. Standby wrappers, and wrappers that
-// resumed a run, have one per target.
+// wrapperIdentityFor returns the identity that the wrapper uses for the given target, or nil if there is none. Requests
+// to the leader include this identity.
+//
+// Most wrappers have a single identity, from their opening (hello) message. A standby wrapper has one per target, and
+// so does a wrapper that resumed a run.
 func (s *session) wrapperIdentityFor(target *sessionTargetState) *wrapperIdentity {
 	switch {
 	case target == nil:
@@ -204,8 +206,8 @@ func (s *session) wrapperIdentityFor(target *sessionTargetState) *wrapperIdentit
 
 var errGrantWithoutSpec = errors.New("grant without a spec")
 
-// handleResume responds to a wrapper that has reconnected and wants to continue a run. No hello message is needed,
-// because the wrapper presents its secret, which only the wrapper that was granted the start knows.
+// handleResume responds to a wrapper that has reconnected and wants to continue a run. The message contains the
+// wrapper's secret, which proves that this wrapper got permission to start. No hello message is needed first.
 func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	if msg.RunNum == 0 || len(msg.Secret) < minSecretLen || len(msg.Secret) > maxSecretLen {
 		return newMalformedMessageError("resume without run or secret")
@@ -253,18 +255,16 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 		"another wrapper holds this target, or it can no longer start: "+resp.State.String())
 }
 
-// acceptGrantHolder records that this session's wrapper has permission (the grant) to run the target's command, and
-// tells the wrapper so. If the command has not started, the wrapper gets a "grant" message. Otherwise it gets the
-// sequence number from which to continue its updates.
-//
-// The permission is recorded and the message is queued under one lock, so that a kill message can't overtake that
-// message.
+// acceptGrantHolder records that this session's wrapper has permission (the grant) to run the target's command. It then
+// notifies the wrapper. Before the command has started, it sends a "grant" message. After the start, it sends the
+// sequence number of the next expected update.
 func (s *session) acceptGrantHolder(
 	target *sessionTargetState, nonce saltpeter.Nonce, requestNum uint32, resp *saltpeter.ResumeResponse,
 ) error {
 	for _, other := range s.gateway.registerTarget(target) {
 		other.session.releaseSupersededTarget(other, nonce)
 	}
+	// Record the grant and queue the response under one lock, so that a kill message can't overtake the response.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	wasReady := target.queued && target.inFlight == nil

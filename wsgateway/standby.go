@@ -40,8 +40,8 @@ const (
 	maxStandbySilence = 10 * time.Second
 	// maxStandbyRequests limits the concurrent requests of one standby wrapper.
 	maxStandbyRequests = 256
-	// rejectedRunTTL is how long a session remembers a rejected run, so that the wrapper can still report that it did
-	// not start the command.
+	// rejectedRunTTL is how long a session remembers a rejected run. During this time, the wrapper can still report the
+	// command as not started.
 	rejectedRunTTL = time.Minute
 	// keyRetryDelay is the time until a machine's key is checked again after a failed check.
 	keyRetryDelay = time.Minute
@@ -189,9 +189,11 @@ func (sb *standbyWrapperSession) recordMessageArrival() {
 	}
 }
 
-// rateLimitCost returns how much a request counts against the session's rate limit. That is normally requestCost. It is
-// only 1 for a standby wrapper's request to start a run that the gateway has sent it, because the gateway caused that
-// request. The receiver may be nil.
+// rateLimitCost returns how much a request counts against the session's rate limit, normally requestCost. The receiver
+// may be nil.
+//
+// When the gateway sends a run to a standby wrapper, it expects one start request in return. An expected request costs
+// only 1.
 func (sb *standbyWrapperSession) rateLimitCost(msg *wire.Message) float64 {
 	if sb == nil || msg.Type != wire.TypeStart || sb.unrequestedRuns.Load() <= 0 {
 		return requestCost
@@ -222,11 +224,10 @@ func (sb *standbyWrapperSession) runRequestAsync(ctx context.Context, doRequest 
 	return nil
 }
 
-// targetForMessage returns the target that a "start" or "locked" message is about, or nil if there is none.
+// targetForMessage returns the target that a "start" or "locked" message refers to, or nil if there is none.
 //
-// An ordinary wrapper's message has only the number under which the gateway announced the run on this session. A
-// standby (pre-started) wrapper's message also names the launch, run and target. In that case the target is added to
-// the session if it is new.
+// An ordinary wrapper refers to a known target by its number on this session. A standby (pre-started) wrapper
+// identifies the target in full. If that target is new, it is added to the session.
 func (s *session) targetForMessage(msg *wire.Message) (*sessionTargetState, error) {
 	standby := s.standby
 	if standby == nil || msg.RunNum == 0 {
@@ -263,11 +264,13 @@ func (sb *standbyWrapperSession) hasUsedWireNumber(ordinal int) bool {
 	return sb != nil && ordinal < sb.nextOrdinal
 }
 
-// pruneObsoleteTargets removes and returns the targets that a standby wrapper's session no longer needs, because they
-// are finished or were rejected long ago. The caller must hold s.mu.
+// pruneObsoleteTargets removes and returns the obsolete targets of a standby wrapper's session. Call it with s.mu held,
+// before adding a new target. The arguments are the new target's session number and reference.
 //
-// ref identifies a target that the caller is about to add, and ordinal is its number on this session. If the session
-// has the same target under an older number, that entry is removed too, unless it has permission to run.
+// These targets are obsolete:
+//   - finished targets
+//   - targets that were rejected long ago
+//   - an older entry for the new target, unless that entry has permission to run
 func (s *session) pruneObsoleteTargets(ordinal int, ref saltpeter.TargetRef) (pruned []*sessionTargetState) {
 	if s.standby == nil {
 		return nil
@@ -316,9 +319,8 @@ func (sb *standbyWrapperSession) currentKeyFingerprint() string {
 	return sb.session.gateway.cfg.KeyMark(sb.info.Machine)
 }
 
-// isKeyStillAccepted reports whether the machine's key is still accepted, which a standby wrapper needs to start
-// commands. It verifies the key again if the fingerprint has changed or the key was revoked at the last check. A nil
-// receiver returns true.
+// isKeyStillAccepted reports whether the machine's key is still accepted. A standby wrapper may start commands only
+// with an accepted key. A positive result is reused until the key's fingerprint changes. A nil receiver returns true.
 func (sb *standbyWrapperSession) isKeyStillAccepted(ctx context.Context) (bool, error) {
 	if sb == nil {
 		return true, nil

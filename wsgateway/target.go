@@ -53,8 +53,8 @@ type sessionTargetState struct {
 	killGrace     time.Duration
 }
 
-// deferredOutputDelay is how long the gateway stops forwarding a target's output and result after the leader has asked
-// for them to be sent later. The pause applies however quickly the wrapper resends them.
+// deferredOutputDelay is the pause after the leader answers a target's updates with "send later". During the pause, the
+// gateway does not forward the target's output or result, even if the wrapper resends them.
 const deferredOutputDelay = time.Second
 
 func (t *sessionTargetState) isOutputPaused() bool {
@@ -112,9 +112,9 @@ func (t *sessionTargetState) acceptUpdateIfInSequence(update *saltpeter.Update) 
 	return false
 }
 
-// setGrantHolder records that the wrapper with the given nonce has permission to run the target. It drops and
-// returns the pending updates, because the wrapper will resend everything from expectedSeq, the next sequence number
-// that the replicated state expects.
+// setGrantHolder records that the wrapper with the given nonce has permission to run the target. expectedSeq is the
+// next sequence number that the cluster expects. The wrapper will resend all updates from that number on, so the
+// pending updates are dropped and returned.
 func (t *sessionTargetState) setGrantHolder(nonce saltpeter.Nonce, expectedSeq uint64) (dropped []saltpeter.Update) {
 	if t.holdsGrant && t.nonce == nonce && expectedSeq == 0 {
 		return nil // a repeated grant on the session that already holds it
@@ -130,8 +130,9 @@ func (t *sessionTargetState) setGrantHolder(nonce saltpeter.Nonce, expectedSeq u
 	return dropped
 }
 
-// applyReportResponse updates the target with the leader's response to a Report call. It drops and returns the pending
-// updates that the leader would not accept or that the wrapper has to resend.
+// applyReportResponse updates the target with the leader's response to a Report call. The response can make pending
+// updates useless, for example if the target has ended or the wrapper must resend. Those updates are dropped and
+// returned.
 func (t *sessionTargetState) applyReportResponse(resp *saltpeter.ReportResponse) (dropped []saltpeter.Update) {
 	var sentNext uint64
 	for i := range t.inFlight {

@@ -119,17 +119,14 @@ func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpet
 
 // authorizeUpdate reports whether this session may send an update for the target. The caller must hold s.mu.
 //
-// Normally the session needs the permission to start the target's command. Without it, the session may send only a
-// "declined" update, which says that the command never started. This exception is for a wrapper that got permission on
-// an earlier connection, and was rejected after it reconnected. Its update makes the outcome "not started" (254)
-// instead of "lost" (253).
-//
-// Such an update is forwarded with the nonce that identifies the wrapper, which the machine has signed. The replicated
-// state accepts the update only if the permission was issued for that nonce.
+// Most updates require the permission to start the target's command. The exception is a "declined" update, which says
+// that the command never started.
 func (s *session) authorizeUpdate(target *sessionTargetState, update *saltpeter.Update) bool {
 	if target.holdsGrant || target.superseded {
 		return true
 	}
+	// A wrapper may get permission on one connection, and then be rejected after it reconnects. Its "declined" update
+	// makes the outcome "not started" (254) instead of "lost" (253).
 	if update.Kind != saltpeter.UpdateDeclined || !s.runsSent {
 		return false
 	}
@@ -137,6 +134,8 @@ func (s *session) authorizeUpdate(target *sessionTargetState, update *saltpeter.
 	if wrapper == nil {
 		return false
 	}
+	// The nonce identifies the wrapper, and the machine has signed it. The replicated state accepts the update only if
+	// the permission was issued for this nonce.
 	target.nonce = wrapper.nonce
 	return true
 }
@@ -230,11 +229,10 @@ func (s *session) rejectUpdates(target *sessionTargetState, reason string) {
 	s.shutdownOnError(s.sendLocked(&wire.Message{Type: wire.TypeRefused, Run: target.ordinal, Text: reason}))
 }
 
-// releaseUpdateQuota stops counting committed or dropped updates against the session's and the gateway's limits on
-// uncommitted updates. The caller must hold s.mu.
+// releaseUpdateQuota frees the session and gateway quota of updates that were committed or dropped. The caller must
+// hold s.mu.
 //
-// It does not change the batcher's count of updates that are ready for the next batch. The caller must already have
-// done that, with adjustPendingBatchSize.
+// The size of the next batch is tracked separately. The caller must first correct it with adjustPendingBatchSize.
 func (s *session) releaseUpdateQuota(updates []saltpeter.Update) {
 	if len(updates) == 0 {
 		return
@@ -249,11 +247,11 @@ func (s *session) releaseUpdateQuota(updates []saltpeter.Update) {
 	sleep.NotifyNonBlocking(s.updatesReleased)
 }
 
-// releaseSupersededTarget detaches a target from this session, because its wrapper has reconnected on a newer session.
-// The nonce identifies that wrapper. Nothing happens unless this session holds the permission to run the target under
-// the same nonce.
+// releaseSupersededTarget detaches a target from this session after the wrapper has reconnected on a newer session. If
+// this was the session's last target with permission to run, the session is closed.
 //
-// The session is then closed, unless it still has permission to run another target.
+// The nonce identifies the reconnected wrapper. The target is detached only if its permission to run belongs to that
+// wrapper.
 func (s *session) releaseSupersededTarget(target *sessionTargetState, nonce saltpeter.Nonce) {
 	s.mu.Lock()
 	if !target.holdsGrant || target.nonce != nonce {
@@ -270,8 +268,8 @@ func (s *session) releaseSupersededTarget(target *sessionTargetState, nonce salt
 	}
 }
 
-// forwardKill records a committed kill request, and sends it to the wrapper if the wrapper has permission to run the
-// target (the grant). If the wrapper is still waiting for the grant, the kill request is sent with the grant.
+// forwardKill passes a committed kill request to the target's wrapper. If the wrapper is still waiting for permission
+// to start, the request is saved and sent with the permission.
 func (s *session) forwardKill(target *sessionTargetState, grace time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -114,11 +114,13 @@ func (s *session) writeAll(messages [][]byte, closeErr *closeError) error {
 	return nil
 }
 
-// takeOutgoingMessages removes and returns the messages that are due to be written, and the close reason if the session
-// is closing. The caller must hold s.mu.
+// takeOutgoingMessages removes and returns the messages that are ready to be written. If the session is closing, it
+// also returns the reason. The caller must hold s.mu.
 //
-// Queued messages come first, then each run's latest resend request ("expect") and acknowledgment, then the response to
-// the latest heartbeat. Acknowledgments are cumulative, so at most one is needed per commit.
+// The messages are in this order:
+//   - the queued messages
+//   - each run's latest resend request and acknowledgment (acknowledgments are cumulative)
+//   - the response to the latest heartbeat
 func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 	messages := s.outbox
 	s.outbox = nil

@@ -188,10 +188,11 @@ func summarizeErrors(errs []error) error {
 	return fmt.Errorf("%w (and %d more failed)", errs[0], len(errs)-1)
 }
 
-// Place returns the key that determines which standby wrappers (wrappers started ahead of time) can run the job. Jobs
-// with the same key share those wrappers. The key includes the host name, because simulated machines belong to one
-// host. It also depends on the set of machines, so that the wrapper of a removed machine gets no more launches. It
+// Place returns a key for sharing standby (pre-started) wrappers: jobs with the same key use the same wrappers. It
 // implements scheduler.Prestarter.
+//
+// The key includes the host name, because simulated machines belong to one host. The key also changes whenever the set
+// of machines changes. This keeps launches from going to the wrapper of a removed machine.
 func (l *Launcher) Place(job *saltpeter.Job) string {
 	host, err := os.Hostname()
 	if err != nil {
@@ -278,9 +279,8 @@ func (l *Launcher) wrapperCommand(ctx context.Context, path string, args []strin
 	return cmd
 }
 
-// findWrapper returns the location of a job's wrapper binary, which is normally the given path. If the binary is
-// missing and the path is one of the two standard install locations, it tries the other one. After that, it tries the
-// directory of the running executable.
+// findWrapper returns the location of a job's wrapper binary. A custom path is returned unchanged. For a standard
+// install path, it searches both standard locations, and then the directory of the running executable.
 func findWrapper(path string) string {
 	first, second := saltpeter.WrapperSearchPaths(path)
 	candidates := []string{first, second}

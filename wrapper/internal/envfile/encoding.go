@@ -7,10 +7,11 @@ import "strings"
 // All other input is converted to one rune per byte, because the parser rejects invalid UTF-8, whereas a shell takes it
 // literally.
 const (
-	// carriageReturn replaces \r, which the parser reads as a space. Its low byte is \r.
+	// carriageReturn is a placeholder for \r during parsing, because the shell parser would treat \r as a space.
+	// Decoding keeps only the low byte of each rune, which turns U+010D back into \r.
 	carriageReturn = "\u010d"
-	// twoBackslashes replaces \\. After that sequence, the parser would overlook a third backslash that continues the
-	// line.
+	// twoBackslashes is a placeholder for \\ during parsing. It works around a flaw in the shell parser: in a line that
+	// ends with three backslashes, the parser misses the line continuation.
 	twoBackslashes = "\u015c"
 )
 
@@ -24,9 +25,8 @@ func encodeForShellParser(text string) string {
 	return strings.NewReplacer("\r", carriageReturn, `\\`, twoBackslashes).Replace(b.String())
 }
 
-// decodeParsedValue converts a parsed variable's value back to its original bytes. It reverses encodeForShellParser,
-// which turned each byte into one rune. It does not restore double backslashes, so the caller must already have
-// replaced their placeholder, twoBackslashes.
+// decodeParsedValue converts a parsed variable's value back to its original bytes, one byte per rune. It reverses
+// encodeForShellParser, except for the twoBackslashes placeholder. The caller must replace that placeholder first.
 func decodeParsedValue(text string) string {
 	b := make([]byte, 0, len(text))
 	for _, r := range text {

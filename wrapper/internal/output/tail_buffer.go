@@ -18,7 +18,8 @@ type ringBuffer struct {
 	marks      []writeTimestamp // when bytes were written, oldest first
 }
 
-// writeTimestamp records the time at which the stream was written, from a given offset onward.
+// writeTimestamp records when the output at a given offset was written. The time applies to all bytes up to the next
+// writeTimestamp.
 type writeTimestamp struct {
 	offset int64
 	atMS   uint64 // since the command started

@@ -241,8 +241,8 @@ func lockAndWritePID(f *os.File, path string, claimant lockOwner) (lockOwner, er
 	return claimant, nil
 }
 
-// releaseLockFile releases the flock on f. First it removes the lock file and the file with the owner's details, unless
-// another process has taken them over.
+// releaseLockFile removes the lock file and its companion owner file, and then releases the flock on f. If another
+// process has replaced either file, that file is left alone.
 func releaseLockFile(path string, f *os.File, self lockOwner, remove func(string) error) {
 	if owner, _ := readOwnerFile(path); owner == self {
 		os.Remove(path + ownerFileSuffix)

@@ -61,9 +61,11 @@ func (o lockOwner) writeOwnerFile(path string) {
 	}
 }
 
-// canReplaceOwnerFile reports whether the file at path may be overwritten with the details of a lock's owner. That is
-// allowed if the file already seems to hold such details, or if it can't be opened, for example because it is missing
-// or a symlink.
+// canReplaceOwnerFile reports whether the file at path may be overwritten with the details of a lock's owner. This
+// protects unrelated files that happen to have the same name.
+//
+// It returns true if the content looks like an owner file. It also returns true if the file can't be opened, for
+// example because it is missing or a symlink.
 func canReplaceOwnerFile(path string) bool {
 	f, err := os.OpenFile(path, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {

@@ -13,12 +13,12 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
-// openRootOnlyLockFile opens or creates a lock file that only root can lock, in a world-writable directory such as
-// /tmp. It replaces anything that another user has put at path, which could otherwise keep root's jobs from running.
+// openRootOnlyLockFile opens or creates a lock file that only root can lock. It is for world-writable directories such
+// as /tmp. Another user could block root's jobs by putting a file at path, so files of other users are replaced.
 //
-// During the call it locks guardPath, a file that only root can open. This keeps two wrappers from creating the lock
-// file at once and mistaking each other's file for another user's.
+// guardPath must name a file that only root can open. It is locked to serialize calls across wrappers.
 func openRootOnlyLockFile(path, guardPath string) (*os.File, error) {
+	// Without the guard, two wrappers could create the lock file at once, and each could replace the other's file.
 	guard, err := os.OpenFile(guardPath, unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC, 0o600)
 	if err != nil {
 		return nil, err

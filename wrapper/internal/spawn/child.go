@@ -49,10 +49,10 @@ func ChildProcessMain(bootTime func() time.Duration) int {
 	return 1
 }
 
-// CloseExtraFilesOnExec marks all file descriptors except stdin, stdout and stderr as close-on-exec, so that commands
-// don't inherit them. That includes descriptors that the wrapper's callers have leaked. It also includes the pipe on
-// which a child reports its status: the parent learns that the command has started when the exec closes that pipe.
+// CloseExtraFilesOnExec marks all file descriptors except stdin, stdout and stderr as close-on-exec. This keeps
+// commands from inheriting descriptors, including any that were leaked to the wrapper.
 func CloseExtraFilesOnExec() {
+	// The parent learns that the command has started when the exec closes the status pipe.
 	syscall.CloseOnExec(childStatusFD)
 	fds, err := os.ReadDir("/proc/self/fd")
 	if err != nil {

@@ -239,8 +239,9 @@ func (e *LocalExecutor) startWaitingWrapperCopy(params execParams) (Process, err
 
 // newOutputPipe returns a pipe for a command's output.
 //
-// The pipe is world-writable so that the command can open /dev/stderr as any user: that reopens the pipe and checks its
-// mode. Processes that have not inherited the pipe still can't reach it.
+// The pipe is world-writable, so that a command can open /dev/stderr as any user. Opening /dev/stderr reopens the pipe,
+// and the kernel then checks its permissions. The mode is safe, because only processes that inherit the pipe can reach
+// it.
 func newOutputPipe() (reader, writer *os.File, err error) {
 	if reader, writer, err = os.Pipe(); err != nil {
 		return nil, nil, err
@@ -321,11 +322,8 @@ type localProcess struct {
 func (p *localProcess) PID() int      { return p.proc.Pid }
 func (p *localProcess) Start() uint64 { return p.startTime }
 
-// Exec implements Process.
-//
-// If the child is a waiting copy of the wrapper, it reports "ready" on a pipe just before the exec, and writes an error
-// there if the exec fails. So the command counts as started if the pipe closes after "ready" with no error. A child
-// that was killed just before the exec looks the same, and counts as started too.
+// Exec implements Process. It lets the waiting child process run the command. A child that is killed just before its
+// exec may still count as started.
 func (p *localProcess) Exec(deadline time.Duration) error {
 	if p.suspended != nil {
 		return p.suspended.exec(deadline)
@@ -338,6 +336,8 @@ func (p *localProcess) Exec(deadline time.Duration) error {
 	p.params.Env = nil
 	_, writeErr := p.control.Write(encoded)
 	p.control.Close()
+	// The child writes "ready" just before the exec, and an error if the exec fails. So the command has started if the
+	// pipe closes right after "ready". A child that was killed at that point looks the same.
 	text, err := io.ReadAll(io.LimitReader(p.status, 4096))
 	reason, ready := strings.CutPrefix(string(text), statusReady)
 	switch {

@@ -97,7 +97,8 @@ type stateRunResult struct {
 	exitCode int
 }
 
-// interruptedResult keeps an interrupted state run from looking like one that changed nothing.
+// interruptedResult is the result of a job that was stopped while applying Salt states. It has an explicit error line,
+// because empty output would suggest that nothing was changed.
 var interruptedResult = stateRunResult{
 	lines: []string{saltstate.ErrorLine("stopped before Salt answered: " +
 		"it was applying states, or waiting for another state run or for the master")},

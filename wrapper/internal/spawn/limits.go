@@ -108,8 +108,8 @@ func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.CommandSpec
 	return nil
 }
 
-// cgroupControllerTimeout is how long systemd may take to move a process in all cgroup hierarchies, on systems that
-// have a separate hierarchy for each controller.
+// cgroupControllerTimeout is how long to wait for a cgroup limit to take effect on a process. Some systems have one
+// cgroup hierarchy per controller, and systemd needs time to update them all.
 const cgroupControllerTimeout = 500 * time.Millisecond
 
 // awaitCgroupController waits until the kernel enforces the limits of a cgroup controller on the process.

@@ -10,11 +10,11 @@ import (
 // utf8Locale is the variable that commands get if their environment selects no character encoding.
 const utf8Locale = "LC_CTYPE=C.UTF-8"
 
-// withUTF8Locale returns env with LC_CTYPE set to C.UTF-8. It returns env unchanged if LC_ALL is set, or if the
-// selected locale is neither C nor POSIX.
+// withUTF8Locale returns env with LC_CTYPE=C.UTF-8 in place of the default locale (unset, C or POSIX). It changes
+// nothing if LC_ALL is set, or if C.UTF-8 is not installed.
 //
-// Commands rely on this locale to sort, count and print non-ASCII text. They got it from the older Python wrapper,
-// because Python turns the LC_CTYPE=C that Salt sets into C.UTF-8 (PEP 538).
+// Commands need this locale to sort, count and print non-ASCII text. The older Python wrapper provided it implicitly:
+// Salt sets LC_CTYPE=C, and Python turns that into C.UTF-8 (PEP 538).
 func withUTF8Locale(env []string) []string {
 	// Commands would print warnings about a locale that is not installed.
 	if _, err := os.Stat("/usr/lib/locale/C.utf8"); err != nil {

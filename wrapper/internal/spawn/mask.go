@@ -42,7 +42,8 @@ func maskSecrets(p Process, secrets map[string]string) Process {
 	return &secretMaskingProcess{Process: p, secretMasker: secretMasker{matcher: newPatternMatcher(lines)}}
 }
 
-// maskableLines returns the lines of the secrets that are long enough to mask, without the spaces around them.
+// maskableLines splits the secrets into lines and trims the spaces around each line. It omits lines that are too short
+// to mask.
 func maskableLines(secrets map[string]string) (lines []string) {
 	for _, value := range secrets {
 		for line := range strings.Lines(value) {
@@ -72,7 +73,7 @@ type secretMaskingWriter struct {
 // Write implements io.Writer.
 func (w *secretMaskingWriter) Write(p []byte) (int, error) { return len(p), w.writeMasked(p, false) }
 
-// flush writes the bytes that were held back because a secret might have begun there.
+// flush writes any buffered bytes. Write buffers trailing bytes that could be the start of a secret.
 func (w *secretMaskingWriter) flush() error { return w.writeMasked(nil, true) }
 
 func (w *secretMaskingWriter) writeMasked(p []byte, isLast bool) error {
@@ -120,8 +121,8 @@ func (m *secretMasker) add(part []byte, isLast bool) {
 	m.maskAndFlushOutput(endOffset)
 }
 
-// scanForSecrets appends newly read output to m.pending, and records the occurrences of secrets that end in that
-// output.
+// scanForSecrets appends new output to m.pending, and records the position of each secret that it finds. A secret may
+// have begun in earlier output.
 func (m *secretMasker) scanForSecrets(output []byte) {
 	m.pending = append(m.pending, output...)
 	for _, c := range output {
@@ -146,8 +147,8 @@ func (m *secretMasker) addMatch(match outputRange) {
 	m.matches = append(m.matches, match)
 }
 
-// maskAndFlushOutput moves the buffered output before endOffset to m.ready, and replaces the secrets in it with ***.
-// The caller must ensure that no secret found later can start before endOffset.
+// maskAndFlushOutput moves the buffered output up to endOffset to m.ready, with each secret replaced by ***. endOffset
+// must not be past the start of a partly received secret.
 func (m *secretMasker) maskAndFlushOutput(endOffset int64) {
 	offset := m.bytesRead - int64(len(m.pending))
 	for len(m.matches) > 0 && m.matches[0].start < max(endOffset, offset) {

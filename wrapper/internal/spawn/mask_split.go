@@ -2,7 +2,8 @@ package spawn
 
 import "github.com/syscollective/saltpeter/internal/plain"
 
-// maxSplitSecretBytes limits the output that is held back because a split secret may begin there.
+// maxSplitSecretBytes limits how much output is buffered while matching a split secret. A secret is split if it has
+// invisible bytes, such as color codes, between its characters.
 const maxSplitSecretBytes = 1 << 20
 
 // splitSecretFinder finds secrets that have invisible bytes between their characters, such as grep's color codes or the
@@ -16,10 +17,10 @@ type splitSecretFinder struct {
 	offsets []int64
 }
 
-// scan processes the byte c, which is at the given offset in the stream. If c completes a secret that is interrupted by
-// invisible bytes, scan returns the secret's range and true.
+// scan feeds the finder the next byte, c, at the given stream offset. If c completes a split secret, scan returns the
+// secret's range and true. A secret is split if it has invisible bytes between its characters.
 //
-// rawState is the state that m reached on the unfiltered stream, up to but not including c.
+// rawState is the matcher's state after all earlier bytes, visible or not.
 func (f *splitSecretFinder) scan(m *patternMatcher, rawState int32, c byte, offset int64) (outputRange, bool) {
 	wasHidden := f.lastWasHidden
 	f.lastWasHidden = f.isInvisible(c)
@@ -45,8 +46,8 @@ func (f *splitSecretFinder) isInvisible(c byte) bool {
 	return f.escapes.Scan(c) || c == 0x7f || (c < ' ' && (c < '\t' || c > '\r'))
 }
 
-// advance adds the visible byte c to a partial match of a secret that invisible bytes have interrupted. If c completes
-// the secret, advance returns the secret's range and true.
+// advance extends the current partial match of a secret by the visible byte c. If the match is now complete, it returns
+// the secret's range and true.
 func (f *splitSecretFinder) advance(m *patternMatcher, c byte, offset int64) (match outputRange, found bool) {
 	f.state = m.nextState(f.state, c)
 	f.offsets = append(f.offsets, offset)

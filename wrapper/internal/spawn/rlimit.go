@@ -19,8 +19,8 @@ type prlimitFunc func(pid, resource int, limit, old *unix.Rlimit) error
 
 // setRlimit sets both the soft and the hard value of one resource limit of a process.
 //
-// Linux does not allow an unlimited number of open files, so "unlimited" becomes the highest possible value for that
-// limit. This is fs.nr_open, or the current hard limit if the wrapper lacks CAP_SYS_RESOURCE.
+// Linux does not allow an unlimited number of open files. For open files, "unlimited" therefore becomes the kernel's
+// maximum, fs.nr_open. Without CAP_SYS_RESOURCE, it becomes the current hard limit.
 func setRlimit(pid int, limit rlimit, prlimit prlimitFunc) error {
 	resource := rlimitResources[limit.Name]
 	set := func(value uint64) error { return prlimit(pid, resource, &unix.Rlimit{Cur: value, Max: value}, nil) }

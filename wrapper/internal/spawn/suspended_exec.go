@@ -130,13 +130,13 @@ func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started c
 	}
 }
 
-// threadBoundPath returns another path to the same file, which works only while the calling thread is alive. The new
-// path leads through the thread's directory in /proc. The given path must be absolute.
+// threadBoundPath returns an alias for an absolute path. The alias leads through the calling thread's directory in
+// /proc, so it stops working when the thread dies.
 //
-// Commands are executed through such a path, so that the exec fails if the wrapper is killed just after the fork.
-// Otherwise init would inherit the child and become its tracer, and the command would stay stopped forever.
+// This protects commands that start stopped under ptrace. If the wrapper is killed just after the fork, executing the
+// alias fails. With the plain path, init would become the tracer, and the command would stay stopped forever.
 //
-// Do not call it on the main thread, whose /proc directory exists until the wrapper has been reaped.
+// Do not call it on the main thread. That thread's /proc directory remains until the wrapper is reaped.
 func threadBoundPath(path string) string {
 	return fmt.Sprintf("/proc/%d/task/%d/../../../..%s", os.Getpid(), unix.Gettid(), path)
 }
