@@ -166,7 +166,7 @@ func (a *API) Ping(ctx context.Context, ping Ping, answered func(minion string))
 	wanted := stringSet(ping.Minions)
 	pending := make(map[string]bool, len(ping.Minions))
 	jid := "" // Salt chooses the job ID of the first publish, and the others reuse it
-	for _, target := range ping.publishTargets() {
+	for _, target := range ping.splitIntoSaltTargets() {
 		resp, err := a.publish(ctx, &Publication{Target: target, Function: "test.ping"}, jid)
 		if err != nil {
 			return err
@@ -243,7 +243,7 @@ func (a *API) Returns(ctx context.Context, id saltpeter.LaunchID, minions []stri
 // fetchJobReturns returns all results of a Salt job from the master's job cache, sorted by minion.
 func (a *API) fetchJobReturns(ctx context.Context, jid string) ([]Return, error) {
 	var resp struct{ Result map[string]json.RawMessage }
-	fields := addRunnerFields("jobs.list_job", map[string]any{"jid": jid})
+	fields := addSaltRunnerFields("jobs.list_job", map[string]any{"jid": jid})
 	if err := a.call(ctx, &apiRequest{fields: fields, result: &resp, unknownOutcomeErr: ErrUnreachable}); err != nil {
 		return nil, err
 	}
@@ -265,16 +265,17 @@ func decodeJobResult(minion string, raw json.RawMessage) Return {
 	return r.decode()
 }
 
-// addRunnerFields adds the fields that make a salt-api request call the given Salt runner (a function that runs on the
-// master). It returns the same map.
-func addRunnerFields(function string, fields map[string]any) map[string]any {
+// addSaltRunnerFields adds the fields that make a salt-api request call the given Salt runner (a function that runs on
+// the master). It returns the same map.
+func addSaltRunnerFields(function string, fields map[string]any) map[string]any {
 	fields["client"], fields["fun"] = "runner", function
 	return fields
 }
 
-// callWheel calls a Salt wheel function, which runs on the master itself, and decodes its return value into result.
-// Salt signals a failed function by returning a string instead of the expected value; callWheel then returns an error.
-func (a *API) callWheel(
+// callSaltWheelFunction calls a Salt wheel function, which runs on the master itself, and decodes its return value into
+// result. Salt signals a failed function by returning a string instead of the expected value; callSaltWheelFunction
+// then returns an error.
+func (a *API) callSaltWheelFunction(
 	ctx context.Context, fun string, fields map[string]any, timeout time.Duration, result any,
 ) error {
 	fields["client"], fields["fun"] = "wheel", fun

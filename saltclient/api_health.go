@@ -93,14 +93,14 @@ func (a *API) fetchMasterInfo(ctx context.Context, perms []string) (health Healt
 		notes = append(notes, text)
 	}
 	var keys struct{ Minions []string }
-	err := a.callWheel(ctx, "key.list_all", map[string]any{}, a.opts.Limit, &keys)
+	err := a.callSaltWheelFunction(ctx, "key.list_all", map[string]any{}, a.opts.Limit, &keys)
 	noteFailure(err, "accepted keys can't be counted: no permission for wheel key.list_all, or no answer")
 	health.Minions = len(keys.Minions)
 	// A denied call exposes the login's secrets on the master's event bus, so only make calls that are certainly
 	// allowed. Users should not grant config.get and salt.cmd just to see a version, because both are very powerful.
 	if slices.Contains(perms, "@runner") {
 		callRunner := func(fun, arg string, result any) error {
-			fields := addRunnerFields(fun, map[string]any{"arg": []string{arg}})
+			fields := addSaltRunnerFields(fun, map[string]any{"arg": []string{arg}})
 			return a.call(ctx, &apiRequest{fields: fields, result: result, unknownOutcomeErr: ErrUnreachable})
 		}
 		hasDataCache := true

@@ -141,7 +141,7 @@ func isCompoundSafeWord(text string) bool {
 func (a *API) minionsInMasterCache(ctx context.Context, function string, e Expression) ([]string, error) {
 	var entries map[string]json.RawMessage
 	req := &apiRequest{
-		fields:            addTargetFields(e, addRunnerFields(function, map[string]any{})),
+		fields:            addTargetFields(e, addSaltRunnerFields(function, map[string]any{})),
 		result:            &entries,
 		unknownOutcomeErr: ErrUnreachable,
 		timeout:           e.apiTimeout(),

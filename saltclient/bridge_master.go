@@ -94,7 +94,7 @@ func (b *Bridge) Ping(ctx context.Context, ping Ping, answered func(minion strin
 	pending := make(map[string]bool, len(ping.Minions))
 	replies, unsubscribe := b.returns.subscribe(jid, wanted)
 	defer unsubscribe()
-	for _, target := range ping.publishTargets() {
+	for _, target := range ping.splitIntoSaltTargets() {
 		expected, err := b.publish(ctx, jid, &Publication{Target: target, Function: "test.ping", Output: 1})
 		if err != nil {
 			return err
@@ -136,7 +136,7 @@ func (b *Bridge) Returns(
 	ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int,
 ) ([]Return, error) {
 	jid := id.String()
-	err := b.fetchReturns(ctx, jid, b.returns.beginJobCacheLookup(jid, minions, time.Now()), outputLimit)
+	err := b.fetchReturns(ctx, jid, b.returns.takeMinionsDueForLookup(jid, minions, time.Now()), outputLimit)
 	return b.returns.returnsForMinions(jid, minions), err
 }
 

@@ -142,11 +142,11 @@ func (c *returnCache) addReturn(jid string, raw rawMinionReturn) {
 	c.evict()
 }
 
-// beginJobCacheLookup returns the minions whose results are still missing from c. The caller must then fetch those
+// takeMinionsDueForLookup returns the minions whose results are still missing from c. The caller must then fetch those
 // results from the Salt master's job cache.
 //
 // Lookups are rate-limited per job. If it is too early for another lookup, the result is nil.
-func (c *returnCache) beginJobCacheLookup(jid string, minions []string, now time.Time) (missing []string) {
+func (c *returnCache) takeMinionsDueForLookup(jid string, minions []string, now time.Time) (missing []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	job := c.getOrAddJob(jid)

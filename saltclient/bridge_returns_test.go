@@ -82,7 +82,7 @@ func TestReturnCacheIsBounded(t *testing.T) {
 		cache.addReturn("one job", big)
 	}
 	cached := cache.returnsForMinions("one job", all)
-	missing := cache.beginJobCacheLookup("one job", all, now)
+	missing := cache.takeMinionsDueForLookup("one job", all, now)
 	if cache.bytes > cache.maxBytes || len(cached) < 50 || len(cached)+len(missing) != len(all) {
 		t.Errorf("oversized job: %d bytes, %d cached, %d missing; want 50+ within maxBytes, rest missing",
 			cache.bytes, len(cached), len(missing))
@@ -92,16 +92,17 @@ func TestReturnCacheIsBounded(t *testing.T) {
 func TestReturnCacheReserveLookup(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	cache, both := newReturnCache(), []string{"b", "a"}
-	assertStrings(t, "an unknown id, at once", cache.beginJobCacheLookup("unknown", both, now), both...)
-	assertStrings(t, "not again at once", cache.beginJobCacheLookup("unknown", both, now))
+	assertStrings(t, "an unknown id, at once", cache.takeMinionsDueForLookup("unknown", both, now), both...)
+	assertStrings(t, "not again at once", cache.takeMinionsDueForLookup("unknown", both, now))
 	cache.recordJobCacheLookupSuccess("unknown", time.Second)
 	assertStrings(t, "a slow lookup is made rarer",
-		cache.beginJobCacheLookup("unknown", both, now.Add(19*time.Second)))
-	assertStrings(t, "but not given up", cache.beginJobCacheLookup("unknown", both, now.Add(20*time.Second)), both...)
+		cache.takeMinionsDueForLookup("unknown", both, now.Add(19*time.Second)))
+	assertStrings(t, "but not given up",
+		cache.takeMinionsDueForLookup("unknown", both, now.Add(20*time.Second)), both...)
 	cache.addReturn("1", rawMinionReturn{Minion: "a"})
-	assertStrings(t, "one is missing", cache.beginJobCacheLookup("1", both, now), "b")
+	assertStrings(t, "one is missing", cache.takeMinionsDueForLookup("1", both, now), "b")
 	cache.addReturn("1", rawMinionReturn{Minion: "b"})
-	assertStrings(t, "all are there", cache.beginJobCacheLookup("1", both, now.Add(time.Hour)))
+	assertStrings(t, "all are there", cache.takeMinionsDueForLookup("1", both, now.Add(time.Hour)))
 	cache.addReturn("1", rawMinionReturn{Minion: "b", Return: json.RawMessage(`"later"`)})
 	if got := cache.returnsForMinions("1", both); len(got) != 2 || got[0].Minion != "a" || got[1].Stdout != "" {
 		t.Errorf("returns = %+v, want the first return of a and of b", got)

@@ -151,7 +151,7 @@ func (c *masterConnection) publish(ctx context.Context, p *Publication) (minions
 	}
 	defer func() { <-c.publishSlots }()
 	timeout := masterCallTimeout
-	if p.Target.dataDependentCompoundTerms() != nil {
+	if p.Target.minionDataMatchTerms() != nil {
 		timeout = grainsTargetPublishTimeout
 	}
 	err = c.callAndTrackHealth(ctx, timeout, size, func(ctx context.Context) (err error) {
@@ -168,7 +168,7 @@ func (c *masterConnection) ping(
 	ctx context.Context, timeout time.Duration, ping Ping, answered func(machine string),
 ) error {
 	size, broadcastSize := 0, 0
-	for _, target := range ping.publishTargets() {
+	for _, target := range ping.splitIntoSaltTargets() {
 		p := &Publication{Target: target}
 		size += p.size()
 		broadcastSize += c.estimateBroadcastBytes(p)
@@ -237,7 +237,7 @@ func (c *masterConnection) estimateBroadcastBytes(p *Publication) int {
 func (c *masterConnection) waitForLoadLimits(ctx context.Context, slots chan struct{}, broadcastSize int) error {
 	start := time.Now()
 	c.waitingCalls.Add(1)
-	err := c.acquireRateTokensAndSlot(ctx, slots, broadcastSize)
+	err := c.acquireCallQuota(ctx, slots, broadcastSize)
 	c.waitingCalls.Add(-1)
 	c.waitedNanos.Add(int64(time.Since(start)))
 	if err != nil {
@@ -246,9 +246,9 @@ func (c *masterConnection) waitForLoadLimits(ctx context.Context, slots chan str
 	return nil
 }
 
-// acquireRateTokensAndSlot blocks until the master's load limits allow another call. It waits for the rate limiters if
+// acquireCallQuota blocks until the master's load limits allow another call. It waits for the rate limiters if
 // broadcastSize is positive. It then takes a slot in the semaphore, unless the semaphore is nil.
-func (c *masterConnection) acquireRateTokensAndSlot(
+func (c *masterConnection) acquireCallQuota(
 	ctx context.Context, semaphore chan struct{}, broadcastSize int,
 ) error {
 	var failing <-chan struct{} // nil for queries, which are served from files even if the master is down

@@ -47,7 +47,7 @@ func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadli
 	if terms := target.termsCheckableByMinion(); terms != nil {
 		kwargs["template"] = "jinja"
 		kwargs["cmd"] = "{% if " + jinjaMatchCondition(terms) + " %}{{ " + jinjaString(command) + " }}{% else %}" +
-			unmatchedCommandLine(job.Shell) + "{% endif %}"
+			targetMismatchCommandLine(job.Shell) + "{% endif %}"
 		if job.Cwd != "" { // Salt renders cwd as a template too
 			kwargs["cwd"] = "{{ " + jinjaString(job.Cwd) + " }}"
 		}
@@ -134,7 +134,7 @@ func (m *Masters) runCommandWithoutWrapper(
 	if len(accepted) == 0 {
 		return unreached, nil
 	}
-	p.Target = p.Target.publishTargetForMinions(accepted)
+	p.Target = p.Target.saltTargetForMinions(accepted)
 	_, err = c.publish(ctx, &p)
 	switch {
 	case err == nil:
@@ -228,7 +228,7 @@ func (r Return) toWrapperlessResult(shell string) saltpeter.WrapperlessResult {
 		out.Code = cmp.Or(out.Code, 1)
 	}
 	if r.IsWindowsShellMissing() {
-		out.Text = missingShellText(shell)
+		out.Text = missingShellMessage(shell)
 		out.Output = []byte(r.Refused + "\n" + out.Text) // summaries show the last line
 	}
 	return out

@@ -152,7 +152,7 @@ func (m *Masters) Refused(
 			}
 		}
 	}
-	_, bundleIDs := m.history.mastersAndBundlesOfLaunch(launch)
+	_, bundleIDs := m.history.mastersAndBundleIDs(launch)
 	for _, id := range bundleIDs {
 		forEachReturn(id, maxBundleOutputBytes, func(r *Return) { addFailure(r.extractLaunchFailure(launch)) })
 	}

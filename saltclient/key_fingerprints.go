@@ -161,7 +161,7 @@ func (a *API) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints,
 		return KeyFingerprints{State: knownState}, nil
 	}
 	var keys struct{ Minions []string }
-	if err := a.callWheel(ctx, "key.list_all", map[string]any{}, a.opts.Limit, &keys); err != nil {
+	if err := a.callSaltWheelFunction(ctx, "key.list_all", map[string]any{}, a.opts.Limit, &keys); err != nil {
 		// Back off, because every denied call exposes the login on the master's event bus.
 		if errors.Is(err, ErrDenied) {
 			a.mu.Lock()

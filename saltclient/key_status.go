@@ -79,7 +79,7 @@ func (a *API) Standings(ctx context.Context, minions []string) (map[string]KeySt
 		Rejected []string `json:"minions_rejected"`
 		Denied   []string `json:"minions_denied"`
 	}
-	if err := a.callWheel(ctx, "key.list_all", map[string]any{}, keyReadTimeout, &keys); err != nil {
+	if err := a.callSaltWheelFunction(ctx, "key.list_all", map[string]any{}, keyReadTimeout, &keys); err != nil {
 		return nil, err
 	}
 	wanted := stringSet(minions)
@@ -112,7 +112,7 @@ func (a *API) minionsWithoutGrains(ctx context.Context, accepted []string) (ids 
 	}
 	var grainsByMinion map[string]map[string]json.RawMessage
 	fields := addTargetFields(Expression{Type: "list", Text: accepted},
-		addRunnerFields("cache.grains", map[string]any{}))
+		addSaltRunnerFields("cache.grains", map[string]any{}))
 	req := &apiRequest{fields: fields, result: &grainsByMinion, unknownOutcomeErr: ErrUnreachable}
 	if err := a.call(ctx, req); err != nil {
 		return nil

@@ -43,9 +43,9 @@ func newLaunchHistory() launchHistory {
 	}
 }
 
-// mastersAndBundlesOfLaunch returns the masters that published a launch, and the job IDs of the bundles (multi-launch
+// mastersAndBundleIDs returns the masters that published a launch, and the job IDs of the bundles (multi-launch
 // publications) that included it.
-func (h *launchHistory) mastersAndBundlesOfLaunch(
+func (h *launchHistory) mastersAndBundleIDs(
 	id saltpeter.LaunchID,
 ) (masters []string, bundles []saltpeter.LaunchID) {
 	h.mu.Lock()

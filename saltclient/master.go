@@ -74,9 +74,9 @@ type Ping struct {
 	Quiet time.Duration
 }
 
-// publishTargets returns the Salt targets to publish the ping to, all under one job ID. It splits a long list of
+// splitIntoSaltTargets returns the Salt targets to publish the ping to, all under one job ID. It splits a long list of
 // minions into several targets, because the master sends the whole list to every minion.
-func (p *Ping) publishTargets() (out []Expression) {
+func (p *Ping) splitIntoSaltTargets() (out []Expression) {
 	if p.Most && len(p.Minions) > maxMachinesPerListTarget && p.By.isSentToMinionsUnexpanded() {
 		return []Expression{p.By}
 	}

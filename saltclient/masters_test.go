@@ -115,7 +115,7 @@ func (s *stubMaster) Publish(ctx context.Context, p *Publication) ([]string, err
 }
 
 func (s *stubMaster) Ping(ctx context.Context, ping Ping, answered func(string)) error {
-	for _, target := range ping.publishTargets() {
+	for _, target := range ping.splitIntoSaltTargets() {
 		text := target.Type + " " + strings.Join(target.Text, ",")
 		if len(target.Text) > 10 {
 			text = fmt.Sprintf("%s of %d", target.Type, len(target.Text))
@@ -992,8 +992,8 @@ func TestLaunchHistoryIsBounded(t *testing.T) {
 	for i := range saltpeter.LaunchID(3 * maxTrackedLaunches) {
 		history.recordPublish(i, "a", []string{"m"})
 	}
-	oldest, _ := history.mastersAndBundlesOfLaunch(0)
-	newest, _ := history.mastersAndBundlesOfLaunch(3*maxTrackedLaunches - 1)
+	oldest, _ := history.mastersAndBundleIDs(0)
+	newest, _ := history.mastersAndBundleIDs(3*maxTrackedLaunches - 1)
 	if len(history.launches) != maxTrackedLaunches || oldest != nil || newest == nil {
 		t.Errorf("history has %d launches, want only the newest maxTrackedLaunches", len(history.launches))
 	}

@@ -20,7 +20,7 @@ const matchTimeout = 20 * time.Second
 
 // apiTimeout returns the timeout of a salt-api call that evaluates e, or 0 for the default timeout.
 func (e Expression) apiTimeout() time.Duration {
-	if e.dataDependentCompoundTerms() == nil {
+	if e.minionDataMatchTerms() == nil {
 		return 0
 	}
 	return matchTimeout
@@ -29,15 +29,15 @@ func (e Expression) apiTimeout() time.Duration {
 // cacheKey returns a string that identifies e.
 func (e Expression) cacheKey() string { return e.Type + " " + strings.Join(e.Text, ",") }
 
-// multiMasterMatch holds the minions that an expression matches on all masters. It is shared between callers, and must
+// mergedTargetMatch holds the minions that an expression matches on all masters. It is shared between callers, and must
 // not be modified.
-type multiMasterMatch struct {
+type mergedTargetMatch struct {
 	all    []string                       // union of all matches, sorted
 	byConn map[*masterConnection][]string // matches of each master
 }
 
 // minionsOnWorkingMasters returns the set of minions that are matched by a master that is currently working.
-func (m multiMasterMatch) minionsOnWorkingMasters() map[string]bool {
+func (m mergedTargetMatch) minionsOnWorkingMasters() map[string]bool {
 	known := make(map[string]bool, len(m.all))
 	for c, ids := range m.byConn {
 		if c.healthSortKey() == 0 {
@@ -51,10 +51,10 @@ func (m multiMasterMatch) minionsOnWorkingMasters() map[string]bool {
 
 // matchTarget returns the minions that e matches on any master. Concurrent calls for the same expression share one
 // result.
-func (m *Masters) matchTarget(ctx context.Context, e Expression) (multiMasterMatch, error) {
+func (m *Masters) matchTarget(ctx context.Context, e Expression) (mergedTargetMatch, error) {
 	// A run includes every listed ID, even one without a key, so no master needs to be queried.
 	if e.Type == "list" && m.HasMasters() {
-		found := multiMasterMatch{all: sortUnique(slices.Clone(e.Text)), byConn: make(map[*masterConnection][]string)}
+		found := mergedTargetMatch{all: sortUnique(slices.Clone(e.Text)), byConn: make(map[*masterConnection][]string)}
 		for _, c := range m.allConnections() { // any master may have their keys
 			found.byConn[c] = found.all
 		}
@@ -87,8 +87,8 @@ func resolveWithSingleflight[T any](
 
 // matchOnAllMasters resolves e on all masters, and combines the matching minions. If a master does not respond, its
 // last result is used. That way, machines that only this master knows are not dropped from runs while it restarts.
-func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key string) (multiMasterMatch, error) {
-	found := multiMasterMatch{byConn: make(map[*masterConnection][]string)}
+func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key string) (mergedTargetMatch, error) {
+	found := mergedTargetMatch{byConn: make(map[*masterConnection][]string)}
 	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
 		return found, errNoMaster

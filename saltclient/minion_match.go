@@ -34,10 +34,10 @@ func (r *Return) isTargetMismatch() bool {
 // unmatchedScript runs instead of the real command on a minion whose own data does not match the target.
 var unmatchedScript = fmt.Sprintf(`echo "%s"; exit %d`, unmatchedText, unmatchedCode)
 
-// dataDependentCompoundTerms converts e to the terms of a Salt compound expression, such as "G@os:Debian". It converts
+// minionDataMatchTerms converts e to the terms of a Salt compound expression, such as "G@os:Debian". It converts
 // only expressions that can depend on minion data, such as grains or pillar. It returns nil for expressions that match
 // by minion ID, such as globs and lists.
-func (e Expression) dataDependentCompoundTerms() []string {
+func (e Expression) minionDataMatchTerms() []string {
 	switch e.Type {
 	case "compound":
 		return strings.Fields(e.Text[0])
@@ -51,7 +51,7 @@ func (e Expression) dataDependentCompoundTerms() []string {
 // termsCheckableByMinion returns the Salt compound terms of e that a minion can check against its own grains and
 // pillar. It returns nil if e uses a nodegroup, because minions don't know the master's nodegroups.
 func (e Expression) termsCheckableByMinion() []string {
-	terms := e.dataDependentCompoundTerms()
+	terms := e.minionDataMatchTerms()
 	if hasNodegroup(terms) {
 		return nil
 	}
@@ -74,13 +74,13 @@ func jinjaMatchCondition(terms []string) string {
 // jinjaString quotes text as a Jinja string literal. Jinja understands Go's escape sequences.
 func jinjaString(text string) string { return strconv.QuoteToASCII(text) }
 
-// publishTargetForMinions returns the Salt target for sending a launch to the given minions. The master must already
+// saltTargetForMinions returns the Salt target for sending a launch to the given minions. The master must already
 // have matched the minions against e. The target is normally a plain list. If e uses a nodegroup, the target is "e and
 // the list".
-func (e Expression) publishTargetForMinions(minions []string) Expression {
+func (e Expression) saltTargetForMinions(minions []string) Expression {
 	// Each minion must recheck e against its own grains and pillar. The published command normally does that. It can't
 	// check a nodegroup, because Salt resolves nodegroups only in targets.
-	if !hasNodegroup(e.dataDependentCompoundTerms()) {
+	if !hasNodegroup(e.minionDataMatchTerms()) {
 		return Expression{Type: "list", Text: minions}
 	}
 	return e.intersectWithMinions(minions)
@@ -91,7 +91,7 @@ func (e Expression) publishTargetForMinions(minions []string) Expression {
 // It returns just the list of minions if e depends only on minion IDs. It does the same if a term of e contains
 // whitespace, because Salt would split that term. An expression with a nodegroup is never dropped.
 func (e Expression) intersectWithMinions(minions []string) Expression {
-	terms := e.dataDependentCompoundTerms()
+	terms := e.minionDataMatchTerms()
 	hasSpace := func(term string) bool { return strings.ContainsFunc(term, unicode.IsSpace) }
 	if terms == nil || (!hasNodegroup(terms) && slices.ContainsFunc(terms, hasSpace)) {
 		return Expression{Type: "list", Text: minions}

@@ -94,7 +94,7 @@ func TestUnmatchedReturnIsDeclined(t *testing.T) {
 // escaping, because Salt splits a target at whitespace and a list at commas.
 func TestLaunchTargetWithNodegroup(t *testing.T) {
 	ids := []string{"web-1", "db_2.example", "Büro 1,'x'$(y)", "a\u00a0b", "or", "x,y", "web[1]"}
-	got := Expression{Type: "nodegroup", Text: []string{"my group"}}.publishTargetForMinions(ids)
+	got := Expression{Type: "nodegroup", Text: []string{"my group"}}.saltTargetForMinions(ids)
 	want := []string{
 		"(", "N@my group", ")", "and", "(", "L@web-1,db_2.example,web[1]", "or",
 		`E@(?:Büro\u00201,'x'\$\(y\)|a\u00a0b|or|x,y)\Z`, ")",
@@ -102,11 +102,11 @@ func TestLaunchTargetWithNodegroup(t *testing.T) {
 	if got.Type != "compound" || !slices.Equal(got.Text, want) {
 		t.Errorf("got  %q\nwant %q", got.Text, want)
 	}
-	only := Expression{Type: "compound", Text: []string{"N@a or b*"}}.publishTargetForMinions([]string{"x y"})
+	only := Expression{Type: "compound", Text: []string{"N@a or b*"}}.saltTargetForMinions([]string{"x y"})
 	if strings.Join(only.Text, " ") != `( N@a or b* ) and ( E@(?:x\u0020y)\Z )` {
 		t.Errorf("target = %q, want the nodegroup expression and an escaped ID pattern", only.Text)
 	}
-	if other := (Expression{Type: "grain", Text: []string{"a:b"}}).publishTargetForMinions(ids); other.Type != "list" ||
+	if other := (Expression{Type: "grain", Text: []string{"a:b"}}).saltTargetForMinions(ids); other.Type != "list" ||
 		!slices.Equal(other.Text, ids) {
 		t.Errorf("target for a grain = %q, want a list of the IDs", other)
 	}

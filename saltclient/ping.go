@@ -53,9 +53,9 @@ func (m *Masters) PingEach(ctx context.Context, machines []string, answered func
 // Some machines can't be pinged, because all their masters are failing. If too few machines are up, these machines fill
 // the gap and are reported as up too. The run then waits for a master to recover.
 func (m *Masters) findUpMachines(
-	ctx context.Context, machines []string, filter Expression, found multiMasterMatch, neededCount int,
+	ctx context.Context, machines []string, filter Expression, found mergedTargetMatch, neededCount int,
 ) (map[string]bool, error) {
-	if neededCount == 0 && filter.dataDependentCompoundTerms() != nil {
+	if neededCount == 0 && filter.minionDataMatchTerms() != nil {
 		// A machine whose own data does not match must not count as down. It reports the mismatch at launch.
 		filter = Expression{}
 	}

@@ -67,7 +67,7 @@ func (m *Masters) Place(job *saltpeter.Job) string {
 // Judged reports whether each machine must check the job's target against its own grains or pillar. It implements
 // scheduler.Prestarter.
 func (m *Masters) Judged(job *saltpeter.Job) bool {
-	return jobTargetExpression(job).dataDependentCompoundTerms() != nil
+	return jobTargetExpression(job).minionDataMatchTerms() != nil
 }
 
 // Judge returns the machines whose own grains or pillar match the job's target. It finds them with a ping that only

@@ -77,7 +77,7 @@ func newUnreachedError(machines []string, errs []error) error {
 // published the launch come last.
 func (m *Masters) connectionsUntriedFirst(id saltpeter.LaunchID) []*masterConnection {
 	conns := m.connectionsHealthyFirst()
-	used, _ := m.history.mastersAndBundlesOfLaunch(id)
+	used, _ := m.history.mastersAndBundleIDs(id)
 	wasUsed := func(c *masterConnection) bool { return slices.Contains(used, c.getMaster().Name()) }
 	unusedConns := slices.DeleteFunc(slices.Clone(conns), wasUsed)
 	usedConns := slices.DeleteFunc(conns, func(c *masterConnection) bool { return !wasUsed(c) })
@@ -180,7 +180,7 @@ func splitIntoRecipientGroups(launch *saltpeter.Launch, job *saltpeter.Job, mach
 	}
 	var out []recipientGroup
 	for list := range slices.Chunk(machines, maxMachinesPerListTarget) {
-		out = append(out, recipientGroup{target.publishTargetForMinions(list), list})
+		out = append(out, recipientGroup{target.saltTargetForMinions(list), list})
 	}
 	return out
 }
@@ -197,7 +197,7 @@ func (m *Masters) publishToGroup(
 		len(group.machines) <= maxMachinesPerBundledLaunch &&
 		m.Gathers()
 	// A launch that was already sent in a bundle is retried on its own.
-	_, bundleIDs := m.history.mastersAndBundlesOfLaunch(p.ID)
+	_, bundleIDs := m.history.mastersAndBundleIDs(p.ID)
 	if canBundle && len(bundleIDs) == 0 {
 		launch := &pendingLaunch{publication: p, machines: group.machines, done: make(chan struct{})}
 		expected, err = m.publishBatched(ctx, c, launch)

@@ -59,10 +59,10 @@ func encodePowerShellScript(script string) string {
 	return base64.StdEncoding.EncodeToString(encoded)
 }
 
-// unmatchedCommandLine returns a command line for the given shell that reports "this minion does not match the target".
-// A minion runs it instead of the job's command if its grains or pillar don't match. Pass the result to Salt's
+// targetMismatchCommandLine returns a command line for the given shell that reports "this minion does not match the
+// target". A minion runs it instead of the job's command if its grains or pillar don't match. Pass the result to Salt's
 // cmd.run_all as "cmd".
-func unmatchedCommandLine(shell string) string {
+func targetMismatchCommandLine(shell string) string {
 	switch shell {
 	case saltpeter.ShellCmd:
 		// In cmd, a semicolon doesn't separate commands, and echo prints quotes.
@@ -80,8 +80,9 @@ func (r *Return) IsWindowsShellMissing() bool {
 	return strings.Contains(r.Refused, "shell binary not found")
 }
 
-// missingShellText explains why a Windows minion could not find a job's shell. Salt's own error doesn't name the shell.
-func missingShellText(shell string) string {
+// missingShellMessage explains why a Windows minion could not find a job's shell. Salt's own error doesn't name the
+// shell.
+func missingShellMessage(shell string) string {
 	if shell == "" {
 		return windowsHint
 	}

@@ -127,7 +127,7 @@ func BenchmarkSweepIdle(b *testing.B) {
 func BenchmarkStillRunning(b *testing.B) {
 	tracker, refs := newTrackerWithTargets(10_000)
 	direct := &wrapperlessLaunch{
-		leader: &leadership{clock: newActiveTimeClock(), silence: tracker},
+		leader: &leaderTermState{clock: newActiveTimeClock(), silence: tracker},
 		launch: &saltpeter.Launch{Run: 1, Machines: machineNames(len(refs))},
 	}
 	unfinished := make([]saltpeter.Target, len(refs))
@@ -149,7 +149,7 @@ func newTrackerWithTargets(n int) (*silenceTracker, []saltpeter.TargetRef) {
 	for i := range targets {
 		targets[i], refs[i] = uint32(i), saltpeter.TargetRef{Run: 1, Target: uint32(i)}
 	}
-	batch := &watchedBatch{launch: 1}
+	batch := &watchedLaunchBatch{launch: 1}
 	tracker.watchTargets(batch, 1, targets, machineNames(n), 0)
 	return tracker, refs
 }
@@ -185,7 +185,7 @@ func newGrantedRunDriver(t testing.TB, n int) (r *runController, lookups *int) {
 	}
 	m.setTargetState(num, "*", saltpeter.Granted)
 	s := New(Options{State: func(uint64) ReplicatedState { return countingState{state, lookups} }})
-	return newRunController(newLeadership(s, 1), num), lookups
+	return newRunController(newLeaderTermState(s, 1), num), lookups
 }
 
 type countingState struct {

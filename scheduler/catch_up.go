@@ -20,11 +20,11 @@ const (
 // runCatchUpLoop periodically starts catch-up runs until ctx is done. A catch-up run executes a job on machines that
 // missed a scheduled run and are reachable again. The loop keeps no state of its own, so a new leader needs no
 // handover.
-func (l *leadership) runCatchUpLoop(ctx context.Context) {
+func (l *leaderTermState) runCatchUpLoop(ctx context.Context) {
 	ticker := time.NewTicker(catchUpInterval)
 	defer ticker.Stop()
 	for {
-		l.catchUpOnce(ctx)
+		l.catchUpMissedRuns(ctx)
 		select {
 		case <-ctx.Done():
 			return
@@ -33,9 +33,9 @@ func (l *leadership) runCatchUpLoop(ctx context.Context) {
 	}
 }
 
-// catchUpOnce pings the machines that missed a scheduled run and may still catch up on it. Each machine is pinged once,
-// even if it missed several jobs. For each job, it then proposes one catch-up run on the machines that answered.
-func (l *leadership) catchUpOnce(ctx context.Context) {
+// catchUpMissedRuns pings the machines that missed a scheduled run and may still catch up on it. Each machine is pinged
+// once, even if it missed several jobs. For each job, it then proposes one catch-up run on the machines that answered.
+func (l *leaderTermState) catchUpMissedRuns(ctx context.Context) {
 	now := l.options.Wall().UnixMilli()
 	awaited := make(map[string]bool)
 	l.state.View().CatchUpCandidates(now, func(_ string, machines []string) {
@@ -43,7 +43,7 @@ func (l *leadership) catchUpOnce(ctx context.Context) {
 			awaited[machine] = true
 		}
 	})
-	up := l.pingCatchUpMachines(ctx, slices.Sorted(maps.Keys(awaited)))
+	up := l.pingMachinesWithMissedRuns(ctx, slices.Sorted(maps.Keys(awaited)))
 	if len(up) == 0 {
 		return
 	}
@@ -74,8 +74,8 @@ func markUnreachableForCatchUp(view View, target *watchedTarget, end *saltpeter.
 	}
 }
 
-// pingCatchUpMachines pings machines that missed a scheduled run, and returns the set of those that answer.
-func (l *leadership) pingCatchUpMachines(ctx context.Context, machines []string) map[string]bool {
+// pingMachinesWithMissedRuns pings machines that missed a scheduled run, and returns the set of those that answer.
+func (l *leaderTermState) pingMachinesWithMissedRuns(ctx context.Context, machines []string) map[string]bool {
 	settings := l.state.View().Settings()
 	launcher := l.launcherFor(settings)
 	if launcher == nil {

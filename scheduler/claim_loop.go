@@ -25,7 +25,7 @@ type applyConfigRequest struct {
 //
 // Only the loop's goroutine may use the fields planner and pendingConfigs.
 type tickClaimLoop struct {
-	leader         *leadership
+	leader         *leaderTermState
 	planner        *tickPlanner
 	wallClock      *clockMonitor
 	jobsChanged    chan struct{} // signals that jobs or high-water marks changed; capacity 1
@@ -39,7 +39,7 @@ type tickClaimLoop struct {
 
 	// lastPrefetchSecond is the Unix second in which upcoming ticks were last sent to the prefetcher.
 	lastPrefetchSecond int64
-	// latestMark is the latest high-water mark of any job, as of the last syncJobs.
+	// latestMark is the latest high-water mark of any job, as of the last loadJobsIntoPlanner.
 	latestMark int64
 	// nextRetryMillis is the time when the next retry is due, as of the last iteration, or 0 if there is none.
 	nextRetryMillis int64
@@ -53,7 +53,7 @@ type tickClaimLoop struct {
 	lastStatus Status     // as of the last iteration
 }
 
-func newTickClaimLoop(l *leadership, p *tickPlanner) *tickClaimLoop {
+func newTickClaimLoop(l *leaderTermState, p *tickPlanner) *tickClaimLoop {
 	return &tickClaimLoop{
 		leader: l, planner: p, wallClock: newClockMonitor(l.options, l.log),
 		jobsChanged: make(chan struct{}, 1), configRequests: make(chan applyConfigRequest), done: make(chan struct{}),
@@ -82,7 +82,7 @@ func (c *tickClaimLoop) submitConfig(ctx context.Context, candidate PendingConfi
 // run claims ticks until ctx is done or an error occurs.
 func (c *tickClaimLoop) run(ctx context.Context) error {
 	defer c.close()
-	c.syncJobs()
+	c.loadJobsIntoPlanner()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -91,7 +91,7 @@ func (c *tickClaimLoop) run(ctx context.Context) error {
 			return nil
 		case <-timer.C:
 		case <-c.jobsChanged:
-			c.syncJobs()
+			c.loadJobsIntoPlanner()
 		case request := <-c.configRequests:
 			c.pendingConfigs = append(c.pendingConfigs, request)
 		}
@@ -113,7 +113,7 @@ func (c *tickClaimLoop) close() {
 
 // runOnce does all work that is due now, and returns how long to sleep before the next iteration.
 func (c *tickClaimLoop) runOnce(ctx context.Context) (time.Duration, error) {
-	now, jumped, err := c.wallClock.trustedNow(ctx)
+	now, jumped, err := c.wallClock.waitForTrustedTime(ctx)
 	if ctx.Err() != nil {
 		return 0, nil //nolint:nilerr // losing the leadership is not an error
 	}
@@ -121,7 +121,7 @@ func (c *tickClaimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	if jumped {
-		c.syncJobs()
+		c.loadJobsIntoPlanner()
 	}
 	if err := c.rewindFutureHighWaterMarks(ctx, now); err != nil {
 		return 0, err
@@ -134,7 +134,7 @@ func (c *tickClaimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 		c.lastPrefetchSecond = sec
 		c.leader.prefetcher.upcoming.add(c.planner.upcomingTicks(sec, sec+int64(prefetchLeadTime/time.Second)))
 	}
-	started, err := c.startDuePlannedStarts(ctx, now)
+	started, err := c.startDuePlannedRuns(ctx, now)
 	if err != nil {
 		return 0, err
 	}
@@ -178,16 +178,16 @@ func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (repla
 	return replan, nil
 }
 
-// waitForClaims blocks while the loop is committing claims (requests to run or skip a job) to the Raft log. A failed
-// commit also ends the wait.
-func (c *tickClaimLoop) waitForClaims() {
+// waitForInFlightClaims blocks while the loop is committing claims (requests to run or skip a job) to the Raft log. A
+// failed commit also ends the wait.
+func (c *tickClaimLoop) waitForInFlightClaims() {
 	c.committing <- struct{}{}
 	<-c.committing
 }
 
-// startDuePlannedStarts proposes runs for the planned starts that are due, and reports whether there were any. A
+// startDuePlannedRuns proposes runs for the planned starts that are due, and reports whether there were any. A
 // planned start is a manual start that was requested for a later time.
-func (c *tickClaimLoop) startDuePlannedStarts(ctx context.Context, now time.Time) (started bool, err error) {
+func (c *tickClaimLoop) startDuePlannedRuns(ctx context.Context, now time.Time) (started bool, err error) {
 	due, next := c.leader.state.View().DuePlannedStarts(now.UnixMilli(), maxClaimsPerPlan)
 	c.nextPlannedMillis = next
 	if len(due) == 0 {
@@ -223,7 +223,7 @@ func (c *tickClaimLoop) applyPendingConfigs(ctx context.Context, now time.Time) 
 		request.done <- c.leader.state.ApplyConfig(ctx, request.candidate, now)
 	}
 	c.pendingConfigs = nil
-	c.syncJobs()
+	c.loadJobsIntoPlanner()
 	return true
 }
 
@@ -256,8 +256,8 @@ func (c *tickClaimLoop) fillStatus(status *Status) {
 	status.Alarm = c.wallClock.schedulingPausedReason()
 }
 
-// syncJobs updates the planner from all active jobs in the replicated state.
-func (c *tickClaimLoop) syncJobs() {
+// loadJobsIntoPlanner updates the planner from all active jobs in the replicated state.
+func (c *tickClaimLoop) loadJobsIntoPlanner() {
 	c.latestMark = c.planner.syncJobsFromView(c.leader.state.View(), c.logBadSchedule)
 }
 
@@ -296,6 +296,6 @@ func (c *tickClaimLoop) rewindFutureHighWaterMarks(ctx context.Context, now time
 	if err := c.leader.state.PullMarks(ctx, now.Unix()); err != nil {
 		return fmt.Errorf("reset high-water marks: %w", err)
 	}
-	c.syncJobs()
+	c.loadJobsIntoPlanner()
 	return nil
 }

@@ -65,9 +65,9 @@ func (c *clockMonitor) readClocks() clockReading {
 	}
 }
 
-// trustedNow returns the wall clock's time and whether the clock has jumped. After a jump, it blocks until the clock is
-// trusted again. It returns [ErrClockSkew] if the clock keeps disagreeing with the majority.
-func (c *clockMonitor) trustedNow(ctx context.Context) (now time.Time, jumped bool, err error) {
+// waitForTrustedTime returns the wall clock's time and whether the clock has jumped. After a jump, it blocks until the
+// clock is trusted again. It returns [ErrClockSkew] if the clock keeps disagreeing with the majority.
+func (c *clockMonitor) waitForTrustedTime(ctx context.Context) (now time.Time, jumped bool, err error) {
 	reading := c.readClocks()
 	if reading.driftSince(c.lastTrusted).Abs() > maxClockDrift {
 		if err := c.waitUntilTrusted(ctx, reading); err != nil {

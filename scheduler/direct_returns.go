@@ -29,7 +29,7 @@ func (w *wrapperlessLaunch) pollResults(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		unconfirmed := w.grantedTargets(func(t *saltpeter.Target) bool { return !t.State.Final() || t.Presumed })
+		unconfirmed := w.targetsAllowedToStart(func(t *saltpeter.Target) bool { return !t.State.Final() || t.Presumed })
 		unfinished := w.unfinishedTargets()
 		now := w.leader.clock.now()
 		switch {
@@ -69,7 +69,7 @@ func (w *wrapperlessLaunch) fetchAndRecordResults(ctx context.Context, unconfirm
 			reports = append(reports, w.reportsFromResult(&t, ret)...)
 		}
 	}
-	w.proposeReports(ctx, reports)
+	w.commitTargetReports(ctx, reports)
 }
 
 // reportsFromResult converts a machine's result into the reports that a wrapper would have sent. Each report carries a

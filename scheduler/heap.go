@@ -5,7 +5,7 @@ import stdheap "container/heap"
 // heapItem is an element of a heap. It defines the order, and has a field in which the heap stores the item's index.
 type heapItem[T any] interface {
 	less(T) bool
-	indexPtr() *int
+	heapIndexPtr() *int
 }
 
 // heap is a binary min-heap. Each item stores its own index, so that it can be moved or removed. An item that is not in
@@ -14,7 +14,7 @@ type heap[T heapItem[T]] struct{ items []T }
 
 // push adds x to the heap. If x is already in the heap, push moves it to the position for its new sort key.
 func (h *heap[T]) push(x T) {
-	if i := *x.indexPtr(); i >= 0 {
+	if i := *x.heapIndexPtr(); i >= 0 {
 		stdheap.Fix(h, i)
 	} else {
 		stdheap.Push(h, x)
@@ -23,7 +23,7 @@ func (h *heap[T]) push(x T) {
 
 // remove removes x from the heap. It does nothing if x is not in the heap.
 func (h *heap[T]) remove(x T) {
-	if i := *x.indexPtr(); i >= 0 {
+	if i := *x.heapIndexPtr(); i >= 0 {
 		stdheap.Remove(h, i)
 	}
 }
@@ -42,7 +42,7 @@ func (h *heap[T]) Len() int { return len(h.items) }
 func (h *heap[T]) Less(i, j int) bool { return h.items[i].less(h.items[j]) }
 
 func (h *heap[T]) Push(x any) {
-	*x.(T).indexPtr() = len(h.items)
+	*x.(T).heapIndexPtr() = len(h.items)
 	h.items = append(h.items, x.(T))
 }
 
@@ -50,11 +50,11 @@ func (h *heap[T]) Pop() any {
 	last := len(h.items) - 1
 	x := h.items[last]
 	clear(h.items[last:])
-	h.items, *x.indexPtr() = h.items[:last], -1
+	h.items, *x.heapIndexPtr() = h.items[:last], -1
 	return x
 }
 
 func (h *heap[T]) Swap(i, j int) {
 	h.items[i], h.items[j] = h.items[j], h.items[i]
-	*h.items[i].indexPtr(), *h.items[j].indexPtr() = i, j
+	*h.items[i].heapIndexPtr(), *h.items[j].heapIndexPtr() = i, j
 }

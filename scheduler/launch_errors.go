@@ -6,12 +6,12 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// upMachinesWithoutWrapper returns the machines that are up but have not connected a wrapper, grouped by launch. A
+// onlineMachinesWithoutWrapper returns the machines that are up but have not connected a wrapper, grouped by launch. A
 // machine counts as up if it answered a ping after receiving the launch.
 //
 // selectTargets chooses the targets to examine, and runs with t.mu held. Keep the selection small, because every
 // connecting wrapper needs that lock.
-func (t *silenceTracker) upMachinesWithoutWrapper(
+func (t *silenceTracker) onlineMachinesWithoutWrapper(
 	selectTargets func() []*watchedTarget,
 ) map[saltpeter.LaunchID][]string {
 	t.mu.Lock()

@@ -8,9 +8,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// leadership holds all of the scheduler's state for one term as leader. Nothing in it outlives the term, so a clock
-// reading or heartbeat from an earlier term can't be mistaken for a current one.
-type leadership struct {
+// leaderTermState holds all of the scheduler's state for one term as leader. Nothing in it outlives the term, so a
+// clock reading or heartbeat from an earlier term can't be mistaken for a current one.
+type leaderTermState struct {
 	options     *Options
 	term        uint64
 	state       ReplicatedState
@@ -28,8 +28,8 @@ type leadership struct {
 	wrapperlessLaunches sync.WaitGroup // tracks wrapperlessLaunch goroutines, which may outlive their run's controller
 }
 
-func newLeadership(s *Scheduler, term uint64) *leadership {
-	l := &leadership{
+func newLeaderTermState(s *Scheduler, term uint64) *leaderTermState {
+	l := &leaderTermState{
 		options: &s.options,
 		term:    term,
 		state:   s.options.State(term),
@@ -46,8 +46,9 @@ func newLeadership(s *Scheduler, term uint64) *leadership {
 	return l
 }
 
-// lead runs the scheduler until ctx is done or the claim loop fails. It waits for all goroutines before it returns.
-func (l *leadership) lead(ctx context.Context) error {
+// runScheduler runs the scheduler until ctx is done or the claim loop fails. It waits for all goroutines before it
+// returns.
+func (l *leaderTermState) runScheduler(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -65,6 +66,6 @@ func (l *leadership) lead(ctx context.Context) error {
 }
 
 // launcherFor returns the launcher that settings select, or nil if there is none.
-func (l *leadership) launcherFor(settings *saltpeter.Settings) Launcher {
+func (l *leaderTermState) launcherFor(settings *saltpeter.Settings) Launcher {
 	return l.options.Launcher(settings)
 }

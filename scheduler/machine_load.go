@@ -17,7 +17,7 @@ const (
 
 // targetsOnBusyMachines returns the indexes of the batch's targets that are delayed by a backlog. Their machines have
 // received this launch, but are still working through earlier launches.
-func (t *silenceTracker) targetsOnBusyMachines(batch *watchedBatch, now time.Duration) map[uint32]bool {
+func (t *silenceTracker) targetsOnBusyMachines(batch *watchedLaunchBatch, now time.Duration) map[uint32]bool {
 	// The sign of a backlog is a wrapper that has just connected for a launch from the minute before this one. A
 	// wrapper for a clearly newer launch means that the machine has missed this launch instead.
 	t.mu.Lock()
@@ -53,7 +53,7 @@ const (
 //
 // A batch must wait while all its machines are at their limit of pending launches. Batches larger than
 // maxThrottledBatchSize never wait.
-func (t *silenceTracker) tryReserveMachineCapacity(batch *watchedBatch, now, timeout time.Duration) bool {
+func (t *silenceTracker) tryReserveMachineCapacity(batch *watchedLaunchBatch, now, timeout time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	hasCapacity := func(target *watchedTarget) bool { return target.machine.canAcceptLaunch(now, timeout) }

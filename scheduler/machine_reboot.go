@@ -46,14 +46,14 @@ type rebootSuspect struct {
 
 // rebootDetector detects machines that rebooted while a command was running on them.
 type rebootDetector struct {
-	leader *leadership
+	leader *leaderTermState
 	wake   chan struct{} // capacity 1
 
 	mu       sync.Mutex // guards suspects
 	suspects map[saltpeter.TargetRef]*rebootSuspect
 }
 
-func newRebootDetector(l *leadership) *rebootDetector {
+func newRebootDetector(l *leaderTermState) *rebootDetector {
 	return &rebootDetector{
 		leader: l, wake: make(chan struct{}, 1), suspects: make(map[saltpeter.TargetRef]*rebootSuspect),
 	}
@@ -79,7 +79,7 @@ func (r *rebootDetector) recordBootID(info *saltpeter.WrapperInfo) (isSuspectLau
 	return isSuspectLaunch
 }
 
-func (r *rebootDetector) isSuspect(ref saltpeter.TargetRef) bool {
+func (r *rebootDetector) isRebootSuspected(ref saltpeter.TargetRef) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.suspects[ref] != nil

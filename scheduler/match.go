@@ -111,7 +111,7 @@ func (r *runController) fallbackMachinesFromLastRun(
 
 // resolveMachinesViaLauncher asks the launcher once which machines a job matches. It uses a timeout, so that a hanging
 // query leaves time for a retry.
-func (l *leadership) resolveMachinesViaLauncher(
+func (l *leaderTermState) resolveMachinesViaLauncher(
 	ctx context.Context, settings *saltpeter.Settings, job *saltpeter.Job, subset []string, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {
 	launcher := l.launcherFor(settings)

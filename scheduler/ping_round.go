@@ -14,7 +14,7 @@ const pingCollectDelay = 100 * time.Millisecond
 // pingResponseTracker tracks the responses to one ping of several machines. If the launcher supports it, each response
 // is handled as it arrives, so a machine that is down does not delay decisions about the others.
 type pingResponseTracker struct {
-	leader     *leadership
+	leader     *leaderTermState
 	responders chan string // machines that responded; buffered to hold all machines
 
 	mu      sync.Mutex      // guards pending

@@ -42,7 +42,7 @@ func (j *jobScheduleState) less(other *jobScheduleState) bool {
 	return j.nextTick < other.nextTick || (j.nextTick == other.nextTick && j.rank < other.rank)
 }
 
-func (j *jobScheduleState) indexPtr() *int { return &j.heapIndex }
+func (j *jobScheduleState) heapIndexPtr() *int { return &j.heapIndex }
 
 // advanceToNextTick marks the job's next scheduled time (tick) as handled, and computes the following one. It returns
 // false if the schedule has no further times.

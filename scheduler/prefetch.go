@@ -52,7 +52,7 @@ var standbyStartBackoffs = [...]time.Duration{30 * time.Second, 2 * time.Minute,
 //
 // Prefetching is only an optimization. Without it, a run goes through the launcher as usual.
 type targetPrefetcher struct {
-	leader    *leadership
+	leader    *leaderTermState
 	upcoming  *inbox[*upcomingTick]
 	semaphore chan struct{}
 
@@ -98,7 +98,7 @@ type standbyStartBackoff struct {
 	notBefore time.Time
 }
 
-func newTargetPrefetcher(l *leadership) *targetPrefetcher {
+func newTargetPrefetcher(l *leaderTermState) *targetPrefetcher {
 	return &targetPrefetcher{
 		leader:    l,
 		upcoming:  newInbox[*upcomingTick](),
@@ -217,7 +217,7 @@ func (p *targetPrefetcher) resolveTargets(
 		p.matches[key] = entry
 	}
 	now := time.Now()
-	cached := entry.hasMachinesFor(settings)
+	cached := entry.isValidForSettings(settings)
 	ageWhenDue := func() time.Duration { return now.Sub(entry.resolvedAt) + max(0, dueAt.Sub(p.leader.options.Wall())) }
 	if entry.querying || (cached && ageWhenDue() <= matchRefreshAge) {
 		defer p.mu.Unlock()
@@ -303,9 +303,9 @@ func (p *targetPrefetcher) machinesWithConfirmedMatch(job *saltpeter.Job) map[st
 	return entry.confirmed
 }
 
-// cannotConfirmMatchOnMinions reports whether the launcher is too slow or broken to confirm a job's machines.
+// isMinionMatchCheckFailing reports whether the launcher is too slow or broken to confirm a job's machines.
 // Confirming means asking each machine to check the job's target against its own Salt grains or pillar data.
-func (p *targetPrefetcher) cannotConfirmMatchOnMinions(job *saltpeter.Job) bool {
+func (p *targetPrefetcher) isMinionMatchCheckFailing(job *saltpeter.Job) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry := p.matches[targetExpressionCacheKey(job)]
@@ -318,9 +318,9 @@ func (p *targetPrefetcher) cannotConfirmMatchOnMinions(job *saltpeter.Job) bool 
 	return !entry.confirmingSince.IsZero() && time.Since(entry.confirmingSince) >= minResolveTimeout
 }
 
-// hasMachinesFor reports whether the entry holds a list of machines that is valid under the given settings. A change to
-// the launcher's settings invalidates the list.
-func (e *targetMatchCacheEntry) hasMachinesFor(settings *saltpeter.Settings) bool {
+// isValidForSettings reports whether the entry holds a list of machines that is valid under the given settings. A
+// change to the launcher's settings invalidates the list.
+func (e *targetMatchCacheEntry) isValidForSettings(settings *saltpeter.Settings) bool {
 	return e.settings != nil && e.settings.Launcher == settings.Launcher &&
 		slices.Equal(e.settings.LocalMinions, settings.LocalMinions) &&
 		slices.Equal(e.settings.SaltAPI, settings.SaltAPI)
@@ -359,7 +359,7 @@ func (p *targetPrefetcher) cachedTargets(
 	if entry == nil {
 		return nil, false, false
 	}
-	if entry.hasMachinesFor(settings) && time.Since(entry.resolvedAt) < maxCachedMatchAge {
+	if entry.isValidForSettings(settings) && time.Since(entry.resolvedAt) < maxCachedMatchAge {
 		return entry.machines, true, false
 	}
 	if !entry.isLauncherUnresponsive() {

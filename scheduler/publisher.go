@@ -16,7 +16,7 @@ type launchPublisher struct {
 	controller *runController
 	launch     *saltpeter.Launch
 	job        *saltpeter.Job
-	batch      *watchedBatch
+	batch      *watchedLaunchBatch
 	cancel     context.CancelFunc // nil until start is called
 	done       chan struct{}
 }

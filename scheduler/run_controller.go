@@ -14,7 +14,7 @@ import (
 // from the replicated state. A finished run also needs a controller if a machine that was considered lost has
 // reconnected, because that machine may go silent again.
 type runController struct {
-	leader *leadership
+	leader *leaderTermState
 	num    uint64
 	// firstSeen is the time on the activeTimeClock when this leader first saw the run.
 	firstSeen time.Duration
@@ -24,12 +24,12 @@ type runController struct {
 	errorDelay        time.Duration // current backoff after a failed step
 	resolveFailures   int           // consecutive failures to resolve the targets
 	watchingInherited bool          // whether targets launched by earlier leaders are being watched
-	batches           []*watchedBatch
+	batches           []*watchedLaunchBatch
 	publisher         *launchPublisher   // publishes the newest batch
 	lastWrapperless   saltpeter.LaunchID // newest launch that was checked for direct execution
 }
 
-func newRunController(l *leadership, runNum uint64) *runController {
+func newRunController(l *leaderTermState, runNum uint64) *runController {
 	return &runController{leader: l, num: runNum, firstSeen: l.clock.now(), ends: newInbox[saltpeter.TargetEnd]()}
 }
 
@@ -112,12 +112,12 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 		}
 		if late {
 			err := r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, reason)
-			return stepAgain, r.checkRunAdvanced(err)
+			return stepAgain, r.checkTargetsWereSet(err)
 		}
 		return stepIdle, nil
 	}
 	if !r.watchingInherited {
-		r.watchInheritedTargets(view)
+		r.watchPreviousLeaderTargets(view)
 		for _, batch := range r.batches {
 			r.recordSplayDeadlines(batch, job)
 		}

@@ -15,14 +15,14 @@ var errNoLauncher = errors.New("no launcher is set up: see launcher in saltpeter
 // runControllerPool manages one runController goroutine for each job run that the leader must advance. It finds the
 // runs in the replicated state, so runs started by an earlier leader need no special handling.
 type runControllerPool struct {
-	leader  *leadership
+	leader  *leaderTermState
 	pending *inbox[uint64] // numbers of changed runs that have no controller
 
 	mu          sync.Mutex // guards controllers
 	controllers map[uint64]*runController
 }
 
-func newRunControllerPool(l *leadership) *runControllerPool {
+func newRunControllerPool(l *leaderTermState) *runControllerPool {
 	return &runControllerPool{leader: l, pending: newInbox[uint64](), controllers: make(map[uint64]*runController)}
 }
 
@@ -40,7 +40,7 @@ func (p *runControllerPool) superviseControllers(ctx context.Context) {
 	p.pending.consume(ctx, func(runs []uint64) {
 		// Thousands of claims take several log entries. Controllers that started after the first entry would only slow
 		// down the others, because their own commands come later in the log.
-		p.leader.loop.waitForClaims()
+		p.leader.loop.waitForInFlightClaims()
 		view := p.leader.state.View()
 		for _, num := range runs {
 			if run, ok := view.Run(num); ok && needsRunController(run) {
@@ -111,7 +111,7 @@ func (p *runControllerPool) queueTargetOutcomes(run uint64, outcomes []saltpeter
 	}
 }
 
-func (p *runControllerPool) count() int {
+func (p *runControllerPool) controllerCount() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.controllers)

@@ -8,8 +8,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// watchInheritedTargets starts watching the targets that were already in progress when this leader took over the run.
-func (r *runController) watchInheritedTargets(view View) {
+// watchPreviousLeaderTargets starts watching the targets that were already in progress when this leader took over the
+// run.
+func (r *runController) watchPreviousLeaderTargets(view View) {
 	r.watchingInherited = true
 	launches := make(map[saltpeter.LaunchID]*saltpeter.Launch)
 	view.TargetsOf(r.num, 0, func(t saltpeter.Target) bool {
@@ -26,7 +27,7 @@ func (r *runController) watchInheritedTargets(view View) {
 	})
 	now := r.leader.clock.now()
 	for id, launch := range launches {
-		batch := &watchedBatch{launch: id, startedAt: now}
+		batch := &watchedLaunchBatch{launch: id, startedAt: now}
 		r.batches = append(r.batches, batch)
 		r.leader.silence.watchTargets(batch, r.num, launch.Targets, launch.Machines, now)
 	}
@@ -37,7 +38,7 @@ func (r *runController) watchInheritedTargets(view View) {
 //
 // It applies only when the wrappers wait out the delays themselves. It does nothing when the leader delays the launches
 // instead.
-func (r *runController) recordSplayDeadlines(batch *watchedBatch, job *saltpeter.Job) {
+func (r *runController) recordSplayDeadlines(batch *watchedLaunchBatch, job *saltpeter.Job) {
 	run, ok := r.leader.state.View().Run(r.num)
 	if job.Splay == 0 || !ok || run.Splay != nil {
 		return
@@ -108,14 +109,14 @@ func (r *runController) startPublishing(ctx context.Context, launch *saltpeter.L
 	r.publisher.start(ctx)
 }
 
-// getOrAddWatchedBatch returns the watchedBatch for the given launch ID, creating it if necessary.
-func (r *runController) getOrAddWatchedBatch(id saltpeter.LaunchID) *watchedBatch {
+// getOrAddWatchedBatch returns the watchedLaunchBatch for the given launch ID, creating it if necessary.
+func (r *runController) getOrAddWatchedBatch(id saltpeter.LaunchID) *watchedLaunchBatch {
 	for _, batch := range r.batches {
 		if batch.launch == id {
 			return batch
 		}
 	}
-	batch := &watchedBatch{launch: id, startedAt: r.leader.clock.now()}
+	batch := &watchedLaunchBatch{launch: id, startedAt: r.leader.clock.now()}
 	r.batches = append(r.batches, batch)
 	return batch
 }

@@ -35,10 +35,10 @@ func (r *runController) resolveTargets(
 		return stepAgain, nil
 	case err != nil:
 		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, "resolve targets: "+truncatedErrorText(err))
-		return stepAgain, r.checkRunAdvanced(err)
+		return stepAgain, r.checkTargetsWereSet(err)
 	case len(machines) == 0:
 		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunNoTargets, noMachinesMatchedMessage(run, job))
-		return stepAgain, r.checkRunAdvanced(err)
+		return stepAgain, r.checkTargetsWereSet(err)
 	}
 	switch {
 	case len(run.Machines) > 0:
@@ -47,28 +47,28 @@ func (r *runController) resolveTargets(
 	case picksSubset || (canRunEndBeforeAllStart(job) && len(r.leader.state.View().UsesOf(r.num)) > 0):
 		// Shuffle, so that the same machines don't miss their turn every time.
 		rand.Shuffle(len(machines), func(i, j int) { machines[i], machines[j] = machines[j], machines[i] })
-		machines = dropSurplusCandidates(r.leader.state.View(), run, job, machines, r.leader.options.Wall())
+		machines = trimCandidateMachines(r.leader.state.View(), run, job, machines, r.leader.options.Wall())
 	}
 	r.watchingInherited = true // nothing has been launched, so nothing is inherited
-	if canLaunchWithTargets(r.leader.state.View(), run, job) {
+	if canLaunchImmediately(r.leader.state.View(), run, job) {
 		launch, err := r.leader.state.SetTargetsAndLaunch(ctx, r.num, machines)
 		if launch != nil {
 			r.startPublishing(ctx, launch, job)
 		}
-		return stepAgain, r.checkRunAdvanced(err)
+		return stepAgain, r.checkTargetsWereSet(err)
 	}
 	err = r.leader.state.SetTargets(ctx, r.num, machines)
 	if err == nil && job.Queue == saltpeter.QueueReplace {
 		// If the list was only used to kill an earlier run's commands, the run stays claimed and is resolved again.
 		return stepAgain, nil
 	}
-	return stepAgain, r.checkRunAdvanced(err)
+	return stepAgain, r.checkTargetsWereSet(err)
 }
 
-// canLaunchWithTargets reports whether the run's first batch can be launched as soon as its machines are known. It
+// canLaunchImmediately reports whether the run's first batch can be launched as soon as its machines are known. It
 // returns false if a delay, a deadline or a resource must be checked first. It also returns false for jobs that run
 // without a wrapper.
-func canLaunchWithTargets(view View, run *saltpeter.Run, job *saltpeter.Job) bool {
+func canLaunchImmediately(view View, run *saltpeter.Run, job *saltpeter.Job) bool {
 	deadline, _ := view.StartBy(run.Num)
 	return job.UseWrapper && job.Splay == 0 && deadline == 0 && job.Queue != saltpeter.QueueReplace &&
 		len(view.UsesOf(run.Num)) == 0
@@ -78,7 +78,7 @@ func canLaunchWithTargets(view View, run *saltpeter.Run, job *saltpeter.Job) boo
 // used if a machine enters maintenance just before the run's targets are selected.
 const spareCandidates = 64
 
-// dropSurplusCandidates shortens the list of candidate machines for a job with the number_of_targets setting. This
+// trimCandidateMachines shortens the list of candidate machines for a job with the number_of_targets setting. This
 // avoids writing the whole fleet to the Raft log for every run. The list must already be shuffled. Shortening does not
 // change which targets are selected. Machines under maintenance are kept, because the run records them.
 //
@@ -86,7 +86,7 @@ const spareCandidates = 64
 //   - Too few machines are available.
 //   - Another run may be using some of the machines.
 //   - The run is a retry, which prefers certain machines.
-func dropSurplusCandidates(
+func trimCandidateMachines(
 	view View, run *saltpeter.Run, job *saltpeter.Job, machines []saltpeter.ResolvedMachine, now time.Time,
 ) []saltpeter.ResolvedMachine {
 	limit := job.NumberOfTargets + spareCandidates
@@ -135,12 +135,12 @@ func sortMachinesInGivenOrder(machines []saltpeter.ResolvedMachine, names []stri
 	})
 }
 
-// checkRunAdvanced verifies that a proposal to set the run's targets took effect. proposalErr is the proposal's error,
-// if any. A run that is still in the state RunClaimed is also an error. Errors make the caller back off instead of
-// querying the launcher in a tight loop.
+// checkTargetsWereSet verifies that a proposal to set the run's targets took effect. proposalErr is the proposal's
+// error, if any. A run that is still in the state RunClaimed is also an error. Errors make the caller back off instead
+// of querying the launcher in a tight loop.
 //
 // A run that is waiting for another run passes the check.
-func (r *runController) checkRunAdvanced(proposalErr error) error {
+func (r *runController) checkTargetsWereSet(proposalErr error) error {
 	view := r.leader.state.View()
 	// The run can become blocked during the proposal, when a lost machine of another run reconnects.
 	blocked := view.Held(r.num) != nil

@@ -27,7 +27,7 @@ func (v candidateView) KeptFrom(machine string, _ int64) string {
 	return ""
 }
 
-func TestDropSurplusCandidates(t *testing.T) {
+func TestTrimCandidateMachines(t *testing.T) {
 	const fleet, wanted = 1000, 2
 	for name, test := range map[string]struct {
 		firstUp       int // the machines before it are down
@@ -50,7 +50,7 @@ func TestDropSurplusCandidates(t *testing.T) {
 		}
 		view := candidateView{activeRuns: test.activeRuns, inMaintenance: test.inMaintenance}
 		run := &saltpeter.Run{Attempt: &saltpeter.Attempt{Number: test.retry}}
-		got := dropSurplusCandidates(view, run, &saltpeter.Job{NumberOfTargets: wanted}, machines, time.Now())
+		got := trimCandidateMachines(view, run, &saltpeter.Job{NumberOfTargets: wanted}, machines, time.Now())
 		firstUp := slices.IndexFunc(got, func(m saltpeter.ResolvedMachine) bool { return m.Up })
 		if len(got) != test.want || firstUp < 0 || got[firstUp] != machines[test.firstUp] {
 			t.Errorf("%s: kept %d machines, want %d that include m%d", name, len(got), test.want, test.firstUp)
@@ -69,7 +69,7 @@ func (v launchConditionsView) StartBy(uint64) (int64, string) { return v.deadlin
 
 func (v launchConditionsView) UsesOf(uint64) []string { return v.resources }
 
-func TestCanLaunchWithTargetsOnlyIfNothingMustBeCheckedFirst(t *testing.T) {
+func TestCanLaunchImmediatelyOnlyIfNothingMustBeCheckedFirst(t *testing.T) {
 	for name, test := range map[string]struct {
 		job  saltpeter.Job
 		view launchConditionsView
@@ -82,7 +82,7 @@ func TestCanLaunchWithTargetsOnlyIfNothingMustBeCheckedFirst(t *testing.T) {
 		"deadline":   {job: saltpeter.Job{UseWrapper: true}, view: launchConditionsView{deadline: 1}},
 		"resource":   {job: saltpeter.Job{UseWrapper: true}, view: launchConditionsView{resources: []string{"db"}}},
 	} {
-		if got := canLaunchWithTargets(test.view, &saltpeter.Run{}, &test.job); got != test.want {
+		if got := canLaunchImmediately(test.view, &saltpeter.Run{}, &test.job); got != test.want {
 			t.Errorf("%s: got %v, want %v", name, got, test.want)
 		}
 	}

@@ -186,7 +186,7 @@ var (
 // and may be called at any time. Only Lead, Apply and ApplyConfigBeforeLead block on Raft.
 type Scheduler struct {
 	options Options
-	current atomic.Pointer[leadership]
+	current atomic.Pointer[leaderTermState]
 }
 
 // New returns a Scheduler. It starts no goroutines until [Scheduler.Lead] is called.
@@ -202,10 +202,10 @@ func New(options Options) *Scheduler {
 // another node should take over as leader. The caller must have waited until all log entries of earlier terms are
 // applied. Calls to Lead must not overlap.
 func (s *Scheduler) Lead(ctx context.Context, term uint64) error {
-	l := newLeadership(s, term)
+	l := newLeaderTermState(s, term)
 	s.current.Store(l)
 	defer s.current.CompareAndSwap(l, nil)
-	if err := l.lead(ctx); err != nil && ctx.Err() == nil {
+	if err := l.runScheduler(ctx); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("lead term %d: %w", term, err)
 	}
 	return nil
@@ -250,7 +250,7 @@ func (s *Scheduler) WrapperConnected(info saltpeter.WrapperInfo) {
 // the same name.
 func (s *Scheduler) Doubts(ref saltpeter.TargetRef) bool {
 	l := s.current.Load()
-	return l != nil && l.reboots.isSuspect(ref)
+	return l != nil && l.reboots.isRebootSuspected(ref)
 }
 
 // StandbysConnected notifies the scheduler that standby wrappers have connected from the given machines. It does not
@@ -289,7 +289,7 @@ func (s *Scheduler) Status() Status {
 	if l == nil {
 		return Status{}
 	}
-	status := Status{Leading: true, Unfinished: l.controllers.count(), Watched: l.silence.count()}
+	status := Status{Leading: true, Unfinished: l.controllers.controllerCount(), Watched: l.silence.targetCount()}
 	l.loop.fillStatus(&status)
 	return status
 }

@@ -27,7 +27,7 @@ func decideSilentTargetAction(
 	target *watchedTarget, state saltpeter.TargetState, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {
 	if state == saltpeter.Launched {
-		return decideActionBeforeGrant(target, settings, lostAfter, now)
+		return decideUnstartedTargetAction(target, settings, lostAfter, now)
 	}
 	if deadline := target.lastContact + lostAfter; now < deadline {
 		return silentTargetAction{nextCheck: deadline}
@@ -48,9 +48,9 @@ func decideSilentTargetAction(
 	return newEndTargetAction(target, state, saltpeter.Lost, now, text)
 }
 
-// decideActionBeforeGrant decides what to do about a silent target: end it, ping its machine or check again later. It
-// covers the time between the launch and the grant (the permission to start).
-func decideActionBeforeGrant(
+// decideUnstartedTargetAction decides what to do about a silent target: end it, ping its machine or check again later.
+// It covers the time between the launch and the grant (the permission to start).
+func decideUnstartedTargetAction(
 	target *watchedTarget, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {
 	if target.failReason != "" && !target.reported {

@@ -14,7 +14,7 @@ const maxPingClockLag = 2 * time.Second
 
 // monitorSilentTargets periodically checks for targets that have gone silent, and pings their machines or ends them. It
 // also advances the activeTimeClock, and runs until ctx is done.
-func (l *leadership) monitorSilentTargets(ctx context.Context) {
+func (l *leaderTermState) monitorSilentTargets(ctx context.Context) {
 	var pings sync.WaitGroup
 	defer pings.Wait()
 	ticker := time.NewTicker(silenceSweepInterval)
@@ -44,7 +44,7 @@ func (l *leadership) monitorSilentTargets(ctx context.Context) {
 //
 // It returns the runs with reconnected wrappers. Pass the result to the next call as scannedRuns, to skip unchanged
 // runs. Each call scans a run's targets at most once.
-func (l *leadership) watchReconnectedTargets(
+func (l *leaderTermState) watchReconnectedTargets(
 	view View, scannedRuns map[uint64]*saltpeter.Run, now time.Duration,
 ) map[uint64]*saltpeter.Run {
 	var current map[uint64]*saltpeter.Run
@@ -68,7 +68,7 @@ func (l *leadership) watchReconnectedTargets(
 }
 
 // pingMachines pings the machines and records which of them responded.
-func (l *leadership) pingMachines(ctx context.Context, machines []string) {
+func (l *leaderTermState) pingMachines(ctx context.Context, machines []string) {
 	settings := l.state.View().Settings()
 	launcher := l.launcherFor(settings)
 	round := &pingResponseTracker{leader: l, pending: toSet(machines), responders: make(chan string, len(machines))}
@@ -95,13 +95,13 @@ func (l *leadership) pingMachines(ctx context.Context, machines []string) {
 
 // fetchLaunchErrors asks the launcher why machines that are up have not started a wrapper, and records the reasons. It
 // considers the targets returned by the selectTargets callback, and makes one query per launch.
-func (l *leadership) fetchLaunchErrors(ctx context.Context, selectTargets func() []*watchedTarget) {
+func (l *leaderTermState) fetchLaunchErrors(ctx context.Context, selectTargets func() []*watchedTarget) {
 	settings := l.state.View().Settings()
 	source, ok := l.launcherFor(settings).(LaunchErrorSource)
 	if !ok {
 		return
 	}
-	unreported := l.silence.upMachinesWithoutWrapper(selectTargets)
+	unreported := l.silence.onlineMachinesWithoutWrapper(selectTargets)
 	ctx, cancel := context.WithTimeout(ctx, settings.SilenceToPing)
 	defer cancel()
 	var wg sync.WaitGroup

@@ -17,7 +17,7 @@ const never = time.Duration(-1)
 type watchedTarget struct {
 	ref     saltpeter.TargetRef
 	machine *watchedMachine
-	batch   *watchedBatch
+	batch   *watchedLaunchBatch
 	// lastContact is the time of the wrapper's last sign of life, or the time when watching began.
 	lastContact time.Duration
 	// splayEnd is the time when the wrapper will request the grant, if the job has a splay.
@@ -41,7 +41,7 @@ type watchedTarget struct {
 }
 
 func (w *watchedTarget) less(other *watchedTarget) bool { return w.nextCheck < other.nextCheck }
-func (w *watchedTarget) indexPtr() *int                 { return &w.heapIndex }
+func (w *watchedTarget) heapIndexPtr() *int             { return &w.heapIndex }
 
 // watchedMachine holds the liveness information for one machine, across all runs. All times are activeTimeClock
 // readings.
@@ -65,8 +65,8 @@ type lastPingState struct {
 	answered   bool
 }
 
-// watchedBatch is a group of machines that were launched together and are being watched for silence.
-type watchedBatch struct {
+// watchedLaunchBatch is a group of machines that were launched together and are being watched for silence.
+type watchedLaunchBatch struct {
 	launch      saltpeter.LaunchID
 	startedAt   time.Duration // time of the first publish attempt, or when the launch was inherited
 	wrapperless bool          // whether the command runs without a wrapper
@@ -103,7 +103,7 @@ func newSilenceTracker() *silenceTracker {
 	}
 }
 
-func (t *silenceTracker) count() int {
+func (t *silenceTracker) targetCount() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.targets)
@@ -144,14 +144,14 @@ func (w *watchedTarget) recordContact(now time.Duration) {
 }
 
 // setPublisher records p as the publisher that is sending the batch's launch to its machines.
-func (t *silenceTracker) setPublisher(batch *watchedBatch, p *launchPublisher) {
+func (t *silenceTracker) setPublisher(batch *watchedLaunchBatch, p *launchPublisher) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	batch.publisher = p
 }
 
 // markBatchWrapperless records that a batch's command runs without a wrapper.
-func (t *silenceTracker) markBatchWrapperless(batch *watchedBatch) {
+func (t *silenceTracker) markBatchWrapperless(batch *watchedLaunchBatch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	batch.wrapperless = true
@@ -174,7 +174,7 @@ func (t *silenceTracker) uncontactedTargetsByPublisher(machines []string) map[*l
 // watchTargets starts watching the given targets of a batch, and measures their silence from now. It ignores targets
 // that are already watched.
 func (t *silenceTracker) watchTargets(
-	batch *watchedBatch, run uint64, targets []uint32, machines []string, now time.Duration,
+	batch *watchedLaunchBatch, run uint64, targets []uint32, machines []string, now time.Duration,
 ) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -215,7 +215,7 @@ func (t *silenceTracker) watchTargets(
 // setSplayDelays postpones silence detection for each target until its staggered start delay (splay) has
 // passed. The remainingDelay callback returns how much of a machine's delay is left.
 func (t *silenceTracker) setSplayDelays(
-	batch *watchedBatch, now time.Duration, remainingDelay func(machine string) time.Duration,
+	batch *watchedLaunchBatch, now time.Duration, remainingDelay func(machine string) time.Duration,
 ) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -235,7 +235,7 @@ func (t *silenceTracker) watchReconnectedTarget(target *saltpeter.Target, now ti
 	}
 	t.mu.Unlock()
 	if !alreadyWatched {
-		batch := &watchedBatch{launch: target.Launch, startedAt: now, reconnected: true}
+		batch := &watchedLaunchBatch{launch: target.Launch, startedAt: now, reconnected: true}
 		t.watchTargets(batch, target.Ref.Run, []uint32{target.Ref.Target}, []string{target.Machine}, now)
 	}
 }
@@ -264,7 +264,7 @@ func (t *silenceTracker) silentTargets(
 }
 
 // targetsWithWrapperContact returns the indexes of the batch's targets whose wrapper has contacted the cluster.
-func (t *silenceTracker) targetsWithWrapperContact(batch *watchedBatch) map[uint32]bool {
+func (t *silenceTracker) targetsWithWrapperContact(batch *watchedLaunchBatch) map[uint32]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	reported := make(map[uint32]bool)
@@ -277,7 +277,7 @@ func (t *silenceTracker) targetsWithWrapperContact(batch *watchedBatch) map[uint
 }
 
 // unwatchBatch stops watching all targets of batch.
-func (t *silenceTracker) unwatchBatch(batch *watchedBatch) {
+func (t *silenceTracker) unwatchBatch(batch *watchedLaunchBatch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, target := range batch.targets {
@@ -313,7 +313,7 @@ func (t *silenceTracker) pruneMachineLocked(m *watchedMachine) {
 // machine was reached for the first time. Machines that were reached earlier are left unchanged. publishedPart lists
 // the machines that were tried, or is nil for the whole batch.
 func (t *silenceTracker) recordPublishAttempt(
-	batch *watchedBatch, publishedPart *saltpeter.Launch, now time.Duration, err error,
+	batch *watchedLaunchBatch, publishedPart *saltpeter.Launch, now time.Duration, err error,
 ) (reachedAny bool) {
 	unreached, partial := errors.AsType[saltpeter.UnreachedError](err)
 	var inPart map[uint32]bool // nil means all targets
@@ -348,8 +348,8 @@ func (t *silenceTracker) recordPublishAttempt(
 	return reachedAny
 }
 
-// popDueTargets removes and returns the targets in the heap whose next check is due.
-func (t *silenceTracker) popDueTargets(now time.Duration) []*watchedTarget {
+// popTargetsDueForCheck removes and returns the targets in the heap whose next check is due.
+func (t *silenceTracker) popTargetsDueForCheck(now time.Duration) []*watchedTarget {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var due []*watchedTarget
@@ -371,7 +371,7 @@ type silenceSweepResult struct {
 
 // checkDueTargets evaluates every target whose next check is due, using the settings and target states in view.
 func (t *silenceTracker) checkDueTargets(view View, now time.Duration) (result silenceSweepResult) {
-	due := t.popDueTargets(now)
+	due := t.popTargetsDueForCheck(now)
 	if len(due) == 0 {
 		return result
 	}

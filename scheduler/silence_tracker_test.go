@@ -15,9 +15,9 @@ import (
 )
 
 // newTrackerWithBatch returns a tracker that watches one batch, with a launched target on each of the machines.
-func newTrackerWithBatch(machines ...string) (*silenceTracker, *watchedBatch) {
+func newTrackerWithBatch(machines ...string) (*silenceTracker, *watchedLaunchBatch) {
 	tracker := newSilenceTracker()
-	b := &watchedBatch{launch: 7}
+	b := &watchedLaunchBatch{launch: 7}
 	targets := make([]uint32, len(machines))
 	for i := range targets {
 		targets[i] = uint32(i)
@@ -120,8 +120,8 @@ func TestEvaluateSilence(t *testing.T) {
 func TestAdmitLimitsPendingLaunches(t *testing.T) {
 	const timeout = 5 * time.Second
 	tracker := newSilenceTracker()
-	launch := func(run uint64, machines ...string) *watchedBatch {
-		b := &watchedBatch{launch: saltpeter.LaunchID(run)}
+	launch := func(run uint64, machines ...string) *watchedLaunchBatch {
+		b := &watchedLaunchBatch{launch: saltpeter.LaunchID(run)}
 		targets := make([]uint32, len(machines))
 		for i := range targets {
 			targets[i] = uint32(i)
@@ -129,13 +129,13 @@ func TestAdmitLimitsPendingLaunches(t *testing.T) {
 		tracker.watchTargets(b, run, targets, machines, 0)
 		return b
 	}
-	assertAdmit := func(b *watchedBatch, now time.Duration, want bool) {
+	assertAdmit := func(b *watchedLaunchBatch, now time.Duration, want bool) {
 		t.Helper()
 		if got := tracker.tryReserveMachineCapacity(b, now, timeout); got != want {
 			t.Errorf("reserving capacity for launch %d at %s = %v, want the opposite", b.launch, now, got)
 		}
 	}
-	var sent []*watchedBatch
+	var sent []*watchedLaunchBatch
 	for i := range maxPendingLaunchesPerMachine {
 		sent = append(sent, launch(uint64(i+1), "a"))
 		assertAdmit(sent[i], time.Second, true)
@@ -174,12 +174,12 @@ func TestSilenceTrackerReleasesState(t *testing.T) {
 	m := newModel(time.Now)
 	m.runs[1] = &modelRun{}
 	tracker, _ := newTrackerWithBatch("a", "b", "c")
-	other := &watchedBatch{launch: 8}
+	other := &watchedLaunchBatch{launch: 8}
 	tracker.watchTargets(other, 2, []uint32{0}, []string{"a"}, 0)
 	tracker.watchTargets(other, 2, []uint32{0}, []string{"a"}, 0) // watching twice is harmless
-	if result := tracker.checkDueTargets(modelView{m}, 0); len(result.ends) > 0 || tracker.count() != 0 {
+	if result := tracker.checkDueTargets(modelView{m}, 0); len(result.ends) > 0 || tracker.targetCount() != 0 {
 		t.Errorf("result = %+v with %d watched, want unknown targets dropped without ending them",
-			result, tracker.count())
+			result, tracker.targetCount())
 	}
 	tracker, b := newTrackerWithBatch("a", "b", "c")
 	tracker.targets[saltpeter.TargetRef{Run: 1, Target: 2}].machine.ping.running = true
@@ -225,8 +225,8 @@ func TestRecordPublishReschedulesCheck(t *testing.T) {
 // An inherited batch is already watched when it is marked as direct, so a sweep may be reading it.
 func TestTrackWrapperlessLaunchChangesBatchUnderLock(t *testing.T) {
 	tracker, b := newTrackerWithBatch("a")
-	leader := &leadership{clock: newActiveTimeClock(), silence: tracker}
-	controller := &runController{leader: leader, num: 1, batches: []*watchedBatch{b}}
+	leader := &leaderTermState{clock: newActiveTimeClock(), silence: tracker}
+	controller := &runController{leader: leader, num: 1, batches: []*watchedLaunchBatch{b}}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // no polling is needed
 	tracker.mu.Lock()
@@ -314,7 +314,7 @@ func TestPingIsInconclusiveAfterSuspension(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)
 		h.model.term = 1
-		l := newLeadership(h.sched, 1)
+		l := newLeaderTermState(h.sched, 1)
 		tracker, b := newTrackerWithBatch("a")
 		l.silence = tracker
 		h.launcher.down["a"] = true
@@ -411,7 +411,7 @@ func TestBusyTargets(t *testing.T) {
 // would block every connecting wrapper.
 func TestUnreportedByLaunchScansOnlySelectedTargets(t *testing.T) {
 	tracker, b := newTrackerWithBatch("a", "b")
-	tracker.watchTargets(&watchedBatch{launch: 8}, 2, []uint32{0}, []string{"c"}, 0)
+	tracker.watchTargets(&watchedLaunchBatch{launch: 8}, 2, []uint32{0}, []string{"c"}, 0)
 	tracker.recordPublishAttempt(b, nil, time.Second, nil)
 	tracker.recordPing([]string{"a", "b"}, map[string]bool{"a": true}, true, 3*time.Second)
 	tracker.machines["a"].ping.startedAt = 2 * time.Second
@@ -421,7 +421,7 @@ func TestUnreportedByLaunchScansOnlySelectedTargets(t *testing.T) {
 		"a batch":  func() []*watchedTarget { return b.targets },
 		"machines": func() []*watchedTarget { return tracker.targetsOnMachinesLocked([]string{"a", "b", "unknown"}) },
 	} {
-		unreported := tracker.upMachinesWithoutWrapper(selectTargets)
+		unreported := tracker.onlineMachinesWithoutWrapper(selectTargets)
 		if len(unreported) != 1 || !slices.Equal(unreported[7], []string{"a"}) {
 			t.Errorf("%s: unreported = %v, want only machine a of launch 7", name, unreported)
 		}

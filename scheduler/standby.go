@@ -44,7 +44,7 @@ const standbyRequestTimeout = time.Second
 // standbyLauncherFor returns the launcher for the job's standby (pre-started) wrappers, and a sharing key. Jobs with
 // the same key use the same wrappers (see [Prestarter.Place]). It returns nil and "" if the job can't use standby
 // wrappers.
-func (l *leadership) standbyLauncherFor(settings *saltpeter.Settings, job *saltpeter.Job) (Prestarter, string) {
+func (l *leaderTermState) standbyLauncherFor(settings *saltpeter.Settings, job *saltpeter.Job) (Prestarter, string) {
 	// Standby wrappers only get launches that start immediately, so jobs with a splay can't use them.
 	if l.options.Waiters == nil || !settings.AllowsStandby() || !job.UseWrapper || job.Splay > 0 {
 		return nil, ""
@@ -96,7 +96,7 @@ func (p *launchPublisher) sendToStandbyWrappers(
 	var restTargets []uint32
 	if prestarter.Judged(p.job) {
 		confirmed := leader.prefetcher.machinesWithConfirmedMatch(p.job)
-		if confirmed == nil && leader.prefetcher.cannotConfirmMatchOnMinions(p.job) {
+		if confirmed == nil && leader.prefetcher.isMinionMatchCheckFailing(p.job) {
 			confirmed = machinesThatCompletedLastRun(view, run)
 		}
 		eligible = filterLaunch(launch, func(uint32) bool { return false })
@@ -164,7 +164,7 @@ func machinesThatCompletedLastRun(view View, run *saltpeter.Run) map[string]bool
 //
 // This recovers launches that the launcher can't deliver, and launches that were lost when the wrapper's previous node
 // failed.
-func (l *leadership) sendLaunchesToNewStandbys(ctx context.Context) {
+func (l *leaderTermState) sendLaunchesToNewStandbys(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	l.newStandbys.consume(ctx, func(machines []string) {

@@ -55,7 +55,7 @@ const (
 
 // wrapperlessLauncherFor returns the launcher that runs job without a wrapper. It returns nil if the job uses a
 // wrapper, or if the configured launcher does not support direct execution.
-func (l *leadership) wrapperlessLauncherFor(job *saltpeter.Job) DirectLauncher {
+func (l *leaderTermState) wrapperlessLauncherFor(job *saltpeter.Job) DirectLauncher {
 	if job.UseWrapper {
 		return nil
 	}
@@ -70,10 +70,10 @@ func (l *leadership) wrapperlessLauncherFor(job *saltpeter.Job) DirectLauncher {
 //
 // After a change of leader, the new leader only polls for results. It never sends the command again.
 type wrapperlessLaunch struct {
-	leader *leadership
+	leader *leaderTermState
 	launch *saltpeter.Launch
 	job    *saltpeter.Job
-	batch  *watchedBatch
+	batch  *watchedLaunchBatch
 	// proposeEnds queues target outcomes for the run's controller to propose.
 	proposeEnds func([]saltpeter.TargetEnd)
 	// proposedAt is the time when this node proposed the launch, whose commit proves that the node was the leader. It
@@ -205,7 +205,7 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 	for attempt := 1; ; attempt++ {
 		err := w.executeOnce(ctx, proposedAt)
 		w.markKilledTargetsNotStarted(ctx)
-		remaining := w.launchForUnreachedTargets(false)
+		remaining := w.copyWithUnreachedTargets(false)
 		if ctx.Err() != nil || len(remaining.Targets) == 0 {
 			return
 		}
@@ -243,7 +243,7 @@ func (w *wrapperlessLaunch) batchIndexInRun() int {
 
 // executeOnce makes one attempt to execute the command on the unfinished targets that no earlier attempt has reached.
 func (w *wrapperlessLaunch) executeOnce(ctx context.Context, proposedAt time.Time) error {
-	launch := w.launchForUnreachedTargets(false)
+	launch := w.copyWithUnreachedTargets(false)
 	if len(launch.Targets) == 0 {
 		return nil
 	}
@@ -295,10 +295,10 @@ func (w *wrapperlessLaunch) lastPublishedAt() time.Duration {
 	return w.publishedAt
 }
 
-// launchForUnreachedTargets returns a copy of the launch for the unfinished targets that have yet to receive the
+// copyWithUnreachedTargets returns a copy of the launch for the unfinished targets that have yet to receive the
 // command. If beingKilled is true, it includes only targets with a pending kill request. If false, it excludes those
 // targets.
-func (w *wrapperlessLaunch) launchForUnreachedTargets(beingKilled bool) *saltpeter.Launch {
+func (w *wrapperlessLaunch) copyWithUnreachedTargets(beingKilled bool) *saltpeter.Launch {
 	unfinished := w.unfinishedTargets()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -329,13 +329,13 @@ func (w *wrapperlessLaunch) markTargetsNotStarted(
 	for _, i := range remaining.Targets {
 		reports = append(reports, w.newReport(i, update))
 	}
-	w.proposeReports(ctx, reports)
+	w.commitTargetReports(ctx, reports)
 }
 
 // markKilledTargetsNotStarted records a "not started" outcome for each target that was killed before the command
 // reached its machine.
 func (w *wrapperlessLaunch) markKilledTargetsNotStarted(ctx context.Context) {
-	w.markTargetsNotStarted(ctx, w.launchForUnreachedTargets(true), saltpeter.Update{
+	w.markTargetsNotStarted(ctx, w.copyWithUnreachedTargets(true), saltpeter.Update{
 		Cause: saltpeter.EndKill, Text: "killed before it was started",
 	})
 }
@@ -347,7 +347,7 @@ func (w *wrapperlessLaunch) markKilledTargetsNotStarted(ctx context.Context) {
 func (w *wrapperlessLaunch) skipTargetsInMaintenance(ctx context.Context) {
 	view := w.leader.state.View()
 	now := w.leader.options.Wall().UnixMilli()
-	remaining := w.launchForUnreachedTargets(false)
+	remaining := w.copyWithUnreachedTargets(false)
 	var reports []saltpeter.Report
 	w.mu.Lock()
 	for i, machine := range remaining.Machines {
@@ -358,7 +358,7 @@ func (w *wrapperlessLaunch) skipTargetsInMaintenance(ctx context.Context) {
 		}
 	}
 	w.mu.Unlock()
-	w.proposeReports(ctx, reports)
+	w.commitTargetReports(ctx, reports)
 }
 
 func (w *wrapperlessLaunch) newReport(target uint32, updates ...saltpeter.Update) saltpeter.Report {
@@ -369,9 +369,9 @@ func (w *wrapperlessLaunch) newReport(target uint32, updates ...saltpeter.Update
 	}
 }
 
-// proposeReports records reports in the replicated state. It only logs errors, because anything that was not recorded
-// is found and reported again later.
-func (w *wrapperlessLaunch) proposeReports(ctx context.Context, reports []saltpeter.Report) {
+// commitTargetReports records reports in the replicated state. It only logs errors, because anything that was not
+// recorded is found and reported again later.
+func (w *wrapperlessLaunch) commitTargetReports(ctx context.Context, reports []saltpeter.Report) {
 	if len(reports) == 0 {
 		return
 	}
@@ -380,8 +380,8 @@ func (w *wrapperlessLaunch) proposeReports(ctx context.Context, reports []saltpe
 	}
 }
 
-// grantedTargets returns the targets that this launch has permission to start, filtered by the keep function.
-func (w *wrapperlessLaunch) grantedTargets(keep func(*saltpeter.Target) bool) (targets []saltpeter.Target) {
+// targetsAllowedToStart returns the targets that this launch has permission to start, filtered by the keep function.
+func (w *wrapperlessLaunch) targetsAllowedToStart(keep func(*saltpeter.Target) bool) (targets []saltpeter.Target) {
 	view := w.leader.state.View()
 	nonce := saltpeter.WrapperlessNonce(w.launch.ID)
 	for _, i := range w.launch.Targets {
@@ -394,7 +394,7 @@ func (w *wrapperlessLaunch) grantedTargets(keep func(*saltpeter.Target) bool) (t
 }
 
 func (w *wrapperlessLaunch) unfinishedTargets() []saltpeter.Target {
-	return w.grantedTargets(func(t *saltpeter.Target) bool { return !t.State.Final() })
+	return w.targetsAllowedToStart(func(t *saltpeter.Target) bool { return !t.State.Final() })
 }
 
 // recordMachinesAlive records a sign of life for the launch's targets on the given machines.
@@ -428,7 +428,7 @@ func (w *wrapperlessLaunch) pollRunningMachines(ctx context.Context) {
 		}
 		if err == nil {
 			w.recordMachinesAlive(running)
-			w.proposeReports(ctx, w.reportsForNewlyStarted(unfinished, running))
+			w.commitTargetReports(ctx, w.reportsForNewlyStarted(unfinished, running))
 		} else if !errors.Is(err, errLauncherNeedsWrapper) {
 			// A failed query says nothing about the machines, so it counts as a heartbeat for all of them.
 			// errLauncherNeedsWrapper is excluded: that launcher can never make the query, so the run would never end.

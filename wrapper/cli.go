@@ -31,8 +31,8 @@ const (
 	modeCheck   = "check"   // checks whether a wrapper could work on this machine
 	modeVersion = "version" // prints the version
 
-	modeChild    = spawn.ChildMode    // waits to execute a command
-	modeFunction = spawn.FunctionMode // calls a job's Salt function
+	modeChild    = spawn.ChildMode        // waits to execute a command
+	modeFunction = spawn.SaltFunctionMode // calls a job's Salt function
 )
 
 const (
@@ -72,11 +72,11 @@ func Main(args []string, version string, streams Streams, wrapDeps func(Dependen
 	case modeRun:
 		err = runDetachedWrapper(args[2:], version, ParseOptions, wrapDeps)
 	case modeWaiting:
-		err = runDetachedWrapper(args[2:], version, parseWaitArgs, wrapDeps)
+		err = runDetachedWrapper(args[2:], version, parseWaitSubcommandArgs, wrapDeps)
 	case modeChild:
 		return spawn.ChildProcessMain(procfs.TimeSinceBoot)
 	case modeFunction:
-		return spawn.FunctionMain(args[2:], streams.Out)
+		return spawn.SaltFunctionMain(args[2:], streams.Out)
 	case modeCheck:
 		err = runCheckSubcommand(args[2:], version, streams)
 	case modeVersion:
@@ -107,7 +107,7 @@ func runLaunchSubcommand(args []string, version string, streams Streams) error {
 
 // runWaitSubcommand implements `sp_wrapper wait`. It validates the arguments and starts a detached standby wrapper.
 func runWaitSubcommand(args []string, version string, streams Streams) error {
-	opts, err := parseWaitArgs(args[2:])
+	opts, err := parseWaitSubcommandArgs(args[2:])
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func startDetachedWrapper(opts *Options, args []string, version string, streams 
 		return fmt.Errorf("make state directory: %w", err)
 	}
 	if opts.SaltKey != "" {
-		opts.newFileMinionTracker().recordMinionName(opts.readyFD == 0)
+		opts.newMinionRenameTracker().recordMinionName(opts.readyFD == 0)
 	}
 	logFile, err := openWrapperLog(opts.State)
 	if err != nil {

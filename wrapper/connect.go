@@ -40,13 +40,13 @@ type gatewayLink struct {
 	awaitingSince    time.Time     // when the wait for a response began; zero if none is pending
 	lastHeartbeat    time.Time
 	heartbeatCount   uint64
-	runs             []*attachedRun // sorted by number
-	nextRunNumber    int            // number for the next attached run; also the count of those so far
-	standbyLinkState                // used only by a standby wrapper
+	runs             []*runConnectionState // sorted by number
+	nextRunNumber    int                   // number for the next attached run; also the count of those so far
+	standbyLinkState                       // used only by a standby wrapper
 }
 
-// attachedRun is the protocol state of one run on one gateway connection.
-type attachedRun struct {
+// runConnectionState is the protocol state of one run on one gateway connection.
+type runConnectionState struct {
 	number         int // identifies the run in messages on this connection
 	run            *localRun
 	mayRequest     bool // start requests may be sent, as when the response to hello lists the run
@@ -156,7 +156,7 @@ func (l *gatewayLink) unresponsive(now time.Time) bool {
 
 // findAttachedRun returns the run's protocol state on this connection, or nil if the run is not attached to it. The
 // receiver may be nil.
-func (l *gatewayLink) findAttachedRun(run *localRun) *attachedRun {
+func (l *gatewayLink) findAttachedRun(run *localRun) *runConnectionState {
 	if l == nil {
 		return nil
 	}
@@ -170,8 +170,8 @@ func (l *gatewayLink) findAttachedRun(run *localRun) *attachedRun {
 
 // attachedRunByNumber returns the run that has the given number on this connection, or nil if that run is no longer
 // attached.
-func (l *gatewayLink) attachedRunByNumber(number int) *attachedRun {
-	i, ok := slices.BinarySearchFunc(l.runs, number, func(attached *attachedRun, number int) int {
+func (l *gatewayLink) attachedRunByNumber(number int) *runConnectionState {
+	i, ok := slices.BinarySearchFunc(l.runs, number, func(attached *runConnectionState, number int) int {
 		return cmp.Compare(attached.number, number)
 	})
 	if !ok {
@@ -182,7 +182,7 @@ func (l *gatewayLink) attachedRunByNumber(number int) *attachedRun {
 
 // attachRun adds a run to the connection, and assigns it the next number. Messages on this connection identify the run
 // by that number.
-func (l *gatewayLink) attachRun(attached *attachedRun) {
+func (l *gatewayLink) attachRun(attached *runConnectionState) {
 	attached.number = l.nextRunNumber
 	l.nextRunNumber++
 	l.runs = append(l.runs, attached)
@@ -354,7 +354,7 @@ func (s *Session) attachRunAndScheduleResume(l *gatewayLink, run *localRun) {
 	if !run.needsReporting() {
 		return
 	}
-	l.attachRun(&attachedRun{run: run, resumeAt: s.now})
+	l.attachRun(&runConnectionState{run: run, resumeAt: s.now})
 }
 
 // sendDueMessages queues the messages that are due on a connection. These are a hello retry, resume messages, the

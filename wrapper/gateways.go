@@ -48,10 +48,10 @@ func (f fileGatewayCache) Known() []string {
 	return urls
 }
 
-// cacheLaunchGatewayURLs shares this launch's gateway URLs with the other wrappers on this machine. It is called once a
-// node has accepted the launch. It omits the launch's preferred URLs (Options.First), because they may point to a load
-// balancer that is meant for one job only.
-func (s *Session) cacheLaunchGatewayURLs() {
+// cacheGatewayURLsFromLaunch shares this launch's gateway URLs with the other wrappers on this machine. It is called
+// once a node has accepted the launch. It omits the launch's preferred URLs (Options.First), because they may point to
+// a load balancer that is meant for one job only.
+func (s *Session) cacheGatewayURLsFromLaunch() {
 	if s.standby == nil {
 		isPreferred := func(url string) bool { return slices.Contains(s.opts.First, url) }
 		s.cacheGatewayURLs(slices.DeleteFunc(slices.Clone(s.opts.URLs), isPreferred))

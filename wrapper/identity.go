@@ -36,7 +36,7 @@ type identityProver func(transcript []byte) (*wire.IdentityProof, error)
 // loadIdentityProver reads the private key at path and returns a function that proves the machine's identity with that
 // key. It returns nil if kind is identityToken.
 func loadIdentityProver(kind, path string) (identityProver, error) {
-	return loadProverWithKeyParsers(kind, path, newFileKeyProver, newSaltKeyProver)
+	return loadIdentityProverWith(kind, path, newFileKeyProver, newSaltKeyProver)
 }
 
 // quickValidateKeyFile checks the private key at path for the most common problems, without fully parsing it. It is a
@@ -45,11 +45,11 @@ func loadIdentityProver(kind, path string) (identityProver, error) {
 // It is used by the short-lived process that starts the detached wrapper. Fully parsing an RSA key would take a quarter
 // of that process's time.
 func quickValidateKeyFile(kind, path string) (identityProver, error) {
-	return loadProverWithKeyParsers(kind, path, validatePrivateKeyPEM, validatePrivateKeyPEM)
+	return loadIdentityProverWith(kind, path, validatePrivateKeyPEM, validatePrivateKeyPEM)
 }
 
 // validatePrivateKeyPEM checks that a PEM block holds a complete, unencrypted private key of any type. It always
-// returns a nil prover. That result exists only so that the function can be passed to loadProverWithKeyParsers.
+// returns a nil prover. That result exists only so that the function can be passed to loadIdentityProverWith.
 func validatePrivateKeyPEM(block *pem.Block) (identityProver, error) {
 	var key asn1.RawValue
 	switch {
@@ -62,10 +62,10 @@ func validatePrivateKeyPEM(block *pem.Block) (identityProver, error) {
 	return nil, err
 }
 
-// loadProverWithKeyParsers reads the private key file at path, and returns a function that proves the machine's
+// loadIdentityProverWith reads the private key file at path, and returns a function that proves the machine's
 // identity with it. The kind of identity selects the parser: loadFile for a simulated machine's key, or loadSalt for a
 // Salt minion's key.
-func loadProverWithKeyParsers(
+func loadIdentityProverWith(
 	kind, path string, loadFile, loadSalt func(*pem.Block) (identityProver, error),
 ) (identityProver, error) {
 	var load func(*pem.Block) (identityProver, error)

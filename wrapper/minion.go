@@ -43,12 +43,12 @@ const (
 	maxRememberedRuns = 1024
 )
 
-// fileMinionTracker implements MinionTracker with files that all wrappers of a minion share. If the files can't be read
-// or written, renames go undetected, and each name of the minion counts as a separate machine.
+// minionRenameTracker implements MinionTracker with files that all wrappers of a minion share. If the files can't be
+// read or written, renames go undetected, and each name of the minion counts as a separate machine.
 //
 // The tracker recognizes a minion by its key file, not by its host. Hosts may share a name or be clones of one image,
 // and one host may have several minions.
-type fileMinionTracker struct {
+type minionRenameTracker struct {
 	dir     string
 	keyPath string // absolute path of the minion's private key
 	name    string
@@ -59,22 +59,22 @@ func newMinionTracker(o *Options) MinionTracker {
 	if o.SaltKey == "" {
 		return nil
 	}
-	return o.newFileMinionTracker()
+	return o.newMinionRenameTracker()
 }
 
-// newFileMinionTracker returns a tracker that detects renames of this wrapper's Salt minion.
-func (o *Options) newFileMinionTracker() *fileMinionTracker {
+// newMinionRenameTracker returns a tracker that detects renames of this wrapper's Salt minion.
+func (o *Options) newMinionRenameTracker() *minionRenameTracker {
 	// Prefer a directory that is fixed for the host, because a rename may also change the state directory.
 	dir := filepath.Dir(defaultStateDir(o.Cluster, o.Machine))
 	if fileutil.MakeStateDir(fileutil.WrapperProgram, dir) != nil {
 		dir = o.State
 	}
-	return &fileMinionTracker{dir: dir, keyPath: o.SaltKey, name: o.Machine}
+	return &minionRenameTracker{dir: dir, keyPath: o.SaltKey, name: o.Machine}
 }
 
 // pathWithSuffix returns the path of one of the tracker's files, which is selected by suffix. The path is derived from
 // the minion's key file on every call, because the minion may have been reinstalled with a new key.
-func (m *fileMinionTracker) pathWithSuffix(suffix string) (string, error) {
+func (m *minionRenameTracker) pathWithSuffix(suffix string) (string, error) {
 	info, err := os.Stat(m.keyPath)
 	if err != nil {
 		return "", err
@@ -100,7 +100,7 @@ type minionNameRecord struct {
 
 // readNameHistory returns the minion's name history and the path of its file. The history is empty if the file can't be
 // read. The path is empty if the key file can't be found.
-func (m *fileMinionTracker) readNameHistory() (history minionNameHistory, path string) {
+func (m *minionRenameTracker) readNameHistory() (history minionNameHistory, path string) {
 	path, err := m.pathWithSuffix("names")
 	if err != nil {
 		return history, ""
@@ -123,7 +123,7 @@ func (h *minionNameHistory) currentName() string {
 //
 // If startedByMinion is true, the name is current and becomes the newest entry. Otherwise the name was inherited from
 // an older wrapper, and may be outdated. An inherited name is added only if it is missing, as the oldest entry.
-func (m *fileMinionTracker) recordMinionName(startedByMinion bool) {
+func (m *minionRenameTracker) recordMinionName(startedByMinion bool) {
 	history, path := m.readNameHistory()
 	known := slices.ContainsFunc(history.Records, func(r minionNameRecord) bool { return r.Name == m.name })
 	if path == "" || history.Shared || history.currentName() == m.name {
@@ -148,7 +148,7 @@ func (m *fileMinionTracker) recordMinionName(startedByMinion bool) {
 }
 
 // Renamed implements MinionTracker.
-func (m *fileMinionTracker) Renamed() string {
+func (m *minionRenameTracker) Renamed() string {
 	history, _ := m.readNameHistory()
 	if current := history.currentName(); current != m.name && !history.Shared {
 		return current
@@ -157,20 +157,20 @@ func (m *fileMinionTracker) Renamed() string {
 }
 
 // Begin implements MinionTracker.
-func (m *fileMinionTracker) Begin(run string) string {
-	return m.otherMinionNameThatStartedRun(run, true)
+func (m *minionRenameTracker) Begin(run string) string {
+	return m.findStartUnderOtherName(run, true)
 }
 
 // Began implements MinionTracker.
-func (m *fileMinionTracker) Began(run string) string {
-	return m.otherMinionNameThatStartedRun(run, false)
+func (m *minionRenameTracker) Began(run string) string {
+	return m.findStartUnderOtherName(run, false)
 }
 
-// otherMinionNameThatStartedRun keeps a renamed minion from starting the same run twice. If the run was already started
+// findStartUnderOtherName keeps a renamed minion from starting the same run twice. If the run was already started
 // under another name, it returns that name. Otherwise it returns "".
 //
 // If recordStart is true, a first start is also recorded under the current name.
-func (m *fileMinionTracker) otherMinionNameThatStartedRun(run string, recordStart bool) (other string) {
+func (m *minionRenameTracker) findStartUnderOtherName(run string, recordStart bool) (other string) {
 	history, _ := m.readNameHistory()
 	path, err := m.pathWithSuffix("runs")
 	if err != nil || history.Shared {

@@ -11,11 +11,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// newTestMinion returns the fileMinionTracker of a minion with the given name. It creates the key file in dir if
+// newTestMinion returns the minionRenameTracker of a minion with the given name. It creates the key file in dir if
 // necessary.
-func newTestMinion(t *testing.T, dir, key, name string) *fileMinionTracker {
+func newTestMinion(t *testing.T, dir, key, name string) *minionRenameTracker {
 	t.Helper()
-	m := &fileMinionTracker{dir: dir, keyPath: filepath.Join(dir, key), name: name}
+	m := &minionRenameTracker{dir: dir, keyPath: filepath.Join(dir, key), name: name}
 	if _, err := os.Stat(m.keyPath); err != nil {
 		if err := os.WriteFile(m.keyPath, []byte(key), 0o600); err != nil {
 			t.Fatal(err)
@@ -178,10 +178,10 @@ func TestMinionFilesIgnoreStateDir(t *testing.T) {
 		t.Cleanup(func() { os.Remove(stateBaseDir()) })
 	}
 	opts := Options{Cluster: "test " + t.Name(), SaltKey: "/k", State: t.TempDir()}
-	old := opts.newFileMinionTracker()
+	old := opts.newMinionRenameTracker()
 	t.Cleanup(func() { os.Remove(old.dir) })
 	opts.Machine, opts.State = "web-9", t.TempDir()
-	if renamed := opts.newFileMinionTracker(); renamed.dir != old.dir || renamed.dir == opts.State {
+	if renamed := opts.newMinionRenameTracker(); renamed.dir != old.dir || renamed.dir == opts.State {
 		t.Errorf("directories = %s and %s, want them equal and not the state directory", old.dir, renamed.dir)
 	}
 }

@@ -90,8 +90,8 @@ func parseLaunchArgs(args []string, loadKey func(kind, path string) (identityPro
 	return f.parseOptions(args, (*Options).validateLaunchOptions)
 }
 
-// parseWaitArgs parses and validates the arguments after "wait".
-func parseWaitArgs(args []string) (*Options, error) {
+// parseWaitSubcommandArgs parses and validates the arguments after "wait".
+func parseWaitSubcommandArgs(args []string) (*Options, error) {
 	f := newOptionFlags(modeWait)
 	f.opts.Waits = true
 	f.opts.Window = time.Minute

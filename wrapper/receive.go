@@ -30,7 +30,7 @@ func (s *Session) onInboundMessage(in inboundMessage) {
 	case wire.TypeRuns:
 		s.onHelloResponse(l, msg)
 	case wire.TypeRefused:
-		s.onRefused(l, msg)
+		s.onGatewayRejection(l, msg)
 	case wire.TypeRetry:
 		s.onRetryRequest(l, msg)
 	case wire.TypeLaunch:
@@ -43,7 +43,7 @@ func (s *Session) onInboundMessage(in inboundMessage) {
 }
 
 // onMessageForRun handles a message about one run.
-func (s *Session) onMessageForRun(l *gatewayLink, attached *attachedRun, msg *wire.Message) {
+func (s *Session) onMessageForRun(l *gatewayLink, attached *runConnectionState, msg *wire.Message) {
 	run := attached.run
 	if !run.needsReporting() {
 		return
@@ -84,13 +84,13 @@ func (s *Session) onHelloResponse(l *gatewayLink, msg *wire.Message) {
 	l.helloPending = false
 	s.gotRuns = true
 	s.markLinkAccepted(l)
-	s.cacheLaunchGatewayURLs()
+	s.cacheGatewayURLsFromLaunch()
 	if s.standby != nil {
 		s.onStandbyAccepted(l)
 		return
 	}
 	for _, entry := range msg.Runs {
-		s.attachRunAndAllowStartRequests(l, s.findOrAddRun(entry, s.opts.Launch))
+		s.attachRunToStartOrResume(l, s.findOrAddRun(entry, s.opts.Launch))
 	}
 	for _, run := range s.runs {
 		if l.findAttachedRun(run) == nil {
@@ -99,10 +99,10 @@ func (s *Session) onHelloResponse(l *gatewayLink, msg *wire.Message) {
 	}
 }
 
-// attachRunAndAllowStartRequests adds the run to the connection, and allows it to ask for permission to start. If the
+// attachRunToStartOrResume adds the run to the connection, and allows it to ask for permission to start. If the
 // run is already past that stage, it schedules a resume message instead.
-func (s *Session) attachRunAndAllowStartRequests(l *gatewayLink, run *localRun) {
-	attached := &attachedRun{run: run, mayRequest: true}
+func (s *Session) attachRunToStartOrResume(l *gatewayLink, run *localRun) {
+	attached := &runConnectionState{run: run, mayRequest: true}
 	if run.phase >= phaseGrantUnknown && run.needsReporting() {
 		attached.resumeAt = s.now
 	} else if run.phase == phaseRequesting {
@@ -112,9 +112,9 @@ func (s *Session) attachRunAndAllowStartRequests(l *gatewayLink, run *localRun) 
 	l.attachRun(attached)
 }
 
-// onRefused handles a rejection from the gateway. During the handshake, the rejection applies to the wrapper's hello
-// message. Afterwards, it applies to a single run.
-func (s *Session) onRefused(l *gatewayLink, msg *wire.Message) {
+// onGatewayRejection handles a rejection from the gateway. During the handshake, the rejection applies to the wrapper's
+// hello message. Afterwards, it applies to a single run.
+func (s *Session) onGatewayRejection(l *gatewayLink, msg *wire.Message) {
 	if l.helloPending {
 		s.onHelloRefused(l, msg)
 		return
@@ -138,7 +138,7 @@ func (s *Session) onRefused(l *gatewayLink, msg *wire.Message) {
 		attached.acceptsUpdates = true
 		s.reportCommandNotStarted(run, "refused when the start was requested again: "+msg.Text, codeNotStarted, "")
 	case len(run.requestTimes) > 1:
-		s.checkForLostStartGrant(run)
+		s.askIfStartWasGranted(run)
 	default:
 		s.log.Info("refused", "run", run.entry.Run, "why", msg.Text)
 		run.finish()
@@ -202,7 +202,7 @@ func (s *Session) onRetryRequest(l *gatewayLink, msg *wire.Message) {
 
 // onResumeResponse handles the leader's response to a resume message. The wrapper sends that message for a run that may
 // already have permission to start, and the response says whether and how to continue the run.
-func (s *Session) onResumeResponse(attached *attachedRun, msg *wire.Message) {
+func (s *Session) onResumeResponse(attached *runConnectionState, msg *wire.Message) {
 	run := attached.run
 	state, known := saltpeter.ParseTargetState(msg.State)
 	switch {
@@ -232,7 +232,7 @@ func (s *Session) onResumeResponse(attached *attachedRun, msg *wire.Message) {
 //
 // known is false if the cluster does not know the run.
 func (s *Session) onResumeResponseBeforeStart(
-	attached *attachedRun, msg *wire.Message, state saltpeter.TargetState, known bool,
+	attached *runConnectionState, msg *wire.Message, state saltpeter.TargetState, known bool,
 ) {
 	run := attached.run
 	holdsGrant := run.granted || msg.Next > 0 // only the grant holder is sent a sequence number
@@ -268,7 +268,7 @@ func (s *Session) onResumeResponseBeforeStart(
 
 // onAck handles a node's acknowledgment, by discarding the output that the cluster has committed. If the run's final
 // update was acknowledged too, it finishes the run.
-func (s *Session) onAck(attached *attachedRun, msg *wire.Message) {
+func (s *Session) onAck(attached *runConnectionState, msg *wire.Message) {
 	run := attached.run
 	if run.output != nil && msg.Next > 0 {
 		run.output.Ack(msg.Next)
@@ -284,7 +284,7 @@ func (s *Session) onAck(attached *attachedRun, msg *wire.Message) {
 
 // onResendRequest handles a gateway's request to resend output (wire.TypeExpect), starting at the sequence number in
 // msg. It does nothing if the gateway has already acknowledged that frame.
-func (s *Session) onResendRequest(l *gatewayLink, attached *attachedRun, msg *wire.Message) {
+func (s *Session) onResendRequest(l *gatewayLink, attached *runConnectionState, msg *wire.Message) {
 	out := attached.run.output
 	if out == nil || msg.Next == 0 || msg.Next < attached.ackedSeq || msg.Next > out.NextSeq() {
 		return

@@ -212,7 +212,7 @@ func TestExpectRewindsOnlyOneRun(t *testing.T) {
 		}
 		out.Write([]byte("x"), 0)
 		out.Flush(0)
-		l.attachRun(&attachedRun{run: &localRun{phase: phaseRunning, output: out}, nextSeq: 2})
+		l.attachRun(&runConnectionState{run: &localRun{phase: phaseRunning, output: out}, nextSeq: 2})
 	}
 	s := &Session{current: l}
 	for run, kept := range []bool{true, false} {

@@ -205,7 +205,7 @@ func (s *Session) close() {
 // doDueWork does all work that is due now, and schedules the loop's next wake-up for the earliest remaining deadline.
 func (s *Session) doDueWork(ctx context.Context) {
 	s.now = time.Now()
-	s.enforceStartWindows()
+	s.enforceStartDeadlines()
 	s.doDueStandbyWork(ctx)
 	s.maybeDial(ctx)
 	s.sendDueMessages(s.current)
@@ -251,10 +251,10 @@ func (s *Session) wakeNoLaterThan(deadline time.Time) {
 	}
 }
 
-// enforceStartWindows gives up on runs that have waited too long for permission to start. The allowed time is called
+// enforceStartDeadlines gives up on runs that have waited too long for permission to start. The allowed time is called
 // the start window. The window is paused while the wrapper has no healthy connection. A connection is healthy if the
 // node responds and is in contact with the leader.
-func (s *Session) enforceStartWindows() {
+func (s *Session) enforceStartDeadlines() {
 	if s.current != nil && !s.current.unhealthy(s.now) {
 		s.healthyTime += s.now.Sub(s.healthyTimeUpdatedAt)
 	}
@@ -272,14 +272,14 @@ func (s *Session) enforceStartWindows() {
 		}
 		remaining := run.window - (s.healthyTime - run.healthyTimeAtOpen)
 		if s.stopRequested || s.now.Sub(run.windowOpenedAt) >= maxStartRequestPeriod || remaining <= 0 {
-			s.expireStartWindow(run)
+			s.giveUpStartingRun(run)
 			continue
 		}
 		if s.current == nil && s.deps.Minion != nil {
 			// The nodes may never accept the old name again, and the wrappers under the new name need the job's lock.
 			if s.minionNameIfRenamed() != "" {
 				run.requestPending = false
-				s.expireStartWindow(run)
+				s.giveUpStartingRun(run)
 				continue
 			}
 			s.wakeNoLaterThan(s.now.Add(time.Second))
@@ -289,11 +289,11 @@ func (s *Session) enforceStartWindows() {
 	}
 }
 
-// expireStartWindow gives up on starting a run, because the time allowed for starting has passed.
+// giveUpStartingRun gives up on starting a run, because the time allowed for starting has passed.
 //
 // If a start request is still unanswered, the run first waits for the response. The response may be a late permission
 // to start, which the wrapper must decline. Otherwise the cluster would keep showing the command as possibly running.
-func (s *Session) expireStartWindow(run *localRun) {
+func (s *Session) giveUpStartingRun(run *localRun) {
 	if !run.windowExpired {
 		run.windowExpired = true
 		run.windowExpiredAt = s.now
@@ -315,18 +315,18 @@ func (s *Session) expireStartWindow(run *localRun) {
 		s.reportCommandNotStarted(run, ErrTooLate.Error(), codeNotStarted, "")
 		s.scheduleResumeMessage(run)
 	case len(run.requestTimes) > 0:
-		s.checkForLostStartGrant(run)
+		s.askIfStartWasGranted(run)
 	default:
 		run.finish()
 	}
 }
 
-// checkForLostStartGrant releases the job's lock, and asks the leader whether the run was granted permission to start.
+// askIfStartWasGranted releases the job's lock, and asks the leader whether the run was granted permission to start.
 // It asks with a resume message.
 //
 // A grant can exist without the wrapper knowing. The response may have been lost, or a loss of quorum may delay the
 // grant by hours. The wrapper must decline an unused grant, or the cluster would show the command as possibly running.
-func (s *Session) checkForLostStartGrant(run *localRun) {
+func (s *Session) askIfStartWasGranted(run *localRun) {
 	run.releaseJobLock()
 	run.phase = phaseGrantUnknown
 	run.finalAt = s.now

@@ -109,7 +109,7 @@ func (s *Session) onStandbyAccepted(l *gatewayLink) {
 	}
 	for _, run := range s.runs {
 		if l.findAttachedRun(run) == nil && run.needsReporting() {
-			s.attachRunAndAllowStartRequests(l, run)
+			s.attachRunToStartOrResume(l, run)
 		}
 	}
 }
@@ -136,7 +136,7 @@ func (s *Session) onLaunchMessage(l *gatewayLink, msg *wire.Message) {
 		run := s.findOrAddRun(entry, msg.Launch)
 		if l.findAttachedRun(run) == nil {
 			standby.runCount++
-			s.attachRunAndAllowStartRequests(l, run)
+			s.attachRunToStartOrResume(l, run)
 		}
 	}
 	if l.nextRunNumber >= maxTargetsPerConn {
@@ -158,7 +158,7 @@ func (s *Session) minionNameIfRenamed() string {
 //
 // For an ordinary wrapper, the run's number on this connection is enough. A standby wrapper serves many launches, so it
 // adds the launch ID, run number, target index and nonce. The nonce is the hash of the run's secret.
-func (s *Session) messageWithRunIdentity(attached *attachedRun, msg wire.Message) *wire.Message {
+func (s *Session) messageWithRunIdentity(attached *runConnectionState, msg wire.Message) *wire.Message {
 	msg.Run = attached.number
 	if s.standby == nil {
 		return &msg
@@ -197,7 +197,7 @@ func (s *Session) doDueStandbyWork(ctx context.Context) {
 		s.stopAcceptingLaunches("nothing was launched for a while")
 	default:
 		s.wakeNoLaterThan(idleDeadline)
-		s.maybeStartSuccessor(ctx)
+		s.maybeStartSuccessorWrapper(ctx)
 	}
 }
 
@@ -211,7 +211,7 @@ func (s *Session) removeFinishedRuns() {
 	s.runs = slices.DeleteFunc(s.runs, isDone)
 	for _, l := range []*gatewayLink{s.current, s.candidate} {
 		if l != nil {
-			l.runs = slices.DeleteFunc(l.runs, func(attached *attachedRun) bool { return isDone(attached.run) })
+			l.runs = slices.DeleteFunc(l.runs, func(attached *runConnectionState) bool { return isDone(attached.run) })
 		}
 	}
 	if len(s.runs) == 0 {
@@ -219,9 +219,9 @@ func (s *Session) removeFinishedRuns() {
 	}
 }
 
-// maybeStartSuccessor starts a new standby wrapper in the background if this one is due to be replaced. The result
-// reaches the session's loop as an eventHandover.
-func (s *Session) maybeStartSuccessor(ctx context.Context) {
+// maybeStartSuccessorWrapper starts a new standby wrapper in the background if this one is due to be replaced. The
+// result reaches the session's loop as an eventHandover.
+func (s *Session) maybeStartSuccessorWrapper(ctx context.Context) {
 	standby := s.standby
 	if s.deps.Succession == nil || standby.handoverPending {
 		return
@@ -230,7 +230,7 @@ func (s *Session) maybeStartSuccessor(ctx context.Context) {
 		s.wakeNoLaterThan(standby.nextHandoverAt)
 		return
 	}
-	reason := s.reasonToStartSuccessor()
+	reason := s.reasonToReplaceWrapper()
 	if reason == "" {
 		return
 	}
@@ -245,9 +245,9 @@ func (s *Session) maybeStartSuccessor(ctx context.Context) {
 	})
 }
 
-// reasonToStartSuccessor returns why this standby wrapper should be replaced by a new process, or "" if it can keep
+// reasonToReplaceWrapper returns why this standby wrapper should be replaced by a new process, or "" if it can keep
 // accepting launches.
-func (s *Session) reasonToStartSuccessor() string {
+func (s *Session) reasonToReplaceWrapper() string {
 	standby := s.standby
 	if standby.runCount >= maxStandbyRuns {
 		return "the run limit was reached"

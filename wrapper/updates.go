@@ -19,7 +19,7 @@ func (s *Session) nextUpdateFromAnyRun(l *gatewayLink) *outboundMessage {
 
 // nextUpdateForRun returns the next item that one run may send, or nil. Status updates go first, then output, and the
 // final update goes last.
-func (s *Session) nextUpdateForRun(attached *attachedRun) *outboundMessage {
+func (s *Session) nextUpdateForRun(attached *runConnectionState) *outboundMessage {
 	run := attached.run
 	if run.phase == phaseLockFailed && attached.mayRequest && !attached.finalSent {
 		attached.finalSent = true
@@ -48,7 +48,7 @@ func (s *Session) nextUpdateForRun(attached *attachedRun) *outboundMessage {
 
 // nextStatusUpdate returns the run's next unsent status message, or nil. A status message reports the command's start,
 // a job log warning, or the soft timeout. It has no sequence number, so it is sent once on every connection.
-func (s *Session) nextStatusUpdate(attached *attachedRun) *outboundMessage {
+func (s *Session) nextStatusUpdate(attached *runConnectionState) *outboundMessage {
 	run := attached.run
 	switch {
 	case !run.startedAcked && !attached.startedSent:
@@ -67,7 +67,7 @@ func (s *Session) nextStatusUpdate(attached *attachedRun) *outboundMessage {
 
 // nextOutputFrame returns the run's next output frame. It returns nil if there is none, or if the number of
 // unacknowledged frames has reached maxUnackedFrames.
-func (s *Session) nextOutputFrame(attached *attachedRun) *outboundMessage {
+func (s *Session) nextOutputFrame(attached *runConnectionState) *outboundMessage {
 	out := attached.run.output
 	attached.nextSeq = max(attached.nextSeq, 1)
 	windowFull := attached.nextSeq > out.FirstUnackedSeq() && attached.nextSeq-out.FirstUnackedSeq() >= maxUnackedFrames
@@ -83,7 +83,7 @@ func (s *Session) nextOutputFrame(attached *attachedRun) *outboundMessage {
 	return &outboundMessage{frame: frame}
 }
 
-func newRunMessage(attached *attachedRun, msg wire.Message) *outboundMessage {
+func newRunMessage(attached *runConnectionState, msg wire.Message) *outboundMessage {
 	msg.Run = attached.number
 	return &outboundMessage{msg: &msg}
 }

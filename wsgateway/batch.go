@@ -267,10 +267,10 @@ func (b *updateBatcher) takeTargetUpdates(
 func (b *updateBatcher) sendBatch(ctx context.Context, batch *reportBatch) error {
 	start := time.Now()
 	responses, err := b.reportToLeader(ctx, batch.reports)
-	b.metrics.observeReport(start, batch, err)
+	b.metrics.observeLeaderReportCall(start, batch, err)
 	if err != nil {
 		for _, target := range batch.targets {
-			target.session.onReportError(target)
+			target.session.requeueAfterFailedReport(target)
 		}
 		return err
 	}

@@ -47,7 +47,7 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 		s.wrapper = wrapper
 		s.markAuthenticated()
 	}
-	return s.fetchAndSendLaunchRuns(ctx)
+	return s.fetchAndSendAssignedRuns(ctx)
 }
 
 func (s *session) verifyToken(ctx context.Context, launch saltpeter.LaunchID, token string) error {
@@ -125,9 +125,9 @@ func (s *session) tlsKeyingMaterial() ([]byte, error) {
 	return state.ExportKeyingMaterial(wire.ExporterLabel, nil, 32)
 }
 
-// fetchAndSendLaunchRuns asks the leader which job runs the wrapper was launched for, and sends the list to the
+// fetchAndSendAssignedRuns asks the leader which job runs the wrapper was launched for, and sends the list to the
 // wrapper.
-func (s *session) fetchAndSendLaunchRuns(ctx context.Context) error {
+func (s *session) fetchAndSendAssignedRuns(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
 	runs, err := s.gateway.cfg.Leader.Hello(ctx, s.wrapper.info)
@@ -146,10 +146,10 @@ func (s *session) fetchAndSendLaunchRuns(ctx context.Context) error {
 			return err
 		}
 	}
-	return s.send(&wire.Message{Type: wire.TypeRuns, Runs: toRunEntries(runs)})
+	return s.send(&wire.Message{Type: wire.TypeRuns, Runs: toRunAssignments(runs)})
 }
 
-func toRunEntries(runs []saltpeter.LaunchedRun) []wire.RunAssignment {
+func toRunAssignments(runs []saltpeter.LaunchedRun) []wire.RunAssignment {
 	entries := make([]wire.RunAssignment, len(runs))
 	for i := range runs {
 		r := &runs[i]

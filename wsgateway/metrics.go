@@ -55,7 +55,7 @@ func newMetrics() *metrics {
 	}
 }
 
-func (m *metrics) observeReport(start time.Time, batch *reportBatch, err error) {
+func (m *metrics) observeLeaderReportCall(start time.Time, batch *reportBatch, err error) {
 	if err != nil {
 		m.reportFailures.Inc()
 		return

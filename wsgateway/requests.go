@@ -93,25 +93,25 @@ func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*sessio
 			return nil, newProtocolViolation("run number is already in use")
 		}
 	}
-	index, found := s.searchTargetsByWireNumber(ordinal)
+	index, found := s.targetIndexByOrdinal(ordinal)
 	if !found {
 		s.targets = slices.Insert(s.targets, index, &sessionTargetState{session: s, ordinal: ordinal, ref: ref})
 	}
 	return s.targets[index], nil
 }
 
-// searchTargetsByWireNumber looks up a target by its number on this session (its ordinal). It returns the index in
+// targetIndexByOrdinal looks up a target by its number on this session (its ordinal). It returns the index in
 // s.targets where the target is or would be inserted, and whether the target is there.
-func (s *session) searchTargetsByWireNumber(ordinal int) (index int, found bool) {
+func (s *session) targetIndexByOrdinal(ordinal int) (index int, found bool) {
 	return slices.BinarySearchFunc(s.targets, ordinal, func(target *sessionTargetState, ordinal int) int {
 		return cmp.Compare(target.ordinal, ordinal)
 	})
 }
 
-// targetByWireNumber returns the target that has the given number on this session, or nil. The reader goroutine can
+// targetByOrdinal returns the target that has the given number on this session, or nil. The reader goroutine can
 // call it without s.mu, because no other goroutine modifies s.targets.
-func (s *session) targetByWireNumber(ordinal int) *sessionTargetState {
-	if index, found := s.searchTargetsByWireNumber(ordinal); found {
+func (s *session) targetByOrdinal(ordinal int) *sessionTargetState {
+	if index, found := s.targetIndexByOrdinal(ordinal); found {
 		return s.targets[index]
 	}
 	return nil
@@ -182,7 +182,7 @@ func (s *session) requestStartGrant(
 		return s.sendFinalRunRejection(target, resp.Refusal)
 	}
 	s.gateway.metrics.requests.WithLabelValues("granted").Inc()
-	return s.acceptGrantHolder(target, wrapper.nonce, msg.Ask, &saltpeter.ResumeResponse{
+	return s.recordAndSendStartGrant(target, wrapper.nonce, msg.Ask, &saltpeter.ResumeResponse{
 		State: saltpeter.Granted, Spec: resp.Spec, Kill: resp.Kill,
 	})
 }
@@ -235,7 +235,7 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 		if info := parseWrapperInfo(msg); info != nil {
 			target.requester = &wrapperIdentity{info: *info, nonce: nonce}
 		}
-		return s.acceptGrantHolder(target, nonce, msg.Ask, &resp)
+		return s.recordAndSendStartGrant(target, nonce, msg.Ask, &resp)
 	}
 	s.failedResumes++
 	if s.failedResumes > s.gateway.limits.Runs {
@@ -255,21 +255,21 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 		"another wrapper holds this target, or it can no longer start: "+resp.State.String())
 }
 
-// acceptGrantHolder records that this session's wrapper has permission (the grant) to run the target's command. It then
-// notifies the wrapper. Before the command has started, it sends a "grant" message. After the start, it sends the
-// sequence number of the next expected update.
-func (s *session) acceptGrantHolder(
+// recordAndSendStartGrant records that this session's wrapper has permission (the grant) to run the target's command.
+// It then notifies the wrapper. Before the command has started, it sends a "grant" message. After the start, it sends
+// the sequence number of the next expected update.
+func (s *session) recordAndSendStartGrant(
 	target *sessionTargetState, nonce saltpeter.Nonce, requestNum uint32, resp *saltpeter.ResumeResponse,
 ) error {
 	for _, other := range s.gateway.registerTarget(target) {
-		other.session.releaseSupersededTarget(other, nonce)
+		other.session.releaseTargetToNewerSession(other, nonce)
 	}
 	// Record the grant and queue the response under one lock, so that a kill message can't overtake the response.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	wasReady := target.queued && target.inFlight == nil
 	size := target.pendingBytes
-	dropped := target.setGrantHolder(nonce, resp.Next)
+	dropped := target.setAuthorizedWrapper(nonce, resp.Next)
 	if wasReady && len(dropped) > 0 {
 		s.gateway.batcher.adjustPendingBatchSize(-len(dropped), -size)
 	}

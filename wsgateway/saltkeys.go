@@ -73,7 +73,7 @@ func (k *SaltKeys) verifyWithAcceptedKeys(ctx context.Context, machine string, t
 		if err != nil {
 			err = fmt.Errorf("%w: %w", ErrIdentityUnavailable, err)
 		} else if err = verifySignature(keyPEM, transcript, signature); err == nil {
-			k.cacheKey(machine, keyPEM)
+			k.storeKeyInCache(machine, keyPEM)
 			return nil
 		}
 		if errors.Is(err, ErrIdentityRefused) {
@@ -97,7 +97,7 @@ func (k *SaltKeys) verifyWithAcceptedKeys(ctx context.Context, machine string, t
 	return fmt.Errorf("%w: no master has accepted a key", ErrIdentityUnavailable)
 }
 
-func (k *SaltKeys) cacheKey(machine string, keyPEM []byte) {
+func (k *SaltKeys) storeKeyInCache(machine string, keyPEM []byte) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if _, known := k.cache[machine]; !known && len(k.cache) >= maxCachedKeys {

@@ -162,7 +162,7 @@ func (sb *standbyWrapperSession) Launch(id saltpeter.LaunchID, runs []saltpeter.
 		return false
 	}
 	sb.unrequestedRuns.Add(int32(len(runs)))
-	err := s.sendLocked(&wire.Message{Type: wire.TypeLaunch, Launch: id.String(), Runs: toRunEntries(runs)})
+	err := s.sendLocked(&wire.Message{Type: wire.TypeLaunch, Launch: id.String(), Runs: toRunAssignments(runs)})
 	s.shutdownOnError(err)
 	return err == nil
 }
@@ -231,7 +231,7 @@ func (sb *standbyWrapperSession) runRequestAsync(ctx context.Context, doRequest 
 func (s *session) targetForMessage(msg *wire.Message) (*sessionTargetState, error) {
 	standby := s.standby
 	if standby == nil || msg.RunNum == 0 {
-		return s.targetByWireNumber(msg.Run), nil
+		return s.targetByOrdinal(msg.Run), nil
 	}
 	launch, err := saltpeter.ParseLaunchID(msg.Launch)
 	if err != nil || len(msg.Nonce) != len(saltpeter.Nonce{}) || len(msg.Text) > maxTextLen {
@@ -258,9 +258,9 @@ func (s *session) targetForMessage(msg *wire.Message) (*sessionTargetState, erro
 	return target, nil
 }
 
-// hasUsedWireNumber reports whether the wrapper has already used the given number to refer to a target on this session.
-// A number stays used after its run has finished and the target was removed. The receiver may be nil.
-func (sb *standbyWrapperSession) hasUsedWireNumber(ordinal int) bool {
+// hasUsedTargetOrdinal reports whether the wrapper has already used the given number to refer to a target on this
+// session. A number stays used after its run has finished and the target was removed. The receiver may be nil.
+func (sb *standbyWrapperSession) hasUsedTargetOrdinal(ordinal int) bool {
 	return sb != nil && ordinal < sb.nextOrdinal
 }
 

@@ -112,10 +112,12 @@ func (t *sessionTargetState) acceptUpdateIfInSequence(update *saltpeter.Update) 
 	return false
 }
 
-// setGrantHolder records that the wrapper with the given nonce has permission to run the target. expectedSeq is the
-// next sequence number that the cluster expects. The wrapper will resend all updates from that number on, so the
+// setAuthorizedWrapper records that the wrapper with the given nonce has permission to run the target. expectedSeq is
+// the next sequence number that the cluster expects. The wrapper will resend all updates from that number on, so the
 // pending updates are dropped and returned.
-func (t *sessionTargetState) setGrantHolder(nonce saltpeter.Nonce, expectedSeq uint64) (dropped []saltpeter.Update) {
+func (t *sessionTargetState) setAuthorizedWrapper(
+	nonce saltpeter.Nonce, expectedSeq uint64,
+) (dropped []saltpeter.Update) {
 	if t.holdsGrant && t.nonce == nonce && expectedSeq == 0 {
 		return nil // a repeated grant on the session that already holds it
 	}

@@ -89,8 +89,8 @@ var endCauses = map[string]saltpeter.EndCause{
 // handleUpdate validates a progress update from a wrapper, and queues it to be reported to the leader. The update is
 // copied, so its Data may point into the read buffer.
 func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpeter.Update) error {
-	target := s.targetByWireNumber(ordinal)
-	if target == nil && s.standby.hasUsedWireNumber(ordinal) {
+	target := s.targetByOrdinal(ordinal)
+	if target == nil && s.standby.hasUsedTargetOrdinal(ordinal) {
 		return nil
 	}
 	if target == nil {
@@ -150,7 +150,7 @@ func (s *session) queueUpdate(target *sessionTargetState, update *saltpeter.Upda
 	s.gateway.batcher.countQueuedUpdate(size)
 	switch {
 	case !target.queued:
-		s.enqueueTarget(target)
+		s.enqueueTargetForBatching(target)
 	case target.inFlight == nil:
 		s.gateway.batcher.adjustPendingBatchSize(1, size)
 	}
@@ -174,15 +174,15 @@ func (s *session) reserveQueueBytes(ctx context.Context, size int64) error {
 	return nil
 }
 
-// enqueueTarget passes a target with pending updates to the batcher. The caller must hold s.mu.
-func (s *session) enqueueTarget(target *sessionTargetState) {
+// enqueueTargetForBatching passes a target with pending updates to the batcher. The caller must hold s.mu.
+func (s *session) enqueueTargetForBatching(target *sessionTargetState) {
 	s.gateway.batcher.adjustPendingBatchSize(len(target.pending), target.pendingBytes)
 	s.gateway.batcher.enqueue(target)
 }
 
-// onReportError requeues the target's in-flight updates after a failed Report call, because the call may not have
-// committed them.
-func (s *session) onReportError(target *sessionTargetState) {
+// requeueAfterFailedReport requeues the target's in-flight updates after a failed Report call, because the call may not
+// have committed them.
+func (s *session) requeueAfterFailedReport(target *sessionTargetState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	target.requeueInFlight()
@@ -192,7 +192,7 @@ func (s *session) onReportError(target *sessionTargetState) {
 		s.releaseUpdateQuota(target.dropPendingUpdates())
 		return
 	}
-	s.enqueueTarget(target)
+	s.enqueueTargetForBatching(target)
 }
 
 // onReportResponse handles the leader's response for a target after its Report call was committed.
@@ -208,7 +208,7 @@ func (s *session) onReportResponse(target *sessionTargetState, resp *saltpeter.R
 		s.shutdownOnError(s.sendKillLocked(target))
 	}
 	if len(target.pending) > 0 {
-		s.enqueueTarget(target)
+		s.enqueueTargetForBatching(target)
 	} else {
 		target.queued = false
 	}
@@ -247,12 +247,12 @@ func (s *session) releaseUpdateQuota(updates []saltpeter.Update) {
 	sleep.NotifyNonBlocking(s.updatesReleased)
 }
 
-// releaseSupersededTarget detaches a target from this session after the wrapper has reconnected on a newer session. If
-// this was the session's last target with permission to run, the session is closed.
+// releaseTargetToNewerSession detaches a target from this session after the wrapper has reconnected on a newer session.
+// If this was the session's last target with permission to run, the session is closed.
 //
 // The nonce identifies the reconnected wrapper. The target is detached only if its permission to run belongs to that
 // wrapper.
-func (s *session) releaseSupersededTarget(target *sessionTargetState, nonce saltpeter.Nonce) {
+func (s *session) releaseTargetToNewerSession(target *sessionTargetState, nonce saltpeter.Nonce) {
 	s.mu.Lock()
 	if !target.holdsGrant || target.nonce != nonce {
 		s.mu.Unlock()

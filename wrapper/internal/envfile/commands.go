@@ -20,7 +20,7 @@ func (f *File) invalidateChangedVariables(node syntax.Node) {
 			}
 			return false
 		case *syntax.CallExpr:
-			f.recordIndirectVariableEffects(node)
+			f.handleSourceEvalOrExit(node)
 		case *syntax.DeclClause:
 			for _, arg := range node.Args {
 				if arg.Name == nil && !strings.HasPrefix(arg.Value.Lit(), "-") { // export $(cat FILE)
@@ -68,10 +68,10 @@ func expansionMayAssign(ref *syntax.ParamExp) bool {
 	return ref.Exp != nil && (ref.Exp.Op == syntax.AssignUnset || ref.Exp.Op == syntax.AssignUnsetOrNull)
 }
 
-// recordIndirectVariableEffects handles shell commands that affect variables without naming them. After a command such
+// handleSourceEvalOrExit handles shell commands that affect variables without naming them. After a command such
 // as `source` or `eval`, the values of all earlier variables are unknown. After `return` or `exit`, the values of all
 // later assignments are unknown.
-func (f *File) recordIndirectVariableEffects(call *syntax.CallExpr) {
+func (f *File) handleSourceEvalOrExit(call *syntax.CallExpr) {
 	if len(call.Args) == 0 {
 		return
 	}

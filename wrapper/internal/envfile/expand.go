@@ -54,7 +54,7 @@ func (f *File) expandWordParts(out *strings.Builder, parts []syntax.WordPart, qu
 
 // expandReference appends the value of $NAME or ${NAME} to out.
 func (f *File) expandReference(out *strings.Builder, ref *syntax.ParamExp) error {
-	if !isPlainReference(ref) {
+	if !isPlainVariableReference(ref) {
 		return errUnsupportedExpansion
 	}
 	v, ok := f.variables[ref.Param.Value]
@@ -69,9 +69,9 @@ func (f *File) expandReference(out *strings.Builder, ref *syntax.ParamExp) error
 	return nil
 }
 
-// isPlainReference reports whether ref is just $NAME or ${NAME}, without an operator such as ":-". It checks the length
-// of the source text, because any operator makes the text longer.
-func isPlainReference(ref *syntax.ParamExp) bool {
+// isPlainVariableReference reports whether ref is just $NAME or ${NAME}, without an operator such as ":-". It checks
+// the length of the source text, because any operator makes the text longer.
+func isPlainVariableReference(ref *syntax.ParamExp) bool {
 	if ref.Param == nil {
 		return false
 	}

@@ -100,7 +100,7 @@ func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
 		return b.nextFlushMS, true
 	}
 	b.flushPendingOutput(atMS)
-	b.refillTokens(atMS)
+	b.refillRateLimitTokens(atMS)
 	if n := min(b.tokens/1000, b.middleLeft, b.tail.len()); n > 0 {
 		b.tokens -= n * 1000
 		b.middleLeft -= n
@@ -127,9 +127,9 @@ func (b *Buffer) Finish(atMS uint64) {
 	}
 }
 
-// refillTokens adds the tokens earned since the last refill to the token bucket that limits the output rate. The bucket
-// holds at most middleBurst tokens.
-func (b *Buffer) refillTokens(atMS uint64) {
+// refillRateLimitTokens adds the tokens earned since the last refill to the token bucket that limits the output rate.
+// The bucket holds at most middleBurst tokens.
+func (b *Buffer) refillRateLimitTokens(atMS uint64) {
 	if atMS > b.lastRefillMS {
 		gain := int64(min(atMS-b.lastRefillMS, 1<<20)) * middleRate
 		b.tokens = min(b.tokens+gain, middleBurst*1000)
@@ -151,7 +151,7 @@ func (b *Buffer) flushPendingOutput(atMS uint64) {
 func (b *Buffer) flushRingBuffer(n int64, atMS uint64) {
 	for n > 0 {
 		if b.dropped > 0 {
-			b.addSkipFrame(uint64(b.dropped), b.tail.writeTimeAtOffset(b.tail.begin))
+			b.addSkipFrame(uint64(b.dropped), b.tail.timestampAtOffset(b.tail.begin))
 			b.dropped = 0
 		}
 		data, writtenAtMS, lost := b.tail.takeOldest(min(n, maxFrameSize))

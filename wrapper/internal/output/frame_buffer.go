@@ -83,11 +83,11 @@ func (b *outputFrameQueue) addOutputFrame(data []byte, atMS uint64) {
 		f.data = data
 		b.memoryBytes += int64(len(data))
 	} else if !b.writeFrameToSpool(&f, data) {
-		b.allocateSeq(uint64(len(data)))
+		b.assignSequenceNumber(uint64(len(data)))
 		b.recordDroppedFrame(f.seq, atMS, uint64(len(data)))
 		return
 	}
-	b.allocateSeq(uint64(len(data)))
+	b.assignSequenceNumber(uint64(len(data)))
 	b.frames = append(b.frames, f)
 }
 
@@ -117,7 +117,7 @@ func (b *outputFrameQueue) mergeIntoLastFrame(data []byte) bool {
 // addSkipFrame adds a frame that reports how many bytes of output were dropped.
 func (b *outputFrameQueue) addSkipFrame(size, atMS uint64) {
 	f := bufferedFrame{kind: wire.FrameSkip, seq: b.nextSeq, atMS: atMS, covers: 1, skipped: size}
-	b.allocateSeq(size)
+	b.assignSequenceNumber(size)
 	b.frames = append(b.frames, f)
 }
 
@@ -136,8 +136,9 @@ func (b *outputFrameQueue) recordDroppedFrame(seq, atMS, size uint64) {
 	b.frames = append(b.frames, bufferedFrame{kind: wire.FrameSkip, seq: seq, atMS: atMS, covers: 1, skipped: size})
 }
 
-// allocateSeq assigns the next sequence number to a frame, and records how many bytes of output the frame covers.
-func (b *outputFrameQueue) allocateSeq(size uint64) {
+// assignSequenceNumber assigns the next sequence number to a frame, and records how many bytes of output the frame
+// covers.
+func (b *outputFrameQueue) assignSequenceNumber(size uint64) {
 	if size >= 1<<32-1 {
 		if b.largeSizes == nil {
 			b.largeSizes = make(map[uint64]uint64)

@@ -14,13 +14,13 @@ type ringBuffer struct {
 	capacity   int64
 	mem        []byte // grows as needed; unused if file is set
 	file       *os.File
-	begin, end int64            // offsets of the bytes that are kept
-	marks      []writeTimestamp // when bytes were written, oldest first
+	begin, end int64               // offsets of the bytes that are kept
+	marks      []timestampedOffset // when bytes were written, oldest first
 }
 
-// writeTimestamp records when the output at a given offset was written. The time applies to all bytes up to the next
-// writeTimestamp.
-type writeTimestamp struct {
+// timestampedOffset records when the output at a given offset was written. The time applies to all bytes up to the next
+// timestampedOffset.
+type timestampedOffset struct {
 	offset int64
 	atMS   uint64 // since the command started
 }
@@ -105,7 +105,7 @@ func (b *ringBuffer) grow(endOffset int64) {
 func (b *ringBuffer) takeOldest(n int64) (data []byte, atMS uint64, lost int64) {
 	n = min(n, b.len())
 	data = make([]byte, n)
-	atMS = b.writeTimeAtOffset(b.begin)
+	atMS = b.timestampAtOffset(b.begin)
 	for copied := int64(0); copied < n; {
 		pos := (b.begin + copied) % b.capacity
 		part := data[copied:min(n, copied+b.capacity-pos)]
@@ -129,11 +129,11 @@ func (b *ringBuffer) recordWriteTimestamp(atMS uint64) {
 	if n := len(b.marks); n > 0 && atMS < b.marks[n-1].atMS+timeMarkIntervalMS {
 		return
 	}
-	b.marks = append(b.marks, writeTimestamp{b.end, atMS})
+	b.marks = append(b.marks, timestampedOffset{b.end, atMS})
 }
 
-// writeTimeAtOffset returns when the byte at offset was written. That byte must still be in the buffer.
-func (b *ringBuffer) writeTimeAtOffset(offset int64) uint64 {
+// timestampAtOffset returns when the byte at offset was written. That byte must still be in the buffer.
+func (b *ringBuffer) timestampAtOffset(offset int64) uint64 {
 	var atMS uint64
 	for _, m := range b.marks {
 		if m.offset > offset {

@@ -45,7 +45,7 @@ type Journal interface {
 // survives a power loss, and a sync on a busy disk would delay the start.
 type FileJournal struct {
 	dir       string
-	reserve   spareFilePool
+	reserve   diskSpaceReserve
 	bootID    string
 	pid       int    // this wrapper's PID
 	startTime uint64 // this wrapper's start time, in clock ticks since boot
@@ -55,7 +55,7 @@ type FileJournal struct {
 // IDs, to recognize commands from before a reboot.
 func NewFileJournal(stateDir, currentBootID string) *FileJournal {
 	dir := filepath.Join(stateDir, "journal")
-	j := &FileJournal{dir: dir, reserve: spareFilePool(dir), bootID: currentBootID, pid: os.Getpid()}
+	j := &FileJournal{dir: dir, reserve: diskSpaceReserve(dir), bootID: currentBootID, pid: os.Getpid()}
 	// On an error, startTime stays 0, which matches any process with this PID.
 	if self, err := procfs.ReadStat(j.pid); err == nil {
 		j.startTime = self.StartTime

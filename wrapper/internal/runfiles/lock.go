@@ -65,7 +65,7 @@ type fileLocker struct {
 	dir       string // directory of the default lock files
 	guardPath string // set if dir is world-writable and the wrapper is root; see openRootOnlyLockFile
 	// reserve provides a lock file when the disk is full.
-	reserve spareFilePool
+	reserve diskSpaceReserve
 }
 
 // NewFileLocker returns a Locker that keeps the jobs' default lock files in dir. When the disk is full, the Locker

@@ -160,7 +160,7 @@ func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 		OOMScore: e.oomScore,
 	}
 	if spec.Function != "" {
-		params.Argv = functionArgv(spec.Function, e.saltConfigDir, secrets)
+		params.Argv = saltFunctionArgv(spec.Function, e.saltConfigDir, secrets)
 	}
 	for name, value := range secrets {
 		params.Env = append(params.Env, name+"="+value)
@@ -194,12 +194,12 @@ func (e *LocalExecutor) startProcess(params execParams) (Process, error) {
 		}
 	}
 	// The child also reports exactly what is wrong with the user, directory or limits.
-	return e.startWaitingWrapperCopy(params)
+	return e.startExecHelperProcess(params)
 }
 
-// startWaitingWrapperCopy starts a copy of the wrapper that waits to execute the command. The child reads its
+// startExecHelperProcess starts a copy of the wrapper that waits to execute the command. The child reads its
 // execParams from file descriptor 3, and writes its status to file descriptor 4.
-func (e *LocalExecutor) startWaitingWrapperCopy(params execParams) (Process, error) {
+func (e *LocalExecutor) startExecHelperProcess(params execParams) (Process, error) {
 	p := &localProcess{params: params}
 	var childFiles [4]*os.File // stdin, output, control, status
 	defer func() {
@@ -326,7 +326,7 @@ func (p *localProcess) Start() uint64 { return p.startTime }
 // exec may still count as started.
 func (p *localProcess) Exec(deadline time.Duration) error {
 	if p.suspended != nil {
-		return p.suspended.exec(deadline)
+		return p.suspended.resume(deadline)
 	}
 	p.params.Deadline = deadline
 	encoded, err := json.Marshal(p.params)

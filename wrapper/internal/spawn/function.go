@@ -18,22 +18,22 @@ import (
 	"github.com/syscollective/saltpeter/internal/saltstate"
 )
 
-// FunctionMode is the first argument with which a job's process starts sp_wrapper to call a Salt function. The binary
-// must then call FunctionMain.
-const FunctionMode = "function"
+// SaltFunctionMode is the first argument with which a job's process starts sp_wrapper to call a Salt function. The
+// binary must then call SaltFunctionMain.
+const SaltFunctionMode = "function"
 
 // saltOutputWait is how long to wait for more output after salt-call has exited. A daemon that a state started may hold
 // the output open forever.
 const saltOutputWait = 2 * time.Second
 
-// functionArgv returns the command line for a job that calls a Salt function. The function argument holds the
+// saltFunctionArgv returns the command line for a job that calls a Salt function. The function argument holds the
 // function's name and arguments, such as "state.apply web".
 //
 // The command line runs a shell, which splits that text into words and expands variables in it. The shell then replaces
-// itself with this program in FunctionMode (see FunctionMain).
-func functionArgv(function, saltConfigDir string, secrets map[string]string) []string {
+// itself with this program in SaltFunctionMode (see SaltFunctionMain).
+func saltFunctionArgv(function, saltConfigDir string, secrets map[string]string) []string {
 	self := "/proc/" + strconv.Itoa(os.Getpid()) + "/exe" // works even if the binary has been replaced on disk
-	script := `exec "$0" ` + FunctionMode + ` "$1" "$2" ` + function
+	script := `exec "$0" ` + SaltFunctionMode + ` "$1" "$2" ` + function
 	secretNames := strings.Join(slices.Sorted(maps.Keys(secrets)), " ")
 	return []string{"/bin/sh", "-fc", script, self, saltConfigDir, secretNames}
 }
@@ -47,15 +47,15 @@ func newSecretMatcher(names []string) *patternMatcher {
 	return newPatternMatcher(maskableLines(secrets))
 }
 
-// FunctionMain calls a Salt function through salt-call, and returns the job's exit code. The elements of args are:
+// SaltFunctionMain calls a Salt function through salt-call, and returns the job's exit code. The elements of args are:
 //
 //   - the minion's configuration directory, or "" for Salt's default
 //   - the names of the environment variables that hold secrets, separated by spaces
 //   - the function's name, followed by its arguments
 //
-// If the function applies Salt states, FunctionMain writes a summary of the result to out. For any other function,
+// If the function applies Salt states, SaltFunctionMain writes a summary of the result to out. For any other function,
 // salt-call replaces this process.
-func FunctionMain(args []string, out io.Writer) int {
+func SaltFunctionMain(args []string, out io.Writer) int {
 	if len(args) < 3 {
 		fmt.Fprintln(out, saltstate.ErrorLine("no Salt function was given"))
 		return saltstate.ExitNoResult
@@ -75,7 +75,7 @@ func FunctionMain(args []string, out io.Writer) int {
 	terminated := make(chan os.Signal, 1)
 	signal.Notify(terminated, syscall.SIGTERM)
 	defer signal.Stop(terminated)
-	results := make(chan stateRunResult, 1)
+	results := make(chan saltStateRunResult, 1)
 	secrets := newSecretMatcher(strings.Fields(args[1]))
 	go func() { results <- applySaltStates(saltCall, call.IsTest(), secrets) }()
 	result := interruptedResult
@@ -91,15 +91,15 @@ func FunctionMain(args []string, out io.Writer) int {
 	return result.exitCode
 }
 
-// stateRunResult is the output and exit code of a job that applies Salt states.
-type stateRunResult struct {
+// saltStateRunResult is the output and exit code of a job that applies Salt states.
+type saltStateRunResult struct {
 	lines    []string
 	exitCode int
 }
 
 // interruptedResult is the result of a job that was stopped while applying Salt states. It has an explicit error line,
 // because empty output would suggest that nothing was changed.
-var interruptedResult = stateRunResult{
+var interruptedResult = saltStateRunResult{
 	lines: []string{saltstate.ErrorLine("stopped before Salt answered: " +
 		"it was applying states, or waiting for another state run or for the master")},
 	exitCode: 128 + int(syscall.SIGTERM),
@@ -109,7 +109,7 @@ var interruptedResult = stateRunResult{
 //
 // It masks secrets before it builds the summary. The job's output is masked again later, but that pass can't recognize
 // a secret that the summary has shortened or reformatted.
-func applySaltStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) stateRunResult {
+func applySaltStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) saltStateRunResult {
 	stdout, stdoutWriter := io.Pipe()
 	stderr := new(saltstate.StderrFilter)
 	maskedStderr := &secretMaskingWriter{secretMasker{matcher: secrets}, stderr}
@@ -124,14 +124,14 @@ func applySaltStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) s
 	_ = maskedStderr.flush() // the filter never fails
 	answer := <-answers
 	if saltCall.ProcessState == nil {
-		return stateRunResult{[]string{formatSaltCallStartError(err)}, saltstate.ExitNoResult}
+		return saltStateRunResult{[]string{formatSaltCallStartError(err)}, saltstate.ExitNoResult}
 	}
 	process := saltstate.SaltCallExit{ExitCode: saltCall.ProcessState.ExitCode(), Stderr: stderr.Messages()}
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && !exit.Exited() {
 		process.Stderr = append(process.Stderr, exit.Error()) // names the signal
 	}
 	lines, exitCode := answer.Summarize(process, isTest)
-	return stateRunResult{lines, exitCode}
+	return saltStateRunResult{lines, exitCode}
 }
 
 func formatSaltCallStartError(err error) string {

@@ -63,7 +63,7 @@ func TestFunctionRunsSaltCall(t *testing.T) {
 func TestFunctionWithoutSaltCall(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	var out strings.Builder
-	code := FunctionMain([]string{"", "", "state.apply"}, &out)
+	code := SaltFunctionMain([]string{"", "", "state.apply"}, &out)
 	if code != 1 || !strings.Contains(out.String(), "PATH") {
 		t.Errorf("got exit code %d with %q, want 1 with a note about PATH", code, out.String())
 	}

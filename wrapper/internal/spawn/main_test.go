@@ -14,8 +14,8 @@ func TestMain(m *testing.M) {
 		switch os.Args[1] {
 		case ChildMode:
 			os.Exit(ChildProcessMain(procfs.TimeSinceBoot))
-		case FunctionMode:
-			os.Exit(FunctionMain(os.Args[2:], os.Stdout))
+		case SaltFunctionMode:
+			os.Exit(SaltFunctionMain(os.Args[2:], os.Stdout))
 		case "hold":
 			suspendUntilKilled()
 		case "kill-holders":

@@ -18,7 +18,7 @@ type outputRange struct{ start, end int64 }
 type secretMasker struct {
 	matcher   *patternMatcher
 	state     int32 // the matcher's state after the last byte read
-	split     splitSecretFinder
+	split     fragmentedSecretFinder
 	bytesRead int64         // length of the stream so far
 	pending   []byte        // the last bytes read, held back because a secret may begin there
 	matches   []outputRange // found but not yet masked; in order and disjoint
@@ -60,7 +60,7 @@ func maskableLines(secrets map[string]string) (lines []string) {
 // of a stream.
 func maskText(matcher *patternMatcher, text string) string {
 	m := secretMasker{matcher: matcher}
-	m.add([]byte(text), true)
+	m.maskChunk([]byte(text), true)
 	return string(m.ready)
 }
 
@@ -77,7 +77,7 @@ func (w *secretMaskingWriter) Write(p []byte) (int, error) { return len(p), w.wr
 func (w *secretMaskingWriter) flush() error { return w.writeMasked(nil, true) }
 
 func (w *secretMaskingWriter) writeMasked(p []byte, isLast bool) error {
-	w.add(p, isLast)
+	w.maskChunk(p, isLast)
 	_, err := w.out.Write(w.ready)
 	w.ready = w.ready[:0]
 	return err
@@ -99,20 +99,20 @@ func (m *secretMaskingProcess) readMasked(read func([]byte) (int, error), p []by
 		}
 		var n int
 		n, m.err = read(p)
-		m.add(p[:n], errors.Is(m.err, io.EOF))
+		m.maskChunk(p[:n], errors.Is(m.err, io.EOF))
 	}
 	n := copy(p, m.ready)
 	m.ready = m.ready[n:]
 	return n, nil
 }
 
-// add processes the next part of the stream, and appends the masked output to m.ready. It holds back any trailing bytes
-// that may be the start of a secret, unless isLast is true.
-func (m *secretMasker) add(part []byte, isLast bool) {
+// maskChunk processes the next part of the stream, and appends the masked output to m.ready. It holds back any trailing
+// bytes that may be the start of a secret, unless isLast is true.
+func (m *secretMasker) maskChunk(part []byte, isLast bool) {
 	m.scanForSecrets(part)
 	if isLast {
 		m.state = 0
-		m.split = splitSecretFinder{}
+		m.split = fragmentedSecretFinder{}
 	}
 	endOffset := m.bytesRead - int64(m.matcher.nodes[m.state].partial)
 	if len(m.split.offsets) > 0 {
@@ -126,7 +126,7 @@ func (m *secretMasker) add(part []byte, isLast bool) {
 func (m *secretMasker) scanForSecrets(output []byte) {
 	m.pending = append(m.pending, output...)
 	for _, c := range output {
-		if match, found := m.split.scan(m.matcher, m.state, c, m.bytesRead); found {
+		if match, found := m.split.scanByte(m.matcher, m.state, c, m.bytesRead); found {
 			m.addMatch(match)
 		}
 		m.bytesRead++

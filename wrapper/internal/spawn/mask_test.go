@@ -142,8 +142,8 @@ func insertColors(rnd *rand.Rand, text string) string {
 
 func TestMaskSecretsHoldsBackLimitedOutput(t *testing.T) {
 	m := secretMasker{matcher: newPatternMatcher([]string{"hunter22"})}
-	m.add(append([]byte("hunt"), make([]byte, 2*maxSplitSecretBytes)...), false)
-	if len(m.pending) > maxSplitSecretBytes {
+	m.maskChunk(append([]byte("hunt"), make([]byte, 2*maxFragmentedSecretBytes)...), false)
+	if len(m.pending) > maxFragmentedSecretBytes {
 		t.Errorf("%d bytes are held back", len(m.pending))
 	}
 }

@@ -53,7 +53,9 @@ func readPillarSecrets(ctx context.Context, saltDir string, keys map[string]stri
 	for i, name := range names {
 		list[i] = keys[name]
 	}
-	response, err := callOrAbandon(ctx, func() (pillarResponse, error) { return queryPillar(ctx, saltDir, list) })
+	response, err := callUntilContextDone(ctx, func() (pillarResponse, error) {
+		return queryPillar(ctx, saltDir, list)
+	})
 	if err != nil {
 		return nil, fmt.Errorf("secret %s: ask for the pillar: %w", names[0], err)
 	}

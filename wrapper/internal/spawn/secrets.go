@@ -34,7 +34,7 @@ func readSecrets(ctx context.Context, secrets map[string]saltpeter.Secret, saltD
 			pillarKeys[name] = secret.Pillar
 			continue
 		}
-		value, err := callOrAbandon(ctx, func() (string, error) { return readSecretValueFromFile(name, secret) })
+		value, err := callUntilContextDone(ctx, func() (string, error) { return readSecretValueFromFile(name, secret) })
 		if err != nil {
 			return nil, fmt.Errorf("secret %s: %s: %w", name, secret.File+secret.EnvFile, err)
 		}
@@ -65,9 +65,9 @@ func validateEnvVariable(name, value string) error {
 	return nil
 }
 
-// callOrAbandon calls fn and returns its result. If ctx is done first, it returns an error and leaves fn running,
-// because a call into a dead file system can't be interrupted.
-func callOrAbandon[T any](ctx context.Context, fn func() (T, error)) (T, error) {
+// callUntilContextDone calls fn and returns its result. If ctx is done first, it returns an error and leaves fn
+// running, because a call into a dead file system can't be interrupted.
+func callUntilContextDone[T any](ctx context.Context, fn func() (T, error)) (T, error) {
 	var value, zero T
 	done := make(chan error, 1)
 	go func() {

@@ -111,11 +111,11 @@ func TestReadSecretsFromPillar(t *testing.T) {
 	}
 }
 
-func TestCallOrAbandonLeavesHungRead(t *testing.T) {
+func TestCallUntilContextDoneLeavesHungRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), saltpeter.MaxExecWithin)
 		defer cancel()
-		_, err := callOrAbandon(ctx, func() (string, error) {
+		_, err := callUntilContextDone(ctx, func() (string, error) {
 			<-t.Context().Done()
 			return "late", nil
 		})

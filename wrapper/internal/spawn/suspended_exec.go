@@ -89,14 +89,14 @@ func isResponsiveDir(dir string) bool {
 func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	// threadBoundPath doesn't work on the main thread, so use another goroutine.
+	// pathViaThreadProcDir doesn't work on the main thread, so use another goroutine.
 	if unix.Gettid() == os.Getpid() {
 		done := make(chan struct{})
 		go func() { defer close(done); p.runTracer(params, attr, started) }()
 		<-done
 		return
 	}
-	proc, err := os.StartProcess(threadBoundPath(params.Argv[0]), params.Argv, attr)
+	proc, err := os.StartProcess(pathViaThreadProcDir(params.Argv[0]), params.Argv, attr)
 	if err != nil {
 		started <- err
 		return
@@ -130,14 +130,14 @@ func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started c
 	}
 }
 
-// threadBoundPath returns an alias for an absolute path. The alias leads through the calling thread's directory in
+// pathViaThreadProcDir returns an alias for an absolute path. The alias leads through the calling thread's directory in
 // /proc, so it stops working when the thread dies.
 //
 // This protects commands that start stopped under ptrace. If the wrapper is killed just after the fork, executing the
 // alias fails. With the plain path, init would become the tracer, and the command would stay stopped forever.
 //
 // Do not call it on the main thread. That thread's /proc directory remains until the wrapper is reaped.
-func threadBoundPath(path string) string {
+func pathViaThreadProcDir(path string) string {
 	return fmt.Sprintf("/proc/%d/task/%d/../../../..%s", os.Getpid(), unix.Gettid(), path)
 }
 
@@ -170,8 +170,8 @@ func (p *localProcess) awaitPtraceStop(oomScore string) error {
 	return err
 }
 
-// exec lets the command run. It fails if the deadline has passed, or if the process died while it was suspended.
-func (s *ptraceStoppedCommand) exec(deadline time.Duration) (err error) {
+// resume lets the command run. It fails if the deadline has passed, or if the process died while it was suspended.
+func (s *ptraceStoppedCommand) resume(deadline time.Duration) (err error) {
 	s.once.Do(func() {
 		s.deadline <- deadline
 		err = <-s.done
@@ -179,5 +179,5 @@ func (s *ptraceStoppedCommand) exec(deadline time.Duration) (err error) {
 	return err
 }
 
-// close kills the command, unless exec was called first.
+// close kills the command, unless resume was called first.
 func (s *ptraceStoppedCommand) close() { s.once.Do(func() { close(s.deadline) }) }
