@@ -172,10 +172,10 @@ func GrantLimit(lostAfter time.Duration) time.Duration {
 	return GrantTTL(lostAfter)
 }
 
-// Remark is the former name of [Gap.Placeholder].
+// Remark is the former name of [OutputGap.Placeholder].
 //
-// Deprecated: Use [Gap.Placeholder].
-func (g Gap) Remark() string {
+// Deprecated: Use [OutputGap.Placeholder].
+func (g OutputGap) Remark() string {
 	return g.Placeholder()
 }
 
@@ -264,4 +264,23 @@ func ExecutionNonce(launch LaunchID) Nonce {
 // Deprecated: Use [CommandSpec.StartTimeout].
 func (s *CommandSpec) ExecLimit() time.Duration {
 	return s.StartTimeout()
+}
+
+// Gap is the former name of [OutputGap].
+//
+// Deprecated: Use [OutputGap].
+type Gap = OutputGap
+
+// Heartbeat is the former name of [Run.HeartbeatInterval].
+//
+// Deprecated: Use [Run.HeartbeatInterval].
+func (r *Run) Heartbeat() time.Duration {
+	return r.HeartbeatInterval()
+}
+
+// Blocker is the former name of [Skip.BlockingRunID].
+//
+// Deprecated: Use [Skip.BlockingRunID].
+func (s *Skip) Blocker() string {
+	return s.BlockingRunID()
 }

@@ -60,8 +60,10 @@ func ParseRunState(name string) (RunState, bool) {
 	return 0, false
 }
 
-// Heartbeat returns the interval at which the run's wrappers send heartbeats.
-func (r *Run) Heartbeat() time.Duration { return time.Duration(r.HeartbeatMillis) * time.Millisecond }
+// HeartbeatInterval returns the interval at which the run's wrappers send heartbeats.
+func (r *Run) HeartbeatInterval() time.Duration {
+	return time.Duration(r.HeartbeatMillis) * time.Millisecond
+}
 
 // LostAfter returns the minimum time that one of the run's wrappers must be silent before it is assumed lost.
 func (r *Run) LostAfter() time.Duration { return time.Duration(r.LostAfterMillis) * time.Millisecond }
@@ -319,15 +321,16 @@ type Skip struct {
 	// Detail describes the cause. For an overlap it names the active run, and possibly a machine on which that run is
 	// active. Otherwise it may describe the maintenance window or pause.
 	Detail string
-	// BlockingRun is the ID of the active run that caused an overlap. Older records lack it, so use [Skip.Blocker].
+	// BlockingRun is the ID of the active run that caused an overlap. Older records lack it, so use
+	// [Skip.BlockingRunID].
 	BlockingRun string `cbor:"-"`
 	// PlannedStart is the ID of the planned start that was skipped. It is empty for other kinds of start.
 	PlannedStart string `cbor:"-"`
 }
 
-// Blocker returns the ID of the earlier run that was still active and so caused the skip. It applies to skips with the
-// reason [SkipOverlap].
-func (s *Skip) Blocker() string {
+// BlockingRunID returns the ID of the earlier run that was still active and so caused the skip. It applies to skips
+// with the reason [SkipOverlap].
+func (s *Skip) BlockingRunID() string {
 	if s.BlockingRun != "" {
 		return s.BlockingRun
 	}

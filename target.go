@@ -223,6 +223,8 @@ type Target struct {
 	EndReason EndReason
 }
 
-// WasOnlyNamed reports whether a user asked for this machine by name, but the job did not match it. The name may be a
-// typo, so the machine may not exist.
-func (t *Target) WasOnlyNamed() bool { return t.State == NotStarted && t.EndReason == ReasonNotMatched }
+// WasRequestedButUnmatched reports whether a user asked for this machine by name, but the job did not match it. The
+// name may be a typo, so the machine may not exist.
+func (t *Target) WasRequestedButUnmatched() bool {
+	return t.State == NotStarted && t.EndReason == ReasonNotMatched
+}

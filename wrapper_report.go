@@ -270,19 +270,19 @@ type LockRefusal struct {
 	Text  string      `cbor:"3,keyasint"`
 }
 
-// Gap describes a range of bytes that is missing from a target's stored output.
-type Gap struct {
+// OutputGap describes a range of bytes that is missing from a target's stored output.
+type OutputGap struct {
 	Offset int64  `json:"offset"` // offset of the first stored byte after the gap
 	Bytes  uint64 `json:"bytes"`  // number of missing bytes
 	// Dropped reports that the missing bytes were once stored. They were either deleted to free space or missing from a
-	// backup (see [Gap.NotRestored]).
+	// backup (see [OutputGap.NotRestored]).
 	Dropped bool `json:"dropped,omitempty"`
 	// NotRestored reports that the run was restored from a backup that lacked the missing bytes.
 	NotRestored bool `json:"not_restored,omitempty"`
 }
 
 // Placeholder returns the placeholder text that is shown instead of the missing bytes.
-func (g Gap) Placeholder() string {
+func (g OutputGap) Placeholder() string {
 	if g.NotRestored {
 		return fmt.Sprintf("[%d bytes were not in the restored backup]", g.Bytes)
 	}

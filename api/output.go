@@ -20,8 +20,8 @@ type OutputPiece struct {
 	// LeftOut is the number of bytes that exceeded output_limit or are no longer stored. Gaps has their positions.
 	LeftOut uint64 `json:"left_out"`
 	// Dropped reports whether the run's output is no longer stored. Gaps has the reason.
-	Dropped bool            `json:"dropped,omitempty"`
-	Gaps    []saltpeter.Gap `json:"gaps"`
+	Dropped bool                  `json:"dropped,omitempty"`
+	Gaps    []saltpeter.OutputGap `json:"gaps"`
 	// Encoding is the encoding of Data: "utf-8", or "base64" if the bytes are not valid UTF-8.
 	Encoding string `json:"encoding"`
 	Data     string `json:"data"`
@@ -40,7 +40,7 @@ type Stretch struct {
 // a gap from being read as one line. chunkOffset is the chunk's byte offset in the whole output.
 //
 // A gap at the very end of the chunk is left for the next chunk, unless isLastChunk is true.
-func Stretches(text []byte, chunkOffset int64, gaps []saltpeter.Gap, isLastChunk bool) (parts []Stretch) {
+func Stretches(text []byte, chunkOffset int64, gaps []saltpeter.OutputGap, isLastChunk bool) (parts []Stretch) {
 	for _, gap := range gaps {
 		n := gap.Offset - chunkOffset
 		inside := n >= 0 && n < int64(len(text))
@@ -56,7 +56,7 @@ func Stretches(text []byte, chunkOffset int64, gaps []saltpeter.Gap, isLastChunk
 
 // Marked returns a chunk of output with a marker line inserted at each gap. The marker says how many bytes are missing.
 // The parameters are the same as for [Stretches].
-func Marked(text []byte, chunkOffset int64, gaps []saltpeter.Gap, isLastChunk bool) []byte {
+func Marked(text []byte, chunkOffset int64, gaps []saltpeter.OutputGap, isLastChunk bool) []byte {
 	var out []byte
 	for _, part := range Stretches(text, chunkOffset, gaps, isLastChunk) {
 		out = append(out, part.Text...)

@@ -37,9 +37,9 @@ func (a *App) launcherFor(settings *saltpeter.Settings) scheduler.Launcher {
 
 // fetchStandbyWrappers asks every node for its standby wrappers (idle processes that wait on machines for a command).
 // It calls onUpdate with each response, possibly concurrently.
-func (a *App) fetchStandbyWrappers(ctx context.Context, onUpdate func(waiting.Update)) {
+func (a *App) fetchStandbyWrappers(ctx context.Context, onUpdate func(waiting.StandbyListUpdate)) {
 	peer.AskAll(ctx, a.node.Members(), func(ctx context.Context, m cluster.Member) (struct{}, bool) {
-		update, err := peer.Ask[waiting.Update](ctx, a.peers, m.ID, peer.ListStandbys, nil)
+		update, err := peer.Ask[waiting.StandbyListUpdate](ctx, a.peers, m.ID, peer.ListStandbys, nil)
 		if err == nil { // older versions don't support this request
 			onUpdate(update)
 		}

@@ -230,7 +230,7 @@ func (b apiBackend) RevokeTokenKeepingStarts(
 }
 
 func (b apiBackend) Source(job string, definition saltpeter.Digest) string {
-	return b.files.Source(job, definition)
+	return b.files.JobLocation(job, definition)
 }
 
 func (b apiBackend) Changed() <-chan struct{} { return b.changes.Next() }
@@ -253,8 +253,8 @@ func (b apiBackend) Scan(ctx context.Context, s *grep.ScanRequest) (int, error) 
 func (b apiBackend) Events() summary.Feed { return output.NewFeed(b.state, b.changes) }
 
 // Contact returns the leader's name and the time since this node last had contact with a leader.
-func (b apiBackend) Contact() summary.Contact {
-	contact := summary.Contact{
+func (b apiBackend) Contact() summary.LeaderContact {
+	contact := summary.LeaderContact{
 		Name: b.roster.Name, Leader: b.roster.NameOf(b.node.LeaderID()), Working: b.membership.Problem() == "",
 	}
 	contact.Age, contact.Known = b.node.LeaderContact()

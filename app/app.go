@@ -51,7 +51,7 @@ type App struct {
 	registry    *prometheus.Registry
 	keyring     *keys.Keyring
 	dnsCache    *dnscache.Cache
-	listenAddrs config.Listen
+	listenAddrs config.ListenerAddresses
 	raftFailed  chan error // receives the error if the Raft node fails
 
 	nodePortOpen bool // other nodes can connect to this node
@@ -66,17 +66,17 @@ type App struct {
 	listeners listeners
 
 	// Components that run on every node.
-	membership    *member.Membership        // this node's membership state
-	roster        commit.Roster             // the name, version and capabilities of each node
-	announcer     *member.Announcer         // publishes this node's entry in the roster
-	peers         *peer.Client              // sends requests to the leader and other nodes
-	handlers      peer.Handlers             // serves requests from other nodes
-	healthReports health.NodeReportExchange // collects health reports from the nodes
-	voters        health.Voters             // the other nodes that can become leader
-	files         *files.Files              // this node's configuration files
-	diskGuard     *health.DiskGuard         // keeps the data directory's disk from filling up
-	changes       *commit.Changes           // notifies components when the replicated state changes
-	changedRuns   *index.ChangeTracker      // tracks changed runs for the API's summaries
+	membership    *member.Membership          // this node's membership state
+	roster        commit.NodeDirectory        // the name, version and capabilities of each node
+	announcer     *member.Announcer           // publishes this node's entry in the roster
+	peers         *peer.Client                // sends requests to the leader and other nodes
+	handlers      peer.Handlers               // serves requests from other nodes
+	healthReports health.NodeReportExchange   // collects health reports from the nodes
+	voters        health.Voters               // the other nodes that can become leader
+	files         *files.Files                // this node's configuration files
+	diskGuard     *health.DiskGuard           // keeps the data directory's disk from filling up
+	changes       *commit.StateChangeNotifier // notifies components when the replicated state changes
+	changedRuns   *index.ChangeTracker        // tracks changed runs for the API's summaries
 	segments      output.SegmentReplicator
 	outputs       output.Store
 	scanner       *output.Scanner
@@ -276,7 +276,7 @@ func (a *App) newJobLogSink() *sinks.LogFiles {
 // jobLogDir returns the directory for job logs. The node's own logdir setting takes precedence over the active cluster
 // settings.
 func (a *App) jobLogDir() string {
-	if a.opts.Node.Source("logdir") != "default" {
+	if a.opts.Node.SettingSource("logdir") != "default" {
 		return a.opts.Node.LogDir
 	}
 	return a.state.View().Settings().LogDir

@@ -22,14 +22,14 @@ func (a *App) recordStateChange(change fsm.Change) {
 func (a *App) notifyComponents(change fsm.Change) {
 	if change.Epoch {
 		a.log.Warn("a new epoch began", "component", "fsm", "index", a.state.AppliedIndex())
-		a.gateway.Reset()
+		a.gateway.DisconnectWrappers()
 	}
 	if change.Plan {
 		a.files.NotifyApplied()
 		a.updateLogLevel()
 	}
 	if len(change.Runs) > 0 || change.Plan {
-		a.scheduler.Changed(change.Runs, change.Plan)
+		a.scheduler.NotifyStateChanged(change.Runs, change.Plan)
 	}
 	if len(change.Kills) > 0 {
 		a.sendKillsToWrappers(change.Kills)

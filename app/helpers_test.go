@@ -16,11 +16,11 @@ type standaloneApp struct {
 }
 
 func newStandaloneApp(t *testing.T) *standaloneApp {
-	a := &App{changes: commit.NewChanges()}
+	a := &App{changes: commit.NewStateChangeNotifier()}
 	store := apptest.NewStore(t, a.changes.Record)
 	a.state = store.Store
 	a.committer = &commit.Committer{
-		Roster: commit.Roster{State: a.state}, Members: store, Proposer: store, Wall: time.Now,
+		Roster: commit.NodeDirectory{State: a.state}, Members: store, Proposer: store, Wall: time.Now,
 	}
 	return &standaloneApp{store, t, a}
 }

@@ -34,8 +34,8 @@ func (a *App) serveAsLeader(ctx context.Context, term uint64) error {
 		<-ctx.Done()
 		return nil
 	}
-	a.claimStats.Begin()
-	defer a.claimStats.End()
+	a.claimStats.BeginLeaderTerm()
+	defer a.claimStats.EndLeaderTerm()
 	initCluster := &fsm.InitCluster{ClusterID: a.membership.ClusterID}
 	if _, err := leadership.Propose(ctx, cluster.Normal, initCluster); err != nil {
 		return ignoreLeadershipLoss(ctx, err)
@@ -57,7 +57,7 @@ func (a *App) serveAsLeader(ctx context.Context, term uint64) error {
 // of the replicated state. It must run before the leader's other work.
 func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership) error {
 	return a.membership.FinishRecovery(a.state.View().Epoch(), func(epoch uint64) error {
-		env := leadership.Env()
+		env := leadership.Envelope()
 		env.Actor = "saltpeter recover"
 		cmd := &fsm.BeginEpoch{Epoch: epoch, Reason: "recovered from a lost majority"}
 		if _, err := a.committer.Propose(ctx, cluster.High, env, cmd); err != nil {
@@ -90,7 +90,7 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 		Leadership: leadership,
 		Members:    a.node.Members,
 		Roster:     a.roster,
-		Self:       a.announcer.Self,
+		Self:       a.announcer.OwnRecord,
 		Scheduler:  a.scheduler,
 	}
 	// Older versions don't know the reason that would be recorded for the skipped ticks.
@@ -153,7 +153,7 @@ func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership
 			retainer.deleteExpiredHistory(ctx),
 			a.compactor.Compact(ctx, leadership),
 			a.launchKeys.RecordNewestKey(ctx, leadership),
-			a.admitter.ForgetFormerMembers(ctx, leadership.Env()),
+			a.admitter.ForgetFormerMembers(ctx, leadership.Envelope()),
 			losses.AbandonLost(ctx, leadership),
 		)
 		if err != nil {

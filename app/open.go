@@ -112,7 +112,7 @@ func (a *App) lookupHost(ctx context.Context, host string) ([]string, error) {
 func (a *App) createStateMachine() {
 	nodeCfg := &a.opts.Node
 	hooks := &a.opts.Seams
-	a.changes = commit.NewChanges()
+	a.changes = commit.NewStateChangeNotifier()
 	a.changedRuns = index.NewChangeTracker()
 	segmentFS := hooks.FS
 	if segmentFS == nil {
@@ -145,7 +145,7 @@ func (a *App) createStateMachine() {
 	}
 	a.state = fsm.New(fsmOpts)
 	a.compactor = output.NewCompactor(a.state, a.diskGuard.LowOnSpace)
-	a.roster = commit.Roster{ID: a.membership.NodeID, Name: nodeCfg.Name, State: a.state}
+	a.roster = commit.NodeDirectory{ID: a.membership.NodeID, Name: nodeCfg.Name, State: a.state}
 	a.registry.MustRegister(stateMetricsCollector{a.state, a.files.Problems, &a.claimStats, a.wallClock})
 }
 
@@ -216,8 +216,8 @@ func (a *App) openCluster() (err error) {
 func (a *App) createPeerComponents() error {
 	nodeCfg := &a.opts.Node
 	a.peers = peer.NewClient(a.node, a.membership.CheckWorking)
-	a.healthReports = health.NewReports(a.peers, a.node, a.wallClock)
-	a.segments = output.NewSegments(a.state, a.peers, a.roster, a.log).WithSpaceLimit(a.diskGuard.Available)
+	a.healthReports = health.NewNodeReportExchange(a.peers, a.node, a.wallClock)
+	a.segments = output.NewSegmentReplicator(a.state, a.peers, a.roster, a.log).WithSpaceLimit(a.diskGuard.Available)
 	a.scanner = output.NewScanner(a.state)
 	a.outputs = output.NewStore(a.state, a.peers, a.changes)
 	a.launchKeys = &ingest.LaunchKeys{
@@ -259,7 +259,7 @@ func (a *App) createPeerComponents() error {
 		Node:   a.membership.NodeID,
 		Wanted: func() bool { return a.state.View().Settings().AllowsStandby() },
 		Log:    a.log.With("component", "waiting"),
-		Tell: func(ctx context.Context, update waiting.Update) (waiting.UpdateResponse, error) {
+		Tell: func(ctx context.Context, update waiting.StandbyListUpdate) (waiting.UpdateResponse, error) {
 			return peer.AskLeader[waiting.UpdateResponse](ctx, a.peers, peer.UpdateStandbys, update)
 		},
 	})

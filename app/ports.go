@@ -190,14 +190,14 @@ func (a *App) newIdentityVerifier() wsgateway.IdentityVerifier {
 		return a.opts.Seams.Identity
 	}
 	localKeys := wsgateway.LocalMachineKeys{
-		Made: wsgateway.NewFileKeys(local.KeysDir(salt.LocalStateDir(&a.opts.Node), a.membership.ClusterID)),
+		Made: wsgateway.NewFileKeyVerifier(local.KeysDir(salt.LocalStateDir(&a.opts.Node), a.membership.ClusterID)),
 		Derived: func(machine string) []ed25519.PublicKey {
 			return a.keyring.MachineKeys(a.membership.ClusterID, machine)
 		},
 	}
 	settings := func() *saltpeter.Settings { return a.state.View().Settings() }
 	return ingest.NewProofVerifier(settings, ingest.SharedBarrier(a.waitForBarrier), localKeys,
-		wsgateway.NewSaltKeys(a.salt.Keys))
+		wsgateway.NewSaltKeyVerifier(a.salt.Keys))
 }
 
 func (a *App) openGateway() error {

@@ -71,7 +71,7 @@ func (m *fakeMaster) published() []saltpeter.LaunchID {
 	return slices.Clone(m.publishedIDs)
 }
 
-func (m *fakeMaster) Resolve(context.Context, saltclient.Expression) (saltclient.MatchResult, error) {
+func (m *fakeMaster) Resolve(context.Context, saltclient.TargetExpression) (saltclient.MatchResult, error) {
 	return saltclient.MatchResult{Minions: []string{"m1"}}, m.downErr()
 }
 
@@ -192,7 +192,7 @@ func TestLaunchThroughRemoteMasters(t *testing.T) {
 			t.Fatalf("nothing was published; status: %+v", leader.salt.Client.States())
 		}
 		for _, id := range slices.Concat(viaB, viaC) {
-			if targets := leader.state.View().LaunchedOn(id, "m1"); len(targets) != 1 {
+			if targets := leader.state.View().TargetsOfLaunchOnMachine(id, "m1"); len(targets) != 1 {
 				t.Errorf("published ID %s does not match exactly one recorded launch", id)
 			}
 		}
@@ -368,9 +368,9 @@ func TestRemoteMasterRejectsDeposedLeader(t *testing.T) {
 		send := func(ctx context.Context, request []byte) ([]byte, error) {
 			return leader.peers.AskBytes(ctx, follower, peer.Salt, request)
 		}
-		remote := &saltclient.Remote{Node: "x", Ask: send, Term: func() uint64 { return oldTerm }}
+		remote := &saltclient.RemoteMaster{Node: "x", Ask: send, Term: func() uint64 { return oldTerm }}
 		before := len(masters[follower].published())
-		p := &saltclient.Publication{ID: 1, Target: saltclient.Expression{Type: "list", Text: []string{"m1"}}}
+		p := &saltclient.Publication{ID: 1, Target: saltclient.TargetExpression{Type: "list", Text: []string{"m1"}}}
 		if _, err := remote.Publish(context.Background(), p); err != nil ||
 			len(masters[follower].published()) != before+1 {
 			t.Fatalf("Publish by the leader = %v, want one publication", err)

@@ -27,7 +27,7 @@ type startupProgressServer struct {
 	percentRead atomic.Int32       // how much of the configuration has been read
 	ports       *listenSocketCache // nil disables the server
 	log         *slog.Logger
-	listenAddrs config.Listen
+	listenAddrs config.ListenerAddresses
 	cancel      context.CancelFunc
 	wg          sync.WaitGroup
 }
@@ -42,7 +42,7 @@ func (a *App) newStartupProgressServer() *startupProgressServer {
 	nodeCfg := &a.opts.Node
 	settings, hasRunBefore := files.LastStartSettings(nodeCfg)
 	listen := config.ListenAddresses(*nodeCfg, settings)
-	if !hasRunBefore && nodeCfg.Source("port") == "default" {
+	if !hasRunBefore && nodeCfg.SettingSource("port") == "default" {
 		listen.API = nil
 	}
 	s.start(listen, &settings)
@@ -50,7 +50,7 @@ func (a *App) newStartupProgressServer() *startupProgressServer {
 }
 
 // start begins serving in the background on the given listen addresses, once startupResponseDelay has passed.
-func (s *startupProgressServer) start(listen config.Listen, settings *saltpeter.Settings) {
+func (s *startupProgressServer) start(listen config.ListenerAddresses, settings *saltpeter.Settings) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.listenAddrs, s.cancel = listen, cancel
 	if s.ports == nil {
@@ -80,7 +80,7 @@ func (s *startupProgressServer) start(listen config.Listen, settings *saltpeter.
 
 // switchAddresses moves the server to the configured addresses, once the configuration files have been read. It closes
 // the old ports, because another component may need them.
-func (s *startupProgressServer) switchAddresses(addrs config.Listen, settings saltpeter.Settings) {
+func (s *startupProgressServer) switchAddresses(addrs config.ListenerAddresses, settings saltpeter.Settings) {
 	s.percentRead.Store(100)
 	if slices.Equal(s.listenAddrs.API, addrs.API) {
 		return

@@ -28,8 +28,8 @@ type benchNode struct {
 }
 
 func (n benchNode) Read(context.Context, bool) (summary.View, error) { return n.store.View(), nil }
-func (n benchNode) Contact() summary.Contact {
-	return summary.Contact{Name: "a", Leader: "a", Working: true}
+func (n benchNode) Contact() summary.LeaderContact {
+	return summary.LeaderContact{Name: "a", Leader: "a", Working: true}
 }
 func (n benchNode) Status(context.Context) summary.NodeStatus {
 	return summary.NodeStatus{Name: "a", Leader: "a"}

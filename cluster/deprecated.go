@@ -92,3 +92,8 @@ func NewMemory() *MemoryStorage {
 func Inspect(dir, id string) (Lost, error) {
 	return InspectDataDir(dir, id)
 }
+
+// Result is the former name of [ProposalResult].
+//
+// Deprecated: Use [ProposalResult].
+type Result = ProposalResult

@@ -22,22 +22,22 @@ const (
 	proposalOverhead = 128
 )
 
-// Result is the outcome of a committed command.
-type Result struct {
+// ProposalResult is the outcome of a committed command.
+type ProposalResult struct {
 	Index uint64 // index of the entry that contains the command
 	Value any    // the state machine's result for the command
 }
 
 // Propose commits cmd, waits until this node has applied it, and returns the state machine's result. Commands with the
 // same priority are appended in call order. See the package comment for the meaning of errors.
-func (n *Node) Propose(ctx context.Context, prio Priority, cmd []byte) (Result, error) {
+func (n *Node) Propose(ctx context.Context, prio Priority, cmd []byte) (ProposalResult, error) {
 	result, err := n.submitProposal(ctx, &proposal{
 		prio: prio, cmds: [][]byte{cmd}, size: len(cmd) + entry.LengthPrefixSize(len(cmd)),
 	})
 	if err != nil {
-		return Result{}, err
+		return ProposalResult{}, err
 	}
-	return Result{Index: result.index, Value: result.results[0]}, nil
+	return ProposalResult{Index: result.index, Value: result.results[0]}, nil
 }
 
 // proposeBarrier commits an entry and returns its index and term. The entry may also contain other callers' commands.

@@ -37,7 +37,7 @@ func (n *Node) TransferTo(ctx context.Context, id string) error {
 		return fmt.Errorf("%w: a transfer is under way", ErrNoSuccessor)
 	}
 	defer n.transferring.Store(false)
-	n.store.appended.notify() // wake the requests that redundantAppendDelayer is delaying
+	n.store.appended.notify() // wake the requests that idleAppendEntriesDelayer is delaying
 	start := time.Now()
 	err = n.raft.LeadershipTransferToServer(raft.ServerID(successor.ID), raft.ServerAddress(successor.Addr)).Error()
 	if errors.Is(err, raft.ErrNotLeader) {

@@ -31,11 +31,11 @@ func (n *Node) DetectAdvertiseAddress(localAddrs []netip.Addr, lookup func(host 
 	// A single entry may be a floating address that moves between hosts. Prefer the node's name if other nodes can
 	// reach it by that name.
 	if len(n.Join) == 1 {
-		if _, err := n.AdvertiseNode(lookup); err == nil {
+		if _, err := n.AdvertiseHostPort(lookup); err == nil {
 			return
 		}
 	}
-	n.Advertise, n.sources["advertise"] = found[0], n.Source("join")
+	n.Advertise, n.sources["advertise"] = found[0], n.SettingSource("join")
 }
 
 // advertiseAddressIfLocal returns the address to advertise to other nodes if joinHost refers to this host, and ""

@@ -72,7 +72,7 @@ func TestLocateFindsOwnJoinAddress(t *testing.T) {
 				n.sources["bind"] = "--bind"
 			}
 			n.DetectAdvertiseAddress(localAddrs, lookup)
-			got, err := n.AdvertiseNode(lookup)
+			got, err := n.AdvertiseHostPort(lookup)
 			if got != tt.want || (err == nil) != (tt.want != "") {
 				t.Fatalf("got %q, %v; want this node's join address, or an error if it has none", got, err)
 			}

@@ -16,7 +16,7 @@ func (n *Node) Exposed(s saltpeter.Settings) []saltpeter.Problem {
 // Effective is the former name of [ListenAddresses].
 //
 // Deprecated: Use [ListenAddresses].
-func Effective(n Node, s saltpeter.Settings) Listen {
+func Effective(n Node, s saltpeter.Settings) ListenerAddresses {
 	return ListenAddresses(n, s)
 }
 
@@ -68,3 +68,34 @@ func News(problems []saltpeter.Problem) []saltpeter.Problem {
 func WrapperDefaults(s *saltpeter.Settings, j *saltpeter.Job) error {
 	return ApplyWrapperDefaults(s, j)
 }
+
+// AdvertiseNode is the former name of [Node.AdvertiseHostPort].
+//
+// Deprecated: Use [Node.AdvertiseHostPort].
+func (n *Node) AdvertiseNode(lookup func(host string) ([]string, error)) (string, error) {
+	return n.AdvertiseHostPort(lookup)
+}
+
+// Override is the former name of [Node.ApplySearchOverrides].
+//
+// Deprecated: Use [Node.ApplySearchOverrides].
+func (n Node) Override(s saltpeter.Settings) saltpeter.Settings {
+	return n.ApplySearchOverrides(s)
+}
+
+// Source is the former name of [Node.SettingSource].
+//
+// Deprecated: Use [Node.SettingSource].
+func (n *Node) Source(flag string) string {
+	return n.SettingSource(flag)
+}
+
+// Listen is the former name of [ListenerAddresses].
+//
+// Deprecated: Use [ListenerAddresses].
+type Listen = ListenerAddresses
+
+// Counts is the former name of [ResultCounts].
+//
+// Deprecated: Use [ResultCounts].
+type Counts = ResultCounts

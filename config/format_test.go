@@ -49,13 +49,13 @@ c.yaml:1:1: error: steers �[31m the terminal
 
 func TestSummary(t *testing.T) {
 	tests := []struct {
-		counts Counts
+		counts ResultCounts
 		want   string
 	}{
-		{Counts{Jobs: 412, Files: 37, Errors: 2, Warnings: 1, Notes: 1},
+		{ResultCounts{Jobs: 412, Files: 37, Errors: 2, Warnings: 1, Notes: 1},
 			"412 jobs in 37 files: 2 errors, 1 warning, 1 note"},
-		{Counts{Jobs: 1, Files: 1}, "1 job in 1 file: no problems"},
-		{Counts{Files: 2, Warnings: 2}, "0 jobs in 2 files: 2 warnings"},
+		{ResultCounts{Jobs: 1, Files: 1}, "1 job in 1 file: no problems"},
+		{ResultCounts{Files: 2, Warnings: 2}, "0 jobs in 2 files: 2 warnings"},
 	}
 	for _, tt := range tests {
 		if got := (&Result{Counts: tt.counts}).Summary(); got != tt.want {

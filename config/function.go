@@ -85,7 +85,7 @@ func (r jobReader) checkFunction(f yamlField) {
 		r.reportError(f, "quote the arguments as for a shell", "can't be split into arguments: %v", err)
 		return
 	}
-	call := saltstate.Call(words)
+	call := saltstate.CallArgs(words)
 	isOutputOption := func(word string) bool { return strings.HasPrefix(word, "--out") }
 	if call.AppliesStates() && slices.ContainsFunc(words, isOutputOption) {
 		r.reportError(f, "leave the option out", "can't choose the output of a state run")
@@ -165,7 +165,7 @@ func (r jobReader) warnIfFunctionExposesSecret() {
 // would pass the literal text $NAME to Salt. Only functions that apply Salt states are checked.
 func (r jobReader) warnIfParameterSingleQuoted() {
 	words, _ := script.SplitWords(r.job.Function)
-	if !saltstate.Call(words).AppliesStates() {
+	if !saltstate.CallArgs(words).AppliesStates() {
 		return
 	}
 	f, _ := r.lookUpKey("function")
@@ -224,7 +224,7 @@ func formatFunctionArgument(prefix string, v *yamlValue) string {
 func (r jobReader) warnIfSaltCallIsQueued(f yamlField) {
 	for _, args := range script.FindCalls(r.job.Command, "salt-call") {
 		start := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "state.") })
-		if start >= 0 && saltstate.Call(args[start:]).HasQueueTrue() {
+		if start >= 0 && saltstate.CallArgs(args[start:]).HasQueueTrue() {
 			r.warnPreexistingIssuef(f.pos(), r.keyPath(f.name), "write function instead of command, or queue=100",
 				"with queue=True, the run succeeds without applying anything if another state run is active")
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Listen holds the addresses on which a node listens. All except Socket have the form host:port.
-type Listen struct {
+// ListenerAddresses holds the addresses on which a node listens. All except Socket have the form host:port.
+type ListenerAddresses struct {
 	API     []string // loopback first, or a single wildcard address that includes loopback
 	Wrapper string
 	Node    string
@@ -24,7 +24,7 @@ type Listen struct {
 //
 // The API is always reachable on loopback: at 127.0.0.1, unless --bind names another loopback address. The -a flag or
 // the api_ws setting opens the API to the network as well.
-func ListenAddresses(n Node, s saltpeter.Settings) Listen {
+func ListenAddresses(n Node, s saltpeter.Settings) ListenerAddresses {
 	apiPort := s.APIPort
 	wrapperPort := s.WrapperPort
 	if n.isSet("port") {
@@ -42,7 +42,7 @@ func ListenAddresses(n Node, s saltpeter.Settings) Listen {
 		wrapperHost = n.WebsocketHost
 	}
 	peerHost := cmp.Or(bind, "0.0.0.0")
-	return Listen{
+	return ListenerAddresses{
 		API:     apiAddresses(n, s, bind, apiPort),
 		Wrapper: hostPort(normalizeAddress(wrapperHost), wrapperPort),
 		Node:    hostPort(peerHost, n.NodePort),
@@ -92,7 +92,7 @@ func hostPort(host string, port int) string { return net.JoinHostPort(host, strc
 
 // Check returns an error if two listeners would use the same port on overlapping addresses. For a standalone node it
 // ignores the node and gossip ports, which are not opened.
-func (l Listen) Check(standalone bool) error {
+func (l ListenerAddresses) Check(standalone bool) error {
 	type listener struct{ name, addr string }
 	listeners := []listener{{"wrappers", l.Wrapper}}
 	if !standalone {
@@ -123,10 +123,10 @@ func addressesOverlap(a, b string) bool {
 	return hostA == hostB || slices.Contains(wildcards, hostA) || slices.Contains(wildcards, hostB)
 }
 
-// Override returns a copy of s with this node's --elasticsearch, --opensearch and --index options applied. The node
-// proposes the resulting settings to the cluster, so these three options affect every node. All other node options are
-// local.
-func (n Node) Override(s saltpeter.Settings) saltpeter.Settings {
+// ApplySearchOverrides returns a copy of s with this node's --elasticsearch, --opensearch and --index options applied.
+// The node proposes the resulting settings to the cluster, so these three options affect every node. All other node
+// options are local.
+func (n Node) ApplySearchOverrides(s saltpeter.Settings) saltpeter.Settings {
 	if n.isSet("elasticsearch") {
 		s.Elasticsearch = n.Elasticsearch
 	}

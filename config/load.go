@@ -36,7 +36,7 @@ type Result struct {
 	// Digest is the hex SHA-256 of the file names and contents. It is empty if the files could not all be read.
 	Digest string
 	Files  []string // the file names, sorted
-	Counts Counts
+	Counts ResultCounts
 	// MaintenanceWhole reports whether the Maintenance field is complete, which it can be even if the files have other
 	// errors. If so, any maintenance that the field doesn't list has ended.
 	MaintenanceWhole bool
@@ -47,8 +47,8 @@ type Result struct {
 	certPos        sourcePosition            // position of api_tls_cert
 }
 
-// Counts holds the numbers of jobs, files and problems that [Result.Summary] shows.
-type Counts struct {
+// ResultCounts holds the numbers of jobs, files and problems that [Result.Summary] shows.
+type ResultCounts struct {
 	Jobs     int // includes jobs with errors
 	Files    int
 	Errors   int

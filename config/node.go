@@ -176,9 +176,9 @@ func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 	return n, rep.problems
 }
 
-// Source returns the origin of the setting that has the given flag name. Examples are "--port", "SALTPETER_PORT",
-// "/etc/saltpeter-node.yaml:3" and "default".
-func (n *Node) Source(flag string) string {
+// SettingSource returns the origin of the setting that has the given flag name. Examples are "--port",
+// "SALTPETER_PORT", "/etc/saltpeter-node.yaml:3" and "default".
+func (n *Node) SettingSource(flag string) string {
 	if s, ok := n.sources[flag]; ok {
 		return s
 	}

@@ -48,7 +48,7 @@ func TestNodeDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n.ConfigDir != "/etc/saltpeter" || n.LogDir != "/var/log/saltpeter" || n.DataDir != "/var/lib/saltpeter" ||
-		n.Name != host || n.NodePort != 8890 || n.GossipPort != 8891 || n.Source("port") != "default" {
+		n.Name != host || n.NodePort != 8890 || n.GossipPort != 8891 || n.SettingSource("port") != "default" {
 		t.Errorf("node = %+v, want the default directories, name and ports", n)
 	}
 }
@@ -60,9 +60,9 @@ func TestNodeWithoutLogDir(t *testing.T) {
 		"--logdir": func() (Node, string) { return readNode(t, []string{"-l", ""}, nil, "") },
 		"NODE:1":   func() (Node, string) { return readNode(t, nil, nil, "logdir: ''") },
 	} {
-		if n, problems := read(); problems != "" || n.LogDir != "" || n.Source("logdir") != source {
+		if n, problems := read(); problems != "" || n.LogDir != "" || n.SettingSource("logdir") != source {
 			t.Errorf("%s: LogDir = %q from %s, want it empty from that source; problems: %s",
-				source, n.LogDir, n.Source("logdir"), problems)
+				source, n.LogDir, n.SettingSource("logdir"), problems)
 		}
 	}
 }
@@ -97,8 +97,8 @@ func TestNodeCommandLine(t *testing.T) {
 		NodePort:      3,
 		GossipPort:    4,
 	}
-	if strings.Join(n.Join, " ") != "a:1 b c" || n.Source("data-dir") != "--data-dir" {
-		t.Errorf("Join = %v, data-dir source = %s; want [a:1 b c] and --data-dir", n.Join, n.Source("data-dir"))
+	if strings.Join(n.Join, " ") != "a:1 b c" || n.SettingSource("data-dir") != "--data-dir" {
+		t.Errorf("Join = %v, data-dir source = %s; want [a:1 b c] and --data-dir", n.Join, n.SettingSource("data-dir"))
 	}
 	if n.ConfigDir != want.ConfigDir || n.LogDir != want.LogDir || n.API != want.API || n.APIPort != want.APIPort ||
 		n.WrapperPort != want.WrapperPort || n.WebsocketHost != want.WebsocketHost ||
@@ -129,9 +129,9 @@ func TestNodePrecedence(t *testing.T) {
 	}
 	for _, tt := range tests {
 		n, problems := readNode(t, tt.args, tt.env, tt.file)
-		if problems != "" || n.APIPort != tt.port || n.Source("port") != tt.source || n.Bind != tt.bind {
+		if problems != "" || n.APIPort != tt.port || n.SettingSource("port") != tt.source || n.Bind != tt.bind {
 			t.Errorf("%s: unexpected result: port %d from %s, bind %q, problems %q",
-				tt.name, n.APIPort, n.Source("port"), n.Bind, problems)
+				tt.name, n.APIPort, n.SettingSource("port"), n.Bind, problems)
 		}
 	}
 }
@@ -179,7 +179,7 @@ func TestNodeFile(t *testing.T) {
 	n, problems := readNode(t, nil, nil,
 		"name: n2\njoin: [a, 'b:8890']\ndata_dir: /d\napi: on\nkey_file: /k\nsocket: /s\nadvertise: 10.0.0.2\n")
 	if problems != "" || n.Name != "n2" || len(n.Join) != 2 || n.DataDir != "/d" || !n.API || n.KeyFile != "/k" ||
-		n.Source("api") != "NODE:4" {
+		n.SettingSource("api") != "NODE:4" {
 		t.Errorf("node = %+v, want the file's values and no problems: %s", n, problems)
 	}
 	for text, want := range map[string]int{
@@ -272,12 +272,12 @@ func TestOverride(t *testing.T) {
 	base.OpensearchIndex = "files"
 	base.LogDir = "/files"
 	n, _ := readNode(t, nil, nil, "")
-	s := n.Override(base)
+	s := n.ApplySearchOverrides(base)
 	if s.Elasticsearch != "http://files" || s.OpensearchIndex != "files" || s.LogDir != "/files" {
 		t.Errorf("without overrides: settings = %+v, want the values from the files", s)
 	}
 	n, _ = readNode(t, strings.Fields("-e http://e -o http://o -i ix -l /l"), nil, "")
-	s = n.Override(base)
+	s = n.ApplySearchOverrides(base)
 	if s.Elasticsearch != "http://e" || s.Opensearch != "http://o" || s.ElasticsearchIndex != "ix" ||
 		s.OpensearchIndex != "ix" || s.LogDir != "/files" {
 		t.Errorf("with overrides: settings = %+v, want servers and indexes replaced, LogDir kept", s)

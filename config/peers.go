@@ -38,10 +38,10 @@ func (n *Node) AdvertiseHost() string {
 	return normalizeAddress(n.Bind)
 }
 
-// AdvertiseNode returns the host:port at which other nodes reach this node. The host comes from --advertise, or else
-// from --bind. If neither gives one, it uses the node's name, and returns an error if that name does not resolve or
-// resolves to a loopback address.
-func (n *Node) AdvertiseNode(lookup func(host string) ([]string, error)) (string, error) {
+// AdvertiseHostPort returns the host:port at which other nodes reach this node. The host comes from --advertise, or
+// else from --bind. If neither gives one, it uses the node's name, and returns an error if that name does not resolve
+// or resolves to a loopback address.
+func (n *Node) AdvertiseHostPort(lookup func(host string) ([]string, error)) (string, error) {
 	if _, _, err := net.SplitHostPort(n.Advertise); err == nil {
 		return n.Advertise, nil
 	}

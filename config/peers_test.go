@@ -46,7 +46,7 @@ func TestAdvertiseNode(t *testing.T) {
 			if tt.bind != "" {
 				n.sources["bind"] = "--bind"
 			}
-			got, err := n.AdvertiseNode(lookup)
+			got, err := n.AdvertiseHostPort(lookup)
 			if got != tt.want || (err == nil) != (tt.want != "") {
 				t.Fatalf("got %q, %v; want the advertised address, or an error if there is none", got, err)
 			}

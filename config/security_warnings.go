@@ -51,7 +51,7 @@ func (n *Node) SecurityWarnings(s saltpeter.Settings) []saltpeter.Problem {
 	for _, setting := range settings {
 		if setting.enabled {
 			out = append(out, saltpeter.Problem{
-				File:  n.Source("api"),
+				File:  n.SettingSource("api"),
 				Level: LevelWarning,
 				Hint:  "remove one of the two, and give people tokens",
 				Message: fmt.Sprintf("the API is open to the network, and %s lets everybody %s",

@@ -194,7 +194,7 @@ func TestLaunchKeyRotation(t *testing.T) {
 	if n := len(h.store.state.LaunchKeys); n != 2 || key(longLaunch) != "old" {
 		t.Fatalf("got %d launch keys, long run has %q; want 2 and old", n, key(longLaunch))
 	}
-	if inUse := h.store.View().KeysInUse(h.now); len(inUse) != 1 || len(inUse["old"]) != 1 ||
+	if inUse := h.store.View().RunsByLaunchKey(h.now); len(inUse) != 1 || len(inUse["old"]) != 1 ||
 		inUse["old"][0].Job != "long" {
 		t.Fatalf("KeysInUse = %v, want only old, used by job long", inUse)
 	}
@@ -235,7 +235,7 @@ func TestLostTargetKeepsLaunchKeyInUse(t *testing.T) {
 			h.markLost(targetRef(launch, 0))
 			test.afterLoss(h, targetRef(launch, 0))
 			mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "new"}))
-			if runs := h.store.View().KeysInUse(h.now)["old"]; (len(runs) == 1) != test.wantInUse {
+			if runs := h.store.View().RunsByLaunchKey(h.now)["old"]; (len(runs) == 1) != test.wantInUse {
 				t.Errorf("old key is in use by %d runs, which is not the expected number", len(runs))
 			}
 		})

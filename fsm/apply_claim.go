@@ -29,7 +29,7 @@ func (c *ClaimRuns) apply(a *applier) any {
 		return refusal
 	}
 	a.s.clampFutureWindowCancellations(a.env.Tick() * 1000)
-	result := Claimed{Results: make([]saltpeter.ClaimResult, len(c.Claims))}
+	result := ClaimRunsResult{Results: make([]saltpeter.ClaimResult, len(c.Claims))}
 	a.catchingUp = make(map[string]bool)
 	for i := range c.Claims {
 		result.Results[i] = a.applyClaim(&c.Claims[i])
@@ -287,7 +287,7 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	if skip.Reason == saltpeter.SkipOverlap {
 		blocker := skip.Detail
 		if a.s.rulesActive(CodeRules3) {
-			blocker = skip.Blocker()
+			blocker = skip.BlockingRunID()
 		}
 		a.emitEvent(saltpeter.Event{
 			Type: saltpeter.EventOverlap, Job: j.Name, Group: j.Group, Run: blocker, Text: blocker,
@@ -296,7 +296,7 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	// Before Rules1, skips with different details were merged, and the last detail was kept.
 	sameDetail := !a.s.rulesActive(CodeRules1) || j.lastSkip.Detail == skip.Detail
 	if !sameDetail && a.s.rulesActive(CodeRules3) && skip.Reason == saltpeter.SkipOverlap {
-		sameDetail = j.lastSkip.Blocker() == skip.Blocker()
+		sameDetail = j.lastSkip.BlockingRunID() == skip.BlockingRunID()
 	}
 	if j.SkipSeriesOpen && j.lastSkip.Reason == skip.Reason && sameDetail {
 		j.lastSkip.Last = skip.Last

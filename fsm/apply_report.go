@@ -19,7 +19,7 @@ func (c *Report) apply(a *applier) any {
 		a.applyReport(&c.Reports[i])
 	}
 	// Build the responses after applying all reports, so that a repeated command returns the same responses.
-	result := Reported{Answers: make([]saltpeter.ReportResponse, len(c.Reports))}
+	result := ReportResult{Answers: make([]saltpeter.ReportResponse, len(c.Reports))}
 	for i := range c.Reports {
 		result.Answers[i] = a.reportResponse(&c.Reports[i])
 	}

@@ -185,8 +185,10 @@ func TestLaunchBatchOrder(t *testing.T) {
 		second.RunID != r.ID {
 		t.Fatalf("second launch = %+v, want the next ID and only target 2", second)
 	}
-	if got := h.store.View().LaunchedOn(second.ID, "c"); len(got) != 1 ||
-		h.store.View().LaunchedOn(second.ID, "a") != nil || h.store.View().LaunchedOn(first.ID, "c") != nil {
+	if got := h.store.View().TargetsOfLaunchOnMachine(second.ID, "c"); len(got) != 1 ||
+		h.store.View().
+			TargetsOfLaunchOnMachine(second.ID, "a") !=
+			nil || h.store.View().TargetsOfLaunchOnMachine(first.ID, "c") != nil {
 		t.Fatalf("LaunchedOn = %+v, want each machine found only under its own launch", got)
 	}
 	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: 99}), saltpeter.CodeNotFound)

@@ -19,7 +19,7 @@ func subsetJob(numberOfTargets, retries int, retryLost bool) *saltpeter.Job {
 // down. It returns the launch and the machines that were picked, or nil if nothing was launched.
 func (h *harness) retryOnMatched(num uint64, matched ...string) (*saltpeter.Launch, []string) {
 	h.t.Helper()
-	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(Retried).Runs[0]
+	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(RetryRunsResult).Runs[0]
 	if next == 0 {
 		h.t.Fatalf("run %d was not retried: %+v", num, h.run(num).Attempt)
 	}

@@ -19,7 +19,7 @@ type runBlock struct {
 	rows     []encodedRunRef
 	removed  [2]uint64 // bitmap by row index: runs that were deleted or unpacked
 	liveRows int
-	spilled  *spill.Item
+	spilled  *spill.StoredBytes
 	symbols  []hashedSymbol
 	// largeTargets holds the targets of runs that have too many to store in their row. It is indexed by row, and ends
 	// at the last row that needs it.

@@ -216,7 +216,7 @@ func TestRetryOfFailedLaunchSkipsMachinesThatCaughtUp(t *testing.T) {
 		failed := h.catchUp("a", "b")
 		h.applyAsLeader(&EndRun{Run: failed.Num, State: saltpeter.RunLaunchFailed})
 		h.finish(h.catchUp(c.caughtUp...), make([]int, len(c.caughtUp))...)
-		next := h.applyAsLeader(&RetryRuns{Runs: []uint64{failed.Num}}).(Retried).Runs[0]
+		next := h.applyAsLeader(&RetryRuns{Runs: []uint64{failed.Num}}).(RetryRunsResult).Runs[0]
 		if (next != 0) != (c.want != nil) || (next != 0 && !slices.Equal(h.run(next).Machines, c.want)) {
 			t.Errorf("after catching up on %q, the retry is run %d, want one on %q", c.caughtUp, next, c.want)
 		}
@@ -230,7 +230,7 @@ func TestScheduledRunWithoutMachinesKeepsAwaitedMachines(t *testing.T) {
 	failed := h.claim("j", h.now/1000).Run
 	h.applyAsLeader(&EndRun{Run: failed, State: saltpeter.RunLaunchFailed})
 	h.assertCandidates("a")
-	retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{failed}}).(Retried).Runs[0]
+	retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{failed}}).(RetryRunsResult).Runs[0]
 	h.endTargets(h.launchNext(h.resolveTo(retry, "a", "b")), 0, asUnreachable)
 	if r := h.catchUp("a", "b"); r.Parent != h.run(failed).ID || !slices.Equal(r.Machines, []string{"b"}) {
 		t.Errorf("run = %+v, want a catch-up of the retried run on b", r)
@@ -353,7 +353,7 @@ func TestStopAfterFailuresEndsCatchUp(t *testing.T) {
 
 	h = newCatchUpHarness(t, limit(1))
 	h.edit(func(j *saltpeter.Job) { j.Unreachable, j.Retry = 0, saltpeter.Retry{Times: 1} })
-	retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{h.runScheduled(0, "a", "b").Num}}).(Retried).Runs[0]
+	retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{h.runScheduled(0, "a", "b").Num}}).(RetryRunsResult).Runs[0]
 	h.endTargets(h.launchNext(h.resolveTo(retry, "a", "b")), 1, asUnreachable)
 	h.assertCandidates()
 

@@ -13,7 +13,7 @@ import (
 // applyClaims applies one ClaimRuns command, and returns its results.
 func (h *harness) applyClaims(claims ...saltpeter.Claim) []saltpeter.ClaimResult {
 	h.t.Helper()
-	return h.applyAsLeader(&ClaimRuns{Claims: claims}).(Claimed).Results
+	return h.applyAsLeader(&ClaimRuns{Claims: claims}).(ClaimRunsResult).Results
 }
 
 func (h *harness) jobStatus(name string) saltpeter.JobStatus {

@@ -239,7 +239,7 @@ func TestRetrySkipsMachineOfNewerRun(t *testing.T) {
 				h.report(targetRef(first, i), 1, resultUpdate(1, 1))
 			}
 			h.launchNext(h.startOn([]string{"m1"}, "m1"))
-			retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{first.Run}}).(Retried).Runs[0]
+			retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{first.Run}}).(RetryRunsResult).Runs[0]
 			if waits := h.store.View().Held(retry) != nil; waits == isRules5 {
 				t.Fatalf("overlap: %s: retry waits = %t, want true only before Rules5", queue, waits)
 			}

@@ -129,7 +129,7 @@ func goldenCommands() []Command {
 		&Rules3{},
 		&RunCommand{Definition: []byte("{}"), Request: saltpeter.StartRequest{Job: "exec", Key: "k", Note: "n"}},
 		&Rules4{},
-		&PackOutput{Parts: []PackPart{{Run: 9, Key: 1, Takes: 70, Part: 2, Last: true, Data: []byte("p")}}},
+		&PackOutput{Parts: []OutputPackPart{{Run: 9, Key: 1, Takes: 70, Part: 2, Last: true, Data: []byte("p")}}},
 		&Rules5{},
 		&StartPlanned{IDs: []string{"j_1", "j_2"}},
 		&CancelPlannedStart{ID: "j_1"},

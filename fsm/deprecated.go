@@ -131,7 +131,7 @@ func (v *View) Follows(rules Code) bool {
 // PackParts is the former name of [Store.BuildOutputPackParts].
 //
 // Deprecated: Use [Store.BuildOutputPackParts].
-func (st *Store) PackParts(num uint64) (parts []PackPart, wait bool, err error) {
+func (st *Store) PackParts(num uint64) (parts []OutputPackPart, wait bool, err error) {
 	return st.BuildOutputPackParts(num)
 }
 
@@ -168,4 +168,45 @@ func (v *View) OutputByDisk() bool {
 // Deprecated: Use [View.RetentionDue].
 func (v *View) RetainDue(nowMillis int64, proposal *Retain) bool {
 	return v.RetentionDue(nowMillis, proposal)
+}
+
+// Claimed is the former name of [ClaimRunsResult].
+//
+// Deprecated: Use [ClaimRunsResult].
+type Claimed = ClaimRunsResult
+
+// Retried is the former name of [RetryRunsResult].
+//
+// Deprecated: Use [RetryRunsResult].
+type Retried = RetryRunsResult
+
+// Reported is the former name of [ReportResult].
+//
+// Deprecated: Use [ReportResult].
+type Reported = ReportResult
+
+// PackPart is the former name of [OutputPackPart].
+//
+// Deprecated: Use [OutputPackPart].
+type PackPart = OutputPackPart
+
+// NextRun is the former name of [View.NextRunNumber].
+//
+// Deprecated: Use [View.NextRunNumber].
+func (v *View) NextRun() uint64 {
+	return v.NextRunNumber()
+}
+
+// LaunchedOn is the former name of [View.TargetsOfLaunchOnMachine].
+//
+// Deprecated: Use [View.TargetsOfLaunchOnMachine].
+func (v *View) LaunchedOn(id saltpeter.LaunchID, machine string) []saltpeter.Target {
+	return v.TargetsOfLaunchOnMachine(id, machine)
+}
+
+// KeysInUse is the former name of [View.RunsByLaunchKey].
+//
+// Deprecated: Use [View.RunsByLaunchKey].
+func (v *View) KeysInUse(nowMillis int64) map[string][]*saltpeter.Run {
+	return v.RunsByLaunchKey(nowMillis)
 }

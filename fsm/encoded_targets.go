@@ -43,8 +43,8 @@ const (
 type encodedTargets struct {
 	count   int
 	symbols []hashedSymbol
-	inline  []byte      // for a small run: the bytes within its row
-	spilled *spill.Item // for a large run: the bytes in the spill file
+	inline  []byte             // for a small run: the bytes within its row
+	spilled *spill.StoredBytes // for a large run: the bytes in the spill file
 	// largeCache holds the columns of a large run until the next garbage collection. Readers fetch one target at a
 	// time, and should not read the disk for each one.
 	largeCache atomic.Pointer[weak.Pointer[targetColumns]]

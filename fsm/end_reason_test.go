@@ -91,7 +91,7 @@ func TestSkipRecordsBlockingRun(t *testing.T) {
 		h.now = (t0 + 2) * 1000
 		h.claim("j", t0+2)
 		skip := h.reloadedView(t).Skips("j")[0]
-		if skip.Blocker() != active.ID || (skip.BlockingRun != "") != isRules5 {
+		if skip.BlockingRunID() != active.ID || (skip.BlockingRun != "") != isRules5 {
 			t.Errorf("skip = %+v, want blocker %s, stored under Rules5 only", skip, active.ID)
 		}
 	})

@@ -23,7 +23,7 @@ func (h *harness) reportExecution(
 ) saltpeter.ReportResponse {
 	h.t.Helper()
 	rep := saltpeter.Report{Ref: targetRef(launch, i), Nonce: saltpeter.WrapperlessNonce(launch.ID), Updates: updates}
-	return h.apply(&Report{Reports: []saltpeter.Report{rep}}).(Reported).Answers[0]
+	return h.apply(&Report{Reports: []saltpeter.Report{rep}}).(ReportResult).Answers[0]
 }
 
 func TestExecuteBatchGrantsItsTargets(t *testing.T) {

@@ -119,7 +119,7 @@ func (h *harness) claim(name string, tick int64) saltpeter.ClaimResult {
 	}
 	return h.applyAsLeader(&ClaimRuns{
 		Claims: []saltpeter.Claim{{Job: name, Digest: status.Digest, Tick: tick, Cause: "tick"}},
-	}).(Claimed).Results[0]
+	}).(ClaimRunsResult).Results[0]
 }
 
 // launchRun claims a run for tick, sets its machines and launches its first batch. It advances the clock to tick if
@@ -158,7 +158,7 @@ func (h *harness) report(ref saltpeter.TargetRef, nonce byte, updates ...saltpet
 	h.t.Helper()
 	return h.apply(&Report{
 		Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{nonce}, Updates: updates}},
-	}).(Reported).Answers[0]
+	}).(ReportResult).Answers[0]
 }
 
 func outputUpdate(seq uint64, text string) saltpeter.Update {

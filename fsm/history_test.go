@@ -230,7 +230,8 @@ func TestLateResultUpdatesPackedRun(t *testing.T) {
 			isUnpacked, h.store.state.runs.unpacked.Len(), h.store.state.runs.Len())
 	}
 	before, ref := h.store.View(), saltpeter.TargetRef{Run: first.Num}
-	if got := before.LaunchedOn(first.Batches[0].Launch, "web-0"); len(got) != 1 || !got[0].Presumed || !got[0].Won {
+	if got := before.TargetsOfLaunchOnMachine(first.Batches[0].Launch, "web-0"); len(got) != 1 || !got[0].Presumed ||
+		!got[0].Won {
 		t.Fatalf("LaunchedOn = %+v, want one granted target with an assumed result", got)
 	}
 	h.report(ref, 1, resultUpdate(1, 0))

@@ -12,12 +12,12 @@ import (
 // The command carries the finished pack, because some nodes may lack the output needed to build it. A run is packed
 // only once. Late output from a lost machine is stored separately.
 type PackOutput struct {
-	Parts []PackPart `cbor:"1,keyasint" since:"40,packed output"`
+	Parts []OutputPackPart `cbor:"1,keyasint" since:"40,packed output"`
 }
 
-// PackPart is one piece of a run's compacted output (a pack). The pieces must arrive in order. The first piece of a new
-// pack discards any pack that is still incomplete.
-type PackPart struct {
+// OutputPackPart is one piece of a run's compacted output (a pack). The pieces must arrive in order. The first piece of
+// a new pack discards any pack that is still incomplete.
+type OutputPackPart struct {
 	Run uint64 `cbor:"1,keyasint"`
 	// Key is the run's output key, and Takes its output size, at the time when the pack was made. The part is ignored
 	// if either has changed since.
@@ -31,7 +31,7 @@ type PackPart struct {
 // partialOutputPack tracks the upload of a run's compacted output (a pack) until its last part arrives.
 type partialOutputPack struct {
 	Key        uint64 `cbor:"1,keyasint"` // output key under which the parts are stored
-	OutputSize uint64 `cbor:"2,keyasint"` // copied from PackPart.Takes
+	OutputSize uint64 `cbor:"2,keyasint"` // copied from OutputPackPart.Takes
 	NextPart   int    `cbor:"3,keyasint"`
 	Bytes      uint64 `cbor:"4,keyasint"` // space that the stored parts occupy
 }
@@ -49,7 +49,7 @@ func (c *PackOutput) apply(a *applier) any {
 	return Done{}
 }
 
-func (a *applier) storeOutputPackPart(part *PackPart) {
+func (a *applier) storeOutputPackPart(part *OutputPackPart) {
 	s, draft := a.s, &a.s.PackDraft
 	r, ok := s.runs.Get(part.Run)
 	if !ok || !r.isFullyFinished() || !r.hasOutputToPack() {
@@ -129,15 +129,15 @@ func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, n
 	return nums, next
 }
 
-// NextRun returns the lowest number that a future run can get.
-func (v *View) NextRun() uint64 { return v.s.LastRun + 1 }
+// NextRunNumber returns the lowest number that a future run can get.
+func (v *View) NextRunNumber() uint64 { return v.s.LastRun + 1 }
 
 // BuildOutputPackParts compacts a run's output into a pack, and returns the pack's parts for a PackOutput command.
 // Errors come from outlog.Store.Frames.
 //
 // It returns no parts if packing would save nothing. If the run is still active, it returns no parts and sets wait to
 // true.
-func (st *Store) BuildOutputPackParts(num uint64) (parts []PackPart, wait bool, err error) {
+func (st *Store) BuildOutputPackParts(num uint64) (parts []OutputPackPart, wait bool, err error) {
 	// Read the run before its output, so that any output that arrives in between invalidates the parts.
 	r, ok := st.View().s.runs.Get(num)
 	if !ok || !r.isFullyFinished() || !r.hasOutputToPack() {
@@ -145,7 +145,10 @@ func (st *Store) BuildOutputPackParts(num uint64) (parts []PackPart, wait bool, 
 	}
 	pack, err := st.Output().BuildPack(r.outputStoreKey())
 	for data := range slices.Chunk(pack, outlog.PartBytes) {
-		parts = append(parts, PackPart{Run: num, Key: r.OutputKey, Takes: r.outputSize(), Part: len(parts), Data: data})
+		parts = append(
+			parts,
+			OutputPackPart{Run: num, Key: r.OutputKey, Takes: r.outputSize(), Part: len(parts), Data: data},
+		)
 	}
 	if len(parts) > 0 {
 		parts[len(parts)-1].Last = true

@@ -11,10 +11,10 @@ import (
 )
 
 // splitPackParts splits a pack into parts of at most size bytes.
-func splitPackParts(whole []PackPart, size int) (parts []PackPart) {
+func splitPackParts(whole []OutputPackPart, size int) (parts []OutputPackPart) {
 	for _, p := range whole {
 		for data := range slices.Chunk(p.Data, size) {
-			parts = append(parts, PackPart{Run: p.Run, Key: p.Key, Takes: p.Takes, Part: len(parts), Data: data})
+			parts = append(parts, OutputPackPart{Run: p.Run, Key: p.Key, Takes: p.Takes, Part: len(parts), Data: data})
 		}
 	}
 	if len(parts) > 0 {
@@ -54,7 +54,7 @@ func newPackFixture(t *testing.T, outputTotal int64) packFixture {
 	return packFixture{h, targetRef(launch, 0), targetRef(launch, 9)}
 }
 
-func (f packFixture) buildParts() []PackPart {
+func (f packFixture) buildParts() []OutputPackPart {
 	whole, _, err := f.store.BuildOutputPackParts(f.first.Run)
 	if err != nil || len(whole) != 1 {
 		f.t.Fatalf("got %d parts, err = %v; want 1 part", len(whole), err)
@@ -62,7 +62,7 @@ func (f packFixture) buildParts() []PackPart {
 	return splitPackParts(whole, 200)
 }
 
-func (f packFixture) applyParts(parts []PackPart) {
+func (f packFixture) applyParts(parts []OutputPackPart) {
 	mustAccept(f.t, f.applyAsLeader(&PackOutput{Parts: parts}))
 }
 

@@ -96,12 +96,12 @@ func TestReportIsIdempotent(t *testing.T) {
 	// Nothing is accepted after a gap. Otherwise a repeat of this command would accept more than the original did.
 	c := &Report{Reports: []saltpeter.Report{outputReport(2), outputReport(1)}}
 	for range 2 {
-		if resp := h.apply(c).(Reported).Answers; resp[0].Next != 1 || resp[1].Next != 1 {
+		if resp := h.apply(c).(ReportResult).Answers; resp[0].Next != 1 || resp[1].Next != 1 {
 			t.Fatalf("responses = %+v, want Next = 1 for both", resp)
 		}
 	}
 	for range 2 { // every response reflects the state after all reports
-		resp := h.apply(&Report{Reports: []saltpeter.Report{outputReport(1), outputReport(2)}}).(Reported).Answers
+		resp := h.apply(&Report{Reports: []saltpeter.Report{outputReport(1), outputReport(2)}}).(ReportResult).Answers
 		if resp[0].Next != 3 || resp[1].Next != 3 {
 			t.Fatalf("responses = %+v, want Next = 3 for both", resp)
 		}

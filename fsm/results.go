@@ -23,13 +23,14 @@ func (r *Refusal) AsError() error {
 // Done is the result of commands that return no data.
 type Done struct{}
 
-// Claimed is the result of ClaimRuns. It has one result per claim, in order.
-type Claimed struct {
+// ClaimRunsResult is the result of ClaimRuns. It has one result per claim, in order.
+type ClaimRunsResult struct {
 	Results []saltpeter.ClaimResult
 }
 
-// Retried is the result of RetryRuns. For each requested run, it has the number of the retry, or 0 if there is none.
-type Retried struct {
+// RetryRunsResult is the result of RetryRuns. For each requested run, it has the number of the retry, or 0 if there is
+// none.
+type RetryRunsResult struct {
 	Runs []uint64
 }
 
@@ -51,8 +52,8 @@ type GrantResult struct {
 	Refusal string
 }
 
-// Reported is the result of Report. It has one response per report, in order.
-type Reported struct {
+// ReportResult is the result of Report. It has one response per report, in order.
+type ReportResult struct {
 	Answers []saltpeter.ReportResponse
 }
 

@@ -43,7 +43,7 @@ func TestLoweredLimitDeletesEstimatedAmountAfterDelay(t *testing.T) {
 	for name, lower := range limitReductions {
 		forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 			h.fillHistory()
-			before, estimate := h.storedHistory(), h.store.View().WouldDelete(settingsWithLimits(lower), h.now)
+			before, estimate := h.storedHistory(), h.store.View().EstimateDeletion(settingsWithLimits(lower), h.now)
 			h.configure(settingsWithLimits(lower), testJob("j"))
 			h.advanceTime(59 * time.Minute)
 			if kept := h.storedHistory() == before; kept != isRules5 {
@@ -73,7 +73,7 @@ func TestEstimateCountsOldestRunsFirst(t *testing.T) {
 			h.endAll(h.launchNext(h.resolveTo(h.startManually("wide", nil), "a", "b", "c", "d", "e")), 0)
 		}
 		lower := settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = runs })
-		if got := h.store.View().WouldDelete(lower, h.now); got.Runs != runs/2 {
+		if got := h.store.View().EstimateDeletion(lower, h.now); got.Runs != runs/2 {
 			t.Errorf("estimated %+v, want %d of the narrow runs", got, runs/2)
 		}
 	}

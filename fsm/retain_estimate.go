@@ -17,9 +17,9 @@ type DeletionEstimate struct {
 	Output int64 // bytes
 }
 
-// WouldDelete estimates how much additional history would be deleted at nowMillis if newSettings replaced the active
-// limits. It reads a few runs of each job, plus about maxSamples others.
-func (v *View) WouldDelete(newSettings saltpeter.Settings, nowMillis int64) DeletionEstimate {
+// EstimateDeletion estimates how much additional history would be deleted at nowMillis if newSettings replaced the
+// active limits. It reads a few runs of each job, plus about maxSamples others.
+func (v *View) EstimateDeletion(newSettings saltpeter.Settings, nowMillis int64) DeletionEstimate {
 	limits := v.s.retentionLimitsOf(newSettings)
 	if !limits.isLowerThan(v.s.activeLimits) {
 		return DeletionEstimate{}

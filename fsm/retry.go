@@ -22,7 +22,7 @@ func (c *RetryRuns) apply(a *applier) any {
 		return refusal
 	}
 	a.s.clampFutureWindowCancellations(a.env.Tick() * 1000)
-	result := Retried{Runs: make([]uint64, len(c.Runs))}
+	result := RetryRunsResult{Runs: make([]uint64, len(c.Runs))}
 	for i, num := range c.Runs {
 		r := a.s.mutableRun(num)
 		if r == nil || r.Attempt == nil {

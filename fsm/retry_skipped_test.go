@@ -34,7 +34,7 @@ func (h *harness) endAll(launch *saltpeter.Launch, code int) {
 // retryNow starts the retry of a run and sets its machines, without launching it. It returns the retry's number, or 0
 // if there is no retry.
 func (h *harness) retryNow(run uint64) uint64 {
-	retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{run}}).(Retried).Runs[0]
+	retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{run}}).(RetryRunsResult).Runs[0]
 	if retry == 0 {
 		return 0
 	}
@@ -214,7 +214,7 @@ func TestRetrySkipsMachineRemovedByEdit(t *testing.T) {
 		edited := testJob("j")
 		edited.Retry, edited.Targets = saltpeter.Retry{Times: 1}, []string{"m1"}
 		h.configure(saltpeter.DefaultSettings(), edited)
-		retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{first}}).(Retried).Runs[0]
+		retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{first}}).(RetryRunsResult).Runs[0]
 		h.endAll(h.launchNext(h.resolveTo(retry, "m1")), 0)
 		if got := h.run(retry).State; (got == saltpeter.RunOK) != isRules5 ||
 			h.store.state.hasConfirmedFailure("j", 0) == isRules5 {

@@ -53,7 +53,7 @@ func (h *harness) endTargets(launch *saltpeter.Launch, codes ...int) {
 // launchRetry starts the retry of a run, and launches it on the machines that the retry names.
 func (h *harness) launchRetry(num uint64) (*saltpeter.Run, *saltpeter.Launch) {
 	h.t.Helper()
-	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(Retried).Runs[0]
+	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(RetryRunsResult).Runs[0]
 	if next == 0 {
 		h.t.Fatalf("run %d was not retried: %+v", num, h.run(num).Attempt)
 	}
@@ -77,7 +77,7 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 		t.Errorf("Retries = %v, next at %d; want none due before the retry time", got, next)
 	}
 	h.now = due - 1
-	if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}}).(Retried); got.Runs[0] != 0 ||
+	if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}}).(RetryRunsResult); got.Runs[0] != 0 ||
 		h.run(launch.Run).Attempt.RetryMillis != due {
 		t.Fatalf("early RetryRuns = %+v, want no run and the retry still pending", got)
 	}
@@ -87,7 +87,7 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 		second.Key != "retry 1 of "+first.ID || second.Tick != 0 {
 		t.Fatalf("retry = %+v, want retry 1 of the first run on b and c", second)
 	}
-	repeated := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run, 77}}).(Retried)
+	repeated := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run, 77}}).(RetryRunsResult)
 	if !slices.Equal(repeated.Runs, []uint64{second.Num, 0}) || h.store.View().s.runs.Len() != 2 {
 		t.Fatalf("repeated RetryRuns = %+v, want the same retry and no new run", repeated)
 	}
@@ -190,7 +190,7 @@ func TestPendingRetryIsDropped(t *testing.T) {
 			cancelRetry(h, launch)
 			runs := h.store.View().s.runs.Len()
 			h.now += 300_000
-			if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}}).(Retried); got.Runs[0] != 0 ||
+			if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}}).(RetryRunsResult); got.Runs[0] != 0 ||
 				h.store.View().s.runs.Len() != runs {
 				t.Fatalf("RetryRuns = %+v, want no new run", got)
 			}
@@ -269,7 +269,7 @@ func TestFailedLaunchIsRetried(t *testing.T) {
 	num := h.claim("j", h.now/1000).Run
 	h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunLaunchFailed, Text: "no master"})
 	h.now += 300_000
-	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(Retried).Runs[0]
+	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(RetryRunsResult).Runs[0]
 	if next == 0 || h.run(next).Machines != nil || !h.run(next).Attempt.Whole {
 		t.Fatalf("attempt = %+v, want a retry of the whole run", h.run(num).Attempt)
 	}

@@ -134,7 +134,7 @@ func TestMissedTicksAreRecorded(t *testing.T) {
 		Claims: []saltpeter.Claim{
 			{Job: "j", Digest: status.Digest, Tick: t0 + 1, Last: t0 + 40, Count: 40, Skip: saltpeter.SkipMissed},
 		},
-	}).(Claimed).Results[0]
+	}).(ClaimRunsResult).Results[0]
 	if res.Skip != saltpeter.SkipMissed {
 		t.Fatalf("claim = %+v, want SkipMissed", res)
 	}

@@ -220,7 +220,7 @@ func (sim *simulation) report() {
 		c.Reports = append(c.Reports, rep)
 	}
 	before := sim.primary.store.View()
-	res, ok := sim.apply(c).(Reported)
+	res, ok := sim.apply(c).(ReportResult)
 	if !ok {
 		return
 	}
@@ -501,7 +501,7 @@ func (sim *simulation) packOutput() {
 			if sim.chance(20, "between") {
 				pick(sim, "step", sim.report, sim.retain, sim.snapshotStep, sim.advanceTime)()
 			}
-			sim.apply(&PackOutput{Parts: []PackPart{part}})
+			sim.apply(&PackOutput{Parts: []OutputPackPart{part}})
 		}
 	}
 }

@@ -273,7 +273,7 @@ func checkVersion1Contents(t *testing.T, v *View) {
 	lost, _ := v.FindTarget(1, "m2")
 	check("lost", lost.State, saltpeter.Lost)
 	check("presumed", lost.Presumed, true)
-	check("launch", v.LaunchedOn(r.Batches[0].Launch, "m3")[0].State, saltpeter.Launched)
+	check("launch", v.TargetsOfLaunchOnMachine(r.Batches[0].Launch, "m3")[0].State, saltpeter.Launched)
 
 	manual, _ := v.Run(5)
 	check("note", manual.Note, "by hand")

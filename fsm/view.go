@@ -262,9 +262,9 @@ func (v *View) TargetsOf(num uint64, firstIndex uint32, yield func(saltpeter.Tar
 	}
 }
 
-// LaunchedOn returns the target that the given launch started on machine, as a slice with one element. It returns nil
-// if there is no such target.
-func (v *View) LaunchedOn(id saltpeter.LaunchID, machine string) []saltpeter.Target {
+// TargetsOfLaunchOnMachine returns the target that the given launch started on machine, as a slice with one element. It
+// returns nil if there is no such target.
+func (v *View) TargetsOfLaunchOnMachine(id saltpeter.LaunchID, machine string) []saltpeter.Target {
 	r := v.s.runs.findByLaunch(id)
 	if r == nil {
 		return nil
@@ -330,11 +330,12 @@ func (v *View) LaunchKey(id saltpeter.LaunchID) string {
 	return ""
 }
 
-// KeysInUse maps the ID of each cluster key to the runs that still need the key at nowMillis, in no particular order.
+// RunsByLaunchKey maps the ID of each cluster key to the runs that still need the key at nowMillis, in no particular
+// order.
 //
 // A run needs its launch key for as long as it may be running. With a lost machine, that is until a week after the
 // run's end. The empty ID holds the runs from before the first key was set.
-func (v *View) KeysInUse(nowMillis int64) map[string][]*saltpeter.Run {
+func (v *View) RunsByLaunchKey(nowMillis int64) map[string][]*saltpeter.Run {
 	out := make(map[string][]*saltpeter.Run)
 	v.s.eachRunExpectingReports(nowMillis, func(r *run) {
 		for _, b := range r.Batches {

@@ -354,7 +354,7 @@ func TestPullMarksThenSkipSeriesOverExistingRun(t *testing.T) {
 			Last:   t0 + 130,
 			Count:  count,
 		}
-		return h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{c}}).(Claimed).Results[0]
+		return h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{c}}).(ClaimRunsResult).Results[0]
 	}
 	if got := missed(t0+100, 3); got != futureClaim || h.jobStatus("j").Mark != t0+100 {
 		t.Fatalf("claim = %+v, mark = %d; want the existing run and t0+100", got, h.jobStatus("j").Mark)

@@ -144,7 +144,7 @@ func (a *API) publish(ctx context.Context, p *Publication, jid string) (publishR
 }
 
 // addTargetFields adds a target expression to the fields of a salt-api call, and returns the same map.
-func addTargetFields(e Expression, fields map[string]any) map[string]any {
+func addTargetFields(e TargetExpression, fields map[string]any) map[string]any {
 	fields["tgt_type"] = e.Type
 	if e.Type == "list" || len(e.Text) > 1 {
 		fields["tgt"] = e.Text

@@ -13,7 +13,7 @@ import (
 const masterInfoTTL = 5 * time.Minute
 
 // noMinionTarget is a target that never matches, because a minion ID can't contain a slash.
-var noMinionTarget = Expression{Type: "list", Text: []string{"saltpeter/nobody"}}
+var noMinionTarget = TargetExpression{Type: "list", Text: []string{"saltpeter/nobody"}}
 
 // masterInfo holds cached details of the master behind an endpoint.
 type masterInfo struct {

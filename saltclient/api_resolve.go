@@ -17,7 +17,7 @@ import (
 // It gets the minions from Salt's cache.mine function, because that response is small. However, cache.mine returns all
 // minions when none match. So Resolve uses cache.grains to check that one of the returned minions really matches. This
 // check also distinguishes an invalid expression from one that matches nothing.
-func (a *API) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
+func (a *API) Resolve(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	if err := e.validateForAPI(); err != nil {
 		return MatchResult{}, err
 	}
@@ -48,9 +48,9 @@ func (a *API) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
 // It returns all candidates if the sample matches, and none otherwise. It returns ErrExpression if Salt can't evaluate
 // e. compoundTerm must be e in Salt's compound syntax.
 func (a *API) verifyMatchWithSampleMinion(
-	ctx context.Context, e Expression, compoundTerm string, candidates []string, sampleID string,
+	ctx context.Context, e TargetExpression, compoundTerm string, candidates []string, sampleID string,
 ) (MatchResult, error) {
-	intersection := Expression{Type: "compound", Text: []string{"( " + compoundTerm + " ) and L@" + sampleID}}
+	intersection := TargetExpression{Type: "compound", Text: []string{"( " + compoundTerm + " ) and L@" + sampleID}}
 	ids, err := a.minionsInMasterCache(ctx, "cache.grains", intersection)
 	if err != nil {
 		return MatchResult{}, err
@@ -58,7 +58,7 @@ func (a *API) verifyMatchWithSampleMinion(
 	if slices.Contains(ids, sampleID) {
 		return MatchResult{Minions: candidates}, nil
 	}
-	union := Expression{Type: "compound", Text: []string{"( " + compoundTerm + " ) or L@" + sampleID}}
+	union := TargetExpression{Type: "compound", Text: []string{"( " + compoundTerm + " ) or L@" + sampleID}}
 	ids, err = a.minionsInMasterCache(ctx, "cache.grains", union)
 	if err != nil {
 		return MatchResult{}, err
@@ -84,7 +84,7 @@ func matchResultForListTarget(listedIDs, returnedIDs []string) MatchResult {
 }
 
 // validateForAPI rejects invalid expressions that Salt would silently treat as matching no minion.
-func (e Expression) validateForAPI() error {
+func (e TargetExpression) validateForAPI() error {
 	if err := e.validate(); err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ var compoundPrefixes = map[string]string{
 }
 
 // asCompoundTerm converts e to a term of a compound expression, and reports whether that is possible.
-func asCompoundTerm(e Expression) (string, bool) {
+func asCompoundTerm(e TargetExpression) (string, bool) {
 	text := e.Text[0]
 	if e.Type == "compound" {
 		return text, len(e.Text) == 1
@@ -138,7 +138,7 @@ func isCompoundSafeWord(text string) bool {
 
 // minionsInMasterCache calls one of Salt's cache runner functions for a target expression, and returns the sorted
 // minion IDs in the result.
-func (a *API) minionsInMasterCache(ctx context.Context, function string, e Expression) ([]string, error) {
+func (a *API) minionsInMasterCache(ctx context.Context, function string, e TargetExpression) ([]string, error) {
 	var entries map[string]json.RawMessage
 	req := &apiRequest{
 		fields:            addTargetFields(e, addSaltRunnerFields(function, map[string]any{})),

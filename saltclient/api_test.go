@@ -209,16 +209,18 @@ func (s *fakeSaltAPI) callCount(fun string) (n int) {
 	return n
 }
 
-func listExpr(ids ...string) Expression    { return Expression{Type: "list", Text: ids} }
-func newExpr(kind, text string) Expression { return Expression{Type: kind, Text: []string{text}} }
-func pingPublication(e Expression) *Publication {
+func listExpr(ids ...string) TargetExpression { return TargetExpression{Type: "list", Text: ids} }
+func newExpr(kind, text string) TargetExpression {
+	return TargetExpression{Type: kind, Text: []string{text}}
+}
+func pingPublication(e TargetExpression) *Publication {
 	return &Publication{ID: 1, Target: e, Function: "test.ping"}
 }
 
 func TestAPIResolve(t *testing.T) {
 	a := newFakeSaltAPI(t).newClient(APIOptions{})
 	for _, c := range []struct {
-		expr        Expression
+		expr        TargetExpression
 		want        MatchResult
 		wantInvalid bool
 		explain     string
@@ -274,7 +276,7 @@ func TestAPIPublishErrorClasses(t *testing.T) {
 	sessionExpired := errorPage(401, "Authentication error occurred.")
 	for name, c := range map[string]struct {
 		responses []http.HandlerFunc
-		target    Expression
+		target    TargetExpression
 		want      error
 		text      string
 	}{

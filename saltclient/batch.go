@@ -143,7 +143,7 @@ func (m *Masters) publishLaunchBundle(ctx context.Context, c *masterConnection, 
 		machines = sortUnique(machines)
 		p = Publication{
 			ID:       m.opts.QuestionID(machines),
-			Target:   Expression{Type: "list", Text: machines},
+			Target:   TargetExpression{Type: "list", Text: machines},
 			Function: "cmd.run_all",
 			Kwargs:   cmdRunAllKwargs(multiLaunchCommandTemplate(launches), wrapperStartTimeout),
 		}

@@ -29,7 +29,7 @@ var bridgeErrorClasses = map[string]error{
 }
 
 // Resolve returns the minions that e matches according to the master's caches.
-func (b *Bridge) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
+func (b *Bridge) Resolve(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	var matched MatchResult
 	if err := e.validate(); err != nil {
 		return matched, err
@@ -40,7 +40,7 @@ func (b *Bridge) Resolve(ctx context.Context, e Expression) (MatchResult, error)
 
 // validate checks the length of e.Text. A list or compound expression needs at least one string, and every other type
 // needs exactly one. All other validation is left to Salt.
-func (e Expression) validate() error {
+func (e TargetExpression) validate() error {
 	allowsMultiple := e.Type == "list" || e.Type == "compound"
 	if len(e.Text) == 0 || (len(e.Text) > 1 && !allowsMultiple) {
 		return fmt.Errorf("%w: target_type %s can't have %d expressions", ErrExpression, e.Type, len(e.Text))

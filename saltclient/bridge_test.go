@@ -103,7 +103,7 @@ func timeoutContext(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-var allMinions = Expression{Type: "glob", Text: []string{"*"}}
+var allMinions = TargetExpression{Type: "glob", Text: []string{"*"}}
 
 // waitForBridgeStart waits until the bridge's first process is ready.
 func waitForBridgeStart(t *testing.T, b *Bridge) {
@@ -134,7 +134,7 @@ func TestBridgeConcurrentCalls(t *testing.T) {
 		wg.Go(func() {
 			id := fmt.Sprintf("m%d", i)
 			got, err := b.Publish(timeoutContext(t, testTimeout), &Publication{
-				ID: 1, Target: Expression{"list", []string{id}}, Function: "f",
+				ID: 1, Target: TargetExpression{"list", []string{id}}, Function: "f",
 			})
 			if err != nil || len(got) != 1 || got[0] != id {
 				t.Errorf("Publish to %s = %v, %v, want only that minion", id, got, err)
@@ -256,7 +256,7 @@ if start_count() == 1: time.sleep(3600)
 for r in requests(): send(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
 	waitForBridgeStart(t, b)
-	big := &Publication{Target: Expression{"list", []string{strings.Repeat("x", 1<<20)}}}
+	big := &Publication{Target: TargetExpression{"list", []string{strings.Repeat("x", 1<<20)}}}
 	_, publishErr := b.Publish(timeoutContext(t, 300*time.Millisecond), big)
 	if !errors.Is(publishErr, ErrOutcomeUnknown) {
 		t.Errorf("partially written Publish = %v, want ErrOutcomeUnknown", publishErr)
@@ -349,17 +349,17 @@ for r in requests(): send(id=r["id"], error="why", **{"class": r["text"][0]})
 		"failed":      ErrOutcomeUnknown,
 		"new word":    ErrOutcomeUnknown,
 	} {
-		e := Expression{"glob", []string{class}}
+		e := TargetExpression{"glob", []string{class}}
 		if _, err := b.Publish(timeoutContext(t, 5*time.Second), &Publication{Target: e}); !errors.Is(err, want) ||
 			!strings.Contains(err.Error(), "why") {
 			t.Errorf("Publish with class %s = %v, want the matching error with the bridge's message", class, err)
 		}
 	}
-	_, err := b.Resolve(timeoutContext(t, 5*time.Second), Expression{"glob", []string{"failed"}})
+	_, err := b.Resolve(timeoutContext(t, 5*time.Second), TargetExpression{"glob", []string{"failed"}})
 	if !errors.Is(err, ErrUnreachable) {
 		t.Errorf("Resolve = %v, want ErrUnreachable", err)
 	}
-	for _, e := range []Expression{{"glob", nil}, {"glob", []string{"a", "b"}}, {}} {
+	for _, e := range []TargetExpression{{"glob", nil}, {"glob", []string{"a", "b"}}, {}} {
 		if _, err := b.Resolve(timeoutContext(t, 5*time.Second), e); !errors.Is(err, ErrExpression) {
 			t.Errorf("Resolve(%v) = %v, want ErrExpression", e, err)
 		}

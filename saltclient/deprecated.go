@@ -57,7 +57,7 @@ func (m *Masters) Listen(ctx context.Context) []MasterState {
 // Look is the former name of [Masters.MatchMinions].
 //
 // Deprecated: Use [Masters.MatchMinions].
-func (m *Masters) Look(ctx context.Context, e Expression) (matches []MinionMatch, masterErrs []error, err error) {
+func (m *Masters) Look(ctx context.Context, e TargetExpression) (matches []MinionMatch, masterErrs []error, err error) {
 	return m.MatchMinions(ctx, e)
 }
 
@@ -142,3 +142,13 @@ func (s *PublicationBuilder) Waiting(job *saltpeter.Job, spread time.Duration) (
 //
 // Deprecated: Use [PublicationBuilder].
 type Starter = PublicationBuilder
+
+// Remote is the former name of [RemoteMaster].
+//
+// Deprecated: Use [RemoteMaster].
+type Remote = RemoteMaster
+
+// Expression is the former name of [TargetExpression].
+//
+// Deprecated: Use [TargetExpression].
+type Expression = TargetExpression

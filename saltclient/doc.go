@@ -3,7 +3,7 @@
 // Salt's term for a minion's result of a job.
 //
 // A [Master] is a connection to one Salt master. [Bridge] reaches the master on this host through Salt's own Python,
-// [API] uses salt-api, and [Remote] uses the master of another node. [Masters] combines them into the scheduler's
+// [API] uses salt-api, and [RemoteMaster] uses the master of another node. [Masters] combines them into the scheduler's
 // launcher. It chooses a master for each publish, fails over to the next one, and limits the load on each.
 // [PublicationBuilder] builds the publications that start wrappers.
 //

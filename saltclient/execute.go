@@ -120,7 +120,7 @@ func (m *Masters) runCommandWithoutWrapper(
 	defer cancel()
 	known, err := queryMaster(queryCtx, c, min(masterCallTimeout, timeout),
 		func(ctx context.Context, master Master) (MatchResult, error) {
-			return master.Resolve(ctx, Expression{Type: "list", Text: machines})
+			return master.Resolve(ctx, TargetExpression{Type: "list", Text: machines})
 		})
 	if err != nil {
 		return machines, err

@@ -143,7 +143,7 @@ func TestExecutePublication(t *testing.T) {
 		}
 		want := saltclient.Publication{
 			ID:       9,
-			Target:   saltclient.Expression{Type: "list", Text: []string{"a"}},
+			Target:   saltclient.TargetExpression{Type: "list", Text: []string{"a"}},
 			Function: "cmd.run_all",
 			Deadline: deadline,
 			Kwargs: map[string]any{

@@ -39,7 +39,7 @@ type MinionMatch struct {
 // contacts no minion. The errors of individual masters are returned in masterErrs. The call as a whole fails only if no
 // master responded or ctx is done.
 func (m *Masters) MatchMinions(
-	ctx context.Context, e Expression,
+	ctx context.Context, e TargetExpression,
 ) (matches []MinionMatch, masterErrs []error, err error) {
 	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
@@ -258,7 +258,7 @@ func (rc *minionReturnCollector) publishAndPollMaster(c *masterConnection) {
 // the publish succeeded or its outcome is unknown.
 func (rc *minionReturnCollector) publishToMachineList(c *masterConnection, index int) bool {
 	p := rc.publication
-	p.Target = Expression{Type: "list", Text: rc.lists[index]}
+	p.Target = TargetExpression{Type: "list", Text: rc.lists[index]}
 	_, err := c.publish(rc.ctx, &p)
 	rc.mu.Lock()
 	defer rc.mu.Unlock()

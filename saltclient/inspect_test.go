@@ -34,7 +34,7 @@ func TestMatchMinions(t *testing.T) {
 		fleet := salttest.NewFleet("a", "b")
 		one, two := fleet.NewMaster("one"), fleet.NewMaster("two")
 		m := newMasters(one, two)
-		list := saltclient.Expression{Type: "list", Text: []string{"b", "a", "ghost"}}
+		list := saltclient.TargetExpression{Type: "list", Text: []string{"b", "a", "ghost"}}
 		matches, masterErrs, err := m.MatchMinions(t.Context(), list)
 		both := []string{"one", "two"}
 		want := []saltclient.MinionMatch{
@@ -60,7 +60,7 @@ func TestMatchMinions(t *testing.T) {
 				matches, masterErrs, err, time.Since(start))
 		}
 		two.ClearFaults()
-		_, _, err = m.MatchMinions(t.Context(), saltclient.Expression{Type: "nodegroup", Text: []string{"none"}})
+		_, _, err = m.MatchMinions(t.Context(), saltclient.TargetExpression{Type: "nodegroup", Text: []string{"none"}})
 		if !errors.Is(err, saltclient.ErrExpression) {
 			t.Errorf("unknown nodegroup: error = %v, want ErrExpression", err)
 		}

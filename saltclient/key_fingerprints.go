@@ -136,7 +136,7 @@ func (b *Bridge) KeyMarks(ctx context.Context, knownState string) (result KeyFin
 
 // KeyMarks asks the other node for the fingerprints of the minion keys that its master has accepted. It returns an
 // error if that node's version does not support the request. It implements keyFingerprinter.
-func (r *Remote) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error) {
+func (r *RemoteMaster) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindFingerprints, KnownState: knownState})
 	if err != nil || resp.Fingerprints == nil {
 		return KeyFingerprints{}, err

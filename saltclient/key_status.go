@@ -65,7 +65,7 @@ func (b *Bridge) Standings(ctx context.Context, minions []string) (statuses map[
 
 // Standings returns the problems with the given minions' keys or cached data. It queries the Salt master of the remote
 // node, and fails if that node's version is too old for the request. It implements keyStatusReader.
-func (r *Remote) Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
+func (r *RemoteMaster) Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindKeyStatuses, Minions: minions})
 	return resp.KeyStatuses, err
 }
@@ -111,7 +111,7 @@ func (a *API) minionsWithoutGrains(ctx context.Context, accepted []string) (ids 
 		return nil
 	}
 	var grainsByMinion map[string]map[string]json.RawMessage
-	fields := addTargetFields(Expression{Type: "list", Text: accepted},
+	fields := addTargetFields(TargetExpression{Type: "list", Text: accepted},
 		addSaltRunnerFields("cache.grains", map[string]any{}))
 	req := &apiRequest{fields: fields, result: &grainsByMinion, unknownOutcomeErr: ErrUnreachable}
 	if err := a.call(ctx, req); err != nil {

@@ -16,7 +16,7 @@ type Master interface {
 	Name() string
 	// Resolve returns the minions that e matches according to the master's caches. It contacts no minion, so the result
 	// includes minions that are down. An empty result without an error means that nothing matches.
-	Resolve(ctx context.Context, e Expression) (MatchResult, error)
+	Resolve(ctx context.Context, e TargetExpression) (MatchResult, error)
 	// Publish sends a job under p.ID, and returns the minions that the master expects to run it. Publishing the same ID
 	// again does not run the job again, as long as the minion remembers the ID.
 	Publish(ctx context.Context, p *Publication) (minions []string, err error)
@@ -33,9 +33,9 @@ type Master interface {
 	Health(ctx context.Context) (Health, error)
 }
 
-// Expression is a Salt target expression, which selects minions. Its field names are part of the protocol between
+// TargetExpression is a Salt target expression, which selects minions. Its field names are part of the protocol between
 // nodes.
-type Expression struct {
+type TargetExpression struct {
 	// Type is a job's target_type: glob, pcre, list, grain, grain_pcre, pillar, pillar_pcre, nodegroup, range, compound
 	// or ipcidr.
 	Type string
@@ -46,16 +46,16 @@ type Expression struct {
 
 // isSentToMinionsUnexpanded reports whether the master sends e to minions as it is written. That is false for a list or
 // a range, which the master expands to all matching minion IDs.
-func (e Expression) isSentToMinionsUnexpanded() bool {
+func (e TargetExpression) isSentToMinionsUnexpanded() bool {
 	return e.Type != "" && e.Type != "list" && e.Type != "range"
 }
 
 // jobTargetExpression returns a job's target expression.
-func jobTargetExpression(job *saltpeter.Job) Expression {
-	return Expression{Type: job.TargetType, Text: job.Targets}
+func jobTargetExpression(job *saltpeter.Job) TargetExpression {
+	return TargetExpression{Type: job.TargetType, Text: job.Targets}
 }
 
-// MatchResult is the result of resolving an Expression.
+// MatchResult is the result of resolving an TargetExpression.
 type MatchResult struct {
 	Minions []string // sorted
 	Missing []string // IDs in a list target that have no accepted key; sorted
@@ -65,7 +65,7 @@ type MatchResult struct {
 type Ping struct {
 	Minions []string
 	// By is an expression that the minions must also match with their own data. It is ignored if its Type is empty.
-	By Expression
+	By TargetExpression
 	// Most is true if the listed minions are most of those that the expression matches. The ping may then be sent to
 	// the expression instead of the list.
 	Most bool
@@ -76,9 +76,9 @@ type Ping struct {
 
 // splitIntoSaltTargets returns the Salt targets to publish the ping to, all under one job ID. It splits a long list of
 // minions into several targets, because the master sends the whole list to every minion.
-func (p *Ping) splitIntoSaltTargets() (out []Expression) {
+func (p *Ping) splitIntoSaltTargets() (out []TargetExpression) {
 	if p.Most && len(p.Minions) > maxMachinesPerListTarget && p.By.isSentToMinionsUnexpanded() {
-		return []Expression{p.By}
+		return []TargetExpression{p.By}
 	}
 	for list := range slices.Chunk(p.Minions, maxMachinesPerListTarget) {
 		out = append(out, p.By.intersectWithMinions(list))
@@ -89,7 +89,7 @@ func (p *Ping) splitIntoSaltTargets() (out []Expression) {
 // Publication is a Salt job to publish to minions. Its field names are part of the protocol between nodes.
 type Publication struct {
 	ID       saltpeter.LaunchID
-	Target   Expression
+	Target   TargetExpression
 	Function string         // for example "cmd.run_all"
 	Kwargs   map[string]any // arguments of Function: strings, booleans, numbers, and lists and maps of these
 	// Output is how many bytes of each string in a return the caller needs. A master may truncate the rest. Zero means

@@ -69,7 +69,7 @@ func (s *stubMaster) setError(err error) { s.mu.Lock(); s.err = err; s.mu.Unlock
 
 func (s *stubMaster) setHangs(on bool) { s.mu.Lock(); s.hangs = on; s.mu.Unlock() }
 
-func (s *stubMaster) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
+func (s *stubMaster) Resolve(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	if err := s.simulateCall(ctx, "resolve %s", e.Type); err != nil {
 		return MatchResult{}, err
 	}
@@ -491,7 +491,7 @@ func TestPublishMovesWaitingLaunchesOffHungMaster(t *testing.T) {
 // fileBackedMaster is a stub master whose Resolve always succeeds, as if it read files that outlast the master.
 type fileBackedMaster struct{ *stubMaster }
 
-func (c fileBackedMaster) Resolve(context.Context, Expression) (MatchResult, error) {
+func (c fileBackedMaster) Resolve(context.Context, TargetExpression) (MatchResult, error) {
 	return MatchResult{Minions: c.keys}, nil
 }
 
@@ -753,7 +753,7 @@ func TestResolveAssumesUpWhenMasterFails(t *testing.T) {
 // slowResolveMaster is a stub master that is slow in Resolve only.
 type slowResolveMaster struct{ *stubMaster }
 
-func (s slowResolveMaster) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
+func (s slowResolveMaster) Resolve(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	sleep.For(ctx, matchTimeout*3/4)
 	return s.stubMaster.Resolve(ctx, e)
 }

@@ -19,7 +19,7 @@ import (
 const matchTimeout = 20 * time.Second
 
 // apiTimeout returns the timeout of a salt-api call that evaluates e, or 0 for the default timeout.
-func (e Expression) apiTimeout() time.Duration {
+func (e TargetExpression) apiTimeout() time.Duration {
 	if e.minionDataMatchTerms() == nil {
 		return 0
 	}
@@ -27,7 +27,7 @@ func (e Expression) apiTimeout() time.Duration {
 }
 
 // cacheKey returns a string that identifies e.
-func (e Expression) cacheKey() string { return e.Type + " " + strings.Join(e.Text, ",") }
+func (e TargetExpression) cacheKey() string { return e.Type + " " + strings.Join(e.Text, ",") }
 
 // mergedTargetMatch holds the minions that an expression matches on all masters. It is shared between callers, and must
 // not be modified.
@@ -51,7 +51,7 @@ func (m mergedTargetMatch) minionsOnWorkingMasters() map[string]bool {
 
 // matchTarget returns the minions that e matches on any master. Concurrent calls for the same expression share one
 // result.
-func (m *Masters) matchTarget(ctx context.Context, e Expression) (mergedTargetMatch, error) {
+func (m *Masters) matchTarget(ctx context.Context, e TargetExpression) (mergedTargetMatch, error) {
 	// A run includes every listed ID, even one without a key, so no master needs to be queried.
 	if e.Type == "list" && m.HasMasters() {
 		found := mergedTargetMatch{all: sortUnique(slices.Clone(e.Text)), byConn: make(map[*masterConnection][]string)}
@@ -66,8 +66,8 @@ func (m *Masters) matchTarget(ctx context.Context, e Expression) (mergedTargetMa
 // resolveWithSingleflight lets concurrent callers with the same expression share one call of the resolve function. That
 // call continues even if the caller that started it is canceled.
 func resolveWithSingleflight[T any](
-	ctx context.Context, group *singleflight.Group, e Expression,
-	resolve func(ctx context.Context, e Expression, key string) (T, error),
+	ctx context.Context, group *singleflight.Group, e TargetExpression,
+	resolve func(ctx context.Context, e TargetExpression, key string) (T, error),
 ) (T, error) {
 	key := e.cacheKey()
 	result := group.DoChan(key, func() (any, error) {
@@ -87,7 +87,7 @@ func resolveWithSingleflight[T any](
 
 // matchOnAllMasters resolves e on all masters, and combines the matching minions. If a master does not respond, its
 // last result is used. That way, machines that only this master knows are not dropped from runs while it restarts.
-func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key string) (mergedTargetMatch, error) {
+func (m *Masters) matchOnAllMasters(ctx context.Context, e TargetExpression, key string) (mergedTargetMatch, error) {
 	found := mergedTargetMatch{byConn: make(map[*masterConnection][]string)}
 	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
@@ -129,8 +129,8 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key strin
 
 // resolveOnMasters resolves e on all connections concurrently, and separates the successful replies from the failures.
 func resolveOnMasters(
-	ctx context.Context, connections []*masterConnection, grace time.Duration, e Expression,
-	resolve func(*masterConnection, context.Context, Expression) (MatchResult, error),
+	ctx context.Context, connections []*masterConnection, grace time.Duration, e TargetExpression,
+	resolve func(*masterConnection, context.Context, TargetExpression) (MatchResult, error),
 ) (replies, failures []masterReply[MatchResult], err error) {
 	call := func(ctx context.Context, c *masterConnection) (MatchResult, error) { return resolve(c, ctx, e) }
 	for _, reply := range fanOutToConnections(ctx, connections, grace, call) {
@@ -147,7 +147,7 @@ func resolveOnMasters(
 }
 
 // resolveTarget returns the minions that e matches on this master.
-func (c *masterConnection) resolveTarget(ctx context.Context, e Expression) (MatchResult, error) {
+func (c *masterConnection) resolveTarget(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	return queryMaster(ctx, c, matchTimeout, func(ctx context.Context, m Master) (MatchResult, error) {
 		return m.Resolve(ctx, e)
 	})
@@ -155,9 +155,9 @@ func (c *masterConnection) resolveTarget(ctx context.Context, e Expression) (Mat
 
 // resolveAndCacheMatch returns the minions that an expression matches on this master, and caches the result. The
 // request continues even if its callers stop waiting, so that a slow master's result is available for the next run.
-func (c *masterConnection) resolveAndCacheMatch(ctx context.Context, e Expression) (MatchResult, error) {
+func (c *masterConnection) resolveAndCacheMatch(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	return resolveWithSingleflight(ctx, &c.matchGroup, e,
-		func(ctx context.Context, e Expression, key string) (MatchResult, error) {
+		func(ctx context.Context, e TargetExpression, key string) (MatchResult, error) {
 			found, err := c.resolveTarget(ctx, e)
 			// An expression that a master rejects matches no minion on that master.
 			if err == nil || errors.Is(err, ErrExpression) {

@@ -37,7 +37,7 @@ var unmatchedScript = fmt.Sprintf(`echo "%s"; exit %d`, unmatchedText, unmatched
 // minionDataMatchTerms converts e to the terms of a Salt compound expression, such as "G@os:Debian". It converts
 // only expressions that can depend on minion data, such as grains or pillar. It returns nil for expressions that match
 // by minion ID, such as globs and lists.
-func (e Expression) minionDataMatchTerms() []string {
+func (e TargetExpression) minionDataMatchTerms() []string {
 	switch e.Type {
 	case "compound":
 		return strings.Fields(e.Text[0])
@@ -50,7 +50,7 @@ func (e Expression) minionDataMatchTerms() []string {
 
 // termsCheckableByMinion returns the Salt compound terms of e that a minion can check against its own grains and
 // pillar. It returns nil if e uses a nodegroup, because minions don't know the master's nodegroups.
-func (e Expression) termsCheckableByMinion() []string {
+func (e TargetExpression) termsCheckableByMinion() []string {
 	terms := e.minionDataMatchTerms()
 	if hasNodegroup(terms) {
 		return nil
@@ -77,11 +77,11 @@ func jinjaString(text string) string { return strconv.QuoteToASCII(text) }
 // saltTargetForMinions returns the Salt target for sending a launch to the given minions. The master must already
 // have matched the minions against e. The target is normally a plain list. If e uses a nodegroup, the target is "e and
 // the list".
-func (e Expression) saltTargetForMinions(minions []string) Expression {
+func (e TargetExpression) saltTargetForMinions(minions []string) TargetExpression {
 	// Each minion must recheck e against its own grains and pillar. The published command normally does that. It can't
 	// check a nodegroup, because Salt resolves nodegroups only in targets.
 	if !hasNodegroup(e.minionDataMatchTerms()) {
-		return Expression{Type: "list", Text: minions}
+		return TargetExpression{Type: "list", Text: minions}
 	}
 	return e.intersectWithMinions(minions)
 }
@@ -90,15 +90,15 @@ func (e Expression) saltTargetForMinions(minions []string) Expression {
 //
 // It returns just the list of minions if e depends only on minion IDs. It does the same if a term of e contains
 // whitespace, because Salt would split that term. An expression with a nodegroup is never dropped.
-func (e Expression) intersectWithMinions(minions []string) Expression {
+func (e TargetExpression) intersectWithMinions(minions []string) TargetExpression {
 	terms := e.minionDataMatchTerms()
 	hasSpace := func(term string) bool { return strings.ContainsFunc(term, unicode.IsSpace) }
 	if terms == nil || (!hasNodegroup(terms) && slices.ContainsFunc(terms, hasSpace)) {
-		return Expression{Type: "list", Text: minions}
+		return TargetExpression{Type: "list", Text: minions}
 	}
 	words := slices.Concat([]string{"("}, terms, []string{")", "and", "("}, compoundTermsForMinionIDs(minions),
 		[]string{")"})
-	return Expression{Type: "compound", Text: words}
+	return TargetExpression{Type: "compound", Text: words}
 }
 
 // compoundTermsForMinionIDs returns compound terms that match exactly the given minion IDs. It uses a list term where

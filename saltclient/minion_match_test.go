@@ -94,7 +94,7 @@ func TestUnmatchedReturnIsDeclined(t *testing.T) {
 // escaping, because Salt splits a target at whitespace and a list at commas.
 func TestLaunchTargetWithNodegroup(t *testing.T) {
 	ids := []string{"web-1", "db_2.example", "Büro 1,'x'$(y)", "a\u00a0b", "or", "x,y", "web[1]"}
-	got := Expression{Type: "nodegroup", Text: []string{"my group"}}.saltTargetForMinions(ids)
+	got := TargetExpression{Type: "nodegroup", Text: []string{"my group"}}.saltTargetForMinions(ids)
 	want := []string{
 		"(", "N@my group", ")", "and", "(", "L@web-1,db_2.example,web[1]", "or",
 		`E@(?:Büro\u00201,'x'\$\(y\)|a\u00a0b|or|x,y)\Z`, ")",
@@ -102,11 +102,11 @@ func TestLaunchTargetWithNodegroup(t *testing.T) {
 	if got.Type != "compound" || !slices.Equal(got.Text, want) {
 		t.Errorf("got  %q\nwant %q", got.Text, want)
 	}
-	only := Expression{Type: "compound", Text: []string{"N@a or b*"}}.saltTargetForMinions([]string{"x y"})
+	only := TargetExpression{Type: "compound", Text: []string{"N@a or b*"}}.saltTargetForMinions([]string{"x y"})
 	if strings.Join(only.Text, " ") != `( N@a or b* ) and ( E@(?:x\u0020y)\Z )` {
 		t.Errorf("target = %q, want the nodegroup expression and an escaped ID pattern", only.Text)
 	}
-	if other := (Expression{Type: "grain", Text: []string{"a:b"}}).saltTargetForMinions(ids); other.Type != "list" ||
+	if other := (TargetExpression{Type: "grain", Text: []string{"a:b"}}).saltTargetForMinions(ids); other.Type != "list" ||
 		!slices.Equal(other.Text, ids) {
 		t.Errorf("target for a grain = %q, want a list of the IDs", other)
 	}
@@ -133,7 +133,7 @@ func TestFilteredTargetWithWhitespace(t *testing.T) {
 		{"nodegroup", "my group", "compound ( N@my group ) and ( L@a,b )"},
 		{"glob", "*", "list a b"},
 	} {
-		got := Expression{Type: c.kind, Text: []string{c.text}}.intersectWithMinions(ids)
+		got := TargetExpression{Type: c.kind, Text: []string{c.text}}.intersectWithMinions(ids)
 		if text := got.Type + " " + strings.Join(got.Text, " "); text != c.want {
 			t.Errorf("%s %s: %s, want %s", c.kind, c.text, text, c.want)
 		}

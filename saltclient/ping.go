@@ -34,7 +34,7 @@ func (m *Masters) Ping(ctx context.Context, machines []string) ([]string, error)
 func (m *Masters) pingAndRecordMissedReplies(
 	ctx context.Context, machines []string, answered func(machine string),
 ) ([]string, error) {
-	up, err := m.ping(ctx, machines, Expression{}, 0, answered)
+	up, err := m.ping(ctx, machines, TargetExpression{}, 0, answered)
 	if err == nil {
 		m.history.recordPing(machines, up)
 	}
@@ -53,11 +53,11 @@ func (m *Masters) PingEach(ctx context.Context, machines []string, answered func
 // Some machines can't be pinged, because all their masters are failing. If too few machines are up, these machines fill
 // the gap and are reported as up too. The run then waits for a master to recover.
 func (m *Masters) findUpMachines(
-	ctx context.Context, machines []string, filter Expression, found mergedTargetMatch, neededCount int,
+	ctx context.Context, machines []string, filter TargetExpression, found mergedTargetMatch, neededCount int,
 ) (map[string]bool, error) {
 	if neededCount == 0 && filter.minionDataMatchTerms() != nil {
 		// A machine whose own data does not match must not count as down. It reports the mismatch at launch.
-		filter = Expression{}
+		filter = TargetExpression{}
 	}
 	start := time.Now()
 	pingCtx, cancel := context.WithTimeout(ctx, pingTimeout)
@@ -91,7 +91,11 @@ func (m *Masters) findUpMachines(
 //   - idleTimeout limits the wait between two replies. It starts over when the ping is retried through all masters.
 //   - onReply is called once for each machine that replies.
 func (m *Masters) ping(
-	ctx context.Context, machines []string, filter Expression, idleTimeout time.Duration, onReply func(machine string),
+	ctx context.Context,
+	machines []string,
+	filter TargetExpression,
+	idleTimeout time.Duration,
+	onReply func(machine string),
 ) ([]string, error) {
 	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
@@ -130,7 +134,7 @@ func (m *Masters) ping(
 // pingCollector collects the replies to one ping, which may use several masters.
 type pingCollector struct {
 	total       int
-	filter      Expression // expression that the machines must match; ignored if its Type is empty
+	filter      TargetExpression // expression that the machines must match; ignored if its Type is empty
 	idleTimeout time.Duration
 	onReply     func(machine string) // may be nil
 	cancel      context.CancelFunc

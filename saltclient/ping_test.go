@@ -53,7 +53,7 @@ func TestPingFailsIfRemoteNodeHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newStubMasters(Limits{})
 		m.opts.Masters = func() []Master {
-			return []Master{&Remote{Node: "n2", Ask: func(ctx context.Context, _ []byte) ([]byte, error) {
+			return []Master{&RemoteMaster{Node: "n2", Ask: func(ctx context.Context, _ []byte) ([]byte, error) {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}}}

@@ -163,7 +163,7 @@ func (m *Masters) sendWithFailover(
 
 // recipientGroup is a group of machines that one Salt job is meant to reach, with the Salt target that selects them.
 type recipientGroup struct {
-	target   Expression
+	target   TargetExpression
 	machines []string
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Remote is a Master that forwards calls to another node's master over the cluster connection.
-type Remote struct {
+// RemoteMaster is a Master that forwards calls to another node's master over the cluster connection.
+type RemoteMaster struct {
 	Node string // name of the other node
 	// Ask sends a request to the other node, which handles it with ServeRemote, and returns the response. Its error
 	// must wrap ErrOutcomeUnknown if the request may have arrived.
@@ -49,13 +49,13 @@ var clockOrigin = time.Now()
 // is suspended.
 const maxClockSkew = 5 * time.Second
 
-// remoteRequest is a request from a Remote to another node. Kind determines which fields are used.
+// remoteRequest is a request from a RemoteMaster to another node. Kind determines which fields are used.
 type remoteRequest struct {
 	Kind remoteRequestKind `cbor:"1,keyasint"`
 	// Timeout is how long the sender waits. Zero means no limit.
 	Timeout time.Duration      `cbor:"2,keyasint,omitempty"`
 	Term    uint64             `cbor:"3,keyasint,omitempty"`
-	Target  Expression         `cbor:"4,keyasint,omitzero"`
+	Target  TargetExpression   `cbor:"4,keyasint,omitzero"`
 	Publish *Publication       `cbor:"5,keyasint,omitempty"`
 	Minions []string           `cbor:"6,keyasint,omitempty"`
 	ID      saltpeter.LaunchID `cbor:"7,keyasint,omitempty"`
@@ -114,16 +114,16 @@ func (e *remoteError) Error() string { return e.text }
 func (e *remoteError) Unwrap() error { return e.class }
 
 // Name returns the other node's name.
-func (r *Remote) Name() string { return r.Node }
+func (r *RemoteMaster) Name() string { return r.Node }
 
 // Resolve implements Master.
-func (r *Remote) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
+func (r *RemoteMaster) Resolve(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindResolve, Target: e})
 	return MatchResult{Minions: resp.Minions, Missing: resp.Missing}, err
 }
 
 // Publish implements Master.
-func (r *Remote) Publish(ctx context.Context, p *Publication) ([]string, error) {
+func (r *RemoteMaster) Publish(ctx context.Context, p *Publication) ([]string, error) {
 	term := r.Term()
 	if term == 0 {
 		return nil, fmt.Errorf("%w: this node is no longer the leader", ErrUnreachable)
@@ -147,7 +147,7 @@ const remotePingIdleTimeout = time.Second
 // Ping implements Master. The other node returns all replies to a request together, so one slow minion would delay them
 // all. Ping therefore makes two requests: a short one for the minions that reply quickly, and a longer one for the
 // rest. If p.Quiet (an idle timeout) is set, it makes only one request.
-func (r *Remote) Ping(ctx context.Context, p Ping, answered func(string)) error {
+func (r *RemoteMaster) Ping(ctx context.Context, p Ping, answered func(string)) error {
 	if p.Quiet > 0 {
 		return r.pingOnce(ctx, p, answered)
 	}
@@ -166,7 +166,7 @@ func (r *Remote) Ping(ctx context.Context, p Ping, answered func(string)) error 
 	return r.pingOnce(ctx, p, answered)
 }
 
-func (r *Remote) pingOnce(ctx context.Context, p Ping, answered func(string)) error {
+func (r *RemoteMaster) pingOnce(ctx context.Context, p Ping, answered func(string)) error {
 	resp, err := r.roundTrip(ctx, &remoteRequest{
 		Kind: kindPing, Minions: p.Minions, Target: p.By, Most: p.Most, Quiet: p.Quiet,
 	})
@@ -177,13 +177,13 @@ func (r *Remote) pingOnce(ctx context.Context, p Ping, answered func(string)) er
 }
 
 // Key implements Master.
-func (r *Remote) Key(ctx context.Context, minion string) ([]byte, error) {
+func (r *RemoteMaster) Key(ctx context.Context, minion string) ([]byte, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindKey, Minions: []string{minion}})
 	return resp.Key, err
 }
 
 // Health implements Master.
-func (r *Remote) Health(ctx context.Context) (Health, error) {
+func (r *RemoteMaster) Health(ctx context.Context) (Health, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindHealth})
 	if err != nil || resp.Health == nil {
 		return Health{}, err
@@ -193,7 +193,7 @@ func (r *Remote) Health(ctx context.Context) (Health, error) {
 
 // roundTrip sends req to the other node and returns its response. If the other node reports an error, the response may
 // still hold a partial result.
-func (r *Remote) roundTrip(ctx context.Context, req *remoteRequest) (remoteResponse, error) {
+func (r *RemoteMaster) roundTrip(ctx context.Context, req *remoteRequest) (remoteResponse, error) {
 	if deadline, ok := ctx.Deadline(); ok {
 		req.Timeout = max(time.Until(deadline)-remoteResponseMargin, time.Millisecond)
 	}

@@ -16,7 +16,7 @@ const (
 )
 
 // Returns implements Master. It fetches large results in several pages.
-func (r *Remote) Returns(
+func (r *RemoteMaster) Returns(
 	ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int,
 ) ([]Return, error) {
 	var returns []Return

@@ -45,7 +45,7 @@ func TestRemoteReturnsPaging(t *testing.T) {
 	}
 	requests := 0
 	linkErr := errors.New("link lost")
-	r := &Remote{Node: "n2", Ask: func(ctx context.Context, request []byte) ([]byte, error) {
+	r := &RemoteMaster{Node: "n2", Ask: func(ctx context.Context, request []byte) ([]byte, error) {
 		requests++
 		if requests == 5 && linkErr != nil {
 			return nil, linkErr
@@ -64,7 +64,7 @@ func TestRemoteReturnsPaging(t *testing.T) {
 	if got, err = r.Returns(t.Context(), 1, all, 1<<20); err != nil || !slices.Equal(got, master.returns) {
 		t.Errorf("got %d of %d returns, %v, want all of them intact", len(got), len(all), err)
 	}
-	evicting := &Remote{Node: "n2", Ask: func(ctx context.Context, request []byte) ([]byte, error) {
+	evicting := &RemoteMaster{Node: "n2", Ask: func(ctx context.Context, request []byte) ([]byte, error) {
 		defer func() {
 			master.returns = slices.DeleteFunc(slices.Clone(master.returns),
 				func(r Return) bool { return r.Minion == "m007" })
@@ -85,7 +85,7 @@ func TestReturnedOverSlowLink(t *testing.T) {
 			r := Return{Minion: fmt.Sprintf("m%02d", i), Stdout: strings.Repeat("x", 300<<10)}
 			master.returns, launch.Machines = append(master.returns, r), append(launch.Machines, r.Minion)
 		}
-		slow := &Remote{Node: "n2", Ask: func(ctx context.Context, request []byte) ([]byte, error) {
+		slow := &RemoteMaster{Node: "n2", Ask: func(ctx context.Context, request []byte) ([]byte, error) {
 			if !sleep.For(ctx, 100*time.Millisecond) {
 				return nil, ctx.Err()
 			}

@@ -32,9 +32,9 @@ func (master *recordingMaster) Health(context.Context) (Health, error) {
 	return Health{Version: "3008.5", Took: time.Second, Filtered: true, Minions: 7, Notes: "slow"}, master.err
 }
 
-// newRemote returns a Remote that leads in term 5 and is served by master.
-func newRemote(master *recordingMaster, newestTerm uint64) *Remote {
-	return &Remote{
+// newRemote returns a RemoteMaster that leads in term 5 and is served by master.
+func newRemote(master *recordingMaster, newestTerm uint64) *RemoteMaster {
+	return &RemoteMaster{
 		Node: "n2",
 		Term: func() uint64 { return 5 },
 		Ask: func(ctx context.Context, request []byte) ([]byte, error) {
@@ -50,13 +50,13 @@ func TestRemoteForwardsResultsAndErrors(t *testing.T) {
 		}
 		r := newRemote(master, 5)
 		ctx := t.Context()
-		matched, err := r.Resolve(ctx, Expression{Type: "list", Text: []string{"m2", "m9"}})
+		matched, err := r.Resolve(ctx, TargetExpression{Type: "list", Text: []string{"m2", "m9"}})
 		if err != nil || !reflect.DeepEqual(matched, MatchResult{Minions: []string{"m2"}, Missing: []string{"m9"}}) {
 			t.Errorf("Resolve = %+v, %v, want m2 matched and m9 missing", matched, err)
 		}
 		p := &Publication{
 			ID:       20,
-			Target:   Expression{Type: "glob", Text: []string{"*"}},
+			Target:   TargetExpression{Type: "glob", Text: []string{"*"}},
 			Function: "cmd.run_all",
 			Kwargs: map[string]any{
 				"cmd": "x", "python_shell": false, "env": map[string]any{"A": "1"}, "list": []any{"a"},
@@ -88,7 +88,7 @@ func TestRemoteForwardsResultsAndErrors(t *testing.T) {
 		}
 		for _, class := range wireErrorClasses {
 			master.setError(fmt.Errorf("%w: because", class))
-			if _, err := r.Resolve(ctx, Expression{}); !errors.Is(err, class) ||
+			if _, err := r.Resolve(ctx, TargetExpression{}); !errors.Is(err, class) ||
 				err.Error() != class.Error()+": because" {
 				t.Errorf("error %v was forwarded as %v, want the same class and text", class, err)
 			}
@@ -125,7 +125,7 @@ func TestRemoteWithHungMaster(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		start := time.Now()
-		_, err := newRemote(master, 5).Resolve(ctx, Expression{})
+		_, err := newRemote(master, 5).Resolve(ctx, TargetExpression{})
 		if !errors.Is(err, ErrOutcomeUnknown) || time.Since(start) != 2*time.Second-remoteResponseMargin {
 			t.Errorf("err = %v after %s, want ErrOutcomeUnknown remoteResponseMargin before the deadline",
 				err, time.Since(start))
@@ -149,7 +149,7 @@ func TestRemotePublishDeadline(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			master := &deadlineMaster{stubMaster{name: "m", keys: []string{"m1"}}}
-			r := &Remote{
+			r := &RemoteMaster{
 				Node: "n2",
 				Term: func() uint64 { return 5 },
 				Ask: func(ctx context.Context, b []byte) ([]byte, error) {
@@ -190,7 +190,7 @@ func (s *deadlineMaster) Publish(ctx context.Context, p *Publication) ([]string,
 
 func TestRemoteRejectsOlderTerm(t *testing.T) {
 	master := &recordingMaster{stubMaster: stubMaster{name: "m", keys: []string{"m1"}}}
-	_, err := newRemote(master, 6).Publish(t.Context(), &Publication{Target: Expression{Type: "glob"}})
+	_, err := newRemote(master, 6).Publish(t.Context(), &Publication{Target: TargetExpression{Type: "glob"}})
 	if !errors.Is(err, ErrUnreachable) || master.published != nil {
 		t.Errorf("Publish by a deposed leader = %v, want ErrUnreachable and nothing published", err)
 	}
@@ -203,15 +203,15 @@ func TestRemoteRejectsOlderTerm(t *testing.T) {
 }
 
 func TestRemoteTransportErrors(t *testing.T) {
-	remoteReturning := func(b []byte, err error) *Remote {
-		return &Remote{
+	remoteReturning := func(b []byte, err error) *RemoteMaster {
+		return &RemoteMaster{
 			Node: "n2",
 			Term: func() uint64 { return 1 },
 			Ask:  func(context.Context, []byte) ([]byte, error) { return b, err },
 		}
 	}
 	for _, c := range []struct {
-		r    *Remote
+		r    *RemoteMaster
 		want error
 	}{
 		{remoteReturning(nil, errors.New("no link")), ErrUnreachable},

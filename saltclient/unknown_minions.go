@@ -53,7 +53,7 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 // It returns an unknownMinionsError that lists the machines without a key. If any master fails to answer, the check is
 // inconclusive and returns nil.
 func (m *Masters) checkMissingKeys(ctx context.Context, machines []string) error {
-	matches, masterErrs, err := m.MatchMinions(ctx, Expression{Type: "list", Text: machines})
+	matches, masterErrs, err := m.MatchMinions(ctx, TargetExpression{Type: "list", Text: machines})
 	if err != nil || len(masterErrs) > 0 {
 		return nil //nolint:nilerr // a master that did not respond may have the keys
 	}

@@ -225,7 +225,7 @@ func driveTenThousandRuns(b *testing.B) {
 		Clocks:   singleNodeClocks{},
 		Wall:     m.wall,
 	})
-	m.onChange = s.Changed
+	m.onChange = s.NotifyStateChanged
 	ctx, cancel := context.WithCancel(b.Context())
 	defer cancel()
 	launcher.onPublish = func(l *saltpeter.Launch) {

@@ -73,3 +73,10 @@ func (s *Scheduler) Replace(
 //
 // Deprecated: Use [ClockComparer].
 type Clocks = ClockComparer
+
+// Changed is the former name of [Scheduler.NotifyStateChanged].
+//
+// Deprecated: Use [Scheduler.NotifyStateChanged].
+func (s *Scheduler) Changed(runs []uint64, jobsChanged bool) {
+	s.NotifyStateChanged(runs, jobsChanged)
+}

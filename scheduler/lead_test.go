@@ -104,7 +104,7 @@ func TestClaimErrorEndsLeadership(t *testing.T) {
 			t.Errorf("Apply after the error = %v, want ErrNotLeading", err)
 		}
 		// These calls must be harmless while the node is not leading.
-		h.sched.Changed([]uint64{1}, true)
+		h.sched.NotifyStateChanged([]uint64{1}, true)
 		h.sched.Contact(saltpeter.TargetRef{Run: 1})
 		h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: 1, Machine: "a"})
 	})

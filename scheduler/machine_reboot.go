@@ -139,7 +139,7 @@ func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[sal
 	}
 	maxSilence := func(num uint64) time.Duration {
 		if run, ok := view.Run(num); ok {
-			return max(saltpeter.GrantTTL(run.LostAfter()), 3*run.Heartbeat())
+			return max(saltpeter.GrantTTL(run.LostAfter()), 3*run.HeartbeatInterval())
 		}
 		return 0
 	}

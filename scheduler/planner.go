@@ -254,7 +254,7 @@ func (j *jobScheduleState) addSkippedTicksToClaim(claim *saltpeter.Claim, lastUn
 
 // applyClaimResults updates the planner after its claims were accepted or rejected. It reports whether any claim was
 // rejected and must be planned again. New runs are not started here; the scheduler learns of them through
-// [Scheduler.Changed].
+// [Scheduler.NotifyStateChanged].
 func (p *tickPlanner) applyClaimResults(
 	view View, claims []saltpeter.Claim, results []saltpeter.ClaimResult, onBadSchedule func(job string, err error),
 ) (replan bool) {

@@ -138,7 +138,7 @@ func newHarness(t *testing.T) *harness {
 		},
 		Clocks: h, Wall: h.wall,
 	})
-	h.model.onChange = h.sched.Changed
+	h.model.onChange = h.sched.NotifyStateChanged
 	return h
 }
 
@@ -317,7 +317,7 @@ func (h *harness) addJob(args []string) (err error) {
 		}
 	}
 	h.model.putJob(j, h.wall().Unix())
-	h.sched.Changed(nil, true)
+	h.sched.NotifyStateChanged(nil, true)
 	return err
 }
 

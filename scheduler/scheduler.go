@@ -211,11 +211,12 @@ func (s *Scheduler) Lead(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// Changed notifies the scheduler of an applied log entry, and must be called after each one. The runs argument lists
-// the runs that the entry changed. jobsChanged is true if it changed a job or a job's last handled scheduled time.
+// NotifyStateChanged notifies the scheduler of an applied log entry, and must be called after each one. The runs
+// argument lists the runs that the entry changed. jobsChanged is true if it changed a job or a job's last handled
+// scheduled time.
 //
 // Changed may be called from any goroutine and does not block.
-func (s *Scheduler) Changed(runs []uint64, jobsChanged bool) {
+func (s *Scheduler) NotifyStateChanged(runs []uint64, jobsChanged bool) {
 	if l := s.current.Load(); l != nil {
 		l.controllers.notifyRunsChanged(runs)
 		if jobsChanged {

@@ -119,7 +119,7 @@ func (p *launchPublisher) sendToStandbyWrappers(
 		Lockfile:     p.job.Lockfile,
 		AllowOverlap: p.job.AllowOverlap,
 		State:        saltpeter.Launched,
-		Heartbeat:    run.Heartbeat(),
+		Heartbeat:    run.HeartbeatInterval(),
 		StartWindow:  settings.StartWindow,
 	})
 	restTargets = append(restTargets, undelivered...)

@@ -60,3 +60,13 @@ var ErrGone = ErrOutputGone
 //
 // Deprecated: Use [ErrOutputPending].
 var ErrNotYet = ErrOutputPending
+
+// Outputs is the former name of [OutputStore].
+//
+// Deprecated: Use [OutputStore].
+type Outputs = OutputStore
+
+// Feed is the former name of [EventFeed].
+//
+// Deprecated: Use [EventFeed].
+type Feed = EventFeed

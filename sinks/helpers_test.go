@@ -14,13 +14,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// fakeNode implements the Feed and Outputs that LogFiles needs.
+// fakeNode implements the EventFeed and OutputStore that LogFiles needs.
 type fakeNode struct {
 	mu       sync.Mutex
 	first    uint64
 	events   []saltpeter.Event // sequence numbers start at first
 	outputs  map[saltpeter.TargetRef]string
-	gaps     map[saltpeter.TargetRef][]saltpeter.Gap
+	gaps     map[saltpeter.TargetRef][]saltpeter.OutputGap
 	readErrs map[saltpeter.TargetRef]error // returned when a read reaches the end of the output
 	feedErr  error
 	moved    chan struct{}
@@ -29,7 +29,7 @@ type fakeNode struct {
 
 func newFakeNode(dir string) *fakeNode {
 	return &fakeNode{first: 1, dir: dir, moved: make(chan struct{}), outputs: make(map[saltpeter.TargetRef]string),
-		gaps: make(map[saltpeter.TargetRef][]saltpeter.Gap), readErrs: make(map[saltpeter.TargetRef]error)}
+		gaps: make(map[saltpeter.TargetRef][]saltpeter.OutputGap), readErrs: make(map[saltpeter.TargetRef]error)}
 }
 
 func (n *fakeNode) add(events ...saltpeter.Event) {
@@ -110,7 +110,7 @@ func (n *fakeNode) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, er
 	return c, io.EOF
 }
 
-func (n *fakeNode) Gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
+func (n *fakeNode) Gaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.gaps[ref], nil

@@ -15,8 +15,8 @@ import (
 
 // Options configures LogFiles. Feed, Outputs, Dir and Cursor are required.
 type Options struct {
-	Feed    Feed
-	Outputs Outputs
+	Feed    EventFeed
+	Outputs OutputStore
 	// Dir returns the log directory from the active settings. If it returns "", no logs are written.
 	Dir func() string
 	// Cursor is the path of the file that records how far the logs are written. It belongs in the node's data

@@ -11,7 +11,7 @@ import (
 
 // Renderer formats the records of job log files, one record at a time. It is not safe for concurrent use.
 type Renderer struct {
-	outputs Outputs
+	outputs OutputStore
 
 	filter carriageReturnFilter
 	// These fields describe the current record: its writer, the target whose output is read, and the check for
@@ -25,7 +25,7 @@ type Renderer struct {
 }
 
 // NewRenderer returns a Renderer that reads command output from o.
-func NewRenderer(o Outputs) *Renderer {
+func NewRenderer(o OutputStore) *Renderer {
 	r := &Renderer{outputs: o, readBuf: make([]byte, maxSegmentBytes), rereadBuf: make([]byte, maxSegmentBytes)}
 	r.filter = carriageReturnFilter{emit: r.write, reread: r.copyOutputRange, limit: maxSegmentBytes}
 	return r
@@ -61,7 +61,7 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 // outputGapsAtEventTime returns the gaps (omitted parts) that a command's output had at the time of an event.
 // omittedBytes is the total size of the gaps at that time. The result is the shortest prefix of gaps that reaches this
 // total.
-func outputGapsAtEventTime(gaps []saltpeter.Gap, omittedBytes uint64) []saltpeter.Gap {
+func outputGapsAtEventTime(gaps []saltpeter.OutputGap, omittedBytes uint64) []saltpeter.OutputGap {
 	for i, g := range gaps {
 		if omittedBytes == 0 {
 			return gaps[:i]
@@ -93,7 +93,7 @@ func (r *Renderer) write(p []byte) error {
 
 // writeFilteredOutput writes the command's output up to offset storedBytes, without the text that carriage returns
 // overwrite. At each gap, where bytes were omitted, it writes a note.
-func (r *Renderer) writeFilteredOutput(gaps []saltpeter.Gap, storedBytes int64) error {
+func (r *Renderer) writeFilteredOutput(gaps []saltpeter.OutputGap, storedBytes int64) error {
 	for _, g := range gaps {
 		err := r.readOutputRange(r.readBuf, r.filter.offset, g.Offset-r.filter.offset, r.filter.write)
 		if err == nil {

@@ -144,7 +144,7 @@ func TestResultRecordOutput(t *testing.T) {
 	wide := strings.Repeat("x", 3*maxSegmentBytes+17)
 	tests := []struct {
 		name, output string
-		gaps         []saltpeter.Gap
+		gaps         []saltpeter.OutputGap
 		err          error
 		want         string
 	}{
@@ -153,14 +153,14 @@ func TestResultRecordOutput(t *testing.T) {
 		{"a wide line overwritten", wide + "\rshort\nnext", nil, nil, "short\nnext"},
 		{"a wide line overwrites", "short\r" + wide + "\r\nnext", nil, nil, wide + "\nnext"},
 		{"wide lines", wide + "\r" + wide + "y\r\n\r\n" + wide, nil, nil, wide + "y\n\n" + wide},
-		{"gap", "headtail", []saltpeter.Gap{{Offset: 4, Bytes: 1000}}, nil, "head\n[1000 bytes left out]\ntail"},
-		{"gap ends a line", "a\rhead\rtail", []saltpeter.Gap{{Offset: 6, Bytes: 5}}, nil,
+		{"gap", "headtail", []saltpeter.OutputGap{{Offset: 4, Bytes: 1000}}, nil, "head\n[1000 bytes left out]\ntail"},
+		{"gap ends a line", "a\rhead\rtail", []saltpeter.OutputGap{{Offset: 6, Bytes: 5}}, nil,
 			"head\n[5 bytes left out]\ntail"},
-		{"gaps at both ends", "mid", []saltpeter.Gap{{Offset: 0, Bytes: 1}, {Offset: 3, Bytes: 2}}, nil,
+		{"gaps at both ends", "mid", []saltpeter.OutputGap{{Offset: 0, Bytes: 1}, {Offset: 3, Bytes: 2}}, nil,
 			"\n[1 bytes left out]\nmid\n[2 bytes left out]\n"},
-		{"gaps in one place", "mid", []saltpeter.Gap{{Offset: 1, Bytes: 1}, {Offset: 1, Bytes: 2}}, nil,
+		{"gaps in one place", "mid", []saltpeter.OutputGap{{Offset: 1, Bytes: 1}, {Offset: 1, Bytes: 2}}, nil,
 			"m\n[1 bytes left out]\n\n[2 bytes left out]\nid"},
-		{"gap after a long beginning", long + "tail", []saltpeter.Gap{{Offset: int64(len(long)), Bytes: 9}}, nil,
+		{"gap after a long beginning", long + "tail", []saltpeter.OutputGap{{Offset: int64(len(long)), Bytes: 9}}, nil,
 			long + "\n[9 bytes left out]\ntail"},
 		{"gone", "", nil, ErrOutputGone, "[output is gone: this run was deleted to stay within the history limits]"},
 		{"gone meanwhile", "ab\rcd", nil, ErrOutputGone,

@@ -14,9 +14,9 @@ var (
 	ErrOutputPending = errors.New("output not on this node yet")
 )
 
-// Feed is the part of the change feed (the cluster's ordered event log) that LogFiles needs. After a restart, the
+// EventFeed is the part of the change feed (the cluster's ordered event log) that LogFiles needs. After a restart, the
 // newest events may be missing until the Raft log has been replayed.
-type Feed interface {
+type EventFeed interface {
 	// Events calls yield in order for each event from sequence number from on, until yield returns false. It sees the
 	// feed as of the time of the call. If event from was dropped, it starts with the oldest remaining event.
 	Events(from uint64, yield func(saltpeter.Event) bool) error
@@ -26,12 +26,12 @@ type Feed interface {
 	Moved() <-chan struct{}
 }
 
-// Outputs gives access to the stored output of commands. Its methods can fail with ErrOutputGone, ErrOutputPending or a
-// disk error.
-type Outputs interface {
+// OutputStore gives access to the stored output of commands. Its methods can fail with ErrOutputGone, ErrOutputPending
+// or a disk error.
+type OutputStore interface {
 	// Output reads a target's output from offset off, like io.ReaderAt. It returns io.EOF at the end, which is at
 	// offset 0 for a target that exists in the replicated state but never stored any output.
 	Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error)
 	// Gaps returns, in order, the positions where bytes were omitted because of the job's output limit.
-	Gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error)
+	Gaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, error)
 }

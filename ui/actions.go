@@ -40,7 +40,7 @@ func (u *UI) formHandler(need server.Need, action formAction, errorPage ...pageB
 			return err
 		}
 		// The next page may come from another node, which must already show this change.
-		setCookie(w, "seen", strconv.FormatUint(pageReq.Index(), 10), 10*time.Second)
+		setCookie(w, "seen", strconv.FormatUint(pageReq.RaftIndex(), 10), 10*time.Second)
 		http.Redirect(w, r, withGroupParam(redirectURL, r.URL.Query().Get("group")), http.StatusSeeOther)
 		return nil
 	})
@@ -179,7 +179,7 @@ func resumeJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request
 
 func acknowledgeJobFailure(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	job := r.PathValue("job")
-	return "/ui/jobs/" + pathEscape(job), pageReq.MarkKnown(ctx, job, r.PostFormValue("remark"))
+	return "/ui/jobs/" + pathEscape(job), pageReq.MarkFailureKnown(ctx, job, r.PostFormValue("remark"))
 }
 
 // readFormPeriod parses the start and end that a user entered in the form to begin maintenance or to pause a job.

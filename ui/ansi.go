@@ -72,7 +72,7 @@ const maxEscapeLen = 512
 // renderWithGaps appends the HTML for a chunk of output to b, and returns the number of bytes consumed. The chunk
 // begins at the given offset in the output. Wherever output was dropped, it inserts a line that says so.
 func (a *ansiRenderer) renderWithGaps(
-	b *bytes.Buffer, text []byte, offset int64, gaps []saltpeter.Gap, last bool,
+	b *bytes.Buffer, text []byte, offset int64, gaps []saltpeter.OutputGap, last bool,
 ) (consumed int) {
 	spans := api.Stretches(text, offset, gaps, last)
 	for i, span := range spans {

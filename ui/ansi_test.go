@@ -19,7 +19,7 @@ func renderANSI(text string) string {
 // The partial lines on both sides of a gap must not be joined, wherever the chunk boundary falls.
 func TestRenderOutputMarksGaps(t *testing.T) {
 	const text = "row 1 dele9 deleted\n"
-	gaps := []saltpeter.Gap{{Offset: 10, Bytes: 148}}
+	gaps := []saltpeter.OutputGap{{Offset: 10, Bytes: 148}}
 	const want = "row 1 dele\n<span class=\"dim\">[148 bytes left out]</span>\n9 deleted\n"
 	for cut := range len(text) {
 		var b bytes.Buffer

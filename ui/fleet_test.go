@@ -58,7 +58,7 @@ func (f *fakeFleet) now() time.Time { return f.Now().Add(f.clockOffset) }
 
 func (f *fakeFleet) ago(d time.Duration) time.Time { return f.Now().Add(-d) }
 
-func (f *fakeFleet) Contact() summary.Contact {
+func (f *fakeFleet) Contact() summary.LeaderContact {
 	c := f.Node.Contact()
 	c.Age += f.leaderSilence
 	return c

@@ -69,7 +69,7 @@ func buildJobPage(ctx context.Context, p *page) (string, any, error) {
 		return buildRemovedJobPage(ctx, p, name, err)
 	}
 	starts := groupRetries(detail.Starts)
-	data := &jobData{JobDetail: detail, History: collapseSimilarRuns(starts), Followers: p.state.Followers(name)}
+	data := &jobData{JobDetail: detail, History: collapseSimilarRuns(starts), Followers: p.state.DependentJobs(name)}
 	data.Bars, data.Width = p.drawDurationChart(&detail, starts)
 	p.Title = detail.Name
 	if detail.State != "" {

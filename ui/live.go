@@ -120,7 +120,7 @@ func (s *liveStream) openOutputs(r *http.Request) error {
 
 // bufferPendingEvents appends all pending events to s.buf. It returns false if a machine's output can't be read.
 func (s *liveStream) bufferPendingEvents(ctx context.Context) bool {
-	update := stateUpdate{Index: s.pageReq.Index(), Cluster: s.cluster.get(ctx, s.pageReq)}
+	update := stateUpdate{Index: s.pageReq.RaftIndex(), Cluster: s.cluster.get(ctx, s.pageReq)}
 	if update != s.lastUpdate && time.Since(s.lastUpdateAt) >= minUpdateInterval {
 		s.lastUpdate = update
 		s.lastUpdateAt = time.Now()

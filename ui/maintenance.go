@@ -209,7 +209,7 @@ func (p *page) previewMaintenance(ctx context.Context) maintenanceDraft {
 		d.Problem = (&rejectedForm{Problem: api.NewProblem(err)}).Message()
 		return d
 	}
-	impact, err := p.pageReq.ImpactBetween(ctx, d.Scope, d.Name, d.Period.From, d.Period.Until)
+	impact, err := p.pageReq.MaintenanceImpactBetween(ctx, d.Scope, d.Name, d.Period.From, d.Period.Until)
 	switch {
 	case err == nil:
 		d.Impact = &impact
@@ -271,7 +271,7 @@ func (p *page) suggestOtherScope(ctx context.Context, d maintenanceDraft) *filte
 		if scope == d.Scope {
 			continue
 		}
-		impact, err := p.pageReq.ImpactBetween(ctx, scope, d.Name, d.Period.From, d.Period.Until)
+		impact, err := p.pageReq.MaintenanceImpactBetween(ctx, scope, d.Name, d.Period.From, d.Period.Until)
 		if err != nil || len(impact.Warnings) > 0 {
 			continue
 		}
@@ -349,7 +349,7 @@ func beginMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.
 	if d.Scope != "all" && d.Name == "" {
 		return "", saltpeter.Errorf(saltpeter.CodeInvalid, "the name of the %s is missing", d.Scope)
 	}
-	impact, err := pageReq.ImpactBetween(ctx, d.Scope, d.Name, period.From, period.Until)
+	impact, err := pageReq.MaintenanceImpactBetween(ctx, d.Scope, d.Name, period.From, period.Until)
 	if err != nil {
 		return "", err
 	}

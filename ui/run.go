@@ -106,7 +106,7 @@ func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 		m.NotRestored = detail.Run.OutputNotRestored
 		if stateClass(m.State) == "bad" && m.Stored > 0 {
 			// The comparison is optional, so errors are ignored.
-			if lines, err := p.state.NewLines(ctx, id, name); err == nil && lines.Run != "" {
+			if lines, err := p.state.NewOutputSinceLastSuccess(ctx, id, name); err == nil && lines.Run != "" {
 				m.NewLines = &lines
 			}
 		}

@@ -204,7 +204,7 @@ func (r *runListData) fillSearchResults(ctx context.Context, p *page, search sum
 	switch {
 	case view == "messages":
 		search.Limit = maxMessages
-		messages, err := p.state.Messages(ctx, search)
+		messages, err := p.state.GroupOutputLines(ctx, search)
 		if err != nil {
 			return err
 		}
@@ -240,7 +240,7 @@ func (r *runListData) fillHeadlineAndLinks(ctx context.Context, p *page, search 
 	if search.Before == 0 {
 		notes = p.state.CheckFilterNames(ctx, &search.RunQuery, isEmpty)
 	}
-	if isEmpty && search.Before == 0 && p.state.HasOtherFailures(search.RunQuery) {
+	if isEmpty && search.Before == 0 && p.state.MissesUnsuccessfulRuns(search.RunQuery) {
 		r.OtherFailuresURL = r.URLWith("state", api.StateUnsuccessful)
 	}
 	r.Unknown = r.unknownNameNotes(unknownNamesExceptGroup(notes))

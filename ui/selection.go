@@ -127,7 +127,7 @@ func acknowledgeSelectedFailures(ctx context.Context, pageReq *server.PageReques
 			WithHint("say what others should know")
 	}
 	return "/ui/", forEachSelectedJob(r, "marked", func(job string) error {
-		return pageReq.MarkKnown(ctx, job, remark)
+		return pageReq.MarkFailureKnown(ctx, job, remark)
 	})
 }
 

@@ -46,3 +46,34 @@ type Waiter = StandbyWrapper
 //
 // Deprecated: Use [TrustAllVerifier].
 type AnyMachine = TrustAllVerifier
+
+// Reset is the former name of [Gateway.DisconnectWrappers].
+//
+// Deprecated: Use [Gateway.DisconnectWrappers].
+func (g *Gateway) Reset() {
+	g.DisconnectWrappers()
+}
+
+// SaltKeys is the former name of [SaltKeyVerifier].
+//
+// Deprecated: Use [SaltKeyVerifier].
+type SaltKeys = SaltKeyVerifier
+
+// NewSaltKeys is the former name of [NewSaltKeyVerifier].
+//
+// Deprecated: Use [NewSaltKeyVerifier].
+func NewSaltKeys(read SaltKeySource) *SaltKeyVerifier {
+	return NewSaltKeyVerifier(read)
+}
+
+// FileKeys is the former name of [FileKeyVerifier].
+//
+// Deprecated: Use [FileKeyVerifier].
+type FileKeys = FileKeyVerifier
+
+// NewFileKeys is the former name of [NewFileKeyVerifier].
+//
+// Deprecated: Use [NewFileKeyVerifier].
+func NewFileKeys(dir string) FileKeyVerifier {
+	return NewFileKeyVerifier(dir)
+}

@@ -13,16 +13,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// FileKeys verifies proofs of kind wire.ProofFileKey against Ed25519 public keys in a local directory. Each machine has
-// one PEM file ("PUBLIC KEY", PKIX), named by wire.KeyFileName. FileKeys is for the machines that this host simulates.
-type FileKeys struct{ dir string }
+// FileKeyVerifier verifies proofs of kind wire.ProofFileKey against Ed25519 public keys in a local directory. Each
+// machine has one PEM file ("PUBLIC KEY", PKIX), named by wire.KeyFileName. FileKeyVerifier is for the machines that
+// this host simulates.
+type FileKeyVerifier struct{ dir string }
 
-// NewFileKeys returns an IdentityVerifier that uses the keys in dir. The files are read on demand.
-func NewFileKeys(dir string) FileKeys { return FileKeys{dir: dir} }
+// NewFileKeyVerifier returns an IdentityVerifier that uses the keys in dir. The files are read on demand.
+func NewFileKeyVerifier(dir string) FileKeyVerifier { return FileKeyVerifier{dir: dir} }
 
 // Verify checks the machine's signature. If the key cannot be read, it returns ErrIdentityUnavailable, because another
 // node may have the key.
-func (k FileKeys) Verify(_ context.Context, machine string, proof *wire.IdentityProof, transcript []byte) error {
+func (k FileKeyVerifier) Verify(_ context.Context, machine string, proof *wire.IdentityProof, transcript []byte) error {
 	if proof == nil || proof.Kind != wire.ProofFileKey {
 		return fmt.Errorf("verify %q: %w: want a proof of kind %s", machine, ErrIdentityRefused, wire.ProofFileKey)
 	}
@@ -38,7 +39,7 @@ func (k FileKeys) Verify(_ context.Context, machine string, proof *wire.Identity
 
 var errInvalidKeyFile = errors.New("not an Ed25519 public key in PEM")
 
-func (k FileKeys) readKey(machine string) (ed25519.PublicKey, error) {
+func (k FileKeyVerifier) readKey(machine string) (ed25519.PublicKey, error) {
 	data, err := os.ReadFile(filepath.Join(k.dir, wire.KeyFileName(machine)))
 	if err != nil {
 		return nil, err
@@ -73,7 +74,7 @@ func (TrustAllVerifier) Verify(context.Context, string, *wire.IdentityProof, []b
 //   - The Made field reads key files. Older versions of Saltpeter generated these files on this host.
 type LocalMachineKeys struct {
 	Derived func(machine string) []ed25519.PublicKey
-	Made    FileKeys
+	Made    FileKeyVerifier
 }
 
 // Verify checks the machine's signature.

@@ -32,7 +32,7 @@ func mustWriteKey(t testing.TB, dir, machine string) ed25519.PrivateKey {
 
 func TestFileKeys(t *testing.T) {
 	dir := t.TempDir()
-	keys := NewFileKeys(dir)
+	keys := NewFileKeyVerifier(dir)
 	transcript := wire.HandshakeTranscript(clusterID, testLaunch.String(), "web/1", []byte("nonce"),
 		[]byte("challenge"), nil)
 	ownKey, otherKey := mustWriteKey(t, dir, "web/1"), mustWriteKey(t, dir, "..")
@@ -79,7 +79,7 @@ func TestLocalMachineKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	keys := LocalMachineKeys{Made: NewFileKeys(dir), Derived: func(machine string) []ed25519.PublicKey {
+	keys := LocalMachineKeys{Made: NewFileKeyVerifier(dir), Derived: func(machine string) []ed25519.PublicKey {
 		if machine == "other" {
 			return nil
 		}

@@ -154,9 +154,9 @@ func (g *Gateway) serveSessions(ctx context.Context, ln net.Listener) error {
 	return err
 }
 
-// Reset closes all sessions. Every wrapper must then reconnect, and prove again that it may report on its runs. Call it
-// when the wrappers' state may be obsolete, such as after a restore of the cluster.
-func (g *Gateway) Reset() { g.closeAllSessions(errStateReset) }
+// DisconnectWrappers closes all sessions. Every wrapper must then reconnect, and prove again that it may report on its
+// runs. Call it when the wrappers' state may be obsolete, such as after a restore of the cluster.
+func (g *Gateway) DisconnectWrappers() { g.closeAllSessions(errStateReset) }
 
 func (g *Gateway) closeAllSessions(reason *closeError) {
 	g.mu.Lock()

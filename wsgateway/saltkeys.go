@@ -33,12 +33,12 @@ const (
 	maxCachedKeys = 50_000
 )
 
-// SaltKeys verifies proofs of kind wire.ProofSaltKey against the keys that Salt masters have accepted. One matching key
-// is enough. A proof is rejected only if all keys could be read and none matches.
+// SaltKeyVerifier verifies proofs of kind wire.ProofSaltKey against the keys that Salt masters have accepted. One
+// matching key is enough. A proof is rejected only if all keys could be read and none matches.
 //
-// While no master responds, SaltKeys uses the key that matched the machine's last valid proof. This lets standby
+// While no master responds, SaltKeyVerifier uses the key that matched the machine's last valid proof. This lets standby
 // wrappers connect and start jobs during an outage of the masters.
-type SaltKeys struct {
+type SaltKeyVerifier struct {
 	read SaltKeySource
 
 	mu    sync.Mutex // guards cache
@@ -50,13 +50,15 @@ type cachedKey struct {
 	verifiedAt time.Time
 }
 
-// NewSaltKeys returns an IdentityVerifier that gets the accepted keys from read.
-func NewSaltKeys(read SaltKeySource) *SaltKeys {
-	return &SaltKeys{read: read, cache: make(map[string]cachedKey)}
+// NewSaltKeyVerifier returns an IdentityVerifier that gets the accepted keys from read.
+func NewSaltKeyVerifier(read SaltKeySource) *SaltKeyVerifier {
+	return &SaltKeyVerifier{read: read, cache: make(map[string]cachedKey)}
 }
 
 // Verify implements IdentityVerifier.
-func (k *SaltKeys) Verify(ctx context.Context, machine string, proof *wire.IdentityProof, transcript []byte) error {
+func (k *SaltKeyVerifier) Verify(
+	ctx context.Context, machine string, proof *wire.IdentityProof, transcript []byte,
+) error {
 	if proof == nil || proof.Kind != wire.ProofSaltKey {
 		return fmt.Errorf("verify %q: %w: want a proof of kind %s", machine, ErrIdentityRefused, wire.ProofSaltKey)
 	}
@@ -67,7 +69,9 @@ func (k *SaltKeys) Verify(ctx context.Context, machine string, proof *wire.Ident
 }
 
 // verifyWithAcceptedKeys returns nil if one of the machine's accepted keys made the signature.
-func (k *SaltKeys) verifyWithAcceptedKeys(ctx context.Context, machine string, transcript, signature []byte) error {
+func (k *SaltKeyVerifier) verifyWithAcceptedKeys(
+	ctx context.Context, machine string, transcript, signature []byte,
+) error {
 	var rejected, unavailable []error
 	for keyPEM, err := range k.read(ctx, machine) {
 		if err != nil {
@@ -97,7 +101,7 @@ func (k *SaltKeys) verifyWithAcceptedKeys(ctx context.Context, machine string, t
 	return fmt.Errorf("%w: no master has accepted a key", ErrIdentityUnavailable)
 }
 
-func (k *SaltKeys) storeKeyInCache(machine string, keyPEM []byte) {
+func (k *SaltKeyVerifier) storeKeyInCache(machine string, keyPEM []byte) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if _, known := k.cache[machine]; !known && len(k.cache) >= maxCachedKeys {
@@ -106,7 +110,7 @@ func (k *SaltKeys) storeKeyInCache(machine string, keyPEM []byte) {
 	k.cache[machine] = cachedKey{keyPEM, time.Now()}
 }
 
-func (k *SaltKeys) lookupCachedKey(machine string) []byte {
+func (k *SaltKeyVerifier) lookupCachedKey(machine string) []byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if entry := k.cache[machine]; time.Since(entry.verifiedAt) < keyCacheTTL {

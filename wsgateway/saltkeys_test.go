@@ -191,7 +191,7 @@ func TestSaltKeys(t *testing.T) {
 		table[name] = testCase{"web-1", mustSignProof(t, keys[0], p.transcript()), ErrIdentityRefused}
 	}
 	for name, tc := range table {
-		err := NewSaltKeys(keysFromMasters(m)).Verify(t.Context(), tc.machine, tc.proof, transcript)
+		err := NewSaltKeyVerifier(keysFromMasters(m)).Verify(t.Context(), tc.machine, tc.proof, transcript)
 		if !errors.Is(err, tc.want) {
 			t.Errorf("%s: got %v, want %v", name, err, tc.want)
 		}
@@ -231,7 +231,7 @@ func TestSaltKeysWithSeveralMasters(t *testing.T) {
 		"all away":                      {[]*fakeMaster{unreachable, unreachable}, ErrIdentityUnavailable},
 		"a stale one between, one away": {[]*fakeMaster{unreachable, stale, matching}, nil},
 	} {
-		err := NewSaltKeys(keysFromMasters(tc.masters...)).Verify(t.Context(), "web-1", ownProof, transcript)
+		err := NewSaltKeyVerifier(keysFromMasters(tc.masters...)).Verify(t.Context(), "web-1", ownProof, transcript)
 		if !errors.Is(err, tc.want) || (tc.want == ErrIdentityUnavailable && errors.Is(err, ErrIdentityRefused)) {
 			t.Errorf("%s: got %v, want %v", name, err, tc.want)
 		}
@@ -254,7 +254,7 @@ func FuzzSaltKeys(f *testing.F) {
 		[]byte(validProof.Signature))
 	f.Add([]byte("-----BEGIN PUBLIC KEY-----\n-----END PUBLIC KEY-----\n"), []byte("x"))
 	f.Fuzz(func(t *testing.T, text, signature []byte) {
-		s := NewSaltKeys(keysFromMasters(&fakeMaster{keys: map[string][]byte{"web-1": text}}))
+		s := NewSaltKeyVerifier(keysFromMasters(&fakeMaster{keys: map[string][]byte{"web-1": text}}))
 		err := s.Verify(t.Context(), "web-1", &wire.IdentityProof{Kind: wire.ProofSaltKey, Signature: signature},
 			transcript)
 		key, parseErr := parseSaltKey(text)
@@ -275,7 +275,7 @@ func BenchmarkSaltKeys(b *testing.B) {
 	m, keys := newFakeMaster(b), minionKeys()
 	transcript := helloParts().transcript()
 	proof := mustSignProof(b, keys[0], transcript)
-	s := NewSaltKeys(keysFromMasters(m))
+	s := NewSaltKeyVerifier(keysFromMasters(m))
 	for b.Loop() {
 		if err := s.Verify(b.Context(), "web-1", proof, transcript); err != nil {
 			b.Fatal(err)
@@ -288,7 +288,7 @@ func BenchmarkSaltKeys(b *testing.B) {
 func TestSaltKeysUsesCacheWhileMastersAreDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newFakeMaster(t)
-		k := NewSaltKeys(keysFromMasters(m))
+		k := NewSaltKeyVerifier(keysFromMasters(m))
 		transcript := []byte("transcript")
 		proof, err := wire.SignWithSaltKey(minionKeys()[0], transcript)
 		if err != nil {

@@ -22,7 +22,7 @@ import (
 func startSaltKeyGateway(t *testing.T, leader *fakeLeader) (*tlsGateway, *fakeMaster) {
 	t.Helper()
 	m := newFakeMaster(t)
-	return startTLSGateway(t, leader, func(c *Config) { c.Identity = NewSaltKeys(keysFromMasters(m)) }), m
+	return startTLSGateway(t, leader, func(c *Config) { c.Identity = NewSaltKeyVerifier(keysFromMasters(m)) }), m
 }
 
 func (gw *tlsGateway) mustDial(t *testing.T) *tlsClient {

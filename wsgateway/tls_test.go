@@ -51,7 +51,7 @@ func startTLSGateway(t testing.TB, leader Leader, configure func(*Config)) *tlsG
 		TLS:      conf,
 		Leader:   leader,
 		Tokens:   keyringTokens{ring},
-		Identity: NewFileKeys(gw.keysDir),
+		Identity: NewFileKeyVerifier(gw.keysDir),
 		Contact:  noLeaderContact,
 	}
 	if configure != nil {

@@ -64,7 +64,7 @@ type fakeState struct {
 
 type storedOutput struct {
 	data []byte
-	gaps []saltpeter.Gap
+	gaps []saltpeter.OutputGap
 }
 
 // New returns the leader of a single-node cluster that has no jobs and requires no authentication.
@@ -310,7 +310,7 @@ func (n *Node) AddOutputGap(num uint64, index int, bytes uint64) {
 	n.UpdateTarget(num, index, func(t *saltpeter.Target) { t.LeftOut += bytes })
 	n.updateState(func(state *fakeState) {
 		out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
-		out.gaps = append(out.gaps, saltpeter.Gap{Offset: int64(len(out.data)), Bytes: bytes})
+		out.gaps = append(out.gaps, saltpeter.OutputGap{Offset: int64(len(out.data)), Bytes: bytes})
 	})
 }
 
@@ -324,7 +324,7 @@ func (n *Node) DropOutput(num uint64, notRestored bool) {
 		machines = r.Counts.Total()
 	})
 	for index := range machines {
-		gap := saltpeter.Gap{Dropped: true, NotRestored: notRestored}
+		gap := saltpeter.OutputGap{Dropped: true, NotRestored: notRestored}
 		n.UpdateTarget(num, index, func(t *saltpeter.Target) {
 			t.LeftOut += t.Stored
 			t.Stored = 0
@@ -334,7 +334,7 @@ func (n *Node) DropOutput(num uint64, notRestored bool) {
 			out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
 			out.data, out.gaps = nil, nil
 			if gap.Bytes > 0 {
-				out.gaps = []saltpeter.Gap{gap}
+				out.gaps = []saltpeter.OutputGap{gap}
 			}
 		})
 	}
@@ -391,10 +391,10 @@ func (f fakeFeed) Events(from uint64, yield func(saltpeter.Event) bool) error {
 func (f fakeFeed) Moved() <-chan struct{} { return f.node.Changed() }
 
 // Contact implements server.Node.
-func (n *Node) Contact() summary.Contact {
+func (n *Node) Contact() summary.LeaderContact {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return summary.Contact{
+	return summary.LeaderContact{
 		Name:    n.status.Name,
 		Leader:  n.status.Leader,
 		Age:     40 * time.Millisecond,
@@ -459,7 +459,7 @@ func (r *outputReader) Size() int64 {
 	return int64(len(r.node.state.outputs[r.ref].data))
 }
 
-func (r *outputReader) Gaps() []saltpeter.Gap {
+func (r *outputReader) Gaps() []saltpeter.OutputGap {
 	r.node.mu.Lock()
 	defer r.node.mu.Unlock()
 	return slices.Clone(r.node.state.outputs[r.ref].gaps)

@@ -26,13 +26,13 @@ func (n *Node) Scan(ctx context.Context, s *grep.ScanRequest) (int, error) {
 	return 0, ctx.Err()
 }
 
-// outputsOf returns one grep.Line for each machine of a run. The line holds that machine's entire output.
-func (n *Node) outputsOf(run uint64) (outputs []grep.Line) {
+// outputsOf returns one grep.MatchedLine for each machine of a run. The line holds that machine's entire output.
+func (n *Node) outputsOf(run uint64) (outputs []grep.MatchedLine) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, t := range n.state.targets[run] {
 		if out := n.state.outputs[t.Ref]; out != nil {
-			outputs = append(outputs, grep.Line{Ref: t.Ref, AtMillis: 2000, Text: out.data})
+			outputs = append(outputs, grep.MatchedLine{Ref: t.Ref, AtMillis: 2000, Text: out.data})
 		}
 	}
 	return outputs

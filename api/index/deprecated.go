@@ -71,3 +71,29 @@ func (t *ChangeTracker) Pass(index uint64) {
 func (t *ChangeTracker) Last() (index uint64, next <-chan struct{}) {
 	return t.LastChange()
 }
+
+// Minute is the former name of [MinuteRunCounts].
+//
+// Deprecated: Use [MinuteRunCounts].
+type Minute = MinuteRunCounts
+
+// Minutes is the former name of [Index.RunCountsPerMinute].
+//
+// Deprecated: Use [Index.RunCountsPerMinute].
+func (x *Index) Minutes(
+	ctx context.Context, nowUnix int64, index uint64, includeGroup func(group string) bool,
+) ([MinutesBack + 1]MinuteRunCounts, error) {
+	return x.RunCountsPerMinute(ctx, nowUnix, index, includeGroup)
+}
+
+// Fleet is the former name of [Index.ForEachMachine].
+//
+// Deprecated: Use [Index.ForEachMachine].
+func (x *Index) Fleet(ctx context.Context, index uint64, yield func(*Machine)) error {
+	return x.ForEachMachine(ctx, index, yield)
+}
+
+// Result is the former name of [MachineResult].
+//
+// Deprecated: Use [MachineResult].
+type Result = MachineResult

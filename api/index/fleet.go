@@ -23,15 +23,15 @@ const (
 // Machine summarizes a machine's recent results.
 type Machine struct {
 	Name    string
-	Results []Result // most recent results, oldest first
-	Failed  []Result // most recent failures, oldest first
-	Heard   int64    // last recorded message from the machine's wrapper, in Unix ms; 0 if none
-	Version string   // version of that wrapper
+	Results []MachineResult // most recent results, oldest first
+	Failed  []MachineResult // most recent failures, oldest first
+	Heard   int64           // last recorded message from the machine's wrapper, in Unix ms; 0 if none
+	Version string          // version of that wrapper
 	Host    string
 }
 
-// Result is the outcome, or the current state, of one run on one machine.
-type Result struct {
+// MachineResult is the outcome, or the current state, of one run on one machine.
+type MachineResult struct {
 	Run       uint64
 	Began, At int64 // start and end in Unix ms; At is 0 until there is an outcome
 	State     saltpeter.TargetState
@@ -39,11 +39,11 @@ type Result struct {
 	Target    uint32
 }
 
-// Fleet calls yield with the summary of each machine in the stored run history, in no particular order. The summary is
-// valid only during the call.
+// ForEachMachine calls yield with the summary of each machine in the stored run history, in no particular order. The
+// summary is valid only during the call.
 //
 // After startup, machines that last ran long ago are missing until RefreshLoop has loaded the whole history.
-func (x *Index) Fleet(ctx context.Context, index uint64, yield func(*Machine)) error {
+func (x *Index) ForEachMachine(ctx context.Context, index uint64, yield func(*Machine)) error {
 	x.fleetMu.Lock()
 	defer x.fleetMu.Unlock()
 	if err := x.updateMachineSummaries(ctx, index); err != nil {
@@ -56,7 +56,7 @@ func (x *Index) Fleet(ctx context.Context, index uint64, yield func(*Machine)) e
 }
 
 // Machine calls yield with the summary of the named machine, if the machine is known. The summary is valid only during
-// the call. See [Index.Fleet] for which machines are known.
+// the call. See [Index.ForEachMachine] for which machines are known.
 func (x *Index) Machine(ctx context.Context, name string, index uint64, yield func(*Machine)) error {
 	x.fleetMu.Lock()
 	defer x.fleetMu.Unlock()
@@ -174,12 +174,12 @@ func (x *Index) loadNextHistoryBatch(ctx context.Context) bool {
 // A user may request a machine that is not among the job's targets. Its result is ignored, because the name may be a
 // typo.
 func (x *Index) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
-	if t.WasOnlyNamed() {
+	if t.WasRequestedButUnmatched() {
 		return
 	}
 	m := x.fleet[t.Machine]
 	if m == nil {
-		m = &Machine{Name: t.Machine, Results: make([]Result, 0, maxRecent)}
+		m = &Machine{Name: t.Machine, Results: make([]MachineResult, 0, maxRecent)}
 		x.fleet[t.Machine] = m
 	}
 	m.recordResult(r, t)
@@ -187,7 +187,7 @@ func (x *Index) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 
 // recordResult adds or updates the machine's result in run r.
 func (m *Machine) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
-	res := Result{
+	res := MachineResult{
 		Run:       r.Num,
 		Target:    t.Ref.Target,
 		Began:     cmp.Or(t.StartedMillis, t.LaunchedMillis, r.ClaimedMillis),
@@ -224,8 +224,8 @@ func lastSeenMillis(t *saltpeter.Target) int64 {
 
 // updateRecentResults inserts, replaces or removes one run's result in a list that is sorted by run number. It removes
 // the result if the include flag is false. The list keeps at most the newest maxRecent results.
-func updateRecentResults(list []Result, res Result, include bool) []Result {
-	i, found := slices.BinarySearchFunc(list, res.Run, func(r Result, num uint64) int {
+func updateRecentResults(list []MachineResult, res MachineResult, include bool) []MachineResult {
+	i, found := slices.BinarySearchFunc(list, res.Run, func(r MachineResult, num uint64) int {
 		return cmp.Compare(r.Run, num)
 	})
 	switch {

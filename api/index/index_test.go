@@ -102,7 +102,7 @@ func (r *fakeView) mutateRandomRun(rnd *rand.Rand, now int64) uint64 {
 // indexContents holds all summaries of an Index.
 type indexContents struct {
 	Jobs    []*Job
-	Minutes [MinutesBack + 1]Minute
+	Minutes [MinutesBack + 1]MinuteRunCounts
 	Fleet   map[string]Machine
 }
 
@@ -112,12 +112,17 @@ func mustReadIndex(t *testing.T, x *Index, r *fakeView, now int64) (out indexCon
 	if out.Jobs, err = x.Jobs(t.Context(), []string{"job0", "job1", "job2", "job3"}, r.index); err != nil {
 		t.Fatal(err)
 	}
-	out.Minutes, err = x.Minutes(t.Context(), now/1000, r.index, func(group string) bool { return group != "3" })
+	out.Minutes, err = x.RunCountsPerMinute(
+		t.Context(),
+		now/1000,
+		r.index,
+		func(group string) bool { return group != "3" },
+	)
 	if err != nil {
 		t.Fatal(err)
 	}
 	out.Fleet = map[string]Machine{}
-	err = x.Fleet(t.Context(), r.index, func(m *Machine) {
+	err = x.ForEachMachine(t.Context(), r.index, func(m *Machine) {
 		clone := *m
 		clone.Results, clone.Failed = slices.Clone(m.Results), slices.Clone(m.Failed)
 		out.Fleet[m.Name] = clone
@@ -206,7 +211,7 @@ func TestFleetLoadsHistoryInSteps(t *testing.T) {
 		r.runs, r.targets[num] = append(r.runs, run), []saltpeter.Target{target}
 	}
 	x := New(nil, func(context.Context) (View, error) { return r, nil })
-	if err := x.Fleet(t.Context(), 0, func(*Machine) {}); err != nil || len(x.fleet) != 1 {
+	if err := x.ForEachMachine(t.Context(), 0, func(*Machine) {}); err != nil || len(x.fleet) != 1 {
 		t.Fatalf("the first step loaded %d machines, error %v, want 1", len(x.fleet), err)
 	}
 	if more, last := x.loadNextHistoryBatch(t.Context()), x.loadNextHistoryBatch(t.Context()); !more || last {

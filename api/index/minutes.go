@@ -14,14 +14,14 @@ const MinutesBack = 60
 // maxCountedRuns limits the number of runs that are counted. The newest ones are kept.
 const maxCountedRuns = 500_000
 
-// Minute counts the runs that were created in one minute. OK includes unfinished and killed runs. Skipped counts the
-// runs whose machines were all under maintenance.
-type Minute struct{ OK, Failed, Killed, Skipped int }
+// MinuteRunCounts counts the runs that were created in one minute. OK includes unfinished and killed runs. Skipped
+// counts the runs whose machines were all under maintenance.
+type MinuteRunCounts struct{ OK, Failed, Killed, Skipped int }
 
 // runsPerMinuteCounter counts the runs of the last hour, by job group and by minute of creation.
 type runsPerMinuteCounter struct {
 	runs   []countedRun // sorted by run number
-	counts map[minuteAndJobGroup]*Minute
+	counts map[minuteAndJobGroup]*MinuteRunCounts
 }
 
 type minuteAndJobGroup struct {
@@ -37,14 +37,14 @@ type countedRun struct {
 	class saltpeter.RunClass
 }
 
-// Minutes returns the run counts for each minute of the last hour. The last element is the minute that contains
-// nowUnix, a time in seconds. Only the job groups accepted by includeGroup are counted.
-func (x *Index) Minutes(
+// RunCountsPerMinute returns the run counts for each minute of the last hour. The last element is the minute that
+// contains nowUnix, a time in seconds. Only the job groups accepted by includeGroup are counted.
+func (x *Index) RunCountsPerMinute(
 	ctx context.Context, nowUnix int64, index uint64, includeGroup func(group string) bool,
-) ([MinutesBack + 1]Minute, error) {
+) ([MinutesBack + 1]MinuteRunCounts, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	var out [MinutesBack + 1]Minute
+	var out [MinutesBack + 1]MinuteRunCounts
 	view, err := x.discardStaleSummaries(ctx, index)
 	if err != nil {
 		return out, err
@@ -65,7 +65,7 @@ func (x *Index) Minutes(
 // countNewRuns counts the runs created since the last call, and drops those created before firstMinute.
 func (m *runsPerMinuteCounter) countNewRuns(view View, firstMinute int64) {
 	if m.counts == nil {
-		m.counts = map[minuteAndJobGroup]*Minute{}
+		m.counts = map[minuteAndJobGroup]*MinuteRunCounts{}
 	}
 	newest := uint64(0)
 	if n := len(m.runs); n > 0 {
@@ -108,7 +108,7 @@ func (m *runsPerMinuteCounter) dropOldRuns(firstMinute int64) {
 func (m *runsPerMinuteCounter) adjustMinuteCount(entry *countedRun, delta int) {
 	count := m.counts[entry.key]
 	if count == nil {
-		count = new(Minute)
+		count = new(MinuteRunCounts)
 		m.counts[entry.key] = count
 	}
 	switch entry.class {

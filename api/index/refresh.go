@@ -36,9 +36,9 @@ func (x *Index) RefreshLoop(ctx context.Context) error {
 			continue
 		}
 		refreshedIndex = last
-		_, err := x.Minutes(ctx, time.Now().Unix(), 0, func(string) bool { return false })
+		_, err := x.RunCountsPerMinute(ctx, time.Now().Unix(), 0, func(string) bool { return false })
 		if err == nil {
-			err = x.Fleet(ctx, 0, func(*Machine) {})
+			err = x.ForEachMachine(ctx, 0, func(*Machine) {})
 		}
 		// Try again at the next tick. Readers get the error from their own calls.
 		if err != nil {

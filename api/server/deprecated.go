@@ -104,3 +104,24 @@ func (s *Server) KeepSummaries(ctx context.Context) error {
 func Starting(startupErr func() error, cfg Config) *Server {
 	return NewStartupPlaceholder(startupErr, cfg)
 }
+
+// MarkKnown is the former name of [PageRequest.MarkFailureKnown].
+//
+// Deprecated: Use [PageRequest.MarkFailureKnown].
+func (p *PageRequest) MarkKnown(ctx context.Context, job, remark string) error {
+	return p.MarkFailureKnown(ctx, job, remark)
+}
+
+// Index is the former name of [PageRequest.RaftIndex].
+//
+// Deprecated: Use [PageRequest.RaftIndex].
+func (p *PageRequest) Index() uint64 {
+	return p.RaftIndex()
+}
+
+// Impact is the former name of [PageRequest.MaintenanceImpact].
+//
+// Deprecated: Use [PageRequest.MaintenanceImpact].
+func (p *PageRequest) Impact(ctx context.Context, scope, name string, endTime api.Time) (api.Impact, error) {
+	return p.MaintenanceImpact(ctx, scope, name, endTime)
+}

@@ -81,7 +81,7 @@ func (c *apiCall) addUnsuccessfulRunsHint(
 	notes *api.FilterNotes, view summary.View, query *summary.RunQuery,
 ) *api.FilterNotes {
 	if c.params["cursor"] != "" || c.params["wait"] != "" ||
-		!c.srv.summaries.SummarizerFor(view).HasOtherFailures(*query) {
+		!c.srv.summaries.SummarizerFor(view).MissesUnsuccessfulRuns(*query) {
 		return notes
 	}
 	notes = cmp.Or(notes, &api.FilterNotes{})
@@ -99,7 +99,7 @@ func (c *apiCall) notesOnMissingResults(
 	if !isLastPage || c.params["wait"] != "" {
 		return notes
 	}
-	if from := summary.HistoryStartAfter(view, query); from != 0 {
+	if from := summary.HistoryStartIfTruncated(view, query); from != 0 {
 		notes = cmp.Or(notes, &api.FilterNotes{})
 		notes.HistoryFrom = from
 	}

@@ -66,7 +66,7 @@ func (c *apiCall) getJob() error {
 			return nil, err
 		}
 		out := summary.JobOf(&job, summarizer.Now, next[0])
-		out.FailsElsewhere = summary.FailsOutsideLastEnd(view, &job)
+		out.FailsElsewhere = summary.MachinesWithOlderFailures(view, &job)
 		summarizer.AddPendingStarts(&out)
 		out.Written = job.Job.Written
 		out.Source = c.srv.cfg.Node.Source(job.Job.Name, job.Digest)
@@ -168,7 +168,7 @@ func (s *Server) encodeJob(
 		}
 		out := summary.JobOf(job, now, next)
 		out.NextPlanned = nextPlanned
-		out.FailsElsewhere = summary.FailsOutsideLastEnd(view, job)
+		out.FailsElsewhere = summary.MachinesWithOlderFailures(view, job)
 		return out, until
 	})
 }

@@ -23,7 +23,7 @@ func (c *apiCall) serveKnownFailureUpdate(remark string, unmark bool) error {
 		return err
 	}
 	job, _ := view.Job(name)
-	return c.respond(http.StatusOK, api.KnownJob{Job: name, Known: summary.KnownOf(job.Known)})
+	return c.respond(http.StatusOK, api.KnownJob{Job: name, Known: summary.KnownFailureOf(job.Known)})
 }
 
 func (c *apiCall) setKnownFailureMark(job, remark string, unmark bool) error {

@@ -98,7 +98,7 @@ func readOutputChunk(
 		Final:    final,
 		LeftOut:  target.LeftOut,
 		Dropped:  run.OutputDropped,
-		Gaps:     append([]saltpeter.Gap{}, out.Gaps()...),
+		Gaps:     append([]saltpeter.OutputGap{}, out.Gaps()...),
 		Encoding: "utf-8",
 		Data:     string(data),
 	}

@@ -184,9 +184,9 @@ func (p *PageRequest) NodeStatus(ctx context.Context) summary.NodeStatus {
 	return p.c.srv.cfg.Node.Status(ctx)
 }
 
-// MarkKnown marks a failing job as a known failure, which shows that a user is aware of the problem. The mark lasts
-// until the job's next success. An empty remark removes the mark.
-func (p *PageRequest) MarkKnown(ctx context.Context, job, remark string) error {
+// MarkFailureKnown marks a failing job as a known failure, which shows that a user is aware of the problem. The mark
+// lasts until the job's next success. An empty remark removes the mark.
+func (p *PageRequest) MarkFailureKnown(ctx context.Context, job, remark string) error {
 	return p.withContext(ctx).setKnownFailureMark(job, remark, remark == "")
 }
 
@@ -195,13 +195,14 @@ func (p *PageRequest) TestChannel(ctx context.Context, name string) (api.Channel
 	return p.withContext(ctx).testNotificationChannel(name)
 }
 
-// Impact returns the runs that a maintenance window would block. An endTime of 0 means open-ended.
-func (p *PageRequest) Impact(ctx context.Context, scope, name string, endTime api.Time) (api.Impact, error) {
-	return p.ImpactBetween(ctx, scope, name, 0, endTime)
+// MaintenanceImpact returns the runs that a maintenance window would block. An endTime of 0 means open-ended.
+func (p *PageRequest) MaintenanceImpact(ctx context.Context, scope, name string, endTime api.Time) (api.Impact, error) {
+	return p.MaintenanceImpactBetween(ctx, scope, name, 0, endTime)
 }
 
-// ImpactBetween is like Impact, for a window that begins at startTime. A startTime of 0 means now.
-func (p *PageRequest) ImpactBetween(
+// MaintenanceImpactBetween is like MaintenanceImpact, for a window that begins at startTime. A startTime of 0 means
+// now.
+func (p *PageRequest) MaintenanceImpactBetween(
 	ctx context.Context, scope, name string, startTime, endTime api.Time,
 ) (api.Impact, error) {
 	parsedScope, err := parseMaintenanceScope(scope)
@@ -220,5 +221,5 @@ func (p *PageRequest) ImpactBetween(
 	if err != nil {
 		return api.Impact{}, err
 	}
-	return summarizer.Impact(ctx, windows), nil
+	return summarizer.MaintenanceImpact(ctx, windows), nil
 }

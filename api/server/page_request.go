@@ -85,8 +85,9 @@ func (p *PageRequest) TokenInvalidated() bool { return p.c.isTokenInvalidated() 
 // Stopping returns a channel that is closed when the server begins to shut down.
 func (p *PageRequest) Stopping() <-chan struct{} { return p.c.shutdownChan() }
 
-// Index returns the index of the last Raft log entry that changed this node's replicated state. It is cheap to call.
-func (p *PageRequest) Index() uint64 {
+// RaftIndex returns the index of the last Raft log entry that changed this node's replicated state. It is cheap to
+// call.
+func (p *PageRequest) RaftIndex() uint64 {
 	if p.c.srv.cfg.Touched != nil {
 		last, _ := p.c.srv.cfg.Touched.LastChange()
 		return last

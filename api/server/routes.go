@@ -61,7 +61,7 @@ func (s *Server) routes() map[string]route {
 		}, "q").withDoc("List a run's machines, grouped by outcome and output", api.RunDetail{}),
 		"GET runs/{run}/machines/{machine}/new-lines": summaryRoute(
 			func(c *apiCall, sum *summary.Summarizer) (any, error) {
-				return sum.NewLines(c.r.Context(), c.r.PathValue("run"), c.r.PathValue("machine"))
+				return sum.NewOutputSinceLastSuccess(c.r.Context(), c.r.PathValue("run"), c.r.PathValue("machine"))
 			},
 		).withDoc("List the lines of a machine's output that the job's last success did not print", api.NewLines{}),
 		"POST runs/{run}/kill": jsonWriteRoute(NeedKill, (*apiCall).postKillRun).

@@ -71,7 +71,7 @@ func setSearchNextCursor(end *api.SearchEnd) {
 
 func (c *apiCall) getGroupedOutputLines() error {
 	return c.serveSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
-		messages, err := summarizer.Messages(c.r.Context(), search)
+		messages, err := summarizer.GroupOutputLines(c.r.Context(), search)
 		messages.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, err == nil && messages.Runs == 0)
 		return c.respondWithSearchResult(&messages, &messages.SearchEnd, err)
 	})

@@ -71,7 +71,7 @@ func (c *apiCall) getRunForecast() error {
 	filter := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
 	return c.respondFromView(func(view summary.View) (any, error) {
 		summarizer := c.srv.summaries.SummarizerFor(view)
-		plan, err := summarizer.Plan(c.r.Context(), from, to, filter)
+		plan, err := summarizer.ForecastRuns(c.r.Context(), from, to, filter)
 		plan.Notes = summarizer.CheckFilterNames(c.r.Context(), &summary.RunQuery{Group: filter.Group}, plan.Jobs == 0)
 		return plan, err
 	})
@@ -93,6 +93,6 @@ func (c *apiCall) previewMaintenanceImpact() error {
 			// No maintenance can have such a name, so report an empty impact with a warning.
 			return api.Impact{Next: []api.Next{}, Warnings: []string{api.NewProblem(err).Detail}}, nil
 		}
-		return c.srv.summaries.SummarizerFor(view).Impact(c.r.Context(), windows), nil
+		return c.srv.summaries.SummarizerFor(view).MaintenanceImpact(c.r.Context(), windows), nil
 	})
 }

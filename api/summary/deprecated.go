@@ -2,6 +2,7 @@ package summary
 
 import (
 	"context"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -125,4 +126,49 @@ func (s *Summarizer) Commands(ctx context.Context) []api.JobStart {
 // Deprecated: Use [Summarizer.HasExecRuns].
 func (s *Summarizer) HasCommands() bool {
 	return s.HasExecRuns()
+}
+
+// KnownOf is the former name of [KnownFailureOf].
+//
+// Deprecated: Use [KnownFailureOf].
+func KnownOf(k *saltpeter.KnownFailure) *api.Known {
+	return KnownFailureOf(k)
+}
+
+// Contact is the former name of [LeaderContact].
+//
+// Deprecated: Use [LeaderContact].
+type Contact = LeaderContact
+
+// Matcher is the former name of [TargetMatcher].
+//
+// Deprecated: Use [TargetMatcher].
+type Matcher = TargetMatcher
+
+// Impact is the former name of [Summarizer.MaintenanceImpact].
+//
+// Deprecated: Use [Summarizer.MaintenanceImpact].
+func (s *Summarizer) Impact(ctx context.Context, windows []saltpeter.Window) api.Impact {
+	return s.MaintenanceImpact(ctx, windows)
+}
+
+// Messages is the former name of [Summarizer.GroupOutputLines].
+//
+// Deprecated: Use [Summarizer.GroupOutputLines].
+func (s *Summarizer) Messages(ctx context.Context, search Search) (api.Messages, error) {
+	return s.GroupOutputLines(ctx, search)
+}
+
+// NewLines is the former name of [Summarizer.NewOutputSinceLastSuccess].
+//
+// Deprecated: Use [Summarizer.NewOutputSinceLastSuccess].
+func (s *Summarizer) NewLines(ctx context.Context, run, machine string) (api.NewLines, error) {
+	return s.NewOutputSinceLastSuccess(ctx, run, machine)
+}
+
+// Plan is the former name of [Summarizer.ForecastRuns].
+//
+// Deprecated: Use [Summarizer.ForecastRuns].
+func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFilter) (api.Plan, error) {
+	return s.ForecastRuns(ctx, from, to, filter)
 }

@@ -87,7 +87,7 @@ func (l *lastOutputLineReader) causeOnStillFailingMachines(r *saltpeter.Run, cau
 	if !exists || !hasCompleteFailingMachineList(&j) {
 		return cause
 	}
-	var tally failure.Tally
+	var tally failure.CauseCounter
 	for _, machine := range j.FailsOn {
 		t, found := l.view.FindTarget(r.Num, machine)
 		if !found || !index.IsFailureInRun(r, t.State) || failure.WasCanceledBeforeStart(&t) {
@@ -120,7 +120,7 @@ func hasOpenFailure(v View, r *saltpeter.Run) bool {
 // also ignores a manually requested machine that is not among the job's targets.
 func countsAsJobFailureOn(v View, r *saltpeter.Run, machine string) bool {
 	t, found := v.FindTarget(r.Num, machine)
-	return found && r.State == saltpeter.RunFailed && index.IsFailureInRun(r, t.State) && !t.WasOnlyNamed()
+	return found && r.State == saltpeter.RunFailed && index.IsFailureInRun(r, t.State) && !t.WasRequestedButUnmatched()
 }
 
 // addMachineRecoveryStatus adds the current situation to groups of past failures. It notes whether each group's machine

@@ -47,9 +47,9 @@ func (s *Summarizer) CheckFilterNames(ctx context.Context, q *RunQuery, isEmpty 
 	return &notes
 }
 
-// HasOtherFailures reports whether a query for the state "failed" overlooks other unsuccessful runs, such as runs that
-// could not be launched. It returns false if q does not filter on that state.
-func (s *Summarizer) HasOtherFailures(q RunQuery) bool {
+// MissesUnsuccessfulRuns reports whether a query for the state "failed" overlooks other unsuccessful runs, such as runs
+// that could not be launched. It returns false if q does not filter on that state.
+func (s *Summarizer) MissesUnsuccessfulRuns(q RunQuery) bool {
 	wantsState := q.State
 	if wantsState == nil || !wantsState(saltpeter.RunFailed) {
 		return false
@@ -59,11 +59,11 @@ func (s *Summarizer) HasOtherFailures(q RunQuery) bool {
 	return s.hasRecentRun(q)
 }
 
-// HistoryStartAfter checks whether q reaches back further than the stored history of its jobs. If so, it returns the
-// time at which the history begins. Otherwise it returns 0.
+// HistoryStartIfTruncated checks whether q reaches back further than the stored history of its jobs. If so, it returns
+// the time at which the history begins. Otherwise it returns 0.
 //
 // It checks q.SinceMillis, falling back to q.UntilMillis. A query without a period always gives 0.
-func HistoryStartAfter(v View, q *RunQuery) api.Time {
+func HistoryStartIfTruncated(v View, q *RunQuery) api.Time {
 	begin := q.SinceMillis
 	if begin == 0 {
 		begin = q.UntilMillis
@@ -123,7 +123,7 @@ func (s *Summarizer) checkMachineNames(ctx context.Context, names []string) []ap
 	return slices.DeleteFunc(unknown, func(u api.UnknownName) bool {
 		found := false
 		s.View.FindRuns(saltpeter.RunFilter{Machine: u.Name}, func(_ *saltpeter.Run, t *saltpeter.Target) bool {
-			found = !t.WasOnlyNamed()
+			found = !t.WasRequestedButUnmatched()
 			return !found
 		})
 		return found

@@ -16,7 +16,7 @@ func (s *Summarizer) Fleet(ctx context.Context) (map[string]api.FleetMachine, er
 		machines[name] = api.FleetMachine{Machine: name}
 	}
 	runIDs := map[uint64]string{} // cached, because thousands of machines share one run
-	err := s.service.index.Fleet(ctx, s.View.Index(), func(m *index.Machine) {
+	err := s.service.index.ForEachMachine(ctx, s.View.Index(), func(m *index.Machine) {
 		out := api.FleetMachine{Machine: m.Name, Heard: api.Time(m.Heard), Host: m.Host, Wrapper: m.Version}
 		if n := len(m.Results); n > 0 {
 			last := m.Results[n-1]

@@ -7,9 +7,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Followers returns the jobs that wait for the success of the named job, directly or through other jobs. Direct
+// DependentJobs returns the jobs that wait for the success of the named job, directly or through other jobs. Direct
 // followers come first.
-func (s *Summarizer) Followers(job string) []string {
+func (s *Summarizer) DependentJobs(job string) []string {
 	chain := []string{job}
 	seen := map[string]bool{job: true}
 	for i := 0; i < len(chain); i++ {

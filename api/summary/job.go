@@ -78,7 +78,7 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 		LastRun:               runToAPIOrNil(status.LastRun),
 		LastEnd:               runToAPIOrNil(lastFinishedRunToReport(status)),
 		FailsOn:               failingMachineNames(status),
-		Known:                 KnownOf(status.Known),
+		Known:                 KnownFailureOf(status.Known),
 		Skipped:               status.Skipped,
 		Digest:                status.Digest.String(),
 		Revision:              status.Revision,
@@ -119,9 +119,9 @@ func failingMachineNames(j *saltpeter.JobStatus) (machines []string) {
 	return machines
 }
 
-// FailsOutsideLastEnd returns the machines on which the job is still failing because of earlier runs. It omits the
-// machines that failed in the job's last finished run. See [api.Job.FailsElsewhere].
-func FailsOutsideLastEnd(v View, j *saltpeter.JobStatus) []string {
+// MachinesWithOlderFailures returns the machines on which the job is still failing because of earlier runs. It omits
+// the machines that failed in the job's last finished run. See [api.Job.FailsElsewhere].
+func MachinesWithOlderFailures(v View, j *saltpeter.JobStatus) []string {
 	last := lastFinishedRunToReport(j)
 	if last == nil {
 		return nil
@@ -182,8 +182,8 @@ func formatPercentOrEmpty(s saltpeter.Share) string {
 	return s.String()
 }
 
-// KnownOf converts a known failure to its API form. It returns nil if k is nil.
-func KnownOf(k *saltpeter.KnownFailure) *api.Known {
+// KnownFailureOf converts a known failure to its API form. It returns nil if k is nil.
+func KnownFailureOf(k *saltpeter.KnownFailure) *api.Known {
 	if k == nil {
 		return nil
 	}
@@ -282,7 +282,7 @@ func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineRe
 		out.Running = new(basicRunSummary(r, j.history.Usual))
 	}
 	out.NextPlanned = s.NextPlannedStart(j.Job.Name)
-	out.Known = KnownOf(j.JobStatus.Known)
+	out.Known = KnownFailureOf(j.JobStatus.Known)
 	maintenance, pause := s.windows.activeForJob(j.Job.Name, j.Job.Group)
 	out.Maintenance = windowToAPIOrNil(maintenance, s.Now)
 	out.Paused = windowToAPIOrNil(pause, s.Now)

@@ -145,7 +145,7 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 	out.Trend = s.jobDurationTrend(name)
 	out.Off = s.upcomingExcludedDays(&status.Job.Schedule)
 	out.Job = JobOf(&status, s.Now, j.nextStart)
-	out.Job.FailsElsewhere = FailsOutsideLastEnd(s.View, &status)
+	out.Job.FailsElsewhere = MachinesWithOlderFailures(s.View, &status)
 	s.AddPendingStarts(&out.Job)
 	out.Job.Written = status.Job.Written
 	out.Job.Source = s.service.Node.Source(name, status.Digest)

@@ -156,7 +156,7 @@ type outputTailKey struct {
 func summarizeOutputTail(data []byte, t *saltpeter.Target) outputTail {
 	text := failure.TrimPartialFirstLine(data, t.Stored)
 	var normalized, nameAsText []byte
-	var message, parsed failure.Message
+	var message, parsed failure.ParsedLine
 	message.Parse(failure.MessageForTarget(t, text), t.Machine)
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	for _, line := range lines[max(len(lines)-comparedLines, 0):] {

@@ -32,7 +32,7 @@ type machineGrouper struct {
 	groups         map[machineGroupKey]*machineGroup
 	order          []machineGroupKey
 	unread         int
-	message        failure.Message // reused to avoid allocations
+	message        failure.ParsedLine // reused to avoid allocations
 }
 
 // machineGroup is an api.MachineGroup that is being built. It lists all its machines.
@@ -116,7 +116,7 @@ func machineNameToMask(t *saltpeter.Target) string {
 
 // withOutput returns a copy of k that also identifies a machine's output. lastLines is the digest of the end of the
 // output. message is the line that explains the machine's result.
-func (k machineGroupKey) withOutput(lastLines saltpeter.Digest, message *failure.Message) machineGroupKey {
+func (k machineGroupKey) withOutput(lastLines saltpeter.Digest, message *failure.ParsedLine) machineGroupKey {
 	k.normalizedDigest = saltpeter.DigestOf(append(lastLines[:], message.Key...))
 	if k.state.Final() && k.state != saltpeter.OK {
 		k.variant = saltpeter.DigestOf(message.AppendValues(nil))
@@ -193,7 +193,8 @@ func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 // mergeGroupsSplitByHostname fixes the grouping of a failed machine whose name appears in a shared error message.
 //
 // Suppose that all machines print "cannot reach db1". Each machine's own name is masked before comparing, so db1 ends
-// up alone in its group. This method moves db1 into the group of the other machines. See [failure.Group.Reparse].
+// up alone in its group. This method moves db1 into the group of the other machines. See
+// [failure.Group.ReparseMachineNameAsText].
 func (g *machineGrouper) mergeGroupsSplitByHostname() {
 	machines := map[machineGroupKey]int{}
 	for _, key := range g.order {
@@ -202,7 +203,7 @@ func (g *machineGrouper) mergeGroupsSplitByHostname() {
 	var order []machineGroupKey
 	for _, oldKey := range g.order {
 		group, key := g.groups[oldKey], oldKey
-		findKey := func(m *failure.Message) bool {
+		findKey := func(m *failure.ParsedLine) bool {
 			key = oldKey.withOutput(group.tail.normalizedDigest, m)
 			if machines[key.ignoringMessageNumbers()] == 0 {
 				key = oldKey.withOutput(group.tail.nameAsTextDigest, m)
@@ -210,7 +211,7 @@ func (g *machineGrouper) mergeGroupsSplitByHostname() {
 			return machines[key.ignoringMessageNumbers()] > 0
 		}
 		isAlone := machines[oldKey.ignoringMessageNumbers()] == 1
-		if !isAlone || !index.IsFailure(oldKey.state) || !group.messages.Reparse(findKey) {
+		if !isAlone || !index.IsFailure(oldKey.state) || !group.messages.ReparseMachineNameAsText(findKey) {
 			order = append(order, oldKey)
 			continue
 		}

@@ -55,7 +55,7 @@ func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFa
 		view: s.View, budget: maxRankingWork, counts: countsAgainstMachine, cache: s.service.failedMachines,
 	}
 	if !s.IgnoreLeftOut {
-		ranker.counts = func(t *saltpeter.Target) bool { return !t.WasOnlyNamed() }
+		ranker.counts = func(t *saltpeter.Target) bool { return !t.WasRequestedButUnmatched() }
 	}
 	if s.RankingTimeout > 0 {
 		ranker.deadline = time.Now().Add(s.RankingTimeout)
@@ -87,7 +87,7 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 	}
 	nodeVersion := s.service.Node.Status(ctx).Version
 	var notable []*api.MachineSummary
-	err := s.service.index.Fleet(ctx, s.View.Index(), func(m *index.Machine) {
+	err := s.service.index.ForEachMachine(ctx, s.View.Index(), func(m *index.Machine) {
 		if !strings.Contains(m.Name, query) {
 			return
 		}
@@ -141,7 +141,7 @@ func (s *Summarizer) addRecentResults(ctx context.Context, machines []api.Machin
 		machines[i].Recent = []api.Start{}
 		byName[machines[i].Name] = &machines[i]
 	}
-	return s.service.index.Fleet(ctx, s.View.Index(), func(m *index.Machine) {
+	return s.service.index.ForEachMachine(ctx, s.View.Index(), func(m *index.Machine) {
 		if machine := byName[m.Name]; machine != nil {
 			machine.Recent = recentResults(m)
 		}
@@ -219,7 +219,7 @@ func recentResults(m *index.Machine) []api.Start {
 func (s *Summarizer) Machine(ctx context.Context, name, group string) (api.MachineSummary, error) {
 	ranking := s.rankMachinesByWeeklyFailures(group)
 	var out api.MachineSummary
-	var results []index.Result
+	var results []index.MachineResult
 	err := s.service.index.Machine(ctx, name, s.View.Index(), func(m *index.Machine) {
 		out = s.summarizeMachine(m, s.service.Node.Status(ctx).Version, ranking)
 		out.Recent = recentResults(m)

@@ -144,7 +144,7 @@ func (s *Summarizer) knownMachines(ctx context.Context, queryLauncher bool) []st
 			}
 		}
 	}
-	if err := s.service.index.Fleet(ctx, s.View.Index(), func(m *index.Machine) { known[m.Name] = true }); err != nil {
+	if err := s.service.index.ForEachMachine(ctx, s.View.Index(), func(m *index.Machine) { known[m.Name] = true }); err != nil {
 		s.service.Log.Debug("failed to list machines from the run history", "err", err)
 	}
 	return slices.Sorted(maps.Keys(known))

@@ -19,9 +19,9 @@ const (
 	maxWindowDetails = 200            // maintenance windows and pauses listed
 )
 
-// Impact reports the starts that the given maintenance windows would prevent. There must be at least one window, and
-// all must have the same scope and period.
-func (s *Summarizer) Impact(ctx context.Context, windows []saltpeter.Window) api.Impact {
+// MaintenanceImpact reports the starts that the given maintenance windows would prevent. There must be at least one
+// window, and all must have the same scope and period.
+func (s *Summarizer) MaintenanceImpact(ctx context.Context, windows []saltpeter.Window) api.Impact {
 	start, end := s.Now, s.Now.Add(openEndedHorizon)
 	isPlanned := windows[0].FromMillis > s.Now.UnixMilli()
 	if isPlanned {

@@ -25,13 +25,13 @@ const (
 	maxChartSteps  = 64
 )
 
-// Messages searches the output of runs for search.Text, and groups similar matching lines. Callers should set a time
-// limit in search.Budget.
+// GroupOutputLines searches the output of runs for search.Text, and groups similar matching lines. Callers should set a
+// time limit in search.Budget.
 //
-// If search.Text is empty, Messages groups one line per failed machine instead, typically its error message. Set
-// search.Outcome to select machines with other results. A run may have no selected machine at all. If
+// If search.Text is empty, GroupOutputLines groups one line per failed machine instead, typically its error message.
+// Set search.Outcome to select machines with other results. A run may have no selected machine at all. If
 // search.Unsuccessful is set, that run's end reason is used as its line.
-func (s *Summarizer) Messages(ctx context.Context, search Search) (api.Messages, error) {
+func (s *Summarizer) GroupOutputLines(ctx context.Context, search Search) (api.Messages, error) {
 	// This value is replaced once the oldest run is known.
 	groups := newOutputLineGrouper(&search, nil, s.Now.UnixMilli())
 	var pattern *grep.Pattern
@@ -58,7 +58,7 @@ func (s *Summarizer) groupMatchingLines(
 ) (api.SearchEnd, error) {
 	scanner := runOutputScanner[runLineGroups]{
 		includesReasons: true,
-		onLine: func(m *runLineGroups, r *saltpeter.Run, t *saltpeter.Target, line *grep.Line) bool {
+		onLine: func(m *runLineGroups, r *saltpeter.Run, t *saltpeter.Target, line *grep.MatchedLine) bool {
 			return groups.addLine(m, newMatchingLine(r, t, line, pattern))
 		},
 		onRun:     func(r *saltpeter.Run, m *runLineGroups) bool { groups.addRun(r, m); return true },
@@ -164,8 +164,8 @@ type outputLineGrouper struct {
 	byKey          map[string]*outputLineGroup
 	machines, jobs nameInterner
 	allMachines    bitSet
-	missing        api.MissingOutput // runs whose last lines are no longer stored
-	parsed         failure.Message   // reused to avoid allocations
+	missing        api.MissingOutput  // runs whose last lines are no longer stored
+	parsed         failure.ParsedLine // reused to avoid allocations
 }
 
 type outputLineGroup struct {

@@ -17,18 +17,18 @@ type mergeableLineGroup[G any] interface {
 // mergeLinesSplitByHostname merges groups of lines that were split only by the masking of machine names.
 //
 // Suppose that all machines print "cannot reach db1". Each machine's own name is masked before comparing, so db1's line
-// lands in a separate group. This function joins the two groups. See [failure.Group.Reparse].
+// lands in a separate group. This function joins the two groups. See [failure.Group.ReparseMachineNameAsText].
 func mergeLinesSplitByHostname[G mergeableLineGroup[G]](byKey map[string]G) {
 	if len(byKey) < 2 {
 		return
 	}
 	var into G
-	findGroup := func(m *failure.Message) (found bool) {
+	findGroup := func(m *failure.ParsedLine) (found bool) {
 		into, found = byKey[string(m.Key)]
 		return found
 	}
 	for key, group := range byKey {
-		if group.similarLines().Reparse(findGroup) {
+		if group.similarLines().ReparseMachineNameAsText(findGroup) {
 			delete(byKey, key)
 			into.merge(group)
 		}

@@ -26,7 +26,7 @@ func (s *Summarizer) countStartsPerMinute(
 		Skipped: make([]int, size),
 		Planned: make([]int, size),
 	}
-	past, err := s.service.index.Minutes(ctx, now, s.View.Index(),
+	past, err := s.service.index.RunCountsPerMinute(ctx, now, s.View.Index(),
 		func(g string) bool { return group == "" || g == group })
 	if err != nil {
 		return out, err

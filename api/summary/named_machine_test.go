@@ -39,7 +39,7 @@ func TestMessageNamingAFailedMachineIsOneGroupInARun(t *testing.T) {
 		if names, err := s.MachinesInSameGroup(t.Context(), r.ID, "db1", ""); err != nil || len(names) != 3 {
 			t.Errorf("%q: db1 is grouped with %q, %v, want all machines", output, names, err)
 		}
-		messages, err := s.Messages(t.Context(), summary.Search{})
+		messages, err := s.GroupOutputLines(t.Context(), summary.Search{})
 		if m := messages.Items; err != nil || len(m) != 1 || m[0].Machines != 3 || m[0].Runs != 1 || m[0].Text != want {
 			t.Errorf("%q: messages = %+v, %v, want one with %q", output, m, err, want)
 		}
@@ -58,7 +58,7 @@ func TestMessageNamingAFailedMachineIsOneGroupAcrossRuns(t *testing.T) {
 	if g := failed.Groups; err != nil || len(g) != 1 || g[0].Line != line || g[0].Newest.ID != newest.ID {
 		t.Errorf("failed runs = %+v, %v, want one group", g, err)
 	}
-	messages, err := s.Messages(t.Context(), summary.Search{})
+	messages, err := s.GroupOutputLines(t.Context(), summary.Search{})
 	if m := messages.Items; err != nil || len(m) != 1 || m[0].Runs != 3 || m[0].Text != line {
 		t.Errorf("messages = %+v, %v, want one in 3 runs", m, err)
 	}

@@ -110,7 +110,7 @@ func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, e
 			out.RemovedJobs = append(out.RemovedJobs, j.Name)
 		}
 	}
-	err := s.service.index.Fleet(ctx, s.View.Index(), func(m *index.Machine) {
+	err := s.service.index.ForEachMachine(ctx, s.View.Index(), func(m *index.Machine) {
 		if words.Match(m.Name) {
 			machines.add(words.rank(m.Name), m.Name)
 		}

@@ -22,9 +22,9 @@ const (
 	maxSuccessLookback = 200
 )
 
-// NewLines compares a machine's output in a run with the output of the job's previous successful run, and returns the
-// lines that are new. It prefers to compare with a success on the same machine.
-func (s *Summarizer) NewLines(ctx context.Context, run, machine string) (api.NewLines, error) {
+// NewOutputSinceLastSuccess compares a machine's output in a run with the output of the job's previous successful run,
+// and returns the lines that are new. It prefers to compare with a success on the same machine.
+func (s *Summarizer) NewOutputSinceLastSuccess(ctx context.Context, run, machine string) (api.NewLines, error) {
 	out := api.NewLines{Lines: []string{}}
 	r, err := FindRun(s.View, run)
 	if err != nil {
@@ -70,7 +70,7 @@ func (s *Summarizer) NewLines(ctx context.Context, run, machine string) (api.New
 func normalizedLines(tail []byte, t *saltpeter.Target) iter.Seq2[string, string] {
 	text := failure.TrimPartialFirstLine(tail, t.Stored)
 	return func(yield func(line, message string) bool) {
-		var message failure.Message
+		var message failure.ParsedLine
 		for line := range strings.Lines(text) {
 			message.Parse(failure.LastLine(line), t.Machine)
 			if !yield(message.Line, string(message.Key)) {

@@ -97,7 +97,7 @@ type Node interface {
 	Events() Feed
 	// Contact returns this node's name and what it knows about the leader, without blocking. The result is only
 	// informational, and must not be used to make decisions.
-	Contact() Contact
+	Contact() LeaderContact
 	// Status returns the node's status without blocking.
 	Status(ctx context.Context) NodeStatus
 	// Source returns a job's location in this node's own files, such as "file.yaml:12". It returns an empty string if
@@ -105,8 +105,8 @@ type Node interface {
 	Source(job string, definition saltpeter.Digest) string
 }
 
-// Contact describes a node's last contact with a leader.
-type Contact struct {
+// LeaderContact describes a node's last contact with a leader.
+type LeaderContact struct {
 	Name, Leader string        // names of the node and the leader; Leader is empty if unknown
 	Age          time.Duration // time since the last contact with a leader
 	Known        bool          // true if there has been any contact with a leader
@@ -132,7 +132,7 @@ type Output interface {
 	// Size returns the number of bytes stored so far.
 	Size() int64
 	// Gaps returns the positions at which bytes are missing, in order.
-	Gaps() []saltpeter.Gap
+	Gaps() []saltpeter.OutputGap
 	// Final reports whether the output is complete. That requires the target to have a result. The output is still
 	// incomplete if the wrapper that got permission to start has reconnected with the command running.
 	Final() bool

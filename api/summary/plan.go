@@ -83,8 +83,8 @@ type runForecaster struct {
 	truncated      bool
 }
 
-// Plan predicts the runs of the jobs that match filter in the period [from, to).
-func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFilter) (api.Plan, error) {
+// ForecastRuns predicts the runs of the jobs that match filter in the period [from, to).
+func (s *Summarizer) ForecastRuns(ctx context.Context, from, to time.Time, filter JobFilter) (api.Plan, error) {
 	out := api.Plan{
 		From:        api.TimeOf(from),
 		To:          api.TimeOf(to),

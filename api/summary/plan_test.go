@@ -39,7 +39,7 @@ func addDailyJob(
 func mustPlan(t *testing.T, n *apitest.Node, f summary.JobFilter) api.Plan {
 	t.Helper()
 	from := n.Now().Truncate(time.Hour)
-	p, err := newSummarizer(t, n).Plan(t.Context(), from, from.Add(24*time.Hour), f)
+	p, err := newSummarizer(t, n).ForecastRuns(t.Context(), from, from.Add(24*time.Hour), f)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -170,7 +170,7 @@ func (m machineRanker) rank(q RunQuery, limit int) api.MachineRanking {
 //   - The run was stopped before the command started.
 //   - A user requested a machine outside the job's targets, so the name may be a typo.
 func countsAgainstMachine(t *saltpeter.Target) bool {
-	return !failure.WasCanceledBeforeStart(t) && !t.WasOnlyNamed()
+	return !failure.WasCanceledBeforeStart(t) && !t.WasRequestedButUnmatched()
 }
 
 // findFailedMachines calls yield for each failed machine in r. wanted selects the states that count as failed. m.counts

@@ -139,7 +139,7 @@ func (l *lastOutputLineReader) outputContains(t *saltpeter.Target, text string, 
 	carried := 0
 	for off := int64(0); ; {
 		n, err := out.ReadAt(buf[carried:], off)
-		visible := escapes.AppendText(buf[:carried], buf[carried:carried+n])
+		visible := escapes.AppendWithoutEscapes(buf[:carried], buf[carried:carried+n])
 		if strings.Contains(string(visible), text) {
 			return true, true
 		}

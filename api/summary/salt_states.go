@@ -96,7 +96,7 @@ func (s *Summarizer) newSaltStateRunPredicate() func(*saltpeter.Run) bool {
 		}
 		if def, ok := s.View.Definition(r.Digest); ok && def.Function != "" {
 			words, _ := script.SplitWords(def.Function) // the configuration has validated it
-			appliesStates = saltstate.Call(words).AppliesStates()
+			appliesStates = saltstate.CallArgs(words).AppliesStates()
 		}
 		known[r.Digest] = appliesStates
 		return appliesStates
@@ -140,10 +140,10 @@ type saltStateCollector struct {
 // addLine parses one line of output as the result of a Salt state, and adds it to states, which holds the results of
 // the run r. It reports whether that created a new entry in states.
 func (c *saltStateCollector) addLine(
-	states *runSaltStates, r *saltpeter.Run, t *saltpeter.Target, output *grep.Line,
+	states *runSaltStates, r *saltpeter.Run, t *saltpeter.Target, output *grep.MatchedLine,
 ) bool {
 	c.truncated = c.truncated || t.LeftOut > 0
-	line, ok := saltstate.ParseLine(string(output.Text))
+	line, ok := saltstate.ParseSummaryLine(string(output.Text))
 	if !ok {
 		return false
 	}
@@ -158,13 +158,13 @@ func (c *saltStateCollector) addLine(
 
 // addState adds one machine's result for a Salt state to states, which holds the results of one run. It reports whether
 // that created a new entry in states.
-func (c *saltStateCollector) addState(states *runSaltStates, machine string, line saltstate.Line) bool {
+func (c *saltStateCollector) addState(states *runSaltStates, machine string, line saltstate.SummaryLine) bool {
 	key := saltStateKey{strings.ReplaceAll(string(line.Outcome), " ", "-"), line.Function, line.ID}
 	if !c.matchesSearch(key) {
 		return false
 	}
 	if line.Outcome == saltstate.Error {
-		var message failure.Message
+		var message failure.ParsedLine
 		message.Parse(line.Cause, machine)
 		key.id = string(message.Key)
 	}

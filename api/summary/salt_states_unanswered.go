@@ -52,7 +52,7 @@ func (c *saltStateCollector) addMissingStateReportsOfRun(v View, r *saltpeter.Ru
 		mayHaveAnswered := mayLackOutput && exitedNormally
 		if mayHaveStarted && !mayHaveAnswered {
 			c.addState(&states, t.Machine,
-				saltstate.Line{Outcome: saltstate.Error, Cause: describeMissingSaltResponse(&t)})
+				saltstate.SummaryLine{Outcome: saltstate.Error, Cause: describeMissingSaltResponse(&t)})
 		}
 		return false
 	}

@@ -70,7 +70,7 @@ func (s *Summarizer) StreamSearch(
 	}
 	scanner := runOutputScanner[runSearchMatches]{
 		limit: search.Limit, includesReasons: true,
-		onLine: func(m *runSearchMatches, r *saltpeter.Run, t *saltpeter.Target, line *grep.Line) bool {
+		onLine: func(m *runSearchMatches, r *saltpeter.Run, t *saltpeter.Target, line *grep.MatchedLine) bool {
 			return m.add(line, min(search.Lines, MaxFoundLines), func() api.FoundLine {
 				return newMatchingLine(r, t, line, pattern)
 			})
@@ -83,7 +83,9 @@ func (s *Summarizer) StreamSearch(
 	})
 }
 
-func newMatchingLine(r *saltpeter.Run, t *saltpeter.Target, line *grep.Line, pattern *grep.Pattern) api.FoundLine {
+func newMatchingLine(
+	r *saltpeter.Run, t *saltpeter.Target, line *grep.MatchedLine, pattern *grep.Pattern,
+) api.FoundLine {
 	return newFoundLine(r, t, outputStartMillis(r, t)+line.AtMillis, pattern.Excerpt(line.Text, maxLineBytes))
 }
 
@@ -119,7 +121,7 @@ type matchedLineWithSortKey struct {
 
 // add counts a matching line, and reports whether the number of stored lines grew. Only the run's first maxLines
 // matches are stored, ordered by machine and position. format is called to build a line for storage.
-func (m *runSearchMatches) add(line *grep.Line, maxLines int, format func() api.FoundLine) bool {
+func (m *runSearchMatches) add(line *grep.MatchedLine, maxLines int, format func() api.FoundLine) bool {
 	m.count++
 	m.machines.add(int(line.Ref.Target))
 	order := [3]uint64{uint64(line.Ref.Target), line.Order[0], line.Order[1]}

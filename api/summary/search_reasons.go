@@ -71,7 +71,7 @@ func (s *runOutputScanner[T]) searchFailureReasons(limit uint64) (searchedAbove 
 
 func (s *runOutputScanner[T]) searchFailureReasonsOfRun(r *saltpeter.Run) {
 	search := func(t *saltpeter.Target, reason string) {
-		line := grep.Line{Ref: t.Ref, Order: [2]uint64{math.MaxUint64}, Text: []byte(reason)}
+		line := grep.MatchedLine{Ref: t.Ref, Order: [2]uint64{math.MaxUint64}, Text: []byte(reason)}
 		if reason == "" || !s.Match(line.Text) {
 			return
 		}

@@ -83,7 +83,7 @@ type runOutputScanner[T any] struct {
 	// includesReasons makes the scanner treat the recorded reasons for failures as lines of output.
 	includesReasons bool
 	// onLine adds a matching line to a run's result, and reports whether the result grew.
-	onLine func(result *T, r *saltpeter.Run, t *saltpeter.Target, l *grep.Line) (grew bool)
+	onLine func(result *T, r *saltpeter.Run, t *saltpeter.Target, l *grep.MatchedLine) (grew bool)
 	// onRun receives a completed run, and reports whether to continue.
 	onRun func(r *saltpeter.Run, result *T) bool
 	// keepAlive is called whenever the scan yields its worker slot, and reports whether to continue.
@@ -194,7 +194,7 @@ func (s *runOutputScanner[T]) isOutOfTime() bool {
 
 func (s *runOutputScanner[T]) wantsRun(run uint64) bool { return run >= s.floor && !s.rejected[run] }
 
-func (s *runOutputScanner[T]) handleLine(line grep.Line) {
+func (s *runOutputScanner[T]) handleLine(line grep.MatchedLine) {
 	entry := s.getOrAddPendingRun(line.Ref.Run)
 	if entry == nil {
 		return
@@ -216,7 +216,7 @@ func (s *runOutputScanner[T]) handleLine(line grep.Line) {
 	}
 }
 
-func (s *runOutputScanner[T]) addLine(entry *partiallyScannedRun[T], t *saltpeter.Target, line *grep.Line) {
+func (s *runOutputScanner[T]) addLine(entry *partiallyScannedRun[T], t *saltpeter.Target, line *grep.MatchedLine) {
 	grew := boolToInt(s.onLine(&entry.result, entry.run, t, line))
 	entry.hasMatch = true
 	entry.buffered += grew

@@ -57,7 +57,7 @@ func TestSearchCountsMissingOutput(t *testing.T) {
 			t.Errorf("%s: search ends with %+v, %v; want %+v", name, found.SearchEnd, err, want)
 		}
 		for _, text := range []string{"", "giving"} {
-			got, err := summarizer.Messages(t.Context(), summary.Search{RunQuery: tc.query, Text: text})
+			got, err := summarizer.GroupOutputLines(t.Context(), summary.Search{RunQuery: tc.query, Text: text})
 			if err != nil || got.SearchEnd != want || got.Ungrouped != got.UngroupedMissing || len(got.Items) > 1 {
 				t.Errorf("%s: messages for %q are %+v, %v; want the end %+v", name, text, got, err, want)
 			}
@@ -101,7 +101,7 @@ func TestMessagesDistinguishesMissingFromEmptyOutput(t *testing.T) {
 	unmarked := n.AddRun("sync", n.Now().Add(-time.Hour), "loud")
 	n.AddOutputGap(unmarked.Num, 0, 10)
 	n.FinishTarget(unmarked.Num, 0, saltpeter.Failed, 1)
-	got, err := newSearchSummarizer(t, n).Messages(t.Context(), summary.Search{})
+	got, err := newSearchSummarizer(t, n).GroupOutputLines(t.Context(), summary.Search{})
 	if err != nil || len(got.Items) != 1 || got.Items[0].Examples[0].Machine != "silent" {
 		t.Fatalf("messages = %+v, %v, want one, from the silent machine", got, err)
 	}
@@ -148,7 +148,7 @@ func TestMessagesWithFilterReadsHistoryOnce(t *testing.T) {
 		summarizer := newSearchSummarizer(t, &singleFileNode{Node: apitest.New()})
 		history := &longHistoryView{View: summarizer.View, runs: runs}
 		summarizer.View = manualNewestView{history}
-		if _, err := summarizer.Messages(t.Context(), summary.Search{RunQuery: query, Text: text}); err != nil {
+		if _, err := summarizer.GroupOutputLines(t.Context(), summary.Search{RunQuery: query, Text: text}); err != nil {
 			t.Fatal(err)
 		}
 		if history.runsRead > runs+100 {

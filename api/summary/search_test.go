@@ -70,7 +70,7 @@ func TestRunGroupingIgnoresNumbers(t *testing.T) {
 func TestMessagesGroupsFailedMachines(t *testing.T) {
 	n, _ := newNodeWithFailures()
 	summarizer := newSearchSummarizer(t, n)
-	all, err := summarizer.Messages(t.Context(), summary.Search{})
+	all, err := summarizer.GroupOutputLines(t.Context(), summary.Search{})
 	var got []string
 	for _, m := range all.Items {
 		got = append(got,
@@ -82,7 +82,7 @@ func TestMessagesGroupsFailedMachines(t *testing.T) {
 	if err != nil || !slices.Equal(got, want) || !all.Complete || all.Machines != 40 || all.ChartStepMillis != 300_000 {
 		t.Errorf("messages = %q, end %+v, %v, want the complete groups of 40 machines", got, all.SearchEnd, err)
 	}
-	partial, err := summarizer.Messages(t.Context(), summary.Search{
+	partial, err := summarizer.GroupOutputLines(t.Context(), summary.Search{
 		Budget: 1, RunQuery: summary.RunQuery{Machines: []string{"web-1"}},
 	})
 	if err != nil || partial.Complete || partial.Before != 3 || partial.Runs != 1 || len(partial.Items) != 1 ||
@@ -102,7 +102,7 @@ func (n *singleFileNode) Scan(_ context.Context, s *grep.ScanRequest) (int, erro
 	n.scans++
 	for run := s.MinRun; run <= s.MaxRun; run++ {
 		for i := 0; i < n.lines && s.WantsRun(run); i++ {
-			s.OnMatch(grep.Line{
+			s.OnMatch(grep.MatchedLine{
 				Ref: saltpeter.TargetRef{Run: run}, Order: [2]uint64{0, uint64(i)}, Text: fmt.Append(nil, "line ", i),
 			})
 		}

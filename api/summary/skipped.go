@@ -194,7 +194,7 @@ func SkipOf(s *saltpeter.Skip) api.Skip {
 		PlannedStart: s.PlannedStart,
 	}
 	if s.Reason == saltpeter.SkipOverlap {
-		out.BlockingRun = s.Blocker()
+		out.BlockingRun = s.BlockingRunID()
 	}
 	return out
 }

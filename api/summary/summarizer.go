@@ -16,7 +16,7 @@ import (
 // Config holds the dependencies of a [Service]. Node, Now and Log are required.
 type Config struct {
 	Node     Node
-	Launcher Matcher // nil if the node starts no jobs
+	Launcher TargetMatcher // nil if the node starts no jobs
 	// Touched tracks which runs have changed. If it is nil, all cached summaries are rebuilt after every change.
 	Touched *index.ChangeTracker
 	Now     func() time.Time
@@ -65,8 +65,8 @@ func (s *Service) RefreshIndex(ctx context.Context) error {
 	return s.index.RefreshLoop(ctx)
 }
 
-// Matcher resolves a target expression to machines, by asking the launcher (such as Salt).
-type Matcher interface {
+// TargetMatcher resolves a target expression to machines, by asking the launcher (such as Salt).
+type TargetMatcher interface {
 	Match(ctx context.Context, kind string, targets []string, ping bool) (api.Matched, error)
 }
 

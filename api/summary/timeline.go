@@ -54,7 +54,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 		jobs = append(jobs, j)
 	}
 	jobs = append(jobs, s.removedJobsWithStartsBetween(filter.Group, from, to)...)
-	out.HistoryFrom = HistoryStartAfter(s.View, &RunQuery{SinceMillis: from.UnixMilli()})
+	out.HistoryFrom = HistoryStartIfTruncated(s.View, &RunQuery{SinceMillis: from.UnixMilli()})
 	jobs = slices.DeleteFunc(jobs, func(j *jobWithHistory) bool { return !matchesQuery(j) })
 	blocked := &skippedRunCounts{}
 	lanes, cutAt := s.collectTimelineHistories(ctx, jobs, blocked, from, to)

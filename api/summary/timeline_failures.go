@@ -30,7 +30,7 @@ func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainFailureCause {
 	if cause, ok := l.service.tails.mainCauses.Get(key); ok {
 		return cause
 	}
-	var tally failure.Tally
+	var tally failure.CauseCounter
 	reads, isReadable := 0, true
 	isFailure := func(state saltpeter.TargetState) bool { return index.IsFailureInRun(r, state) }
 	findTargetsInState(l.view, r.Num, isFailure, func(t saltpeter.Target) bool {
@@ -82,14 +82,14 @@ type runWithCause struct {
 }
 
 // unifyEquivalentCauses makes equivalent causes of failure compare equal across the runs of each job. Without it,
-// "cannot reach db1" would count as a different cause when db1 itself prints it. See [failure.AlignCauses].
+// "cannot reach db1" would count as a different cause when db1 itself prints it. See [failure.UnifyEquivalentCauses].
 func unifyEquivalentCauses(runs []runWithCause) {
 	causesByJob := map[string][]*failure.Cause{}
 	for _, r := range runs {
 		causesByJob[r.run.Job] = append(causesByJob[r.run.Job], r.cause.Cause)
 	}
 	for _, causes := range causesByJob {
-		failure.AlignCauses(causes)
+		failure.UnifyEquivalentCauses(causes)
 	}
 	for i, r := range runs {
 		runs[i].cause.Cause = causesByJob[r.run.Job][0]

@@ -184,7 +184,7 @@ func FindFailingMachines(v View, job string) (run string, machines []string, err
 // readFailureMessages reads the messages of the machines on which the job failed, up to maxMachines of them. Each
 // message comes from the run in which the machine last failed.
 func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineReader, maxMachines int) {
-	var tally, canceled failure.Tally
+	var tally, canceled failure.CauseCounter
 	addTarget := func(t saltpeter.Target) bool {
 		isOldFailure := job.newMachines != nil && !job.newMachines[t.Machine]
 		if !targetFailed(&t) || !job.stillFailsOn(t.Machine) || isOldFailure {
@@ -293,7 +293,7 @@ func (s *Summarizer) groupByCause(candidates []*failingJobAnalysis) []api.Troubl
 
 // unifyEquivalentMessages makes equivalent failure messages compare equal across jobs. Without it, "cannot reach db1"
 // would count as a different message when db1 itself prints it. It looks only at the most frequent message of each
-// ungrouped job. See [failure.AlignCauses].
+// ungrouped job. See [failure.UnifyEquivalentCauses].
 func unifyEquivalentMessages(jobs []*failingJobAnalysis) {
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(job *failingJobAnalysis) bool {
 		return job.grouped || len(job.messages) == 0
@@ -302,7 +302,7 @@ func unifyEquivalentMessages(jobs []*failingJobAnalysis) {
 	for i, job := range jobs {
 		causes[i] = job.messages[0]
 	}
-	failure.AlignCauses(causes)
+	failure.UnifyEquivalentCauses(causes)
 	for i, job := range jobs {
 		job.messages[0] = causes[i]
 	}
@@ -360,7 +360,7 @@ func (s *Summarizer) summarizeFailureGroup(kind, machine string, jobs []*failing
 	problem := api.Trouble{Kind: kind, Machine: machine, Only: machine != "", Since: api.Time(jobs[0].sinceMillis)}
 	if m, n := mostCommonFailureMessage(jobs, machine); m != nil {
 		problem.Line = m.Text()
-		problem.Similar = !m.IsExact()
+		problem.Similar = !m.AllLinesEqual()
 		problem.Saying = n
 	}
 	for _, job := range jobs {

@@ -68,15 +68,15 @@ func (s *Store) apply(cmd fsm.Command) any {
 }
 
 // Propose decodes and applies a command. Like a real cluster, it rejects a command that is too large for a log entry.
-func (s *Store) Propose(_ context.Context, _ cluster.Priority, b []byte) (cluster.Result, error) {
+func (s *Store) Propose(_ context.Context, _ cluster.Priority, b []byte) (cluster.ProposalResult, error) {
 	if len(b) > cluster.MaxCommand {
-		return cluster.Result{}, fmt.Errorf("propose %d bytes: %w", len(b), cluster.ErrTooLarge)
+		return cluster.ProposalResult{}, fmt.Errorf("propose %d bytes: %w", len(b), cluster.ErrTooLarge)
 	}
 	_, cmd, err := fsm.Decode(b)
 	if err != nil {
-		return cluster.Result{}, err
+		return cluster.ProposalResult{}, err
 	}
-	return cluster.Result{Value: s.apply(cmd)}, nil
+	return cluster.ProposalResult{Value: s.apply(cmd)}, nil
 }
 
 // Members returns nil, because a Store has no cluster.

@@ -47,7 +47,7 @@ type Backups struct {
 	Dir    string // directory for temporary files
 	Serves bool   // this node is a working member of a cluster
 	State  *fsm.Store
-	Roster commit.Roster
+	Roster commit.NodeDirectory
 	Peers  *peer.Client
 	Node   Cluster
 	// Applied queries all members concurrently. It returns the last applied index of each member that responds, by node

@@ -48,7 +48,7 @@ func (n *fakeNode) Members() []cluster.Member {
 func newFakeNode(t *testing.T) *fakeNode {
 	t.Helper()
 	n := &fakeNode{Store: apptest.NewStore(t, nil), freeSpace: map[string]uint64{"a": 1 << 30, "b": 1 << 30}}
-	roster := commit.Roster{ID: "a", Name: "n-a", State: n.Store.Store}
+	roster := commit.NodeDirectory{ID: "a", Name: "n-a", State: n.Store.Store}
 	c := &commit.Committer{Roster: roster, Members: n, Proposer: n, Wall: time.Now}
 	n.handlers = peer.NewHandlers(map[peer.LeaderKind]peer.LeaderHandler{
 		peer.CommitCommand: peer.NewLeaderHandler(c.HandleRequest),

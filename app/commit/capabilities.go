@@ -48,8 +48,8 @@ func DecodeVersionInfo(b []byte) (p VersionInfo) {
 	return p
 }
 
-// Record returns a node record for this version and its capabilities, with the given node ID and name.
-func (p VersionInfo) Record(id, name string) fsm.NodeRecord {
+// ToNodeRecord returns a node record for this version and its capabilities, with the given node ID and name.
+func (p VersionInfo) ToNodeRecord(id, name string) fsm.NodeRecord {
 	return fsm.NodeRecord{
 		ID:       id,
 		Name:     name,

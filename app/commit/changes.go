@@ -8,9 +8,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// Changes accumulates changes of the replicated state, so that a separate goroutine can deliver them to the node's
-// components. That way the state machine never waits for a component.
-type Changes struct {
+// StateChangeNotifier accumulates changes of the replicated state, so that a separate goroutine can deliver them to the
+// node's components. That way the state machine never waits for a component.
+type StateChangeNotifier struct {
 	wake chan struct{}
 
 	mu         sync.Mutex // guards the fields below
@@ -19,13 +19,17 @@ type Changes struct {
 	nextEpoch  chan struct{} // closed when the next epoch begins
 }
 
-// NewChanges returns a Changes with nothing pending.
-func NewChanges() *Changes {
-	return &Changes{wake: make(chan struct{}, 1), nextChange: make(chan struct{}), nextEpoch: make(chan struct{})}
+// NewStateChangeNotifier returns a StateChangeNotifier with nothing pending.
+func NewStateChangeNotifier() *StateChangeNotifier {
+	return &StateChangeNotifier{
+		wake:       make(chan struct{}, 1),
+		nextChange: make(chan struct{}),
+		nextEpoch:  make(chan struct{}),
+	}
 }
 
 // Record adds change to the pending changes. Raft's apply goroutine calls it after every entry.
-func (c *Changes) Record(change fsm.Change) {
+func (c *StateChangeNotifier) Record(change fsm.Change) {
 	c.mu.Lock()
 	c.pending.Runs = append(c.pending.Runs, change.Runs...)
 	c.pending.Kills = append(c.pending.Kills, change.Kills...)
@@ -35,9 +39,9 @@ func (c *Changes) Record(change fsm.Change) {
 	sleep.NotifyNonBlocking(c.wake)
 }
 
-// takePending returns and clears the pending changes, and wakes the goroutines that wait on [Changes.Next]. After a
-// restore or recovery, it also wakes those that wait on [Changes.NextEpoch].
-func (c *Changes) takePending() fsm.Change {
+// takePending returns and clears the pending changes, and wakes the goroutines that wait on [StateChangeNotifier.Next].
+// After a restore or recovery, it also wakes those that wait on [StateChangeNotifier.NextEpoch].
+func (c *StateChangeNotifier) takePending() fsm.Change {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	change := c.pending
@@ -53,21 +57,21 @@ func (c *Changes) takePending() fsm.Change {
 
 // NextEpoch returns a channel that is closed when a restore or recovery next starts a new epoch (generation) of the
 // replicated state.
-func (c *Changes) NextEpoch() <-chan struct{} {
+func (c *StateChangeNotifier) NextEpoch() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.nextEpoch
 }
 
 // Next returns a channel that is closed on the next change of the replicated state.
-func (c *Changes) Next() <-chan struct{} {
+func (c *StateChangeNotifier) Next() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.nextChange
 }
 
 // Deliver calls notify with all changes until ctx is done. Changes that arrive close together are merged into one call.
-func (c *Changes) Deliver(ctx context.Context, notify func(fsm.Change)) error {
+func (c *StateChangeNotifier) Deliver(ctx context.Context, notify func(fsm.Change)) error {
 	for {
 		select {
 		case <-ctx.Done():

@@ -14,7 +14,7 @@ import (
 
 // Proposer proposes an encoded command to the Raft log. cluster.Node implements it.
 type Proposer interface {
-	Propose(ctx context.Context, prio cluster.Priority, cmd []byte) (cluster.Result, error)
+	Propose(ctx context.Context, prio cluster.Priority, cmd []byte) (cluster.ProposalResult, error)
 }
 
 // Members gives access to the cluster's member list. Its HoldMembers method keeps new members from joining while a
@@ -29,7 +29,7 @@ const retryDelay = 50 * time.Millisecond
 
 // Committer commits commands to the replicated state. It works only while this node is the leader.
 type Committer struct {
-	Roster   Roster
+	Roster   NodeDirectory
 	Members  Members
 	Proposer Proposer
 	Wall     func() time.Time

@@ -44,10 +44,10 @@ func TestSplitKeepsOrderAndSizeLimit(t *testing.T) {
 // scriptedProposer is a Proposer that returns the listed errors in order.
 type scriptedProposer []error
 
-func (p *scriptedProposer) Propose(context.Context, cluster.Priority, []byte) (cluster.Result, error) {
+func (p *scriptedProposer) Propose(context.Context, cluster.Priority, []byte) (cluster.ProposalResult, error) {
 	err := (*p)[0]
 	*p = (*p)[1:]
-	return cluster.Result{}, err
+	return cluster.ProposalResult{}, err
 }
 
 // If the first attempt may have been committed, the error must still report an unknown outcome, however the retry
@@ -74,7 +74,7 @@ func TestProposeKeepsUnknownOutcomeAfterRetry(t *testing.T) {
 // The encoding between nodes must not change. It is an array of the actor, the command's code and the command.
 func TestRequestWireFormat(t *testing.T) {
 	actor, cmd := saltpeter.Actor{Name: "ann"}, &fsm.LiftWindow{Scope: saltpeter.ScopeJob, Name: "j"}
-	b, err := cbor.Marshal(Request{actor: actor, command: cmd})
+	b, err := cbor.Marshal(ProposeRequest{actor: actor, command: cmd})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,8 +82,9 @@ func TestRequestWireFormat(t *testing.T) {
 	if err := cbor.Unmarshal(b, &fields); err != nil || len(fields) != 3 {
 		t.Fatalf("encoded request has %d fields, error %v, want 3", len(fields), err)
 	}
-	var got Request
-	if err := cbor.Unmarshal(b, &got); err != nil || !reflect.DeepEqual(got, Request{actor: actor, command: cmd}) {
+	var got ProposeRequest
+	if err := cbor.Unmarshal(b, &got); err != nil ||
+		!reflect.DeepEqual(got, ProposeRequest{actor: actor, command: cmd}) {
 		t.Errorf("decoded request = %+v, %v, want the original", got, err)
 	}
 	newer, err := cbor.Marshal(wireRequest{By: actor, Code: 250, Body: fields[2]})

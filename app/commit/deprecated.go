@@ -11,10 +11,10 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// Note is the former name of [Changes.Record].
+// Note is the former name of [StateChangeNotifier.Record].
 //
-// Deprecated: Use [Changes.Record].
-func (c *Changes) Note(change fsm.Change) {
+// Deprecated: Use [StateChangeNotifier.Record].
+func (c *StateChangeNotifier) Note(change fsm.Change) {
 	c.Record(change)
 }
 
@@ -98,14 +98,14 @@ func AtLeaderAgain[Result any](
 // Answer is the former name of [Committer.HandleRequest].
 //
 // Deprecated: Use [Committer.HandleRequest].
-func (c *Committer) Answer(ctx context.Context, req Request) (any, error) {
+func (c *Committer) Answer(ctx context.Context, req ProposeRequest) (any, error) {
 	return c.HandleRequest(ctx, req)
 }
 
-// About is the former name of [Roster.Lookup].
+// About is the former name of [NodeDirectory.Lookup].
 //
-// Deprecated: Use [Roster.Lookup].
-func (r Roster) About(id string) fsm.NodeRecord {
+// Deprecated: Use [NodeDirectory.Lookup].
+func (r NodeDirectory) About(id string) fsm.NodeRecord {
 	return r.Lookup(id)
 }
 
@@ -142,4 +142,40 @@ func (l *Leadership) BeginRulesOf(ctx context.Context, files *config.Result) err
 // Deprecated: Use [Leadership.UpgradeToNewestRules].
 func (l *Leadership) BeginNewestRules(ctx context.Context) error {
 	return l.UpgradeToNewestRules(ctx)
+}
+
+// Roster is the former name of [NodeDirectory].
+//
+// Deprecated: Use [NodeDirectory].
+type Roster = NodeDirectory
+
+// Changes is the former name of [StateChangeNotifier].
+//
+// Deprecated: Use [StateChangeNotifier].
+type Changes = StateChangeNotifier
+
+// NewChanges is the former name of [NewStateChangeNotifier].
+//
+// Deprecated: Use [NewStateChangeNotifier].
+func NewChanges() *StateChangeNotifier {
+	return NewStateChangeNotifier()
+}
+
+// Request is the former name of [ProposeRequest].
+//
+// Deprecated: Use [ProposeRequest].
+type Request = ProposeRequest
+
+// Env is the former name of [Leadership.Envelope].
+//
+// Deprecated: Use [Leadership.Envelope].
+func (l *Leadership) Env() fsm.Envelope {
+	return l.Envelope()
+}
+
+// Record is the former name of [VersionInfo.ToNodeRecord].
+//
+// Deprecated: Use [VersionInfo.ToNodeRecord].
+func (p VersionInfo) Record(id, name string) fsm.NodeRecord {
+	return p.ToNodeRecord(id, name)
 }

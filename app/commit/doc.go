@@ -7,6 +7,6 @@
 // are not. A command that is new in this version is rejected with [ErrTooOld] until all members support it, because an
 // older member would halt on it.
 //
-// [Changes] notifies the node's components of applied changes. The package starts goroutines only to propose claims
-// concurrently, and waits for them.
+// [StateChangeNotifier] notifies the node's components of applied changes. The package starts goroutines only to
+// propose claims concurrently, and waits for them.
 package commit

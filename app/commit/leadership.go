@@ -33,13 +33,13 @@ func (c *Committer) Leadership(term uint64) *Leadership { return &Leadership{c, 
 // Term returns the Raft term of this leadership.
 func (l *Leadership) Term() uint64 { return l.term }
 
-// Env returns the envelope (metadata) for the commands of this leader term.
-func (l *Leadership) Env() fsm.Envelope { return l.committer.LeaderEnvelope(l.term) }
+// Envelope returns the envelope (metadata) for the commands of this leader term.
+func (l *Leadership) Envelope() fsm.Envelope { return l.committer.LeaderEnvelope(l.term) }
 
 // Propose commits cmd, unless a later leader has taken over. It returns scheduler.ErrNotLeading if this node is no
 // longer the leader.
 func (l *Leadership) Propose(ctx context.Context, prio cluster.Priority, cmd fsm.Command) (any, error) {
-	result, err := l.committer.Propose(ctx, prio, l.Env(), cmd)
+	result, err := l.committer.Propose(ctx, prio, l.Envelope(), cmd)
 	if errors.Is(err, cluster.ErrNotLeader) {
 		return nil, scheduler.ErrNotLeading
 	}
@@ -64,7 +64,7 @@ func (l *Leadership) Claim(ctx context.Context, claims []saltpeter.Claim) ([]sal
 	proposePart := func(ctx context.Context, i int) error {
 		result, err := l.Propose(ctx, cluster.High, &fsm.ClaimRuns{Claims: parts[i]})
 		if err == nil {
-			results[i] = result.(fsm.Claimed).Results
+			results[i] = result.(fsm.ClaimRunsResult).Results
 			if onClaimed := l.committer.Claimed; onClaimed != nil {
 				onClaimed(l.committer.Wall().UnixMilli(), parts[i], results[i])
 			}

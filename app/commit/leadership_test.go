@@ -18,7 +18,7 @@ import (
 )
 
 func newTestCommitter(store *apptest.Store, p Proposer) *Committer {
-	return &Committer{Roster: Roster{State: store.Store}, Members: store, Proposer: p, Wall: time.Now}
+	return &Committer{Roster: NodeDirectory{State: store.Store}, Members: store, Proposer: p, Wall: time.Now}
 }
 
 // reversingProposer commits concurrent proposals in reverse order, which a real cluster may also do.
@@ -31,7 +31,9 @@ type reversingProposer struct {
 	maxInFlight int
 }
 
-func (p *reversingProposer) Propose(ctx context.Context, prio cluster.Priority, b []byte) (cluster.Result, error) {
+func (p *reversingProposer) Propose(
+	ctx context.Context, prio cluster.Priority, b []byte,
+) (cluster.ProposalResult, error) {
 	p.mu.Lock()
 	p.proposals++
 	p.inFlight++

@@ -2,14 +2,15 @@ package commit
 
 import "github.com/syscollective/saltpeter/fsm"
 
-// Roster looks up the records that nodes have published about themselves, in this node's copy of the replicated state.
-type Roster struct {
+// NodeDirectory looks up the records that nodes have published about themselves, in this node's copy of the replicated
+// state.
+type NodeDirectory struct {
 	ID, Name string // of this node
 	State    *fsm.Store
 }
 
 // Lookup returns the record of the node with the given ID, or the zero record if the node is unknown.
-func (r Roster) Lookup(id string) fsm.NodeRecord {
+func (r NodeDirectory) Lookup(id string) fsm.NodeRecord {
 	for _, n := range r.State.View().Nodes() {
 		if n.ID == id {
 			return n
@@ -19,7 +20,7 @@ func (r Roster) Lookup(id string) fsm.NodeRecord {
 }
 
 // NameOf returns the name of the node with the given ID, or "" if the node is unknown.
-func (r Roster) NameOf(id string) string {
+func (r NodeDirectory) NameOf(id string) string {
 	if id == r.ID {
 		return r.Name
 	}

@@ -13,14 +13,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 )
 
-// Request asks the leader to commit a command on behalf of a user or another node. The leader assigns the timestamp.
-type Request struct {
+// ProposeRequest asks the leader to commit a command on behalf of a user or another node. The leader assigns the
+// timestamp.
+type ProposeRequest struct {
 	actor       saltpeter.Actor
 	command     fsm.Command
 	unknownCode fsm.Code // set instead of command if this version does not support the command
 }
 
-// wireRequest is the encoding of a Request between nodes.
+// wireRequest is the encoding of a ProposeRequest between nodes.
 type wireRequest struct {
 	_    struct{} `cbor:",toarray"`
 	By   saltpeter.Actor
@@ -29,7 +30,7 @@ type wireRequest struct {
 }
 
 // MarshalCBOR implements cbor.Marshaler.
-func (r Request) MarshalCBOR() ([]byte, error) {
+func (r ProposeRequest) MarshalCBOR() ([]byte, error) {
 	body, err := cbor.Marshal(r.command)
 	if err != nil {
 		return nil, err
@@ -38,17 +39,17 @@ func (r Request) MarshalCBOR() ([]byte, error) {
 }
 
 // UnmarshalCBOR implements cbor.Unmarshaler.
-func (r *Request) UnmarshalCBOR(b []byte) error {
+func (r *ProposeRequest) UnmarshalCBOR(b []byte) error {
 	var wire wireRequest
 	if err := cbor.Unmarshal(b, &wire); err != nil {
 		return err
 	}
 	cmd, err := fsm.DecodeBody(wire.Code, wire.Body)
 	if errors.Is(err, fsm.ErrUnknownCommand) {
-		*r = Request{actor: wire.By, unknownCode: wire.Code}
+		*r = ProposeRequest{actor: wire.By, unknownCode: wire.Code}
 		return nil
 	}
-	*r = Request{actor: wire.By, command: cmd}
+	*r = ProposeRequest{actor: wire.By, command: cmd}
 	return err
 }
 
@@ -70,11 +71,11 @@ func ProposeViaLeaderWithRetryFlag[Result any](
 	if err := requestFSMRulesUpgrade(ctx, c, actor, cmd); err != nil {
 		return res, false, err
 	}
-	return peer.AskLeaderWithRetry[Result](ctx, c, peer.CommitCommand, Request{actor: actor, command: cmd})
+	return peer.AskLeaderWithRetry[Result](ctx, c, peer.CommitCommand, ProposeRequest{actor: actor, command: cmd})
 }
 
-// HandleRequest handles a Request on the leader. It commits the command and returns the state machine's result.
-func (c *Committer) HandleRequest(ctx context.Context, req Request) (any, error) {
+// HandleRequest handles a ProposeRequest on the leader. It commits the command and returns the state machine's result.
+func (c *Committer) HandleRequest(ctx context.Context, req ProposeRequest) (any, error) {
 	cmd := req.command
 	if cmd == nil {
 		return nil, newTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(req.unknownCode))

@@ -37,7 +37,7 @@ func (l *Leadership) ApplyConfig(ctx context.Context, c scheduler.PendingConfig,
 
 // applyRevision commits any job definitions that are still missing, and then commits the revision in parts.
 func (l *Leadership) applyRevision(ctx context.Context, rev *Revision, now time.Time) error {
-	env := l.Env()
+	env := l.Envelope()
 	env.Millis = now.UnixMilli()
 	env.Actor = l.committer.Roster.Name
 	digests, err := l.PutDefinitions(ctx, env, rev.Files.Jobs)

@@ -78,11 +78,11 @@ func (l *Leadership) UpgradeToNewestRules(ctx context.Context) error {
 // settings in the given files. If a member is too old for that, the error wraps ErrTooOld.
 func (l *Leadership) UpgradeRulesForConfig(ctx context.Context, files *config.Result) error {
 	for _, j := range files.Jobs {
-		if err := l.committer.upgradeFSMRulesIfNeeded(ctx, l.Env(), j); err != nil {
+		if err := l.committer.upgradeFSMRulesIfNeeded(ctx, l.Envelope(), j); err != nil {
 			return fmt.Errorf("job %s: %w", j.Name, err)
 		}
 	}
-	if err := l.committer.upgradeFSMRulesIfNeeded(ctx, l.Env(), &files.Settings); err != nil {
+	if err := l.committer.upgradeFSMRulesIfNeeded(ctx, l.Envelope(), &files.Settings); err != nil {
 		return fmt.Errorf("saltpeter_config: %w", err)
 	}
 	return nil

@@ -32,7 +32,7 @@ func (p twoMembers) HoldMembers(_ context.Context, f func([]cluster.Member) erro
 func TestNewFeaturesRequireSupportOnAllMembers(t *testing.T) {
 	store := apptest.NewStore(t, nil)
 	c := &Committer{
-		Roster:   Roster{ID: "1", Name: "sp-1", State: store.Store},
+		Roster:   NodeDirectory{ID: "1", Name: "sp-1", State: store.Store},
 		Members:  twoMembers{},
 		Proposer: store,
 		Wall:     time.Now,
@@ -89,7 +89,7 @@ func TestNewFeaturesRequireSupportOnAllMembers(t *testing.T) {
 func TestRetryAndNotifyKeysRequireSupportOnAllMembers(t *testing.T) {
 	store := apptest.NewStore(t, nil)
 	leadership := (&Committer{
-		Roster:   Roster{ID: "1", Name: "sp-1", State: store.Store},
+		Roster:   NodeDirectory{ID: "1", Name: "sp-1", State: store.Store},
 		Members:  twoMembers{},
 		Proposer: store,
 		Wall:     time.Now,
@@ -155,7 +155,7 @@ func assertKeyRejected(t *testing.T, leadership *Leadership, feature, section, k
 func TestRules3KeysRequireSupportOnAllMembers(t *testing.T) {
 	store := apptest.NewStore(t, nil)
 	leadership := (&Committer{
-		Roster:   Roster{ID: "1", Name: "sp-1", State: store.Store},
+		Roster:   NodeDirectory{ID: "1", Name: "sp-1", State: store.Store},
 		Members:  twoMembers{},
 		Proposer: store,
 		Wall:     time.Now,

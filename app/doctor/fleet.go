@@ -54,7 +54,7 @@ func (d *Doctor) listMachines(ctx context.Context) (machines []string, err error
 	if settings.Launcher == saltpeter.LauncherLocal {
 		return slices.Sorted(slices.Values(salt.LocalMachines(settings))), nil
 	}
-	matches, _, err := d.Salt.Client.MatchMinions(ctx, saltclient.Expression{Type: "glob", Text: []string{"*"}})
+	matches, _, err := d.Salt.Client.MatchMinions(ctx, saltclient.TargetExpression{Type: "glob", Text: []string{"*"}})
 	for _, match := range matches {
 		machines = append(machines, match.Machine)
 	}

@@ -32,7 +32,7 @@ type EventForwarder struct {
 	Node    string // this node's name
 	State   *fsm.Store
 	Feed    sinks.RecordFeed
-	Outputs sinks.Outputs
+	Outputs sinks.OutputStore
 	// Page returns the URL of a page in the web UI: the run's page if a run is given, else the job's page if a job is
 	// given, else the home page. It returns "" if users can't reach the web UI.
 	Page func(job, run string) string
@@ -126,7 +126,7 @@ func (c feedCursorStore) Move(ctx context.Context, r saltpeter.FeedReader) error
 	return err
 }
 
-// runHistoryForIndexing implements search.History for the runs that are still in the replicated state.
+// runHistoryForIndexing implements search.RunHistory for the runs that are still in the replicated state.
 type runHistoryForIndexing struct{ state *fsm.Store }
 
 func (h runHistoryForIndexing) Took(e *saltpeter.Event) (cause string, elapsed time.Duration) {

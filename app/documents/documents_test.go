@@ -100,9 +100,9 @@ func TestLeadFollowsDestinationChanges(t *testing.T) {
 	w := &EventForwarder{
 		Cluster: "c",
 		State:   store.Store,
-		Feed:    pollingFeed{output.NewFeed(store.Store, commit.NewChanges())},
+		Feed:    pollingFeed{output.NewFeed(store.Store, commit.NewStateChangeNotifier())},
 		Log:     slog.New(slog.DiscardHandler),
-		Outputs: output.NewStore(store.Store, nil, commit.NewChanges()),
+		Outputs: output.NewStore(store.Store, nil, commit.NewStateChangeNotifier()),
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)

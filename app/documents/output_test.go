@@ -89,9 +89,9 @@ func newPollingForwarder(store *apptest.Store) *EventForwarder {
 		Cluster: "c",
 		Node:    "n",
 		State:   store.Store,
-		Feed:    pollingFeed{output.NewFeed(store.Store, commit.NewChanges())},
+		Feed:    pollingFeed{output.NewFeed(store.Store, commit.NewStateChangeNotifier())},
 		Log:     slog.New(slog.DiscardHandler),
-		Outputs: output.NewStore(store.Store, nil, commit.NewChanges()),
+		Outputs: output.NewStore(store.Store, nil, commit.NewStateChangeNotifier()),
 		Page:    func(string, string) string { return "" },
 	}
 }

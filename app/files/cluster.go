@@ -16,7 +16,7 @@ import (
 type ClusterLeadership struct {
 	*commit.Leadership
 	Members func() []cluster.Member
-	Roster  commit.Roster
+	Roster  commit.NodeDirectory
 	// Self returns this node's current node record.
 	Self      func() fsm.NodeRecord
 	Scheduler *scheduler.Scheduler
@@ -71,7 +71,7 @@ func (c ClusterLeadership) Activate(
 	if err := c.UpgradeRulesForConfig(ctx, files); err != nil {
 		return err
 	}
-	if _, err := c.PutDefinitions(ctx, c.Env(), files.Jobs); err != nil {
+	if _, err := c.PutDefinitions(ctx, c.Envelope(), files.Jobs); err != nil {
 		return err
 	}
 	if !c.Roster.State.View().RulesActive(fsm.CodeRules2) {

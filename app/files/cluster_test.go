@@ -16,12 +16,12 @@ import (
 func TestActivateStoresDefinitionsFirst(t *testing.T) {
 	store := apptest.NewStore(t, nil)
 	committer := &commit.Committer{
-		Roster: commit.Roster{State: store.Store}, Members: store, Proposer: store, Wall: time.Now,
+		Roster: commit.NodeDirectory{State: store.Store}, Members: store, Proposer: store, Wall: time.Now,
 	}
 	job := apptest.NewJob("j")
 	leader := ClusterLeadership{
 		Leadership: committer.Leadership(1),
-		Roster:     commit.Roster{State: store.Store},
+		Roster:     commit.NodeDirectory{State: store.Store},
 		Scheduler:  scheduler.New(scheduler.Options{}),
 	}
 	err := leader.Activate(t.Context(), &config.Result{Jobs: []*saltpeter.Job{job}}, 0, "")

@@ -65,3 +65,10 @@ type Cluster = ClusterLeadership
 //
 // Deprecated: Use [MembersWithSameFiles].
 type Holders = MembersWithSameFiles
+
+// Source is the former name of [Files.JobLocation].
+//
+// Deprecated: Use [Files.JobLocation].
+func (f *Files) Source(job string, definition saltpeter.Digest) string {
+	return f.JobLocation(job, definition)
+}

@@ -143,7 +143,7 @@ func (f *Files) setLatestFiles(r *config.Result) {
 		f.saveSettings(&r.Settings)
 	}
 	f.stateMu.Unlock()
-	r.Settings = f.node.Override(r.Settings)
+	r.Settings = f.node.ApplySearchOverrides(r.Settings)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.latest = r
@@ -175,9 +175,9 @@ func (f *Files) Digest() string {
 	return r.Digest
 }
 
-// Source returns the location of a job's definition in the files. It returns "" if the files don't contain the job, or
-// contain a different definition of it.
-func (f *Files) Source(job string, definition saltpeter.Digest) string {
+// JobLocation returns the location of a job's definition in the files. It returns "" if the files don't contain the
+// job, or contain a different definition of it.
+func (f *Files) JobLocation(job string, definition saltpeter.Digest) string {
 	r, _ := f.latestFiles()
 	for _, j := range r.Jobs {
 		if j.Name != job {

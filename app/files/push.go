@@ -90,7 +90,7 @@ func (f *Files) parsePushedFiles(pushed []api.ConfigFile) *config.Result {
 	}
 	result := config.Parse(list)
 	result.Problems = slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool { return p.Python })
-	result.Settings = f.node.Override(result.Settings)
+	result.Settings = f.node.ApplySearchOverrides(result.Settings)
 	return result
 }
 
@@ -130,7 +130,7 @@ func (p Pusher) Reload(ctx context.Context, req ReloadRequest) (api.FilesRead, e
 
 // estimateHistoryDeletion estimates how much stored history the settings would delete if they became active now.
 func estimateHistoryDeletion(view *fsm.View, settings saltpeter.Settings) api.Deletion {
-	return api.Deletion(view.WouldDelete(settings, time.Now().Add(settings.DeletionDelay()).UnixMilli()))
+	return api.Deletion(view.EstimateDeletion(settings, time.Now().Add(settings.DeletionDelay()).UnixMilli()))
 }
 
 // changedConfigKeys returns which configuration keys were edited, by job name, with one more entry for the settings. If

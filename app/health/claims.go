@@ -20,15 +20,15 @@ type ClaimStats struct {
 	lagMillis   []int64    // oldest first
 }
 
-// Begin records that this node became the leader, and resets the statistics.
-func (c *ClaimStats) Begin() {
+// BeginLeaderTerm records that this node became the leader, and resets the statistics.
+func (c *ClaimStats) BeginLeaderTerm() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leaderSince, c.lagMillis = time.Now(), nil
 }
 
-// End records that this node is no longer the leader.
-func (c *ClaimStats) End() {
+// EndLeaderTerm records that this node is no longer the leader.
+func (c *ClaimStats) EndLeaderTerm() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leaderSince = time.Time{}

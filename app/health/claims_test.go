@@ -14,7 +14,7 @@ func TestClaimLagStats(t *testing.T) {
 		if _, _, _, isLeader := stats.Stats(); isLeader {
 			t.Error("isLeader = true before leadership began")
 		}
-		stats.Begin()
+		stats.BeginLeaderTerm()
 		claim := func(lag int64, run uint64) {
 			stats.Record(50_000+lag, []saltpeter.Claim{{Tick: 50}}, []saltpeter.ClaimResult{{Run: run}})
 		}
@@ -35,11 +35,11 @@ func TestClaimLagStats(t *testing.T) {
 		if _, n, p99, _ := stats.Stats(); n != maxClaimSamples || p99 != 7 {
 			t.Errorf("got %d claims, p99 %d, want maxClaimSamples and 7", n, p99)
 		}
-		stats.End()
+		stats.EndLeaderTerm()
 		if _, _, _, isLeader := stats.Stats(); isLeader {
 			t.Error("isLeader = true after leadership ended")
 		}
-		stats.Begin()
+		stats.BeginLeaderTerm()
 		if _, n, _, _ := stats.Stats(); n != 0 {
 			t.Errorf("got %d claims from the previous leadership, want 0", n)
 		}

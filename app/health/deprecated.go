@@ -6,6 +6,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 )
 
@@ -177,4 +178,25 @@ func (r NodeReportExchange) Hosts(ctx context.Context, members []cluster.Member)
 // Deprecated: Use [NodeReportExchange.QueryAppliedIndexes].
 func (r NodeReportExchange) Applied(ctx context.Context) map[string]uint64 {
 	return r.QueryAppliedIndexes(ctx)
+}
+
+// Begin is the former name of [ClaimStats.BeginLeaderTerm].
+//
+// Deprecated: Use [ClaimStats.BeginLeaderTerm].
+func (c *ClaimStats) Begin() {
+	c.BeginLeaderTerm()
+}
+
+// End is the former name of [ClaimStats.EndLeaderTerm].
+//
+// Deprecated: Use [ClaimStats.EndLeaderTerm].
+func (c *ClaimStats) End() {
+	c.EndLeaderTerm()
+}
+
+// NewReports is the former name of [NewNodeReportExchange].
+//
+// Deprecated: Use [NewNodeReportExchange].
+func NewReports(peers *peer.Client, node Cluster, wall func() time.Time) NodeReportExchange {
+	return NewNodeReportExchange(peers, node, wall)
 }

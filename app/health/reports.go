@@ -27,8 +27,9 @@ type NodeReportExchange struct {
 	applied *appliedIndexCache
 }
 
-// NewReports returns the NodeReportExchange for a node. The wall function returns the node's wall clock time.
-func NewReports(peers *peer.Client, node Cluster, wall func() time.Time) NodeReportExchange {
+// NewNodeReportExchange returns the NodeReportExchange for a node. The wall function returns the node's wall clock
+// time.
+func NewNodeReportExchange(peers *peer.Client, node Cluster, wall func() time.Time) NodeReportExchange {
 	return NodeReportExchange{
 		peers: peers, node: node, wall: wall, applied: &appliedIndexCache{byNodeID: map[string]uint64{}},
 	}

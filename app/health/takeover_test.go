@@ -77,9 +77,9 @@ func TestClockCheckAtTakeover(t *testing.T) {
 				fake := tt.fakeCluster
 				fake.newLeader, fake.start = "", time.Now()
 				peers := peer.NewClient(&fake, func() error { return nil })
-				roster := commit.Roster{ID: "a", State: apptest.NewStore(t, nil).Store}
+				roster := commit.NodeDirectory{ID: "a", State: apptest.NewStore(t, nil).Store}
 				clocks := &ClockSkewMonitor{
-					Voters: Voters{Reports: NewReports(peers, &fake, time.Now), Roster: roster},
+					Voters: Voters{Reports: NewNodeReportExchange(peers, &fake, time.Now), Roster: roster},
 					Log:    slog.New(slog.DiscardHandler),
 				}
 				transferred := clocks.TransferIfSkewed(t.Context())

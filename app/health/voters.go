@@ -13,7 +13,7 @@ import (
 // Voters provides access to the other voting members, to which a leader can transfer leadership.
 type Voters struct {
 	Reports NodeReportExchange
-	Roster  commit.Roster
+	Roster  commit.NodeDirectory
 }
 
 func (v Voters) otherVoters() []cluster.Member {

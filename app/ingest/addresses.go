@@ -19,7 +19,7 @@ const announceInterval = 2 * time.Second
 
 // Gateways provides the gateway URLs that wrappers can dial.
 type Gateways struct {
-	Roster  commit.Roster
+	Roster  commit.NodeDirectory
 	Members func() []cluster.Member
 	// Own is the URL of this node's gateway (see GatewayURL), or empty if it has none. It must be set before any method
 	// is called.

@@ -104,7 +104,7 @@ func (k *LaunchKeys) CheckKeyFile(ctx context.Context) error {
 
 // checkKeyringHasNeededKeys returns an error if the keyring lacks a key that any run still needs.
 func (k *LaunchKeys) checkKeyringHasNeededKeys() error {
-	for key, runs := range k.State.View().KeysInUse(k.Wall().UnixMilli()) {
+	for key, runs := range k.State.View().RunsByLaunchKey(k.Wall().UnixMilli()) {
 		if k.Keyring.HasKey(key) { // HasKey also returns true for the empty key
 			continue
 		}

@@ -58,13 +58,13 @@ func NewLeader(options Options) *Leader {
 func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
 	l.options.Launched(info)
 	view := l.options.State.View()
-	targets := view.LaunchedOn(info.Launch, info.Machine)
+	targets := view.TargetsOfLaunchOnMachine(info.Launch, info.Machine)
 	if len(targets) == 0 {
 		if err := l.sharedBarrier(ctx); err != nil {
 			return nil, err
 		}
 		view = l.options.State.View()
-		targets = view.LaunchedOn(info.Launch, info.Machine)
+		targets = view.TargetsOfLaunchOnMachine(info.Launch, info.Machine)
 		if len(targets) == 0 {
 			return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no launch %s for machine %q",
 				info.Launch, info.Machine)
@@ -87,7 +87,7 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 			Lockfile:     job.Lockfile,
 			AllowOverlap: job.AllowOverlap,
 			State:        target.State,
-			Heartbeat:    run.Heartbeat(),
+			Heartbeat:    run.HeartbeatInterval(),
 			StartWindow:  delay + view.Settings().StartWindow,
 			After:        delay,
 		})
@@ -222,7 +222,7 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef) *saltpeter.CommandSpe
 		WaitForChildren: job.WaitForChildren,
 		LogDir:          job.WrapperLogDir,
 		LogLevel:        job.WrapperLogLevel,
-		Heartbeat:       run.Heartbeat(),
+		Heartbeat:       run.HeartbeatInterval(),
 		ExecWithin:      saltpeter.GrantTTL(run.LostAfter()),
 		Secrets:         job.Secrets,
 		Limits:          job.Limits,
@@ -344,11 +344,11 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 	if err != nil {
 		return nil, err
 	}
-	responses := slices.Clone(result.(fsm.Reported).Answers) // the state machine's result is read-only
+	responses := slices.Clone(result.(fsm.ReportResult).Answers) // the state machine's result is read-only
 	for i := range responses {
 		responses[i].Later = admitted[i].deferred
 		if cost := admitted[i].cost; cost > 0 {
-			l.chunkLimiter.Spend(responses[i].Ref, cost)
+			l.chunkLimiter.ForceTake(responses[i].Ref, cost)
 		}
 		if responses[i].Refused == "" {
 			l.options.Scheduler.Contact(responses[i].Ref)

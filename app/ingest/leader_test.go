@@ -25,7 +25,7 @@ func newTestLeader(t *testing.T, diskShort func() bool) (*apptest.Store, *Leader
 	}
 	store := apptest.NewStore(t, nil)
 	committer := &commit.Committer{
-		Roster: commit.Roster{State: store.Store}, Members: store, Proposer: store, Wall: time.Now,
+		Roster: commit.NodeDirectory{State: store.Store}, Members: store, Proposer: store, Wall: time.Now,
 	}
 	return store, NewLeader(Options{
 		State:     store.Store,

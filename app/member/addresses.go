@@ -12,7 +12,7 @@ const lookupTimeout = 5 * time.Second
 
 // AdvertiseAddr returns the address at which other nodes reach this node's cluster port.
 func (m *Membership) AdvertiseAddr() (string, error) {
-	return m.opts.Node.AdvertiseNode(func(host string) ([]string, error) {
+	return m.opts.Node.AdvertiseHostPort(func(host string) ([]string, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 		defer cancel()
 		addrs, err := m.opts.Lookup(ctx, host)

@@ -20,7 +20,7 @@ func (o *ClusterAdmin) Init(ctx context.Context, by saltpeter.Actor, force bool)
 	}
 	o.Log.Info("cluster initialized", "cluster", id, "actor", by.Name)
 	out := api.ClusterBegun{ID: id, Node: o.Roster.Name}
-	if addr, err := o.Membership.opts.Node.AdvertiseNode(stubDNSLookup); err == nil {
+	if addr, err := o.Membership.opts.Node.AdvertiseHostPort(stubDNSLookup); err == nil {
 		out.Address = addr
 	}
 	return out, nil

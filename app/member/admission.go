@@ -28,7 +28,7 @@ type Leader interface {
 type Admitter struct {
 	Membership *Membership
 	Committer  *commit.Committer
-	Roster     commit.Roster
+	Roster     commit.NodeDirectory
 	Node       Leader
 	// KeepCopies returns an error if the leaving member has the only copy of some output.
 	KeepCopies func(ctx context.Context, leaving cluster.Member, force bool) error
@@ -96,7 +96,7 @@ func (a *Admitter) ValidateJoin(ctx context.Context, req cluster.JoinRequest) (r
 		return reason, nil
 	}
 	env := fsm.Envelope{Millis: a.Wall().UnixMilli(), Actor: req.Name, Origin: "node " + req.Name}
-	_, err = a.Committer.Propose(ctx, cluster.High, env, &fsm.SetNode{Node: program.Record(req.ID, req.Name)})
+	_, err = a.Committer.Propose(ctx, cluster.High, env, &fsm.SetNode{Node: program.ToNodeRecord(req.ID, req.Name)})
 	return "", err
 }
 

@@ -31,7 +31,7 @@ func (l fakeLeader) TransferTo(context.Context, string) error { return l.transfe
 // Users and files refer to a node by name, so names must be unique. A name is taken as soon as its node is admitted.
 func TestAdmitterRejectsDuplicateName(t *testing.T) {
 	store := apptest.NewStore(t, nil)
-	roster := commit.Roster{ID: "1", Name: "sp-1", State: store.Store}
+	roster := commit.NodeDirectory{ID: "1", Name: "sp-1", State: store.Store}
 	node := &fakeLeader{members: []cluster.Member{{ID: "1", Addr: "a:1", Self: true}}}
 	admitter := &Admitter{
 		Membership: &Membership{}, Roster: roster, Node: node, Wall: time.Now, Log: slog.New(slog.DiscardHandler),
@@ -70,7 +70,7 @@ func TestAdmitterTransfersLeadership(t *testing.T) {
 		members: []cluster.Member{{ID: "1", Voter: true, Self: true}, {ID: "2", Voter: true}, {ID: "3"}},
 	}
 	admitter := &Admitter{
-		Roster: commit.Roster{ID: "1", Name: "sp-1", State: store.Store},
+		Roster: commit.NodeDirectory{ID: "1", Name: "sp-1", State: store.Store},
 		Node:   node,
 		Log:    slog.New(slog.DiscardHandler),
 	}

@@ -30,7 +30,7 @@ type NodeInfo struct {
 
 // Announcer keeps this node's record in the replicated state up to date. All exported fields are required.
 type Announcer struct {
-	Roster commit.Roster
+	Roster commit.NodeDirectory
 	Peers  *peer.Client
 	Facts  func() NodeInfo
 	Log    *slog.Logger
@@ -38,9 +38,9 @@ type Announcer struct {
 	agedLogIndex atomic.Uint64 // a log index that is at least minAnnouncedIndexAge old
 }
 
-// Self returns this node's up-to-date node record, as it should appear in the replicated state.
-func (a *Announcer) Self() fsm.NodeRecord {
-	self := commit.LocalVersionInfo().Record(a.Roster.ID, a.Roster.Name)
+// OwnRecord returns this node's up-to-date node record, as it should appear in the replicated state.
+func (a *Announcer) OwnRecord() fsm.NodeRecord {
+	self := commit.LocalVersionInfo().ToNodeRecord(a.Roster.ID, a.Roster.Name)
 	facts := a.Facts()
 	self.Gateway = facts.Gateway
 	self.Files = facts.Files
@@ -53,12 +53,12 @@ func (a *Announcer) Self() fsm.NodeRecord {
 	return self
 }
 
-// Run updates this node's record whenever it differs from [Announcer.Self], until ctx ends.
+// Run updates this node's record whenever it differs from [Announcer.OwnRecord], until ctx ends.
 func (a *Announcer) Run(ctx context.Context) error {
 	var tracker trailingAppliedIndex
 	for {
 		a.agedLogIndex.Store(tracker.update(time.Now(), a.Roster.State.AppliedIndex()))
-		if self := a.Self(); a.Roster.Lookup(self.ID) != self {
+		if self := a.OwnRecord(); a.Roster.Lookup(self.ID) != self {
 			by := saltpeter.Actor{Name: self.Name, Origin: "node " + self.Name}
 			callCtx, cancel := context.WithTimeout(ctx, announceTimeout)
 			_, err := commit.ProposeViaLeader[fsm.Done](callCtx, a.Peers, by, &fsm.SetNode{Node: self})

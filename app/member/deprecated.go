@@ -108,7 +108,7 @@ func SchedulesOf(view *fsm.View, now time.Time) *api.Schedules {
 // InspectLost is the former name of [InspectRecovery].
 //
 // Deprecated: Use [InspectRecovery].
-func InspectLost(n config.Node) (Recovery, error) {
+func InspectLost(n config.Node) (RecoveryPreview, error) {
 	return InspectRecovery(n)
 }
 
@@ -161,3 +161,15 @@ type Request = AdminRequest
 //
 // Deprecated: Use [ClusterAdmin].
 type Overview = ClusterAdmin
+
+// Self is the former name of [Announcer.OwnRecord].
+//
+// Deprecated: Use [Announcer.OwnRecord].
+func (a *Announcer) Self() fsm.NodeRecord {
+	return a.OwnRecord()
+}
+
+// Recovery is the former name of [RecoveryPreview].
+//
+// Deprecated: Use [RecoveryPreview].
+type Recovery = RecoveryPreview

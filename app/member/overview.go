@@ -23,7 +23,7 @@ import (
 // except Masters and Retention are required.
 type ClusterAdmin struct {
 	Membership *Membership
-	Roster     commit.Roster
+	Roster     commit.NodeDirectory
 	Peers      *peer.Client
 	Reports    health.NodeReportExchange
 	Gossip     Gossip

@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// Recovery describes the effect of recovering a stopped node after its cluster lost the majority.
-type Recovery struct {
+// RecoveryPreview describes the effect of recovering a stopped node after its cluster lost the majority.
+type RecoveryPreview struct {
 	NodeID, ClusterID string
 	cluster.Lost
 	Pending bool // the node was already recovered, but has not started its new epoch yet
@@ -18,13 +18,13 @@ type Recovery struct {
 
 // InspectRecovery returns what [Recover] would do to the stopped node, without changing anything. Errors that are meant
 // for users are of type *saltpeter.Error.
-func InspectRecovery(n config.Node) (Recovery, error) {
+func InspectRecovery(n config.Node) (RecoveryPreview, error) {
 	id, raftDir, err := loadRecoverableNode(n)
 	if err != nil {
-		return Recovery{}, err
+		return RecoveryPreview{}, err
 	}
 	lost, err := cluster.InspectDataDir(raftDir, id.NodeID)
-	recovery := Recovery{NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: lost, Pending: id.Recovered}
+	recovery := RecoveryPreview{NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: lost, Pending: id.Recovered}
 	return recovery, explainRecoveryError(n, err)
 }
 

@@ -2,8 +2,12 @@ package output
 
 import (
 	"context"
+	"log/slog"
 
+	"github.com/syscollective/saltpeter/app/commit"
+	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/fsm"
 )
 
 // AnswerMissing is the former name of [SegmentReplicator.HandleMissing].
@@ -71,3 +75,12 @@ func (s SegmentReplicator) Losses() *LossTracker {
 //
 // Deprecated: Use [SegmentReplicator].
 type Segments = SegmentReplicator
+
+// NewSegments is the former name of [NewSegmentReplicator].
+//
+// Deprecated: Use [NewSegmentReplicator].
+func NewSegments(
+	state *fsm.Store, peers *peer.Client, roster commit.NodeDirectory, log *slog.Logger,
+) SegmentReplicator {
+	return NewSegmentReplicator(state, peers, roster, log)
+}

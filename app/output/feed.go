@@ -15,11 +15,11 @@ import (
 // Feed reads the change feed, which contains the events of all runs, for the sinks and the API.
 type Feed struct {
 	state   *fsm.Store
-	changes *commit.Changes
+	changes *commit.StateChangeNotifier
 }
 
 // NewFeed returns the Feed of a state machine.
-func NewFeed(state *fsm.Store, changes *commit.Changes) Feed { return Feed{state, changes} }
+func NewFeed(state *fsm.Store, changes *commit.StateChangeNotifier) Feed { return Feed{state, changes} }
 
 // Bounds returns the sequence numbers of the oldest retained event and of the next event to be written.
 func (f Feed) Bounds() (first, next uint64) {

@@ -23,11 +23,11 @@ import (
 type testNode struct {
 	*apptest.Store
 	t       *testing.T
-	changes *commit.Changes
+	changes *commit.StateChangeNotifier
 }
 
 func newTestNode(t *testing.T) *testNode {
-	changes := commit.NewChanges()
+	changes := commit.NewStateChangeNotifier()
 	return &testNode{apptest.NewStore(t, changes.Record), t, changes}
 }
 

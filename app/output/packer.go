@@ -50,7 +50,7 @@ type Packer struct {
 // NewPacker returns a Packer for a new leader term.
 func NewPacker(state *fsm.Store, log *slog.Logger) *Packer {
 	view := state.View()
-	p := &Packer{state: state, log: log, nextRun: view.NextRun(), oldRunsBelow: view.NextRun()}
+	p := &Packer{state: state, log: log, nextRun: view.NextRunNumber(), oldRunsBelow: view.NextRunNumber()}
 	// Queue unfinished runs as new, so that they don't wait for the scan of older runs after they end.
 	view.Unfinished(func(r *saltpeter.Run) bool {
 		p.newQueue = append(p.newQueue, r.Num)
@@ -68,7 +68,7 @@ func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 		return nil
 	}
 	newRuns, _ := view.RunsToPack(p.nextRun, 0, math.MaxInt)
-	p.newQueue, p.nextRun = append(p.newQueue, newRuns...), view.NextRun()
+	p.newQueue, p.nextRun = append(p.newQueue, newRuns...), view.NextRunNumber()
 	if len(p.oldQueue) == 0 && p.oldRunsBelow > 0 {
 		p.oldQueue, p.oldRunsBelow = view.RunsToPack(0, p.oldRunsBelow, maxOldRunsPerScan)
 	}

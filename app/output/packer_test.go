@@ -37,7 +37,7 @@ func outputOf(target int) string { return fmt.Sprintf("%3000d\n", target) }
 // startRunWithOutput starts a run on the given number of machines, and reports some output for each.
 func (n *testNode) startRunWithOutput(machines int) (refs []saltpeter.TargetRef) {
 	n.t.Helper()
-	run := n.View().NextRun()
+	run := n.View().NextRunNumber()
 	n.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "slow", Key: fmt.Sprint(run)}})
 	targets := &fsm.SetTargets{Run: run, Attempt: "1", Last: true}
 	for i := range machines {
@@ -78,7 +78,7 @@ func (n *testNode) reportLate(ref saltpeter.TargetRef) {
 		saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
 }
 
-func (n *testNode) assertOutput(ref saltpeter.TargetRef, want string, gaps ...saltpeter.Gap) {
+func (n *testNode) assertOutput(ref saltpeter.TargetRef, want string, gaps ...saltpeter.OutputGap) {
 	n.t.Helper()
 	r, err := NewStore(n.Store.Store, nil, n.changes).Open(n.t.Context(), ref)
 	if err != nil {
@@ -145,7 +145,7 @@ func TestReaderReportsDroppedOutput(t *testing.T) {
 		n.markLost(refs[1])
 		n.MustApply(&fsm.Retain{Output: 1})
 		n.reportLate(refs[1])
-		gap := saltpeter.Gap{Bytes: uint64(len(outputOf(0))), Dropped: true}
+		gap := saltpeter.OutputGap{Bytes: uint64(len(outputOf(0))), Dropped: true}
 		n.assertOutput(refs[0], "", gap)
 		n.assertOutput(refs[1], "late", gap)
 		log := n.startJobLogs(ctx, dir)()

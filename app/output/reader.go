@@ -26,7 +26,7 @@ type outputChunk struct {
 	_     struct{} `cbor:",toarray"`
 	Data  []byte
 	Total int64 // current size of the target's stored output
-	Gaps  []saltpeter.Gap
+	Gaps  []saltpeter.OutputGap
 }
 
 // HandleOutput handles a peer.Output request.
@@ -178,7 +178,7 @@ func (r *Reader) Size() int64 {
 }
 
 // Gaps returns the places where output is missing, in order.
-func (r *Reader) Gaps() []saltpeter.Gap {
+func (r *Reader) Gaps() []saltpeter.OutputGap {
 	if !r.store.Incomplete() {
 		return r.localOutputReader.Gaps()
 	}

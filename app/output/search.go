@@ -63,7 +63,7 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.ScanRequest) (unreadable 
 		},
 		Found: func(line outlog.MatchedLine) {
 			ref := saltpeter.TargetRef{Run: keys.restored.runForKey(line.Key.Run), Target: line.Key.Target}
-			scan.OnMatch(grep.Line{
+			scan.OnMatch(grep.MatchedLine{
 				Ref:      ref,
 				AtMillis: int64(line.AtMillis),
 				Order:    [2]uint64{line.Segment, uint64(line.Position)},

@@ -168,7 +168,7 @@ func TestSearchFindsAllPrintedLines(t *testing.T) {
 			t.Errorf("seed %d, %+v in %d pages:\n got %q\nwant %q", seed, q, pages, got, want)
 		}
 		for page := q; ; {
-			messages, err := s.summarizer().Messages(t.Context(), page)
+			messages, err := s.summarizer().GroupOutputLines(t.Context(), page)
 			if err != nil || len(messages.Items) > 1 {
 				t.Fatalf("seed %d: messages = %+v, %v, want at most 1", seed, messages, err)
 			}

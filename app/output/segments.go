@@ -48,13 +48,15 @@ type segmentChunk struct {
 type SegmentReplicator struct {
 	peers     *peer.Client
 	state     *fsm.Store
-	roster    commit.Roster
+	roster    commit.NodeDirectory
 	log       *slog.Logger
 	available func() uint64 // returns how many more bytes may be stored; may be nil
 }
 
-// NewSegments returns the SegmentReplicator of a state machine.
-func NewSegments(state *fsm.Store, peers *peer.Client, roster commit.Roster, log *slog.Logger) SegmentReplicator {
+// NewSegmentReplicator returns the SegmentReplicator of a state machine.
+func NewSegmentReplicator(
+	state *fsm.Store, peers *peer.Client, roster commit.NodeDirectory, log *slog.Logger,
+) SegmentReplicator {
 	return SegmentReplicator{state: state, peers: peers, roster: roster, log: log}
 }
 

@@ -108,7 +108,12 @@ func TestStoreReadsFromPeerUntilFetched(t *testing.T) {
 		t.Fatal("test setup: no segment is missing")
 	}
 	assertReadable()
-	segments := NewSegments(incomplete.Store.Store, peers, commit.Roster{}, slog.New(slog.DiscardHandler))
+	segments := NewSegmentReplicator(
+		incomplete.Store.Store,
+		peers,
+		commit.NodeDirectory{},
+		slog.New(slog.DiscardHandler),
+	)
 	if !segments.fetchMissingSegments(t.Context(), localStore, false) || s.Incomplete() ||
 		segments.MissingCount() != 0 {
 		t.Fatalf("the fetch did not complete: %d segments are missing", segments.MissingCount())

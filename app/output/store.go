@@ -17,11 +17,11 @@ import (
 type Store struct {
 	peers   *peer.Client
 	state   *fsm.Store
-	changes *commit.Changes
+	changes *commit.StateChangeNotifier
 }
 
 // NewStore returns the Store of a state machine.
-func NewStore(state *fsm.Store, peers *peer.Client, changes *commit.Changes) Store {
+func NewStore(state *fsm.Store, peers *peer.Client, changes *commit.StateChangeNotifier) Store {
 	return Store{state: state, peers: peers, changes: changes}
 }
 
@@ -51,14 +51,14 @@ func (s Store) readLocalOutput(ref saltpeter.TargetRef, p []byte, off int64) (in
 //   - Deleted or unrestored output becomes a gap at the beginning. A lost machine may come back and append more output
 //     after that gap.
 //   - Any other missing bytes become a gap at the end.
-func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
+func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, error) {
 	view := s.state.View()
 	store := s.state.Output()
 	target, known := view.Target(ref)
 	if store == nil || !known {
 		return nil, nil
 	}
-	var out []saltpeter.Gap
+	var out []saltpeter.OutputGap
 	var off int64
 	var skipped uint64
 	key, _ := view.OutputKey(ref)
@@ -67,7 +67,7 @@ func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) 
 		case outlog.Data:
 			off += int64(len(f.Data))
 		case outlog.Skip:
-			out = append(out, saltpeter.Gap{Offset: off, Bytes: f.Skipped})
+			out = append(out, saltpeter.OutputGap{Offset: off, Bytes: f.Skipped})
 			skipped += f.Skipped
 		}
 		return true
@@ -76,14 +76,18 @@ func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) 
 		err = nil
 	}
 	if run, _ := view.Run(ref.Run); err == nil && run.OutputDropped && skipped < target.LeftOut {
-		dropped := saltpeter.Gap{Bytes: target.LeftOut - skipped, Dropped: true, NotRestored: run.OutputNotRestored}
+		dropped := saltpeter.OutputGap{
+			Bytes:       target.LeftOut - skipped,
+			Dropped:     true,
+			NotRestored: run.OutputNotRestored,
+		}
 		out = slices.Insert(out, 0, dropped)
 		skipped = target.LeftOut
 	}
 	have := uint64(off) + skipped
 	want := target.Stored + target.LeftOut
 	if err == nil && have < want {
-		out = append(out, saltpeter.Gap{Offset: off, Bytes: want - have})
+		out = append(out, saltpeter.OutputGap{Offset: off, Bytes: want - have})
 	}
 	return out, err
 }
@@ -113,7 +117,7 @@ func (o localOutputReader) Size() int64 {
 	return 0
 }
 
-func (o localOutputReader) Gaps() []saltpeter.Gap {
+func (o localOutputReader) Gaps() []saltpeter.OutputGap {
 	gaps, err := o.store.findOutputGaps(o.ref)
 	if err != nil {
 		return nil // reading the output itself reports the error
@@ -128,14 +132,14 @@ func (o localOutputReader) Final() bool {
 
 func (o localOutputReader) More() <-chan struct{} { return o.store.changes.Next() }
 
-// Output implements sinks.Outputs. It reads a target's output from this node's store.
+// Output implements sinks.OutputStore. It reads a target's output from this node's store.
 func (s Store) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
 	n, err := s.readLocalOutput(ref, p, off)
 	return n, s.toSinkError(ref, err)
 }
 
-// Gaps implements sinks.Outputs. It returns the places where a target's output is missing.
-func (s Store) Gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
+// Gaps implements sinks.OutputStore. It returns the places where a target's output is missing.
+func (s Store) Gaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, error) {
 	gaps, err := s.findOutputGaps(ref)
 	return gaps, s.toSinkError(ref, err)
 }

@@ -241,7 +241,7 @@ func (c *Connections) NewQueryID(machines []string) saltpeter.LaunchID {
 	v := c.opts.State.View()
 	for {
 		id := saltpeter.LaunchIDAt(c.opts.Wall().Add(-time.Hour - rand.N(time.Hour)))
-		if !slices.ContainsFunc(machines, func(m string) bool { return len(v.LaunchedOn(id, m)) > 0 }) {
+		if !slices.ContainsFunc(machines, func(m string) bool { return len(v.TargetsOfLaunchOnMachine(id, m)) > 0 }) {
 			return id
 		}
 	}

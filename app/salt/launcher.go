@@ -73,7 +73,7 @@ func LocalStateDir(n *config.Node) string {
 	if n.LocalState != "" {
 		return n.LocalState
 	}
-	return local.DefaultBase()
+	return local.DefaultStateBaseDir()
 }
 
 // saltLauncher starts wrappers through the Salt masters. It adds one check to saltclient.Masters: it rejects jobs with

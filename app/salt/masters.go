@@ -59,7 +59,7 @@ func (c *Connections) listMasters() []saltclient.Master {
 
 // newRemoteMasterClient returns a client for the Salt master on another node's host. Requests carry this node's Raft
 // term, so that the other node can reject Salt commands from a former leader.
-func (c *Connections) newRemoteMasterClient(name, id string, term func() uint64) *saltclient.Remote {
+func (c *Connections) newRemoteMasterClient(name, id string, term func() uint64) *saltclient.RemoteMaster {
 	send := func(ctx context.Context, request []byte) ([]byte, error) {
 		b, err := c.opts.Peers.AskBytes(ctx, id, peer.Salt, request)
 		if errors.Is(err, cluster.ErrUnknown) {
@@ -67,7 +67,7 @@ func (c *Connections) newRemoteMasterClient(name, id string, term func() uint64)
 		}
 		return b, err
 	}
-	return &saltclient.Remote{Node: name, Ask: send, Term: term}
+	return &saltclient.RemoteMaster{Node: name, Ask: send, Term: term}
 }
 
 // Serve handles another node's request for the Salt master on this host.

@@ -116,7 +116,7 @@ func addLocalMatches(result *api.Matched, found []saltpeter.ResolvedMachine) {
 // addSaltMatches asks the Salt masters to evaluate the result's target expression, and adds the matching machines to
 // the result.
 func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) error {
-	matches, failed, err := c.Client.MatchMinions(ctx, saltclient.Expression{
+	matches, failed, err := c.Client.MatchMinions(ctx, saltclient.TargetExpression{
 		Type: result.TargetType, Text: result.Targets,
 	})
 	switch {

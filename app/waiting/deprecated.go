@@ -42,7 +42,7 @@ type Handing = Dispatch
 // All is the former name of [LocalRegistry.FullUpdate].
 //
 // Deprecated: Use [LocalRegistry.FullUpdate].
-func (r *LocalRegistry) All(struct{}) (Update, error) {
+func (r *LocalRegistry) All(struct{}) (StandbyListUpdate, error) {
 	return r.FullUpdate(struct{}{})
 }
 
@@ -56,6 +56,11 @@ func (r *LocalRegistry) Hand(dispatch Dispatch) (missed []uint32, err error) {
 // Hear is the former name of [LeaderRegistry.HandleUpdate].
 //
 // Deprecated: Use [LeaderRegistry.HandleUpdate].
-func (r *LeaderRegistry) Hear(arg0 context.Context, update Update) (UpdateResponse, error) {
+func (r *LeaderRegistry) Hear(arg0 context.Context, update StandbyListUpdate) (UpdateResponse, error) {
 	return r.HandleUpdate(arg0, update)
 }
+
+// Update is the former name of [StandbyListUpdate].
+//
+// Deprecated: Use [StandbyListUpdate].
+type Update = StandbyListUpdate

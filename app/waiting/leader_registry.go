@@ -24,7 +24,7 @@ const (
 // command to run. For each one, it records the node that the wrapper is connected to. All exported fields are required.
 type LeaderRegistry struct {
 	// Ask requests the list of standby wrappers from every node, and calls onUpdate as each response arrives.
-	Ask func(ctx context.Context, onUpdate func(Update))
+	Ask func(ctx context.Context, onUpdate func(StandbyListUpdate))
 	// HandAt delivers a launch to the standby wrappers on a node. See LocalRegistry.Deliver.
 	HandAt func(ctx context.Context, node string, dispatch Dispatch) ([]uint32, error)
 	// Came is called with the machines on which a standby wrapper has connected.
@@ -73,7 +73,7 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	r.mu.Unlock()
 	go func() {
 		defer close(ready)
-		r.Ask(ctx, func(update Update) { r.applyUpdateAndNotify(&update) })
+		r.Ask(ctx, func(update StandbyListUpdate) { r.applyUpdateAndNotify(&update) })
 	}()
 	defer func() { <-ready }()
 	<-ctx.Done()
@@ -86,14 +86,14 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 }
 
 // HandleUpdate applies an update from a node's LocalRegistry and returns the leader's response.
-func (r *LeaderRegistry) HandleUpdate(_ context.Context, update Update) (UpdateResponse, error) {
+func (r *LeaderRegistry) HandleUpdate(_ context.Context, update StandbyListUpdate) (UpdateResponse, error) {
 	return UpdateResponse{Again: !r.applyUpdateAndNotify(&update), Stay: r.Stay()}, nil
 }
 
 // applyUpdateAndNotify applies a node's update, and passes the machines that have new standby wrappers to the r.Came
 // callback. It returns false if the update can't be applied, in which case the node has to send its full list of
 // wrappers.
-func (r *LeaderRegistry) applyUpdateAndNotify(update *Update) bool {
+func (r *LeaderRegistry) applyUpdateAndNotify(update *StandbyListUpdate) bool {
 	added, ok := r.applyUpdate(update)
 	if len(added) > 0 {
 		r.Came(added)
@@ -103,7 +103,7 @@ func (r *LeaderRegistry) applyUpdateAndNotify(update *Update) bool {
 
 // applyUpdate applies a node's update and returns the machines with new standby wrappers. ok is false if this node is
 // not the leader, or if the update builds on changes that the leader has not received.
-func (r *LeaderRegistry) applyUpdate(update *Update) (added []string, ok bool) {
+func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.nodes == nil {

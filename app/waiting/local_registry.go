@@ -35,7 +35,7 @@ type LocalRegistryOptions struct {
 	// Wanted reports whether this node's current settings enable standby wrappers.
 	Wanted func() bool
 	// Tell sends an update to the leader.
-	Tell func(ctx context.Context, update Update) (UpdateResponse, error)
+	Tell func(ctx context.Context, update StandbyListUpdate) (UpdateResponse, error)
 	Log  *slog.Logger
 }
 
@@ -103,15 +103,15 @@ func (r *LocalRegistry) Gone(w wsgateway.StandbyWrapper) {
 }
 
 // FullUpdate returns an update that lists all standby wrappers on this node. A new leader requests it from every node.
-func (r *LocalRegistry) FullUpdate(struct{}) (Update, error) {
+func (r *LocalRegistry) FullUpdate(struct{}) (StandbyListUpdate, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.fullUpdateLocked(), nil
 }
 
 // fullUpdateLocked returns an update that lists all standby wrappers. The caller must hold r.mu.
-func (r *LocalRegistry) fullUpdateLocked() Update {
-	update := Update{Node: r.options.Node, Life: r.incarnation, To: r.lastChange, All: true}
+func (r *LocalRegistry) fullUpdateLocked() StandbyListUpdate {
+	update := StandbyListUpdate{Node: r.options.Node, Life: r.incarnation, To: r.lastChange, All: true}
 	for _, id := range slices.Sorted(maps.Keys(r.wrappers)) {
 		update.Came = append(update.Came, StandbyWrapper{ID: id, Sight: r.wrappers[id].Sight()})
 	}
@@ -120,13 +120,13 @@ func (r *LocalRegistry) fullUpdateLocked() Update {
 
 // nextUpdate returns the update to send to the leader: the unacknowledged changes, or the full list if the leader needs
 // it.
-func (r *LocalRegistry) nextUpdate() Update {
+func (r *LocalRegistry) nextUpdate() StandbyListUpdate {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.needsFullUpdate {
 		return r.fullUpdateLocked()
 	}
-	update := Update{Node: r.options.Node, Life: r.incarnation, From: r.lastAcked, To: r.lastChange}
+	update := StandbyListUpdate{Node: r.options.Node, Life: r.incarnation, From: r.lastAcked, To: r.lastChange}
 	for _, id := range slices.Sorted(maps.Keys(r.unacked)) {
 		if wrapper := r.wrappers[id]; wrapper != nil {
 			update.Came = append(update.Came, StandbyWrapper{ID: id, Sight: wrapper.Sight()})
@@ -137,7 +137,7 @@ func (r *LocalRegistry) nextUpdate() Update {
 	return update
 }
 
-func (r *LocalRegistry) applyResponse(update *Update, resp UpdateResponse) {
+func (r *LocalRegistry) applyResponse(update *StandbyListUpdate, resp UpdateResponse) {
 	r.stay.Store(resp.Stay)
 	r.mu.Lock()
 	defer r.mu.Unlock()

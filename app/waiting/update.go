@@ -6,10 +6,10 @@ import (
 
 // Nodes of different versions exchange the types in this file, so fields may be added but never changed or removed.
 
-// Update tells the leader which standby wrappers have connected to or disconnected from one node. The node numbers
-// these changes, starting from 1 again after each restart. It also picks a new random value for Life at each start, so
-// that the leader can tell the sequences apart.
-type Update struct {
+// StandbyListUpdate tells the leader which standby wrappers have connected to or disconnected from one node. The node
+// numbers these changes, starting from 1 again after each restart. It also picks a new random value for Life at each
+// start, so that the leader can tell the sequences apart.
+type StandbyListUpdate struct {
 	Node string           `cbor:"1,keyasint"`
 	Life uint64           `cbor:"2,keyasint"`
 	From uint64           `cbor:"3,keyasint,omitempty"` // number of the last change before this update
@@ -26,7 +26,7 @@ type StandbyWrapper struct {
 	Sight saltpeter.StandbyInfo `cbor:"2,keyasint"`
 }
 
-// UpdateResponse is the leader's response to an Update.
+// UpdateResponse is the leader's response to an StandbyListUpdate.
 type UpdateResponse struct {
 	// Again asks the node for a full update, because the leader lacks the earlier changes.
 	Again bool `cbor:"1,keyasint,omitempty"`

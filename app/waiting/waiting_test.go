@@ -75,7 +75,7 @@ func (c *fakeCluster) newRegistry(name string) *LocalRegistry {
 		Node:   name,
 		Wanted: func() bool { return true },
 		Log:    slog.New(slog.DiscardHandler),
-		Tell: func(ctx context.Context, update Update) (UpdateResponse, error) {
+		Tell: func(ctx context.Context, update StandbyListUpdate) (UpdateResponse, error) {
 			c.mu.Lock()
 			leader, partitioned := c.leader, c.partitioned[name]
 			c.updateCount++
@@ -103,7 +103,7 @@ func (c *fakeCluster) setPartitioned(name string, partitioned bool) {
 func (c *fakeCluster) electLeader() *LeaderRegistry {
 	c.deposeLeader()
 	r := &LeaderRegistry{Log: slog.New(slog.DiscardHandler), Stay: func() bool { return true },
-		Ask: func(ctx context.Context, onUpdate func(Update)) {
+		Ask: func(ctx context.Context, onUpdate func(StandbyListUpdate)) {
 			for name, registry := range c.registries {
 				if update, _ := registry.FullUpdate(struct{}{}); !c.isPartitioned(name) {
 					onUpdate(update)

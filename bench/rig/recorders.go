@@ -37,13 +37,13 @@ type recordingProposer struct {
 
 func (p *recordingProposer) Propose(
 	ctx context.Context, priority cluster.Priority, cmd []byte,
-) (cluster.Result, error) {
+) (cluster.ProposalResult, error) {
 	if len(cmd) == 0 || fsm.Code(cmd[0]) != fsm.CodeClaimRuns {
 		return p.Proposer.Propose(ctx, priority, cmd)
 	}
 	start := time.Now()
 	res, err := p.Proposer.Propose(ctx, priority, cmd)
-	if got, ok := res.Value.(fsm.Claimed); err == nil && ok {
+	if got, ok := res.Value.(fsm.ClaimRunsResult); err == nil && ok {
 		p.recorder.mu.Lock()
 		p.recorder.records = append(p.recorder.records, claimRecord{cmd, start, time.Now(), got.Results})
 		p.recorder.mu.Unlock()

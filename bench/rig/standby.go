@@ -132,7 +132,7 @@ func (w *standbyWrapper) announce(conn *wrapperConn) error {
 		Place:   standbyInstallPath,
 		Proof: &wire.IdentityProof{
 			Kind:      wire.ProofFileKey,
-			Key:       wire.Bytes(key.Public().(ed25519.PublicKey)),
+			Key:       wire.Base64Bytes(key.Public().(ed25519.PublicKey)),
 			Signature: ed25519.Sign(key, transcript),
 		},
 	}, wire.TypeRuns)

@@ -164,7 +164,7 @@ func (c *wrapperConn) obtainGrant(creds *credentials) error {
 		Token:   creds.token,
 		Proof: &wire.IdentityProof{
 			Kind: "ed25519-file",
-			Key:  wire.Bytes(creds.key.Public().(ed25519.PublicKey)),
+			Key:  wire.Base64Bytes(creds.key.Public().(ed25519.PublicKey)),
 			Signature: ed25519.Sign(creds.key,
 				wire.HandshakeTranscript(creds.cluster, creds.launch, creds.machine, nonce[:],
 					challenge.Challenge, exporter)),

@@ -105,7 +105,7 @@ func (w *world) checkMaintenance(log []*committedEntry) {
 			millis := entry.envelopes[i].Millis
 			switch c := cmd.(type) {
 			case *fsm.ClaimRuns:
-				res, _ := entry.results[i].(fsm.Claimed)
+				res, _ := entry.results[i].(fsm.ClaimRunsResult)
 				for n, r := range res.Results {
 					if r.Outcome == saltpeter.ClaimRun && !seenRuns[r.Run] {
 						seenRuns[r.Run] = true
@@ -122,7 +122,7 @@ func (w *world) checkMaintenance(log []*committedEntry) {
 					}
 				}
 			case *fsm.RetryRuns:
-				res, _ := entry.results[i].(fsm.Retried)
+				res, _ := entry.results[i].(fsm.RetryRunsResult)
 				for n, num := range res.Runs {
 					if job := w.jobOfRun(c.Runs[n]); num != 0 && !seenRuns[num] {
 						seenRuns[num] = true

@@ -22,7 +22,7 @@ type proposal struct {
 	index     uint64
 }
 
-func (p *proposalLog) add(nodeName string, startedAt time.Time, res cluster.Result) {
+func (p *proposalLog) add(nodeName string, startedAt time.Time, res cluster.ProposalResult) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.list = append(p.list, proposal{nodeName, startedAt, res.Index})
@@ -206,7 +206,7 @@ func (w *world) checkClocks(log []*committedEntry) {
 
 // hasClaimedRun reports whether result is the result of a claim that turned at least one tick into a run.
 func hasClaimedRun(result any) bool {
-	res, _ := result.(fsm.Claimed)
+	res, _ := result.(fsm.ClaimRunsResult)
 	return slices.ContainsFunc(res.Results, func(r saltpeter.ClaimResult) bool {
 		return r.Outcome == saltpeter.ClaimRun
 	})

@@ -156,7 +156,7 @@ func (w *world) collectClaims(log []*committedEntry) map[string]map[int64]tickCl
 	for _, entry := range log {
 		for i, cmd := range entry.cmds {
 			claimRuns, ok := cmd.(*fsm.ClaimRuns)
-			res, accepted := entry.results[i].(fsm.Claimed)
+			res, accepted := entry.results[i].(fsm.ClaimRunsResult)
 			if !ok || !accepted {
 				continue
 			}
@@ -267,7 +267,7 @@ func (w *world) checkMissedTicks(log []*committedEntry) {
 				}
 			}
 			claimRuns, ok := cmd.(*fsm.ClaimRuns)
-			res, accepted := entry.results[i].(fsm.Claimed)
+			res, accepted := entry.results[i].(fsm.ClaimRunsResult)
 			if !ok || !accepted {
 				continue
 			}

@@ -249,7 +249,7 @@ func (e *committedEntry) startedRuns() (nums []uint64) {
 	}
 	for _, result := range e.results {
 		switch res := result.(type) {
-		case fsm.Claimed:
+		case fsm.ClaimRunsResult:
 			for _, r := range res.Results {
 				nums = append(nums, r.Run)
 			}

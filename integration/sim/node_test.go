@@ -319,7 +319,9 @@ type recordingProposer struct {
 }
 
 // Propose implements app.Proposer.
-func (p recordingProposer) Propose(ctx context.Context, prio cluster.Priority, cmd []byte) (cluster.Result, error) {
+func (p recordingProposer) Propose(
+	ctx context.Context, prio cluster.Priority, cmd []byte,
+) (cluster.ProposalResult, error) {
 	p.proc.node.gate.wait()
 	startedAt := time.Now()
 	res, err := p.Proposer.Propose(ctx, prio, cmd)

@@ -16,7 +16,7 @@ const (
 // Group collects similar lines of output and summarizes them in one text, such as "HTTP [503 ×5 | 401]". The zero value
 // is an empty group.
 type Group struct {
-	first    Message
+	first    ParsedLine
 	count    int
 	values   []valueCounts // for each value of the first message
 	isVaried bool          // some lines differ in more than their values
@@ -47,7 +47,7 @@ func (v *valueCounts) add(text string, count int) {
 }
 
 // Add adds a line to the group. It keeps no reference to m.
-func (g *Group) Add(m *Message) {
+func (g *Group) Add(m *ParsedLine) {
 	if g.countLinesAndCheckSameKey(m, 1) {
 		for i, v := range m.values {
 			g.values[i].add(m.Line[v.start:v.end], 1)
@@ -71,9 +71,9 @@ func (g *Group) Merge(other *Group) {
 
 // countLinesAndCheckSameKey counts m as count more lines of the group. It reports whether all lines still have the same
 // fixed text, ignoring values such as numbers and IDs. Recording m's values is left to the caller.
-func (g *Group) countLinesAndCheckSameKey(m *Message, count int) bool {
+func (g *Group) countLinesAndCheckSameKey(m *ParsedLine, count int) bool {
 	if g.count == 0 {
-		g.first = Message{Line: m.Line, Key: slices.Clone(m.Key), values: slices.Clone(m.values)}
+		g.first = ParsedLine{Line: m.Line, Key: slices.Clone(m.Key), values: slices.Clone(m.values)}
 		g.values = make([]valueCounts, len(m.values))
 	}
 	g.count += count
@@ -84,8 +84,8 @@ func (g *Group) countLinesAndCheckSameKey(m *Message, count int) bool {
 // Count returns the number of lines.
 func (g *Group) Count() int { return g.count }
 
-// IsExact reports whether all lines are the same, apart from the names of their machines.
-func (g *Group) IsExact() bool {
+// AllLinesEqual reports whether all lines are the same, apart from the names of their machines.
+func (g *Group) AllLinesEqual() bool {
 	for i, v := range g.values {
 		if len(v.counts) > 1 && !g.first.values[i].isMachine {
 			return false

@@ -7,7 +7,7 @@ import (
 )
 
 func TestMessageKey(t *testing.T) {
-	var m Message
+	var m ParsedLine
 	for want, lines := range map[string][]string{
 		"worker[#]: took #": {"worker[4711]: took 5.21s", " worker[9]:  took 1m3s\r"},
 		"request # failed": {"request 550e8400-e29b-41d4-a716-446655440000 failed",
@@ -30,7 +30,7 @@ func TestMessageKey(t *testing.T) {
 // groupOf returns the group of lines that the machines m0, m1 and so on printed.
 func groupOf(lines ...string) *Group {
 	var g Group
-	var m Message
+	var m ParsedLine
 	for i, line := range lines {
 		m.Parse(line, fmt.Sprint("m", i))
 		g.Add(&m)
@@ -55,8 +55,8 @@ func TestGroupText(t *testing.T) {
 		{[]string{"full", "empty"}, "", false},
 		{[]string{"m0", "<machine>"}, "", false},
 	} {
-		if g := groupOf(c.lines...); g.Text() != c.text || g.IsExact() != c.exact || g.Count() != len(c.lines) {
-			t.Errorf("%q: got %q and exact = %v, want %q and %v", c.lines, g.Text(), g.IsExact(), c.text, c.exact)
+		if g := groupOf(c.lines...); g.Text() != c.text || g.AllLinesEqual() != c.exact || g.Count() != len(c.lines) {
+			t.Errorf("%q: got %q and exact = %v, want %q and %v", c.lines, g.Text(), g.AllLinesEqual(), c.text, c.exact)
 		}
 	}
 }
@@ -75,7 +75,7 @@ func TestMergedGroupsKeepTheirCounts(t *testing.T) {
 }
 
 func TestTallySeparatesExitCodes(t *testing.T) {
-	var tally Tally
+	var tally CauseCounter
 	for i, code := range []int{1, 2, 2} {
 		tally.Add(fmt.Sprint("m", i), "failed", code, "no")
 	}

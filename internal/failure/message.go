@@ -9,9 +9,9 @@ import (
 // machinePlaceholder represents the name of the machine that printed a line.
 const machinePlaceholder = "<machine>"
 
-// Message is a line of output, split into its fixed text and its values. Values are numbers, IDs, addresses, times and
-// the machine's own name. One Message can parse many lines in turn.
-type Message struct {
+// ParsedLine is a line of output, split into its fixed text and its values. Values are numbers, IDs, addresses, times
+// and the machine's own name. One ParsedLine can parse many lines in turn.
+type ParsedLine struct {
 	Line string
 	// Key is equal for lines that differ only in values and white space. It has "<machine>" for the machine's name, and
 	// "#" for other values.
@@ -27,7 +27,7 @@ type valueSpan struct {
 
 // Parse splits a line of output into fixed text and values, and replaces the contents of m with the result. machine is
 // the name of the machine that printed the line.
-func (m *Message) Parse(line, machine string) {
+func (m *ParsedLine) Parse(line, machine string) {
 	host, _, _ := strings.Cut(machine, ".")
 	if host == "" || isDigit(host[0]) { // the machine is named by an IP address
 		host = machine
@@ -45,8 +45,8 @@ func (m *Message) Parse(line, machine string) {
 
 // parse splits line into fixed text and values, and stores them in m. The callback nameLengthAt finds the machine's
 // name. It returns the name's length if the name begins at line[start], and 0 otherwise.
-func (m *Message) parse(line string, nameLengthAt func(start int) int) {
-	*m = Message{Line: line, Key: m.Key[:0], values: m.values[:0]}
+func (m *ParsedLine) parse(line string, nameLengthAt func(start int) int) {
+	*m = ParsedLine{Line: line, Key: m.Key[:0], values: m.values[:0]}
 	for i := 0; i < len(line); {
 		nameLength, n := nameLengthAt(i), 1
 		switch c := line[i]; {
@@ -69,14 +69,14 @@ func (m *Message) parse(line string, nameLengthAt func(start int) int) {
 	m.Key = bytes.TrimRight(m.Key, " ")
 }
 
-func (m *Message) addMachineName(start, end int) {
+func (m *ParsedLine) addMachineName(start, end int) {
 	m.Key = append(m.Key, machinePlaceholder...)
 	m.values = append(m.values, valueSpan{start, end, true})
 }
 
 // parseWordAt parses the word or address that begins at m.Line[start], and returns its length. It adds fixed text to
 // m.Key, and records addresses, numbers and IDs as values.
-func (m *Message) parseWordAt(start int) (length int) {
+func (m *ParsedLine) parseWordAt(start int) (length int) {
 	rest := m.Line[start:]
 	if length = leadingAddressLength(rest); length > 0 {
 		m.addValue(start, start+length)
@@ -101,7 +101,7 @@ func (m *Message) parseWordAt(start int) (length int) {
 // addValue records m.Line[start:end] as a value, such as a number, an ID or an address. The machine's name uses
 // addMachineName instead. Values that are separated only by spaces or punctuation are merged into one, as in "5.25",
 // "1,024" and "10.0.0.1:443".
-func (m *Message) addValue(start, end int) {
+func (m *ParsedLine) addValue(start, end int) {
 	if before := bytes.TrimRight(m.Key, ".,:/+- "); bytes.HasSuffix(before, []byte{'#'}) {
 		m.Key = before
 		m.values[len(m.values)-1].end = end
@@ -113,7 +113,7 @@ func (m *Message) addValue(start, end int) {
 
 // AppendValues appends the line's numbers, IDs and addresses to dst, each followed by a newline. It omits times and the
 // machine's name. Together with m.Key, the result identifies a message regardless of when and where it was printed.
-func (m *Message) AppendValues(dst []byte) []byte {
+func (m *ParsedLine) AppendValues(dst []byte) []byte {
 	for _, v := range m.values {
 		if text := m.Line[v.start:v.end]; !v.isMachine && !isTime(text) {
 			dst = append(append(dst, text...), '\n')

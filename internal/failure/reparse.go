@@ -2,20 +2,20 @@ package failure
 
 import "slices"
 
-// maxReparsedNames limits the work of Reparse when a line mentions the machine's name many times. Reparse tries every
-// combination of the mentions, so it considers only this many.
+// maxReparsedNames limits the work of ReparseMachineNameAsText when a line mentions the machine's name many times.
+// ReparseMachineNameAsText tries every combination of the mentions, so it considers only this many.
 const maxReparsedNames = 3
 
-// Reparse tries to read the machine's name in the group's lines as ordinary text.
+// ReparseMachineNameAsText tries to read the machine's name in the group's lines as ordinary text.
 //
 // Suppose that all machines print "cannot reach db1". On db1 itself, the line is parsed as "cannot reach <machine>",
-// and ends up in a separate group. Reparse can give that group the same Key as the rest. Call it after all lines are
-// grouped.
+// and ends up in a separate group. ReparseMachineNameAsText can give that group the same Key as the rest. Call it after
+// all lines are grouped.
 //
 // Reparse calls accept with each alternative reading of the first line. Typically, accept looks for another group with
-// the same Key. The group adopts the first accepted reading, and Reparse reports whether the group changed. A name is
-// read as text only if it is the same in all of the group's lines.
-func (g *Group) Reparse(accept func(*Message) bool) bool {
+// the same Key. The group adopts the first accepted reading, and ReparseMachineNameAsText reports whether the group
+// changed. A name is read as text only if it is the same in all of the group's lines.
+func (g *Group) ReparseMachineNameAsText(accept func(*ParsedLine) bool) bool {
 	if g.isVaried {
 		return false
 	}
@@ -26,7 +26,7 @@ func (g *Group) Reparse(accept func(*Message) bool) bool {
 		}
 	}
 	for asText := 1; asText < 1<<len(names); asText++ { // bit i stands for names[i]
-		var m Message
+		var m ParsedLine
 		m.parse(g.first.Line, func(start int) int {
 			for _, v := range g.first.values {
 				if v.start != start || !v.isMachine {
@@ -50,7 +50,7 @@ func (g *Group) Reparse(accept func(*Message) bool) bool {
 //
 // A value that varies between lines must keep its exact position in m. If m splits or extends the value, the new counts
 // are unknown, and remapValueCounts returns false.
-func (g *Group) remapValueCounts(m *Message) ([]valueCounts, bool) {
+func (g *Group) remapValueCounts(m *ParsedLine) ([]valueCounts, bool) {
 	values := make([]valueCounts, len(m.values))
 	for i, v := range m.values {
 		values[i].add(m.Line[v.start:v.end], g.count)
@@ -68,19 +68,19 @@ func (g *Group) remapValueCounts(m *Message) ([]valueCounts, bool) {
 	return values, true
 }
 
-// AlignCauses repairs the grouping of failures whose message happens to name their own machine. For example,
-// "cannot reach db1" is parsed as "cannot reach <machine>" on db1 only. AlignCauses gives db1's failure the same Kind
-// as on the other machines.
+// UnifyEquivalentCauses repairs the grouping of failures whose message happens to name their own machine. For example,
+// "cannot reach db1" is parsed as "cannot reach <machine>" on db1 only. UnifyEquivalentCauses gives db1's failure the
+// same Kind as on the other machines.
 //
 // It stores changed copies in the slice, and leaves the original Cause values intact.
-func AlignCauses(causes []*Cause) {
+func UnifyEquivalentCauses(causes []*Cause) {
 	_, byKind := mergeByKind(causes)
 	for i, c := range causes {
 		if byKind[c.Kind].SeveralMachines { // each of them names itself
 			continue
 		}
-		isKnown := func(m *Message) bool { return byKind[Kind{c.State, c.Code, string(m.Key)}] != nil }
-		if aligned := *c; aligned.Reparse(isKnown) {
+		isKnown := func(m *ParsedLine) bool { return byKind[Kind{c.State, c.Code, string(m.Key)}] != nil }
+		if aligned := *c; aligned.ReparseMachineNameAsText(isKnown) {
 			aligned.Key = string(aligned.first.Key)
 			causes[i] = &aligned
 		}

@@ -18,7 +18,7 @@ func TestTallyGroupsMessagesThatNameAFailingMachine(t *testing.T) {
 		{[]string{"db1|no db1", "web1|no web1", "x|no db3"}, []string{"2 machines: no <machine>", "x: no db3"}},
 		{[]string{"db1|no db1", "web1|no vault"}, []string{"db1: no db1", "web1: no vault"}},
 	} {
-		var tally Tally
+		var tally CauseCounter
 		for _, f := range c.failures {
 			machine, message, _ := strings.Cut(f, "|")
 			tally.Add(machine, "failed", 1, message)
@@ -43,12 +43,12 @@ func TestReparseKeepsDifferingValues(t *testing.T) {
 		{[]string{"no db1:22", "no db1:80"}, "no db1:[22 | 80]", false}, // the port would join the name's number
 	} {
 		var g Group
-		var m Message
+		var m ParsedLine
 		for _, line := range c.lines {
 			m.Parse(line, "db1")
 			g.Add(&m)
 		}
-		if ok := g.Reparse(func(*Message) bool { return true }); ok != c.ok || g.Text() != c.text {
+		if ok := g.ReparseMachineNameAsText(func(*ParsedLine) bool { return true }); ok != c.ok || g.Text() != c.text {
 			t.Errorf("%q: got %v and %q, want %v and %q", c.lines, ok, g.Text(), c.ok, c.text)
 		}
 	}
@@ -57,7 +57,7 @@ func TestReparseKeepsDifferingValues(t *testing.T) {
 func TestAlignCausesDoesNotModifyTheCauses(t *testing.T) {
 	own := NewCause("db1", "failed", 1, "no db1")
 	causes := []*Cause{own, NewCause("web1", "failed", 1, "no db1")}
-	AlignCauses(causes)
+	UnifyEquivalentCauses(causes)
 	if causes[0].Kind != causes[1].Kind || own.Key != "no <machine>" {
 		t.Errorf("keys = %q and %q, original %q; want equal keys in a copy", causes[0].Key, causes[1].Key, own.Key)
 	}
@@ -75,7 +75,7 @@ func BenchmarkTally(b *testing.B) {
 		}
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
-				var tally Tally
+				var tally CauseCounter
 				for i, machine := range machines {
 					tally.Add(machine, "failed", 1, messages[i])
 				}

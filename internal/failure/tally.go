@@ -12,7 +12,7 @@ import (
 type Kind struct {
 	State string
 	Code  int
-	Key   string // the [Message.Key], which is empty if there was no message
+	Key   string // the [ParsedLine.Key], which is empty if there was no message
 }
 
 // Cause is a group of failures that have the same state and exit code, and similar messages.
@@ -25,7 +25,7 @@ type Cause struct {
 
 // NewCause returns the cause of a single failure.
 func NewCause(machine, state string, code int, message string) *Cause {
-	var tally Tally
+	var tally CauseCounter
 	tally.Add(machine, state, code, message)
 	return tally.causes[0]
 }
@@ -49,15 +49,15 @@ func (c *Cause) DescribeMachines() string {
 	return c.Machine
 }
 
-// Tally groups failures by their kind. The zero value is empty.
-type Tally struct {
+// CauseCounter groups failures by their kind. The zero value is empty.
+type CauseCounter struct {
 	byKind  map[Kind]*Cause
 	causes  []*Cause
-	message Message // reused to avoid allocations
+	message ParsedLine // reused to avoid allocations
 }
 
 // Add adds a machine's failure.
-func (t *Tally) Add(machine, state string, code int, message string) {
+func (t *CauseCounter) Add(machine, state string, code int, message string) {
 	t.message.Parse(message, machine)
 	kind := Kind{state, code, string(t.message.Key)}
 	cause := t.byKind[kind]
@@ -74,9 +74,9 @@ func (t *Tally) Add(machine, state string, code int, message string) {
 }
 
 // Causes returns the causes, the most frequent one first.
-func (t *Tally) Causes() []*Cause {
+func (t *CauseCounter) Causes() []*Cause {
 	causes := slices.Clone(t.causes)
-	AlignCauses(causes)
+	UnifyEquivalentCauses(causes)
 	causes, _ = mergeByKind(causes)
 	byCount := func(a, b *Cause) int { return cmp.Compare(b.Count(), a.Count()) }
 	slices.SortStableFunc(causes, byCount)

@@ -89,7 +89,7 @@ func withoutEscapes(text []byte) []byte {
 		return text
 	}
 	var scanner plain.EscapeScanner
-	return scanner.AppendText(make([]byte, 0, len(text)), text)
+	return scanner.AppendWithoutEscapes(make([]byte, 0, len(text)), text)
 }
 
 // matchOffset returns the offset of the first match in line, or 0 if there is none.

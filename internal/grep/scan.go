@@ -16,15 +16,15 @@ type ScanRequest struct {
 	// WantsRun reports whether a run's output is still needed. It is called very often.
 	WantsRun func(run uint64) bool
 	// OnMatch is called for each matching line, in no particular order.
-	OnMatch func(Line)
+	OnMatch func(MatchedLine)
 	// OnProgress is told how far the scan has come, and reports whether to continue. At each call, all matches in the
 	// runs numbered above runNum have been found. The first call happens when the scan is ready to start, and the last
 	// call passes 0.
 	OnProgress func(runNum uint64) bool
 }
 
-// Line is a line of output that matched.
-type Line struct {
+// MatchedLine is a line of output that matched.
+type MatchedLine struct {
 	Ref      saltpeter.TargetRef
 	AtMillis int64     // milliseconds since the command started
 	Order    [2]uint64 // sort key; greater for later lines of the same output

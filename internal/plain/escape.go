@@ -56,12 +56,12 @@ func StripEscapes(text string) string {
 		return text
 	}
 	var scanner EscapeScanner
-	return string(scanner.AppendText(make([]byte, 0, len(text)), []byte(text)))
+	return string(scanner.AppendWithoutEscapes(make([]byte, 0, len(text)), []byte(text)))
 }
 
-// AppendText strips the escape sequences from the next part of the stream, and appends the remaining text to dst. To
-// filter in place, pass part[:0] as dst.
-func (s *EscapeScanner) AppendText(dst, part []byte) []byte {
+// AppendWithoutEscapes strips the escape sequences from the next part of the stream, and appends the remaining text to
+// dst. To filter in place, pass part[:0] as dst.
+func (s *EscapeScanner) AppendWithoutEscapes(dst, part []byte) []byte {
 	for len(part) > 0 {
 		if *s == inText {
 			text, _, _ := bytes.Cut(part, []byte{escapeByte})

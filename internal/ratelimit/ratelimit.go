@@ -45,15 +45,16 @@ func (r *RateLimiter[K]) Delay(key K) time.Duration {
 	return r.timeUntilNextToken(r.bucketFullAt(key))
 }
 
-// Available returns the number of tokens that key has now. The result is negative if Spend has overdrawn the bucket.
+// Available returns the number of tokens that key has now. The result is negative if ForceTake has overdrawn the
+// bucket.
 func (r *RateLimiter[K]) Available(key K) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.burst - int((time.Until(r.bucketFullAt(key))+r.interval-1)/r.interval)
 }
 
-// Spend consumes the given number of key's tokens, even if fewer are available.
-func (r *RateLimiter[K]) Spend(key K, tokens int) {
+// ForceTake consumes the given number of key's tokens, even if fewer are available.
+func (r *RateLimiter[K]) ForceTake(key K, tokens int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.setBucketFullAt(key, r.bucketFullAt(key).Add(time.Duration(tokens)*r.interval))

@@ -45,7 +45,7 @@ func TestRateLimiterSpendsSeveralTokens(t *testing.T) {
 		if got := limiter.Available(1); got != 10 {
 			t.Fatalf("Available = %d, want 10", got)
 		}
-		limiter.Spend(1, 4)
+		limiter.ForceTake(1, 4)
 		if got := limiter.Available(1); got != 6 || limiter.Available(2) != 10 {
 			t.Fatalf("Available = %d after spending 4 of 10, want 6, and 10 for another key", got)
 		}
@@ -53,7 +53,7 @@ func TestRateLimiterSpendsSeveralTokens(t *testing.T) {
 		if got := limiter.Available(1); got != 7 {
 			t.Fatalf("Available = %d after 1.5 s, want 7", got)
 		}
-		limiter.Spend(1, 100) // overdraws the bucket, which delays later events
+		limiter.ForceTake(1, 100) // overdraws the bucket, which delays later events
 		if got := limiter.Available(1); got > 0 || limiter.Take(1) == 0 {
 			t.Fatalf("Available = %d while in debt, want none and Take to wait", got)
 		}

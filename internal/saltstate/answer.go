@@ -10,9 +10,9 @@ import (
 	"strings"
 )
 
-// Answer is what salt-call returned after applying Salt states, without the diffs of changed files. The zero value
+// CallResult is what salt-call returned after applying Salt states, without the diffs of changed files. The zero value
 // means that Salt gave no result.
-type Answer struct {
+type CallResult struct {
 	mask MaskSecretsFunc
 	// isComplete is true if the whole answer was read, and consisted only of state results.
 	isComplete bool
@@ -39,11 +39,11 @@ var answerStart = regexp.MustCompile(`^\s{0,32}"local"\s{0,8}:`)
 // maxAnswerStartBytes is the maximum length of a match of answerStart.
 const maxAnswerStartBytes = 48
 
-// ReadAnswer reads the standard output of `salt-call --out=json` to its end, and returns the last JSON result in it. It
-// skips all other text, because Salt states may print to the same output. It decodes one state at a time, and never
-// holds the whole output in memory.
-func ReadAnswer(stdout io.Reader, mask MaskSecretsFunc) Answer {
-	var answer Answer
+// ReadCallResult reads the standard output of `salt-call --out=json` to its end, and returns the last JSON result in
+// it. It skips all other text, because Salt states may print to the same output. It decodes one state at a time, and
+// never holds the whole output in memory.
+func ReadCallResult(stdout io.Reader, mask MaskSecretsFunc) CallResult {
+	var answer CallResult
 	in := bufio.NewReader(stdout)
 	for {
 		_, err := in.ReadSlice('{')
@@ -64,13 +64,13 @@ func ReadAnswer(stdout io.Reader, mask MaskSecretsFunc) Answer {
 }
 
 // decodeAnswer decodes the JSON output of salt-call, which has the form {"local": RESULT}.
-func decodeAnswer(dec *json.Decoder, mask MaskSecretsFunc) Answer {
+func decodeAnswer(dec *json.Decoder, mask MaskSecretsFunc) CallResult {
 	for range 2 { // the brace and the key
 		if _, err := dec.Token(); err != nil {
-			return Answer{}
+			return CallResult{}
 		}
 	}
-	answer := Answer{mask: mask, isComplete: true, runNumbers: map[stateID][]float64{}}
+	answer := CallResult{mask: mask, isComplete: true, runNumbers: map[stateID][]float64{}}
 	err := answer.decodeReturnValue(dec)
 	end, endErr := dec.Token()
 	lacksStates := answer.looksLikeOrchestration && !answer.hasOrchestration
@@ -82,7 +82,7 @@ func decodeAnswer(dec *json.Decoder, mask MaskSecretsFunc) Answer {
 
 // decodeReturnValue decodes the return value of a Salt function such as state.apply into a. The value is normally an
 // object with the result of each state. It may also be a list of errors or a string.
-func (a *Answer) decodeReturnValue(dec *json.Decoder) error {
+func (a *CallResult) decodeReturnValue(dec *json.Decoder) error {
 	token, err := dec.Token()
 	if err != nil {
 		return err
@@ -124,7 +124,7 @@ func decodeMembers(dec *json.Decoder, decode func(dec *json.Decoder, key string)
 }
 
 // decodeReturnObjectMember decodes one member of the mapping that a state function returned.
-func (a *Answer) decodeReturnObjectMember(dec *json.Decoder, key string) error {
+func (a *CallResult) decodeReturnObjectMember(dec *json.Decoder, key string) error {
 	switch {
 	case strings.Contains(key, keySeparator):
 		return a.decodeState(dec, key)
@@ -144,7 +144,7 @@ func (a *Answer) decodeReturnObjectMember(dec *json.Decoder, key string) error {
 
 // decodeOrchestration decodes the "data" object in the result of a Salt orchestration. The object maps the master's ID
 // to the results of the orchestration's states.
-func (a *Answer) decodeOrchestration(dec *json.Decoder) error {
+func (a *CallResult) decodeOrchestration(dec *json.Decoder) error {
 	if token, err := dec.Token(); err != nil || token != json.Delim('{') || !dec.More() {
 		return errors.Join(err, errors.New("the orchestration has no result"))
 	}
@@ -153,7 +153,7 @@ func (a *Answer) decodeOrchestration(dec *json.Decoder) error {
 }
 
 // decodeMessage decodes the next JSON value. If it is a string, it masks its secrets and adds it to a.messages.
-func (a *Answer) decodeMessage(dec *json.Decoder) error {
+func (a *CallResult) decodeMessage(dec *json.Decoder) error {
 	var value any
 	err := dec.Decode(&value)
 	if text, ok := value.(string); ok {
@@ -164,7 +164,7 @@ func (a *Answer) decodeMessage(dec *json.Decoder) error {
 
 // decodeState decodes the result of one Salt state. It adds the result to a.states if the state changed something,
 // would change something or failed.
-func (a *Answer) decodeState(dec *json.Decoder, key string) error {
+func (a *CallResult) decodeState(dec *json.Decoder, key string) error {
 	var raw rawState
 	if err := dec.Decode(&raw); err != nil {
 		return err

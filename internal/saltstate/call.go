@@ -1,5 +1,6 @@
-// Package saltstate understands runs of Salt states. [Call] inspects the arguments of salt-call, [ReadAnswer] and
-// [Answer.Summarize] turn its JSON output into a few lines and an exit code, and [ParseLine] reads such a line back.
+// Package saltstate understands runs of Salt states. [CallArgs] inspects the arguments of salt-call, [ReadCallResult]
+// and [CallResult.Summarize] turn its JSON output into a few lines and an exit code, and [ParseSummaryLine] reads such
+// a line back.
 //
 // The package starts no processes and no goroutines.
 package saltstate
@@ -11,8 +12,8 @@ import (
 	"strings"
 )
 
-// Call holds the arguments of salt-call, beginning with the function's name.
-type Call []string
+// CallArgs holds the arguments of salt-call, beginning with the function's name.
+type CallArgs []string
 
 // stateFunctions are the Salt functions that apply states on the minion and accept the argument "queue".
 var stateFunctions = []string{
@@ -37,14 +38,14 @@ var stateFunctionPattern = regexp.MustCompile(
 const waitInQueue = "queue=100"
 
 // AppliesStates reports whether the call applies Salt states and returns a result for each, as state.apply does.
-func (c Call) AppliesStates() bool {
+func (c CallArgs) AppliesStates() bool {
 	return c.acceptsQueueArg() || c.isOneOf(unqueuedStateFunctions...) ||
 		slices.Contains(orchestrationRunners, c.runnerName())
 }
 
 // AppliesStatesWithoutSummary reports whether the call seems to apply Salt states through a function whose result this
 // package can't summarize, such as chroot.apply.
-func (c Call) AppliesStatesWithoutSummary() bool {
+func (c CallArgs) AppliesStatesWithoutSummary() bool {
 	return !c.AppliesStates() && slices.ContainsFunc(c, stateFunctionPattern.MatchString)
 }
 
@@ -53,17 +54,17 @@ func StateFunctions() []string { return slices.Concat(stateFunctions, unqueuedSt
 
 // IsMock reports whether the call applies states with mock=True. Salt then runs none of the states, and reports success
 // for all of them.
-func (c Call) IsMock() bool { return c.AppliesStates() && isPythonTruthy(c.keywordArg("mock")) }
+func (c CallArgs) IsMock() bool { return c.AppliesStates() && isPythonTruthy(c.keywordArg("mock")) }
 
-func (c Call) acceptsQueueArg() bool { return c.isOneOf(stateFunctions...) }
+func (c CallArgs) acceptsQueueArg() bool { return c.isOneOf(stateFunctions...) }
 
-func (c Call) isOneOf(functions ...string) bool {
+func (c CallArgs) isOneOf(functions ...string) bool {
 	return len(c) > 0 && slices.Contains(functions, c[0])
 }
 
 // runnerName returns the name of the Salt runner (a function that runs on the master) that the call starts through
 // saltutil.runner. It returns "" for any other call.
-func (c Call) runnerName() string {
+func (c CallArgs) runnerName() string {
 	if !c.isOneOf("saltutil.runner") {
 		return ""
 	}
@@ -79,19 +80,19 @@ func (c Call) runnerName() string {
 }
 
 // IsTest reports whether the call is a dry run: it has test=True, or its function is state.test.
-func (c Call) IsTest() bool {
+func (c CallArgs) IsTest() bool {
 	return c.isOneOf("state.test") || isPythonTruthy(c.keywordArg("test"))
 }
 
 // HasQueueTrue reports whether the call applies states with the argument queue=True. If another state run is active,
 // such a call hands its work to the minion, and salt-call exits with 0 before any state is applied.
-func (c Call) HasQueueTrue() bool { return c.acceptsQueueArg() && isTrue(c.keywordArg("queue")) }
+func (c CallArgs) HasQueueTrue() bool { return c.acceptsQueueArg() && isTrue(c.keywordArg("queue")) }
 
 // WithWaitInQueue returns the call with queue=100 added, so that salt-call waits for other state runs on the machine.
 // It returns the call unchanged in two cases:
 //   - The call already sets "queue" to a number or False.
 //   - The Salt function doesn't accept "queue".
-func (c Call) WithWaitInQueue() Call {
+func (c CallArgs) WithWaitInQueue() CallArgs {
 	queue := c.keywordArg("queue")
 	if _, err := strconv.Atoi(queue); err == nil || isFalse(queue) || !c.acceptsQueueArg() {
 		return c
@@ -102,14 +103,14 @@ func (c Call) WithWaitInQueue() Call {
 
 // WithoutFullReturn returns a copy of a Salt runner call without its "full_return" argument. Other calls are copied
 // unchanged. The argument makes Salt wrap the state results in extra data, which the summary doesn't need.
-func (c Call) WithoutFullReturn() Call {
+func (c CallArgs) WithoutFullReturn() CallArgs {
 	return slices.DeleteFunc(slices.Clone(c), func(arg string) bool {
 		return c.runnerName() != "" && strings.HasPrefix(arg, "full_return=")
 	})
 }
 
 // keywordArg returns the value of the last argument of the form name=value, or "" if there is none.
-func (c Call) keywordArg(name string) string {
+func (c CallArgs) keywordArg(name string) string {
 	for _, arg := range slices.Backward(c) {
 		if value, ok := strings.CutPrefix(arg, name+"="); ok {
 			return strings.TrimSpace(value)

@@ -20,12 +20,12 @@ const (
 	Error Outcome = "error"
 )
 
-// LinePattern is a regular expression that matches the beginning of every [Line].
+// LinePattern is a regular expression that matches the beginning of every [SummaryLine].
 const LinePattern = `^(changed |would change |failed |error: )`
 
-// Line is the line of a job's output that describes one Salt state. Its text has the form "OUTCOME FUNCTION ID[:
+// SummaryLine is the line of a job's output that describes one Salt state. Its text has the form "OUTCOME FUNCTION ID[:
 // CAUSE]". The manual documents this format, and the output of past runs is stored in it.
-type Line struct {
+type SummaryLine struct {
 	Outcome  Outcome
 	Function string // such as "file.managed"
 	ID       string
@@ -33,7 +33,7 @@ type Line struct {
 }
 
 // String returns the line's text, without a newline. It quotes an ID that would be ambiguous otherwise.
-func (l Line) String() string {
+func (l SummaryLine) String() string {
 	if l.Outcome == Error {
 		return string(Error) + ": " + l.Cause
 	}
@@ -51,12 +51,12 @@ func (l Line) String() string {
 }
 
 // ErrorLine returns the output line "error: CAUSE", for an error that concerns the whole run and not a single state.
-func ErrorLine(cause string) string { return Line{Outcome: Error, Cause: cause}.String() }
+func ErrorLine(cause string) string { return SummaryLine{Outcome: Error, Cause: cause}.String() }
 
-// ParseLine is the inverse of [Line.String]. It returns false for any other text.
-func ParseLine(text string) (Line, bool) {
+// ParseSummaryLine is the inverse of [SummaryLine.String]. It returns false for any other text.
+func ParseSummaryLine(text string) (SummaryLine, bool) {
 	if cause, ok := strings.CutPrefix(text, string(Error)+": "); ok {
-		return Line{Outcome: Error, Cause: cause}, true
+		return SummaryLine{Outcome: Error, Cause: cause}, true
 	}
 	for _, outcome := range []Outcome{Changed, WouldChange, Failed} {
 		rest, ok := strings.CutPrefix(text, string(outcome)+" ")
@@ -65,9 +65,9 @@ func ParseLine(text string) (Line, bool) {
 		}
 		function, rest, _ := strings.Cut(rest, " ")
 		id, cause := splitStateIDAndCause(rest)
-		return Line{outcome, function, id, cause}, strings.Contains(function, ".") && rest != ""
+		return SummaryLine{outcome, function, id, cause}, strings.Contains(function, ".") && rest != ""
 	}
-	return Line{}, false
+	return SummaryLine{}, false
 }
 
 // splitStateIDAndCause splits text of the form "ID: CAUSE". The ID may be quoted, and the cause may be absent.

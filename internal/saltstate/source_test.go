@@ -47,7 +47,7 @@ func TestMisspelledModuleHidesCommands(t *testing.T) {
 	const comment = "State 'cdm.run' was not found in SLS 'db'"
 	stdout := answerOf(state("cdm.run", "a", 0, unchanged),
 		`"cdm_|-a_|-dump -pX_|-run": {"result": false, "comment": "`+comment+`"}`)
-	lines, _ := ReadAnswer(strings.NewReader(stdout), strings.Clone).Summarize(SaltCallExit{}, false)
+	lines, _ := ReadCallResult(strings.NewReader(stdout), strings.Clone).Summarize(SaltCallExit{}, false)
 	if got, want := strings.Join(lines, "\n"), "failed cdm.run a (dump…): "+comment; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

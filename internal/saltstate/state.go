@@ -51,7 +51,7 @@ type rawState struct {
 
 // stateResult is the result of a Salt state that changed something, would change something or failed.
 type stateResult struct {
-	Line
+	SummaryLine
 	name       string  // the state's argument "name"; empty if it is a command, which may contain a secret
 	hasChanges bool    // the state failed after it had changed something
 	runNumber  float64 // position in the order of execution
@@ -67,7 +67,7 @@ func (s *rawState) toResult(key string, mask MaskSecretsFunc) (stateResult, bool
 	parts := strings.Split(key, keySeparator)
 	function := strings.Join(strings.Fields(parts[0]+"."+parts[len(parts)-1]), "_")
 	idAndName := strings.Split(mask(strings.Join(parts[1:max(len(parts)-1, 2)], keySeparator)), keySeparator)
-	result := stateResult{Line: Line{Function: function, ID: idAndName[0]}, runNumber: s.RunNumber}
+	result := stateResult{SummaryLine: SummaryLine{Function: function, ID: idAndName[0]}, runNumber: s.RunNumber}
 	if id, ok := s.ID.(string); ok && strings.Contains(id, keySeparator) {
 		result.ID = mask(id)
 	}

@@ -70,7 +70,7 @@ func (s *rawState) describeOrchestrationFailure(function, name string, mask Mask
 func describeNestedStatesFailure(result json.RawMessage, mask MaskSecretsFunc) string {
 	dec := json.NewDecoder(bytes.NewReader(result))
 	dec.UseNumber()
-	answer := Answer{mask: mask, runNumbers: map[stateID][]float64{}}
+	answer := CallResult{mask: mask, runNumbers: map[stateID][]float64{}}
 	if answer.decodeReturnValue(dec) != nil {
 		return ""
 	}

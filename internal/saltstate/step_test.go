@@ -11,7 +11,7 @@ func summarizeStep(function, name, comment, changes string) string {
 	step := fmt.Sprintf(`"salt_|-s_|-%s_|-%s": {"result": false, "comment": %q, "changes": %s}`,
 		name, function, comment, changes)
 	mask := func(text string) string { return strings.ReplaceAll(text, "hunter2", "***") }
-	lines, _ := ReadAnswer(strings.NewReader(answerOf(step)), mask).Summarize(SaltCallExit{}, false)
+	lines, _ := ReadCallResult(strings.NewReader(answerOf(step)), mask).Summarize(SaltCallExit{}, false)
 	return lines[len(lines)-1]
 }
 

@@ -28,8 +28,8 @@ type SaltCallExit struct {
 
 // Summarize returns the output lines and the exit code for a job that applied Salt states. After a failure, the last
 // line names the cause, because overviews of runs show only the last line. isTest means that the call was a dry run
-// (see [Call.IsTest]).
-func (a Answer) Summarize(process SaltCallExit, isTest bool) (lines []string, exitCode int) {
+// (see [CallArgs.IsTest]).
+func (a CallResult) Summarize(process SaltCallExit, isTest bool) (lines []string, exitCode int) {
 	lines, exitCode = a.summarizeStates(isTest)
 	if a.isComplete && (process.ExitCode == 0 || exitCode == ExitStateFailed) {
 		return lines, exitCode
@@ -43,7 +43,7 @@ func (a Answer) Summarize(process SaltCallExit, isTest bool) (lines []string, ex
 
 // summarizeStates returns a line for each state that changed, would change or failed. The last line is the earliest
 // failure, because that is usually the cause of the others.
-func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
+func (a CallResult) summarizeStates(isTest bool) (lines []string, exitCode int) {
 	states := slices.SortedStableFunc(slices.Values(a.states), func(x, y stateResult) int {
 		return cmp.Compare(x.runNumber, y.runNumber)
 	})
@@ -56,7 +56,7 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 		}
 		state.ID += a.suffixForDuplicateStateID(state)
 		if state.hasChanges && !isTest {
-			changes = append(changes, Line{Outcome: Changed, Function: state.Function, ID: state.ID}.String())
+			changes = append(changes, SummaryLine{Outcome: Changed, Function: state.Function, ID: state.ID}.String())
 		}
 		isBlockedByPrereq := state.isPrediction && hasFailure && !isTest
 		if state.notRun || isBlockedByPrereq {
@@ -92,7 +92,7 @@ func (a Answer) summarizeStates(isTest bool) (lines []string, exitCode int) {
 //
 // The suffix is normally the name, such as " (nginx)". Commands may contain secrets, so they are numbered in execution
 // order instead, as in " (command 2)".
-func (a Answer) suffixForDuplicateStateID(state stateResult) string {
+func (a CallResult) suffixForDuplicateStateID(state stateResult) string {
 	runNumbers := a.runNumbers[stateID{state.Function, state.ID}]
 	if len(runNumbers) == 1 {
 		return ""
@@ -121,7 +121,7 @@ func formatNotRunCount(count int) string {
 
 // describeError returns the error lines for a call that gave no usable state results. It prefers the messages in Salt's
 // JSON result. Standard error is only a fallback, because it is cluttered with tracebacks and source code.
-func (a Answer) describeError(process SaltCallExit) (lines []string) {
+func (a CallResult) describeError(process SaltCallExit) (lines []string) {
 	if a.isComplete && len(a.runNumbers) == 0 {
 		return []string{ErrorLine("there are no states to apply")}
 	}
@@ -148,7 +148,7 @@ func (a Answer) describeError(process SaltCallExit) (lines []string) {
 
 // messagesAsErrorLines returns an error line for each message that Salt returned in place of state results. The first
 // message is moved to the end, because overviews of runs show only the last line.
-func (a Answer) messagesAsErrorLines() (lines []string) {
+func (a CallResult) messagesAsErrorLines() (lines []string) {
 	heading := ""
 	for _, message := range a.messages {
 		message = condenseMessage(message)

@@ -265,7 +265,7 @@ func TestSummarize(t *testing.T) {
 			want: "changed x.y a\nerror: no usable result from salt-call (exit code 11)", wantCode: ExitNoResult,
 		},
 	} {
-		answer := ReadAnswer(iotest.OneByteReader(strings.NewReader(tc.stdout)), strings.Clone)
+		answer := ReadCallResult(iotest.OneByteReader(strings.NewReader(tc.stdout)), strings.Clone)
 		lines, code := answer.Summarize(tc.process, tc.isTest)
 		if got := strings.Join(lines, "\n"); got != tc.want || code != tc.wantCode {
 			t.Errorf("%s: got exit code %d with\n%s\nwant %d with\n%s", tc.name, code, got, tc.wantCode, tc.want)
@@ -284,7 +284,7 @@ func TestUnusableAnswerIsNeverOK(t *testing.T) {
 		answers = append(answers, whole[:length])
 	}
 	for _, text := range answers {
-		lines, code := ReadAnswer(strings.NewReader(text), strings.Clone).Summarize(SaltCallExit{}, false)
+		lines, code := ReadCallResult(strings.NewReader(text), strings.Clone).Summarize(SaltCallExit{}, false)
 		if code != ExitNoResult || !slices.Equal(lines, []string{noResult}) {
 			t.Errorf("%q: got exit code %d with %q, want 1 with %q", text, code, lines, noResult)
 		}
@@ -295,12 +295,12 @@ func FuzzReadAnswer(f *testing.F) {
 	f.Add(answerOf(state("x.y", "a: b", 0, changed), state("x.y", "c", 1, `"result": false, "comment": "d"`)))
 	f.Add(`{"local": ["a:", "b"]}`)
 	f.Fuzz(func(t *testing.T, text string) {
-		lines, code := ReadAnswer(strings.NewReader(text), strings.Clone).Summarize(SaltCallExit{}, false)
+		lines, code := ReadCallResult(strings.NewReader(text), strings.Clone).Summarize(SaltCallExit{}, false)
 		if code != ExitOK && len(lines) == 0 {
 			t.Errorf("exit code %d has no explanation", code)
 		}
 		for _, line := range lines {
-			parsed, ok := ParseLine(line)
+			parsed, ok := ParseSummaryLine(line)
 			if strings.ContainsAny(line, "\r\n\x1b") || (ok && parsed.String() != line) {
 				t.Errorf("line %q has control characters, or reads back as %+v", line, parsed)
 			}
@@ -311,14 +311,14 @@ func FuzzReadAnswer(f *testing.F) {
 func TestParseLineInvertsString(t *testing.T) {
 	for _, id := range []string{"a", "Install the app", "a: b", "a:", `"a"`, "", " a", "a\nb", "/etc/é"} {
 		for _, cause := range []string{"", "x: y"} {
-			want := Line{WouldChange, "file.managed", id, cause}
-			if got, ok := ParseLine(want.String()); !ok || got != want {
+			want := SummaryLine{WouldChange, "file.managed", id, cause}
+			if got, ok := ParseSummaryLine(want.String()); !ok || got != want {
 				t.Errorf("ParseLine(%q) = %+v, %t, want %+v", want.String(), got, ok, want)
 			}
 		}
 	}
 	for _, text := range []string{"", "changed", "changed my mind", "2 states not run because others failed"} {
-		if got, ok := ParseLine(text); ok {
+		if got, ok := ParseSummaryLine(text); ok {
 			t.Errorf("ParseLine(%q) = %+v, want no line", text, got)
 		}
 	}
@@ -334,15 +334,15 @@ func TestAppliesStates(t *testing.T) {
 		"test.arg state.orch":                            false,
 		"state.show_sls a":                               false,
 	} {
-		if got := Call(strings.Fields(call)).AppliesStates(); got != want {
+		if got := CallArgs(strings.Fields(call)).AppliesStates(); got != want {
 			t.Errorf("%s: got %t, want %t", call, got, want)
 		}
 	}
 }
 
 func TestWithoutFullReturn(t *testing.T) {
-	got := Call{"saltutil.runner", "state.orchestrate", "full_return=True", "arg=[a]"}.WithoutFullReturn()
-	if want := (Call{"saltutil.runner", "state.orchestrate", "arg=[a]"}); !slices.Equal(got, want) {
+	got := CallArgs{"saltutil.runner", "state.orchestrate", "full_return=True", "arg=[a]"}.WithoutFullReturn()
+	if want := (CallArgs{"saltutil.runner", "state.orchestrate", "arg=[a]"}); !slices.Equal(got, want) {
 		t.Errorf("call = %q, want %q", got, want)
 	}
 }
@@ -369,7 +369,7 @@ func TestWithWaiting(t *testing.T) {
 		"state.orchestrate a":      "state.orchestrate a",
 		"test.arg queue=True":      "test.arg queue=True",
 	} {
-		if got := strings.Join(Call(strings.Fields(call)).WithWaitInQueue(), " "); got != want {
+		if got := strings.Join(CallArgs(strings.Fields(call)).WithWaitInQueue(), " "); got != want {
 			t.Errorf("%s: got %q, want %q", call, got, want)
 		}
 	}
@@ -392,7 +392,7 @@ func BenchmarkReadAnswer(b *testing.B) {
 	b.Run("summary", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			lines, _ := ReadAnswer(bytes.NewReader(text), strings.Clone).Summarize(SaltCallExit{}, false)
+			lines, _ := ReadCallResult(bytes.NewReader(text), strings.Clone).Summarize(SaltCallExit{}, false)
 			if len(lines) != 2000 {
 				b.Fatalf("got %d lines, want 2000", len(lines))
 			}

@@ -1,5 +1,5 @@
 // Package spill stores immutable bytes in a file instead of on the heap, for as long as the process refers to them.
-// [File.Put] stores bytes and returns an [Item] from which to read them.
+// [File.Put] stores bytes and returns an [StoredBytes] from which to read them.
 //
 // The file is unlinked and disappears with the process, because nothing in it needs to survive. Recently used parts
 // stay in the kernel's page cache, which evicts them when the host needs memory. An item's disk space is released once
@@ -53,8 +53,8 @@ func Open(path string) (*File, error) {
 	return &File{file: f, blockSize: blockSize, free: map[int][]int64{}}, nil
 }
 
-// Item is an immutable byte string that was stored in a File.
-type Item struct {
+// StoredBytes is an immutable byte string that was stored in a File.
+type StoredBytes struct {
 	spill    *File
 	offset   int64
 	size     int
@@ -64,26 +64,31 @@ type Item struct {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// RangeChecksum returns the checksum that Item.ReadRange needs to verify a part of an item.
+// RangeChecksum returns the checksum that StoredBytes.ReadRange needs to verify a part of an item.
 func RangeChecksum(part []byte) uint16 { return uint16(crc32.Checksum(part, castagnoli)) }
 
 // Put stores a copy of data. If the disk is full or the write fails, the copy stays on the heap.
-func (f *File) Put(data []byte) *Item {
+func (f *File) Put(data []byte) *StoredBytes {
 	if f != nil && (f.FreeSpace == nil || f.FreeSpace() >= uint64(len(data))) {
 		region := f.allocate(slotSizeFor(len(data)))
 		if _, err := f.file.WriteAt(data, region.offset); err == nil {
-			item := &Item{spill: f, offset: region.offset, size: len(data), checksum: crc32.Checksum(data, castagnoli)}
+			item := &StoredBytes{
+				spill:    f,
+				offset:   region.offset,
+				size:     len(data),
+				checksum: crc32.Checksum(data, castagnoli),
+			}
 			runtime.AddCleanup(item, f.freeSlot, region)
 			return item
 		}
 		f.freeSlot(region)
 	}
-	return &Item{heap: slices.Clone(data), size: len(data)}
+	return &StoredBytes{heap: slices.Clone(data), size: len(data)}
 }
 
 // Bytes returns the item's bytes, which the caller must not modify. Like ReadRange, it panics if the disk fails or
 // returns corrupted data. Such a failure is as bad as faulty memory, so the process can't continue.
-func (it *Item) Bytes() []byte {
+func (it *StoredBytes) Bytes() []byte {
 	if it.spill == nil {
 		return it.heap
 	}
@@ -92,14 +97,14 @@ func (it *Item) Bytes() []byte {
 
 // ReadRange returns the item's bytes in the range [start, end). The checksum must be the result of RangeChecksum for
 // those bytes.
-func (it *Item) ReadRange(start, end int, checksum uint16) []byte {
+func (it *StoredBytes) ReadRange(start, end int, checksum uint16) []byte {
 	if it.spill == nil {
 		return it.heap[start:end]
 	}
 	return it.readAndVerify(start, end, func(b []byte) bool { return RangeChecksum(b) == checksum })
 }
 
-func (it *Item) readAndVerify(from, to int, isIntact func([]byte) bool) []byte {
+func (it *StoredBytes) readAndVerify(from, to int, isIntact func([]byte) bool) []byte {
 	b := make([]byte, to-from)
 	_, err := it.spill.file.ReadAt(b, it.offset+int64(from))
 	runtime.KeepAlive(it) // otherwise the item's slot could be reused during the read

@@ -93,7 +93,7 @@ func TestUnreachableItemsReturnDiskSpace(t *testing.T) {
 			const count, keepEvery = 2000, 500
 			spill := mustOpen(t)
 			content := func(i int) []byte { return bytes.Repeat([]byte{byte(i%255 + 1)}, size(i)) }
-			items := make([]*Item, count)
+			items := make([]*StoredBytes, count)
 			for i := range items {
 				items[i] = spill.Put(content(i))
 			}

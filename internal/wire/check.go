@@ -29,9 +29,9 @@ type CheckReport struct {
 
 // KeyCheckResult is the result of checking the private key that proves the machine's identity.
 type KeyCheckResult struct {
-	Path   string `json:"path"`
-	Public Bytes  `json:"public,omitempty"` // SHA-256 of the public key (PKIX, DER)
-	Error  string `json:"error,omitempty"`  // why the key can't be used
+	Path   string      `json:"path"`
+	Public Base64Bytes `json:"public,omitempty"` // SHA-256 of the public key (PKIX, DER)
+	Error  string      `json:"error,omitempty"`  // why the key can't be used
 }
 
 // DirCheckResult is the result of checking a directory that wrappers write to: either the state directory (journal,

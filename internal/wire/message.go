@@ -85,11 +85,11 @@ type Message struct {
 	Run int `json:"run,omitempty"`
 
 	// Fields of challenge.
-	Versions  []int  `json:"versions,omitempty"`
-	Cluster   string `json:"cluster,omitempty"` // the cluster's UUID
-	Node      string `json:"node,omitempty"`
-	Challenge Bytes  `json:"challenge,omitempty"` // 32 random bytes
-	Waits     bool   `json:"waits,omitempty"`     // the gateway accepts standby wrappers
+	Versions  []int       `json:"versions,omitempty"`
+	Cluster   string      `json:"cluster,omitempty"` // the cluster's UUID
+	Node      string      `json:"node,omitempty"`
+	Challenge Base64Bytes `json:"challenge,omitempty"` // 32 random bytes
+	Waits     bool        `json:"waits,omitempty"`     // the gateway accepts standby wrappers
 
 	// LeaderAge, in challenge and beat, is the number of milliseconds since the node last had contact with the leader,
 	// or -1 if it never had any.
@@ -102,7 +102,7 @@ type Message struct {
 	BootID  string         `json:"boot_id,omitempty"`
 	Host    string         `json:"host,omitempty"`
 	Build   string         `json:"build,omitempty"` // wrapper version
-	Nonce   Bytes          `json:"nonce,omitempty"` // SHA-256 of the wrapper's secret
+	Nonce   Base64Bytes    `json:"nonce,omitempty"` // SHA-256 of the wrapper's secret
 	Token   string         `json:"token,omitempty"`
 	Proof   *IdentityProof `json:"proof,omitempty"`
 
@@ -131,9 +131,9 @@ type Message struct {
 
 	// Fields of resume. RunNum and Target identify the target. A standby wrapper also sets them in the messages that it
 	// sends before a grant.
-	Secret Bytes  `json:"secret,omitempty"`
-	RunNum uint64 `json:"run_num,omitempty"`
-	Target uint32 `json:"target,omitempty"`
+	Secret Base64Bytes `json:"secret,omitempty"`
+	RunNum uint64      `json:"run_num,omitempty"`
+	Target uint32      `json:"target,omitempty"`
 	// State, in resumed, is the name of the target's state, or StateUnknown.
 	State string `json:"state,omitempty"`
 	// Done, in resumed, means that the grant holder's final update is committed. In wait, it means that the wrapper
@@ -185,16 +185,16 @@ type RunAssignment struct {
 	AfterMS int64 `json:"after_ms,omitempty"`
 }
 
-// Bytes is a byte slice that is encoded as standard base64 with padding.
-type Bytes []byte
+// Base64Bytes is a byte slice that is encoded as standard base64 with padding.
+type Base64Bytes []byte
 
 // MarshalText encodes b as base64.
-func (b Bytes) MarshalText() ([]byte, error) {
+func (b Base64Bytes) MarshalText() ([]byte, error) {
 	return base64.StdEncoding.AppendEncode(nil, b), nil
 }
 
 // UnmarshalText decodes base64 text into b.
-func (b *Bytes) UnmarshalText(text []byte) error {
+func (b *Base64Bytes) UnmarshalText(text []byte) error {
 	out, err := base64.StdEncoding.AppendDecode(nil, text)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrMalformed, err)

@@ -29,15 +29,15 @@ const MinSaltKeyBits = 2048
 // IdentityProof is a machine's proof of identity: its signature over the handshake data that HandshakeTranscript
 // returns. The Key field is only a debugging aid and is never used for verification.
 type IdentityProof struct {
-	Kind      string `json:"kind"`
-	Key       Bytes  `json:"key,omitempty"`
-	Signature Bytes  `json:"signature"`
+	Kind      string      `json:"kind"`
+	Key       Base64Bytes `json:"key,omitempty"`
+	Signature Base64Bytes `json:"signature"`
 }
 
 // SignWithFileKey signs the handshake transcript with the key from a simulated machine's key file.
 func SignWithFileKey(key ed25519.PrivateKey, transcript []byte) *IdentityProof {
 	return &IdentityProof{
-		Kind: ProofFileKey, Key: Bytes(key.Public().(ed25519.PublicKey)), Signature: ed25519.Sign(key, transcript),
+		Kind: ProofFileKey, Key: Base64Bytes(key.Public().(ed25519.PublicKey)), Signature: ed25519.Sign(key, transcript),
 	}
 }
 

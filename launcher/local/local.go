@@ -44,7 +44,7 @@ var wrapperStartSemaphore = make(chan struct{}, maxConcurrentStarts)
 
 // Options configures a Launcher. All fields are required unless their comment states otherwise.
 type Options struct {
-	Base     string                        // parent of the per-cluster state directories; see DefaultBase
+	Base     string                        // parent of the per-cluster state directories; see DefaultStateBaseDir
 	Cluster  string                        // the cluster's UUID
 	Machines func() []string               // returns the simulated machines, in order
 	URLs     func(*saltpeter.Job) []string // returns the gateways that the job's wrappers dial
@@ -83,9 +83,9 @@ func New(options Options) *Launcher {
 	}
 }
 
-// DefaultBase returns the default value of Options.Base: the directory in which all wrappers on this host keep their
-// state.
-func DefaultBase() string { return fileutil.StateDir(fileutil.WrapperProgram) }
+// DefaultStateBaseDir returns the default value of Options.Base: the directory in which all wrappers on this host keep
+// their state.
+func DefaultStateBaseDir() string { return fileutil.StateDir(fileutil.WrapperProgram) }
 
 // Resolve returns the machines that match the job's targets. A non-empty subset restricts the result to the machines
 // that it lists. Simulated machines are reported as up. If the job's targets list other machines by name, those are

@@ -83,13 +83,13 @@ func (p *compoundParser) consume(operator string) bool {
 var termTypes = map[string]string{"G": "grain", "I": "pillar", "L": "list", "E": "pcre", "N": "nodegroup"}
 
 // termToExpression converts one term of a compound expression to a standalone expression.
-func termToExpression(word string) saltclient.Expression {
+func termToExpression(word string) saltclient.TargetExpression {
 	if prefix, text, ok := strings.Cut(word, "@"); ok && termTypes[prefix] != "" {
-		e := saltclient.Expression{Type: termTypes[prefix], Text: []string{text}}
+		e := saltclient.TargetExpression{Type: termTypes[prefix], Text: []string{text}}
 		if e.Type == "list" {
 			e.Text = strings.Split(text, ",")
 		}
 		return e
 	}
-	return saltclient.Expression{Type: "glob", Text: []string{word}}
+	return saltclient.TargetExpression{Type: "glob", Text: []string{word}}
 }

@@ -23,7 +23,7 @@ type Subject struct {
 	Down    string   // an accepted minion that is not running, or "" if there is none
 	Matches []Match  // valid expressions to test in addition to globs and lists
 	// InvalidExpressions lists further expressions that the master must reject.
-	InvalidExpressions []saltclient.Expression
+	InvalidExpressions []saltclient.TargetExpression
 	// CountedJob returns the function and arguments of a job whose executions can be counted.
 	CountedJob func(id saltpeter.LaunchID) (function string, kwargs map[string]any)
 	// Executions returns how many times each minion has run the CountedJob job with the given ID.
@@ -38,7 +38,7 @@ type Subject struct {
 
 // Match is an expression and the minions that it must match.
 type Match struct {
-	Expression saltclient.Expression
+	Expression saltclient.TargetExpression
 	Minions    []string
 }
 
@@ -108,7 +108,7 @@ func checkResolve(t *testing.T, s *Subject) {
 
 func checkTargetWithNoMatches(t *testing.T, s *Subject) {
 	id := nextLaunchID()
-	for _, e := range []saltclient.Expression{globExpr("nobody-*"), listExpr("nobody")} {
+	for _, e := range []saltclient.TargetExpression{globExpr("nobody-*"), listExpr("nobody")} {
 		if got, err := s.Master.Resolve(s.timeoutContext(t), e); err != nil || len(got.Minions) > 0 {
 			t.Errorf("Resolve(%v) = %+v, %v, want no minions", e, got, err)
 		}
@@ -121,7 +121,7 @@ func checkTargetWithNoMatches(t *testing.T, s *Subject) {
 }
 
 func checkInvalidExpression(t *testing.T, s *Subject) {
-	invalid := append([]saltclient.Expression{
+	invalid := append([]saltclient.TargetExpression{
 		{Type: "glob"}, {Type: "glob", Text: []string{"a", "b"}}, {Type: "nonsense", Text: []string{"x"}},
 	}, s.InvalidExpressions...)
 	for _, e := range invalid {
@@ -140,7 +140,7 @@ func checkInvalidExpression(t *testing.T, s *Subject) {
 
 func checkPublish(t *testing.T, s *Subject) {
 	for _, c := range []struct {
-		target    saltclient.Expression
+		target    saltclient.TargetExpression
 		matched   []string
 		executing []string
 	}{

@@ -27,17 +27,17 @@ func nextLaunchID() saltpeter.LaunchID {
 	}
 }
 
-func listExpr(ids ...string) saltclient.Expression {
-	return saltclient.Expression{Type: "list", Text: ids}
+func listExpr(ids ...string) saltclient.TargetExpression {
+	return saltclient.TargetExpression{Type: "list", Text: ids}
 }
 
-func globExpr(text string) saltclient.Expression {
-	return saltclient.Expression{Type: "glob", Text: []string{text}}
+func globExpr(text string) saltclient.TargetExpression {
+	return saltclient.TargetExpression{Type: "glob", Text: []string{text}}
 }
 
 // globForMinion returns a glob that matches the minion id. It replaces commas with wildcards, because Salt 3008 treats
 // a comma as a separator between globs.
-func globForMinion(id string) saltclient.Expression {
+func globForMinion(id string) saltclient.TargetExpression {
 	return globExpr(strings.ReplaceAll(id, ",", "?"))
 }
 
@@ -59,7 +59,7 @@ func (s *Subject) timeoutContext(t *testing.T) context.Context {
 
 // mustPublish publishes a test job, built by s.CountedJob, to the target e. It fails the test unless the recipients
 // that the master reports are exactly those in want.
-func (s *Subject) mustPublish(t *testing.T, id saltpeter.LaunchID, e saltclient.Expression, want ...string) {
+func (s *Subject) mustPublish(t *testing.T, id saltpeter.LaunchID, e saltclient.TargetExpression, want ...string) {
 	t.Helper()
 	fun, kwargs := s.CountedJob(id)
 	got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{

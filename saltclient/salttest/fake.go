@@ -132,7 +132,7 @@ func (m *FakeMaster) Name() string { return m.name }
 
 // Resolve returns the minions that e matches. It supports glob, pcre, list, nodegroup, grain, pillar and compounds of
 // these.
-func (m *FakeMaster) Resolve(ctx context.Context, e saltclient.Expression) (saltclient.MatchResult, error) {
+func (m *FakeMaster) Resolve(ctx context.Context, e saltclient.TargetExpression) (saltclient.MatchResult, error) {
 	if _, err := m.applyFault(ctx, "resolve", nil); err != nil {
 		return saltclient.MatchResult{}, err
 	}
@@ -142,7 +142,7 @@ func (m *FakeMaster) Resolve(ctx context.Context, e saltclient.Expression) (salt
 }
 
 // match returns the minions that e matches according to this master. m.fleet.mu must be held.
-func (m *FakeMaster) match(e saltclient.Expression) (saltclient.MatchResult, error) {
+func (m *FakeMaster) match(e saltclient.TargetExpression) (saltclient.MatchResult, error) {
 	var out saltclient.MatchResult
 	fleet := m.fleet
 	matches, err := fleet.compileMatcher(e, m.name)
@@ -168,7 +168,7 @@ func (m *FakeMaster) match(e saltclient.Expression) (saltclient.MatchResult, err
 
 // compileMatcher returns a function that evaluates e against the cached data of the named master. If master is "", it
 // uses the minions' own data.
-func (f *Fleet) compileMatcher(e saltclient.Expression, master string) (matchFunc, error) {
+func (f *Fleet) compileMatcher(e saltclient.TargetExpression, master string) (matchFunc, error) {
 	if e.Type == "list" {
 		return func(id string) bool { return slices.Contains(e.Text, id) }, nil
 	}

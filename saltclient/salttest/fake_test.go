@@ -44,13 +44,13 @@ func newFakeSubject() *Subject {
 	return &Subject{
 		Master: m, Up: []string{"a1", "a2", oddID}, Down: "down", Timeout: 20 * time.Second,
 		Matches: []Match{
-			{saltclient.Expression{Type: "pcre", Text: []string{"a[12]|down"}}, []string{"a1", "a2", "down"}},
-			{saltclient.Expression{Type: "grain", Text: []string{"role:web"}}, []string{"a1"}},
-			{saltclient.Expression{Type: "pillar", Text: []string{"tier:front"}}, []string{"a2"}},
-			{saltclient.Expression{Type: "nodegroup", Text: []string{"web"}}, []string{"a1", "down"}},
-			{saltclient.Expression{Type: "compound", Text: []string{"a*"}}, []string{"a1", "a2"}},
+			{saltclient.TargetExpression{Type: "pcre", Text: []string{"a[12]|down"}}, []string{"a1", "a2", "down"}},
+			{saltclient.TargetExpression{Type: "grain", Text: []string{"role:web"}}, []string{"a1"}},
+			{saltclient.TargetExpression{Type: "pillar", Text: []string{"tier:front"}}, []string{"a2"}},
+			{saltclient.TargetExpression{Type: "nodegroup", Text: []string{"web"}}, []string{"a1", "down"}},
+			{saltclient.TargetExpression{Type: "compound", Text: []string{"a*"}}, []string{"a1", "a2"}},
 		},
-		InvalidExpressions: []saltclient.Expression{
+		InvalidExpressions: []saltclient.TargetExpression{
 			{Type: "nodegroup", Text: []string{"nope"}},
 			{Type: "pcre", Text: []string{"("}},
 			{Type: "compound", Text: []string{"( and"}},

@@ -220,11 +220,11 @@ func (f *Fleet) checkMinionSideMatch(
 		unmatchedReturn.Code, _ = strconv.Atoi(found[3])
 	}
 	return unmatchedReturn, !guarded ||
-		f.matchesMinionLocalData(id, saltclient.Expression{Type: "compound", Text: terms})
+		f.matchesMinionLocalData(id, saltclient.TargetExpression{Type: "compound", Text: terms})
 }
 
 // matchesMinionLocalData reports whether e matches the minion's own data.
-func (f *Fleet) matchesMinionLocalData(id string, e saltclient.Expression) bool {
+func (f *Fleet) matchesMinionLocalData(id string, e saltclient.TargetExpression) bool {
 	matches, err := f.compileMatcher(e, "")
 	return err == nil && matches(id)
 }

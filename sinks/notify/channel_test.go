@@ -13,10 +13,10 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// fakeHistory implements RunHistory and sinks.Outputs for run 7, which failed on db07 and db09.
+// fakeHistory implements RunHistory and sinks.OutputStore for run 7, which failed on db07 and db09.
 type fakeHistory struct {
 	output string
-	gaps   []saltpeter.Gap
+	gaps   []saltpeter.OutputGap
 }
 
 func (h fakeHistory) Wrong(run uint64, limit int) []saltpeter.Target {
@@ -35,7 +35,7 @@ func (h fakeHistory) Output(_ saltpeter.TargetRef, off int64, p []byte) (int, er
 
 func (fakeHistory) Retries(run uint64) int { return int(run) - 6 }
 
-func (h fakeHistory) Gaps(saltpeter.TargetRef) ([]saltpeter.Gap, error) { return h.gaps, nil }
+func (h fakeHistory) Gaps(saltpeter.TargetRef) ([]saltpeter.OutputGap, error) { return h.gaps, nil }
 
 func newTestComposer(output string) *Composer {
 	h := fakeHistory{output: output}
@@ -191,7 +191,7 @@ func TestOutputExcerptAppliesTerminalControls(t *testing.T) {
 func TestOutputExcerptMarksGaps(t *testing.T) {
 	for _, end := range []string{"", strings.Repeat("more\n", outputReadBytes)} {
 		c := newTestComposer("")
-		c.Outputs = fakeHistory{"row 1 dele9 deleted\n" + end, []saltpeter.Gap{{Offset: 10, Bytes: 148}}}
+		c.Outputs = fakeHistory{"row 1 dele9 deleted\n" + end, []saltpeter.OutputGap{{Offset: 10, Bytes: 148}}}
 		c.Runs = c.Outputs.(fakeHistory)
 		got := c.compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)}).Changes[0].Output
 		if !strings.HasPrefix(got, "row 1 dele\n[148 bytes left out]\n9 deleted") {

@@ -56,7 +56,7 @@ type Composer struct {
 	// are empty. The result is "" if the web UI has no address that users could reach.
 	Page    func(job, run string) string
 	Runs    RunHistory
-	Outputs sinks.Outputs
+	Outputs sinks.OutputStore
 	// Targets calls yield for the targets of the run with the given ID, from index first on, until yield returns false.
 	Targets func(run string, first uint32, yield func(saltpeter.Target) bool)
 	// Description returns a job's description, or "" if it has none or no longer exists.
@@ -380,7 +380,7 @@ func (c *Composer) readOutput(t *saltpeter.Target, start int64, size uint64) str
 
 // insertGapPlaceholders inserts a placeholder line wherever output was omitted. text is an excerpt of a command's
 // output, and start is the excerpt's byte offset.
-func insertGapPlaceholders(text string, start int64, gaps []saltpeter.Gap) string {
+func insertGapPlaceholders(text string, start int64, gaps []saltpeter.OutputGap) string {
 	size := int64(len(text))
 	for _, g := range slices.Backward(gaps) {
 		if offset := g.Offset - start; offset >= 0 && offset <= size {

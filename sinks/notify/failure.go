@@ -74,7 +74,7 @@ func (c *Change) failureTitle() string {
 // listCauses returns one line for each of the most frequent failure messages of the failed machines. A line starts with
 // the name of the machine that reported the message, or with the number of machines if there are several.
 func (c *Composer) listCauses(failures []saltpeter.Target) (lines []string) {
-	var tally failure.Tally
+	var tally failure.CauseCounter
 	for i := range failures[:min(len(failures), maxCauseReads)] {
 		t := &failures[i]
 		tally.Add(t.Machine, t.State.String(), t.Code, failure.MessageForTarget(t, c.readOutputTail(t)))

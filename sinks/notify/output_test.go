@@ -20,11 +20,11 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// fakeRun implements sinks.Outputs for a run on the machines m0, m1 and so on.
+// fakeRun implements sinks.OutputStore for a run on the machines m0, m1 and so on.
 type fakeRun struct {
 	targets   []saltpeter.Target
 	outputs   []string
-	gaps      []saltpeter.Gap
+	gaps      []saltpeter.OutputGap
 	readErr   func() error // called for each read, if it is set
 	bytesRead int
 }
@@ -60,7 +60,7 @@ func (r *fakeRun) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, err
 	return strings.NewReader(r.outputs[ref.Target]).ReadAt(p, off)
 }
 
-func (r *fakeRun) Gaps(saltpeter.TargetRef) ([]saltpeter.Gap, error) { return r.gaps, nil }
+func (r *fakeRun) Gaps(saltpeter.TargetRef) ([]saltpeter.OutputGap, error) { return r.gaps, nil }
 
 // outputEvent returns the output event of a run of the job that alertEvent uses.
 func outputEvent(seq uint64, machines int) sinks.Record {
@@ -233,7 +233,7 @@ func TestOutputMessageExplainsMissingOutput(t *testing.T) {
 		"deleted during reads": {func(r *fakeRun) { r.outputs[0] = "" }, deleted},
 		"output deleted": {func(r *fakeRun) {
 			r.targets[0].Stored, r.targets[0].LeftOut = 0, 7
-			r.gaps = []saltpeter.Gap{{Bytes: 7, Dropped: true}}
+			r.gaps = []saltpeter.OutputGap{{Bytes: 7, Dropped: true}}
 		}, deleted},
 		"disk error": {
 			func(r *fakeRun) { r.readErr = func() error { return io.ErrNoProgress } },
@@ -241,7 +241,7 @@ func TestOutputMessageExplainsMissingOutput(t *testing.T) {
 		},
 		"output_limit": {func(r *fakeRun) {
 			r.targets[0].LeftOut = 9
-			r.gaps = []saltpeter.Gap{{Offset: 2, Bytes: 9}}
+			r.gaps = []saltpeter.OutputGap{{Offset: 2, Bytes: 9}}
 		}, "m0:\n  re\n  [9 bytes left out]\n  port"},
 	} {
 		r, c := newFakeRun("report\n")
@@ -301,7 +301,7 @@ func TestBlankOutputSendsNothing(t *testing.T) {
 func TestHighstateSendsOnlyChanges(t *testing.T) {
 	highstateOutput := func(changes string) string {
 		answer := `{"local": {"pkg_|-vim_|-vim_|-installed": {"result": true, "changes": ` + changes + `}}}`
-		parsed := saltstate.ReadAnswer(strings.NewReader(answer), strings.Clone)
+		parsed := saltstate.ReadCallResult(strings.NewReader(answer), strings.Clone)
 		lines, _ := parsed.Summarize(saltstate.SaltCallExit{}, false)
 		return strings.Join(lines, "\n") + "\n"
 	}

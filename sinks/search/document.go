@@ -44,9 +44,9 @@ var documentTypes = map[saltpeter.EventType]string{
 	saltpeter.EventOverlap:            "overlap",
 }
 
-// History looks up details of a run that events don't carry. They are available until the run is removed from the
+// RunHistory looks up details of a run that events don't carry. They are available until the run is removed from the
 // history.
-type History interface {
+type RunHistory interface {
 	// Took returns what started the event's run, and how long the command ran on the event's machine or how long the
 	// whole run took. The duration is negative if it is unknown.
 	Took(e *saltpeter.Event) (cause string, elapsed time.Duration)

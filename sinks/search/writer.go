@@ -25,8 +25,8 @@ const (
 type Writer struct {
 	Cluster string // cluster ID
 	Server  Server
-	Outputs sinks.Outputs
-	History History
+	Outputs sinks.OutputStore
+	History RunHistory
 	// Feed is used to reread the events of documents that had to wait for a blocked index.
 	Feed interface {
 		Records(from uint64, yield func(sinks.Record) bool) error

@@ -94,7 +94,7 @@ func (o fakeOutputs) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, 
 	return strings.NewReader(o[ref.Run]).ReadAt(p, off)
 }
 
-func (o fakeOutputs) Gaps(saltpeter.TargetRef) ([]saltpeter.Gap, error) { return nil, nil }
+func (o fakeOutputs) Gaps(saltpeter.TargetRef) ([]saltpeter.OutputGap, error) { return nil, nil }
 
 type noHistory struct{}
 

@@ -68,7 +68,7 @@ func (a *HistoryDeletionWarner) estimatePendingDeletion(view *fsm.View) api.Dele
 	defer a.mu.Unlock()
 	revision := view.Revision().Number
 	if revision != a.revision || delayEnd != a.delayEnd || time.Since(a.estimatedAt) > maxEstimateAge {
-		a.estimate = api.Deletion(view.WouldDelete(*view.Settings(), delayEnd))
+		a.estimate = api.Deletion(view.EstimateDeletion(*view.Settings(), delayEnd))
 		a.revision = revision
 		a.delayEnd = delayEnd
 		a.estimatedAt = time.Now()

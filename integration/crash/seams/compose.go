@@ -118,7 +118,7 @@ type crashProposer struct {
 	injector *injector
 }
 
-func (p crashProposer) Propose(ctx context.Context, prio cluster.Priority, cmd []byte) (cluster.Result, error) {
+func (p crashProposer) Propose(ctx context.Context, prio cluster.Priority, cmd []byte) (cluster.ProposalResult, error) {
 	name := commandName(cmd)
 	id, claim := p.injector.nextMarkerID(), ""
 	if _, decoded, err := fsm.Decode(cmd); err == nil {

@@ -61,8 +61,8 @@ func newSubject(rig *saltrig.Rig, master saltclient.Master) *salttest.Subject {
 		}
 		return out
 	}
-	expression := func(kind, text string) saltclient.Expression {
-		return saltclient.Expression{Type: kind, Text: []string{text}}
+	expression := func(kind, text string) saltclient.TargetExpression {
+		return saltclient.TargetExpression{Type: kind, Text: []string{text}}
 	}
 	newFault := func(name string, begin, end func(...string) error) salttest.SubjectFault {
 		onFirstMaster := func(f func(...string) error) func(*testing.T) {
@@ -90,7 +90,7 @@ func newSubject(rig *saltrig.Rig, master saltclient.Master) *salttest.Subject {
 			},
 			{Expression: expression("compound", "N@web and mn*"), Minions: everyNthID(2, 2)},
 		},
-		InvalidExpressions: []saltclient.Expression{
+		InvalidExpressions: []saltclient.TargetExpression{
 			expression("nodegroup", "nope"),
 			expression("compound", "( and"),
 			expression("compound", "mn02 and"),
@@ -153,7 +153,7 @@ func testThroughput(t *testing.T, bridge *saltclient.Bridge, ids []string) {
 	const resolves, publishes, concurrency = 200, 200, 8
 	start := time.Now()
 	for range resolves {
-		expression := saltclient.Expression{Type: "compound", Text: []string{"G@role:web and not mn01"}}
+		expression := saltclient.TargetExpression{Type: "compound", Text: []string{"G@role:web and not mn01"}}
 		if _, err := bridge.Resolve(ctx, expression); err != nil {
 			t.Fatal(err)
 		}
@@ -168,7 +168,7 @@ func testThroughput(t *testing.T, bridge *saltclient.Bridge, ids []string) {
 		wg.Go(func() {
 			defer func() { <-slots }()
 			publication := &saltclient.Publication{ID: firstID + saltpeter.LaunchID(i), Function: "test.ping",
-				Target: saltclient.Expression{Type: "list", Text: []string{ids[i%len(ids)]}}}
+				Target: saltclient.TargetExpression{Type: "list", Text: []string{ids[i%len(ids)]}}}
 			if _, err := bridge.Publish(ctx, publication); err != nil {
 				t.Error(err)
 			}
@@ -202,7 +202,7 @@ func TestBridgeMatchesThousands(t *testing.T) {
 		t.Fatal(err)
 	}
 	bridge := startBridge(t, rig)
-	if _, err := bridge.Resolve(t.Context(), saltclient.Expression{Type: "glob", Text: []string{"*"}}); err != nil {
+	if _, err := bridge.Resolve(t.Context(), saltclient.TargetExpression{Type: "glob", Text: []string{"*"}}); err != nil {
 		t.Fatal(err)
 	}
 	// The first round gets more time, because it reads the data of all minions.
@@ -212,7 +212,10 @@ func TestBridgeMatchesThousands(t *testing.T) {
 		conditions := []string{"I@tier:front", "G@os_family:*", "G@kernel:Linux", "P@n:1$", "S@127.0.0.0/8"}
 		for _, condition := range conditions {
 			wg.Go(func() {
-				expression := saltclient.Expression{Type: "compound", Text: []string{"G@role:web and " + condition}}
+				expression := saltclient.TargetExpression{
+					Type: "compound",
+					Text: []string{"G@role:web and " + condition},
+				}
 				got, err := bridge.Resolve(t.Context(), expression)
 				if err != nil || len(got.Minions) != len(ids)+1 {
 					t.Errorf("%s: matched %d minions, error %v; want all generated minions plus one",
@@ -260,7 +263,7 @@ func testBridgeRestart(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig
 			Function: "cmd.run_all",
 			Kwargs:   map[string]any{"cmd": "sleep 1; echo done"},
 			Output:   100,
-			Target:   saltclient.Expression{Type: "list", Text: rig.IDs()},
+			Target:   saltclient.TargetExpression{Type: "list", Text: rig.IDs()},
 		}
 		if _, err := bridge.Publish(ctx, publication); err != nil {
 			t.Fatal(err)
@@ -272,7 +275,7 @@ func testBridgeRestart(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig
 		start := time.Now()
 		for {
 			attemptCtx, cancel := context.WithTimeout(ctx, time.Second)
-			_, err := bridge.Resolve(attemptCtx, saltclient.Expression{Type: "glob", Text: []string{"*"}})
+			_, err := bridge.Resolve(attemptCtx, saltclient.TargetExpression{Type: "glob", Text: []string{"*"}})
 			cancel()
 			if err == nil && findBridgePID(t, rig) != oldPID {
 				break
@@ -300,7 +303,7 @@ func testBridgeRestart(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig
 
 // testConfigReload checks that the bridge picks up changes to the master's configuration without a restart.
 func testConfigReload(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig) {
-	group := saltclient.Expression{Type: "nodegroup", Text: []string{"new"}}
+	group := saltclient.TargetExpression{Type: "nodegroup", Text: []string{"new"}}
 	if _, err := bridge.Resolve(t.Context(), group); !errors.Is(err, saltclient.ErrExpression) {
 		t.Fatalf("Resolve before the nodegroup exists = %v, want ErrExpression", err)
 	}

@@ -78,7 +78,7 @@ func startTestNode(t *testing.T, env *saltEnv) *testNode {
 		Seams: app.Hooks{
 			FSM:      func(m *fsm.Store) raft.FSM { node.state = m; return m },
 			Launcher: func(scheduler.Launcher) scheduler.Launcher { return testLauncher{node} },
-			Identity: wsgateway.NewSaltKeys(node.acceptedKeys),
+			Identity: wsgateway.NewSaltKeyVerifier(node.acceptedKeys),
 		},
 	})
 	if err != nil {

@@ -115,7 +115,7 @@ func (e *saltEnv) publish(ctx context.Context, p *saltclient.Publication, wait b
 // publishToAll publishes p to every minion and waits for all of their returns.
 func (e *saltEnv) publishToAll(t *testing.T, p *saltclient.Publication) map[string]minionReturn {
 	t.Helper()
-	p.Target = saltclient.Expression{Type: "list", Text: e.IDs()}
+	p.Target = saltclient.TargetExpression{Type: "list", Text: e.IDs()}
 	var returns map[string]minionReturn
 	if err := e.publish(t.Context(), p, true, &returns); err != nil {
 		t.Fatal(err)

@@ -60,7 +60,7 @@ func SaltFunctionMain(args []string, out io.Writer) int {
 		fmt.Fprintln(out, saltstate.ErrorLine("no Salt function was given"))
 		return saltstate.ExitNoResult
 	}
-	call := saltstate.Call(args[2:])
+	call := saltstate.CallArgs(args[2:])
 	options := append(saltConfigOptions(args[0]), "--retcode-passthrough")
 	program, err := exec.LookPath("salt-call")
 	if err == nil && !call.AppliesStates() {
@@ -117,8 +117,8 @@ func applySaltStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) s
 	saltCall.Stdout = stdoutWriter
 	saltCall.Stderr = maskedStderr
 	saltCall.WaitDelay = saltOutputWait
-	answers := make(chan saltstate.Answer)
-	go func() { answers <- saltstate.ReadAnswer(stdout, mask) }()
+	answers := make(chan saltstate.CallResult)
+	go func() { answers <- saltstate.ReadCallResult(stdout, mask) }()
 	err := saltCall.Run()
 	_ = stdoutWriter.Close() // closing a pipe in memory never fails
 	_ = maskedStderr.flush() // the filter never fails

@@ -81,7 +81,7 @@ func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 			return job, nil
 		}
 	}
-	if (saltstate.Call{call.function}).AppliesStates() {
+	if (saltstate.CallArgs{call.function}).AppliesStates() {
 		call.moveStateOptionsToKeywords()
 		e.adjustStateRunArguments(call)
 	}
@@ -128,7 +128,7 @@ func (e *scheduleEntry) buildRunnerCommand(call saltFunctionCall) (job crontab.J
 	}
 	words, err := formatCall(call.function, call.args, call.kwargs)
 	e.addDifference("salt-run exits with 0 even if a runner doesn't exist: check with salt-run -d %s", call.function)
-	if (saltstate.Call{"saltutil.runner", call.function}).AppliesStates() {
+	if (saltstate.CallArgs{"saltutil.runner", call.function}).AppliesStates() {
 		e.addDifference("salt-run prints diffs, which are stored with the output: " +
 			"to list only the steps, use saltutil.runner; see spctl help salt-states")
 	}

@@ -122,9 +122,9 @@ func (s *simulation) simulateCommand(
 		return result
 	}
 	noMask := func(text string) string { return text }
-	answer := saltstate.ReadAnswer(strings.NewReader(strings.Join(result.Lines, "\n")), noMask)
+	answer := saltstate.ReadCallResult(strings.NewReader(strings.Join(result.Lines, "\n")), noMask)
 	result.Lines, result.ExitCode = answer.Summarize(
-		saltstate.SaltCallExit{ExitCode: result.ExitCode}, saltstate.Call(words[1:]).IsTest())
+		saltstate.SaltCallExit{ExitCode: result.ExitCode}, saltstate.CallArgs(words[1:]).IsTest())
 	return result
 }
 
