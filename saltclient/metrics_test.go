@@ -44,7 +44,8 @@ func TestMetrics(t *testing.T) {
 			wg.Go(func() { _ = m.Publish(t.Context(), newLaunch(2, "m1"), webJob, time.Minute) })
 		}
 		time.Sleep(3 * time.Second)
-		size := (&Publication{Target: TargetExpression{Text: []string{"m1"}}, Kwargs: map[string]any{"cmd": "true"}}).size()
+		target := TargetExpression{Text: []string{"m1"}}
+		size := (&Publication{Target: target, Kwargs: map[string]any{"cmd": "true"}}).size()
 		want := strings.Split(strings.TrimSpace(`
 saltpeter_saltclient_asks_total{master="a",outcome="failed"} 0
 saltpeter_saltclient_asks_total{master="a",outcome="ok"} 0

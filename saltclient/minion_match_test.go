@@ -106,7 +106,8 @@ func TestLaunchTargetWithNodegroup(t *testing.T) {
 	if strings.Join(only.Text, " ") != `( N@a or b* ) and ( E@(?:x\u0020y)\Z )` {
 		t.Errorf("target = %q, want the nodegroup expression and an escaped ID pattern", only.Text)
 	}
-	if other := (TargetExpression{Type: "grain", Text: []string{"a:b"}}).saltTargetForMinions(ids); other.Type != "list" ||
+	grain := TargetExpression{Type: "grain", Text: []string{"a:b"}}
+	if other := grain.saltTargetForMinions(ids); other.Type != "list" ||
 		!slices.Equal(other.Text, ids) {
 		t.Errorf("target for a grain = %q, want a list of the IDs", other)
 	}

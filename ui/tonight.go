@@ -84,7 +84,8 @@ func buildTonightPage(ctx context.Context, p *page) (string, any, error) {
 func (p *page) buildUpcomingRunsPage(
 	ctx context.Context, data *upcomingRunsData, from, to time.Time,
 ) (_ string, _ any, err error) {
-	if data.Plan, err = p.state.ForecastRuns(ctx, from, to, summary.JobFilter{Query: data.Query, Group: p.Group}); err != nil {
+	filter := summary.JobFilter{Query: data.Query, Group: p.Group}
+	if data.Plan, err = p.state.ForecastRuns(ctx, from, to, filter); err != nil {
 		return "", nil, err
 	}
 	periodText := "before " + formatTime(to.In(p.zone), p.now)

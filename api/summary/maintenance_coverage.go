@@ -144,7 +144,8 @@ func (s *Summarizer) knownMachines(ctx context.Context, queryLauncher bool) []st
 			}
 		}
 	}
-	if err := s.service.index.ForEachMachine(ctx, s.View.Index(), func(m *index.Machine) { known[m.Name] = true }); err != nil {
+	markKnown := func(m *index.Machine) { known[m.Name] = true }
+	if err := s.service.index.ForEachMachine(ctx, s.View.Index(), markKnown); err != nil {
 		s.service.Log.Debug("failed to list machines from the run history", "err", err)
 	}
 	return slices.Sorted(maps.Keys(known))

@@ -37,7 +37,9 @@ type IdentityProof struct {
 // SignWithFileKey signs the handshake transcript with the key from a simulated machine's key file.
 func SignWithFileKey(key ed25519.PrivateKey, transcript []byte) *IdentityProof {
 	return &IdentityProof{
-		Kind: ProofFileKey, Key: Base64Bytes(key.Public().(ed25519.PublicKey)), Signature: ed25519.Sign(key, transcript),
+		Kind:      ProofFileKey,
+		Key:       Base64Bytes(key.Public().(ed25519.PublicKey)),
+		Signature: ed25519.Sign(key, transcript),
 	}
 }
 

@@ -202,7 +202,8 @@ func TestBridgeMatchesThousands(t *testing.T) {
 		t.Fatal(err)
 	}
 	bridge := startBridge(t, rig)
-	if _, err := bridge.Resolve(t.Context(), saltclient.TargetExpression{Type: "glob", Text: []string{"*"}}); err != nil {
+	allMinions := saltclient.TargetExpression{Type: "glob", Text: []string{"*"}}
+	if _, err := bridge.Resolve(t.Context(), allMinions); err != nil {
 		t.Fatal(err)
 	}
 	// The first round gets more time, because it reads the data of all minions.
