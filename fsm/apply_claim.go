@@ -380,7 +380,7 @@ func (a *applier) registerNewRun(j *job, r *run) {
 	j.Runs = append(j.Runs, r.Num)
 	j.ActiveRuns++
 	j.SkipSeriesOpen = false
-	if s.rulesActive(CodeRules5) && s.isFullRunOfJob(r) && r.retryNumber() == 0 {
+	if s.rulesActive(CodeRules5) && s.isRequestedAsFullRun(r) && r.retryNumber() == 0 {
 		j.SucceededDeps = nil // all of the job's dependencies must succeed again
 	}
 	if len(j.Runs) > s.limits.Runs {

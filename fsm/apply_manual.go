@@ -37,7 +37,7 @@ func (c *StartRun) apply(a *applier) any {
 	if later {
 		return a.planStart(j, def, req)
 	}
-	blocker := s.findOverlapBlocker(j, def, req.Machines, nil, a.env.Millis)
+	blocker := s.findOverlapBlocker(j, def, s.overlapScopeOfRequest(def, req), nil, a.env.Millis)
 	if blocker.runID != "" && !s.canQueue(j, def) {
 		if def.Queue != "" {
 			return newRefusal(saltpeter.CodeConflict,

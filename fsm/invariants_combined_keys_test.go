@@ -79,7 +79,8 @@ func checkReplacedTarget(t testingT, before *state, r *run, machine string, c Co
 	listed := slices.Contains(setTargets.Machines, machine) ||
 		(next.draft != nil && slices.Contains(next.draft.Machines, machine))
 	startsHere := listed && before.windows.activeForMachine(machine, env.Millis) == nil
-	picksAnyMachine := before.definitionByDigest(next.Digest).job.NumberOfTargets > 0 && len(next.Machines) == 0
+	picksAnyMachine := before.definitionByDigest(next.Digest).job.NumberOfTargets > 0 &&
+		len(before.overlapScope(next)) == 0
 	if next.Job != r.Job || !before.replacesEarlierRuns(next) || (!startsHere && !picksAnyMachine) {
 		t.Fatalf("%s killed %s on %s, where it doesn't start", next.ID, r.ID, machine)
 	}

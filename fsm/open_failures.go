@@ -86,10 +86,25 @@ func (s *state) hasConfirmedFailure(job string, runNum uint64) (found bool) {
 //   - a retry of such a run
 //   - a run on at least number_of_targets machines
 func (s *state) isFullRunOfJob(r *run) bool {
-	required := s.definitionByDigest(r.Digest).job.NumberOfTargets
-	retriesWholeJob := r.Attempt != nil && r.Attempt.Whole
-	hasEnoughMachines := required > 0 && len(r.Machines) >= required
-	return len(r.Machines) == 0 || retriesWholeJob || hasEnoughMachines
+	if len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole) {
+		return true
+	}
+	machines := len(r.Machines)
+	if s.rulesActive(CodeRules5) {
+		// Count only the machines that can run the command. There are none until r has its targets.
+		machines = min(r.Selected, r.Counts.Total()-r.Counts.Skipped())
+	}
+	return meetsNumberOfTargets(s.definitionByDigest(r.Digest).job, machines)
+}
+
+// isRequestedAsFullRun reports whether r will be a full run of its job, provided that its machines are available.
+func (s *state) isRequestedAsFullRun(r *run) bool {
+	return s.isFullRunOfJob(r) || meetsNumberOfTargets(s.definitionByDigest(r.Digest).job, len(r.Machines))
+}
+
+// meetsNumberOfTargets reports whether the job sets number_of_targets, and needs no more than this many machines.
+func meetsNumberOfTargets(def *saltpeter.Job, machines int) bool {
+	return def.NumberOfTargets > 0 && machines >= def.NumberOfTargets
 }
 
 // isFailure reports whether the target has ended with a result that counts as a failure. A user may ask for a machine

@@ -91,8 +91,9 @@ const silentLaunchMillis = 5000
 //   - r has finished on some machines. All the rest have left their launch unanswered for silentLaunchMillis.
 func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
 	counts := &r.Counts
+	picksMachines := s.definitionByDigest(r.Digest).job.NumberOfTargets > 0
 	switch {
-	case len(r.Machines) > 0 && (s.definitionByDigest(r.Digest).job.NumberOfTargets == 0 || !s.isFullRunOfJob(r)):
+	case len(r.Machines) > 0 && (!picksMachines || !s.isRequestedAsFullRun(r)):
 		return false
 	case counts[saltpeter.Launched] == 0, counts.Unfinished() > int(counts[saltpeter.Launched]), r.Backs > 0,
 		counts[saltpeter.OK]+counts[saltpeter.Failed]+counts[saltpeter.TimedOut] == 0:
@@ -128,6 +129,28 @@ func (s *state) newOverlapSkip(blocker overlapBlocker) saltpeter.Skip {
 		skip.BlockingRun = blocker.runID
 	}
 	return skip
+}
+
+// overlapScopeOfRequest returns the machines on which a manual start conflicts with other runs of its job. An empty
+// list means all machines.
+//
+// Normally these are the requested machines. Since the Rules5 upgrade, a rerun on number_of_targets machines conflicts
+// everywhere. Otherwise it could do the job's work a second time, while another run does it on other machines.
+func (s *state) overlapScopeOfRequest(def *saltpeter.Job, req *saltpeter.StartRequest) []string {
+	if s.rulesActive(CodeRules5) && req.Parent != "" && meetsNumberOfTargets(def, len(req.Machines)) {
+		return nil
+	}
+	return req.Machines
+}
+
+// overlapScope returns the machines on which r conflicts with earlier runs of its job. An empty list means all
+// machines.
+func (s *state) overlapScope(r *run) []string {
+	if r.Cause != saltpeter.CauseRerun {
+		return r.Machines
+	}
+	req := saltpeter.StartRequest{Parent: r.Parent, Machines: r.Machines}
+	return s.overlapScopeOfRequest(s.definitionByDigest(r.Digest).job, &req)
 }
 
 // findOverlapBlocker returns the active run that keeps j from starting, or the zero value if j may start. An empty

@@ -220,7 +220,7 @@ func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) saltpeter.Ski
 	if a.s.isInShadowMode(j.Group) { // SkipShadow would claim that the other scheduler makes this start
 		return jobChanged("group %s is now in shadow mode", j.Group)
 	}
-	return a.checkShadowModeAndOverlap(j, def, p.Request.Machines, nil)
+	return a.checkShadowModeAndOverlap(j, def, a.s.overlapScopeOfRequest(def, &p.Request), nil)
 }
 
 // runPlannedStart replaces p with a run that has the same ID.

@@ -37,8 +37,8 @@ func (s *state) blockingRun(r *run) (blocker *run) {
 		return nil
 	}
 	s.eachActiveRun(r.Job, func(other *run) bool {
-		if other.Num < r.Num && other.mayShareMachine(r) {
-			if !s.replacesOnlyOnSharedMachines(r) || other.blocksReplacementRun(r) {
+		if other.Num < r.Num && other.mayRunOnAny(s.overlapScope(r)) {
+			if !s.replacesOnlyOnSharedMachines(r) || other.blocksReplacementOn(s.overlapScope(r)) {
 				blocker = other
 			}
 		}
@@ -47,13 +47,12 @@ func (s *state) blockingRun(r *run) (blocker *run) {
 	return blocker
 }
 
-// mayShareMachine reports whether r may be running on a machine that laterRun needs. Both runs must belong to the same
-// job.
-func (r *run) mayShareMachine(laterRun *run) bool {
-	if len(laterRun.Machines) == 0 || (len(r.Machines) == 0 && r.numTargets() == 0) {
+// mayRunOnAny reports whether r may be running on one of the given machines. An empty list means all machines.
+func (r *run) mayRunOnAny(machines []string) bool {
+	if len(machines) == 0 || (len(r.Machines) == 0 && r.numTargets() == 0) {
 		return true
 	}
-	return slices.ContainsFunc(laterRun.Machines, func(name string) bool {
+	return slices.ContainsFunc(machines, func(name string) bool {
 		_, isTarget := r.findMachine(name)
 		return isTarget || slices.Contains(r.Machines, name)
 	})
@@ -67,7 +66,8 @@ func (a *applier) releaseQueuedRuns(endedRun *run) {
 		neverWaits := other.retryNumber() != 0 && a.s.rulesActive(CodeRules5) // see blockingRun
 		queued := other.State == saltpeter.RunClaimed && a.s.definitionByDigest(other.Digest).job.Queue != "" &&
 			!a.s.replacesOnlyOnSharedMachines(other) && !neverWaits
-		if other.Num > endedRun.Num && queued && endedRun.mayShareMachine(other) && a.s.blockingRun(other) == nil {
+		if other.Num > endedRun.Num && queued && endedRun.mayRunOnAny(a.s.overlapScope(other)) &&
+			a.s.blockingRun(other) == nil {
 			released = append(released, other.Num)
 		}
 		return true

@@ -26,7 +26,7 @@ func (s *state) replacesOnlyOnSharedMachines(r *run) bool {
 // earlierOverlappingRuns returns the numbers of the job's earlier active runs that may share a machine with r.
 func (s *state) earlierOverlappingRuns(r *run) (nums []uint64) {
 	s.eachActiveRun(r.Job, func(other *run) bool {
-		if other.Num < r.Num && other.mayShareMachine(r) {
+		if other.Num < r.Num && other.mayRunOnAny(s.overlapScope(r)) {
 			nums = append(nums, other.Num)
 		}
 		return true
@@ -71,7 +71,7 @@ func (a *applier) killCommandsBeingReplaced(r *run) bool {
 		}
 	}
 	isReplaced := func(machine string) bool { return available[machine] }
-	if a.s.definitionByDigest(r.Digest).job.NumberOfTargets > 0 && len(r.Machines) == 0 {
+	if a.s.definitionByDigest(r.Digest).job.NumberOfTargets > 0 && len(a.s.overlapScope(r)) == 0 {
 		// The machines are interchangeable, so the new run replaces the earlier commands on all machines.
 		if reason := a.describeMaintenanceConflict(r); reason != "" {
 			a.cancelWaitingTargets(r, reason)
@@ -136,19 +136,19 @@ func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacemen
 	a.finishRunIfDone(earlier)
 }
 
-// blocksReplacementRun reports whether the replacement run must still wait for the earlier run r. That is true in two
-// cases:
+// blocksReplacementOn reports whether a run that replaces r on the given machines must still wait. An empty list means
+// all machines. It must wait in two cases:
 //
 //   - r has no targets yet.
-//   - r's command is still being killed on a machine that the replacement may need.
-func (r *run) blocksReplacementRun(replacement *run) bool {
+//   - r's command is still being killed on one of the machines.
+func (r *run) blocksReplacementOn(machines []string) bool {
 	if r.State == saltpeter.RunClaimed {
 		return true
 	}
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
 		isDying := t.hasFlag(flagKilling) && t.isInProgress()
-		if isDying && (len(replacement.Machines) == 0 || slices.Contains(replacement.Machines, t.machine.Value())) {
+		if isDying && (len(machines) == 0 || slices.Contains(machines, t.machine.Value())) {
 			return true
 		}
 	}

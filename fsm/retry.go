@@ -192,11 +192,25 @@ func (s *state) machinesToRetryAfterFailedLaunch(r *run) []string {
 	})
 }
 
-// retryPostponementMillis is the delay before a retry is tried again, when a catch-up run is in its way.
+// retryPostponementMillis is the delay before a retry is tried again, when another run is in its way.
 const retryPostponementMillis = 30_000
 
-// postponeRetry reschedules the retry of r for retryPostponementMillis from now. It is used while a catch-up run is in
-// progress on one of r's failed machines. The catch-up run may make the retry unnecessary on that machine.
+// manualRunMaySupersede reports whether a newer manual run may replace the retry of r, once it has its targets. That
+// depends on how many of its machines turn out to be available. Before the Rules5 upgrade, the result is false.
+func (s *state) manualRunMaySupersede(r *run) (found bool) {
+	if !s.rulesActive(CodeRules5) {
+		return false
+	}
+	s.eachActiveRun(r.Job, func(other *run) bool {
+		isUnresolved := other.State == saltpeter.RunClaimed && len(other.Machines) > 0
+		found = other.Num > r.Num && isUnresolved && other.retryNumber() == 0 && s.isRequestedAsFullRun(other)
+		return !found
+	})
+	return found
+}
+
+// postponeRetry reschedules the retry of r for retryPostponementMillis from now. It is used while a catch-up run or a
+// manual run may still make the retry unnecessary.
 func (a *applier) postponeRetry(r *run) {
 	a.s.untrackRetry(r)
 	attempt := *r.Attempt
@@ -213,7 +227,7 @@ func (a *applier) startRetry(r *run) {
 		a.cancelRetry(r, a.s.wordingForClusterVersion(jobRemovedText))
 		return
 	}
-	if a.s.catchUpBlocksRetry(r) {
+	if a.s.catchUpBlocksRetry(r) || a.s.manualRunMaySupersede(r) {
 		a.postponeRetry(r)
 		return
 	}
@@ -328,7 +342,11 @@ func (a *applier) cancelAllRetries(reason string) {
 func (a *applier) cancelSupersededRetries(j *job, newer *run) {
 	if a.s.rulesActive(CodeRules3) {
 		if a.s.isFullRunOfJob(newer) && newer.retryNumber() == 0 {
-			a.cancelJobRetries(j.Name, supersededRetryMessage(newer))
+			for _, num := range a.s.runsAwaitingRetry(j.Name) {
+				if num < newer.Num {
+					a.cancelRetry(a.s.mutableRun(num), supersededRetryMessage(newer))
+				}
+			}
 		}
 		return
 	}

@@ -51,6 +51,9 @@ func (a *applier) selectTargets(r *run) {
 		a.s.namedMachines -= len(r.requestedMachines())
 	}
 	a.s.targetCount += len(targets)
+	if len(r.Machines) > 0 && a.s.rulesActive(CodeRules5) { // only now is it known whether r is a full run
+		a.cancelSupersededRetries(a.s.mutableJob(r.Job), r)
+	}
 	for i := range r.numTargets() {
 		a.s.updateFailuresFromTarget(r, r.targetAt(i))
 		a.emitEventIfTargetEnded(r, i)

@@ -130,3 +130,62 @@ func TestJobRecoversWithoutReplacedMachine(t *testing.T) {
 		t.Errorf("success of the job = %q, want yes", got)
 	}
 }
+
+func TestManualRunSupersedesRetryOnlyWithEnoughMachines(t *testing.T) {
+	for name, test := range map[string]struct{ named, matched, wantFailing []string }{
+		"both can run":          {[]string{"a", "c"}, []string{"a", "c"}, nil},
+		"one is in maintenance": {[]string{"a", "paused"}, []string{"a", "paused"}, []string{"b"}},
+		"one is mistyped":       {[]string{"a", "typo"}, []string{"a"}, []string{"b"}},
+		"none can run":          {[]string{"paused", "typo"}, []string{"paused"}, []string{"a", "b"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHarnessWithNewestRules(t)
+			failed := h.failSubsetJob(1, 1)
+			h.startMaintenance("paused")
+			request := saltpeter.StartRequest{Job: "j", Key: "k", Machines: test.named}
+			manual := h.apply(&StartRun{Request: request}).(RunStarted).Run
+			if h.retryNow(failed) != 0 {
+				t.Fatal("the retry started before the manual run had its targets")
+			}
+			launch := h.launchNext(h.resolveTo(manual, test.matched...))
+			if got, want := h.run(failed).TriedAgain(), len(test.wantFailing) > 0; got != want {
+				t.Errorf("the retry is pending: %t, want %t", got, want)
+			}
+			if launch != nil {
+				h.endAll(launch, 0)
+			}
+			h.assertFailing("j", 0, test.wantFailing...)
+		})
+	}
+}
+
+func TestRerunOverlapsRunOnOtherMachine(t *testing.T) {
+	for _, queue := range []string{"", saltpeter.QueueWait, saltpeter.QueueReplace} {
+		h := newHarnessWithNewestRules(t)
+		job := subsetJob(1, 0, false)
+		job.Queue = queue
+		h.configure(saltpeter.DefaultSettings(), job)
+		failed, launch := h.launchRun("j", t0+1, "a")
+		h.endAll(launch, 1)
+		running, launch := h.launchRun("j", t0+2, "b")
+		h.requestGrant(launch, 0, 1)
+
+		request := saltpeter.StartRequest{Job: "j", Key: "k", Parent: failed.ID, Machines: []string{"a"}}
+		result := h.apply(&StartRun{Request: request})
+		if queue == "" {
+			mustReject(t, result, saltpeter.CodeConflict)
+			continue
+		}
+		rerun := result.(RunStarted).Run
+		h.applyAsLeader(&SetTargets{Run: rerun, Attempt: "1", Last: true, Machines: request.Machines})
+		wasKilled := h.run(running.Num).KilledBy != ""
+		if h.store.View().Held(rerun) == nil || wasKilled != (queue == saltpeter.QueueReplace) {
+			t.Errorf("overlap %s: the rerun is %s, and the other run was killed: %t",
+				queue, h.run(rerun).State, wasKilled)
+		}
+		h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
+		if h.store.View().Held(rerun) != nil {
+			t.Errorf("overlap %s: the rerun still waits after the other run has ended", queue)
+		}
+	}
+}
