@@ -229,10 +229,14 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 }
 
 func (s *state) describeWhyNoMachineRan(r *run) string {
+	allUnmatched := r.Counts[saltpeter.Unmatched] == r.numTargets()
+	pickedMachines := r.Selected > 0 && s.targetLimit(r, s.definitionByDigest(r.Digest).job) > 0
 	switch {
 	case r.numTargets() == 0:
 		return "no machine matched"
-	case int(r.Counts[saltpeter.Unmatched]) == int(r.numTargets()):
+	case allUnmatched && r.Selected == 0 && s.rulesActive(CodeRules5):
+		return "the job's targets no longer match its machines"
+	case allUnmatched:
 		return s.wordingForClusterVersion(noneMatchedOwnDataText)
 	case r.Counts[saltpeter.Unreachable] > 0:
 		return "the machines to catch up on were unreachable again"
@@ -240,6 +244,8 @@ func (s *state) describeWhyNoMachineRan(r *run) string {
 		return "no machine that matched could take part"
 	case r.Counts[saltpeter.InMaintenance] == 0:
 		return "the job still runs on every machine that matched"
+	case pickedMachines && s.rulesActive(CodeRules5):
+		return "every machine that was picked has entered maintenance"
 	case r.Counts[saltpeter.Overlapping] > 0:
 		return "every machine that matched is under maintenance, or the job still runs there"
 	default:

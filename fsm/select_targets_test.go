@@ -189,3 +189,26 @@ func TestRerunOverlapsRunOnOtherMachine(t *testing.T) {
 		}
 	}
 }
+
+func TestRunSaysThatPickedMachineEnteredMaintenance(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	h.configure(saltpeter.DefaultSettings(), subsetJob(1, 0, false))
+	run, launch := h.launchRun("j", t0+1, "a", "b")
+	h.startMaintenance("a")
+	h.requestGrant(launch, 0, 1)
+	if got, want := h.run(run.Num).Text, "every machine that was picked has entered maintenance"; got != want {
+		t.Errorf("text = %q, want %q", got, want)
+	}
+}
+
+func TestRetrySaysThatEditRemovedItsMachines(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	run := h.failSubsetJob(0, 1)
+	edited := subsetJob(2, 3, false)
+	edited.Targets = []string{"a"}
+	h.configure(saltpeter.DefaultSettings(), edited)
+	h.retryOnMatched(run, "a")
+	if got, want := h.store.View().newestRun("j").Text, "the job's targets no longer match its machines"; got != want {
+		t.Errorf("text = %q, want %q", got, want)
+	}
+}
