@@ -178,3 +178,10 @@ func TestTimeRangeHasOnePrecision(t *testing.T) {
 		}
 	}
 }
+
+func TestHeadlineOfRetryThatInheritedItsFailure(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
+	f.AddJob("backup", nil)
+	r := f.addEndedRun("backup", f.ago(time.Hour), "o", saltpeter.RunFailed, "1 of 2 machines ok, after a retry")
+	assertPageContains(t, newHandler(t, f), "/ui/runs/"+r.ID, "a machine that failed earlier was not retried")
+}

@@ -127,6 +127,8 @@ func (r *runData) describeFailure() string {
 	counts := r.Detail.Run.FailureCounts()
 	failed, notStarted := counts.Failed, counts.NotStarted
 	switch {
+	case failed == 0 && notStarted == 0: // only a retry can fail without a failure of its own
+		return "failed, because a machine that failed earlier was not retried"
 	case failed == 0:
 		return "was not started on " + r.describeMachines(notStarted)
 	case r.examples.calledOff > 0:
