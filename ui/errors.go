@@ -47,10 +47,10 @@ func (u *UI) sendError(w http.ResponseWriter, r *http.Request, err error) {
 func (u *UI) sendStandalonePage(w http.ResponseWriter, r *http.Request, status int, title, name string, data any) {
 	var content, html bytes.Buffer
 	p := &page{Title: title, Data: data, r: r, zone: browserZone(r), now: time.Now()}
-	err := templates.ExecuteTemplate(&content, name, p)
+	err := templates().ExecuteTemplate(&content, name, p)
 	if err == nil {
 		p.Main = template.HTML(content.String()) //nolint:gosec // rendered by a template
-		err = templates.ExecuteTemplate(&html, "standalone", p)
+		err = templates().ExecuteTemplate(&html, "standalone", p)
 	}
 	if err != nil {
 		u.log.Error("page failed", "path", r.URL.EscapedPath(), "err", err)

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -24,8 +25,13 @@ import (
 //go:embed pages/*.html
 var templateFS embed.FS
 
-// templates holds all page templates. They use trim markers to wrap long lines without adding whitespace to the text.
-var templates = template.Must(template.New("").Funcs(template.FuncMap{
+// templates returns all page templates. They use trim markers to wrap long lines without adding whitespace to the text.
+// They are parsed on first use, so that commands that serve no pages start faster.
+var templates = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("").Funcs(templateFuncs).ParseFS(templateFS, "pages/*.html"))
+})
+
+var templateFuncs = template.FuncMap{
 	"number":        formatNumber[int],
 	"numberUint64":  formatNumber[uint64],
 	"count":         formatCount[int],
@@ -58,7 +64,7 @@ var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"deref":         func(n *int64) int64 { return *n },
 	"pair":          func(a, b any) []any { return []any{a, b} },
 	"inc":           func(n int) int { return n + 1 },
-}).ParseFS(templateFS, "pages/*.html"))
+}
 
 // page is the value that templates receive. It holds the data for the page header and, in Data, the data of the
 // specific page. Its exported methods are helpers for the templates.
@@ -206,11 +212,11 @@ func (p *page) render(ctx context.Context, build pageBuilder) (*renderedView, er
 		p.Title = problem.Title
 	}
 	var content, viewHTML bytes.Buffer
-	if err := templates.ExecuteTemplate(&content, name, p.WithData(data)); err != nil {
+	if err := templates().ExecuteTemplate(&content, name, p.WithData(data)); err != nil {
 		return nil, err
 	}
 	p.Main = template.HTML(content.String()) //nolint:gosec // rendered by a template
-	if err := templates.ExecuteTemplate(&viewHTML, "view", p); err != nil {
+	if err := templates().ExecuteTemplate(&viewHTML, "view", p); err != nil {
 		return nil, err
 	}
 	return newRenderedView(addGroupToLinks(viewHTML.Bytes(), p.Group), p.Title, status, p.Frame), nil

@@ -7,15 +7,17 @@ import (
 	"net/http"
 	"path"
 	"strconv"
+	"sync"
 )
 
 //go:embed static
 var staticFS embed.FS
 
-// asset is a static file, with a copy that is compressed once at startup.
+// asset is a static file, with a copy that is compressed on first use.
 type asset struct {
-	contentType   string
-	body, gzipped []byte
+	contentType string
+	body        []byte
+	gzipped     func() []byte
 }
 
 var contentTypes = map[string]string{
@@ -38,7 +40,8 @@ func loadAssets() (map[string]asset, string) {
 			panic(err)
 		}
 		sum.Write(body)
-		all[e.Name()] = asset{contentType: contentTypes[path.Ext(e.Name())], body: body, gzipped: gzipBytes(body)}
+		gzipped := sync.OnceValue(func() []byte { return gzipBytes(body) })
+		all[e.Name()] = asset{contentType: contentTypes[path.Ext(e.Name())], body: body, gzipped: gzipped}
 	}
 	return all, hex.EncodeToString(sum.Sum(nil)[:6])
 }
@@ -60,7 +63,7 @@ func serveStatic(w http.ResponseWriter, r *http.Request) {
 	}
 	body := a.body
 	if negotiateGzip(w, r) {
-		body = a.gzipped
+		body = a.gzipped()
 	}
 	h.Set("Content-Length", strconv.Itoa(len(body)))
 	_, _ = w.Write(body) // a browser that disconnects is not an error

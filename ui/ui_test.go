@@ -412,9 +412,9 @@ func TestCompressedSizesStayWithinBudget(t *testing.T) {
 	for name, a := range assets {
 		switch {
 		case strings.HasSuffix(name, ".css"):
-			cssBytes += len(a.gzipped)
+			cssBytes += len(a.gzipped())
 		case strings.HasSuffix(name, ".js"):
-			jsBytes += len(a.gzipped)
+			jsBytes += len(a.gzipped())
 		}
 	}
 	if cssBytes > 10<<10 || jsBytes > 13<<10 || cssBytes == 0 || jsBytes == 0 {

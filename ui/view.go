@@ -339,7 +339,7 @@ func (u *UI) sendPageFragment(w http.ResponseWriter, r *http.Request, v *rendere
 // sendFullPage sends a complete HTML document, with v as its content and the user's name in the footer.
 func (u *UI) sendFullPage(w http.ResponseWriter, r *http.Request, p *page, v *renderedView) error {
 	var b bytes.Buffer
-	err := templates.ExecuteTemplate(&b, "document", htmlDocumentData{
+	err := templates().ExecuteTemplate(&b, "document", htmlDocumentData{
 		Title:        v.title,
 		ETag:         v.etag,
 		Index:        v.index,
