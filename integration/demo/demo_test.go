@@ -43,7 +43,12 @@ func checkInstructions(d *demo) {
 }
 
 func checkSampleHistory(d *demo) {
-	overview := d.get("/ui/")
+	// On an overloaded host, the burst of first runs can delay Raft's heartbeats enough to cause an election.
+	var overview string
+	d.waitFor("a leader", func() bool {
+		overview = d.get("/ui/")
+		return !strings.Contains(overview, "<title>No leader")
+	})
 	assertContains(d.t, "the overview", overview, "Sample data (shop)", "db-02", "migrate-uploads")
 	if strings.Contains(overview, `id="notice"`) {
 		d.t.Errorf("the overview has a warning:\n%s", overview)
@@ -101,6 +106,7 @@ func runOwnJob(d *demo) {
 func checkFailover(d *demo) {
 	follow := d.startInBackground("spctl logs migrate-uploads --follow")
 	follow.waitForOutput("files moved")
+	d.waitUntilHealthy()
 	out := d.mustRunPrinted("kill-leader")
 	assertContains(d.t, "kill-leader", out, "took over")
 	if second, code := d.runInShell("kill-leader"); code == 0 {
