@@ -50,12 +50,14 @@ func TestRetryOfRunFromOldRulesKeepsNumberOfTargets(t *testing.T) {
 }
 
 func TestRetryUsesLoweredNumberOfTargets(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
-	run := h.failSubsetJob(1, 1, 1)
-	h.configure(saltpeter.DefaultSettings(), subsetJob(2, 3, false))
-	if _, got := h.retryOnMatched(run, "a", "b", "c"); len(got) != 2 {
-		t.Errorf("the retry ran on %q, want two machines", got)
-	}
+	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
+		run := h.failSubsetJob(1, 1, 1)
+		h.configure(saltpeter.DefaultSettings(), subsetJob(2, 3, false))
+		want := map[bool]int{false: 3, true: 2}[isRules5]
+		if _, got := h.retryOnMatched(run, "a", "b", "c"); len(got) != want {
+			t.Errorf("the retry ran on %q, want %d machines", got, want)
+		}
+	})
 }
 
 func TestRetryDoesNotPickMachineOfManualRun(t *testing.T) {
@@ -121,14 +123,29 @@ func TestRetryFailsIfReplacementEntersMaintenance(t *testing.T) {
 }
 
 func TestJobRecoversWithoutReplacedMachine(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
-	launch, _ := h.retryOnMatched(h.failSubsetJob(0, 1), "a", "b", "c")
-	h.endAll(launch, 1)
-	h.assertFailing("j", 0, "c")
-	h.endAll(h.launchManually("j", []string{"c"}), 0)
-	if got := h.lastEventSuccess(); got != "yes" {
-		t.Errorf("success of the job = %q, want yes", got)
-	}
+	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
+		launch, _ := h.retryOnMatched(h.failSubsetJob(0, 1), "a", "b", "c")
+		h.endAll(launch, 1)
+		if !isRules5 {
+			h.assertFailing("j", 0, "b", "c")
+			return
+		}
+		h.assertFailing("j", 0, "c")
+		h.endAll(h.launchManually("j", []string{"c"}), 0)
+		if got := h.lastEventSuccess(); got != "yes" {
+			t.Errorf("success of the job = %q, want yes", got)
+		}
+	})
+}
+
+func TestRetryIsKeptUntilManualRunHasTargets(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
+		failed := h.failSubsetJob(1)
+		mustAccept(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"b"}}}))
+		if got := h.run(failed).TriedAgain(); got != isRules5 {
+			t.Errorf("the retry is pending: %t, want %t", got, isRules5)
+		}
+	})
 }
 
 func TestManualRunSupersedesRetryOnlyWithEnoughMachines(t *testing.T) {
@@ -159,26 +176,55 @@ func TestManualRunSupersedesRetryOnlyWithEnoughMachines(t *testing.T) {
 	}
 }
 
-func TestRerunOverlapsRunOnOtherMachine(t *testing.T) {
-	for _, queue := range []string{"", saltpeter.QueueWait, saltpeter.QueueReplace} {
-		h := newHarnessWithNewestRules(t)
-		job := subsetJob(1, 0, false)
-		job.Queue = queue
-		h.configure(saltpeter.DefaultSettings(), job)
-		failed, launch := h.launchRun("j", t0+1, "a")
-		h.endAll(launch, 1)
-		running, launch := h.launchRun("j", t0+2, "b")
-		h.requestGrant(launch, 0, 1)
+// prepareOverlappingRerun lets a job that needs one machine fail on a, and starts its next run on b. It returns the
+// request for a rerun on a, and the launch on b.
+func (h *harness) prepareOverlappingRerun(queue string) (saltpeter.StartRequest, *saltpeter.Launch) {
+	job := subsetJob(1, 0, false)
+	job.Queue = queue
+	h.configure(saltpeter.DefaultSettings(), job)
+	failed, launch := h.launchRun("j", t0+1, "a")
+	h.endAll(launch, 1)
+	_, launch = h.launchRun("j", t0+2, "b")
+	h.requestGrant(launch, 0, 1)
+	return saltpeter.StartRequest{Job: "j", Key: "k", Parent: failed.ID, Machines: []string{"a"}}, launch
+}
 
-		request := saltpeter.StartRequest{Job: "j", Key: "k", Parent: failed.ID, Machines: []string{"a"}}
+func TestRerunConflictsWithRunOnOtherMachine(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
+		request, _ := h.prepareOverlappingRerun("")
 		result := h.apply(&StartRun{Request: request})
-		if queue == "" {
+		if isRules5 {
 			mustReject(t, result, saltpeter.CodeConflict)
-			continue
+		} else {
+			mustAccept(t, result)
 		}
+	})
+}
+
+func TestPlannedRerunConflictsOnlyWhenDue(t *testing.T) {
+	for _, otherHasEnded := range []bool{false, true} {
+		h := newHarnessWithNewestRules(t)
+		request, launch := h.prepareOverlappingRerun("")
+		request.At = t0 + 10
+		result := h.apply(&StartRun{Request: request})
+		mustAccept(t, result)
+		if otherHasEnded {
+			h.report(targetRef(launch, 0), 1, resultUpdate(1, 1))
+		}
+		if started := h.startPlanned(result.(RunStarted).RunID, request.At*1000) != nil; started != otherHasEnded {
+			t.Errorf("the rerun started: %t, but the other run had ended: %t", started, otherHasEnded)
+		}
+	}
+}
+
+func TestRerunWaitsForRunOnOtherMachine(t *testing.T) {
+	for _, queue := range []string{saltpeter.QueueWait, saltpeter.QueueReplace} {
+		h := newHarnessWithNewestRules(t)
+		request, launch := h.prepareOverlappingRerun(queue)
+		result := h.apply(&StartRun{Request: request})
 		rerun := result.(RunStarted).Run
 		h.applyAsLeader(&SetTargets{Run: rerun, Attempt: "1", Last: true, Machines: request.Machines})
-		wasKilled := h.run(running.Num).KilledBy != ""
+		wasKilled := h.run(launch.Run).KilledBy != ""
 		if h.store.View().Held(rerun) == nil || wasKilled != (queue == saltpeter.QueueReplace) {
 			t.Errorf("overlap %s: the rerun is %s, and the other run was killed: %t",
 				queue, h.run(rerun).State, wasKilled)
@@ -191,14 +237,19 @@ func TestRerunOverlapsRunOnOtherMachine(t *testing.T) {
 }
 
 func TestRunSaysThatPickedMachineEnteredMaintenance(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
-	h.configure(saltpeter.DefaultSettings(), subsetJob(1, 0, false))
-	run, launch := h.launchRun("j", t0+1, "a", "b")
-	h.startMaintenance("a")
-	h.requestGrant(launch, 0, 1)
-	if got, want := h.run(run.Num).Text, "every machine that was picked has entered maintenance"; got != want {
-		t.Errorf("text = %q, want %q", got, want)
-	}
+	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
+		h.configure(saltpeter.DefaultSettings(), subsetJob(1, 0, false))
+		run, launch := h.launchRun("j", t0+1, "a", "b")
+		h.startMaintenance("a")
+		h.requestGrant(launch, 0, 1)
+		want := "every machine that matched is under maintenance"
+		if isRules5 {
+			want = "every machine that was picked has entered maintenance"
+		}
+		if got := h.run(run.Num).Text; got != want {
+			t.Errorf("text = %q, want %q", got, want)
+		}
+	})
 }
 
 func TestRetrySaysThatEditRemovedItsMachines(t *testing.T) {
