@@ -138,7 +138,7 @@ type Event struct {
 	LeftOut uint64 `cbor:"17,keyasint,omitempty"`
 	// Request is the ID of the request that caused the event, or empty if no request did.
 	Request string `cbor:"18,keyasint,omitempty"`
-	// RetryMillis is set in a run-finished event if the run will be retried, and gives the time of the retry. The job's
+	// RetryMillis is set in a run-finished event if the run will be retried, and is the time of the retry. The job's
 	// final outcome is then still open.
 	RetryMillis int64 `cbor:"19,keyasint,omitempty"`
 	// Channels lists the notification channels of an alert. Since is the time when the alert began, in Unix

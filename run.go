@@ -28,7 +28,8 @@ const (
 	// RunLaunchFailed means that the run ended before it had targets, usually because the launcher could not resolve
 	// them.
 	RunLaunchFailed
-	// RunNoTargets means that no machine matched, or that all matching machines are under maintenance.
+	// RunNoTargets means that no machine matched, or that every machine was skipped, for example because of
+	// maintenance. Run.Text has the reason.
 	RunNoTargets
 )
 

@@ -29,7 +29,7 @@ var signalDescriptions = map[int]string{
 
 // SignalText names the signal that ended a failed command. It returns "" if nothing points to a signal.
 //
-// Pass 0 for signal if none was recorded. SignalText then guesses from the exit code: 143 gives "probably SIGTERM".
+// Pass 0 for signal if none was recorded. SignalText then guesses from the exit code: 143 means "probably SIGTERM".
 // This is only a guess, because a command can exit with any code.
 func SignalText(code, signal int) string {
 	const rebootExitCode = signalExitCodeBase + 9 // also recorded for a command that a reboot interrupted

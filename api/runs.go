@@ -169,7 +169,7 @@ func (r *Run) CountsAsFailed() bool { return r.class().IsUnsuccessful() && !r.Aw
 //   - Its machines were busy or under maintenance.
 //   - It was canceled while waiting.
 //
-// r.Text gives the reason.
+// r.Text has the reason.
 func (r *Run) WasSkipped() bool { return r.class() == saltpeter.ClassSkipped }
 
 func (r *Run) class() saltpeter.RunClass {

@@ -100,7 +100,7 @@ func (a *applier) orderMachinesForRetry(r *run, draft *partialMachineList, retry
 // machinesExcludedFromRetry returns the machines that the given retry must not pick. This keeps a machine from running
 // the job twice, or being counted twice. A machine is excluded in two cases:
 //
-//   - Its result from an earlier attempt stands, for example because a user killed the command or reran it manually.
+//   - Its result from an earlier attempt is final, for example because a user killed the command or reran it manually.
 //   - It has succeeded in another run since the first attempt.
 //
 // Before the Rules5 upgrade, the result is nil.

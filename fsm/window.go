@@ -229,7 +229,7 @@ func (s *state) cancelWindows(template saltpeter.Window, nowMillis int64) (chang
 const maxClockSkewMillis = 2000
 
 // clampFutureWindowCancellations repairs maintenance windows that were canceled while a clock was ahead. Their
-// cancellation time lies in the future, so they are hidden from users but still cause skipped runs. The repair sets the
+// cancellation time is in the future, so they are hidden from users but still cause skipped runs. The repair sets the
 // cancellation time to now.
 //
 // It is called when a scheduled run is claimed. At that point, a majority of nodes has confirmed the current time.

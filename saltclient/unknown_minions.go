@@ -9,7 +9,7 @@ import (
 )
 
 // unknownMinionsError reports that a publish succeeded, but some machines will never start a wrapper. The run need not
-// wait for those machines. The map gives each machine's reason: no master has its key, or the minion was renamed. It
+// wait for those machines. The map holds each machine's reason: no master has its key, or the minion was renamed. It
 // implements scheduler.UnknownMachinesError.
 type unknownMinionsError map[string]string
 

@@ -62,7 +62,7 @@ func (s *Summarizer) MissesUnsuccessfulRuns(q RunQuery) bool {
 // HistoryStartIfTruncated checks whether q reaches back further than the stored history of its jobs. If so, it returns
 // the time at which the history begins. Otherwise it returns 0.
 //
-// It checks q.SinceMillis, falling back to q.UntilMillis. A query without a period always gives 0.
+// It checks q.SinceMillis, falling back to q.UntilMillis. Without a period, it returns 0.
 func HistoryStartIfTruncated(v View, q *RunQuery) api.Time {
 	begin := q.SinceMillis
 	if begin == 0 {

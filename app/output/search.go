@@ -107,7 +107,7 @@ func toSearchError(err error) error {
 // key. Only output that was restored from a backup has a different key.
 type runsByStorageKey struct {
 	restored restoredRuns
-	// mixed covers the segments that hold both ordinary and restored output. It gives each one's highest ordinary run
+	// mixed covers the segments that hold both ordinary and restored output. It holds each one's highest ordinary run
 	// number, which the segment's key range does not show.
 	mixed map[storageKeyRange]uint64
 }

@@ -234,7 +234,7 @@ func (c *Connections) newPublicationBuilder() *saltclient.PublicationBuilder {
 // NewQueryID returns a random Salt job ID for a request that launches nothing, such as a ping.
 //
 // Salt job IDs are timestamps, and minions ignore an ID that they have seen before. So the ID avoids two collisions:
-//   - With a future launch, which would be lost. Launches use the current time, whereas this ID lies one to two hours
+//   - With a future launch, which would be lost. Launches use the current time, whereas this ID is one to two hours
 //     in the past. Only a leader's clock that is an hour off could produce it again.
 //   - With a known past launch on the given machines. That would only lose this request's response.
 func (c *Connections) NewQueryID(machines []string) saltpeter.LaunchID {

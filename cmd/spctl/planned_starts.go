@@ -115,7 +115,8 @@ func (c *cli) showPlannedStart(p *api.PlannedManualStart) {
 }
 
 // checkPlannedStartHasRun checks that a start planned with "spctl start --at" has become a run. If it hasn't, the
-// result is a not-found error that describes the start's state. An unknown ID or a failed request gives nil.
+// result is a not-found error that describes the start's state. It returns nil if the ID is unknown or the request
+// fails.
 func (c *cli) checkPlannedStartHasRun(ctx context.Context, cl *client.Client, id string) error {
 	resp, err := cl.PlannedStart(ctx, id)
 	if err == nil && resp.Value.Run == nil {

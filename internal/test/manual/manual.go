@@ -13,7 +13,7 @@ import (
 // CheckTables fails the test if the generated tables in a documentation file are out of date. With the -update flag, it
 // rewrites them instead.
 //
-// Each table stands between two marker comments that carry its name. The opening marker also shows updateCommand, the
+// Each table is between two marker comments that carry its name. The opening marker also shows updateCommand, the
 // command that regenerates the file.
 func CheckTables(t testing.TB, path, updateCommand string, tables map[string]string) {
 	t.Helper()

@@ -42,7 +42,7 @@ type pillarResponse struct {
 const saltMask = "**********"
 
 // readPillarSecrets reads secrets from Salt's pillar, and returns their values by environment variable name. The keys
-// map gives the pillar key for each variable name. All keys are queried at once, because each salt-call takes seconds.
+// map holds the pillar key for each variable name. All keys are queried at once, because each salt-call takes seconds.
 func readPillarSecrets(ctx context.Context, saltDir string, keys map[string]string) (map[string]string, error) {
 	values := make(map[string]string, len(keys))
 	if len(keys) == 0 {

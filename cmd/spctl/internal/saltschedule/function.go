@@ -41,7 +41,7 @@ var stateOnlyFunctions = strings.Fields(`archive.extracted cmd.wait cron.absent 
 	service.dead service.running user.absent user.present`)
 
 // isUnknownSaltFunction reports whether this package doesn't know the Salt function. Only a minion can then tell
-// whether the function exists. An empty name stands for a shell command, and gives false.
+// whether the function exists. It returns false for an empty name, which means a shell command.
 func isUnknownSaltFunction(function string) bool {
 	return function != "" && !strings.HasPrefix(function, "state.") &&
 		!slices.Contains(commonFunctions, function) && !slices.Contains(shellFunctions, function)
