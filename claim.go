@@ -43,7 +43,7 @@ type ClaimOutcome uint8
 
 // The possible outcomes of a claim.
 const (
-	// ClaimRun means that the scheduled time has a run. If the claim is a repeat, the run existed already.
+	// ClaimRun means that a run was created for the scheduled time, by this claim or by an earlier copy of it.
 	ClaimRun ClaimOutcome = iota + 1
 	// ClaimSkipped means that the tick was recorded as skipped.
 	ClaimSkipped

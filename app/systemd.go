@@ -15,7 +15,7 @@ const (
 	// statusInterval is how often the node reports its status to systemd, unless the watchdog requires a shorter
 	// interval.
 	statusInterval = 5 * time.Second
-	// progressTimeout is how long the leader may be inactive. After that, this node stops pinging systemd's watchdog.
+	// progressTimeout is how long this node keeps pinging systemd's watchdog without a sign of life from the leader.
 	// The leader may be this node itself.
 	progressTimeout = 10 * time.Second
 	// openTimeout is how long a node may take to open, which includes loading all of its stored data.

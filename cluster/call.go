@@ -258,7 +258,8 @@ func (b *barrierBatcher) wait(ctx context.Context) (uint64, error) {
 	}
 }
 
-// run sends one barrier request at a time whenever callers are waiting, until ctx ends.
+// run sends barrier requests until ctx ends. Only one request is in flight at a time, and callers that arrive meanwhile
+// share the next one.
 func (b *barrierBatcher) run(ctx context.Context, timeout time.Duration) {
 	for {
 		select {

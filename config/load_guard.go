@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// loadTimeout is the time after which loading the configuration is aborted. It backs up the limits on size and work.
-// For comparison, 10,000 jobs load within a second.
+// loadTimeout is the time limit for loading the configuration. It is a last resort: the limits on size and work should
+// stop a bad file first. For comparison, 10,000 jobs load within a second.
 const loadTimeout = 2 * time.Minute
 
 // configLoadWatchdog lets a caller supervise the goroutine that loads the configuration. The caller can abandon a slow

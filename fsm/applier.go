@@ -15,7 +15,7 @@ type outputAndFeedSink interface {
 	appendOutput(key outlog.Key, f outlog.Frame)
 	dropOutput(run uint64)
 	dropKey(key outlog.Key)
-	compact(from, to uint64)
+	compactOutput(from, to uint64)
 	// markSegmentsLost declares storage segments as lost. They belong to the change feed if the feed argument is true,
 	// and otherwise to the output store.
 	markSegmentsLost(feed bool, lost []outlog.SegmentInfo)

@@ -421,6 +421,6 @@ func (c *LoseSegments) apply(a *applier) any {
 }
 
 func (c *CompactOutput) apply(a *applier) any {
-	a.effects.compact(c.From, c.To)
+	a.effects.compactOutput(c.From, c.To)
 	return Done{}
 }

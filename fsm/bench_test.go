@@ -246,7 +246,7 @@ func (noEffects) markSegmentsLost(bool, []outlog.SegmentInfo) {}
 func (noEffects) appendOutput(outlog.Key, outlog.Frame)       {}
 func (noEffects) dropOutput(uint64)                           {}
 func (noEffects) dropKey(outlog.Key)                          {}
-func (noEffects) compact(uint64, uint64)                      {}
+func (noEffects) compactOutput(uint64, uint64)                {}
 func (noEffects) appendEvent(uint64, []byte, int64)           {}
 func (noEffects) trimFeed(int64)                              {}
 func (noEffects) halt(error)                                  {}

@@ -152,10 +152,9 @@ func (s *state) isPartOfCatchUp(j *job, r *run) bool {
 	return first.Num == j.CatchUp.Run || (first.Cause == saltpeter.CauseCatchUp && first.Parent == j.CatchUp.RunID)
 }
 
-// hasPendingCatchUp reports whether the job is still waiting for machines that missed the scheduled run r.
+// hasPendingCatchUp reports whether any machine that missed the scheduled run r may still catch up.
 //
-// During the wait, r must stay in the history. Users look at r to see the missing machines, and can kill r to end the
-// wait.
+// If so, r must stay in the history: it shows the missing machines, and killing it cancels their catch-up.
 func (s *state) hasPendingCatchUp(r *run, nowMillis int64) bool {
 	j, ok := s.jobs.Get(r.Job)
 	return ok && j.CatchUp != nil && j.CatchUp.Run == r.Num && s.killWouldEndCatchUp(r, nowMillis)

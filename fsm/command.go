@@ -266,7 +266,7 @@ type LiftWindow struct {
 // Round is a sequence number that makes the command safe to repeat (see View.NextRetentionNumber). Ages are measured
 // with the state's RetentionClock, which dampens clock jumps.
 //
-// A Round of 0 turns off both safeguards: the command is always applied, and measures ages from its own timestamp.
+// If Round is 0, the command is always applied, and measures ages from its own timestamp.
 type Retain struct {
 	Round uint64 `cbor:"1,keyasint,omitempty"`
 	Doubt bool   `cbor:"2,keyasint,omitempty"` // the proposer's clock may be wrong, so ages must not advance

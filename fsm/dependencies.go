@@ -129,8 +129,8 @@ func (a *applier) startDependentJob(j *job, parentID string) {
 	a.registerNewRun(j, next)
 }
 
-// inheritTriggeringRun copies the ID of the triggering run from the original run to its retry or rerun, r. When job A's
-// outcome starts job B, A's run is the triggering run. B's commands get the ID in SP_AFTER.
+// inheritTriggeringRun makes a retry or rerun, r, use the same SP_AFTER value as the original run. If job A started job
+// B, SP_AFTER holds the ID of A's run.
 //
 // original may be nil. Nothing is copied before the Rules5 upgrade.
 func (s *state) inheritTriggeringRun(r, original *run) {

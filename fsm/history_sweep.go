@@ -6,8 +6,8 @@ package fsm
 // names of short-lived machines from piling up.
 const maxSymbols = 128 << 10
 
-// isFullyFinished reports whether the run is finished and unlikely to change again. It returns false while a lost
-// machine is back and still running the command.
+// isFullyFinished reports whether the run is finished and unlikely to change again. A finished run does change if a
+// machine that was declared lost has reconnected and is still running the command.
 func (r *run) isFullyFinished() bool { return r.State.Final() && r.Backs == 0 }
 
 // packSomeFinishedRuns moves some finished runs from memory into compact blocks. It continues the current pass over the

@@ -17,9 +17,8 @@ const (
 	maxPendingOutputEvents = 80
 )
 
-// emitRunOutputEvent emits an event that sends r's output to the job's output channels. It is called when r finishes,
-// whatever the outcome. The event covers only successful targets. A target with a late result gets a separate event
-// instead.
+// emitRunOutputEvent emits the event that sends the output of r's successful machines to the job's output channels. It
+// is called when r finishes, even if r failed. Late results get their own events.
 func (a *applier) emitRunOutputEvent(r *run) {
 	// Emit nothing during a restore or recovery: the run may already have finished in the state that was lost.
 	channels := a.s.outputChannels(r)

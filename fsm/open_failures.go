@@ -77,8 +77,8 @@ func (s *state) hasConfirmedFailure(job string, runNum uint64) (found bool) {
 	return found
 }
 
-// isFailure reports whether the target has ended with a result that counts as a failure. A user may ask for a machine
-// that the job does not match; that mistake does not count.
+// isFailure reports whether the target has ended with a failure. It returns false for a machine that a user requested
+// by mistake, and that the job does not match.
 func (t *target) isFailure() bool {
 	return t.State.Final() && t.State != saltpeter.OK && !t.State.IsSkipped() &&
 		t.endReason() != saltpeter.ReasonNotMatched
@@ -164,11 +164,11 @@ func (s *state) recordLaunchFailure(r *run, machine string) {
 	s.openFailures.Set(failure)
 }
 
-// clearFailuresAfterFullRun clears the job's per-machine failures after r has succeeded as a run of the whole job. A
-// machine keeps its failure if r left it out for one of these reasons:
+// clearFailuresAfterFullRun clears the job's per-machine failures after the full run r has succeeded. A failure is kept
+// if another run is responsible for the machine:
 //
-//   - The machine was busy with another run.
-//   - r is a retry, and a catch-up run had taken over the machine.
+//   - r skipped the machine, because it was busy.
+//   - r is a retry, and the failure belongs to a catch-up run.
 func (s *state) clearFailuresAfterFullRun(r *run) {
 	failures := s.openFailuresOf(r.Job)
 	if len(failures) == 0 {

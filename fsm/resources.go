@@ -275,8 +275,8 @@ func (s *state) resourceQueueTieBreaker(r *run) saltpeter.LaunchID {
 	return saltpeter.LaunchID(r.ClaimedMillis * 1000)
 }
 
-// queueForResources adds r to the queues of its resources, and records that the resource usage has changed. The
-// argument named from is the index of the first target to consider.
+// queueForResources adds r to the queues of its resources, and records that the resource usage has changed. It ignores
+// r's targets before index from.
 func (a *applier) queueForResources(r *run, from uint32) {
 	a.s.queueForResources(r, from)
 	a.usageChanged = a.usageChanged || len(a.s.resourcesOf(r)) > 0

@@ -243,9 +243,11 @@ func (e *outputAndFeedWriter) reportProgress() { e.progress.Add(1) }
 func (e *outputAndFeedWriter) appendOutput(k outlog.Key, frame outlog.Frame) {
 	e.haltOnError(e.output.Append(k, frame))
 }
-func (e *outputAndFeedWriter) dropOutput(run uint64)   { e.haltOnError(e.output.DropRun(run)) }
-func (e *outputAndFeedWriter) dropKey(k outlog.Key)    { e.haltOnError(e.output.Drop(k)) }
-func (e *outputAndFeedWriter) compact(from, to uint64) { e.haltOnError(e.output.Compact(from, to)) }
+func (e *outputAndFeedWriter) dropOutput(run uint64) { e.haltOnError(e.output.DropRun(run)) }
+func (e *outputAndFeedWriter) dropKey(k outlog.Key)  { e.haltOnError(e.output.Drop(k)) }
+func (e *outputAndFeedWriter) compactOutput(from, to uint64) {
+	e.haltOnError(e.output.Compact(from, to))
+}
 func (e *outputAndFeedWriter) markSegmentsLost(feed bool, lost []outlog.SegmentInfo) {
 	if feed {
 		e.haltOnError(e.feed.DiscardLostSegments(lost))

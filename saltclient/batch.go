@@ -20,8 +20,8 @@ const (
 	// maxMachinesPerBundledLaunch is the size limit for bundling a launch with others into one Salt job. A launch with
 	// more machines would gain little, and is published on its own.
 	maxMachinesPerBundledLaunch = 16
-	// maxBundleBytes and maxBundleMachines limit the size of a bundle, a publication that carries several launches.
-	// Every minion includes the whole command in its result.
+	// maxBundleBytes and maxBundleMachines limit the size of a bundle, a Salt job that carries several launches. Large
+	// bundles are costly, because every minion sends the job's whole command line back with its result.
 	maxBundleBytes    = 32 << 10
 	maxBundleMachines = 200
 	// maxBundleOutputBytes limits how much of a minion's output is read for a publication that carries several

@@ -43,8 +43,8 @@ func newLaunchHistory() launchHistory {
 	}
 }
 
-// mastersAndBundleIDs returns the masters that published a launch, and the job IDs of the bundles (multi-launch
-// publications) that included it.
+// mastersAndBundleIDs returns the Salt masters that sent a launch to its minions. One Salt job can carry several
+// launches, so it also returns the IDs of any such shared jobs.
 func (h *launchHistory) mastersAndBundleIDs(
 	id saltpeter.LaunchID,
 ) (masters []string, bundles []saltpeter.LaunchID) {

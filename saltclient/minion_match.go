@@ -74,9 +74,9 @@ func jinjaMatchCondition(terms []string) string {
 // jinjaString quotes text as a Jinja string literal. Jinja understands Go's escape sequences.
 func jinjaString(text string) string { return strconv.QuoteToASCII(text) }
 
-// saltTargetForMinions returns the Salt target for sending a launch to the given minions. The master must already
-// have matched the minions against e. The target is normally a plain list. If e uses a nodegroup, the target is "e and
-// the list".
+// saltTargetForMinions returns the Salt target for sending a launch to the given minions. The master must already have
+// matched the minions against e. The target is normally a plain list. If e uses a nodegroup, it is a compound
+// expression that intersects the list with e.
 func (e TargetExpression) saltTargetForMinions(minions []string) TargetExpression {
 	// Each minion must recheck e against its own grains and pillar. The published command normally does that. It can't
 	// check a nodegroup, because Salt resolves nodegroups only in targets.

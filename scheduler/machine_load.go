@@ -6,9 +6,8 @@ import (
 )
 
 const (
-	// busyAfterConnectPeriod helps to detect that a machine is working through a backlog of launches. The machine
-	// counts as busy for this long after each wrapper connection. During a backlog, more than ten wrappers connect per
-	// second.
+	// busyAfterConnectPeriod is how long a machine counts as busy after one of its wrappers connects. A machine with a
+	// backlog of launches stays busy, because it connects more than ten wrappers per second.
 	busyAfterConnectPeriod = 2 * time.Second
 	// launchReorderTolerance allows for machines that start launches out of order. Two launches may swap places if they
 	// are at most this far apart.

@@ -22,8 +22,8 @@ const (
 	matchRefreshAge = 20 * time.Second
 	// maxCachedMatchAge is how long a cached list of matching machines stays usable for runs.
 	maxCachedMatchAge = 30 * time.Second
-	// maxFallbackAge is the age limit for fallback data. While the launcher is unavailable, a job's machines are taken
-	// from older data, such as the job's last run.
+	// maxFallbackAge limits the age of the machine list that a job falls back on while the launcher is unavailable. The
+	// list may come from the job's last run, for example.
 	maxFallbackAge = time.Hour
 	// grainsConfirmationInterval is how often machines are asked to confirm that their own grains or pillar match a
 	// job.
@@ -303,8 +303,8 @@ func (p *targetPrefetcher) machinesWithConfirmedMatch(job *saltpeter.Job) map[st
 	return entry.confirmed
 }
 
-// isMinionMatchCheckFailing reports whether the launcher is too slow or broken to confirm a job's machines.
-// Confirming means asking each machine to check the job's target against its own Salt grains or pillar data.
+// isMinionMatchCheckFailing reports whether the job's minion match check has failed or is taking too long. In that
+// check, each machine compares the job's target with its own Salt grains or pillar data.
 func (p *targetPrefetcher) isMinionMatchCheckFailing(job *saltpeter.Job) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -118,8 +118,8 @@ func trimCandidateMachines(
 	return kept
 }
 
-// canRunEndBeforeAllStart reports whether a run of the job can end before all its machines have started. This happens
-// if a newer run replaces it, or if its start deadline passes.
+// canRunEndBeforeAllStart reports whether a run of the job can end before all its machines have started. The job keys
+// "overlap: replace" and "start_within" allow that.
 func canRunEndBeforeAllStart(job *saltpeter.Job) bool {
 	return job.Queue == saltpeter.QueueReplace || job.StartWithin > 0
 }

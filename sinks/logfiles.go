@@ -136,7 +136,7 @@ func waitForWakeOrTimeout(ctx context.Context, wake <-chan struct{}, d time.Dura
 	}
 }
 
-// processNewEvents writes at most one batch of new events, and reports whether more are ready. If none are, it also
+// processNewEvents writes at most one batch of new events, and reports whether more are ready. After the last batch, it
 // retries the log files that could not be opened, and saves the cursor if necessary.
 func (l *LogFiles) processNewEvents(ctx context.Context) (more bool, err error) {
 	if err := l.rollBackUnfinishedBatch(); err != nil {

@@ -140,9 +140,8 @@ func (x *Index) loadOlderRuns(view View) {
 	})
 }
 
-// hasRoomForOlderResult reports whether m's summary still needs an older result with the given state. Any result is
-// needed until m.Results is full. A failure is needed until m.Failed is full. A success is needed while the time of the
-// machine's last report is unknown.
+// hasRoomForOlderResult reports whether an older result would add anything to m's summary. It may fill up m.Results or
+// m.Failed, or provide the missing time of the machine's last report.
 func (m *Machine) hasRoomForOlderResult(state saltpeter.TargetState) bool {
 	if len(m.Results) < maxRecent {
 		return true

@@ -63,7 +63,7 @@ const (
 )
 
 // parsePagination parses the "limit" and "cursor" query parameters. It returns the page size, and the sort key of the
-// last item on the previous page. kind is the letter that marks the cursors of this list, such as cursorJobs.
+// last item on the previous page. kind is the expected type of cursor, such as cursorJobs.
 func (c *apiCall) parsePagination(kind byte) (limit int, after string) {
 	limit = c.limitParam()
 	after, err := decodeCursor(kind, c.params["cursor"])

@@ -141,7 +141,7 @@ func (s *Summarizer) NextPlannedStart(job string) api.Time {
 // AddPendingStarts adds these details about future starts to job:
 //   - the planned manual starts
 //   - the machines that missed a scheduled run and may still catch up
-//   - the next starts that have machines in maintenance
+//   - the upcoming starts that will skip machines because of maintenance
 func (s *Summarizer) AddPendingStarts(job *api.Job) {
 	job.NextPlanned = s.NextPlannedStart(job.Name)
 	job.PlannedStarts = s.PlannedStarts(job.Name)

@@ -81,8 +81,8 @@ func (s *Service) prefetchFailedMachinesLoop(ctx context.Context) {
 	}
 }
 
-// prefetchFailedMachines warms the failedMachineCache with the large runs since sinceMillis, newest first. It stops
-// after maxRankingWork, because the machine ranking reads no further either.
+// prefetchFailedMachines warms the failedMachineCache with the runs since sinceMillis, newest first. It has the same
+// work budget as the machine ranking, which uses the cache.
 func (s *Service) prefetchFailedMachines(view View, sinceMillis int64) {
 	budget := maxRankingWork
 	q := RunQuery{SinceMillis: sinceMillis, Outcome: index.IsFailure}
@@ -113,9 +113,9 @@ func loadFailedMachines(c *failedMachineCache, view View, r *saltpeter.Run) []st
 	return c.Add(key, names)
 }
 
-// isUncachedPastDeadline reports whether the ranking must stop at r for lack of time. After the deadline, the ranking
+// isOutOfTimeFor reports whether the ranking must stop at r for lack of time. After the deadline, the ranking
 // stops at the first large run that is missing from the cache.
-func (m machineRanker) isUncachedPastDeadline(r *saltpeter.Run) bool {
+func (m machineRanker) isOutOfTimeFor(r *saltpeter.Run) bool {
 	if m.deadline.IsZero() || !isCacheableRun(r) {
 		return false
 	}
@@ -134,7 +134,7 @@ func (m machineRanker) rank(q RunQuery, limit int) api.MachineRanking {
 	}
 	counter := failureCounter{byMachine: map[string]*machineFailureCounts{}, jobIDs: map[string]int32{}}
 	next := q.Walk(v, 0, budget/workPerRun, func(r *saltpeter.Run, t *saltpeter.Target) bool {
-		if budget <= 0 || m.isUncachedPastDeadline(r) {
+		if budget <= 0 || m.isOutOfTimeFor(r) {
 			return false
 		}
 		budget -= workPerRun + r.Counts.Total()

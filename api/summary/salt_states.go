@@ -137,8 +137,8 @@ type saltStateCollector struct {
 	answeredByRun map[uint64]*bitSet
 }
 
-// addLine parses one line of output as the result of a Salt state, and adds it to states, which holds the results of
-// the run r. It reports whether that created a new entry in states.
+// addLine parses one line of r's output as a Salt state result, and adds it to states. It reports whether that created
+// a new entry.
 func (c *saltStateCollector) addLine(
 	states *runSaltStates, r *saltpeter.Run, t *saltpeter.Target, output *grep.MatchedLine,
 ) bool {

@@ -58,7 +58,7 @@ func (s *Summarizer) skippedStartsBetween(job string, fromUnix, toUnix int64) (s
 func isShadowModeSkip(s saltpeter.Skip) bool { return s.Reason == saltpeter.SkipShadow }
 
 // summarizeSkippedStarts summarizes the skipped starts of the given jobs in a period, newest first. periodEndUnix is in
-// seconds. The result also includes the runs in blocked, which were created but then skipped.
+// seconds. Runs that started on no machine count as skipped too; pass them as the blocked argument.
 func (s *Summarizer) summarizeSkippedStarts(
 	jobs []*jobWithHistory, blocked *skippedRunCounts, periodStart time.Time, periodEndUnix int64,
 ) []api.SkipSummary {

@@ -19,8 +19,8 @@ type destinationConfig interface {
 }
 
 // builtinDestinations has a lookup function for each built-in reader of the event feed, by reader name. Each function
-// returns the reader's configured destination, or nil. Package fsm uses the same settings to decide which readers have
-// a cursor.
+// returns the reader's configured destination, or nil. Keep it consistent with package fsm, which stores a feed
+// position for each configured reader.
 var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConfig{
 	saltpeter.ReaderElasticsearch: func(s *saltpeter.Settings) destinationConfig {
 		return newSearchServerConfig(s.Elasticsearch, s.ElasticsearchIndex, s.ElasticsearchAccess)

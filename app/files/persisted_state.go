@@ -158,7 +158,7 @@ func (f *Files) savePersistedState() {
 	}
 }
 
-// BaseDigest returns the digest of the cluster's active configuration, as of the last change to this node's files.
+// BaseDigest returns the digest of the cluster configuration that was active when this node's files last changed.
 func (f *Files) BaseDigest() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

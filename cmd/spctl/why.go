@@ -78,8 +78,8 @@ func (r timeRange) contains(t api.Time) bool {
 	return !t.Time().Before(r.from) && !t.Time().After(r.to)
 }
 
-// containsPlannedRun reports whether run was planned with "spctl start --at" and began in r. The run may be up to a
-// minute late.
+// containsPlannedRun reports whether run was planned with "spctl start --at" and began in r. It extends r by a minute,
+// to allow for a late start.
 func (r timeRange) containsPlannedRun(run api.Run) bool {
 	return run.Planned != 0 && timeRange{r.from, r.to.Add(time.Minute)}.contains(run.Claimed)
 }

@@ -396,8 +396,8 @@ func joinFirstAndLastLines(head, tail []string) string {
 	return strings.Join(slices.Concat(head, []string{"[…]"}, tail), "\n")
 }
 
-// trimPartialLine removes the first line of an output excerpt, because that line may be incomplete. A line ends at \r
-// or \n. If the excerpt has no other text, it keeps the end of the line and prefixes "…".
+// trimPartialLine removes the first line of an output excerpt, because that line may be incomplete. If it is the only
+// line, its last part is kept, prefixed with "…". Both \r and \n end a line.
 func trimPartialLine(text string) string {
 	if i := strings.IndexAny(text, "\r\n"); i >= 0 && strings.TrimSpace(text[i:]) != "" {
 		return text[i+1:]

@@ -205,8 +205,8 @@ func (c *outputCollector) addToGroup(machine, printed string, isComplete bool) {
 	}
 }
 
-// readOutputStart returns the first size bytes of a target's output, with a line wherever output was omitted. The
-// error is sinks.ErrOutputGone if the output was deleted.
+// readOutputStart returns the first size bytes of a target's output. It inserts a marker line at each gap in the stored
+// output. The error is sinks.ErrOutputGone if the output was deleted.
 func (c *Composer) readOutputStart(t *saltpeter.Target, size uint64) (string, error) {
 	b := make([]byte, size)
 	n, err := c.Outputs.Output(t.Ref, 0, b)

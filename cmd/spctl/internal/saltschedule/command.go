@@ -36,7 +36,7 @@ var functionKeys = []string{"fun", "func", "function"}
 var (
 	functionName = regexp.MustCompile(`^[A-Za-z_]\w*\.[A-Za-z_]\w*$`)
 	variableName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
-	// runnerName matches well-known functions that belong in a master's schedule.
+	// runnerName matches well-known Salt runners. These functions run on a master, not on minions.
 	runnerName = regexp.MustCompile(`^(state\.orch.*|(cache|fileserver|git_pillar|jobs|manage|queue|survey)\..*)$`)
 )
 

@@ -46,9 +46,8 @@ func (f *startFilter) secondsUntilWindowEnd(at int) int {
 	return f.to - at
 }
 
-// readFilter parses the entry's keys that exclude start times, such as "range" and "until". Salt applies only one of
-// them, and readFilter returns that one. It returns an error if any of the keys is invalid, because Salt then doesn't
-// run the entry.
+// readFilter parses the entry's keys that exclude start times, such as "range" and "until". If several are set, the
+// last one in filterKeys wins, as in Salt. Any invalid key is an error, because Salt then doesn't run the entry.
 func (e *scheduleEntry) readFilter(now time.Time) (effective startFilter, err error) {
 	if e.has("skip_explicit") {
 		return effective, errors.New("has skip_explicit, which can't be carried over: see except in spctl help jobs")
@@ -168,9 +167,8 @@ func (f *startFilter) allowsDate(at time.Time, splay int) bool {
 	return !at.Before(f.after) && (f.until.IsZero() || addSeconds(at, splay).Before(f.until))
 }
 
-// setFirstAndLastDay sets the plan's first and last day from the entry's "after" and "until" keys. If one of these
-// limits falls between two starts on the same day, that whole day is dropped with a warning. A job's schedule can't
-// begin or end in the middle of a day.
+// setFirstAndLastDay sets the plan's first and last day from the entry's "after" and "until" keys. A job's schedule
+// covers only whole days, so a partly covered day is dropped with a warning.
 //
 // earliest and latest are the first and last daily start time, in seconds since midnight.
 func (e *scheduleEntry) setFirstAndLastDay(p *startPlan, earliest, latest int) {
