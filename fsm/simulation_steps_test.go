@@ -416,7 +416,9 @@ func (sim *simulation) retainOnce() {
 }
 
 func (sim *simulation) applyRareCommand() {
-	switch sim.intn(14, "rare") {
+	switch sim.intn(15, "rare") {
+	case 14:
+		sim.execCommand()
 	case 13:
 		sim.apply(&MarkLate{Runs: []uint64{sim.pickRun()}})
 		sim.apply(&SetAlerts{
@@ -481,6 +483,19 @@ func (sim *simulation) applyRareCommand() {
 			sim.apply(&CompactOutput{From: uint64(sim.intn(3, "from")), To: uint64(sim.intn(3, "to"))})
 		}
 	}
+}
+
+// execCommand starts a one-off command, as "spctl exec" does.
+func (sim *simulation) execCommand() {
+	if !sim.primary.store.state.rulesActive(CodeRules3) {
+		return
+	}
+	j := testJob(saltpeter.ExecJob)
+	j.OneOff = true
+	j.AllowOverlap = true
+	j.Command = pick(sim, "command", "uptime", "date")
+	request := saltpeter.StartRequest{Job: j.Name, Key: pick(sim, "key", "e1", "e2", "k1")}
+	sim.apply(&RunCommand{Definition: must(j.Encode()), Request: request})
 }
 
 // packOutput packs the output of all eligible runs. It uses small parts, and sometimes performs other steps between

@@ -332,7 +332,8 @@ func runSimulations(t *testing.T, seen map[Code]int) {
 	rapid.Check(t, func(t *rapid.T) {
 		sim := newSimulation(t)
 		if sim.chance(60, "new rules") {
-			sim.apply(pick[Command](sim, "rules", &Rules3{}, &Rules4{}, NewestRules(), NewestRules()))
+			sim.apply(pick[Command](sim, "rules",
+				NewestRules(), NewestRules(), &Rules4{}, &Rules3{}, &Rules2{}, &Rules1{}))
 		}
 		sim.configure()
 		for range rapid.IntRange(20, 120).Draw(t, "steps") {
