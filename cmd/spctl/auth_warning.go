@@ -9,8 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// warnAuthOffOnce warns that authentication is off, once per user and node address. Once is enough, because spctl
-// status always repeats the warning.
+// warnAuthOffOnce warns that the node's authentication is off. Each user sees this warning only once per node address.
 func (c *cli) warnAuthOffOnce() {
 	if c.authWarned {
 		return
@@ -18,17 +17,25 @@ func (c *cli) warnAuthOffOnce() {
 	marker := c.authWarningMarkerPath()
 	if marker != "" {
 		if _, err := os.Stat(marker); err == nil {
-			return
+			return // an earlier command has warned this user
 		}
 	}
+
 	c.stderrUnlessQuiet("%s\n", c.colorize(yellow, "! "+api.Banner))
-	if marker == "" {
+
+	// One warning is enough here, because spctl status shows its own every time.
+	if marker != "" {
+		createAuthWarningMarker(marker)
+	}
+}
+
+// createAuthWarningMarker creates an empty file at path. It ignores errors, because without the file the user only sees
+// the warning again.
+func createAuthWarningMarker(path string) {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return
 	}
-	if err := os.MkdirAll(filepath.Dir(marker), 0o700); err != nil {
-		return // without the marker file, the warning is repeated next time
-	}
-	if f, err := os.OpenFile(marker, os.O_CREATE|os.O_WRONLY, 0o600); err == nil {
+	if f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600); err == nil {
 		f.Close()
 	}
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/backup"
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
@@ -20,13 +19,6 @@ import (
 const stdioPath = "-"
 
 type snapshotSaveFlags struct{ withOutput, stale, force bool }
-
-// verifiedBackup describes a backup that was read to the end and verified.
-type verifiedBackup struct {
-	about  backup.Metadata
-	totals backup.Totals
-	bytes  uint64
-}
 
 // saveBackup downloads a backup to path and prints a summary. A regular file is replaced atomically. Standard output,
 // devices and pipes receive the data as it arrives.
@@ -41,8 +33,8 @@ func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, fl
 			return usageErrorf("can't write a backup to a terminal").
 				WithHint("redirect it: spctl snapshot save - > monday.backup")
 		}
+		// Only the backup may go to standard output, so send the summary to standard error.
 		out := c.out
-		// Only the backup may go to standard output, so redirect all other output.
 		c.out = c.errOut
 		prefix = "wrote to standard output:"
 		checked, err = runInterruptibly(ctx, func() (verifiedBackup, error) {
@@ -124,7 +116,8 @@ func saveBackupToFile(
 
 // resolveSymlinks follows symbolic links at path and returns the final target, which need not exist yet.
 func resolveSymlinks(path string) (string, error) {
-	for range 40 { // the kernel's limit on symbolic links in one lookup
+	const maxLinks = 40 // the kernel's limit on symbolic links in one lookup
+	for range maxLinks {
 		target, err := os.Readlink(path)
 		if err != nil {
 			return path, nil //nolint:nilerr // path is not a symbolic link
@@ -153,8 +146,10 @@ func saveBackupToDevice(
 	if checked, err = streamBackup(ctx, cl, f, flags); err != nil {
 		return checked, backupWriteError(path, err)
 	}
-	// Only disks support Sync.
-	if err := f.Sync(); err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOTSUP) {
+
+	err = f.Sync()
+	syncUnsupported := errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOTSUP) // only disks support Sync
+	if err != nil && !syncUnsupported {
 		return checked, fileError("write", path, err)
 	}
 	return checked, nil
@@ -174,7 +169,8 @@ func streamBackup(
 	}()
 	err = cl.SaveSnapshot(ctx, io.MultiWriter(dst, w), flags.withOutput, flags.stale)
 	_ = w.Close() // closing a pipe never fails
-	if verifyErr := <-verified; err == nil && verifyErr != nil {
+	verifyErr := <-verified
+	if err == nil && verifyErr != nil {
 		err = interruptedBackupError(verifyErr)
 	}
 	return checked, err
@@ -192,102 +188,4 @@ func backupWriteError(path string, err error) error {
 		return fileError("write", path, err)
 	}
 	return err
-}
-
-// verifyBackup reads a backup to the end, which verifies it, and returns its description.
-func verifyBackup(src io.Reader) (checked verifiedBackup, err error) {
-	reader := &countingReader{src: src}
-	checked.about, checked.totals, err = backup.Read(reader, nil)
-	checked.bytes = reader.bytes
-	return checked, err
-}
-
-type countingReader struct {
-	src   io.Reader
-	bytes uint64
-}
-
-func (c *countingReader) Read(p []byte) (int, error) {
-	n, err := c.src.Read(p)
-	c.bytes += uint64(n) //nolint:gosec // n is never negative
-	return n, err
-}
-
-// readBackup reads and verifies the backup at path.
-func (c *cli) readBackup(ctx context.Context, path string) (verifiedBackup, error) {
-	return runInterruptibly(ctx, func() (verifiedBackup, error) {
-		f, err := c.openBackup(path)
-		if err != nil {
-			return verifiedBackup{}, err
-		}
-		defer f.Close()
-		checked, err := verifyBackup(f)
-		return checked, backupReadError(path, err)
-	})
-}
-
-func (c *cli) openBackup(path string) (io.ReadCloser, error) {
-	if path == stdioPath {
-		if c.stdinTTY {
-			return nil, usageErrorf("standard input is a terminal").
-				WithHint("name a file, or redirect one: < monday.backup")
-		}
-		return io.NopCloser(c.in), nil
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, fileError("read", path, err)
-	}
-	return f, nil
-}
-
-// openSeekableBackup opens the backup at path so that it can be read more than once. Anything but a regular file, such
-// as a pipe, is first copied to an unlinked temporary file.
-func (c *cli) openSeekableBackup(ctx context.Context, path string) (*os.File, error) {
-	return runInterruptibly(ctx, func() (*os.File, error) {
-		src, err := c.openBackup(path)
-		if err != nil {
-			return nil, err
-		}
-		if f, ok := src.(*os.File); ok {
-			if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
-				return f, nil
-			}
-		}
-		defer src.Close()
-		f, err := os.CreateTemp("", "saltpeter-*.backup")
-		if err != nil {
-			return nil, fileError("copy", path, err)
-		}
-		_, err = io.Copy(f, src)
-		if err = errors.Join(os.Remove(f.Name()), err); err != nil {
-			f.Close()
-			return nil, saltpeter.Errorf(saltpeter.CodeInternal, "copy %s: %w", path, err).
-				WithHint("it needs space in %s; set TMPDIR to use another directory", os.TempDir())
-		}
-		_, err = f.Seek(0, io.SeekStart)
-		return f, err
-	})
-}
-
-// runInterruptibly calls f in a goroutine and returns its result, or returns early when ctx is canceled. Use it for
-// calls that can block on another process, such as reading a pipe. After cancellation, the goroutine may keep running
-// until spctl exits.
-func runInterruptibly[T any](ctx context.Context, f func() (T, error)) (T, error) {
-	type result struct {
-		value T
-		err   error
-	}
-	done := make(chan result, 1)
-	go func() {
-		v, err := f()
-		done <- result{v, err}
-	}()
-	select {
-	case r := <-done:
-		return r.value, r.err
-	case <-ctx.Done():
-		var zero T
-		return zero, ctx.Err()
-	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/url"
 	"slices"
-	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -18,8 +17,7 @@ func catchUpPolicyLine(j *api.Job) string {
 	if j.CatchUp == 0 {
 		return ""
 	}
-	limit := units.FormatDuration(time.Duration(j.CatchUp * float64(time.Second)))
-	return "on unreachable machines, up to " + limit + " after the scheduled time"
+	return "on unreachable machines, up to " + formatJobSeconds(j.CatchUp) + " after the scheduled time"
 }
 
 // awaitedMachinesLine lists the machines that missed a scheduled run and will still run the job if they come back in
@@ -71,7 +69,8 @@ func (c *cli) describePendingStarts(j *api.Job) (lines []string) {
 	}
 	first := &j.PlannedStarts[0]
 	lines = append(lines, first.Actor+" planned a start for "+c.formatAbsAndRelativeTime(first.At))
-	return append(append(lines, first.Warnings...), "see all planned starts: "+commandHint("jobs planned", j.Name))
+	lines = append(lines, first.Warnings...)
+	return append(lines, "see all planned starts: "+commandHint("jobs planned", j.Name))
 }
 
 // maxRunsCheckedForRetry is how many of a job's newest failed runs are checked for a pending retry.
@@ -89,7 +88,8 @@ func findRunAwaitingRetry(ctx context.Context, cl *client.Client, job string, ex
 		return nil, err
 	}
 	for i := range runs.Items {
-		if r := &runs.Items[i]; r.AwaitsRetry() && !slices.Contains(except, r.ID) {
+		r := &runs.Items[i]
+		if r.AwaitsRetry() && !slices.Contains(except, r.ID) {
 			return r, nil
 		}
 	}

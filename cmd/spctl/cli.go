@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -21,6 +20,9 @@ import (
 
 // defaultTimeout is the time limit for all commands except those that follow a run or a stream.
 const defaultTimeout = 30 * time.Second
+
+// allListItems is the limit that makes the API client fetch a whole list.
+const allListItems = 0
 
 // processEnv holds everything that spctl uses from its process, so that tests can replace it.
 type processEnv struct {
@@ -39,19 +41,23 @@ type processEnv struct {
 // cli holds the global flags and the state of one spctl invocation.
 type cli struct {
 	processEnv
+
+	// These fields hold the global flags.
 	addr        string
 	caFile      string
 	cred        tokenFlags
-	authWarned  bool // suppresses the warning that authentication is off
 	quiet       bool
 	format      string
-	yamlDocs    int // number of YAML documents written so far
 	zone        timeZoneFlags
 	color       string
 	timeoutFlag string
 	timeout     time.Duration // parsed value of --timeout, or 0 if it is not given
-	client      *client.Client
-	outErr      error // error of the first failed write to standard output
+
+	// These fields change while the command runs.
+	client     *client.Client // nil until apiClient creates it
+	authWarned bool           // suppresses the warning that authentication is off
+	yamlDocs   int            // number of YAML documents written so far
+	outErr     error          // error of the first failed write to standard output
 }
 
 // run executes one command line and returns the exit code.
@@ -68,7 +74,9 @@ func run(ctx context.Context, env processEnv, args []string) int {
 	if help.Len() > 0 {
 		c.stdout("%s", &help)
 	}
-	if _, silent := errors.AsType[silentExitError](err); err == nil || silent {
+
+	// A command that has no error message of its own reports a failed write to standard output.
+	if !hasErrorMessage(err) {
 		err = cmp.Or(c.outErr, err)
 	}
 	code := c.reportError(ctx, err)
@@ -95,28 +103,14 @@ func (c *cli) rootCommand() *cobra.Command {
 	}
 	root.SetVersionTemplate("spctl {{.Version}}\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		if args := cmd.Flags().Args(); cmd == root && len(args) > 0 { // the flag belongs to an unknown command
+		args := cmd.Flags().Args()
+		if cmd == root && len(args) > 0 { // the flag belongs to an unknown command
 			return c.rejectUnknownCommand(cmd, args)
 		}
 		return usageErrorf("%w", err).WithHint("see: %s --help", cmd.CommandPath())
 	})
-	flags := root.PersistentFlags()
-	flags.StringVar(&c.addr, "addr", "", "node addresses, comma-separated: http://IP:PORT or unix:///PATH (SPCTL_ADDR)")
-	flags.StringVar(&c.caFile, "ca-file", "",
-		"file with the CA certificates to trust for https:// nodes (SPCTL_CA_FILE)")
-	flags.StringVar(&c.cred.file, "token-file", "",
-		"file with an API token (SPCTL_TOKEN_FILE, or the token itself in SPCTL_TOKEN)")
-	flags.StringVar(&c.cred.token, "token", "", "API token; visible to every user of this host, so prefer --token-file")
-	flags.StringVarP(&c.format, "output", "o", c.format, "table, wide, json, yaml or name")
-	flags.BoolVarP(&c.quiet, "quiet", "q", false, "print only data and errors")
-	flags.BoolVar(&c.zone.utc, "utc", false, "show and read times in UTC")
-	flags.StringVar(&c.zone.name, "tz", "",
-		"show and read times in this zone, such as Europe/Zurich (SPCTL_TZ, else this host's)")
-	flags.StringVar(&c.color, "color", c.color, "auto, always or never (NO_COLOR, CLICOLOR_FORCE)")
-	flags.StringVar(&c.timeoutFlag, "timeout", "",
-		"give up after this time, such as 90, 90s or 5m (30s; no limit while following)")
-	c.completeFlag(root, "output", fixedCompleter(formats...))
-	c.completeFlag(root, "color", fixedCompleter("auto", "always", "never"))
+	c.addGlobalFlags(root)
+
 	root.AddCommand(
 		c.statusCommand(),
 		c.reportCommand(),
@@ -154,6 +148,31 @@ func (c *cli) rootCommand() *cobra.Command {
 	return root
 }
 
+// addGlobalFlags defines the flags that all commands share.
+func (c *cli) addGlobalFlags(root *cobra.Command) {
+	flags := root.PersistentFlags()
+
+	// These flags say how to reach a node.
+	flags.StringVar(&c.addr, "addr", "", "node addresses, comma-separated: http://IP:PORT or unix:///PATH (SPCTL_ADDR)")
+	flags.StringVar(&c.caFile, "ca-file", "",
+		"file with the CA certificates to trust for https:// nodes (SPCTL_CA_FILE)")
+	flags.StringVar(&c.cred.file, "token-file", "",
+		"file with an API token (SPCTL_TOKEN_FILE, or the token itself in SPCTL_TOKEN)")
+	flags.StringVar(&c.cred.token, "token", "", "API token; visible to every user of this host, so prefer --token-file")
+	flags.StringVar(&c.timeoutFlag, "timeout", "",
+		"give up after this time, such as 90, 90s or 5m (30s; no limit while following)")
+
+	// These flags control the output.
+	flags.StringVarP(&c.format, "output", "o", c.format, "table, wide, json, yaml or name")
+	flags.BoolVarP(&c.quiet, "quiet", "q", false, "print only data and errors")
+	flags.BoolVar(&c.zone.utc, "utc", false, "show and read times in UTC")
+	flags.StringVar(&c.zone.name, "tz", "",
+		"show and read times in this zone, such as Europe/Zurich (SPCTL_TZ, else this host's)")
+	flags.StringVar(&c.color, "color", c.color, "auto, always or never (NO_COLOR, CLICOLOR_FORCE)")
+	c.completeFlag(root, "output", fixedCompleter(formats...))
+	c.completeFlag(root, "color", fixedCompleter("auto", "always", "never"))
+}
+
 // checkGlobalFlags validates the flags that all commands share.
 func (c *cli) checkGlobalFlags(cmd *cobra.Command, _ []string) error {
 	if err := c.checkOutputFormat(); err != nil {
@@ -171,7 +190,8 @@ func (c *cli) checkGlobalFlags(cmd *cobra.Command, _ []string) error {
 		return nil
 	}
 	var err error
-	if c.timeout, err = units.ParseDuration(c.timeoutFlag); err != nil || c.timeout == 0 {
+	c.timeout, err = units.ParseDuration(c.timeoutFlag)
+	if err != nil || c.timeout == 0 {
 		return usageErrorf("--timeout %q is not a duration", c.timeoutFlag).WithHint("write seconds, or 5m, 2h")
 	}
 	return nil
@@ -210,7 +230,11 @@ func (c *cli) apiClient() (*client.Client, error) {
 		return nil, err
 	}
 	c.client, err = client.New(client.Config{
-		Addrs: addrs, CAs: cas, UserAgent: "spctl/" + version(), Token: secret, Stale: true,
+		Addrs:     addrs,
+		CAs:       cas,
+		UserAgent: "spctl/" + version(),
+		Token:     secret,
+		Stale:     true, // accept a node's local state while the cluster has no leader
 	})
 	return c.client, err
 }
@@ -222,7 +246,8 @@ func (c *cli) nodeAddrs() string {
 		return list
 	}
 	info, err := os.Stat(c.socketPath)
-	if err == nil && info.Mode()&os.ModeSocket != 0 && unix.Access(c.socketPath, unix.W_OK) == nil {
+	isSocket := err == nil && info.Mode()&os.ModeSocket != 0
+	if isSocket && unix.Access(c.socketPath, unix.W_OK) == nil {
 		return "unix://" + c.socketPath
 	}
 	return "http://127.0.0.1:8888"
@@ -272,55 +297,4 @@ func (c *cli) printValue(v any) error {
 		return fmt.Errorf("encode output: %w", err)
 	}
 	return c.printRaw(json.RawMessage(b.String()))
-}
-
-// exactArgs returns a cobra validator that requires one positional argument per name. The names appear in error
-// messages.
-func exactArgs(names ...string) cobra.PositionalArgs { return argsInRange(len(names), names...) }
-
-// minArgs returns a cobra validator that requires at least minCount arguments, of which the first must not be empty.
-// argName appears in the error message.
-func minArgs(minCount int, argName string) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		if len(args) < minCount || args[0] == "" {
-			return usageErrorf("%s is missing", argName).WithHint("usage: %s", cmd.UseLine())
-		}
-		return nil
-	}
-}
-
-// argsInRange returns a cobra validator that requires at least minCount and at most len(names) arguments, none of them
-// empty. Error messages call the i-th argument names[i].
-func argsInRange(minCount int, names ...string) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		switch {
-		case len(args) < minCount:
-			return usageErrorf("%s is missing", names[len(args)]).WithHint("usage: %s", cmd.UseLine())
-		case len(args) > len(names):
-			return usageErrorf("unexpected argument %q", args[len(names)]).WithHint("usage: %s", cmd.UseLine())
-		}
-		for i, arg := range args {
-			if arg == "" {
-				return usageErrorf("%s is empty", names[i]).WithHint("usage: %s", cmd.UseLine())
-			}
-		}
-		return nil
-	}
-}
-
-// rejectUnknownCommand is the argument validator for a command that only takes subcommands. It rejects any argument and
-// suggests similar command names.
-func (c *cli) rejectUnknownCommand(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
-	}
-	err := usageErrorf("unknown command %q for %s", args[0], cmd.CommandPath())
-	return err.WithHint("%s", didYouMean(suggestCommands(cmd, args[0]), "see: "+cmd.CommandPath()+" --help"))
-}
-
-func subcommandNames(cmd *cobra.Command) (names []string) {
-	for _, sub := range cmd.Commands() {
-		names = append(names, sub.Name())
-	}
-	return names
 }

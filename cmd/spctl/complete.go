@@ -34,7 +34,7 @@ func (c *cli) completeFirstArg(cmd *cobra.Command, complete completer) *cobra.Co
 func (c *cli) completeFlag(cmd *cobra.Command, flag string, complete completer) {
 	err := cmd.RegisterFlagCompletionFunc(flag,
 		func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-			prefix := typed[:strings.LastIndexByte(typed, ',')+1]
+			prefix := typed[:strings.LastIndexByte(typed, ',')+1] // "web-1," for "web-1,we"
 			candidates := c.runCompleter(cmd.Context(), complete)
 			for i := range candidates {
 				candidates[i] = prefix + candidates[i]
@@ -49,7 +49,10 @@ func (c *cli) completeFlag(cmd *cobra.Command, flag string, complete completer) 
 // runCompleter returns the shell completion candidates of a completer. It returns nil if no node responds, because
 // completion can't show errors.
 func (c *cli) runCompleter(ctx context.Context, complete completer) []string {
-	c.authWarned, c.quiet = true, true
+	// Messages would garble the command line that the user is typing.
+	c.authWarned = true
+	c.quiet = true
+
 	cl, err := c.apiClient()
 	if err != nil {
 		return nil
@@ -69,7 +72,7 @@ func (c *cli) jobNames(ctx context.Context, cl *client.Client) []string {
 }
 
 func (c *cli) groupNames(ctx context.Context, cl *client.Client) []string {
-	jobs, err := cl.Jobs(ctx, nil, 0)
+	jobs, err := cl.Jobs(ctx, nil, allListItems)
 	groups := collectNames(jobs.Items, err, func(j *api.Job) string { return j.Group })
 	slices.Sort(groups)
 	return slices.Compact(groups)
@@ -107,7 +110,8 @@ func (c *cli) nodeNames(ctx context.Context, cl *client.Client) []string {
 }
 
 func (c *cli) tokenNames(ctx context.Context, cl *client.Client) []string {
-	tokens, err := cl.Tokens(ctx, false)
+	const includeRevoked = false
+	tokens, err := cl.Tokens(ctx, includeRevoked)
 	return collectNames(tokens.Items, err, func(t *api.Token) string { return t.Name })
 }
 

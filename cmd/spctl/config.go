@@ -20,10 +20,13 @@ type configCheckResult struct {
 }
 
 func (c *cli) configCommand() *cobra.Command {
-	return c.newParentCommand("config",
-		"Check and push configuration files; show the active ones",
-		c.configCheckCommand(), c.configPushCommand(), c.configSourceCommand(), c.configReloadCommand(),
-		c.configHistoryCommand())
+	return c.newParentCommand("config", "Check and push configuration files; show the active ones",
+		c.configCheckCommand(),
+		c.configPushCommand(),
+		c.configSourceCommand(),
+		c.configReloadCommand(),
+		c.configHistoryCommand(),
+	)
 }
 
 func (c *cli) configCheckCommand() *cobra.Command {
@@ -64,13 +67,20 @@ func (c *cli) configCheckCommand() *cobra.Command {
 // A node accepts the rest of the configuration even if the certificate is bad.
 func (c *cli) checkCertificate(result *config.Result) {
 	files := api.TLSFiles{Cert: result.Settings.APITLSCert, Key: result.Settings.APITLSKey}
-	if _, err := os.Stat(files.Cert); files.Cert == "" || err != nil {
+	if files.Cert == "" {
 		return
 	}
-	level := map[string]string{api.LevelWarn: config.LevelWarning, api.LevelFail: config.LevelError}
-	if status := files.Check(c.now()); status.Level != "" {
-		result.AddCertificateProblem(level[status.Level], status.Problem, api.CertificateHint)
+	if _, err := os.Stat(files.Cert); err != nil {
+		return
 	}
+
+	status := files.Check(c.now())
+	if status.Level == "" {
+		return
+	}
+	// The check reports this problem, although a node would still accept the rest of the configuration.
+	configLevels := map[string]string{api.LevelWarn: config.LevelWarning, api.LevelFail: config.LevelError}
+	result.AddCertificateProblem(configLevels[status.Level], status.Problem, api.CertificateHint)
 }
 
 // dropMigrationNotes removes the notes about differences from the Python Saltpeter, this program's predecessor. Users

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -26,6 +25,10 @@ const (
 // targetExpressionKey identifies a target expression, so that jobs with the same expression share one request.
 type targetExpressionKey struct{ kind, targets string }
 
+func targetExpressionOf(j *saltpeter.Job) targetExpressionKey {
+	return targetExpressionKey{kind: j.TargetType, targets: strings.Join(j.Targets, "\x00")}
+}
+
 // targetMatchResult holds a node's response for one target expression.
 type targetMatchResult struct {
 	job     *saltpeter.Job // the first job that uses the expression
@@ -40,81 +43,46 @@ func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 	if err != nil {
 		return err
 	}
-	keyOf := func(j *saltpeter.Job) targetExpressionKey {
-		return targetExpressionKey{j.TargetType, strings.Join(j.Targets, "\x00")}
-	}
-	matches := map[targetExpressionKey]*targetMatchResult{}
-	for _, j := range result.Jobs {
-		if matches[keyOf(j)] == nil {
-			matches[keyOf(j)] = &targetMatchResult{job: j}
-		}
-	}
-	var g errgroup.Group
-	g.SetLimit(maxConcurrentMatches)
-	for _, m := range matches {
-		g.Go(func() error { return m.fetch(ctx, cl) })
-	}
-	if err := g.Wait(); err != nil {
+	matches, err := matchTargetExpressions(ctx, cl, result.Jobs)
+	if err != nil {
 		return err
 	}
 	if err := checkMaintenanceMachines(ctx, cl, result); err != nil {
 		return err
 	}
-	var failed []string
+
+	var masterErrors []string // from Salt masters that could not evaluate an expression
 	for _, j := range result.Jobs {
-		m := matches[keyOf(j)]
+		m := matches[targetExpressionOf(j)]
 		m.addProblems(result, j.Name)
-		failed = append(failed, m.matched.Failed...)
+		masterErrors = append(masterErrors, m.matched.Failed...)
 	}
-	slices.Sort(failed)
-	for _, f := range slices.Compact(failed) {
-		c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(f))
+
+	slices.Sort(masterErrors)
+	for _, message := range slices.Compact(masterErrors) {
+		c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(message))
 	}
 	return nil
 }
 
-// warnIfConfigDeletesHistory adds a warning to result if activating the files in dir would delete stored run history.
-// To find out, it pushes the files to a node as a dry run.
-func (c *cli) warnIfConfigDeletesHistory(ctx context.Context, dir string, result *config.Result) {
-	if !result.OK() {
-		return
+// matchTargetExpressions asks a node which machines each job targets. Jobs with the same expression share one request.
+func matchTargetExpressions(
+	ctx context.Context, cl *client.Client, jobs []*saltpeter.Job,
+) (map[targetExpressionKey]*targetMatchResult, error) {
+	matches := map[targetExpressionKey]*targetMatchResult{}
+	for _, j := range jobs {
+		key := targetExpressionOf(j)
+		if matches[key] == nil {
+			matches[key] = &targetMatchResult{job: j}
+		}
 	}
-	files, _ := config.ReadDir(dir) // result already has these problems
-	dryRun, err := c.sendConfigPush(ctx, api.ConfigPush{Files: toAPIConfigFiles(files), DryRun: true})
-	if err != nil {
-		c.stderr("%s can't tell whether these files delete history: %s\n",
-			c.colorize(yellow, "!"), printable(err.Error()))
-		return
-	}
-	if changes := dryRun.Value.Changes; changes != nil && changes.Deletes != (api.Deletion{}) {
-		result.AddSettingsProblem(config.LevelWarning, historyDeletionText(changes.Deletes),
-			"check their numbers and units")
-	}
-}
 
-// checkMaintenanceMachines adds a warning for each unknown machine in the configuration's saltpeter_maintenance
-// section, because such an entry has no effect.
-func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *config.Result) error {
-	// The local launcher's machines are defined by the files themselves.
-	if len(result.Maintenance.Machines) == 0 || result.Settings.Launcher == saltpeter.LauncherLocal {
-		return nil
+	var g errgroup.Group
+	g.SetLimit(maxConcurrentMatches)
+	for _, m := range matches {
+		g.Go(func() error { return m.fetch(ctx, cl) })
 	}
-	resp, err := cl.Match(ctx, "glob", []string{"*"})
-	if err != nil || len(resp.Value.Machines) == 0 {
-		return err
-	}
-	fleet := collectNames(resp.Value.Machines, nil, func(m *api.MatchedMachine) string { return m.Machine })
-	for _, name := range result.Maintenance.Machines {
-		matches := func(m string) bool {
-			return m == name || (saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, m))
-		}
-		if slices.ContainsFunc(fleet, matches) {
-			continue
-		}
-		result.AddMaintenanceProblem(name, config.LevelWarning, "no known machine is called "+name,
-			suggest.DidYouMean(name, fleet))
-	}
-	return nil
+	return matches, g.Wait()
 }
 
 // fetch asks a node which machines match the job's target expression, and stores the response in m. An error about the
@@ -140,21 +108,69 @@ func (m *targetMatchResult) addProblems(result *config.Result, job string) {
 		result.AddTargetsProblem(job, level, e.Message, e.Hint)
 		return
 	}
+	if len(m.matched.Machines) == 0 {
+		result.AddTargetsProblem(job, config.LevelWarning, "matches no machine now", "a run would end as no-targets")
+		return
+	}
+
 	var unknown []string
 	for i := range m.matched.Machines {
 		if !m.matched.Machines[i].Known {
 			unknown = append(unknown, m.matched.Machines[i].Machine)
 		}
 	}
-	switch {
-	case len(m.matched.Machines) == 0:
-		result.AddTargetsProblem(job, config.LevelWarning, "matches no machine now", "a run would end as no-targets")
-	case len(unknown) > maxListedUnknownMachines:
-		result.AddTargetsProblem(job, config.LevelWarning,
-			fmt.Sprintf("%s and %d more: %s", strings.Join(unknown[:maxListedUnknownMachines], ", "),
-				len(unknown)-maxListedUnknownMachines, unknownMachineText(m.matched.Launcher)), "")
-	case len(unknown) > 0:
-		result.AddTargetsProblem(job, config.LevelWarning,
-			strings.Join(unknown, ", ")+": "+unknownMachineText(m.matched.Launcher), "")
+	if len(unknown) == 0 {
+		return
+	}
+	names := joinNamesUpTo(unknown, len(unknown), maxListedUnknownMachines)
+	const noHint = ""
+	result.AddTargetsProblem(job, config.LevelWarning, names+": "+unknownMachineText(m.matched.Launcher), noHint)
+}
+
+// checkMaintenanceMachines adds a warning for each unknown machine in the configuration's saltpeter_maintenance
+// section, because such an entry has no effect.
+func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *config.Result) error {
+	if len(result.Maintenance.Machines) == 0 {
+		return nil
+	}
+	if result.Settings.Launcher == saltpeter.LauncherLocal {
+		return nil // without Salt, the files themselves define the machines
+	}
+
+	resp, err := cl.Match(ctx, "glob", []string{"*"})
+	if err != nil || len(resp.Value.Machines) == 0 {
+		return err
+	}
+	fleet := collectNames(resp.Value.Machines, nil, func(m *api.MatchedMachine) string { return m.Machine })
+	for _, name := range result.Maintenance.Machines {
+		matches := func(m string) bool {
+			return m == name || (saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, m))
+		}
+		if slices.ContainsFunc(fleet, matches) {
+			continue
+		}
+		result.AddMaintenanceProblem(name, config.LevelWarning, "no known machine is called "+name,
+			suggest.DidYouMean(name, fleet))
+	}
+	return nil
+}
+
+// warnIfConfigDeletesHistory adds a warning to result if activating the files in dir would delete stored run history.
+// To find out, it pushes the files to a node as a dry run.
+func (c *cli) warnIfConfigDeletesHistory(ctx context.Context, dir string, result *config.Result) {
+	if !result.OK() {
+		return
+	}
+	files, _ := config.ReadDir(dir) // result already has these problems
+	dryRun, err := c.sendConfigPush(ctx, api.ConfigPush{Files: toAPIConfigFiles(files), DryRun: true})
+	if err != nil {
+		c.stderr("%s can't tell whether these files delete history: %s\n",
+			c.colorize(yellow, "!"), printable(err.Error()))
+		return
+	}
+	changes := dryRun.Value.Changes
+	if changes != nil && changes.Deletes != (api.Deletion{}) {
+		result.AddSettingsProblem(config.LevelWarning, historyDeletionText(changes.Deletes),
+			"check their numbers and units")
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 func (c *cli) doctorCommand() *cobra.Command {
 	all := false
-	cmd := c.completeFirstArg(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "doctor [MACHINE...]",
 		Short: "Find problems between nodes, Salt and machines; suggest fixes",
 		Long: "Find problems between the node, Salt and machines. Each problem gets one line with a suggested fix, " +
@@ -34,9 +34,9 @@ func (c *cli) doctorCommand() *cobra.Command {
 			defer cancel()
 			return c.diagnoseAllMachines(ctx, cl)
 		},
-	}, (*cli).machineNames)
+	}
 	cmd.Flags().BoolVar(&all, "all", false, "check every machine, and show only problems")
-	return cmd
+	return c.completeFirstArg(cmd, (*cli).machineNames)
 }
 
 func (c *cli) diagnoseMachines(ctx context.Context, cl *client.Client, machines []string) error {
@@ -51,13 +51,13 @@ func (c *cli) showHealthChecks(h *api.Health, locationHeader, hintSep string) {
 	t := &table{header: []string{"LEVEL", "CHECK", locationHeader, "FOUND"}}
 	for i := range h.Checks {
 		check := &h.Checks[i]
-		// A check names a node or a machine, never both.
-		t.addRow(levelCell(check.Level), check.Check, check.Node+check.Machine,
-			joinNonEmpty(hintSep, check.Text, check.Hint))
+		location := check.Node + check.Machine // a check names a node or a machine, never both
+		t.addRow(levelCell(check.Level), check.Check, location, joinNonEmpty(hintSep, check.Text, check.Hint))
 	}
 	c.printTable(t)
 }
 
 func levelCell(level string) cell {
-	return cell{level, map[string]string{api.LevelOK: green, api.LevelWarn: yellow, api.LevelFail: red}[level]}
+	colors := map[string]string{api.LevelOK: green, api.LevelWarn: yellow, api.LevelFail: red}
+	return cell{level, colors[level]}
 }

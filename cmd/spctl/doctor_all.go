@@ -16,7 +16,7 @@ import (
 // result.
 func (c *cli) diagnoseAllMachines(ctx context.Context, cl *client.Client) error {
 	all := api.Diagnosis{Health: api.Health{Healthy: true, Checks: []api.Check{}}}
-	for more := true; more; more = all.Next != "" {
+	for {
 		resp, err := cl.DoctorAll(ctx, all.Next)
 		if err != nil {
 			return err
@@ -27,7 +27,10 @@ func (c *cli) diagnoseAllMachines(ctx context.Context, cl *client.Client) error 
 		all.Machines += page.Machines
 		all.Total = page.Total
 		all.Next = page.Next
-		if all.Next != "" && c.stdoutTTY {
+		if all.Next == "" {
+			break
+		}
+		if c.stdoutTTY {
 			c.stderr("%d of %s checked\n", all.Machines, units.FormatCount(all.Total, "machine"))
 		}
 	}
@@ -50,12 +53,13 @@ type failedCheckGroup struct {
 func (c *cli) showFailedChecks(d *api.Diagnosis) {
 	faulty := make(map[string]bool)
 	t := &table{header: []string{"LEVEL", "CHECK", "WHERE", "FOUND"}}
-	for _, f := range groupFailedChecks(d.Checks) {
-		for _, m := range f.machines {
-			faulty[m] = true
+	listAll := c.format == formatWide
+	for _, group := range groupFailedChecks(d.Checks) {
+		for _, machine := range group.machines {
+			faulty[machine] = true
 		}
-		t.addRow(levelCell(f.Level), f.Check.Check, f.affectedHosts(c.format == formatWide),
-			joinNonEmpty(": ", f.Text, f.Hint))
+		found := joinNonEmpty(": ", group.Text, group.Hint)
+		t.addRow(levelCell(group.Level), group.Check.Check, group.affectedHosts(listAll), found)
 	}
 	if len(d.Checks) > 0 {
 		c.printTable(t)
@@ -71,35 +75,44 @@ const machinePlaceholder = "MACHINE"
 
 // groupFailedChecks groups machines that have the same problem. The groups are sorted by severity, then by size.
 func groupFailedChecks(checks []api.Check) []*failedCheckGroup {
-	var faults []*failedCheckGroup
-	byCheck := make(map[api.Check]*failedCheckGroup)
+	var groups []*failedCheckGroup
+	byProblem := make(map[api.Check]*failedCheckGroup)
 	for _, check := range checks {
-		common := check
-		if check.Machine != "" {
-			common.Machine = ""
-			common.Text = elapsedPattern.ReplaceAllString(
-				strings.ReplaceAll(check.Text, check.Machine, machinePlaceholder), "")
-			common.Hint = strings.ReplaceAll(check.Hint, check.Machine, machinePlaceholder)
-		}
-		f := byCheck[common]
-		if f == nil {
-			f = &failedCheckGroup{Check: check}
-			byCheck[common] = f
-			faults = append(faults, f)
+		problem := withoutMachineDetails(check)
+		group := byProblem[problem]
+		if group == nil {
+			// A group of one machine keeps that machine's own text.
+			group = &failedCheckGroup{Check: check}
+			byProblem[problem] = group
+			groups = append(groups, group)
 		} else {
-			f.Text, f.Hint = common.Text, common.Hint
+			group.Text, group.Hint = problem.Text, problem.Hint
 		}
 		if check.Machine != "" {
-			f.machines = append(f.machines, check.Machine)
+			group.machines = append(group.machines, check.Machine)
 		}
 	}
-	slices.SortStableFunc(faults, func(a, b *failedCheckGroup) int {
+
+	slices.SortStableFunc(groups, func(a, b *failedCheckGroup) int {
 		if a.Level != b.Level {
 			return strings.Compare(a.Level, b.Level) // "fail" sorts before "warn"; "ok" never occurs here
 		}
 		return len(b.machines) - len(a.machines)
 	})
-	return faults
+	return groups
+}
+
+// withoutMachineDetails removes the machine's name and the elapsed time from a check. Machines with the same problem
+// then have equal checks.
+func withoutMachineDetails(check api.Check) api.Check {
+	if check.Machine == "" {
+		return check
+	}
+	check.Text = strings.ReplaceAll(check.Text, check.Machine, machinePlaceholder)
+	check.Text = elapsedPattern.ReplaceAllString(check.Text, "")
+	check.Hint = strings.ReplaceAll(check.Hint, check.Machine, machinePlaceholder)
+	check.Machine = ""
+	return check
 }
 
 // affectedHosts returns the names of the machines that failed the check. If the group has no machines, it returns the

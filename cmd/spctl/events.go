@@ -11,8 +11,14 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
+// These are the values of client.EventsAfter.Since that are not event IDs.
+const (
+	sinceOldestEvent = "0"
+	sinceNextEvent   = ""
+)
+
 func (c *cli) eventsCommand() *cobra.Command {
-	req := client.EventsAfter{Since: "0"}
+	req := client.EventsAfter{Since: sinceOldestEvent}
 	var since string
 	cmd := &cobra.Command{
 		Use:   "events [-f] [--topics LIST] [--since ID]",
@@ -25,7 +31,7 @@ func (c *cli) eventsCommand() *cobra.Command {
 			case cmd.Flags().Changed("since"):
 				req.Since = since
 			case req.Follow:
-				req.Since = ""
+				req.Since = sinceNextEvent
 			}
 			cl, err := c.apiClient()
 			if err != nil {
@@ -37,7 +43,7 @@ func (c *cli) eventsCommand() *cobra.Command {
 	cmd.Flags().BoolVarP(&req.Follow, "follow", "f", false, "follow new events")
 	cmd.Flags().StringArrayVar(&req.Topics, "topics", nil,
 		"only these: runs, machines, skips, maintenance, alerts, cluster, job:NAME, run:ID (a comma in a name is %2C)")
-	cmd.Flags().StringVar(&since, "since", "0", "only events after the one with this id")
+	cmd.Flags().StringVar(&since, "since", sinceOldestEvent, "only events after the one with this id")
 	return cmd
 }
 
@@ -76,6 +82,7 @@ func (c *cli) eventLine(e *api.Event) string {
 	if e.Actor != "" {
 		fields = append(fields, "by "+e.Actor)
 	}
-	return fmt.Sprintf("%-9s %s  %-19s %s",
-		e.ID, c.formatTime(e.Time), e.Type, printable(joinNonEmpty("  ", append(fields, e.Text)...)))
+	fields = append(fields, e.Text)
+	details := joinNonEmpty("  ", fields...)
+	return fmt.Sprintf("%-9s %s  %-19s %s", e.ID, c.formatTime(e.Time), e.Type, printable(details))
 }

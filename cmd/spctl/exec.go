@@ -16,11 +16,19 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
+// execOptions holds the parsed command line of spctl exec.
+type execOptions struct {
+	body       api.ExecBody // the request to send to the node
+	timeout    string       // the value of --timeout, which limits the command on each machine
+	background bool
+	yes        bool
+	// maybeTarget is the command's first word if the user may have meant it as another machine, such as web-2 in
+	// "spctl exec web-1 web-2 uptime". Otherwise it is empty.
+	maybeTarget string
+}
+
 func (c *cli) execCommand() *cobra.Command {
-	var body api.ExecBody
-	var timeout string
-	var maybeTarget string // the command's first word, if it could be meant as a second target
-	var background, yes bool
+	var opts execOptions
 	cmd := &cobra.Command{
 		Use:   "exec TARGETS -- COMMAND",
 		Short: "Run a one-off command on machines now, and show its output",
@@ -35,40 +43,51 @@ func (c *cli) execCommand() *cobra.Command {
 				return err
 			}
 			words, err := parseExecCommand(cmd, args[1:])
-			body.Command = shellCommand(words)
-			if len(words) > 1 && cmd.Flags().ArgsLenAtDash() < 0 {
-				maybeTarget = words[0]
+			opts.body.Command = shellCommand(words)
+			if len(words) > 1 && !sawDoubleDash(cmd) {
+				opts.maybeTarget = words[0]
 			}
 			return err
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var err error
-			if body.TargetType, body.Targets, err = parseExecTargets(body.TargetType, args[0]); err != nil {
+			if err := opts.completeBody(args[0]); err != nil {
 				return err
 			}
-			if body.AtOnce < 0 {
-				return usageErrorf("--at-once can't be negative")
-			}
-			limit, err := units.ParseDuration(cmp.Or(timeout, "0"))
-			if err != nil {
-				return usageErrorf("--timeout %q is not a duration", timeout).WithHint("write seconds, or 5m, 2h")
-			}
-			body.Timeout = api.Duration(limit)
-			return c.execOnMachines(cmd.Context(), body, maybeTarget, !background, yes)
+			return c.execOnMachines(cmd.Context(), &opts)
 		},
 	}
 	flags := cmd.Flags()
 	flags.SetInterspersed(false)
-	flags.StringVar(&body.TargetType, "type", "",
+	flags.StringVar(&opts.body.TargetType, "type", "",
 		"type of TARGETS: glob, list, grain, compound or another Salt target type (glob)")
-	flags.IntVar(&body.AtOnce, "at-once", 0, "how many machines run it at a time (all)")
-	flags.StringVar(&body.User, "user", "", "run it as this user")
-	flags.StringVar(&body.Cwd, "cwd", "", "run it in this directory")
-	flags.StringVar(&timeout, "timeout", "", "kill it after this time, such as 90, 90s or 5m (1h)")
-	flags.StringVar(&body.Note, "note", "", "a note to store with the run")
-	flags.BoolVar(&background, "background", false, "do not wait for it to finish")
-	flags.BoolVarP(&yes, "yes", "y", false, "do not ask")
+	flags.IntVar(&opts.body.AtOnce, "at-once", 0, "how many machines run it at a time (all)")
+	flags.StringVar(&opts.body.User, "user", "", "run it as this user")
+	flags.StringVar(&opts.body.Cwd, "cwd", "", "run it in this directory")
+	flags.StringVar(&opts.timeout, "timeout", "", "kill it after this time, such as 90, 90s or 5m (1h)")
+	flags.StringVar(&opts.body.Note, "note", "", "a note to store with the run")
+	flags.BoolVar(&opts.background, "background", false, "do not wait for it to finish")
+	flags.BoolVarP(&opts.yes, "yes", "y", false, "do not ask")
 	return cmd
+}
+
+// completeBody validates the flags, and adds the targets and the timeout to the request. targets is the TARGETS
+// argument.
+func (opts *execOptions) completeBody(targets string) error {
+	body := &opts.body
+	var err error
+	body.TargetType, body.Targets, err = parseExecTargets(body.TargetType, targets)
+	if err != nil {
+		return err
+	}
+	if body.AtOnce < 0 {
+		return usageErrorf("--at-once can't be negative")
+	}
+	limit, err := units.ParseDuration(cmp.Or(opts.timeout, "0"))
+	if err != nil {
+		return usageErrorf("--timeout %q is not a duration", opts.timeout).WithHint("write seconds, or 5m, 2h")
+	}
+	body.Timeout = api.Duration(limit)
+	return nil
 }
 
 // shellCommand returns the shell command for the words that the user typed. A single word is shell text and is returned
@@ -84,48 +103,50 @@ func shellCommand(words []string) string {
 	return strings.Join(quoted, " ")
 }
 
-func (c *cli) execOnMachines(ctx context.Context, body api.ExecBody, maybeTarget string, follow, yes bool) error {
+func (c *cli) execOnMachines(ctx context.Context, opts *execOptions) error {
 	cl, err := c.apiClient()
 	if err != nil {
 		return err
 	}
-	if err := c.confirmExec(ctx, cl, body, maybeTarget, yes); err != nil {
+	if err := c.confirmExec(ctx, cl, opts); err != nil {
 		return err
 	}
 	// The timeout starts here, so that it excludes the checks and the confirmation prompt.
 	reqCtx, cancel := c.requestContext(ctx)
 	defer cancel()
-	resp, err := cl.Exec(reqCtx, body, "spctl-"+rand.Text())
+	idempotencyKey := "spctl-" + rand.Text()
+	resp, err := cl.Exec(reqCtx, opts.body, idempotencyKey)
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeTimeout {
 		return e.WithHint("the run may or may not have started; see: spctl runs %s", saltpeter.ExecJob)
 	}
 	if err != nil {
 		return err
 	}
-	if follow {
-		return c.followStartedRun(ctx, cl, &resp.Value)
+
+	if opts.background {
+		return c.printStartedRun(resp)
 	}
-	return c.printStartedRun(resp)
+	return c.followStartedRun(ctx, cl, &resp.Value)
 }
 
 // confirmExec guards against two mistakes in spctl exec. It rejects a command whose first word is a machine's name. On
 // a terminal, it also asks for confirmation before a run on many machines.
-func (c *cli) confirmExec(ctx context.Context, cl *client.Client, body api.ExecBody, firstWord string, yes bool) error {
+func (c *cli) confirmExec(ctx context.Context, cl *client.Client, opts *execOptions) error {
 	reqCtx, cancel := c.requestContext(ctx)
 	defer cancel()
-	if matchesKnownMachine(reqCtx, cl, firstWord) {
-		return usageErrorf("%q could be a machine or the command", firstWord).
+	if matchesKnownMachine(reqCtx, cl, opts.maybeTarget) {
+		return usageErrorf("%q could be a machine or the command", opts.maybeTarget).
 			WithHint("separate machines with commas, and put -- before the command")
 	}
-	if yes || !c.stdinTTY || !c.stdoutTTY {
+	if opts.yes || !c.stdinTTY || !c.stdoutTTY {
 		return nil
 	}
-	matched, err := cl.Match(reqCtx, body.TargetType, body.Targets)
+	matched, err := cl.Match(reqCtx, opts.body.TargetType, opts.body.Targets)
 	if err != nil {
 		return err
 	}
 	if n := len(matched.Value.Machines); n > maxUnconfirmedMachines {
-		return c.confirm(ctx, fmt.Sprintf("Run %s on %d machines?", printable(body.Command), n))
+		return c.confirm(ctx, fmt.Sprintf("Run %s on %d machines?", printable(opts.body.Command), n))
 	}
 	return nil
 }

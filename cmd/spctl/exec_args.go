@@ -16,53 +16,76 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// parseExecCommand returns the command to run, given the words after the TARGETS argument of spctl exec. It first
-// parses any spctl options in front of the command.
-//
-// It returns an error if an option could belong to either spctl or the command, because a wrong guess would run the
-// wrong command.
+// parseExecCommand returns the command to run, given the words after the TARGETS argument of spctl exec. If the words
+// include options of spctl, it sets them on cmd.
 func parseExecCommand(cmd *cobra.Command, words []string) ([]string, error) {
-	flags := cmd.Flags()
-	var err error
-	if flags.ArgsLenAtDash() < 0 {
+	// Cobra has parsed only the options before TARGETS. More can follow, unless it has already passed a "--".
+	if !sawDoubleDash(cmd) {
+		var err error
 		if words, err = parseLeadingFlags(cmd, words); err != nil {
 			return nil, err
 		}
 	}
-	for _, name := range []string{"user", "cwd", "note", "type"} {
-		if flags.Lookup(name).Value.String() == "--" {
-			return nil, usageErrorf("--%s needs a value before --", name)
+	if err := checkExecFlagValues(cmd.Flags()); err != nil {
+		return nil, err
+	}
+
+	for _, word := range words {
+		if !utf8.ValidString(word) {
+			return nil, usageErrorf("%q is not UTF-8", word).WithHint("write such bytes with printf")
 		}
-	}
-	if flag := flags.Lookup("user"); flag.Changed && flag.Value.String() == "" {
-		return nil, usageErrorf("--user is empty").WithHint("name a user, or leave it out")
-	}
-	if i := slices.IndexFunc(words, func(word string) bool { return !utf8.ValidString(word) }); i >= 0 {
-		return nil, usageErrorf("%q is not UTF-8", words[i]).WithHint("write such bytes with printf")
 	}
 	if len(words) == 0 {
 		return nil, usageErrorf("TARGETS -- COMMAND is missing").WithHint("usage: %s", cmd.UseLine())
 	}
-	if flags.ArgsLenAtDash() >= 0 {
+
+	if sawDoubleDash(cmd) {
 		return words, nil
 	}
+	return parseCommandWithoutDash(cmd, words)
+}
+
+// parseCommandWithoutDash returns the command in words, for a user who did not put "--" before it. It returns an error
+// if the words are ambiguous, because a wrong guess would run the wrong command.
+func parseCommandWithoutDash(cmd *cobra.Command, words []string) ([]string, error) {
 	if slices.Contains(words, "--") {
 		return nil, usageErrorf("unexpected %q between TARGETS and --", words[0]).
 			WithHint("separate machines with commas, as in web-1,web-2, and quote patterns, as in 'web-*'")
 	}
-	i := slices.IndexFunc(words, func(word string) bool { return len(word) > 1 && word[0] == '-' })
-	if i < 0 {
+	firstOption := slices.IndexFunc(words, func(word string) bool { return len(word) > 1 && word[0] == '-' })
+	if firstOption < 0 {
 		return words, nil
 	}
-	// The quoted command already includes its arguments, so the remaining words are options for spctl.
-	if isShellText := strings.ContainsAny(words[0], " \t\n"); isShellText && i == 1 {
+
+	// A quoted command such as 'df -h' already includes its arguments, so the options after it are for spctl.
+	isQuotedCommand := strings.ContainsAny(words[0], " \t\n")
+	if isQuotedCommand && firstOption == 1 {
 		rest, err := parseLeadingFlags(cmd, words[1:])
 		if err != nil || len(rest) == 0 {
 			return words[:1], err
 		}
 	}
-	return nil, usageErrorf("%q could be an option of spctl or of the command", words[i]).
+	return nil, usageErrorf("%q could be an option of spctl or of the command", words[firstOption]).
 		WithHint("write: spctl exec TARGETS [OPTIONS] -- COMMAND")
+}
+
+// sawDoubleDash reports whether the flag parser of cmd has passed a "--", which ends the options.
+func sawDoubleDash(cmd *cobra.Command) bool {
+	return cmd.Flags().ArgsLenAtDash() >= 0
+}
+
+// checkExecFlagValues returns an error if the user left out a flag's value, as in "--user -- uptime".
+func checkExecFlagValues(flags *pflag.FlagSet) error {
+	for _, name := range []string{"user", "cwd", "note", "type"} {
+		if flags.Lookup(name).Value.String() == "--" {
+			return usageErrorf("--%s needs a value before --", name)
+		}
+	}
+	user := flags.Lookup("user")
+	if user.Changed && user.Value.String() == "" {
+		return usageErrorf("--user is empty").WithHint("name a user, or leave it out")
+	}
+	return nil
 }
 
 // parseLeadingFlags sets the flags at the beginning of words, and returns the remaining words.
@@ -87,16 +110,20 @@ func matchesKnownMachine(ctx context.Context, cl *client.Client, word string) bo
 		return false
 	}
 	matched, err := cl.Match(ctx, cmp.Or(kind, "glob"), names)
-	return err == nil && slices.ContainsFunc(matched.Value.Machines, func(m api.MatchedMachine) bool { return m.Known })
+	if err != nil {
+		return false // the request that starts the run will fail with a more useful error
+	}
+	return slices.ContainsFunc(matched.Value.Machines, func(m api.MatchedMachine) bool { return m.Known })
 }
 
 var characterClass = regexp.MustCompile(`\[[^]]*\]`)
 
 // parseExecTargets returns the target type and the targets for spctl exec. typeFlag is the value of --type, and text is
 // the TARGETS argument. Without --type, text that contains commas is a list of machines.
-func parseExecTargets(typeFlag, text string) (string, []string, error) {
+func parseExecTargets(typeFlag, text string) (targetType string, targets []string, err error) {
 	hasCommas := strings.Contains(characterClass.ReplaceAllString(text, ""), ",") // web-[1,2] is a glob
-	if typeFlag == "" && hasCommas {
+	targetType = typeFlag
+	if targetType == "" && hasCommas {
 		if saltpeter.IsPattern(text) || strings.ContainsAny(text, "@:") {
 			return "", nil, usageErrorf("a list can contain only machine names: %q", text).
 				WithHint("for several patterns, write: --type compound 'web-* or db-*'")
@@ -105,11 +132,11 @@ func parseExecTargets(typeFlag, text string) (string, []string, error) {
 			return "", nil, usageErrorf("the list %q ends with a comma", text).
 				WithHint("write it without spaces: web-1,web-2")
 		}
-		typeFlag = "list"
+		targetType = "list"
 	}
-	if typeFlag != "list" {
-		return typeFlag, []string{text}, nil
+	if targetType != "list" {
+		return targetType, []string{text}, nil
 	}
 	names := strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' })
-	return typeFlag, names, nil
+	return targetType, names, nil
 }

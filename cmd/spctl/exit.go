@@ -47,6 +47,12 @@ type silentExitError int
 
 func (e silentExitError) Error() string { return fmt.Sprintf("exit code %d", int(e)) }
 
+// hasErrorMessage reports whether spctl has a message to print for err: it is neither nil nor a silentExitError.
+func hasErrorMessage(err error) bool {
+	_, silent := errors.AsType[silentExitError](err)
+	return err != nil && !silent
+}
+
 // reportError prints err, if there is anything to print, and returns the exit code for it.
 func (c *cli) reportError(ctx context.Context, err error) int {
 	if err == nil {
@@ -82,8 +88,8 @@ func (c *cli) staleResponseWarning() string {
 // printClientWarnings warns on standard error if the node's responses were stale or its authentication is off. err is
 // the command's error. If err is printed as JSON, the warnings are omitted, so that standard error stays valid JSON.
 func (c *cli) printClientWarnings(err error) {
-	if _, silent := errors.AsType[silentExitError](err); err != nil && !silent && c.wantsJSONOrYAML() {
-		return
+	if hasErrorMessage(err) && c.wantsJSONOrYAML() {
+		return // the error was printed as JSON, and standard error must stay valid JSON
 	}
 	if c.client.Stale() {
 		c.stderr("%s\n", c.colorize(red, "! "+c.staleResponseWarning()))

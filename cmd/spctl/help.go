@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -57,7 +56,11 @@ func (c *cli) showHelp(root *cobra.Command, args []string) error {
 	isCommand := err == nil && command != root && len(rest) == 0
 	requested := strings.Join(args, "-")
 	topic := strings.ToLower(strings.TrimSuffix(requested, ".md"))
-	page, err := docs.Pages.ReadFile(cmp.Or(movedTopics[topic], topic) + ".md")
+	if newTopic, moved := movedTopics[topic]; moved {
+		topic = newTopic
+	}
+
+	page, err := docs.Pages.ReadFile(topic + ".md")
 	switch {
 	case err == nil:
 		c.stdout("%s", renderManualPage(string(page), c.textWidth(), c.useColor()))

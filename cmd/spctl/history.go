@@ -42,10 +42,14 @@ func findRunOfInactiveJob(ctx context.Context, cl *client.Client, job string, fi
 		return nil
 	}
 	runs, err := cl.Runs(ctx, url.Values{"job": {job}}, 1)
-	if err != nil || len(runs.Items) == 0 || runs.Items[0].Job != job { // the name may have been read as a pattern
+	if err != nil || len(runs.Items) == 0 {
 		return nil
 	}
-	return &runs.Items[0]
+	newest := &runs.Items[0]
+	if newest.Job != job {
+		return nil // the node read the name as a pattern, which matched another job
+	}
+	return newest
 }
 
 // checkJobIsKnown returns a not-found error unless the job is active or has runs.
@@ -102,23 +106,34 @@ func (c *cli) describeJobTrend(t *api.Trend) (lastOK, duration string) {
 	case t.LastOK == nil:
 		return "none recorded", ""
 	}
-	format := func(label string, millis int64) string {
+	lastOK = t.LastOK.ID + " " + c.relativeTime(t.LastOK.Started)
+	if t.LastOKPartial {
+		lastOK += ", but only on " + units.FormatCount(t.LastOK.Machines, "machine")
+	}
+	return lastOK, describeDurationTrend(t)
+}
+
+// describeDurationTrend says how long a job usually takes now, and how long it took a week and a month ago.
+func describeDurationTrend(t *api.Trend) string {
+	formatIfKnown := func(label string, millis int64) string {
 		if millis == 0 {
 			return ""
 		}
 		return label + formatDuration(time.Duration(millis)*time.Millisecond)
 	}
-	duration = joinNonEmpty(", ",
-		format("", t.NowMillis), format("a week ago ", t.WeekAgoMillis), format("a month ago ", t.MonthAgoMillis))
+	text := joinNonEmpty(", ",
+		formatIfKnown("", t.NowMillis),
+		formatIfKnown("a week ago ", t.WeekAgoMillis),
+		formatIfKnown("a month ago ", t.MonthAgoMillis),
+	)
+
+	// If the job has become slower, say when it was faster and how long it took then.
 	if t.SlowerThan != "" {
-		duration += " · slower than " + t.FasterWhen()
+		text += " · slower than " + t.FasterWhen()
 	}
-	if t.FasterMillis != t.WeekAgoMillis && t.FasterMillis != t.MonthAgoMillis {
-		duration += format(", when it took ", t.FasterMillis)
+	alreadyShown := t.FasterMillis == t.WeekAgoMillis || t.FasterMillis == t.MonthAgoMillis
+	if !alreadyShown {
+		text += formatIfKnown(", when it took ", t.FasterMillis)
 	}
-	lastOK = t.LastOK.ID + " " + c.relativeTime(t.LastOK.Started)
-	if t.LastOKPartial {
-		lastOK += ", but only on " + units.FormatCount(t.LastOK.Machines, "machine")
-	}
-	return lastOK, duration
+	return text
 }

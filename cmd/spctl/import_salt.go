@@ -78,8 +78,10 @@ func (im *saltImportOptions) readSources(cmd *cobra.Command, args []string) (sou
 			WithHint("for example: spctl import salt --minions '*', " +
 				"or spctl import salt 'web-*=/srv/pillar/schedule.sls'")
 	}
+
+	guessMaster := !cmd.Flags().Changed("master")
 	for _, arg := range args {
-		src, err := im.readSource(arg, !cmd.Flags().Changed("master"))
+		src, err := im.readSource(arg, guessMaster)
 		if err != nil {
 			return nil, err
 		}
@@ -112,8 +114,11 @@ func (im *saltImportOptions) fetchSchedules(ctx context.Context) (src saltschedu
 // the --master flag decides.
 func (im *saltImportOptions) readSource(arg string, guessMaster bool) (src saltschedule.Source, err error) {
 	src = saltschedule.Source{Name: arg, Zone: im.zone}
-	targets, file, named := strings.Cut(arg, "=")
-	if named && (!strings.Contains(targets, "/") || strings.Contains(targets, "@")) {
+
+	// A slash before the "=" means that all of arg is a path, except in a compound expression like S@10.0.0.0/8.
+	targets, file, hasEquals := strings.Cut(arg, "=")
+	isAllPath := strings.Contains(targets, "/") && !strings.Contains(targets, "@")
+	if hasEquals && !isAllPath {
 		src.Name = file
 		src.Targets = targets
 	}
@@ -140,7 +145,8 @@ func (im *saltImportOptions) readSource(arg string, guessMaster bool) (src salts
 }
 
 func (c *cli) importSalt(im *saltImportOptions, sources []saltschedule.Source) error {
-	im.ReservedNames, im.Today = im.existingJobNames(), c.now()
+	im.ReservedNames = im.existingJobNames()
+	im.Today = c.now()
 	jobs, notes, err := saltschedule.Convert(sources, im.Options)
 	if err != nil {
 		return usageErrorf("%v", err).WithHint("nothing was imported; correct the file, or use --minions")

@@ -17,11 +17,18 @@ import (
 // upcomingStartsShown is how many scheduled times spctl import saltpeter lists for each job.
 const upcomingStartsShown = 10
 
+// These verdicts say how a job of the Python Saltpeter behaves in this version.
+const (
+	verdictAsBefore  = "as before"
+	verdictDifferent = "different"
+	verdictRefused   = "refused"
+)
+
 // jobCompatibility describes whether a job written for the Python Saltpeter, this program's predecessor, still behaves
 // the same.
 type jobCompatibility struct {
 	Name    string              `json:"name"`
-	Verdict string              `json:"verdict"` // "as before", "different" or "refused"
+	Verdict string              `json:"verdict"` // one of the verdict constants
 	Why     []saltpeter.Problem `json:"why"`
 	Next    []time.Time         `json:"next"`
 }
@@ -42,12 +49,13 @@ func (c *cli) importSaltpeterCommand() *cobra.Command {
 
 func (c *cli) reportCompatibility(result *config.Result) error {
 	jobs, otherProblems := c.classifyJobCompatibility(result)
+	var err error
 	if c.wantsJSONOrYAML() {
-		return errorOrExitCode(c.printValue(map[string]any{"jobs": jobs, "problems": otherProblems}), result.OK(),
-			exitInvalidConfig)
+		err = c.printValue(map[string]any{"jobs": jobs, "problems": otherProblems})
+	} else {
+		c.showCompatibility(jobs, otherProblems)
 	}
-	c.showCompatibility(jobs, otherProblems)
-	return errorOrExitCode(nil, result.OK(), exitInvalidConfig)
+	return errorOrExitCode(err, result.OK(), exitInvalidConfig)
 }
 
 // classifyJobCompatibility returns the compatibility of each job, sorted by name, and the problems that belong to no
@@ -58,14 +66,17 @@ func (c *cli) classifyJobCompatibility(
 	for _, j := range result.Jobs {
 		jobs = append(jobs, jobCompatibility{
 			Name:    j.Name,
-			Verdict: "as before",
+			Verdict: verdictAsBefore,
 			Why:     []saltpeter.Problem{},
 			Next:    cronexpr.CompileCached(&j.Schedule).Explain(c.now(), upcomingStartsShown).Next,
 		})
 	}
 	for _, name := range result.Refused {
 		jobs = append(jobs, jobCompatibility{
-			Name: name, Verdict: "refused", Why: []saltpeter.Problem{}, Next: []time.Time{},
+			Name:    name,
+			Verdict: verdictRefused,
+			Why:     []saltpeter.Problem{},
+			Next:    []time.Time{},
 		})
 	}
 	slices.SortFunc(jobs, func(a, b jobCompatibility) int { return strings.Compare(a.Name, b.Name) })
@@ -79,20 +90,22 @@ func (c *cli) classifyJobCompatibility(
 			continue
 		}
 		jobs[i].Why = append(jobs[i].Why, p)
-		if p.Level == config.LevelWarning && !p.Always && jobs[i].Verdict == "as before" {
-			jobs[i].Verdict = "different"
+		// Always marks a warning that applies to the Python Saltpeter too.
+		isDifference := p.Level == config.LevelWarning && !p.Always
+		if isDifference && jobs[i].Verdict == verdictAsBefore {
+			jobs[i].Verdict = verdictDifferent
 		}
 	}
 	return jobs, otherProblems
 }
 
 func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []saltpeter.Problem) {
+	colors := map[string]string{verdictAsBefore: green, verdictDifferent: yellow, verdictRefused: red}
 	counts := map[string]int{}
 	var b strings.Builder
 	for _, j := range jobs {
 		counts[j.Verdict]++
-		color := map[string]string{"as before": green, "different": yellow, "refused": red}[j.Verdict]
-		fmt.Fprintf(&b, "%s  %s\n", printable(j.Name), c.colorize(color, j.Verdict))
+		fmt.Fprintf(&b, "%s  %s\n", printable(j.Name), c.colorize(colors[j.Verdict], j.Verdict))
 		for _, p := range j.Why {
 			fmt.Fprintf(&b, "  %s\n", printable(p.String()))
 		}
@@ -102,7 +115,7 @@ func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []saltpet
 		fmt.Fprintf(&b, "%s\n", printable(p.String()))
 	}
 	fmt.Fprintf(&b, "%s: %d as before, %d different, %d refused\n",
-		units.FormatCount(len(jobs), "job"), counts["as before"], counts["different"], counts["refused"])
+		units.FormatCount(len(jobs), "job"), counts[verdictAsBefore], counts[verdictDifferent], counts[verdictRefused])
 	c.stdout("%s", b.String())
 }
 
@@ -112,13 +125,15 @@ func formatStartTimes(starts []time.Time) string {
 		return "never"
 	}
 	var parts []string
-	day := ""
+	previousDay := ""
 	for _, at := range starts {
-		layout := "15:04:05"
-		if d := at.Format(time.DateOnly); d != day {
-			layout, day = "2006-01-02 15:04:05", d
+		day := at.Format(time.DateOnly)
+		if day == previousDay {
+			parts = append(parts, at.Format(time.TimeOnly))
+		} else {
+			parts = append(parts, at.Format(time.DateTime))
 		}
-		parts = append(parts, at.Format(layout))
+		previousDay = day
 	}
 	return strings.Join(parts, ", ")
 }

@@ -25,7 +25,10 @@ func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) [
 		return nil
 	}
 	isAboutJob := func(p saltpeter.Problem) bool { return strings.HasPrefix(p.Path+".", job+".") }
-	problem := errs[max(slices.IndexFunc(errs, isAboutJob), 0)]
+	problem := errs[0]
+	if i := slices.IndexFunc(errs, isAboutJob); i >= 0 {
+		problem = errs[i]
+	}
 	problem.Hint = ""
 	return []string{
 		"the configuration files have errors, so new jobs and edits in them are not active; see: spctl status",

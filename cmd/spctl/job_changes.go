@@ -22,15 +22,21 @@ func (c *cli) warnAboutOutdatedRuns(ctx context.Context, job string, alreadyShow
 	ctx, cancel := c.requestContext(ctx)
 	defer cancel()
 	unfinished := saltpeter.RunClaimed.String() + "," + saltpeter.RunRunning.String()
-	runs, err := cl.Runs(ctx, buildQuery(map[string]string{"job": job, "state": unfinished}), 0)
+	query := buildQuery(map[string]string{"job": job, "state": unfinished})
+	runs, err := cl.Runs(ctx, query, allListItems)
 	if err != nil {
 		return // the warning is optional
 	}
-	outdated := slices.DeleteFunc(runs.Items, func(r api.Run) bool {
+
+	var outdated []api.Run
+	for _, r := range slices.Backward(runs.Items) { // the node lists the newest run first
+		jobChanged := r.JobChangeText() != ""
 		isSameRun := func(shown *api.RunDetail) bool { return shown != nil && shown.Run.ID == r.ID }
-		return r.JobChangeText() == "" || slices.ContainsFunc(alreadyShown, isSameRun)
-	})
-	slices.Reverse(outdated)
+		if jobChanged && !slices.ContainsFunc(alreadyShown, isSameRun) {
+			outdated = append(outdated, r)
+		}
+	}
+
 	for i := range min(len(outdated), maxOutdatedRunsListed) {
 		c.warn(outdated[i].ID + ": " + jobChangeAdvice(&outdated[i]))
 	}

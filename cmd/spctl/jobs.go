@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -57,159 +56,37 @@ func (c *cli) jobsCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&f.slower, "slower", false, "only the jobs that take 50% longer than 1 to 4 weeks ago")
 	cmd.Flags().StringVar(&f.search, "search", "", "like TEXT, but matches the same jobs in every output format")
 	c.completeFlag(cmd, "group", (*cli).groupNames)
-	cmd.AddCommand(c.jobsShowCommand(), c.skipsCommand(), c.targetsCommand(), c.explainCommand(), c.pauseCommand(),
-		c.resumeCommand(), c.knownFailureCommand(), c.plannedStartsCommand())
+
+	cmd.AddCommand(
+		c.jobsShowCommand(),
+		c.skipsCommand(),
+		c.targetsCommand(),
+		c.explainCommand(),
+		c.pauseCommand(),
+		c.resumeCommand(),
+		c.knownFailureCommand(),
+		c.plannedStartsCommand(),
+	)
 	return cmd
 }
 
-func (c *cli) showJobs(jobs []api.Job) {
-	t := &table{
-		header:      []string{"JOB", "GROUP", "SCHEDULE", "LAST", "TOOK", "RESULT", "NEXT", "TARGETS", "COMMAND"},
-		wideColumns: 2,
-		optional:    []string{"TOOK", "GROUP"},
-	}
-	hasDescriptions := slices.ContainsFunc(jobs, func(j api.Job) bool { return j.Description != "" })
-	if hasDescriptions {
-		t.header = append(t.header, "DESCRIPTION")
-		t.wideColumns++
-	}
-	for i := range jobs {
-		j := &jobs[i]
-		last := "-"
-		elapsed := "-"
-		result := cell{"-", plain}
-		if r := j.LastRun; r != nil {
-			last = c.relativeTime(r.Claimed)
-			elapsed = c.formatRunDuration(r)
-			result = c.runResultCell(r)
-		}
-		if hasFailuresFromOlderRuns(j) {
-			result = cell{result.text + ", still fails on " + joinFirstNames(j.FailsOn), red}
-		}
-		if j.Known != nil {
-			result = cell{result.text + " (known)", yellow}
-		}
-		next := c.nextRunCell(j)
-		if isTriggeredByOtherJobs(j) && next.text == j.Schedule.Words { // SCHEDULE names the triggering jobs
-			next.text = "triggered"
-		}
-		row := []any{j.Name, j.Group, j.Schedule.Words, last, elapsed, result, next, targetsLine(j), j.Command}
-		if hasDescriptions {
-			firstLine, _, _ := strings.Cut(j.Description, "\n")
-			row = append(row, cmp.Or(firstLine, "-"))
-		}
-		t.addRow(row...)
-	}
-	c.printTable(t)
-}
-
-// isTriggeredByOtherJobs reports whether a job has no scheduled times, but starts after other jobs.
-func isTriggeredByOtherJobs(j *api.Job) bool {
-	return j.Never && (j.After != "" || j.AfterFailure != "" || len(j.AfterAll) > 0)
-}
-
-// isNextStartManual reports whether the job's next start comes from "spctl start --at" rather than from its schedule.
-func isNextStartManual(j *api.Job) bool {
-	return j.NextPlanned != 0 && (j.Next == 0 || j.NextPlanned < j.Next)
-}
-
-// nextStartInMaintenance returns the job's next start if any of its machines are in maintenance then, or else nil.
-func nextStartInMaintenance(j *api.Job) *api.Planned {
-	if isNextStartManual(j) {
-		return nil // a planned start has its own warnings
-	}
-	return j.StartInMaintenance(j.Next)
-}
-
-// describeMachineMaintenance says how maintenance of machines affects the job's next start, or returns "".
-func describeMachineMaintenance(j *api.Job) string {
-	start := nextStartInMaintenance(j)
-	switch {
-	case start == nil:
-		return ""
-	case start.At == 0:
-		return "a start right now " + start.MaintenanceText()
-	default:
-		return "the next start " + start.MaintenanceText()
-	}
-}
-
-// nextRunCell returns when a job is due next, or why it has no next scheduled time.
-func (c *cli) nextRunCell(j *api.Job) cell {
-	switch {
-	case isNextStartManual(j):
-		return cell{c.relativeTime(j.NextPlanned) + " (planned)", plain}
-	case j.Paused != nil && j.Paused.Active && j.Paused.Until != 0 && j.Next >= j.Paused.Until:
-		return cell{c.relativeTime(j.Next) + " (paused now)", yellow}
-	case j.Paused != nil && j.Paused.Active:
-		return cell{"paused", yellow}
-	case isTriggeredByOtherJobs(j):
-		return cell{j.Schedule.Words, plain}
-	case j.Never:
-		return cell{"never", yellow}
-	default:
-		return cell{c.relativeTime(j.Next), plain}
-	}
-}
-
-// warnAboutMaintenance prints the active maintenance windows that keep any of the given jobs from starting.
-func (c *cli) warnAboutMaintenance(ctx context.Context, cl *client.Client, jobs []api.Job) {
-	windows, err := cl.Maintenance(ctx)
-	if err != nil {
-		return // the warning is optional, and the jobs are already printed
-	}
-	for i := range windows.Items {
-		w := &windows.Items[i]
-		if slices.ContainsFunc(jobs, func(j api.Job) bool { return maintenanceBlocksJob(w, &j) }) {
-			c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(c.maintenanceLine(w)))
-		}
-	}
-}
-
-// hasFailuresFromOlderRuns reports whether a job has unresolved failures that its newest run doesn't show. For example,
-// the newest run may be unfinished or killed. A failure is resolved when the job next succeeds on the same machine.
-func hasFailuresFromOlderRuns(j *api.Job) bool {
-	if len(j.FailsOn) == 0 || j.LastRun == nil || j.LastEnd == nil {
-		return false
-	}
-	return j.LastRun.ID != j.LastEnd.ID || j.LastRun.State == saltpeter.RunKilled.String() ||
-		len(j.FailsElsewhere) > 0
-}
-
-func countFailedMachines(r *api.Run) int {
-	return r.Counts["counted"] - r.Counts[saltpeter.OK.String()]
-}
-
-// maintenanceBlocksJob reports whether a maintenance window keeps the job from starting at all. It is false for a
-// window that covers only machines.
-func maintenanceBlocksJob(w *api.Window, j *api.Job) bool {
-	switch w.Scope {
-	case "all":
-		return true
-	case "group":
-		return w.Name == j.Group
-	case "job":
-		return w.Name == j.Name
-	default:
-		return false
-	}
-}
-
 func (c *cli) jobsShowCommand() *cobra.Command {
-	return c.completeFirstArg(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "show JOB",
 		Short: "Show one job: definition, schedule, last run, last success and usual duration",
 		Args:  exactArgs("JOB"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			resp, err := cl.Job(ctx, args[0])
-			return printResponse(c, resp, withRemovedJobHint(ctx, cl, args[0], err), func(j *api.Job) {
+			err = withRemovedJobHint(ctx, cl, args[0], err)
+			return printResponse(c, resp, err, func(j *api.Job) {
 				detail, _ := cl.JobDetail(ctx, j.Name) // if this fails, only the trend is missing
 				c.showJob(j, detail.Value.Trend)
 				c.showPlannedStartsOfJob(j.PlannedStarts)
 				c.warnAboutMaintenance(ctx, cl, []api.Job{*j})
 			})
 		}),
-	}, (*cli).jobNames)
+	}
+	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 
 func (c *cli) showJob(j *api.Job, trend *api.Trend) {
@@ -218,48 +95,46 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	if j.LastRun != nil {
 		last = j.LastRun.ID + " " + c.runResultCell(j.LastRun).text + " " + c.relativeTime(j.LastRun.Claimed)
 	}
-	next := c.nextRunCell(j).text
-	if j.Paused != nil && j.Paused.Active {
-		if next != "paused" { // a planned start ignores the pause
-			next += "; paused"
-		}
-		next += " " + c.maintenanceDetails(j.Paused)
-	}
-	next = joinNonEmpty("; ", next, describeMachineMaintenance(j))
 	timeout := "none"
 	if j.Timeout > 0 {
-		timeout = units.FormatDuration(time.Duration(j.Timeout * float64(time.Second)))
-	}
-	retry := ""
-	if r := j.Retry; r != nil {
-		retry = fmt.Sprintf("%s where it failed, %s later",
-			formatRetryCount(r.Times), units.FormatDuration(time.Duration(r.Delay*float64(time.Second))))
-		if r.Lost {
-			retry += "; also where it may still be running"
-		}
+		timeout = formatJobSeconds(j.Timeout)
 	}
 	heartbeat := ""
 	if j.HeartbeatURL != "" {
 		heartbeat = api.Masked(j.HeartbeatURL) + " after each success"
 	}
+
 	c.printFields([][2]string{{"Job", j.Name}})
 	c.printFields(descriptionFields(j))
 	c.printFields([][2]string{
 		{"Group", j.Group},
 		{"Schedule", scheduleText(&j.Schedule)},
-		{"Next", next}, {"Missing", pendingDependenciesLine(j)},
+		{"Next", c.jobNextStartLine(j)},
+		{"Missing", pendingDependenciesLine(j)},
 		{"Targets", targetsLine(j)},
-		commandField(j), {"Parameters", parametersLine(j)},
+		commandField(j),
+		{"Parameters", parametersLine(j)},
 		{"Secrets", strings.Join(slices.Sorted(maps.Keys(j.Secrets)), ", ")},
-		{"Uses", strings.Join(j.Uses, ", ")}, {"Waits", waitPolicyLine(j)}, {"User", j.User}, {"Cwd", j.Cwd},
-		{"Shell", j.Shell}, {"Timeout", timeout}, {"Retry", retry},
-		{"Catch up", catchUpPolicyLine(j)}, {"Awaits", c.awaitedMachinesLine(j.CatchUpStatus)},
+		{"Uses", strings.Join(j.Uses, ", ")},
+		{"Waits", waitPolicyLine(j)},
+		{"User", j.User},
+		{"Cwd", j.Cwd},
+		{"Shell", j.Shell},
+		{"Timeout", timeout},
+		{"Retry", retryPolicyLine(j)},
+		{"Catch up", catchUpPolicyLine(j)},
+		{"Awaits", c.awaitedMachinesLine(j.CatchUpStatus)},
 		{"Limits", formatLimits(j.Limits)},
-		{"Notify", notifyPolicyLine(j)}, {"Output to", strings.Join(j.NotifyOutput, ", ")},
-		{"Heartbeat", heartbeat}, {"Last", last}, {"Last ok", lastOK},
+		{"Notify", notifyPolicyLine(j)},
+		{"Output to", strings.Join(j.NotifyOutput, ", ")},
+		{"Heartbeat", heartbeat},
+		{"Last", last},
+		{"Last ok", lastOK},
 		{"Takes", duration},
-		{"Fails on", joinFirstNames(j.FailsOn)}, {"Known", c.describeKnownFailure(j.Known)},
-		{"Skipped", fmt.Sprint(j.Skipped)}, {"Source", j.Source},
+		{"Fails on", joinFirstNames(j.FailsOn)},
+		{"Known", c.describeKnownFailure(j.Known)},
+		{"Skipped", fmt.Sprint(j.Skipped)},
+		{"Source", j.Source},
 		{"Revision", fmt.Sprintf("%d · digest %s", j.Revision, j.Digest)},
 	})
 }
@@ -337,9 +212,22 @@ func waitPolicyLine(j *api.Job) string {
 		parts = append(parts, "for the previous run to be killed")
 	}
 	if j.StartWithin > 0 {
-		parts = append(parts, "at most "+units.FormatDuration(time.Duration(j.StartWithin*float64(time.Second))))
+		parts = append(parts, "at most "+formatJobSeconds(j.StartWithin))
 	}
 	return strings.Join(parts, ", ")
+}
+
+// retryPolicyLine describes how often and how soon a failed run of the job is retried. It returns "" if it never is.
+func retryPolicyLine(j *api.Job) string {
+	retry := j.Retry
+	if retry == nil {
+		return ""
+	}
+	line := fmt.Sprintf("%s where it failed, %s later", formatRetryCount(retry.Times), formatJobSeconds(retry.Delay))
+	if retry.Lost {
+		line += "; also where it may still be running"
+	}
+	return line
 }
 
 func formatRetryCount(n int) string {
@@ -356,8 +244,7 @@ func notifyPolicyLine(j *api.Job) string {
 		line += fmt.Sprintf(" · after %s in a row", units.FormatCount(j.NotifyAfter, "failure"))
 	}
 	if j.FinishWithin > 0 {
-		line += " · if it is not done within " +
-			units.FormatDuration(time.Duration(j.FinishWithin*float64(time.Second)))
+		line += " · if it is not done within " + formatJobSeconds(j.FinishWithin)
 	}
 	return line
 }
@@ -372,7 +259,7 @@ func targetsLine(j *api.Job) string {
 		line += " · " + j.Batch + " at a time"
 	}
 	if j.Splay > 0 {
-		line += " · spread over " + units.FormatDuration(time.Duration(j.Splay*float64(time.Second)))
+		line += " · spread over " + formatJobSeconds(j.Splay)
 	}
 	if j.StopAfter != "" {
 		line += " · stops after failures: " + j.StopAfter
@@ -389,12 +276,18 @@ func targetsLine(j *api.Job) string {
 	return line
 }
 
+// formatJobSeconds formats one of a job's duration settings, which the API gives in seconds.
+func formatJobSeconds(seconds float64) string {
+	return units.FormatDuration(time.Duration(seconds * float64(time.Second)))
+}
+
 // printFields prints one name and value per line. It skips fields with an empty value.
 func (c *cli) printFields(fields [][2]string) {
 	for _, field := range fields {
-		if field[1] == "" {
+		label, value := field[0], field[1]
+		if value == "" {
 			continue
 		}
-		c.stdout("%s %s\n", c.colorize(faint, fmt.Sprintf("%-10s", field[0])), printable(field[1]))
+		c.stdout("%s %s\n", c.colorize(faint, fmt.Sprintf("%-10s", label)), printable(value))
 	}
 }

@@ -22,30 +22,43 @@ type jobFilter struct {
 	slower  bool
 }
 
-// findJobs returns the jobs that match f. It returns an error if f has a search text and no job matches that text.
+// findJobs returns the jobs that match f. It returns a not-found error if f has a search text that matches no job.
 func (c *cli) findJobs(
 	ctx context.Context, cl *client.Client, cmd *cobra.Command, f jobFilter,
 ) (jobs client.List[api.Job], err error) {
-	if jobs, err = cl.Jobs(ctx, buildQuery(map[string]string{"group": f.group}), 0); err != nil {
+	jobs, err = cl.Jobs(ctx, buildQuery(map[string]string{"group": f.group}), allListItems)
+	if err != nil {
 		return jobs, err
 	}
+
 	if text := cmp.Or(f.text, f.search); text != "" {
-		var found map[string]bool
-		// Scripts act on the jobs that they list, so for them the argument must not match more than it used to.
-		if f.search != "" || c.format == formatTable || c.format == formatWide {
-			if found, err = fetchJobNames(ctx, cl, url.Values{"q": {text}}); err != nil {
+		// Scripts read the other output formats and act on the listed jobs. For them, the TEXT argument must keep
+		// matching only names and descriptions, as it did in earlier versions.
+		isTable := c.format == formatTable || c.format == formatWide
+		searchAllFields := isTable || f.search != ""
+
+		var foundByNode map[string]bool
+		if searchAllFields {
+			if foundByNode, err = fetchJobNames(ctx, cl, url.Values{"q": {text}}); err != nil {
 				return jobs, err
 			}
 		}
-		jobs = jobs.Where(func(j *api.Job) bool { return found[j.Name] || api.JobHasText(j.Name, j.Description, text) })
+		jobs = jobs.Where(func(j *api.Job) bool {
+			return foundByNode[j.Name] || api.JobHasText(j.Name, j.Description, text)
+		})
 		if len(jobs.Items) == 0 {
-			return jobs, newNoJobMatchesError(ctx, cl, cmd, f, found != nil)
+			return jobs, newNoJobMatchesError(ctx, cl, cmd, f, searchAllFields)
 		}
 	}
-	for state, isWanted := range map[string]bool{api.JobStateFailing: f.failing, "slower": f.slower} {
-		if !isWanted {
-			continue
-		}
+
+	var requiredStates []string
+	if f.failing {
+		requiredStates = append(requiredStates, api.JobStateFailing)
+	}
+	if f.slower {
+		requiredStates = append(requiredStates, "slower")
+	}
+	for _, state := range requiredStates {
 		names, err := fetchJobNames(ctx, cl, url.Values{"state": {state}})
 		if err != nil {
 			return jobs, err
@@ -71,7 +84,12 @@ func newNoJobMatchesError(
 	ctx context.Context, cl *client.Client, cmd *cobra.Command, f jobFilter, searchedAllFields bool,
 ) error {
 	text := cmp.Or(f.text, f.search)
-	subject := joinNonEmpty(" of group ", "no job", f.group)
+	subject := "no job"
+	if f.group != "" {
+		subject += " of group " + f.group
+	}
+
+	// The text may be a mistyped subcommand or job name.
 	similar := suggest.Nearest(text, append(subcommandNames(cmd), allJobNames(ctx, cl)...))
 	if !searchedAllFields {
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has %q in its name or description", subject, text).

@@ -35,35 +35,45 @@ func (c *cli) killCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			kill := func(run string) error {
-				if !yes {
-					if err := c.confirmKill(cmd.Context(), cl, run, names); err != nil {
-						return err
-					}
-				}
-				return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
-					return c.killRun(ctx, cl, run, names)
-				})
-			}
-			err = kill(args[0])
-			if saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
-				return err
-			}
-			ctx, cancel := c.requestContext(cmd.Context())
-			defer cancel()
-			if !isJobNameNotRunID(ctx, cl, args[0]) {
-				return err
-			}
-			run, err := c.findOnlyUnfinishedRun(ctx, cl, args[0])
-			if err != nil {
-				return err
-			}
-			return kill(run)
+			return c.killRunOrJob(cmd.Context(), cl, args[0], names, yes)
 		},
 	}
 	c.addMachineFlag(cmd, &machines)
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	return c.completeFirstArg(cmd, (*cli).killableIDs)
+}
+
+// killRunOrJob kills the run with the ID name. If name is a job instead, it kills that job's only unfinished run. An
+// empty machines list means all machines. If yes is true, it doesn't ask for confirmation.
+func (c *cli) killRunOrJob(ctx context.Context, cl *client.Client, name string, machines []string, yes bool) error {
+	confirmAndKill := func(run string) error {
+		if !yes {
+			if err := c.confirmKill(ctx, cl, run, machines); err != nil {
+				return err
+			}
+		}
+		killCtx, cancel := c.requestContext(ctx)
+		defer cancel()
+		return c.killRun(killCtx, cl, run, machines)
+	}
+
+	// Try name as a run ID first.
+	killErr := confirmAndKill(name)
+	if saltpeter.CodeOf(killErr) != saltpeter.CodeNotFound {
+		return killErr
+	}
+
+	// Then try it as a job name.
+	lookupCtx, cancel := c.requestContext(ctx)
+	defer cancel()
+	if !isJobNameNotRunID(lookupCtx, cl, name) {
+		return killErr
+	}
+	run, err := c.findOnlyUnfinishedRun(lookupCtx, cl, name)
+	if err != nil {
+		return err
+	}
+	return confirmAndKill(run)
 }
 
 // isJobNameNotRunID reports whether name is a job's name, and not also a run's ID.
@@ -78,7 +88,7 @@ func isJobNameNotRunID(ctx context.Context, cl *client.Client, name string) bool
 // findOnlyUnfinishedRun returns the ID of the job's unfinished run. It returns a not-found error unless there is
 // exactly one.
 func (c *cli) findOnlyUnfinishedRun(ctx context.Context, cl *client.Client, job string) (string, error) {
-	list, err := cl.Runs(ctx, url.Values{"job": {job}, "state": {"unfinished"}}, 0)
+	list, err := cl.Runs(ctx, url.Values{"job": {job}, "state": {"unfinished"}}, allListItems)
 	if err != nil {
 		return "", err
 	}
@@ -89,23 +99,30 @@ func (c *cli) findOnlyUnfinishedRun(ctx context.Context, cl *client.Client, job 
 		return "", newNothingToKillError(ctx, cl, job)
 	case 1:
 		return runs[0].ID, nil
+	default:
+		return "", c.newSeveralRunsToKillError(job, runs)
 	}
+}
+
+// newSeveralRunsToKillError asks the user to choose one of a job's unfinished runs. Its hint lists the kill commands.
+func (c *cli) newSeveralRunsToKillError(job string, runs []api.Run) error {
 	var lines []string
-	for i := range runs[:min(len(runs), maxNamesListed)] {
+	for i := range min(len(runs), maxNamesListed) {
 		r := &runs[i]
-		lines = append(lines,
-			fmt.Sprintf("%s  # %s, %s", commandHint("kill", r.ID), c.relativeTime(r.Claimed), formatRunResult(r)))
+		line := fmt.Sprintf("%s  # %s, %s", commandHint("kill", r.ID), c.relativeTime(r.Claimed), formatRunResult(r))
+		lines = append(lines, line)
 	}
-	if len(runs) > len(lines) {
+	if len(runs) > maxNamesListed {
 		lines = append(lines, "see all: "+commandHint("runs", job, "--state", "unfinished"))
 	}
-	return "", saltpeter.Errorf(saltpeter.CodeNotFound, "job %s has %d unfinished runs, so name one", job, len(runs)).
+	return saltpeter.Errorf(saltpeter.CodeNotFound, "job %s has %d unfinished runs, so name one", job, len(runs)).
 		WithHint("%s", strings.Join(lines, "\n"))
 }
 
 func newNothingToKillError(ctx context.Context, cl *client.Client, job string) error {
 	err := saltpeter.Errorf(saltpeter.CodeNotFound, "job %s has no unfinished run", job)
-	if r, _ := findRunAwaitingRetry(ctx, cl, job); r != nil && r.Job == job {
+	r, _ := findRunAwaitingRetry(ctx, cl, job) // after an error, the general hint will do
+	if r != nil && r.Job == job {
 		return err.WithHint("to cancel its pending retry: %s", commandHint("kill", r.ID))
 	}
 	return err.WithHint("see: %s", commandHint("why", job))
@@ -113,7 +130,8 @@ func newNothingToKillError(ctx context.Context, cl *client.Client, job string) e
 
 func (c *cli) killRun(ctx context.Context, cl *client.Client, run string, machines []string) error {
 	resp, err := cl.Kill(ctx, run, machines)
-	err = withMachineHint(ctx, cl, run, machines, c.withRunHint(ctx, cl, run, err))
+	err = c.withRunHint(ctx, cl, run, err)
+	err = withMachineHint(ctx, cl, run, machines, err)
 	return printResponse(c, resp, err, func(k *api.Killed) {
 		switch {
 		case k.StartCanceled:
@@ -146,15 +164,16 @@ func (c *cli) confirmKill(ctx context.Context, cl *client.Client, run string, ma
 		return nil //nolint:nilerr // the kill request reports the error
 	}
 	r := &resp.Value
-	n := len(machines)
-	if n == 0 {
-		for _, s := range saltpeter.TargetStates() {
-			if !s.Final() {
-				n += r.Counts[s.String()]
+
+	count := len(machines)
+	if count == 0 { // the kill applies to every machine that has no result yet
+		for _, state := range saltpeter.TargetStates() {
+			if !state.Final() {
+				count += r.Counts[state.String()]
 			}
 		}
 	}
-	return c.confirm(ctx, fmt.Sprintf("Kill %s on %s?", printable(r.ID), units.FormatCount(n, "machine")))
+	return c.confirm(ctx, fmt.Sprintf("Kill %s on %s?", printable(r.ID), units.FormatCount(count, "machine")))
 }
 
 // confirm asks a yes/no question and returns an error unless the user answers yes. Without a terminal, it returns nil

@@ -19,18 +19,23 @@ func (c *cli) knownFailureCommand() *cobra.Command {
 			if off && len(args) > 1 {
 				return usageErrorf("--off takes no remark")
 			}
+			job := args[0]
+			remark := firstArgOr(args[1:], "")
+
 			var resp client.Answer[api.KnownJob]
 			var err error
 			if off {
-				resp, err = cl.UnmarkKnown(ctx, args[0])
+				resp, err = cl.UnmarkKnown(ctx, job)
 			} else {
-				resp, err = cl.MarkKnown(ctx, args[0], firstArgOr(args[1:], ""))
+				resp, err = cl.MarkKnown(ctx, job, remark)
 			}
-			return printResponse(c, resp, withJobHint(ctx, cl, args[0], err), func(*api.KnownJob) {
+			err = withJobHint(ctx, cl, job, err)
+
+			return printResponse(c, resp, err, func(*api.KnownJob) {
 				if off {
-					c.stdout("the failure of %s is not marked as known\n", printable(args[0]))
+					c.stdout("the failure of %s is not marked as known\n", printable(job))
 				} else {
-					c.stdout("the failure of %s is marked as known until its next success\n", printable(args[0]))
+					c.stdout("the failure of %s is marked as known until its next success\n", printable(job))
 				}
 			})
 		}),

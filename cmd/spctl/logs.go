@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/jedib0t/go-pretty/v6/text"
 	"github.com/spf13/cobra"
@@ -20,7 +19,7 @@ type logFlags struct {
 	machines    []string
 	follow, raw bool
 	failed      bool
-	tail        int // number of lines; -1 means all
+	tail        int // number of lines, or wholeOutput
 	since       string
 }
 
@@ -63,7 +62,7 @@ func (c *cli) logsCommand() *cobra.Command {
 		"follow until the run finishes (with -m, until those machines finish)")
 	cmd.Flags().BoolVar(&f.raw, "raw", false, "the exact bytes of one machine")
 	cmd.Flags().BoolVar(&f.failed, "failed", false, "only machines that failed")
-	cmd.Flags().IntVar(&f.tail, "tail", -1, "only this many lines from the end of each machine's output")
+	cmd.Flags().IntVar(&f.tail, "tail", wholeOutput, "only this many lines from the end of each machine's output")
 	cmd.Flags().StringVar(&f.since, "since", "", "all runs of the job that started since: 2h, 22:00, yesterday 18:00")
 	return c.completeFirstArg(cmd, (*cli).jobNamesAndRunIDs)
 }
@@ -78,7 +77,7 @@ func (c *cli) showLogsSince(ctx context.Context, cl *client.Client, job string, 
 		return err
 	}
 	query := url.Values{"job": {job}, "since": {since}}
-	runs, err := cl.Runs(ctx, query, 0)
+	runs, err := cl.Runs(ctx, query, allListItems)
 	if err != nil {
 		return err
 	}
@@ -88,8 +87,8 @@ func (c *cli) showLogsSince(ctx context.Context, cl *client.Client, job string, 
 	}
 	for i := range slices.Backward(runs.Items) {
 		r := &runs.Items[i]
-		c.stderrUnlessQuiet("%s\n",
-			c.colorize(blue, fmt.Sprintf("▶ %s %s %s", printable(r.ID), c.formatTime(r.Claimed), r.State)))
+		heading := fmt.Sprintf("▶ %s %s %s", printable(r.ID), c.formatTime(r.Claimed), r.State)
+		c.stderrUnlessQuiet("%s\n", c.colorize(blue, heading))
 		if err := c.showLogs(ctx, cl, r, f); err != nil {
 			return err
 		}
@@ -107,44 +106,14 @@ func (c *cli) showOrFollowLogs(ctx context.Context, cl *client.Client, name stri
 	if f.follow {
 		return c.followLogs(ctx, cl, run, f)
 	}
-	if f.failed && name == run.Job && countFailedMachines(run) == 0 {
+
+	isNewestRunOfJob := name == run.Job
+	if f.failed && isNewestRunOfJob && countFailedMachines(run) == 0 {
 		if run, err = c.selectRunWithFailures(ctx, cl, run, f.machines); err != nil {
 			return err
 		}
 	}
 	return c.showLogs(ctx, cl, run, f)
-}
-
-// maxRunsCheckedForFailures is how many runs are fetched to find one with a failed machine. One is not enough, because
-// the node's filter also matches unreachable machines that the job ignores.
-const maxRunsCheckedForFailures = 100
-
-// selectRunWithFailures picks the run for "spctl logs JOB --failed" when the newest run has no failures. It normally
-// returns the last run with a failed machine. It returns newest instead if there was no failure, or if newest resolved
-// the failure by succeeding on all machines.
-//
-// A non-empty machines list limits the search to those machines.
-func (c *cli) selectRunWithFailures(
-	ctx context.Context, cl *client.Client, newest *api.Run, machines []string,
-) (*api.Run, error) {
-	outcomes := slices.DeleteFunc(api.MachineWords(), func(state string) bool {
-		return !isFailedMachine(&api.Machine{State: state})
-	})
-	runs, err := cl.Runs(ctx, buildQuery(map[string]string{
-		"job": newest.Job, "outcome": strings.Join(outcomes, ","), "machine": strings.Join(machines, ","),
-	}), maxRunsCheckedForFailures)
-	i := slices.IndexFunc(runs.Items, func(r api.Run) bool { return countFailedMachines(&r) > 0 })
-	if i < 0 {
-		return newest, err
-	}
-	failed := &runs.Items[i]
-	if newest.State == saltpeter.RunOK.String() && len(newest.Subset) == 0 && !failed.AwaitsRetry() {
-		c.stderrUnlessQuiet("the last failure was %s; see: %s\n",
-			c.relativeTime(failed.Claimed), commandHint("logs", failed.ID, "--failed"))
-		return newest, nil
-	}
-	c.stderr("no machine failed in it; showing %s\n", printable(c.runSummaryLine(failed)))
-	return failed, nil
 }
 
 // showLogs prints the output that a run has stored so far.
@@ -172,11 +141,16 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 		return rawFlagManyMachinesError(machines)
 	}
 	printer := newRunFollower(c, cl, run.ID, nil)
-	printer.raw, printer.tail = f.raw, f.tail
+	printer.raw = f.raw
+	printer.tail = f.tail
+	width := machinePrefixWidth(machines)
+	// If --failed left only one of several machines, the prefix tells the user which one it is.
+	omitPrefix := total == 1
+	const follow = false
 	for i := range machines {
 		m := &machines[i]
-		w := printer.newWriter(m.Machine, machinePrefixWidth(machines), len(machines) == 1 && (total == 1 || !f.failed))
-		if err := printer.printOutput(ctx, m.Machine, false, w); err != nil {
+		w := printer.newWriter(m.Machine, width, omitPrefix)
+		if err := printer.printOutput(ctx, m.Machine, follow, w); err != nil {
 			return err
 		}
 		if m.LeftOut > 0 && !run.OutputDropped && !c.wantsJSONOrYAML() {
@@ -231,12 +205,6 @@ func mayHaveStarted(m api.Machine) bool {
 	return m.State != saltpeter.NotStarted.String() && m.State != saltpeter.Unreachable.String()
 }
 
-// isFailedMachine reports whether m has a final state other than ok and was not skipped.
-func isFailedMachine(m *api.Machine) bool {
-	s, ok := saltpeter.ParseTargetState(m.State)
-	return ok && s.Final() && s != saltpeter.OK && !s.IsSkipped()
-}
-
 func rawFlagManyMachinesError(machines []api.Machine) error {
 	return usageErrorf("--raw needs a single machine, but the run has %d machines", len(machines)).
 		WithHint("name one with -m, as %s", shellQuote(machines[0].Machine))
@@ -245,63 +213,9 @@ func rawFlagManyMachinesError(machines []api.Machine) error {
 func machinePrefixWidth(machines []api.Machine) int {
 	width := 0
 	for i := range machines {
-		width = max(width, min(text.StringWidth(printable(machines[i].Machine)), maxPrefixWidth))
+		width = max(width, text.StringWidth(printable(machines[i].Machine)))
 	}
-	return width
-}
-
-// findRun looks up runOrJob as a run ID, and then as a job name, which selects the job's newest run. If the job has no
-// run yet and wait is true, it waits for the first one.
-func (c *cli) findRun(ctx context.Context, cl *client.Client, runOrJob string, wait bool) (*api.Run, error) {
-	resp, err := cl.Run(ctx, runOrJob)
-	if err == nil {
-		return &resp.Value, nil
-	}
-	if saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
-		return nil, err
-	}
-	runs, listErr := cl.Runs(ctx, url.Values{"job": {runOrJob}}, 1)
-	if listErr == nil && len(runs.Items) > 0 {
-		c.stderr("newest run of %s: %s\n", printable(runOrJob), printable(runs.Items[0].ID))
-		return &runs.Items[0], nil
-	}
-	if _, jobErr := cl.Job(ctx, runOrJob); wait && jobErr == nil {
-		return c.waitForFirstRun(ctx, cl, runOrJob)
-	}
-	return nil, c.withRunHint(ctx, cl, runOrJob, err)
-}
-
-func (c *cli) waitForFirstRun(ctx context.Context, cl *client.Client, job string) (*api.Run, error) {
-	c.stderr("job %s has not run yet: waiting for its first run\n", printable(job))
-	for tag, lastResponse := "", c.now(); ; {
-		runs, newTag, err := cl.WaitNewest(ctx, job, tag, longPollTimeout)
-		switch {
-		case err == nil && len(runs.Value.Items) > 0:
-			return &runs.Value.Items[0], nil
-		case err == nil:
-			tag = newTag
-		}
-		if err := c.waitIfTransient(ctx, err, &lastResponse); err != nil {
-			return nil, err
-		}
-	}
-}
-
-// fetchMachines returns the named machines of a run, or all its machines if names is empty.
-func (c *cli) fetchMachines(ctx context.Context, cl *client.Client, run string, names []string) ([]api.Machine, error) {
-	if len(names) == 0 {
-		all, err := cl.Machines(ctx, run, nil, 0)
-		return all.Items, err
-	}
-	var machines []api.Machine
-	for _, name := range names {
-		m, err := cl.Machine(ctx, run, name)
-		if err != nil {
-			return nil, withMachineHint(ctx, cl, run, names, err)
-		}
-		machines = append(machines, m.Value)
-	}
-	return machines, nil
+	return min(width, maxPrefixWidth)
 }
 
 // followLogs prints output until the run finishes or the selected machines have ended. If the run did not succeed, it

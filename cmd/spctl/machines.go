@@ -30,7 +30,8 @@ func (c *cli) machinesCommand() *cobra.Command {
 		if failing {
 			return c.rankFailingMachines(ctx, cl, f, firstArgOr(args, ""), limit)
 		}
-		if !reflect.ValueOf(f).IsZero() || cmd.Flags().Changed("limit") {
+		hasRunFilter := !reflect.ValueOf(f).IsZero()
+		if hasRunFilter || cmd.Flags().Changed("limit") {
 			return usageErrorf("flags that filter runs need --failing").
 				WithHint("the runs of one machine: spctl runs -m MACHINE")
 		}
@@ -79,12 +80,15 @@ func (c *cli) rankFailingMachines(
 
 func (c *cli) showMachineRanking(r *api.MachineRanking) {
 	t := &table{
-		header: []string{"RANK", "MACHINE", "ALONE", "FAILED", "LAST", "FAILS ALONE IN", "LAST RUN"}, wideColumns: 1,
+		header:         []string{"RANK", "MACHINE", "ALONE", "FAILED", "LAST", "FAILS ALONE IN", "LAST RUN"},
+		wideColumns:    1,
 		wrapLastColumn: true,
 	}
 	for _, m := range r.Machines {
+		// List the jobs in which the machine failed alone, that is, while nearly all other machines succeeded.
+		const maxNamedJobs = 3
 		jobs := ""
-		named := min(m.AloneJobCount, len(m.Jobs), 3)
+		named := min(m.AloneJobCount, len(m.Jobs), maxNamedJobs)
 		for _, j := range m.Jobs[:named] {
 			jobs = joinNonEmpty(", ", jobs, fmt.Sprintf("%s (%d)", j.Job, j.Alone))
 		}

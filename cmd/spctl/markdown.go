@@ -32,9 +32,10 @@ type markdownRenderer struct {
 // renderManualPage renders a Markdown page of the manual, wrapped to width columns. Code and very long words are never
 // broken, so that they can be copied.
 func renderManualPage(page string, width int, color bool) string {
-	r := &markdownRenderer{[]byte(page), color}
+	r := &markdownRenderer{source: []byte(page), color: color}
 	parser := goldmark.New(goldmark.WithExtensions(extension.Table)).Parser()
-	rendered := r.renderChildren(parser.Parse(mdtext.NewReader(r.source)), "\n", width)
+	document := parser.Parse(mdtext.NewReader(r.source))
+	rendered := r.renderChildren(document, "\n", width)
 	return strings.ReplaceAll(rendered, unbreakableSpace, " ")
 }
 
@@ -48,15 +49,19 @@ func (r *markdownRenderer) renderChildren(parent ast.Node, separator string, wid
 }
 
 func (r *markdownRenderer) renderBlock(node ast.Node, width int) string {
+	const indent = "  "
 	switch node := node.(type) {
 	case *ast.Heading:
 		return r.renderHeading(node, width)
 	case *ast.FencedCodeBlock, *ast.CodeBlock:
-		return indentLines(moveCommentsAboveCode(string(node.Lines().Value(r.source)), width-2), "  ", "  ")
+		code := string(node.Lines().Value(r.source))
+		code = moveCommentsAboveCode(code, width-len(indent))
+		return indentLines(code, indent, indent)
 	case *ast.List:
 		return r.renderList(node, width)
 	case *ast.Blockquote:
-		return indentLines(r.renderChildren(node, "\n", width-2), "  ", "  ")
+		quote := r.renderChildren(node, "\n", width-len(indent))
+		return indentLines(quote, indent, indent)
 	case *extast.Table:
 		return r.renderTable(node, width)
 	default: // HTML blocks and rules have no inline children, and so render as nothing
@@ -67,8 +72,16 @@ func (r *markdownRenderer) renderBlock(node ast.Node, width int) string {
 func (r *markdownRenderer) renderHeading(heading *ast.Heading, width int) string {
 	title := r.renderInlines(heading)
 	lines := wrapText(r.style(bold, title), "", "", width)
-	underline := cmp.Or(map[int]string{1: "=", 2: "-"}[heading.Level], ".")
-	return lines + strings.Repeat(underline, min(text.StringWidthWithoutEscSequences(title), width)) + "\n"
+
+	underline := "."
+	switch heading.Level {
+	case 1:
+		underline = "="
+	case 2:
+		underline = "-"
+	}
+	titleWidth := min(text.StringWidthWithoutEscSequences(title), width)
+	return lines + strings.Repeat(underline, titleWidth) + "\n"
 }
 
 func (r *markdownRenderer) renderList(list *ast.List, width int) string {
@@ -115,9 +128,12 @@ func moveCommentsAboveCode(code string, width int) string {
 			moved.WriteString(line)
 			continue
 		}
-		overflows = overflows || text.StringWidth(strings.TrimSuffix(line, "\n")) > width
+		if text.StringWidth(strings.TrimSuffix(line, "\n")) > width {
+			overflows = true
+		}
 		indent, statement, comment := match[1], match[2], match[3]
-		moved.WriteString(wrapText(comment, indent+"# ", indent+"# ", width) + indent + statement + "\n")
+		moved.WriteString(wrapText(comment, indent+"# ", indent+"# ", width))
+		moved.WriteString(indent + statement + "\n")
 	}
 	if !overflows {
 		return code
@@ -149,10 +165,11 @@ func (r *markdownRenderer) renderInline(node ast.Node) string {
 	case *ast.Image:
 		return "[Picture: " + cmp.Or(r.renderInlines(node), string(node.Destination)) + "]"
 	case *ast.RawHTML:
-		if html := string(node.Segments.Value(r.source)); !strings.HasPrefix(html, "<!--") {
-			return html // a placeholder such as <name>
+		html := string(node.Segments.Value(r.source))
+		if strings.HasPrefix(html, "<!--") {
+			return ""
 		}
-		return ""
+		return html // a placeholder such as <name>
 	default:
 		return r.renderInlines(node)
 	}
@@ -197,15 +214,16 @@ var manualPageLink = regexp.MustCompile(`^([a-z-]+)\.md(#.*)?$`)
 // formatManualLink formats a Markdown link for a terminal. After the label it adds, in parentheses, the URL or the
 // "spctl help" command that shows the linked page. For other destinations, it returns only the label.
 func formatManualLink(label, destination string) string {
-	match := manualPageLink.FindStringSubmatch(destination)
-	switch {
-	case match != nil && label == match[1]+".md":
-		return "spctl help " + match[1]
-	case match != nil:
-		return label + " (spctl help " + match[1] + ")"
-	case strings.Contains(destination, "://") && destination != label:
-		return label + " (" + destination + ")"
-	default:
-		return label
+	if match := manualPageLink.FindStringSubmatch(destination); match != nil {
+		topic := match[1]
+		if label == topic+".md" { // a file name would mean nothing in a terminal
+			return "spctl help " + topic
+		}
+		return label + " (spctl help " + topic + ")"
 	}
+	isURL := strings.Contains(destination, "://")
+	if isURL && destination != label {
+		return label + " (" + destination + ")"
+	}
+	return label
 }

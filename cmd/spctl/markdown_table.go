@@ -57,18 +57,26 @@ func fitWrappedColumns(rows [][]string, width int) (widths []int, fits bool) {
 		total += columnWidth
 	}
 	for ; total > width; total-- {
-		widest := -1
-		for i := range widths {
-			if widths[i] > minWidths[i] && (widest < 0 || widths[i] > widths[widest]) {
-				widest = i
-			}
-		}
-		if widest < 0 {
+		column, found := widestShrinkableColumn(widths, minWidths)
+		if !found {
 			return nil, false
 		}
-		widths[widest]--
+		widths[column]--
 	}
 	return widths, true
+}
+
+// widestShrinkableColumn returns the index of the widest column that is still above its minimum width.
+func widestShrinkableColumn(widths, minWidths []int) (column int, found bool) {
+	for i := range widths {
+		if widths[i] <= minWidths[i] {
+			continue
+		}
+		if !found || widths[i] > widths[column] {
+			column, found = i, true
+		}
+	}
+	return column, found
 }
 
 // formatWrappedRow formats one table row, wrapping each cell to its column's width. Continuation lines of the first
@@ -77,13 +85,17 @@ func formatWrappedRow(row []string, widths []int) string {
 	var lines []string
 	start := 0
 	for column, content := range row {
-		cellLines := slices.Collect(strings.Lines(wrapText(content, "", "", widths[column])))
+		wrapped := wrapText(content, "", "", widths[column])
 		if column == 0 {
+			// If there is room, indent the first cell's later lines. That shows where the next row begins.
 			indented := wrapText(content, "", " ", widths[column])
 			if text.LongestLineLen(indented) <= widths[column] {
-				cellLines = slices.Collect(strings.Lines(indented))
+				wrapped = indented
 			}
 		}
+
+		// Append each line of the cell to the same line of the row.
+		cellLines := slices.Collect(strings.Lines(wrapped))
 		for i, line := range cellLines {
 			if i == len(lines) {
 				lines = append(lines, "")

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
+)
+
+func (c *cli) showJobs(jobs []api.Job) {
+	t := &table{
+		header:      []string{"JOB", "GROUP", "SCHEDULE", "LAST", "TOOK", "RESULT", "NEXT", "TARGETS", "COMMAND"},
+		wideColumns: 2,
+		optional:    []string{"TOOK", "GROUP"},
+	}
+	hasDescriptions := slices.ContainsFunc(jobs, func(j api.Job) bool { return j.Description != "" })
+	if hasDescriptions {
+		t.header = append(t.header, "DESCRIPTION")
+		t.wideColumns++
+	}
+	for i := range jobs {
+		j := &jobs[i]
+		row := c.jobListRow(j)
+		if hasDescriptions {
+			firstLine, _, _ := strings.Cut(j.Description, "\n")
+			row = append(row, cmp.Or(firstLine, "-"))
+		}
+		t.addRow(row...)
+	}
+	c.printTable(t)
+}
+
+// jobListRow returns the cells of j's row in the table of spctl jobs, except for the description.
+func (c *cli) jobListRow(j *api.Job) []any {
+	last := "-"
+	elapsed := "-"
+	result := cell{"-", plain}
+	if r := j.LastRun; r != nil {
+		last = c.relativeTime(r.Claimed)
+		elapsed = c.formatRunDuration(r)
+		result = c.runResultCell(r)
+	}
+	if hasFailuresFromOlderRuns(j) {
+		result = cell{result.text + ", still fails on " + joinFirstNames(j.FailsOn), red}
+	}
+	if j.Known != nil { // a user has marked the failure as known
+		result = cell{result.text + " (known)", yellow}
+	}
+
+	next := c.nextRunCell(j)
+	if isTriggeredByOtherJobs(j) && next.text == j.Schedule.Words {
+		next.text = "triggered" // the SCHEDULE column already names the other jobs
+	}
+	return []any{j.Name, j.Group, j.Schedule.Words, last, elapsed, result, next, targetsLine(j), j.Command}
+}
+
+// hasFailuresFromOlderRuns reports whether the job is still failing on machines where its newest run shows no failure.
+// A job is failing on a machine from a failed run until its next success there.
+func hasFailuresFromOlderRuns(j *api.Job) bool {
+	if len(j.FailsOn) == 0 || j.LastRun == nil || j.LastEnd == nil {
+		return false
+	}
+	// LastEnd is the finished run that represents the job's result. It can be older than the newest run.
+	resultIsOlder := j.LastRun.ID != j.LastEnd.ID
+	newestWasKilled := j.LastRun.State == saltpeter.RunKilled.String()
+	return resultIsOlder || newestWasKilled || len(j.FailsElsewhere) > 0
+}
+
+// warnAboutMaintenance prints the active maintenance windows that keep any of the given jobs from starting.
+func (c *cli) warnAboutMaintenance(ctx context.Context, cl *client.Client, jobs []api.Job) {
+	windows, err := cl.Maintenance(ctx)
+	if err != nil {
+		return // the warning is optional, and the jobs are already printed
+	}
+	for i := range windows.Items {
+		w := &windows.Items[i]
+		if slices.ContainsFunc(jobs, func(j api.Job) bool { return maintenanceBlocksJob(w, &j) }) {
+			c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(c.maintenanceLine(w)))
+		}
+	}
+}
+
+// maintenanceBlocksJob reports whether a maintenance window keeps the job from starting at all. It is false for a
+// window that covers only machines.
+func maintenanceBlocksJob(w *api.Window, j *api.Job) bool {
+	switch w.Scope {
+	case "all":
+		return true
+	case "group":
+		return w.Name == j.Group
+	case "job":
+		return w.Name == j.Name
+	default:
+		return false
+	}
+}

@@ -1,0 +1,68 @@
+package main
+
+import (
+	"github.com/syscollective/saltpeter/api"
+)
+
+// nextRunCell returns when a job is due next, or why it has no next scheduled time.
+func (c *cli) nextRunCell(j *api.Job) cell {
+	paused := j.Paused != nil && j.Paused.Active
+	resumesBeforeNext := paused && j.Paused.Until != 0 && j.Paused.Until <= j.Next
+	switch {
+	case isNextStartManual(j):
+		return cell{c.relativeTime(j.NextPlanned) + " (planned)", plain}
+	case resumesBeforeNext:
+		return cell{c.relativeTime(j.Next) + " (paused now)", yellow}
+	case paused:
+		return cell{"paused", yellow}
+	case isTriggeredByOtherJobs(j):
+		return cell{j.Schedule.Words, plain}
+	case j.Never:
+		return cell{"never", yellow}
+	default:
+		return cell{c.relativeTime(j.Next), plain}
+	}
+}
+
+// jobNextStartLine says when the job starts next, and whether a pause or maintenance affects it.
+func (c *cli) jobNextStartLine(j *api.Job) string {
+	line := c.nextRunCell(j).text
+	if j.Paused != nil && j.Paused.Active {
+		if line != "paused" { // the line shows a start that the pause doesn't prevent, such as a planned one
+			line += "; paused"
+		}
+		line += " " + c.maintenanceDetails(j.Paused)
+	}
+	return joinNonEmpty("; ", line, describeMachineMaintenance(j))
+}
+
+// isTriggeredByOtherJobs reports whether a job has no scheduled times, but starts after other jobs.
+func isTriggeredByOtherJobs(j *api.Job) bool {
+	return j.Never && (j.After != "" || j.AfterFailure != "" || len(j.AfterAll) > 0)
+}
+
+// isNextStartManual reports whether the job's next start comes from "spctl start --at" rather than from its schedule.
+func isNextStartManual(j *api.Job) bool {
+	return j.NextPlanned != 0 && (j.Next == 0 || j.NextPlanned < j.Next)
+}
+
+// describeMachineMaintenance says how maintenance of machines affects the job's next start, or returns "".
+func describeMachineMaintenance(j *api.Job) string {
+	start := nextStartInMaintenance(j)
+	switch {
+	case start == nil:
+		return ""
+	case start.At == 0:
+		return "a start right now " + start.MaintenanceText()
+	default:
+		return "the next start " + start.MaintenanceText()
+	}
+}
+
+// nextStartInMaintenance returns the job's next start if any of its machines are in maintenance then, or else nil.
+func nextStartInMaintenance(j *api.Job) *api.Planned {
+	if isNextStartManual(j) {
+		return nil // a planned start has its own warnings
+	}
+	return j.StartInMaintenance(j.Next)
+}

@@ -1,0 +1,121 @@
+package main
+
+import (
+	"context"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
+)
+
+// findRun looks up runOrJob as a run ID, and then as a job name, which selects the job's newest run. If the job has no
+// run yet and wait is true, it waits for the first one.
+func (c *cli) findRun(ctx context.Context, cl *client.Client, runOrJob string, wait bool) (*api.Run, error) {
+	resp, err := cl.Run(ctx, runOrJob)
+	if err == nil {
+		return &resp.Value, nil
+	}
+	if saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
+		return nil, err
+	}
+	runs, listErr := cl.Runs(ctx, url.Values{"job": {runOrJob}}, 1)
+	if listErr == nil && len(runs.Items) > 0 {
+		c.stderr("newest run of %s: %s\n", printable(runOrJob), printable(runs.Items[0].ID))
+		return &runs.Items[0], nil
+	}
+
+	_, jobErr := cl.Job(ctx, runOrJob)
+	if wait && jobErr == nil {
+		return c.waitForFirstRun(ctx, cl, runOrJob)
+	}
+	return nil, c.withRunHint(ctx, cl, runOrJob, err)
+}
+
+func (c *cli) waitForFirstRun(ctx context.Context, cl *client.Client, job string) (*api.Run, error) {
+	c.stderr("job %s has not run yet: waiting for its first run\n", printable(job))
+	var etag string // the version of the last response; the node holds each request until that changes
+	lastResponse := c.now()
+	for {
+		runs, newETag, err := cl.WaitNewest(ctx, job, etag, longPollTimeout)
+		if err == nil {
+			if len(runs.Value.Items) > 0 {
+				return &runs.Value.Items[0], nil
+			}
+			etag = newETag
+		}
+		if err := c.waitIfTransient(ctx, err, &lastResponse); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// maxRunsCheckedForFailures is how many runs are fetched to find one with a failed machine. One is not enough, because
+// the node's filter also matches unreachable machines that the job ignores.
+const maxRunsCheckedForFailures = 100
+
+// selectRunWithFailures picks the run that "spctl logs JOB --failed" shows when the job's newest run has no failed
+// machine. It returns the last run that has one, or newest if no failure is left to look into. If machines is not
+// empty, only failures on those machines count.
+func (c *cli) selectRunWithFailures(
+	ctx context.Context, cl *client.Client, newest *api.Run, machines []string,
+) (*api.Run, error) {
+	var failureStates []string
+	for _, state := range api.MachineWords() {
+		if isFailedMachine(&api.Machine{State: state}) {
+			failureStates = append(failureStates, state)
+		}
+	}
+	query := buildQuery(map[string]string{
+		"job":     newest.Job,
+		"outcome": strings.Join(failureStates, ","),
+		"machine": strings.Join(machines, ","),
+	})
+
+	// The first match may not be a failure: the query also matches unreachable machines that the job ignores.
+	runs, err := cl.Runs(ctx, query, maxRunsCheckedForFailures)
+	i := slices.IndexFunc(runs.Items, func(r api.Run) bool { return countFailedMachines(&r) > 0 })
+	if i < 0 {
+		return newest, err
+	}
+	failed := &runs.Items[i]
+
+	// A later success on all of the job's machines resolves the failure, unless a retry is still pending.
+	succeededEverywhere := newest.State == saltpeter.RunOK.String() && len(newest.Subset) == 0
+	if succeededEverywhere && !failed.AwaitsRetry() {
+		c.stderrUnlessQuiet("the last failure was %s; see: %s\n",
+			c.relativeTime(failed.Claimed), commandHint("logs", failed.ID, "--failed"))
+		return newest, nil
+	}
+	c.stderr("no machine failed in it; showing %s\n", printable(c.runSummaryLine(failed)))
+	return failed, nil
+}
+
+// fetchMachines returns the named machines of a run, or all its machines if names is empty.
+func (c *cli) fetchMachines(ctx context.Context, cl *client.Client, run string, names []string) ([]api.Machine, error) {
+	if len(names) == 0 {
+		all, err := cl.Machines(ctx, run, nil, allListItems)
+		return all.Items, err
+	}
+	var machines []api.Machine
+	for _, name := range names {
+		m, err := cl.Machine(ctx, run, name)
+		if err != nil {
+			return nil, withMachineHint(ctx, cl, run, names, err)
+		}
+		machines = append(machines, m.Value)
+	}
+	return machines, nil
+}
+
+// isFailedMachine reports whether m has a final state other than ok and was not skipped.
+func isFailedMachine(m *api.Machine) bool {
+	s, ok := saltpeter.ParseTargetState(m.State)
+	return ok && s.Final() && s != saltpeter.OK && !s.IsSkipped()
+}
+
+func countFailedMachines(r *api.Run) int {
+	return r.Counts["counted"] - r.Counts[saltpeter.OK.String()]
+}

@@ -1,0 +1,172 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+// maintenanceOnFlags holds the flags of spctl maintenance on, other than the scope.
+type maintenanceOnFlags struct {
+	from, until, duration, reason string
+	forever, yes                  bool
+}
+
+func (c *cli) maintenanceOnCommand() *cobra.Command {
+	var scopes maintenanceScopeFlags
+	var f maintenanceOnFlags
+	cmd := &cobra.Command{
+		Use:   "on (--all|--group G|--job J|-m MACHINE) (--for 2h|--until 06:00|--forever) [--from 22:00]",
+		Short: "Start or schedule maintenance; runs in progress continue",
+		Long: "Start or schedule maintenance. Nothing that it covers starts; runs in progress continue.\n\n" +
+			"Names can be lists (web-1,web-2) and patterns (web-*, db[1-3]). " +
+			"A pattern also covers names that appear later.\n" +
+			"Times are in your time zone: 22:00, tomorrow 06:00, sat 22:00, 2026-12-24 22:00, 22:00 Europe/Zurich. " +
+			"--from 22:00 --until 06:00 means the coming night, or the current one if it has begun.",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return usageErrorf("%q: is it a machine, a job or a group?", args[0]).
+					WithHint("write -m %[1]s, --job %[1]s or --group %[1]s", shellQuote(args[0]))
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			scopeKind, name, err := scopes.parse(cmd)
+			if err != nil {
+				return err
+			}
+			plan, err := c.parseMaintenancePlan(f)
+			if err != nil {
+				return err
+			}
+			return c.beginMaintenance(cmd, scopeKind, name, plan, f.yes)
+		},
+	}
+	scopes.register(c, cmd)
+	cmd.Flags().StringVar(&f.duration, "for", "", "for how long, such as 90s, 5m, 2h, 7d")
+	cmd.Flags().StringVar(&f.from, "from", "", "when it begins (now)")
+	cmd.Flags().StringVar(&f.until, "until", "", "when it ends")
+	cmd.Flags().BoolVar(&f.forever, "forever", false, "with no end time")
+	cmd.Flags().StringVar(&f.reason, "reason", "", "why")
+	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask")
+	return cmd
+}
+
+// parseMaintenancePlan returns the start, end and reason of a maintenance window from its flags.
+func (c *cli) parseMaintenancePlan(f maintenanceOnFlags) (client.Plan, error) {
+	plan := client.Plan{Reason: f.reason}
+	duration, err := parseDurationFlag("--for", f.duration)
+	if err != nil {
+		return plan, err
+	}
+	given := 0
+	for _, set := range []bool{duration > 0, f.until != "", f.forever} {
+		if set {
+			given++
+		}
+	}
+	if given != 1 {
+		return plan, usageErrorf("the maintenance needs exactly one duration or end").
+			WithHint("give --for 2h or --forever, or --until 06:00")
+	}
+	var from, until units.TimeSpec
+	zone := c.zone.location
+	if f.from != "" {
+		if from, err = c.parseTimeFlag("--from", f.from, zone); err != nil {
+			return plan, err
+		}
+		zone = cmp.Or(from.Zone(), zone) // a zone given in --from also applies to --until
+		plan.From = from.NextAfter(c.now())
+	}
+	if f.until != "" {
+		if until, err = c.parseTimeFlag("--until", f.until, zone); err != nil {
+			return plan, err
+		}
+		plan.Until = until.NextAfter(c.now())
+	}
+	if f.from != "" && f.until != "" {
+		plan.From, plan.Until = units.ResolveRange(from, until, c.now())
+	}
+	plan.For = duration
+	if !plan.From.After(c.now()) {
+		plan.From = time.Time{}
+	}
+	return plan, nil
+}
+
+func (c *cli) beginMaintenance(cmd *cobra.Command, scope, name string, plan client.Plan, yes bool) error {
+	if scope == "all" && !yes {
+		if err := c.confirm(cmd.Context(), "Keep all jobs from starting?"); err != nil {
+			return err
+		}
+	}
+	return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
+		resp, err := cl.BeginMaintenance(ctx, scope, name, plan)
+		if scope == "job" {
+			err = withJobHint(ctx, cl, name, err)
+		}
+		return printResponse(c, resp, err, func(m *api.Maintenance) { c.showMaintenanceBegun(scope, name, m) })
+	})
+}
+
+func (c *cli) showMaintenanceBegun(scope, name string, m *api.Maintenance) {
+	state, reason := "ON", ""
+	if m.Planned {
+		state = "PLANNED"
+	}
+	if m.Reason != "" {
+		reason = fmt.Sprintf(" — %q", m.Reason)
+	}
+	c.stdoutUnlessQuiet("Maintenance %s for %s %s%s\n",
+		state, describeScope(scope, name), c.maintenancePeriodText(&m.Window), printable(reason))
+	c.printMaintenanceImpact(scope, m)
+}
+
+// printMaintenanceImpact prints which scheduled starts will be skipped because of a maintenance window, and which runs
+// continue. It also prints the node's warnings about names that may be mistyped.
+func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
+	const maxExamples = 3
+	covers := &m.Covers
+
+	// The node creates one window per name, and warns about each name that matches nothing.
+	someNameMatches := len(m.Warnings) < len(m.Windows)
+	if scope == "machine" && someNameMatches {
+		c.stderrUnlessQuiet("covered now: %s\n", units.FormatCount(covers.Machines, "known machine"))
+	}
+	if len(covers.Next) > 0 {
+		effect := "will be skipped"
+		if scope == "machine" {
+			effect = "will skip these machines"
+		}
+		next := make([]string, min(len(covers.Next), maxExamples))
+		for i := range next {
+			next[i] = covers.Next[i].Job + " " + c.formatShortTime(covers.Next[i].At)
+		}
+		c.stderrUnlessQuiet("starts of %s %s, first: %s\n",
+			units.FormatCount(covers.Jobs, "job"), effect, printable(strings.Join(next, ", ")))
+	}
+
+	named := min(len(covers.RunIDs), maxExamples)
+	ids := printable(strings.Join(covers.RunIDs[:named], ", "))
+	switch {
+	case covers.Runs == 1:
+		c.stderrUnlessQuiet("1 run in progress continues: %s\n", ids)
+	case covers.Runs > 1:
+		c.stderrUnlessQuiet("%d runs in progress continue: %s\n", covers.Runs, ids)
+	}
+	if covers.Waiting > 0 {
+		c.stderrUnlessQuiet("%s will be dropped, unless the maintenance ends first\n",
+			units.FormatCount(covers.Waiting, "waiting run"))
+	}
+	for _, w := range m.Warnings {
+		c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(w))
+	}
+}
