@@ -45,13 +45,17 @@ func (c *cli) showActions(actions []api.Action) {
 	for i := range actions {
 		a := &actions[i]
 		text := joinNonEmpty(" ", a.Verb, a.Subject, a.CommandScope)
+
+		// One request can affect several subjects, such as jobs. Only one of them is named.
 		if a.More > 0 {
 			text += fmt.Sprintf(" and %d more", a.More)
 		}
+
 		var until string
 		if a.Until != 0 {
 			until = "until " + c.formatMinute(a.Until)
 		}
+
 		t.addRow(c.formatMinute(a.Time), a.Person, text, joinNonEmpty(" · ", until, a.Note, a.Run))
 	}
 	c.printTable(t)

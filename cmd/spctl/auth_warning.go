@@ -40,8 +40,8 @@ func createAuthWarningMarker(path string) {
 	}
 }
 
-// authWarningMarkerPath returns the path of the file whose existence records that the user was warned about disabled
-// authentication. It returns "" if the user has no cache directory.
+// authWarningMarkerPath returns the path of an empty file that records that the user has seen the authentication
+// warning. Each list of node addresses has its own file. The path is "" if the user has no cache directory.
 func (c *cli) authWarningMarkerPath() string {
 	dir := c.getenv("XDG_CACHE_HOME")
 	if dir == "" && c.getenv("HOME") != "" {

@@ -18,15 +18,21 @@ import (
 // stdioPath is the file name that means standard input or standard output.
 const stdioPath = "-"
 
-type snapshotSaveFlags struct{ withOutput, stale, force bool }
+// snapshotSaveFlags holds the flags of spctl snapshot save.
+type snapshotSaveFlags struct {
+	withOutput bool // include the output of all runs
+	stale      bool // save the node's local state, which works without a leader
+	force      bool // overwrite an existing file or disk
+}
 
 // saveBackup downloads a backup to path and prints a summary. A regular file is replaced atomically. Standard output,
 // devices and pipes receive the data as it arrives.
 func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, flags snapshotSaveFlags) error {
 	info, err := os.Stat(path)
 	exists := err == nil
+
 	var checked verifiedBackup
-	prefix := "wrote " + path
+	summaryPrefix := "wrote " + path
 	switch {
 	case path == stdioPath || (exists && c.isStdout(info)):
 		if c.stdoutTTY {
@@ -36,7 +42,7 @@ func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, fl
 		// Only the backup may go to standard output, so send the summary to standard error.
 		out := c.out
 		c.out = c.errOut
-		prefix = "wrote to standard output:"
+		summaryPrefix = "wrote to standard output:"
 		checked, err = runInterruptibly(ctx, func() (verifiedBackup, error) {
 			return streamBackup(ctx, cl, out, flags)
 		})
@@ -58,14 +64,15 @@ func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, fl
 	if err != nil {
 		return err
 	}
+
 	if c.wantsJSONOrYAML() {
 		return c.printValue(backupInfo{path, checked.about, checked.totals})
 	}
-	c.showBackup(prefix, checked)
+	c.showBackup(summaryPrefix, checked)
 	return nil
 }
 
-// isStdout reports whether info describes this process's standard output, as it does for /dev/stdout.
+// isStdout reports whether the file described by info is this process's standard output. An example is /dev/stdout.
 func (c *cli) isStdout(info fs.FileInfo) bool {
 	f, ok := c.out.(*os.File)
 	if !ok {
@@ -85,8 +92,7 @@ func isBlockDevice(info fs.FileInfo) bool {
 	return info.Mode()&(fs.ModeDevice|fs.ModeCharDevice) == fs.ModeDevice
 }
 
-// saveBackupToFile downloads a backup to a temporary file, verifies it, and then moves it into place. Afterwards path
-// holds either a complete backup or its previous content.
+// saveBackupToFile downloads a backup to the file at path. If anything fails, the file keeps its previous content.
 func saveBackupToFile(
 	ctx context.Context, cl *client.Client, path string, flags snapshotSaveFlags,
 ) (checked verifiedBackup, err error) {
@@ -94,6 +100,8 @@ func saveBackupToFile(
 	if err != nil {
 		return checked, fileError("write", path, err)
 	}
+
+	// Download to a temporary file.
 	f, err := fileutil.NewAtomicFile(target)
 	if err != nil {
 		return checked, fileError("write", path, err)
@@ -102,6 +110,8 @@ func saveBackupToFile(
 	if err := cl.SaveSnapshot(ctx, f, flags.withOutput, flags.stale); err != nil {
 		return checked, backupWriteError(path, err)
 	}
+
+	// Verify the temporary file, and only then move it into place.
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return checked, fileError("read", path, err)
 	}
@@ -159,6 +169,7 @@ func saveBackupToDevice(
 func streamBackup(
 	ctx context.Context, cl *client.Client, dst io.Writer, flags snapshotSaveFlags,
 ) (checked verifiedBackup, err error) {
+	// A goroutine verifies a copy of the data, which it receives through a pipe.
 	r, w := io.Pipe()
 	verified := make(chan error, 1)
 	go func() {
@@ -167,6 +178,7 @@ func streamBackup(
 		_, _ = io.Copy(io.Discard, r) // drain the pipe, so that the writer never blocks
 		verified <- err
 	}()
+
 	err = cl.SaveSnapshot(ctx, io.MultiWriter(dst, w), flags.withOutput, flags.stale)
 	_ = w.Close() // closing a pipe never fails
 	verifyErr := <-verified
@@ -181,8 +193,8 @@ func interruptedBackupError(err error) error {
 		WithHint("try again; the node's log has details")
 }
 
-// backupWriteError rewords a file system error so that it mentions the path that the user gave. Other errors, such as
-// those from the node, are returned unchanged.
+// backupWriteError returns the error to show when a backup could not be saved to path. It adds path to file system
+// errors, and returns other errors unchanged.
 func backupWriteError(path string, err error) error {
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return fileError("write", path, err)

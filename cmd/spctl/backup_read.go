@@ -14,7 +14,7 @@ import (
 type verifiedBackup struct {
 	about  backup.Metadata
 	totals backup.Totals
-	bytes  uint64
+	bytes  uint64 // size of the backup
 }
 
 // readBackup reads and verifies the backup at path.
@@ -30,7 +30,8 @@ func (c *cli) readBackup(ctx context.Context, path string) (verifiedBackup, erro
 	})
 }
 
-// verifyBackup reads a backup to the end, which verifies it, and returns its description.
+// verifyBackup reads a whole backup from src and describes it. It returns an error if the backup is damaged or
+// incomplete.
 func verifyBackup(src io.Reader) (checked verifiedBackup, err error) {
 	reader := &countingReader{src: src}
 	checked.about, checked.totals, err = backup.Read(reader, nil)
@@ -38,6 +39,7 @@ func verifyBackup(src io.Reader) (checked verifiedBackup, err error) {
 	return checked, err
 }
 
+// countingReader counts the bytes that are read from src.
 type countingReader struct {
 	src   io.Reader
 	bytes uint64
@@ -49,6 +51,7 @@ func (c *countingReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// openBackup opens the file at path, or standard input if path is "-".
 func (c *cli) openBackup(path string) (io.ReadCloser, error) {
 	if path == stdioPath {
 		if c.stdinTTY {
@@ -64,8 +67,7 @@ func (c *cli) openBackup(path string) (io.ReadCloser, error) {
 	return f, nil
 }
 
-// openSeekableBackup opens the backup at path so that it can be read more than once. Anything but a regular file, such
-// as a pipe, is first copied to an unlinked temporary file.
+// openSeekableBackup opens the backup at path as a file that can be read more than once, even if path is a pipe.
 func (c *cli) openSeekableBackup(ctx context.Context, path string) (*os.File, error) {
 	return runInterruptibly(ctx, func() (*os.File, error) {
 		src, err := c.openBackup(path)
@@ -77,6 +79,8 @@ func (c *cli) openSeekableBackup(ctx context.Context, path string) (*os.File, er
 				return f, nil
 			}
 		}
+
+		// Anything but a regular file may be readable only once, so make a copy.
 		defer src.Close()
 		return copyBackupToTempFile(src, path)
 	})
@@ -113,6 +117,7 @@ func runInterruptibly[T any](ctx context.Context, f func() (T, error)) (T, error
 		v, err := f()
 		done <- result{v, err}
 	}()
+
 	select {
 	case r := <-done:
 		return r.value, r.err

@@ -11,8 +11,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// catchUpPolicyLine describes a job's catch_up setting, which lets machines that were unreachable at the scheduled time
-// run the job late. It returns "" if the job has no such setting.
+// Catching up lets a machine run a job late. If a machine is unreachable at the job's scheduled time, the scheduled run
+// "awaits" it for the period given by the job's catch_up setting. If the machine comes back within that period, it gets
+// a run of its own, called a catch-up run. This file formats the lines that spctl prints about this.
+
+// catchUpPolicyLine describes a job's catch_up setting, or returns "" if the job has none. With that setting, a machine
+// that was unreachable at the scheduled time runs the job when it comes back.
 func catchUpPolicyLine(j *api.Job) string {
 	if j.CatchUp == 0 {
 		return ""
@@ -30,8 +34,8 @@ func (c *cli) awaitedMachinesLine(status *api.CatchUpStatus) string {
 		joinFirstNames(status.Awaited)
 }
 
-// catchUpRunsLine lists the catch-up runs of a scheduled run: the later runs on machines that had missed it. It returns
-// "" if there are none.
+// catchUpRunsLine lists the runs that were started late, for machines that had missed a scheduled run. It returns "" if
+// there are none.
 func catchUpRunsLine(status *api.CatchUpStatus) string {
 	if status == nil {
 		return ""
@@ -39,8 +43,8 @@ func catchUpRunsLine(status *api.CatchUpStatus) string {
 	return joinFirstNames(status.Runs)
 }
 
-// catchUpParentLine names the scheduled run that the catch-up run r makes up for. It returns "" if r is not a catch-up
-// run.
+// catchUpParentLine names the scheduled run that r's machines missed, if r was started to make up for it. For all other
+// runs, it returns "".
 func catchUpParentLine(r *api.Run) string {
 	if r.Cause != saltpeter.CauseCatchUp {
 		return ""
@@ -48,8 +52,8 @@ func catchUpParentLine(r *api.Run) string {
 	return "catches up on " + r.Parent
 }
 
-// catchUpEndReasonLine says why a run's catch-up period has ended. During that period, machines that missed the run can
-// still run the job late. It returns "" if the period is still open, or if the run never had one.
+// catchUpEndReasonLine says why a scheduled run has stopped waiting for the machines that missed it. It returns "" if
+// the run is still waiting or never waited.
 func catchUpEndReasonLine(status *api.CatchUpStatus) string {
 	if status == nil || status.EndText == "" {
 		return ""
@@ -57,13 +61,14 @@ func catchUpEndReasonLine(status *api.CatchUpStatus) string {
 	return "catching up has ended: " + status.EndText
 }
 
-// describePendingStarts returns the lines that "spctl why" prints about a job's pending starts. These are catch-up runs
-// on machines that missed a scheduled run, and manual starts that are planned for later.
+// describePendingStarts returns the lines that "spctl why" prints about a job's pending starts. A start is pending if
+// it waits for an unreachable machine to come back, or if a user has planned it for later.
 func (c *cli) describePendingStarts(j *api.Job) (lines []string) {
 	if status := j.CatchUpStatus; status.IsWaiting() {
 		lines = append(lines, "it waits to catch up on "+c.awaitedMachinesLine(status),
 			"to stop waiting: "+commandHint("kill", status.Run))
 	}
+
 	if len(j.PlannedStarts) == 0 {
 		return lines
 	}
@@ -76,12 +81,11 @@ func (c *cli) describePendingStarts(j *api.Job) (lines []string) {
 // maxRunsCheckedForRetry is how many of a job's newest failed runs are checked for a pending retry.
 const maxRunsCheckedForRetry = 20
 
-// findRunAwaitingRetry returns the job's newest failed run that is waiting to be retried, or nil if there is none.
-// except lists the IDs of runs to ignore.
-//
-// It has to search the recent failed runs. The job's status doesn't show the failure yet, and the job's newest run may
-// be a later catch-up run.
+// findRunAwaitingRetry returns the job's newest failed run that is waiting to be retried, or nil if there is none. It
+// ignores the runs whose IDs are in except.
 func findRunAwaitingRetry(ctx context.Context, cl *client.Client, job string, except ...string) (*api.Run, error) {
+	// Search the recent failed runs. The job's status doesn't show the failure yet, and the job's newest run may be a
+	// later catch-up run.
 	states := saltpeter.RunFailed.String() + "," + saltpeter.RunLaunchFailed.String()
 	runs, err := cl.Runs(ctx, url.Values{"job": {job}, "state": {states}}, maxRunsCheckedForRetry)
 	if err != nil {

@@ -24,7 +24,8 @@ const defaultTimeout = 30 * time.Second
 // allListItems is the limit that makes the API client fetch a whole list.
 const allListItems = 0
 
-// processEnv holds everything that spctl uses from its process, so that tests can replace it.
+// processEnv holds spctl's connections to the outside: the standard streams, the environment variables and the clock.
+// Tests replace them.
 type processEnv struct {
 	in          io.Reader
 	out, errOut io.Writer
@@ -66,6 +67,7 @@ func run(ctx context.Context, env processEnv, args []string) int {
 	root := c.rootCommand()
 	// Pass a non-nil slice, because cobra uses os.Args for nil.
 	root.SetArgs(append([]string{}, args...))
+
 	// Buffer cobra's output, because cobra ignores write errors.
 	var help strings.Builder
 	root.SetOut(&help)
@@ -142,6 +144,7 @@ func (c *cli) rootCommand() *cobra.Command {
 		c.shadowCommand(),
 		c.versionCommand(),
 	)
+
 	root.SetHelpCommand(c.helpCommand(root))
 	root.SetHelpFunc(c.printCommandHelp)
 	addExamples(root)
@@ -181,11 +184,13 @@ func (c *cli) checkGlobalFlags(cmd *cobra.Command, _ []string) error {
 	if err := c.resolveZone(); err != nil {
 		return err
 	}
+
 	if c.color != "auto" && c.color != "always" && c.color != "never" {
 		invalid := c.color
-		c.color = "auto"
+		c.color = "auto" // for printing the error
 		return usageErrorf("--color %q is unknown", invalid).WithHint("use auto, always or never")
 	}
+
 	if c.timeoutFlag == "" {
 		return nil
 	}
@@ -217,6 +222,7 @@ func (c *cli) apiClient() (*client.Client, error) {
 	if c.client != nil {
 		return c.client, nil
 	}
+
 	addrs, err := client.ParseAddrs(c.nodeAddrs())
 	if err != nil {
 		return nil, err
@@ -229,6 +235,7 @@ func (c *cli) apiClient() (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c.client, err = client.New(client.Config{
 		Addrs:     addrs,
 		CAs:       cas,
@@ -257,8 +264,8 @@ func (c *cli) stderr(format string, args ...any) {
 	fmt.Fprintf(c.errOut, format, args...) //nolint:errcheck // there is nowhere to report this error
 }
 
-// stdout writes to standard output. After a failed write it writes nothing more, and the command ends with that error.
-// Code that must not continue after a failed write checks c.outErr.
+// stdout formats text and writes it to standard output. After a failed write it does nothing, and spctl reports the
+// error when the command ends. Code that must stop at a failed write checks c.outErr.
 func (c *cli) stdout(format string, args ...any) {
 	if c.outErr != nil {
 		return
@@ -282,8 +289,8 @@ func (c *cli) printRaw(raw json.RawMessage) error {
 	return c.outErr
 }
 
-// printRawList prints a list as JSON or YAML, in the format of an API response. Items that were fetched in several
-// pages are combined into one page.
+// printRawList prints a list from the API as JSON or YAML. The output looks like a single API response, even if the
+// list was fetched in several pages.
 func printRawList[T any](c *cli, l client.List[T]) error {
 	return c.printValue(api.Page[json.RawMessage]{Items: l.Raw, NextCursor: l.Next, Index: l.Index, Notes: l.Notes})
 }

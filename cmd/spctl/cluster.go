@@ -124,12 +124,12 @@ func (c *cli) listClusterMembers(ctx context.Context, cl *client.Client, _ []str
 	return nil
 }
 
-// createCluster creates a cluster and waits until the contacted node is its leader. That takes a moment, because the
-// node reinitializes itself first.
+// createCluster creates a cluster on the node at the client's first address, and waits until that node is the leader.
+// With forceInit, it does so even if the node's peers don't answer or already belong to a cluster.
 func (c *cli) createCluster(ctx context.Context, cl *client.Client, forceInit bool) error {
 	initCluster := cl.InitCluster
 	if forceInit {
-		initCluster = cl.InitClusterBeside
+		initCluster = cl.InitClusterBeside // creates the cluster beside any that the peers belong to
 	}
 	resp, err := initCluster(ctx)
 	if err != nil {
@@ -149,6 +149,7 @@ func (c *cli) createCluster(ctx context.Context, cl *client.Client, forceInit bo
 				created.ID, created.Node).WithHint("see: spctl cluster status, and the node's log")
 		}
 	}
+
 	return printResponse(c, resp, nil, func(*api.ClusterBegun) {
 		c.stdout("cluster %s created on %s\nto add a node, give it the same key file and start it with: --join %s\n",
 			created.ID, printable(created.Node), created.Address)
@@ -164,19 +165,20 @@ func isNewClusterReady(current *api.Cluster, created *api.ClusterBegun) bool {
 	return slices.ContainsFunc(current.Members, func(m api.ClusterMember) bool { return m.Address == created.Address })
 }
 
-// confirmNodeMoved tells a node that it has moved to a new address and is not a copy of another node. Only an operator
-// can tell the two cases apart.
+// confirmNodeMoved runs spctl cluster moved. A node whose address has changed can't tell whether it was moved or is a
+// copy of a node that is still running. This command tells it that it was moved.
 func (c *cli) confirmNodeMoved(ctx context.Context, cl *client.Client, _ []string) error {
 	resp, err := cl.ConfirmMove(ctx)
 	return printResponse(c, resp, err, func(m *api.Member) { c.stdout("%s is at %s\n", printable(m.Name), m.Address) })
 }
 
 func (c *cli) transferLeader(ctx context.Context, cl *client.Client, args []string) error {
-	// Text output compares with the state before the transfer. If this request fails, the impact is not reported.
+	// To report the transfer's impact, text output needs the status from before. If this request fails, it is omitted.
 	var before client.Answer[api.Cluster]
 	if !c.wantsJSONOrYAML() {
 		before, _ = cl.Cluster(ctx)
 	}
+
 	resp, err := cl.TransferLeader(ctx, firstArgOr(args, ""))
 	return printResponse(c, resp, err, func(t *api.Transferred) {
 		if t.From == t.To {
@@ -189,7 +191,8 @@ func (c *cli) transferLeader(ctx context.Context, cl *client.Client, args []stri
 	})
 }
 
-// transferImpactTimeout limits how long describeTransferImpact waits for the new leader.
+// transferImpactTimeout limits how long spctl waits for a new leader to resume scheduling, in order to report the
+// impact of a leadership transfer.
 const transferImpactTimeout = 3 * time.Second
 
 // describeTransferImpact describes the effect of a leadership transfer, as in "; 0 starts missed, 12 wrapper

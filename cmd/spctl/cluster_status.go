@@ -50,6 +50,7 @@ func (c *cli) showSaltMasterCount(ctx context.Context, cl *client.Client) {
 	if err != nil || status.Value.Launcher.Kind != saltpeter.LauncherSalt {
 		return
 	}
+
 	masters := status.Value.Launcher.Masters
 	working := 0
 	for i := range masters {
@@ -57,6 +58,7 @@ func (c *cli) showSaltMasterCount(ctx context.Context, cl *client.Client) {
 			working++
 		}
 	}
+
 	color := plain
 	if working == 0 || working < len(masters) {
 		color = yellow
@@ -164,10 +166,11 @@ func (c *cli) scheduleSummaryLine(s *api.Schedules) string {
 // clusterWarnings returns the problems of the cluster and its members that need an operator's attention.
 func clusterWarnings(cluster *api.Cluster) []string {
 	var warnings []string
-	if cluster.Forming != "" {
+	if cluster.Forming != "" { // the reason why the responding node is not a working member yet
 		warnings = append(warnings, cluster.Forming)
 	}
 	warnings = append(warnings, cluster.Faults...)
+
 	leader := findLeader(cluster)
 	for i := range cluster.Members {
 		m := &cluster.Members[i]
@@ -213,8 +216,8 @@ func describeMemberProblems(cluster *api.Cluster, m, leader *api.ClusterMember) 
 	return problems
 }
 
-// gossipStatusSuffix returns what the gossip protocol knows about an unreachable member, to be appended to a warning.
-// It returns "" if nothing is known.
+// gossipStatusSuffix returns text to append to the warning that a member does not answer, such as " (gossip: gone)".
+// The text says what other nodes have seen of the member through the gossip protocol. It is "" if they know nothing.
 func gossipStatusSuffix(m *api.ClusterMember) string {
 	switch {
 	case m.Seen == "":
@@ -239,11 +242,13 @@ func versionDiffers(m, leader *api.ClusterMember) bool {
 	return leader != nil && m.Version != "" && m.Version != leader.Version
 }
 
+// isClockSkewed reports whether a member's clock is far enough off to warn about. api.ClockShown is that limit.
 func isClockSkewed(m *api.ClusterMember) bool {
 	return m.ClockMillis != nil && clockOffset(m).Abs() > api.ClockShown
 }
 
-// clockOffset returns how far a member's clock is ahead. m.ClockMillis must not be nil.
+// clockOffset returns how far a member's clock is ahead, or a negative duration if it is behind. m.ClockMillis must not
+// be nil.
 func clockOffset(m *api.ClusterMember) time.Duration {
 	return time.Duration(*m.ClockMillis) * time.Millisecond
 }
@@ -256,8 +261,8 @@ func formatClockOffset(ms *int64) string {
 	return formatOptional(ms, "%+dms")
 }
 
-// formatMillis formats milliseconds in a readable unit, such as "1m" for 69014. For durations under a minute, sep is
-// put between the number and the unit.
+// formatMillis formats a number of milliseconds in a readable unit, such as "250ms", "1.5s" or "1m". In the first two
+// forms, sep goes between the number and the unit.
 func formatMillis(ms int64, sep string) string {
 	d := time.Duration(ms) * time.Millisecond
 	switch {

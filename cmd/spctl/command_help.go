@@ -16,7 +16,7 @@ type commandGroup struct {
 	commands []*cobra.Command
 }
 
-// rootGroups lists the sections of spctl --help, with the names of their commands.
+// rootGroups lists the sections of spctl --help. Each has a title and the names of its commands, separated by spaces.
 var rootGroups = []struct{ title, names string }{
 	{"Find out what happened", "report why runs logs search messages machines states activity events"},
 	{"Run and control jobs", "jobs tonight start exec kill maintenance resources"},
@@ -27,49 +27,51 @@ var rootGroups = []struct{ title, names string }{
 // groupSubcommands returns the visible subcommands of cmd, grouped for its help text. The root command has several
 // groups, and any other command has just one.
 func groupSubcommands(cmd *cobra.Command) (groups []commandGroup) {
-	rest := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(sub *cobra.Command) bool { return sub.Hidden })
+	ungrouped := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(sub *cobra.Command) bool { return sub.Hidden })
 	if cmd.HasParent() {
-		return []commandGroup{{"Commands", rest}}
+		return []commandGroup{{"Commands", ungrouped}}
 	}
+
 	for _, rootGroup := range rootGroups {
 		group := commandGroup{title: rootGroup.title}
 		for name := range strings.FieldsSeq(rootGroup.names) {
-			i := slices.IndexFunc(rest, func(sub *cobra.Command) bool { return sub.Name() == name })
-			group.commands = append(group.commands, rest[i])
-			rest = slices.Delete(rest, i, i+1)
+			i := slices.IndexFunc(ungrouped, func(sub *cobra.Command) bool { return sub.Name() == name })
+			group.commands = append(group.commands, ungrouped[i])
+			ungrouped = slices.Delete(ungrouped, i, i+1)
 		}
 		groups = append(groups, group)
 	}
-	return append(groups, commandGroup{"Other commands", rest})
+	return append(groups, commandGroup{"Other commands", ungrouped})
 }
 
 // printCommandHelp prints the help of a command, wrapped for the terminal.
 func (c *cli) printCommandHelp(cmd *cobra.Command, _ []string) {
 	width := c.textWidth()
-	addSection := func(title, body string) {
+	printSection := func(title, body string) {
 		if body != "" {
 			c.stdout("\n%s\n%s", c.colorize(bold, title+":"), body)
 		}
 	}
+
 	c.stdout("%s", wrapDescription(cmp.Or(cmd.Long, cmd.Short), width))
-	addSection("Usage", formatUsage(cmd, width))
+	printSection("Usage", formatUsage(cmd, width))
 	for _, group := range groupSubcommands(cmd) {
-		addSection(group.title, formatCommandList(group.commands, cmd.Commands(), width))
+		printSection(group.title, formatCommandList(group.commands, cmd.Commands(), width))
 	}
 	if cmd.Example != "" {
-		addSection("Examples", cmd.Example+"\n")
+		printSection("Examples", cmd.Example+"\n")
 	}
-	addSection("Flags", formatFlags(cmd.LocalFlags(), width))
-	addSection("Global flags", formatFlags(cmd.InheritedFlags(), width))
+	printSection("Flags", formatFlags(cmd.LocalFlags(), width))
+	printSection("Global flags", formatFlags(cmd.InheritedFlags(), width))
 	if !cmd.HasParent() {
-		addSection("Manual (spctl help TOPIC)", wrapText(strings.Join(helpTopics(), ", "), "  ", "  ", width))
+		printSection("Manual (spctl help TOPIC)", wrapText(strings.Join(helpTopics(), ", "), "  ", "  ", width))
 	}
 	if cmd.HasAvailableSubCommands() {
 		c.stdout("\nFor a command's flags and examples: %s COMMAND --help\n", cmd.CommandPath())
 	}
 }
 
-// wrapDescription wraps each line of a command's description. Indented lines are commands or tables, and stay whole.
+// wrapDescription wraps a command's description to width. It doesn't wrap indented lines, which are examples or tables.
 func wrapDescription(description string, width int) string {
 	var b strings.Builder
 	for line := range strings.SplitSeq(strings.TrimSpace(description), "\n") {
@@ -92,8 +94,8 @@ func formatUsage(cmd *cobra.Command, width int) (usage string) {
 	return usage
 }
 
-// formatCommandList formats a help text's list of commands and their summaries. The name column is as wide as the
-// longest name in siblings, so that several lists line up.
+// formatCommandList formats commands for a help text, each with its name and summary. siblings holds the commands of
+// all sections of that help text, so that the summaries line up across sections.
 func formatCommandList(commands, siblings []*cobra.Command, width int) string {
 	nameWidth := 0
 	for _, sibling := range siblings {
@@ -107,12 +109,12 @@ func formatCommandList(commands, siblings []*cobra.Command, width int) string {
 	return b.String()
 }
 
-// formatFlags lists flags with their descriptions, wrapped to width. It does the wrapping itself, because pflag exceeds
-// the width after a long word.
+// formatFlags lists flags with their descriptions, wrapped to width.
 func formatFlags(flags *pflag.FlagSet, width int) string {
+	// pflag can wrap too, but exceeds the width after a long word. So take its unwrapped lines and wrap them here.
 	var b strings.Builder
 	for line := range strings.Lines(flags.FlagUsages()) {
-		// The description follows the first gap of several spaces after the flag's name.
+		// A line looks like "  -o, --output string   table, wide, json". The description follows the wide gap.
 		_, afterName, _ := strings.Cut(line, "--")
 		_, description, _ := strings.Cut(afterName, "  ")
 		description = strings.TrimLeft(description, " ")

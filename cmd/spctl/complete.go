@@ -30,7 +30,8 @@ func (c *cli) completeFirstArg(cmd *cobra.Command, complete completer) *cobra.Co
 	return cmd
 }
 
-// completeFlag sets up shell completion for a flag. In a comma-separated list, it completes the last element.
+// completeFlag sets up shell completion for a flag's value. If the user is typing a comma-separated list, only the last
+// element is completed.
 func (c *cli) completeFlag(cmd *cobra.Command, flag string, complete completer) {
 	err := cmd.RegisterFlagCompletionFunc(flag,
 		func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
@@ -46,8 +47,8 @@ func (c *cli) completeFlag(cmd *cobra.Command, flag string, complete completer) 
 	}
 }
 
-// runCompleter returns the shell completion candidates of a completer. It returns nil if no node responds, because
-// completion can't show errors.
+// runCompleter calls complete with an API client and a short timeout, and returns its candidates. It reports no errors,
+// because shell completion can't show them.
 func (c *cli) runCompleter(ctx context.Context, complete completer) []string {
 	// Messages would garble the command line that the user is typing.
 	c.authWarned = true
@@ -89,7 +90,7 @@ func (c *cli) unfinishedRunIDs(ctx context.Context, cl *client.Client) []string 
 	return fetchRunIDs(ctx, cl, url.Values{"state": {"unfinished"}})
 }
 
-// jobNamesAndRunIDs is the completer for an argument that is either a run ID or a job name.
+// jobNamesAndRunIDs returns the shell completion candidates for an argument that is either a job name or a run ID.
 func (c *cli) jobNamesAndRunIDs(ctx context.Context, cl *client.Client) []string {
 	return append(c.jobNames(ctx, cl), fetchRunIDs(ctx, cl, nil)...)
 }

@@ -61,10 +61,8 @@ func (c *cli) configCheckCommand() *cobra.Command {
 	return cmd
 }
 
-// checkCertificate adds any problem with the API's TLS certificate to result. It does nothing if the certificate file
-// is not on this host.
-//
-// A node accepts the rest of the configuration even if the certificate is bad.
+// checkCertificate checks the TLS certificate that the configuration names for the API, and adds any problem to result.
+// It does nothing if the certificate file is not on this host.
 func (c *cli) checkCertificate(result *config.Result) {
 	files := api.TLSFiles{Cert: result.Settings.APITLSCert, Key: result.Settings.APITLSKey}
 	if files.Cert == "" {
@@ -83,14 +81,15 @@ func (c *cli) checkCertificate(result *config.Result) {
 	result.AddCertificateProblem(configLevels[status.Level], status.Problem, api.CertificateHint)
 }
 
-// dropMigrationNotes removes the notes about differences from the Python Saltpeter, this program's predecessor. Users
-// who are migrating still see the differences: files written for the predecessor get warnings instead of notes.
+// dropMigrationNotes removes from result the notes about differences from the Python Saltpeter, this program's
+// predecessor.
 func dropMigrationNotes(result *config.Result) {
-	count := len(result.Problems)
+	countBefore := len(result.Problems)
+	// Users who are migrating still see the differences: in files written for the Python Saltpeter, they are warnings.
 	result.Problems = slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool {
 		return p.Python && p.Level == config.LevelNote
 	})
-	result.Counts.Notes -= count - len(result.Problems)
+	result.Counts.Notes -= countBefore - len(result.Problems)
 }
 
 func (c *cli) showConfigCheck(result *config.Result) error {
@@ -99,7 +98,7 @@ func (c *cli) showConfigCheck(result *config.Result) error {
 	if c.wantsJSONOrYAML() {
 		err = c.printValue(configCheckResult{
 			Valid: result.OK(), Jobs: result.Counts.Jobs, Files: result.Counts.Files,
-			Problems: append([]saltpeter.Problem{}, result.Problems...),
+			Problems: append([]saltpeter.Problem{}, result.Problems...), // prints as [] if empty, not as null
 		})
 	} else {
 		c.stdout("%s", result)

@@ -22,22 +22,23 @@ const (
 	maxListedUnknownMachines = 5
 )
 
-// targetExpressionKey identifies a target expression, so that jobs with the same expression share one request.
+// targetExpressionKey is a map key for a target expression: the setting that selects a job's machines, such as the glob
+// "web-*".
 type targetExpressionKey struct{ kind, targets string }
 
 func targetExpressionOf(j *saltpeter.Job) targetExpressionKey {
 	return targetExpressionKey{kind: j.TargetType, targets: strings.Join(j.Targets, "\x00")}
 }
 
-// targetMatchResult holds a node's response for one target expression.
+// targetMatchResult holds a node's answer to the question which machines a target expression matches.
 type targetMatchResult struct {
 	job     *saltpeter.Job // the first job that uses the expression
 	matched api.Matched
-	err     error
+	err     error // why the node rejected the expression, if it did
 }
 
-// checkTargets asks a node to match each distinct target expression of the jobs, and adds any problems to result. It
-// returns an error only if the expressions could not be checked.
+// checkTargets asks a node which machines each job in result targets. It adds problems, such as unknown machines, to
+// result. It returns an error only if the check itself fails.
 func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 	cl, err := c.apiClient()
 	if err != nil {
@@ -98,7 +99,8 @@ func (m *targetMatchResult) fetch(ctx context.Context, cl *client.Client) error 
 	return err
 }
 
-// addProblems adds the errors and warnings about the target expression to result, under the given job's name.
+// addProblems reports what is wrong with the target expression, if anything, by adding problems for the named job to
+// result.
 func (m *targetMatchResult) addProblems(result *config.Result, job string) {
 	if e, ok := errors.AsType[*saltpeter.Error](m.err); ok {
 		level := config.LevelError
@@ -127,8 +129,8 @@ func (m *targetMatchResult) addProblems(result *config.Result, job string) {
 	result.AddTargetsProblem(job, config.LevelWarning, names+": "+unknownMachineText(m.matched.Launcher), noHint)
 }
 
-// checkMaintenanceMachines adds a warning for each unknown machine in the configuration's saltpeter_maintenance
-// section, because such an entry has no effect.
+// checkMaintenanceMachines checks the machine names in the configuration's saltpeter_maintenance section. It adds a
+// warning to result for each name that matches no known machine, because such an entry has no effect.
 func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *config.Result) error {
 	if len(result.Maintenance.Machines) == 0 {
 		return nil
@@ -142,6 +144,7 @@ func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *co
 		return err
 	}
 	fleet := collectNames(resp.Value.Machines, nil, func(m *api.MatchedMachine) string { return m.Machine })
+
 	for _, name := range result.Maintenance.Machines {
 		matches := func(m string) bool {
 			return m == name || (saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, m))
@@ -156,18 +159,20 @@ func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *co
 }
 
 // warnIfConfigDeletesHistory adds a warning to result if activating the files in dir would delete stored run history.
-// To find out, it pushes the files to a node as a dry run.
 func (c *cli) warnIfConfigDeletesHistory(ctx context.Context, dir string, result *config.Result) {
 	if !result.OK() {
 		return
 	}
-	files, _ := config.ReadDir(dir) // result already has these problems
+
+	// Push the files as a dry run, so that a node reports what would change.
+	files, _ := config.ReadDir(dir) // any problems with reading are already in result
 	dryRun, err := c.sendConfigPush(ctx, api.ConfigPush{Files: toAPIConfigFiles(files), DryRun: true})
 	if err != nil {
 		c.stderr("%s can't tell whether these files delete history: %s\n",
 			c.colorize(yellow, "!"), printable(err.Error()))
 		return
 	}
+
 	changes := dryRun.Value.Changes
 	if changes != nil && changes.Deletes != (api.Deletion{}) {
 		result.AddSettingsProblem(config.LevelWarning, historyDeletionText(changes.Deletes),

@@ -23,6 +23,7 @@ func (c *cli) doctorCommand() *cobra.Command {
 			if !all {
 				return c.clientRunE(c.diagnoseMachines)(cmd, machines)
 			}
+
 			if len(machines) > 0 {
 				return usageErrorf("--all can't be combined with machine names").WithHint("name some, or give --all")
 			}

@@ -21,12 +21,14 @@ func (c *cli) diagnoseAllMachines(ctx context.Context, cl *client.Client) error 
 		if err != nil {
 			return err
 		}
+
 		page := &resp.Value
 		all.Healthy = all.Healthy && page.Healthy
 		all.Checks = append(all.Checks, page.Checks...)
 		all.Machines += page.Machines
 		all.Total = page.Total
 		all.Next = page.Next
+
 		if all.Next == "" {
 			break
 		}
@@ -34,6 +36,7 @@ func (c *cli) diagnoseAllMachines(ctx context.Context, cl *client.Client) error 
 			c.stderr("%d of %s checked\n", all.Machines, units.FormatCount(all.Total, "machine"))
 		}
 	}
+
 	var err error
 	if c.wantsJSONOrYAML() {
 		err = c.printValue(all)
@@ -43,7 +46,7 @@ func (c *cli) diagnoseAllMachines(ctx context.Context, cl *client.Client) error 
 	return errorOrExitCode(err, all.Healthy, exitFailed)
 }
 
-// failedCheckGroup is a failed health check together with all machines that have the same problem.
+// failedCheckGroup is one problem that spctl doctor found, together with all machines that have it.
 type failedCheckGroup struct {
 	api.Check
 	machines []string
@@ -51,23 +54,24 @@ type failedCheckGroup struct {
 
 // showFailedChecks prints one row for each distinct problem that spctl doctor found, followed by a summary line.
 func (c *cli) showFailedChecks(d *api.Diagnosis) {
-	faulty := make(map[string]bool)
+	faultyMachines := make(map[string]bool)
 	t := &table{header: []string{"LEVEL", "CHECK", "WHERE", "FOUND"}}
 	listAll := c.format == formatWide
 	for _, group := range groupFailedChecks(d.Checks) {
 		for _, machine := range group.machines {
-			faulty[machine] = true
+			faultyMachines[machine] = true
 		}
 		found := joinNonEmpty(": ", group.Text, group.Hint)
 		t.addRow(levelCell(group.Level), group.Check.Check, group.affectedHosts(listAll), found)
 	}
+
 	if len(d.Checks) > 0 {
 		c.printTable(t)
 	}
-	c.stdout("%s, %d with faults\n", units.FormatCount(d.Machines, "machine"), len(faulty))
+	c.stdout("%s, %d with faults\n", units.FormatCount(d.Machines, "machine"), len(faultyMachines))
 }
 
-// elapsedPattern matches the elapsed time in a check's text, which differs between machines with the same problem.
+// elapsedPattern matches text such as " after 120 ms" in the result of a health check.
 var elapsedPattern = regexp.MustCompile(` after \d+ ms`)
 
 // machinePlaceholder replaces the machine name in the text of a problem that several machines share.
@@ -115,8 +119,8 @@ func withoutMachineDetails(check api.Check) api.Check {
 	return check
 }
 
-// affectedHosts returns the names of the machines that failed the check. If the group has no machines, it returns the
-// name of the cluster node. Unless listAll is true, it names only the first few machines.
+// affectedHosts says where the check failed: on a list of machines, or else on a cluster node. A long list is shortened
+// unless listAll is true.
 func (f *failedCheckGroup) affectedHosts(listAll bool) string {
 	const maxNamed = 3
 	n := len(f.machines)

@@ -50,7 +50,7 @@ func (c *cli) eventsCommand() *cobra.Command {
 func (c *cli) streamEvents(ctx context.Context, cl *client.Client, req client.EventsAfter) error {
 	ctx, cancel := c.longRunningContext(ctx)
 	defer cancel()
-	req.Trouble = c.printRetrying
+	req.Trouble = c.printRetrying // called before each retry while no node responds
 	return cl.Events(ctx, req, func(e client.StreamEvent) error {
 		if e.Gap != nil {
 			c.stderr("events after %s are no longer kept\n", printable(e.Gap.Since))
@@ -76,13 +76,14 @@ func (c *cli) eventLine(e *api.Event) string {
 	if e.Planned != 0 {
 		fields = append(fields, "for "+c.formatTime(e.Planned))
 	}
-	if e.Again {
+	if e.Again { // the machine's real result has replaced one that was assumed from its silence
 		fields = append(fields, "(after an assumed result)")
 	}
 	if e.Actor != "" {
 		fields = append(fields, "by "+e.Actor)
 	}
 	fields = append(fields, e.Text)
+
 	details := joinNonEmpty("  ", fields...)
 	return fmt.Sprintf("%-9s %s  %-19s %s", e.ID, c.formatTime(e.Time), e.Type, printable(details))
 }

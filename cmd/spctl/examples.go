@@ -6,7 +6,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// examples maps each command path to one or more example command lines. The tests run them.
+// examples holds the example command lines for each command's help. The key is the full command, such as "spctl jobs
+// show". The tests run every example.
 var examples = map[string]string{
 	"spctl": "spctl report                 # what failed last night?\n" +
 		"spctl why backup             # why, and what to do\n" +

@@ -37,7 +37,8 @@ func (c *cli) execCommand() *cobra.Command {
 			"The exit code is 1 if the command failed on any machine.\n\n" +
 			"TARGETS is one word: a quoted pattern, names separated by commas, or an expression of --type. " +
 			"Give COMMAND as separate words, or as one string for the shell: 'df -h | tail -1'.",
-		// Options after TARGETS are parsed here, so that they are set before the global ones are checked.
+		// Options may follow TARGETS. Parse them here rather than in RunE, because cobra calls checkGlobalFlags
+		// between the two.
 		Args: func(cmd *cobra.Command, args []string) error {
 			if err := minArgs(1, "TARGETS -- COMMAND")(cmd, args); err != nil {
 				return err
@@ -56,8 +57,9 @@ func (c *cli) execCommand() *cobra.Command {
 			return c.execOnMachines(cmd.Context(), &opts)
 		},
 	}
+
 	flags := cmd.Flags()
-	flags.SetInterspersed(false)
+	flags.SetInterspersed(false) // cobra must stop at TARGETS, or it would take the command's options for its own
 	flags.StringVar(&opts.body.TargetType, "type", "",
 		"type of TARGETS: glob, list, grain, compound or another Salt target type (glob)")
 	flags.IntVar(&opts.body.AtOnce, "at-once", 0, "how many machines run it at a time (all)")
@@ -90,8 +92,8 @@ func (opts *execOptions) completeBody(targets string) error {
 	return nil
 }
 
-// shellCommand returns the shell command for the words that the user typed. A single word is shell text and is returned
-// as is. Several words are a program and its arguments, so each is quoted.
+// shellCommand turns the command that the user typed into one string for the shell. A single word is already shell
+// text, and is returned as is. Several words are a program and its arguments, so each word is quoted.
 func shellCommand(words []string) string {
 	if len(words) == 1 {
 		return words[0]
@@ -111,6 +113,7 @@ func (c *cli) execOnMachines(ctx context.Context, opts *execOptions) error {
 	if err := c.confirmExec(ctx, cl, opts); err != nil {
 		return err
 	}
+
 	// The timeout starts here, so that it excludes the checks and the confirmation prompt.
 	reqCtx, cancel := c.requestContext(ctx)
 	defer cancel()
@@ -129,15 +132,18 @@ func (c *cli) execOnMachines(ctx context.Context, opts *execOptions) error {
 	return c.followStartedRun(ctx, cl, &resp.Value)
 }
 
-// confirmExec guards against two mistakes in spctl exec. It rejects a command whose first word is a machine's name. On
-// a terminal, it also asks for confirmation before a run on many machines.
+// confirmExec guards against running a command on the wrong machines. It returns an error if the command line is
+// ambiguous, or if the user declines a run on many machines.
 func (c *cli) confirmExec(ctx context.Context, cl *client.Client, opts *execOptions) error {
 	reqCtx, cancel := c.requestContext(ctx)
 	defer cancel()
+
+	// In "spctl exec web-1 web-2 uptime", the user hardly wants to run a program called web-2.
 	if matchesKnownMachine(reqCtx, cl, opts.maybeTarget) {
 		return usageErrorf("%q could be a machine or the command", opts.maybeTarget).
 			WithHint("separate machines with commas, and put -- before the command")
 	}
+
 	if opts.yes || !c.stdinTTY || !c.stdoutTTY {
 		return nil
 	}
@@ -151,7 +157,7 @@ func (c *cli) confirmExec(ctx context.Context, cl *client.Client, opts *execOpti
 	return nil
 }
 
-// printStartedRun prints a newly started run that spctl does not follow.
+// printStartedRun tells the user that a run has started, for commands that don't wait for the run's result.
 func (c *cli) printStartedRun(resp client.Answer[api.Run]) error {
 	if c.wantsJSONOrYAML() {
 		return c.printRaw(resp.Raw)

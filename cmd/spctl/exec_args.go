@@ -16,6 +16,14 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
+// The command line of spctl exec mixes spctl's options with those of the command to run. All of these are accepted:
+//
+//	spctl exec --user www 'web-*' -- df -h
+//	spctl exec 'web-*' --user www -- df -h
+//	spctl exec 'web-*' 'df -h' --user www
+//
+// "spctl exec 'web-*' df -h" is rejected, because -h could be meant for either program.
+
 // parseExecCommand returns the command to run, given the words after the TARGETS argument of spctl exec. If the words
 // include options of spctl, it sets them on cmd.
 func parseExecCommand(cmd *cobra.Command, words []string) ([]string, error) {
@@ -88,7 +96,7 @@ func checkExecFlagValues(flags *pflag.FlagSet) error {
 	return nil
 }
 
-// parseLeadingFlags sets the flags at the beginning of words, and returns the remaining words.
+// parseLeadingFlags parses the options at the beginning of words into cmd's flags, and returns the remaining words.
 func parseLeadingFlags(cmd *cobra.Command, words []string) ([]string, error) {
 	if err := cmd.Flags().Parse(words); err != nil {
 		return nil, cmd.FlagErrorFunc()(cmd, err)
@@ -99,8 +107,8 @@ func parseLeadingFlags(cmd *cobra.Command, words []string) ([]string, error) {
 	return cmd.Flags().Args(), nil
 }
 
-// matchesKnownMachine reports whether the given name, list or pattern matches a known machine. It returns false if the
-// request fails, because starting the run will then fail with a more useful error.
+// matchesKnownMachine reports whether word matches a machine that the node knows. word can be a name, a list of names
+// or a pattern. It returns false if the request fails.
 func matchesKnownMachine(ctx context.Context, cl *client.Client, word string) bool {
 	if word == "" {
 		return false
@@ -116,6 +124,7 @@ func matchesKnownMachine(ctx context.Context, cl *client.Client, word string) bo
 	return slices.ContainsFunc(matched.Value.Machines, func(m api.MatchedMachine) bool { return m.Known })
 }
 
+// characterClass matches a part of a glob that is in brackets, such as [1,2].
 var characterClass = regexp.MustCompile(`\[[^]]*\]`)
 
 // parseExecTargets returns the target type and the targets for spctl exec. typeFlag is the value of --type, and text is
@@ -134,6 +143,7 @@ func parseExecTargets(typeFlag, text string) (targetType string, targets []strin
 		}
 		targetType = "list"
 	}
+
 	if targetType != "list" {
 		return targetType, []string{text}, nil
 	}

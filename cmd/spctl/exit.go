@@ -14,15 +14,24 @@ import (
 
 // These are spctl's exit codes. 0 means success.
 const (
-	exitFailed        = 1 // a followed run or a health check failed, or an internal error occurred
-	exitUsage         = 2
-	exitNotFound      = 3
-	exitForbidden     = 4 // not permitted, or not authenticated
-	exitConflict      = 5 // rejected in the current state
-	exitUnreachable   = 6 // no node responded, or there is no leader
-	exitTimeout       = 7 // gave up waiting
+	// exitFailed means that spctl saw a run or a health check fail, or that an internal error occurred.
+	exitFailed = 1
+	// exitUsage means that the command line is invalid.
+	exitUsage = 2
+	// exitNotFound means that a job, run or other named object does not exist.
+	exitNotFound = 3
+	// exitForbidden means that the user is not authenticated or lacks permission.
+	exitForbidden = 4
+	// exitConflict means that the request is valid, but not possible in the current state.
+	exitConflict = 5
+	// exitUnreachable means that no node responded, or that the cluster has no leader.
+	exitUnreachable = 6
+	// exitTimeout means that spctl gave up waiting.
+	exitTimeout = 7
+	// exitInvalidConfig means that a configuration file or a schedule has errors.
 	exitInvalidConfig = 8
-	exitInterrupted   = 130
+	// exitInterrupted means that a signal, such as Ctrl-C, stopped spctl.
+	exitInterrupted = 130
 )
 
 // exitCodes maps each API error code to spctl's exit code.
@@ -64,6 +73,7 @@ func (c *cli) reportError(ctx context.Context, err error) int {
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		return exitInterrupted
 	}
+
 	apiErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok {
 		apiErr = &saltpeter.Error{Code: saltpeter.CodeInternal, Message: err.Error(), Err: err}
@@ -76,7 +86,8 @@ func (c *cli) reportError(ctx context.Context, err error) int {
 	return exitCodes[apiErr.Code]
 }
 
-// staleResponseWarning returns the warning that a response may be out of date, because the cluster has no leader.
+// staleResponseWarning returns the warning to show when a node has answered without a leader, so that its data may be
+// out of date.
 func (c *cli) staleResponseWarning() string {
 	text := "this is the node's local view"
 	if age := c.client.Age(); age >= time.Second {
@@ -85,8 +96,8 @@ func (c *cli) staleResponseWarning() string {
 	return text + ": nothing new starts until there is a leader"
 }
 
-// printClientWarnings warns on standard error if the node's responses were stale or its authentication is off. err is
-// the command's error. If err is printed as JSON, the warnings are omitted, so that standard error stays valid JSON.
+// printClientWarnings runs after a command, and warns if a node's data may have been out of date or its authentication
+// is off. err is the command's error, if any.
 func (c *cli) printClientWarnings(err error) {
 	if hasErrorMessage(err) && c.wantsJSONOrYAML() {
 		return // the error was printed as JSON, and standard error must stay valid JSON
@@ -94,7 +105,7 @@ func (c *cli) printClientWarnings(err error) {
 	if c.client.Stale() {
 		c.stderr("%s\n", c.colorize(red, "! "+c.staleResponseWarning()))
 	}
-	if c.client.Unguarded() {
+	if c.client.Unguarded() { // a node has authentication turned off
 		c.warnAuthOffOnce()
 	}
 }
@@ -108,9 +119,10 @@ func (c *cli) printErrorJSON(e *saltpeter.Error) {
 	}
 }
 
-// printError writes e to standard error as text, with its problems and its hint.
+// printError writes e to standard error as text: first the message, then any detailed problems, and then the hint.
 func (c *cli) printError(e *saltpeter.Error) {
 	c.stderr("%s %s\n", c.colorize(red, "error:"), printable(e.Message))
+
 	for _, p := range e.Problems {
 		if p.Message == e.Message && p.Hint == e.Hint && p.Line == 0 {
 			continue // it would only repeat the error
@@ -125,6 +137,7 @@ func (c *cli) printError(e *saltpeter.Error) {
 		}
 		c.stderr("  %s: %s\n", printable(position), printable(text))
 	}
+
 	if e.Hint == "" {
 		return
 	}

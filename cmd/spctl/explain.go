@@ -23,12 +23,13 @@ const maxExplainedTicks = 1000
 
 // explainFlags holds the flags of spctl jobs explain.
 type explainFlags struct {
-	cronexpr.ScheduleText
-	after    string
+	cronexpr.ScheduleText // the schedule given by --expr and the related flags
+
+	after    string // list the times after this one
 	job      string
 	filesDir string // directory with configuration files that are not active yet
-	count    int
-	hasExpr  bool // --expr was given
+	count    int    // how many times to list
+	hasExpr  bool   // --expr was given
 }
 
 func (c *cli) explainCommand() *cobra.Command {
@@ -61,6 +62,7 @@ func (c *cli) explainCommand() *cobra.Command {
 			}
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.StringVar(&f.Expr, "expr", "", "the expression")
 	flags.StringVar(&f.Zone, "timezone", "", "IANA time zone of the expression (UTC)")
@@ -138,7 +140,7 @@ func problemAffectsSchedule(p saltpeter.Problem, job *saltpeter.Job) bool {
 	return slices.ContainsFunc(calendars, func(name string) bool { return isUnder(calendarsPath + "." + name) })
 }
 
-// explainJob prints when a job of the active configuration is due.
+// explainJob prints when a job is due, according to the cluster's active configuration.
 func (c *cli) explainJob(ctx context.Context, cl *client.Client, name string, f explainFlags) error {
 	after, err := f.parseAfterFlag(c)
 	if err != nil {
@@ -152,6 +154,7 @@ func (c *cli) explainJob(ctx context.Context, cl *client.Client, name string, f 
 	if err != nil {
 		return err
 	}
+
 	if c.wantsJSONOrYAML() {
 		return c.printRaw(next.Raw)
 	}
@@ -176,6 +179,7 @@ func (c *cli) explainCronExpr(f explainFlags) error {
 	if err != nil {
 		return err
 	}
+
 	explanation := cronexpr.Explain(f.ScheduleText, after, f.count)
 	if c.wantsJSONOrYAML() {
 		return errorOrExitCode(c.printValue(explanation), explanation.Valid, exitInvalidConfig)
@@ -186,13 +190,14 @@ func (c *cli) explainCronExpr(f explainFlags) error {
 	return c.showExplanation(&explanation, f.Zone, nil)
 }
 
-// parseAfterFlag returns the value of --after, the time from which a job's starts are listed. The default is now. It
-// also validates the -n flag.
+// parseAfterFlag returns the time given by --after, or the current time if the flag is not given. It also checks that
+// -n is in range.
 func (f *explainFlags) parseAfterFlag(c *cli) (time.Time, error) {
 	now := c.now()
 	if f.count < 0 || f.count > maxExplainedTicks {
 		return now, usageErrorf("-n %d is out of range", f.count).WithHint("0 to %d", maxExplainedTicks)
 	}
+
 	if f.after == "" {
 		return now, nil
 	}

@@ -83,6 +83,7 @@ func zoneLabel(zone *time.Location, times []time.Time) string {
 }
 
 // showExcludedDays prints the days that a schedule excludes. Consecutive days with the same reason share a line.
+// zoneSuffix, such as " in UTC", is printed after the dates.
 func (c *cli) showExcludedDays(days []cronexpr.SkippedDay, zoneSuffix string) {
 	for len(days) > 0 {
 		first := days[0]
@@ -109,8 +110,8 @@ func isNextDay(firstDate, secondDate string) bool {
 	return err == nil && at.AddDate(0, 0, 1).Format(time.DateOnly) == secondDate
 }
 
-// describeTriggers describes which other jobs trigger a job. It returns up to two phrases, such as "dump and sync" for
-// afterSuccessOf and "a failure of backup" for afterFailureOf. Empty job names are ignored.
+// describeTriggers returns phrases that complete "the job starts after ...". The jobs in afterSuccessOf give a phrase
+// such as "dump and sync", and afterFailureOf gives one such as "a failure of backup". Empty job names are ignored.
 func describeTriggers(afterSuccessOf []string, afterFailureOf string) (triggers []string) {
 	names := slices.DeleteFunc(slices.Clone(afterSuccessOf), func(name string) bool { return name == "" })
 	if len(names) > 0 {
@@ -122,8 +123,8 @@ func describeTriggers(afterSuccessOf []string, afterFailureOf string) (triggers 
 	return triggers
 }
 
-// printExprErrors prints the errors of a schedule expression, underlining the invalid part. It returns a
-// silentExitError.
+// printExprErrors prints the errors of a schedule expression, and underlines the invalid parts. It returns an error
+// that only sets spctl's exit code.
 func (c *cli) printExprErrors(expr string, errs cronexpr.Errors) error {
 	for _, e := range errs {
 		c.stderr("%s %s: %s\n", c.colorize(red, "error:"), e.Field, printable(e.Msg))

@@ -17,6 +17,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
+// To follow a run is to print its progress while it happens. One goroutine polls the node for changes to the run, and
+// prints the machines' states. For each machine that has started, it starts a stream: a goroutine that prints that
+// machine's output (see follow_output.go). A machine has "ended" once it has a final result, such as ok or lost.
+
 const (
 	// longPollTimeout is how long a node may hold one request while it waits for a run to change.
 	longPollTimeout = 30 * time.Second
@@ -55,6 +59,7 @@ type runFollower struct {
 	outMu      sync.Mutex     // keeps lines of different machines from interleaving
 }
 
+// newRunFollower returns a follower for the named machines of a run, or for all of its machines if none are named.
 func newRunFollower(c *cli, cl *client.Client, runID string, machines []string) *runFollower {
 	f := &runFollower{
 		c:             c,
@@ -75,7 +80,8 @@ func newRunFollower(c *cli, cl *client.Client, runID string, machines []string) 
 	return f
 }
 
-// follow prints the run's progress until the end, and returns the run's last state.
+// follow prints the run's progress until the run finishes or all selected machines have ended. It returns the run's
+// last state, after all of its goroutines have ended.
 func (f *runFollower) follow(ctx context.Context) (client.Answer[api.Run], error) {
 	ctx, cancel := context.WithCancel(ctx)
 	run, err := f.pollRunUntilDone(ctx)
@@ -115,8 +121,8 @@ func (f *runFollower) pollRunUntilDone(ctx context.Context) (client.Answer[api.R
 	}
 }
 
-// refreshMachines fetches the run's machines and prints their state changes. It begins to stream the output of each
-// machine on which the command has started.
+// refreshMachines fetches the run's machines, prints their state changes, and streams the output of those that have
+// started the command.
 func (f *runFollower) refreshMachines(ctx context.Context, run *api.Run) error {
 	if run.Counts["total"] == 0 {
 		return nil // the run's machines are not known yet, or it has none
@@ -128,6 +134,7 @@ func (f *runFollower) refreshMachines(ctx context.Context, run *api.Run) error {
 	if err := f.checkSelectedMachines(ctx, machines.Items); err != nil {
 		return err
 	}
+
 	width := machinePrefixWidth(machines.Items)
 	single := len(machines.Items) == 1 || len(f.selected) == 1
 	if f.raw && !single {
@@ -181,8 +188,7 @@ func (f *runFollower) allSelectedEnded(machines []api.Machine) bool {
 	return true
 }
 
-// shouldStream reports whether to start streaming a machine's output now. In the JSON and YAML formats, even empty
-// output is streamed once the machine has ended.
+// shouldStream reports whether it is time to start printing a machine's output.
 func (f *runFollower) shouldStream(m *api.Machine) bool {
 	if f.failedOnly && !isFailedMachine(m) {
 		return false
@@ -190,9 +196,11 @@ func (f *runFollower) shouldStream(m *api.Machine) bool {
 	if f.hideOutput {
 		return false
 	}
-	if m.State == "started" || m.Stored > 0 {
+	if m.State == "started" || m.Stored > 0 { // Stored is the number of bytes of output
 		return true
 	}
+
+	// JSON and YAML show one chunk even for a machine that has ended without any output.
 	return f.c.wantsJSONOrYAML() && m.Final()
 }
 
@@ -210,13 +218,15 @@ func (f *runFollower) checkSelectedMachines(ctx context.Context, machines []api.
 	return nil
 }
 
-// printMachineResult prints a machine's final state after all its output has been printed.
+// printMachineResult prints a machine's final state. If the machine's output is still being printed, the state appears
+// after it.
 func (f *runFollower) printMachineResult(m *api.Machine, width int) {
 	stream := f.streams[m.Machine]
 	if stream == nil || f.printedStates[m.Machine] == m.State {
 		f.printStateIfChanged(m, width)
 		return
 	}
+
 	f.printedStates[m.Machine] = m.State
 	f.group.Go(func() error {
 		<-stream.done
@@ -254,25 +264,27 @@ func (f *runFollower) printMachineState(m *api.Machine, width int) {
 	if notes := machineNotes(m); notes != "" {
 		line += " (" + notes + ")"
 	}
+
 	f.outMu.Lock()
 	defer f.outMu.Unlock()
 	f.c.stderr("%s  %s\n", padMachineName(m.Machine, width), f.c.colorize(state.color, printable(line)))
 }
 
-// waitIfTransient decides whether to keep following a run after a request that returned err. It returns nil to
-// continue, or the error to stop with.
+// waitIfTransient helps a polling loop to survive node restarts and leader elections. The loop passes it the error of
+// each request, or nil. It returns nil if the loop should continue, and otherwise the error to stop with.
 //
-// After a success, it sets *lastResponse to the current time. After a transient error, such as a node restart or a
-// leader election, it sleeps and returns nil. It gives up once *lastResponse is older than followRetryTimeout.
+// *lastResponse holds the time of the last successful request. waitIfTransient keeps it up to date.
 func (c *cli) waitIfTransient(ctx context.Context, err error, lastResponse *time.Time) error {
 	if err == nil {
 		*lastResponse = c.now()
 		return nil
 	}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		// err would blame the node, which only held the request until the run changed.
+		// --timeout has expired. Don't return err, which would blame the node for not answering a long poll.
 		return saltpeter.Errorf(saltpeter.CodeTimeout, "gave up waiting").WithHint("raise --timeout, or leave it out")
 	}
+
+	// Try again after a transient error, unless all requests have failed for too long.
 	code := saltpeter.CodeOf(err)
 	transient := code == saltpeter.CodeUnavailable || code == saltpeter.CodeNoLeader
 	if ctx.Err() != nil || !transient || c.now().Sub(*lastResponse) > followRetryTimeout {

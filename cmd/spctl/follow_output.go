@@ -10,6 +10,10 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// Each machine's output is read by a goroutine of its own, called a stream. A run can have thousands of machines, so a
+// stream needs a slot in a semaphore before it reads. Running machines may hold their slots for hours. Machines that
+// end while waiting for a slot therefore get a second semaphore, and their output appears promptly.
+
 // maxLiveStreams is how many running machines can stream their output at the same time.
 const maxLiveStreams = 64
 
@@ -22,16 +26,18 @@ const maxPrefixWidth = 24
 // outputStream tracks the goroutine that reads one machine's output.
 type outputStream struct {
 	cancel context.CancelFunc
-	done   chan struct{}
+	done   chan struct{} // closed when the goroutine returns
 	ended  chan struct{} // closed when the machine has a final result
 }
 
+// markEnded records that the machine has a final result. It may be called more than once.
 func (s *outputStream) markEnded() {
 	if s.isRunning() {
 		close(s.ended)
 	}
 }
 
+// isRunning reports whether the machine has no final result yet.
 func (s *outputStream) isRunning() bool {
 	select {
 	case <-s.ended:
@@ -41,26 +47,28 @@ func (s *outputStream) isRunning() bool {
 	}
 }
 
-// startStream starts a goroutine that prints a machine's output until the machine has a final result. If the result is
-// already final, it prints only the stored output. The result "lost" counts as final, even if the machine has
-// reconnected.
+// startStream starts a goroutine that prints a machine's output to w until the machine has a final result.
 func (f *runFollower) startStream(ctx context.Context, m *api.Machine, w *lineWriter) {
 	ctx, cancel := context.WithCancel(ctx)
 	stream := &outputStream{cancel: cancel, done: make(chan struct{}), ended: make(chan struct{})}
 	f.streams[m.Machine] = stream
 	if m.Final() {
+		// Print only the stored output. That also applies to a lost machine that has since reconnected.
 		stream.markEnded()
 	}
+
 	machine := m.Machine
 	f.group.Go(func() error {
 		defer close(stream.done)
 		defer cancel()
+
 		semaphore := f.acquireStreamSlot(ctx, stream)
 		if semaphore == nil {
 			return nil
 		}
 		err := f.printOutput(ctx, machine, stream.isRunning(), w)
-		<-semaphore
+		<-semaphore // release the slot
+
 		if ctx.Err() != nil {
 			return nil //nolint:nilerr // the stream was canceled on purpose
 		}
@@ -68,9 +76,8 @@ func (f *runFollower) startStream(ctx context.Context, m *api.Machine, w *lineWr
 	})
 }
 
-// acquireStreamSlot waits until the concurrency limit allows another output stream. It returns the semaphore that the
-// caller must release, or nil if ctx ends first. Machines that have ended use a separate semaphore, so that they do not
-// wait for running machines.
+// acquireStreamSlot waits until the stream may start reading. It returns the semaphore in which it took a slot, and the
+// caller must release that slot. It returns nil if ctx ends first.
 func (f *runFollower) acquireStreamSlot(ctx context.Context, stream *outputStream) chan struct{} {
 	select {
 	case f.liveSlots <- struct{}{}:
@@ -79,6 +86,8 @@ func (f *runFollower) acquireStreamSlot(ctx context.Context, stream *outputStrea
 	case <-ctx.Done():
 		return nil
 	}
+
+	// The machine has ended, so it need not wait behind running machines.
 	select {
 	case f.endedSlots <- struct{}{}:
 		return f.endedSlots
@@ -87,7 +96,8 @@ func (f *runFollower) acquireStreamSlot(ctx context.Context, stream *outputStrea
 	}
 }
 
-// printOutput writes a machine's output to w. With JSON or YAML output, it prints the API's chunks instead.
+// printOutput writes a machine's output to w. If follow is true, it also waits for new output until the machine has a
+// result. With -o json or -o yaml, it ignores w and prints the chunks of output as the API returns them.
 func (f *runFollower) printOutput(ctx context.Context, machine string, follow bool, w *lineWriter) error {
 	if f.c.wantsJSONOrYAML() {
 		return f.cl.Pieces(ctx, f.runID, machine, follow, func(chunk json.RawMessage) error {
@@ -96,26 +106,28 @@ func (f *runFollower) printOutput(ctx context.Context, machine string, follow bo
 			return f.c.printRaw(chunk)
 		})
 	}
-	from := int64(0)
+
+	offset := int64(0)
 	if f.tail >= 0 {
 		var err error
-		if from, err = f.cl.TailOffset(ctx, f.runID, machine, f.tail); err != nil {
+		if offset, err = f.cl.TailOffset(ctx, f.runID, machine, f.tail); err != nil {
 			return err
 		}
 	}
 
 	var err error
 	if f.raw {
-		err = f.cl.Output(ctx, f.runID, machine, from, follow, w)
+		err = f.cl.Output(ctx, f.runID, machine, offset, follow, w)
 	} else {
-		err = f.cl.PiecesFrom(ctx, f.runID, machine, from, follow, func(chunk json.RawMessage) error {
+		err = f.cl.PiecesFrom(ctx, f.runID, machine, offset, follow, func(chunk json.RawMessage) error {
 			return w.writeChunk(chunk, follow)
 		})
 	}
 	flushErr := w.flush()
 
 	if f.showStates && w.midLine {
-		// Standard output stays unchanged, but both streams often go to the same place.
+		// The output ended without a newline, and the machine's state may follow on the same terminal. End the line on
+		// standard error, so that standard output stays exact.
 		f.outMu.Lock()
 		defer f.outMu.Unlock()
 		f.c.stderr("\n")

@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
-// helpCommand returns spctl help, which prints a command's help or a page of the manual. The manual is embedded because
-// installed hosts don't have its files.
+// helpCommand returns the command "spctl help", which prints a command's help or a page of the manual. The manual is
+// built into spctl, so it works on hosts that don't have the manual's files.
 func (c *cli) helpCommand(root *cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "help [COMMAND|TOPIC]",
@@ -49,11 +49,11 @@ var movedTopics = map[string]string{
 	"operations": "cluster", "members": "cluster", "backup": "recovery", "dependencies": "testing",
 }
 
-// showHelp prints the manual page or command help named by args. If both exist, it prefers the page, because the
-// command's help is also available through --help.
+// showHelp prints the manual page or the command help that args names.
 func (c *cli) showHelp(root *cobra.Command, args []string) error {
 	command, rest, err := root.Find(args)
 	isCommand := err == nil && command != root && len(rest) == 0
+
 	requested := strings.Join(args, "-")
 	topic := strings.ToLower(strings.TrimSuffix(requested, ".md"))
 	if newTopic, moved := movedTopics[topic]; moved {
@@ -61,6 +61,8 @@ func (c *cli) showHelp(root *cobra.Command, args []string) error {
 	}
 
 	page, err := docs.Pages.ReadFile(topic + ".md")
+
+	// If a page and a command have the same name, prefer the page. The command's help is also available through --help.
 	switch {
 	case err == nil:
 		c.stdout("%s", renderManualPage(string(page), c.textWidth(), c.useColor()))
@@ -71,6 +73,7 @@ func (c *cli) showHelp(root *cobra.Command, args []string) error {
 	case isCommand:
 		return command.Help()
 	}
+
 	nearest := suggest.Nearest(requested, append(helpTopics(), subcommandNames(root)...))
 	return usageErrorf("there is no command or topic %q", requested).
 		WithHint("%s", didYouMean(nearest, "see: spctl help"))

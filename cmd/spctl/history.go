@@ -13,10 +13,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// fetchHistoryStart returns when the stored run history of a job begins. An empty job name means all jobs. It returns 0
-// if there is no history, or if the node's version is too old to report it.
+// fetchHistoryStart returns the time at which a job's stored run history begins. If job is "", it covers all jobs. It
+// returns 0 if there is no history, or if the node is too old to report the time.
 func fetchHistoryStart(ctx context.Context, cl *client.Client, job string) (api.Time, error) {
-	// Filter by a rare state, so that the node has few runs to count.
+	// The time comes with every count of runs. Count those in a rare state, so that the node has little to do.
 	counts, err := cl.CountRuns(ctx, buildQuery(map[string]string{"job": job, "state": saltpeter.RunClaimed.String()}))
 	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
 		return 0, nil
@@ -33,10 +33,11 @@ func timeFromQuery(query url.Values, name string) api.Time {
 	return api.TimeOf(t)
 }
 
-// findRunOfInactiveJob looks in the history for a job that is missing from the configuration. It returns the job's
-// newest run, or nil. This finds the runs of removed jobs and of spctl exec.
+// findRunOfInactiveJob returns the newest run of a job that is not in the active configuration, such as a removed job
+// or the job of spctl exec. It returns nil if it finds no run.
 //
-// findErr is the error from the caller's lookup of the job. The history is searched only after a not-found error.
+// Call it after looking up the job, and pass that lookup's error as findErr. It returns nil unless findErr is a
+// not-found error.
 func findRunOfInactiveJob(ctx context.Context, cl *client.Client, job string, findErr error) *api.Run {
 	if saltpeter.CodeOf(findErr) != saltpeter.CodeNotFound {
 		return nil
@@ -52,7 +53,7 @@ func findRunOfInactiveJob(ctx context.Context, cl *client.Client, job string, fi
 	return newest
 }
 
-// checkJobIsKnown returns a not-found error unless the job is active or has runs.
+// checkJobIsKnown returns a not-found error unless the job is in the active configuration or has runs in the history.
 func checkJobIsKnown(ctx context.Context, cl *client.Client, job string) error {
 	_, err := cl.Job(ctx, job)
 	if err == nil || findRunOfInactiveJob(ctx, cl, job, err) != nil {
@@ -70,8 +71,8 @@ func checkJobFilter(ctx context.Context, cl *client.Client, filter string) error
 	return checkJobIsKnown(ctx, cl, filter)
 }
 
-// printFilterNotes prints the node's hints on why a filtered list may be incomplete, such as an unknown name in the
-// filter or a period before the stored history. notes may be nil.
+// printFilterNotes prints the node's notes on why a list may show less than the user expects. For example, the filter
+// may name an unknown job. notes may be nil.
 func (c *cli) printFilterNotes(notes *api.FilterNotes) {
 	if notes == nil {
 		return
@@ -92,13 +93,13 @@ func (c *cli) printFilterNotes(notes *api.FilterNotes) {
 	}
 }
 
-// warnHistoryIncomplete warns that runs before the given time may be missing, because the stored history begins then.
+// warnHistoryIncomplete warns that the stored history begins at from, so older runs may be missing.
 func (c *cli) warnHistoryIncomplete(from api.Time) {
 	c.stderr("the history begins at %s; older runs may be missing\n", c.formatTime(from))
 }
 
-// describeJobTrend describes a job's last success and its usual duration. Both results are empty if t is nil, as it is
-// in responses from older node versions.
+// describeJobTrend describes a job's last success and its usual duration. Both results are empty if t is nil, because
+// older nodes send no trend.
 func (c *cli) describeJobTrend(t *api.Trend) (lastOK, duration string) {
 	switch {
 	case t == nil:
@@ -106,6 +107,7 @@ func (c *cli) describeJobTrend(t *api.Trend) (lastOK, duration string) {
 	case t.LastOK == nil:
 		return "none recorded", ""
 	}
+
 	lastOK = t.LastOK.ID + " " + c.relativeTime(t.LastOK.Started)
 	if t.LastOKPartial {
 		lastOK += ", but only on " + units.FormatCount(t.LastOK.Machines, "machine")

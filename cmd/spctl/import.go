@@ -25,12 +25,14 @@ func (c *cli) importCommand() *cobra.Command {
 
 // importFlags holds the flags and state that the crontab and Salt imports share.
 type importFlags struct {
-	outputDir    string // empty means standard output
-	minions      string
+	outputDir    string   // empty means standard output
+	minions      string   // Salt target expression for the minions to import from; empty means files
 	saltConfig   string   // Salt's configuration directory; empty means its default
 	unresponsive []string // minions that matched but did not respond
 }
 
+// addToFlagSet defines the shared import flags. kind and destination go into their help texts: kind says what is
+// imported, such as "crontabs", and destination says where --write puts the jobs.
 func (f *importFlags) addToFlagSet(flags *pflag.FlagSet, kind, destination string) {
 	flags.StringVar(&f.outputDir, "write", "", "write the jobs into "+destination+", instead of standard output")
 	flags.StringVar(&f.minions, "minions", "",
@@ -39,11 +41,11 @@ func (f *importFlags) addToFlagSet(flags *pflag.FlagSet, kind, destination strin
 		"with --minions: Salt's configuration directory, if it isn't /etc/salt")
 }
 
-// existingJobNames returns the names of the jobs that are already in the output directory. It also normalizes
-// f.outputDir: "-", meaning standard output, becomes "".
+// existingJobNames returns the names of the jobs that are already in the output directory, which imported jobs must not
+// reuse. As a side effect, it changes an outputDir of "-" to "". Both mean standard output.
 func (f *importFlags) existingJobNames() (names []string) {
 	if f.outputDir == stdioPath {
-		f.outputDir = "" // empty already means standard output
+		f.outputDir = ""
 	}
 	if f.outputDir != "" {
 		for _, j := range config.Load(f.outputDir).Jobs {
@@ -53,8 +55,8 @@ func (f *importFlags) existingJobNames() (names []string) {
 	return names
 }
 
-// writeImportedJobs writes jobs as YAML into dir, one file per crontab, or to standard output if dir is empty. If one
-// of the files already exists, it writes nothing.
+// writeImportedJobs writes jobs as YAML files into dir, or to standard output if dir is "". Each job names its own
+// file. If one of the files already exists, nothing is written.
 func (c *cli) writeImportedJobs(dir string, jobs []crontab.Job) error {
 	if dir == "" {
 		return c.printImportedJobs(jobs)
@@ -83,6 +85,7 @@ func (c *cli) writeImportedJobs(dir string, jobs []crontab.Job) error {
 		}
 		texts[path] = text
 	}
+
 	for _, path := range slices.Sorted(maps.Keys(texts)) {
 		if err := fileutil.CreateAtomic(path, texts[path]); err != nil {
 			return fmt.Errorf("write jobs: %w", err)
@@ -105,8 +108,8 @@ func (c *cli) printImportedJobs(jobs []crontab.Job) error {
 	return c.outErr
 }
 
-// printImportNotes prints the notes about entries that were not converted, followed by all other notes. It returns the
-// number of entries that were not converted.
+// printImportNotes prints an import's notes, starting with those about entries that could not be converted. It returns
+// the number of those entries.
 func (c *cli) printImportNotes(notes []crontab.Note) (omitted int) {
 	for _, n := range notes {
 		if n.Skipped {

@@ -47,6 +47,7 @@ func (c *cli) importCrontabCommand() *cobra.Command {
 			return c.importCrontabs(&im, sources)
 		},
 	}
+
 	flags := cmd.Flags()
 	im.addToFlagSet(flags, "crontabs", "this directory, one file per crontab")
 	flags.StringVar(&im.Zone, "timezone", "", "time zone of the crontabs (default: their machine's)")
@@ -66,6 +67,7 @@ func (c *cli) importCrontabs(im *crontabImportOptions, sources []crontab.Source)
 	if err := c.writeImportedJobs(im.outputDir, jobs); err != nil {
 		return err
 	}
+
 	c.reportUnresponsiveMinions(&im.importFlags, "crontabs")
 	c.reportCrontabImport(sources, jobs, notes)
 	if len(jobs) == 0 {
@@ -85,6 +87,7 @@ func (im *crontabImportOptions) readSources(cmd *cobra.Command, args []string) (
 	if !slices.Contains([]string{"", crontab.Debian, crontab.Cronie}, im.Cron) {
 		return nil, usageErrorf("--cron %q is not known", im.Cron).WithHint("allowed: debian, cronie")
 	}
+
 	if im.minions != "" {
 		if len(args) > 0 {
 			return nil, usageErrorf("--minions can't be combined with files")

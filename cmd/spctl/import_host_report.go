@@ -13,6 +13,15 @@ import (
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
 )
 
+// A host report describes a machine's cron setup. A shell script prints it, on this host or on a Salt minion:
+//
+//	zone Europe/Zurich
+//	cron debian
+//	variables PATH LANG                   the names of the variables that cron gives to jobs
+//	limits postgres                       the users that have resource limits
+//	stat 644 1 root                       mode, hard links and owner of the next file
+//	file L2V0Yy9jcm9udGFi MCAyICog...     path and content of a crontab, in base64
+
 // describeHostScript is a shell script that prints a machine's time zone, its cron implementation, and the system-wide
 // variables and limits that cron applies to jobs.
 const describeHostScript = `zone=$(readlink -f /etc/localtime 2>/dev/null)
@@ -54,7 +63,8 @@ func (im *crontabImportOptions) fetchFromMinions(ctx context.Context) ([]crontab
 	var sources []crontab.Source
 	for _, minion := range slices.Sorted(maps.Keys(responses)) {
 		var text string
-		_ = json.Unmarshal(responses[minion], &text) // other types leave it empty, which parseHostReport reports
+		// If the response is not a string, text stays empty, and parseHostReport returns an error.
+		_ = json.Unmarshal(responses[minion], &text)
 		reported, err := im.parseHostReport(minion, text)
 		if err != nil {
 			return nil, err
@@ -78,7 +88,7 @@ func (im *crontabImportOptions) parseHostReport(machine, text string) (result ho
 		switch fields[0] {
 		case "zone":
 			result.zone = strings.Join(fields[1:], " ")
-			hasZone = true
+			hasZone = true // every report has this line, even if the zone is unknown
 		case "cron":
 			result.host.Cron = strings.Join(fields[1:], " ")
 		case "variables":
@@ -98,6 +108,7 @@ func (im *crontabImportOptions) parseHostReport(machine, text string) (result ho
 			result.sources = append(result.sources, src)
 		}
 	}
+
 	if !hasZone {
 		return result, saltpeter.Errorf(saltpeter.CodeUnavailable, "%s sent no crontabs: %.200s",
 			machine, strings.TrimSpace(text))

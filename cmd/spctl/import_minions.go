@@ -13,14 +13,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// maxImportBytes limits the output of a command that collects crontabs or schedules.
+// maxImportBytes limits how much output spctl reads from a program that collects crontabs or Salt schedules.
 const maxImportBytes = 256 << 20
 
-// callMinions calls a Salt function on the selected minions through the salt command. It returns each minion's response
-// as raw JSON, to preserve the order of keys. Minions that did not respond are recorded in f.unresponsive.
+// callMinions calls a Salt function on the minions that --minions selects. function is the function's name followed by
+// its arguments. It returns each minion's response, and records the minions that did not respond in f.unresponsive.
 func (f *importFlags) callMinions(ctx context.Context, function ...string) (map[string]json.RawMessage, error) {
 	target := compoundExpression(f.minions)
-	var responses map[string]json.RawMessage
+	var responses map[string]json.RawMessage // raw JSON preserves the order of keys
 	args := append([]string{"--static", "--hide-timeout", "-C", target}, function...)
 	output, err := f.runSalt(ctx, &responses, args...)
 	if err != nil {
@@ -29,6 +29,7 @@ func (f *importFlags) callMinions(ctx context.Context, function ...string) (map[
 	if len(responses) == 0 {
 		return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "no minion answered for %q: %.300s", f.minions, output)
 	}
+
 	// With --static, Salt silently omits minions that are down, so ask which minions match.
 	var matched []string
 	if output, err = f.runSalt(ctx, &matched, "--preview-target", "-C", target); err != nil {
@@ -54,6 +55,7 @@ func (f *importFlags) runSalt(ctx context.Context, result any, args ...string) (
 	if f.saltConfig != "" {
 		args = append([]string{"-c", f.saltConfig}, args...)
 	}
+
 	var stderr bounded.TailBuffer
 	cmd := exec.CommandContext(ctx, "salt", args...)
 	cmd.Stderr = &stderr
@@ -64,6 +66,7 @@ func (f *importFlags) runSalt(ctx context.Context, result any, args ...string) (
 	if err != nil && len(out) == 0 {
 		return "", saltCommandError(err, strings.TrimSpace(stderr.String()))
 	}
+
 	if json.Valid(out) { // otherwise result stays empty, and the caller reports the output
 		_ = json.Unmarshal(out, result)
 	}
@@ -81,6 +84,7 @@ func saltCommandError(err error, stderr string) error {
 		return saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: the master is not responding").
 			WithHint("check that salt-master is running" + alternative)
 	}
+
 	if strings.Contains(stderr, `  File "`) { // a Python traceback ends with its cause
 		stderr = stderr[strings.LastIndexByte(stderr, '\n')+1:]
 	}
@@ -97,7 +101,8 @@ func compoundExpression(targets string) string {
 	return strings.Join(strings.FieldsFunc(targets, func(r rune) bool { return r == ',' }), " or ")
 }
 
-// reportUnresponsiveMinions lists the minions that were left out of an import because they did not respond.
+// reportUnresponsiveMinions lists the minions that were left out of an import because they did not respond. kind says
+// what was imported, such as "crontabs".
 func (c *cli) reportUnresponsiveMinions(f *importFlags, kind string) {
 	if len(f.unresponsive) > 0 {
 		c.stderr("%s the %s of %s, which did not answer: %s\n", c.colorize(red, "left out:"), kind,

@@ -21,14 +21,15 @@ import (
 type saltImportOptions struct {
 	saltschedule.Options
 	importFlags
-	zone   string
-	master bool
+	zone   string // the time zone of the schedules
+	master bool   // the files belong to a Salt master, not to minions
 }
 
 var (
 	// masterConfigPath matches the usual names of a Salt master's configuration files, in any directory.
 	masterConfigPath = regexp.MustCompile(`/master(\.conf|\.d/[^/]+)?$|/etc/salt/master`)
-	// saltConfigPath matches the configuration files that Salt reads without rendering them.
+	// saltConfigPath matches the paths of Salt's own configuration files. Unlike pillars and states, these files are
+	// not Jinja templates.
 	saltConfigPath = regexp.MustCompile(`/(master|minion)$|\.conf$|/etc/salt/(master|minion)\.d/[^/]+$`)
 )
 
@@ -51,6 +52,7 @@ func (c *cli) importSaltCommand() *cobra.Command {
 			return c.importSalt(&im, sources)
 		},
 	}
+
 	flags := cmd.Flags()
 	im.addToFlagSet(flags, "schedules", "this directory")
 	flags.StringVar(&im.zone, "timezone", "", "time zone of the schedules, which is the minions' zone (UTC)")
@@ -66,6 +68,7 @@ func (im *saltImportOptions) readSources(cmd *cobra.Command, args []string) (sou
 		return nil, usageErrorf("--timezone %q is not a time zone", im.zone).
 			WithHint("write a name such as Europe/Zurich")
 	}
+
 	if im.minions != "" {
 		if len(args) > 0 {
 			return nil, usageErrorf("--minions can't be combined with files")
@@ -98,20 +101,23 @@ func (im *saltImportOptions) fetchSchedules(ctx context.Context) (src saltschedu
 		return src, err
 	}
 	src = saltschedule.Source{Name: "schedule.list", Zone: im.zone, Rendered: true, Listed: true}
-	// If Salt refuses this call or a minion fails it, the details stay unknown, and the report has a warning instead.
+
+	// Ask each minion for the details that schedule.list doesn't show. Errors are ignored: if the details stay unknown,
+	// the import warns about that.
 	_, _ = im.runSalt(ctx, &src.Hidden, "--static", "--hide-timeout", "-C", compoundExpression(im.minions),
 		"slsutil.renderer", "default_renderer=jinja|json", "string="+saltschedule.MinionDetailsTemplate)
 	if err := ctx.Err(); err != nil {
 		return src, fmt.Errorf("ask Salt: %w", err)
 	}
+
 	src.Text, err = json.Marshal(responses)
 	return src, err
 }
 
-// readSource reads a Salt file. arg has the form FILE or TARGETS=FILE.
+// readSource reads the Salt file named by arg, which has the form FILE or TARGETS=FILE.
 //
-// The file can belong to a Salt master or to a minion. If guessMaster is true, this is guessed from the path. Otherwise
-// the --master flag decides.
+// The file belongs either to a Salt master or to minions. If guessMaster is true, readSource guesses which from the
+// path. Otherwise the --master flag decides.
 func (im *saltImportOptions) readSource(arg string, guessMaster bool) (src saltschedule.Source, err error) {
 	src = saltschedule.Source{Name: arg, Zone: im.zone}
 
@@ -122,6 +128,7 @@ func (im *saltImportOptions) readSource(arg string, guessMaster bool) (src salts
 		src.Name = file
 		src.Targets = targets
 	}
+
 	path := src.Name
 	if path == stdioPath {
 		path = "/dev/stdin"
@@ -133,12 +140,15 @@ func (im *saltImportOptions) readSource(arg string, guessMaster bool) (src salts
 	if path, err = filepath.Abs(path); err != nil {
 		return src, fmt.Errorf("find %s: %w", src.Name, err)
 	}
+
 	src.Master = im.master
 	src.Minion = !im.master
 	if guessMaster {
 		src.Minion = filepath.Base(filepath.Dir(path)) == "minion.d"
 		src.Master = !src.Minion && masterConfigPath.MatchString(path)
 	}
+
+	// Rendered means that the text is not a Jinja template.
 	src.Rendered = saltConfigPath.MatchString(path)
 	src.SaltFile = src.Rendered || filepath.Ext(path) == ".sls"
 	return src, nil
@@ -154,6 +164,7 @@ func (c *cli) importSalt(im *saltImportOptions, sources []saltschedule.Source) e
 	if err := c.writeImportedJobs(im.outputDir, jobs); err != nil {
 		return err
 	}
+
 	c.reportUnresponsiveMinions(&im.importFlags, "schedules")
 	omitted := c.printImportNotes(notes)
 	missing := ""

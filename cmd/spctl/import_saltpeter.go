@@ -24,13 +24,12 @@ const (
 	verdictRefused   = "refused"
 )
 
-// jobCompatibility describes whether a job written for the Python Saltpeter, this program's predecessor, still behaves
-// the same.
+// jobCompatibility says whether a job behaves the same in this version as it did in the older Python Saltpeter.
 type jobCompatibility struct {
 	Name    string              `json:"name"`
 	Verdict string              `json:"verdict"` // one of the verdict constants
-	Why     []saltpeter.Problem `json:"why"`
-	Next    []time.Time         `json:"next"`
+	Why     []saltpeter.Problem `json:"why"`     // the problems behind the verdict
+	Next    []time.Time         `json:"next"`    // the job's next scheduled times
 }
 
 func (c *cli) importSaltpeterCommand() *cobra.Command {
@@ -58,11 +57,12 @@ func (c *cli) reportCompatibility(result *config.Result) error {
 	return errorOrExitCode(err, result.OK(), exitInvalidConfig)
 }
 
-// classifyJobCompatibility returns the compatibility of each job, sorted by name, and the problems that belong to no
-// job.
+// classifyJobCompatibility gives each job in result a verdict, and returns the jobs sorted by name. otherProblems holds
+// the configuration problems that are not about any one job.
 func (c *cli) classifyJobCompatibility(
 	result *config.Result,
 ) (jobs []jobCompatibility, otherProblems []saltpeter.Problem) {
+	// Begin with the best verdict for every job that could be loaded. The slices are not nil, so that JSON shows [].
 	for _, j := range result.Jobs {
 		jobs = append(jobs, jobCompatibility{
 			Name:    j.Name,
@@ -80,6 +80,8 @@ func (c *cli) classifyJobCompatibility(
 		})
 	}
 	slices.SortFunc(jobs, func(a, b jobCompatibility) int { return strings.Compare(a.Name, b.Name) })
+
+	// Assign each problem to its job, which may change the verdict.
 	otherProblems = []saltpeter.Problem{}
 	for _, p := range result.Problems {
 		i := slices.IndexFunc(jobs, func(j jobCompatibility) bool {
@@ -111,6 +113,7 @@ func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []saltpet
 		}
 		fmt.Fprintf(&b, "  next (UTC): %s\n", formatStartTimes(j.Next))
 	}
+
 	for _, p := range otherProblems {
 		fmt.Fprintf(&b, "%s\n", printable(p.String()))
 	}
@@ -119,7 +122,8 @@ func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []saltpet
 	c.stdout("%s", b.String())
 }
 
-// formatStartTimes joins start times with commas. The date is printed only when it changes.
+// formatStartTimes joins start times with commas. It omits the date of a time that is on the same day as the one
+// before.
 func formatStartTimes(starts []time.Time) string {
 	if len(starts) == 0 {
 		return "never"

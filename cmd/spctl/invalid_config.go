@@ -11,10 +11,12 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// describeInvalidConfig returns a warning that the node's configuration files have errors. The second line quotes one
-// error, preferably about the given job. It returns nil if the files are valid or unused, or if the request fails.
+// describeInvalidConfig returns a two-line warning if the node's configuration files have errors. The second line
+// quotes one error, preferably about the given job. It returns nil if there is nothing to warn about, or if the request
+// fails.
 func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) []string {
 	status, err := cl.Status(ctx)
+	// The files don't matter if the configuration was pushed through the API.
 	if err != nil || status.Value.Config.Source == api.SourcePushed {
 		return nil
 	}
@@ -24,6 +26,7 @@ func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) [
 	if status.Value.Config.Valid || len(errs) == 0 {
 		return nil
 	}
+
 	isAboutJob := func(p saltpeter.Problem) bool { return strings.HasPrefix(p.Path+".", job+".") }
 	problem := errs[0]
 	if i := slices.IndexFunc(errs, isAboutJob); i >= 0 {
@@ -36,24 +39,24 @@ func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) [
 	}
 }
 
-// warnAboutInvalidConfig warns if the configuration files have errors, because recent edits are then not active. It
-// quotes one error, preferably about the given job.
+// warnAboutInvalidConfig warns if the node's configuration files have errors, which keep recent edits from becoming
+// active. It quotes one error, preferably about the given job.
 func (c *cli) warnAboutInvalidConfig(ctx context.Context, cl *client.Client, job string) {
 	for _, line := range describeInvalidConfig(ctx, cl, job) {
 		c.warn(line)
 	}
 }
 
-// printJobWarnings prints the warnings about the job in the node's configuration files.
+// printJobWarnings prints the warnings that the node found in a job's definition.
 func (c *cli) printJobWarnings(ctx context.Context, cl *client.Client, job string) {
 	for _, line := range describeJobWarnings(ctx, cl, job) {
 		c.warn(line)
 	}
 }
 
-// describeJobWarnings returns a line for each warning about the job in the node's configuration files.
+// describeJobWarnings returns one line for each warning that the node found in a job's definition.
 func describeJobWarnings(ctx context.Context, cl *client.Client, job string) (lines []string) {
-	resp, _ := cl.JobWarnings(ctx, job) // empty after an error, as from an older node
+	resp, _ := cl.JobWarnings(ctx, job) // ignore errors, because older nodes don't support this request
 	for _, p := range resp.Value.Warnings {
 		lines = append(lines, p.String())
 	}

@@ -12,8 +12,8 @@ import (
 // maxOutdatedRunsListed is the maximum number of runs listed in a warning about edited or removed jobs.
 const maxOutdatedRunsListed = 10
 
-// warnAboutOutdatedRuns prints a warning for each unfinished run whose job was edited or removed, oldest first. If job
-// is "", it checks all jobs. Runs in alreadyShown are skipped; nil elements are allowed.
+// warnAboutOutdatedRuns warns about each unfinished run whose job has been edited or removed. It checks the runs of the
+// given job, or of all jobs if job is "". It skips the runs in alreadyShown, which may contain nil.
 func (c *cli) warnAboutOutdatedRuns(ctx context.Context, job string, alreadyShown ...*api.RunDetail) {
 	cl, err := c.apiClient()
 	if err != nil || c.wantsJSONOrYAML() {
@@ -21,6 +21,7 @@ func (c *cli) warnAboutOutdatedRuns(ctx context.Context, job string, alreadyShow
 	}
 	ctx, cancel := c.requestContext(ctx)
 	defer cancel()
+
 	unfinished := saltpeter.RunClaimed.String() + "," + saltpeter.RunRunning.String()
 	query := buildQuery(map[string]string{"job": job, "state": unfinished})
 	runs, err := cl.Runs(ctx, query, allListItems)

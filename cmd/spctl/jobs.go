@@ -51,6 +51,7 @@ func (c *cli) jobsCommand() *cobra.Command {
 			c.warnAboutMaintenance(ctx, cl, jobs)
 		})
 	})
+
 	cmd.Flags().StringVar(&f.group, "group", "", "only the jobs of this group")
 	cmd.Flags().BoolVar(&f.failing, "failing", false, "only the jobs that have failed and not succeeded since")
 	cmd.Flags().BoolVar(&f.slower, "slower", false, "only the jobs that take 50% longer than 1 to 4 weeks ago")
@@ -139,8 +140,8 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	})
 }
 
-// descriptionFields returns a job's description as label and value pairs for printFields, one pair per line. Only the
-// first pair has a label.
+// descriptionFields returns one label and value pair for each line of a job's description. Only the first pair has a
+// label.
 func descriptionFields(j *api.Job) (fields [][2]string) {
 	label := "About"
 	for line := range strings.SplitSeq(j.Description, "\n") {
@@ -150,7 +151,7 @@ func descriptionFields(j *api.Job) (fields [][2]string) {
 	return fields
 }
 
-// commandField returns a label and value pair for printFields that shows the job's command or Salt function.
+// commandField returns a label and a value that show what the job runs: a Salt function or a shell command.
 func commandField(j *api.Job) [2]string {
 	if j.Function != "" {
 		return [2]string{"Function", j.Function}
@@ -158,9 +159,9 @@ func commandField(j *api.Job) [2]string {
 	return [2]string{"Command", j.Command}
 }
 
-// scheduleText returns a job's schedule in words, followed by the expression and options that the scheduler uses.
+// scheduleText returns a job's schedule in words, followed by its cron expression and time zone.
 func scheduleText(s *api.Schedule) string {
-	if s.Words == cronexpr.Never || s.Written == cronexpr.Never { // Expr is only a placeholder
+	if s.Words == cronexpr.Never || s.Written == cronexpr.Never { // there is no real expression to show
 		return s.Words
 	}
 	line := s.Words + " · " + s.Expr + " · " + s.Timezone
@@ -201,8 +202,8 @@ func parametersLine(j *api.Job) string {
 	return strings.Join(parts, ", ")
 }
 
-// waitPolicyLine describes what a new run of the job waits for, and for how long. An example is "for the previous run
-// to finish, at most 5m".
+// waitPolicyLine describes what a new run of the job waits for and how long, as in "for the previous run to finish, at
+// most 5m".
 func waitPolicyLine(j *api.Job) string {
 	var parts []string
 	switch j.Overlap {
@@ -281,7 +282,7 @@ func formatJobSeconds(seconds float64) string {
 	return units.FormatDuration(time.Duration(seconds * float64(time.Second)))
 }
 
-// printFields prints one name and value per line. It skips fields with an empty value.
+// printFields prints label and value pairs, one per line. It skips pairs with an empty value.
 func (c *cli) printFields(fields [][2]string) {
 	for _, field := range fields {
 		label, value := field[0], field[1]

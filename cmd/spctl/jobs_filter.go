@@ -15,11 +15,11 @@ import (
 
 // jobFilter selects the jobs that spctl jobs lists.
 type jobFilter struct {
-	text    string // the argument
-	search  string // the value of --search
+	text    string // the TEXT argument to search for
+	search  string // the value of --search, an alternative to text
 	group   string
-	failing bool
-	slower  bool
+	failing bool // only jobs that have failed and not succeeded since
+	slower  bool // only jobs that take longer than they used to
 }
 
 // findJobs returns the jobs that match f. It returns a not-found error if f has a search text that matches no job.
@@ -78,8 +78,8 @@ func fetchJobNames(ctx context.Context, cl *client.Client, query url.Values) (ma
 	return names, err
 }
 
-// newNoJobMatchesError returns the error for a search text that matches no job. Its hint suggests similar job names. It
-// also suggests subcommands, because the text may be a mistyped one.
+// newNoJobMatchesError returns the error for a search text that matches no job, with a hint that suggests similar
+// names. searchedAllFields is false if the search covered only names and descriptions.
 func newNoJobMatchesError(
 	ctx context.Context, cl *client.Client, cmd *cobra.Command, f jobFilter, searchedAllFields bool,
 ) error {

@@ -22,6 +22,7 @@ func (c *cli) showJobs(jobs []api.Job) {
 		t.header = append(t.header, "DESCRIPTION")
 		t.wideColumns++
 	}
+
 	for i := range jobs {
 		j := &jobs[i]
 		row := c.jobListRow(j)
@@ -84,8 +85,8 @@ func (c *cli) warnAboutMaintenance(ctx context.Context, cl *client.Client, jobs 
 	}
 }
 
-// maintenanceBlocksJob reports whether a maintenance window keeps the job from starting at all. It is false for a
-// window that covers only machines.
+// maintenanceBlocksJob reports whether a maintenance window keeps the job from starting at all. A window for individual
+// machines never does.
 func maintenanceBlocksJob(w *api.Window, j *api.Job) bool {
 	switch w.Scope {
 	case "all":

@@ -4,7 +4,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// nextRunCell returns when a job is due next, or why it has no next scheduled time.
+// nextRunCell returns a table cell that says when a job is due next, or why it has no next scheduled time.
 func (c *cli) nextRunCell(j *api.Job) cell {
 	paused := j.Paused != nil && j.Paused.Active
 	resumesBeforeNext := paused && j.Paused.Until != 0 && j.Paused.Until <= j.Next
@@ -46,23 +46,25 @@ func isNextStartManual(j *api.Job) bool {
 	return j.NextPlanned != 0 && (j.Next == 0 || j.NextPlanned < j.Next)
 }
 
-// describeMachineMaintenance says how maintenance of machines affects the job's next start, or returns "".
+// describeMachineMaintenance says how the job's next start is affected by machines that are in maintenance. It returns
+// "" if the start is not affected.
 func describeMachineMaintenance(j *api.Job) string {
 	start := nextStartInMaintenance(j)
 	switch {
 	case start == nil:
 		return ""
-	case start.At == 0:
+	case start.At == 0: // the job has no scheduled time
 		return "a start right now " + start.MaintenanceText()
 	default:
 		return "the next start " + start.MaintenanceText()
 	}
 }
 
-// nextStartInMaintenance returns the job's next start if any of its machines are in maintenance then, or else nil.
+// nextStartInMaintenance returns the job's next scheduled start if some of the job's machines will be in maintenance at
+// that time. Otherwise it returns nil.
 func nextStartInMaintenance(j *api.Job) *api.Planned {
 	if isNextStartManual(j) {
-		return nil // a planned start has its own warnings
+		return nil // a manual start has its own warnings
 	}
 	return j.StartInMaintenance(j.Next)
 }

@@ -85,14 +85,15 @@ func isJobNameNotRunID(ctx context.Context, cl *client.Client, name string) bool
 	return err == nil
 }
 
-// findOnlyUnfinishedRun returns the ID of the job's unfinished run. It returns a not-found error unless there is
-// exactly one.
+// findOnlyUnfinishedRun returns the ID of the job's only unfinished run. It returns a not-found error if the job has
+// none, or more than one.
 func (c *cli) findOnlyUnfinishedRun(ctx context.Context, cl *client.Client, job string) (string, error) {
 	list, err := cl.Runs(ctx, url.Values{"job": {job}, "state": {"unfinished"}}, allListItems)
 	if err != nil {
 		return "", err
 	}
-	// The filter also accepts patterns and lists, and a job's name can look like one.
+
+	// If the job's name looks like a pattern or a list, the node may have returned runs of other jobs too.
 	runs := slices.DeleteFunc(list.Items, func(r api.Run) bool { return r.Job != job })
 	switch len(runs) {
 	case 0:
@@ -151,12 +152,13 @@ func (c *cli) killRun(ctx context.Context, cl *client.Client, run string, machin
 	})
 }
 
-// confirmKill asks the user to confirm killing a run, if there is a terminal. It skips the question if the run has
-// finished or can't be fetched, and leaves it to the kill request to report the error.
+// confirmKill asks the user whether to kill a run, and returns an error if the user declines. It asks only on a
+// terminal, and only if the run is unfinished.
 func (c *cli) confirmKill(ctx context.Context, cl *client.Client, run string, machines []string) error {
 	if !c.stdinTTY || !c.stdoutTTY {
 		return nil
 	}
+
 	reqCtx, cancel := c.requestContext(ctx)
 	defer cancel()
 	resp, err := cl.Run(reqCtx, run)
@@ -182,6 +184,7 @@ func (c *cli) confirm(ctx context.Context, question string) error {
 	if !c.stdinTTY || !c.stdoutTTY {
 		return nil
 	}
+
 	c.stderr("%s [y/N] ", question)
 	answer, err := c.readLine(ctx)
 	if err != nil {
@@ -191,6 +194,7 @@ func (c *cli) confirm(ctx context.Context, question string) error {
 	if answer == "y" || answer == "yes" {
 		return nil
 	}
+
 	if c.wantsJSONOrYAML() {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "canceled").WithHint("answer y, or give -y")
 	}
@@ -203,7 +207,8 @@ func (c *cli) addMachineFlag(cmd *cobra.Command, machines *[]string) {
 	c.completeFlag(cmd, "machine", (*cli).machineNames)
 }
 
-// parseMachineNames splits the comma-separated values of -m into machine names.
+// parseMachineNames returns the machine names given with the -m flag. Each value of the flag can be a comma-separated
+// list.
 func parseMachineNames(values []string) ([]string, error) {
 	var names []string
 	for _, list := range values {

@@ -44,7 +44,8 @@ func (c *cli) knownFailureCommand() *cobra.Command {
 	return cmd
 }
 
-// describeKnownFailure says who marked a failure as known, when and why. It returns "" if known is nil.
+// describeKnownFailure describes the mark that "spctl jobs known" puts on a failing job: who set it, when and why. It
+// returns "" if known is nil.
 func (c *cli) describeKnownFailure(known *api.Known) string {
 	if known == nil {
 		return ""

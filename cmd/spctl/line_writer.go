@@ -14,18 +14,19 @@ import (
 // maxPartialLine is how many bytes of a line spctl buffers before it prints them without waiting for the newline.
 const maxPartialLine = 64 << 10
 
-// lineWriter writes a machine's output in complete lines, each with a prefix. If the prefix is empty and sanitizing is
-// off, it passes bytes through unbuffered.
+// lineWriter writes one machine's output to a destination that several machines may share. It writes whole lines, each
+// with a prefix. If there is no prefix and no need to sanitize, it passes the bytes straight through instead.
 type lineWriter struct {
 	out      io.Writer
 	mu       *sync.Mutex // guards out
-	prefix   string
-	partial  []byte
-	sanitize bool // write complete, sanitized lines even without a prefix; for terminals
-	midLine  bool // the last unbuffered write did not end with a newline
+	prefix   string      // names the machine; may be empty
+	partial  []byte      // the beginning of a line whose newline has not arrived yet
+	sanitize bool        // remove control sequences that are unsafe for a terminal
+	midLine  bool        // the bytes passed straight through did not end with a newline
 }
 
-// writeChunk writes an output chunk from the API. Where output was truncated, it inserts a line that says so.
+// writeChunk decodes and writes one chunk of output, given as the JSON of an api.OutputPiece. Where bytes are missing,
+// it inserts a line that says so. follow says whether the chunk comes from a request that waits for new output.
 func (w *lineWriter) writeChunk(raw json.RawMessage, follow bool) error {
 	var chunk api.OutputPiece
 	if err := json.Unmarshal(raw, &chunk); err != nil {
@@ -38,11 +39,14 @@ func (w *lineWriter) writeChunk(raw json.RawMessage, follow bool) error {
 			return fmt.Errorf("read output: %w", err)
 		}
 	}
-	last := chunk.Next >= chunk.Size
+
+	isLastChunk := chunk.Next >= chunk.Size
 	if follow { // while following, only an empty final chunk marks the end
-		last = chunk.Final && len(data) == 0
+		isLastChunk = chunk.Final && len(data) == 0
 	}
-	for _, part := range api.Stretches(data, chunk.Offset, chunk.Gaps, last) {
+
+	// Stretches splits the data wherever bytes are missing.
+	for _, part := range api.Stretches(data, chunk.Offset, chunk.Gaps, isLastChunk) {
 		if _, err := w.Write(part.Text); err != nil {
 			return err
 		}
@@ -64,34 +68,37 @@ func (w *lineWriter) writeNote(text string) error {
 	return err
 }
 
-// Write implements io.Writer. Unless w passes bytes straight through, an incomplete last line is buffered until its
-// newline arrives.
+// Write implements io.Writer. It may hold back an incomplete last line until the newline arrives or flush is called.
 func (w *lineWriter) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.prefix == "" && !w.sanitize {
 		if len(p) > 0 {
 			w.midLine = p[len(p)-1] != '\n'
 		}
 		return w.out.Write(p)
 	}
+
+	// Write each complete line. Keep the remainder for later, unless it has grown too long.
 	rest := p
 	for {
-		line, after, found := bytes.Cut(rest, []byte("\n"))
+		line, after, hasNewline := bytes.Cut(rest, []byte("\n"))
 		w.partial = append(w.partial, line...)
-		if !found && len(w.partial) < maxPartialLine {
+		if !hasNewline && len(w.partial) < maxPartialLine {
 			return len(p), nil
 		}
 		if err := w.writeLine(); err != nil {
 			return 0, err
 		}
-		if !found {
+		if !hasNewline {
 			return len(p), nil
 		}
 		rest = after
 	}
 }
 
+// writeLine writes w.partial as one line, and empties it. The caller must hold w.mu.
 func (w *lineWriter) writeLine() error {
 	text := string(w.partial)
 	if w.sanitize {

@@ -18,8 +18,8 @@ import (
 type logFlags struct {
 	machines    []string
 	follow, raw bool
-	failed      bool
-	tail        int // number of lines, or wholeOutput
+	failed      bool // only machines that failed
+	tail        int  // number of lines, or wholeOutput
 	since       string
 }
 
@@ -47,6 +47,7 @@ func (c *cli) logsCommand() *cobra.Command {
 			if f.since != "" && f.follow {
 				return usageErrorf("--since and --follow can't be combined").WithHint("leave out one of them")
 			}
+
 			cl, err := c.apiClient()
 			if err != nil {
 				return err
@@ -57,6 +58,7 @@ func (c *cli) logsCommand() *cobra.Command {
 			return c.showOrFollowLogs(cmd.Context(), cl, args[0], f)
 		},
 	}
+
 	c.addMachineFlag(cmd, &machines)
 	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false,
 		"follow until the run finishes (with -m, until those machines finish)")
@@ -76,6 +78,7 @@ func (c *cli) showLogsSince(ctx context.Context, cl *client.Client, job string, 
 	if err := checkJobIsKnown(ctx, cl, job); err != nil {
 		return err
 	}
+
 	query := url.Values{"job": {job}, "since": {since}}
 	runs, err := cl.Runs(ctx, query, allListItems)
 	if err != nil {
@@ -85,6 +88,7 @@ func (c *cli) showLogsSince(ctx context.Context, cl *client.Client, job string, 
 	if len(runs.Items) == 0 {
 		c.stderrUnlessQuiet("no runs since then\n")
 	}
+
 	for i := range slices.Backward(runs.Items) {
 		r := &runs.Items[i]
 		heading := fmt.Sprintf("▶ %s %s %s", printable(r.ID), c.formatTime(r.Claimed), r.State)
@@ -123,9 +127,11 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 	if err != nil {
 		return err
 	}
+
 	total := len(machines)
 	if f.failed {
 		machines = slices.DeleteFunc(machines, func(m api.Machine) bool {
+			// A job can be set to ignore unreachable machines, which then don't count as failed.
 			isIgnored := m.State == saltpeter.Unreachable.String() && run.Counts["ignored"] > 0
 			return isIgnored || !isFailedMachine(&m)
 		})
@@ -140,11 +146,12 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 	case f.raw && len(machines) > 1:
 		return rawFlagManyMachinesError(machines)
 	}
+
 	printer := newRunFollower(c, cl, run.ID, nil)
 	printer.raw = f.raw
 	printer.tail = f.tail
 	width := machinePrefixWidth(machines)
-	// If --failed left only one of several machines, the prefix tells the user which one it is.
+	// Name the machine on each line if there are several, even if --failed has left only one of them.
 	omitPrefix := total == 1
 	const follow = false
 	for i := range machines {
@@ -153,10 +160,12 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 		if err := printer.printOutput(ctx, m.Machine, follow, w); err != nil {
 			return err
 		}
+		// If the run's entire output is gone, printOutputDropReason has already said so.
 		if m.LeftOut > 0 && !run.OutputDropped && !c.wantsJSONOrYAML() {
 			c.printDroppedBytes(m)
 		}
 	}
+
 	if !slices.ContainsFunc(machines, mayHaveStarted) {
 		c.stderrUnlessQuiet("run %s is %s, and started on none of these machines; see: %s\n",
 			printable(run.ID), run.State, commandHint("why", run.Job))
@@ -164,8 +173,7 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 	return nil
 }
 
-// printDroppedBytes prints how much of a machine's output is missing. If the run's entire output was deleted, call
-// printOutputDropReason instead.
+// printDroppedBytes prints how many bytes of a machine's output are missing.
 func (c *cli) printDroppedBytes(m *api.Machine) {
 	if m.Stored == 0 { // output_limit can't be the cause, because it always keeps the beginning
 		c.stderr("%s: %s of output are missing\n", printable(m.Machine), formatSize(m.LeftOut))
@@ -218,8 +226,8 @@ func machinePrefixWidth(machines []api.Machine) int {
 	return min(width, maxPrefixWidth)
 }
 
-// followLogs prints output until the run finishes or the selected machines have ended. If the run did not succeed, it
-// says so, because the output may end abruptly. The run's result does not affect the exit code.
+// followLogs prints a run's output as it arrives, until the run finishes or the machines given with -m have ended. A
+// failed run is not an error.
 func (c *cli) followLogs(ctx context.Context, cl *client.Client, run *api.Run, f logFlags) error {
 	c.printOutputDropReason(run)
 	names := f.machines
@@ -232,6 +240,7 @@ func (c *cli) followLogs(ctx context.Context, cl *client.Client, run *api.Run, f
 	if f.raw && len(names) > 1 {
 		return usageErrorf("--raw needs a single machine, but %d were given", len(names))
 	}
+
 	printer := newRunFollower(c, cl, run.ID, names)
 	printer.raw = f.raw
 	printer.tail = f.tail
@@ -240,6 +249,8 @@ func (c *cli) followLogs(ctx context.Context, cl *client.Client, run *api.Run, f
 	if err != nil {
 		return err
 	}
+
+	// The output of a failed run may end abruptly, so say what happened.
 	ended := &last.Value
 	failed := ended.Final() && ended.State != saltpeter.RunOK.String()
 	if failed && !f.raw && !c.wantsJSONOrYAML() {

@@ -11,8 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// findRun looks up runOrJob as a run ID, and then as a job name, which selects the job's newest run. If the job has no
-// run yet and wait is true, it waits for the first one.
+// findRun returns the run with the ID runOrJob. If there is none, it returns the newest run of the job with that name.
+// If that job has no run yet and wait is true, it waits for the first one.
 func (c *cli) findRun(ctx context.Context, cl *client.Client, runOrJob string, wait bool) (*api.Run, error) {
 	resp, err := cl.Run(ctx, runOrJob)
 	if err == nil {
@@ -21,6 +21,7 @@ func (c *cli) findRun(ctx context.Context, cl *client.Client, runOrJob string, w
 	if saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
 		return nil, err
 	}
+
 	runs, listErr := cl.Runs(ctx, url.Values{"job": {runOrJob}}, 1)
 	if listErr == nil && len(runs.Items) > 0 {
 		c.stderr("newest run of %s: %s\n", printable(runOrJob), printable(runs.Items[0].ID))
@@ -52,8 +53,7 @@ func (c *cli) waitForFirstRun(ctx context.Context, cl *client.Client, job string
 	}
 }
 
-// maxRunsCheckedForFailures is how many runs are fetched to find one with a failed machine. One is not enough, because
-// the node's filter also matches unreachable machines that the job ignores.
+// maxRunsCheckedForFailures is how many runs "spctl logs JOB --failed" searches for one with a failed machine.
 const maxRunsCheckedForFailures = 100
 
 // selectRunWithFailures picks the run that "spctl logs JOB --failed" shows when the job's newest run has no failed
@@ -110,12 +110,13 @@ func (c *cli) fetchMachines(ctx context.Context, cl *client.Client, run string, 
 	return machines, nil
 }
 
-// isFailedMachine reports whether m has a final state other than ok and was not skipped.
+// isFailedMachine reports whether m has a final result that is neither ok nor skipped.
 func isFailedMachine(m *api.Machine) bool {
 	s, ok := saltpeter.ParseTargetState(m.State)
 	return ok && s.Final() && s != saltpeter.OK && !s.IsSkipped()
 }
 
+// countFailedMachines returns how many of the machines that count towards the run's result have not succeeded.
 func countFailedMachines(r *api.Run) int {
 	return r.Counts["counted"] - r.Counts[saltpeter.OK.String()]
 }

@@ -30,29 +30,35 @@ func (c *cli) machinesCommand() *cobra.Command {
 		if failing {
 			return c.rankFailingMachines(ctx, cl, f, firstArgOr(args, ""), limit)
 		}
+
 		hasRunFilter := !reflect.ValueOf(f).IsZero()
 		if hasRunFilter || cmd.Flags().Changed("limit") {
 			return usageErrorf("flags that filter runs need --failing").
 				WithHint("the runs of one machine: spctl runs -m MACHINE")
 		}
+
 		fleet, err := cl.Fleet(ctx)
 		if len(args) == 1 {
 			fleet = fleet.Where(func(m *api.FleetMachine) bool { return api.HasText(m.Machine, args[0]) })
 		}
 		return printList(c, fleet, err, "no machines", c.showFleet)
 	})
+
 	cmd.Flags().BoolVar(&failing, "failing", false, "rank the machines that fail where others succeed")
 	cmd.Flags().IntVar(&limit, "limit", 20, "how many machines to rank")
 	c.addRunFilterFlags(cmd, &f)
 	return c.completeFirstArg(cmd, (*cli).machineNames)
 }
 
+// rankFailingMachines prints up to limit machines on which runs have failed, the worst first. If text is not empty,
+// only machines whose names match it are ranked.
 func (c *cli) rankFailingMachines(
 	ctx context.Context, cl *client.Client, f runFilterFlags, text string, limit int,
 ) error {
 	if limit < 1 {
 		return usageErrorf("--limit %d is out of range", limit).WithHint("1 or more")
 	}
+
 	if text != "" {
 		if len(f.machines) > 0 {
 			return usageErrorf("the machines are given twice").WithHint("leave out %s or -m", shellQuote(text))
@@ -63,13 +69,14 @@ func (c *cli) rankFailingMachines(
 		}
 		f.machines = []string{pattern}
 	}
+
 	query, err := c.runFilterQuery(f)
 	if err != nil {
 		return err
 	}
 	query.Set("limit", strconv.Itoa(limit))
 	resp, err := cl.RankMachines(ctx, query)
-	if err == nil && resp.Value.Total == 0 {
+	if err == nil && resp.Value.Total == 0 { // the reason may be a mistyped job name
 		err = checkJobFilter(ctx, cl, f.job)
 	}
 	if err == nil {
@@ -97,6 +104,7 @@ func (c *cli) showMachineRanking(r *api.MachineRanking) {
 		}
 		t.addRow(m.Rank, m.Machine, m.Alone, m.Failed, c.relativeTime(m.Last), jobs, m.LastRun)
 	}
+
 	if r.Total == 0 {
 		c.stderrUnlessQuiet("no machine failed\n")
 	} else {

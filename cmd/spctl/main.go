@@ -2,8 +2,8 @@
 // and manages maintenance windows and the cluster. It can also check configuration files and schedules without a node.
 //
 // The cli type holds the state of one invocation, and its methods build and run the cobra commands. The processEnv
-// type holds everything that comes from the process. A table formats text output, and a runFollower prints a run while
-// it is in progress.
+// type holds the standard streams, the environment and the clock. The table type formats text output, and the
+// runFollower type prints a run while it is in progress.
 //
 // A command waits for the goroutines that it starts. The exception is runInterruptibly, whose goroutine may outlive a
 // canceled command.

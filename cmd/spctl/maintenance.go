@@ -28,6 +28,7 @@ func (c *cli) maintenanceCommand() *cobra.Command {
 }
 
 func (c *cli) listMaintenance(ctx context.Context, cl *client.Client, _ []string) error {
+	// The table also shows windows that begin later. JSON and YAML list only the active ones.
 	list := cl.PlannedMaintenance
 	if c.wantsJSONOrYAML() {
 		list = cl.Maintenance
@@ -40,7 +41,7 @@ func (c *cli) showMaintenanceWindows(windows []api.Window) {
 	t := &table{header: []string{"SCOPE", "NAME", "SINCE", "UNTIL", "BY", "REASON"}, nameColumn: 1}
 	for i := range windows {
 		w := &windows[i]
-		// Say "forever", because "lifted" would read as if the window had already ended.
+		// A window without an end time lasts until a user ends it.
 		until, by := "forever", w.Actor
 		if w.Until != 0 {
 			until = c.relativeTime(w.Until)
@@ -71,8 +72,8 @@ func (s *maintenanceScopeFlags) register(c *cli, cmd *cobra.Command) {
 	c.completeFlag(cmd, "machine", (*cli).machineNames)
 }
 
-// parse returns the selected scope and its comma-separated names. It returns an error unless exactly one scope is
-// selected.
+// parse returns what the maintenance window covers. scope is "all", "group", "job" or "machine", and name lists the
+// groups, jobs or machines, separated by commas. The flags must select exactly one scope.
 func (s *maintenanceScopeFlags) parse(cmd *cobra.Command) (scope, name string, err error) {
 	given := 0
 	if s.all {
@@ -138,9 +139,9 @@ func (c *cli) maintenanceOffCommand() *cobra.Command {
 			}
 			return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
 				resp, err := cl.MaintenanceOff(ctx, scopeKind, name)
-				return printResponse(c, resp, err, func(l *api.Lifted) {
-					c.showMaintenanceEnded(scopeKind, name, l)
-					c.printRemainingMaintenance(ctx, cl, scopeKind, l.Active)
+				return printResponse(c, resp, err, func(ended *api.Lifted) {
+					c.showMaintenanceEnded(scopeKind, name, ended)
+					c.printRemainingMaintenance(ctx, cl, scopeKind, ended.Active)
 				})
 			})
 		},
@@ -150,6 +151,7 @@ func (c *cli) maintenanceOffCommand() *cobra.Command {
 }
 
 func (c *cli) showMaintenanceEnded(scope, name string, ended *api.Lifted) {
+	// Lifted is the number of windows that were ended, and Active lists those that still apply.
 	text := "Maintenance OFF for %s\n"
 	switch {
 	case ended.Lifted == 0 && len(ended.Active) > 0:
@@ -160,9 +162,10 @@ func (c *cli) showMaintenanceEnded(scope, name string, ended *api.Lifted) {
 	c.stdoutUnlessQuiet(text, describeScope(scope, name))
 }
 
-// printRemainingMaintenance prints the maintenance windows that still apply after the user has ended one. If the ended
-// window had the scope "all", it fetches and prints every window in the cluster.
+// printRemainingMaintenance warns about the maintenance windows that still apply after "spctl maintenance off". scope
+// is the scope that the user ended, and remaining lists the windows that the node reported for it.
 func (c *cli) printRemainingMaintenance(ctx context.Context, cl *client.Client, scope string, remaining []api.Window) {
+	// A user who ends the maintenance for all jobs expects everything to run, so list every window in the cluster.
 	if scope == "all" {
 		if all, err := cl.Maintenance(ctx); err == nil { // ignore errors, because the window has already ended
 			remaining = all.Items

@@ -50,6 +50,7 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 			return c.beginMaintenance(cmd, scopeKind, name, plan, f.yes)
 		},
 	}
+
 	scopes.register(c, cmd)
 	cmd.Flags().StringVar(&f.duration, "for", "", "for how long, such as 90s, 5m, 2h, 7d")
 	cmd.Flags().StringVar(&f.from, "from", "", "when it begins (now)")
@@ -67,6 +68,8 @@ func (c *cli) parseMaintenancePlan(f maintenanceOnFlags) (client.Plan, error) {
 	if err != nil {
 		return plan, err
 	}
+
+	// Exactly one flag must say when the window ends.
 	given := 0
 	for _, set := range []bool{duration > 0, f.until != "", f.forever} {
 		if set {
@@ -77,6 +80,8 @@ func (c *cli) parseMaintenancePlan(f maintenanceOnFlags) (client.Plan, error) {
 		return plan, usageErrorf("the maintenance needs exactly one duration or end").
 			WithHint("give --for 2h or --forever, or --until 06:00")
 	}
+
+	// On its own, a time such as 22:00 means its next occurrence.
 	var from, until units.TimeSpec
 	zone := c.zone.location
 	if f.from != "" {
@@ -92,12 +97,15 @@ func (c *cli) parseMaintenancePlan(f maintenanceOnFlags) (client.Plan, error) {
 		}
 		plan.Until = until.NextAfter(c.now())
 	}
+
+	// Together, the two times can also mean a period that has already begun, such as the current night.
 	if f.from != "" && f.until != "" {
 		plan.From, plan.Until = units.ResolveRange(from, until, c.now())
 	}
+
 	plan.For = duration
 	if !plan.From.After(c.now()) {
-		plan.From = time.Time{}
+		plan.From = time.Time{} // begin immediately
 	}
 	return plan, nil
 }
@@ -130,8 +138,8 @@ func (c *cli) showMaintenanceBegun(scope, name string, m *api.Maintenance) {
 	c.printMaintenanceImpact(scope, m)
 }
 
-// printMaintenanceImpact prints which scheduled starts will be skipped because of a maintenance window, and which runs
-// continue. It also prints the node's warnings about names that may be mistyped.
+// printMaintenanceImpact tells the user what a new maintenance window does: which scheduled starts it skips, and which
+// runs continue. It also warns about names that match nothing.
 func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 	const maxExamples = 3
 	covers := &m.Covers
@@ -141,6 +149,7 @@ func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 	if scope == "machine" && someNameMatches {
 		c.stderrUnlessQuiet("covered now: %s\n", units.FormatCount(covers.Machines, "known machine"))
 	}
+
 	if len(covers.Next) > 0 {
 		effect := "will be skipped"
 		if scope == "machine" {
@@ -166,6 +175,7 @@ func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 		c.stderrUnlessQuiet("%s will be dropped, unless the maintenance ends first\n",
 			units.FormatCount(covers.Waiting, "waiting run"))
 	}
+
 	for _, w := range m.Warnings {
 		c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(w))
 	}

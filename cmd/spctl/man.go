@@ -15,7 +15,8 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// With the man build tag, the program only writes the man pages to a directory and exits:
+// init turns spctl into a generator of man pages, which writes them to a directory and exits. This file is built only
+// with the man tag:
 //
 //	go run -tags man ./cmd/spctl DIR
 func init() {
@@ -28,8 +29,8 @@ func init() {
 	os.Exit(0)
 }
 
-// nodeManPageCommand returns a cobra command from which the man page of the saltpeter daemon is generated. It has the
-// daemon's flags and no subcommands.
+// nodeManPageCommand describes the saltpeter daemon and its flags as a cobra command, so that cobra can generate the
+// daemon's man page.
 func nodeManPageCommand() *cobra.Command {
 	flags := pflag.NewFlagSet("saltpeter", pflag.ContinueOnError)
 	config.AddFlags(flags)
@@ -50,7 +51,7 @@ func writeManPages(cmd *cobra.Command, section, dir string) error {
 		return err
 	}
 	cmd.DisableAutoGenTag = true
-	epoch := time.Unix(0, 0).UTC()
+	epoch := time.Unix(0, 0).UTC() // a fixed date makes the pages reproducible
 	return doc.GenManTree(cmd, &doc.GenManHeader{
 		Section: section, Source: "Saltpeter", Manual: "Saltpeter", Date: &epoch,
 	}, dir)

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// maxUnbrokenCodeBytes is the length up to which inline code, such as a schedule, stays on one line.
+	// maxUnbrokenCodeBytes is the maximum length of inline code that is never wrapped, such as a cron expression.
 	maxUnbrokenCodeBytes = 30
-	// unbreakableSpace is a placeholder for a space where a line must not be wrapped. U+00A0 would not work, because
-	// the wrapping code treats it as white space.
+	// unbreakableSpace temporarily replaces the spaces at which a line must not be wrapped. The usual no-break space,
+	// U+00A0, would not work, because wrapText treats it as white space.
 	unbreakableSpace = "\u2423"
 )
 
@@ -29,8 +29,8 @@ type markdownRenderer struct {
 	color  bool
 }
 
-// renderManualPage renders a Markdown page of the manual, wrapped to width columns. Code and very long words are never
-// broken, so that they can be copied.
+// renderManualPage converts a Markdown page of the manual to text for a terminal, wrapped to width columns. Lines of
+// code and very long words are not broken, so that users can copy them.
 func renderManualPage(page string, width int, color bool) string {
 	r := &markdownRenderer{source: []byte(page), color: color}
 	parser := goldmark.New(goldmark.WithExtensions(extension.Table)).Parser()
@@ -39,7 +39,7 @@ func renderManualPage(page string, width int, color bool) string {
 	return strings.ReplaceAll(rendered, unbreakableSpace, " ")
 }
 
-// renderChildren renders the blocks in parent, with separator between them.
+// renderChildren renders the blocks in parent, such as paragraphs and lists, with separator between them.
 func (r *markdownRenderer) renderChildren(parent ast.Node, separator string, width int) string {
 	var blocks []string
 	for node := parent.FirstChild(); node != nil; node = node.NextSibling() {
@@ -101,7 +101,8 @@ func (r *markdownRenderer) renderList(list *ast.List, width int) string {
 	return strings.Join(items, separator)
 }
 
-// indentLines puts firstPrefix before the first line, and prefix before the other lines that are not empty.
+// indentLines puts firstPrefix before the first line, and prefix before every later line. Later lines that are empty
+// stay empty.
 func indentLines(lines, firstPrefix, prefix string) string {
 	var b strings.Builder
 	for line := range strings.Lines(lines) {
@@ -115,10 +116,12 @@ func indentLines(lines, firstPrefix, prefix string) string {
 	return b.String()
 }
 
+// trailingComment matches a line of code that ends in a # comment. It captures the indentation, the code and the
+// comment.
 var trailingComment = regexp.MustCompile(`^( *)(\S.*?) {2,}# (.*)\n$`)
 
-// moveCommentsAboveCode narrows a code block by moving every trailing comment above its line. If all lines with
-// comments already fit in width, it returns the block unchanged.
+// moveCommentsAboveCode makes a code block narrower by moving each trailing # comment to a line of its own, above the
+// code. It changes nothing unless a line with such a comment is wider than width.
 func moveCommentsAboveCode(code string, width int) string {
 	var moved strings.Builder
 	overflows := false
@@ -141,7 +144,7 @@ func moveCommentsAboveCode(code string, width int) string {
 	return moved.String()
 }
 
-// renderInlines returns the text in parent as one line.
+// renderInlines renders the text, links and code spans in parent as one unwrapped line.
 func (r *markdownRenderer) renderInlines(parent ast.Node) string {
 	var b strings.Builder
 	for node := parent.FirstChild(); node != nil; node = node.NextSibling() {
@@ -209,10 +212,11 @@ func (r *markdownRenderer) style(color, s string) string {
 	return strings.Join(words, " ")
 }
 
+// manualPageLink matches a link to another page of the manual, such as jobs.md#retry. It captures the page's name.
 var manualPageLink = regexp.MustCompile(`^([a-z-]+)\.md(#.*)?$`)
 
-// formatManualLink formats a Markdown link for a terminal. After the label it adds, in parentheses, the URL or the
-// "spctl help" command that shows the linked page. For other destinations, it returns only the label.
+// formatManualLink formats a Markdown link for a terminal, where it can't be clicked. The result is "label (URL)" for a
+// web link, "label (spctl help PAGE)" for a page of the manual, and otherwise just the label.
 func formatManualLink(label, destination string) string {
 	if match := manualPageLink.FindStringSubmatch(destination); match != nil {
 		topic := match[1]

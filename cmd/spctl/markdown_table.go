@@ -9,12 +9,14 @@ import (
 )
 
 const (
+	// manualColumnGap is the number of spaces between the columns of a table in the manual.
 	manualColumnGap = 2
 	// minWrappedColumnWidth is the narrowest column in which wrapped text is still easy to read.
 	minWrappedColumnWidth = 24
 )
 
-// renderTable renders a table as columns with wrapped cells. If they don't fit, each row becomes a short paragraph.
+// renderTable renders a Markdown table as columns with wrapped cells. If the columns don't fit in width, each row
+// becomes a short paragraph instead.
 func (r *markdownRenderer) renderTable(table *extast.Table, width int) string {
 	var rows [][]string // the first row is the header
 	for row := table.FirstChild(); row != nil; row = row.NextSibling() {
@@ -24,10 +26,13 @@ func (r *markdownRenderer) renderTable(table *extast.Table, width int) string {
 		}
 		rows = append(rows, cells)
 	}
+
 	widths, fits := fitWrappedColumns(rows, width)
 	if !fits {
 		return formatRowsAsParagraphs(rows[0], rows[1:], width)
 	}
+
+	// A rule of dashes separates the header from the other rows.
 	rule := make([]string, len(widths))
 	for i, columnWidth := range widths {
 		rule[i] = strings.Repeat("-", columnWidth)
@@ -39,9 +44,10 @@ func (r *markdownRenderer) renderTable(table *extast.Table, width int) string {
 	return b.String()
 }
 
-// fitWrappedColumns narrows the widest columns until they fit in width. It reports false if that would break a word, or
-// make a column hard to read.
+// fitWrappedColumns chooses column widths so that the table fits in width. fits is false if a column would have to
+// break a word, or become too narrow to read.
 func fitWrappedColumns(rows [][]string, width int) (widths []int, fits bool) {
+	// Begin with columns that need no wrapping. A column's minimum width must hold its longest word.
 	widths = make([]int, len(rows[0]))
 	minWidths := slices.Repeat([]int{minWrappedColumnWidth}, len(widths))
 	for _, row := range rows {
@@ -52,6 +58,8 @@ func fitWrappedColumns(rows [][]string, width int) (widths []int, fits bool) {
 			}
 		}
 	}
+
+	// Take one character at a time from the widest column until the table fits.
 	total := manualColumnGap * (len(widths) - 1)
 	for _, columnWidth := range widths {
 		total += columnWidth
@@ -79,11 +87,10 @@ func widestShrinkableColumn(widths, minWidths []int) (column int, found bool) {
 	return column, found
 }
 
-// formatWrappedRow formats one table row, wrapping each cell to its column's width. Continuation lines of the first
-// cell are indented if there is room, so that it is clear where the next row begins.
+// formatWrappedRow formats one table row, wrapping each cell to its column's width.
 func formatWrappedRow(row []string, widths []int) string {
 	var lines []string
-	start := 0
+	columnStart := 0
 	for column, content := range row {
 		wrapped := wrapText(content, "", "", widths[column])
 		if column == 0 {
@@ -100,10 +107,11 @@ func formatWrappedRow(row []string, widths []int) string {
 			if i == len(lines) {
 				lines = append(lines, "")
 			}
-			lines[i] = text.Pad(lines[i], start, ' ') + strings.TrimSuffix(line, "\n")
+			lines[i] = text.Pad(lines[i], columnStart, ' ') + strings.TrimSuffix(line, "\n")
 		}
-		start += widths[column] + manualColumnGap
+		columnStart += widths[column] + manualColumnGap
 	}
+
 	if len(lines) == 0 {
 		return ""
 	}
@@ -111,15 +119,14 @@ func formatWrappedRow(row []string, widths []int) string {
 }
 
 // formatRowsAsParagraphs formats each table row as a paragraph: the first cell on a line of its own, and the other
-// cells indented below it. If the table has more than two columns, each indented cell is labeled with its column
-// header.
+// cells indented below it.
 func formatRowsAsParagraphs(header []string, rows [][]string, width int) string {
 	var b strings.Builder
 	for _, row := range rows {
 		b.WriteString(wrapText(row[0], "", "", width))
 		for i := 1; i < len(row); i++ {
 			content := row[i]
-			if len(row) > 2 && content != "" {
+			if len(row) > 2 && content != "" { // with several indented cells, label each with its header
 				content = joinNonEmpty(": ", header[i], content)
 			}
 			b.WriteString(wrapText(content, "    ", "      ", width))

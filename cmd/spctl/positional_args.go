@@ -8,8 +8,8 @@ import (
 // messages.
 func exactArgs(names ...string) cobra.PositionalArgs { return argsInRange(len(names), names...) }
 
-// minArgs returns a cobra validator that requires at least minCount arguments, of which the first must not be empty.
-// argName appears in the error message.
+// minArgs returns a cobra validator that requires at least minCount arguments. The first argument must not be empty.
+// argName is what the error message calls the missing argument.
 func minArgs(minCount int, argName string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) < minCount || args[0] == "" {
@@ -19,8 +19,8 @@ func minArgs(minCount int, argName string) cobra.PositionalArgs {
 	}
 }
 
-// argsInRange returns a cobra validator that requires at least minCount and at most len(names) arguments, none of them
-// empty. Error messages call the i-th argument names[i].
+// argsInRange returns a cobra validator for a command with optional arguments. names lists all possible arguments, as
+// error messages call them. The first minCount are required, and no argument may be empty.
 func argsInRange(minCount int, names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
