@@ -11,36 +11,16 @@ package local
 import (
 	"context"
 	"crypto/ed25519"
-	"errors"
-	"fmt"
-	"io/fs"
-	"maps"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/fileutil"
 	"github.com/syscollective/saltpeter/internal/match"
-	"github.com/syscollective/saltpeter/internal/sleep"
-	"github.com/syscollective/saltpeter/internal/wire"
 )
-
-// maxConcurrentStarts limits how many wrappers are being started at once. Each uses a few milliseconds of CPU before it
-// detaches.
-const maxConcurrentStarts = 8
-
-// wrapperStartSemaphore enforces maxConcurrentStarts across all launches. Without it, a node that catches up on missed
-// runs would start hundreds of wrappers at once. The wrappers would compete for the CPU until they time out, and then
-// be started again.
-var wrapperStartSemaphore = make(chan struct{}, maxConcurrentStarts)
 
 // Options configures a Launcher. All fields are required unless their comment states otherwise.
 type Options struct {
@@ -109,8 +89,13 @@ func (l *Launcher) Resolve(
 
 // Ping returns those of the given machines that this host simulates.
 func (l *Launcher) Ping(_ context.Context, machines []string) ([]string, error) {
+	return l.keepSimulated(machines), nil
+}
+
+// keepSimulated returns a copy of machines with only those that this host simulates.
+func (l *Launcher) keepSimulated(machines []string) []string {
 	simulated := l.simulatedMachines()
-	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !simulated[m] }), nil
+	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !simulated[m] })
 }
 
 // Certain reports whether a successful Publish guarantees that all wrappers have started. For this launcher, it always
@@ -124,68 +109,8 @@ func (l *Launcher) Publish(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
 ) error {
 	return l.startOnSimulatedMachines(ctx, launch.Machines, func(machine string) error {
-		return l.startWrapper(ctx, launch, job, machine, window)
+		return l.startWrapper(ctx, machine, wrapperSpec{job: job, launch: launch, startWindow: window})
 	})
-}
-
-// startOnSimulatedMachines calls startFunc for each of the given machines that this host simulates. If the wrapper
-// binary is unusable, it tries once more after reinstallDelay.
-func (l *Launcher) startOnSimulatedMachines(
-	ctx context.Context, machines []string, startFunc func(machine string) error,
-) error {
-	simulated := l.simulatedMachines()
-	selected := slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !simulated[m] })
-	permanent, transient := startConcurrently(selected, startFunc)
-	if len(permanent) > 0 && sleep.For(ctx, reinstallDelay) {
-		stillPermanent, moreTransient := startConcurrently(slices.Collect(maps.Keys(permanent)), startFunc)
-		permanent = stillPermanent
-		transient = append(transient, moreTransient...)
-	}
-	if len(permanent) == 0 {
-		return summarizeErrors(transient)
-	}
-	return &saltpeter.UnstartedError{Why: permanent, Rest: summarizeErrors(transient)}
-}
-
-// reinstallDelay is how long the wrapper binary may be missing while a new version is being installed.
-const reinstallDelay = 300 * time.Millisecond
-
-// startConcurrently calls startFunc for all machines concurrently. It returns the reasons for permanent failures, keyed
-// by machine, and the errors of all other failures.
-func startConcurrently(
-	machines []string, startFunc func(machine string) error,
-) (permanent map[string]string, transient []error) {
-	errs := make([]error, len(machines))
-	var g errgroup.Group
-	g.SetLimit(maxConcurrentStarts)
-	for i, m := range machines {
-		g.Go(func() error {
-			errs[i] = startFunc(m)
-			return nil
-		})
-	}
-	_ = g.Wait() // the errors are collected in errs
-	permanent = map[string]string{}
-	for i, err := range errs {
-		if _, ok := errors.AsType[*unusableWrapperError](err); ok {
-			permanent[machines[i]] = err.Error()
-		} else if err != nil {
-			transient = append(transient, err)
-		}
-	}
-	return permanent, transient
-}
-
-// summarizeErrors returns the first error with a count of the others, or nil if errs is empty. The message must stay
-// short, because it is stored for every machine of the launch.
-func summarizeErrors(errs []error) error {
-	switch len(errs) {
-	case 0:
-		return nil
-	case 1:
-		return errs[0]
-	}
-	return fmt.Errorf("%w (and %d more failed)", errs[0], len(errs)-1)
 }
 
 // Place returns a key for sharing standby (pre-started) wrappers: jobs with the same key use the same wrappers. It
@@ -216,103 +141,6 @@ func (l *Launcher) Judge(_ context.Context, _ *saltpeter.Job, machines []string)
 // simulates. The wrappers connect at different times within the duration spread. It implements scheduler.Prestarter.
 func (l *Launcher) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
 	return l.startOnSimulatedMachines(ctx, machines, func(machine string) error {
-		return l.startWrapper(ctx, nil, job, machine, spread)
+		return l.startWrapper(ctx, machine, wrapperSpec{job: job, connectSpread: spread})
 	})
-}
-
-// startWrapper starts a wrapper for a simulated machine, and waits until the wrapper detaches. The window argument is
-// how long the wrapper may keep asking for permission to start the command.
-//
-// If launch is nil, it starts a standby wrapper, which waits for future launches. The window is then the maximum delay
-// before that wrapper connects.
-func (l *Launcher) startWrapper(
-	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, machine string, window time.Duration,
-) error {
-	select {
-	case wrapperStartSemaphore <- struct{}{}:
-		defer func() { <-wrapperStartSemaphore }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	id := saltpeter.LaunchIDAt(time.Now())
-	if launch != nil {
-		id = launch.ID
-	}
-	paths, err := l.prepareMachine(id, machine)
-	if err != nil {
-		return fmt.Errorf("prepare machine %s: %w", machine, err)
-	}
-	token, pin, err := l.options.Secrets(id)
-	if err != nil {
-		return err
-	}
-	subcommand := []string{"wait"}
-	modeFlags := []string{"--pin", pin, "--place", l.Place(job), "--spread", window.String()}
-	if launch != nil {
-		subcommand = []string{"launch", "--id", id.String()}
-		modeFlags = []string{"--token", token, "--pin", pin, "--window", window.String()}
-	}
-	args := slices.Concat(
-		subcommand,
-		[]string{
-			"--machine", machine, "--cluster", l.options.Cluster, "--urls", strings.Join(l.options.URLs(job), ","),
-		},
-		modeFlags,
-		[]string{"--identity", wire.ProofFileKey, "--key", paths.keyFile, "--state", paths.stateDir},
-	)
-	out, err := bounded.CombinedOutput(l.wrapperCommand(ctx, job.WrapperPath, args))
-	if err == nil {
-		return nil
-	}
-	if unusableErr := l.asUnusableWrapperError(job.WrapperPath, err); unusableErr != nil {
-		return unusableErr
-	}
-	return fmt.Errorf("start %s on %s: %w%s", job.WrapperPath, machine, err, formatOutputForError(out))
-}
-
-// wrapperCommand returns a command that runs the wrapper binary with the environment and working directory of a
-// simulated machine.
-func (l *Launcher) wrapperCommand(ctx context.Context, path string, args []string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, findWrapper(path), args...)
-	cmd.Env = wrapperEnv(os.Environ(), l.options.Withhold)
-	cmd.Dir = "/"
-	return cmd
-}
-
-// findWrapper returns the location of a job's wrapper binary. A custom path is returned unchanged. For a standard
-// install path, it searches both standard locations, and then the directory of the running executable.
-func findWrapper(path string) string {
-	first, second := saltpeter.WrapperSearchPaths(path)
-	candidates := []string{first, second}
-	if self, err := os.Executable(); err == nil && first != second {
-		candidates = append(candidates, filepath.Join(filepath.Dir(self), "sp_wrapper"))
-	}
-	for _, candidate := range candidates {
-		if _, err := os.Stat(candidate); !errors.Is(err, fs.ErrNotExist) {
-			return candidate
-		}
-	}
-	return second
-}
-
-// wrapperEnv returns the environment for a wrapper: a copy of environ without the variables listed in secretNames, and
-// without the variables that configure the node itself.
-func wrapperEnv(environ, secretNames []string) []string {
-	return slices.DeleteFunc(slices.Clone(environ), func(kv string) bool {
-		name, _, _ := strings.Cut(kv, "=")
-		return slices.Contains(secretNames, name) || strings.HasPrefix(kv, "SALTPETER_") ||
-			strings.HasPrefix(kv, "SPCTL_") || strings.HasPrefix(kv, "NOTIFY_SOCKET=") ||
-			strings.HasPrefix(kv, "WATCHDOG_")
-	})
-}
-
-func formatOutputForError(out []byte) string {
-	text := strings.TrimSpace(string(out))
-	if text == "" {
-		return ""
-	}
-	if len(text) > 500 {
-		text = text[:500] + "…"
-	}
-	return ": " + text
 }

@@ -33,18 +33,22 @@ func (l *Launcher) stateDir(name string) string {
 	return filepath.Join(l.options.Base, l.options.Cluster, "machines", url.PathEscape(name))
 }
 
-// prepareMachine creates the machine's state directory and private key file if they do not exist. The key comes from
-// Options.Key if that provides one. Otherwise it is generated on this host, and its public key is written to KeysDir
-// for the nodes on this host to read.
+// prepareMachine makes sure that the named machine has a state directory and a private key file, and returns their
+// paths.
 func (l *Launcher) prepareMachine(launch saltpeter.LaunchID, name string) (machinePaths, error) {
 	paths := machinePaths{stateDir: l.stateDir(name)}
+
+	// Prefer a key from Options.Key, because nodes on other hosts can verify it too.
 	if l.options.Key != nil {
-		if id, key, ok := l.options.Key(launch, name); ok {
-			paths.keyFile = filepath.Join(paths.stateDir, "key-"+id+".pem")
-			return paths, errors.Join(fileutil.MakeStateDir(fileutil.WrapperProgram, paths.stateDir),
-				writePrivateKey(paths.keyFile, key))
+		if keyName, key, ok := l.options.Key(launch, name); ok {
+			paths.keyFile = filepath.Join(paths.stateDir, "key-"+keyName+".pem")
+			dirErr := fileutil.MakeStateDir(fileutil.WrapperProgram, paths.stateDir)
+			keyErr := writePrivateKey(paths.keyFile, key)
+			return paths, errors.Join(dirErr, keyErr)
 		}
 	}
+
+	// Otherwise use a key that is generated on this host.
 	paths.keyFile = filepath.Join(paths.stateDir, "key.pem")
 	publicKeyFile := filepath.Join(KeysDir(l.options.Base, l.options.Cluster), wire.KeyFileName(name))
 	for _, dir := range []string{paths.stateDir, filepath.Dir(publicKeyFile)} {
@@ -56,19 +60,27 @@ func (l *Launcher) prepareMachine(launch saltpeter.LaunchID, name string) (machi
 	if err != nil {
 		return paths, err
 	}
-	der, err := x509.MarshalPKIXPublicKey(key.Public())
-	if err != nil {
-		return paths, fmt.Errorf("encode public key: %w", err)
-	}
-	return paths, writeIfChanged(publicKeyFile, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
+
+	// The nodes on this host read the public key from KeysDir.
+	return paths, writePublicKey(publicKeyFile, key)
 }
 
 // writeIfChanged atomically writes text to path, unless the file already has that content.
 func writeIfChanged(path string, text []byte) error {
-	if current, err := os.ReadFile(path); err == nil && bytes.Equal(current, text) {
+	current, err := os.ReadFile(path)
+	if err == nil && bytes.Equal(current, text) {
 		return nil
 	}
 	return fileutil.WriteAtomic(path, text)
+}
+
+// writePublicKey writes the public half of key to path, in PEM format.
+func writePublicKey(path string, key ed25519.PrivateKey) error {
+	der, err := x509.MarshalPKIXPublicKey(key.Public())
+	if err != nil {
+		return fmt.Errorf("encode public key: %w", err)
+	}
+	return writeIfChanged(path, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
 }
 
 func writePrivateKey(path string, key ed25519.PrivateKey) error {
