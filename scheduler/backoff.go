@@ -7,10 +7,25 @@ import (
 
 // retryDelay returns how long to wait after the nth consecutive failure. The delay grows from 250-500 ms to 4-8 s. It
 // differs between runs, so that thousands of runs that failed together don't retry together.
+const (
+	// minRetryDelay is the delay after the first failure, before jitter is added.
+	minRetryDelay = 250 * time.Millisecond
+	// maxRetryDoublings is how many times the retry delay doubles before it stops growing.
+	maxRetryDoublings = 4
+)
+
+// retryDelay returns how long a run should wait after its nth consecutive failure. The delay starts at 250-500 ms and
+// grows to 4-8 s.
 func retryDelay(n int, run uint64) time.Duration {
-	base := silenceSweepInterval << min(n-1, 4)
-	jitter := (run*2654435761 + uint64(n)*40503) % 1024
-	return base + base*time.Duration(jitter)/1024
+	doublings := min(n-1, maxRetryDoublings)
+	base := minRetryDelay << doublings
+
+	// Add up to 100% jitter, so that thousands of runs that failed together don't retry together. The two multipliers
+	// only scramble the inputs.
+	const jitterSteps = 1024
+	hash := run*2654435761 + uint64(n)*40503
+	jitter := base * time.Duration(hash%jitterSteps) / jitterSteps
+	return base + jitter
 }
 
 // failureLogLevel returns the log level for the nth consecutive failure. Only the first failure is a warning, because
@@ -21,3 +36,6 @@ func failureLogLevel(n int) slog.Level {
 	}
 	return slog.LevelWarn
 }
+
+// clamp returns d, limited to the range from shortest to longest.
+func clamp(d, shortest, longest time.Duration) time.Duration { return min(max(d, shortest), longest) }

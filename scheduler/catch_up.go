@@ -58,22 +58,6 @@ func (l *leaderTermState) catchUpMissedRuns(ctx context.Context) {
 	})
 }
 
-// markUnreachableForCatchUp lets a machine make up a missed run later, by changing end.State from NotStarted to
-// Unreachable. It applies only to jobs with the catch_up setting.
-//
-// It handles one case: the wrapper connected, but went silent before it got permission to start. The machine was
-// probably switched off during its start delay (splay).
-func markUnreachableForCatchUp(view View, target *watchedTarget, end *saltpeter.TargetEnd) {
-	if end.State != saltpeter.NotStarted || !target.reported {
-		return
-	}
-	run, _ := view.Run(target.ref.Run) // the target was found in view
-	if job, ok := view.Definition(run.Digest); ok && job.CatchUp > 0 {
-		end.State = saltpeter.Unreachable
-		end.Text = "sp_wrapper on " + target.machine.name + " reported, but went silent before it started the command"
-	}
-}
-
 // pingMachinesWithMissedRuns pings machines that missed a scheduled run, and returns the set of those that answer.
 func (l *leaderTermState) pingMachinesWithMissedRuns(ctx context.Context, machines []string) map[string]bool {
 	settings := l.state.View().Settings()
@@ -93,4 +77,22 @@ func (l *leaderTermState) pingMachinesWithMissedRuns(ctx context.Context, machin
 		up = append(up, answered...)
 	}
 	return toSet(up)
+}
+
+// markUnreachableForCatchUp changes a target's outcome from NotStarted to Unreachable, so that its machine can make up
+// for the missed run later. It does so only if the wrapper had connected and the job has the catch_up setting.
+func markUnreachableForCatchUp(view View, target *watchedTarget, end *saltpeter.TargetEnd) {
+	// Such a wrapper went silent before it got permission to start. Its machine was probably switched off during the
+	// start delay (splay).
+	connectedButNotStarted := end.State == saltpeter.NotStarted && target.reported
+	if !connectedButNotStarted {
+		return
+	}
+
+	run, _ := view.Run(target.ref.Run) // the caller has already found the run in view
+	job, ok := view.Definition(run.Digest)
+	if ok && job.CatchUp > 0 {
+		end.State = saltpeter.Unreachable
+		end.Text = "sp_wrapper on " + target.machine.name + " reported, but went silent before it started the command"
+	}
 }

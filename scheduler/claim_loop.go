@@ -14,12 +14,6 @@ const (
 	replanDelay = 10 * time.Millisecond
 )
 
-// applyConfigRequest asks the claim loop to activate a configuration, and carries the channel for the result.
-type applyConfigRequest struct {
-	candidate PendingConfig
-	done      chan error // capacity 1
-}
-
 // tickClaimLoop creates a job run for each scheduled time (tick) that is due. It does so by committing a claim, which
 // is a request to run or skip that tick, to the Raft log. Between claims, it activates new configurations.
 //
@@ -55,27 +49,13 @@ type tickClaimLoop struct {
 
 func newTickClaimLoop(l *leaderTermState, p *tickPlanner) *tickClaimLoop {
 	return &tickClaimLoop{
-		leader: l, planner: p, wallClock: newClockMonitor(l.options, l.log),
-		jobsChanged: make(chan struct{}, 1), configRequests: make(chan applyConfigRequest), done: make(chan struct{}),
-		committing: make(chan struct{}, 1),
-	}
-}
-
-// submitConfig passes a configuration to the loop, and waits for the result of activating it.
-func (c *tickClaimLoop) submitConfig(ctx context.Context, candidate PendingConfig) error {
-	request := applyConfigRequest{candidate: candidate, done: make(chan error, 1)}
-	select {
-	case c.configRequests <- request:
-	case <-c.done:
-		return ErrNotLeading
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	select {
-	case err := <-request.done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
+		leader:         l,
+		planner:        p,
+		wallClock:      newClockMonitor(l.options, l.log),
+		jobsChanged:    make(chan struct{}, 1),
+		configRequests: make(chan applyConfigRequest),
+		done:           make(chan struct{}),
+		committing:     make(chan struct{}, 1),
 	}
 }
 
@@ -130,10 +110,7 @@ func (c *tickClaimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	if sec := now.Unix(); sec != c.lastPrefetchSecond {
-		c.lastPrefetchSecond = sec
-		c.leader.prefetcher.upcoming.add(c.planner.upcomingTicks(sec, sec+int64(prefetchLeadTime/time.Second)))
-	}
+	c.prefetchUpcomingTicks(now)
 	started, err := c.startDuePlannedRuns(ctx, now)
 	if err != nil {
 		return 0, err
@@ -158,9 +135,10 @@ func (c *tickClaimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (replan bool, err error) {
 	for ctx.Err() == nil {
 		view := c.leader.state.View()
-		claims := c.planner.planDueClaims(now, c.leader.launcherFor(view.Settings()) != nil)
+		hasLauncher := c.leader.launcherFor(view.Settings()) != nil
+		claims := c.planner.planDueClaims(now, hasLauncher)
 		if len(claims) == 0 {
-			return replan, nil
+			return false, nil
 		}
 		c.committing <- struct{}{}
 		results, err := c.leader.state.Claim(ctx, claims)
@@ -171,11 +149,13 @@ func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (repla
 		if len(results) != len(claims) {
 			return false, fmt.Errorf("claim %d scheduled times: %d answers", len(claims), len(results))
 		}
-		if c.planner.applyClaimResults(c.leader.state.View(), claims, results, c.logBadSchedule) {
+
+		anyRejected := c.planner.applyClaimResults(c.leader.state.View(), claims, results, c.logBadSchedule)
+		if anyRejected {
 			return true, nil
 		}
 	}
-	return replan, nil
+	return false, nil
 }
 
 // waitForInFlightClaims blocks while the loop is committing claims (requests to run or skip a job) to the Raft log. A
@@ -183,6 +163,18 @@ func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (repla
 func (c *tickClaimLoop) waitForInFlightClaims() {
 	c.committing <- struct{}{}
 	<-c.committing
+}
+
+// prefetchUpcomingTicks asks the prefetcher to prepare for the jobs that are due within prefetchLeadTime. It does so at
+// most once per second.
+func (c *tickClaimLoop) prefetchUpcomingTicks(now time.Time) {
+	nowUnix := now.Unix()
+	if nowUnix == c.lastPrefetchSecond {
+		return
+	}
+	c.lastPrefetchSecond = nowUnix
+	horizonUnix := nowUnix + int64(prefetchLeadTime/time.Second)
+	c.leader.prefetcher.upcoming.add(c.planner.upcomingTicks(nowUnix, horizonUnix))
 }
 
 // startDuePlannedRuns proposes runs for the planned starts that are due, and reports whether there were any. A
@@ -211,6 +203,30 @@ func (c *tickClaimLoop) startDueRetries(ctx context.Context, now time.Time) (ret
 		return false, fmt.Errorf("retry %d runs: %w", len(due), err)
 	}
 	return true, nil
+}
+
+// applyConfigRequest asks the claim loop to activate a configuration, and carries the channel for the result.
+type applyConfigRequest struct {
+	candidate PendingConfig
+	done      chan error // capacity 1
+}
+
+// submitConfig passes a configuration to the loop, and waits for the result of activating it.
+func (c *tickClaimLoop) submitConfig(ctx context.Context, candidate PendingConfig) error {
+	request := applyConfigRequest{candidate: candidate, done: make(chan error, 1)}
+	select {
+	case c.configRequests <- request:
+	case <-c.done:
+		return ErrNotLeading
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	select {
+	case err := <-request.done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // applyPendingConfigs activates the pending configurations, and reports whether there were any. The caller must first
@@ -271,12 +287,15 @@ func (c *tickClaimLoop) logBadSchedule(job string, err error) {
 // moves each job's high-water mark (the last handled time) back to the present, but only if a majority of nodes agrees
 // with this node's clock.
 func (c *tickClaimLoop) rewindFutureHighWaterMarks(ctx context.Context, now time.Time) error {
-	firstCheck := c.lastMarkCheck.IsZero()
-	switch {
-	case !time.Unix(c.latestMark, 0).After(now.Add(maxHighWaterMarkLead)):
+	markIsInFuture := time.Unix(c.latestMark, 0).After(now.Add(maxHighWaterMarkLead))
+	if !markIsInFuture {
 		c.lastMarkCheck = time.Time{}
 		return nil
-	case !firstCheck && time.Since(c.lastMarkCheck) < clockSettleDelay:
+	}
+
+	// Either the marks or this node's clock must be wrong. Check the clock, at most once per clockSettleDelay.
+	firstCheck := c.lastMarkCheck.IsZero()
+	if !firstCheck && time.Since(c.lastMarkCheck) < clockSettleDelay {
 		return nil
 	}
 	c.lastMarkCheck = time.Now()

@@ -28,6 +28,8 @@ const (
 	// maxLeaderSkew is the largest tolerated error of the leader's wall clock. The reference is the median time of a
 	// majority of nodes.
 	maxLeaderSkew = 5 * time.Second
+	// maxClockReadTime is the most time that may pass between reading the wall clock and reading the monotonic clock.
+	maxClockReadTime = 100 * time.Millisecond
 )
 
 // clockMonitor reads the wall clock and detects jumps. Only schedulingPausedReason is safe for concurrent use.
@@ -39,6 +41,14 @@ type clockMonitor struct {
 	alarm       atomic.Pointer[string]
 }
 
+func newClockMonitor(options *Options, log *slog.Logger) *clockMonitor {
+	// Round(0) strips the monotonic reading from a time.Time. Comparisons would otherwise use it, and miss every jump.
+	wall := func() time.Time { return options.Wall().Round(0) }
+	c := &clockMonitor{wall: wall, clocks: options.Clocks, log: log}
+	c.lastTrusted = c.readClocks()
+	return c
+}
+
 // clockReading is a simultaneous reading of the wall clock and the monotonic clock.
 type clockReading struct{ wall, mono time.Time }
 
@@ -47,10 +57,9 @@ func (r clockReading) driftSince(earlier clockReading) time.Duration {
 	return r.wall.Sub(earlier.wall) - r.mono.Sub(earlier.mono)
 }
 
-func newClockMonitor(options *Options, log *slog.Logger) *clockMonitor {
-	c := &clockMonitor{wall: func() time.Time { return options.Wall().Round(0) }, clocks: options.Clocks, log: log}
-	c.lastTrusted = c.readClocks()
-	return c
+// jumpedSince reports whether the wall clock has jumped since an earlier reading.
+func (r clockReading) jumpedSince(earlier clockReading) bool {
+	return r.driftSince(earlier).Abs() > maxClockDrift
 }
 
 // readClocks reads the wall clock and the monotonic clock together. It retries if too much time passes between the
@@ -58,8 +67,8 @@ func newClockMonitor(options *Options, log *slog.Logger) *clockMonitor {
 func (c *clockMonitor) readClocks() clockReading {
 	for {
 		before := time.Now()
-		reading := clockReading{c.wall(), time.Now()}
-		if reading.mono.Sub(before) < 100*time.Millisecond {
+		reading := clockReading{wall: c.wall(), mono: time.Now()}
+		if reading.mono.Sub(before) < maxClockReadTime {
 			return reading
 		}
 	}
@@ -69,14 +78,14 @@ func (c *clockMonitor) readClocks() clockReading {
 // clock is trusted again. It returns [ErrClockSkew] if the clock keeps disagreeing with the majority.
 func (c *clockMonitor) waitForTrustedTime(ctx context.Context) (now time.Time, jumped bool, err error) {
 	reading := c.readClocks()
-	if reading.driftSince(c.lastTrusted).Abs() > maxClockDrift {
-		if err := c.waitUntilTrusted(ctx, reading); err != nil {
-			return time.Time{}, true, err
-		}
-		return c.lastTrusted.wall, true, nil
+	if !reading.jumpedSince(c.lastTrusted) {
+		c.lastTrusted = reading
+		return reading.wall, false, nil
 	}
-	c.lastTrusted = reading
-	return reading.wall, false, nil
+	if err := c.waitUntilTrusted(ctx, reading); err != nil {
+		return time.Time{}, true, err
+	}
+	return c.lastTrusted.wall, true, nil
 }
 
 // clockJumpRecoveryState tracks the recovery from a wall clock jump. The recovery ends when the clock is trusted again.
@@ -104,14 +113,14 @@ func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReadi
 			return err
 		}
 		next := c.readClocks()
-		jumped := next.driftSince(previous).Abs() > maxClockDrift
-		jumpedBack := next.driftSince(c.lastTrusted).Abs() <= maxClockDrift
-		if jumpedBack || (trusted && !jumped) {
+		jumpedAgain := next.jumpedSince(previous)
+		jumpedBack := !next.jumpedSince(c.lastTrusted)
+		if jumpedBack || (trusted && !jumpedAgain) {
 			c.log.Info("wall clock is trusted again", "back", jumpedBack, "by", next.driftSince(c.lastTrusted))
 			c.lastTrusted = next
 			return nil
 		}
-		if jumped {
+		if jumpedAgain {
 			check = clockJumpRecoveryState{lastJump: time.Now(), lastLogged: check.lastLogged}
 		}
 		previous = next

@@ -16,7 +16,7 @@ func TestHeap(t *testing.T) {
 			key := rapid.Int64Range(0, 20).Draw(t, "order")
 			switch {
 			case op < 5 || len(members) == 0:
-				x := &jobScheduleState{nextTick: key, rank: i, heapIndex: -1}
+				x := &jobScheduleState{nextTick: key, rank: i, heapIndex: notInHeap}
 				h.push(x)
 				members = append(members, x)
 			case op < 7:

@@ -1,10 +1,33 @@
 package scheduler
 
 import (
+	"context"
+	"sync"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 )
+
+// fetchLaunchErrors asks the launcher why machines that are up have not started a wrapper, and records the reasons. It
+// considers the targets returned by the selectTargets callback, and makes one query per launch.
+func (l *leaderTermState) fetchLaunchErrors(ctx context.Context, selectTargets func() []*watchedTarget) {
+	settings := l.state.View().Settings()
+	source, ok := l.launcherFor(settings).(LaunchErrorSource)
+	if !ok {
+		return
+	}
+	unreported := l.silence.onlineMachinesWithoutWrapper(selectTargets)
+	ctx, cancel := context.WithTimeout(ctx, settings.SilenceToPing)
+	defer cancel()
+	var wg sync.WaitGroup
+	for launch, machines := range unreported {
+		wg.Go(func() {
+			refusals := source.Refused(ctx, launch, machines)
+			l.silence.recordLaunchRefusals(launch, refusals, l.clock.now())
+		})
+	}
+	wg.Wait()
+}
 
 // onlineMachinesWithoutWrapper returns the machines that are up but have not connected a wrapper, grouped by launch. A
 // machine counts as up if it answered a ping after receiving the launch.
@@ -20,8 +43,10 @@ func (t *silenceTracker) onlineMachinesWithoutWrapper(
 	for _, target := range selectTargets() {
 		batch := target.batch
 		ping := &target.machine.ping
-		upSincePublish := ping.answered && target.reachedAt != never && target.reachedAt <= ping.startedAt
-		if upSincePublish && !target.reported && target.failReason == "" && !batch.wrapperless {
+		pingedAfterLaunch := target.reachedAt != never && target.reachedAt <= ping.startedAt
+		isUp := pingedAfterLaunch && ping.answered
+		expectsWrapper := !batch.wrapperless && !target.reported && target.failReason == ""
+		if isUp && expectsWrapper {
 			unreported[batch.launch] = append(unreported[batch.launch], target.machine.name)
 		}
 	}
@@ -66,9 +91,5 @@ func (t *silenceTracker) failTargetLocked(
 	}
 	target.failReason = reason
 	target.failState = outcome
-	// A target that is not in the heap is being checked right now.
-	if target.heapIndex >= 0 {
-		target.nextCheck = now
-		t.heap.push(target)
-	}
+	t.checkSoonLocked(target, now)
 }

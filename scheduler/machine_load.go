@@ -6,35 +6,6 @@ import (
 )
 
 const (
-	// busyAfterConnectPeriod is how long a machine counts as busy after one of its wrappers connects. A machine with a
-	// backlog of launches stays busy, because it connects more than ten wrappers per second.
-	busyAfterConnectPeriod = 2 * time.Second
-	// launchReorderTolerance allows for machines that start launches out of order. Two launches may swap places if they
-	// are at most this far apart.
-	launchReorderTolerance = time.Second
-)
-
-// targetsOnBusyMachines returns the indexes of the batch's targets that are delayed by a backlog. Their machines have
-// received this launch, but are still working through earlier launches.
-func (t *silenceTracker) targetsOnBusyMachines(batch *watchedLaunchBatch, now time.Duration) map[uint32]bool {
-	// The sign of a backlog is a wrapper that has just connected for a launch from the minute before this one. A
-	// wrapper for a clearly newer launch means that the machine has missed this launch instead.
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	busy := make(map[uint32]bool)
-	for _, target := range batch.targets {
-		m := target.machine
-		recentlyConnected := m.lastConnect != never && now < m.lastConnect+busyAfterConnectPeriod
-		lag := batch.launch.Time().Sub(m.lastLaunch.Time())
-		catchingUp := lag >= -launchReorderTolerance && lag < time.Minute
-		if target.reachedAt != never && recentlyConnected && catchingUp {
-			busy[target.ref.Target] = true
-		}
-	}
-	return busy
-}
-
-const (
 	// maxPendingLaunchesPerMachine limits how many launches one machine handles at a time. The Salt minion forks for
 	// each launch and works for 0.2 s, so eight launches keep eight cores busy.
 	//
@@ -96,5 +67,38 @@ func (w *watchedTarget) isAwaitingWrapper(now, timeout time.Duration) bool {
 	// launches suggest that this launch has failed, and a failed launch must not hold up others.
 	m := w.machine
 	recentlyConnected := m.lastConnect != never && now < m.lastConnect+timeout
-	return recentlyConnected && m.connectedUpTo < deadline
+	overtakenByLaterLaunch := m.connectedUpTo >= deadline
+	return recentlyConnected && !overtakenByLaterLaunch
+}
+
+const (
+	// busyAfterConnectPeriod is how long a machine counts as busy after one of its wrappers connects. A machine with a
+	// backlog of launches stays busy, because it connects more than ten wrappers per second.
+	busyAfterConnectPeriod = 2 * time.Second
+	// launchReorderTolerance allows for machines that start launches out of order. Two launches may swap places if they
+	// are at most this far apart.
+	launchReorderTolerance = time.Second
+	// maxBacklogAge is how far a machine may be behind on its launches and still count as working through a backlog.
+	maxBacklogAge = time.Minute
+)
+
+// targetsOnBusyMachines returns the indexes of the batch's targets that are delayed by a backlog. Their machines have
+// received this launch, but are still working through earlier launches.
+func (t *silenceTracker) targetsOnBusyMachines(batch *watchedLaunchBatch, now time.Duration) map[uint32]bool {
+	// The sign of a backlog is a wrapper that has just connected for a launch from the minute before this one. A
+	// wrapper for a clearly newer launch means that the machine has missed this launch instead.
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	busy := make(map[uint32]bool)
+	for _, target := range batch.targets {
+		m := target.machine
+		recentlyConnected := m.lastConnect != never && now < m.lastConnect+busyAfterConnectPeriod
+		behindBy := batch.launch.Time().Sub(m.lastLaunch.Time())
+		onEarlierLaunch := behindBy >= -launchReorderTolerance && behindBy < maxBacklogAge
+		receivedLaunch := target.reachedAt != never
+		if receivedLaunch && recentlyConnected && onEarlierLaunch {
+			busy[target.ref.Target] = true
+		}
+	}
+	return busy
 }

@@ -55,7 +55,9 @@ type rebootDetector struct {
 
 func newRebootDetector(l *leaderTermState) *rebootDetector {
 	return &rebootDetector{
-		leader: l, wake: make(chan struct{}, 1), suspects: make(map[saltpeter.TargetRef]*rebootSuspect),
+		leader:   l,
+		wake:     make(chan struct{}, 1),
+		suspects: make(map[saltpeter.TargetRef]*rebootSuspect),
 	}
 }
 
@@ -63,20 +65,22 @@ func newRebootDetector(l *leaderTermState) *rebootDetector {
 //
 // It returns true if the wrapper is a duplicate: the machine's original wrapper for this launch got permission to start
 // and then went silent. A duplicate is no evidence that the command is still running.
-func (r *rebootDetector) recordBootID(info *saltpeter.WrapperInfo) (isSuspectLaunch bool) {
+func (r *rebootDetector) recordBootID(info *saltpeter.WrapperInfo) (isDuplicate bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, suspect := range r.suspects {
 		if suspect.target.Machine != info.Machine {
 			continue
 		}
-		isSuspectLaunch = isSuspectLaunch || suspect.target.Launch == info.Launch
+		if suspect.target.Launch == info.Launch {
+			isDuplicate = true
+		}
 		if suspect.newBootID != info.BootID {
 			suspect.newBootID = info.BootID
 			sleep.NotifyNonBlocking(r.wake)
 		}
 	}
-	return isSuspectLaunch
+	return isDuplicate
 }
 
 func (r *rebootDetector) isRebootSuspected(ref saltpeter.TargetRef) bool {
@@ -104,22 +108,57 @@ func (r *rebootDetector) run(ctx context.Context) {
 		if !view.EndsRestarted() {
 			continue // an older node could not apply the outcome
 		}
-		ends := r.findRebootedTargets(view, r.leader.clock.now())
-		for run, runEnds := range ends {
-			if err := r.leader.state.EndTargets(ctx, run, runEnds); err != nil && ctx.Err() == nil {
-				r.leader.log.Warn("can't yet record that a machine restart ended a command",
-					"run", run, "err", err)
-			}
-		}
+		r.endRebootedTargets(ctx, view)
+
 		select {
 		case probing <- struct{}{}:
 			probes.Go(func() {
 				defer func() { <-probing }()
 				r.probeBootIDs(ctx, view, r.takeTargetsDueForProbe(r.leader.clock.now()))
 			})
-		default:
+		default: // the previous round of probes is still running
 		}
 	}
+}
+
+// endRebootedTargets records a failure for each target whose machine has rebooted.
+func (r *rebootDetector) endRebootedTargets(ctx context.Context, view View) {
+	for run, ends := range r.findRebootedTargets(view, r.leader.clock.now()) {
+		err := r.leader.state.EndTargets(ctx, run, ends)
+		if err != nil && ctx.Err() == nil {
+			r.leader.log.Warn("can't yet record that a machine restart ended a command", "run", run, "err", err)
+		}
+	}
+}
+
+// findRebootedTargets returns a Failed outcome for each target whose machine has rebooted, keyed by run number. A
+// reboot shows as a silent wrapper, followed by a new boot ID from the same machine. It also refreshes r.suspects, the
+// set of silent targets.
+func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[uint64][]saltpeter.TargetEnd {
+	silent := r.findSilentTargets(view, now)
+	ends := make(map[uint64][]saltpeter.TargetEnd)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for ref := range r.suspects {
+		if _, stillSilent := silent[ref]; !stillSilent {
+			delete(r.suspects, ref)
+		}
+	}
+	for ref, t := range silent {
+		suspect := r.suspects[ref]
+		if suspect == nil {
+			suspect = &rebootSuspect{lastProbe: never, suspectedAt: now}
+			r.suspects[ref] = suspect
+		}
+		suspect.target = t
+		rebooted := suspect.newBootID != "" && suspect.newBootID != t.BootID
+		if rebooted {
+			ends[ref.Run] = append(ends[ref.Run], saltpeter.TargetEnd{
+				Target: ref.Target, From: t.State, State: saltpeter.Failed, Text: rebootText,
+			})
+		}
+	}
+	return ends
 }
 
 // findSilentTargets returns the targets to check for a reboot. Their command may still be running, but their wrapper
@@ -161,41 +200,14 @@ func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[sal
 	return silent
 }
 
-// findRebootedTargets returns a Failed outcome for each target whose machine has rebooted, keyed by run number. A
-// reboot shows as a silent wrapper, followed by a new boot ID from the same machine. It also refreshes r.suspects, the
-// set of silent targets.
-func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[uint64][]saltpeter.TargetEnd {
-	silent := r.findSilentTargets(view, now)
-	ends := make(map[uint64][]saltpeter.TargetEnd)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for ref := range r.suspects {
-		if _, stillSilent := silent[ref]; !stillSilent {
-			delete(r.suspects, ref)
-		}
-	}
-	for ref, t := range silent {
-		suspect := r.suspects[ref]
-		if suspect == nil {
-			suspect = &rebootSuspect{lastProbe: never, suspectedAt: now}
-			r.suspects[ref] = suspect
-		}
-		suspect.target = t
-		if suspect.newBootID != "" && suspect.newBootID != t.BootID {
-			ends[ref.Run] = append(ends[ref.Run], saltpeter.TargetEnd{
-				Target: ref.Target, From: t.State, State: saltpeter.Failed, Text: rebootText,
-			})
-		}
-	}
-	return ends
-}
-
 // takeTargetsDueForProbe returns the targets whose machines should be probed now, and records the time of the probe.
 func (r *rebootDetector) takeTargetsDueForProbe(now time.Duration) (targets []saltpeter.Target) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, suspect := range r.suspects {
-		interval := min(max((now-suspect.suspectedAt)/4, minRebootProbeInterval), maxRebootProbeInterval)
+		// Probes slow down over time. After four minutes of suspicion, for example, they are one minute apart.
+		suspectedFor := now - suspect.suspectedAt
+		interval := clamp(suspectedFor/4, minRebootProbeInterval, maxRebootProbeInterval)
 		due := suspect.lastProbe == never || now >= suspect.lastProbe+interval
 		if due && len(targets) < maxRebootProbesAtOnce {
 			suspect.lastProbe = now
@@ -205,27 +217,47 @@ func (r *rebootDetector) takeTargetsDueForProbe(now time.Duration) (targets []sa
 	return targets
 }
 
-// probeBootIDs makes the targets' machines report their boot IDs, which reveal a reboot. It pings the machines, and
-// sends the original launch again to each machine that answers. This starts a new wrapper, which reports the boot ID
-// when it connects.
+// probeBootIDs makes the targets' machines report their boot IDs, which reveal a reboot.
 func (r *rebootDetector) probeBootIDs(ctx context.Context, view View, targets []saltpeter.Target) {
 	settings := view.Settings()
 	launcher := r.leader.launcherFor(settings)
 	if len(targets) == 0 || launcher == nil {
 		return
 	}
+
+	// Find out which machines are up.
 	var machines []string
 	for _, t := range targets {
 		machines = append(machines, t.Machine)
 	}
 	slices.Sort(machines)
-	callCtx, cancel := context.WithTimeout(ctx, settings.PingTimeout)
-	answered, err := launcher.Ping(callCtx, slices.Compact(machines))
+	pingCtx, cancel := context.WithTimeout(ctx, settings.PingTimeout)
+	answered, err := launcher.Ping(pingCtx, slices.Compact(machines))
 	cancel()
 	if err != nil {
 		return // a later round probes again
 	}
-	up := toSet(answered)
+
+	// Send them the original launch again. This starts a new wrapper, which reports the boot ID when it connects.
+	for _, launch := range rebuildLaunches(view, targets, toSet(answered)) {
+		run, _ := view.Run(launch.Run)
+		job, ok := view.Definition(run.Digest)
+		if !ok || ctx.Err() != nil {
+			continue
+		}
+		publishCtx, cancel := context.WithTimeout(ctx, publishTimeout(settings))
+		err := launcher.Publish(publishCtx, launch, job, settings.StartWindow)
+		cancel()
+		r.leader.log.Debug("checking whether machines with a silent wrapper have restarted",
+			"run", launch.RunID, "machines", len(launch.Machines), "err", err)
+	}
+}
+
+// rebuildLaunches returns the launches that started the given targets. Each launch lists only the targets whose machine
+// is up.
+func rebuildLaunches(
+	view View, targets []saltpeter.Target, up map[string]bool,
+) map[saltpeter.LaunchID]*saltpeter.Launch {
 	launches := make(map[saltpeter.LaunchID]*saltpeter.Launch)
 	for _, t := range targets {
 		run, ok := view.Run(t.Ref.Run)
@@ -240,14 +272,5 @@ func (r *rebootDetector) probeBootIDs(ctx context.Context, view View, targets []
 		launch.Machines = append(launch.Machines, t.Machine)
 		launch.Targets = append(launch.Targets, t.Ref.Target)
 	}
-	for _, launch := range launches {
-		run, _ := view.Run(launch.Run)
-		if job, ok := view.Definition(run.Digest); ok && ctx.Err() == nil {
-			callCtx, cancel := context.WithTimeout(ctx, settings.StartWindow/3)
-			err := launcher.Publish(callCtx, launch, job, settings.StartWindow)
-			cancel()
-			r.leader.log.Debug("checking whether machines with a silent wrapper have restarted",
-				"run", launch.RunID, "machines", len(launch.Machines), "err", err)
-		}
-	}
+	return launches
 }

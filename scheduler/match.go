@@ -20,13 +20,12 @@ const (
 	// maxLocalResolves limits concurrent queries to a launcher that resolves targets on this host. Thousands of
 	// concurrent queries would starve everything else of CPU.
 	maxLocalResolves = 2
+	// assumeAllUp is the value of a needUp argument that treats every machine as up, without checking.
+	assumeAllUp = false
 )
 
-// matchMachines returns the machines that match the job's target expression. A scheduled run uses the prefetched list
-// if possible, to avoid waiting for the launcher.
-//
-// If the launcher is not responding, a scheduled run falls back to the machines of the job's last run. The fallback
-// requires a standby (pre-started) wrapper on at least one of those machines.
+// matchMachines returns the machines that match the job's target expression. If needUp is true, the result also tells
+// which of them are up.
 func (r *runController) matchMachines(
 	ctx context.Context, settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {
@@ -34,18 +33,25 @@ func (r *runController) matchMachines(
 	if !isScheduledOnAllMachines {
 		return r.leader.resolveMachinesViaLauncher(ctx, settings, job, run.Machines, needUp)
 	}
-	matched, ok, unresponsive := r.leader.prefetcher.cachedTargets(settings, job)
-	if ok && (!needUp || r.allHaveStandbyWrapper(settings, job, matched)) {
-		return dedupeResolvedMachines(matched, false), nil
+
+	// Prefer the prefetched list, to avoid waiting for the launcher. That list doesn't tell which machines are up.
+	matched, isCached, launcherDown := r.leader.prefetcher.cachedTargets(settings, job)
+	if isCached && (!needUp || r.allHaveStandbyWrapper(settings, job, matched)) {
+		return dedupeResolvedMachines(matched, assumeAllUp), nil
 	}
-	if unresponsive {
+
+	// Don't wait for a launcher that is known to be down, if the last run's machines can be used instead.
+	if launcherDown {
 		if last := r.fallbackMachinesFromLastRun(settings, run, job); len(last) > 0 {
 			r.leader.log.Debug("the launcher is not responding: using the last run's targets",
 				"run", run.ID, "machines", len(last))
 			return last, nil
 		}
 	}
-	matched, err := r.leader.resolveMachinesViaLauncher(ctx, settings, job, nil, needUp)
+
+	// Ask the launcher. After a temporary failure, try the last run's machines.
+	var noSubset []string
+	matched, err := r.leader.resolveMachinesViaLauncher(ctx, settings, job, noSubset, needUp)
 	if err == nil || isPermanentError(err) {
 		return matched, err
 	}
@@ -57,29 +63,23 @@ func (r *runController) matchMachines(
 	return matched, err
 }
 
-// allHaveStandbyWrapper reports whether every matched machine has a standby (pre-started) wrapper for the job, which
-// proves that all of them are up. It always returns false for a job that selects machines by Salt grains or pillar,
-// because each machine must then confirm the match itself.
+// allHaveStandbyWrapper reports whether every matched machine has a usable standby (pre-started) wrapper for the job.
+// Such a wrapper proves that its machine is up.
 func (r *runController) allHaveStandbyWrapper(
 	settings *saltpeter.Settings, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) bool {
 	prestarter, wrapperPath := r.leader.standbyLauncherFor(settings, job)
+	if wrapperPath == "" {
+		return false
+	}
+	if prestarter.Judged(job) {
+		// The job selects machines by Salt grains or pillar, so each machine must confirm the match itself.
+		return false
+	}
 	lacksStandby := func(m saltpeter.ResolvedMachine) bool {
 		return !r.leader.options.Waiters.Waits(m.Machine, wrapperPath)
 	}
-	return wrapperPath != "" && !prestarter.Judged(job) && !slices.ContainsFunc(matched, lacksStandby)
-}
-
-// recentRunWithSameJobSpec returns the last finished run of the same job, as a hint of which machines the job matches.
-// It returns nil if the job's definition differs between the two runs, or if they are more than maxFallbackAge apart.
-func recentRunWithSameJobSpec(view View, run *saltpeter.Run) *saltpeter.Run {
-	status, ok := view.Job(run.Job)
-	last := status.LastEnd
-	if !ok || last == nil || last.Digest != run.Digest ||
-		run.ClaimedMillis-last.ClaimedMillis > maxFallbackAge.Milliseconds() {
-		return nil
-	}
-	return last
+	return !slices.ContainsFunc(matched, lacksStandby)
 }
 
 // fallbackMachinesFromLastRun returns the machines of the job's last run, for use while the launcher is unavailable. It
@@ -91,9 +91,14 @@ func (r *runController) fallbackMachinesFromLastRun(
 	view := r.leader.state.View()
 	last := recentRunWithSameJobSpec(view, run)
 	_, wrapperPath := r.leader.standbyLauncherFor(settings, job)
-	if wrapperPath == "" || last == nil || len(last.Machines) > 0 || job.NumberOfTargets > 0 {
+	if wrapperPath == "" || last == nil {
 		return nil
 	}
+	lastRanOnSubset := len(last.Machines) > 0 || job.NumberOfTargets > 0
+	if lastRanOnSubset {
+		return nil
+	}
+
 	var matched []saltpeter.ResolvedMachine
 	anyStandby := false
 	view.TargetsOf(last.Num, 0, func(t saltpeter.Target) bool {
@@ -107,6 +112,23 @@ func (r *runController) fallbackMachinesFromLastRun(
 		return nil
 	}
 	return matched
+}
+
+// recentRunWithSameJobSpec returns the last finished run of the same job, as a hint of which machines the job matches.
+// It returns nil if the job's definition differs between the two runs, or if they are more than maxFallbackAge apart.
+func recentRunWithSameJobSpec(view View, run *saltpeter.Run) *saltpeter.Run {
+	status, ok := view.Job(run.Job)
+	last := status.LastEnd
+	if !ok || last == nil {
+		return nil
+	}
+	jobChanged := last.Digest != run.Digest
+	// An old run may lack machines that were added since.
+	tooOld := run.ClaimedMillis-last.ClaimedMillis > maxFallbackAge.Milliseconds()
+	if jobChanged || tooOld {
+		return nil
+	}
+	return last
 }
 
 // resolveMachinesViaLauncher asks the launcher once which machines a job matches. It uses a timeout, so that a hanging
@@ -150,7 +172,9 @@ func dedupeResolvedMachines(matched []saltpeter.ResolvedMachine, needUp bool) []
 	for _, m := range matched {
 		if !seen[m.Machine] {
 			seen[m.Machine] = true
-			m.Up = m.Up || !needUp
+			if !needUp {
+				m.Up = true
+			}
 			unique = append(unique, m)
 		}
 	}

@@ -39,7 +39,7 @@ func (t *pingResponseTracker) recordResponse(machine string) {
 	delete(t.pending, machine)
 	t.mu.Unlock()
 	if first {
-		t.leader.silence.recordPing([]string{machine}, map[string]bool{machine: true}, true, t.leader.clock.now())
+		t.leader.silence.recordPing([]string{machine}, pingAnswered, t.leader.clock.now())
 		t.responders <- machine
 	}
 }

@@ -24,34 +24,6 @@ const (
 	maxSkippedTicksPerPlan = 1_000_000
 )
 
-// jobScheduleState is the planner's state for one active job.
-type jobScheduleState struct {
-	name         string
-	digest       saltpeter.Digest
-	schedule     *cronexpr.Schedule
-	misfireGrace time.Duration // missed ticks are still run up to this age
-	mark         int64         // high-water mark; all ticks up to and including it are decided
-	nextTick     int64         // first tick after mark; valid only while the job is in the heap
-	lastPrefetch int64         // Unix second in which upcomingTicks last returned the job
-	rank         int           // breaks ties between jobs that are due in the same second
-	generation   uint64        // generation of the last sync that saw the job
-	heapIndex    int
-}
-
-func (j *jobScheduleState) less(other *jobScheduleState) bool {
-	return j.nextTick < other.nextTick || (j.nextTick == other.nextTick && j.rank < other.rank)
-}
-
-func (j *jobScheduleState) heapIndexPtr() *int { return &j.heapIndex }
-
-// advanceToNextTick marks the job's next scheduled time (tick) as handled, and computes the following one. It returns
-// false if the schedule has no further times.
-func (j *jobScheduleState) advanceToNextTick() (ok bool) {
-	j.mark = j.nextTick
-	j.nextTick, ok = j.schedule.NextUnix(j.mark)
-	return ok
-}
-
 // tickPlanner computes which scheduled times (ticks) are due. It reads no clock, starts no goroutines and changes only
 // its own state. Its cost depends on the number of due ticks, not on the number of jobs.
 //
@@ -65,6 +37,86 @@ type tickPlanner struct {
 }
 
 func newTickPlanner() *tickPlanner { return &tickPlanner{jobs: make(map[string]*jobScheduleState)} }
+
+// planDueClaims returns the claims for the scheduled times that are due. A claim is a request to run or skip a job at
+// such a time. If hasLauncher is false, nothing can run, so all claims are skips.
+func (p *tickPlanner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter.Claim {
+	if !hasLauncher {
+		return p.planClaims(now, saltpeter.SkipNoLauncher)
+	}
+	return p.planClaims(now, noForcedSkip)
+}
+
+// noForcedSkip tells planClaims to skip only those scheduled times that are too old to run.
+const noForcedSkip saltpeter.SkipReason = 0
+
+// planClaims returns claims (requests to run or skip a job) for the scheduled times that are due, oldest first. To skip
+// all of those times, pass the reason as forcedSkip. Otherwise pass noForcedSkip.
+//
+// The caller must report the results to applyClaimResults, and then call planClaims again for any remaining claims.
+func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason) []saltpeter.Claim {
+	var claims []saltpeter.Claim
+	skipsLeft := maxSkippedTicksPerPlan
+	for len(claims) < maxClaimsPerPlan && skipsLeft > 0 {
+		j, ok := p.heap.peek()
+		if !ok || time.Unix(j.nextTick, 0).After(now) {
+			return claims
+		}
+
+		// A claim either runs one tick or skips a range of ticks.
+		claim := saltpeter.Claim{Job: j.name, Digest: j.digest, Tick: j.nextTick}
+		cutoff := j.missedTickCutoff(now)
+		requeue := false
+		switch {
+		case j.nextTick <= cutoff:
+			claim.Skip = saltpeter.SkipMissed
+			j.addSkippedTicksToClaim(&claim, cutoff, skipsLeft)
+		case forcedSkip != noForcedSkip:
+			claim.Skip = forcedSkip
+			j.addSkippedTicksToClaim(&claim, now.Unix(), skipsLeft)
+		default:
+			claim.Cause = saltpeter.CauseTick
+			if now.Sub(time.Unix(j.nextTick, 0)) > onTimeTolerance {
+				claim.Cause = saltpeter.CauseMisfire
+			}
+			requeue = j.advanceToNextTick()
+		}
+		skipsLeft -= int(claim.Count)
+		claims = append(claims, claim)
+
+		// After a skip, the job stays out of the heap until applyClaimResults, because the skip may be rejected. That
+		// happens if a leader with a wrong clock has already claimed the first tick of the range. Another claim would
+		// then mark the whole range as handled, although the rest of it was neither run nor skipped.
+		if requeue {
+			p.heap.push(j)
+		} else {
+			p.heap.remove(j)
+		}
+	}
+	return claims
+}
+
+// applyClaimResults updates the planner after its claims were accepted or rejected. It reports whether any claim was
+// rejected and must be planned again. New runs are not started here; the scheduler learns of them through
+// [Scheduler.NotifyStateChanged].
+func (p *tickPlanner) applyClaimResults(
+	view View, claims []saltpeter.Claim, results []saltpeter.ClaimResult, onBadSchedule func(job string, err error),
+) (replan bool) {
+	for i, result := range results {
+		switch result.Outcome {
+		case saltpeter.ClaimRun, saltpeter.ClaimSkipped:
+			// After a series of skipped ticks, continue from the committed high-water mark.
+			if claims[i].Count > 0 {
+				p.reloadJob(view, claims[i].Job, onBadSchedule)
+			}
+		default:
+			// The planner's copy of the job is out of date.
+			p.reloadJob(view, claims[i].Job, onBadSchedule)
+			replan = true
+		}
+	}
+	return replan
+}
 
 // syncJobsFromView updates the planner from the active jobs in the given view. It returns the latest scheduled time
 // that any job has handled (its high-water mark). An unchanged job costs only a comparison.
@@ -96,7 +148,9 @@ func (p *tickPlanner) reloadJob(view View, name string, onBadSchedule func(job s
 // loadJobIfChanged refreshes the planner's copy of a job if the job's definition or its last handled scheduled time
 // (high-water mark) has changed.
 func (p *tickPlanner) loadJobIfChanged(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
-	if j := p.jobs[status.Job.Name]; j != nil && j.digest == status.Digest && j.mark == status.Mark {
+	j := p.jobs[status.Job.Name]
+	unchanged := j != nil && j.digest == status.Digest && j.mark == status.Mark
+	if unchanged {
 		j.generation = p.generation
 		return
 	}
@@ -106,7 +160,7 @@ func (p *tickPlanner) loadJobIfChanged(status saltpeter.JobStatus, onBadSchedule
 func (p *tickPlanner) setJob(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
 	j := p.jobs[status.Job.Name]
 	if j == nil {
-		j = &jobScheduleState{name: status.Job.Name, rank: p.nextRank, heapIndex: -1}
+		j = &jobScheduleState{name: status.Job.Name, rank: p.nextRank, heapIndex: notInHeap}
 		p.nextRank++
 		p.jobs[j.name] = j
 	}
@@ -150,78 +204,62 @@ func (p *tickPlanner) nextDueTick() (tick int64, job string, ok bool) {
 	return j.nextTick, j.name, true
 }
 
-// upcomingTicks returns the scheduled times (ticks) to prefetch machines for. These are the next ticks of all jobs that
-// are due by horizonUnix. Later jobs add no cost.
-//
-// Each job is returned at most once every prefetchIntervalSeconds. Both arguments are in Unix seconds.
+// upcomingTicks returns the next scheduled time (tick) of each job that is due by horizonUnix, for the caller to
+// prefetch. It leaves out jobs that it has returned within the last prefetchIntervalSeconds.
 func (p *tickPlanner) upcomingTicks(nowUnix, horizonUnix int64) (ticks []*upcomingTick) {
+	// Walk the heap as a tree. A job's children are never due before it, so the walk stops at jobs beyond the horizon.
 	var visit func(i int)
 	visit = func(i int) {
-		if i >= len(p.heap.items) || p.heap.items[i].nextTick > horizonUnix {
+		if i >= len(p.heap.items) {
 			return
 		}
-		if j := p.heap.items[i]; nowUnix >= j.lastPrefetch+prefetchIntervalSeconds || nowUnix < j.lastPrefetch {
+		j := p.heap.items[i]
+		if j.nextTick > horizonUnix {
+			return
+		}
+
+		intervalPassed := nowUnix >= j.lastPrefetch+prefetchIntervalSeconds
+		clockWentBack := nowUnix < j.lastPrefetch
+		if intervalPassed || clockWentBack {
 			j.lastPrefetch = nowUnix
 			ticks = append(ticks, &upcomingTick{digest: j.digest, tick: j.nextTick})
 		}
-		visit(2*i + 1)
-		visit(2*i + 2)
+		visit(2*i + 1) // left child
+		visit(2*i + 2) // right child
 	}
 	visit(0)
 	return ticks
 }
 
-// planDueClaims returns the claims for the scheduled times that are due. A claim is a request to run or skip a job at
-// such a time. If hasLauncher is false, nothing can run, so all claims are skips.
-func (p *tickPlanner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter.Claim {
-	if !hasLauncher {
-		return p.planClaims(now, saltpeter.SkipNoLauncher)
-	}
-	return p.planClaims(now, 0)
+// jobScheduleState is the planner's state for one active job.
+type jobScheduleState struct {
+	name         string
+	digest       saltpeter.Digest
+	schedule     *cronexpr.Schedule
+	misfireGrace time.Duration // missed ticks are still run up to this age
+	mark         int64         // high-water mark; all ticks up to and including it are decided
+	nextTick     int64         // first tick after mark; valid only while the job is in the heap
+	lastPrefetch int64         // Unix second in which upcomingTicks last returned the job
+	rank         int           // breaks ties between jobs that are due in the same second
+	generation   uint64        // generation of the last sync that saw the job
+	heapIndex    int
 }
 
-// planClaims returns up to maxClaimsPerPlan claims for the scheduled times (ticks) that are due, oldest first. A claim
-// either creates a run for one tick or skips a range of ticks.
-//
-// Ticks that are too old to run are skipped. If skipReason is not 0, all due ticks are skipped. After a skip, the job
-// gets no more claims until applyClaimResults is called.
-func (p *tickPlanner) planClaims(now time.Time, skipReason saltpeter.SkipReason) []saltpeter.Claim {
-	var claims []saltpeter.Claim
-	skipped := 0
-	for len(claims) < maxClaimsPerPlan && skipped < maxSkippedTicksPerPlan {
-		j, ok := p.heap.peek()
-		if !ok || time.Unix(j.nextTick, 0).After(now) {
-			return claims
-		}
-		claim := saltpeter.Claim{Job: j.name, Digest: j.digest, Tick: j.nextTick}
-		cutoff := j.missedTickCutoff(now)
-		var hasNext bool
-		switch {
-		case j.nextTick <= cutoff:
-			claim.Skip = saltpeter.SkipMissed
-			j.addSkippedTicksToClaim(&claim, cutoff, maxSkippedTicksPerPlan-skipped)
-		case skipReason != 0:
-			claim.Skip = skipReason
-			j.addSkippedTicksToClaim(&claim, now.Unix(), maxSkippedTicksPerPlan-skipped)
-		default:
-			claim.Cause = saltpeter.CauseTick
-			if now.Sub(time.Unix(j.nextTick, 0)) > onTimeTolerance {
-				claim.Cause = saltpeter.CauseMisfire
-			}
-			hasNext = j.advanceToNextTick()
-		}
-		skipped += int(claim.Count)
-		claims = append(claims, claim)
-		if hasNext {
-			p.heap.push(j)
-		} else {
-			// After a skip, the job must wait for the result. The skip is rejected if a leader with a wrong clock has
-			// already claimed its first tick. A later claim would then mark the whole range as handled, and the other
-			// ticks would be recorded neither as run nor as skipped.
-			p.heap.remove(j)
-		}
+func (j *jobScheduleState) less(other *jobScheduleState) bool {
+	if j.nextTick != other.nextTick {
+		return j.nextTick < other.nextTick
 	}
-	return claims
+	return j.rank < other.rank
+}
+
+func (j *jobScheduleState) heapIndexPtr() *int { return &j.heapIndex }
+
+// advanceToNextTick marks the job's next scheduled time (tick) as handled, and computes the following one. It returns
+// false if the schedule has no further times.
+func (j *jobScheduleState) advanceToNextTick() (ok bool) {
+	j.mark = j.nextTick
+	j.nextTick, ok = j.schedule.NextUnix(j.mark)
+	return ok
 }
 
 // missedTickCutoff returns the latest scheduled time that is too old to run, in Unix seconds. A scheduled time expires
@@ -231,14 +269,6 @@ func (j *jobScheduleState) missedTickCutoff(now time.Time) int64 {
 		return ceilUnix(now.Add(-onTimeTolerance)) - 1
 	}
 	return now.Add(-j.misfireGrace).Unix()
-}
-
-// ceilUnix returns t in Unix seconds, rounded up.
-func ceilUnix(t time.Time) int64 {
-	if t.Nanosecond() > 0 {
-		return t.Unix() + 1
-	}
-	return t.Unix()
 }
 
 // addSkippedTicksToClaim extends a claim so that it skips the job's scheduled times (ticks) up to and including
@@ -252,24 +282,10 @@ func (j *jobScheduleState) addSkippedTicksToClaim(claim *saltpeter.Claim, lastUn
 	}
 }
 
-// applyClaimResults updates the planner after its claims were accepted or rejected. It reports whether any claim was
-// rejected and must be planned again. New runs are not started here; the scheduler learns of them through
-// [Scheduler.NotifyStateChanged].
-func (p *tickPlanner) applyClaimResults(
-	view View, claims []saltpeter.Claim, results []saltpeter.ClaimResult, onBadSchedule func(job string, err error),
-) (replan bool) {
-	for i, result := range results {
-		switch result.Outcome {
-		case saltpeter.ClaimRun, saltpeter.ClaimSkipped:
-			// After a series of skipped ticks, continue from the committed high-water mark.
-			if claims[i].Count > 0 {
-				p.reloadJob(view, claims[i].Job, onBadSchedule)
-			}
-		default:
-			// The planner's copy of the job is out of date.
-			p.reloadJob(view, claims[i].Job, onBadSchedule)
-			replan = true
-		}
+// ceilUnix returns t in Unix seconds, rounded up.
+func ceilUnix(t time.Time) int64 {
+	if t.Nanosecond() > 0 {
+		return t.Unix() + 1
 	}
-	return replan
+	return t.Unix()
 }

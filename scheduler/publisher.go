@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -39,28 +40,32 @@ func (p *launchPublisher) stop() {
 	<-p.done
 }
 
-// waitForMachineCapacity blocks until one of the batch's machines can accept another launch. It gives up after half of
-// the time allowed for starting (the start window).
-//
-// There is no wait if the launcher combines launches ([BatchLauncher]) or starts the wrappers itself within
-// milliseconds ([Launcher.Certain]).
-func (p *launchPublisher) waitForMachineCapacity(ctx context.Context) {
-	leader := p.controller.leader
-	start := leader.clock.now()
-	for ctx.Err() == nil {
-		settings := leader.state.View().Settings()
-		now := leader.clock.now()
-		launcher := leader.launcherFor(settings)
-		if batcher, ok := launcher.(BatchLauncher); ok && batcher.Gathers() {
-			return
-		}
-		if launcher == nil || launcher.Certain() || now >= p.batch.startedAt+settings.StartWindow/2 {
-			return
-		}
-		if leader.silence.tryReserveMachineCapacity(p.batch, now, settings.SilenceToPing) {
-			return
-		}
-		sleep.For(ctx, min(max((now-start)/8, 50*time.Millisecond), time.Second))
+// standbyRequestTimeout is how long a standby wrapper has to react to a launch with a start request. After that, the
+// launcher starts another wrapper. Only the request must arrive in time, because the leader's answer can be slow under
+// load.
+const standbyRequestTimeout = time.Second
+
+// deliverToMachines sends the launch to all its machines. It uses standby (pre-started) wrappers where they exist, and
+// the launcher for the other machines.
+func (p *launchPublisher) deliverToMachines(ctx context.Context) {
+	dispatched, rest := p.sendToStandbyWrappers(ctx, p.launch)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	if rest != nil {
+		wg.Go(func() { p.publishWithRetry(ctx, rest) })
+	}
+	if dispatched == nil {
+		return
+	}
+
+	// Fall back to the launcher for the standby wrappers that don't ask for permission to start in time.
+	if !sleep.For(ctx, standbyRequestTimeout) {
+		return // ctx is done
+	}
+	if late := p.keepTargetsAwaitingWrapper(dispatched); late != nil {
+		p.controller.leader.log.Debug("waiting wrappers did not request their start in time",
+			"run", p.launch.RunID, "machines", len(late.Machines))
+		p.publishWithRetry(ctx, late)
 	}
 }
 
@@ -68,54 +73,97 @@ func (p *launchPublisher) waitForMachineCapacity(ctx context.Context) {
 // of the silence_to_ping setting. The backoff is unused if the launcher guarantees delivery.
 var republishDelayFactors = [...]time.Duration{1, 2, 4}
 
-// publishWithRetry asks the launcher to start wrappers on the given subset of the launch's machines. It repeats the
-// request for machines whose wrapper does not connect.
+// publishWithRetry asks the launcher to start wrappers on the machines in part, which is a subset of p.launch. It
+// repeats the request for machines whose wrapper does not connect.
 func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch) {
 	p.waitForMachineCapacity(ctx)
+
 	leader := p.controller.leader
-	repeated := 0
+	resends := 0 // how often the launch was sent again to machines that it had already reached
 	for attempt := 1; ctx.Err() == nil; attempt++ {
+		// Select the machines that still need the launch.
 		settings := leader.state.View().Settings()
-		now := leader.clock.now()
+		windowExpired := leader.clock.now() >= p.batch.startedAt+settings.StartWindow
 		launch := p.keepTargetsAwaitingWrapper(part)
-		if launch == nil || now >= p.batch.startedAt+settings.StartWindow {
+		if launch == nil || windowExpired {
 			return
 		}
-		if repeated > 0 {
+		if resends > 0 {
 			launch = p.withoutBusyMachines(launch)
 		}
-		certain, err := p.publishOnce(ctx, settings, launch)
+
+		guaranteed, err := p.publishOnce(ctx, settings, launch)
 		if ctx.Err() != nil {
 			return
 		}
-		if leader.silence.recordPublishAttempt(p.batch, part, leader.clock.now(), err) {
-			// Machines that were reached only now get as many repeats as the others.
-			repeated = 0
+		reachedNewMachine := leader.silence.recordPublishAttempt(p.batch, part, leader.clock.now(), err)
+		if reachedNewMachine {
+			// That machine gets as many resends as the others did.
+			resends = 0
 		}
-		_, partial := errors.AsType[saltpeter.UnreachedError](err)
-		reachedAny := err == nil || partial
-		isLast := certain || repeated == len(republishDelayFactors)
+
+		_, isPartialFailure := errors.AsType[saltpeter.UnreachedError](err)
+		reachedAny := err == nil || isPartialFailure
+		mayResend := !guaranteed && resends != len(republishDelayFactors)
 		switch {
-		case reachedAny && !isLast:
-			sleep.For(ctx, republishDelayFactors[repeated]*settings.SilenceToPing)
-			repeated++
-			// Check for launch errors again, because a busy machine responds late.
+		case reachedAny && mayResend:
+			// Give the wrappers time to connect.
+			sleep.For(ctx, republishDelayFactors[resends]*settings.SilenceToPing)
+			resends++
+			// Ask again why wrappers have not started, because a busy machine reports its errors late.
 			leader.fetchLaunchErrors(ctx, func() []*watchedTarget { return p.batch.targets })
 		case err == nil:
 			return
 		default:
 			leader.log.Log(ctx, failureLogLevel(attempt), "failed to publish launch",
 				"run", launch.RunID, "launch", launch.ID.String(), "err", err)
-			// Try the standby wrappers again. More of them may qualify if it is now known that the machines can't
-			// confirm their own grains or pillar.
+			// Try the standby wrappers again. More of them may be eligible once Salt is known to be failing (see
+			// keepConfirmedMachines).
 			p.sendToStandbyWrappers(ctx, launch)
 			sleep.For(ctx, retryDelay(attempt, launch.Run))
 		}
 	}
 }
 
-// publishOnce makes one attempt to send a launch to its machines, and reports whether the launcher guarantees delivery.
-// The attempt times out after a third of Settings.StartWindow, which leaves time for another.
+// waitForMachineCapacity blocks while all of the batch's machines are too busy to accept another launch. It waits for
+// at most half of the time allowed for starting (the start window).
+func (p *launchPublisher) waitForMachineCapacity(ctx context.Context) {
+	const minPollDelay, maxPollDelay = 50 * time.Millisecond, time.Second
+	leader := p.controller.leader
+	start := leader.clock.now()
+	for ctx.Err() == nil {
+		settings := leader.state.View().Settings()
+		now := leader.clock.now()
+		if !needsThrottling(leader.launcherFor(settings)) {
+			return
+		}
+		if now >= p.batch.startedAt+settings.StartWindow/2 {
+			return
+		}
+		if leader.silence.tryReserveMachineCapacity(p.batch, now, settings.SilenceToPing) {
+			return
+		}
+
+		// The longer the wait, the less often to check.
+		waited := now - start
+		sleep.For(ctx, clamp(waited/8, minPollDelay, maxPollDelay))
+	}
+}
+
+// needsThrottling reports whether too many simultaneous launches through this launcher could overload a machine.
+func needsThrottling(launcher Launcher) bool {
+	if launcher == nil {
+		return false
+	}
+	if batcher, ok := launcher.(BatchLauncher); ok && batcher.Gathers() {
+		return false // the launcher combines simultaneous launches
+	}
+	// A launcher that guarantees delivery starts the wrappers itself, within milliseconds.
+	return !launcher.Certain()
+}
+
+// publishOnce makes one attempt to send a launch to its machines. It also reports whether the launcher guarantees
+// delivery.
 func (p *launchPublisher) publishOnce(
 	ctx context.Context, settings *saltpeter.Settings, launch *saltpeter.Launch,
 ) (certain bool, err error) {
@@ -127,7 +175,7 @@ func (p *launchPublisher) publishOnce(
 	case len(launch.Machines) == 0:
 		return launcher.Certain(), nil
 	}
-	timeout := settings.StartWindow / 3
+	timeout := publishTimeout(settings)
 	callCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err = launcher.Publish(callCtx, launch, p.job, settings.StartWindow)
@@ -144,6 +192,10 @@ func (p *launchPublisher) publishOnce(
 	}
 	return launcher.Certain(), err
 }
+
+// publishTimeout returns the timeout for one attempt to send a launch. It is a third of the time allowed for starting,
+// which leaves time for another attempt.
+func publishTimeout(settings *saltpeter.Settings) time.Duration { return settings.StartWindow / 3 }
 
 // keepTargetsAwaitingWrapper returns a copy of a launch with only the targets that are still waiting for their wrapper
 // to make contact. The copy has the same launch ID. It is nil if there are no such targets.

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/sleep"
@@ -12,33 +13,15 @@ import (
 // before [Scheduler.Lead] in the same term. The newSchedule callback returns a job's schedule in the new configuration,
 // or false if the job was deleted.
 //
-// Scheduled times may have passed while there was no leader. For jobs that were deleted or rescheduled, they are
-// recorded as skipped. For all other jobs, Lead handles them later, using the new job definition.
+// Deleted and rescheduled jobs skip the scheduled times that they have missed. For all other jobs, Lead handles the
+// missed times, using the new configuration.
 func (s *Scheduler) ApplyConfigBeforeLead(
 	ctx context.Context, term uint64, candidate PendingConfig, newSchedule func(job string) (saltpeter.Schedule, bool),
 ) error {
 	state := s.options.State(term)
 	now := s.options.Wall()
-	logBadSchedule := func(job string, err error) { s.options.Logger.Error("compile schedule", "job", job, "err", err) }
-	p := newTickPlanner()
-	state.View().Jobs("", func(status saltpeter.JobStatus) bool {
-		if schedule, exists := newSchedule(status.Job.Name); !exists || schedule != status.Job.Schedule {
-			p.loadJobIfChanged(status, logBadSchedule)
-		}
-		return true
-	})
-	for {
-		claims := p.planClaims(now, saltpeter.SkipChanged)
-		if len(claims) == 0 {
-			break
-		}
-		results, err := state.Claim(ctx, claims)
-		if err != nil {
-			return fmt.Errorf("skip %d scheduled times: %w", len(claims), err)
-		}
-		if p.applyClaimResults(state.View(), claims, results, logBadSchedule) {
-			sleep.For(ctx, replanDelay)
-		}
+	if err := s.skipMissedTicksOfChangedJobs(ctx, state, now, newSchedule); err != nil {
+		return err
 	}
 	if err := state.ApplyConfig(ctx, candidate, now); err != nil {
 		return err
@@ -49,19 +32,56 @@ func (s *Scheduler) ApplyConfigBeforeLead(
 	})
 }
 
+// skipMissedTicksOfChangedJobs skips all overdue scheduled times (ticks) of the jobs that a new configuration deletes
+// or reschedules.
+func (s *Scheduler) skipMissedTicksOfChangedJobs(
+	ctx context.Context, state ReplicatedState, now time.Time, newSchedule func(job string) (saltpeter.Schedule, bool),
+) error {
+	logBadSchedule := func(job string, err error) { s.options.Logger.Error("compile schedule", "job", job, "err", err) }
+
+	// Load only the deleted and rescheduled jobs into a temporary planner.
+	planner := newTickPlanner()
+	state.View().Jobs("", func(status saltpeter.JobStatus) bool {
+		schedule, exists := newSchedule(status.Job.Name)
+		if !exists || schedule != status.Job.Schedule {
+			planner.loadJobIfChanged(status, logBadSchedule)
+		}
+		return true
+	})
+
+	// Commit claims (requests to skip ticks) until no tick is left.
+	for {
+		claims := planner.planClaims(now, saltpeter.SkipChanged)
+		if len(claims) == 0 {
+			return nil
+		}
+		results, err := state.Claim(ctx, claims)
+		if err != nil {
+			return fmt.Errorf("skip %d scheduled times: %w", len(claims), err)
+		}
+		anyRejected := planner.applyClaimResults(state.View(), claims, results, logBadSchedule)
+		if anyRejected {
+			sleep.For(ctx, replanDelay)
+		}
+	}
+}
+
 // endRunsOfDeletedJobs cancels the work that has not started yet, such as later batches, in every run whose job was
 // deleted. Commands that are already running may finish.
 func endRunsOfDeletedJobs(ctx context.Context, state ReplicatedState, exists func(job string) bool) (err error) {
 	const reason = "the job was deleted while there was no leader"
 	view := state.View()
 	view.Unfinished(func(run *saltpeter.Run) bool {
+		// A run of "spctl exec" has no job in the configuration, but was not deleted.
 		if exists(run.Job) || run.Cause == saltpeter.CauseExec {
 			return true
 		}
-		if run.State == saltpeter.RunClaimed {
+		if run.State == saltpeter.RunClaimed { // the run has no targets yet
 			err = state.EndRun(ctx, run.Num, saltpeter.RunNoTargets, reason)
-		} else if ends := buildNotStartedOutcomes(view, run.Num, reason, saltpeter.Waiting,
-			saltpeter.Launched); len(ends) > 0 {
+			return err == nil
+		}
+		ends := buildNotStartedOutcomes(view, run.Num, reason, saltpeter.Waiting, saltpeter.Launched)
+		if len(ends) > 0 {
 			err = state.EndTargets(ctx, run.Num, ends)
 		}
 		return err == nil

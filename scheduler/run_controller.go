@@ -10,6 +10,19 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
+const (
+	// minStepErrorDelay is the shortest time that a run controller sleeps after a failed step.
+	minStepErrorDelay = 250 * time.Millisecond
+	// maxStepErrorDelay is the longest time that a run controller sleeps after a failed step.
+	maxStepErrorDelay = 30 * time.Second
+	// minDeadlineTimerDelay is the shortest wait for a run's start deadline. It prevents a busy loop once the deadline
+	// has passed.
+	minDeadlineTimerDelay = 250 * time.Millisecond
+	// minSplayTimerDelay is the shortest wait for a machine's staggered start (splay). It prevents a busy loop when the
+	// start is due by the leader's clock, but not yet by the timestamps in the Raft log.
+	minSplayTimerDelay = 20 * time.Millisecond
+)
+
 // runController drives one job run from its creation to its end. Its goroutine works in steps, and decides each step
 // from the replicated state. A finished run also needs a controller if a machine that was considered lost has
 // reconnected, because that machine may go silent again.
@@ -64,12 +77,111 @@ func (r *runController) advanceUntilDone(ctx context.Context) {
 	}
 }
 
-// cleanUp stops the run's publisher and stops watching its targets.
-func (r *runController) cleanUp() {
-	r.publisher.stop()
-	for _, batch := range r.batches {
-		r.leader.silence.unwatchBatch(batch)
+// performNextStep reads the run from the replicated state, and does the next thing that the run needs.
+func (r *runController) performNextStep(ctx context.Context) (controllerStepResult, error) {
+	view := r.leader.state.View()
+	run, ok := view.Run(r.num)
+	if !ok || !needsRunController(run) {
+		return stepDone, nil
 	}
+	if run.State.Final() {
+		return r.endSilentTargetsOfFinishedRun(ctx)
+	}
+	job, ok := view.Definition(run.Digest)
+	if !ok {
+		return stepIdle, fmt.Errorf("definition %s of run %s is not in the replicated state", run.Digest, run.ID)
+	}
+	deadline, lateReason := view.StartBy(r.num)
+	tooLateToStart := deadline != 0 && r.leader.options.Wall().UnixMilli() >= deadline
+
+	// A claimed run has no targets yet. It gets them unless it is queued behind an earlier run.
+	if run.State == saltpeter.RunClaimed {
+		isQueued := view.Held(r.num) != nil
+		if !isQueued {
+			return r.resolveTargets(ctx, run, job)
+		}
+		if tooLateToStart {
+			err := r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, lateReason)
+			return stepAgain, r.checkTargetsWereSet(err)
+		}
+		return stepIdle, nil
+	}
+
+	// Take over any targets that an earlier leader launched.
+	if !r.watchingInherited {
+		r.watchPreviousLeaderTargets(view)
+		for _, batch := range r.batches {
+			r.recordSplayDeadlines(batch, job)
+		}
+	}
+
+	// End targets before launching more: first those with a queued outcome, then those that missed the deadline.
+	if ends := r.ends.drain(); len(ends) > 0 {
+		return stepAgain, r.leader.state.EndTargets(ctx, r.num, ends)
+	}
+	if tooLateToStart && run.Counts[saltpeter.Waiting] > 0 {
+		ends := buildNotStartedOutcomes(view, r.num, lateReason, saltpeter.Waiting)
+		return stepAgain, r.leader.state.EndTargets(ctx, r.num, ends)
+	}
+
+	return r.advanceBatches(ctx, view, run, job)
+}
+
+// advanceBatches keeps the run's current batch of machines going, and launches the next batch when it may start.
+func (r *runController) advanceBatches(
+	ctx context.Context, view View, run *saltpeter.Run, job *saltpeter.Job,
+) (controllerStepResult, error) {
+	// A job can use limited resources. Each of its machines then needs a free slot in order to start.
+	usesResources := func() bool { return len(view.UsesOf(r.num)) > 0 }
+	hasFreeSlot := func() bool { return view.FindsPlace(r.num) }
+
+	counts := &run.Counts
+	switch {
+	case counts[saltpeter.Launched] > 0:
+		// Some machines of the current batch have no permission to start yet.
+		return r.ensureNewestBatchPublished(ctx, run, job)
+
+	case run.Splay != nil:
+		// The run staggers its starts. Each machine is launched when its own delay has passed.
+		r.publisher.stop()
+		splayDue := run.Splay.NextMillis != 0 && run.Splay.NextMillis <= r.leader.options.Wall().UnixMilli()
+		if splayDue || hasFreeSlot() {
+			return r.launchNextBatch(ctx, run, job)
+		}
+		return stepIdle, nil
+
+	case counts[saltpeter.Granted]+counts[saltpeter.Started] > 0:
+		// The current batch is running. More machines can start only if they were waiting for a slot.
+		r.publisher.stop() // every wrapper of the batch has connected
+		r.adoptWrapperlessLaunch(ctx, run, job)
+		if usesResources() && hasFreeSlot() {
+			return r.launchNextBatch(ctx, run, job)
+		}
+		return stepIdle, nil
+
+	case counts[saltpeter.Waiting] > 0:
+		// Nothing is running, and machines are waiting for their turn.
+		if usesResources() && !hasFreeSlot() {
+			return stepIdle, nil
+		}
+		if r.leader.wrapperlessLauncherFor(job) != nil {
+			return r.launchWithoutWrappers(ctx, run, job)
+		}
+		return r.launchNextBatch(ctx, run, job)
+
+	default:
+		return stepIdle, nil
+	}
+}
+
+// endSilentTargetsOfFinishedRun proposes the queued target outcomes of a run that has already finished. These outcomes
+// arise when a lost machine reconnects and then goes silent again.
+func (r *runController) endSilentTargetsOfFinishedRun(ctx context.Context) (controllerStepResult, error) {
+	r.publisher.stop()
+	if ends := r.ends.drain(); len(ends) > 0 {
+		return stepAgain, r.leader.state.EndTargets(ctx, r.num, ends)
+	}
+	return stepIdle, nil
 }
 
 // backOffAfterError logs a failed step and sleeps. The sleep grows with each consecutive failure, so that one broken
@@ -86,75 +198,15 @@ func (r *runController) backOffAfterError(ctx context.Context, err error) {
 	if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
 		r.leader.log.Error("failed to advance run", "run", r.num, "err", err)
 	}
-	r.errorDelay = min(max(2*r.errorDelay, silenceSweepInterval), 30*time.Second)
+	r.errorDelay = clamp(2*r.errorDelay, minStepErrorDelay, maxStepErrorDelay)
 	sleep.For(ctx, r.errorDelay)
 }
 
-// performNextStep performs the next action that the run's replicated state calls for.
-func (r *runController) performNextStep(ctx context.Context) (controllerStepResult, error) {
-	view := r.leader.state.View()
-	run, ok := view.Run(r.num)
-	if !ok || !needsRunController(run) {
-		return stepDone, nil
-	}
-	if run.State.Final() {
-		return r.endSilentTargetsOfFinishedRun(ctx)
-	}
-	job, ok := view.Definition(run.Digest)
-	if !ok {
-		return stepIdle, fmt.Errorf("definition %s of run %s is not in the replicated state", run.Digest, run.ID)
-	}
-	deadline, reason := view.StartBy(r.num)
-	late := deadline != 0 && r.leader.options.Wall().UnixMilli() >= deadline
-	if run.State == saltpeter.RunClaimed {
-		if view.Held(r.num) == nil {
-			return r.resolveTargets(ctx, run, job)
-		}
-		if late {
-			err := r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, reason)
-			return stepAgain, r.checkTargetsWereSet(err)
-		}
-		return stepIdle, nil
-	}
-	if !r.watchingInherited {
-		r.watchPreviousLeaderTargets(view)
-		for _, batch := range r.batches {
-			r.recordSplayDeadlines(batch, job)
-		}
-	}
-	if ends := r.ends.drain(); len(ends) > 0 {
-		return stepAgain, r.leader.state.EndTargets(ctx, r.num, ends)
-	}
-	counts := &run.Counts
-	if late && counts[saltpeter.Waiting] > 0 {
-		return stepAgain, r.leader.state.EndTargets(ctx, r.num,
-			buildNotStartedOutcomes(view, r.num, reason, saltpeter.Waiting))
-	}
-	switch {
-	case counts[saltpeter.Launched] > 0:
-		return r.ensureNewestBatchPublished(ctx, run, job)
-	case run.Splay != nil:
-		r.publisher.stop()
-		splayDue := run.Splay.NextMillis != 0 && run.Splay.NextMillis <= r.leader.options.Wall().UnixMilli()
-		if splayDue || view.FindsPlace(r.num) {
-			return r.launchNextBatch(ctx, run, job)
-		}
-		return stepIdle, nil
-	case counts[saltpeter.Granted]+counts[saltpeter.Started] > 0:
-		r.publisher.stop() // every wrapper of the batch has connected
-		r.adoptWrapperlessLaunch(ctx, run, job)
-		if len(view.UsesOf(r.num)) > 0 && view.FindsPlace(r.num) {
-			return r.launchNextBatch(ctx, run, job)
-		}
-		return stepIdle, nil
-	case counts[saltpeter.Waiting] > 0 && len(view.UsesOf(r.num)) > 0 && !view.FindsPlace(r.num):
-		return stepIdle, nil
-	case counts[saltpeter.Waiting] > 0 && r.leader.wrapperlessLauncherFor(job) != nil:
-		return r.launchWithoutWrappers(ctx, run, job)
-	case counts[saltpeter.Waiting] > 0:
-		return r.launchNextBatch(ctx, run, job)
-	default:
-		return stepIdle, nil
+// cleanUp stops the run's publisher and stops watching its targets.
+func (r *runController) cleanUp() {
+	r.publisher.stop()
+	for _, batch := range r.batches {
+		r.leader.silence.unwatchBatch(batch)
 	}
 }
 
@@ -167,27 +219,30 @@ func (r *runController) timerForStartDeadline() <-chan time.Time {
 	if deadline == 0 || !ok {
 		return nil
 	}
-	if run.State != saltpeter.RunClaimed && run.Counts[saltpeter.Waiting] == 0 {
+	waitingToStart := run.State == saltpeter.RunClaimed || run.Counts[saltpeter.Waiting] != 0
+	if !waitingToStart {
 		return nil
 	}
-	return time.After(max(time.UnixMilli(deadline).Sub(r.leader.options.Wall()), silenceSweepInterval))
+	remaining := time.UnixMilli(deadline).Sub(r.leader.options.Wall())
+	return time.After(max(remaining, minDeadlineTimerDelay))
 }
 
-// nextSplayDelayTimer returns a channel that fires when the run's next machine is due. It is for jobs that stagger
-// their starts (splay).
-//
-// The channel is nil if no machine is left. It is also nil while an earlier machine is waiting for permission to start.
+// nextSplayDelayTimer returns a channel that fires when the run's next machine is due, in a job that staggers its
+// starts (splay). It returns nil if there is nothing to wait for.
 func (r *runController) nextSplayDelayTimer() <-chan time.Time {
 	run, ok := r.leader.state.View().Run(r.num)
-	if !ok || run.Splay == nil || run.Splay.NextMillis == 0 || run.Counts[saltpeter.Launched] > 0 {
+	if !ok || run.Splay == nil {
 		return nil
 	}
-	return time.After(max(time.UnixMilli(run.Splay.NextMillis).Sub(r.leader.options.Wall()), minSplayTimerDelay))
+	if run.Splay.NextMillis == 0 {
+		return nil // no machine is left
+	}
+	if run.Counts[saltpeter.Launched] > 0 {
+		return nil // an earlier machine is still waiting for permission to start
+	}
+	remaining := time.UnixMilli(run.Splay.NextMillis).Sub(r.leader.options.Wall())
+	return time.After(max(remaining, minSplayTimerDelay))
 }
-
-// minSplayTimerDelay is the shortest wait for the next machine's staggered start. A start can be due by the leader's
-// clock, but not yet by the timestamps in the Raft log. The minimum prevents a busy loop in that case.
-const minSplayTimerDelay = 20 * time.Millisecond
 
 // buildNotStartedOutcomes returns a NotStarted outcome for each of the run's targets that is in one of the given
 // states.
@@ -203,14 +258,4 @@ func buildNotStartedOutcomes(
 		return true
 	})
 	return ends
-}
-
-// endSilentTargetsOfFinishedRun proposes the queued target outcomes of a run that has already finished. These outcomes
-// arise when a lost machine reconnects and then goes silent again.
-func (r *runController) endSilentTargetsOfFinishedRun(ctx context.Context) (controllerStepResult, error) {
-	r.publisher.stop()
-	if ends := r.ends.drain(); len(ends) > 0 {
-		return stepAgain, r.leader.state.EndTargets(ctx, r.num, ends)
-	}
-	return stepIdle, nil
 }

@@ -2,15 +2,11 @@ package scheduler
 
 import (
 	"context"
-	"errors"
 	"sync"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
-
-// errNoLauncher is used in place of a launcher's error when no launcher is configured.
-var errNoLauncher = errors.New("no launcher is set up: see launcher in saltpeter_config")
 
 // runControllerPool manages one runController goroutine for each job run that the leader must advance. It finds the
 // runs in the replicated state, so runs started by an earlier leader need no special handling.

@@ -8,50 +8,6 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// watchPreviousLeaderTargets starts watching the targets that were already in progress when this leader took over the
-// run.
-func (r *runController) watchPreviousLeaderTargets(view View) {
-	r.watchingInherited = true
-	launches := make(map[saltpeter.LaunchID]*saltpeter.Launch)
-	view.TargetsOf(r.num, 0, func(t saltpeter.Target) bool {
-		if t.State != saltpeter.Waiting && !t.State.Final() {
-			launch := launches[t.Launch]
-			if launch == nil {
-				launch = new(saltpeter.Launch)
-				launches[t.Launch] = launch
-			}
-			launch.Targets = append(launch.Targets, t.Ref.Target)
-			launch.Machines = append(launch.Machines, t.Machine)
-		}
-		return true
-	})
-	now := r.leader.clock.now()
-	for id, launch := range launches {
-		batch := &watchedLaunchBatch{launch: id, startedAt: now}
-		r.batches = append(r.batches, batch)
-		r.leader.silence.watchTargets(batch, r.num, launch.Targets, launch.Machines, now)
-	}
-}
-
-// recordSplayDeadlines tells the silence tracker when each machine's start delay ends. The delays come from the job's
-// splay setting, which staggers starts.
-//
-// It applies only when the wrappers wait out the delays themselves. It does nothing when the leader delays the launches
-// instead.
-func (r *runController) recordSplayDeadlines(batch *watchedLaunchBatch, job *saltpeter.Job) {
-	run, ok := r.leader.state.View().Run(r.num)
-	if job.Splay == 0 || !ok || run.Splay != nil {
-		return
-	}
-	for _, launched := range run.Batches {
-		if launched.Launch == batch.launch {
-			elapsed := r.leader.options.Wall().Sub(time.UnixMilli(launched.Millis))
-			remainingDelay := func(machine string) time.Duration { return job.SplayDelay(machine) - elapsed }
-			r.leader.silence.setSplayDelays(batch, r.leader.clock.now(), remainingDelay)
-		}
-	}
-}
-
 // launchNextBatch commits the launch of the run's next batch and starts publishing it.
 func (r *runController) launchNextBatch(
 	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
@@ -72,7 +28,9 @@ func (r *runController) launchNextBatch(
 // machines. If the run's per-state target counts have changed, the controller takes another step at once. Otherwise it
 // waits for a change.
 func (r *runController) nextStepAfterEmptyLaunch(runBeforeLaunch *saltpeter.Run) controllerStepResult {
-	if current, ok := r.leader.state.View().Run(r.num); ok && current.Counts == runBeforeLaunch.Counts {
+	current, ok := r.leader.state.View().Run(r.num)
+	unchanged := ok && current.Counts == runBeforeLaunch.Counts // Counts is the number of targets in each state
+	if unchanged {
 		return stepIdle
 	}
 	return stepAgain
@@ -84,9 +42,15 @@ func (r *runController) ensureNewestBatchPublished(
 	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
 ) (controllerStepResult, error) {
 	newest := len(run.Batches) - 1
-	if newest < 0 || (r.publisher != nil && r.publisher.launch.ID == run.Batches[newest].Launch) {
+	if newest < 0 {
 		return stepIdle, nil
 	}
+	alreadyPublished := r.publisher != nil && r.publisher.launch.ID == run.Batches[newest].Launch
+	if alreadyPublished {
+		return stepIdle, nil
+	}
+
+	// The batch is already committed, so LaunchBatch returns its original launch.
 	launch, err := r.leader.state.LaunchBatch(ctx, r.num, newest)
 	if err != nil {
 		return stepAgain, fmt.Errorf("launch batch %d again: %w", newest, err)
@@ -107,6 +71,56 @@ func (r *runController) startPublishing(ctx context.Context, launch *saltpeter.L
 	r.publisher = &launchPublisher{controller: r, launch: launch, job: job, batch: batch}
 	r.leader.silence.setPublisher(batch, r.publisher)
 	r.publisher.start(ctx)
+}
+
+// watchPreviousLeaderTargets starts silence detection for the run's targets that an earlier leader launched and that
+// have not finished.
+func (r *runController) watchPreviousLeaderTargets(view View) {
+	r.watchingInherited = true
+
+	// Group the targets by launch.
+	launches := make(map[saltpeter.LaunchID]*saltpeter.Launch)
+	view.TargetsOf(r.num, 0, func(t saltpeter.Target) bool {
+		if t.State == saltpeter.Waiting || t.State.Final() {
+			return true
+		}
+		launch := launches[t.Launch]
+		if launch == nil {
+			launch = new(saltpeter.Launch)
+			launches[t.Launch] = launch
+		}
+		launch.Targets = append(launch.Targets, t.Ref.Target)
+		launch.Machines = append(launch.Machines, t.Machine)
+		return true
+	})
+
+	// Heartbeats are not replicated, so silence counts from now.
+	now := r.leader.clock.now()
+	for id, launch := range launches {
+		batch := &watchedLaunchBatch{launch: id, startedAt: now}
+		r.batches = append(r.batches, batch)
+		r.leader.silence.watchTargets(batch, r.num, launch.Targets, launch.Machines, now)
+	}
+}
+
+// recordSplayDeadlines tells the silence tracker when each wrapper's start delay ends. The delays come from the job's
+// splay setting, which staggers starts.
+func (r *runController) recordSplayDeadlines(batch *watchedLaunchBatch, job *saltpeter.Job) {
+	run, ok := r.leader.state.View().Run(r.num)
+	if job.Splay == 0 || !ok {
+		return
+	}
+	if run.Splay != nil {
+		// In this run, the leader waits out each delay before it launches the machine. The wrappers don't wait.
+		return
+	}
+	for _, launched := range run.Batches {
+		if launched.Launch == batch.launch {
+			elapsed := r.leader.options.Wall().Sub(time.UnixMilli(launched.Millis))
+			remainingDelay := func(machine string) time.Duration { return job.SplayDelay(machine) - elapsed }
+			r.leader.silence.setSplayDelays(batch, r.leader.clock.now(), remainingDelay)
+		}
+	}
 }
 
 // getOrAddWatchedBatch returns the watchedLaunchBatch for the given launch ID, creating it if necessary.

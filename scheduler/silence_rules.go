@@ -32,15 +32,8 @@ func decideSilentTargetAction(
 	if deadline := target.lastContact + lostAfter; now < deadline {
 		return silentTargetAction{nextCheck: deadline}
 	}
-	text := fmt.Sprintf("no sign of sp_wrapper on %s for %s; the command may still run there",
-		target.machine.name, lostAfter)
-	if target.batch.wrapperless {
-		text = fmt.Sprintf("no result from %s and no sign of the command for %s; it may still be running there",
-			target.machine.name, lostAfter)
-		if target.publishFailure != "" {
-			text += "; publish: " + target.publishFailure
-		}
-	}
+
+	text := lostReason(target, lostAfter)
 	if state.Final() {
 		// The grant holder had reconnected and is silent again, so it no longer counts as running.
 		return newEndTargetAction(target, state, state, now, text)
@@ -48,53 +41,77 @@ func decideSilentTargetAction(
 	return newEndTargetAction(target, state, saltpeter.Lost, now, text)
 }
 
-// decideUnstartedTargetAction decides what to do about a silent target: end it, ping its machine or check again later.
-// It covers the time between the launch and the grant (the permission to start).
+// decideUnstartedTargetAction decides what to do about a silent target that was launched, but has no permission to
+// start yet.
 func decideUnstartedTargetAction(
 	target *watchedTarget, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {
+	// Don't wait for a wrapper that is known to have failed.
 	if target.failReason != "" && !target.reported {
 		return newEndTargetAction(target, saltpeter.Launched, target.failState, now, target.failReason)
 	}
-	windowEnd := max(target.batch.startedAt, target.lastContact, target.splayEnd) + settings.StartWindow
+
+	// The start window opens at the launch, the last contact or the end of the start delay, whichever is latest.
+	windowStart := max(target.batch.startedAt, target.lastContact, target.splayEnd)
+	windowEnd := windowStart + settings.StartWindow
 	if now >= windowEnd {
-		return newEndTargetAction(target, saltpeter.Launched, saltpeter.NotStarted, now,
-			notStartedReason(target, settings))
+		text := notStartedReason(target, settings)
+		return newEndTargetAction(target, saltpeter.Launched, saltpeter.NotStarted, now, text)
 	}
-	// The target may get the grant and then go silent, so check again within lostAfter.
+
+	// The target may get permission to start and then go silent, so check again within lostAfter.
 	latestCheck := min(windowEnd, now+lostAfter)
 	if target.reachedAt == never || target.reported {
+		// A ping wouldn't help: either the launch hasn't reached the machine, or the wrapper has already connected.
 		return silentTargetAction{nextCheck: latestCheck}
 	}
+	return decideMissingWrapperAction(target, settings, latestCheck, now)
+}
+
+// decideMissingWrapperAction decides what to do about a machine that was sent a launch, but whose wrapper has not
+// connected. It uses pings to find out whether the machine is down. Unless the action ends the target, the next check
+// is no later than latestCheck.
+func decideMissingWrapperAction(
+	target *watchedTarget, settings *saltpeter.Settings, latestCheck, now time.Duration,
+) silentTargetAction {
+	waitUntil := func(at time.Duration) silentTargetAction {
+		return silentTargetAction{nextCheck: min(at, latestCheck)}
+	}
+	// The extra sweep interval leaves time to record the ping's result.
+	pingAndWaitUntil := func(pingEnd time.Duration) silentTargetAction {
+		return silentTargetAction{ping: true, nextCheck: min(pingEnd+silenceSweepInterval, latestCheck)}
+	}
+
 	silentSince := max(target.machine.lastContact, target.reachedAt)
 	pingAt := silentSince + settings.SilenceToPing
-	unreachableAt := silentSince + settings.SilenceToPing + settings.PingTimeout
+	unreachableAt := pingAt + settings.PingTimeout
 	ping := &target.machine.ping
 	switch {
 	case now < pingAt:
-		return silentTargetAction{nextCheck: min(pingAt, latestCheck)}
+		return waitUntil(pingAt)
 	case ping.running:
-		return silentTargetAction{
-			nextCheck: min(max(ping.startedAt+settings.PingTimeout, now)+silenceSweepInterval, latestCheck),
-		}
+		pingEnd := max(ping.startedAt+settings.PingTimeout, now)
+		return waitUntil(pingEnd + silenceSweepInterval)
 	case ping.startedAt < target.reachedAt:
-		return silentTargetAction{ping: true, nextCheck: min(unreachableAt+silenceSweepInterval, latestCheck)}
+		// The machine has not been pinged since the launch reached it.
+		return pingAndWaitUntil(unreachableAt)
 	case ping.answered:
 		// The machine is up, so only the end of the start window can end the target.
-		return silentTargetAction{nextCheck: latestCheck}
+		return waitUntil(latestCheck)
 	case !ping.conclusive || ping.startedAt < silentSince:
-		if now < ping.endedAt+settings.SilenceToPing {
-			return silentTargetAction{nextCheck: min(ping.endedAt+settings.SilenceToPing, latestCheck)}
+		// The last ping proves nothing: it failed, or the machine has shown a sign of life since. Repeat it.
+		repeatAt := ping.endedAt + settings.SilenceToPing
+		if now < repeatAt {
+			return waitUntil(repeatAt)
 		}
-		return silentTargetAction{
-			ping: true, nextCheck: min(now+settings.PingTimeout+silenceSweepInterval, latestCheck),
-		}
+		return pingAndWaitUntil(now + settings.PingTimeout)
 	case now < unreachableAt:
-		return silentTargetAction{nextCheck: min(unreachableAt, latestCheck)}
+		// The machine didn't answer the ping, but it hasn't been silent for long enough.
+		return waitUntil(unreachableAt)
 	default:
-		return newEndTargetAction(target, saltpeter.Launched, saltpeter.Unreachable, now, fmt.Sprintf(
-			"%s did not respond: no answer to ping within %s, no sign of any kind for %s",
-			target.machine.name, settings.PingTimeout, settings.SilenceToPing+settings.PingTimeout))
+		text := fmt.Sprintf("%s did not respond: no answer to ping within %s, no sign of any kind for %s",
+			target.machine.name, settings.PingTimeout, settings.SilenceToPing+settings.PingTimeout)
+		return newEndTargetAction(target, saltpeter.Launched, saltpeter.Unreachable, now, text)
 	}
 }
 
@@ -106,6 +123,20 @@ func newEndTargetAction(
 		nextCheck: now + outcomeRetryDelay,
 		end:       &saltpeter.TargetEnd{Target: target.ref.Target, From: from, State: to, Text: text},
 	}
+}
+
+// lostReason explains to the user why a target is assumed lost.
+func lostReason(target *watchedTarget, lostAfter time.Duration) string {
+	name := target.machine.name
+	if !target.batch.wrapperless {
+		return fmt.Sprintf("no sign of sp_wrapper on %s for %s; the command may still run there", name, lostAfter)
+	}
+	text := fmt.Sprintf("no result from %s and no sign of the command for %s; it may still be running there",
+		name, lostAfter)
+	if target.publishFailure != "" {
+		text += "; publish: " + target.publishFailure
+	}
+	return text
 }
 
 // notStartedReason explains to the user why a target did not start within the start window, and what to check.

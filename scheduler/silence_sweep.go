@@ -72,43 +72,36 @@ func (l *leaderTermState) pingMachines(ctx context.Context, machines []string) {
 	settings := l.state.View().Settings()
 	launcher := l.launcherFor(settings)
 	round := &pingResponseTracker{leader: l, pending: toSet(machines), responders: make(chan string, len(machines))}
+
+	// While the ping runs, find out why the machines that respond have started no wrapper.
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { round.fetchLaunchErrorsOfResponders(ctx) })
 	defer close(round.responders)
-	start := l.clock.now()
+
+	// Ping the machines. The round records each response itself.
+	activeStart := l.clock.now()
 	realStart := time.Now()
 	err := errNoLauncher
 	if launcher != nil {
-		ctx, cancel := context.WithTimeout(ctx, settings.PingTimeout)
+		pingCtx, cancel := context.WithTimeout(ctx, settings.PingTimeout)
 		defer cancel()
-		err = round.ping(ctx, launcher, machines)
+		err = round.ping(pingCtx, launcher, machines)
 	}
 	now := l.clock.now()
 	if err != nil && ctx.Err() == nil {
 		l.log.Warn("ping failed", "machines", len(machines), "err", err)
 	}
-	unresponsive := round.unresponsiveMachines(machines)
-	conclusive := err == nil && time.Since(realStart)-(now-start) <= maxPingClockLag
-	l.silence.recordPing(unresponsive, nil, conclusive, now)
-}
 
-// fetchLaunchErrors asks the launcher why machines that are up have not started a wrapper, and records the reasons. It
-// considers the targets returned by the selectTargets callback, and makes one query per launch.
-func (l *leaderTermState) fetchLaunchErrors(ctx context.Context, selectTargets func() []*watchedTarget) {
-	settings := l.state.View().Settings()
-	source, ok := l.launcherFor(settings).(LaunchErrorSource)
-	if !ok {
-		return
+	// Record the machines that didn't respond. They are not to blame if the ping failed, or if this process was
+	// suspended. l.clock stands still during a suspension, so it falls behind real time.
+	unresponsive := round.unresponsiveMachines(machines)
+	suspendedFor := time.Since(realStart) - (now - activeStart)
+	result := pingUnanswered
+	if err != nil || suspendedFor > maxPingClockLag {
+		result = pingInconclusive
 	}
-	unreported := l.silence.onlineMachinesWithoutWrapper(selectTargets)
-	ctx, cancel := context.WithTimeout(ctx, settings.SilenceToPing)
-	defer cancel()
-	var wg sync.WaitGroup
-	for launch, machines := range unreported {
-		wg.Go(func() { l.silence.recordLaunchRefusals(launch, source.Refused(ctx, launch, machines), l.clock.now()) })
-	}
-	wg.Wait()
+	l.silence.recordPing(unresponsive, result, now)
 }
 
 func toSet(names []string) map[string]bool {

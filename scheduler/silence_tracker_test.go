@@ -188,7 +188,7 @@ func TestSilenceTrackerReleasesState(t *testing.T) {
 		t.Errorf("tracker has %d targets, %d launches, %d machines, want only the pinged machine",
 			len(tracker.targets), len(tracker.byLaunch), len(tracker.machines))
 	}
-	tracker.recordPing([]string{"c", "unknown"}, nil, true, 0)
+	tracker.recordPing([]string{"c", "unknown"}, pingUnanswered, 0)
 	if len(tracker.machines) != 0 {
 		t.Error("a machine is still tracked after its ping finished")
 	}
@@ -413,7 +413,8 @@ func TestUnreportedByLaunchScansOnlySelectedTargets(t *testing.T) {
 	tracker, b := newTrackerWithBatch("a", "b")
 	tracker.watchTargets(&watchedLaunchBatch{launch: 8}, 2, []uint32{0}, []string{"c"}, 0)
 	tracker.recordPublishAttempt(b, nil, time.Second, nil)
-	tracker.recordPing([]string{"a", "b"}, map[string]bool{"a": true}, true, 3*time.Second)
+	tracker.recordPing([]string{"a"}, pingAnswered, 3*time.Second)
+	tracker.recordPing([]string{"b"}, pingUnanswered, 3*time.Second)
 	tracker.machines["a"].ping.startedAt = 2 * time.Second
 	// This entry causes a panic if it is examined.
 	tracker.targets[saltpeter.TargetRef{Run: 2}] = nil

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // StandbyWrappers gives access to the standby wrappers that are connected to any node. A standby wrapper is started in
@@ -36,17 +35,15 @@ type Prestarter interface {
 	Judge(ctx context.Context, job *saltpeter.Job, machines []string) (confirmed []string, err error)
 }
 
-// standbyRequestTimeout is how long a standby wrapper has to react to a launch with a start request. After that, the
-// launcher starts another wrapper. Only the request must arrive in time, because the leader's answer can be slow under
-// load.
-const standbyRequestTimeout = time.Second
-
 // standbyLauncherFor returns the launcher for the job's standby (pre-started) wrappers, and a sharing key. Jobs with
 // the same key use the same wrappers (see [Prestarter.Place]). It returns nil and "" if the job can't use standby
 // wrappers.
 func (l *leaderTermState) standbyLauncherFor(settings *saltpeter.Settings, job *saltpeter.Job) (Prestarter, string) {
-	// Standby wrappers only get launches that start immediately, so jobs with a splay can't use them.
-	if l.options.Waiters == nil || !settings.AllowsStandby() || !job.UseWrapper || job.Splay > 0 {
+	if l.options.Waiters == nil || !settings.AllowsStandby() {
+		return nil, ""
+	}
+	// Standby wrappers only get launches that start immediately, so jobs with a start delay (splay) can't use them.
+	if !job.UseWrapper || job.Splay > 0 {
 		return nil, ""
 	}
 	prestarter, ok := l.launcherFor(settings).(Prestarter)
@@ -59,28 +56,8 @@ func (l *leaderTermState) standbyLauncherFor(settings *saltpeter.Settings, job *
 	return nil, ""
 }
 
-// deliverToMachines sends the launch to all its machines. Machines with a standby (pre-started) wrapper get it over the
-// wrapper's connection, and all others through the launcher. The launcher is also used if a standby wrapper does not
-// ask for permission to start in time.
-func (p *launchPublisher) deliverToMachines(ctx context.Context) {
-	dispatched, rest := p.sendToStandbyWrappers(ctx, p.launch)
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	if rest != nil {
-		wg.Go(func() { p.publishWithRetry(ctx, rest) })
-	}
-	if dispatched == nil || !sleep.For(ctx, standbyRequestTimeout) {
-		return
-	}
-	if late := p.keepTargetsAwaitingWrapper(dispatched); late != nil {
-		p.controller.leader.log.Debug("waiting wrappers did not request their start in time",
-			"run", p.launch.RunID, "machines", len(late.Machines))
-		p.publishWithRetry(ctx, late)
-	}
-}
-
 // sendToStandbyWrappers sends a launch to those of its machines that have a standby (pre-started) wrapper. It returns
-// two partial launches: one for the machines that it reached, and one for the rest. A part without machines is nil.
+// the launch split in two: the machines that it was sent to, and the rest. A half without machines is nil.
 func (p *launchPublisher) sendToStandbyWrappers(
 	ctx context.Context, launch *saltpeter.Launch,
 ) (dispatched, rest *saltpeter.Launch) {
@@ -92,26 +69,17 @@ func (p *launchPublisher) sendToStandbyWrappers(
 	if wrapperPath == "" || !ok {
 		return nil, launch
 	}
+
+	// If the job selects machines by Salt grains or pillar, only machines that have confirmed the match are eligible.
 	eligible := launch
 	var restTargets []uint32
 	if prestarter.Judged(p.job) {
-		confirmed := leader.prefetcher.machinesWithConfirmedMatch(p.job)
-		if confirmed == nil && leader.prefetcher.isMinionMatchCheckFailing(p.job) {
-			confirmed = machinesThatCompletedLastRun(view, run)
-		}
-		eligible = filterLaunch(launch, func(uint32) bool { return false })
-		for i, machine := range launch.Machines {
-			if confirmed[machine] {
-				eligible.Machines = append(eligible.Machines, machine)
-				eligible.Targets = append(eligible.Targets, launch.Targets[i])
-			} else {
-				restTargets = append(restTargets, launch.Targets[i])
-			}
-		}
+		eligible, restTargets = p.keepConfirmedMachines(view, run, launch)
 	}
 	if len(eligible.Targets) == 0 {
 		return nil, launch
 	}
+
 	undelivered := leader.options.Waiters.Hand(ctx, wrapperPath, eligible, saltpeter.LaunchedRun{
 		Ref:          saltpeter.TargetRef{Run: launch.Run},
 		Run:          launch.RunID,
@@ -123,12 +91,43 @@ func (p *launchPublisher) sendToStandbyWrappers(
 		StartWindow:  settings.StartWindow,
 	})
 	restTargets = append(restTargets, undelivered...)
+	return splitLaunch(launch, restTargets)
+}
+
+// keepConfirmedMachines returns a copy of a launch with only the machines whose own Salt grains or pillar are known to
+// match the job. It also returns the target indexes of the other machines.
+func (p *launchPublisher) keepConfirmedMachines(
+	view View, run *saltpeter.Run, launch *saltpeter.Launch,
+) (kept *saltpeter.Launch, otherTargets []uint32) {
+	prefetcher := p.controller.leader.prefetcher
+	confirmed := prefetcher.machinesWithConfirmedMatch(p.job)
+	if confirmed == nil && prefetcher.isMinionMatchCheckFailing(p.job) {
+		// The machines can't be asked, so rely on the job's last run.
+		confirmed = machinesThatCompletedLastRun(view, run)
+	}
+
+	kept = filterLaunch(launch, func(uint32) bool { return false }) // a copy without machines
+	for i, machine := range launch.Machines {
+		if confirmed[machine] {
+			kept.Machines = append(kept.Machines, machine)
+			kept.Targets = append(kept.Targets, launch.Targets[i])
+		} else {
+			otherTargets = append(otherTargets, launch.Targets[i])
+		}
+	}
+	return kept, otherTargets
+}
+
+// splitLaunch splits a launch in two: rest gets the targets in restTargets, and dispatched gets all others. A half
+// without targets is nil. It may reorder restTargets.
+func splitLaunch(launch *saltpeter.Launch, restTargets []uint32) (dispatched, rest *saltpeter.Launch) {
 	if len(restTargets) == len(launch.Targets) {
 		return nil, launch
 	}
 	if len(restTargets) == 0 {
 		return launch, nil
 	}
+
 	slices.Sort(restTargets)
 	inRest := func(target uint32) bool {
 		_, ok := slices.BinarySearch(restTargets, target)
@@ -136,7 +135,9 @@ func (p *launchPublisher) sendToStandbyWrappers(
 	}
 	dispatched = filterLaunch(launch, func(target uint32) bool { return !inRest(target) })
 	rest = filterLaunch(launch, inRest)
-	// Publishing to the expression also reaches the dispatched machines, so allow it only if they are the minority.
+
+	// AllMatched lets the launcher send to the job's whole target expression, which includes the dispatched machines.
+	// Allow that only if they are the minority.
 	rest.AllMatched = rest.AllMatched && len(rest.Targets) > len(dispatched.Targets)
 	return dispatched, rest
 }

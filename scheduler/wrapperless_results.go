@@ -2,7 +2,6 @@ package scheduler
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -12,6 +11,17 @@ import (
 )
 
 const (
+	// minResultPollInterval is the initial interval between polls for results.
+	minResultPollInterval = 200 * time.Millisecond
+	// maxResultPollInterval caps the growing interval between polls for results while targets are unfinished.
+	maxResultPollInterval = 2 * time.Second
+	// lateResultPollInterval is the time between polls for overdue results. It applies once every target has an
+	// outcome. A late result replaces the outcome that the leader had assumed.
+	lateResultPollInterval = 30 * time.Second
+	// lateResultPollPeriod is how long the leader keeps polling for overdue results after it has assumed their
+	// outcomes.
+	lateResultPollPeriod = 15 * time.Minute
+
 	// maxChunkBytes is the maximum amount of output in one update.
 	maxChunkBytes = 32 << 10
 	// maxUpdatesPerReport is the maximum number of updates in one report.
@@ -20,15 +30,18 @@ const (
 	maxSignal = 127
 )
 
-// pollResults polls the launcher for the machines' results and records them in the replicated state, until no more are
-// expected. If a result is overdue after a kill or timeout, the target is recorded as killed or timed out.
+// pollResults polls the launcher for the machines' results, and records them in the replicated state. It also handles
+// kills and timeouts. It returns when no more results are expected.
 func (w *wrapperlessLaunch) pollResults(ctx context.Context) {
-	interval, stopAt := minResultPollInterval, never
+	interval := minResultPollInterval
+	giveUpAt := never // set once only late results are missing
 	for {
 		sleep.For(ctx, interval)
 		if ctx.Err() != nil {
 			return
 		}
+
+		// A target is unconfirmed if it has no outcome yet, or only an assumed one.
 		unconfirmed := w.targetsAllowedToStart(func(t *saltpeter.Target) bool { return !t.State.Final() || t.Presumed })
 		unfinished := w.unfinishedTargets()
 		now := w.leader.clock.now()
@@ -36,15 +49,20 @@ func (w *wrapperlessLaunch) pollResults(ctx context.Context) {
 		case len(unconfirmed) == 0:
 			return
 		case len(unfinished) > 0:
+			// The longer the command runs, the less often to poll.
 			interval = min(interval*5/4, maxResultPollInterval)
-		case stopAt == never:
-			stopAt = now + lateResultPollPeriod
+		case giveUpAt == never:
+			// Only assumed outcomes are left. Keep polling slowly, because a real result may still arrive.
+			giveUpAt = now + lateResultPollPeriod
 			interval = lateResultPollInterval
-		case now >= stopAt:
+		case now >= giveUpAt:
 			return
 		}
+
 		w.fetchAndRecordResults(ctx, unconfirmed)
-		w.endOverdueTargets(ctx, unfinished, now)
+		overdue := w.takeOverdueOutcomes(unfinished, now)
+		w.stopKilledCommands(ctx, unfinished, now)
+		w.proposeEnds(overdue)
 	}
 }
 
@@ -85,7 +103,11 @@ func (w *wrapperlessLaunch) reportsFromResult(
 		}
 		return []saltpeter.Report{w.newReport(t.Ref.Target, declined)}
 	}
-	if started := w.newStartedUpdate(t.Machine); started.AtMillis > 0 && t.StartedMillis == 0 {
+
+	// If retries delayed the command, report when it really started, unless its start is already recorded.
+	started := w.newStartedUpdate(t.Machine)
+	wasDelayed := started.AtMillis > 0
+	if wasDelayed && t.StartedMillis == 0 {
 		reports = append(reports, w.newReport(t.Ref.Target, started))
 	}
 	updates := updatesFromResult(ret, w.job.OutputLimit)
@@ -101,9 +123,15 @@ func (w *wrapperlessLaunch) reportsFromResult(
 // updatesFromResult converts a machine's result into the updates that a wrapper would have sent. For output beyond
 // outputLimit bytes, only the length is recorded.
 func updatesFromResult(ret *saltpeter.WrapperlessResult, outputLimit int64) (updates []saltpeter.Update) {
-	seq := uint64(1)
-	output := ret.Output[:min(int64(len(ret.Output)), max(outputLimit, 0))]
+	output := ret.Output
+	limit := max(outputLimit, 0)
+	if int64(len(output)) > limit {
+		output = output[:limit]
+	}
+	// The launcher may already have cut the output, by LeftOut bytes.
 	omitted := len(ret.Output) - len(output) + ret.LeftOut
+
+	seq := uint64(1)
 	for chunk := range slices.Chunk(output, maxChunkBytes) {
 		updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: chunk})
 		seq++
@@ -134,82 +162,4 @@ func exitCodeAndSignal(saltCode int) (code, signal int) {
 	default:
 		return saltCode, 0
 	}
-}
-
-// endOverdueTargets proposes the outcome Killed or TimedOut for each target whose result is overdue after a kill or
-// timeout. It also carries out pending kill requests, by asking the machines to stop the command.
-func (w *wrapperlessLaunch) endOverdueTargets(ctx context.Context, unfinished []saltpeter.Target, now time.Duration) {
-	var ends []saltpeter.TargetEnd
-	var soft, hard []string
-	for i := range unfinished {
-		target := &unfinished[i]
-		kill := w.kills[target.Machine]
-		if kill == nil && target.Killing {
-			kill = &killAttemptState{noticedAt: now, softStopAt: never}
-			w.kills[target.Machine] = kill
-		}
-		if kill != nil {
-			if kill.softStopAt == never {
-				soft = append(soft, target.Machine)
-			} else if !kill.hardStopSent && now >= kill.softStopAt+w.job.KillGrace {
-				hard = append(hard, target.Machine)
-			}
-		}
-		if end := w.assumedOutcomeIfOverdue(target, now); end != nil && now >= w.nextForceAt[target.Machine] {
-			w.nextForceAt[target.Machine] = now + outcomeRetryDelay
-			ends = append(ends, *end)
-		}
-	}
-	if w.stopCommand(ctx, soft, false) {
-		for _, machine := range soft {
-			w.kills[machine].softStopAt = now
-		}
-	}
-	if w.stopCommand(ctx, hard, true) {
-		for _, machine := range hard {
-			w.kills[machine].hardStopSent = true
-		}
-	}
-	w.proposeEnds(ends)
-}
-
-// assumedOutcomeIfOverdue returns the outcome to assume, Killed or TimedOut, when a target's result is overdue. A
-// result is overdue once assumeResultDelay has passed since a kill request or the job's timeout. Until then, it returns
-// nil.
-func (w *wrapperlessLaunch) assumedOutcomeIfOverdue(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
-	end := &saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State}
-	kill := w.kills[t.Machine]
-	switch {
-	case kill != nil && now >= kill.noticedAt+assumeResultDelay:
-		end.State = saltpeter.Killed
-		end.Text = fmt.Sprintf("killed; no result from %s within %s, the command may still run there",
-			t.Machine, assumeResultDelay)
-	case t.State == saltpeter.Started && w.job.Timeout > 0 &&
-		now >= w.lastPublishedAt()+w.job.Timeout+assumeResultDelay:
-		end.State = saltpeter.TimedOut
-		end.Text = fmt.Sprintf(
-			"no result from %s within %s after the timeout of %s, the command may still run there",
-			t.Machine, assumeResultDelay, w.job.Timeout)
-	default:
-		return nil
-	}
-	return end
-}
-
-// stopCommand asks the machines to stop the command, and reports whether the request was sent. Only the machines'
-// results show whether the command actually stopped.
-func (w *wrapperlessLaunch) stopCommand(ctx context.Context, machines []string, hard bool) bool {
-	if len(machines) == 0 {
-		return false
-	}
-	launcher, err := w.launcher()
-	if err == nil {
-		ctx, cancel := context.WithTimeout(ctx, maxResultPollInterval)
-		defer cancel()
-		err = launcher.Stop(ctx, w.launch, machines, hard)
-	}
-	if err != nil && ctx.Err() == nil {
-		w.leader.log.Warn("failed to stop command", "run", w.launch.RunID, "launch", w.launch.ID.String(), "err", err)
-	}
-	return err == nil
 }

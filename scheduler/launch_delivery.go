@@ -1,0 +1,90 @@
+package scheduler
+
+import (
+	"errors"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// recordPublishAttempt records the result of an attempt to send a launch. It reports whether the attempt reached any
+// machine for the first time.
+//
+// If the attempt covered only some of the batch's machines, publishedPart lists them. Otherwise it may be nil.
+func (t *silenceTracker) recordPublishAttempt(
+	batch *watchedLaunchBatch, publishedPart *saltpeter.Launch, now time.Duration, err error,
+) (reachedAny bool) {
+	// An UnreachedError lists the machines that the attempt missed. Any other error applies to all machines.
+	unreached, isPartialFailure := errors.AsType[saltpeter.UnreachedError](err)
+	allFailed := err != nil && !isPartialFailure
+
+	triedAll := publishedPart == nil || len(publishedPart.Targets) >= len(batch.targets)
+	var tried map[uint32]bool
+	if !triedAll {
+		tried = make(map[uint32]bool, len(publishedPart.Targets))
+		for _, index := range publishedPart.Targets {
+			tried[index] = true
+		}
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, target := range batch.targets {
+		if target.reachedAt != never {
+			continue // an earlier attempt reached the machine
+		}
+		if !triedAll && !tried[target.ref.Target] {
+			continue
+		}
+		if allFailed {
+			target.publishFailure = truncatedErrorText(err)
+			continue
+		}
+		target.publishFailure = truncate(unreached[target.machine.name], maxLauncherErrorBytes)
+		if target.publishFailure != "" {
+			continue
+		}
+
+		target.reachedAt = now
+		reachedAny = true
+		// The delay before a ping starts now, so the time of the target's next check must be computed again.
+		t.checkSoonLocked(target, now)
+	}
+	return reachedAny
+}
+
+// setPublisher records p as the publisher that is sending the batch's launch to its machines.
+func (t *silenceTracker) setPublisher(batch *watchedLaunchBatch, p *launchPublisher) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	batch.publisher = p
+}
+
+// uncontactedTargetsByPublisher returns the indexes of the targets that are still waiting for a wrapper to connect. It
+// looks only at the given machines. The result is grouped by the publisher of each target's launch.
+func (t *silenceTracker) uncontactedTargetsByPublisher(machines []string) map[*launchPublisher][]uint32 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	found := make(map[*launchPublisher][]uint32)
+	for _, target := range t.targetsOnMachinesLocked(machines) {
+		publisher := target.batch.publisher
+		expectsWrapper := !target.batch.wrapperless && !target.reported
+		if publisher != nil && expectsWrapper {
+			found[publisher] = append(found[publisher], target.ref.Target)
+		}
+	}
+	return found
+}
+
+// targetsWithWrapperContact returns the indexes of the batch's targets whose wrapper has contacted the cluster.
+func (t *silenceTracker) targetsWithWrapperContact(batch *watchedLaunchBatch) map[uint32]bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	reported := make(map[uint32]bool)
+	for _, target := range batch.targets {
+		if target.reported {
+			reported[target.ref.Target] = true
+		}
+	}
+	return reported
+}

@@ -1,0 +1,225 @@
+package scheduler
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+const (
+	// matchRefreshAge decides when a job's cached list of machines is refreshed. The list is fetched again if it would
+	// be older than this when the job is due.
+	matchRefreshAge = 20 * time.Second
+	// maxCachedMatchAge is how long a cached list of matching machines stays usable for runs.
+	maxCachedMatchAge = 30 * time.Second
+	// maxFallbackAge limits the age of the machine list that a job falls back on while the launcher is unavailable. The
+	// list may come from the job's last run, for example.
+	maxFallbackAge = time.Hour
+	// grainsConfirmationInterval is how often machines are asked to confirm that their own grains or pillar match a
+	// job.
+	grainsConfirmationInterval = 8 * time.Minute
+	// maxGrainsConfirmationAge is how long to trust a machine's answer that its Salt grains or pillar match a job.
+	// While the launcher is unresponsive, maxFallbackAge applies instead.
+	maxGrainsConfirmationAge = 10 * time.Minute
+)
+
+// targetMatchCacheEntry caches the machines that one target expression matches.
+type targetMatchCacheEntry struct {
+	machines     []saltpeter.ResolvedMachine
+	settings     *saltpeter.Settings // of the last successful query; nil if there was none
+	resolvedAt   time.Time           // start of the last successful query; zero if there was none
+	lastQueryAt  time.Time           // start of the most recent query
+	querying     bool
+	failed       bool      // whether the last query failed with a temporary error
+	failingSince time.Time // start of the first of the consecutive failed queries; zero if the last query didn't fail
+
+	// confirmed holds the machines that confirmed that their own grains or pillar match. It is used only for
+	// expressions that depend on that data.
+	confirmed map[string]bool
+	// confirmedAt is the start of the last successful confirmation, or zero if there was none.
+	confirmedAt time.Time
+	// confirmingSince is the start of the confirmation that is in progress, or zero if there is none.
+	confirmingSince time.Time
+	// confirmFailed reports whether the last confirmation failed because the machines could not be queried.
+	confirmFailed bool
+}
+
+// isValidForSettings reports whether the entry holds a list of machines that is valid under the given settings. A
+// change to the launcher's settings invalidates the list.
+func (e *targetMatchCacheEntry) isValidForSettings(settings *saltpeter.Settings) bool {
+	return e.settings != nil && e.settings.Launcher == settings.Launcher &&
+		slices.Equal(e.settings.LocalMinions, settings.LocalMinions) &&
+		slices.Equal(e.settings.SaltAPI, settings.SaltAPI)
+}
+
+// isLauncherUnresponsive reports whether the last query to the launcher failed, or the current query is overdue.
+func (e *targetMatchCacheEntry) isLauncherUnresponsive() bool {
+	return e.failed || (e.querying && time.Since(e.lastQueryAt) >= minResolveTimeout)
+}
+
+func targetExpressionCacheKey(job *saltpeter.Job) string {
+	return job.TargetType + " " + strings.Join(job.Targets, ",")
+}
+
+// resolveTargets returns the machines that a job matches. It queries the launcher unless the cache has a list that will
+// still be fresh at dueAt. If the machines are unknown, ok is false.
+func (p *targetPrefetcher) resolveTargets(
+	ctx context.Context, key string, job *saltpeter.Job, dueAt time.Time,
+) (matched []saltpeter.ResolvedMachine, ok bool) {
+	settings := p.leader.state.View().Settings()
+
+	// Answer from the cache if it is fresh enough, or if another query is already refreshing it.
+	p.mu.Lock()
+	entry := p.matches[key]
+	if entry == nil {
+		entry = new(targetMatchCacheEntry)
+		p.matches[key] = entry
+	}
+	now := time.Now()
+	cached := entry.isValidForSettings(settings)
+	isFreshWhenDue := func() bool {
+		age := now.Sub(entry.resolvedAt)
+		untilDue := max(0, dueAt.Sub(p.leader.options.Wall()))
+		return age+untilDue <= matchRefreshAge
+	}
+	if entry.querying || (cached && isFreshWhenDue()) {
+		defer p.mu.Unlock()
+		return entry.machines, cached
+	}
+	entry.querying = true
+	entry.lastQueryAt = now
+	p.mu.Unlock()
+
+	// Query the launcher without holding the lock.
+	var noSubset []string
+	matched, err := p.leader.resolveMachinesViaLauncher(ctx, settings, job, noSubset, assumeAllUp)
+
+	// Store the result.
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	entry.querying = false
+	entry.failed = err != nil && !isPermanentError(err)
+	switch {
+	case !entry.failed:
+		entry.failingSince = time.Time{}
+	case entry.failingSince.IsZero():
+		entry.failingSince = now
+	}
+	if err != nil {
+		p.leader.log.Debug("failed to prefetch targets", "job", job.Name, "err", err)
+		return nil, false
+	}
+	entry.machines = matched
+	entry.settings = settings
+	entry.resolvedAt = now
+	return matched, true
+}
+
+// cachedTargets returns the cached list of machines that a job matches. If there is no fresh list, ok is false, and
+// launcherDown reports whether the reason is an unresponsive launcher.
+func (p *targetPrefetcher) cachedTargets(
+	settings *saltpeter.Settings, job *saltpeter.Job,
+) (matched []saltpeter.ResolvedMachine, ok, launcherDown bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	entry := p.matches[targetExpressionCacheKey(job)]
+	if entry == nil {
+		return nil, false, false
+	}
+	if entry.isValidForSettings(settings) && time.Since(entry.resolvedAt) < maxCachedMatchAge {
+		return entry.machines, true, false
+	}
+	if !entry.isLauncherUnresponsive() {
+		return nil, false, false
+	}
+	// After a long outage, stop reporting it, so that each run asks the launcher itself.
+	outageIsRecent := entry.failingSince.IsZero() || time.Since(entry.failingSince) < maxFallbackAge
+	return nil, false, outageIsRecent
+}
+
+// confirmMatchOnMinions returns those of the matched machines that confirm the match from their own Salt grains or
+// pillar data. It asks the machines only if it has no recent answers.
+func (p *targetPrefetcher) confirmMatchOnMinions(
+	ctx context.Context, prestarter Prestarter, key string, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
+) (result []saltpeter.ResolvedMachine) {
+	p.mu.Lock()
+	entry := p.matches[key]
+	stale := entry != nil && time.Since(entry.confirmedAt) > grainsConfirmationInterval
+	p.mu.Unlock()
+	if stale && len(matched) > 0 {
+		p.refreshConfirmations(ctx, prestarter, entry, job, matched)
+	}
+
+	isConfirmed := p.machinesWithConfirmedMatch(job)
+	for i := range matched {
+		if isConfirmed[matched[i].Machine] {
+			result = append(result, matched[i])
+		}
+	}
+	return result
+}
+
+// refreshConfirmations asks the machines whether they match the job's target expression, and stores their answers in
+// entry.
+func (p *targetPrefetcher) refreshConfirmations(
+	ctx context.Context, prestarter Prestarter, entry *targetMatchCacheEntry,
+	job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
+) {
+	machines := make([]string, len(matched))
+	for i := range matched {
+		machines[i] = matched[i].Machine
+	}
+	ctx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
+	defer cancel()
+
+	start := time.Now()
+	p.mu.Lock()
+	entry.confirmingSince = start
+	p.mu.Unlock()
+
+	confirmed, err := prestarter.Judge(ctx, job, machines)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	entry.confirmingSince = time.Time{}
+	entry.confirmFailed = err != nil
+	if err == nil {
+		entry.confirmed = toSet(confirmed)
+		entry.confirmedAt = start
+	}
+}
+
+// machinesWithConfirmedMatch returns the machines that recently confirmed that they match the job's target expression.
+// Each machine checked its own Salt grains or pillar data. The caller must not modify the map.
+//
+// The result is nil if there are no recent answers. Older answers are accepted while the launcher is unresponsive.
+func (p *targetPrefetcher) machinesWithConfirmedMatch(job *saltpeter.Job) map[string]bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	entry := p.matches[targetExpressionCacheKey(job)]
+	if entry == nil || time.Since(entry.confirmedAt) > maxFallbackAge {
+		return nil
+	}
+	if time.Since(entry.confirmedAt) > maxGrainsConfirmationAge && !entry.isLauncherUnresponsive() {
+		return nil
+	}
+	return entry.confirmed
+}
+
+// isMinionMatchCheckFailing reports whether the job's minion match check has failed or is taking too long. In that
+// check, each machine compares the job's target with its own Salt grains or pillar data.
+func (p *targetPrefetcher) isMinionMatchCheckFailing(job *saltpeter.Job) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	entry := p.matches[targetExpressionCacheKey(job)]
+	if entry == nil {
+		return false
+	}
+	if entry.confirmFailed || entry.isLauncherUnresponsive() {
+		return true
+	}
+	return !entry.confirmingSince.IsZero() && time.Since(entry.confirmingSince) >= minResolveTimeout
+}

@@ -1,0 +1,86 @@
+package scheduler
+
+import (
+	"context"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+const (
+	// maxStandbyConnectSpread is the longest period over which newly started standby wrappers spread their connections.
+	maxStandbyConnectSpread = 5 * time.Second
+	// connectSpreadPerStandby staggers the connections of newly started standby wrappers. For example, 500 wrappers
+	// spread their connections over one second.
+	connectSpreadPerStandby = 2 * time.Millisecond
+)
+
+// standbyStartBackoffs lists the delays between attempts to start a standby wrapper on one machine. Attempts fail when
+// the machine is down or its wrapper has no standby mode.
+var standbyStartBackoffs = [...]time.Duration{30 * time.Second, 2 * time.Minute, 10 * time.Minute, 30 * time.Minute}
+
+// standbyWrapperKey identifies a standby wrapper by its machine and its install path (see [Prestarter.Place]).
+type standbyWrapperKey struct{ machine, wrapperPath string }
+
+// standbyStartBackoff tracks the attempts to start a standby wrapper on one machine.
+type standbyStartBackoff struct {
+	attempts  int
+	notBefore time.Time
+}
+
+// startStandbyWrappers starts a standby wrapper on each matched machine that has none and is not under maintenance.
+func (p *targetPrefetcher) startStandbyWrappers(
+	ctx context.Context, job *saltpeter.Job, wrapperPath string, matched []saltpeter.ResolvedMachine,
+) {
+	view := p.leader.state.View()
+	prestarter, currentPath := p.leader.standbyLauncherFor(view.Settings(), job)
+	if prestarter == nil || currentPath != wrapperPath {
+		return
+	}
+	var machines []string
+	for i := range matched {
+		name := matched[i].Machine
+		if !p.allowStandbyStartAttempt(name, wrapperPath) {
+			continue
+		}
+		inMaintenance := view.KeptFrom(name, p.leader.options.Wall().UnixMilli()) != ""
+		if !inMaintenance {
+			machines = append(machines, name)
+		}
+	}
+	if len(machines) == 0 {
+		return
+	}
+	callCtx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
+	defer cancel()
+	spread := min(maxStandbyConnectSpread, time.Duration(len(machines))*connectSpreadPerStandby)
+	err := prestarter.Summon(callCtx, job, machines, spread)
+	if err != nil && ctx.Err() == nil {
+		p.leader.log.Info("can't start waiting wrappers", "job", job.Name, "machines", len(machines), "err", err)
+	}
+}
+
+// allowStandbyStartAttempt reports whether to start a standby wrapper on a machine now. If so, it also delays the next
+// attempt.
+func (p *targetPrefetcher) allowStandbyStartAttempt(machine, wrapperPath string) bool {
+	key := standbyWrapperKey{machine, wrapperPath}
+	connected := p.leader.options.Waiters.Waits(machine, wrapperPath)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	backoff := p.backoffs[key]
+	switch {
+	case connected:
+		delete(p.backoffs, key)
+		return false
+	case backoff == nil:
+		backoff = new(standbyStartBackoff)
+		p.backoffs[key] = backoff
+	case time.Now().Before(backoff.notBefore):
+		return false
+	}
+
+	step := min(backoff.attempts, len(standbyStartBackoffs)-1) // the last delay repeats
+	backoff.notBefore = time.Now().Add(standbyStartBackoffs[step])
+	backoff.attempts++
+	return true
+}

@@ -1,0 +1,85 @@
+package scheduler
+
+import (
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// never is the activeTimeClock time of an event that has not happened.
+const never = time.Duration(-1)
+
+// watchedTarget holds the liveness information for one launched target (a machine in a job run). All times are
+// activeTimeClock readings.
+type watchedTarget struct {
+	ref     saltpeter.TargetRef
+	machine *watchedMachine
+	batch   *watchedLaunchBatch
+	// lastContact is the time of the wrapper's last sign of life, or the time when watching began.
+	lastContact time.Duration
+	// splayEnd is the time when the wrapper will request the grant, if the job has a splay.
+	splayEnd time.Duration
+	// reported is true once the wrapper has made contact.
+	reported bool
+	// failReason explains why the machine started no wrapper. It is empty if no such failure is known.
+	failReason string
+	// failState is the state in which to end the target if failReason is set.
+	failState saltpeter.TargetState
+	// admittedAt is the time when the launch was admitted to the machine, or never.
+	admittedAt time.Duration
+	// reachedAt is the time when a publish first reached the machine, or never.
+	reachedAt time.Duration
+	// publishFailure explains why the last publish did not reach the machine. It is empty once a publish has reached
+	// it.
+	publishFailure string
+	// nextCheck is the time when a sweep evaluates the target next.
+	nextCheck time.Duration
+	heapIndex int
+}
+
+func (w *watchedTarget) less(other *watchedTarget) bool { return w.nextCheck < other.nextCheck }
+
+func (w *watchedTarget) heapIndexPtr() *int { return &w.heapIndex }
+
+// recordContact records a sign of life for the target and its machine. A nil receiver stands for a target that is not
+// watched, and is ignored.
+func (w *watchedTarget) recordContact(now time.Duration) {
+	if w == nil {
+		return
+	}
+	w.lastContact = max(w.lastContact, now)
+	w.reported = true
+	w.machine.lastContact = max(w.machine.lastContact, now)
+}
+
+// watchedMachine holds the liveness information for one machine, across all runs. All times are activeTimeClock
+// readings.
+type watchedMachine struct {
+	name        string
+	lastContact time.Duration    // last sign of life of any kind, or never
+	targets     []*watchedTarget // watched targets on this machine
+	ping        lastPingState
+
+	lastLaunch    saltpeter.LaunchID // launch of the wrapper that connected most recently
+	lastConnect   time.Duration      // when a wrapper last connected, or never
+	connectedUpTo time.Duration      // latest admittedAt of any target whose wrapper connected, or never
+}
+
+// lastPingState describes the most recent ping of a machine.
+type lastPingState struct {
+	running    bool
+	startedAt  time.Duration // never if the machine has not been pinged
+	endedAt    time.Duration
+	conclusive bool // whether the ping worked, so that a missing response is meaningful
+	answered   bool
+}
+
+// watchedLaunchBatch is a group of machines that were launched together and are being watched for silence.
+type watchedLaunchBatch struct {
+	launch      saltpeter.LaunchID
+	startedAt   time.Duration // time of the first publish attempt, or when the launch was inherited
+	wrapperless bool          // whether the command runs without a wrapper
+	reconnected bool          // whether the batch represents a single target that reconnected after it was assumed lost
+	targets     []*watchedTarget
+	publisher   *launchPublisher // nil if this leader is not publishing the launch
+}

@@ -1,0 +1,82 @@
+package scheduler
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
+)
+
+// maxRunningCheckInterval is the longest time between checks of whether the command is still running.
+const maxRunningCheckInterval = 15 * time.Second
+
+// pollRunningMachines periodically asks the machines whether the command is still running. Each "yes" counts as a
+// heartbeat. A machine's first "yes" also marks its target as started.
+func (w *wrapperlessLaunch) pollRunningMachines(ctx context.Context) {
+	for ctx.Err() == nil {
+		// Ask several times before a silent target would be assumed lost.
+		interval := min(w.leader.state.View().Settings().LostAfter/4, maxRunningCheckInterval)
+		sleep.For(ctx, interval)
+		unfinished := w.unfinishedTargets()
+		if len(unfinished) == 0 || ctx.Err() != nil {
+			continue
+		}
+
+		machines := make([]string, len(unfinished))
+		for i := range unfinished {
+			machines[i] = unfinished[i].Machine
+		}
+		running, err := w.queryMachinesStillRunning(ctx, interval, machines)
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err == nil:
+			w.recordMachinesAlive(running)
+			w.commitTargetReports(ctx, w.reportsForNewlyStarted(unfinished, running))
+		case errors.Is(err, errLauncherNeedsWrapper):
+			// This launcher can never make the query. If that counted as a heartbeat, the run would never end.
+		default:
+			// The machines are not to blame for a failed query, so it counts as a heartbeat for all of them.
+			w.recordMachinesAlive(machines)
+		}
+	}
+}
+
+func (w *wrapperlessLaunch) queryMachinesStillRunning(
+	ctx context.Context, timeout time.Duration, machines []string,
+) ([]string, error) {
+	launcher, err := w.launcher()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return launcher.Running(ctx, w.launch, machines)
+}
+
+// recordMachinesAlive records a sign of life for the launch's targets on the given machines.
+func (w *wrapperlessLaunch) recordMachinesAlive(machines []string) {
+	now := w.leader.clock.now()
+	alive := toSet(machines)
+	for i, machine := range w.launch.Machines {
+		if alive[machine] {
+			w.leader.silence.recordContact(saltpeter.TargetRef{Run: w.launch.Run, Target: w.launch.Targets[i]}, now)
+		}
+	}
+}
+
+// reportsForNewlyStarted returns an UpdateStarted report for each target that is running but not yet recorded as
+// started.
+func (w *wrapperlessLaunch) reportsForNewlyStarted(
+	unfinished []saltpeter.Target, running []string,
+) (reports []saltpeter.Report) {
+	isRunning := toSet(running)
+	for _, t := range unfinished {
+		if isRunning[t.Machine] && t.State == saltpeter.Granted {
+			reports = append(reports, w.newReport(t.Ref.Target, w.newStartedUpdate(t.Machine)))
+		}
+	}
+	return reports
+}

@@ -1,0 +1,176 @@
+package scheduler
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
+)
+
+// maxLeadershipProofAge keeps a former leader from sending commands. Committing a launch proves that this node was
+// the leader when it proposed the launch. The command must be sent within this time of the proposal.
+const maxLeadershipProofAge = 2 * time.Second
+
+// executeWithRetry executes the command on the launch's machines. Until the time allowed for starting (the start
+// window) ends, it retries on machines that were certainly not reached. Before each retry, it commits the launch again
+// to prove that this node is still the leader.
+func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
+	proposedAt := w.proposedAt
+	for attempt := 1; ; attempt++ {
+		err := w.executeOnce(ctx, proposedAt)
+		w.markKilledTargetsNotStarted(ctx)
+		remaining := w.launchForUnreachedTargets()
+		if ctx.Err() != nil || len(remaining.Targets) == 0 {
+			return
+		}
+
+		windowExpired := w.leader.clock.now() >= w.startedAt+w.leader.state.View().Settings().StartWindow
+		if windowExpired {
+			w.markTargetsNotStarted(ctx, remaining, saltpeter.Update{Text: "launch failed: " + truncatedErrorText(err)})
+			return
+		}
+		w.leader.log.Log(ctx, failureLogLevel(attempt), "failed to publish launch",
+			"run", w.launch.RunID, "launch", w.launch.ID.String(), "err", err)
+		sleep.For(ctx, retryDelay(attempt, w.launch.Run))
+		// These machines are silent only because the launch has not reached them.
+		w.recordMachinesAlive(remaining.Machines)
+		proposedAt = time.Now()
+		if _, err := w.leader.state.ExecuteBatch(ctx, w.launch.Run, w.batchIndexInRun()); err != nil {
+			// Either the run is gone, or this node is no longer the leader. The next leader only polls for results.
+			return
+		}
+		w.skipTargetsInMaintenance(ctx)
+	}
+}
+
+// executeOnce makes one attempt to execute the command on the unfinished targets that no earlier attempt has reached.
+func (w *wrapperlessLaunch) executeOnce(ctx context.Context, proposedAt time.Time) error {
+	launch := w.launchForUnreachedTargets()
+	if len(launch.Targets) == 0 {
+		return nil
+	}
+	launcher, err := w.launcher()
+	if err != nil {
+		return err
+	}
+	w.recordPublishDelay(launch.Machines, proposedAt.Sub(w.proposedAt))
+	deadline := proposedAt.Add(maxLeadershipProofAge)
+	unreached, err := launcher.Execute(ctx, launch, w.job, deadline)
+
+	var wholeBatch *saltpeter.Launch // nil stands for all machines of the batch
+	w.leader.silence.recordPublishAttempt(w.batch, wholeBatch, w.leader.clock.now(), err)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	reachedAny := len(unreached) < len(launch.Machines)
+	if reachedAny {
+		w.publishedAt = w.leader.clock.now()
+	}
+	w.unpublished = toSet(unreached)
+	if err == nil && len(unreached) > 0 {
+		err = errors.New("no master reaches the machine")
+	}
+	return err
+}
+
+// batchIndexInRun returns the index of the launch among the run's batches, or 0 if it is not found.
+func (w *wrapperlessLaunch) batchIndexInRun() int {
+	run, ok := w.leader.state.View().Run(w.launch.Run)
+	if !ok {
+		return 0
+	}
+	for i := range run.Batches {
+		if run.Batches[i].Launch == w.launch.ID {
+			return i
+		}
+	}
+	return 0
+}
+
+// launchForUnreachedTargets returns a copy of the launch with only the targets that should still receive the command.
+func (w *wrapperlessLaunch) launchForUnreachedTargets() *saltpeter.Launch {
+	return w.filterUnreachedTargets(func(t saltpeter.Target) bool { return !t.Killing })
+}
+
+// filterUnreachedTargets returns a copy of the launch with only the unfinished targets that have not received the
+// command and that keep accepts.
+func (w *wrapperlessLaunch) filterUnreachedTargets(keep func(saltpeter.Target) bool) *saltpeter.Launch {
+	unfinished := w.unfinishedTargets()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	excluded := func(t saltpeter.Target) bool { return !w.unpublished[t.Machine] || !keep(t) }
+	return w.narrowLaunchTo(slices.DeleteFunc(unfinished, excluded))
+}
+
+// markTargetsNotStarted records a "not started" outcome for every target of the given launch. The update argument
+// supplies the details. The launch must list only machines that never received the command.
+func (w *wrapperlessLaunch) markTargetsNotStarted(
+	ctx context.Context, remaining *saltpeter.Launch, update saltpeter.Update,
+) {
+	update.Kind = saltpeter.UpdateDeclined
+	var reports []saltpeter.Report
+	for _, i := range remaining.Targets {
+		reports = append(reports, w.newReport(i, update))
+	}
+	w.commitTargetReports(ctx, reports)
+}
+
+// markKilledTargetsNotStarted records a "not started" outcome for each target that was killed before the command
+// reached its machine.
+func (w *wrapperlessLaunch) markKilledTargetsNotStarted(ctx context.Context) {
+	killed := w.filterUnreachedTargets(func(t saltpeter.Target) bool { return t.Killing })
+	update := saltpeter.Update{Cause: saltpeter.EndKill, Text: "killed before it was started"}
+	w.markTargetsNotStarted(ctx, killed, update)
+}
+
+// skipTargetsInMaintenance withholds the command from machines that have entered maintenance, and records them as "not
+// started". The command is withheld even if recording fails. Machines that already have the command are unaffected.
+//
+// Call it only right after committing a Raft entry, so that the maintenance windows are up to date.
+func (w *wrapperlessLaunch) skipTargetsInMaintenance(ctx context.Context) {
+	view := w.leader.state.View()
+	now := w.leader.options.Wall().UnixMilli()
+	remaining := w.launchForUnreachedTargets()
+	var reports []saltpeter.Report
+	w.mu.Lock()
+	for i, machine := range remaining.Machines {
+		if reason := view.KeptFrom(machine, now); reason != "" {
+			declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: reason}
+			reports = append(reports, w.newReport(remaining.Targets[i], declined))
+			delete(w.unpublished, machine)
+		}
+	}
+	w.mu.Unlock()
+	w.commitTargetReports(ctx, reports)
+}
+
+// recordPublishDelay records how long retries have delayed the command for the given machines. The delay is measured
+// from the first attempt to send the command. Call it before each attempt, because a result can arrive before the
+// publish call returns.
+func (w *wrapperlessLaunch) recordPublishDelay(machines []string, delay time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, machine := range machines {
+		w.publishDelays[machine] = delay
+	}
+}
+
+// newStartedUpdate returns a "command started" update for the given machine.
+//
+// If sending the command needed retries, the start time moves later by that delay. This keeps a Salt outage out of the
+// command's duration. After a change of leader, the delay is unknown and counts as 0.
+func (w *wrapperlessLaunch) newStartedUpdate(machine string) saltpeter.Update {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	delayMillis := uint64(max(w.publishDelays[machine].Milliseconds(), 0))
+	return saltpeter.Update{Kind: saltpeter.UpdateStarted, AtMillis: delayMillis}
+}
+
+// lastPublishedAt returns when the command was last delivered to a machine, as an activeTimeClock reading.
+func (w *wrapperlessLaunch) lastPublishedAt() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.publishedAt
+}

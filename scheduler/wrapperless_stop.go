@@ -1,0 +1,113 @@
+package scheduler
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// assumeResultDelay is how long to wait for a machine's result after a timeout or kill request. After that, the
+// leader assumes that the command timed out or was killed.
+const assumeResultDelay = 30 * time.Second
+
+// killAttemptState tracks the attempts to kill the command on one machine. Its times are activeTimeClock readings.
+type killAttemptState struct {
+	noticedAt    time.Duration // when the kill request was first seen
+	softStopAt   time.Duration // when the machine was asked to stop the command, or never
+	hardStopSent bool          // whether the machine was asked to stop the command immediately
+}
+
+// stopKilledCommands asks machines to stop the command if their target is being killed. The first request is a soft
+// stop. A hard stop follows after the job's kill_grace.
+func (w *wrapperlessLaunch) stopKilledCommands(ctx context.Context, unfinished []saltpeter.Target, now time.Duration) {
+	var needSoftStop, needHardStop []string
+	for i := range unfinished {
+		target := &unfinished[i]
+		kill := w.kills[target.Machine]
+		if kill == nil && target.Killing {
+			kill = &killAttemptState{noticedAt: now, softStopAt: never}
+			w.kills[target.Machine] = kill
+		}
+		if kill == nil {
+			continue
+		}
+		if kill.softStopAt == never {
+			needSoftStop = append(needSoftStop, target.Machine)
+		} else if !kill.hardStopSent && now >= kill.softStopAt+w.job.KillGrace {
+			needHardStop = append(needHardStop, target.Machine)
+		}
+	}
+
+	// Record only the requests that were sent. The next call repeats the others.
+	const softStop, hardStop = false, true
+	if w.stopCommand(ctx, needSoftStop, softStop) {
+		for _, machine := range needSoftStop {
+			w.kills[machine].softStopAt = now
+		}
+	}
+	if w.stopCommand(ctx, needHardStop, hardStop) {
+		for _, machine := range needHardStop {
+			w.kills[machine].hardStopSent = true
+		}
+	}
+}
+
+// stopCommand asks the machines to stop the command, and reports whether the request was sent. Only the machines'
+// results show whether the command actually stopped.
+func (w *wrapperlessLaunch) stopCommand(ctx context.Context, machines []string, hard bool) bool {
+	if len(machines) == 0 {
+		return false
+	}
+	launcher, err := w.launcher()
+	if err == nil {
+		callCtx, cancel := context.WithTimeout(ctx, maxResultPollInterval)
+		defer cancel()
+		err = launcher.Stop(callCtx, w.launch, machines, hard)
+	}
+	if err != nil && ctx.Err() == nil {
+		w.leader.log.Warn("failed to stop command", "run", w.launch.RunID, "launch", w.launch.ID.String(), "err", err)
+	}
+	return err == nil
+}
+
+// takeOverdueOutcomes returns the outcome Killed or TimedOut for each target whose result is overdue. It returns each
+// target at most once per outcomeRetryDelay.
+func (w *wrapperlessLaunch) takeOverdueOutcomes(
+	unfinished []saltpeter.Target, now time.Duration,
+) []saltpeter.TargetEnd {
+	var ends []saltpeter.TargetEnd
+	for i := range unfinished {
+		target := &unfinished[i]
+		end := w.assumedOutcomeIfOverdue(target, now)
+		if end != nil && now >= w.nextForceAt[target.Machine] {
+			w.nextForceAt[target.Machine] = now + outcomeRetryDelay
+			ends = append(ends, *end)
+		}
+	}
+	return ends
+}
+
+// assumedOutcomeIfOverdue returns the outcome to assume, Killed or TimedOut, when a target's result is overdue. A
+// result is overdue once assumeResultDelay has passed since a kill request or the job's timeout. Until then, it returns
+// nil.
+func (w *wrapperlessLaunch) assumedOutcomeIfOverdue(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
+	end := &saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State}
+	kill := w.kills[t.Machine]
+	canTimeOut := t.State == saltpeter.Started && w.job.Timeout > 0
+	switch {
+	case kill != nil && now >= kill.noticedAt+assumeResultDelay:
+		end.State = saltpeter.Killed
+		end.Text = fmt.Sprintf("killed; no result from %s within %s, the command may still run there",
+			t.Machine, assumeResultDelay)
+	case canTimeOut && now >= w.lastPublishedAt()+w.job.Timeout+assumeResultDelay:
+		end.State = saltpeter.TimedOut
+		end.Text = fmt.Sprintf(
+			"no result from %s within %s after the timeout of %s, the command may still run there",
+			t.Machine, assumeResultDelay, w.job.Timeout)
+	default:
+		return nil
+	}
+	return end
+}
