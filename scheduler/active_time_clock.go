@@ -8,16 +8,16 @@ import (
 const (
 	// silenceSweepInterval is how often the leader checks for silent targets and advances its activeTimeClock.
 	silenceSweepInterval = 250 * time.Millisecond
-	// maxClockStep limits how far an activeTimeClock moves in one step. Any additional time is assumed to have passed
-	// while the process was suspended.
+	// maxClockStep is the most that an activeTimeClock moves between two calls to advance. If more real time has
+	// passed, the clock assumes that the process was suspended for the rest.
 	maxClockStep = time.Second
 )
 
-// activeTimeClock measures elapsed time, excluding periods in which this process was suspended. It starts at 0 when
-// this node becomes leader and has applied all earlier log entries.
+// activeTimeClock measures how long this node has been the leader, not counting time in which the process was
+// suspended. It starts at 0 once the new leader has applied all earlier log entries.
 //
-// A suspended process resumes with the wrappers' heartbeats still unread. With an ordinary clock, it would mistake its
-// own pause for silent wrappers.
+// The leader uses it to measure how long wrappers have been silent. After a suspension, their heartbeats are still
+// unread. With an ordinary clock, the leader would mistake its own pause for their silence.
 type activeTimeClock struct {
 	mu          sync.Mutex // guards the fields below
 	elapsed     time.Duration
@@ -33,8 +33,8 @@ func (c *activeTimeClock) now() time.Duration {
 	return c.elapsed + c.sinceLastAdvance()
 }
 
-// advance moves the clock forward by the time since the previous call, and returns the new reading. The step is capped
-// at maxClockStep, which is how time spent suspended is left out.
+// advance moves the clock forward by the time since the previous call, and returns the new reading. It moves by at most
+// maxClockStep, so a long suspension of the process barely counts.
 func (c *activeTimeClock) advance() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

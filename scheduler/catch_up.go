@@ -9,11 +9,15 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A job with the catch_up setting makes up for runs that a machine missed because it was down. The replicated state
+// records which machines missed a run. The leader pings those machines periodically, and starts a catch-up run on the
+// ones that answer.
+
 const (
 	// catchUpInterval is how often the leader pings machines that missed a run. If the job has the catch_up setting, a
 	// machine runs the job once it answers again.
 	catchUpInterval = 30 * time.Second
-	// maxCatchUpPings limits the machines in one ping when the leader checks on machines that missed a run.
+	// maxCatchUpPings is the most machines that one ping covers when the leader looks for machines that are back up.
 	maxCatchUpPings = 500
 )
 
@@ -33,20 +37,22 @@ func (l *leaderTermState) runCatchUpLoop(ctx context.Context) {
 	}
 }
 
-// catchUpMissedRuns pings the machines that missed a scheduled run and may still catch up on it. Each machine is pinged
-// once, even if it missed several jobs. For each job, it then proposes one catch-up run on the machines that answered.
+// catchUpMissedRuns starts each job that has a missed run to make up for, on the machines that are reachable again.
 func (l *leaderTermState) catchUpMissedRuns(ctx context.Context) {
+	// Ping each machine once, even if it missed several jobs.
 	now := l.options.Wall().UnixMilli()
-	awaited := make(map[string]bool)
+	missedARun := make(map[string]bool)
 	l.state.View().CatchUpCandidates(now, func(_ string, machines []string) {
 		for _, machine := range machines {
-			awaited[machine] = true
+			missedARun[machine] = true
 		}
 	})
-	up := l.pingMachinesWithMissedRuns(ctx, slices.Sorted(maps.Keys(awaited)))
+	up := l.pingMachinesWithMissedRuns(ctx, slices.Sorted(maps.Keys(missedARun)))
 	if len(up) == 0 {
 		return
 	}
+
+	// The ping took time, so list the jobs again. Propose one run for each job.
 	l.state.View().CatchUpCandidates(l.options.Wall().UnixMilli(), func(job string, machines []string) {
 		machines = slices.DeleteFunc(machines, func(machine string) bool { return !up[machine] })
 		if len(machines) == 0 {
@@ -65,6 +71,7 @@ func (l *leaderTermState) pingMachinesWithMissedRuns(ctx context.Context, machin
 	if launcher == nil {
 		return nil
 	}
+
 	var up []string
 	for part := range slices.Chunk(machines, maxCatchUpPings) {
 		pingCtx, cancel := context.WithTimeout(ctx, settings.PingTimeout)
@@ -84,7 +91,7 @@ func (l *leaderTermState) pingMachinesWithMissedRuns(ctx context.Context, machin
 func markUnreachableForCatchUp(view View, target *watchedTarget, end *saltpeter.TargetEnd) {
 	// Such a wrapper went silent before it got permission to start. Its machine was probably switched off during the
 	// start delay (splay).
-	connectedButNotStarted := end.State == saltpeter.NotStarted && target.reported
+	connectedButNotStarted := end.State == saltpeter.NotStarted && target.wrapperSeen
 	if !connectedButNotStarted {
 		return
 	}

@@ -7,15 +7,20 @@ import (
 	"time"
 )
 
+// The claim loop turns schedules into runs. A tick is a scheduled time of a job, and a claim is a request to run or
+// skip a tick. The loop sleeps until ticks are due, gets their claims from the planner, and commits them to the Raft
+// log. Each job's high-water mark records the time up to which its ticks have been handled.
+//
+// The loop also activates new configurations. That way, each tick is handled under the configuration of its time.
+
 const (
-	// maxClaimLoopSleep is the longest time that the claim loop sleeps, so that it notices a clock jump promptly.
+	// maxClaimLoopSleep limits how long the claim loop sleeps. The limit lets it notice a clock jump promptly.
 	maxClaimLoopSleep = time.Second
-	// replanDelay is how long to wait before planning again after a claim was rejected.
+	// replanDelay is how long to wait before trying again when a request to run or skip a job was rejected.
 	replanDelay = 10 * time.Millisecond
 )
 
-// tickClaimLoop creates a job run for each scheduled time (tick) that is due. It does so by committing a claim, which
-// is a request to run or skip that tick, to the Raft log. Between claims, it activates new configurations.
+// tickClaimLoop creates a run whenever a job is due, and activates new configurations in between.
 //
 // Only the loop's goroutine may use the fields planner and pendingConfigs.
 type tickClaimLoop struct {
@@ -27,17 +32,17 @@ type tickClaimLoop struct {
 	done           chan struct{} // closed when the loop exits
 	pendingConfigs []applyConfigRequest
 
-	// committing holds a value while claims are being committed; capacity 1. It is not a mutex, because synctest's
-	// clock stands still while a goroutine waits for one.
+	// committing acts as a mutex that is held while claims are being committed. It is a channel of capacity 1, because
+	// the fake clock of package synctest stops while a goroutine waits for a real mutex.
 	committing chan struct{}
 
 	// lastPrefetchSecond is the Unix second in which upcoming ticks were last sent to the prefetcher.
 	lastPrefetchSecond int64
 	// latestMark is the latest high-water mark of any job, as of the last loadJobsIntoPlanner.
 	latestMark int64
-	// nextRetryMillis is the time when the next retry is due, as of the last iteration, or 0 if there is none.
+	// nextRetryMillis is the Unix time when the next retry is due, or 0 if there is none. Each iteration updates it.
 	nextRetryMillis int64
-	// nextPlannedMillis is the same for planned starts.
+	// nextPlannedMillis is the Unix time when the next planned start is due, or 0 if there is none.
 	nextPlannedMillis int64
 	// lastMarkCheck is when rewindFutureHighWaterMarks last compared this node's clock with the other nodes. It is zero
 	// if no high-water mark is in the future.
@@ -59,10 +64,11 @@ func newTickClaimLoop(l *leaderTermState, p *tickPlanner) *tickClaimLoop {
 	}
 }
 
-// run claims ticks until ctx is done or an error occurs.
+// run is the main loop. It starts jobs as they become due, until ctx is done or an error occurs.
 func (c *tickClaimLoop) run(ctx context.Context) error {
 	defer c.close()
 	c.loadJobsIntoPlanner()
+
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -75,6 +81,7 @@ func (c *tickClaimLoop) run(ctx context.Context) error {
 		case request := <-c.configRequests:
 			c.pendingConfigs = append(c.pendingConfigs, request)
 		}
+
 		wait, err := c.runOnce(ctx)
 		if err != nil {
 			return err
@@ -106,6 +113,8 @@ func (c *tickClaimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 	if err := c.rewindFutureHighWaterMarks(ctx, now); err != nil {
 		return 0, err
 	}
+
+	// Start everything that is due.
 	replan, err := c.claimDueTicks(ctx, now)
 	if err != nil {
 		return 0, err
@@ -120,18 +129,19 @@ func (c *tickClaimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	if replan || started || retried {
-		// Configurations must wait until all earlier ticks are decided.
+		// More may be due. A new configuration must wait until everything up to now has been handled.
 		return replanDelay, nil
 	}
 	if ctx.Err() == nil && c.applyPendingConfigs(ctx, now) {
-		return 0, nil
+		return 0, nil // look at the new jobs immediately
 	}
 	return c.nextSleepDuration(), nil
 }
 
-// claimDueTicks proposes a claim (a request to run or skip) for every scheduled time that is due. It reports whether
-// any claim was rejected and must be planned again.
+// claimDueTicks commits a claim (a request to run or skip a job) for every scheduled time that is due. If a claim is
+// rejected, it stops and returns true, and the caller should try again shortly.
 func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (replan bool, err error) {
 	for ctx.Err() == nil {
 		view := c.leader.state.View()
@@ -140,6 +150,7 @@ func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (repla
 		if len(claims) == 0 {
 			return false, nil
 		}
+
 		c.committing <- struct{}{}
 		results, err := c.leader.state.Claim(ctx, claims)
 		<-c.committing
@@ -191,8 +202,7 @@ func (c *tickClaimLoop) startDuePlannedRuns(ctx context.Context, now time.Time) 
 	return true, nil
 }
 
-// startDueRetries proposes the retries of failed runs that are due by the given time, and reports whether there were
-// any.
+// startDueRetries starts the retries that are due by now, and reports whether there were any.
 func (c *tickClaimLoop) startDueRetries(ctx context.Context, now time.Time) (retried bool, err error) {
 	due, next := c.leader.state.View().Retries(now.UnixMilli(), maxClaimsPerPlan)
 	c.nextRetryMillis = next
@@ -243,8 +253,8 @@ func (c *tickClaimLoop) applyPendingConfigs(ctx context.Context, now time.Time) 
 	return true
 }
 
-// nextSleepDuration returns the time until the next tick, retry or planned start, but at most maxClaimLoopSleep. It
-// also updates the loop's status.
+// nextSleepDuration returns the time until the next scheduled run, retry or planned start, but at most
+// maxClaimLoopSleep. It also updates c.lastStatus.
 func (c *tickClaimLoop) nextSleepDuration() time.Duration {
 	wait := maxClaimLoopSleep
 	now := c.wallClock.wall()
@@ -257,6 +267,7 @@ func (c *tickClaimLoop) nextSleepDuration() time.Duration {
 			wait = min(wait, time.UnixMilli(millis).Sub(now))
 		}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastStatus = Status{Jobs: len(c.planner.jobs), NextTick: tick, NextJob: job}
@@ -278,14 +289,13 @@ func (c *tickClaimLoop) loadJobsIntoPlanner() {
 }
 
 // logBadSchedule logs that an active job's schedule can't be compiled. Configurations are validated before they are
-// activated, so this indicates a difference between two versions of Saltpeter.
+// activated, so this happens only if another version of Saltpeter accepted a schedule that this one rejects.
 func (c *tickClaimLoop) logBadSchedule(job string, err error) {
 	c.leader.log.Error("compile schedule", "job", job, "err", err)
 }
 
-// rewindFutureHighWaterMarks lets jobs run again after a wrong clock has marked future scheduled times as handled. It
-// moves each job's high-water mark (the last handled time) back to the present, but only if a majority of nodes agrees
-// with this node's clock.
+// rewindFutureHighWaterMarks repairs the damage of a clock that ran ahead. Such a clock marks future scheduled times as
+// handled, which keeps jobs from running. The repair happens only if this node's own clock can be trusted.
 func (c *tickClaimLoop) rewindFutureHighWaterMarks(ctx context.Context, now time.Time) error {
 	markIsInFuture := time.Unix(c.latestMark, 0).After(now.Add(maxHighWaterMarkLead))
 	if !markIsInFuture {
@@ -305,12 +315,13 @@ func (c *tickClaimLoop) rewindFutureHighWaterMarks(ctx context.Context, now time
 		c.leader.log.Error("high-water marks are in the future, and no majority agrees on the time", "err", err)
 		return nil
 	case alone && firstCheck:
-		// The current clock may be the wrong one, so allow time for it to be corrected.
+		// There is no other node to compare with. Allow time for this node's clock to be corrected.
 		return nil
 	case !alone && offset.Abs() > maxLeaderSkew:
 		// This node's clock is too far off, and the node will not be the leader for long.
 		return nil
 	}
+
 	c.leader.log.Warn("high-water marks are in the future, resetting them", "latest", c.latestMark, "now", now.Unix())
 	if err := c.leader.state.PullMarks(ctx, now.Unix()); err != nil {
 		return fmt.Errorf("reset high-water marks: %w", err)

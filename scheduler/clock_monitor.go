@@ -10,23 +10,26 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
+// A wrong wall clock would start jobs at the wrong time. The monotonic clock never jumps, so the leader detects a jump
+// of the wall clock by comparing the two. After a jump, scheduling pauses until the wall clock can be trusted again.
+// That usually means that it agrees with a majority of nodes. Its distance from their time is called skew.
+
 const (
 	// maxClockDrift is how far the wall clock may drift from the monotonic clock between two readings. A larger
 	// difference counts as a jump.
 	maxClockDrift = 2 * time.Second
-	// maxSkewAfterJump is the tolerance for trusting the wall clock again after a jump. The clock must be this close to
-	// the median time of a majority of nodes.
+	// maxSkewAfterJump is how close the wall clock must be to the other nodes' time in order to be trusted again after
+	// a jump. Their time is the median of a majority of nodes.
 	maxSkewAfterJump = time.Second
-	// clockSettleDelay is the time that the wall clock gets to settle after a jump. A standalone node trusts its clock
-	// again after this long without another jump. In a larger cluster, the leader steps down after disagreeing with the
-	// majority for this long.
+	// clockSettleDelay is how long the leader waits for its wall clock to settle after a jump. A single node trusts its
+	// clock again if it stays steady for this long. In a larger cluster, the leader steps down if its clock disagrees
+	// with the majority for this long.
 	clockSettleDelay = 10 * time.Second
 	// clockRecheckInterval is the time between checks of a wall clock that is not trusted.
 	clockRecheckInterval = 500 * time.Millisecond
 	// alarmLogInterval is the minimum time between log messages about a wall clock that is not trusted.
 	alarmLogInterval = time.Minute
-	// maxLeaderSkew is the largest tolerated error of the leader's wall clock. The reference is the median time of a
-	// majority of nodes.
+	// maxLeaderSkew is how far the leader's wall clock may differ from the median time of a majority of nodes.
 	maxLeaderSkew = 5 * time.Second
 	// maxClockReadTime is the most time that may pass between reading the wall clock and reading the monotonic clock.
 	maxClockReadTime = 100 * time.Millisecond
@@ -37,8 +40,8 @@ type clockMonitor struct {
 	wall        func() time.Time
 	clocks      ClockComparer
 	log         *slog.Logger
-	lastTrusted clockReading // most recent reading that was trusted
-	alarm       atomic.Pointer[string]
+	lastTrusted clockReading           // most recent reading that was trusted
+	alarm       atomic.Pointer[string] // why scheduling is paused; nil if it is not
 }
 
 func newClockMonitor(options *Options, log *slog.Logger) *clockMonitor {
@@ -62,12 +65,12 @@ func (r clockReading) jumpedSince(earlier clockReading) bool {
 	return r.driftSince(earlier).Abs() > maxClockDrift
 }
 
-// readClocks reads the wall clock and the monotonic clock together. It retries if too much time passes between the
-// reads, because a suspension of the process there would look like a clock jump.
+// readClocks reads the wall clock and the monotonic clock at almost the same moment.
 func (c *clockMonitor) readClocks() clockReading {
 	for {
 		before := time.Now()
 		reading := clockReading{wall: c.wall(), mono: time.Now()}
+		// If the process was suspended between the two reads, the gap would look like a jump. Read again in that case.
 		if reading.mono.Sub(before) < maxClockReadTime {
 			return reading
 		}
@@ -95,23 +98,24 @@ type clockJumpRecoveryState struct {
 	lastLogged  time.Time // when the alarm was last logged
 }
 
-// waitUntilTrusted blocks until a wall clock that jumped can be trusted again. One of these conditions is enough:
-//   - The clock is within maxSkewAfterJump of a majority of nodes.
-//   - A later jump has undone the first one.
-//   - The cluster has a single node, and the clock has been steady for clockSettleDelay.
+// waitUntilTrusted blocks until a wall clock that has jumped can be trusted again. previous is the reading that
+// revealed the jump.
 func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReading) error {
 	c.log.Warn("wall clock jumped: scheduling is paused until a majority agrees on the time",
 		"by", previous.driftSince(c.lastTrusted))
 	defer c.alarm.Store(nil)
-	check := clockJumpRecoveryState{lastJump: time.Now()}
+
+	recovery := clockJumpRecoveryState{lastJump: time.Now()}
 	for {
-		trusted, err := c.checkSkew(ctx, &check)
+		trusted, err := c.checkSkew(ctx, &recovery)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if err != nil {
 			return err
 		}
+
+		// Trust the clock if a later jump has undone the first one, or if it passed the check without jumping again.
 		next := c.readClocks()
 		jumpedAgain := next.jumpedSince(previous)
 		jumpedBack := !next.jumpedSince(c.lastTrusted)
@@ -120,53 +124,55 @@ func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReadi
 			c.lastTrusted = next
 			return nil
 		}
+
 		if jumpedAgain {
-			check = clockJumpRecoveryState{lastJump: time.Now(), lastLogged: check.lastLogged}
+			recovery = clockJumpRecoveryState{lastJump: time.Now(), lastLogged: recovery.lastLogged}
 		}
 		previous = next
 		sleep.For(ctx, clockRecheckInterval)
 	}
 }
 
-// checkSkew compares the wall clock with the other nodes once, and reports whether it can be trusted. It returns
-// [ErrClockSkew] if the clocks have disagreed for clockSettleDelay.
-func (c *clockMonitor) checkSkew(ctx context.Context, check *clockJumpRecoveryState) (trusted bool, err error) {
+// checkSkew compares the wall clock with the other nodes' clocks once, and reports whether it can be trusted. It
+// returns [ErrClockSkew] if the clocks have been disagreeing for clockSettleDelay.
+func (c *clockMonitor) checkSkew(ctx context.Context, recovery *clockJumpRecoveryState) (trusted bool, err error) {
 	offset, alone, err := c.offsetFromMajorityClock(ctx)
 	switch {
 	case err != nil:
-		check.skewedSince = time.Time{}
-		c.reportSchedulingPaused(check, "the clock jumped, so scheduling is paused: "+err.Error())
-		return false, nil //nolint:nilerr // without agreement the leader stays, and says so
+		recovery.skewedSince = time.Time{}
+		c.reportSchedulingPaused(recovery, "the clock jumped, so scheduling is paused: "+err.Error())
+		return false, nil //nolint:nilerr // this node stays the leader, with scheduling paused
 	case alone:
-		c.reportSchedulingPaused(check, "this is the only node: waiting for its clock to stabilize")
-		return time.Since(check.lastJump) >= clockSettleDelay, nil
+		c.reportSchedulingPaused(recovery, "this is the only node: waiting for its clock to stabilize")
+		return time.Since(recovery.lastJump) >= clockSettleDelay, nil
 	case offset.Abs() <= maxSkewAfterJump:
 		return true, nil
 	}
-	c.reportSchedulingPaused(check, fmt.Sprintf("wall clock differs from the majority of nodes by %s", offset))
-	if check.skewedSince.IsZero() {
-		check.skewedSince = time.Now()
+
+	c.reportSchedulingPaused(recovery, fmt.Sprintf("wall clock differs from the majority of nodes by %s", offset))
+	if recovery.skewedSince.IsZero() {
+		recovery.skewedSince = time.Now()
 	}
-	if time.Since(check.skewedSince) >= clockSettleDelay {
+	if time.Since(recovery.skewedSince) >= clockSettleDelay {
 		return false, fmt.Errorf("%w: by %s", ErrClockSkew, offset)
 	}
 	return false, nil
 }
 
-// offsetFromMajorityClock returns how far this node's wall clock is ahead of a majority of nodes. The comparison has a
-// timeout. The second result is true in a single-node cluster.
+// offsetFromMajorityClock returns how far this node's wall clock is ahead of a majority of nodes. In a single-node
+// cluster, alone is true. It fails if the comparison takes too long.
 func (c *clockMonitor) offsetFromMajorityClock(ctx context.Context) (offset time.Duration, alone bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, clockSettleDelay/2)
 	defer cancel()
 	return c.clocks.Agreed(ctx)
 }
 
-// reportSchedulingPaused records for the status display why scheduling is paused. It logs the reason at most once per
-// alarmLogInterval.
-func (c *clockMonitor) reportSchedulingPaused(check *clockJumpRecoveryState, reason string) {
+// reportSchedulingPaused stores the reason why scheduling is paused, so that users see it in the status. It also logs
+// the reason, at most once per alarmLogInterval.
+func (c *clockMonitor) reportSchedulingPaused(recovery *clockJumpRecoveryState, reason string) {
 	c.alarm.Store(&reason)
-	if check.lastLogged.IsZero() || time.Since(check.lastLogged) >= alarmLogInterval {
-		check.lastLogged = time.Now()
+	if recovery.lastLogged.IsZero() || time.Since(recovery.lastLogged) >= alarmLogInterval {
+		recovery.lastLogged = time.Now()
 		c.log.Error("scheduling is paused", "err", reason)
 	}
 }

@@ -1,24 +1,36 @@
-// Package scheduler does the leader's work. It claims each tick when it is due, starts the wrappers for the resulting
-// runs, and ends targets that stay silent for too long.
+// Package scheduler does the leader's work. It creates a run whenever a job is due, starts the run's command on its
+// machines, and gives up on machines that stay silent for too long.
 //
 // A [Scheduler] reads and changes the cluster through a [ReplicatedState], and reaches machines through a [Launcher].
-// It has three main parts, which all work from the replicated state:
 //
-//   - The planner is pure. From the jobs' schedules, their high-water marks and the current time, it computes the
-//     claims that are due and the next time to wake up.
-//   - The claim loop sleeps until that time and proposes the claims together. It activates new configurations between
+// # Terms
+//
+//   - A tick is a scheduled time of a job. A claim is a request, committed to the Raft log, to run or skip a tick.
+//   - A job's high-water mark is the time up to which all of its ticks have been run or skipped.
+//   - A target is one machine in one run. A run starts its targets in one or more batches.
+//   - A wrapper is the sp_wrapper process that runs the command on a machine.
+//   - A launch is the request to start wrappers on the machines of one batch. To publish a launch is to send it.
+//
+// # Parts
+//
+// The scheduler has three main parts, which all work from the replicated state:
+//
+//   - The planner computes which claims are due and when the next one will be. It does no I/O and reads no clock.
+//   - The claim loop sleeps until claims are due, and proposes them together. It activates new configurations between
 //     claims, and claims nothing while the wall clock is not trusted.
-//   - A run controller advances one unfinished run whenever the replicated state changes. It resolves and records the
-//     targets, then launches and publishes each batch. Runs inherited from an earlier leader take the same steps, so
-//     there is no separate recovery path.
+//   - A run controller advances one unfinished run whenever the replicated state changes. It finds and records the
+//     run's targets, then launches each batch. Runs inherited from an earlier leader take the same steps, so there is
+//     no separate recovery path.
 //
 // # Goroutines
 //
-// [Scheduler.Lead] owns all goroutines and returns only after they have exited. Only the claim loop's goroutine uses
-// the planner. Each unfinished run has a goroutine for its controller, and another while a launch is being published. A
-// launch that Salt executes without sp_wrapper has up to three goroutines of its own (see wrapperlessLaunch), which
-// record its results and may outlive the run. One goroutine advances the activeTimeClock and checks the silence
-// deadlines, and each ping has its own goroutine.
+// [Scheduler.Lead] owns all goroutines and returns only after they have exited.
+//
+//   - The claim loop has one goroutine, which is the only user of its planner.
+//   - Each unfinished run has a goroutine for its controller, and another while a launch is being published.
+//   - A launch that Salt executes without a wrapper has up to three goroutines (see wrapperlessLaunch). They record its
+//     results and may outlive the run.
+//   - One goroutine advances the activeTimeClock and looks for silent targets. Each ping has its own goroutine.
 //
 // # Invariants
 //

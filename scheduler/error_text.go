@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// maxQuotedExpressionBytes limits how much of a target expression is quoted in a run's text. An expression can list
-	// thousands of machines, and the text is stored with every run.
+	// maxQuotedExpressionBytes limits how much of a target expression is quoted in the message that explains a run's
+	// outcome. An expression can list thousands of machines, and the message is stored with every run.
 	maxQuotedExpressionBytes = 200
 	// maxLauncherErrorBytes limits how much of a launcher's error is stored. Each Salt master repeats an invalid
 	// expression in its error, so the full text may not fit in a log entry.

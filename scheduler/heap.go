@@ -5,9 +5,11 @@ import stdheap "container/heap"
 // notInHeap is the index of an item that is not in a heap.
 const notInHeap = -1
 
-// heapItem is an element of a heap. It defines the order, and has a field in which the heap stores the item's index.
+// heapItem is an element of a heap.
 type heapItem[T any] interface {
+	// less reports whether this item sorts before the given one.
 	less(T) bool
+	// heapIndexPtr returns the address of the field in which the heap stores this item's position.
 	heapIndexPtr() *int
 }
 
@@ -39,7 +41,8 @@ func (h *heap[T]) peek() (x T, ok bool) {
 	return h.items[0], true
 }
 
-// Len and the following methods implement container/heap's interface, and should not be called directly.
+// The methods below implement the interface of package container/heap. Don't call them directly.
+
 func (h *heap[T]) Len() int { return len(h.items) }
 
 func (h *heap[T]) Less(i, j int) bool { return h.items[i].less(h.items[j]) }

@@ -9,7 +9,8 @@ import (
 
 // inbox is an unbounded queue with a single consumer. Adding items never blocks.
 type inbox[T any] struct {
-	wake chan struct{} // capacity 1
+	// wake signals the consumer that there may be new items. Its capacity is 1.
+	wake chan struct{}
 
 	mu    sync.Mutex // guards items
 	items []T
@@ -36,7 +37,8 @@ func (b *inbox[T]) drain() []T {
 	return items
 }
 
-// consume calls handle with the queued items each time the inbox is woken, until ctx is done.
+// consume waits for items and passes them to handle, until ctx is done. Each call to handle gets all items that are
+// queued, which may be none.
 func (b *inbox[T]) consume(ctx context.Context, handle func([]T)) {
 	for {
 		select {

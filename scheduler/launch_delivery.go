@@ -7,6 +7,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A launch is a request to start a wrapper on each machine of a batch, and a publisher is the goroutine that sends it.
+// The silenceTracker records how far the launch got on each machine: whether it was delivered, and whether the wrapper
+// has made contact. That decides where to resend the launch, and when to ping a machine.
+
 // recordPublishAttempt records the result of an attempt to send a launch. It reports whether the attempt reached any
 // machine for the first time.
 //
@@ -60,15 +64,15 @@ func (t *silenceTracker) setPublisher(batch *watchedLaunchBatch, p *launchPublis
 	batch.publisher = p
 }
 
-// uncontactedTargetsByPublisher returns the indexes of the targets that are still waiting for a wrapper to connect. It
-// looks only at the given machines. The result is grouped by the publisher of each target's launch.
+// uncontactedTargetsByPublisher finds the targets on the given machines whose wrapper has not connected yet. It returns
+// their indexes, grouped by the publisher that is sending their launch.
 func (t *silenceTracker) uncontactedTargetsByPublisher(machines []string) map[*launchPublisher][]uint32 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	found := make(map[*launchPublisher][]uint32)
 	for _, target := range t.targetsOnMachinesLocked(machines) {
 		publisher := target.batch.publisher
-		expectsWrapper := !target.batch.wrapperless && !target.reported
+		expectsWrapper := !target.batch.wrapperless && !target.wrapperSeen
 		if publisher != nil && expectsWrapper {
 			found[publisher] = append(found[publisher], target.ref.Target)
 		}
@@ -80,11 +84,11 @@ func (t *silenceTracker) uncontactedTargetsByPublisher(machines []string) map[*l
 func (t *silenceTracker) targetsWithWrapperContact(batch *watchedLaunchBatch) map[uint32]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	reported := make(map[uint32]bool)
+	contacted := make(map[uint32]bool)
 	for _, target := range batch.targets {
-		if target.reported {
-			reported[target.ref.Target] = true
+		if target.wrapperSeen {
+			contacted[target.ref.Target] = true
 		}
 	}
-	return reported
+	return contacted
 }

@@ -8,19 +8,24 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// Sometimes a machine is up, but the wrapper that should run the command never connects. The wrapper may not be
+// installed, for example. The launcher often knows the reason. The leader asks for it and ends the target (the
+// machine's part of the run) at once, instead of waiting for the time limit.
+
 // fetchLaunchErrors asks the launcher why machines that are up have not started a wrapper, and records the reasons. It
-// considers the targets returned by the selectTargets callback, and makes one query per launch.
+// looks only at the targets that selectTargets returns. That callback runs with the silence tracker's lock held.
 func (l *leaderTermState) fetchLaunchErrors(ctx context.Context, selectTargets func() []*watchedTarget) {
 	settings := l.state.View().Settings()
 	source, ok := l.launcherFor(settings).(LaunchErrorSource)
 	if !ok {
 		return
 	}
-	unreported := l.silence.onlineMachinesWithoutWrapper(selectTargets)
+
+	machinesByLaunch := l.silence.onlineMachinesWithoutWrapper(selectTargets)
 	ctx, cancel := context.WithTimeout(ctx, settings.SilenceToPing)
 	defer cancel()
 	var wg sync.WaitGroup
-	for launch, machines := range unreported {
+	for launch, machines := range machinesByLaunch {
 		wg.Go(func() {
 			refusals := source.Refused(ctx, launch, machines)
 			l.silence.recordLaunchRefusals(launch, refusals, l.clock.now())
@@ -39,18 +44,18 @@ func (t *silenceTracker) onlineMachinesWithoutWrapper(
 ) map[saltpeter.LaunchID][]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	unreported := make(map[saltpeter.LaunchID][]string)
+	machinesByLaunch := make(map[saltpeter.LaunchID][]string)
 	for _, target := range selectTargets() {
 		batch := target.batch
 		ping := &target.machine.ping
 		pingedAfterLaunch := target.reachedAt != never && target.reachedAt <= ping.startedAt
 		isUp := pingedAfterLaunch && ping.answered
-		expectsWrapper := !batch.wrapperless && !target.reported && target.failReason == ""
+		expectsWrapper := !batch.wrapperless && !target.wrapperSeen && target.failReason == ""
 		if isUp && expectsWrapper {
-			unreported[batch.launch] = append(unreported[batch.launch], target.machine.name)
+			machinesByLaunch[batch.launch] = append(machinesByLaunch[batch.launch], target.machine.name)
 		}
 	}
-	return unreported
+	return machinesByLaunch
 }
 
 // recordLaunchRefusals records the reasons that machines gave for not starting the wrapper of a launch.
@@ -62,14 +67,15 @@ func (t *silenceTracker) recordLaunchRefusals(
 	for i := range refusals {
 		outcome := saltpeter.NotStarted
 		if refusals[i].Unmatched {
+			// The machine's own Salt grains or pillar don't match the job.
 			outcome = saltpeter.Unmatched
 		}
 		t.failTargetLocked(launchMachineKey{launch, refusals[i].Machine}, outcome, refusals[i].Text, now)
 	}
 }
 
-// recordLaunchFailures records why a launch failed on each machine in reasonByMachine. The tracker ends those machines'
-// targets with the given outcome when it next checks them.
+// recordLaunchFailures records why a launch failed on each machine in reasonByMachine. The next check for silent
+// targets then ends those machines' targets with the given outcome.
 func (t *silenceTracker) recordLaunchFailures(
 	launch saltpeter.LaunchID, outcome saltpeter.TargetState, reasonByMachine map[string]string, now time.Duration,
 ) {

@@ -8,24 +8,34 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Launcher resolves target expressions and starts wrappers on machines. All methods return when their context is done.
+// A launcher, usually Salt, is how the scheduler reaches machines. It starts a wrapper on each machine, and the wrapper
+// connects to the cluster and runs the job's command. A launch is one request to start wrappers on a list of machines.
+//
+// Every launcher implements Launcher. It can offer more by implementing the optional interfaces below.
+
+// Launcher finds the machines that a job runs on, and starts wrappers on them. All methods return when their context is
+// done.
 type Launcher interface {
-	// Resolve returns the machines that the job's target expression matches. A non-empty subset restricts the result to
-	// those machines. [saltpeter.ResolvedMachine.Up] has to be accurate only if needUp is true. An empty result without
-	// an error means that no machine matches. An invalid expression causes an error with CodeInvalid.
+	// Resolve returns the machines that the job's target expression matches, which may be none. If subset is not empty,
+	// only machines in subset are returned. An invalid expression causes an error with CodeInvalid.
+	//
+	// If needUp is true, Resolve must also find out which machines are up, and set [saltpeter.ResolvedMachine.Up].
 	Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.ResolvedMachine, error)
-	// Publish starts wrappers on the launch's machines under the launch's ID, and passes them the start window. It may
-	// be called again with the same ID and fewer machines.
+
+	// Publish starts a wrapper on each of the launch's machines. Each wrapper gets the launch's ID, and window as the
+	// time allowed for starting the command. Publish may be called again with the same ID and fewer machines.
 	//
 	// It returns a [saltpeter.UnreachedError] if it reached only some machines, and a [saltpeter.UnstartedError] if
 	// some machines certainly can't start a wrapper.
 	Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error
-	// Certain reports whether a successful Publish guarantees that every wrapper was started. If it does not, Publish
-	// is repeated for machines that stay silent, because they may have been briefly down or not reachable through the
-	// connection that was used.
+
+	// Certain reports whether a successful Publish guarantees that every wrapper was started. Without that guarantee,
+	// the scheduler repeats Publish for machines that stay silent. They may have been briefly down, or unreachable over
+	// the connection that was used.
 	Certain() bool
-	// Ping pings the machines until all have responded or ctx's deadline passes, and returns those that responded. An
-	// error means that it is unknown which machines are up.
+
+	// Ping pings the machines and returns those that responded. It waits until all have responded or ctx's deadline
+	// passes. An error means that it could not tell which machines are up.
 	Ping(ctx context.Context, machines []string) (answered []string, err error)
 }
 
@@ -46,14 +56,15 @@ type StreamingPinger interface {
 
 // LaunchErrorSource is implemented by launchers that can explain why a machine is up but did not start a wrapper.
 type LaunchErrorSource interface {
-	// Refused returns the responses of the machines that did not start a wrapper for launch. The Text field of each
-	// response holds the reason.
+	// Refused returns one result for each of the given machines that failed to start a wrapper for launch. The result's
+	// Text field holds the reason.
 	Refused(ctx context.Context, launch saltpeter.LaunchID, machines []string) []saltpeter.WrapperlessResult
 }
 
-// BatchLauncher is implemented by launchers that can combine launches that are published at the same time.
+// BatchLauncher is implemented by launchers that can combine simultaneous launches into one request.
 type BatchLauncher interface {
-	// Gathers reports whether launches are currently being combined. If so, they don't need to wait for each other.
+	// Gathers reports whether the launcher currently combines simultaneous launches into one request. If it does, the
+	// scheduler doesn't limit the number of launches in flight to a machine.
 	Gathers() bool
 }
 

@@ -19,13 +19,17 @@ type leaderTermState struct {
 	silence     *silenceTracker
 	reboots     *rebootDetector
 	controllers *runControllerPool
-	loop        *tickClaimLoop
+	claimLoop   *tickClaimLoop
 
-	localResolves chan struct{} // semaphore for queries to a launcher that resolves targets on this host
+	// localResolves is a semaphore that enforces maxLocalResolves.
+	localResolves chan struct{}
 	prefetcher    *targetPrefetcher
-	newStandbys   *inbox[string] // machines on which a standby wrapper has just connected
+	// newStandbys queues the machines on which a standby (pre-started) wrapper has just connected.
+	newStandbys *inbox[string]
 
-	wrapperlessLaunches sync.WaitGroup // tracks wrapperlessLaunch goroutines, which may outlive their run's controller
+	// wrapperlessLaunches waits for the goroutines that follow commands without a wrapper. These goroutines may outlive
+	// their run's controller.
+	wrapperlessLaunches sync.WaitGroup
 }
 
 func newLeaderTermState(s *Scheduler, term uint64) *leaderTermState {
@@ -42,15 +46,16 @@ func newLeaderTermState(s *Scheduler, term uint64) *leaderTermState {
 	l.newStandbys = newInbox[string]()
 	l.localResolves = make(chan struct{}, maxLocalResolves)
 	l.reboots = newRebootDetector(l)
-	l.loop = newTickClaimLoop(l, newTickPlanner())
+	l.claimLoop = newTickClaimLoop(l, newTickPlanner())
 	return l
 }
 
-// runScheduler runs the scheduler until ctx is done or the claim loop fails. It waits for all goroutines before it
-// returns.
+// runScheduler runs all parts of the scheduler until ctx is done, or until the loop that creates runs fails. It waits
+// for all of their goroutines before it returns.
 func (l *leaderTermState) runScheduler(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var wg sync.WaitGroup
 	wg.Go(func() { l.controllers.superviseControllers(ctx) })
 	wg.Go(func() { l.monitorSilentTargets(ctx) })
@@ -58,7 +63,8 @@ func (l *leaderTermState) runScheduler(ctx context.Context) error {
 	wg.Go(func() { l.runCatchUpLoop(ctx) })
 	wg.Go(func() { l.prefetcher.run(ctx) })
 	wg.Go(func() { l.sendLaunchesToNewStandbys(ctx) })
-	err := l.loop.run(ctx)
+
+	err := l.claimLoop.run(ctx)
 	cancel()
 	wg.Wait()
 	l.wrapperlessLaunches.Wait()

@@ -10,27 +10,25 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// This file detects machines that rebooted while a command was running. If a grant holder has been silent for a while,
-// a new boot ID from its machine proves that the command is gone, so the target can be ended as failed instead of being
-// assumed lost.
+// This file detects machines that rebooted while a command was running. Every wrapper sends its machine's boot ID when
+// it connects. If the wrapper that runs a command goes silent and the machine then sends a new boot ID, the command is
+// gone. Its target can be recorded as failed instead of being assumed lost.
 //
-// Every wrapper sends its boot ID when it connects. In case no wrapper is started for other reasons, the launch is
-// published again to machines that respond to a ping. That never starts the command twice.
+// A machine may have no other reason to start a wrapper, so the leader probes it by sending the original launch again.
+// A probe never starts the command twice.
 
 const (
 	// rebootText is the explanation that is stored with a target whose machine rebooted.
 	rebootText = "the machine was restarted while the command ran"
-	// minRebootProbeInterval is the shortest time between two checks of whether a machine has rebooted. The checks
-	// begin when a wrapper goes silent, and slow down over time. The interval is a quarter of the time so far, such as
-	// one minute after four minutes.
+	// minRebootProbeInterval is the shortest time between two checks of whether a machine has rebooted.
 	minRebootProbeInterval = 10 * time.Second
 	// maxRebootProbeInterval is the longest time between two checks of whether a machine has rebooted.
 	maxRebootProbeInterval = 2 * time.Minute
-	// rebootCheckPeriod limits how long the leader keeps checking whether a lost machine has rebooted. The period
-	// starts when the run ends.
+	// rebootCheckPeriod is how long after the end of a run the leader keeps checking whether the run's lost machines
+	// have rebooted.
 	rebootCheckPeriod = time.Hour
-	// minSilenceToSuspectReboot is how long a wrapper must be silent before a reboot is suspected, however short
-	// lost_after is.
+	// minSilenceToSuspectReboot is how long a wrapper must at least be silent before a reboot is suspected. It applies
+	// even if the lost_after setting is very short.
 	minSilenceToSuspectReboot = 5 * time.Second
 	// maxRebootProbesAtOnce is the maximum number of targets that are checked for a reboot at a time.
 	maxRebootProbesAtOnce = 500
@@ -39,15 +37,15 @@ const (
 // rebootSuspect is a target whose machine may have rebooted, because the wrapper that runs its command is silent.
 type rebootSuspect struct {
 	target      saltpeter.Target
-	newBootID   string        // boot ID that the machine last sent since the silence; empty if it sent none
+	newBootID   string        // latest boot ID received since the wrapper went silent, if any
 	lastProbe   time.Duration // when the machine was last probed, or never
-	suspectedAt time.Duration
+	suspectedAt time.Duration // when the target became a suspect
 }
 
 // rebootDetector detects machines that rebooted while a command was running on them.
 type rebootDetector struct {
 	leader *leaderTermState
-	wake   chan struct{} // capacity 1
+	wake   chan struct{} // signals that a suspect has a new boot ID; capacity 1
 
 	mu       sync.Mutex // guards suspects
 	suspects map[saltpeter.TargetRef]*rebootSuspect
@@ -61,10 +59,10 @@ func newRebootDetector(l *leaderTermState) *rebootDetector {
 	}
 }
 
-// recordBootID records the boot ID of a newly connected wrapper. A changed boot ID means that the machine has rebooted.
+// recordBootID records the boot ID of a newly connected wrapper, so that a reboot of its machine can be detected.
 //
-// It returns true if the wrapper is a duplicate: the machine's original wrapper for this launch got permission to start
-// and then went silent. A duplicate is no evidence that the command is still running.
+// It returns true if the wrapper is a duplicate: an earlier wrapper for the same launch and machine got permission to
+// start and then went silent.
 func (r *rebootDetector) recordBootID(info *saltpeter.WrapperInfo) (isDuplicate bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -93,6 +91,7 @@ func (r *rebootDetector) isRebootSuspected(ref saltpeter.TargetRef) bool {
 func (r *rebootDetector) run(ctx context.Context) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
+
 	// Only one round of probes runs at a time, because a machine that is down makes a round last the full ping timeout.
 	probing := make(chan struct{}, 1)
 	ticker := time.NewTicker(minRebootProbeInterval / 2)
@@ -104,9 +103,10 @@ func (r *rebootDetector) run(ctx context.Context) {
 		case <-ticker.C:
 		case <-r.wake:
 		}
+
 		view := r.leader.state.View()
 		if !view.EndsRestarted() {
-			continue // an older node could not apply the outcome
+			continue // some nodes may be too old to record a reboot
 		}
 		r.endRebootedTargets(ctx, view)
 
@@ -131,19 +131,20 @@ func (r *rebootDetector) endRebootedTargets(ctx context.Context, view View) {
 	}
 }
 
-// findRebootedTargets returns a Failed outcome for each target whose machine has rebooted, keyed by run number. A
-// reboot shows as a silent wrapper, followed by a new boot ID from the same machine. It also refreshes r.suspects, the
-// set of silent targets.
+// findRebootedTargets returns a Failed outcome for each target whose machine has rebooted, keyed by run number. It also
+// updates r.suspects to the targets that are currently silent.
 func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[uint64][]saltpeter.TargetEnd {
 	silent := r.findSilentTargets(view, now)
 	ends := make(map[uint64][]saltpeter.TargetEnd)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for ref := range r.suspects {
 		if _, stillSilent := silent[ref]; !stillSilent {
 			delete(r.suspects, ref)
 		}
 	}
+
 	for ref, t := range silent {
 		suspect := r.suspects[ref]
 		if suspect == nil {
@@ -161,21 +162,23 @@ func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[u
 	return ends
 }
 
-// findSilentTargets returns the targets to check for a reboot. Their command may still be running, but their wrapper
-// has gone silent.
-//
-// The check needs a reliable boot ID, so targets without one are omitted. A boot ID is unreliable if two hosts have
-// used the same machine name.
+// findSilentTargets returns the targets to check for a reboot. Their wrapper has gone silent, but their command may
+// still be running.
 func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[saltpeter.TargetRef]saltpeter.Target {
 	silent := make(map[saltpeter.TargetRef]saltpeter.Target)
 	consider := func(t saltpeter.Target) {
 		mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || t.State == saltpeter.Lost
+		// Won means that the wrapper may run the command and has sent no result. Back means that it has reconnected.
 		awaitsResult := t.Won && !t.Back
+		// If two hosts have used the same machine name, a different boot ID doesn't prove a reboot.
 		hasReliableBootID := t.BootID != "" && !t.TwoHosts
 		if mayBeRunning && awaitsResult && hasReliableBootID {
 			silent[t.Ref] = t
 		}
 	}
+
+	// Check the watched targets that have missed several heartbeats. By then, a wrapper's time to start the command
+	// (GrantTTL) has also run out.
 	maxSilence := func(num uint64) time.Duration {
 		if run, ok := view.Run(num); ok {
 			return max(saltpeter.GrantTTL(run.LostAfter()), 3*run.HeartbeatInterval())
@@ -187,6 +190,8 @@ func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[sal
 			consider(t)
 		}
 	}
+
+	// Also check recently finished runs, for targets whose result was only assumed.
 	since := r.leader.options.Wall().Add(-rebootCheckPeriod).UnixMilli()
 	view.Doubtful(since, func(run *saltpeter.Run) bool {
 		view.TargetsOf(run.Num, 0, func(t saltpeter.Target) bool {

@@ -10,15 +10,20 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A run begins by finding the machines that its job's target expression matches. The launcher (usually Salt) knows the
+// answer, but asking it is slow. Scheduled runs therefore prefer a list that was prefetched. They can even run while
+// the launcher is down, by using the last run's machines and their standby wrappers. A standby wrapper is started in
+// advance and stays connected.
+
 const (
-	// resolvePingMargin is extra time, in addition to the ping timeout, for a query that also checks which machines are
-	// up.
+	// resolvePingMargin is a safety margin that is added to the ping timeout when a query for a job's machines also
+	// pings them.
 	resolvePingMargin = time.Second
-	// minResolveTimeout is the minimum timeout for one query to the launcher, however short resolve_retry is. With a
-	// resolve_retry of 0, the launcher is queried once.
+	// minResolveTimeout is the shortest timeout for asking the launcher which machines a job matches. It applies even
+	// if the resolve_retry setting is 0, in which case the launcher is asked only once.
 	minResolveTimeout = 5 * time.Second
-	// maxLocalResolves limits concurrent queries to a launcher that resolves targets on this host. Thousands of
-	// concurrent queries would starve everything else of CPU.
+	// maxLocalResolves limits concurrent queries to a launcher that matches machines on this host instead of asking
+	// Salt. Thousands of concurrent queries would starve everything else of CPU.
 	maxLocalResolves = 2
 	// assumeAllUp is the value of a needUp argument that treats every machine as up, without checking.
 	assumeAllUp = false
@@ -83,8 +88,7 @@ func (r *runController) allHaveStandbyWrapper(
 }
 
 // fallbackMachinesFromLastRun returns the machines of the job's last run, for use while the launcher is unavailable. It
-// returns nil if none of them has a standby (pre-started) wrapper. It also returns nil if the last run is older than
-// maxFallbackAge, because such an old list may lack newly added machines.
+// returns nil if that list can't be relied on, or if none of the machines can be reached without the launcher.
 func (r *runController) fallbackMachinesFromLastRun(
 	settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job,
 ) []saltpeter.ResolvedMachine {
@@ -108,14 +112,15 @@ func (r *runController) fallbackMachinesFromLastRun(
 		}
 		return true
 	})
+	// Without the launcher, only machines with a standby wrapper can be reached.
 	if !anyStandby {
 		return nil
 	}
 	return matched
 }
 
-// recentRunWithSameJobSpec returns the last finished run of the same job, as a hint of which machines the job matches.
-// It returns nil if the job's definition differs between the two runs, or if they are more than maxFallbackAge apart.
+// recentRunWithSameJobSpec returns a recently finished run of the same job, which hints at the machines that the job
+// matches. It returns nil if there is no such run, or if the job's definition has changed since.
 func recentRunWithSameJobSpec(view View, run *saltpeter.Run) *saltpeter.Run {
 	status, ok := view.Job(run.Job)
 	last := status.LastEnd
@@ -131,8 +136,8 @@ func recentRunWithSameJobSpec(view View, run *saltpeter.Run) *saltpeter.Run {
 	return last
 }
 
-// resolveMachinesViaLauncher asks the launcher once which machines a job matches. It uses a timeout, so that a hanging
-// query leaves time for a retry.
+// resolveMachinesViaLauncher makes one attempt to ask the launcher which machines a job matches. For subset and needUp,
+// see [Launcher.Resolve].
 func (l *leaderTermState) resolveMachinesViaLauncher(
 	ctx context.Context, settings *saltpeter.Settings, job *saltpeter.Job, subset []string, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {
@@ -140,6 +145,8 @@ func (l *leaderTermState) resolveMachinesViaLauncher(
 	if launcher == nil {
 		return nil, errNoLauncher
 	}
+
+	// A launcher that guarantees delivery works on this host, so its queries use this node's CPU.
 	if launcher.Certain() {
 		select {
 		case l.localResolves <- struct{}{}:
@@ -148,12 +155,15 @@ func (l *leaderTermState) resolveMachinesViaLauncher(
 			return nil, ctx.Err()
 		}
 	}
+
+	// A hanging query must leave time for a retry.
 	timeout := max(settings.ResolveRetry/3, minResolveTimeout)
 	if needUp {
 		timeout += settings.PingTimeout + resolvePingMargin // the ping starts only after the machines are matched
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	matched, err := launcher.Resolve(ctx, *job, subset, needUp)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
 		return nil, fmt.Errorf("no answer within %s", timeout)
@@ -165,7 +175,7 @@ func (l *leaderTermState) resolveMachinesViaLauncher(
 }
 
 // dedupeResolvedMachines removes duplicate machines, because a machine can appear in a run only once. If needUp is
-// false, liveness doesn't matter, and every machine is marked as up.
+// false, it also marks every machine as up.
 func dedupeResolvedMachines(matched []saltpeter.ResolvedMachine, needUp bool) []saltpeter.ResolvedMachine {
 	seen := make(map[string]bool, len(matched))
 	unique := make([]saltpeter.ResolvedMachine, 0, len(matched))

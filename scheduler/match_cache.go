@@ -9,17 +9,24 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// The prefetcher caches which machines each target expression matches, so that a run doesn't have to wait for the
+// launcher (usually Salt).
+//
+// Some expressions use Salt's grains or pillar, which are data about a machine. Salt lets each machine (minion) check
+// such an expression itself. A launch that goes straight to a standby wrapper bypasses that check, so the prefetcher
+// asks the machines in advance to confirm the match, and caches their answers too.
+
 const (
-	// matchRefreshAge decides when a job's cached list of machines is refreshed. The list is fetched again if it would
-	// be older than this when the job is due.
+	// matchRefreshAge is the age at which a job's cached list of machines should be replaced. The list is fetched again
+	// in advance if it would be older than this when the job is due.
 	matchRefreshAge = 20 * time.Second
 	// maxCachedMatchAge is how long a cached list of matching machines stays usable for runs.
 	maxCachedMatchAge = 30 * time.Second
-	// maxFallbackAge limits the age of the machine list that a job falls back on while the launcher is unavailable. The
-	// list may come from the job's last run, for example.
+	// maxFallbackAge is how old a list of a job's machines may be if it is used because the launcher is unavailable. An
+	// example is the list from the job's last run.
 	maxFallbackAge = time.Hour
-	// grainsConfirmationInterval is how often machines are asked to confirm that their own grains or pillar match a
-	// job.
+	// grainsConfirmationInterval is how often machines are asked to confirm that their own Salt grains or pillar data
+	// match a job's target expression.
 	grainsConfirmationInterval = 8 * time.Minute
 	// maxGrainsConfirmationAge is how long to trust a machine's answer that its Salt grains or pillar match a job.
 	// While the launcher is unresponsive, maxFallbackAge applies instead.
@@ -29,12 +36,12 @@ const (
 // targetMatchCacheEntry caches the machines that one target expression matches.
 type targetMatchCacheEntry struct {
 	machines     []saltpeter.ResolvedMachine
-	settings     *saltpeter.Settings // of the last successful query; nil if there was none
+	settings     *saltpeter.Settings // settings used by the last successful query; nil if there was none
 	resolvedAt   time.Time           // start of the last successful query; zero if there was none
 	lastQueryAt  time.Time           // start of the most recent query
-	querying     bool
-	failed       bool      // whether the last query failed with a temporary error
-	failingSince time.Time // start of the first of the consecutive failed queries; zero if the last query didn't fail
+	querying     bool                // whether a query is in progress
+	failed       bool                // whether the last query failed with a temporary error
+	failingSince time.Time           // when queries began to fail; zero unless failed is true
 
 	// confirmed holds the machines that confirmed that their own grains or pillar match. It is used only for
 	// expressions that depend on that data.
@@ -118,8 +125,8 @@ func (p *targetPrefetcher) resolveTargets(
 	return matched, true
 }
 
-// cachedTargets returns the cached list of machines that a job matches. If there is no fresh list, ok is false, and
-// launcherDown reports whether the reason is an unresponsive launcher.
+// cachedTargets returns the cached list of machines that a job matches. If there is no fresh list, ok is false. In that
+// case, launcherDown is true if the list is missing because the launcher is not responding.
 func (p *targetPrefetcher) cachedTargets(
 	settings *saltpeter.Settings, job *saltpeter.Job,
 ) (matched []saltpeter.ResolvedMachine, ok, launcherDown bool) {
@@ -132,6 +139,7 @@ func (p *targetPrefetcher) cachedTargets(
 	if entry.isValidForSettings(settings) && time.Since(entry.resolvedAt) < maxCachedMatchAge {
 		return entry.machines, true, false
 	}
+
 	if !entry.isLauncherUnresponsive() {
 		return nil, false, false
 	}
@@ -192,10 +200,8 @@ func (p *targetPrefetcher) refreshConfirmations(
 	}
 }
 
-// machinesWithConfirmedMatch returns the machines that recently confirmed that they match the job's target expression.
-// Each machine checked its own Salt grains or pillar data. The caller must not modify the map.
-//
-// The result is nil if there are no recent answers. Older answers are accepted while the launcher is unresponsive.
+// machinesWithConfirmedMatch returns the machines that recently confirmed that their own Salt grains or pillar data
+// match the job. It returns nil if there are no recent answers. The caller must not modify the map.
 func (p *targetPrefetcher) machinesWithConfirmedMatch(job *saltpeter.Job) map[string]bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -203,14 +209,15 @@ func (p *targetPrefetcher) machinesWithConfirmedMatch(job *saltpeter.Job) map[st
 	if entry == nil || time.Since(entry.confirmedAt) > maxFallbackAge {
 		return nil
 	}
+	// Older answers are good enough only while the launcher is unresponsive.
 	if time.Since(entry.confirmedAt) > maxGrainsConfirmationAge && !entry.isLauncherUnresponsive() {
 		return nil
 	}
 	return entry.confirmed
 }
 
-// isMinionMatchCheckFailing reports whether the job's minion match check has failed or is taking too long. In that
-// check, each machine compares the job's target with its own Salt grains or pillar data.
+// isMinionMatchCheckFailing reports whether the job's machines currently can't be asked to confirm that they match the
+// job. That is the case if a request to the launcher has failed or is taking too long.
 func (p *targetPrefetcher) isMinionMatchCheckFailing(job *saltpeter.Job) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -7,8 +7,11 @@ import (
 	"time"
 )
 
-// pingCollectDelay is how long ping responses are collected into one batch. The leader then asks the launcher why those
-// machines started no wrapper. Batching reduces the number of queries.
+// The leader pings machines whose wrapper has not connected after a launch. A response shows that the machine is up, so
+// the wrapper may have failed to start. The leader then asks the launcher for the error.
+
+// pingCollectDelay is how long the leader collects ping responses before it asks the launcher why those machines
+// started no wrapper. Asking about many machines at once saves queries.
 const pingCollectDelay = 100 * time.Millisecond
 
 // pingResponseTracker tracks the responses to one ping of several machines. If the launcher supports it, each response
@@ -33,12 +36,13 @@ func (t *pingResponseTracker) ping(ctx context.Context, launcher Launcher, machi
 	return err
 }
 
+// recordResponse records that a machine has responded to the ping. It ignores repeated responses.
 func (t *pingResponseTracker) recordResponse(machine string) {
 	t.mu.Lock()
-	first := t.pending[machine]
+	isFirstResponse := t.pending[machine]
 	delete(t.pending, machine)
 	t.mu.Unlock()
-	if first {
+	if isFirstResponse {
 		t.leader.silence.recordPing([]string{machine}, pingAnswered, t.leader.clock.now())
 		t.responders <- machine
 	}
@@ -51,8 +55,8 @@ func (t *pingResponseTracker) unresponsiveMachines(machines []string) []string {
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !t.pending[m] })
 }
 
-// fetchLaunchErrorsOfResponders looks up launch errors for machines as they answer the ping. These errors explain why a
-// machine is up but has no wrapper. It reads the machines from t.responders until that channel is closed.
+// fetchLaunchErrorsOfResponders finds out why the machines that respond to the ping have started no wrapper. It runs
+// until t.responders is closed.
 func (t *pingResponseTracker) fetchLaunchErrorsOfResponders(ctx context.Context) {
 	for first := range t.responders {
 		machines := t.collectResponders(first)

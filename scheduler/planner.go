@@ -8,32 +8,35 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
+// The planner decides which jobs are due. A tick is a scheduled time of a job, in Unix seconds. A claim is a request to
+// run or skip a tick. A job's high-water mark is the time up to which all of its ticks have been handled.
+//
+// The planner keeps the jobs in a heap, ordered by their first tick after the mark. Its cost therefore depends on the
+// number of due ticks, not on the number of jobs.
+
 const (
-	// onTimeTolerance is how late a tick may be claimed and still count as on time, regardless of the job's
-	// misfire_grace.
+	// onTimeTolerance is how late a job may be started and still count as on time. It applies even if the job's
+	// misfire_grace setting is shorter.
 	onTimeTolerance = 2 * time.Second
-	// maxHighWaterMarkLead is the tolerance for a job's high-water mark, its last handled scheduled time. If the mark
-	// is further in the future than this, a wrong clock must have set it.
+	// maxHighWaterMarkLead is how far in the future a job's last handled scheduled time (its high-water mark) may be.
+	// Anything later must have been recorded by a wrong clock.
 	maxHighWaterMarkLead = 5 * time.Second
 
-	// maxClaimsPerPlan is the maximum number of claims that are proposed together. The remaining ticks go into the next
-	// plan.
+	// maxClaimsPerPlan limits how many claims (requests to run or skip a job) are proposed at once. The rest wait for
+	// the next call to planClaims.
 	maxClaimsPerPlan = 20_000
-	// maxSkippedTicksPerPlan is the maximum number of ticks that one plan skips. The remaining ticks go into the next
-	// plan.
+	// maxSkippedTicksPerPlan limits how many scheduled times one call to planClaims skips. The rest wait for the next
+	// call.
 	maxSkippedTicksPerPlan = 1_000_000
 )
 
-// tickPlanner computes which scheduled times (ticks) are due. It reads no clock, starts no goroutines and changes only
-// its own state. Its cost depends on the number of due ticks, not on the number of jobs.
-//
-// A tick counts as handled as soon as a claim for it is planned. If the claim is rejected, applyClaimResults undoes
-// this.
+// tickPlanner computes which scheduled times (ticks) of the jobs are due. It reads no clock, starts no goroutines and
+// changes only its own state.
 type tickPlanner struct {
 	jobs       map[string]*jobScheduleState
 	heap       heap[*jobScheduleState]
-	nextRank   int
-	generation uint64
+	nextRank   int    // rank for the next job that is added
+	generation uint64 // number of calls to syncJobsFromView
 }
 
 func newTickPlanner() *tickPlanner { return &tickPlanner{jobs: make(map[string]*jobScheduleState)} }
@@ -96,21 +99,22 @@ func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason)
 	return claims
 }
 
-// applyClaimResults updates the planner after its claims were accepted or rejected. It reports whether any claim was
-// rejected and must be planned again. New runs are not started here; the scheduler learns of them through
-// [Scheduler.NotifyStateChanged].
+// applyClaimResults updates the planner after its claims were accepted or rejected. It returns true if any claim was
+// rejected and must be planned again.
+//
+// It does not start the new runs. The scheduler learns of them through [Scheduler.NotifyStateChanged].
 func (p *tickPlanner) applyClaimResults(
 	view View, claims []saltpeter.Claim, results []saltpeter.ClaimResult, onBadSchedule func(job string, err error),
 ) (replan bool) {
 	for i, result := range results {
 		switch result.Outcome {
 		case saltpeter.ClaimRun, saltpeter.ClaimSkipped:
-			// After a series of skipped ticks, continue from the committed high-water mark.
+			// planClaims took the job out of the heap if it skipped a range of ticks. Put it back.
 			if claims[i].Count > 0 {
 				p.reloadJob(view, claims[i].Job, onBadSchedule)
 			}
 		default:
-			// The planner's copy of the job is out of date.
+			// The claim was rejected, but planClaims has already counted its ticks as handled. Reloading undoes that.
 			p.reloadJob(view, claims[i].Job, onBadSchedule)
 			replan = true
 		}
@@ -118,8 +122,8 @@ func (p *tickPlanner) applyClaimResults(
 	return replan
 }
 
-// syncJobsFromView updates the planner from the active jobs in the given view. It returns the latest scheduled time
-// that any job has handled (its high-water mark). An unchanged job costs only a comparison.
+// syncJobsFromView makes the planner's jobs match the active jobs in view. It returns the latest scheduled time that
+// any job has handled. An unchanged job costs only a comparison.
 func (p *tickPlanner) syncJobsFromView(view View, onBadSchedule func(job string, err error)) (latest int64) {
 	p.generation++
 	view.Jobs("", func(status saltpeter.JobStatus) bool {
@@ -127,6 +131,8 @@ func (p *tickPlanner) syncJobsFromView(view View, onBadSchedule func(job string,
 		p.loadJobIfChanged(status, onBadSchedule)
 		return true
 	})
+
+	// Remove the jobs that were not in the view.
 	for name, j := range p.jobs {
 		if j.generation != p.generation {
 			p.removeJob(name, j)
@@ -135,8 +141,8 @@ func (p *tickPlanner) syncJobsFromView(view View, onBadSchedule func(job string,
 	return latest
 }
 
-// reloadJob refreshes the planner's copy of one job from the replicated state. It enqueues the job again even if
-// nothing has changed.
+// reloadJob refreshes the planner's copy of one job from the replicated state. Unlike loadJobIfChanged, it schedules
+// the job again even if nothing has changed.
 func (p *tickPlanner) reloadJob(view View, name string, onBadSchedule func(job string, err error)) {
 	if status, ok := view.Job(name); ok {
 		p.setJob(status, onBadSchedule)
@@ -157,6 +163,7 @@ func (p *tickPlanner) loadJobIfChanged(status saltpeter.JobStatus, onBadSchedule
 	p.setJob(status, onBadSchedule)
 }
 
+// setJob adds or updates the planner's copy of a job, and schedules the job.
 func (p *tickPlanner) setJob(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
 	j := p.jobs[status.Job.Name]
 	if j == nil {
@@ -165,6 +172,7 @@ func (p *tickPlanner) setJob(status saltpeter.JobStatus, onBadSchedule func(job 
 		p.jobs[j.name] = j
 	}
 	j.generation = p.generation
+
 	if j.digest != status.Digest || j.schedule == nil {
 		j.schedule = cronexpr.CompileCached(&status.Job.Schedule)
 		if err := j.schedule.Err(); err != nil {
@@ -177,8 +185,8 @@ func (p *tickPlanner) setJob(status saltpeter.JobStatus, onBadSchedule func(job 
 	p.queueJobByNextTick(j)
 }
 
-// queueJobByNextTick inserts or moves the job in the heap, ordered by its next unhandled scheduled time. A job with no
-// such time is removed from the heap.
+// queueJobByNextTick computes the job's next scheduled time, and moves the job to the matching place in the planner's
+// heap. If the schedule has no more times, it removes the job from the heap.
 func (p *tickPlanner) queueJobByNextTick(j *jobScheduleState) {
 	next, hasNext := j.schedule.NextUnix(j.mark)
 	if hasNext {
@@ -241,7 +249,7 @@ type jobScheduleState struct {
 	nextTick     int64         // first tick after mark; valid only while the job is in the heap
 	lastPrefetch int64         // Unix second in which upcomingTicks last returned the job
 	rank         int           // breaks ties between jobs that are due in the same second
-	generation   uint64        // generation of the last sync that saw the job
+	generation   uint64        // value of tickPlanner.generation when the job was last seen
 	heapIndex    int
 }
 
@@ -262,12 +270,14 @@ func (j *jobScheduleState) advanceToNextTick() (ok bool) {
 	return ok
 }
 
-// missedTickCutoff returns the latest scheduled time that is too old to run, in Unix seconds. A scheduled time expires
-// when its age reaches the job's misfire_grace setting. However, a delay of up to onTimeTolerance is always allowed.
+// missedTickCutoff returns the latest scheduled time that is now too old to run, in Unix seconds. The age limit is the
+// job's misfire_grace setting, but at least onTimeTolerance.
 func (j *jobScheduleState) missedTickCutoff(now time.Time) int64 {
 	if j.misfireGrace <= onTimeTolerance {
+		// A tick that is exactly onTimeTolerance old still runs, so return the last whole second before that.
 		return ceilUnix(now.Add(-onTimeTolerance)) - 1
 	}
+	// A tick that is exactly misfireGrace old is missed.
 	return now.Add(-j.misfireGrace).Unix()
 }
 

@@ -9,16 +9,20 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// Asking Salt for a job's machines and starting wrappers on them takes time. To start jobs punctually, the leader does
+// both shortly before a job's scheduled time (its tick). It caches the list of machines (see match_cache.go), and
+// starts standby wrappers, which connect early and wait for the launch (see standby_start.go).
+
 const (
-	// prefetchLeadTime is how far ahead of a job's scheduled time the leader resolves its targets and starts its
-	// standby wrappers.
+	// prefetchLeadTime is how long before a job is due the leader starts to prepare for it, by finding its machines and
+	// starting wrappers on them.
 	prefetchLeadTime = 15 * time.Second
 	// prefetchIntervalSeconds is the minimum time between two prefetches for the same job.
 	prefetchIntervalSeconds = 10
 	// maxConcurrentPrefetches is the number of target expressions that are prefetched at the same time.
 	maxConcurrentPrefetches = 8
-	// maxStandbysForSubsetJob avoids starting many standby wrappers for a job that picks only a few machines
-	// (number_of_targets). If the job has more candidate machines than this, it gets no standby wrappers.
+	// maxStandbysForSubsetJob applies to jobs that pick only a few of their machines (number_of_targets). If such a job
+	// matches more machines than this, it gets no standby (pre-started) wrappers, because most would go unused.
 	maxStandbysForSubsetJob = 50
 )
 
@@ -28,8 +32,8 @@ const (
 // Prefetching is only an optimization. Without it, a run goes through the launcher as usual.
 type targetPrefetcher struct {
 	leader    *leaderTermState
-	upcoming  *inbox[*upcomingTick]
-	semaphore chan struct{}
+	upcoming  *inbox[*upcomingTick] // ticks to prepare for
+	semaphore chan struct{}         // enforces maxConcurrentPrefetches
 
 	mu         sync.Mutex                        // guards the fields below
 	matches    map[string]*targetMatchCacheEntry // keyed by targetExpressionCacheKey
@@ -39,8 +43,8 @@ type targetPrefetcher struct {
 
 // upcomingTick is a scheduled time of a job that will be due soon.
 type upcomingTick struct {
-	digest saltpeter.Digest
-	tick   int64
+	digest saltpeter.Digest // identifies the job's definition
+	tick   int64            // in Unix seconds
 }
 
 func newTargetPrefetcher(l *leaderTermState) *targetPrefetcher {
@@ -53,7 +57,7 @@ func newTargetPrefetcher(l *leaderTermState) *targetPrefetcher {
 	}
 }
 
-// run prefetches for upcoming ticks until ctx is done.
+// run prepares for the jobs that arrive in p.upcoming, until ctx is done.
 func (p *targetPrefetcher) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -74,13 +78,13 @@ func (p *targetPrefetcher) run(ctx context.Context) {
 	})
 }
 
-// prefetchTask is the work for all upcoming jobs that share one target expression.
+// prefetchTask is the preparation for a group of jobs that are due soon and have the same target expression.
 type prefetchTask struct {
-	due  time.Time
-	jobs map[string]*saltpeter.Job // one job for each wrapper path
+	due  time.Time                 // when the first of the jobs is due
+	jobs map[string]*saltpeter.Job // one job per wrapper path; "" for jobs without standby wrappers
 }
 
-// groupByTargetExpression returns one task for each target expression among the upcoming ticks. It omits jobs that
+// groupByTargetExpression groups the jobs that are due soon into one task per target expression. It omits jobs that
 // would not benefit from prefetching.
 func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[string]*prefetchTask {
 	view := p.leader.state.View()
@@ -97,8 +101,8 @@ func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[stri
 		if launcher == nil {
 			continue
 		}
-		// Without standby wrappers, prefetching doesn't help if the launcher matches instantly, or if the run must ask
-		// which machines are up anyway.
+		// Without standby wrappers, prefetching only saves the query for machines. That doesn't help if the launcher is
+		// local (Certain) and answers instantly, or if the run must ask which machines are up anyway.
 		needsUp := job.NumberOfTargets > 0 || job.Batch.Size > 0
 		if wrapperPath == "" && (launcher.Certain() || needsUp) {
 			continue
@@ -122,7 +126,7 @@ func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[stri
 	return tasks
 }
 
-// runTask resolves the task's target expression unless the cached result is fresh, and then starts standby wrappers.
+// runTask finds the machines of the task's jobs, and starts standby (pre-started) wrappers on them.
 func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *prefetchTask) {
 	select {
 	case p.semaphore <- struct{}{}:
@@ -130,6 +134,8 @@ func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *prefet
 	case <-ctx.Done():
 		return
 	}
+
+	// The jobs share their target expression, so any of them can be used to find the machines.
 	var anyJob *saltpeter.Job
 	for _, job := range task.jobs {
 		anyJob = job
@@ -138,10 +144,13 @@ func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *prefet
 	if !ok {
 		return
 	}
+
+	// If the expression uses Salt grains or pillar, keep only the machines that confirm the match themselves.
 	prestarter, wrapperPath := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), anyJob)
 	if wrapperPath != "" && prestarter.Judged(anyJob) {
 		matched = p.confirmMatchOnMinions(ctx, prestarter, key, anyJob, matched)
 	}
+
 	for wrapperPath, job := range task.jobs {
 		picksFewOfMany := job.NumberOfTargets != 0 && len(matched) > maxStandbysForSubsetJob
 		if wrapperPath != "" && !picksFewOfMany {
@@ -150,8 +159,8 @@ func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *prefet
 	}
 }
 
-// pruneUnusedCacheEntries removes the entries that have been unused for maxFallbackAge. It covers both the target
-// matches and the backoffs for starting standby wrappers. It runs at most once a minute.
+// pruneUnusedCacheEntries removes the entries of p.matches and p.backoffs that have been unused for maxFallbackAge. It
+// does so at most once a minute.
 func (p *targetPrefetcher) pruneUnusedCacheEntries() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

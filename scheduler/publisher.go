@@ -11,6 +11,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
+// A launch is a request to start a wrapper on each machine of a batch, and to publish a launch is to send it. Salt
+// doesn't guarantee delivery, so the leader resends a launch to machines whose wrapper doesn't connect. Resending is
+// safe, because only one wrapper per machine gets permission to start the command.
+
 // launchPublisher delivers one launch (a request to start wrappers) to its machines. It stops when all machines were
 // reached, when no target is waiting for a wrapper, or when the time allowed for starting has passed.
 type launchPublisher struct {
@@ -19,7 +23,7 @@ type launchPublisher struct {
 	job        *saltpeter.Job
 	batch      *watchedLaunchBatch
 	cancel     context.CancelFunc // nil until start is called
-	done       chan struct{}
+	done       chan struct{}      // closed when the goroutine exits
 }
 
 func (p *launchPublisher) start(ctx context.Context) {
@@ -40,9 +44,9 @@ func (p *launchPublisher) stop() {
 	<-p.done
 }
 
-// standbyRequestTimeout is how long a standby wrapper has to react to a launch with a start request. After that, the
-// launcher starts another wrapper. Only the request must arrive in time, because the leader's answer can be slow under
-// load.
+// standbyRequestTimeout is how long a standby (pre-started) wrapper has to ask for permission to start, after it is
+// sent a launch. After that, the launcher starts another wrapper. The timeout doesn't cover the leader's answer, which
+// can be slow under load.
 const standbyRequestTimeout = time.Second
 
 // deliverToMachines sends the launch to all its machines. It uses standby (pre-started) wrappers where they exist, and
@@ -69,8 +73,8 @@ func (p *launchPublisher) deliverToMachines(ctx context.Context) {
 	}
 }
 
-// republishDelayFactors is the backoff for resending a launch when a wrapper does not connect. Each delay is a multiple
-// of the silence_to_ping setting. The backoff is unused if the launcher guarantees delivery.
+// republishDelayFactors lists the delays before each resend of a launch whose wrapper does not connect. Each delay is a
+// multiple of the silence_to_ping setting.
 var republishDelayFactors = [...]time.Duration{1, 2, 4}
 
 // publishWithRetry asks the launcher to start wrappers on the machines in part, which is a subset of p.launch. It
@@ -175,10 +179,13 @@ func (p *launchPublisher) publishOnce(
 	case len(launch.Machines) == 0:
 		return launcher.Certain(), nil
 	}
+
 	timeout := publishTimeout(settings)
 	callCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err = launcher.Publish(callCtx, launch, p.job, settings.StartWindow)
+
+	// Some failures are permanent for certain machines. Record those, and return only errors that are worth a retry.
 	if unstarted, ok := errors.AsType[*saltpeter.UnstartedError](err); ok {
 		leader.silence.recordLaunchFailures(launch.ID, saltpeter.NotStarted, unstarted.Why, leader.clock.now())
 		err = unstarted.Rest
@@ -197,14 +204,14 @@ func (p *launchPublisher) publishOnce(
 // which leaves time for another attempt.
 func publishTimeout(settings *saltpeter.Settings) time.Duration { return settings.StartWindow / 3 }
 
-// keepTargetsAwaitingWrapper returns a copy of a launch with only the targets that are still waiting for their wrapper
-// to make contact. The copy has the same launch ID. It is nil if there are no such targets.
+// keepTargetsAwaitingWrapper returns a copy of a launch with only the targets whose wrapper has yet to make contact. It
+// returns nil if there are no such targets. The copy keeps the launch's ID.
 func (p *launchPublisher) keepTargetsAwaitingWrapper(launch *saltpeter.Launch) *saltpeter.Launch {
 	view := p.controller.leader.state.View()
-	reported := p.controller.leader.silence.targetsWithWrapperContact(p.batch)
+	contacted := p.controller.leader.silence.targetsWithWrapperContact(p.batch)
 	remaining := filterLaunch(launch, func(target uint32) bool {
 		t, ok := view.Target(saltpeter.TargetRef{Run: p.launch.Run, Target: target})
-		return ok && !reported[target] && t.State == saltpeter.Launched
+		return ok && !contacted[target] && t.State == saltpeter.Launched
 	})
 	if len(remaining.Targets) == 0 {
 		return nil

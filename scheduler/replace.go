@@ -66,8 +66,8 @@ func (s *Scheduler) skipMissedTicksOfChangedJobs(
 	}
 }
 
-// endRunsOfDeletedJobs cancels the work that has not started yet, such as later batches, in every run whose job was
-// deleted. Commands that are already running may finish.
+// endRunsOfDeletedJobs cancels everything that has not started yet in the runs of deleted jobs. Commands that are
+// already running may finish.
 func endRunsOfDeletedJobs(ctx context.Context, state ReplicatedState, exists func(job string) bool) (err error) {
 	const reason = "the job was deleted while there was no leader"
 	view := state.View()

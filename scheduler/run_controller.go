@@ -10,6 +10,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
+// Each unfinished run has a controller on the leader. The controller finds the run's machines (its targets), and
+// launches them in batches. A target normally goes through these states:
+//
+//	Waiting -> Launched -> Granted (has permission to start) -> Started -> a final state
+//
+// The controller chooses each step from the replicated state, so a new leader simply continues where the old one
+// stopped.
+
 const (
 	// minStepErrorDelay is the shortest time that a run controller sleeps after a failed step.
 	minStepErrorDelay = 250 * time.Millisecond
@@ -23,23 +31,23 @@ const (
 	minSplayTimerDelay = 20 * time.Millisecond
 )
 
-// runController drives one job run from its creation to its end. Its goroutine works in steps, and decides each step
-// from the replicated state. A finished run also needs a controller if a machine that was considered lost has
-// reconnected, because that machine may go silent again.
+// runController drives one run of a job from its creation to its end. It has its own goroutine, which works in steps
+// and chooses each step from the replicated state.
 type runController struct {
 	leader *leaderTermState
-	num    uint64
+	num    uint64 // the run's number
 	// firstSeen is the time on the activeTimeClock when this leader first saw the run.
 	firstSeen time.Duration
-	// ends holds the target outcomes to propose. Its wake channel also signals that the run has changed.
+	// ends queues target outcomes for the controller to propose. Its wake channel is also used to wake the controller
+	// when the run changes.
 	ends *inbox[saltpeter.TargetEnd]
 
-	errorDelay        time.Duration // current backoff after a failed step
-	resolveFailures   int           // consecutive failures to resolve the targets
-	watchingInherited bool          // whether targets launched by earlier leaders are being watched
-	batches           []*watchedLaunchBatch
-	publisher         *launchPublisher   // publishes the newest batch
-	lastWrapperless   saltpeter.LaunchID // newest launch that was checked for direct execution
+	errorDelay        time.Duration         // current backoff after a failed step
+	resolveFailures   int                   // consecutive failures to resolve the targets
+	watchingInherited bool                  // whether targets launched by earlier leaders are being watched
+	batches           []*watchedLaunchBatch // batches that are watched for silence
+	publisher         *launchPublisher      // sends the newest batch to its machines; may be nil
+	lastWrapperless   saltpeter.LaunchID    // launch that adoptWrapperlessLaunch can skip
 }
 
 func newRunController(l *leaderTermState, runNum uint64) *runController {
@@ -50,12 +58,15 @@ func newRunController(l *leaderTermState, runNum uint64) *runController {
 type controllerStepResult int
 
 const (
-	stepAgain controllerStepResult = iota // take the next step immediately
-	stepIdle                              // wait for the replicated state to change
-	stepDone                              // stop, because the run needs no more work
+	// stepAgain makes a run controller take its next step immediately.
+	stepAgain controllerStepResult = iota
+	// stepIdle makes a run controller wait until its run changes or one of the run's timers fires.
+	stepIdle
+	// stepDone makes a run controller stop, because its run needs no more work.
+	stepDone
 )
 
-// advanceUntilDone takes steps until the run needs no more work or ctx is done.
+// advanceUntilDone is the controller's main loop. It returns when the run needs no more work or ctx is done.
 func (r *runController) advanceUntilDone(ctx context.Context) {
 	defer r.cleanUp()
 	for ctx.Err() == nil {
@@ -174,8 +185,8 @@ func (r *runController) advanceBatches(
 	}
 }
 
-// endSilentTargetsOfFinishedRun proposes the queued target outcomes of a run that has already finished. These outcomes
-// arise when a lost machine reconnects and then goes silent again.
+// endSilentTargetsOfFinishedRun proposes the queued target outcomes of a run that has already finished. A finished run
+// gets new outcomes when a lost machine reconnects and then goes silent again.
 func (r *runController) endSilentTargetsOfFinishedRun(ctx context.Context) (controllerStepResult, error) {
 	r.publisher.stop()
 	if ends := r.ends.drain(); len(ends) > 0 {
@@ -198,11 +209,12 @@ func (r *runController) backOffAfterError(ctx context.Context, err error) {
 	if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
 		r.leader.log.Error("failed to advance run", "run", r.num, "err", err)
 	}
+
 	r.errorDelay = clamp(2*r.errorDelay, minStepErrorDelay, maxStepErrorDelay)
 	sleep.For(ctx, r.errorDelay)
 }
 
-// cleanUp stops the run's publisher and stops watching its targets.
+// cleanUp stops sending the run's launch, and stops watching the run's targets for silence.
 func (r *runController) cleanUp() {
 	r.publisher.stop()
 	for _, batch := range r.batches {
@@ -210,8 +222,8 @@ func (r *runController) cleanUp() {
 	}
 }
 
-// timerForStartDeadline returns a channel that fires when the run's start_within deadline passes. It returns nil if
-// there is no deadline, or if nothing is waiting to start.
+// timerForStartDeadline returns a channel that fires when the run's deadline for starting machines (start_within)
+// passes. It returns nil if there is no deadline, or if nothing is waiting to start.
 func (r *runController) timerForStartDeadline() <-chan time.Time {
 	view := r.leader.state.View()
 	deadline, _ := view.StartBy(r.num)

@@ -31,12 +31,16 @@ func (p *runControllerPool) superviseControllers(ctx context.Context) {
 		p.startOrWakeController(ctx, &wg, run.Num)
 		return true
 	}
+
+	// Start with the runs that exist already: unfinished runs, and runs in which a lost machine has come back.
 	p.leader.state.View().Unfinished(start)
 	p.leader.state.View().Backs(start)
+
+	// From then on, look only at the runs that change.
 	p.pending.consume(ctx, func(runs []uint64) {
-		// Thousands of claims take several log entries. Controllers that started after the first entry would only slow
-		// down the others, because their own commands come later in the log.
-		p.leader.loop.waitForInFlightClaims()
+		// Creating thousands of runs takes several log entries. Wait for all of them. A controller that started earlier
+		// would only slow those entries down, because its own commands come after them in the log.
+		p.leader.claimLoop.waitForInFlightClaims()
 		view := p.leader.state.View()
 		for _, num := range runs {
 			if run, ok := view.Run(num); ok && needsRunController(run) {
@@ -66,12 +70,14 @@ func (p *runControllerPool) startOrWakeController(ctx context.Context, wg *sync.
 	})
 }
 
-// remove unregisters a controller that has exited. The run may have changed during the exit, for example because a
-// machine reconnected. In that case, the pool checks whether the run needs a new controller.
+// remove unregisters a controller that has exited.
 func (p *runControllerPool) remove(controller *runController) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.controllers, controller.num)
+
+	// A pending wake-up means that the run changed while its controller was exiting, for example because a machine
+	// reconnected. The run may then need a new controller.
 	select {
 	case <-controller.ends.wake:
 		p.pending.add([]uint64{controller.num})

@@ -8,7 +8,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// launchNextBatch commits the launch of the run's next batch and starts publishing it.
+// A run starts its machines in one or more batches. For each batch, the run's controller first commits a launch (a
+// request to start wrappers) to the Raft log. It then publishes the launch, which means sending it to the machines.
+// From then on, the silence tracker watches the machines for signs of life.
+
+// launchNextBatch commits the launch of the run's next batch of machines, and starts sending it to them.
 func (r *runController) launchNextBatch(
 	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
 ) (controllerStepResult, error) {
@@ -24,9 +28,8 @@ func (r *runController) launchNextBatch(
 	return stepAgain, nil
 }
 
-// nextStepAfterEmptyLaunch decides what the controller does after launching a batch that turned out to have no
-// machines. If the run's per-state target counts have changed, the controller takes another step at once. Otherwise it
-// waits for a change.
+// nextStepAfterEmptyLaunch decides how the controller continues when a batch turned out to have no machines to launch.
+// It takes another step at once if the attempt changed the run. Otherwise it waits for a change.
 func (r *runController) nextStepAfterEmptyLaunch(runBeforeLaunch *saltpeter.Run) controllerStepResult {
 	current, ok := r.leader.state.View().Run(r.num)
 	unchanged := ok && current.Counts == runBeforeLaunch.Counts // Counts is the number of targets in each state
@@ -67,6 +70,7 @@ func (r *runController) startPublishing(ctx context.Context, launch *saltpeter.L
 	batch := r.getOrAddWatchedBatch(launch.ID)
 	r.leader.silence.watchTargets(batch, r.num, launch.Targets, launch.Machines, batch.startedAt)
 	r.recordSplayDeadlines(batch, job)
+
 	r.publisher.stop()
 	r.publisher = &launchPublisher{controller: r, launch: launch, job: job, batch: batch}
 	r.leader.silence.setPublisher(batch, r.publisher)
@@ -114,6 +118,7 @@ func (r *runController) recordSplayDeadlines(batch *watchedLaunchBatch, job *sal
 		// In this run, the leader waits out each delay before it launches the machine. The wrappers don't wait.
 		return
 	}
+
 	for _, launched := range run.Batches {
 		if launched.Launch == batch.launch {
 			elapsed := r.leader.options.Wall().Sub(time.UnixMilli(launched.Millis))

@@ -11,6 +11,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
+// A new run is in the state RunClaimed, and has no machines yet. Its first step is to find the machines that the job
+// matches, put them in order, and commit the list to the Raft log. The machines are then called the run's targets.
+
 // resolveTargets gets the run's machines from the launcher and records them as targets. It ends the run if no machine
 // matches, or if the launcher keeps failing.
 func (r *runController) resolveTargets(
@@ -127,8 +130,8 @@ func canLaunchImmediately(view View, run *saltpeter.Run, job *saltpeter.Job) boo
 		len(view.UsesOf(run.Num)) == 0
 }
 
-// spareCandidates is the number of extra candidate machines for a job with the number_of_targets setting. A spare is
-// used if a machine enters maintenance just before the run's targets are selected.
+// spareCandidates is how many extra machines are kept as candidates for a job that picks only some of its machines
+// (number_of_targets). A spare is needed if a machine enters maintenance just before the machines are picked.
 const spareCandidates = 64
 
 // trimCandidateMachines shortens a shuffled list of candidates for a job that picks only some of them

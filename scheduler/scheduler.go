@@ -15,8 +15,8 @@ import (
 
 // ClockComparer compares this node's wall clock with the clocks of the other nodes.
 type ClockComparer interface {
-	// Agreed returns how far this node's wall clock is ahead of the median clock of a majority of nodes. The alone
-	// result reports that there are no other nodes. An error means that no majority agrees on the time.
+	// Agreed returns how far this node's wall clock is ahead of the time that a majority of nodes agrees on (their
+	// median). In a single-node cluster, alone is true. An error means that no majority agrees on the time.
 	Agreed(ctx context.Context) (offset time.Duration, alone bool, err error)
 }
 
@@ -27,12 +27,14 @@ type Options struct {
 	// Launcher returns the launcher that the settings select, or nil if there is none. It is called often and must be
 	// fast.
 	Launcher func(*saltpeter.Settings) Launcher
-	// Waiters provides the standby wrappers, and may be nil. It is used only if the launcher is a [Prestarter] and the
-	// settings allow standby wrappers.
+	// Waiters gives access to standby wrappers, which are started in advance and wait for launches. It may be nil. It
+	// is used only if the launcher is a [Prestarter] and the settings allow standby wrappers.
 	Waiters StandbyWrappers
-	Clocks  ClockComparer
+	// Clocks compares this node's wall clock with those of the other nodes.
+	Clocks ClockComparer
 	// Wall returns the time on this node's wall clock. It defaults to time.Now.
-	Wall   func() time.Time
+	Wall func() time.Time
+	// Logger receives the scheduler's log messages. If it is nil, they are discarded.
 	Logger *slog.Logger
 }
 
@@ -49,6 +51,7 @@ var (
 // and may be called at any time. Only Lead, Apply and ApplyConfigBeforeLead block on Raft.
 type Scheduler struct {
 	options Options
+	// current is the state of the running call to Lead, or nil if this node is not the leader.
 	current atomic.Pointer[leaderTermState]
 }
 
@@ -61,9 +64,10 @@ func New(options Options) *Scheduler {
 	return &Scheduler{options: options}
 }
 
-// Lead does the leader's work for one Raft term until ctx is done, and then returns nil. If it returns an error,
-// another node should take over as leader. The caller must have waited until all log entries of earlier terms are
-// applied. Calls to Lead must not overlap.
+// Lead does the leader's work for one Raft term. It returns nil when ctx is done. If it returns an error, another node
+// should take over as leader.
+//
+// Before calling Lead, wait until all log entries of earlier terms are applied. Calls to Lead must not overlap.
 func (s *Scheduler) Lead(ctx context.Context, term uint64) error {
 	l := newLeaderTermState(s, term)
 	s.current.Store(l)
@@ -76,16 +80,15 @@ func (s *Scheduler) Lead(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// NotifyStateChanged notifies the scheduler of an applied log entry, and must be called after each one. The runs
-// argument lists the runs that the entry changed. jobsChanged is true if it changed a job or a job's last handled
-// scheduled time.
+// NotifyStateChanged must be called after each log entry is applied. Pass the runs that the entry changed. Set
+// jobsChanged if the entry changed a job's definition or its last handled scheduled time.
 //
-// Changed may be called from any goroutine and does not block.
+// NotifyStateChanged may be called from any goroutine and does not block.
 func (s *Scheduler) NotifyStateChanged(runs []uint64, jobsChanged bool) {
 	if l := s.current.Load(); l != nil {
 		l.controllers.notifyRunsChanged(runs)
 		if jobsChanged {
-			sleep.NotifyNonBlocking(l.loop.jobsChanged)
+			sleep.NotifyNonBlocking(l.claimLoop.jobsChanged)
 		}
 	}
 }
@@ -113,18 +116,17 @@ func (s *Scheduler) WrapperConnected(info saltpeter.WrapperInfo) {
 	l.silence.recordWrapperConnected(info.Launch, info.Machine, l.clock.now())
 }
 
-// Doubts reports whether the target's machine is suspected of having rebooted. The suspicion begins when the command's
-// wrapper goes silent.
+// Doubts reports whether the target's wrapper has been silent for so long that its machine may have rebooted.
 //
-// Callers use it to interpret a new boot ID from the machine. True points to a reboot, and false to a second host with
-// the same name.
+// Callers use it when a machine reports a new boot ID. If Doubts returns true, the new ID points to a reboot. Otherwise
+// it points to a second host with the same name.
 func (s *Scheduler) Doubts(ref saltpeter.TargetRef) bool {
 	l := s.current.Load()
 	return l != nil && l.reboots.isRebootSuspected(ref)
 }
 
-// StandbysConnected notifies the scheduler that standby wrappers have connected from the given machines. It does not
-// block.
+// StandbysConnected notifies the scheduler that standby (pre-started) wrappers have connected from the given machines.
+// It does not block.
 func (s *Scheduler) StandbysConnected(machines []string) {
 	if l := s.current.Load(); l != nil {
 		l.newStandbys.add(machines)
@@ -138,18 +140,18 @@ func (s *Scheduler) Apply(ctx context.Context, candidate PendingConfig) error {
 	if l == nil {
 		return ErrNotLeading
 	}
-	return l.loop.submitConfig(ctx, candidate)
+	return l.claimLoop.submitConfig(ctx, candidate)
 }
 
 // Status describes the scheduler's current activity, for display to users.
 type Status struct {
 	Leading    bool
 	Jobs       int    // number of active jobs
-	NextTick   int64  // next tick of any job; 0 if there is none
+	NextTick   int64  // next scheduled time of any job, in Unix seconds; 0 if there is none
 	NextJob    string // name of a job that is due at NextTick
 	Unfinished int    // number of unfinished runs
 	Watched    int    // number of targets that are watched for silence
-	// Alarm is the reason why no ticks are being claimed, or empty if there is no problem.
+	// Alarm is the reason why scheduling is paused, or empty if it is not paused.
 	Alarm string
 }
 
@@ -160,6 +162,6 @@ func (s *Scheduler) Status() Status {
 		return Status{}
 	}
 	status := Status{Leading: true, Unfinished: l.controllers.controllerCount(), Watched: l.silence.targetCount()}
-	l.loop.fillStatus(&status)
+	l.claimLoop.fillStatus(&status)
 	return status
 }

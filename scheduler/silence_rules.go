@@ -8,21 +8,27 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// silentTargetAction is what the leader should do about a silent target: whether to end the target or ping its machine,
-// and when to check it next.
+// These rules decide what a target's silence means. A target is one machine in one run, and it is silent while its
+// wrapper sends no sign of life. Silence can end a target in three ways:
+//
+//   - Unreachable: no wrapper has connected, and the machine doesn't answer a ping.
+//   - NotStarted: the target didn't get permission to start within the time allowed (the start window).
+//   - Lost: the target got permission to start, so its command may still be running.
+
+// silentTargetAction describes what the leader should do about a silent target.
 type silentTargetAction struct {
-	end       *saltpeter.TargetEnd
-	ping      bool
-	nextCheck time.Duration
+	end       *saltpeter.TargetEnd // outcome to record; nil if the target should not be ended
+	ping      bool                 // whether to ping the target's machine
+	nextCheck time.Duration        // when to check the target again
 }
 
 // outcomeRetryDelay is how long to wait for a proposed target outcome to be applied before proposing it again.
 const outcomeRetryDelay = 5 * time.Second
 
-// decideSilentTargetAction decides whether a silent target should be ended, pinged or checked again later. It has no
-// side effects. A target that has permission to start is considered lost once its silence reaches lostAfter.
+// decideSilentTargetAction decides whether to end a silent target, ping its machine or check it again later. It has no
+// side effects. lostAfter is how long a target with permission to start may be silent.
 //
-// All times are activeTimeClock readings, so none is earlier than the moment this node became leader.
+// All points in time, including now, are activeTimeClock readings.
 func decideSilentTargetAction(
 	target *watchedTarget, state saltpeter.TargetState, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {
@@ -35,7 +41,8 @@ func decideSilentTargetAction(
 
 	text := lostReason(target, lostAfter)
 	if state.Final() {
-		// The grant holder had reconnected and is silent again, so it no longer counts as running.
+		// The wrapper came back after the leader had given up on it, and is now silent again. Ending the target in its
+		// current state records that it no longer counts as running.
 		return newEndTargetAction(target, state, state, now, text)
 	}
 	return newEndTargetAction(target, state, saltpeter.Lost, now, text)
@@ -47,7 +54,7 @@ func decideUnstartedTargetAction(
 	target *watchedTarget, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {
 	// Don't wait for a wrapper that is known to have failed.
-	if target.failReason != "" && !target.reported {
+	if target.failReason != "" && !target.wrapperSeen {
 		return newEndTargetAction(target, saltpeter.Launched, target.failState, now, target.failReason)
 	}
 
@@ -61,7 +68,7 @@ func decideUnstartedTargetAction(
 
 	// The target may get permission to start and then go silent, so check again within lostAfter.
 	latestCheck := min(windowEnd, now+lostAfter)
-	if target.reachedAt == never || target.reported {
+	if target.reachedAt == never || target.wrapperSeen {
 		// A ping wouldn't help: either the launch hasn't reached the machine, or the wrapper has already connected.
 		return silentTargetAction{nextCheck: latestCheck}
 	}
@@ -144,7 +151,7 @@ func notStartedReason(target *watchedTarget, settings *saltpeter.Settings) strin
 	name := target.machine.name
 	ping := &target.machine.ping
 	switch {
-	case target.reported:
+	case target.wrapperSeen:
 		return fmt.Sprintf("sp_wrapper on %s reported but did not start the command within %s",
 			name, settings.StartWindow)
 	case target.publishFailure != "":

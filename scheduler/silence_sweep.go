@@ -8,8 +8,12 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxPingClockLag guards against blaming machines for the leader's own pause. If this process is suspended for longer
-// during a ping, the ping is inconclusive. The pause is measured by how far the activeTimeClock falls behind real time.
+// The sweep is the leader's periodic check for silent targets: machines in a run whose wrapper sends no sign of life.
+// The silenceTracker decides what to do about each of them. This file carries out those decisions, by pinging machines
+// and by passing outcomes to the runs' controllers.
+
+// maxPingClockLag is how long this process may be suspended during a ping. After a longer suspension, a missing
+// response doesn't show that a machine is down.
 const maxPingClockLag = 2 * time.Second
 
 // monitorSilentTargets periodically checks for targets that have gone silent, and pings their machines or ends them. It
@@ -19,16 +23,18 @@ func (l *leaderTermState) monitorSilentTargets(ctx context.Context) {
 	defer pings.Wait()
 	ticker := time.NewTicker(silenceSweepInterval)
 	defer ticker.Stop()
-	var seen map[uint64]*saltpeter.Run
+
+	var scannedRuns map[uint64]*saltpeter.Run
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
 		}
+
 		view := l.state.View()
 		now := l.clock.advance()
-		seen = l.watchReconnectedTargets(view, seen, now)
+		scannedRuns = l.watchReconnectedTargets(view, scannedRuns, now)
 		result := l.silence.checkDueTargets(view, now)
 		for run, ends := range result.ends {
 			l.controllers.queueTargetOutcomes(run, ends)
@@ -39,11 +45,11 @@ func (l *leaderTermState) monitorSilentTargets(ctx context.Context) {
 	}
 }
 
-// watchReconnectedTargets resumes silence detection for lost wrappers that have reconnected. Otherwise a second silence
-// would go unnoticed, and could block a non-overlapping job forever.
+// watchReconnectedTargets resumes silence detection for wrappers that were assumed lost and have reconnected. Otherwise
+// a second silence would go unnoticed, and could block the job's next run forever.
 //
-// It returns the runs with reconnected wrappers. Pass the result to the next call as scannedRuns, to skip unchanged
-// runs. Each call scans a run's targets at most once.
+// It returns the runs that have such wrappers. Pass the result to the next call as scannedRuns, so that unchanged runs
+// are skipped.
 func (l *leaderTermState) watchReconnectedTargets(
 	view View, scannedRuns map[uint64]*saltpeter.Run, now time.Duration,
 ) map[uint64]*saltpeter.Run {
@@ -54,10 +60,10 @@ func (l *leaderTermState) watchReconnectedTargets(
 		}
 		current[run.Num] = run
 		if scannedRuns[run.Num] == run {
-			return true
+			return true // the same pointer means that the run has not changed
 		}
 		view.TargetsOf(run.Num, 0, func(t saltpeter.Target) bool {
-			if t.Back {
+			if t.Back { // the wrapper has reconnected
 				l.silence.watchReconnectedTarget(&t, now)
 			}
 			return true

@@ -8,17 +8,20 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// silenceTracker detects targets whose wrapper or machine has gone silent. It watches each target from its launch until
-// its outcome. If the leader gave up on a wrapper that later reconnects, the target is watched again.
+// A target is one machine in one run. It is silent while its wrapper sends no sign of life, such as a heartbeat.
 //
-// Each target has a deadline for its next check. A heartbeat only records the time of contact and leaves that deadline
-// alone, so it costs just two map lookups. A sweep looks only at the targets whose deadline has passed.
+// The tracker keeps the targets in a heap, ordered by the time of their next check. A periodic sweep looks only at the
+// targets whose check is due. A heartbeat just records the time of contact and doesn't touch the heap, so it is cheap.
+// All times are activeTimeClock readings.
+
+// silenceTracker detects targets whose wrapper or machine has gone silent. It watches each target from its launch until
+// it has an outcome. If a wrapper reconnects after the leader has given up on it, its target is watched again.
 type silenceTracker struct {
 	mu       sync.Mutex // guards the fields below and everything that they point to
 	targets  map[saltpeter.TargetRef]*watchedTarget
 	byLaunch map[launchMachineKey]*watchedTarget
 	machines map[string]*watchedMachine
-	heap     heap[*watchedTarget]
+	heap     heap[*watchedTarget] // ordered by nextCheck
 }
 
 // launchMachineKey identifies a target by its launch and machine, the two values that its wrapper sends when it
@@ -58,6 +61,8 @@ func (t *silenceTracker) recordWrapperConnected(launch saltpeter.LaunchID, name 
 	if target != nil {
 		target.machine.connectedUpTo = max(target.machine.connectedUpTo, target.admittedAt)
 	}
+
+	// The machine is alive even if this launch is not being watched.
 	if m := t.machines[name]; m != nil {
 		m.lastContact = max(m.lastContact, now)
 		m.lastLaunch = launch
@@ -72,8 +77,8 @@ func (t *silenceTracker) markBatchWrapperless(batch *watchedLaunchBatch) {
 	batch.wrapperless = true
 }
 
-// watchTargets starts watching the given targets of a batch, and measures their silence from now. It ignores targets
-// that are already watched.
+// watchTargets starts watching targets of a run as part of batch, and measures their silence from now. The slices
+// targets and machines hold each target's index and machine name. Targets that are already watched are ignored.
 func (t *silenceTracker) watchTargets(
 	batch *watchedLaunchBatch, run uint64, targets []uint32, machines []string, now time.Duration,
 ) {
@@ -119,8 +124,8 @@ func (t *silenceTracker) getOrAddMachineLocked(name string) *watchedMachine {
 	return m
 }
 
-// setSplayDelays postpones silence detection for each target until its staggered start delay (splay) has
-// passed. The remainingDelay callback returns how much of a machine's delay is left.
+// setSplayDelays gives each of the batch's targets extra time to start, because its wrapper first waits out a start
+// delay (splay). The remainingDelay callback returns how much of a machine's delay is left.
 func (t *silenceTracker) setSplayDelays(
 	batch *watchedLaunchBatch, now time.Duration, remainingDelay func(machine string) time.Duration,
 ) {
@@ -147,15 +152,14 @@ func (t *silenceTracker) watchReconnectedTarget(target *saltpeter.Target, now ti
 	}
 }
 
-// silentTargets returns the targets that have been silent for so long that their machine may have rebooted. The
-// threshold for each run is the result of maxSilence, but at least minSilenceToSuspectReboot. Targets that run without
-// a wrapper are omitted.
+// silentTargets returns the targets whose wrapper has been silent for so long that their machine may have rebooted.
+// maxSilence returns the threshold for a run. A threshold below minSilenceToSuspectReboot is raised to it.
 func (t *silenceTracker) silentTargets(
 	now time.Duration, maxSilence func(run uint64) time.Duration,
 ) (refs []saltpeter.TargetRef) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	limits := make(map[uint64]time.Duration)
+	limits := make(map[uint64]time.Duration) // caches maxSilence
 	for ref, target := range t.targets {
 		if now < target.lastContact+minSilenceToSuspectReboot || target.batch.wrapperless {
 			continue
@@ -183,7 +187,7 @@ func (t *silenceTracker) unwatchBatch(batch *watchedLaunchBatch) {
 // removeLocked stops watching target. The caller must hold t.mu.
 func (t *silenceTracker) removeLocked(target *watchedTarget) {
 	if t.targets[target.ref] != target {
-		return
+		return // already removed
 	}
 	delete(t.targets, target.ref)
 	key := launchMachineKey{target.batch.launch, target.machine.name}
@@ -191,6 +195,7 @@ func (t *silenceTracker) removeLocked(target *watchedTarget) {
 		delete(t.byLaunch, key)
 	}
 	t.heap.remove(target)
+
 	m := target.machine
 	i := slices.Index(m.targets, target)
 	m.targets = slices.Delete(m.targets, i, i+1)
@@ -210,12 +215,15 @@ type silenceSweepResult struct {
 	toPing []string
 }
 
-// checkDueTargets evaluates every target whose next check is due, using the settings and target states in view.
+// checkDueTargets looks at every target whose check is due, and returns which targets to end and which machines to
+// ping. It also schedules each target's next check, and stops watching targets that have finished.
 func (t *silenceTracker) checkDueTargets(view View, now time.Duration) (result silenceSweepResult) {
 	due := t.popTargetsDueForCheck(now)
 	if len(due) == 0 {
 		return result
 	}
+
+	// Read the replicated state before taking the lock.
 	settings := view.Settings()
 	stored := make([]*saltpeter.Target, len(due)) // nil for targets that are not in the replicated state
 	lostAfter := make([]time.Duration, len(due))  // how long each target may be silent before it is assumed lost
@@ -227,6 +235,8 @@ func (t *silenceTracker) checkDueTargets(view View, now time.Duration) (result s
 			lostAfter[i] = max(run.LostAfter(), settings.LostAfter)
 		}
 	}
+
+	// Decide about each target.
 	result.ends = make(map[uint64][]saltpeter.TargetEnd)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -241,6 +251,7 @@ func (t *silenceTracker) checkDueTargets(view View, now time.Duration) (result s
 			t.removeLocked(target)
 			continue
 		}
+
 		decision := decideSilentTargetAction(target, stored[i].State, settings, lostAfter[i], now)
 		if decision.end != nil {
 			markUnreachableForCatchUp(view, target, decision.end)
@@ -256,7 +267,8 @@ func (t *silenceTracker) checkDueTargets(view View, now time.Duration) (result s
 	return result
 }
 
-// popTargetsDueForCheck removes and returns the targets in the heap whose next check is due.
+// popTargetsDueForCheck returns the targets whose check is due, and removes them from t.heap. The caller must push back
+// those that need another check.
 func (t *silenceTracker) popTargetsDueForCheck(now time.Duration) []*watchedTarget {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -266,7 +266,7 @@ func TestRecordConnectUpdatesTargetAndMachine(t *testing.T) {
 	tracker.recordWrapperConnected(7, "b", 2*time.Second)
 	tracker.recordWrapperConnected(7, "c", 5*time.Second)
 	a, other := b.targets[0], b.targets[1]
-	if !a.reported || a.lastContact != 3*time.Second || a.machine.lastContact != 3*time.Second {
+	if !a.wrapperSeen || a.lastContact != 3*time.Second || a.machine.lastContact != 3*time.Second {
 		t.Errorf("same launch: target = %+v, machine = %+v, want reported, both contacted at 3s", a, a.machine)
 	}
 	if other.lastContact != 2*time.Second || other.machine.lastContact != 4*time.Second {

@@ -9,35 +9,36 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// StandbyWrappers gives access to the standby wrappers that are connected to any node. A standby wrapper is started in
-// advance, stays connected and waits for launches. This avoids the time that the launcher needs to start a wrapper.
-// Like any wrapper, it must still ask for permission to start each command.
+// StandbyWrappers gives access to the cluster's standby wrappers. A standby wrapper is started in advance, stays
+// connected to a node and waits for launches. This saves the time that the launcher needs to start a wrapper. Like any
+// wrapper, it must still ask for permission to start each command.
 type StandbyWrappers interface {
-	// Waits reports whether a machine has a standby wrapper with the given key. See [Prestarter.Place].
+	// Waits reports whether a standby (pre-started) wrapper is connected from the machine. Only wrappers with the given
+	// place count; see [Prestarter.Place].
 	Waits(machine, place string) bool
-	// Hand dispatches launch to the standby wrappers on its machines. It returns the indexes of the targets that it
-	// certainly did not dispatch.
+	// Hand sends a launch to the standby (pre-started) wrappers of the launch's machines. It returns the indexes of the
+	// targets to which the launch was certainly not sent.
 	Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (undelivered []uint32)
 }
 
 // Prestarter is implemented by launchers that can start standby wrappers before a job is due.
 type Prestarter interface {
-	// Place returns a key, usually the wrapper's path, that determines which standby wrappers can run a job. Jobs with
-	// the same key share standby wrappers. It returns "" if the job can't use standby wrappers.
+	// Place returns the job's place: a key, usually the wrapper's path, that says which standby (pre-started) wrappers
+	// can run the job. Jobs with the same place share their wrappers. Place returns "" if the job can't use any.
 	Place(job *saltpeter.Job) string
-	// Summon starts standby wrappers on machines. The wrappers spread their connections over the given duration.
+	// Summon starts a standby wrapper on each of the machines. The wrappers connect at different times within spread.
 	// Success does not guarantee that a wrapper will connect.
 	Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error
-	// Judged reports whether machines must check their own grains or pillar to know if they match the job's targets. If
-	// so, only machines confirmed by [Prestarter.Judge] get the job's launches through their standby wrappers.
+	// Judged reports whether the job's target expression depends on Salt grains or pillar, which each machine must
+	// check itself. If so, a machine's standby wrapper is used only after [Prestarter.Judge] has confirmed the match.
 	Judged(job *saltpeter.Job) bool
-	// Judge returns the machines whose own grains or pillar match the job's targets.
+	// Judge asks the machines whether their own Salt grains or pillar data match the job's target expression. It
+	// returns the machines that match.
 	Judge(ctx context.Context, job *saltpeter.Job, machines []string) (confirmed []string, err error)
 }
 
-// standbyLauncherFor returns the launcher for the job's standby (pre-started) wrappers, and a sharing key. Jobs with
-// the same key use the same wrappers (see [Prestarter.Place]). It returns nil and "" if the job can't use standby
-// wrappers.
+// standbyLauncherFor returns the launcher that starts standby (pre-started) wrappers for the job, and the result of its
+// [Prestarter.Place]. It returns nil and "" if the job can't use standby wrappers.
 func (l *leaderTermState) standbyLauncherFor(settings *saltpeter.Settings, job *saltpeter.Job) (Prestarter, string) {
 	if l.options.Waiters == nil || !settings.AllowsStandby() {
 		return nil, ""
@@ -142,9 +143,8 @@ func splitLaunch(launch *saltpeter.Launch, restTargets []uint32) (dispatched, re
 	return dispatched, rest
 }
 
-// machinesThatCompletedLastRun returns the machines that executed the command in the job's last run, whether it
-// succeeded, failed or timed out. This proves that their Salt grains or pillar data matched the job's target expression
-// at that time.
+// machinesThatCompletedLastRun returns the machines that succeeded, failed or timed out in the job's last run.
+// Their Salt grains or pillar data must have matched the job at that time.
 func machinesThatCompletedLastRun(view View, run *saltpeter.Run) map[string]bool {
 	last := recentRunWithSameJobSpec(view, run)
 	if last == nil {
@@ -163,21 +163,21 @@ func machinesThatCompletedLastRun(view View, run *saltpeter.Run) map[string]bool
 // sendLaunchesToNewStandbys sends a machine's pending launches to its standby (pre-started) wrapper as soon as that
 // wrapper connects. It runs until ctx is done.
 //
-// This recovers launches that the launcher can't deliver, and launches that were lost when the wrapper's previous node
-// failed.
+// This helps when the launcher can't reach the machine. It also recovers launches that were lost because the wrapper
+// was connected to a node that failed.
 func (l *leaderTermState) sendLaunchesToNewStandbys(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	l.newStandbys.consume(ctx, func(machines []string) {
-		for p, targets := range l.silence.uncontactedTargetsByPublisher(machines) {
+		for publisher, targets := range l.silence.uncontactedTargetsByPublisher(machines) {
 			slices.Sort(targets)
 			inTargets := func(target uint32) bool {
 				_, ok := slices.BinarySearch(targets, target)
 				return ok
 			}
-			part := p.keepTargetsAwaitingWrapper(filterLaunch(p.launch, inTargets))
+			part := publisher.keepTargetsAwaitingWrapper(filterLaunch(publisher.launch, inTargets))
 			if part != nil {
-				wg.Go(func() { p.sendToStandbyWrappers(ctx, part) })
+				wg.Go(func() { publisher.sendToStandbyWrappers(ctx, part) })
 			}
 		}
 	})

@@ -7,16 +7,20 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A standby wrapper is started on a machine before a job is due. It connects to the cluster and waits for launches, so
+// the job starts without delay. If a standby wrapper doesn't connect, the leader waits longer and longer before it
+// tries that machine again.
+
 const (
 	// maxStandbyConnectSpread is the longest period over which newly started standby wrappers spread their connections.
 	maxStandbyConnectSpread = 5 * time.Second
-	// connectSpreadPerStandby staggers the connections of newly started standby wrappers. For example, 500 wrappers
-	// spread their connections over one second.
+	// connectSpreadPerStandby is the average time between the connections of standby (pre-started) wrappers that are
+	// started together. For example, 500 wrappers spread their connections over one second.
 	connectSpreadPerStandby = 2 * time.Millisecond
 )
 
-// standbyStartBackoffs lists the delays between attempts to start a standby wrapper on one machine. Attempts fail when
-// the machine is down or its wrapper has no standby mode.
+// standbyStartBackoffs lists the delays between attempts to start a standby (pre-started) wrapper on one machine.
+// Attempts fail if the machine is down, or if its version of the wrapper has no standby mode.
 var standbyStartBackoffs = [...]time.Duration{30 * time.Second, 2 * time.Minute, 10 * time.Minute, 30 * time.Minute}
 
 // standbyWrapperKey identifies a standby wrapper by its machine and its install path (see [Prestarter.Place]).
@@ -25,7 +29,7 @@ type standbyWrapperKey struct{ machine, wrapperPath string }
 // standbyStartBackoff tracks the attempts to start a standby wrapper on one machine.
 type standbyStartBackoff struct {
 	attempts  int
-	notBefore time.Time
+	notBefore time.Time // earliest time for the next attempt
 }
 
 // startStandbyWrappers starts a standby wrapper on each matched machine that has none and is not under maintenance.
@@ -35,8 +39,9 @@ func (p *targetPrefetcher) startStandbyWrappers(
 	view := p.leader.state.View()
 	prestarter, currentPath := p.leader.standbyLauncherFor(view.Settings(), job)
 	if prestarter == nil || currentPath != wrapperPath {
-		return
+		return // the settings have changed since wrapperPath was computed
 	}
+
 	var machines []string
 	for i := range matched {
 		name := matched[i].Machine
@@ -51,6 +56,7 @@ func (p *targetPrefetcher) startStandbyWrappers(
 	if len(machines) == 0 {
 		return
 	}
+
 	callCtx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
 	defer cancel()
 	spread := min(maxStandbyConnectSpread, time.Duration(len(machines))*connectSpreadPerStandby)
@@ -60,8 +66,8 @@ func (p *targetPrefetcher) startStandbyWrappers(
 	}
 }
 
-// allowStandbyStartAttempt reports whether to start a standby wrapper on a machine now. If so, it also delays the next
-// attempt.
+// allowStandbyStartAttempt reports whether to start a standby wrapper on a machine now. It returns false if the machine
+// already has one, or if the last attempt was too recent. A true result counts as an attempt.
 func (p *targetPrefetcher) allowStandbyStartAttempt(machine, wrapperPath string) bool {
 	key := standbyWrapperKey{machine, wrapperPath}
 	connected := p.leader.options.Waiters.Waits(machine, wrapperPath)

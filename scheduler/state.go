@@ -7,87 +7,118 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// View is the immutable view of the replicated state that the scheduler reads.
+// Terms in this file: a tick is a scheduled time of a job, and a target is one machine in one run. A wrapper is the
+// process that runs a job's command on a machine. If a wrapper stays silent for too long, the leader assumes a result
+// for its target. Runs are identified by their number.
+
+// View is an immutable snapshot of the replicated state. It has the queries that the scheduler needs.
 type View interface {
+	// Settings returns the cluster-wide settings.
 	Settings() *saltpeter.Settings
+	// Job returns the definition and status of the named job.
 	Job(name string) (saltpeter.JobStatus, bool)
+	// Jobs yields the active jobs whose names sort after the given name. An empty name yields all of them.
 	Jobs(after string, yield func(saltpeter.JobStatus) bool)
+	// Definition returns the job definition that has the given digest.
 	Definition(d saltpeter.Digest) (*saltpeter.Job, bool)
+
 	// Run returns the run with the given number. It returns a different pointer whenever the run has changed.
 	Run(num uint64) (*saltpeter.Run, bool)
+	// Unfinished yields the runs that have not ended.
 	Unfinished(yield func(*saltpeter.Run) bool)
-	// Retries returns the runs whose retry is due by nowMillis, up to the given limit. It also returns the time when
-	// the next retry is due, or 0 if there is none.
+
+	// Retries returns up to limit runs that are due for a retry at nowMillis. It also returns when the next retry is
+	// due, in Unix milliseconds, or 0 if there is none.
 	Retries(nowMillis int64, limit int) (due []uint64, next int64)
-	// DuePlannedStarts is like Retries, but returns the IDs of planned starts.
+	// DuePlannedStarts returns the IDs of up to limit planned starts (manual runs requested in advance) that are due at
+	// nowMillis. It also returns when the next one is due, in Unix milliseconds, or 0 if there is none.
 	DuePlannedStarts(nowMillis int64, limit int) (due []string, next int64)
-	// CatchUpCandidates yields each job that could catch up now, with the machines that it awaits. The callee may
-	// modify the slice.
+	// CatchUpCandidates yields each job that could now make up for a missed run, along with the machines that missed
+	// the run. The yield function may modify the slice.
 	CatchUpCandidates(nowMillis int64, yield func(job string, machines []string))
-	// Backs yields the runs in which a wrapper reconnected after the leader had assumed its result.
+
+	// Backs yields the runs in which a wrapper has come back: it reconnected after the leader had given up on it.
 	Backs(yield func(*saltpeter.Run) bool)
-	// Held returns the earlier run that the given run is waiting for, or nil if it is not waiting.
+
+	// Held returns the earlier run that the given run is queued behind, or nil if the run is not queued.
 	Held(run uint64) *saltpeter.Run
 	// UsesOf returns the names of the limited resources that the run uses.
 	UsesOf(run uint64) []string
-	// FindsPlace reports whether one of the run's waiting machines could get its resource slots and start now.
+	// FindsPlace reports whether one of the run's waiting machines could start now, because the limited resources that
+	// it needs have a free slot.
 	FindsPlace(run uint64) bool
 	// StartBy returns the deadline for starting the run's machines in Unix milliseconds, or 0 if there is none. The
 	// reason is the text to record for machines that miss the deadline.
 	StartBy(run uint64) (millis int64, reason string)
-	// Doubtful yields the runs that have assumed results and ended after the given time, in Unix milliseconds.
+	// Doubtful yields the finished runs in which the leader had to assume a result, because a machine never reported
+	// one. It covers only runs that ended after the given time, in Unix milliseconds.
 	Doubtful(sinceMillis int64, yield func(*saltpeter.Run) bool)
-	// EndsRestarted reports whether the cluster's current rules allow ending a target because its machine rebooted.
+	// EndsRestarted reports whether the leader may end a target because its machine rebooted. It is false until all
+	// nodes have been upgraded to support that.
 	EndsRestarted() bool
+	// Target returns the state of one machine in one run.
 	Target(ref saltpeter.TargetRef) (saltpeter.Target, bool)
+	// TargetsOf yields the run's targets in order, starting at the index from.
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
-	// KeptFrom describes the maintenance window that prevents starts on a machine at the given time. It returns "" if
-	// there is none.
+
+	// KeptFrom returns the reason why a machine is in maintenance at the given time, in Unix milliseconds. It returns
+	// "" if the machine is not in maintenance.
 	KeptFrom(machine string, millis int64) string
-	// Keeps reports whether a maintenance window or a pause prevents a job from running at the given time.
+	// Keeps reports whether a job is paused or in maintenance at the given time, in Unix milliseconds.
 	Keeps(job *saltpeter.Job, millis int64) bool
 }
 
-// ReplicatedState is the scheduler's access to the replicated state.
+// ReplicatedState lets the scheduler read and change the cluster's state.
 //
-// Every method except View proposes one or more idempotent commands to the Raft log. It returns once the last command
-// is applied, so that View reflects the change. A proposal whose outcome is unknown is repeated until ctx is done.
-// After an error, some commands may have been applied, and the caller should retry with the same arguments.
+// Every method except View proposes one or more commands to the Raft log. It returns once they are applied, so View
+// then shows the change. If the outcome of a proposal is unknown, the method repeats it until ctx is done.
 //
-// A command is rejected if the Raft term has changed since it was planned. Only the commands of Report are exempt.
+// After an error, some commands may already have been applied. The commands are idempotent, so the caller should retry
+// with the same arguments.
+//
+// Commands are rejected once a new Raft term has begun, except for the commands of Report.
 type ReplicatedState interface {
+	// View returns a snapshot of the current state.
 	View() View
-	// Claim proposes the claims, and returns one result for each in the same order.
+
+	// Claim proposes claims, which are requests to run or skip a job at a scheduled time. It returns one result for
+	// each claim, in the same order.
 	Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error)
-	// ApplyConfig activates a configuration as of the given time. All ticks up to that time must have been claimed, and
-	// no later ticks.
+	// ApplyConfig activates a configuration as of now. The caller must have run or skipped every scheduled time up to
+	// now, and none after it.
 	ApplyConfig(ctx context.Context, candidate PendingConfig, now time.Time) error
-	// SetTargets records the run's machines in the order in which they were selected. The first complete list wins.
+
+	// SetTargets records the run's machines, in the given order. If several callers do this for one run, the first list
+	// to be fully committed wins.
 	SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error
-	// SetTargetsAndLaunch is like SetTargets, but may also launch the first batch. It returns nil if it did not.
+	// SetTargetsAndLaunch records the run's machines like SetTargets. If possible, it also commits the launch of the
+	// first batch and returns that launch. Otherwise it returns nil.
 	SetTargetsAndLaunch(
 		ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine,
 	) (*saltpeter.Launch, error)
-	// LaunchBatch launches the batch with the given zero-based number. Calling it again for the same batch returns the
-	// same launch. It returns nil if the batch has no machines left to launch.
+	// LaunchBatch commits and returns the launch for one batch of the run's machines. Batches are numbered from 0, and
+	// repeating a number returns the same launch. The result is nil if the batch has no machines left to launch.
 	LaunchBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error)
-	// ExecuteBatch is like LaunchBatch for a job without a wrapper, where the launch counts as the grant. An error with
-	// CodeConflict means that a node in the cluster is too old to support it.
+	// ExecuteBatch is like LaunchBatch, but for a job that runs without a wrapper. It also gives the batch's machines
+	// permission to start. It fails with CodeConflict if a node in the cluster is too old to support this.
 	ExecuteBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error)
-	// Report records the results of a launch without a wrapper. The reports must use [saltpeter.WrapperlessNonce], and
-	// each target's reports must be in order.
+	// Report records the progress and results of commands that run without a wrapper. The reports must use
+	// [saltpeter.WrapperlessNonce], and each target's reports must be in order.
 	Report(ctx context.Context, reports []saltpeter.Report) error
+	// EndTargets records outcomes that the leader has decided for some of the run's targets.
 	EndTargets(ctx context.Context, run uint64, ends []saltpeter.TargetEnd) error
 	// EndRun ends a run that has no targets. The state must be RunLaunchFailed or RunNoTargets.
 	EndRun(ctx context.Context, run uint64, state saltpeter.RunState, text string) error
-	// Retry starts the retries that are due for the given runs.
+
+	// Retry starts a new attempt for each of the given runs whose retry is due.
 	Retry(ctx context.Context, runs []uint64) error
-	// StartPlanned turns the planned starts that are due into runs, or skips them.
+	// StartPlanned starts or skips the given planned starts (manual runs requested in advance), which must be due.
 	StartPlanned(ctx context.Context, ids []string) error
-	// CatchUp starts the job on those of the machines that it still awaits. If the list is very long, it may leave some
-	// for a later call.
+	// CatchUp starts a job on machines that missed its scheduled run. It ignores machines that no longer need to catch
+	// up. If the list is very long, it may leave some machines for a later call.
 	CatchUp(ctx context.Context, job string, machines []string) error
-	// PullMarks moves the jobs' high-water marks back to the given tick if they are later.
+	// PullMarks repairs the damage of a clock that ran ahead. In all jobs, it marks the scheduled times after tick (in
+	// Unix seconds) as not yet handled.
 	PullMarks(ctx context.Context, tick int64) error
 }
 

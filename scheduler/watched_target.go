@@ -6,7 +6,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// never is the activeTimeClock time of an event that has not happened.
+// These types hold what the silenceTracker knows about targets, machines and batches. The tracker's lock guards them.
+// All times are activeTimeClock readings.
+
+// never takes the place of an activeTimeClock reading for an event that has not happened.
 const never = time.Duration(-1)
 
 // watchedTarget holds the liveness information for one launched target (a machine in a job run). All times are
@@ -17,22 +20,22 @@ type watchedTarget struct {
 	batch   *watchedLaunchBatch
 	// lastContact is the time of the wrapper's last sign of life, or the time when watching began.
 	lastContact time.Duration
-	// splayEnd is the time when the wrapper will request the grant, if the job has a splay.
+	// splayEnd is the time when the wrapper's start delay ends, if the job staggers its starts (splay).
 	splayEnd time.Duration
-	// reported is true once the wrapper has made contact.
-	reported bool
+	// wrapperSeen is true once the wrapper has made contact.
+	wrapperSeen bool
 	// failReason explains why the machine started no wrapper. It is empty if no such failure is known.
 	failReason string
 	// failState is the state in which to end the target if failReason is set.
 	failState saltpeter.TargetState
-	// admittedAt is the time when the launch was admitted to the machine, or never.
+	// admittedAt is the time when the launch began to count toward the machine's limit of pending launches, or never.
 	admittedAt time.Duration
-	// reachedAt is the time when a publish first reached the machine, or never.
+	// reachedAt is the time when the launch first reached the machine, or never.
 	reachedAt time.Duration
-	// publishFailure explains why the last publish did not reach the machine. It is empty once a publish has reached
-	// it.
+	// publishFailure explains why the last attempt to send the launch did not reach the machine. It is empty once an
+	// attempt has succeeded.
 	publishFailure string
-	// nextCheck is the time when a sweep evaluates the target next.
+	// nextCheck is the time when the target is next checked for silence.
 	nextCheck time.Duration
 	heapIndex int
 }
@@ -41,14 +44,14 @@ func (w *watchedTarget) less(other *watchedTarget) bool { return w.nextCheck < o
 
 func (w *watchedTarget) heapIndexPtr() *int { return &w.heapIndex }
 
-// recordContact records a sign of life for the target and its machine. A nil receiver stands for a target that is not
-// watched, and is ignored.
+// recordContact records a sign of life for the target and its machine. It does nothing if w is nil, which stands for a
+// target that is not watched.
 func (w *watchedTarget) recordContact(now time.Duration) {
 	if w == nil {
 		return
 	}
 	w.lastContact = max(w.lastContact, now)
-	w.reported = true
+	w.wrapperSeen = true
 	w.machine.lastContact = max(w.machine.lastContact, now)
 }
 
@@ -77,9 +80,9 @@ type lastPingState struct {
 // watchedLaunchBatch is a group of machines that were launched together and are being watched for silence.
 type watchedLaunchBatch struct {
 	launch      saltpeter.LaunchID
-	startedAt   time.Duration // time of the first publish attempt, or when the launch was inherited
+	startedAt   time.Duration // when this leader began to send the launch, or took it over
 	wrapperless bool          // whether the command runs without a wrapper
 	reconnected bool          // whether the batch represents a single target that reconnected after it was assumed lost
 	targets     []*watchedTarget
-	publisher   *launchPublisher // nil if this leader is not publishing the launch
+	publisher   *launchPublisher // nil if this leader is not sending the launch
 }

@@ -9,7 +9,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// maxRunningCheckInterval is the longest time between checks of whether the command is still running.
+// A command that Salt runs without a wrapper sends no heartbeats. The leader asks the machines instead whether the
+// command is still running, so that they are not assumed lost.
+
+// maxRunningCheckInterval is the longest time between two checks of whether a command without a wrapper is still
+// running.
 const maxRunningCheckInterval = 15 * time.Second
 
 // pollRunningMachines periodically asks the machines whether the command is still running. Each "yes" counts as a

@@ -10,30 +10,33 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A job with "use_wrapper: false" has Salt run its command directly. No wrapper connects to the cluster, so the leader
+// does the wrapper's work itself. It sends the command (wrapperless_send.go), checks that the command is still running
+// (wrapperless_heartbeat.go), collects the results (wrapperless_results.go), and handles kills and timeouts
+// (wrapperless_stop.go).
+
 // DirectLauncher is implemented by launchers that can run a job's command on a machine directly, without starting a
 // wrapper process. All methods return when their context is done.
 type DirectLauncher interface {
 	// Execute runs the job's command at most once on each of the launch's machines, and starts nothing after the
-	// deadline. It returns the machines that it certainly did not reach. It may be called again for those machines with
-	// the same launch ID.
+	// deadline. It returns the machines that certainly did not receive the command. The caller may retry those machines
+	// with the same launch ID.
 	Execute(
 		ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time,
 	) (unreached []string, err error)
 	// Returned returns the results that have arrived from the launch's machines so far. Output beyond the job's limit
 	// may be omitted.
 	Returned(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) ([]saltpeter.WrapperlessResult, error)
-	// Running returns the machines that report that they are still running the command. An error means that no machine
-	// could be queried.
+	// Running asks the machines whether the command is still running, and returns those that say yes. An error means
+	// that no machine could be asked.
 	Running(ctx context.Context, launch *saltpeter.Launch, machines []string) ([]string, error)
-	// Stop asks the machines to stop the command. A hard stop is the second attempt, and must end the command
-	// immediately.
+	// Stop asks the machines to stop the command. If hard is true, the command must be ended immediately. The scheduler
+	// sets hard only after a first request has not worked.
 	Stop(ctx context.Context, launch *saltpeter.Launch, machines []string, hard bool) error
 }
 
-// wrapperlessLaunch tracks a command that Salt runs directly on one batch of machines, without a wrapper process.
-//
-// Tracking lasts until every machine has a result. An overdue result is replaced by an assumed one, but polling for the
-// real result continues for a while.
+// wrapperlessLaunch tracks a command that Salt runs directly on one batch of machines, without a wrapper process. It
+// polls until every machine has a result. If a result is overdue, it assumes one, but keeps polling for a while.
 //
 // After a change of leader, the new leader only polls for results. It never sends the command again.
 type wrapperlessLaunch struct {
@@ -43,29 +46,28 @@ type wrapperlessLaunch struct {
 	batch  *watchedLaunchBatch
 	// proposeEnds queues target outcomes for the run's controller to propose.
 	proposeEnds func([]saltpeter.TargetEnd)
-	// proposedAt is the time when this node proposed the launch, whose commit proves that the node was the leader. It
-	// is zero for an inherited launch, which must not be published.
+	// proposedAt is the time when this node proposed the launch to the Raft log. It is zero if an earlier leader
+	// proposed the launch, in which case the command must not be sent.
 	proposedAt time.Time
 	// startedAt is the time on the activeTimeClock when tracking began.
 	startedAt time.Duration
 
 	mu          sync.Mutex      // guards unpublished, publishedAt and publishDelays
 	unpublished map[string]bool // machines that the launch has not reached yet
-	publishedAt time.Duration   // when the launch last reached a machine, or was inherited
-	// publishDelays holds, for each machine, the time from the first attempt to publish to the latest one.
+	publishedAt time.Duration   // when the launch last reached a machine; initially the start of tracking
+	// publishDelays holds, for each machine, how long retries have delayed sending the command.
 	publishDelays map[string]time.Duration
 
 	// Only the goroutine that runs pollResults uses the following fields.
-	kills       map[string]*killAttemptState // keyed by machine
-	nextForceAt map[string]time.Duration     // earliest time to propose each machine's assumed result again
+	kills        map[string]*killAttemptState // keyed by machine
+	nextAssumeAt map[string]time.Duration     // earliest time to propose each machine's assumed result again
 }
 
-// launchWithoutWrappers launches the run's next batch of machines by having Salt execute the command on them directly.
-// It first commits the launch to the Raft log. That entry serves as the permission to start, because there is no
-// wrapper to ask for one.
+// launchWithoutWrappers launches the run's next batch of machines, and has Salt execute the command on them directly.
 func (r *runController) launchWithoutWrappers(
 	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
 ) (controllerStepResult, error) {
+	// There is no wrapper to ask for permission to start, so the launch's log entry serves as that permission.
 	proposedAt := time.Now()
 	launch, err := r.leader.state.ExecuteBatch(ctx, r.num, len(run.Batches))
 	switch {
@@ -82,14 +84,16 @@ func (r *runController) launchWithoutWrappers(
 	return stepAgain, nil
 }
 
-// adoptWrapperlessLaunch takes over a batch that an earlier leader launched without wrappers, by polling for its
-// results. It considers only the run's newest batch, and does nothing if that batch is already tracked.
+// adoptWrapperlessLaunch starts polling for the results of the run's newest batch, if an earlier leader launched that
+// batch without wrappers. It does nothing if the batch is already being tracked.
 func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) {
 	newest := run.Batches[len(run.Batches)-1]
 	if r.lastWrapperless == newest.Launch {
 		return
 	}
 	r.lastWrapperless = newest.Launch
+
+	// Rebuild the launch from the replicated state.
 	launch := &saltpeter.Launch{ID: newest.Launch, Run: run.Num, RunID: run.ID, Job: run.Job}
 	view := r.leader.state.View()
 	for _, i := range newest.Targets {
@@ -114,6 +118,7 @@ func (r *runController) trackWrapperlessLaunch(
 	batch := r.getOrAddWatchedBatch(launch.ID)
 	r.leader.silence.markBatchWrapperless(batch)
 	r.leader.silence.watchTargets(batch, r.num, launch.Targets, launch.Machines, r.leader.clock.now())
+
 	tracked := &wrapperlessLaunch{
 		leader:        r.leader,
 		launch:        launch,
@@ -125,12 +130,13 @@ func (r *runController) trackWrapperlessLaunch(
 		publishedAt:   r.leader.clock.now(),
 		unpublished:   make(map[string]bool),
 		kills:         make(map[string]*killAttemptState),
-		nextForceAt:   make(map[string]time.Duration),
+		nextAssumeAt:  make(map[string]time.Duration),
 		publishDelays: make(map[string]time.Duration),
 	}
 	if !proposedAt.IsZero() {
 		tracked.unpublished = toSet(launch.Machines)
 	}
+
 	r.lastWrapperless = launch.ID
 	r.leader.wrapperlessLaunches.Go(func() { tracked.run(ctx) })
 }
@@ -141,7 +147,8 @@ func (w *wrapperlessLaunch) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	defer cancel()
+	defer cancel() // runs before wg.Wait
+
 	if !w.proposedAt.IsZero() {
 		wg.Go(func() { w.executeWithRetry(ctx) })
 	}
@@ -189,8 +196,8 @@ func (w *wrapperlessLaunch) newReport(target uint32, updates ...saltpeter.Update
 	}
 }
 
-// commitTargetReports records reports in the replicated state. It only logs errors, because anything that was not
-// recorded is found and reported again later.
+// commitTargetReports records reports in the replicated state. A failure is only logged, because a later poll finds and
+// reports the same facts again.
 func (w *wrapperlessLaunch) commitTargetReports(ctx context.Context, reports []saltpeter.Report) {
 	if len(reports) == 0 {
 		return
@@ -200,7 +207,8 @@ func (w *wrapperlessLaunch) commitTargetReports(ctx context.Context, reports []s
 	}
 }
 
-// targetsAllowedToStart returns the targets that this launch has permission to start, filtered by the keep function.
+// targetsAllowedToStart returns the launch's targets that have permission to start and have sent no final result. It
+// includes only those for which keep returns true.
 func (w *wrapperlessLaunch) targetsAllowedToStart(keep func(*saltpeter.Target) bool) (targets []saltpeter.Target) {
 	view := w.leader.state.View()
 	nonce := saltpeter.WrapperlessNonce(w.launch.ID)

@@ -10,23 +10,28 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
+// When Salt runs a command without a wrapper, each machine returns one result with all the output and the exit code.
+// The leader polls for these results and converts them to the format that a wrapper uses: a series of numbered updates
+// (pieces of output, then the exit code), grouped into reports.
+
 const (
-	// minResultPollInterval is the initial interval between polls for results.
+	// minResultPollInterval is the initial time between polls for the results of a command that runs without a wrapper.
 	minResultPollInterval = 200 * time.Millisecond
-	// maxResultPollInterval caps the growing interval between polls for results while targets are unfinished.
+	// maxResultPollInterval is the longest time between polls for results while a machine may still be running the
+	// command.
 	maxResultPollInterval = 2 * time.Second
-	// lateResultPollInterval is the time between polls for overdue results. It applies once every target has an
-	// outcome. A late result replaces the outcome that the leader had assumed.
+	// lateResultPollInterval is the time between polls once the leader has assumed an outcome for every missing result.
+	// A result that arrives late replaces the assumed outcome.
 	lateResultPollInterval = 30 * time.Second
-	// lateResultPollPeriod is how long the leader keeps polling for overdue results after it has assumed their
-	// outcomes.
+	// lateResultPollPeriod is how long the leader keeps polling after it has assumed an outcome for every missing
+	// result.
 	lateResultPollPeriod = 15 * time.Minute
 
-	// maxChunkBytes is the maximum amount of output in one update.
+	// maxChunkBytes is the size of the pieces in which a command's output is recorded.
 	maxChunkBytes = 32 << 10
-	// maxUpdatesPerReport is the maximum number of updates in one report.
+	// maxUpdatesPerReport limits how many updates, such as pieces of output, are recorded in one report.
 	maxUpdatesPerReport = 4
-	// maxSignal is the highest signal number. Salt returns -n for a command that signal n ended.
+	// maxSignal is the highest signal number. Salt returns the exit code -N if signal N killed the command.
 	maxSignal = 127
 )
 
@@ -73,32 +78,32 @@ func (w *wrapperlessLaunch) fetchAndRecordResults(ctx context.Context, unconfirm
 	if err != nil {
 		return
 	}
-	returns, err := launcher.Returned(ctx, w.narrowLaunchTo(unconfirmed), w.job)
+	results, err := launcher.Returned(ctx, w.narrowLaunchTo(unconfirmed), w.job)
 	if err != nil {
 		return // the next poll tries again
 	}
-	byMachine := make(map[string]*saltpeter.WrapperlessResult, len(returns))
-	for i := range returns {
-		byMachine[returns[i].Machine] = &returns[i]
+
+	byMachine := make(map[string]*saltpeter.WrapperlessResult, len(results))
+	for i := range results {
+		byMachine[results[i].Machine] = &results[i]
 	}
 	var reports []saltpeter.Report
 	for _, t := range unconfirmed {
-		if ret := byMachine[t.Machine]; ret != nil {
-			reports = append(reports, w.reportsFromResult(&t, ret)...)
+		if result := byMachine[t.Machine]; result != nil {
+			reports = append(reports, w.reportsFromResult(&t, result)...)
 		}
 	}
 	w.commitTargetReports(ctx, reports)
 }
 
-// reportsFromResult converts a machine's result into the reports that a wrapper would have sent. Each report carries a
-// few numbered updates, and updates that are already in the replicated state are left out. The same result always gets
-// the same numbers, so a new leader can continue where the previous one stopped.
+// reportsFromResult converts a machine's result into the reports that a wrapper would have sent. It leaves out
+// everything that is already in the replicated state.
 func (w *wrapperlessLaunch) reportsFromResult(
-	t *saltpeter.Target, ret *saltpeter.WrapperlessResult,
+	t *saltpeter.Target, result *saltpeter.WrapperlessResult,
 ) (reports []saltpeter.Report) {
-	if ret.Declined {
-		declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: ret.Text}
-		if ret.Unmatched {
+	if result.Declined { // the machine did not run the command
+		declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: result.Text}
+		if result.Unmatched {
 			declined.Cause = saltpeter.EndUnmatched
 		}
 		return []saltpeter.Report{w.newReport(t.Ref.Target, declined)}
@@ -110,7 +115,10 @@ func (w *wrapperlessLaunch) reportsFromResult(
 	if wasDelayed && t.StartedMillis == 0 {
 		reports = append(reports, w.newReport(t.Ref.Target, started))
 	}
-	updates := updatesFromResult(ret, w.job.OutputLimit)
+
+	// Skip the updates that are already recorded. The same result always gets the same sequence numbers, so a new
+	// leader continues where the previous one stopped.
+	updates := updatesFromResult(result, w.job.OutputLimit)
 	for len(updates) > 0 && updates[0].Seq < t.NextSeq {
 		updates = updates[1:]
 	}
@@ -120,16 +128,16 @@ func (w *wrapperlessLaunch) reportsFromResult(
 	return reports
 }
 
-// updatesFromResult converts a machine's result into the updates that a wrapper would have sent. For output beyond
-// outputLimit bytes, only the length is recorded.
-func updatesFromResult(ret *saltpeter.WrapperlessResult, outputLimit int64) (updates []saltpeter.Update) {
-	output := ret.Output
+// updatesFromResult converts a machine's result into the updates that a wrapper would have sent. Output beyond
+// outputLimit bytes is dropped, and only its length is recorded.
+func updatesFromResult(result *saltpeter.WrapperlessResult, outputLimit int64) (updates []saltpeter.Update) {
+	output := result.Output
 	limit := max(outputLimit, 0)
 	if int64(len(output)) > limit {
 		output = output[:limit]
 	}
 	// The launcher may already have cut the output, by LeftOut bytes.
-	omitted := len(ret.Output) - len(output) + ret.LeftOut
+	omitted := len(result.Output) - len(output) + result.LeftOut
 
 	seq := uint64(1)
 	for chunk := range slices.Chunk(output, maxChunkBytes) {
@@ -140,24 +148,25 @@ func updatesFromResult(ret *saltpeter.WrapperlessResult, outputLimit int64) (upd
 		updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: seq, Skipped: uint64(omitted)})
 		seq++
 	}
-	end := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: seq, Text: ret.Text}
-	end.Code, end.Signal = exitCodeAndSignal(ret.Code)
-	if ret.TimedOut {
+
+	end := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: seq, Text: result.Text}
+	end.Code, end.Signal = exitCodeAndSignal(result.Code)
+	if result.TimedOut {
 		end.Cause = saltpeter.EndTimeout
 	}
 	return append(updates, end)
 }
 
-// exitCodeAndSignal converts the code that Salt returned for a command to an exit code and a signal number. Salt
-// returns -N if signal N killed the command, which becomes exit code 128+N.
-//
-// A Windows code above math.MaxInt32 becomes negative, because the replicated state and the search servers store codes
-// as signed 32-bit numbers. cmd and PowerShell show such codes the same way: 0xC0000005 is -1073741819.
+// exitCodeAndSignal converts the code that Salt returned for a command into an exit code and a signal number. The
+// signal is 0 unless a signal killed the command.
 func exitCodeAndSignal(saltCode int) (code, signal int) {
 	switch {
 	case saltCode < 0 && saltCode >= -maxSignal:
+		// Salt returns -N for signal N. Use the exit code 128+N, as shells do.
 		return 128 - saltCode, -saltCode
 	case saltCode > math.MaxInt32 && saltCode <= math.MaxUint32:
+		// Windows codes are unsigned, but the replicated state and the search servers store signed 32-bit numbers. cmd
+		// and PowerShell show such codes the same way: 0xC0000005 is -1073741819.
 		return saltCode - (1 << 32), 0
 	default:
 		return saltCode, 0

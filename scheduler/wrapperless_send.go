@@ -10,13 +10,16 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// maxLeadershipProofAge keeps a former leader from sending commands. Committing a launch proves that this node was
-// the leader when it proposed the launch. The command must be sent within this time of the proposal.
+// This file sends a command that Salt runs without a wrapper. Sending (publishing) the command also executes it, so it
+// must reach each machine at most once, and only the current leader may send it. A retry therefore covers only the
+// machines that were certainly not reached, and first proves that this node is still the leader.
+
+// maxLeadershipProofAge is how long a node may still send a command after proposing its launch. The commit proves only
+// that the node was the leader at the time of the proposal. This limit keeps a former leader from sending commands.
 const maxLeadershipProofAge = 2 * time.Second
 
-// executeWithRetry executes the command on the launch's machines. Until the time allowed for starting (the start
-// window) ends, it retries on machines that were certainly not reached. Before each retry, it commits the launch again
-// to prove that this node is still the leader.
+// executeWithRetry executes the command on the launch's machines. It retries the machines that were certainly not
+// reached, until the time allowed for starting (the start window) has passed.
 func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 	proposedAt := w.proposedAt
 	for attempt := 1; ; attempt++ {
@@ -32,11 +35,14 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 			w.markTargetsNotStarted(ctx, remaining, saltpeter.Update{Text: "launch failed: " + truncatedErrorText(err)})
 			return
 		}
+
 		w.leader.log.Log(ctx, failureLogLevel(attempt), "failed to publish launch",
 			"run", w.launch.RunID, "launch", w.launch.ID.String(), "err", err)
 		sleep.For(ctx, retryDelay(attempt, w.launch.Run))
-		// These machines are silent only because the launch has not reached them.
+		// Don't let these machines be assumed lost. They are silent only because the launch has not reached them.
 		w.recordMachinesAlive(remaining.Machines)
+
+		// Commit the launch again, to prove that this node is still the leader.
 		proposedAt = time.Now()
 		if _, err := w.leader.state.ExecuteBatch(ctx, w.launch.Run, w.batchIndexInRun()); err != nil {
 			// Either the run is gone, or this node is no longer the leader. The next leader only polls for results.
@@ -46,7 +52,8 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 	}
 }
 
-// executeOnce makes one attempt to execute the command on the unfinished targets that no earlier attempt has reached.
+// executeOnce makes one attempt to execute the command on the machines that have not received it yet. proposedAt is
+// when this node last proposed the launch.
 func (w *wrapperlessLaunch) executeOnce(ctx context.Context, proposedAt time.Time) error {
 	launch := w.launchForUnreachedTargets()
 	if len(launch.Targets) == 0 {
@@ -56,12 +63,15 @@ func (w *wrapperlessLaunch) executeOnce(ctx context.Context, proposedAt time.Tim
 	if err != nil {
 		return err
 	}
+
+	// Record the delay first, because a result can arrive before Execute returns.
 	w.recordPublishDelay(launch.Machines, proposedAt.Sub(w.proposedAt))
 	deadline := proposedAt.Add(maxLeadershipProofAge)
 	unreached, err := launcher.Execute(ctx, launch, w.job, deadline)
 
 	var wholeBatch *saltpeter.Launch // nil stands for all machines of the batch
 	w.leader.silence.recordPublishAttempt(w.batch, wholeBatch, w.leader.clock.now(), err)
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	reachedAny := len(unreached) < len(launch.Machines)
@@ -104,8 +114,8 @@ func (w *wrapperlessLaunch) filterUnreachedTargets(keep func(saltpeter.Target) b
 	return w.narrowLaunchTo(slices.DeleteFunc(unfinished, excluded))
 }
 
-// markTargetsNotStarted records a "not started" outcome for every target of the given launch. The update argument
-// supplies the details. The launch must list only machines that never received the command.
+// markTargetsNotStarted records a "not started" outcome for every target in remaining, with the cause and text from
+// update. None of those targets may have received the command.
 func (w *wrapperlessLaunch) markTargetsNotStarted(
 	ctx context.Context, remaining *saltpeter.Launch, update saltpeter.Update,
 ) {
@@ -125,8 +135,8 @@ func (w *wrapperlessLaunch) markKilledTargetsNotStarted(ctx context.Context) {
 	w.markTargetsNotStarted(ctx, killed, update)
 }
 
-// skipTargetsInMaintenance withholds the command from machines that have entered maintenance, and records them as "not
-// started". The command is withheld even if recording fails. Machines that already have the command are unaffected.
+// skipTargetsInMaintenance keeps the command from being sent to machines that have entered maintenance, and records
+// them as "not started". Machines that already have the command are unaffected.
 //
 // Call it only right after committing a Raft entry, so that the maintenance windows are up to date.
 func (w *wrapperlessLaunch) skipTargetsInMaintenance(ctx context.Context) {
@@ -139,16 +149,16 @@ func (w *wrapperlessLaunch) skipTargetsInMaintenance(ctx context.Context) {
 		if reason := view.KeptFrom(machine, now); reason != "" {
 			declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: reason}
 			reports = append(reports, w.newReport(remaining.Targets[i], declined))
-			delete(w.unpublished, machine)
+			delete(w.unpublished, machine) // never send the command, even if the report fails
 		}
 	}
 	w.mu.Unlock()
+
 	w.commitTargetReports(ctx, reports)
 }
 
-// recordPublishDelay records how long retries have delayed the command for the given machines. The delay is measured
-// from the first attempt to send the command. Call it before each attempt, because a result can arrive before the
-// publish call returns.
+// recordPublishDelay records how long retries have delayed the command on the given machines, measured from the first
+// attempt to send it.
 func (w *wrapperlessLaunch) recordPublishDelay(machines []string, delay time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -158,12 +168,11 @@ func (w *wrapperlessLaunch) recordPublishDelay(machines []string, delay time.Dur
 }
 
 // newStartedUpdate returns a "command started" update for the given machine.
-//
-// If sending the command needed retries, the start time moves later by that delay. This keeps a Salt outage out of the
-// command's duration. After a change of leader, the delay is unknown and counts as 0.
 func (w *wrapperlessLaunch) newStartedUpdate(machine string) saltpeter.Update {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	// If sending the command needed retries, move the start time later by that delay. This keeps a Salt outage out of
+	// the command's duration. After a change of leader, the delay is unknown and counts as 0.
 	delayMillis := uint64(max(w.publishDelays[machine].Milliseconds(), 0))
 	return saltpeter.Update{Kind: saltpeter.UpdateStarted, AtMillis: delayMillis}
 }

@@ -8,6 +8,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// This file handles kills and timeouts for commands that Salt runs without a wrapper. The leader asks machines to stop
+// a killed command, but only a machine's result shows that the command has ended. If that result is overdue, the leader
+// assumes the outcome, so that the run can finish.
+
 // assumeResultDelay is how long to wait for a machine's result after a timeout or kill request. After that, the
 // leader assumes that the command timed out or was killed.
 const assumeResultDelay = 30 * time.Second
@@ -81,17 +85,16 @@ func (w *wrapperlessLaunch) takeOverdueOutcomes(
 	for i := range unfinished {
 		target := &unfinished[i]
 		end := w.assumedOutcomeIfOverdue(target, now)
-		if end != nil && now >= w.nextForceAt[target.Machine] {
-			w.nextForceAt[target.Machine] = now + outcomeRetryDelay
+		if end != nil && now >= w.nextAssumeAt[target.Machine] {
+			w.nextAssumeAt[target.Machine] = now + outcomeRetryDelay
 			ends = append(ends, *end)
 		}
 	}
 	return ends
 }
 
-// assumedOutcomeIfOverdue returns the outcome to assume, Killed or TimedOut, when a target's result is overdue. A
-// result is overdue once assumeResultDelay has passed since a kill request or the job's timeout. Until then, it returns
-// nil.
+// assumedOutcomeIfOverdue returns the outcome Killed or TimedOut if the target's result is overdue, and nil otherwise.
+// A result is overdue once assumeResultDelay has passed since a kill request or since the job's timeout.
 func (w *wrapperlessLaunch) assumedOutcomeIfOverdue(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
 	end := &saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State}
 	kill := w.kills[t.Machine]

@@ -10,8 +10,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
-// Check runs "sp_wrapper check" as the given simulated machine and returns its JSON report. It returns an error only if
-// it could not get a report.
+// Check runs "sp_wrapper check" as the given simulated machine, and returns its JSON report. path is the wrapper
+// binary, and urls and pin tell it how to reach and verify the cluster.
+//
+// A report that shows problems is not an error. Check fails only if it could not get a report.
 func (l *Launcher) Check(ctx context.Context, path, machine string, urls []string, pin string) ([]byte, error) {
 	const maxReportBytes = 1 << 20
 	args := []string{

@@ -24,8 +24,9 @@ func (l *Launcher) wrapperCommand(ctx context.Context, path string, args []strin
 	return cmd
 }
 
-// findWrapper returns the location of a job's wrapper binary. A custom path is returned unchanged. For a standard
-// install path, it searches both standard locations, and then the directory of the running executable.
+// findWrapper returns the location of the wrapper binary that is configured as path. A custom path is returned
+// unchanged. If path is one of the two standard install locations, findWrapper tries both of them, and then the
+// directory of the running executable.
 func findWrapper(path string) string {
 	first, second := saltpeter.WrapperSearchPaths(path)
 	candidates := []string{first, second}
@@ -42,7 +43,7 @@ func findWrapper(path string) string {
 	return second // starting this path fails with a "not found" error
 }
 
-// wrapperEnv returns the environment for a wrapper: a copy of environ without the variables listed in secretNames, and
+// wrapperEnv returns the environment for a wrapper. It is a copy of environ without the variables in secretNames, and
 // without the variables that configure the node itself.
 func wrapperEnv(environ, secretNames []string) []string {
 	return slices.DeleteFunc(slices.Clone(environ), func(kv string) bool {

@@ -27,11 +27,12 @@ type Options struct {
 	Base     string                        // parent of the per-cluster state directories; see DefaultStateBaseDir
 	Cluster  string                        // the cluster's UUID
 	Machines func() []string               // returns the simulated machines, in order
-	URLs     func(*saltpeter.Job) []string // returns the gateways that the job's wrappers dial
-	// Secrets returns the credentials for a launch: its start token and the pin of the wrapper CA.
+	URLs     func(*saltpeter.Job) []string // returns the URLs that the job's wrappers connect to
+	// Secrets returns the credentials for a launch. The token lets a wrapper ask to start. The pin identifies the
+	// certificate authority that the wrapper should trust.
 	Secrets func(saltpeter.LaunchID) (token, pin string, err error)
-	// Key returns the key with which a machine proves its identity in a launch, and a name for that key. If this
-	// function is nil or returns false, the Launcher generates a key, which nodes on other hosts cannot verify.
+	// Key returns the key with which a machine proves its identity in a launch, and a name for that key. Key may be nil
+	// or return false. The Launcher then generates a key, which only nodes on this host can verify.
 	Key  func(launch saltpeter.LaunchID, machine string) (name string, key ed25519.PrivateKey, ok bool)
 	Node string // this node's name, for error messages
 	// Withhold lists the node's environment variables that hold secrets. Wrappers do not inherit them.
@@ -41,8 +42,8 @@ type Options struct {
 // Launcher starts wrappers on this host. Its set of simulated machines does not change during its lifetime.
 type Launcher struct {
 	options           Options
-	simulatedMachines func() map[string]bool
-	machinesDigest    func() string // changes if a machine is added or removed
+	simulatedMachines func() map[string]bool // returns the set of machine names; computed once
+	machinesDigest    func() string          // returns a hash of the machine names; computed once
 }
 
 // New returns a Launcher with the given options.
@@ -67,9 +68,11 @@ func New(options Options) *Launcher {
 // their state.
 func DefaultStateBaseDir() string { return fileutil.StateDir(fileutil.WrapperProgram) }
 
-// Resolve returns the machines that match the job's targets. A non-empty subset restricts the result to the machines
-// that it lists. Simulated machines are reported as up. If the job's targets list other machines by name, those are
-// included and reported as down, as with Salt.
+// Resolve returns the machines that match the job's target expression. If subset is not empty, only machines in subset
+// are returned.
+//
+// Simulated machines are reported as up. Any other machine that the job lists by name is reported as down, as Salt
+// would do.
 func (l *Launcher) Resolve(
 	_ context.Context, job saltpeter.Job, subset []string, _ bool,
 ) ([]saltpeter.ResolvedMachine, error) {
@@ -102,9 +105,11 @@ func (l *Launcher) keepSimulated(machines []string) []string {
 // does.
 func (l *Launcher) Certain() bool { return true }
 
-// Publish starts one wrapper for each simulated machine in the launch, and waits until all have detached. The error
-// describes the first failure and counts the others. It is a *saltpeter.UnstartedError if the wrapper binary is missing
-// or cannot be executed.
+// Publish starts one wrapper for each simulated machine in the launch, and waits until all have detached. window is how
+// long each wrapper may keep asking for permission to start the command.
+//
+// If the wrapper binary is missing or can't be executed, the error is a *saltpeter.UnstartedError. Any other error
+// describes the first failure and counts the rest.
 func (l *Launcher) Publish(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
 ) error {
@@ -113,16 +118,15 @@ func (l *Launcher) Publish(
 	})
 }
 
-// Place returns a key for sharing standby (pre-started) wrappers: jobs with the same key use the same wrappers. It
-// implements scheduler.Prestarter.
-//
-// The key includes the host name, because simulated machines belong to one host. The key also changes whenever the set
-// of machines changes. This keeps launches from going to the wrapper of a removed machine.
+// Place returns a key that says which standby (pre-started) wrappers can run the job. Jobs with the same key share
+// their wrappers. It implements scheduler.Prestarter.
 func (l *Launcher) Place(job *saltpeter.Job) string {
 	host, err := os.Hostname()
 	if err != nil {
 		return ""
 	}
+	// Simulated machines belong to one host, so the key includes the host name. It also includes a hash of the machine
+	// names, which keeps launches from going to the wrapper of a removed machine.
 	return host + " " + l.options.Base + " " + job.WrapperPath + " " + l.machinesDigest()
 }
 
@@ -137,8 +141,8 @@ func (l *Launcher) Judge(_ context.Context, _ *saltpeter.Job, machines []string)
 	return machines, nil
 }
 
-// Summon starts a standby wrapper, which waits for future launches, for each of the given machines that this host
-// simulates. The wrappers connect at different times within the duration spread. It implements scheduler.Prestarter.
+// Summon starts a standby wrapper for each of the given machines that this host simulates. The wrappers connect at
+// different times within spread, and then wait for launches. It implements scheduler.Prestarter.
 func (l *Launcher) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
 	return l.startOnSimulatedMachines(ctx, machines, func(machine string) error {
 		return l.startWrapper(ctx, machine, wrapperSpec{job: job, connectSpread: spread})

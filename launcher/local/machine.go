@@ -99,11 +99,12 @@ func encodeKey(key ed25519.PrivateKey) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
 }
 
-// loadOrCreateKey reads the private key at path, and generates it first if it does not exist. If several nodes on one
-// host do this at once, all of them use the key that was written first.
+// loadOrCreateKey reads the private key at path. If the file does not exist, it generates the key first. If several
+// nodes on one host do this at once, all of them get the key that was written first.
 func loadOrCreateKey(path string) (ed25519.PrivateKey, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
+		// ErrExist means that another node created the file first.
 		if err := createKeyFile(path); err != nil && !errors.Is(err, fs.ErrExist) {
 			return nil, err
 		}
@@ -112,6 +113,7 @@ func loadOrCreateKey(path string) (ed25519.PrivateKey, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	block, _ := pem.Decode(text)
 	if block == nil {
 		return nil, fmt.Errorf("%s contains no PEM data", path)
@@ -127,6 +129,7 @@ func loadOrCreateKey(path string) (ed25519.PrivateKey, error) {
 	return key, nil
 }
 
+// createKeyFile writes a new private key to path. It fails with fs.ErrExist if the file already exists.
 func createKeyFile(path string) error {
 	_, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// maxConcurrentStarts limits how many wrappers are being started at once. Each uses a few milliseconds of CPU before it
-// detaches.
+// maxConcurrentStarts limits how many wrappers are started at the same time. Each wrapper uses a few milliseconds of
+// CPU before it moves to the background.
 const maxConcurrentStarts = 8
 
 // wrapperStartSemaphore enforces maxConcurrentStarts across all launches. Without it, a node that catches up on missed
@@ -26,7 +26,8 @@ const maxConcurrentStarts = 8
 // be started again.
 var wrapperStartSemaphore = make(chan struct{}, maxConcurrentStarts)
 
-// reinstallDelay is how long the wrapper binary may be missing while a new version is being installed.
+// reinstallDelay is how long to wait before trying again if the wrapper binary is missing or can't be executed. A new
+// version may be in the middle of being installed.
 const reinstallDelay = 300 * time.Millisecond
 
 // startOnSimulatedMachines calls startFunc for each of the given machines that this host simulates. It combines all
@@ -49,8 +50,8 @@ func (l *Launcher) startOnSimulatedMachines(
 	return &saltpeter.UnstartedError{Why: permanent, Rest: summarizeErrors(transient)}
 }
 
-// startConcurrently calls startFunc for all machines concurrently. It returns the reasons for permanent failures, keyed
-// by machine, and the errors of all other failures.
+// startConcurrently calls startFunc for all machines concurrently, and sorts the failures into two groups. permanent
+// maps a machine to the reason why the wrapper binary is unusable. transient holds all other errors.
 func startConcurrently(
 	machines []string, startFunc func(machine string) error,
 ) (permanent map[string]string, transient []error) {
@@ -64,6 +65,7 @@ func startConcurrently(
 		})
 	}
 	_ = g.Wait() // the errors are collected in errs
+
 	permanent = map[string]string{}
 	for i, err := range errs {
 		if _, ok := errors.AsType[*unusableWrapperError](err); ok {
@@ -75,8 +77,8 @@ func startConcurrently(
 	return permanent, transient
 }
 
-// summarizeErrors returns the first error with a count of the others, or nil if errs is empty. The message must stay
-// short, because it is stored for every machine of the launch.
+// summarizeErrors returns the first error with a count of the others, or nil if errs is empty. It keeps the message
+// short, because the message is stored for every machine of a launch.
 func summarizeErrors(errs []error) error {
 	switch len(errs) {
 	case 0:
