@@ -14,15 +14,19 @@ type revisionKey struct {
 
 func revisionKeyOf(e *component) revisionKey {
 	if id, ok := e.property("RECURRENCE-ID"); ok {
-		return revisionKey{e.value("UID"), id.value, true}
+		return revisionKey{uid: e.value("UID"), date: id.value, isReplacement: true}
 	}
-	return revisionKey{e.value("UID"), e.value("DTSTART"), false}
+	return revisionKey{uid: e.value("UID"), date: e.value("DTSTART")}
 }
 
 func revisionNumber(e *component) int {
 	n, _ := strconv.Atoi(e.value("SEQUENCE")) // a missing or invalid SEQUENCE is 0
 	return n
 }
+
+// maxUIDLength limits the length of an event's UID, in bytes. removeSupersededEvents ignores longer UIDs, which would
+// be slow to hash once for every EXDATE.
+const maxUIDLength = 1000
 
 // removeSupersededEvents removes outdated revisions of events. A revision is outdated if a newer one replaces it or
 // cancels its date with an EXDATE. "Newer" means a higher SEQUENCE number.
@@ -36,7 +40,7 @@ func removeSupersededEvents(events []*component) []*component {
 		}
 		newest[key] = max(newest[key], sequence)
 		for item := range splitListProperties(e.properties["EXDATE"]) {
-			deleted := revisionKey{key.uid, item.value, true}
+			deleted := revisionKey{uid: key.uid, date: item.value, isReplacement: true}
 			newest[deleted] = max(newest[deleted], sequence)
 		}
 	}
@@ -46,30 +50,30 @@ func removeSupersededEvents(events []*component) []*component {
 	})
 }
 
-// removeMovedEvents handles events that were moved to another date. It keeps each event's newest revision (highest
-// SEQUENCE number), and removes the older ones with a warning. Revisions are matched by both UID and summary, because
-// unrelated events can share a UID.
+// removeMovedEvents removes each event that a newer revision has moved to another date, and warns about it.
 func (c *daysOffCollector) removeMovedEvents(events []*component) []*component {
-	keyOf := func(e *component) (key [2]string, ok bool) {
+	// The UID alone doesn't identify an event, because some publishers use one UID for different holidays.
+	type eventKey struct{ uid, summary string }
+	keyOf := func(e *component) eventKey { return eventKey{uid: e.value("UID"), summary: e.value("SUMMARY")} }
+	canBeMoved := func(e *component) bool {
 		_, isReplacement := e.property("RECURRENCE-ID")
-		return [2]string{e.value("UID"), e.value("SUMMARY")}, e.value("UID") != "" && !isReplacement
+		return e.value("UID") != "" && !isReplacement
 	}
-	newest := make(map[[2]string]int)
+
+	newest := make(map[eventKey]int)
 	for _, e := range events {
-		if key, ok := keyOf(e); ok {
+		if canBeMoved(e) {
+			key := keyOf(e)
 			newest[key] = max(newest[key], revisionNumber(e))
 		}
 	}
+
 	return slices.DeleteFunc(events, func(e *component) bool {
-		key, ok := keyOf(e)
-		if !ok || max(revisionNumber(e), 0) == newest[key] {
-			return false
+		revision := max(revisionNumber(e), 0) // a negative number counts as 0
+		wasMoved := canBeMoved(e) && revision < newest[keyOf(e)]
+		if wasMoved {
+			c.warnings.add(warnMoved, e)
 		}
-		c.warnings.add(warnMoved, e)
-		return true
+		return wasMoved
 	})
 }
-
-// maxUIDLength limits the length of an event's UID, in bytes. removeSupersededEvents ignores longer UIDs, which would
-// be slow to hash once for every EXDATE.
-const maxUIDLength = 1000

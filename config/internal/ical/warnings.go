@@ -18,23 +18,49 @@ const (
 )
 
 var (
-	warnNoWholeDay       = &warningReason{"ignored for not covering a whole day", allDayHint}
-	warnPartlyCovered    = &warningReason{"cut to whole days, without a partly covered first or last day", allDayHint}
-	warnEndsBeforeStart  = &warningReason{"with the end before the start, read as one day", "correct DTEND"}
-	warnCanceled         = &warningReason{"ignored for being canceled", ""}
-	warnMoved            = &warningReason{"ignored for having a later revision on another date", checkHint}
-	warnMarkedWorkingDay = &warningReason{"ignored for being marked as an observance or working day",
-		"if one is a day off, add its date to the calendar's list"}
-	warnLikelyWorkingDay = &warningReason{"counted as time off, but probably on working days",
-		"remove such events, or use a calendar that has only public holidays"}
-	warnNeverRepeats = &warningReason{"with a rule that matches no day", "correct the rule"}
+	warnNoWholeDay = &warningReason{
+		text: "ignored for not covering a whole day",
+		hint: allDayHint,
+	}
+	warnPartlyCovered = &warningReason{
+		text: "cut to whole days, without a partly covered first or last day",
+		hint: allDayHint,
+	}
+	warnEndsBeforeStart = &warningReason{
+		text: "with the end before the start, read as one day",
+		hint: "correct DTEND",
+	}
+	warnCanceled = &warningReason{
+		text: "ignored for being canceled",
+	}
+	warnMoved = &warningReason{
+		text: "ignored for having a later revision on another date",
+		hint: checkHint,
+	}
+	warnMarkedWorkingDay = &warningReason{
+		text: "ignored for being marked as an observance or working day",
+		hint: "if one is a day off, add its date to the calendar's list",
+	}
+	warnLikelyWorkingDay = &warningReason{
+		text: "counted as time off, but probably on working days",
+		hint: "remove such events, or use a calendar that has only public holidays",
+	}
+	warnNeverRepeats = &warningReason{
+		text: "with a rule that matches no day",
+		hint: "correct the rule",
+	}
 	warnIgnoredLimit = &warningReason{
-		"repeated as if its invalid COUNT, INTERVAL or UNTIL were absent", "correct the rule",
+		text: "repeated as if its invalid COUNT, INTERVAL or UNTIL were absent",
+		hint: "correct the rule",
 	}
 	warnMonthAssumed = &warningReason{
-		"with a yearly rule without BYMONTH, repeated only in the month of DTSTART", checkHint,
+		text: "with a yearly rule without BYMONTH, repeated only in the month of DTSTART",
+		hint: checkHint,
 	}
-	warnChangesSeries = &warningReason{"with RANGE=THISANDFUTURE, applied to one occurrence only", checkHint}
+	warnChangesSeries = &warningReason{
+		text: "with RANGE=THISANDFUTURE, applied to one occurrence only",
+		hint: checkHint,
+	}
 )
 
 // maxNamesPerWarning is the maximum number of event names listed in one warning.
@@ -52,36 +78,47 @@ type eventsWithWarning struct {
 	latest  *component // the event that was added last
 }
 
+// add records a reason to warn about the event e.
 func (w *warningCollector) add(reason *warningReason, e *component) {
-	i := slices.IndexFunc(*w, func(g *eventsWithWarning) bool { return g.warningReason == reason })
-	if i < 0 {
-		i = len(*w)
-		*w = append(*w, &eventsWithWarning{warningReason: reason, line: e.line})
+	group := w.groupFor(reason, e.line)
+	if group.latest == e {
+		return // count each event only once
 	}
-	g := (*w)[i]
-	if g.latest == e {
-		return
-	}
-	g.latest = e
-	g.count++
+	group.latest = e
+	group.count++
+
 	name := e.displayName()
-	if slices.Contains(g.names, name) {
+	if slices.Contains(group.names, name) {
 		return
 	}
-	if len(g.names) == maxNamesPerWarning {
-		g.hasMore = true
+	if len(group.names) == maxNamesPerWarning {
+		group.hasMore = true
 		return
 	}
-	g.names = append(g.names, name)
+	group.names = append(group.names, name)
 }
 
+// groupFor returns the group of events for a reason. If there is none yet, it adds one that starts at the given line.
+func (w *warningCollector) groupFor(reason *warningReason, line int) *eventsWithWarning {
+	for _, group := range *w {
+		if group.warningReason == reason {
+			return group
+		}
+	}
+	group := &eventsWithWarning{warningReason: reason, line: line}
+	*w = append(*w, group)
+	return group
+}
+
+// toWarnings returns one Warning for each group of events.
 func (w *warningCollector) toWarnings() (all []Warning) {
-	for _, g := range *w {
-		message := fmt.Sprintf("%s %s: %s", units.FormatCount(g.count, "event"), g.text, strings.Join(g.names, ", "))
-		if g.hasMore {
+	for _, group := range *w {
+		count := units.FormatCount(group.count, "event")
+		message := fmt.Sprintf("%s %s: %s", count, group.text, strings.Join(group.names, ", "))
+		if group.hasMore {
 			message += " and others"
 		}
-		all = append(all, Warning{g.line, message, g.hint})
+		all = append(all, Warning{Line: group.line, Message: message, Hint: group.hint})
 	}
 	return all
 }

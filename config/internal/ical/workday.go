@@ -28,9 +28,9 @@ func isMarkedWorkingDay(e *component) bool {
 	isGoogleObservance := strings.HasSuffix(e.value("UID"), "@google.com") &&
 		googleObservancePattern.MatchString(description)
 	category := strings.ToLower(e.value("CATEGORIES"))
-	return isGoogleObservance || observanceLabel.MatchString(description) ||
-		category == "observance" || category == "observances" ||
-		strings.EqualFold(e.value(appleSpecialDay), "ALTERNATE-WORKDAY")
+	hasObservanceCategory := category == "observance" || category == "observances"
+	isAppleWorkday := strings.EqualFold(e.value(appleSpecialDay), "ALTERNATE-WORKDAY")
+	return isGoogleObservance || observanceLabel.MatchString(description) || hasObservanceCategory || isAppleWorkday
 }
 
 // isMarkedDayOff reports whether e is marked as a day off with the custom property that Apple's calendars use.
