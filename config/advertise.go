@@ -21,7 +21,8 @@ func (n *Node) DetectAdvertiseAddress(localAddrs []netip.Addr, lookup func(host 
 			// An entry with a different port is another node, even if it is on this host.
 			continue
 		}
-		if addr := advertiseAddressIfLocal(host, localAddrs, lookup); addr != "" && !slices.Contains(found, addr) {
+		addr := advertiseAddressIfLocal(host, localAddrs, lookup)
+		if addr != "" && !slices.Contains(found, addr) {
 			found = append(found, addr)
 		}
 	}
@@ -35,7 +36,8 @@ func (n *Node) DetectAdvertiseAddress(localAddrs []netip.Addr, lookup func(host 
 			return
 		}
 	}
-	n.Advertise, n.sources["advertise"] = found[0], n.SettingSource("join")
+	n.Advertise = found[0]
+	n.sources["advertise"] = n.SettingSource("join")
 }
 
 // advertiseAddressIfLocal returns the address to advertise to other nodes if joinHost refers to this host, and ""

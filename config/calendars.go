@@ -24,32 +24,44 @@ type calendar struct {
 // a date. It can't contain commas or parentheses, which are separators in a schedule's stored list of excluded days.
 var namePattern = regexp.MustCompile(`^[\pL_][\pL\pN_-]*$`)
 
-// readCalendars reads the calendars setting. A calendar can list dates, and iCalendar files in the configuration
-// directory.
+// readCalendars reads the "calendars" setting, and warns about iCalendar files that no calendar uses.
 func (l *loader) readCalendars(r *mapReader) calendars {
 	out := make(calendars)
-	f, ok := r.lookUpKey("calendars")
-	if ok && f.val.kind != kindMap {
-		r.reportError(f, "write calendars: {holidays: [25 dec, 2027-03-26]}", "is %s, expected named lists of days",
-			f.val.describe())
-	} else if ok {
-		sub := newMapReader(&l.problemReport, f.val, r.keyPath(f.name))
-		for _, entry := range f.val.fields {
-			if _, err := cronexpr.NormalizeDate(entry.name); err == nil || !namePattern.MatchString(entry.name) {
-				l.errorf(entry.key.pos(), sub.keyPath(entry.name), "write a name of letters, digits, - and _",
-					"%s is not a valid calendar name", replaceUnprintable(entry.name))
-				continue
-			}
-			// A mapping with only this calendar avoids a linear search through all calendars.
-			single := &yamlValue{yamlScalar: yamlScalar{kind: kindMap}, fields: []yamlField{entry}}
-			out[entry.name] = l.readCalendar(newMapReader(&l.problemReport, single, sub.path), entry)
-		}
+	if f, ok := r.lookUpKey("calendars"); ok {
+		out = l.readCalendarMapping(r, f)
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(l.iCals)) {
 		if !l.iCals[name].used {
-			l.warnf(sourcePosition{src: newSourceFile(name, "")}, "",
-				"for example, calendars: {holidays: "+name+"} in "+configKey, "no calendar uses this file")
+			hint := "for example, calendars: {holidays: " + name + "} in " + configKey
+			l.warnf(sourcePosition{src: newSourceFile(name, "")}, "", hint, "no calendar uses this file")
 		}
+	}
+	return out
+}
+
+// readCalendarMapping reads the value of the "calendars" setting, which maps each calendar's name to its days.
+func (l *loader) readCalendarMapping(r *mapReader, f yamlField) calendars {
+	out := make(calendars)
+	if f.val.kind != kindMap {
+		r.reportError(f, "write calendars: {holidays: [25 dec, 2027-03-26]}",
+			"is %s, expected named lists of days", f.val.describe())
+		return out
+	}
+
+	path := r.keyPath(f.name)
+	for _, entry := range f.val.fields {
+		_, err := cronexpr.NormalizeDate(entry.name)
+		isDate := err == nil
+		if isDate || !namePattern.MatchString(entry.name) {
+			l.errorf(entry.key.pos(), joinPath(path, entry.name), "write a name of letters, digits, - and _",
+				"%s is not a valid calendar name", replaceUnprintable(entry.name))
+			continue
+		}
+
+		// A mapReader finds a key by linear search, so give it a mapping that holds only this calendar.
+		single := &yamlValue{yamlScalar: yamlScalar{kind: kindMap}, fields: []yamlField{entry}}
+		out[entry.name] = l.readCalendar(newMapReader(&l.problemReport, single, path), entry)
 	}
 	return out
 }
@@ -57,10 +69,14 @@ func (l *loader) readCalendars(r *mapReader) calendars {
 // readCalendar reads the dates and iCalendar files of one calendar.
 func (l *loader) readCalendar(r *mapReader, f yamlField) calendar {
 	var cal calendar
-	errorsBefore, lastDay := l.errorCount, ""
-	for item, text := range r.stringItems(f.name, true) {
+	var lastDay string // the latest date so far, as YYYY-MM-DD, which sorts correctly as text
+	errorsBefore := l.errorCount
+	noHintSuffix := func() string { return "" }
+
+	const allowScalar = true
+	for item, text := range r.stringItems(f.name, allowScalar) {
 		if !isICalFileName(text) {
-			if day, ok := r.readDateItem(item, text, func() string { return "" }); ok {
+			if day, ok := r.readDateItem(item, text, noHintSuffix); ok {
 				cal.days = append(cal.days, day)
 				lastDay = max(lastDay, lastDayOfRange(day))
 			}
@@ -95,7 +111,10 @@ func (l *loader) readCalendar(r *mapReader, f yamlField) calendar {
 // lastDayOfRange returns the last day of a date range or of a single date. It returns "" for dates that repeat every
 // year.
 func lastDayOfRange(day string) string {
-	end := day[max(0, len(day)-len(time.DateOnly)):]
+	if len(day) < len(time.DateOnly) {
+		return ""
+	}
+	end := day[len(day)-len(time.DateOnly):]
 	if _, err := time.Parse(time.DateOnly, end); err != nil {
 		return ""
 	}
@@ -121,10 +140,12 @@ func (r *mapReader) readDateItem(item yamlField, text string, hintSuffix func() 
 func (s *scheduleReader) readExcludedDays() string {
 	var out []string
 	size := 0
-	for item, text := range s.stringItems("except", true) {
+	const allowScalar = true
+	for item, text := range s.stringItems("except", allowScalar) {
 		cal, isCalendar := s.calendars[text]
 		if !isCalendar {
-			if day, ok := s.readDateItem(item, text, func() string { return s.calendarHintSuffix(text) }); ok {
+			suggestCalendars := func() string { return s.calendarHintSuffix(text) }
+			if day, ok := s.readDateItem(item, text, suggestCalendars); ok {
 				out = append(out, day)
 			}
 			continue

@@ -23,6 +23,7 @@ func (r jobReader) readCatchUp() {
 	j := r.job
 	j.CatchUp = r.readDuration("catch_up", 0, time.Minute, maxCatchUp)
 	schedule := cronexpr.CompileCached(&j.Schedule)
+	oldestTimeToCatchUp := time.Now().Add(-j.CatchUp)
 	switch {
 	case j.NumberOfTargets > 0:
 		r.reportError(f, "leave one of them out",
@@ -32,10 +33,14 @@ func (r jobReader) readCatchUp() {
 	case !j.UseWrapper:
 		r.reportError(f, "leave out catch_up or "+r.keyThatDisabledWrapper(),
 			"needs the wrapper: without it, a machine that was unreachable may have run the command")
-	case schedule.IsNeverDueAfter(time.Now().Add(-j.CatchUp)):
+	case schedule.IsNeverDueAfter(oldestTimeToCatchUp):
 		r.warn(f, "add a schedule, or leave it out", "has no effect: only scheduled runs are caught up")
 	}
-	if schedule.IsNeverDueAfter(time.Unix(-1, 0)) {
-		j.CatchUp = 0 // ends the wait for machines, so that a job that was made manual doesn't start by itself
+
+	// A job with no scheduled times at all must not start by itself. It may still be waiting for machines that missed a
+	// run under its old schedule, so turn catching up off.
+	before1970 := time.Unix(-1, 0)
+	if schedule.IsNeverDueAfter(before1970) {
+		j.CatchUp = 0
 	}
 }

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"math/big"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -30,6 +31,15 @@ type yamlDecoder struct {
 	mergedKeys int
 }
 
+func newYAMLDecoder(src *sourceFile, rep *problemReport) *yamlDecoder {
+	return &yamlDecoder{
+		src:        src,
+		rep:        rep,
+		cache:      make(map[*yaml.Node]yamlValueWithSize),
+		inProgress: make(map[*yaml.Node]bool),
+	}
+}
+
 // yamlValueWithSize is a decoded YAML value with its size.
 type yamlValueWithSize struct {
 	val         *yamlValue
@@ -43,10 +53,10 @@ func (d *yamlValueWithSize) addChildSizes(child yamlValueWithSize) {
 	d.aliasedSize = min(d.aliasedSize+child.aliasedSize, maxAliasedBytes+1)
 }
 
-func newYAMLDecoder(src *sourceFile, rep *problemReport) *yamlDecoder {
-	return &yamlDecoder{
-		src: src, rep: rep, cache: make(map[*yaml.Node]yamlValueWithSize), inProgress: make(map[*yaml.Node]bool),
-	}
+// decodeDocument decodes the root node of a file. The result is never nil.
+func (d *yamlDecoder) decodeDocument(root *yaml.Node) *yamlValue {
+	const path, depth = "", 0
+	return d.decode(root, path, depth).val
 }
 
 // decode returns the value of a node. The value is never nil. An invalid node is reported and decoded as null.
@@ -99,8 +109,7 @@ func (d *yamlDecoder) newValue(n *yaml.Node) *yamlValue {
 
 func (d *yamlDecoder) rejectNode(n *yaml.Node, path, hint, format string, args ...any) yamlValueWithSize {
 	v := d.newValue(n)
-	pos := v.pos()
-	d.rep.errorf(pos, path, hint, format, args...)
+	d.rep.errorf(v.pos(), path, hint, format, args...)
 	return yamlValueWithSize{val: v, size: 1}
 }
 
@@ -112,14 +121,15 @@ func (d *yamlDecoder) checkYAMLTag(n *yaml.Node, path, want string) {
 
 // decodeScalar stores the scalar n in v. An explicit tag is honored if it names one of YAML's standard types.
 func (d *yamlDecoder) decodeScalar(n *yaml.Node, v *yamlValue, path string) {
+	const quotedStyles = yaml.DoubleQuotedStyle | yaml.SingleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
 	v.text = n.Value
-	v.quoted = n.Style&(yaml.DoubleQuotedStyle|yaml.SingleQuotedStyle|yaml.LiteralStyle|yaml.FoldedStyle) != 0
+	v.quoted = n.Style&quotedStyles != 0
+
+	hasTag := n.Style&yaml.TaggedStyle != 0
 	switch {
-	case n.Style&yaml.TaggedStyle == 0:
-		if v.quoted {
-			v.kind = kindString
-			return
-		}
+	case !hasTag && v.quoted:
+		v.kind = kindString
+	case !hasTag:
 		v.yamlScalar = resolveScalar(n.Value)
 	case n.Tag == "!!str":
 		v.kind, v.quoted = kindString, true
@@ -155,52 +165,60 @@ func (d *yamlDecoder) decodeList(n *yaml.Node, v *yamlValue, path string, depth 
 	return out
 }
 
-// decodeMapping stores the mapping n in v. As in PyYAML, keys merged with << come first, and the mapping's own keys
-// override them.
+// decodeMapping decodes the mapping n into v.
 func (d *yamlDecoder) decodeMapping(n *yaml.Node, v *yamlValue, path string, depth int) yamlValueWithSize {
 	v.kind = kindMap
 	out := yamlValueWithSize{val: v, size: 1}
 	builder := yamlMapBuilder{mapping: v, index: make(map[string]int, len(n.Content)/2)}
+
+	// As in PyYAML, the keys merged with << come first. n.Content alternates between keys and values.
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		if n.Content[i].Tag == "!!merge" {
-			out.addChildSizes(d.applyMergeKey(&builder, n.Content[i+1], path, depth))
+		keyNode, valueNode := n.Content[i], n.Content[i+1]
+		if keyNode.Tag == "!!merge" {
+			merged := d.applyMergeKey(&builder, valueNode, path, depth)
+			out.addChildSizes(merged)
 		}
 	}
+
+	// The mapping's own keys override the merged ones.
 	ownKeys := make(map[string]*yamlValue)
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		if n.Content[i].Tag == "!!merge" {
+		keyNode, valueNode := n.Content[i], n.Content[i+1]
+		if keyNode.Tag == "!!merge" {
 			continue
 		}
-		key := d.decodeKey(n.Content[i], path)
+
+		key := d.decodeKey(keyNode, path)
 		name := key.keyName()
-		keyPath := joinPath(path, name)
 		if first := ownKeys[name]; first != nil {
-			d.reportDuplicateKey(key, keyPath, first, path)
+			d.reportDuplicateKey(first, key, path)
 		} else {
 			ownKeys[name] = key
 		}
-		child := d.decode(n.Content[i+1], keyPath, depth+1)
+
+		child := d.decode(valueNode, joinPath(path, name), depth+1)
 		child.size += len(name)
 		out.addChildSizes(child)
-		builder.set(yamlField{name, key, child.val})
+		builder.set(yamlField{name: name, key: key, val: child.val})
 	}
 	return out
 }
 
-// reportDuplicateKey reports a key that appears twice in a mapping:
-//   - At the top level it is an error, because a job would be lost.
-//   - In saltpeter_config and saltpeter_maintenance it is also an error.
-//   - Elsewhere it is a warning and the last value applies, as in PyYAML.
-func (d *yamlDecoder) reportDuplicateKey(key *yamlValue, keyPath string, first *yamlValue, path string) {
-	pos := first.pos()
+// reportDuplicateKey reports a key that appears twice in the mapping at path.
+func (d *yamlDecoder) reportDuplicateKey(first, duplicate *yamlValue, path string) {
+	// Usually this is a warning, and the last value applies, as in PyYAML. It is an error at the top level, where a job
+	// would be lost, and in saltpeter_config and saltpeter_maintenance.
 	reportf := d.rep.warnf
 	detail := "the last one applies, as in the Python program"
 	if path == "" || strings.HasPrefix(path, configKey) || strings.HasPrefix(path, maintenanceKey) {
 		reportf = d.rep.errorf
 		detail = "the Python program took the last"
 	}
-	reportf(key.pos(), keyPath, "keep one of them", "the key %s is written twice, first in line %d column %d (%s)",
-		key.keyName(), pos.line, pos.col, detail)
+
+	name := duplicate.keyName()
+	firstPos := first.pos()
+	reportf(duplicate.pos(), joinPath(path, name), "keep one of them",
+		"the key %s is written twice, first in line %d column %d (%s)", name, firstPos.line, firstPos.col, detail)
 }
 
 // decodeKey decodes a mapping key. It reports an error if the key is not a scalar.
@@ -212,7 +230,8 @@ func (d *yamlDecoder) decodeKey(n *yaml.Node, path string) *yamlValue {
 	v := d.newValue(original)
 	if n.Kind != yaml.ScalarNode {
 		d.rejectNode(original, path, "write a string", "a key is a list or a mapping")
-		v.kind, v.text = kindString, fmt.Sprintf("?%d:%d", original.Line, original.Column)
+		v.kind = kindString
+		v.text = fmt.Sprintf("?%d:%d", original.Line, original.Column) // a placeholder name that is unique
 		return v
 	}
 	d.decodeScalar(n, v, path)
@@ -234,32 +253,34 @@ func (b *yamlMapBuilder) set(f yamlField) {
 	b.mapping.fields = append(b.mapping.fields, f)
 }
 
-// applyMergeKey applies a YAML merge (`<<: *x` or `<<: [*x, *y]`) by copying the keys of the referenced mappings into
-// builder. Earlier mappings in the list take precedence. It returns the decoded value of the << key, so that the caller
-// can count its size.
+// applyMergeKey handles `<<: *x` and `<<: [*x, *y]`: it copies the keys of the mappings x and y into builder. n is the
+// node after the colon. The result is the decoded n, whose size the caller must count.
 func (d *yamlDecoder) applyMergeKey(builder *yamlMapBuilder, n *yaml.Node, path string, depth int) yamlValueWithSize {
-	from := d.decode(n, path, depth+1)
-	sources := []*yamlValue{from.val}
-	if from.val.kind == kindList {
-		sources = from.val.list
+	decoded := d.decode(n, path, depth+1)
+	sources := []*yamlValue{decoded.val}
+	if decoded.val.kind == kindList {
+		sources = decoded.val.list
 	}
-	for i := len(sources) - 1; i >= 0; i-- {
-		if sources[i].kind != kindMap {
-			d.rejectNode(n, path, "write <<: *anchor of a mapping", "<< takes a mapping or a list of mappings, not %s",
-				sources[i].kind)
+
+	// Earlier mappings in the list take precedence, so copy them last.
+	for _, source := range slices.Backward(sources) {
+		if source.kind != kindMap {
+			d.rejectNode(n, path, "write <<: *anchor of a mapping",
+				"<< takes a mapping or a list of mappings, not %s", source.kind)
 			continue
 		}
-		d.mergedKeys += len(sources[i].fields)
+		d.mergedKeys += len(source.fields)
 		if d.mergedKeys > maxMergedKeys {
 			d.rejectNode(n, path, "merge smaller mappings", "merges copy more than %d keys in this file", maxMergedKeys)
 			return yamlValueWithSize{}
 		}
-		sources[i].isMergeSource = true
-		for _, f := range sources[i].fields {
+
+		source.isMergeSource = true
+		for _, f := range source.fields {
 			builder.set(f)
 		}
 	}
-	return from
+	return decoded
 }
 
 // joinPath appends a key to a dotted path.

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -10,7 +9,8 @@ import (
 
 // readDependencies reads the keys "after" and "after_failure", which name the jobs that trigger this job.
 func (r jobReader) readDependencies() {
-	names := r.readStrings("after", true)
+	const allowScalar = true
+	names := r.readStrings("after", allowScalar)
 	if len(names) == 1 {
 		r.job.After = names[0]
 	} else {
@@ -24,47 +24,72 @@ const maxJobsInCycleMessage = 20
 
 // checkDependencies reports an error for each dependency on an undefined job, and for each dependency cycle.
 func (l *loader) checkDependencies(jobs []*saltpeter.Job) {
-	predecessors := make(map[string][]string)
+	predecessors := make(map[string][]string) // for each job, the jobs that trigger it
 	for _, job := range jobs {
-		for key, names := range map[string][]string{"after": job.Predecessors(), "after_failure": {job.AfterFailure}} {
+		namesByKey := map[string][]string{"after": job.Predecessors(), "after_failure": {job.AfterFailure}}
+		for key, names := range namesByKey {
 			for _, name := range names {
 				if name == "" {
 					continue
 				}
-				if _, known := l.jobsByName[name]; known {
+				if _, defined := l.jobsByName[name]; defined {
 					predecessors[job.Name] = append(predecessors[job.Name], name)
-					continue
+				} else {
+					l.reportUndefinedDependency(job.Name, key, name)
 				}
-				f, _ := l.jobsByName[job.Name].val.field(key)
-				hint := cmp.Or(didYouMean(&l.problemReport, name, l.jobsByName),
-					"write the name of a job in these files")
-				l.errorf(f.pos(), joinPath(job.Name, key), hint, "there is no job %s", replaceUnprintable(name))
 			}
 		}
 	}
-	for _, cycle := range findCycles(l.jobs, func(name string) []string { return predecessors[name] }) {
-		key := "after"
-		f, ok := l.jobsByName[cycle[0]].val.field(key)
-		if !ok {
-			key = "after_failure"
-			f, _ = l.jobsByName[cycle[0]].val.field(key)
-		}
-		cycle = append(cycle, cycle[0])
-		if len(cycle) > maxJobsInCycleMessage {
-			cycle = append(cycle[:maxJobsInCycleMessage], "…")
-		}
-		l.errorf(f.pos(), joinPath(cycle[0], key), "leave out one of them",
-			"these jobs would start each other forever: %s", replaceUnprintable(strings.Join(cycle, " → ")))
+
+	predecessorsOf := func(name string) []string { return predecessors[name] }
+	for _, cycle := range findCycles(l.jobs, predecessorsOf) {
+		l.reportDependencyCycle(cycle)
 	}
 }
 
+// reportUndefinedDependency reports that a job's "after" or "after_failure" key names a job that doesn't exist.
+func (l *loader) reportUndefinedDependency(job, key, undefinedJob string) {
+	f, _ := l.jobsByName[job].val.field(key)
+	hint := didYouMean(&l.problemReport, undefinedJob, l.jobsByName)
+	if hint == "" {
+		hint = "write the name of a job in these files"
+	}
+	l.errorf(f.pos(), joinPath(job, key), hint, "there is no job %s", replaceUnprintable(undefinedJob))
+}
+
+// reportDependencyCycle reports an error for jobs that trigger each other in a loop. The error points at the first job.
+func (l *loader) reportDependencyCycle(cycle []string) {
+	firstJob := cycle[0]
+	key := "after"
+	f, ok := l.jobsByName[firstJob].val.field(key)
+	if !ok {
+		key = "after_failure"
+		f, _ = l.jobsByName[firstJob].val.field(key)
+	}
+
+	// Repeat the first job at the end, as in "a → b → a".
+	cycle = append(cycle, firstJob)
+	if len(cycle) > maxJobsInCycleMessage {
+		cycle = append(cycle[:maxJobsInCycleMessage], "…")
+	}
+	l.errorf(f.pos(), joinPath(firstJob, key), "leave out one of them",
+		"these jobs would start each other forever: %s", replaceUnprintable(strings.Join(cycle, " → ")))
+}
+
 // findCycles returns the dependency cycles among jobs. Each cycle lists its jobs in the order in which they would
-// trigger each other. It calls predecessorsOf once per job.
+// trigger each other. predecessorsOf must return the jobs that trigger a given job, and is called once per job.
 func findCycles(jobs []yamlField, predecessorsOf func(name string) []string) (cycles [][]string) {
-	const onPath, done = 1, 2
+	// This is a depth-first search from each job to its predecessors. Reaching a job that is already on the current
+	// path closes a cycle.
+	const (
+		unvisited = iota
+		onPath
+		done
+	)
 	state := make(map[string]int, len(jobs))
 	pathIndex := make(map[string]int, len(jobs)) // each job's index in path
 	var path []string
+
 	var visit func(name string)
 	visit = func(name string) {
 		state[name] = onPath
@@ -72,23 +97,33 @@ func findCycles(jobs []yamlField, predecessorsOf func(name string) []string) (cy
 		path = append(path, name)
 		for _, predecessor := range predecessorsOf(name) {
 			switch state[predecessor] {
-			case 0:
+			case unvisited:
 				visit(predecessor)
 			case onPath:
-				// A message lists at most maxJobsInCycleMessage jobs, so don't copy the rest of a long cycle.
-				start := max(pathIndex[predecessor]+1, len(path)-maxJobsInCycleMessage)
-				cycle := append([]string{predecessor}, path[start:]...)
-				slices.Reverse(cycle[1:])
-				cycles = append(cycles, cycle)
+				cycles = append(cycles, cycleInTriggerOrder(path[pathIndex[predecessor]:]))
 			}
 		}
 		path = path[:len(path)-1]
 		state[name] = done
 	}
+
 	for _, f := range jobs {
-		if state[f.name] == 0 {
+		if state[f.name] == unvisited {
 			visit(f.name)
 		}
 	}
 	return cycles
+}
+
+// cycleInTriggerOrder returns a copy of a cycle in which each job triggers the next one. In path, the order is the
+// opposite. Both lists begin with the same job.
+func cycleInTriggerOrder(path []string) []string {
+	first, rest := path[0], path[1:]
+	if len(rest) > maxJobsInCycleMessage {
+		// Don't copy jobs that the error message won't list.
+		rest = rest[len(rest)-maxJobsInCycleMessage:]
+	}
+	cycle := append([]string{first}, rest...)
+	slices.Reverse(cycle[1:])
+	return cycle
 }

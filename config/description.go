@@ -28,7 +28,9 @@ func (r jobReader) readDescription() {
 			"is %s, expected text: it is ignored", f.val.kind)
 		return
 	}
-	if strings.ContainsFunc(f.val.text, func(c rune) bool { return unicode.IsControl(c) && !unicode.IsSpace(c) }) {
+
+	isNonSpaceControl := func(c rune) bool { return unicode.IsControl(c) && !unicode.IsSpace(c) }
+	if strings.ContainsFunc(f.val.text, isNonSpaceControl) {
 		r.warn(f, "leave them out; in double quotes, a backslash starts an escape sequence",
 			"contains control characters, which are removed")
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -18,9 +19,10 @@ import (
 // maxFileSize is the maximum size of a configuration file, in bytes.
 const maxFileSize = 32 << 20
 
-// ReadDir reads the *.yaml and *.ics files in dir, sorted by name. It reads hidden files too, but skips subdirectories,
-// Emacs lock files and macOS metadata files. If dir is unreadable or has no YAML file, the returned problems include an
-// error.
+// ReadDir reads the *.yaml and *.ics files in dir, and returns them sorted by name. It includes hidden files, but not
+// subdirectories, Emacs lock files or macOS metadata files.
+//
+// The returned problems include an error if dir is unreadable or has no YAML file.
 func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -28,37 +30,31 @@ func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 		if errors.Is(err, syscall.ENOTDIR) { // the user passed a file instead of a directory
 			hint = "pass the directory instead: all its files are read together"
 		}
-		return nil, []saltpeter.Problem{
-			{
-				File:    dir,
-				Level:   LevelError,
-				Message: fmt.Sprintf("read directory: %v", stripPathFromError(err)),
-				Hint:    hint,
-			},
-		}
+		message := fmt.Sprintf("read directory: %v", stripPathFromError(err))
+		return nil, []saltpeter.Problem{{File: dir, Level: LevelError, Message: message, Hint: hint}}
 	}
+
 	var files []File
 	var problems []saltpeter.Problem
 	for _, entry := range entries {
 		name := entry.Name()
-		switch {
-		case isConfigFile(name):
-			data, err := readFile(filepath.Join(dir, name))
-			if err != nil {
-				problems = append(problems, saltpeter.Problem{
-					File: name, Level: LevelError, Message: fmt.Sprintf("read file: %v", stripPathFromError(err)),
-				})
-				continue
+		if !isConfigFile(name) {
+			if warning, ok := ignoredEntryWarning(dir, entry); ok {
+				problems = append(problems, warning)
 			}
-			files = append(files, File{name, data})
-		default:
-			if p, ok := ignoredEntryWarning(dir, entry); ok {
-				problems = append(problems, p)
-			}
+			continue
 		}
+		data, err := readFile(filepath.Join(dir, name))
+		if err != nil {
+			message := fmt.Sprintf("read file: %v", stripPathFromError(err))
+			problems = append(problems, saltpeter.Problem{File: name, Level: LevelError, Message: message})
+			continue
+		}
+		files = append(files, File{Name: name, Data: data})
 	}
-	if !slices.ContainsFunc(files, func(f File) bool { return !isICalFileName(f.Name) }) &&
-		countProblemsAtLevel(problems, LevelError) == 0 {
+
+	hasYAMLFile := slices.ContainsFunc(files, func(f File) bool { return !isICalFileName(f.Name) })
+	if !hasYAMLFile && countProblemsAtLevel(problems, LevelError) == 0 {
 		problems = append(problems, saltpeter.Problem{
 			File:    dir,
 			Level:   LevelError,
@@ -68,6 +64,50 @@ func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 		})
 	}
 	return files, problems
+}
+
+// isConfigFile reports whether a file with this name is part of the configuration. The name must end in .yaml or .ics.
+func isConfigFile(name string) bool {
+	isEmacsLock := strings.HasPrefix(name, ".#") // a dangling symlink
+	isMacOSMetadata := strings.HasPrefix(name, "._")
+	if isEmacsLock || isMacOSMetadata {
+		return false
+	}
+
+	base := strings.TrimSuffix(name, ".yaml")
+	base = strings.TrimSuffix(base, iCalExtension)
+	hasExtension := base != name
+	return hasExtension && base != ""
+}
+
+// readFile reads a file of up to maxFileSize bytes. It accepts only regular files, because reading a pipe could block
+// forever.
+func readFile(path string) ([]byte, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	if !info.Mode().IsRegular() {
+		return nil, fmt.Errorf("not a regular file")
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
+	if err == nil && len(data) > maxFileSize {
+		err = fmt.Errorf("more than %s", units.FormatSize(maxFileSize))
+	}
+	return data, err
+}
+
+// stripPathFromError removes the path from a file system error, because the reported problem already names the file.
+func stripPathFromError(err error) error {
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+		return pathErr.Err
+	}
+	return err
 }
 
 // wrongExtensionPattern matches YAML files with a mistaken extension, such as .yml or .yaml.txt. It deliberately does
@@ -80,8 +120,9 @@ func ignoredEntryWarning(dir string, entry os.DirEntry) (saltpeter.Problem, bool
 	p := saltpeter.Problem{
 		File: entry.Name(), Level: LevelWarning, Message: "is not read: only *.yaml and *.ics files are",
 	}
-	if m := wrongExtensionPattern.FindStringSubmatch(entry.Name()); m != nil && !entry.IsDir() {
-		p.Hint = "rename it to " + m[1] + ".yaml"
+	match := wrongExtensionPattern.FindStringSubmatch(entry.Name())
+	if match != nil && !entry.IsDir() {
+		p.Hint = "rename it to " + match[1] + ".yaml"
 		return p, true
 	}
 	if entry.Type().IsRegular() {
@@ -113,8 +154,13 @@ func listConfigFilesUnder(dir, subdir string) []string {
 	}
 	s := subdirScanner{dir: dir, remaining: maxScannedEntries}
 	s.walk(subdir, []os.FileInfo{dirInfo})
-	if n := len(s.files); n > maxFilesInWarning || (n > 0 && s.remaining < 0) {
-		s.files = append(s.files[:min(n, maxFilesInWarning)], "and others")
+
+	if len(s.files) > maxFilesInWarning {
+		return append(s.files[:maxFilesInWarning], "and others")
+	}
+	stoppedEarly := s.remaining < 0
+	if stoppedEarly && len(s.files) > 0 {
+		return append(s.files, "and others")
 	}
 	return s.files
 }
@@ -126,66 +172,44 @@ type subdirScanner struct {
 	remaining int // number of entries that may still be scanned
 }
 
-// walk collects the configuration files under relativePath, and reports whether that path is a readable directory. It
-// skips hidden directories, which belong to version control or Kubernetes. It also skips symlinks that loop back to a
-// parent directory.
-func (s *subdirScanner) walk(relativePath string, ancestors []os.FileInfo) bool {
+// walk adds the configuration files under relativePath to s.files. It reports whether it could scan that path as a
+// directory. ancestors lists the directories that lead to the path.
+func (s *subdirScanner) walk(relativePath string, ancestors []os.FileInfo) (scanned bool) {
 	path := filepath.Join(s.dir, relativePath)
 	info, err := os.Stat(path)
-	if err != nil || !info.IsDir() || strings.HasPrefix(filepath.Base(relativePath), ".") {
+	if err != nil || !info.IsDir() {
 		return false
 	}
+	if strings.HasPrefix(filepath.Base(relativePath), ".") {
+		return false // hidden directories belong to version control or Kubernetes
+	}
 	if slices.ContainsFunc(ancestors, func(ancestor os.FileInfo) bool { return os.SameFile(ancestor, info) }) {
-		return false
+		return false // a symlink loops back to a parent directory
 	}
 	entries, err := os.ReadDir(path)
 	if err != nil {
 		return false // ignore unreadable directories
 	}
+
+	childAncestors := append(slices.Clip(ancestors), info)
 	for _, entry := range entries {
 		s.remaining--
 		if s.remaining < 0 {
 			break
 		}
-		child := filepath.Join(relativePath, entry.Name())
-		if !entry.Type().IsRegular() && s.walk(child, append(slices.Clip(ancestors), info)) {
+
+		name := entry.Name()
+		child := filepath.Join(relativePath, name)
+		mayBeDirectory := !entry.Type().IsRegular()
+		if mayBeDirectory && s.walk(child, childAncestors) {
 			continue
 		}
-		if strings.HasPrefix(entry.Name(), ".") {
+		if strings.HasPrefix(name, ".") {
 			continue
 		}
-		if isConfigFile(entry.Name()) || wrongExtensionPattern.MatchString(entry.Name()) {
+		if isConfigFile(name) || wrongExtensionPattern.MatchString(name) {
 			s.files = append(s.files, child)
 		}
 	}
 	return true
-}
-
-// isConfigFile reports whether a file with this name is part of the configuration. The name must end in .yaml or .ics.
-// Emacs lock files (.#a.yaml, a dangling symlink) and macOS metadata files (._a.yaml) are excluded.
-func isConfigFile(name string) bool {
-	base := strings.TrimSuffix(strings.TrimSuffix(name, ".yaml"), iCalExtension)
-	return base != "" && base != name && !strings.HasPrefix(name, ".#") && !strings.HasPrefix(name, "._")
-}
-
-// readFile reads a file of up to maxFileSize bytes. It accepts only regular files, because reading a pipe could block
-// forever.
-func readFile(path string) ([]byte, error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return nil, err
-	}
-	if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("not a regular file")
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
-	if err == nil && len(data) > maxFileSize {
-		err = fmt.Errorf("more than %s", units.FormatSize(maxFileSize))
-	}
-	return data, err
 }

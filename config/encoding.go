@@ -9,18 +9,23 @@ import (
 	"unicode/utf8"
 )
 
+// The sizes in bytes of a code unit, the fixed-size number from which an encoding builds its characters.
+const (
+	utf16UnitSize = 2
+	utf32UnitSize = 4
+)
+
 // byteOrderMarks lists the byte-order marks of UTF-32 and UTF-16. The UTF-32 marks come first, because one of them
 // begins with a UTF-16 mark.
 var byteOrderMarks = []struct {
 	bom      string
-	bomLen   int // in bytes
 	order    binary.ByteOrder
 	unitSize int
 }{
-	{"\x00\x00\xFE\xFF", 4, binary.BigEndian, 4},
-	{"\xFF\xFE\x00\x00", 4, binary.LittleEndian, 4},
-	{"\xFE\xFF", 2, binary.BigEndian, 2},
-	{"\xFF\xFE", 2, binary.LittleEndian, 2},
+	{"\x00\x00\xFE\xFF", binary.BigEndian, utf32UnitSize},
+	{"\xFF\xFE\x00\x00", binary.LittleEndian, utf32UnitSize},
+	{"\xFE\xFF", binary.BigEndian, utf16UnitSize},
+	{"\xFF\xFE", binary.LittleEndian, utf16UnitSize},
 }
 
 // convertToUTF8 converts a file's contents from UTF-16 or UTF-32 to UTF-8, and removes any byte-order mark. UTF-16
@@ -28,15 +33,15 @@ var byteOrderMarks = []struct {
 // returned unchanged, and is rejected later.
 func convertToUTF8(data []byte) (string, error) {
 	for _, e := range byteOrderMarks {
-		if bytes.HasPrefix(data, []byte(e.bom)) {
-			return decodeUTF16Or32(data[e.bomLen:], e.order, e.unitSize)
+		if rest, ok := bytes.CutPrefix(data, []byte(e.bom)); ok {
+			return decodeUTF16Or32(rest, e.order, e.unitSize)
 		}
 	}
 	if len(data) >= 2 && data[0] == 0 && data[1] != 0 {
-		return decodeUTF16Or32(data, binary.BigEndian, 2)
+		return decodeUTF16Or32(data, binary.BigEndian, utf16UnitSize)
 	}
 	if len(data) >= 2 && data[0] != 0 && data[1] == 0 {
-		return decodeUTF16Or32(data, binary.LittleEndian, 2)
+		return decodeUTF16Or32(data, binary.LittleEndian, utf16UnitSize)
 	}
 	return strings.TrimPrefix(string(data), "\uFEFF"), nil
 }
@@ -48,7 +53,7 @@ func decodeUTF16Or32(data []byte, order binary.ByteOrder, unitSize int) (string,
 		return "", fmt.Errorf("the file is %s and ends in the middle of a character", name)
 	}
 	var text []rune
-	if unitSize == 4 {
+	if unitSize == utf32UnitSize {
 		for i := 0; i < len(data); i += unitSize {
 			text = append(text, rune(order.Uint32(data[i:]))) //nolint:gosec // what is no character becomes U+FFFD
 		}
@@ -65,25 +70,30 @@ func decodeUTF16Or32(data []byte, order binary.ByteOrder, unitSize int) (string,
 	return string(text), nil
 }
 
-// checkUTF8 reports whether src is valid UTF-8. If not, it adds an error to rep instead of guessing the encoding.
-// Comment lines are an exception: their invalid bytes are simply replaced.
+// checkUTF8 reports whether src is valid UTF-8, and adds an error to rep if not. It tolerates invalid bytes in comment
+// lines, and replaces them in src.
 func checkUTF8(src *sourceFile, rep *problemReport) bool {
 	for i, line := range src.lines {
-		if !src.asciiOnly && !utf8.ValidString(line) {
-			offset := len(validUTF8Prefix(line))
-			pos := sourcePosition{src: src, line: i + 1, col: offset + 1, length: 1}
-			if trimmed := strings.TrimLeft(line, " \t"); strings.HasPrefix(trimmed, "#") {
-				src.lines[i] = strings.ToValidUTF8(line, "\uFFFD")
-				continue
-			}
-			guess := ""
-			if char := decodeWindows1252(line[offset]); char != 0 {
-				guess = fmt.Sprintf(", which is %c in Windows-1252", char)
-			}
-			rep.errorf(pos, "", "save the file as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8",
-				"the file is not UTF-8: it has the byte %02X%s", line[offset], guess)
-			return false
+		if src.asciiOnly || utf8.ValidString(line) {
+			continue
 		}
+		isComment := strings.HasPrefix(strings.TrimLeft(line, " \t"), "#")
+		if isComment {
+			src.lines[i] = strings.ToValidUTF8(line, "\uFFFD")
+			continue
+		}
+
+		// The file may be in Windows-1252. That is only a guess, so mention it but don't convert the file.
+		offset := len(validUTF8Prefix(line))
+		badByte := line[offset]
+		guess := ""
+		if char := decodeWindows1252(badByte); char != 0 {
+			guess = fmt.Sprintf(", which is %c in Windows-1252", char)
+		}
+		pos := sourcePosition{src: src, line: i + 1, col: offset + 1, length: 1}
+		rep.errorf(pos, "", "save the file as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8",
+			"the file is not UTF-8: it has the byte %02X%s", badByte, guess)
+		return false
 	}
 	return true
 }

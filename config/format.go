@@ -21,15 +21,22 @@ func Format(problems []saltpeter.Problem) string {
 }
 
 func formatProblem(b *strings.Builder, p saltpeter.Problem) {
-	if p.Line == 0 || p.Source == "" || p.Col < 1 || p.Col > len(p.Source)+1 {
+	hasSourceLine := p.Line != 0 && p.Source != ""
+	hasValidColumn := 1 <= p.Col && p.Col <= len(p.Source)+1
+	if !hasSourceLine || !hasValidColumn {
 		b.WriteString(replaceUnprintable(p.String()) + "\n")
 		return
 	}
-	head := p
-	head.Hint = ""
-	b.WriteString(replaceUnprintable(head.String()) + "\n")
+
+	// The hint goes next to the carets, so leave it out of the first line.
+	heading := p
+	heading.Hint = ""
+	b.WriteString(replaceUnprintable(heading.String()) + "\n")
 	fmt.Fprintf(b, "%5d | %s\n", p.Line, replaceUnprintable(p.Source))
-	fmt.Fprintf(b, "      | %s%s", paddingBeforeCaret(p.Source[:p.Col-1]), strings.Repeat("^", caretWidth(p)))
+
+	padding := paddingBeforeCaret(p.Source[:p.Col-1])
+	carets := strings.Repeat("^", caretWidth(p))
+	fmt.Fprintf(b, "      | %s%s", padding, carets)
 	if p.Hint != "" {
 		b.WriteString("   " + replaceUnprintable(p.Hint))
 	}
@@ -38,8 +45,9 @@ func formatProblem(b *strings.Builder, p saltpeter.Problem) {
 
 // caretWidth returns how many characters of the source line to underline for a problem.
 func caretWidth(p saltpeter.Problem) int {
-	end := min(p.Col-1+p.Len, len(p.Source))
-	return max(1, utf8.RuneCountInString(p.Source[p.Col-1:end]))
+	start := p.Col - 1
+	end := min(start+p.Len, len(p.Source))
+	return max(1, utf8.RuneCountInString(p.Source[start:end]))
 }
 
 // paddingBeforeCaret returns the whitespace that aligns an error's ^ marker under a source line. The argument is the
@@ -68,13 +76,14 @@ func replaceUnprintable(s string) string {
 func (r *Result) Summary() string {
 	c := r.Counts
 	var parts []string
-	for _, part := range []struct {
-		n    int
-		noun string
-	}{{c.Errors, "error"}, {c.Warnings, "warning"}, {c.Notes, "note"}} {
-		if part.n > 0 {
-			parts = append(parts, units.FormatCount(part.n, part.noun))
-		}
+	if c.Errors > 0 {
+		parts = append(parts, units.FormatCount(c.Errors, "error"))
+	}
+	if c.Warnings > 0 {
+		parts = append(parts, units.FormatCount(c.Warnings, "warning"))
+	}
+	if c.Notes > 0 {
+		parts = append(parts, units.FormatCount(c.Notes, "note"))
 	}
 	if len(parts) == 0 {
 		parts = []string{"no problems"}

@@ -41,11 +41,13 @@ func (r jobReader) callsSaltFunction() bool {
 func (r jobReader) readFunction() {
 	r.job.Function = strings.TrimSpace(r.readString("function", ""))
 	r.job.Command = "salt-call " + r.job.Function
-	for _, conflict := range []struct{ key, hint string }{
+
+	conflicts := []struct{ key, hint string }{
 		{"command", "leave one of them out"},
 		{"user", "leave it out: salt-call runs as the minion's user"},
 		{"shell", "leave it out"},
-	} {
+	}
+	for _, conflict := range conflicts {
 		if f, ok := r.lookUpKey(conflict.key); ok {
 			r.reportError(f, conflict.hint, "can't be combined with function")
 		}
@@ -55,7 +57,8 @@ func (r jobReader) readFunction() {
 	}
 	r.rejectSeparateSaltArgs()
 	f, ok := r.lookUpKey("function")
-	if !ok || (f.val.kind == kindString && r.job.Function == "") {
+	isBlank := ok && f.val.kind == kindString && r.job.Function == ""
+	if !ok || isBlank {
 		r.reportMissingKey("function", "write function: state.apply")
 	} else if r.job.Function != "" {
 		r.checkFunction(f)
@@ -63,28 +66,30 @@ func (r jobReader) readFunction() {
 }
 
 // checkFunction validates the job's "function" value, which must be one Salt function with its arguments. Shell syntax
-// such as a pipe or a comment is an error. Likely mistakes, such as a mistyped function name, get a warning.
+// such as a pipe or a comment is an error.
 func (r jobReader) checkFunction(f yamlField) {
 	words, err := script.SplitWords(r.job.Function)
 	switch {
 	case !saltFunctionPattern.MatchString(r.job.Function):
 		r.reportError(f, functionNameHint(r.job.Function), "must begin with a Salt function, such as state.apply")
-		return
 	case errors.Is(err, script.ErrComment):
 		r.reportError(f, "move the comment above the key, or quote the #",
 			"can't have a comment, which would hide the arguments after it")
-		return
 	case errors.Is(err, script.ErrNotSimple) && strings.Contains(r.job.Function, "\n"):
 		r.reportError(f, "write function: >, and indent all lines equally", "can't have a line break")
-		return
 	case errors.Is(err, script.ErrNotSimple):
 		r.reportError(f, "quote the character, or write command: salt-call …",
 			"can't have a pipe, a redirection or a second command")
-		return
 	case err != nil:
 		r.reportError(f, "quote the arguments as for a shell", "can't be split into arguments: %v", err)
-		return
+	default:
+		r.checkFunctionCall(f, words)
 	}
+}
+
+// checkFunctionCall reports likely mistakes in a call to a Salt function, such as a mistyped name. words holds the
+// function's name and its arguments.
+func (r jobReader) checkFunctionCall(f yamlField, words []string) {
 	call := saltstate.CallArgs(words)
 	isOutputOption := func(word string) bool { return strings.HasPrefix(word, "--out") }
 	if call.AppliesStates() && slices.ContainsFunc(words, isOutputOption) {
@@ -125,7 +130,8 @@ func mistypedStateFunctionHint(function string) string {
 	}
 	// Compare the two parts separately: as a whole, status.time would be close to state.top.
 	module, name, _ := strings.Cut(function, ".")
-	if len(suggest.Nearest(module, []string{"state"})) == 0 || strings.HasPrefix(name, "show_") {
+	resemblesStateModule := len(suggest.Nearest(module, []string{"state"})) > 0
+	if !resemblesStateModule || strings.HasPrefix(name, "show_") {
 		return ""
 	}
 	for i := range known {
@@ -139,7 +145,8 @@ func mistypedStateFunctionHint(function string) string {
 }
 
 func functionNameHint(function string) string {
-	switch program, rest, _ := strings.Cut(function, " "); program {
+	program, rest, _ := strings.Cut(function, " ")
+	switch program {
 	case "salt-call":
 		return "write function: " + replaceUnprintable(rest)
 	case "salt", "salt-run":
@@ -152,11 +159,14 @@ func functionNameHint(function string) string {
 // warnIfFunctionExposesSecret warns about a secret in the function's arguments, which salt-call sends to the master.
 func (r jobReader) warnIfFunctionExposesSecret() {
 	f, ok := r.lookUpKey("function")
+	if !ok {
+		return
+	}
 	words, _ := script.SplitWords(r.job.Function)
-	for _, m := range variablePattern.FindAllStringSubmatch(strings.Join(words, " "), -1) {
-		if _, isSecret := r.job.Secrets[m[1]]; isSecret && ok {
+	for _, name := range shellVariablesIn(words) {
+		if _, isSecret := r.job.Secrets[name]; isSecret {
 			r.warn(f, "read the value from the pillar or the environment",
-				"passes the secret %s as an argument, which Salt's job cache stores", m[1])
+				"passes the secret %s as an argument, which Salt's job cache stores", name)
 		}
 	}
 }
@@ -169,15 +179,22 @@ func (r jobReader) warnIfParameterSingleQuoted() {
 		return
 	}
 	f, _ := r.lookUpKey("function")
-	quoted := strings.Join(script.SingleQuotedTexts(r.job.Function), " ")
-	for _, m := range variablePattern.FindAllStringSubmatch(quoted, -1) {
-		if r.job.Parameters[m[1]] != "" {
-			r.warn(f, "put the argument in double quotes", "the parameter %s is not expanded in single quotes", m[1])
+	for _, name := range shellVariablesIn(script.SingleQuotedTexts(r.job.Function)) {
+		if r.job.Parameters[name] != "" {
+			r.warn(f, "put the argument in double quotes", "the parameter %s is not expanded in single quotes", name)
 		}
 	}
 }
 
 var variablePattern = regexp.MustCompile(`\$\{?(\w+)`)
+
+// shellVariablesIn returns the names of the shell variables that the texts refer to, as $NAME or ${NAME}.
+func shellVariablesIn(texts []string) (names []string) {
+	for _, match := range variablePattern.FindAllStringSubmatch(strings.Join(texts, " "), -1) {
+		names = append(names, match[1])
+	}
+	return names
+}
 
 // rejectSeparateSaltArgs reports an error for each separate key, such as "args" or "pillar", that tries to pass
 // arguments to the job's Salt function. The hint shows how to write the arguments in the "function" value instead.

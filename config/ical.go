@@ -40,15 +40,21 @@ func (l *loader) readICal(name string, file *iCalFile) {
 	cal, err := l.iCalReader.Read(text)
 	if parseErr, failed := errors.AsType[*ical.Error](err); failed {
 		file.hasErrors = true
-		l.errorf(sourcePosition{src: src, line: parseErr.Line, col: min(parseErr.Line, 1)}, "", parseErr.Hint, "%s",
-			parseErr.Message)
+		pos := sourcePosition{src: src}
+		if parseErr.Line > 0 {
+			pos.line, pos.col = parseErr.Line, 1
+		}
+		l.errorf(pos, "", parseErr.Hint, "%s", parseErr.Message)
 		return
 	}
 	for _, warning := range cal.Warnings {
 		l.warnf(sourcePosition{src: src, line: warning.Line, col: 1}, "", warning.Hint, "%s", warning.Message)
 	}
 	file.days = cronexpr.FormatDateSpans(cal.Spans)
-	if n := len(cal.Spans); n > 0 {
-		file.lastDay = time.Unix(0, 0).UTC().AddDate(0, 0, int(cal.Spans[n-1][1])).Format(time.DateOnly)
+	if len(cal.Spans) > 0 {
+		// A span is a pair of a first and a last day, both counted from 1970-01-01.
+		lastSpan := cal.Spans[len(cal.Spans)-1]
+		lastDay := time.Unix(0, 0).UTC().AddDate(0, 0, int(lastSpan[1]))
+		file.lastDay = lastDay.Format(time.DateOnly)
 	}
 }

@@ -3,14 +3,10 @@ package config
 import (
 	"cmp"
 	"fmt"
-	"regexp"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/script"
-	"github.com/syscollective/saltpeter/internal/suggest"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -55,12 +51,14 @@ func readJob(
 	if rep.rejectOversized(f, "the job is too large", oversizedJobHint(f)) {
 		return &saltpeter.Job{Name: f.name, Group: defaultGroup(pos.src.name)}
 	}
-	r := jobReader{newMapReader(rep, f.val, f.name), &saltpeter.Job{
+
+	job := &saltpeter.Job{
 		Name:    f.name,
 		Group:   defaultGroup(pos.src.name),
 		Source:  fmt.Sprintf("%s:%d", pos.src.name, pos.line),
 		Written: f.val.toJSON(),
-	}}
+	}
+	r := jobReader{mapReader: newMapReader(rep, f.val, f.name), job: job}
 	rep.detectLegacyConfig(f.val)
 	r.readDescription()
 	r.readDependencies()
@@ -84,7 +82,8 @@ func readJob(
 	r.readCatchUp()
 	r.warnIfDelayPastStartDeadline()
 	r.warnRiskyOverlapReplace()
-	r.readUTCAndGroupKeys()
+	r.warnIfUTCKeyIsSet()
+	r.readGroup()
 	r.readNotifyOptions(settings)
 	r.readNotifyOutput(settings)
 	r.readMonitoringOptions()
@@ -96,78 +95,6 @@ func readJob(
 
 // defaultGroup returns the default group of the jobs in a file, which is the file name without its extension.
 func defaultGroup(file string) string { return strings.TrimSuffix(file, ".yaml") }
-
-// readCommand reads the job's command or function, and the environment in which it runs.
-func (r jobReader) readCommand() {
-	if r.callsSaltFunction() {
-		r.readFunction()
-	} else {
-		r.readShellCommand()
-	}
-	r.job.Cwd = r.readString("cwd", "")
-	if f, ok := r.lookUpKey("cwd"); ok && r.job.Cwd != "" && !r.isAbsolutePath(r.job.Cwd) {
-		r.warn(f, "write an absolute path, or leave it out for the user's home",
-			"is not an absolute path: the command would not start")
-	}
-	r.readEnv()
-	r.readSecrets()
-	r.readProcessLimits()
-	if r.job.Function != "" {
-		r.warnIfFunctionExposesSecret()
-	}
-}
-
-func (r jobReader) readShellCommand() {
-	r.job.Command = r.readCommandText()
-	if f, ok := r.lookUpKey("command"); !ok || (f.val.kind == kindString && strings.TrimSpace(f.val.text) == "") {
-		r.reportMissingKey("command", "write command: 'what to run', or function: state.apply")
-	}
-	if f, ok := r.lookUpKey("command"); ok {
-		r.checkShellCommand(f)
-		r.warnIfSaltCallIsQueued(f)
-	}
-	r.job.User = r.readString("user", "")
-}
-
-// readCommandText returns the job's command as written. It removes curly quotes or invisible characters around the
-// whole command, and warns about them.
-func (r jobReader) readCommandText() string {
-	f, ok := r.lookUpKey("command")
-	if !ok || f.val.src.asciiOnly || f.val.kind != kindString || f.val.quoted ||
-		trimUnicodeSpacesOrQuotes(f.val.text) != f.val.text {
-		return r.readString("command", "")
-	}
-	return f.val.text
-}
-
-// htmlEntityPattern matches the HTML entities for shell characters, which appear in commands pasted from web pages.
-var htmlEntityPattern = regexp.MustCompile(`&(?:amp|lt|gt|quot|apos|nbsp|#39|#34);`)
-
-// checkShellCommand reports likely mistakes in the command, such as a pipeline that hides a failure or characters
-// pasted from a web page.
-func (r jobReader) checkShellCommand(f yamlField) {
-	if r.job.Shell != "" { // the checks below assume /bin/sh
-		r.checkWindowsCommand(f)
-		return
-	}
-	if change := r.describeLegacyEscapingBug(r.job.Command); change != "" {
-		r.noteLegacyDifference(f, "check that it does what you mean", "is run as it is written (%s)", change)
-	}
-	if failure, hidden := script.FindHiddenFailure(r.job.Command); hidden {
-		r.warnPreexistingIssuef(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.SuggestedCommand(),
-			"the run succeeds even if %s fails: only the exit code of the pipe's last command counts", failure.Program)
-	}
-	if found := htmlEntityPattern.FindString(r.job.Command); found != "" {
-		r.warn(f, "write the character itself", "contains %s, which is an HTML entity", found)
-	}
-	if f.val.src.asciiOnly || f.val.kind != kindString {
-		return
-	}
-	if offset, found := findUnquotedLookalikeChar(r.job.Command); offset >= 0 {
-		r.warnf(f.posAtOffset(offset), r.keyPath(f.name), "retype it",
-			"contains %s, which the shell treats as an ordinary character", found.description)
-	}
-}
 
 // reportMissingKey reports an error for a required key that is empty or absent. The error points at the empty key, or
 // at a synonym that the user wrote instead, or else at the job.
@@ -196,7 +123,9 @@ func (r jobReader) readBatchSize() {
 		r.job.Batch.Size = r.readInt("batch_size", 0, 0, maxMachines)
 		return
 	}
-	n, ok := (&yamlValue{yamlScalar: yamlScalar{kind: kindString}, text: strings.TrimSpace(percent)}).asInt()
+
+	number := &yamlValue{yamlScalar: yamlScalar{kind: kindString}, text: strings.TrimSpace(percent)}
+	n, ok := number.asInt()
 	if !ok || n < 1 || n > 100 {
 		r.reportError(f, "allowed: 1% to 100%, or a number of machines", "is %s", f.val.describe())
 		return
@@ -218,35 +147,40 @@ func (r jobReader) readRunLimits(s *settingsWithJobDefaults) {
 	j.WaitForChildren = r.readBool("wait_for_children", true)
 }
 
-// readTimeout returns the job's timeout from the key "timeout", falling back to "hard_timeout".
+// readTimeout returns the job's timeout from the key "timeout", or else from "hard_timeout". Zero means no limit.
 func (r jobReader) readTimeout() time.Duration {
 	hardTimeout := r.readDuration("hard_timeout", defaultTimeout, 0, units.MaxDuration)
-	f, hasHardTimeout := r.lookUpKey("hard_timeout")
-	if timeoutField, ok := r.lookUpKey("timeout"); ok {
+	hardTimeoutField, hasHardTimeout := r.lookUpKey("hard_timeout")
+	timeoutField, hasTimeout := r.lookUpKey("timeout")
+	if !hasTimeout {
 		if hasHardTimeout {
-			r.warn(f, "leave one of them out", "hard_timeout has no effect when timeout is set")
+			r.warnHardTimeoutApplies(hardTimeoutField, hardTimeout)
 		}
-		timeout := r.readDuration("timeout", defaultTimeout, 0, units.MaxDuration)
-		if timeout == 0 && !r.wrapperDisabled() && !r.callsSaltFunction() && hasLegacyKeys(r.mapping) {
-			r.noteLegacyDifference(timeoutField, "",
-				"lets the command run without limit (the Python program ended it at once)")
-		}
-		return timeout
+		return hardTimeout
 	}
+
 	if hasHardTimeout {
-		effect := fmt.Sprintf("will kill after %s", units.FormatDuration(hardTimeout))
-		if hardTimeout == 0 {
-			effect = "lets the command run without limit"
-		}
-		r.warn(f, fmt.Sprintf("write timeout: %s to confirm", f.val.text),
-			"hard_timeout: %s %s (the Python program of 2025-12 ignored it and killed after 3600 s)",
-			f.val.text, effect)
+		r.warn(hardTimeoutField, "leave one of them out", "hard_timeout has no effect when timeout is set")
 	}
-	return hardTimeout
+	timeout := r.readDuration("timeout", defaultTimeout, 0, units.MaxDuration)
+	if timeout == 0 && !r.wrapperDisabled() && !r.callsSaltFunction() && hasLegacyKeys(r.mapping) {
+		r.noteLegacyDifference(timeoutField, "",
+			"lets the command run without limit (the Python program ended it at once)")
+	}
+	return timeout
 }
 
-// readOverlapOptions reads the keys "lockfile", "overlap", "start_within" and "allow_overlap". To take effect,
-// "allow_overlap" must be set to the exact text of saltpeter.AllowOverlapPhrase.
+// warnHardTimeoutApplies warns that the "hard_timeout" key, which the Python Saltpeter ignored, now takes effect.
+func (r jobReader) warnHardTimeoutApplies(f yamlField, hardTimeout time.Duration) {
+	effect := fmt.Sprintf("will kill after %s", units.FormatDuration(hardTimeout))
+	if hardTimeout == 0 {
+		effect = "lets the command run without limit"
+	}
+	r.warn(f, fmt.Sprintf("write timeout: %s to confirm", f.val.text),
+		"hard_timeout: %s %s (the Python program of 2025-12 ignored it and killed after 3600 s)", f.val.text, effect)
+}
+
+// readOverlapOptions reads the keys that decide what happens if a job is due while its previous run is still active.
 func (r jobReader) readOverlapOptions() {
 	r.job.Lockfile = r.readString("lockfile", "")
 	if f, ok := r.lookUpKey("lockfile"); ok && r.job.Lockfile != "" && !strings.HasPrefix(r.job.Lockfile, "/") {
@@ -261,6 +195,12 @@ func (r jobReader) readOverlapOptions() {
 		r.job.Queue = mode
 	}
 	r.job.StartWithin = r.readDuration("start_within", 0, time.Second, units.MaxDuration)
+	r.readAllowOverlap()
+}
+
+// readAllowOverlap reads the "allow_overlap" key. It lets runs overlap only if its value is the exact sentence in
+// [saltpeter.AllowOverlapPhrase].
+func (r jobReader) readAllowOverlap() {
 	f, ok := r.lookUpKey("allow_overlap")
 	if !ok {
 		return
@@ -283,15 +223,18 @@ func (r jobReader) readOverlapOptions() {
 func (r jobReader) readLaunchOptions(s *settingsWithJobDefaults) {
 	j := r.job
 	j.UseWrapper = r.readUseWrapper()
+
+	// With "start: claim", the default, the wrapper asks the cluster for permission before it runs the command. With
+	// "start: direct", Salt runs the command without a wrapper.
 	j.Start = r.readChoice("start", saltpeter.StartClaim, saltpeter.StartDirect)
-	f, ok := r.lookUpKey("start")
+	startField, hasStart := r.lookUpKey("start")
 	if j.UseWrapper && j.Start == saltpeter.StartDirect {
-		r.reportError(f, "remove start to use sp_wrapper, or write use_wrapper: false to use Salt alone",
+		r.reportError(startField, "remove start to use sp_wrapper, or write use_wrapper: false to use Salt alone",
 			"start: direct needs the Python program's wrapper, whose protocol this version does not speak")
 	}
 	if !j.UseWrapper {
-		if ok && j.Start == saltpeter.StartClaim {
-			r.reportError(f, "leave "+r.keyThatDisabledWrapper()+" out, or write start: direct",
+		if hasStart && j.Start == saltpeter.StartClaim {
+			r.reportError(startField, "leave "+r.keyThatDisabledWrapper()+" out, or write start: direct",
 				"start: claim needs the wrapper")
 		}
 		j.Start = saltpeter.StartDirect
@@ -322,85 +265,63 @@ func (r *mapReader) readWrapperPath(key, fallback string) string {
 	return path
 }
 
-// readUTCAndGroupKeys reads a job's "group" key, and warns that its "utc" key has no effect. The Python Saltpeter
-// ignored both keys.
-func (r jobReader) readUTCAndGroupKeys() {
+// warnIfUTCKeyIsSet warns that a job's "utc" key has no effect. The Python Saltpeter ignored it too.
+func (r jobReader) warnIfUTCKeyIsSet() {
 	if f, ok := r.lookUpKey("utc"); ok {
 		r.warn(f, "leave it out; write timezone: Europe/Bucharest for local time",
 			"has no effect: schedules are in UTC, as they always were")
 	}
+}
+
+// readGroup reads the "group" key, which overrides the default of naming a job's group after its file.
+func (r jobReader) readGroup() {
 	f, ok := r.lookUpKey("group")
 	if !ok {
 		return
 	}
-	if name := f.val.text; saltpeter.CheckJobName(name) == nil {
-		r.job.Group = name
-		if name == defaultGroup(r.mapping.src.name) {
-			return
-		}
-		r.warn(f, "", "the group is %s (the Python program always took the file's name, %s)",
-			name, defaultGroup(r.mapping.src.name))
-	} else {
+	name := f.val.text
+	if saltpeter.CheckJobName(name) != nil { // groups follow the same naming rules as jobs
 		r.warn(f, "write a name, or leave it out",
 			"is not a valid group name: the group is %s, the file's name, as in the Python program", r.job.Group)
+		return
+	}
+
+	r.job.Group = name
+	if fileGroup := defaultGroup(r.mapping.src.name); name != fileGroup {
+		r.warn(f, "", "the group is %s (the Python program always took the file's name, %s)", name, fileGroup)
 	}
 }
 
-func (r jobReader) warnUnknownKey(f yamlField) {
-	hint := "it is kept and shown, and does nothing"
-	if triesToDisableJob(f) {
-		r.warnf(f.key.pos(), r.keyPath(f.name), "write schedule: never, or pause it: spctl pause",
-			"%s does nothing: the job still runs", f.name)
-		return
-	}
-	key := canonicalKey(f.name)
-	switch {
-	case nextJobKeySynonyms[key] != "" && f.val.kind == kindString:
-		r.warnf(f.key.pos(), r.keyPath(f.name),
-			fmt.Sprintf("write in %s: %s: %s", replaceUnprintable(f.val.text), nextJobKeySynonyms[key], r.path),
-			"%s does nothing: the later job must name the earlier one", f.name)
-		return
-	case slices.Contains(argumentKeys, key):
-		hint = "write the arguments into command; " + hint
-	}
-	intended := keySynonyms[canonicalKey(f.name)]
-	if intended != "" {
-		hint = "write " + intended + "? " + hint
-	} else if nearest := suggest.Nearest(f.name, jobKeys); len(nearest) > 0 {
-		hint = suggest.DidYouMean(f.name, jobKeys) + " " + hint
-		intended = nearest[0]
-	}
-	message := f.name + " is not a key of a job"
-	if _, isSet := r.mapping.field(intended); !isSet && missingKeyEffects[intended] != "" {
-		message += ": " + missingKeyEffects[intended]
-	}
-	r.warnf(f.key.pos(), r.keyPath(f.name), hint, "%s", message)
-}
-
-// checkEncodedSize rejects a job that does not fit into one entry of the replicated log.
+// checkEncodedSize rejects a job that does not fit into one entry of the Raft log.
 func (r jobReader) checkEncodedSize(f yamlField) {
 	// To save time, skip encoding a job that is clearly small enough. At worst, each string is stored twice (in its own
 	// field and in Job.Written), and JSON escaping turns each byte into six.
-	if 6*(2*len(r.job.Written)+len(r.job.Schedule.Except)) < maxEncodedSize/2 {
+	exceptSize := len(r.job.Schedule.Except) // includes the days of the job's calendars
+	worstCaseSize := 6 * (2*len(r.job.Written) + exceptSize)
+	if worstCaseSize < maxEncodedSize/2 {
 		return
 	}
+
 	encoded, err := r.job.Encode()
 	if err != nil {
 		r.errorf(f.key.pos(), r.path, "", "%v", err)
 		return
 	}
-	if len(encoded) > maxEncodedSize && r.job.Description != "" {
-		// The job may fit without this second copy of the text. See readDescription for why that matters.
+	if len(encoded) <= maxEncodedSize {
+		return
+	}
+
+	// Earlier versions ignored the description, so it must not make a job invalid. Drop it and check again.
+	if r.job.Description != "" {
 		description, _ := r.lookUpKey("description")
 		r.warn(description, "shorten the job's longest keys", "is ignored, because the job is too large")
 		r.job.Description = ""
 		r.checkEncodedSize(f)
 		return
 	}
-	if len(encoded) > maxEncodedSize {
-		largest, _ := largestField(r.mapping, map[string]int{"except": len(r.job.Schedule.Except)})
-		r.errorf(f.key.pos(), r.path, hintForLargestJobKey(largest.name),
-			"the job is too large: %d bytes (at most %d); its largest key is %s",
-			len(encoded), maxEncodedSize, largest.name)
-	}
+
+	largest, _ := largestField(r.mapping, map[string]int{"except": exceptSize})
+	r.errorf(f.key.pos(), r.path, hintForLargestJobKey(largest.name),
+		"the job is too large: %d bytes (at most %d); its largest key is %s",
+		len(encoded), maxEncodedSize, largest.name)
 }

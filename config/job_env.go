@@ -21,8 +21,13 @@ func (r jobReader) readEnv() {
 	for _, entry := range f.val.fields {
 		r.readEnvVar(entry)
 	}
+
+	// Warn about values such as $HOME/bin. A value may refer to any variable, so this needs all of them to be read.
+	isDefined := func(name string) bool {
+		_, ok := r.job.Env[name]
+		return ok
+	}
 	for _, entry := range f.val.fields {
-		isDefined := func(name string) bool { _, ok := r.job.Env[name]; return ok }
 		found, fix := script.FindUnexpandedShellSyntax(entry.key.text, entry.val.text, isDefined)
 		if found != "" && entry.val.kind == kindString {
 			r.warnPreexistingIssuef(entry.pos().redacted(), r.keyPath("env."+entry.key.text),
@@ -36,8 +41,11 @@ func (r jobReader) readEnvVar(entry yamlField) {
 	name := entry.key.text
 	pos := entry.pos().redacted()
 	path := r.keyPath("env." + name)
-	text, pythonText := entry.val.text, ""
-	if entry.val.kind == kindList || entry.val.kind == kindMap {
+
+	text := entry.val.text // the value that the command gets
+	var pythonText string  // the value that the Python Saltpeter passed, for a scalar
+	isCollection := entry.val.kind == kindList || entry.val.kind == kindMap
+	if isCollection {
 		text = entry.val.pythonRepr()
 	} else {
 		pythonText, _ = entry.val.pythonStr()
@@ -52,7 +60,7 @@ func (r jobReader) readEnvVar(entry yamlField) {
 			"a variable name can't be empty or contain =")
 	case strings.ContainsRune(text, 0):
 		r.errorf(pos, path, "leave it out", "contains a NUL character")
-	case entry.val.kind == kindList || entry.val.kind == kindMap:
+	case isCollection:
 		r.warnf(pos, path, "quote the whole value", "is %s: the command gets it formatted as the Python program did",
 			entry.val.kind)
 	case emptyReason != "":
@@ -89,14 +97,20 @@ func (r jobReader) warnAboutEnvValue(entry yamlField, path string) {
 // explainEmptyValue explains why a value is empty although text follows its key: YAML parsed that text as a comment, an
 // anchor or a tag. It returns "" if that is not the case.
 func (f yamlField) explainEmptyValue() string {
-	if f.val.kind != kindNull || f.val.text != "" || f.val.src != f.key.src || f.val.line != f.key.line {
+	isEmpty := f.val.kind == kindNull && f.val.text == ""
+	isOnKeyLine := f.val.src == f.key.src && f.val.line == f.key.line
+	if !isEmpty || !isOnKeyLine {
 		return ""
 	}
 	keyPos := f.key.pos()
 	if !keyPos.verbatim {
 		return ""
 	}
-	rest := strings.TrimLeft(f.key.src.line(f.key.line)[keyPos.col-1+keyPos.length:], `'": `)
+
+	// Look at the source line after the key, its closing quote and the colon.
+	line := f.key.src.line(f.key.line)
+	keyEnd := keyPos.col - 1 + keyPos.length
+	rest := strings.TrimLeft(line[keyEnd:], `'": `)
 	switch {
 	case strings.HasPrefix(rest, "#"):
 		return "the value begins with #, which starts a YAML comment"

@@ -2,9 +2,9 @@ package config
 
 import (
 	"fmt"
-	"regexp"
-	"strconv"
-	"strings"
+	"slices"
+
+	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
 // keySynonyms maps job keys that other schedulers use to their Saltpeter equivalents. It is used only for hints.
@@ -134,6 +134,42 @@ var disablingValueByKey = map[string]bool{
 	"pause":    true,
 }
 
+// warnUnknownKey warns about a key that jobs don't have, and guesses what the user meant.
+func (r jobReader) warnUnknownKey(f yamlField) {
+	pos, path := f.key.pos(), r.keyPath(f.name)
+	key := canonicalKey(f.name)
+	if triesToDisableJob(f) {
+		r.warnf(pos, path, "write schedule: never, or pause it: spctl pause",
+			"%s does nothing: the job still runs", f.name)
+		return
+	}
+	if afterKey := nextJobKeySynonyms[key]; afterKey != "" && f.val.kind == kindString {
+		thisJob, nextJob := r.path, replaceUnprintable(f.val.text)
+		r.warnf(pos, path, fmt.Sprintf("write in %s: %s: %s", nextJob, afterKey, thisJob),
+			"%s does nothing: the later job must name the earlier one", f.name)
+		return
+	}
+
+	hint := "it is kept and shown, and does nothing"
+	if slices.Contains(argumentKeys, key) {
+		hint = "write the arguments into command; " + hint
+	}
+	intended := keySynonyms[key]
+	if intended != "" {
+		hint = "write " + intended + "? " + hint
+	} else if nearest := suggest.Nearest(f.name, jobKeys); len(nearest) > 0 {
+		hint = suggest.DidYouMean(f.name, jobKeys) + " " + hint
+		intended = nearest[0]
+	}
+
+	message := f.name + " is not a key of a job"
+	_, hasIntendedKey := r.mapping.field(intended)
+	if !hasIntendedKey && missingKeyEffects[intended] != "" {
+		message += ": " + missingKeyEffects[intended]
+	}
+	r.warnf(pos, path, hint, "%s", message)
+}
+
 // findKeySynonym returns the first field of m whose name is a synonym of key.
 func findKeySynonym(m *yamlValue, key string) (yamlField, bool) {
 	for _, f := range m.fields {
@@ -149,46 +185,4 @@ func findKeySynonym(m *yamlValue, key string) (yamlField, bool) {
 func triesToDisableJob(f yamlField) bool {
 	disablingValue, ok := disablingValueByKey[canonicalKey(f.name)]
 	return ok && f.val.kind == kindBool && f.val.boolVal == disablingValue
-}
-
-var (
-	timeOfDayPattern = regexp.MustCompile(`^([01]?\d|2[0-3]):([0-5]\d)$`)
-	intervalPattern  = regexp.MustCompile(`^(?i:every +)?(\d+) *(?i:(m|min|minutes?)|(h|hours?)|(s|seconds?))$`)
-)
-
-// suggestSchedule returns the cron expression for an informal schedule such as "daily", "12:30" or "every 5 minutes".
-// It returns "" if there is no equivalent.
-func suggestSchedule(text string) string {
-	text = strings.ToLower(strings.TrimSpace(text))
-	switch text {
-	case "yearly", "monthly", "weekly", "daily", "hourly", "midnight":
-		return "@" + text
-	case "every minute", "minutely":
-		return "* * * * *"
-	case "every hour", "every day", "every week", "every month":
-		return map[string]string{"hour": "@hourly", "day": "@daily", "week": "@weekly", "month": "@monthly"}[text[6:]]
-	}
-	if m := timeOfDayPattern.FindStringSubmatch(text); m != nil {
-		return fmt.Sprintf("%s %s * * *", strings.TrimPrefix(m[2], "0"), strings.TrimPrefix(m[1], "0"))
-	}
-	m := intervalPattern.FindStringSubmatch(text)
-	if m == nil {
-		return ""
-	}
-	n, err := strconv.Atoi(m[1])
-	unitsPerCycle := 60
-	if m[3] != "" { // hours
-		unitsPerCycle = 24
-	}
-	switch {
-	case err != nil || n == 0 || unitsPerCycle%n != 0:
-		// The interval must divide the minute, hour or day evenly.
-		return ""
-	case m[2] != "":
-		return "*/" + m[1] + " * * * *"
-	case m[3] != "":
-		return "0 */" + m[1] + " * * *"
-	default:
-		return "*/" + m[1] + " * * * * *"
-	}
 }

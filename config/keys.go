@@ -3,16 +3,19 @@ package config
 import (
 	"maps"
 	"slices"
+	"strings"
 	"sync"
+	"unicode"
 
 	"github.com/syscollective/saltpeter"
 )
 
-// settingKeys returns the valid keys of saltpeter_config. It finds them by reading an empty section and recording which
-// keys are looked up.
+// settingKeys returns the valid keys of the saltpeter_config section.
 var settingKeys = sync.OnceValue(func() map[string]bool {
+	// Read an empty section, and see which keys the reader looks up.
+	emptySection := &yamlValue{yamlScalar: yamlScalar{kind: kindMap}}
 	r := settingsReader{
-		newMapReader(new(problemReport), &yamlValue{yamlScalar: yamlScalar{kind: kindMap}}, configKey),
+		newMapReader(new(problemReport), emptySection, configKey),
 		&settingsWithJobDefaults{Settings: saltpeter.DefaultSettings()},
 	}
 	r.readAll()
@@ -35,6 +38,44 @@ func nodeSettingsFileKeys() map[string]bool {
 		known[fileKeyForFlag(o.flag)] = true
 	}
 	return known
+}
+
+// canonicalKey returns the canonical spelling of a key, such as target_type for Target-Type.
+func canonicalKey(name string) string {
+	name = strings.ToLower(strings.Trim(replaceLookalikeChars(name), " \t'\""))
+	return strings.Map(func(c rune) rune {
+		if c == '-' || unicode.IsSpace(c) {
+			return '_'
+		}
+		return c
+	}, name)
+}
+
+// normalizeKeySpelling corrects variant spellings of known keys, such as Target-Type to target_type, and warns about
+// each. It returns the corrected mapping without modifying m. If m has both spellings of a key, the variant stays, and
+// is later reported as unknown.
+func (r *problemReport) normalizeKeySpelling(m *yamlValue, path string, known map[string]bool) *yamlValue {
+	out := m
+	for i, f := range m.fields {
+		if known[f.name] {
+			continue
+		}
+		name := canonicalKey(f.name)
+		if !known[name] {
+			continue
+		}
+		if _, exists := out.field(name); exists {
+			continue
+		}
+		if out == m {
+			copied := *m
+			copied.fields = slices.Clone(m.fields)
+			out = &copied
+		}
+		r.warnf(f.key.pos(), joinPath(path, name), "write "+name, "%s is read as %s", replaceUnprintable(f.name), name)
+		out.fields[i].name = name
+	}
+	return out
 }
 
 func setOf(items []string) map[string]bool {

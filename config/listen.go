@@ -26,10 +26,10 @@ type ListenerAddresses struct {
 // the api_ws setting opens the API to the network as well.
 func ListenAddresses(n Node, s saltpeter.Settings) ListenerAddresses {
 	apiPort := s.APIPort
-	wrapperPort := s.WrapperPort
 	if n.isSet("port") {
 		apiPort = n.APIPort
 	}
+	wrapperPort := s.WrapperPort
 	if n.isSet("websocket-port") {
 		wrapperPort = n.WrapperPort
 	}
@@ -101,10 +101,11 @@ func (l ListenerAddresses) Check(standalone bool) error {
 	for _, a := range l.API {
 		listeners = append(listeners, listener{"API", a})
 	}
+
+	const hint = "give each a port of its own: -p API, -w wrappers, --node-port nodes, --gossip-port gossip"
 	for i, a := range listeners {
 		for _, b := range listeners[i+1:] {
 			if a.name != b.name && addressesOverlap(a.addr, b.addr) {
-				const hint = "give each a port of its own: -p API, -w wrappers, --node-port nodes, --gossip-port gossip"
 				return saltpeter.Errorf(saltpeter.CodeConfig,
 					"%s and %s would both listen on %s", a.name, b.name, a.addr).WithHint(hint)
 			}

@@ -56,6 +56,37 @@ type ResultCounts struct {
 	Notes    int
 }
 
+// Load reads and validates the configuration files in dir, as listed by [ReadDir]. It always returns a Result. Errors
+// are reported in the Result's Problems.
+func Load(dir string) *Result {
+	files, problems := ReadDir(dir)
+	return new(parseCache).load(files, problems)
+}
+
+// Parse is like [Load], but takes files that have already been read. They may be in any order.
+func Parse(files []File) *Result {
+	files = slices.Clone(files)
+	slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Name, b.Name) })
+	var problems []saltpeter.Problem
+	addError := func(name, message, hint string) {
+		problems = append(problems, saltpeter.Problem{File: name, Level: LevelError, Message: message, Hint: hint})
+	}
+	for i, f := range files {
+		switch {
+		case !isConfigFile(f.Name) || strings.ContainsRune(f.Name, '/'):
+			addError(f.Name, "is not read: only *.yaml and *.ics files directly in the directory are", "")
+		case len(f.Data) > maxFileSize:
+			addError(f.Name, "has more than "+units.FormatSize(maxFileSize), "")
+		case i > 0 && files[i-1].Name == f.Name:
+			addError(f.Name, "appears twice", "")
+		}
+	}
+	if len(files) == 0 {
+		addError("", "there is no file", "send saltpeter_config: {} if you want no jobs")
+	}
+	return new(parseCache).load(files, problems)
+}
+
 // OK reports whether the configuration has no errors and can be activated.
 func (r *Result) OK() bool { return r.Counts.Errors == 0 }
 
@@ -97,37 +128,6 @@ func (r *Result) updateCounts() {
 	r.Counts.Notes = countProblemsAtLevel(r.Problems, LevelNote)
 }
 
-// Load reads and validates the configuration files in dir, as listed by [ReadDir]. It always returns a Result. Errors
-// are reported in the Result's Problems.
-func Load(dir string) *Result {
-	files, problems := ReadDir(dir)
-	return new(parseCache).load(files, problems)
-}
-
-// Parse is like [Load], but takes files that have already been read. They may be in any order.
-func Parse(files []File) *Result {
-	files = slices.Clone(files)
-	slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Name, b.Name) })
-	var problems []saltpeter.Problem
-	addError := func(name, message, hint string) {
-		problems = append(problems, saltpeter.Problem{File: name, Level: LevelError, Message: message, Hint: hint})
-	}
-	for i, f := range files {
-		switch {
-		case !isConfigFile(f.Name) || strings.ContainsRune(f.Name, '/'):
-			addError(f.Name, "is not read: only *.yaml and *.ics files directly in the directory are", "")
-		case len(f.Data) > maxFileSize:
-			addError(f.Name, "has more than "+units.FormatSize(maxFileSize), "")
-		case i > 0 && files[i-1].Name == f.Name:
-			addError(f.Name, "appears twice", "")
-		}
-	}
-	if len(files) == 0 {
-		addError("", "there is no file", "send saltpeter_config: {} if you want no jobs")
-	}
-	return new(parseCache).load(files, problems)
-}
-
 // finishResult fills in the file names, the digest and the counts of r. It also rejects a configuration in which every
 // file is empty.
 func (l *loader) finishResult(r *Result, files []File, hasUnreadableFiles bool) {
@@ -135,8 +135,12 @@ func (l *loader) finishResult(r *Result, files []File, hasUnreadableFiles bool) 
 		r.Files = append(r.Files, f.Name)
 	}
 	if len(files) > 0 && !hasUnreadableFiles && !l.hasContent {
-		r.Problems = append(r.Problems, saltpeter.Problem{File: files[0].Name, Level: LevelError,
-			Message: "all files are empty", Hint: "write saltpeter_config: {} if you want no jobs"})
+		r.Problems = append(r.Problems, saltpeter.Problem{
+			File:    files[0].Name,
+			Level:   LevelError,
+			Message: "all files are empty",
+			Hint:    "write saltpeter_config: {} if you want no jobs",
+		})
 	}
 	if !hasUnreadableFiles {
 		r.Digest = digestFiles(files)
@@ -160,9 +164,4 @@ func digestFiles(files []File) string {
 		writeWithLength(f.Data)
 	}
 	return hex.EncodeToString(h.Sum(nil))
-}
-
-func uniqueSorted(s []string) []string {
-	slices.Sort(s)
-	return slices.Compact(s)
 }

@@ -60,9 +60,17 @@ func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Resul
 	// Discard the cache, because the failed load may have modified cached files or may still be doing so.
 	*c = parseCache{progress: c.progress}
 	failure.File, _ = guard.file.Load().(string)
+	return resultOfFailedLoad(failure, files, readProblems)
+}
+
+// resultOfFailedLoad returns the Result of a load that panicked or timed out. It has no jobs, and the default settings.
+func resultOfFailedLoad(failure saltpeter.Problem, files []File, readProblems []saltpeter.Problem) *Result {
 	result := &Result{
-		Settings: saltpeter.DefaultSettings(), Problems: append([]saltpeter.Problem{failure}, readProblems...),
+		Settings: saltpeter.DefaultSettings(),
+		Problems: append([]saltpeter.Problem{failure}, readProblems...),
 	}
-	(&loader{hasContent: true}).finishResult(result, files, countProblemsAtLevel(readProblems, LevelError) > 0)
+	hasUnreadableFiles := countProblemsAtLevel(readProblems, LevelError) > 0
+	l := &loader{hasContent: true} // avoids the error "all files are empty"
+	l.finishResult(result, files, hasUnreadableFiles)
 	return result
 }

@@ -2,9 +2,6 @@ package config
 
 import (
 	"bytes"
-	"cmp"
-	"errors"
-	"io/fs"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -13,7 +10,6 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/config/internal/ical"
-	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
 // parsedFile is the result of parsing one file on its own, before it is combined with the other files.
@@ -55,17 +51,19 @@ func (p *parsedFile) parse(f File) {
 	}
 	errorsBefore := p.errorCount
 	root := parseSource(src, &p.problemReport)
-	p.mayHideMaintenance = p.errorCount > errorsBefore && strings.Contains(strings.ToLower(text), "maintenance")
+	hasSyntaxErrors := p.errorCount > errorsBefore
+	p.mayHideMaintenance = hasSyntaxErrors && strings.Contains(strings.ToLower(text), "maintenance")
 	if isEmptyDocument(root) {
-		if p.errorCount == errorsBefore {
-			p.notef(filePos, "", "", "the file is empty")
+		if hasSyntaxErrors {
+			p.hasContent = true // the file has text, but none of it could be parsed
 		} else {
-			p.hasContent = true
+			p.notef(filePos, "", "", "the file is empty")
 		}
 		return
 	}
 	p.hasContent = true
-	top := newYAMLDecoder(src, &p.problemReport).decode(root, "", 0).val
+
+	top := newYAMLDecoder(src, &p.problemReport).decodeDocument(root)
 	switch {
 	case top.kind == kindNull && p.errorCount > errorsBefore: // the whole document was already rejected
 		return
@@ -84,167 +82,6 @@ func isEmptyDocument(root *yaml.Node) bool {
 		return true
 	}
 	return root.Value == "" && len(root.Content) == 0 && root.Tag == "!!null"
-}
-
-// addTopLevelEntry records a top-level YAML entry as a section or a job. If the entry is neither, it reports a problem.
-func (p *parsedFile) addTopLevelEntry(f yamlField) {
-	f = p.normalizeTopLevelEntry(f)
-	isSection := slices.Contains(sectionKeys, f.name)
-	if isSection && f.val.isEmptyOrFalse() {
-		return
-	}
-	switch {
-	case f.val.kind != kindMap:
-		p.errorf(f.pos(), f.name, "indent its keys below it", "%s (the Python program dropped this whole file)",
-			notMappingMessage(f))
-	case f.name == configKey:
-		p.configs = append(p.configs, f)
-	case f.name == maintenanceKey:
-		p.maintenance = append(p.maintenance, f)
-	case f.name == notifyKey:
-		p.channels = append(p.channels, f)
-	case isJob(f.val):
-		if p.checkJobName(f) {
-			p.jobs = append(p.jobs, &cachedJobEntry{yamlField: f})
-		}
-	default:
-		if !p.rejectMisspelledSection(f) {
-			p.reportNonJob(f)
-		}
-	}
-}
-
-// normalizeTopLevelEntry corrects the spelling of a top-level YAML entry's section name and known keys, such as
-// Target-Type to target_type.
-func (p *parsedFile) normalizeTopLevelEntry(f yamlField) yamlField {
-	if name := canonicalKey(f.name); name != f.name && slices.Contains(sectionKeys, name) && !isJob(f.val) {
-		p.warnf(f.key.pos(), name, "write "+name, "%s is read as %s", replaceUnprintable(f.name), name)
-		f.name = name
-	}
-	if f.val.kind != kindMap {
-		return f
-	}
-	switch f.name {
-	case configKey:
-		f.val = p.normalizeKeySpelling(f.val, f.name, settingKeys())
-	case maintenanceKey:
-		f.val = p.normalizeKeySpelling(f.val, f.name, setOf(maintenanceKeys))
-	case notifyKey:
-		// Its keys are user-chosen channel names.
-	default:
-		f.val = p.normalizeKeySpelling(f.val, f.name, jobKeySet())
-	}
-	return f
-}
-
-// rejectMisspelledSection reports an error and returns true if the top-level entry f looks like a misspelled section
-// name. Such an entry would otherwise be silently ignored. f must not be a job.
-func (p *parsedFile) rejectMisspelledSection(f yamlField) bool {
-	if !strings.HasPrefix(f.name, "saltpeter") {
-		return false
-	}
-	hint := cmp.Or(suggest.DidYouMean(f.name, sectionKeys), "known: "+strings.Join(sectionKeys, ", "))
-	p.errorf(f.key.pos(), f.name, hint, "%s is neither a job nor a section", f.name)
-	return true
-}
-
-// isJob reports whether a YAML mapping defines a job. A job has a command, targets, and either a schedule or a
-// dependency on another job. A nearly complete job counts too.
-func isJob(m *yamlValue) bool {
-	if !hasScheduleOrDependency(m) {
-		return false
-	}
-	missing := missingJobKeys(m)
-	// One missing key is probably a mistake, which is reported when the job is read. But a template, which other
-	// mappings merge with <<, may be incomplete on purpose.
-	return len(missing) == 0 || (len(missing) == 1 && !m.isMergeSource)
-}
-
-// missingJobKeys checks m for the required keys "command" and "targets", and returns the missing ones. A "function" key
-// can replace "command".
-func missingJobKeys(m *yamlValue) []string {
-	if _, hasFunction := m.field("function"); hasFunction {
-		return missingKeys(m, "targets")
-	}
-	return missingKeys(m, "command", "targets")
-}
-
-func hasScheduleOrDependency(m *yamlValue) bool {
-	_, hasScheduleKey := m.field("schedule")
-	_, hasAfter := m.field("after")
-	_, hasAfterFailure := m.field("after_failure")
-	return hasScheduleKey || hasAfter || hasAfterFailure || len(missingKeys(m, requiredScheduleFields...)) == 0
-}
-
-// missingKeys returns those of the given names that the mapping m does not contain.
-func missingKeys(m *yamlValue, names ...string) (missing []string) {
-	for _, name := range names {
-		if _, ok := m.field(name); !ok {
-			missing = append(missing, name)
-		}
-	}
-	return missing
-}
-
-// reportNonJob reports a top-level mapping that is not a job. Most such mappings are templates that hold anchors, and
-// get a note. Likely mistakes, such as a job with an incomplete schedule, get a warning.
-func (p *parsedFile) reportNonJob(f yamlField) {
-	missing := missingJobKeys(f.val)
-	synonym, hasSynonym := findKeySynonym(f.val, "schedule")
-	switch {
-	case slices.ContainsFunc(f.val.fields, func(child yamlField) bool {
-		return child.val.kind == kindMap && hasScheduleOrDependency(child.val)
-	}):
-		p.warnf(f.key.pos(), f.name, "remove the indentation before the job names",
-			"is not a job, and its contents are ignored: jobs belong at the top level of a file")
-	case hasScheduleOrDependency(f.val):
-		p.notef(f.key.pos(), f.name, "", "is not a job: %s missing (a template for anchors?)",
-			joinNamesWithIsOrAre(missing))
-	case len(missing) == 0 && hasSynonym && canonicalKey(synonym.name) == "every":
-		hint := "add a schedule, such as schedule: '0 3 * * sat'"
-		if schedule := suggestSchedule(synonym.val.text); schedule != "" {
-			hint = "write schedule: '" + schedule + "' instead"
-		}
-		p.warnf(synonym.key.pos(), joinPath(f.name, synonym.name), hint,
-			"%s is not a job: every only filters the days of a schedule, and the schedule is missing", f.name)
-	case len(missing) == 0 && hasSynonym:
-		p.warnf(synonym.key.pos(), joinPath(f.name, synonym.name), "write schedule: instead",
-			"%s is not a job without a schedule: %s is not a known key", f.name, synonym.name)
-	case len(missing) == 0 && !strings.HasPrefix(f.name, "."):
-		p.warnf(f.key.pos(), f.name, "add the missing fields, or use schedule:",
-			"is not a job and is ignored, as in the Python program: %s missing",
-			joinNamesWithIsOrAre(missingKeys(f.val, requiredScheduleFields...)))
-	default:
-		p.notef(f.key.pos(), f.name, "", "has no schedule and is not a job (a template for anchors?)")
-	}
-}
-
-// joinNamesWithIsOrAre joins names into the start of a sentence, such as "x is" or "x, y and z are".
-func joinNamesWithIsOrAre(names []string) string {
-	if len(names) == 1 {
-		return names[0] + " is"
-	}
-	return strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1] + " are"
-}
-
-// checkJobName reports whether a job's name is valid, and adds any problems with it to the report.
-func (p *parsedFile) checkJobName(f yamlField) bool {
-	if f.key.kind == kindNull {
-		p.errorf(f.key.pos(), f.name, "write a name", "YAML reads the job's name as empty")
-		return false
-	}
-	if offset, found := findLookalikeChar(f.name); offset >= 0 {
-		p.warnf(f.key.pos(), f.name, "retype it", "there is %s in the job's name: is that intended?", found.description)
-	}
-	if err := saltpeter.CheckJobName(f.name); err != nil {
-		p.errorf(f.key.pos(), f.name, "", "%v", err)
-		return false
-	}
-	if f.name == saltpeter.ExecJob {
-		p.warnf(f.key.pos(), f.name, "rename the job",
-			"spctl exec stores its runs under this name, and won't work while a job uses it")
-	}
-	return true
 }
 
 // loader combines the parsed files of one load into a Result.
@@ -288,37 +125,75 @@ func (l *loader) addFile(file *parsedFile) {
 	}
 }
 
-// buildResult reads the settings, jobs and maintenance sections of all files into a Result. It returns nil if the
-// settings have changed since the cached jobs were read. The caller must then clear the cache and start over.
+// buildResult reads the settings, jobs and maintenance sections of all files into a Result.
+//
+// Jobs take their defaults from the settings, so cached jobs are stale once the settings change. In that case
+// buildResult returns nil, and the caller must clear the cache and start over.
 func (l *loader) buildResult(cache *parseCache) *Result {
+	// The settings come first, because jobs depend on them.
 	l.recordFilesBeingRead(l.channels)
 	channels := readChannels(&l.problemReport, l.channels)
 	l.recordFilesBeingRead(l.configs)
 	configSection := l.mergeConfigSections()
-	s := l.readSettings(configSection, channels)
-	if cache.settings != nil && !s.equivalentTo(cache.settings) {
+	settings := l.readSettings(configSection, channels)
+	if cache.settings != nil && !settings.equivalentTo(cache.settings) {
 		return nil
 	}
-	cache.settings = s
-	out := &Result{Settings: s.Settings, targetsPos: make(map[string]sourcePosition, len(l.jobs))}
+	cache.settings = settings
+	out := &Result{Settings: settings.Settings, targetsPos: make(map[string]sourcePosition, len(l.jobs))}
 	if configSection != nil {
-		out.settingsPos = configSection.pos()
-		for _, key := range []string{"history_targets", "history_runs", "history_age", "output_total"} {
-			if limit, ok := configSection.field(key); ok {
-				out.settingsPos = limit.pos()
-			}
-		}
-		if cert, ok := configSection.field("api_tls_cert"); ok {
-			out.certPos = cert.pos()
+		out.recordSettingPositions(configSection)
+	}
+
+	// Read the jobs, and check the references to them.
+	allJobs := l.readJobsInto(out, settings, cache)
+	known := l.collectMaintenanceNames(out.Jobs, settings)
+	warnUnknownTakenOverGroups(&l.problemReport, configSection, known.groups)
+	l.checkDependencies(allJobs)
+
+	errorsBefore := l.errorCount
+	l.recordFilesBeingRead(l.maintenance)
+	out.Maintenance, out.maintenancePos = readMaintenance(&l.problemReport, l.maintenance, known)
+	out.MaintenanceWhole = !l.mayHideMaintenance && l.errorCount == errorsBefore
+
+	l.warnUnknownNotifyGroups(&settings.notify, known.groups)
+	if len(out.Refused) == 0 && len(out.Jobs) > 0 {
+		l.warnUnusedChannels(settings, out.Jobs)
+	}
+
+	out.Counts.Jobs = len(l.jobs)
+	l.promoteLegacyNotesToWarnings()
+	out.Problems = l.problems
+	return out
+}
+
+// recordSettingPositions remembers where some settings are in the files, so that [Result.AddSettingsProblem] and
+// [Result.AddCertificateProblem] can point at them.
+func (r *Result) recordSettingPositions(configSection *yamlValue) {
+	r.settingsPos = configSection.pos()
+	for _, key := range []string{"history_targets", "history_runs", "history_age", "output_total"} {
+		if limit, ok := configSection.field(key); ok {
+			r.settingsPos = limit.pos()
 		}
 	}
+	if cert, ok := configSection.field("api_tls_cert"); ok {
+		r.certPos = cert.pos()
+	}
+}
+
+// readJobsInto adds the valid jobs to out.Jobs, and the names of the invalid ones to out.Refused. It returns all jobs,
+// valid or not.
+func (l *loader) readJobsInto(out *Result, settings *settingsWithJobDefaults, cache *parseCache) []*saltpeter.Job {
+	const percentAlreadyDone = 50 // parsing the files was the first half of the load
 	schedules := newScheduleCompiler()
-	schedules.calendars = s.calendars
-	var allJobs []*saltpeter.Job // includes jobs with errors
+	schedules.calendars = settings.calendars
+
+	var allJobs []*saltpeter.Job
 	for i, entry := range l.entries {
 		l.guard.setCurrentFile(entry.key.src.name)
-		entry.readJobIfNotCached(s, schedules)
-		cache.reportProgress(i+1, len(l.entries), 50)
+		entry.readJobIfNotCached(settings, schedules)
+		cache.reportProgress(i+1, len(l.entries), percentAlreadyDone)
+
 		allJobs = append(allJobs, entry.job)
 		l.merge(&entry.report)
 		if entry.report.errorCount == 0 {
@@ -329,21 +204,7 @@ func (l *loader) buildResult(cache *parseCache) *Result {
 		}
 	}
 	slices.SortFunc(out.Jobs, func(a, b *saltpeter.Job) int { return strings.Compare(a.Name, b.Name) })
-	known := l.collectMaintenanceNames(out.Jobs, s)
-	warnUnknownTakenOverGroups(&l.problemReport, configSection, known.groups)
-	l.checkDependencies(allJobs)
-	errorsBefore := l.errorCount
-	l.recordFilesBeingRead(l.maintenance)
-	out.Maintenance, out.maintenancePos = readMaintenance(&l.problemReport, l.maintenance, known)
-	out.MaintenanceWhole = !l.mayHideMaintenance && l.errorCount == errorsBefore
-	l.warnUnknownNotifyGroups(&s.notify, known.groups)
-	if len(out.Refused) == 0 && len(out.Jobs) > 0 {
-		l.warnUnusedChannels(s, out.Jobs)
-	}
-	out.Counts.Jobs = len(l.jobs)
-	l.promoteLegacyNotesToWarnings()
-	out.Problems = l.problems
-	return out
+	return allJobs
 }
 
 // recordFilesBeingRead records that the files containing these sections are now being read. If the load panics or
@@ -391,12 +252,4 @@ func (l *loader) mergeConfigSections() *yamlValue {
 		}
 	}
 	return merged
-}
-
-// stripPathFromError removes the path from a file system error, because the reported problem already names the file.
-func stripPathFromError(err error) error {
-	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
-		return pathErr.Err
-	}
-	return err
 }

@@ -2,9 +2,7 @@ package config
 
 import (
 	"fmt"
-	"slices"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 )
 
@@ -83,41 +81,44 @@ func replaceLookalikeChars(text string) string {
 	return b.String()
 }
 
-// trimUnicodeSpacesOrQuotes removes invisible characters, non-ASCII spaces and an enclosing pair of curly quotes from
-// the ends of text.
+// trimUnicodeSpacesOrQuotes removes invisible characters and non-ASCII spaces from both ends of text. If the rest is
+// enclosed in curly quotes, it removes those too.
 func trimUnicodeSpacesOrQuotes(text string) string {
 	text = strings.TrimFunc(text, func(c rune) bool {
-		l, ok := lookalikes[c]
-		isInvisible := l.ascii == "" && c != utf8.RuneError
-		return ok && (isInvisible || l.isSpace())
+		char, ok := lookalikes[c]
+		isInvisible := char.ascii == "" && c != utf8.RuneError
+		return ok && (isInvisible || char.isSpace())
 	})
+
+	isCurlyQuote := func(c rune) bool { return lookalikes[c].isQuote() }
 	first, firstSize := utf8.DecodeRuneInString(text)
 	last, lastSize := utf8.DecodeLastRuneInString(text)
-	if len(text) < firstSize+lastSize || !lookalikes[first].isQuote() || !lookalikes[last].isQuote() {
+	isEnclosed := isCurlyQuote(first) && isCurlyQuote(last) && len(text) >= firstSize+lastSize
+	if !isEnclosed {
 		return text
 	}
 	inner := text[firstSize : len(text)-lastSize]
-	if !strings.ContainsFunc(inner, func(c rune) bool { return lookalikes[c].isQuote() }) {
-		return inner
+	if strings.ContainsFunc(inner, isCurlyQuote) {
+		return text // the outer quotes may not be a pair, as in “a” or “b”
 	}
-	return text
+	return inner
 }
 
 // findUnquotedLookalikeChar returns the first character in a shell command that is invisible or only looks like ASCII.
 // The offset is -1 if there is none. It skips quoted text, where such characters may be intended.
 func findUnquotedLookalikeChar(command string) (offset int, found lookalikeChar) {
-	quote := rune(0)
+	var openQuote rune // 0 outside quotes
 	for i, c := range command {
-		l, ok := lookalikes[c]
+		char, isLookalike := lookalikes[c]
 		switch {
-		case quote != 0:
-			if c == quote {
-				quote = 0
+		case openQuote != 0:
+			if c == openQuote {
+				openQuote = 0
 			}
 		case c == '\'' || c == '"':
-			quote = c
-		case ok:
-			return i, l
+			openQuote = c
+		case isLookalike:
+			return i, char
 		}
 	}
 	return -1, lookalikeChar{}
@@ -133,9 +134,11 @@ func (r *mapReader) cleanPastedText(f yamlField, text string) string {
 	if offset < 0 {
 		return text
 	}
-	if clean := trimUnicodeSpacesOrQuotes(text); clean != text && !f.val.quoted {
-		r.warn(f, fmt.Sprintf("write '%s'", strings.ReplaceAll(clean, "'", "''")),
-			"%s is not part of the value, and is ignored", found.description)
+
+	clean := trimUnicodeSpacesOrQuotes(text)
+	if clean != text && !f.val.quoted {
+		hint := fmt.Sprintf("write '%s'", strings.ReplaceAll(clean, "'", "''"))
+		r.warn(f, hint, "%s is not part of the value, and is ignored", found.description)
 		text = clean
 		offset, found = findLookalikeChar(text)
 		if offset < 0 {
@@ -148,7 +151,9 @@ func (r *mapReader) cleanPastedText(f yamlField, text string) string {
 
 // notMappingMessage returns the error message for a value that should be a mapping but is not.
 func notMappingMessage(f yamlField) string {
-	if f.val.kind == kindString && !f.val.quoted && normalizeYAMLLine(f.val.text) != f.val.text {
+	// YAML reads "key: value" as one string if the colon, or the space after it, is a lookalike.
+	isUnquotedString := f.val.kind == kindString && !f.val.quoted
+	if isUnquotedString && normalizeYAMLLine(f.val.text) != f.val.text {
 		_, found := findLookalikeChar(f.val.text)
 		return fmt.Sprintf("has %s next to a colon, where YAML needs an ordinary character", found.description)
 	}
@@ -160,46 +165,9 @@ func notMappingMessage(f yamlField) string {
 func (f yamlField) posAtOffset(offset int) sourcePosition {
 	pos := f.pos()
 	if pos.verbatim && offset < pos.length {
-		_, n := utf8.DecodeRuneInString(f.val.text[offset:])
-		pos.col, pos.length = pos.col+offset, n
+		_, charSize := utf8.DecodeRuneInString(f.val.text[offset:])
+		pos.col += offset
+		pos.length = charSize
 	}
 	return pos
-}
-
-// canonicalKey returns the canonical spelling of a key, such as target_type for Target-Type.
-func canonicalKey(name string) string {
-	name = strings.ToLower(strings.Trim(replaceLookalikeChars(name), " \t'\""))
-	return strings.Map(func(c rune) rune {
-		if c == '-' || unicode.IsSpace(c) {
-			return '_'
-		}
-		return c
-	}, name)
-}
-
-// normalizeKeySpelling corrects variant spellings of known keys, such as Target-Type to target_type, and warns about
-// each. It returns the corrected mapping without modifying m. If m has both spellings of a key, the variant stays, and
-// is later reported as unknown.
-func (r *problemReport) normalizeKeySpelling(m *yamlValue, path string, known map[string]bool) *yamlValue {
-	out := m
-	for i, f := range m.fields {
-		if known[f.name] {
-			continue
-		}
-		name := canonicalKey(f.name)
-		if !known[name] {
-			continue
-		}
-		if _, exists := out.field(name); exists {
-			continue
-		}
-		if out == m {
-			copied := *m
-			copied.fields = slices.Clone(m.fields)
-			out = &copied
-		}
-		r.warnf(f.key.pos(), joinPath(path, name), "write "+name, "%s is read as %s", replaceUnprintable(f.name), name)
-		out.fields[i].name = name
-	}
-	return out
 }

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/syscollective/saltpeter"
@@ -31,48 +32,50 @@ type maintenanceReader struct {
 // is nil if those names can't be determined from the configuration files.
 type validMaintenanceNames struct{ machines, groups, jobs map[string]bool }
 
-// readMaintenance merges the saltpeter_maintenance sections of all files. Global maintenance is on if any section
-// enables it, and the lists of names are combined. It also returns the position of each machine name.
+// readMaintenance merges the saltpeter_maintenance sections of all files, and warns about names that are not in known.
+// It also returns the file position of each machine name.
 func readMaintenance(
 	rep *problemReport, sections []yamlField, known validMaintenanceNames,
 ) (saltpeter.FileMaintenance, map[string]sourcePosition) {
 	m := maintenanceReader{problemReport: rep, positions: make(map[string]sourcePosition)}
-	for _, f := range sections {
-		r := newMapReader(rep, f.val, maintenanceKey)
-		m.readGlobal(r)
-		m.out.Machines = append(m.out.Machines,
-			m.readNames(r, "machines", known.machines, "no machine has this name")...)
-		m.out.Groups = append(m.out.Groups, m.readNames(r, "groups", known.groups, "no job is in this group")...)
-		m.out.Jobs = append(m.out.Jobs, m.readNames(r, "jobs", known.jobs, "no job has this name")...)
-		r.forEachUnknownKey(func(f yamlField) {
-			reportf := r.errorf
-			hint := unknownKeyHint(f.name, maintenanceKeys)
-			if f.val.kind == kindString && suggest.DidYouMean(f.name, maintenanceKeys) == "" {
-				// A string is probably just a note. Any other value is an error, because it was meant to put something
-				// under maintenance and would fail to.
-				reportf = r.warnf
-			}
-			reportf(f.key.pos(), r.keyPath(f.name), hint, "%s is not a key of %s", f.name, maintenanceKey)
-		})
+	for _, section := range sections {
+		m.readSection(newMapReader(rep, section.val, maintenanceKey), known)
 	}
-	switch {
-	case m.globalOn != nil && m.globalOff == nil:
-		m.notef(m.globalOn.pos(), joinPath(maintenanceKey, "global"), "remove it to resume",
-			"nothing new starts on any machine while this is set")
-	case m.globalOn != nil:
-		pos := m.globalOff.pos()
-		m.warnf(m.globalOn.pos(), joinPath(maintenanceKey, "global"), "remove one of them",
-			"nothing starts on any machine: global is true here, whatever %s:%d says", pos.src.name, pos.line)
-	}
+	m.reportGlobal()
+
 	m.out.Machines = uniqueSorted(m.out.Machines)
 	m.out.Groups = uniqueSorted(m.out.Groups)
 	m.out.Jobs = uniqueSorted(m.out.Jobs)
 	return m.out, m.positions
 }
 
+// readSection adds the contents of one saltpeter_maintenance section to m.out.
+func (m *maintenanceReader) readSection(r *mapReader, known validMaintenanceNames) {
+	m.readGlobal(r)
+	machines := m.readNames(r, "machines", known.machines, "no machine has this name")
+	groups := m.readNames(r, "groups", known.groups, "no job is in this group")
+	jobs := m.readNames(r, "jobs", known.jobs, "no job has this name")
+	m.out.Machines = append(m.out.Machines, machines...)
+	m.out.Groups = append(m.out.Groups, groups...)
+	m.out.Jobs = append(m.out.Jobs, jobs...)
+
+	// An unknown key is an error, because it was probably meant to put something under maintenance. But a string under
+	// a key that resembles no valid one is probably a note, such as "reason: new disks".
+	r.forEachUnknownKey(func(f yamlField) {
+		reportf := r.errorf
+		isNote := f.val.kind == kindString && suggest.DidYouMean(f.name, maintenanceKeys) == ""
+		if isNote {
+			reportf = r.warnf
+		}
+		hint := unknownKeyHint(f.name, maintenanceKeys)
+		reportf(f.key.pos(), r.keyPath(f.name), hint, "%s is not a key of %s", f.name, maintenanceKey)
+	})
+}
+
 func (m *maintenanceReader) readGlobal(r *mapReader) {
 	f, ok := r.lookUpKey("global")
-	if f.val != nil && !ok {
+	isPresentButEmpty := f.val != nil && !ok
+	if isPresentButEmpty {
 		r.warn(f, "write true or false", "is empty: it puts nothing under maintenance")
 	}
 	enabled := r.readBool("global", false)
@@ -87,8 +90,24 @@ func (m *maintenanceReader) readGlobal(r *mapReader) {
 	}
 }
 
-// readNames reads a list of machine, group or job names. It also splits strings at commas, because an operator who
-// writes "web1, web2" in a hurry means two names.
+// reportGlobal reminds the user if global maintenance is on. The reminder is a warning if another section says "global:
+// false".
+func (m *maintenanceReader) reportGlobal() {
+	if m.globalOn == nil {
+		return
+	}
+	path := joinPath(maintenanceKey, "global")
+	if m.globalOff == nil {
+		m.notef(m.globalOn.pos(), path, "remove it to resume", "nothing new starts on any machine while this is set")
+		return
+	}
+	offPos := m.globalOff.pos()
+	m.warnf(m.globalOn.pos(), path, "remove one of them",
+		"nothing starts on any machine: global is true here, whatever %s:%d says", offPos.src.name, offPos.line)
+}
+
+// readNames reads the list of machine, group or job names under key. A name that is not in known gets a warning with
+// the text unknownMessage.
 func (m *maintenanceReader) readNames(
 	r *mapReader, key string, known map[string]bool, unknownMessage string,
 ) (out []string) {
@@ -100,22 +119,28 @@ func (m *maintenanceReader) readNames(
 		r.warn(f, fmt.Sprintf("write %s: [a, b]", key),
 			"is a string, and puts that name under maintenance (the Python program ignored anything but a list)")
 	}
+
+	recordPositions := key == "machines" && len(f.val.list) <= maxMachinePositions
 	seen := make(map[string]bool)
-	for item, text := range r.stringItems(key, true) {
+	const allowScalar = true
+	for item, text := range r.stringItems(key, allowScalar) {
+		// An operator who writes "web1, web2" in a hurry means two names. But a job's name may contain a comma, so
+		// don't split a known name.
 		parts := []string{text}
-		if !known[text] { // a job name may contain a comma
+		if !known[text] {
 			parts = strings.Split(text, ",")
 		}
 		for _, name := range parts {
 			name = strings.TrimSpace(name)
-			if name != "" && !seen[name] {
-				seen[name] = true
-				out = append(out, name)
-				if key == "machines" && len(f.val.list) <= maxMachinePositions {
-					m.positions[name] = item.pos()
-				}
-				m.warnIfUnknownName(r, item, name, known, unknownMessage)
+			if name == "" || seen[name] {
+				continue
 			}
+			seen[name] = true
+			out = append(out, name)
+			if recordPositions {
+				m.positions[name] = item.pos()
+			}
+			m.warnIfUnknownName(r, item, name, known, unknownMessage)
 		}
 	}
 	if len(out) > maxMaintenanceNames {
@@ -150,13 +175,21 @@ func (l *loader) collectMaintenanceNames(jobs []*saltpeter.Job, s *settingsWithJ
 		known.jobs[j.Name] = true
 		known.groups[j.Group] = true
 	}
+
+	// Jobs with errors count too. Assume that they are in their file's default group.
 	for _, f := range l.jobs {
-		if !known.jobs[f.name] { // the job has errors
-			known.jobs[f.name], known.groups[defaultGroup(f.key.src.name)] = true, true
+		if !known.jobs[f.name] {
+			known.jobs[f.name] = true
+			known.groups[defaultGroup(f.key.src.name)] = true
 		}
 	}
 	if s.Launcher == saltpeter.LauncherLocal {
 		known.machines = setOf(s.LocalMinions)
 	}
 	return known
+}
+
+func uniqueSorted(s []string) []string {
+	slices.Sort(s)
+	return slices.Compact(s)
 }

@@ -1,0 +1,86 @@
+package config
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/syscollective/saltpeter/internal/script"
+)
+
+// readCommand reads the job's command or function, and the environment in which it runs.
+func (r jobReader) readCommand() {
+	if r.callsSaltFunction() {
+		r.readFunction()
+	} else {
+		r.readShellCommand()
+	}
+	r.job.Cwd = r.readString("cwd", "")
+	if f, ok := r.lookUpKey("cwd"); ok && r.job.Cwd != "" && !r.isAbsolutePath(r.job.Cwd) {
+		r.warn(f, "write an absolute path, or leave it out for the user's home",
+			"is not an absolute path: the command would not start")
+	}
+	r.readEnv()
+	r.readSecrets()
+	r.readProcessLimits()
+	if r.job.Function != "" {
+		r.warnIfFunctionExposesSecret()
+	}
+}
+
+func (r jobReader) readShellCommand() {
+	r.job.Command = r.readCommandText()
+
+	f, ok := r.lookUpKey("command")
+	isBlank := ok && f.val.kind == kindString && strings.TrimSpace(f.val.text) == ""
+	if !ok || isBlank {
+		r.reportMissingKey("command", "write command: 'what to run', or function: state.apply")
+	}
+	if ok {
+		r.checkShellCommand(f)
+		r.warnIfSaltCallIsQueued(f)
+	}
+	r.job.User = r.readString("user", "")
+}
+
+// readCommandText returns the text of the "command" key. If curly quotes or invisible characters surround the whole
+// command, it removes them with a warning.
+func (r jobReader) readCommandText() string {
+	// readString cleans the ends of the text, but also warns about a lookalike character inside it. A command may use
+	// such characters on purpose, within quotes. So bypass readString if the ends are already clean, and leave the
+	// inside to checkShellCommand.
+	f, ok := r.lookUpKey("command")
+	mayHaveLookalikes := ok && f.val.kind == kindString && !f.val.quoted && !f.val.src.asciiOnly
+	if mayHaveLookalikes && trimUnicodeSpacesOrQuotes(f.val.text) == f.val.text {
+		return f.val.text
+	}
+	return r.readString("command", "")
+}
+
+// htmlEntityPattern matches the HTML entities for shell characters, which appear in commands pasted from web pages.
+var htmlEntityPattern = regexp.MustCompile(`&(?:amp|lt|gt|quot|apos|nbsp|#39|#34);`)
+
+// checkShellCommand reports likely mistakes in the command, such as a pipeline that hides a failure or characters
+// pasted from a web page.
+func (r jobReader) checkShellCommand(f yamlField) {
+	if r.job.Shell != "" { // the checks below assume /bin/sh
+		r.checkWindowsCommand(f)
+		return
+	}
+	if change := r.describeLegacyEscapingBug(r.job.Command); change != "" {
+		r.noteLegacyDifference(f, "check that it does what you mean", "is run as it is written (%s)", change)
+	}
+	if failure, hidden := script.FindHiddenFailure(r.job.Command); hidden {
+		r.warnPreexistingIssuef(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.SuggestedCommand(),
+			"the run succeeds even if %s fails: only the exit code of the pipe's last command counts", failure.Program)
+	}
+	if found := htmlEntityPattern.FindString(r.job.Command); found != "" {
+		r.warn(f, "write the character itself", "contains %s, which is an HTML entity", found)
+	}
+	if f.val.src.asciiOnly || f.val.kind != kindString {
+		return
+	}
+	if offset, found := findUnquotedLookalikeChar(r.job.Command); offset >= 0 {
+		r.warnf(f.posAtOffset(offset), r.keyPath(f.name), "retype it",
+			"contains %s, which the shell treats as an ordinary character", found.description)
+	}
+}

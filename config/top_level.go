@@ -1,0 +1,180 @@
+package config
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/suggest"
+)
+
+// addTopLevelEntry records a top-level YAML entry as a section or a job. If the entry is neither, it reports a problem.
+func (p *parsedFile) addTopLevelEntry(f yamlField) {
+	f = p.normalizeTopLevelEntry(f)
+	isSection := slices.Contains(sectionKeys, f.name)
+	if isSection && f.val.isEmptyOrFalse() {
+		return
+	}
+	switch {
+	case f.val.kind != kindMap:
+		p.errorf(f.pos(), f.name, "indent its keys below it", "%s (the Python program dropped this whole file)",
+			notMappingMessage(f))
+	case f.name == configKey:
+		p.configs = append(p.configs, f)
+	case f.name == maintenanceKey:
+		p.maintenance = append(p.maintenance, f)
+	case f.name == notifyKey:
+		p.channels = append(p.channels, f)
+	case isJob(f.val):
+		if p.checkJobName(f) {
+			p.jobs = append(p.jobs, &cachedJobEntry{yamlField: f})
+		}
+	case strings.HasPrefix(f.name, "saltpeter"):
+		p.rejectMisspelledSection(f)
+	default:
+		p.reportNonJob(f)
+	}
+}
+
+// normalizeTopLevelEntry corrects the spelling of a top-level YAML entry's section name and known keys, such as
+// Target-Type to target_type.
+func (p *parsedFile) normalizeTopLevelEntry(f yamlField) yamlField {
+	name := canonicalKey(f.name)
+	isSectionVariant := name != f.name && slices.Contains(sectionKeys, name)
+	if isSectionVariant && !isJob(f.val) {
+		p.warnf(f.key.pos(), name, "write "+name, "%s is read as %s", replaceUnprintable(f.name), name)
+		f.name = name
+	}
+	if f.val.kind != kindMap {
+		return f
+	}
+	switch f.name {
+	case configKey:
+		f.val = p.normalizeKeySpelling(f.val, f.name, settingKeys())
+	case maintenanceKey:
+		f.val = p.normalizeKeySpelling(f.val, f.name, setOf(maintenanceKeys))
+	case notifyKey:
+		// Its keys are user-chosen channel names.
+	default:
+		f.val = p.normalizeKeySpelling(f.val, f.name, jobKeySet())
+	}
+	return f
+}
+
+// isJob reports whether a YAML mapping defines a job. A job has a command, targets, and either a schedule or a
+// dependency on another job. A nearly complete job counts too.
+func isJob(m *yamlValue) bool {
+	if !hasScheduleOrDependency(m) {
+		return false
+	}
+	missing := missingJobKeys(m)
+	// One missing key is probably a mistake, which is reported when the job is read. But a template, which other
+	// mappings merge with <<, may be incomplete on purpose.
+	return len(missing) == 0 || (len(missing) == 1 && !m.isMergeSource)
+}
+
+// missingJobKeys checks m for the required keys "command" and "targets", and returns the missing ones. A "function" key
+// can replace "command".
+func missingJobKeys(m *yamlValue) []string {
+	if _, hasFunction := m.field("function"); hasFunction {
+		return missingKeys(m, "targets")
+	}
+	return missingKeys(m, "command", "targets")
+}
+
+func hasScheduleOrDependency(m *yamlValue) bool {
+	_, hasScheduleKey := m.field("schedule")
+	_, hasAfter := m.field("after")
+	_, hasAfterFailure := m.field("after_failure")
+	if hasScheduleKey || hasAfter || hasAfterFailure {
+		return true
+	}
+	// A schedule can also be written as one key per cron field.
+	return len(missingKeys(m, requiredScheduleFields...)) == 0
+}
+
+// missingKeys returns those of the given names that the mapping m does not contain.
+func missingKeys(m *yamlValue, names ...string) (missing []string) {
+	for _, name := range names {
+		if _, ok := m.field(name); !ok {
+			missing = append(missing, name)
+		}
+	}
+	return missing
+}
+
+// checkJobName reports whether a job's name is valid, and adds any problems with it to the report.
+func (p *parsedFile) checkJobName(f yamlField) bool {
+	if f.key.kind == kindNull {
+		p.errorf(f.key.pos(), f.name, "write a name", "YAML reads the job's name as empty")
+		return false
+	}
+	if offset, found := findLookalikeChar(f.name); offset >= 0 {
+		p.warnf(f.key.pos(), f.name, "retype it", "there is %s in the job's name: is that intended?", found.description)
+	}
+	if err := saltpeter.CheckJobName(f.name); err != nil {
+		p.errorf(f.key.pos(), f.name, "", "%v", err)
+		return false
+	}
+	if f.name == saltpeter.ExecJob {
+		p.warnf(f.key.pos(), f.name, "rename the job",
+			"spctl exec stores its runs under this name, and won't work while a job uses it")
+	}
+	return true
+}
+
+// rejectMisspelledSection reports an error for a misspelled section name, such as saltpeter_confg. Otherwise the
+// section would be silently ignored.
+func (p *parsedFile) rejectMisspelledSection(f yamlField) {
+	hint := suggest.DidYouMean(f.name, sectionKeys)
+	if hint == "" {
+		hint = "known: " + strings.Join(sectionKeys, ", ")
+	}
+	p.errorf(f.key.pos(), f.name, hint, "%s is neither a job nor a section", f.name)
+}
+
+// reportNonJob reports a top-level mapping that is not a job. Most such mappings are templates that hold anchors, and
+// get a note. Likely mistakes, such as a job with an incomplete schedule, get a warning.
+func (p *parsedFile) reportNonJob(f yamlField) {
+	missing := missingJobKeys(f.val)
+	hasCommandAndTargets := len(missing) == 0
+	synonym, hasSynonym := findKeySynonym(f.val, "schedule") // a key such as "cron" or "when"
+	hasNestedJob := slices.ContainsFunc(f.val.fields, func(child yamlField) bool {
+		return child.val.kind == kindMap && hasScheduleOrDependency(child.val)
+	})
+	isNamedLikeTemplate := strings.HasPrefix(f.name, ".")
+
+	switch {
+	case hasNestedJob:
+		p.warnf(f.key.pos(), f.name, "remove the indentation before the job names",
+			"is not a job, and its contents are ignored: jobs belong at the top level of a file")
+	case hasScheduleOrDependency(f.val):
+		p.notef(f.key.pos(), f.name, "", "is not a job: %s missing (a template for anchors?)",
+			joinNamesWithIsOrAre(missing))
+	case hasCommandAndTargets && hasSynonym && canonicalKey(synonym.name) == "every":
+		hint := "add a schedule, such as schedule: '0 3 * * sat'"
+		if schedule := suggestSchedule(synonym.val.text); schedule != "" {
+			hint = "write schedule: '" + schedule + "' instead"
+		}
+		p.warnf(synonym.key.pos(), joinPath(f.name, synonym.name), hint,
+			"%s is not a job: every only filters the days of a schedule, and the schedule is missing", f.name)
+	case hasCommandAndTargets && hasSynonym:
+		p.warnf(synonym.key.pos(), joinPath(f.name, synonym.name), "write schedule: instead",
+			"%s is not a job without a schedule: %s is not a known key", f.name, synonym.name)
+	case hasCommandAndTargets && !isNamedLikeTemplate:
+		p.warnf(f.key.pos(), f.name, "add the missing fields, or use schedule:",
+			"is not a job and is ignored, as in the Python program: %s missing",
+			joinNamesWithIsOrAre(missingKeys(f.val, requiredScheduleFields...)))
+	default:
+		p.notef(f.key.pos(), f.name, "", "has no schedule and is not a job (a template for anchors?)")
+	}
+}
+
+// joinNamesWithIsOrAre joins names into the start of a sentence, such as "x is" or "x, y and z are".
+func joinNamesWithIsOrAre(names []string) string {
+	if len(names) == 1 {
+		return names[0] + " is"
+	}
+	last := len(names) - 1
+	return strings.Join(names[:last], ", ") + " and " + names[last] + " are"
+}
