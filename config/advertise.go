@@ -7,13 +7,15 @@ import (
 	"strconv"
 )
 
-// DetectAdvertiseAddress sets n.Advertise to the --join entry that refers to this host, so that all hosts can share one
-// settings file. It does nothing if --advertise or --bind already gives an address. The caller passes this host's
-// interface addresses in localAddrs.
+// DetectAdvertiseAddress finds this host among the --join entries, and stores its address in n.Advertise. This lets all
+// hosts share one settings file. It does nothing if --advertise or --bind already gives an address.
+//
+// localAddrs holds the addresses of this host's network interfaces, and lookup resolves a host name.
 func (n *Node) DetectAdvertiseAddress(localAddrs []netip.Addr, lookup func(host string) ([]string, error)) {
 	if n.AdvertiseHost() != "" {
 		return
 	}
+
 	var found []string
 	for _, entry := range n.JoinAddresses() {
 		host, port, err := net.SplitHostPort(entry)
@@ -27,10 +29,11 @@ func (n *Node) DetectAdvertiseAddress(localAddrs []netip.Addr, lookup func(host 
 		}
 	}
 	if len(found) != 1 {
-		return
+		return // no entry is this host, or the choice is ambiguous
 	}
-	// A single entry may be a floating address that moves between hosts. Prefer the node's name if other nodes can
-	// reach it by that name.
+
+	// If --join has only one entry, it may be a floating address that moves between hosts. In that case, advertise the
+	// node's name instead, provided that other nodes can reach it by that name.
 	if len(n.Join) == 1 {
 		if _, err := n.AdvertiseHostPort(lookup); err == nil {
 			return
@@ -40,8 +43,8 @@ func (n *Node) DetectAdvertiseAddress(localAddrs []netip.Addr, lookup func(host 
 	n.sources["advertise"] = n.SettingSource("join")
 }
 
-// advertiseAddressIfLocal returns the address to advertise to other nodes if joinHost refers to this host, and ""
-// otherwise. The joinHost argument is the host part of a --join entry.
+// advertiseAddressIfLocal checks whether joinHost, the name or IP address in a --join entry, refers to this host. If
+// so, it returns the address at which other nodes can reach this host. Otherwise it returns "".
 func advertiseAddressIfLocal(
 	joinHost string, localAddrs []netip.Addr, lookup func(host string) ([]string, error),
 ) string {
@@ -51,12 +54,13 @@ func advertiseAddressIfLocal(
 		}
 		return ""
 	}
+
 	addrs, err := lookup(joinHost)
 	if err != nil {
 		return ""
 	}
-	for _, text := range addrs {
-		ip, err := netip.ParseAddr(text)
+	for _, addr := range addrs {
+		ip, err := netip.ParseAddr(addr)
 		if err != nil {
 			continue
 		}
@@ -65,8 +69,8 @@ func advertiseAddressIfLocal(
 			// Debian's /etc/hosts maps the host's own name to a loopback address.
 			return joinHost
 		case !ip.IsLoopback() && slices.Contains(localAddrs, ip.Unmap()):
-			if len(addrs) > 1 { // the name resolves to several nodes
-				return text
+			if len(addrs) > 1 { // the name resolves to several nodes, so use this host's own address
+				return addr
 			}
 			return joinHost
 		}

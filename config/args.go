@@ -7,13 +7,14 @@ import (
 )
 
 // NodeFromArgs returns the node settings for a command line, ignoring environment variables. It is meant for programs
-// that embed a node. It drops warnings and returns the first error.
+// that embed a node. If the settings have problems, it returns the first error and ignores any warnings.
 func NodeFromArgs(args ...string) (Node, error) {
 	fs := pflag.NewFlagSet("saltpeter", pflag.ContinueOnError)
 	AddFlags(fs)
 	if err := fs.Parse(args); err != nil {
 		return Node{}, err
 	}
+
 	n, problems := ReadNode(fs, nil)
 	for _, p := range problems {
 		if p.Level == LevelError {

@@ -11,17 +11,25 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
+// A calendar is a named list of days, such as public holidays. The saltpeter_config section defines it with dates and
+// iCalendar files:
+//
+//	calendars: {holidays: [25 dec, 2027-03-26, company.ics]}
+//
+// A job skips those days with "except: holidays". Each such job stores its own copy of the days in its schedule.
+
 // calendars maps calendar names to their definitions.
 type calendars map[string]calendar
 
 // calendar is a named list of days.
 type calendar struct {
-	days      []string // one item per date or iCalendar file, in the form that a schedule stores
-	hasErrors bool     // if set, days is incomplete
+	days      []string // each item is a date, a date range, or all days of one iCalendar file
+	hasErrors bool     // the definition has errors, so some days may be missing
 }
 
-// namePattern matches valid calendar and resource names. A name can't start with a digit, so that it doesn't look like
-// a date. It can't contain commas or parentheses, which are separators in a schedule's stored list of excluded days.
+// namePattern matches a valid name for a calendar or a resource. A leading digit is not allowed, because the name could
+// be mistaken for a date. Commas and parentheses are not allowed, because schedules store a calendar in the form
+// "holidays(25 dec,1 jan)".
 var namePattern = regexp.MustCompile(`^[\pL_][\pL\pN_-]*$`)
 
 // readCalendars reads the "calendars" setting, and warns about iCalendar files that no calendar uses.
@@ -82,19 +90,21 @@ func (l *loader) readCalendar(r *mapReader, f yamlField) calendar {
 			}
 			continue
 		}
+
 		file := l.iCals[text]
 		if file == nil {
 			r.reportError(item, "put the file into the same directory", "there is no file %s", replaceUnprintable(text))
 			continue
 		}
 		l.readICal(text, file)
-		l.guard.setCurrentFile(f.key.src.name)
+		l.guard.setCurrentFile(f.key.src.name) // back in the YAML file
 		cal.hasErrors = cal.hasErrors || file.hasErrors
 		if file.days != "" {
 			cal.days = append(cal.days, file.days)
 			lastDay = max(lastDay, file.lastDay)
 		}
 	}
+
 	cal.hasErrors = cal.hasErrors || l.errorCount > errorsBefore
 	if cal.hasErrors {
 		return cal
@@ -108,8 +118,8 @@ func (l *loader) readCalendar(r *mapReader, f yamlField) calendar {
 	return cal
 }
 
-// lastDayOfRange returns the last day of a date range or of a single date. It returns "" for dates that repeat every
-// year.
+// lastDayOfRange returns the last day of a date range or of a single date, as YYYY-MM-DD. It returns "" for a date that
+// repeats every year, such as "25 dec".
 func lastDayOfRange(day string) string {
 	if len(day) < len(time.DateOnly) {
 		return ""
@@ -121,8 +131,8 @@ func lastDayOfRange(day string) string {
 	return end
 }
 
-// readDateItem parses one date or date range in a list of days. For an invalid item, it reports an error whose hint
-// ends with the text that hintSuffix returns.
+// readDateItem parses one date or date range, and returns it in canonical form. If the text is invalid, it reports an
+// error and returns false. hintSuffix supplies extra advice for that error.
 func (r *mapReader) readDateItem(item yamlField, text string, hintSuffix func() string) (string, bool) {
 	day, err := cronexpr.NormalizeDate(text)
 	if err != nil {
@@ -151,9 +161,10 @@ func (s *scheduleReader) readExcludedDays() string {
 			continue
 		}
 		if cal.hasErrors {
-			// Reject the job without a message, because the error was already reported at the calendar.
+			// Make the job invalid without adding a message. The calendar's own error already explains why.
 			s.errorCount++
 		}
+
 		for _, days := range cal.days {
 			size += len(days)
 		}
@@ -170,8 +181,8 @@ func (s *scheduleReader) readExcludedDays() string {
 // maxCalendarsInHint is the maximum number of calendar names that a hint lists.
 const maxCalendarsInHint = 20
 
-// calendarHintSuffix returns text that suggests calendar names, to be appended to an error's hint. It is used when an
-// item under a job's "except" key is neither a date nor a known calendar.
+// calendarHintSuffix suggests calendar names for an "except" item that is neither a date nor a known calendar. The
+// result continues the error's hint, as in ", or a calendar: holidays, freeze".
 func (s *scheduleReader) calendarHintSuffix(text string) string {
 	if suggestion := didYouMeanIfFewNames(s.mapReader.problemReport, text, s.calendars); suggestion != "" {
 		return "; " + suggestion

@@ -6,11 +6,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
+// maxCatchUp is the largest allowed value of a job's "catch_up" key.
 const maxCatchUp = 35 * 24 * time.Hour
 
-// readCatchUp reads the "catch_up" key, which lets a machine that was unreachable run the job when it is back. It
-// checks for conflicts with the schedule, "number_of_targets", "start_within" and "use_wrapper", so those must be read
-// first.
+// readCatchUp reads the "catch_up" key. With "catch_up: 20h", a machine that was unreachable at the scheduled time
+// still runs the job if it comes back within 20 hours.
+//
+// The caller must first read the keys that can conflict with it: the schedule, "number_of_targets", "start_within" and
+// "use_wrapper".
 func (r jobReader) readCatchUp() {
 	f, ok := r.lookUpKey("catch_up")
 	if !ok || f.val.isEmptyOrFalse() {
@@ -20,8 +23,10 @@ func (r jobReader) readCatchUp() {
 		r.reportError(f, "for example, catch_up: 20h", "must say for how long after the scheduled time")
 		return
 	}
+
 	j := r.job
 	j.CatchUp = r.readDuration("catch_up", 0, time.Minute, maxCatchUp)
+
 	schedule := cronexpr.CompileCached(&j.Schedule)
 	oldestTimeToCatchUp := time.Now().Add(-j.CatchUp)
 	switch {

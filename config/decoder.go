@@ -11,24 +11,30 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
+// The YAML library parses a file into a tree of nodes. This file converts the nodes to yamlValues. It follows YAML 1.1,
+// like the PyYAML library that the Python Saltpeter used, and keeps each value's position for error messages.
+//
+// An anchor (&x) names a value, an alias (*x) repeats that value, and a merge (<<: *x) copies its keys into a mapping.
+// These let a small file expand enormously, so the decoder tracks the expanded size. In all functions, path is the
+// location of a value for messages, such as "backup.env.HOME", and depth is its nesting level.
+
 const (
-	// maxAliasedBytes limits the bytes that aliases may add to one file. A few lines of aliases can expand to
-	// terabytes.
+	// maxAliasedBytes limits how much a file may grow when its YAML aliases are expanded. Without a limit, a few lines
+	// could expand to terabytes.
 	maxAliasedBytes = maxFileSize
-	// maxMergedKeys limits the keys that << merges may copy in one file.
+	// maxMergedKeys limits the total number of keys that YAML merges (<<) may copy in one file.
 	maxMergedKeys = 1_000_000
 	// maxDepth limits how deeply lists and mappings may be nested.
 	maxDepth = 100
 )
 
-// yamlDecoder converts the YAML nodes of one file to values. It resolves scalars by the rules of YAML 1.1, follows
-// aliases, applies merges and reports invalid nodes. Each node is decoded only once, however many aliases refer to it.
+// yamlDecoder converts the parsed YAML nodes of one file to yamlValues, and reports invalid nodes.
 type yamlDecoder struct {
 	src        *sourceFile
 	rep        *problemReport
-	cache      map[*yaml.Node]yamlValueWithSize
-	inProgress map[*yaml.Node]bool
-	mergedKeys int
+	cache      map[*yaml.Node]yamlValueWithSize // each node is decoded once, however many aliases refer to it
+	inProgress map[*yaml.Node]bool              // the nodes being decoded, to detect an anchor that contains itself
+	mergedKeys int                              // the number of keys that merges have copied so far
 }
 
 func newYAMLDecoder(src *sourceFile, rep *problemReport) *yamlDecoder {
@@ -43,14 +49,15 @@ func newYAMLDecoder(src *sourceFile, rep *problemReport) *yamlDecoder {
 // yamlValueWithSize is a decoded YAML value with its size.
 type yamlValueWithSize struct {
 	val         *yamlValue
-	size        int // bytes in all keys and values, with aliases expanded
+	size        int // bytes in all keys and values, with aliases expanded; every value counts at least 1
 	aliasedSize int // the part of size that comes from aliases
 }
 
-// addChildSizes adds child's sizes to d. The sums stop growing just above maxAliasedBytes, so they can't overflow.
-func (d *yamlValueWithSize) addChildSizes(child yamlValueWithSize) {
-	d.size = min(d.size+child.size, maxAliasedBytes+1)
-	d.aliasedSize = min(d.aliasedSize+child.aliasedSize, maxAliasedBytes+1)
+// addChildSizes adds the sizes of a list item or mapping value to those of its parent, v. The sums are capped at
+// maxAliasedBytes+1 to avoid an overflow.
+func (v *yamlValueWithSize) addChildSizes(child yamlValueWithSize) {
+	v.size = min(v.size+child.size, maxAliasedBytes+1)
+	v.aliasedSize = min(v.aliasedSize+child.aliasedSize, maxAliasedBytes+1)
 }
 
 // decodeDocument decodes the root node of a file. The result is never nil.
@@ -59,7 +66,8 @@ func (d *yamlDecoder) decodeDocument(root *yaml.Node) *yamlValue {
 	return d.decode(root, path, depth).val
 }
 
-// decode returns the value of a node. The value is never nil. An invalid node is reported and decoded as null.
+// decode converts a YAML node to a value, which is never nil. If the node is invalid, it reports an error and returns a
+// YAML null.
 func (d *yamlDecoder) decode(n *yaml.Node, path string, depth int) yamlValueWithSize {
 	if n.Kind == yaml.AliasNode && n.Alias != nil {
 		if d.inProgress[n.Alias] {
@@ -69,12 +77,14 @@ func (d *yamlDecoder) decode(n *yaml.Node, path string, depth int) yamlValueWith
 		out.aliasedSize = out.size
 		return out
 	}
+
 	if cached, ok := d.cache[n]; ok {
 		return cached
 	}
 	if depth > maxDepth {
 		return d.rejectNode(n, path, "", "nested more than %d levels deep", maxDepth)
 	}
+
 	d.inProgress[n] = true
 	out := d.decodeByKind(n, path, depth)
 	delete(d.inProgress, n)
@@ -103,23 +113,27 @@ func (d *yamlDecoder) decodeByKind(n *yaml.Node, path string, depth int) yamlVal
 	}
 }
 
+// newValue returns a null value at the position of n.
 func (d *yamlDecoder) newValue(n *yaml.Node) *yamlValue {
 	return &yamlValue{src: d.src, line: n.Line, charCol: n.Column}
 }
 
+// rejectNode reports an error at n, and returns a null value to use in its place.
 func (d *yamlDecoder) rejectNode(n *yaml.Node, path, hint, format string, args ...any) yamlValueWithSize {
 	v := d.newValue(n)
 	d.rep.errorf(v.pos(), path, hint, format, args...)
 	return yamlValueWithSize{val: v, size: 1}
 }
 
+// checkYAMLTag reports an error if n has a tag other than want.
 func (d *yamlDecoder) checkYAMLTag(n *yaml.Node, path, want string) {
 	if n.Tag != want && n.Tag != "" {
 		d.rejectNode(n, path, "leave the tag out", "the tag %s is not supported", n.Tag)
 	}
 }
 
-// decodeScalar stores the scalar n in v. An explicit tag is honored if it names one of YAML's standard types.
+// decodeScalar decodes the scalar n into v. It honors the tags for YAML's basic types, such as !!str and !!int, and
+// reports an error for any other tag.
 func (d *yamlDecoder) decodeScalar(n *yaml.Node, v *yamlValue, path string) {
 	const quotedStyles = yaml.DoubleQuotedStyle | yaml.SingleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
 	v.text = n.Value
@@ -144,7 +158,7 @@ func (d *yamlDecoder) decodeScalar(n *yaml.Node, v *yamlValue, path string) {
 			v.floatVal, _ = new(big.Float).SetInt(v.intVal).Float64()
 		}
 	case strings.Contains(path, ".env."):
-		// The value may be a secret, so don't show it.
+		// The value of an environment variable may be a secret, so don't show it.
 		d.rep.errorf(v.pos().redacted(), path, "quote the value",
 			"a value that begins with ! has a YAML tag, and this tag is unknown")
 		v.kind = kindString
@@ -241,7 +255,7 @@ func (d *yamlDecoder) decodeKey(n *yaml.Node, path string) *yamlValue {
 // yamlMapBuilder adds fields to a mapping. A later field replaces an earlier one with the same name.
 type yamlMapBuilder struct {
 	mapping *yamlValue
-	index   map[string]int
+	index   map[string]int // the position of each key in mapping.fields
 }
 
 func (b *yamlMapBuilder) set(f yamlField) {

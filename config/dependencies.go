@@ -11,6 +11,8 @@ import (
 func (r jobReader) readDependencies() {
 	const allowScalar = true
 	names := r.readStrings("after", allowScalar)
+
+	// A job stores a single predecessor in After, and several in AfterAll.
 	if len(names) == 1 {
 		r.job.After = names[0]
 	} else {

@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// maxDescriptionLength is the maximum number of characters in a job's description. Truncation adds an ellipsis,
-	// which is not counted.
+	// maxDescriptionLength is the maximum number of characters in a job's description, not counting the ellipsis that
+	// marks a truncated one.
 	maxDescriptionLength = 2000
-	// minTruncatedLength is the number of characters that truncation keeps even if it has to split a word.
+	// minTruncatedLength is the minimum number of characters that remain when a description is truncated.
 	minTruncatedLength = maxDescriptionLength / 2
 )
 
-// readDescription reads the "description" key. A bad value is only a warning, because earlier versions ignored this
-// key, so existing files may have any value in it.
+// readDescription reads the "description" key. A bad value causes a warning, never an error. Earlier versions ignored
+// this key, so existing files may have anything in it.
 func (r jobReader) readDescription() {
 	f, ok := r.lookUpKey("description")
 	if !ok {
@@ -34,6 +34,7 @@ func (r jobReader) readDescription() {
 		r.warn(f, "leave them out; in double quotes, a backslash starts an escape sequence",
 			"contains control characters, which are removed")
 	}
+
 	text := plain.MultiLine(f.val.text)
 	if length := utf8.RuneCountInString(text); length > maxDescriptionLength {
 		r.warn(f, "shorten it, and link to the rest", "has %d characters (at most %d): the rest is not shown",

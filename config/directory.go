@@ -90,11 +90,14 @@ func readFile(path string) ([]byte, error) {
 	if !info.Mode().IsRegular() {
 		return nil, fmt.Errorf("not a regular file")
 	}
+
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
+
+	// Read one byte more than the limit, to detect a file that is too large.
 	data, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
 	if err == nil && len(data) > maxFileSize {
 		err = fmt.Errorf("more than %s", units.FormatSize(maxFileSize))
@@ -114,17 +117,20 @@ func stripPathFromError(err error) error {
 // not match backup copies (.bak, ~).
 var wrongExtensionPattern = regexp.MustCompile(`(?i)^([^.].*)\.(?:ya?ml(?:\.txt)?)$`)
 
-// ignoredEntryWarning returns a warning and true if a directory entry looks like configuration but is not read. That
-// applies to files with a wrong extension and to subdirectories that contain YAML files.
-func ignoredEntryWarning(dir string, entry os.DirEntry) (saltpeter.Problem, bool) {
+// ignoredEntryWarning returns a warning if an entry of dir looks like configuration but is not read. Examples are a
+// file named jobs.yml, and a subdirectory that contains YAML files.
+func ignoredEntryWarning(dir string, entry os.DirEntry) (_ saltpeter.Problem, found bool) {
 	p := saltpeter.Problem{
 		File: entry.Name(), Level: LevelWarning, Message: "is not read: only *.yaml and *.ics files are",
 	}
+
 	match := wrongExtensionPattern.FindStringSubmatch(entry.Name())
 	if match != nil && !entry.IsDir() {
 		p.Hint = "rename it to " + match[1] + ".yaml"
 		return p, true
 	}
+
+	// Anything but a regular file may be a directory, or a symlink to one.
 	if entry.Type().IsRegular() {
 		return p, false
 	}
@@ -138,8 +144,8 @@ func ignoredEntryWarning(dir string, entry os.DirEntry) (saltpeter.Problem, bool
 }
 
 const (
-	// maxScannedEntries is the maximum number of entries scanned under one subdirectory. The scan runs every two
-	// seconds, and the subdirectory may be huge.
+	// maxScannedEntries limits the search for misplaced configuration files in one subdirectory. A [Watcher] repeats
+	// the search as often as every two seconds, and the subdirectory may be huge.
 	maxScannedEntries = 5000
 	// maxFilesInWarning is the maximum number of files that one warning lists.
 	maxFilesInWarning = 100
@@ -167,9 +173,9 @@ func listConfigFilesUnder(dir, subdir string) []string {
 
 // subdirScanner collects the configuration files in a subdirectory, so that a warning can list them.
 type subdirScanner struct {
-	dir       string
-	files     []string
-	remaining int // number of entries that may still be scanned
+	dir       string   // the configuration directory
+	files     []string // the files found, relative to dir
+	remaining int      // number of entries that may still be scanned; negative if the scan was cut short
 }
 
 // walk adds the configuration files under relativePath to s.files. It reports whether it could scan that path as a

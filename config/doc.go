@@ -3,12 +3,13 @@
 //   - The YAML files in the configuration directory apply to the whole cluster. They contain jobs and the sections
 //     saltpeter_config, saltpeter_maintenance and saltpeter_notify. [Load] and [Parse] return them as a [Result], and a
 //     [Watcher] reloads them when they change.
-//   - The settings of one [Node] come from flags, SALTPETER_* environment variables and the node file. See [ReadNode].
+//   - The settings of one [Node] come from flags, SALTPETER_* environment variables and the node settings file. See
+//     [ReadNode].
 //
-// For compatibility with the Python Saltpeter, files are parsed as YAML 1.1, the way PyYAML parses them. There is one
-// exception: where a string is expected, the text is used as written, even if YAML would convert it (3.10, yes, 0123).
-// Where a number is expected and YAML reads it in a surprising way (010 is 8, 1:30 is 90), the message shows both
-// interpretations.
+// Saltpeter replaces an earlier program, the Python Saltpeter, and accepts its files. They are therefore parsed as YAML
+// 1.1, the way PyYAML parses them. The exception is a key that expects a string: it gets the text as written, even if
+// YAML would convert it (3.10, yes, 0123). If YAML reads a number in a surprising way (010 is 8, 1:30 is 90), a warning
+// shows both interpretations.
 //
 // Loading does not stop at the first problem. It collects every problem as a [saltpeter.Problem] with the file, line,
 // column and a suggested fix. Messages and quoted source lines never contain values that may be secret, such as

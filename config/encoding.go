@@ -28,15 +28,17 @@ var byteOrderMarks = []struct {
 	{"\xFF\xFE", binary.LittleEndian, utf16UnitSize},
 }
 
-// convertToUTF8 converts a file's contents from UTF-16 or UTF-32 to UTF-8, and removes any byte-order mark. UTF-16
-// without a byte-order mark is recognized by its initial ASCII character, as YAML specifies. Text in other encodings is
-// returned unchanged, and is rejected later.
+// convertToUTF8 converts a file's contents from UTF-16 or UTF-32 to UTF-8, and removes any byte-order mark. It returns
+// text in any other encoding unchanged, even if that is not valid UTF-8.
 func convertToUTF8(data []byte) (string, error) {
 	for _, e := range byteOrderMarks {
 		if rest, ok := bytes.CutPrefix(data, []byte(e.bom)); ok {
 			return decodeUTF16Or32(rest, e.order, e.unitSize)
 		}
 	}
+
+	// UTF-16 may lack a byte-order mark. YAML then expects the first character to be ASCII, so one of the first two
+	// bytes is zero.
 	if len(data) >= 2 && data[0] == 0 && data[1] != 0 {
 		return decodeUTF16Or32(data, binary.BigEndian, utf16UnitSize)
 	}
@@ -46,16 +48,18 @@ func convertToUTF8(data []byte) (string, error) {
 	return strings.TrimPrefix(string(data), "\uFEFF"), nil
 }
 
-// decodeUTF16Or32 decodes UTF-16 (unitSize 2) or UTF-32 (unitSize 4).
+// decodeUTF16Or32 converts UTF-16 or UTF-32 text to UTF-8. unitSize selects the encoding, and is utf16UnitSize or
+// utf32UnitSize.
 func decodeUTF16Or32(data []byte, order binary.ByteOrder, unitSize int) (string, error) {
 	name := fmt.Sprintf("UTF-%d", 8*unitSize)
 	if len(data)%unitSize != 0 {
 		return "", fmt.Errorf("the file is %s and ends in the middle of a character", name)
 	}
+
 	var text []rune
 	if unitSize == utf32UnitSize {
 		for i := 0; i < len(data); i += unitSize {
-			text = append(text, rune(order.Uint32(data[i:]))) //nolint:gosec // what is no character becomes U+FFFD
+			text = append(text, rune(order.Uint32(data[i:]))) //nolint:gosec // invalid values become U+FFFD
 		}
 	} else {
 		units := make([]uint16, 0, len(data)/unitSize)
@@ -64,6 +68,7 @@ func decodeUTF16Or32(data []byte, order binary.ByteOrder, unitSize int) (string,
 		}
 		text = utf16.Decode(units)
 	}
+
 	if strings.ContainsRune(string(text), utf8.RuneError) {
 		return "", fmt.Errorf("the file looks like %s, but is not valid in that encoding", name)
 	}
@@ -98,14 +103,14 @@ func checkUTF8(src *sourceFile, rep *problemReport) bool {
 	return true
 }
 
-// windows1252Chars holds the characters 0x80 to 0x9F of Windows-1252, where it differs from Latin-1. A space marks an
+// windows1252Chars holds the characters that Windows-1252 assigns to the bytes 0x80 to 0x9F, in order. A space marks an
 // unassigned byte.
 const windows1252Chars = "€ ‚ƒ„…†‡ˆ‰Š‹Œ Ž  ‘’“”•–—˜™š›œ žŸ"
 
 // decodeWindows1252 returns the Windows-1252 character for a non-ASCII byte, or 0 if the byte is unassigned.
 func decodeWindows1252(b byte) rune {
 	if b >= 0xA0 {
-		return rune(b)
+		return rune(b) // these bytes have the same numbers in Unicode
 	}
 	if c := []rune(windows1252Chars)[b-0x80]; c != ' ' {
 		return c

@@ -12,11 +12,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
+// Instead of a shell command, a job can call a Salt function, as in "function: state.apply nginx test=True". Saltpeter
+// runs it on each machine with Salt's salt-call program. Functions such as state.apply are called state functions. They
+// work with Salt states (descriptions of how a machine should be configured).
+
 // saltFunctionPattern matches the name of a Salt function at the beginning of a text.
 var saltFunctionPattern = regexp.MustCompile(`^\s*[A-Za-z_]\w*\.[A-Za-z_]\w*(\s|$)`)
 
-// These keys pass arguments to a function in Salt's own scheduler, or look as if they did. Ignoring one could turn a
-// dry run or a single state into a real highstate, so they are errors in a job with a function.
+// Users may try to pass arguments to a function with these job keys, as in Salt's own scheduler. That is an error,
+// because ignoring the keys would be dangerous. Ignoring "test: true" would turn a dry run into a real one.
 var (
 	positionalArgumentKeys = []string{"args", "arg", "job_args", "mods"}
 	keywordArgumentKeys    = []string{"kwargs", "kwarg", "job_kwargs"}
@@ -24,14 +28,14 @@ var (
 )
 
 // callsSaltFunction reports whether the job calls a Salt function through the "function" key.
-//
-// Older files may use that key as a free-text description, next to "command". So in a job with both keys, "function"
-// counts only if its value looks like a Salt function, such as state.apply.
 func (r jobReader) callsSaltFunction() bool {
 	f, ok := r.mapping.field("function")
 	if !ok {
 		return false
 	}
+
+	// Older files may use "function" for a free-text description, next to "command". So if a job has both keys, the
+	// value must look like a Salt function.
 	_, hasCommand := r.mapping.field("command")
 	return !hasCommand || saltFunctionPattern.MatchString(f.val.text)
 }
@@ -56,6 +60,7 @@ func (r jobReader) readFunction() {
 		r.reportError(f, "leave it out", "function needs sp_wrapper on the machines")
 	}
 	r.rejectSeparateSaltArgs()
+
 	f, ok := r.lookUpKey("function")
 	isBlank := ok && f.val.kind == kindString && r.job.Function == ""
 	if !ok || isBlank {
@@ -95,6 +100,7 @@ func (r jobReader) checkFunctionCall(f yamlField, words []string) {
 	if call.AppliesStates() && slices.ContainsFunc(words, isOutputOption) {
 		r.reportError(f, "leave the option out", "can't choose the output of a state run")
 	}
+
 	if call.AppliesStatesWithoutSummary() {
 		r.warn(f, "use state.apply, state.single or state.orchestrate",
 			"keeps Salt's output and exit code: diffs are stored, and a failed state may count as ok")
@@ -113,8 +119,8 @@ func (r jobReader) checkFunctionCall(f yamlField, words []string) {
 	}
 }
 
-// otherStateFunctions lists valid Salt state functions that must not be reported as typos. Saltpeter doesn't summarize
-// their results, so saltstate.StateFunctions omits them. The state.show_* functions are recognized separately.
+// otherStateFunctions lists the real Salt functions that begin with "state." but are missing from
+// [saltstate.StateFunctions], apart from state.show_*. The list keeps them from being reported as typos.
 var otherStateFunctions = []string{
 	"state.low", "state.request", "state.check_request", "state.clear_request", "state.clear_cache", "state.running",
 	"state.event", "state.enable", "state.disable", "state.list_disabled", "state.pause", "state.resume",
@@ -128,12 +134,14 @@ func mistypedStateFunctionHint(function string) string {
 	if slices.Contains(known, function) || slices.Contains(otherStateFunctions, function) {
 		return ""
 	}
-	// Compare the two parts separately: as a whole, status.time would be close to state.top.
+
+	// Compare the module and the name separately. Otherwise status.time would look like a typo of state.top.
 	module, name, _ := strings.Cut(function, ".")
 	resemblesStateModule := len(suggest.Nearest(module, []string{"state"})) > 0
 	if !resemblesStateModule || strings.HasPrefix(name, "show_") {
 		return ""
 	}
+
 	for i := range known {
 		known[i] = strings.TrimPrefix(known[i], "state.")
 	}
@@ -144,6 +152,7 @@ func mistypedStateFunctionHint(function string) string {
 	return "did you mean state." + strings.Join(nearest, ", state.") + "?"
 }
 
+// functionNameHint returns advice for a "function" value that doesn't begin with the name of a Salt function.
 func functionNameHint(function string) string {
 	program, rest, _ := strings.Cut(function, " ")
 	switch program {
@@ -156,7 +165,8 @@ func functionNameHint(function string) string {
 	}
 }
 
-// warnIfFunctionExposesSecret warns about a secret in the function's arguments, which salt-call sends to the master.
+// warnIfFunctionExposesSecret warns if the job passes one of its secrets as an argument to its Salt function. The
+// arguments are sent to the Salt master, which stores them.
 func (r jobReader) warnIfFunctionExposesSecret() {
 	f, ok := r.lookUpKey("function")
 	if !ok {
@@ -178,6 +188,7 @@ func (r jobReader) warnIfParameterSingleQuoted() {
 	if !saltstate.CallArgs(words).AppliesStates() {
 		return
 	}
+
 	f, _ := r.lookUpKey("function")
 	for _, name := range shellVariablesIn(script.SingleQuotedTexts(r.job.Function)) {
 		if r.job.Parameters[name] != "" {
@@ -222,13 +233,15 @@ func (r jobReader) rejectSeparateSaltArgs() {
 			words = append(words, formatFunctionArgument("", f.val))
 		}
 	}
+
 	for _, f := range found {
 		r.reportError(f, "write function: "+replaceUnprintable(strings.Join(words, " ")),
 			"the arguments belong in the line of the function")
 	}
 }
 
-// formatFunctionArgument returns a value as one shell word for salt-call.
+// formatFunctionArgument formats v as one shell-quoted argument for salt-call. prefix is "name=" for a keyword
+// argument, and empty for a positional one.
 func formatFunctionArgument(prefix string, v *yamlValue) string {
 	if v.kind == kindMap || v.kind == kindList {
 		return plain.ShellQuote(prefix + string(v.toJSON()))

@@ -17,10 +17,10 @@ func isICalFileName(name string) bool { return strings.HasSuffix(name, iCalExten
 // iCalFile is an iCalendar file in the configuration directory. It is parsed when a calendar first refers to it.
 type iCalFile struct {
 	data      []byte
-	used      bool
+	used      bool // a calendar refers to the file, so it has been parsed
 	hasErrors bool
-	days      string // formatted by cronexpr.FormatDateSpans
-	lastDay   string // a date such as 2026-12-24
+	days      string // the file's days off, formatted by cronexpr.FormatDateSpans
+	lastDay   string // the last day off, such as 2026-12-24
 }
 
 // readICal parses an iCalendar file and reports its problems. It does nothing if the file was already parsed.
@@ -30,6 +30,7 @@ func (l *loader) readICal(name string, file *iCalFile) {
 	}
 	file.used = true
 	l.guard.setCurrentFile(name)
+
 	src := newSourceFile(name, "")
 	text, err := convertToUTF8(file.data)
 	if err != nil {
@@ -37,6 +38,7 @@ func (l *loader) readICal(name string, file *iCalFile) {
 		l.errorf(sourcePosition{src: src}, "", "save it as UTF-8", "%v", err)
 		return
 	}
+
 	cal, err := l.iCalReader.Read(text)
 	if parseErr, failed := errors.AsType[*ical.Error](err); failed {
 		file.hasErrors = true
@@ -50,6 +52,7 @@ func (l *loader) readICal(name string, file *iCalFile) {
 	for _, warning := range cal.Warnings {
 		l.warnf(sourcePosition{src: src, line: warning.Line, col: 1}, "", warning.Hint, "%s", warning.Message)
 	}
+
 	file.days = cronexpr.FormatDateSpans(cal.Spans)
 	if len(cal.Spans) > 0 {
 		// A span is a pair of a first and a last day, both counted from 1970-01-01.

@@ -11,15 +11,17 @@ import (
 )
 
 const (
-	// defaultTimeout is the default job timeout. It is the same as in the Python Saltpeter.
+	// defaultTimeout is the timeout of a job that doesn't set one. The Python Saltpeter had the same default.
 	defaultTimeout = time.Hour
 	// maxEncodedSize is the maximum size in bytes of an encoded job, and of the encoded settings. Each must fit into
-	// one entry of the replicated log.
+	// one entry of the Raft log.
 	maxEncodedSize = 192 << 10
-	maxMachines    = 1_000_000
+	// maxMachines is the largest number of machines that a key such as "batch_size" accepts.
+	maxMachines = 1_000_000
 )
 
-// targetTypes lists Salt's target types. The first is the default.
+// targetTypes lists the valid values of "target_type", which tells Salt how to match machines. The first is the
+// default.
 var targetTypes = []string{
 	"glob", "pcre", "list", "grain", "grain_pcre", "pillar", "pillar_pcre", "nodegroup", "range", "compound", "ipcidr",
 }
@@ -36,14 +38,14 @@ var jobKeys = append([]string{
 	"notify_output",
 }, scheduleFields...)
 
-// jobReader reads the keys of one job's mapping into job.
+// jobReader fills in a Job from the keys of its YAML mapping.
 type jobReader struct {
 	*mapReader
 	job *saltpeter.Job
 }
 
-// readJob returns the complete definition of a job and adds any problems to rep. The job must not be used if there were
-// errors.
+// readJob converts the top-level YAML entry f to a job, and adds any problems to rep. The job must not be used if there
+// were errors.
 func readJob(
 	rep *problemReport, f yamlField, settings *settingsWithJobDefaults, schedules *scheduleCompiler,
 ) *saltpeter.Job {
@@ -60,6 +62,8 @@ func readJob(
 	}
 	r := jobReader{mapReader: newMapReader(rep, f.val, f.name), job: job}
 	rep.detectLegacyConfig(f.val)
+
+	// Read the job's schedule, command and targets. Keep the steps in order: later ones use what earlier ones read.
 	r.readDescription()
 	r.readDependencies()
 	r.job.Schedule = readSchedule(r.mapReader, schedules)
@@ -69,11 +73,15 @@ func readJob(
 	r.checkLocalLauncherTargets(settings)
 	r.readRunLimits(settings)
 	r.noteLegacyEnvVariables()
+
+	// Read what counts as a failure, and what happens after one.
 	thresholds := r.readSuccessThresholds(settings.runSuccessThresholds)
 	r.job.Unreachable = thresholds.unreachable
 	r.job.Success = thresholds.success
 	r.readStopAfterFailures()
 	r.readRetry()
+
+	// Read how a run starts.
 	r.readOverlapOptions()
 	r.readUsedResources(settings)
 	r.readParameters()
@@ -82,11 +90,15 @@ func readJob(
 	r.readCatchUp()
 	r.warnIfDelayPastStartDeadline()
 	r.warnRiskyOverlapReplace()
+
+	// Read how the job is grouped and monitored.
 	r.warnIfUTCKeyIsSet()
 	r.readGroup()
 	r.readNotifyOptions(settings)
 	r.readNotifyOutput(settings)
 	r.readMonitoringOptions()
+
+	// Any key that no step has looked up is unknown.
 	r.forEachUnknownKey(r.warnUnknownKey)
 	r.warnEmptyKeys()
 	r.checkEncodedSize(f)
@@ -96,15 +108,16 @@ func readJob(
 // defaultGroup returns the default group of the jobs in a file, which is the file name without its extension.
 func defaultGroup(file string) string { return strings.TrimSuffix(file, ".yaml") }
 
-// reportMissingKey reports an error for a required key that is empty or absent. The error points at the empty key, or
-// at a synonym that the user wrote instead, or else at the job.
+// reportMissingKey reports an error for a required key that is empty or absent.
 func (r jobReader) reportMissingKey(key, hint string) {
 	if f, ok := r.mapping.field(key); ok {
 		r.reportError(f, hint, "is empty")
 		return
 	}
+
+	// The user may have written a synonym, such as "cmd" for "command".
 	if f, ok := findKeySynonym(r.mapping, key); ok {
-		r.used[f.name] = true
+		r.used[f.name] = true // don't report it again as an unknown key
 		r.errorf(f.key.pos(), r.keyPath(f.name), "write "+key+": instead", "%s is missing: %s is not a key of a job",
 			key, f.name)
 		return
@@ -133,6 +146,7 @@ func (r jobReader) readBatchSize() {
 	r.job.Batch = saltpeter.Batch{Size: int(n), Percent: true}
 }
 
+// readRunLimits reads the keys that limit a run's time and output. Some take their defaults from the settings s.
 func (r jobReader) readRunLimits(s *settingsWithJobDefaults) {
 	j := r.job
 	j.Timeout = r.readTimeout()
@@ -141,6 +155,7 @@ func (r jobReader) readRunLimits(s *settingsWithJobDefaults) {
 		r.warn(f, "make it shorter than the timeout", "is never reached: the timeout is %s",
 			units.FormatDuration(j.Timeout))
 	}
+
 	j.KillGrace = r.readDuration("kill_grace", s.KillGrace, 0, maxKillGrace)
 	j.MisfireGrace = r.readDuration("misfire_grace", s.MisfireGrace, 0, maxMisfireGrace)
 	j.OutputLimit = r.readSize("output_limit", s.OutputLimit, minOutputLimit, maxOutputLimit)
@@ -187,6 +202,8 @@ func (r jobReader) readOverlapOptions() {
 		r.warn(f, "write an absolute path, or leave it out",
 			"is relative: it depends on the directory in which the wrapper happens to run")
 	}
+
+	// The default mode, "job", leaves both Overlap and Queue empty.
 	mode := r.readChoice("overlap", "job", saltpeter.OverlapMachine, saltpeter.QueueWait, saltpeter.QueueReplace)
 	switch mode {
 	case saltpeter.OverlapMachine:
@@ -194,6 +211,7 @@ func (r jobReader) readOverlapOptions() {
 	case saltpeter.QueueWait, saltpeter.QueueReplace:
 		r.job.Queue = mode
 	}
+
 	r.job.StartWithin = r.readDuration("start_within", 0, time.Second, units.MaxDuration)
 	r.readAllowOverlap()
 }
@@ -205,6 +223,7 @@ func (r jobReader) readAllowOverlap() {
 	if !ok {
 		return
 	}
+
 	text := f.val.text
 	r.job.AllowOverlap = f.val.kind == kindString && text == saltpeter.AllowOverlapPhrase
 	isFalse := f.val.kind == kindBool && !f.val.boolVal
@@ -218,20 +237,20 @@ func (r jobReader) readAllowOverlap() {
 	}
 }
 
-// readLaunchOptions reads the keys that control how the command is started on a machine, such as use_wrapper and
-// wrapper_path.
+// readLaunchOptions reads the keys that control how the command is started on a machine. Normally Salt starts the
+// wrapper (sp_wrapper), which then runs the command. With "use_wrapper: false", Salt runs the command itself.
 func (r jobReader) readLaunchOptions(s *settingsWithJobDefaults) {
 	j := r.job
 	j.UseWrapper = r.readUseWrapper()
 
-	// With "start: claim", the default, the wrapper asks the cluster for permission before it runs the command. With
-	// "start: direct", Salt runs the command without a wrapper.
+	// The "start" key must agree with "use_wrapper": "claim" needs the wrapper, and "direct" only works without it.
 	j.Start = r.readChoice("start", saltpeter.StartClaim, saltpeter.StartDirect)
 	startField, hasStart := r.lookUpKey("start")
 	if j.UseWrapper && j.Start == saltpeter.StartDirect {
 		r.reportError(startField, "remove start to use sp_wrapper, or write use_wrapper: false to use Salt alone",
 			"start: direct needs the Python program's wrapper, whose protocol this version does not speak")
 	}
+
 	if !j.UseWrapper {
 		if hasStart && j.Start == saltpeter.StartClaim {
 			r.reportError(startField, "leave "+r.keyThatDisabledWrapper()+" out, or write start: direct",
@@ -245,18 +264,19 @@ func (r jobReader) readLaunchOptions(s *settingsWithJobDefaults) {
 		}
 		r.warnIfEnvIsNotPassed()
 	}
+
 	j.WrapperPath = r.readWrapperPath("wrapper_path", cmp.Or(s.wrapperPath, defaultWrapperPath))
 	j.WrapperLogLevel = r.readString("wrapper_loglevel", s.wrapperLogLevel)
 	j.WrapperLogDir = r.readString("wrapper_logdir", s.wrapperLogDir)
 	j.ServerHost = r.readServerHost("saltpeter_server_host", s.serverHost)
 }
 
-// readWrapperPath returns the configured path of sp_wrapper, the program that runs commands on machines. For a path
-// that ends in .py, it warns and returns fallback. The old Python wrapper can't be used, because it starts commands
-// without the cluster's permission.
+// readWrapperPath returns the configured path of sp_wrapper, the program that runs commands on machines. If the path
+// names the old Python wrapper, it warns and returns fallback.
 func (r *mapReader) readWrapperPath(key, fallback string) string {
 	path := r.readString(key, fallback)
 	if f, ok := r.lookUpKey(key); ok && strings.HasSuffix(path, ".py") {
+		// The Python wrapper can't be used, because it starts commands without the cluster's permission.
 		r.warn(f, "leave it out",
 			"is the Python program's wrapper, which does not work with this version: %s is used instead",
 			cmp.Or(fallback, defaultWrapperPath))

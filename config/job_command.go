@@ -14,11 +14,13 @@ func (r jobReader) readCommand() {
 	} else {
 		r.readShellCommand()
 	}
+
 	r.job.Cwd = r.readString("cwd", "")
 	if f, ok := r.lookUpKey("cwd"); ok && r.job.Cwd != "" && !r.isAbsolutePath(r.job.Cwd) {
 		r.warn(f, "write an absolute path, or leave it out for the user's home",
 			"is not an absolute path: the command would not start")
 	}
+
 	r.readEnv()
 	r.readSecrets()
 	r.readProcessLimits()
@@ -56,7 +58,8 @@ func (r jobReader) readCommandText() string {
 	return r.readString("command", "")
 }
 
-// htmlEntityPattern matches the HTML entities for shell characters, which appear in commands pasted from web pages.
+// htmlEntityPattern matches HTML entities such as &amp; and &gt;. A command may contain them if it was pasted from a
+// web page.
 var htmlEntityPattern = regexp.MustCompile(`&(?:amp|lt|gt|quot|apos|nbsp|#39|#34);`)
 
 // checkShellCommand reports likely mistakes in the command, such as a pipeline that hides a failure or characters
@@ -66,6 +69,7 @@ func (r jobReader) checkShellCommand(f yamlField) {
 		r.checkWindowsCommand(f)
 		return
 	}
+
 	if change := r.describeLegacyEscapingBug(r.job.Command); change != "" {
 		r.noteLegacyDifference(f, "check that it does what you mean", "is run as it is written (%s)", change)
 	}
@@ -76,6 +80,7 @@ func (r jobReader) checkShellCommand(f yamlField) {
 	if found := htmlEntityPattern.FindString(r.job.Command); found != "" {
 		r.warn(f, "write the character itself", "contains %s, which is an HTML entity", found)
 	}
+
 	if f.val.src.asciiOnly || f.val.kind != kindString {
 		return
 	}

@@ -17,6 +17,7 @@ func (r jobReader) readEnv() {
 		r.errorf(f.pos().redacted(), r.keyPath(f.name), "write env: {NAME: value}", "%s", notMappingMessage(f))
 		return
 	}
+
 	r.job.Env = make(map[string]string, len(f.val.fields))
 	for _, entry := range f.val.fields {
 		r.readEnvVar(entry)
@@ -37,6 +38,7 @@ func (r jobReader) readEnv() {
 	}
 }
 
+// readEnvVar adds one variable to the job's environment, and reports any problem with its name or value.
 func (r jobReader) readEnvVar(entry yamlField) {
 	name := entry.key.text
 	pos := entry.pos().redacted()
@@ -50,6 +52,7 @@ func (r jobReader) readEnvVar(entry yamlField) {
 	} else {
 		pythonText, _ = entry.val.pythonStr()
 	}
+
 	emptyReason := entry.explainEmptyValue()
 	switch {
 	case entry.val.kind == kindNull && strings.Contains(name, ":") && entry.val.text == "":
@@ -94,8 +97,8 @@ func (r jobReader) warnAboutEnvValue(entry yamlField, path string) {
 	}
 }
 
-// explainEmptyValue explains why a value is empty although text follows its key: YAML parsed that text as a comment, an
-// anchor or a tag. It returns "" if that is not the case.
+// explainEmptyValue explains why a value such as "COLOR: #fff" is empty: YAML reads the text after the key as a
+// comment, an anchor or a tag. It returns "" for any other value.
 func (f yamlField) explainEmptyValue() string {
 	isEmpty := f.val.kind == kindNull && f.val.text == ""
 	isOnKeyLine := f.val.src == f.key.src && f.val.line == f.key.line

@@ -7,6 +7,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
+// Users who know other schedulers often write keys that Saltpeter doesn't have, such as "cmd" for "command". Such keys
+// have no effect. The tables in this file let a warning say what to write instead.
+
 // keySynonyms maps job keys that other schedulers use to their Saltpeter equivalents. It is used only for hints.
 var keySynonyms = map[string]string{
 	"cmd":                       "command",
@@ -93,8 +96,8 @@ var keySynonyms = map[string]string{
 	"runbook":                   "description",
 }
 
-// missingKeyEffects maps a job key to the consequence of leaving it out. Warnings about misspelled keys quote this
-// text. Only keys that affect when, where or how a job runs are listed.
+// missingKeyEffects says what happens to a job that lacks a key. The warning about a misspelled key includes this text.
+// Only keys that affect when, where or how a job runs are listed.
 var missingKeyEffects = map[string]string{
 	"except":            "the job also runs on the days that you meant to skip",
 	"every":             "the job runs at every time of its schedule",
@@ -107,8 +110,8 @@ var missingKeyEffects = map[string]string{
 	"batch_size":        "the job starts on all its machines at once",
 }
 
-// nextJobKeySynonyms maps other schedulers' keys for "run that job next" to their Saltpeter equivalents. Saltpeter
-// works the other way round: the later job names the earlier one.
+// nextJobKeySynonyms lists the keys with which other schedulers name the job to run next. In Saltpeter, the later job
+// names the earlier one instead. The map's values are the keys that the later job needs.
 var nextJobKeySynonyms = map[string]string{
 	"on_failure": "after_failure",
 	"onfailure":  "after_failure",
@@ -123,7 +126,8 @@ var nextJobKeySynonyms = map[string]string{
 // argumentKeys lists the keys with which other schedulers pass arguments to a command.
 var argumentKeys = []string{"args", "arguments", "options", "job_args"}
 
-// disablingValueByKey lists the ways in which users try to disable a job, such as "enabled: false" or "paused: true".
+// disablingValueByKey lists keys with which users try to disable a job, and the value that would mean "disabled".
+// Examples are "enabled: false" and "paused: true".
 var disablingValueByKey = map[string]bool{
 	"enabled":  false,
 	"enable":   false,

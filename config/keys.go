@@ -52,8 +52,7 @@ func canonicalKey(name string) string {
 }
 
 // normalizeKeySpelling corrects variant spellings of known keys, such as Target-Type to target_type, and warns about
-// each. It returns the corrected mapping without modifying m. If m has both spellings of a key, the variant stays, and
-// is later reported as unknown.
+// each. It returns the corrected mapping, and doesn't modify m.
 func (r *problemReport) normalizeKeySpelling(m *yamlValue, path string, known map[string]bool) *yamlValue {
 	out := m
 	for i, f := range m.fields {
@@ -65,9 +64,10 @@ func (r *problemReport) normalizeKeySpelling(m *yamlValue, path string, known ma
 			continue
 		}
 		if _, exists := out.field(name); exists {
-			continue
+			continue // the mapping has both spellings; the variant is later reported as an unknown key
 		}
-		if out == m {
+
+		if out == m { // copy the mapping before the first change
 			copied := *m
 			copied.fields = slices.Clone(m.fields)
 			out = &copied

@@ -12,11 +12,12 @@ import (
 
 // ListenerAddresses holds the addresses on which a node listens. All except Socket have the form host:port.
 type ListenerAddresses struct {
-	API     []string // loopback first, or a single wildcard address that includes loopback
-	Wrapper string
-	Node    string
-	Gossip  string
-	Socket  string // path of the Unix socket
+	// API lists the addresses of the HTTP API. The first is a loopback address, or a wildcard such as 0.0.0.0.
+	API     []string
+	Wrapper string // the address for wrappers, which run the commands on machines
+	Node    string // the address for other nodes
+	Gossip  string // the address for the gossip protocol between nodes
+	Socket  string // the path of the API's Unix socket
 }
 
 // ListenAddresses returns the addresses on which a node listens. The node's own settings override the cluster settings.
@@ -33,6 +34,7 @@ func ListenAddresses(n Node, s saltpeter.Settings) ListenerAddresses {
 	if n.isSet("websocket-port") {
 		wrapperPort = n.WrapperPort
 	}
+
 	bind := ""
 	if n.isSet("bind") {
 		bind = normalizeAddress(n.Bind)
@@ -41,6 +43,7 @@ func ListenAddresses(n Node, s saltpeter.Settings) ListenerAddresses {
 	if n.isSet("websocket-host") {
 		wrapperHost = n.WebsocketHost
 	}
+
 	peerHost := cmp.Or(bind, "0.0.0.0")
 	return ListenerAddresses{
 		API:     apiAddresses(n, s, bind, apiPort),
@@ -51,6 +54,7 @@ func ListenAddresses(n Node, s saltpeter.Settings) ListenerAddresses {
 	}
 }
 
+// apiAddresses returns the addresses of the HTTP API. bind is the value of --bind, or "" if that is not set.
 func apiAddresses(n Node, s saltpeter.Settings, bind string, port int) []string {
 	loopback := "127.0.0.1"
 	if isLoopback(bind) {
@@ -63,11 +67,12 @@ func apiAddresses(n Node, s saltpeter.Settings, bind string, port int) []string 
 	if !onNetwork {
 		return []string{hostPort(loopback, port)}
 	}
+
 	external := cmp.Or(bind, normalizeAddress(s.APIBind))
 	addr, err := netip.ParseAddr(external)
 	switch {
 	case err == nil && addr.IsUnspecified():
-		return []string{hostPort(external, port)}
+		return []string{hostPort(external, port)} // a wildcard address includes loopback
 	case external == loopback:
 		return []string{hostPort(loopback, port)}
 	}
@@ -90,8 +95,8 @@ func isLoopback(addr string) bool {
 
 func hostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
 
-// Check returns an error if two listeners would use the same port on overlapping addresses. For a standalone node it
-// ignores the node and gossip ports, which are not opened.
+// Check returns an error if two listeners would use the same port on overlapping addresses. A standalone node doesn't
+// open the Node and Gossip addresses, so Check skips those if standalone is true.
 func (l ListenerAddresses) Check(standalone bool) error {
 	type listener struct{ name, addr string }
 	listeners := []listener{{"wrappers", l.Wrapper}}
@@ -124,9 +129,9 @@ func addressesOverlap(a, b string) bool {
 	return hostA == hostB || slices.Contains(wildcards, hostA) || slices.Contains(wildcards, hostB)
 }
 
-// ApplySearchOverrides returns a copy of s with this node's --elasticsearch, --opensearch and --index options applied.
-// The node proposes the resulting settings to the cluster, so these three options affect every node. All other node
-// options are local.
+// ApplySearchOverrides returns a copy of the cluster settings s with this node's --elasticsearch, --opensearch and
+// --index options applied. Unlike all other node options, these three affect the whole cluster, because the node
+// proposes the result as the cluster's settings.
 func (n Node) ApplySearchOverrides(s saltpeter.Settings) saltpeter.Settings {
 	if n.isSet("elasticsearch") {
 		s.Elasticsearch = n.Elasticsearch

@@ -37,13 +37,14 @@ type Result struct {
 	Digest string
 	Files  []string // the file names, sorted
 	Counts ResultCounts
-	// MaintenanceWhole reports whether the Maintenance field is complete, which it can be even if the files have other
-	// errors. If so, any maintenance that the field doesn't list has ended.
+	// MaintenanceWhole reports whether the Maintenance field is complete, despite any errors in other parts of the
+	// files. Only then may a caller end the maintenance of something that the field doesn't list.
 	MaintenanceWhole bool
 
+	// These file positions let methods such as AddTargetsProblem point at the right line.
 	targetsPos     map[string]sourcePosition // position of each job's targets, by job name
 	maintenancePos map[string]sourcePosition // position of each machine in saltpeter_maintenance
-	settingsPos    sourcePosition            // position of a history limit, or else of saltpeter_config
+	settingsPos    sourcePosition            // position of a limit such as history_runs, or of saltpeter_config
 	certPos        sourcePosition            // position of api_tls_cert
 }
 
@@ -67,6 +68,7 @@ func Load(dir string) *Result {
 func Parse(files []File) *Result {
 	files = slices.Clone(files)
 	slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Name, b.Name) })
+
 	var problems []saltpeter.Problem
 	addError := func(name, message, hint string) {
 		problems = append(problems, saltpeter.Problem{File: name, Level: LevelError, Message: message, Hint: hint})
@@ -107,8 +109,8 @@ func (r *Result) AddCertificateProblem(level, message, hint string) {
 	r.addProblem(level, r.certPos, joinPath(configKey, "api_tls_cert"), hint, message)
 }
 
-// AddSettingsProblem adds a problem that the caller found with the limits on run history. The problem points at one of
-// those limits in saltpeter_config, such as history_runs, or at the whole section if none is set.
+// AddSettingsProblem adds a problem that the caller found with the settings that limit the run history, such as
+// history_runs. The problem points at one of those settings, or at saltpeter_config if the files set none.
 func (r *Result) AddSettingsProblem(level, message, hint string) {
 	r.addProblem(level, r.settingsPos, configKey, hint, message)
 }
@@ -142,6 +144,7 @@ func (l *loader) finishResult(r *Result, files []File, hasUnreadableFiles bool) 
 			Hint:    "write saltpeter_config: {} if you want no jobs",
 		})
 	}
+
 	if !hasUnreadableFiles {
 		r.Digest = digestFiles(files)
 	}
@@ -150,9 +153,11 @@ func (l *loader) finishResult(r *Result, files []File, hasUnreadableFiles bool) 
 	r.updateCounts()
 }
 
-// digestFiles returns the hex SHA-256 of the files' names and contents, each prefixed with its length.
+// digestFiles returns the SHA-256 of the files' names and contents, in hexadecimal.
 func digestFiles(files []File) string {
 	h := sha256.New()
+
+	// The lengths keep the boundaries between names and contents unambiguous.
 	writeWithLength := func(b []byte) {
 		var n [8]byte
 		binary.BigEndian.PutUint64(n[:], uint64(len(b)))

@@ -10,15 +10,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// loadTimeout is the time limit for loading the configuration. It is a last resort: the limits on size and work should
-// stop a bad file first. For comparison, 10,000 jobs load within a second.
+// loadTimeout is the time limit for loading the configuration. Even 10,000 jobs load within a second, so this is a last
+// resort for a bad file that gets past the other limits.
 const loadTimeout = 2 * time.Minute
 
-// configLoadWatchdog lets a caller supervise the goroutine that loads the configuration. The caller can abandon a slow
-// load. After a timeout or panic, the caller can see which file was being read.
+// configLoadWatchdog is the state shared between the goroutine that loads the configuration and the caller that waits
+// for it. Through it, the caller can abandon a slow load, and see which file caused a timeout or a panic.
 type configLoadWatchdog struct {
 	file      atomic.Value // string: the name of the file being read
-	abandoned atomic.Bool
+	abandoned atomic.Bool  // the caller has stopped waiting
 }
 
 // setCurrentFile records which file is being read. It exits the calling goroutine if the load was abandoned after a
@@ -30,9 +30,12 @@ func (g *configLoadWatchdog) setCurrentFile(file string) {
 	g.file.Store(file)
 }
 
-// load parses and validates the configuration files. A panic or timeout becomes an error that names the file, so that a
-// bad file can't take down the node. The result also includes the given readProblems.
+// load parses and validates the configuration files. A panic or a timeout becomes an error in the Result, so that a bad
+// file can't take down the node.
+//
+// readProblems are the problems found while reading the files. They are included in the Result.
 func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Result {
+	// Load in another goroutine. It gets its own copy of the cache, because it may keep running after a timeout.
 	guard := new(configLoadWatchdog)
 	cacheCopy := *c
 	loaded := make(chan *Result, 1)
@@ -45,6 +48,7 @@ func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Resul
 		}()
 		loaded <- cacheCopy.loadWithoutPanicGuard(files, readProblems, guard)
 	}()
+
 	failure := saltpeter.Problem{Level: LevelError, Hint: "undo the last change to this file, and report this as a bug"}
 	select {
 	case result := <-loaded:
@@ -57,6 +61,7 @@ func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Resul
 		failure.Message = "loading the configuration timed out in this file after " +
 			units.FormatDuration(loadTimeout)
 	}
+
 	// Discard the cache, because the failed load may have modified cached files or may still be doing so.
 	*c = parseCache{progress: c.progress}
 	failure.File, _ = guard.file.Load().(string)

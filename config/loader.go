@@ -12,17 +12,26 @@ import (
 	"github.com/syscollective/saltpeter/config/internal/ical"
 )
 
+// A load has two steps. First, parseFile parses each file on its own, and sorts its top-level entries into jobs and
+// sections such as saltpeter_config. Then a loader combines the parsed files, and reads the settings and jobs into a
+// Result. A parseCache keeps the work on unchanged files from one load to the next.
+
 // parsedFile is the result of parsing one file on its own, before it is combined with the other files.
 type parsedFile struct {
 	problemReport
-	data               []byte
-	hasContent         bool // the file is not empty
-	mayHideMaintenance bool // the file has errors that may hide maintenance entries
-	configs            []yamlField
-	maintenance        []yamlField
-	channels           []yamlField
-	jobs               []*cachedJobEntry
-	iCalName           string // the file name, set only for an iCalendar file
+	data       []byte
+	hasContent bool // the file is not empty
+
+	// mayHideMaintenance is true if a part of the file could not be parsed, and that part may put something under
+	// maintenance.
+	mayHideMaintenance bool
+
+	configs     []yamlField // the saltpeter_config sections
+	maintenance []yamlField // the saltpeter_maintenance sections
+	channels    []yamlField // the saltpeter_notify sections, which define notification channels
+	jobs        []*cachedJobEntry
+
+	iCalName string // the file name, set only for an iCalendar file
 }
 
 // parseFile parses one configuration file and splits it into sections and jobs.
@@ -35,8 +44,9 @@ func parseFile(f File) *parsedFile {
 func (p *parsedFile) parse(f File) {
 	if isICalFileName(f.Name) {
 		p.iCalName = f.Name
-		return
+		return // parsed later, if a calendar uses it
 	}
+
 	text, err := convertToUTF8(f.Data)
 	src := newSourceFile(f.Name, text)
 	filePos := sourcePosition{src: src}
@@ -49,6 +59,7 @@ func (p *parsedFile) parse(f File) {
 		p.errorf(filePos, "", "rename the file", "the file's name is not UTF-8")
 		return
 	}
+
 	errorsBefore := p.errorCount
 	root := parseSource(src, &p.problemReport)
 	hasSyntaxErrors := p.errorCount > errorsBefore
@@ -88,22 +99,26 @@ func isEmptyDocument(root *yaml.Node) bool {
 type loader struct {
 	problemReport
 	hasContent         bool // at least one file is not empty
-	mayHideMaintenance bool // at least one file has errors that may hide maintenance entries
-	configs            []yamlField
-	maintenance        []yamlField
-	channels           []yamlField
-	jobs               []yamlField
-	entries            []*cachedJobEntry    // parallel to jobs
-	jobsByName         map[string]yamlField // the first definition of each job
-	iCals              map[string]*iCalFile // by file name
-	iCalReader         ical.Reader
-	guard              *configLoadWatchdog
-	today              string // a date such as 2026-12-24
+	mayHideMaintenance bool // a file with errors may have a maintenance section that could not be read
+
+	configs     []yamlField // the saltpeter_config sections of all files
+	maintenance []yamlField // the saltpeter_maintenance sections of all files
+	channels    []yamlField // the saltpeter_notify sections of all files
+
+	jobs       []yamlField
+	entries    []*cachedJobEntry    // entries[i] caches the result of reading jobs[i]
+	jobsByName map[string]yamlField // the first definition of each job
+
+	iCals      map[string]*iCalFile // the iCalendar files, by name
+	iCalReader ical.Reader
+	guard      *configLoadWatchdog
+	today      string // the current date in UTC, such as 2026-12-24
 }
 
 // addFile adds the sections, jobs and problems of a parsed file. It rejects jobs that are already defined.
 func (l *loader) addFile(file *parsedFile) {
 	l.merge(&file.problemReport)
+
 	if file.iCalName != "" {
 		l.iCals[file.iCalName] = &iCalFile{data: file.data}
 	}
@@ -112,6 +127,7 @@ func (l *loader) addFile(file *parsedFile) {
 	l.configs = append(l.configs, file.configs...)
 	l.maintenance = append(l.maintenance, file.maintenance...)
 	l.channels = append(l.channels, file.channels...)
+
 	for _, entry := range file.jobs {
 		if previous, ok := l.jobsByName[entry.name]; ok {
 			pos := previous.key.pos()
@@ -207,8 +223,8 @@ func (l *loader) readJobsInto(out *Result, settings *settingsWithJobDefaults, ca
 	return allJobs
 }
 
-// recordFilesBeingRead records that the files containing these sections are now being read. If the load panics or
-// times out, its error names those files.
+// recordFilesBeingRead notes which files the given sections come from. If the load then panics or times out, the error
+// names those files.
 func (l *loader) recordFilesBeingRead(sections []yamlField) {
 	var files []string
 	for _, section := range sections {
@@ -231,7 +247,8 @@ func (l *loader) mergeConfigSections() *yamlValue {
 		line:       l.configs[0].val.line,
 		charCol:    l.configs[0].val.charCol,
 	}
-	first := make(map[string]yamlField)
+
+	first := make(map[string]yamlField) // the first definition of each key
 	for _, section := range l.configs {
 		if l.rejectOversized(section, "the settings are too large", "shorten them") {
 			continue

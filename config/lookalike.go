@@ -6,9 +6,9 @@ import (
 	"unicode/utf8"
 )
 
-// lookalikes maps Unicode characters such as curly quotes and no-break spaces to the ASCII text that the user meant.
-// Web pages, chat programs and word processors insert these characters, and YAML, shells and Salt treat them as
-// ordinary letters.
+// lookalikes lists Unicode characters that are invisible or easily mistaken for ASCII, such as curly quotes and
+// no-break spaces. They get into files when text is pasted from a web page, chat or word processor. YAML, shells and
+// Salt treat them as ordinary letters.
 var lookalikes = map[rune]lookalikeChar{
 	'\u00A0': {"a no-break space", " "},
 	'\u202F': {"a narrow no-break space", " "},
@@ -45,9 +45,11 @@ var lookalikes = map[rune]lookalikeChar{
 	'\uFFFD': {"a character that was lost when the file was converted", ""},
 }
 
-// lookalikeChar describes a Unicode character that is invisible or easily mistaken for ASCII. The ascii field holds its
-// replacement, or "" if the character should be dropped.
-type lookalikeChar struct{ description, ascii string }
+// lookalikeChar describes a Unicode character that is invisible or easily mistaken for ASCII.
+type lookalikeChar struct {
+	description string // the character's name in messages
+	ascii       string // the text that the user meant, or "" if the character should be dropped
+}
 
 func (l lookalikeChar) isQuote() bool { return l.ascii == "'" || l.ascii == `"` }
 func (l lookalikeChar) isSpace() bool { return l.ascii == " " }
@@ -145,6 +147,7 @@ func (r *mapReader) cleanPastedText(f yamlField, text string) string {
 			return text
 		}
 	}
+
 	r.warnf(f.posAtOffset(offset), r.keyPath(f.name), "retype it", "contains %s: is that intended?", found.description)
 	return text
 }
@@ -160,8 +163,8 @@ func notMappingMessage(f yamlField) string {
 	return fmt.Sprintf("is %s, expected a mapping", f.val.kind)
 }
 
-// posAtOffset returns the position in the file of the character at a byte offset within the field's value. If the value
-// does not appear verbatim in the source line, it returns the position of the whole value.
+// posAtOffset returns the file position of one character in the field's value, given its byte offset in that value. If
+// the file spells the value differently, for example with escape sequences, it returns the position of the whole value.
 func (f yamlField) posAtOffset(offset int) sourcePosition {
 	pos := f.pos()
 	if pos.verbatim && offset < pos.length {

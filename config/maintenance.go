@@ -9,14 +9,20 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
+// A saltpeter_maintenance section stops new runs from starting, either everywhere or for some machines, groups or jobs:
+//
+//	saltpeter_maintenance: {global: false, machines: [web1, db*], groups: [backups]}
+//
+// Several files may have such a section. Their lists are combined, and one "global: true" is enough to stop everything.
+
 // maintenanceKeys lists the valid keys of saltpeter_maintenance.
 var maintenanceKeys = []string{"global", "machines", "groups", "jobs"}
 
 const (
 	// maxMaintenanceNames is the maximum number of machines, groups or jobs in one list of saltpeter_maintenance.
 	maxMaintenanceNames = 100_000
-	// maxMachinePositions limits position tracking: if a list of machines is longer, the file positions of its items
-	// are not recorded.
+	// maxMachinePositions is the length of the longest list of machines for which the loader remembers where each name
+	// is in the file.
 	maxMachinePositions = 1000
 )
 
@@ -24,8 +30,8 @@ const (
 type maintenanceReader struct {
 	*problemReport
 	out                 saltpeter.FileMaintenance
-	globalOn, globalOff *yamlField                // the first global: true and the first global: false
-	positions           map[string]sourcePosition // by machine name
+	globalOn, globalOff *yamlField                // the first "global: true" and the first "global: false", or nil
+	positions           map[string]sourcePosition // the file position of each machine name
 }
 
 // validMaintenanceNames holds the machine, group and job names that a saltpeter_maintenance section can refer to. A map
@@ -78,6 +84,7 @@ func (m *maintenanceReader) readGlobal(r *mapReader) {
 	if isPresentButEmpty {
 		r.warn(f, "write true or false", "is empty: it puts nothing under maintenance")
 	}
+
 	enabled := r.readBool("global", false)
 	switch {
 	case enabled:
@@ -143,6 +150,7 @@ func (m *maintenanceReader) readNames(
 			m.warnIfUnknownName(r, item, name, known, unknownMessage)
 		}
 	}
+
 	if len(out) > maxMaintenanceNames {
 		r.reportError(f, "write global: true", "more than %d %s are under maintenance", maxMaintenanceNames, key)
 	}
@@ -167,8 +175,8 @@ func (m *maintenanceReader) warnIfUnknownName(
 	r.warn(f, didYouMean(m.problemReport, name, knownSet), "%s: %s", name, unknownMessage)
 }
 
-// collectMaintenanceNames returns the job, group and machine names that the files define. Machine names are known only
-// with the local launcher, which simulates the machines on this host.
+// collectMaintenanceNames returns the job, group and machine names that a saltpeter_maintenance section can refer to.
+// jobs holds the jobs without errors.
 func (l *loader) collectMaintenanceNames(jobs []*saltpeter.Job, s *settingsWithJobDefaults) validMaintenanceNames {
 	known := validMaintenanceNames{groups: make(map[string]bool), jobs: make(map[string]bool)}
 	for _, j := range jobs {
@@ -183,6 +191,9 @@ func (l *loader) collectMaintenanceNames(jobs []*saltpeter.Job, s *settingsWithJ
 			known.groups[defaultGroup(f.key.src.name)] = true
 		}
 	}
+
+	// Only Salt knows the real machines. The files list machines only for the local launcher, which simulates them on
+	// this host.
 	if s.Launcher == saltpeter.LauncherLocal {
 		known.machines = setOf(s.LocalMinions)
 	}

@@ -15,11 +15,13 @@ const (
 
 	defaultNodePort   = 8890
 	defaultGossipPort = 8891
-	envPrefix         = "SALTPETER_"
+
+	// envPrefix begins the name of every environment variable that holds a node setting.
+	envPrefix = "SALTPETER_"
 )
 
-// Node holds the settings of one node. Each setting comes from the first of these that has it: a flag, a SALTPETER_*
-// environment variable, the node settings file, or the default.
+// Node holds the settings of one node. A flag overrides a SALTPETER_* environment variable, which overrides the node
+// settings file, which overrides the default.
 type Node struct {
 	ConfigDir     string
 	LogDir        string
@@ -55,10 +57,10 @@ type Node struct {
 
 // nodeOption describes one node setting and its command-line flag.
 type nodeOption struct {
-	flag, short string
+	flag, short string // the flag's long and one-letter names, without dashes
 	usage       string
-	valuePtr    func(n *Node) any // returns a *string, *int, *bool or *[]string
-	validate    func(text string) error
+	valuePtr    func(n *Node) any       // returns the setting's field in n: a *string, *int, *bool or *[]string
+	validate    func(text string) error // optional
 }
 
 // nodeOptions returns all node settings. Each setting's flag name also determines its environment variable and its key
@@ -246,8 +248,8 @@ func AddFlags(fs *pflag.FlagSet) {
 	fs.BoolP("version", "v", false, "print the version and exit")
 }
 
-// SettingSource returns the origin of the setting that has the given flag name. Examples are "--port",
-// "SALTPETER_PORT", "/etc/saltpeter-node.yaml:3" and "default".
+// SettingSource returns where a setting's value came from, such as "--port", "SALTPETER_PORT",
+// "/etc/saltpeter-node.yaml:3" or "default". The argument is the setting's flag name, such as "port".
 func (n *Node) SettingSource(flag string) string {
 	if s, ok := n.sources[flag]; ok {
 		return s
@@ -255,5 +257,5 @@ func (n *Node) SettingSource(flag string) string {
 	return "default"
 }
 
-// isSet reports whether a setting was set explicitly, by a flag, an environment variable or the node file.
+// isSet reports whether a setting was set explicitly, by a flag, an environment variable or the node settings file.
 func (n *Node) isSet(flag string) bool { return n.sources[flag] != "" }

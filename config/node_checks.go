@@ -16,7 +16,7 @@ func checkNotEmpty(text string) error {
 	return nil
 }
 
-// clusterKeyPattern matches a cluster key in hexadecimal or base64.
+// clusterKeyPattern matches text that looks like a cluster's secret key: 32 bytes in hexadecimal or base64.
 var clusterKeyPattern = regexp.MustCompile(`^(?:[0-9a-fA-F]{64}|[A-Za-z0-9+_-][A-Za-z0-9+/_-]{42}=?)$`)
 
 // checkKeyFilePath validates the path of the cluster key file. It rejects a value that looks like the key itself,

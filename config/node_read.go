@@ -13,9 +13,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
-// ReadNode returns the node settings from the parsed flags (see [AddFlags]), the environment (in the format of
-// [os.Environ]) and the node file. The default node file may be missing. The node must not start if any returned
-// problem has level error.
+// ReadNode returns the settings of this node. It combines the parsed flags in fs, the environment variables in environ,
+// and the node settings file. The node must not start if any returned problem is an error.
+//
+// fs must have been set up with [AddFlags], and environ has the format of [os.Environ].
 func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 	n := defaultNode()
 	rep := new(problemReport)
@@ -33,6 +34,8 @@ func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 		fileMustExist = true
 	}
 	n.readSettingsFile(rep, fileMustExist)
+
+	// Apply each option's environment variable, and then its flag, which takes precedence.
 	for _, o := range nodeOptions() {
 		if text, ok := env[o.flag]; ok {
 			n.setOption(rep, o, splitCommaList(text), envNameForFlag(o.flag))
@@ -41,6 +44,7 @@ func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 			n.setOption(rep, o, flagValues(f), "--"+o.flag)
 		}
 	}
+
 	if n.Name == "" {
 		n.Name, _ = os.Hostname()
 		if n.Name == "" {
@@ -141,6 +145,7 @@ func (o nodeOption) parseAndSet(n *Node, values []string) error {
 	case *[]string:
 		*v = values
 	case *int:
+		// Integer options are ports, except for raft-multiplier, which has a stricter check of its own.
 		port, err := strconv.Atoi(text)
 		if err != nil || port < 1 || port > 65535 {
 			return fmt.Errorf("%q is not a port (allowed: 1 to 65535)", text)
@@ -208,7 +213,7 @@ func (n *Node) parseSettingsFile(rep *problemReport, data []byte) {
 	var known []string
 	for _, o := range nodeOptions() {
 		if o.flag == "node-file" {
-			continue
+			continue // the file can't set its own path
 		}
 		known = append(known, fileKeyForFlag(o.flag))
 		n.setOptionFromFile(r, o)
@@ -224,6 +229,8 @@ func (n *Node) setOptionFromFile(r *mapReader, o nodeOption) {
 	if !ok {
 		return
 	}
+
+	// Convert the YAML value to text, so that it goes through the same parsing as a flag.
 	var values []string
 	switch o.valuePtr(n).(type) {
 	case *[]string:

@@ -8,6 +8,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
+// Each top-level entry of a YAML file is one of three things:
+//   - a section with a reserved name, such as saltpeter_config
+//   - a job, recognized by its keys: a command, targets, and a schedule or a dependency on another job
+//   - a template, which only holds keys for jobs to copy with a YAML merge (<<), and is otherwise ignored
+
 // addTopLevelEntry records a top-level YAML entry as a section or a job. If the entry is neither, it reports a problem.
 func (p *parsedFile) addTopLevelEntry(f yamlField) {
 	f = p.normalizeTopLevelEntry(f)
@@ -36,8 +41,8 @@ func (p *parsedFile) addTopLevelEntry(f yamlField) {
 	}
 }
 
-// normalizeTopLevelEntry corrects the spelling of a top-level YAML entry's section name and known keys, such as
-// Target-Type to target_type.
+// normalizeTopLevelEntry corrects variant spellings in a top-level YAML entry, such as Target-Type to target_type. This
+// applies to the name of a section, and to the keys of a section or job.
 func (p *parsedFile) normalizeTopLevelEntry(f yamlField) yamlField {
 	name := canonicalKey(f.name)
 	isSectionVariant := name != f.name && slices.Contains(sectionKeys, name)
@@ -45,6 +50,7 @@ func (p *parsedFile) normalizeTopLevelEntry(f yamlField) yamlField {
 		p.warnf(f.key.pos(), name, "write "+name, "%s is read as %s", replaceUnprintable(f.name), name)
 		f.name = name
 	}
+
 	if f.val.kind != kindMap {
 		return f
 	}
@@ -61,20 +67,20 @@ func (p *parsedFile) normalizeTopLevelEntry(f yamlField) yamlField {
 	return f
 }
 
-// isJob reports whether a YAML mapping defines a job. A job has a command, targets, and either a schedule or a
-// dependency on another job. A nearly complete job counts too.
+// isJob reports whether a YAML mapping is meant to be a job. A job needs a command, targets, and either a schedule or a
+// dependency on another job. A mapping that lacks only the command or only the targets usually counts too.
 func isJob(m *yamlValue) bool {
 	if !hasScheduleOrDependency(m) {
 		return false
 	}
 	missing := missingJobKeys(m)
-	// One missing key is probably a mistake, which is reported when the job is read. But a template, which other
-	// mappings merge with <<, may be incomplete on purpose.
+	// One missing key is probably a mistake, so accept the job and let readJob report the key. But if other mappings
+	// merge this one, it is a template and may be incomplete on purpose.
 	return len(missing) == 0 || (len(missing) == 1 && !m.isMergeSource)
 }
 
-// missingJobKeys checks m for the required keys "command" and "targets", and returns the missing ones. A "function" key
-// can replace "command".
+// missingJobKeys returns which of the required keys "command" and "targets" the mapping m lacks. A "function" key can
+// replace "command".
 func missingJobKeys(m *yamlValue) []string {
 	if _, hasFunction := m.field("function"); hasFunction {
 		return missingKeys(m, "targets")
@@ -93,7 +99,7 @@ func hasScheduleOrDependency(m *yamlValue) bool {
 	return len(missingKeys(m, requiredScheduleFields...)) == 0
 }
 
-// missingKeys returns those of the given names that the mapping m does not contain.
+// missingKeys returns the names that are not keys of the mapping m.
 func missingKeys(m *yamlValue, names ...string) (missing []string) {
 	for _, name := range names {
 		if _, ok := m.field(name); !ok {
@@ -133,8 +139,8 @@ func (p *parsedFile) rejectMisspelledSection(f yamlField) {
 	p.errorf(f.key.pos(), f.name, hint, "%s is neither a job nor a section", f.name)
 }
 
-// reportNonJob reports a top-level mapping that is not a job. Most such mappings are templates that hold anchors, and
-// get a note. Likely mistakes, such as a job with an incomplete schedule, get a warning.
+// reportNonJob explains why a top-level mapping is not treated as a job. A likely mistake, such as an incomplete
+// schedule, gets a warning. A likely template, which only holds keys for jobs to copy, gets a note.
 func (p *parsedFile) reportNonJob(f yamlField) {
 	missing := missingJobKeys(f.val)
 	hasCommandAndTargets := len(missing) == 0

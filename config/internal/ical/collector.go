@@ -8,10 +8,16 @@ import (
 	"time"
 )
 
+// An event may repeat, which makes it a series of occurrences. These iCalendar properties define the occurrences:
+//   - DTSTART is the first occurrence. RRULE adds more by a rule, and RDATE adds more by date.
+//   - EXRULE removes occurrences by a rule, and EXDATE removes them by date.
+//   - RECURRENCE-ID marks an event as the replacement for one occurrence of the series that has the same UID.
+
 // daysOffCollector accumulates the days off and the warnings of one file.
 type daysOffCollector struct {
 	reader *Reader
-	// deltas holds, for each day, the number of occurrences that begin on it minus those that ended the day before.
+	// deltas is indexed by day, counted from 1970-01-01. Each occurrence adds 1 on its first day, and subtracts 1 on
+	// the day after its last. A day is thus a day off if the running sum up to that day is positive.
 	deltas   []int32
 	warnings warningCollector
 }
@@ -89,6 +95,7 @@ func findSeriesChanges(events []*component) (seriesChanges, error) {
 
 func isCanceled(e *component) bool { return strings.EqualFold(e.value("STATUS"), "CANCELLED") }
 
+// eventError converts err to an [*Error] that names the event e.
 func eventError(e *component, err error) error {
 	hint := "correct or remove the event"
 	if errors.Is(err, errTooMuchWork) {
@@ -218,6 +225,8 @@ func (c *daysOffCollector) expandRules(
 	return endsBeforeStart, nil
 }
 
+// addDayRange marks a number of consecutive days as days off, beginning with first. It ignores days before 1970 or
+// after maxDay.
 func (c *daysOffCollector) addDayRange(first, days int64) {
 	from := max(first, 0)
 	end := min(first+days, maxDay+1)

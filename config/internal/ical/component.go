@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// component is a VCALENDAR or a VEVENT.
+// component is a calendar or an event: the lines from BEGIN:VCALENDAR or BEGIN:VEVENT to the matching END.
 type component struct {
-	line       int
-	properties map[string][]property
-	events     []*component
+	line       int                   // the line number of BEGIN
+	properties map[string][]property // by name
+	events     []*component          // set only for a calendar
 }
 
 // property is one content line of an iCalendar file, such as "DTSTART;VALUE=DATE:20261224".
@@ -58,8 +58,8 @@ func (p property) param(name string) string {
 	return ""
 }
 
-// splitListProperties splits comma-separated property values, and yields each item as a property of its own. It drops
-// all parameters except TZID.
+// splitListProperties splits properties that hold lists, such as "EXDATE:20261224,20261231". It yields each list item
+// as a property of its own. The items keep only the time zone parameter, TZID.
 func splitListProperties(properties []property) iter.Seq[property] {
 	return func(yield func(property) bool) {
 		for _, p := range properties {

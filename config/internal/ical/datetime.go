@@ -12,9 +12,9 @@ import (
 
 // dateTime is an iCalendar date, with or without a time of day.
 type dateTime struct {
-	wall   int64          // seconds since 1970-01-01 00:00, in the local time of zone
+	wall   int64          // the time that a clock in zone shows, as seconds since 1970-01-01 00:00
 	zone   *time.Location // nil if the zone is missing or unknown
-	isDate bool
+	isDate bool           // the value has no time of day
 }
 
 var separatorRemover = strings.NewReplacer("-", "", ":", "", " ", "", "\t", "")
@@ -58,10 +58,11 @@ func loadZone(name string) *time.Location {
 	return zone
 }
 
+// durationPattern matches an iCalendar duration. Its groups are the sign, weeks, days, hours, minutes and seconds.
 var durationPattern = regexp.MustCompile(
 	`^([+-]?)P(?:(\d{1,9})W)?(?:(\d{1,9})D)?(?:T(?:(\d{1,9})H)?(?:(\d{1,9})M)?(?:(\d{1,9})S)?)?$`)
 
-// addDuration returns start plus a duration such as P1D, P2W or PT8H.
+// addDuration returns start plus an iCalendar duration, such as P1D (one day), P2W (two weeks) or PT8H (eight hours).
 func addDuration(start dateTime, text string) (dateTime, error) {
 	match := durationPattern.FindStringSubmatch(strings.ToUpper(text))
 	if match == nil {

@@ -4,6 +4,8 @@ import (
 	"time"
 )
 
+// This package represents a day as the number of days since 1970-01-01.
+
 const (
 	secondsPerMinute      = 60
 	secondsPerQuarterHour = 15 * secondsPerMinute
@@ -22,6 +24,7 @@ func dayOfWallTime(wall int64) int64 {
 
 func dayNumberToTime(day int64) time.Time { return time.Unix(day*secondsPerDay, 0).UTC() }
 
+// firstOfMonth returns the first day of a month, as days since 1970-01-01. Month 13 is January of the next year.
 func firstOfMonth(year int, month time.Month) int64 {
 	return time.Date(year, month, 1, 0, 0, 0, 0, time.UTC).Unix() / secondsPerDay
 }
@@ -40,8 +43,8 @@ func positionInYear(day int64) (yearDay, yearLength int) {
 	return int(day-yearStart) + 1, int(nextYearStart - yearStart)
 }
 
-// nthWeekdayInPeriod returns which occurrence of its weekday a day is, within a month or year. For example, it returns
-// (2, 4) for the second of four Mondays. dayInPeriod counts from 1.
+// nthWeekdayInPeriod returns a day's position among the days of a month or year that have the same weekday. For
+// example, it returns (2, 4) for the second of four Mondays. dayInPeriod counts from 1.
 func nthWeekdayInPeriod(dayInPeriod, periodLength int) (position, total int) {
 	position = (dayInPeriod + 6) / 7
 	remaining := (periodLength - dayInPeriod) / 7

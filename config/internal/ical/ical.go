@@ -15,8 +15,8 @@ const maxDay = 47481
 
 // Calendar holds the days off, such as public holidays, that one iCalendar file lists.
 type Calendar struct {
-	// Spans holds pairs of a first and a last day, counted from 1970-01-01. The spans are sorted, and neither overlap
-	// nor touch.
+	// Spans lists the ranges of consecutive days off, in order. Each span holds its first and its last day, as days
+	// since 1970-01-01. Spans neither overlap nor touch.
 	Spans    [][2]int64
 	Warnings []Warning
 }
@@ -37,8 +37,9 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Message }
 
-// maxSteps is the work budget of a Reader. A step examines one day or skips one month. From 2026 to 2099, a yearly
-// event needs about 3,000 steps and a weekly one 30,000.
+// maxSteps limits the total work of a [Reader]. A step is roughly the work of checking one day against the rule of a
+// repeating event. For scale, expanding an event from 2026 to 2099 takes about 3,000 steps if it repeats yearly, and
+// 30,000 if it repeats weekly.
 const maxSteps = 20_000_000
 
 var errTooMuchWork = errors.New("the calendar files have too many repeating events")
@@ -46,10 +47,10 @@ var errTooMuchWork = errors.New("the calendar files have too many repeating even
 // Reader reads iCalendar files. It limits the total work spent on all the files that it reads. The zero value is ready
 // for use.
 type Reader struct {
-	steps int64
+	steps int64 // the work done so far, limited by maxSteps
 }
 
-// Read returns the days off in text, which holds one or more calendars. Its errors are of type *Error.
+// Read returns the days off in text, the contents of an iCalendar file. Any error is of type [*Error].
 func (r *Reader) Read(text string) (*Calendar, error) {
 	c := &daysOffCollector{reader: r, deltas: make([]int32, maxDay+2)}
 	if err := parseCalendars(text, c.addCalendar); err != nil {

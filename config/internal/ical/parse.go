@@ -8,9 +8,19 @@ import (
 	"unicode"
 )
 
+// An iCalendar file consists of nested components, each enclosed in BEGIN and END. The other lines are properties:
+//
+//	BEGIN:VCALENDAR
+//	BEGIN:VEVENT
+//	SUMMARY:Christmas Eve
+//	DTSTART;VALUE=DATE:20261224
+//	END:VEVENT
+//	END:VCALENDAR
+
 const downloadHint = "download or export the calendar again"
 
-// dateProperties lists the iCalendar properties that determine an event's days. A malformed one is an error.
+// dateProperties lists the iCalendar properties that determine an event's days. If one of them is malformed, the file
+// is rejected.
 var dateProperties = []string{"DTSTART", "DTEND", "DURATION", "RRULE", "RDATE", "EXRULE", "EXDATE", "RECURRENCE-ID"}
 
 // otherProperties lists the properties that the package reads in addition to dateProperties. If one is repeated, only
@@ -22,7 +32,7 @@ var otherProperties = append([]string{
 // maxEntries limits the number of components and date properties in a file, which bounds the memory use.
 const maxEntries = 500_000
 
-// parseCalendars calls visit with each VCALENDAR in text.
+// parseCalendars parses an iCalendar file, and calls visit with each calendar in it.
 func parseCalendars(text string, visit func(*component) error) error {
 	// NUL bytes are harmless only as padding at the end of the file.
 	beforeNUL, afterNUL, hasNUL := strings.Cut(text, "\x00")
@@ -41,6 +51,7 @@ func parseCalendars(text string, visit func(*component) error) error {
 			return &Error{lineNumber, message, "export only the days off"}
 		}
 	}
+
 	if p.calendar == nil {
 		return &Error{Message: "is empty", Hint: downloadHint}
 	}
@@ -50,13 +61,14 @@ func parseCalendars(text string, visit func(*component) error) error {
 	return nil
 }
 
-// parser tracks the nesting of components. It keeps calendars and their events, and skips all other components.
+// parser reads an iCalendar file line by line. It collects calendars and their events, and skips other components, such
+// as alarms.
 type parser struct {
-	visit    func(*component) error
-	open     []string   // names of the open components, outermost first
-	calendar *component // the current or most recent calendar
-	event    *component // nil outside an event
-	entries  int        // components and date properties so far, limited by maxEntries
+	visit    func(*component) error // called at the end of each calendar
+	open     []string               // names of the open components, outermost first
+	calendar *component             // the current or most recent calendar
+	event    *component             // nil outside an event
+	entries  int                    // components and date properties so far, limited by maxEntries
 }
 
 func (p *parser) readLine(lineNumber int, line string) error {
@@ -67,7 +79,7 @@ func (p *parser) readLine(lineNumber int, line string) error {
 			return &Error{lineNumber, "is not an iCalendar file: it doesn't begin with BEGIN:VCALENDAR", downloadHint}
 		}
 		if strings.HasPrefix(prop.name, "X-") {
-			return nil // a comment appended by a cache
+			return nil // some web caches append a comment in this form
 		}
 		return &Error{lineNumber, fmt.Sprintf("has %.40q after END:VCALENDAR", line), downloadHint}
 	}
@@ -78,7 +90,7 @@ func (p *parser) readLine(lineNumber int, line string) error {
 	case !hasValue && slices.Contains(dateProperties, prop.name):
 		return &Error{lineNumber, prop.name + " has no value", downloadHint}
 	case !hasValue:
-		return nil // usually the rest of a description that wasn't folded
+		return nil // usually a description that continues on a line without indentation
 	case prop.name == "BEGIN":
 		return p.beginComponent(lineNumber, strings.ToUpper(prop.value))
 	case prop.name == "END":

@@ -5,11 +5,15 @@ import (
 	"strconv"
 )
 
-// revisionKey identifies an event across its revisions. It includes the date, because some publishers use the same UID
-// for different holidays.
+// A file may contain several revisions of an edited event. They share a UID, and the newest has the highest SEQUENCE
+// number. Only the newest revision should count, so this file removes the older ones. A replacement, which is an event
+// that overrides one occurrence of a repeating event, has revisions of its own.
+
+// revisionKey is the same for all revisions of an event on one date. The UID alone is not enough, because some
+// publishers use one UID for different holidays.
 type revisionKey struct {
 	uid, date     string
-	isReplacement bool // date is a RECURRENCE-ID, not a DTSTART
+	isReplacement bool // date is that of the replaced occurrence (RECURRENCE-ID), not the event's start
 }
 
 func revisionKeyOf(e *component) revisionKey {
@@ -24,13 +28,13 @@ func revisionNumber(e *component) int {
 	return n
 }
 
-// maxUIDLength limits the length of an event's UID, in bytes. removeSupersededEvents ignores longer UIDs, which would
-// be slow to hash once for every EXDATE.
+// maxUIDLength is the length in bytes of the longest UID that removeSupersededEvents considers. That function hashes an
+// event's UID once for each excluded date, so a huge UID would make it slow.
 const maxUIDLength = 1000
 
-// removeSupersededEvents removes outdated revisions of events. A revision is outdated if a newer one replaces it or
-// cancels its date with an EXDATE. "Newer" means a higher SEQUENCE number.
+// removeSupersededEvents removes each event that has a newer revision on the same date.
 func removeSupersededEvents(events []*component) []*component {
+	// Find the highest revision number for each key.
 	newest := make(map[revisionKey]int)
 	for _, e := range events {
 		key := revisionKeyOf(e)
@@ -39,11 +43,14 @@ func removeSupersededEvents(events []*component) []*component {
 			continue
 		}
 		newest[key] = max(newest[key], sequence)
+
+		// If this revision excludes an occurrence with EXDATE, older replacements of that occurrence are outdated too.
 		for item := range splitListProperties(e.properties["EXDATE"]) {
 			deleted := revisionKey{uid: key.uid, date: item.value, isReplacement: true}
 			newest[deleted] = max(newest[deleted], sequence)
 		}
 	}
+
 	return slices.DeleteFunc(events, func(e *component) bool {
 		sequence, found := newest[revisionKeyOf(e)]
 		return found && revisionNumber(e) < sequence

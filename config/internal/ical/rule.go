@@ -6,6 +6,12 @@ import (
 	"github.com/teambition/rrule-go"
 )
 
+// A recurrence rule, such as FREQ=YEARLY;BYMONTH=5;BYDAY=-1MO, divides time into periods: years, months, weeks or days.
+// Its filters then select days within each period. This file finds those days by testing them one by one. All days are
+// numbers, counted from 1970-01-01.
+//
+// The rrule library only parses the rules. Its own iterator panics on some of them, and can't be stopped mid-search.
+
 // recurrenceRule describes the days on which an event repeats, such as "the last Monday in May, every year". It is the
 // parsed form of an RRULE or EXRULE property.
 type recurrenceRule struct {
@@ -38,7 +44,7 @@ type recurrenceRule struct {
 // Monday".
 const everyPosition = 0
 
-// stepsPerRule is the number of steps charged to the budget for parsing a rule.
+// stepsPerRule is the fixed cost of parsing one recurrence rule. It counts toward the work limit, maxSteps.
 const stepsPerRule = 200
 
 // forEachMatchingDay calls visit for each day that matches the rule, in order, and returns the number of matches. It
@@ -144,7 +150,7 @@ func (r *recurrenceRule) matches(day int64) bool {
 	}
 
 	if r.weeks != nil {
-		// A week belongs to the year that contains its fourth day. For example, week 10 has the year's 10th Thursday.
+		// A week belongs to the year of its fourth day, usually Thursday. Week 10 has the year's 10th Thursday.
 		fourthDay := r.startOfWeek(day) + 3
 		week, weeksInYear := nthWeekdayInPeriod(positionInYear(fourthDay))
 		if !r.weeks.allowsPosition(week, weeksInYear) {
@@ -173,12 +179,13 @@ func (r *recurrenceRule) startOfWeek(day int64) int64 {
 	return day - daysIntoWeek
 }
 
-// intSet is a set of integers from -maxSetValue to maxSetValue.
+// intSet is a set of integers from -maxSetValue to maxSetValue. The element at n+maxSetValue is true if n is a member.
 type intSet []bool
 
+// maxSetValue is the largest number that a filter needs: the number of days in a leap year.
 const maxSetValue = 366
 
-// newIntSet returns a set of the members that are within range. It returns nil if members is empty.
+// newIntSet returns a set of the given integers, or nil if there are none. It ignores integers beyond ±maxSetValue.
 func newIntSet(members ...int) intSet {
 	if len(members) == 0 {
 		return nil
@@ -195,8 +202,8 @@ func newIntSet(members ...int) intSet {
 // isNilOrContains reports whether s is nil or contains n.
 func (s intSet) isNilOrContains(n int) bool { return s == nil || s[n+maxSetValue] }
 
-// allowsPosition reports whether the set allows the nth of total items. The set may list that position as n, or as a
-// negative number that counts from the end (-1 is the last item).
+// allowsPosition reports whether the set selects item n in a list of total items. Positive members count from the start
+// of the list (1 is the first item), and negative ones from its end (-1 is the last). A nil set selects every item.
 func (s intSet) allowsPosition(n, total int) bool {
 	fromEnd := n - total - 1
 	return s.isNilOrContains(n) || s.isNilOrContains(fromEnd)

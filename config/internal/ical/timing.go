@@ -8,6 +8,12 @@ import (
 	"time"
 )
 
+// Only whole days count as days off, but an event may have times of day, and applications write "the whole day" in many
+// ways. This file works out which days an event covers.
+//
+// A day is a number, counted from 1970-01-01. A wall-clock ("wall") time is what a local clock shows, expressed as
+// seconds since 1970-01-01 00:00 on that clock.
+
 // allDayFlags are vendor properties that mark an event as all-day even though it has times.
 var allDayFlags = []string{"X-MICROSOFT-CDO-ALLDAYEVENT", "X-MICROSOFT-MSNCALENDAR-ALLDAYEVENT", "X-FUNAMBOL-ALLDAY"}
 
@@ -17,17 +23,18 @@ const midnightTolerance = secondsPerMinute
 
 // eventTiming describes which days one occurrence of an event covers.
 type eventTiming struct {
-	day     int64          // the start day; rules and exceptions refer to this day
-	offset  int64          // 1 if the start day is only partly covered, else 0
+	day     int64          // the day on which the occurrence starts; recurrence rules and exclusions refer to this day
+	offset  int64          // days from the start day to the first whole day: 1 if the occurrence starts mid-day, else 0
 	days    int64          // the number of whole days
 	warning *warningReason // nil if the occurrence covers exactly those whole days
 
-	start  dateTime
+	start  dateTime       // the event's start as written
 	zone   *time.Location // the zone to convert times to; nil means no conversion
 	allDay bool           // the event has dates instead of times, or one of allDayFlags
 }
 
-// readTiming reads the start and end of e. calendarZone is the zone of the whole calendar, and may be nil.
+// readTiming returns the days that the first occurrence of the event e covers. calendarZone is the time zone of the
+// whole calendar, and may be nil.
 func readTiming(e *component, calendarZone *time.Location) (eventTiming, error) {
 	p, ok := e.property("DTSTART")
 	if !ok {
@@ -41,8 +48,7 @@ func readTiming(e *component, calendarZone *time.Location) (eventTiming, error) 
 	t := eventTiming{start: start, zone: start.zone}
 	t.allDay = start.isDate || hasAllDayFlag(e)
 
-	// If the event has a time of day in UTC, its days are those of the calendar's zone. Midnight UTC is taken
-	// literally.
+	// Convert a start time in UTC to the calendar's zone, unless it is exactly midnight.
 	hasUTCTimeOfDay := !t.allDay && start.zone == time.UTC && start.wall%secondsPerDay != 0
 	if hasUTCTimeOfDay && calendarZone != nil {
 		t.zone = calendarZone
@@ -217,7 +223,7 @@ func (t eventTiming) timingForRDATE(item property) (eventTiming, error) {
 	return t, nil
 }
 
-// guessDayFromMidnightInUTC guesses which date a UTC time stands for, and returns it as days since 1970-01-01. The time
-// is assumed to be midnight in some zone from UTC-10 (Hawaii) to UTC+13 (New Zealand). For example, 23:00 UTC on
-// December 24 is midnight in Berlin, so the result is December 25.
+// guessDayFromMidnightInUTC takes a local midnight that was converted to UTC, and guesses the local day. For example,
+// 23:00 UTC on December 24 is midnight in Berlin, so the result is December 25. The guess is right for zones from
+// UTC-10 (Hawaii) to UTC+13 (New Zealand).
 func guessDayFromMidnightInUTC(wall int64) int64 { return dayOfWallTime(wall + 13*secondsPerHour) }

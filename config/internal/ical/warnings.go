@@ -66,9 +66,10 @@ var (
 // maxNamesPerWarning is the maximum number of event names listed in one warning.
 const maxNamesPerWarning = 20
 
-// warningCollector groups a file's events by the reason to warn about them.
+// warningCollector gathers the events that need a warning, grouped by reason. Each group becomes one [Warning].
 type warningCollector []*eventsWithWarning
 
+// eventsWithWarning is a group of events that need a warning for the same reason.
 type eventsWithWarning struct {
 	*warningReason
 	line    int // line of the first event

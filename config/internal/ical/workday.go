@@ -8,6 +8,7 @@ import (
 // Public holiday calendars also list observances, which are ordinary working days. The standard has no property for
 // that, so each publisher marks them differently.
 
+// appleSpecialDay is the property with which Apple's calendars mark days off and working days.
 const appleSpecialDay = "X-APPLE-SPECIAL-DAY"
 
 var (
@@ -15,14 +16,18 @@ var (
 	// Thunderbird use these labels for occasions that are not days off.
 	observanceLabel = regexp.MustCompile(
 		`(?i)^((local|state|worldwide|united nations|annual monthly) )?observances?( in .*| - .*)?(\n|$)`)
-	// googleObservancePattern recognizes an observance (an occasion that is not a day off) by its description in
-	// Google's calendars. In every language, the second line points to a Google setting for hiding observances.
+
+	// googleObservancePattern matches the description that Google Calendar gives to occasions that are not days off. In
+	// every language, its second line explains how to hide such events, with a menu path like "Google Calendar Settings
+	// > Holidays".
 	googleObservancePattern = regexp.MustCompile(`^.+\n.*Google.*>`)
+
 	// commonObservance matches well-known occasions that are working days almost everywhere, such as Halloween.
 	commonObservance = regexp.MustCompile(`(?i)valentin(e|stag)|halloween|groundhog|april fool|daylight saving`)
 )
 
-// isMarkedWorkingDay reports whether the publisher marked e as not being a day off.
+// isMarkedWorkingDay reports whether the publisher marked e as a working day, or as an observance that is not a day
+// off.
 func isMarkedWorkingDay(e *component) bool {
 	description := e.unescapedValue("DESCRIPTION")
 	isGoogleObservance := strings.HasSuffix(e.value("UID"), "@google.com") &&
