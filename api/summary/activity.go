@@ -16,6 +16,10 @@ import (
 // source, such as the run history or the event feed.
 const activityReadTimeout = 70 * time.Millisecond
 
+// noJobGroup stands in for the job group of an action that is not tied to one group. Such an action passes every group
+// filter.
+const noJobGroup = ""
+
 // ActivityQuery filters the log of user actions. A zero field matches everything.
 type ActivityQuery struct {
 	Person string
@@ -29,8 +33,10 @@ type ActivityQuery struct {
 
 // includesAnyKind reports whether the query selects at least one of the given kinds of action.
 func (q *ActivityQuery) includesAnyKind(kinds ...string) bool {
-	return len(q.Kinds) == 0 ||
-		slices.ContainsFunc(kinds, func(kind string) bool { return slices.Contains(q.Kinds, kind) })
+	if len(q.Kinds) == 0 {
+		return true
+	}
+	return slices.ContainsFunc(kinds, func(kind string) bool { return slices.Contains(q.Kinds, kind) })
 }
 
 // userActionCollector builds a page of the activity log by collecting the user actions that match a query.
@@ -55,8 +61,9 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 		collector.addKillActions()
 	}
 	if q.includesAnyKind(api.ActionPause, api.ActionMaintenance, api.ActionKnown, api.ActionStart, api.ActionKill) {
-		events, eventsFrom, err := s.service.actionEvents.read(ctx, s.service.Node.Events(), s.View.Epoch(),
-			time.Now().Add(activityReadTimeout))
+		feed := s.service.Node.Events()
+		deadline := time.Now().Add(activityReadTimeout)
+		events, eventsFrom, err := s.service.actionEvents.read(ctx, feed, s.View.Epoch(), deadline)
 		if err != nil {
 			return out, err
 		}
@@ -78,31 +85,36 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 func (c *userActionCollector) add(action api.Action, group string) {
 	inPeriod := action.Time != 0 && action.Time < c.Before
 	matchesPerson := c.Person == "" || action.Person == c.Person
-	matchesGroup := c.Group == "" || group == "" || group == c.Group
+	matchesGroup := c.Group == "" || group == noJobGroup || group == c.Group
 	if inPeriod && c.includesAnyKind(action.Kind) && matchesPerson && matchesGroup {
 		c.actions = append(c.actions, action)
 	}
 }
 
-// buildPage returns one page of the collected actions, newest first, and the [ActivityQuery.Before] value for the next
-// page. Maintenance windows that one request set or ended together appear as a single action.
+// buildPage returns one page of the collected actions, newest first. To get the next page, pass the result before as
+// [ActivityQuery.Before].
 func (c *userActionCollector) buildPage() (items []api.Action, before api.Time) {
 	slices.SortStableFunc(c.actions, func(x, y api.Action) int {
 		return cmp.Or(cmp.Compare(y.Time, x.Time), cmp.Compare(x.Verb, y.Verb), cmp.Compare(x.Subject, y.Subject))
 	})
+
 	items = []api.Action{}
 	for _, action := range c.actions {
 		if action.Time < c.completeFrom {
 			break
 		}
-		if n := len(items); n > 0 {
-			last := &items[n-1]
-			if last.Time == action.Time && action.Kind == api.ActionMaintenance && last.Verb == action.Verb &&
-				last.Person == action.Person {
+		if len(items) > 0 {
+			last := &items[len(items)-1]
+			sameTime := last.Time == action.Time
+
+			// One request can set or end several maintenance windows. Show them as a single action.
+			sameRequest := sameTime && last.Verb == action.Verb && last.Person == action.Person
+			if sameRequest && action.Kind == api.ActionMaintenance {
 				last.More++
 				continue
 			}
-			if n >= c.Limit && last.Time != action.Time {
+			// The next page is selected by time, so actions with the same time must stay on one page.
+			if len(items) >= c.Limit && !sameTime {
 				return items, last.Time
 			}
 		}
@@ -111,20 +123,25 @@ func (c *userActionCollector) buildPage() (items []api.Action, before api.Time) 
 	return items, c.completeFrom
 }
 
-// walkRuns calls yield for each run that matches q, until yield returns false or time runs out. An early stop leaves
-// older runs unread, so the cutoff time is recorded in c.completeFrom.
+// walkRuns calls yield for each run that matches both q and the collector's own filters, newest first. It stops when
+// yield returns false or after activityReadTimeout.
 func (c *userActionCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool) {
 	q.Person = c.Person
 	q.Group = c.Group
 	q.UntilMillis = int64(c.Before)
 	deadline := time.Now().Add(activityReadTimeout)
-	next := q.walkWithDeadline(c.view, 0, deadline, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	next := q.walkWithDeadline(c.view, fromNewestRun, deadline, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		return yield(r)
 	})
-	if next != 0 {
-		newestUnread := newestRunBeforeNumber(c.view, saltpeter.RunFilter{}, next)
-		c.completeFrom = max(c.completeFrom, min(api.Time(newestUnread.ClaimedMillis+1), c.Before-1))
+	if next == 0 {
+		return // all runs were read
 	}
+
+	// The page must end just after the newest unread run. It must also cover at least one millisecond, or paging would
+	// never advance.
+	newestUnread := newestRunBeforeNumber(c.view, saltpeter.RunFilter{}, next)
+	pageEnd := min(api.Time(newestUnread.ClaimedMillis+1), c.Before-1)
+	c.completeFrom = max(c.completeFrom, pageEnd)
 }
 
 func (c *userActionCollector) addStartActions() {
@@ -132,9 +149,13 @@ func (c *userActionCollector) addStartActions() {
 	lastClaimed := int64(0)
 	query := RunQuery{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseExec}}
 	c.walkRuns(query, func(r *saltpeter.Run) bool {
-		if len(c.actions)-initialCount >= c.Limit && r.ClaimedMillis < lastClaimed {
+		// Stop at a full page, but not between two runs of the same millisecond.
+		pageIsFull := len(c.actions)-initialCount >= c.Limit
+		if pageIsFull && r.ClaimedMillis < lastClaimed {
 			return false
 		}
+
+		// The verb depends on how the run was requested.
 		action := c.newActionOnRun(r, api.ActionStart, "started", r.Actor, r.ClaimedMillis)
 		action.Note = r.Note
 		switch r.Cause {
@@ -181,67 +202,82 @@ func (c *userActionCollector) newActionOnRun(r *saltpeter.Run, kind, verb, perso
 	}
 }
 
-// addMaintenanceActions adds an action for each time a user set or ended a maintenance window or pause.
-//
-// It needs two sources: the replicated state has each window's end time, and the events say who ended the window.
-// Events older than eventsFrom (Unix milliseconds) may be missing.
+// addMaintenanceActions adds an action for each time a user set or ended a maintenance window or pause. The list of
+// events may be incomplete before eventsFrom, in Unix milliseconds.
 func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, eventsFrom int64) {
-	type windowStart struct {
-		scope  saltpeter.Scope
-		name   string
-		pause  bool
-		millis int64
+	type windowKey struct {
+		scope     saltpeter.Scope
+		name      string
+		pause     bool
+		setMillis int64
 	}
-	inState := map[windowStart]bool{}
+
+	// Begin with the windows in the replicated state, whose events may be too old to be in the list.
+	addedFromState := map[windowKey]bool{}
 	for _, w := range c.view.Windows() {
 		if w.File {
-			continue
+			continue // defined in a configuration file, not set by a user
 		}
+		// A planned window begins later than it was set, so only its event has the time of the action.
 		if !w.Planned {
-			inState[windowStart{w.Scope, w.Name, w.Pause, w.FromMillis}] = true
-			c.addMaintenanceAction(&w, true, w.FromMillis)
+			addedFromState[windowKey{w.Scope, w.Name, w.Pause, w.FromMillis}] = true
+			c.addWindowSet(&w, w.FromMillis)
 		}
+		// Only the event says who ended a window. If that event may be missing, report the end without a name.
 		if w.OffMillis < eventsFrom {
 			w.Actor = ""
-			c.addMaintenanceAction(&w, false, w.OffMillis)
+			c.addWindowEnded(&w, w.OffMillis)
 		}
 	}
+
+	// The events supply the remaining actions.
 	for _, e := range events {
 		w, ok := maintenanceWindowOfEvent(&e)
 		if !ok {
 			continue
 		}
-		isSet := e.Type == saltpeter.EventWindowSet
-		alreadyAdded := isSet && inState[windowStart{w.Scope, w.Name, w.Pause, e.Millis}]
-		if !alreadyAdded {
-			c.addMaintenanceAction(&w, isSet, e.Millis)
+		if e.Type != saltpeter.EventWindowSet {
+			c.addWindowEnded(&w, e.Millis)
+		} else if !addedFromState[windowKey{w.Scope, w.Name, w.Pause, e.Millis}] {
+			c.addWindowSet(&w, e.Millis)
 		}
 	}
 }
 
-// addMaintenanceAction records that a user started or ended a maintenance window or pause. isSet is true for a start.
-func (c *userActionCollector) addMaintenanceAction(w *saltpeter.Window, isSet bool, millis int64) {
+// addWindowSet records that a user set a maintenance window or paused a job.
+func (c *userActionCollector) addWindowSet(w *saltpeter.Window, millis int64) {
 	action := api.Action{
-		Time:    api.Time(millis),
-		Kind:    api.ActionMaintenance,
-		Person:  w.Actor,
-		Verb:    "ended maintenance of",
-		Subject: w.Scope.String() + " " + w.Name,
+		Time:  api.Time(millis),
+		Verb:  "set maintenance for",
+		Note:  w.Reason,
+		Until: api.Time(w.UntilMillis),
 	}
-	if isSet {
-		action.Verb = "set maintenance for"
-		action.Note = w.Reason
-		action.Until = api.Time(w.UntilMillis)
+	if w.Pause {
+		action.Verb = "paused"
 	}
+	c.addWindowAction(action, w)
+}
+
+// addWindowEnded records that a user ended a maintenance window or resumed a job.
+func (c *userActionCollector) addWindowEnded(w *saltpeter.Window, millis int64) {
+	action := api.Action{Time: api.Time(millis), Verb: "ended maintenance of"}
+	if w.Pause {
+		action.Verb = "resumed"
+	}
+	c.addWindowAction(action, w)
+}
+
+// addWindowAction records an action on a maintenance window or pause. It takes the person, kind and subject from w.
+func (c *userActionCollector) addWindowAction(action api.Action, w *saltpeter.Window) {
+	action.Person = w.Actor
+	action.Kind = api.ActionMaintenance
+	action.Subject = w.Scope.String() + " " + w.Name
 	if w.Pause {
 		action.Kind = api.ActionPause
 		action.Subject = w.Name
-		action.Verb = "resumed"
-		if isSet {
-			action.Verb = "paused"
-		}
 	}
-	group := ""
+
+	group := noJobGroup
 	switch w.Scope {
 	case saltpeter.ScopeAll:
 		action.Subject = "all jobs"
@@ -311,14 +347,14 @@ func (c *userActionCollector) addTokenActions() {
 			Subject: t.Name,
 			Note:    "role " + t.RoleSpec(),
 			Until:   api.Time(t.ExpiresMillis),
-		}, "")
+		}, noJobGroup)
 		c.add(api.Action{
 			Time:    api.Time(t.RevokedMillis),
 			Kind:    api.ActionToken,
 			Person:  t.RevokedBy,
 			Verb:    "revoked token",
 			Subject: t.Name,
-		}, "")
+		}, noJobGroup)
 	}
 }
 
@@ -336,6 +372,6 @@ func (c *userActionCollector) addConfigActions() {
 		if r.Pushed {
 			action.Verb = "pushed"
 		}
-		c.add(action, "")
+		c.add(action, noJobGroup)
 	}
 }

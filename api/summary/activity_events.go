@@ -32,13 +32,15 @@ type cachedEventRange struct {
 	events      []saltpeter.Event
 }
 
-// read loads more events from the feed until the deadline, and returns all cached events. Events older than
-// completeFrom (Unix milliseconds) may be missing. completeFrom is 0 if the list is complete.
+// read loads more events from the change feed until the deadline, and returns the events that report user actions.
+// Events older than completeFrom (Unix milliseconds) may be missing. completeFrom is 0 if none are missing.
 func (c *userActionEventCache) read(
 	ctx context.Context, feed Feed, epoch uint64, deadline time.Time,
 ) (events []saltpeter.Event, completeFrom int64, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
+	// Forget the events that the feed no longer has. A restore begins a new epoch, with a new feed.
 	if c.chunks == nil || c.epoch != epoch {
 		c.chunks = map[uint64]*cachedEventRange{}
 		c.epoch = epoch
@@ -47,6 +49,8 @@ func (c *userActionEventCache) read(
 	maps.DeleteFunc(c.chunks, func(chunkNum uint64, _ *cachedEventRange) bool {
 		return chunkNum < first/eventsPerChunk
 	})
+
+	// Visit the chunks from newest to oldest. Each pass covers the event numbers in [begin, end).
 	for end := next; end > first; {
 		chunkNum := (end - 1) / eventsPerChunk
 		begin := max(chunkNum*eventsPerChunk, first)
@@ -54,11 +58,16 @@ func (c *userActionEventCache) read(
 			c.chunks[chunkNum] = &cachedEventRange{}
 		}
 		chunk := c.chunks[chunkNum]
-		if chunk.next < end && completeFrom != 0 {
+
+		// The limits apply neither to the newest chunk nor to chunks that are fully cached.
+		isNewest := completeFrom == 0
+		isCached := chunk.next >= end
+		if !isNewest && !isCached {
 			if time.Now().After(deadline) || len(events) > maxActionEvents {
 				return events, completeFrom, ctx.Err()
 			}
 		}
+
 		if err := chunk.read(feed, max(chunk.next, begin), end); err != nil {
 			return nil, 0, fmt.Errorf("read events: %w", err)
 		}
@@ -66,7 +75,9 @@ func (c *userActionEventCache) read(
 		completeFrom = chunk.firstMillis
 		end = begin
 	}
-	if first <= 1 && epoch <= 1 { // a restore starts a new feed
+
+	// Nothing is missing if the feed still has its first event, and the cluster has never been restored.
+	if first <= 1 && epoch <= 1 {
 		completeFrom = 0
 	}
 	return events, completeFrom, nil

@@ -9,24 +9,49 @@ import (
 
 // retryChainOf returns all stored attempts of a run: the first run and its retries, oldest first. It returns nil if
 // there was no retry.
-func (s *Summarizer) retryChainOf(r *saltpeter.Run) (attempts []*saltpeter.Run) {
-	if r.Attempt == nil || (r.Attempt.Number == 0 && r.Attempt.Next == "") {
+func (s *Summarizer) retryChainOf(r *saltpeter.Run) []*saltpeter.Run {
+	if r.Attempt == nil {
 		return nil
 	}
-	for r.Cause == saltpeter.CauseRetry {
-		parent, ok := s.View.RunByID(r.Parent)
+	isOnlyAttempt := r.Attempt.Number == 0 && r.Attempt.Next == ""
+	if isOnlyAttempt {
+		return nil
+	}
+
+	oldest := r
+	for oldest.Cause == saltpeter.CauseRetry {
+		parent, ok := s.View.RunByID(oldest.Parent)
+		if !ok {
+			break // the earlier attempts have been deleted
+		}
+		oldest = parent
+	}
+	return runAndLaterAttempts(s.View, oldest)
+}
+
+// runAndLaterAttempts returns r, followed by the retries that came after it.
+func runAndLaterAttempts(v View, r *saltpeter.Run) []*saltpeter.Run {
+	attempts := []*saltpeter.Run{r}
+	for r.Attempt != nil {
+		retry, ok := v.RunByID(r.Attempt.Next)
 		if !ok {
 			break
 		}
-		r = parent
-	}
-	for ok := true; ok; r, ok = s.View.RunByID(r.Attempt.Next) {
-		attempts = append(attempts, r)
-		if r.Attempt == nil {
-			break
-		}
+		attempts = append(attempts, retry)
+		r = retry
 	}
 	return attempts
+}
+
+// firstAttemptOf returns the original run of which r is a retry. It returns r itself if r is not a retry, or if the
+// original run has been deleted.
+func firstAttemptOf(v View, r *saltpeter.Run) *saltpeter.Run {
+	if r.Cause == saltpeter.CauseRetry && r.Attempt != nil {
+		if first, ok := v.RunByID(r.Attempt.First); ok {
+			return first
+		}
+	}
+	return r
 }
 
 // countIgnoredUnreachable counts the unreachable machines in r that the job tolerates. It counts only this attempt,
@@ -44,10 +69,12 @@ func addRetryChain(detail *api.RunDetail, attempts []*saltpeter.Run, usual time.
 	if len(attempts) == 0 {
 		return
 	}
+	// In the combined result, each machine counts once, with the result of its last attempt.
 	last := attempts[len(attempts)-1]
 	counts := last.CumulativeCounts()
-	if n := counts.Counted() + counts.Unfinished() - last.Ignored; n > 0 {
-		detail.Together = &api.Together{Machines: n, OK: int(counts[saltpeter.OK])}
+	machines := counts.Counted() + counts.Unfinished() - last.Ignored
+	if machines > 0 {
+		detail.Together = &api.Together{Machines: machines, OK: int(counts[saltpeter.OK])}
 	}
 }
 
@@ -58,8 +85,11 @@ func (s *Summarizer) SuccessfulRetryOf(runID string) string {
 		return ""
 	}
 	attempts := s.retryChainOf(r)
-	if n := len(attempts); n > 0 && attempts[n-1].State == saltpeter.RunOK {
-		return attempts[n-1].ID
+	if len(attempts) == 0 {
+		return ""
+	}
+	if last := attempts[len(attempts)-1]; last.State == saltpeter.RunOK {
+		return last.ID
 	}
 	return ""
 }

@@ -18,14 +18,11 @@ const (
 //
 // r must be a scheduled run or one of its retries.
 func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
-	if r.Cause == saltpeter.CauseRetry && r.Attempt != nil {
-		if first, ok := s.View.RunByID(r.Attempt.First); ok {
-			r = first
-		}
-	}
+	r = firstAttemptOf(s.View, r)
+	isScheduled := r.Tick != 0
 	// If the run got no machines, its retry may have found unreachable ones.
 	mayHaveMissedMachines := r.Counts[saltpeter.Unreachable] > 0 || r.Counts.Total() == 0
-	if r.Tick == 0 || !r.State.Final() || !mayHaveMissedMachines {
+	if !isScheduled || !r.State.Final() || !mayHaveMissedMachines {
 		return nil
 	}
 	out := &api.CatchUpStatus{Run: r.ID, Awaited: []string{}, Runs: []string{}}
@@ -47,7 +44,7 @@ func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 		}
 		return true
 	})
-	if out.AwaitedCount+out.RunCount == 0 && out.EndText == "" {
+	if out.AwaitedCount == 0 && out.RunCount == 0 && out.EndText == "" {
 		return nil
 	}
 	return out
@@ -56,7 +53,8 @@ func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 // CatchUpStatusOfJob reports on the machines that were unreachable in a scheduled run of the named job, and that may
 // still run it late (catch up). It returns nil if the job is not waiting for any such machine.
 func (s *Summarizer) CatchUpStatusOfJob(name string) (status *api.CatchUpStatus) {
-	if j, ok := s.View.Job(name); !ok || j.Job.CatchUp == 0 {
+	j, ok := s.View.Job(name)
+	if !ok || j.Job.CatchUp == 0 {
 		return nil
 	}
 	checked := 0
@@ -67,7 +65,8 @@ func (s *Summarizer) CatchUpStatusOfJob(name string) (status *api.CatchUpStatus)
 			status = s.catchUpStatusOfRun(r)
 		}
 		checked++
-		return until == 0 && checked < maxAwaitingRunLookback
+		isCatchingUpOnRun := until != 0
+		return !isCatchingUpOnRun && checked < maxAwaitingRunLookback
 	})
 	return status
 }
@@ -75,8 +74,9 @@ func (s *Summarizer) CatchUpStatusOfJob(name string) (status *api.CatchUpStatus)
 // wasKilledAfterEnd reports whether a user killed r after all its commands had ended. Such a kill stops no command. It
 // only cancels the run's retry, or keeps its unreachable machines from running the job late.
 func wasKilledAfterEnd(r *saltpeter.Run) bool {
+	killCameAfterEnd := r.KilledBy != "" && r.State.Final() && r.KilledMillis >= r.EndedMillis
 	affectedCommands := r.State == saltpeter.RunKilled || r.Counts[saltpeter.Killed]+r.Counts[saltpeter.Lost] > 0
-	return r.KilledBy != "" && r.State.Final() && r.KilledMillis >= r.EndedMillis && !affectedCommands
+	return killCameAfterEnd && !affectedCommands
 }
 
 // CaughtUpMachines returns the machines that missed r but need no rerun. They were unreachable in r, and then got a
@@ -111,27 +111,20 @@ func CaughtUpMachines(v View, r *saltpeter.Run) map[string]bool {
 	return caughtUp
 }
 
-// catchUpRunsAfter returns the catch-up runs that followed r, including their retries. A catch-up run repeats a
-// scheduled run on machines that were unreachable. Only runs for r's scheduled time are returned.
-//
-// r may be a scheduled run or a catch-up run. If r is a retry, its first attempt is used instead.
+// catchUpRunsAfter returns the catch-up runs that came after r, with their retries. A catch-up run repeats a scheduled
+// run on machines that were unreachable. r is that scheduled run, one of its catch-up runs, or a retry of either.
 func catchUpRunsAfter(v View, r *saltpeter.Run) (runs []*saltpeter.Run) {
-	if r.Cause == saltpeter.CauseRetry && r.Attempt != nil {
-		if first, ok := v.RunByID(r.Attempt.First); ok {
-			r = first
-		}
-	}
+	r = firstAttemptOf(v, r)
+
+	// The parent of every catch-up run is the scheduled run that it repeats.
 	scheduledID := r.ID
 	if r.Cause == saltpeter.CauseCatchUp {
 		scheduledID = r.Parent
 	}
 	filter := saltpeter.RunFilter{Job: r.Job, Causes: []string{saltpeter.CauseCatchUp}, Lowest: r.Num + 1}
 	v.FindRuns(filter, func(later *saltpeter.Run, _ *saltpeter.Target) bool {
-		for ok := later.Parent == scheduledID; ok; later, ok = v.RunByID(later.Attempt.Next) {
-			runs = append(runs, later)
-			if later.Attempt == nil {
-				break
-			}
+		if later.Parent == scheduledID {
+			runs = append(runs, runAndLaterAttempts(v, later)...)
 		}
 		return true
 	})

@@ -8,14 +8,13 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Limits on the search for collisions.
 const (
+	// maxCollisionsPerKind limits how many conflicts of each kind a plan lists.
 	maxCollisionsPerKind = 30
-	maxCollisionJobs     = 10 // jobs named in one collision
-	maxCollisionMachines = 3  // machines named in one collision
-	maxPlanComparisons   = 500_000
-	maxConcurrentRuns    = 100    // runs on one machine that are checked for overlap
-	minSharedMillis      = 60_000 // runs that share a machine for less time don't collide
+	// maxCollisionJobs limits how many jobs are named in the report of one conflict between runs.
+	maxCollisionJobs = 10
+	// minSharedMillis is how long two runs must use the same machine before a plan reports them as a conflict.
+	minSharedMillis = 60_000
 )
 
 // predictedRunConflict is an [api.Collision] together with the predicted runs that conflict.
@@ -24,37 +23,46 @@ type predictedRunConflict struct {
 	runs []*predictedRun
 }
 
-// addRunConflictsToPlan predicts conflicts between runs and adds them to out. There are three kinds:
-//   - A job overlaps its own previous run.
-//   - A shared resource has too few slots.
-//   - Several runs use the same machine.
+// addRunConflictsToPlan predicts which runs will get in each other's way, and adds these conflicts to out.
 //
-// Very frequent jobs are checked only for the first kind, because they would conflict with every other job. A conflict
-// is reported only if one of its jobs matches the plan's filter.
+// Jobs that start very often would conflict with every other job. They are only checked for overlap with their own
+// previous run.
 func (f *runForecaster) addRunConflictsToPlan(out *api.Plan, jobs []jobForecast, starts []*predictedRun) {
-	var overruns, resources []predictedRunConflict
+	reportConflicts(out, findOverruns(jobs))
+	reportConflicts(out, f.findResourceConflicts(starts))
+	reportConflicts(out, f.findSharedMachines(starts))
+}
+
+// findOverruns returns a conflict for each job that will be due again while it is still running.
+func findOverruns(jobs []jobForecast) (conflicts []predictedRunConflict) {
 	for i := range jobs {
-		if job := &jobs[i]; job.firstOverrun != 0 {
-			c := api.Collision{
+		job := &jobs[i]
+		if job.firstOverrun == 0 {
+			continue
+		}
+		conflicts = append(conflicts, predictedRunConflict{
+			Collision: api.Collision{
 				Kind:        api.CollisionOverrun,
 				At:          api.Time(job.firstOverrun),
 				UsualMillis: job.history.Expected.Milliseconds(),
 				Overlap:     overlapPolicy(job.Job),
-			}
-			overruns = append(overruns, predictedRunConflict{c, []*predictedRun{{job: job}}})
-		}
+			},
+			runs: []*predictedRun{{job: job}},
+		})
 	}
-	var longStarts []*predictedRun
-	startsByResource := map[string][]*predictedRun{}
+	return conflicts
+}
+
+// findResourceConflicts finds the times at which runs need more slots than a configured resource has.
+func (f *runForecaster) findResourceConflicts(starts []*predictedRun) (conflicts []predictedRunConflict) {
 	settings := f.summarizer.View.Settings()
+	if len(settings.Resources) == 0 {
+		return nil
+	}
+
+	startsByResource := map[string][]*predictedRun{}
 	for _, start := range starts {
-		if !start.willRunOnAnyMachine() || start.isOnMachineSubset() {
-			continue
-		}
-		if start.end-start.at >= minSharedMillis {
-			longStarts = append(longStarts, start)
-		}
-		if len(settings.Resources) == 0 {
+		if !start.isCheckedForConflicts() {
 			continue
 		}
 		startsByResource[saltpeter.AllJobsResource] = append(startsByResource[saltpeter.AllJobsResource], start)
@@ -62,53 +70,127 @@ func (f *runForecaster) addRunConflictsToPlan(out *api.Plan, jobs []jobForecast,
 			startsByResource[name] = append(startsByResource[name], start)
 		}
 	}
+
 	for _, name := range settings.ResourceNames() {
-		var found []predictedRunConflict
 		resource := settings.Resources[name]
-		if resource.Each {
-			found = f.findMachineConflicts(startsByResource[name], 1, resource.Most)
+		slots := resource.Most
+		var found []predictedRunConflict
+		if resource.Each { // each machine has its own slots
+			const anyOverlapMillis = 1
+			found = f.findMachineConflicts(startsByResource[name], anyOverlapMillis, slots)
 		} else {
-			found = findResourceShortages(startsByResource[name], resource.Most)
+			found = findResourceShortages(startsByResource[name], slots)
 		}
-		for _, c := range found {
-			c.Kind = api.CollisionResource
-			c.Resource = name
-			c.Places = resource.Most
-			resources = append(resources, c)
+		for _, conflict := range found {
+			conflict.Kind = api.CollisionResource
+			conflict.Resource = name
+			conflict.Places = slots
+			conflicts = append(conflicts, conflict)
 		}
 	}
-	machines := f.findMachineConflicts(longStarts, minSharedMillis, 1)
-	for i := range machines {
-		machines[i].Kind = api.CollisionMachine
-		machines[i].Needed = 0
+	return conflicts
+}
+
+// findSharedMachines finds the times at which several runs use the same machine for at least minSharedMillis.
+func (f *runForecaster) findSharedMachines(starts []*predictedRun) []predictedRunConflict {
+	var longStarts []*predictedRun
+	for _, start := range starts {
+		if start.isCheckedForConflicts() && start.end-start.at >= minSharedMillis {
+			longStarts = append(longStarts, start)
+		}
 	}
-	for _, collisions := range [][]predictedRunConflict{overruns, resources, machines} {
-		collisions = slices.DeleteFunc(collisions, func(c predictedRunConflict) bool {
-			return !slices.ContainsFunc(c.runs, func(s *predictedRun) bool { return s.job.selected })
-		})
-		slices.SortStableFunc(collisions, func(a, b predictedRunConflict) int { return cmp.Compare(a.At, b.At) })
-		out.CollisionCount += len(collisions)
-		for i, c := range collisions {
-			for _, s := range c.runs {
-				s.collides = true
-			}
-			if i < maxCollisionsPerKind {
-				out.Collisions = append(out.Collisions, c.toAPI())
-			}
+
+	const maxRunsPerMachine = 1
+	conflicts := f.findMachineConflicts(longStarts, minSharedMillis, maxRunsPerMachine)
+	for i := range conflicts {
+		conflicts[i].Kind = api.CollisionMachine
+		conflicts[i].Needed = 0 // only resources have slots
+	}
+	return conflicts
+}
+
+// reportConflicts adds conflicts of one kind to the plan, earliest first, and marks their runs as colliding. It omits a
+// conflict if none of its jobs matches the plan's filter.
+func reportConflicts(plan *api.Plan, conflicts []predictedRunConflict) {
+	matchesFilter := func(run *predictedRun) bool { return run.job.selected }
+	conflicts = slices.DeleteFunc(conflicts, func(c predictedRunConflict) bool {
+		return !slices.ContainsFunc(c.runs, matchesFilter)
+	})
+	slices.SortStableFunc(conflicts, func(a, b predictedRunConflict) int { return cmp.Compare(a.At, b.At) })
+
+	plan.CollisionCount += len(conflicts)
+	for i, conflict := range conflicts {
+		for _, run := range conflict.runs {
+			run.collides = true
+		}
+		if i < maxCollisionsPerKind {
+			plan.Collisions = append(plan.Collisions, conflict.toAPI())
 		}
 	}
 }
 
-func (c *predictedRunConflict) toAPI() api.Collision {
-	seen := map[*jobForecast]bool{}
-	for _, s := range c.runs {
-		if !seen[s.job] && len(c.Jobs) < maxCollisionJobs {
-			c.Jobs = append(c.Jobs, s.job.Job.Name)
+// findResourceShortages finds the times at which several runs together need more slots than a resource has. For each
+// period of continuous use, it reports only the peak. The runs must be sorted by start time.
+func findResourceShortages(runs []*predictedRun, slots int) (found []predictedRunConflict) {
+	for len(runs) > 0 {
+		// The first n runs keep the resource in use without a break.
+		n := 1
+		busyUntil := runs[0].endMillisForOverlap()
+		for n < len(runs) && runs[n].at < busyUntil {
+			busyUntil = max(busyUntil, runs[n].endMillisForOverlap())
+			n++
 		}
-		seen[s.job] = true
+
+		if conflict, ok := findPeakShortage(runs[:n], slots); ok {
+			found = append(found, conflict)
+		}
+		runs = runs[n:]
 	}
-	c.JobCount = len(seen)
-	return c.Collision
+	return found
+}
+
+// findPeakShortage finds the moment at which overlapping runs need the most slots of a resource. It returns false if
+// the given number of slots is always enough. The runs must be sorted by start time.
+func findPeakShortage(runs []*predictedRun, slots int) (conflict predictedRunConflict, found bool) {
+	byEnd := slices.SortedFunc(slices.Values(runs), func(a, b *predictedRun) int {
+		return cmp.Compare(a.endMillisForOverlap(), b.endMillisForOverlap())
+	})
+
+	// Replay the starts and ends in order of time.
+	var peakMillis int64
+	peakNeeded := slots
+	needed := 0
+	ended := 0
+	for i, run := range runs {
+		for byEnd[ended].endMillisForOverlap() <= run.at {
+			needed -= byEnd[ended].resourceSlotsNeeded()
+			ended++
+		}
+		needed += run.resourceSlotsNeeded()
+		othersAreRunning := ended < i
+		if othersAreRunning && needed > peakNeeded {
+			peakMillis = run.at
+			peakNeeded = needed
+		}
+	}
+	if peakMillis == 0 {
+		return conflict, false
+	}
+
+	conflict.At = api.Time(peakMillis)
+	conflict.Needed = peakNeeded
+	for _, run := range runs {
+		if run.at <= peakMillis && peakMillis < run.endMillisForOverlap() {
+			conflict.runs = append(conflict.runs, run)
+		}
+	}
+	return conflict, true
+}
+
+// isCheckedForConflicts reports whether the run takes part in the search for conflicts over resources and machines.
+// Runs that won't happen are left out, and so are runs that are limited to some of the job's machines.
+func (s *predictedRun) isCheckedForConflicts() bool {
+	return s.willRunOnAnyMachine() && !s.isOnMachineSubset()
 }
 
 // endMillisForOverlap returns the run's end in Unix milliseconds, but at least one second after its start. The minimum
@@ -121,121 +203,14 @@ func (s *predictedRun) resourceSlotsNeeded() int {
 	return s.job.Job.Batch.SizeFor(max(s.job.machineCount, 1))
 }
 
-// findResourceShortages finds the times at which several runs together need more slots than a resource has. For each
-// period of continuous use, it reports only the peak. The runs must be sorted by start time.
-func findResourceShortages(runs []*predictedRun, slots int) (found []predictedRunConflict) {
-	for len(runs) > 0 {
-		n := 1
-		for end := runs[0].endMillisForOverlap(); n < len(runs) && runs[n].at < end; n++ {
-			end = max(end, runs[n].endMillisForOverlap())
+func (c *predictedRunConflict) toAPI() api.Collision {
+	seen := map[*jobForecast]bool{}
+	for _, s := range c.runs {
+		if !seen[s.job] && len(c.Jobs) < maxCollisionJobs {
+			c.Jobs = append(c.Jobs, s.job.Job.Name)
 		}
-		overlapping := runs[:n]
-		runs = runs[n:]
-		byEnd := slices.SortedFunc(slices.Values(overlapping), func(a, b *predictedRun) int {
-			return cmp.Compare(a.endMillisForOverlap(), b.endMillisForOverlap())
-		})
-		needed := 0
-		ended := 0
-		worst := api.Collision{Needed: slots}
-		for i, start := range overlapping {
-			for ; byEnd[ended].endMillisForOverlap() <= start.at; ended++ {
-				needed -= byEnd[ended].resourceSlotsNeeded()
-			}
-			needed += start.resourceSlotsNeeded()
-			if needed > worst.Needed && i > ended {
-				worst.At = api.Time(start.at)
-				worst.Needed = needed
-			}
-		}
-		if at := int64(worst.At); at != 0 {
-			found = append(found, predictedRunConflict{
-				worst,
-				slices.DeleteFunc(slices.Clone(overlapping), func(s *predictedRun) bool {
-					return s.at > at || s.endMillisForOverlap() <= at
-				}),
-			})
-		}
+		seen[s.job] = true
 	}
-	return found
-}
-
-// concurrentRuns is a set of predicted runs that overlap in time on one machine. All machines with the same set of runs
-// share one concurrentRuns.
-type concurrentRuns struct {
-	runs         []*predictedRun // in order of their start
-	machines     []string        // the first few machines that have these runs
-	machineCount int             // machines on which no larger set has replaced this one
-}
-
-// findMachineConflicts finds the times at which more than maxRuns runs share a machine for at least minOverlapMillis.
-// It assumes that each job uses the machines of its last run, and ignores jobs that pick their machines at random.
-func (f *runForecaster) findMachineConflicts(
-	runs []*predictedRun, minOverlapMillis int64, maxRuns int,
-) (found []predictedRunConflict) {
-	var groups []*concurrentRuns
-	groupByMachine := map[string]*concurrentRuns{}
-	for _, start := range runs {
-		if start.job.LastEnd == nil || start.job.Job.NumberOfTargets > 0 {
-			continue
-		}
-		if f.comparisons >= maxPlanComparisons {
-			f.truncated = true
-			break
-		}
-		windows := f.summarizer.activeMachineWindows(start.at)
-		successors := map[*concurrentRuns]*concurrentRuns{}
-		f.summarizer.View.Outcomes(start.job.LastEnd.Num, func(_ uint32, machine string, _ saltpeter.TargetState) bool {
-			if !start.running && f.summarizer.isMachineInWindows(windows, machine) {
-				f.comparisons++
-				return true
-			}
-			previous := groupByMachine[machine]
-			group := successors[previous]
-			if group == nil {
-				group = previous.withOverlappingRun(start, minOverlapMillis)
-				f.comparisons += len(group.runs)
-				successors[previous] = group
-				groups = append(groups, group)
-			}
-			if previous != nil && len(group.runs) >= min(len(previous.runs)+1, maxConcurrentRuns) {
-				previous.machineCount--
-			}
-			group.machineCount++
-			if len(group.machines) < maxCollisionMachines {
-				group.machines = append(group.machines, machine)
-			}
-			groupByMachine[machine] = group
-			f.comparisons++
-			return true
-		})
-	}
-	for _, group := range groups {
-		if len(group.runs) > maxRuns && group.machineCount > 0 {
-			found = append(found, predictedRunConflict{
-				api.Collision{
-					At:           api.Time(group.runs[len(group.runs)-1].at),
-					Needed:       len(group.runs),
-					Machines:     group.machines[:min(len(group.machines), group.machineCount)],
-					MachineCount: group.machineCount,
-				},
-				group.runs,
-			})
-		}
-	}
-	return found
-}
-
-// withOverlappingRun returns a new set that holds the run s, plus the runs in c that overlap s by at least
-// minOverlapMillis. The receiver may be nil.
-func (c *concurrentRuns) withOverlappingRun(s *predictedRun, minOverlapMillis int64) *concurrentRuns {
-	next := &concurrentRuns{}
-	if c != nil {
-		for _, other := range c.runs[max(len(c.runs)+1-maxConcurrentRuns, 0):] {
-			if other.job != s.job && other.endMillisForOverlap()-s.at >= minOverlapMillis {
-				next.runs = append(next.runs, other)
-			}
-		}
-	}
-	next.runs = append(next.runs, s)
-	return next
+	c.JobCount = len(seen)
+	return c.Collision
 }

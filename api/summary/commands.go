@@ -48,8 +48,14 @@ func ExecRequestOf(v View, r *saltpeter.Run) *api.ExecRequest {
 		return nil
 	}
 	return &api.ExecRequest{
-		Command: def.Command, Targets: def.Targets, TargetType: def.TargetType, User: def.User, Cwd: def.Cwd,
-		EnvNames: slices.Sorted(maps.Keys(def.Env)), Timeout: def.Timeout.Seconds(), AtOnce: def.Batch.Size,
+		Command:    def.Command,
+		Targets:    def.Targets,
+		TargetType: def.TargetType,
+		User:       def.User,
+		Cwd:        def.Cwd,
+		EnvNames:   slices.Sorted(maps.Keys(def.Env)),
+		Timeout:    def.Timeout.Seconds(),
+		AtOnce:     def.Batch.Size,
 	}
 }
 
@@ -92,7 +98,7 @@ func (s *Summarizer) placeholderJobForExecRuns() *jobWithHistory {
 		return nil
 	}
 	var found *jobWithHistory
-	s.View.RunsOfJob(saltpeter.ExecJob, 0, func(*saltpeter.Run) bool {
+	s.View.RunsOfJob(saltpeter.ExecJob, fromNewestRun, func(*saltpeter.Run) bool {
 		found = newPlaceholderJob(saltpeter.ExecJob, saltpeter.ExecJob)
 		return false
 	})

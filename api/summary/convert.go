@@ -57,6 +57,7 @@ func MachineOf(t *saltpeter.Target) api.Machine {
 
 // WindowOf converts a maintenance window or pause to its API form, with its status as of now.
 func WindowOf(w *saltpeter.Window, now time.Time) api.Window {
+	isUpcoming := w.Planned && w.OffMillis == 0 && w.FromMillis > now.UnixMilli()
 	return api.Window{
 		Scope:   w.Scope.String(),
 		Name:    w.Name,
@@ -68,7 +69,7 @@ func WindowOf(w *saltpeter.Window, now time.Time) api.Window {
 		Lifted:  api.Time(w.OffMillis),
 		Actor:   w.Actor,
 		Reason:  w.Reason,
-		Planned: w.Planned && w.OffMillis == 0 && w.FromMillis > now.UnixMilli(),
+		Planned: isUpcoming,
 	}
 }
 
@@ -147,7 +148,8 @@ func FailedMachinesOfRun(v View, r *saltpeter.Run) []string {
 	names := []string{}
 	caughtUp := CaughtUpMachines(v, r)
 	v.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
-		if (index.IsFailure(state) || state == saltpeter.Killed) && !caughtUp[machine] {
+		failedOrKilled := index.IsFailure(state) || state == saltpeter.Killed
+		if failedOrKilled && !caughtUp[machine] {
 			names = append(names, machine)
 		}
 		return true
@@ -158,3 +160,10 @@ func FailedMachinesOfRun(v View, r *saltpeter.Run) []string {
 // unixSecondsToAPITime converts a tick (a scheduled time in Unix seconds) to an [api.Time]. Zero stays zero, which is
 // null in JSON.
 func unixSecondsToAPITime(seconds int64) api.Time { return api.Time(seconds * 1000) }
+
+func windowToAPIOrNil(w *saltpeter.Window, now time.Time) *api.Window {
+	if w == nil {
+		return nil
+	}
+	return new(WindowOf(w, now))
+}

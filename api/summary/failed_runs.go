@@ -34,46 +34,71 @@ type failedRunGroupKey struct {
 // FailedRuns returns the failed runs that match q, grouped by job and failure message. See [api.Run.CountsAsFailed] for
 // what counts as failed.
 //
-// It reads the messages of a limited number of runs. It visits the jobs round-robin, newest run first, so that one
-// constantly failing job can't use up the limit.
+// Only a limited number of messages is read. Each job's remaining runs form one group, which is marked as unread.
 func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns, error) {
 	queues := s.listFailedRunsByJob(ctx, q)
 	lastLines := s.newLastOutputLineReader(ctx)
 	lastLines.deadline = time.Now().Add(failedRunsReadTimeout)
 	groups := map[failedRunGroupKey]*failedRunGroup{}
-	addRun := func(key failedRunGroupKey, r *saltpeter.Run, cause mainFailureCause) {
-		if groups[key] == nil {
-			groups[key] = s.newFailedRunGroup(r, key.unread)
-		}
-		g := groups[key]
-		g.add(r, cause)
-		if !key.unread && r.Num > g.newestOpenRun && hasOpenFailure(s.View, r) {
-			g.newestOpenRun = r.Num
-		}
-	}
+
+	// Read the messages. The jobs take turns, newest run first, so that one constantly failing job can't use up the
+	// limit.
 	var readRuns []runWithCause
-	for reads := 0; len(queues) > 0 && ctx.Err() == nil; reads++ {
+	for visited := 0; len(queues) > 0 && ctx.Err() == nil; visited++ {
 		queue := queues[0]
 		queues = queues[1:]
 		if len(queue) > 1 {
 			queues = append(queues, queue[1:])
 		}
 		r, _ := s.View.Run(queue[0])
-		if reads < maxFailureReads && time.Now().Before(lastLines.deadline) {
-			if cause := lastLines.mainCauseOf(r); cause.isComplete || time.Now().Before(lastLines.deadline) {
-				readRuns = append(readRuns, runWithCause{r, lastLines.causeOnStillFailingMachines(r, cause)})
+
+		if visited < maxFailureReads {
+			if cause, ok := lastLines.readCauseBeforeDeadline(r); ok {
+				readRuns = append(readRuns, runWithCause{r, cause})
 				continue
 			}
 		}
-		addRun(failedRunGroupKey{job: r.Job, unread: true}, r, mainFailureCause{})
+		s.addToFailedRunGroup(groups, failedRunGroupKey{job: r.Job, unread: true}, r, mainFailureCause{})
 	}
+
+	// Group the runs whose messages were read.
 	unifyEquivalentCauses(readRuns)
 	for _, r := range readRuns {
-		addRun(failedRunGroupKey{job: r.run.Job, kind: r.cause.Kind}, r.run, r.cause)
+		s.addToFailedRunGroup(groups, failedRunGroupKey{job: r.run.Job, kind: r.cause.Kind}, r.run, r.cause)
 	}
+
 	sorted := sortFailedRunGroups(groups)
 	s.addMachineRecoveryStatus(sorted)
 	return api.FailedRuns{Groups: sorted}, ctx.Err()
+}
+
+// addToFailedRunGroup adds r to groups[key], and creates that group if necessary. A group's newest run must be added
+// first.
+func (s *Summarizer) addToFailedRunGroup(
+	groups map[failedRunGroupKey]*failedRunGroup, key failedRunGroupKey, r *saltpeter.Run, cause mainFailureCause,
+) {
+	if groups[key] == nil {
+		groups[key] = s.newFailedRunGroup(r, key.unread)
+	}
+	group := groups[key]
+	group.add(r, cause)
+	if !key.unread && r.Num > group.newestOpenRun && hasOpenFailure(s.View, r) {
+		group.newestOpenRun = r.Num
+	}
+}
+
+// readCauseBeforeDeadline returns the cause of failure to show for r. It returns false if the reader's deadline passes
+// before the output of all failed machines is read.
+func (l *lastOutputLineReader) readCauseBeforeDeadline(r *saltpeter.Run) (cause mainFailureCause, ok bool) {
+	hasTimeLeft := func() bool { return time.Now().Before(l.deadline) }
+	if !hasTimeLeft() {
+		return mainFailureCause{}, false
+	}
+	cause = l.mainCauseOf(r)
+	if !cause.isComplete && !hasTimeLeft() {
+		return mainFailureCause{}, false
+	}
+	return l.causeOnStillFailingMachines(r, cause), true
 }
 
 // causeOnStillFailingMachines picks the cause of failure to show for r. Some of r's machines may have recovered since,
@@ -120,7 +145,11 @@ func hasOpenFailure(v View, r *saltpeter.Run) bool {
 // also ignores a manually requested machine that is not among the job's targets.
 func countsAsJobFailureOn(v View, r *saltpeter.Run, machine string) bool {
 	t, found := v.FindTarget(r.Num, machine)
-	return found && r.State == saltpeter.RunFailed && index.IsFailureInRun(r, t.State) && !t.WasRequestedButUnmatched()
+	if !found || r.State != saltpeter.RunFailed {
+		return false // a killed run, for example, is not the job's failure
+	}
+	// A user may have asked for a machine that is not among the job's targets. That is not the job's failure either.
+	return index.IsFailureInRun(r, t.State) && !t.WasRequestedButUnmatched()
 }
 
 // addMachineRecoveryStatus adds the current situation to groups of past failures. It notes whether each group's machine
@@ -133,9 +162,11 @@ func (s *Summarizer) addMachineRecoveryStatus(groups []api.FailedRunGroup) {
 			continue
 		}
 		newest, _ := s.View.Run(g.Newest.Num)
-		g.MachineRecovered = g.Machine != "" && hasCompleteFailingMachineList(&j) &&
-			!slices.Contains(j.FailsOn, g.Machine) && countsAsJobFailureOn(s.View, newest, g.Machine)
-		if i == 0 || groups[i-1].Job != g.Job {
+		isFineNow := g.Machine != "" && hasCompleteFailingMachineList(&j) && !slices.Contains(j.FailsOn, g.Machine)
+		g.MachineRecovered = isFineNow && countsAsJobFailureOn(s.View, newest, g.Machine)
+
+		isFirstGroupOfJob := i == 0 || groups[i-1].Job != g.Job
+		if isFirstGroupOfJob {
 			g.JobFailsElsewhere = machinesFailingFromOtherRuns(s.View, &j, g.Newest.Num)
 		}
 	}
@@ -146,7 +177,8 @@ func (s *Summarizer) addMachineRecoveryStatus(groups []api.FailedRunGroup) {
 func (s *Summarizer) listFailedRunsByJob(ctx context.Context, q RunQuery) (lists [][]uint64) {
 	q.Unsuccessful = true
 	indexByJob := map[string]int{}
-	q.Walk(s.View, 0, 0, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	const noWorkLimit = 0
+	q.Walk(s.View, fromNewestRun, noWorkLimit, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		i, ok := indexByJob[r.Job]
 		if !ok {
 			i = len(lists)
@@ -161,8 +193,11 @@ func (s *Summarizer) listFailedRunsByJob(ctx context.Context, q RunQuery) (lists
 
 func (s *Summarizer) newFailedRunGroup(newest *saltpeter.Run, unread bool) *failedRunGroup {
 	return &failedRunGroup{FailedRunGroup: api.FailedRunGroup{
-		Job: newest.Job, JobState: s.currentJobState(newest), First: api.Time(newest.EndedMillis),
-		Newest: runToAPIWithJobChanges(s.View, newest), Unread: unread,
+		Job:      newest.Job,
+		JobState: s.currentJobState(newest),
+		First:    api.Time(newest.EndedMillis),
+		Newest:   runToAPIWithJobChanges(s.View, newest),
+		Unread:   unread,
 	}}
 }
 

@@ -1,6 +1,7 @@
 package summary
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -22,25 +23,28 @@ const (
 )
 
 // CheckFilterNames looks for mistakes in q's filters: unknown names, and names of removed jobs. It returns nil if it
-// finds none.
-//
-// isEmpty says whether the query's result was empty. Any result proves that the single-name filters are valid, so those
-// are checked only if isEmpty is true.
+// finds none. The caller sets isEmpty if q matched no runs.
 func (s *Summarizer) CheckFilterNames(ctx context.Context, q *RunQuery, isEmpty bool) *api.FilterNotes {
+	// If the query matched a run, a filter with a single name must be valid. A list of names may still contain a typo.
+	hasSeveralJobs := strings.Contains(q.Job, ",")
+	hasSeveralMachines := len(q.Machines) > 1
+
 	var notes api.FilterNotes
-	if q.Job != "" && (isEmpty || strings.Contains(q.Job, ",")) {
+	if q.Job != "" && (isEmpty || hasSeveralJobs) {
 		notes.Unknown, notes.RemovedJobs = s.checkJobNames(q.Job)
 	}
 	if q.Group != "" && isEmpty {
 		notes.Unknown = append(notes.Unknown, s.checkGroupName(q.Group)...)
 	}
-	if len(q.Machines) > 1 || (len(q.Machines) == 1 && isEmpty) {
+	if len(q.Machines) > 0 && (isEmpty || hasSeveralMachines) {
 		notes.Unknown = append(notes.Unknown, s.checkMachineNames(ctx, q.Machines)...)
 	}
 	if q.Person != "" && isEmpty {
-		notes.Unknown = append(notes.Unknown, s.checkPersonName(ctx, q.Person, false)...)
+		const mayListTokens = false
+		notes.Unknown = append(notes.Unknown, s.checkPersonName(ctx, q.Person, mayListTokens)...)
 	}
-	if len(notes.Unknown)+len(notes.RemovedJobs) == 0 {
+
+	if len(notes.Unknown) == 0 && len(notes.RemovedJobs) == 0 {
 		return nil
 	}
 	notes.Unknown = notes.Unknown[:min(len(notes.Unknown), maxUnknownNames)]
@@ -59,23 +63,18 @@ func (s *Summarizer) MissesUnsuccessfulRuns(q RunQuery) bool {
 	return s.hasRecentRun(q)
 }
 
-// HistoryStartIfTruncated checks whether q reaches back further than the stored history of its jobs. If so, it returns
-// the time at which the history begins. Otherwise it returns 0.
-//
-// It checks q.SinceMillis, falling back to q.UntilMillis. Without a period, it returns 0.
+// HistoryStartIfTruncated returns when the stored history of q's jobs begins, if q asks for an earlier time. It returns
+// 0 if the history reaches back far enough, or if q has no time filter.
 func HistoryStartIfTruncated(v View, q *RunQuery) api.Time {
-	begin := q.SinceMillis
-	if begin == 0 {
-		begin = q.UntilMillis
-	}
-	if begin == 0 {
+	earliestRequested := cmp.Or(q.SinceMillis, q.UntilMillis)
+	if earliestRequested == 0 {
 		return 0
 	}
-	from := v.HistoryFrom(q.newMatcher(v).filter.Job)
-	if from <= begin {
+	historyFrom := v.HistoryFrom(q.newMatcher(v).filter.Job)
+	if historyFrom <= earliestRequested {
 		return 0
 	}
-	return api.Time(from)
+	return api.Time(historyFrom)
 }
 
 // checkJobNames returns the names in filter that match no job, and the names of removed jobs. filter is a job name, or
@@ -83,23 +82,27 @@ func HistoryStartIfTruncated(v View, q *RunQuery) api.Time {
 func (s *Summarizer) checkJobNames(filter string) (unknown []api.UnknownName, removed []string) {
 	names := SplitNames(filter)
 	if hasOrHadJob(s.View, filter) {
-		names = []string{filter}
+		names = []string{filter} // a job has exactly this name, so it is not a list
 	}
-	names = slices.DeleteFunc(names, func(name string) bool {
+
+	var unmatched []string // typos or patterns
+	for _, name := range names {
 		if IsRemovedJob(s.View, name) {
 			removed = append(removed, name)
 		}
-		return hasOrHadJob(s.View, name)
-	})
-	if len(names) == 0 {
+		if !hasOrHadJob(s.View, name) {
+			unmatched = append(unmatched, name)
+		}
+	}
+	if len(unmatched) == 0 {
 		return nil, removed
 	}
-	return findUnknownNames("job", "no job", names, jobNames(s.View)), removed
+	return findUnknownNames("job", "no job", unmatched, jobNames(s.View)), removed
 }
 
 func (s *Summarizer) checkGroupName(group string) []api.UnknownName {
 	groups := map[string]bool{}
-	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
+	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
 		groups[j.Job.Group] = true
 		return j.Job.Group != group
 	})
@@ -175,7 +178,8 @@ func (s *Summarizer) CheckActivityNames(ctx context.Context, q *ActivityQuery) *
 
 // hasRecentRun reports whether a run that matches q is found within nameLookupTimeout, starting at the newest.
 func (s *Summarizer) hasRecentRun(q RunQuery) (found bool) {
-	q.walkWithDeadline(s.View, 0, time.Now().Add(nameLookupTimeout), func(*saltpeter.Run, *saltpeter.Target) bool {
+	deadline := time.Now().Add(nameLookupTimeout)
+	q.walkWithDeadline(s.View, fromNewestRun, deadline, func(*saltpeter.Run, *saltpeter.Target) bool {
 		found = true
 		return false
 	})
@@ -213,7 +217,7 @@ func findUnknownNames(filter, subject string, names, sortedKnown []string) (unkn
 func (s *Summarizer) JobNames() []string { return jobNames(s.View) }
 
 func jobNames(v View) (names []string) {
-	v.Jobs("", func(j saltpeter.JobStatus) bool {
+	v.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
 		names = append(names, j.Job.Name)
 		return true
 	})
@@ -223,6 +227,3 @@ func jobNames(v View) (names []string) {
 	slices.Sort(names)
 	return names
 }
-
-// MachineNames returns the sorted names of the machines that took part in runs.
-func (s *Summarizer) MachineNames(ctx context.Context) []string { return s.knownMachines(ctx, false) }

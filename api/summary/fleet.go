@@ -2,17 +2,24 @@ package summary
 
 import (
 	"context"
+	"maps"
+	"slices"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
 )
 
+// fleetTimeout limits how long a request waits for the list of all machines, which may have to come from the Salt
+// masters.
+const fleetTimeout = 3 * time.Second
+
 // Fleet returns all known machines, keyed by name. A machine is known if the launcher (such as Salt) lists it, or if it
 // appears in the run history.
 func (s *Summarizer) Fleet(ctx context.Context) (map[string]api.FleetMachine, error) {
 	machines := map[string]api.FleetMachine{}
-	for _, name := range s.knownMachines(ctx, true) {
+	for _, name := range s.knownMachines(ctx) {
 		machines[name] = api.FleetMachine{Machine: name}
 	}
 	runIDs := map[uint64]string{} // cached, because thousands of machines share one run
@@ -42,6 +49,42 @@ func (s *Summarizer) Fleet(ctx context.Context) (map[string]api.FleetMachine, er
 		}
 	}
 	return machines, err
+}
+
+// knownMachines returns the sorted names of the machines that the launcher (such as Salt) lists, or that appear in the
+// run history.
+func (s *Summarizer) knownMachines(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, fleetTimeout)
+	defer cancel()
+
+	names := map[string]bool{}
+	if s.service.Launcher != nil {
+		const ping = false
+		if matched, err := s.service.Launcher.Match(ctx, "glob", []string{"*"}, ping); err == nil {
+			for i := range matched.Machines {
+				names[matched.Machines[i].Machine] = true
+			}
+		}
+	}
+	s.addMachinesFromHistory(ctx, names)
+	return slices.Sorted(maps.Keys(names))
+}
+
+// MachineNames returns the sorted names of the machines that took part in runs.
+func (s *Summarizer) MachineNames(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, fleetTimeout)
+	defer cancel()
+
+	names := map[string]bool{}
+	s.addMachinesFromHistory(ctx, names)
+	return slices.Sorted(maps.Keys(names))
+}
+
+func (s *Summarizer) addMachinesFromHistory(ctx context.Context, names map[string]bool) {
+	addName := func(m *index.Machine) { names[m.Name] = true }
+	if err := s.service.index.ForEachMachine(ctx, s.View.Index(), addName); err != nil {
+		s.service.Log.Debug("failed to list machines from the run history", "err", err)
+	}
 }
 
 // Targets returns the machines that a job would run on now, given the machines that match its target expression. The

@@ -27,7 +27,7 @@ func (s *Summarizer) DependentJobs(job string) []string {
 // entry for a contains b.
 func (s *Summarizer) indexDependentJobs() map[string][]string {
 	followers := map[string][]string{}
-	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
+	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
 		for _, predecessor := range j.Job.Predecessors() {
 			followers[predecessor] = append(followers[predecessor], j.Job.Name)
 		}
@@ -56,8 +56,8 @@ func (s *predictedRun) willRunOnAnyMachine() bool { return s.skipReason == 0 && 
 // addMaintenanceBlockedStart records that j's start at the given time is blocked because all its machines are in
 // maintenance.
 func (j *jobForecast) addMaintenanceBlockedStart(at int64) {
-	j.blockedStarts = append(j.blockedStarts,
-		predictedRun{at: at, skipReason: saltpeter.SkipMaintenance, runsNowhere: true})
+	start := predictedRun{at: at, skipReason: saltpeter.SkipMaintenance, runsNowhere: true}
+	j.blockedStarts = append(j.blockedStarts, start)
 }
 
 // predictFirstRunnableStart finds j's first start that can trigger dependent jobs, and stores the time in
@@ -69,8 +69,9 @@ func (f *runForecaster) predictFirstRunnableStart(j *jobForecast, startFrom func
 	if j.firstStart == 0 {
 		return
 	}
+	var noSubset []string
 	for at := j.firstStart; at != 0 && at < f.to; {
-		if !f.summarizer.allMachinesInMaintenance(j.Job.Name, nil, at) {
+		if !f.summarizer.allMachinesInMaintenance(j.Job.Name, noSubset, at) {
 			j.firstTrigger = at
 			return
 		}
@@ -97,13 +98,20 @@ func (f *runForecaster) predictBlockedDependentStarts(j *jobForecast) (starts []
 		}
 		f.predictJobStarts(predecessor)
 		// A job with several predecessors needs only one success of each, at any time.
-		if len(names) > 1 && (predecessor.firstTrigger != 0 || !slices.Contains(j.AfterMissing, name)) {
-			continue
+		if len(names) > 1 {
+			hasSucceeded := !slices.Contains(j.AfterMissing, name)
+			willRun := predecessor.firstTrigger != 0
+			if hasSucceeded || willRun {
+				continue
+			}
 		}
 		for _, blocked := range predecessor.blockedStarts {
 			starts = append(starts, predictedRun{
-				at: blocked.at, triggeredBy: predecessor, skipReason: blocked.skipReason,
-				blockedBy: cmp.Or(blocked.blockedBy, predecessor), runsNowhere: blocked.runsNowhere,
+				at:          blocked.at,
+				triggeredBy: predecessor,
+				skipReason:  blocked.skipReason,
+				blockedBy:   cmp.Or(blocked.blockedBy, predecessor),
+				runsNowhere: blocked.runsNowhere,
 			})
 		}
 		if len(starts) > 0 {

@@ -17,19 +17,19 @@ func CountRuns(v View, q *RunQuery, beforeNum uint64, budget int) (out api.RunCo
 	return out, next
 }
 
-// historyStart returns when the stored run history begins.
-//
-// If q names a single job, the time is for that job alone, and laterStartByJob is empty. Otherwise the time is for the
-// whole cluster. Some of q's jobs may have a shorter history, and laterStartByJob holds their start times.
+// historyStart returns when the stored run history begins: for one job if q names exactly one, and otherwise for the
+// whole cluster. In the second case, laterStartByJob has an entry for each of q's jobs whose own history is shorter.
 func historyStart(v View, q *RunQuery) (from api.Time, laterStartByJob map[string]api.Time) {
-	m := q.newMatcher(v)
-	from = api.Time(v.HistoryFrom(m.filter.Job))
+	filter := q.newMatcher(v).filter
+	from = api.Time(v.HistoryFrom(filter.Job))
 	laterStartByJob = map[string]api.Time{}
-	if m.filter.Job != "" {
+	if filter.Job != "" {
 		return from, laterStartByJob
 	}
-	v.Jobs("", func(j saltpeter.JobStatus) bool {
-		if j.Trimmed && m.filter.PassesJob(j.Job.Name, j.Job.Group) {
+
+	v.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
+		// A job's history can only be shorter if it was trimmed to the per-job limit.
+		if j.Trimmed && filter.PassesJob(j.Job.Name, j.Job.Group) {
 			if jobFrom := api.Time(v.HistoryFrom(j.Job.Name)); jobFrom > from {
 				laterStartByJob[j.Job.Name] = jobFrom
 			}

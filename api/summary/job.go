@@ -11,15 +11,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/plain"
 )
-
-func retryToAPI(r saltpeter.Retry) *api.JobRetry {
-	if r.Times == 0 {
-		return nil
-	}
-	return &api.JobRetry{Times: r.Times, Delay: r.Delay.Seconds(), Lost: r.Lost}
-}
 
 // JobOf converts a job's status to its API form. The caller supplies the time of the job's next start.
 func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.Job {
@@ -94,16 +86,18 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 	return out
 }
 
-// lastFinishedRunToReport chooses which finished run the API shows for a job. Normally it returns status.LastEnd. If
-// the newest run was killed or found no machines, it returns that run instead. This exception applies only to runs
-// meant for all of the job's machines.
+// lastFinishedRunToReport returns the run that the API shows as the job's last finished run, or nil if there is none.
 func lastFinishedRunToReport(status *saltpeter.JobStatus) *saltpeter.Run {
-	last := status.LastRun
-	if last == nil || len(last.Machines) > 0 {
+	newest := status.LastRun
+	if newest == nil {
 		return status.LastEnd
 	}
-	if last.State == saltpeter.RunKilled || last.State == saltpeter.RunNoTargets {
-		return last
+
+	// LastEnd may be an older run. Users should still see that the newest run was killed or found no machines, unless
+	// that run was meant for only some of the job's machines.
+	wasForAllMachines := len(newest.Machines) == 0
+	if wasForAllMachines && (newest.State == saltpeter.RunKilled || newest.State == saltpeter.RunNoTargets) {
+		return newest
 	}
 	return status.LastEnd
 }
@@ -201,137 +195,9 @@ func formatCronDayOperator(matchAny bool) string {
 	return "and"
 }
 
-// maxRecentStarts is the number of recent starts in a job's summary.
-const maxRecentStarts = 20
-
-// stateSkipped is reported in place of a run state for a skipped start.
-const stateSkipped = "skipped"
-
-// basicRunSummary returns the parts of a run's summary that can be computed from the run alone. usualDuration is how
-// long the job normally takes, or 0 if unknown.
-func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSummary {
-	return api.RunSummary{
-		ID:          r.ID,
-		Job:         r.Job,
-		Group:       r.Group,
-		State:       r.State.String(),
-		Started:     cmp.Or(unixSecondsToAPITime(r.Tick), api.Time(r.ClaimedMillis)),
-		Ended:       api.Time(r.EndedMillis),
-		Cause:       r.Cause,
-		Actor:       r.Actor,
-		Note:        r.Note,
-		Machines:    r.Counts.Total(),
-		Finished:    r.Counts.Total() - r.Counts.Unfinished(),
-		Failed:      r.Counts.Counted() - int(r.Counts[saltpeter.OK]) - countIgnoredUnreachable(r),
-		NotStarted:  int(r.Counts[saltpeter.NotStarted]),
-		Killed:      int(r.Counts[saltpeter.Killed]),
-		Ignored:     countIgnoredUnreachable(r),
-		Skipped:     r.Counts.Skipped(),
-		DidNotRun:   r.Class().DidNotRun(),
-		UsualMillis: usualDuration.Milliseconds(),
-		Retry:       attemptToAPI(r.Attempt),
-		Partial:     isRunOnMachineSubset(r),
-	}
-}
-
-// summarizeRunOfJob returns a summary of r, a run of job. The run is marked as partial if the job uses only some of its
-// machines each time (number_of_targets).
-func summarizeRunOfJob(r *saltpeter.Run, job *saltpeter.Job, usualDuration time.Duration) api.RunSummary {
-	summary := basicRunSummary(r, usualDuration)
-	summary.Partial = summary.Partial || job.NumberOfTargets > 0
-	return summary
-}
-
-// summarizeJob returns the summary of j. If lastLines is not nil, the summary includes the first failure of the last
-// run.
-func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineReader) api.JobSummary {
-	isDue := j.nextStart != 0 || !s.hasNoFutureScheduledTime(j)
-	out := api.JobSummary{
-		Name:        j.Job.Name,
-		Group:       j.Job.Group,
-		Description: abbreviateDescription(j.Job),
-		InARow:      j.history.InARow,
-		UsualMillis: j.history.Usual.Milliseconds(),
-		Next:        j.nextStart,
-		Words:       describeTriggers(j.Job, cronexpr.CompileCached(&j.Job.Schedule).Description(), isDue),
-		Timezone:    cmp.Or(j.Job.Schedule.Timezone, "UTC"),
-		Expr:        formatSchedule(&j.Job.Schedule),
-		Targets:     j.machineCount,
-		Recent:      recentStarts(j.history.Recent, s.recentSkippedStarts(j.Job.Name, farFuture, 2*maxRecentStarts)),
-	}
-	if r := j.LastEnd; r != nil {
-		last := summarizeRunOfJob(r, j.Job, j.history.Usual)
-		if lastLines != nil && index.IsJobFailure(r) {
-			last.First = lastLines.firstFailure(r)
-		}
-		out.State = last.State
-		out.Last = &last
-	} else if j.LastRun != nil && j.LastRun.State.Final() { // the first run is waiting for its retry
-		out.State = j.LastRun.State.String()
-	}
-	out.FailsOn = failingMachineNames(&j.JobStatus)
-	// Runs on other machines don't end the failure streak, so use the job's own count.
-	if isFailing(&j.JobStatus) && j.Failures > 0 {
-		out.InARow = min(j.Failures, index.MaxInARow)
-		// The Failures count restarts after a restore, so the streak in the history may be longer.
-		if n := len(j.history.Recent); n > 0 && j.history.Recent[n-1].Failed {
-			out.InARow = max(out.InARow, j.history.InARow)
-		}
-	}
-	if r := j.LastRun; r != nil && !r.State.Final() {
-		out.Running = new(basicRunSummary(r, j.history.Usual))
-	}
-	out.NextPlanned = s.NextPlannedStart(j.Job.Name)
-	out.Known = KnownFailureOf(j.JobStatus.Known)
-	maintenance, pause := s.windows.activeForJob(j.Job.Name, j.Job.Group)
-	out.Maintenance = windowToAPIOrNil(maintenance, s.Now)
-	out.Paused = windowToAPIOrNil(pause, s.Now)
-	return out
-}
-
-// maxBriefDescriptionBytes limits the length of a job's description in lists.
-const maxBriefDescriptionBytes = 200
-
-// abbreviateDescription returns the first line of the job's description, for use in lists.
-func abbreviateDescription(job *saltpeter.Job) string {
-	line, _, _ := strings.Cut(job.Description, "\n")
-	return plain.SingleLine(line, maxBriefDescriptionBytes)
-}
-
-func windowToAPIOrNil(w *saltpeter.Window, now time.Time) *api.Window {
-	if w == nil {
+func retryToAPI(r saltpeter.Retry) *api.JobRetry {
+	if r.Times == 0 {
 		return nil
 	}
-	return new(WindowOf(w, now))
-}
-
-// recentStarts merges runs and skips into one list of the latest maxRecentStarts starts, oldest first.
-func recentStarts(runs []index.RecentRun, skips []saltpeter.Skip) []api.Start {
-	starts := make([]api.Start, 0, maxRecentStarts)
-	for _, r := range runs {
-		starts = append(starts, api.Start{
-			At: api.Time(r.At), State: r.State.String(), Run: r.ID, Millis: r.Took, DidNotRun: r.Class.DidNotRun(),
-		})
-	}
-	for _, skip := range slices.Backward(skips) {
-		if len(runs) > 0 && len(starts) >= maxRecentStarts && unixSecondsToAPITime(skip.Last) < starts[0].At {
-			break
-		}
-		for i := range min(skip.Count, maxRecentStarts) {
-			starts = append(starts, api.Start{
-				At: unixSecondsToAPITime(estimateSkippedStartTime(&skip, skip.Count-1-i)), State: stateSkipped,
-			})
-		}
-	}
-	slices.SortStableFunc(starts, func(a, b api.Start) int { return cmp.Compare(a.At, b.At) })
-	return starts[max(0, len(starts)-maxRecentStarts):]
-}
-
-// estimateSkippedStartTime estimates when the i-th of several consecutive skipped starts was due, in Unix seconds. It
-// assumes even spacing, because only the first and last times are recorded.
-func estimateSkippedStartTime(skip *saltpeter.Skip, i uint64) int64 {
-	if skip.Count < 2 {
-		return skip.Last
-	}
-	return skip.First + int64(float64(skip.Last-skip.First)*float64(i)/float64(skip.Count-1))
+	return &api.JobRetry{Times: r.Times, Delay: r.Delay.Seconds(), Lost: r.Lost}
 }

@@ -26,14 +26,18 @@ func jobChangeSinceRunCreated(v View, r *saltpeter.Run) string {
 		return ""
 	}
 	job, exists := v.Job(r.Job)
-	switch {
-	case !exists && !isQueuedRunOfRemovedJob(v, r):
+	if !exists {
+		if isQueuedRunOfRemovedJob(v, r) {
+			return "" // reported as [api.Run.WillBeDropped] instead
+		}
 		return api.JobRemoved
-	case exists && job.Digest != r.Digest && blockingRunID(v, r) == "": // a queued run gets the latest definition
-		return api.JobEdited
-	default:
-		return ""
 	}
+
+	// An edit doesn't matter to a run that waits for an earlier run, because it will get the latest definition.
+	if job.Digest != r.Digest && blockingRunID(v, r) == "" {
+		return api.JobEdited
+	}
+	return ""
 }
 
 // isQueuedRunOfRemovedJob reports whether r is a queued run whose job has been removed. Queued means that r has not
@@ -47,22 +51,25 @@ func isQueuedRunOfRemovedJob(v View, r *saltpeter.Run) bool {
 	return !exists && !mayWaitForSplay && v.WaitsFor(r.Num) != ""
 }
 
-// retryStatusOf returns r's retry status in its API form, and predicts whether a pending retry will start.
-//
-// If the job was removed, the retry is shown as dropped right away, before the state machine drops it at its due time.
-// If a maintenance window or pause covers that time, the retry is shown as blocked.
+// retryStatusOf returns r's retry status in its API form. For a pending retry, it also predicts whether the retry will
+// be dropped or blocked.
 func retryStatusOf(v View, r *saltpeter.Run) *api.Attempt {
 	attempt := attemptToAPI(r.Attempt)
-	switch {
-	case !hasScheduledRetry(r):
-	case !awaitsRetry(v, r):
+	if !hasScheduledRetry(r) {
+		return attempt
+	}
+
+	// The state machine drops the retry of a removed job only when it is due. Show it as dropped right away.
+	if !awaitsRetry(v, r) {
 		attempt.At = 0
 		attempt.Dropped = retryOfRemovedJobText
-	default:
-		windows := newMaintenanceWindowIndex(v, attempt.At.Time()).forJob(r.Job, r.Group)
-		if reason := skipReasonAt(windows, int64(attempt.At)); reason != 0 {
-			attempt.BlockedBy = reason.String()
-		}
+		return attempt
+	}
+
+	// The retry is blocked if it is due during a maintenance window or pause.
+	windows := newMaintenanceWindowIndex(v, attempt.At.Time()).forJob(r.Job, r.Group)
+	if reason := skipReasonAt(windows, int64(attempt.At)); reason != 0 {
+		attempt.BlockedBy = reason.String()
 	}
 	return attempt
 }

@@ -11,104 +11,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// JobFilter selects jobs. An empty field matches all jobs.
-type JobFilter struct {
-	// Query is a list of words. Each word must occur in the job's name, group, description, schedule, command or
-	// targets, or name one of the job's machines.
-	Query string
-	State string // one of JobStates
-	Group string
-}
-
-// JobStates lists the valid values of [JobFilter.State]. The state "hand" selects jobs that only start manually.
-var JobStates = []string{"failing", "running", "paused", "skipped", "hand", "slower"}
-
-// Jobs returns up to limit jobs that match the filter, sorted by group and name. For the next page, call it again with
-// the result's NextCursor. If limit is 0, the result has only the counts.
-func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, cursor string, limit int) (api.JobList, error) {
-	out := api.JobList{Jobs: []api.JobSummary{}, Total: s.View.JobCount(), Counts: map[string]int{}}
-	all, err := s.allJobs(ctx)
-	if err != nil {
-		return out, err
-	}
-	matchesQuery := s.newJobMatcher(ctx, filter.Query)
-	slowdowns := s.findSlowerJobs(all.byName)
-	jobs := slices.DeleteFunc(slices.Clone(all.byGroup), func(j *jobWithHistory) bool {
-		if (filter.Group != "" && j.Job.Group != filter.Group) || !matchesQuery(j) {
-			return true
-		}
-		out.Counts["all"]++
-		states := s.jobStateLabels(j)
-		if slowdowns[j.Job.Name].slowerThan != "" {
-			states = append(states, "slower")
-		}
-		for _, state := range states {
-			out.Counts[state]++
-		}
-		return filter.State != "" && !slices.Contains(states, filter.State)
-	})
-	if limit == 0 {
-		return out, nil
-	}
-	for _, j := range jobs {
-		if j.sortKey <= cursor {
-			continue
-		}
-		if len(out.Jobs) == limit {
-			last := out.Jobs[limit-1]
-			out.NextCursor = last.Group + "\n" + last.Name
-			break
-		}
-		job := s.summarizeJob(j, nil)
-		job.SlowerThan = slowdowns[job.Name].slowerThan
-		out.Jobs = append(out.Jobs, job)
-	}
-	return out, nil
-}
-
-// jobStateLabels returns the states that apply to the job, such as "failing" or "paused". Users can filter the job list
-// by these states; see [JobStates].
-func (s *Summarizer) jobStateLabels(j *jobWithHistory) (states []string) {
-	_, pause := s.windows.activeForJob(j.Job.Name, j.Job.Group)
-	for state, applies := range map[string]bool{
-		"failing": isFailing(&j.JobStatus),
-		"running": j.LastRun != nil && !j.LastRun.State.Final(),
-		"paused":  pause != nil,
-		"skipped": s.lastStartWasSkipped(j),
-		"hand":    s.hasNoFutureScheduledTime(j) && len(j.Job.Predecessors()) == 0 && j.Job.AfterFailure == "",
-	} {
-		if applies {
-			states = append(states, state)
-		}
-	}
-	return states
-}
-
-// lastStartWasSkipped reports whether the job's most recent start was skipped, and was due within the last day.
-func (s *Summarizer) lastStartWasSkipped(j *jobWithHistory) bool {
-	if j.Skipped == 0 {
-		return false
-	}
-	// Fetch two skip records. recentSkippedStarts drops the records of shadow mode, and at most one of two consecutive
-	// records can be of that kind.
-	skips := s.recentSkippedStarts(j.Job.Name, farFuture, 2)
-	if len(skips) == 0 {
-		return false
-	}
-	last := skips[len(skips)-1].Last
-	return last >= s.Now.Add(-recentPeriod).Unix() && (j.LastRun == nil || last*1000 > j.LastRun.ClaimedMillis)
-}
-
-// hasNoFutureScheduledTime reports whether the job's schedule will never be due again.
-func (s *Summarizer) hasNoFutureScheduledTime(j *jobWithHistory) bool {
-	_, due := cronexpr.CompileCached(&j.Job.Schedule).NextUnix(s.Now.Unix())
-	return !due
-}
-
 // Limits on the details that are reported about one job.
 const (
-	maxJobStarts       = 50
-	maxUpcoming        = 5
+	maxJobStarts = 50
+	maxUpcoming  = 5
+	// excludedDaysAhead is how many days ahead a job's schedule is searched for excluded days, such as holidays.
+	excludedDaysAhead  = 366
 	maxFailingMachines = 10
 	maxStreakRuns      = 10 // recent runs that are checked for a machine's failure streak
 )
@@ -156,7 +64,7 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 // jobStartHistory returns the job's latest runs and skipped starts, newest first.
 func (s *Summarizer) jobStartHistory(j *jobWithHistory, lastLines *lastOutputLineReader) []api.JobStart {
 	starts := []api.JobStart{}
-	s.View.RunsOfJob(j.Job.Name, 0, func(r *saltpeter.Run) bool {
+	s.View.RunsOfJob(j.Job.Name, fromNewestRun, func(r *saltpeter.Run) bool {
 		runSummary := s.summarizeRun(r, j.history.Usual)
 		if runSummary.Failed > 0 || r.Text != "" {
 			runSummary.First = lastLines.firstFailure(r)
@@ -205,9 +113,10 @@ func (s *Summarizer) upcomingExcludedDays(schedule *saltpeter.Schedule) (days []
 	}
 	parsed := cronexpr.CompileCached(schedule)
 	year, month, today := s.Now.In(zone).Date()
-	for i := 0; i <= 366 && len(days) < maxUpcoming; i++ {
-		day := time.Date(year, month, today+i, 12, 0, 0, 0, zone)
-		off := cronexpr.SkippedDay{Day: day.Format(time.DateOnly), For: parsed.SkipReason(day)}
+	for i := 0; i <= excludedDaysAhead && len(days) < maxUpcoming; i++ {
+		noon := time.Date(year, month, today+i, 12, 0, 0, 0, zone)
+		off := cronexpr.SkippedDay{Day: noon.Format(time.DateOnly), For: parsed.SkipReason(noon)}
+		// Don't list the days that an "every" interval skips, because there would be too many.
 		if off.For != "" && !off.SkippedByRecurrence() {
 			days = append(days, api.DayOff(off))
 		}
@@ -222,7 +131,7 @@ func (s *Summarizer) machinesWhereJobFails(j *jobWithHistory) []string {
 	if len(names) > 0 {
 		return names
 	}
-	s.View.TargetsOf(j.LastEnd.Num, 0, func(t saltpeter.Target) bool {
+	s.View.TargetsOf(j.LastEnd.Num, fromFirstTarget, func(t saltpeter.Target) bool {
 		if targetFailed(&t) {
 			names = append(names, t.Machine)
 		}
@@ -243,8 +152,8 @@ func (s *Summarizer) recentFinishedRuns(j *jobWithHistory) (runs []*saltpeter.Ru
 	return runs
 }
 
-// summarizeFailingMachines returns the machines on which j is failing, with the length of each machine's failure
-// streak, longest first. Machines that never started the command come last.
+// summarizeFailingMachines returns the machines on which j is failing, and how many times in a row each has failed. The
+// longest streak comes first. Machines that never started the command come last.
 func (s *Summarizer) summarizeFailingMachines(j *jobWithHistory, lastLines *lastOutputLineReader) []api.FailingMachine {
 	out := []api.FailingMachine{}
 	if !isFailing(&j.JobStatus) {
@@ -252,26 +161,42 @@ func (s *Summarizer) summarizeFailingMachines(j *jobWithHistory, lastLines *last
 	}
 	runs := s.recentFinishedRuns(j)
 	for _, name := range s.machinesWhereJobFails(j) {
-		machine := api.FailingMachine{Machine: name, State: saltpeter.Failed.String(), Of: len(runs)}
-		for _, r := range runs {
-			target, ok := s.View.FindTarget(r.Num, name)
-			if !ok || target.State.IsSkipped() {
-				continue // the machine took no part in this run
-			}
-			if !targetFailed(&target) {
-				break
-			}
-			machine.InARow++
-			if machine.InARow == 1 {
-				machine.State = target.State.String()
-				machine.Line = lastLines.messageOf(&target)
-			}
-		}
-		out = append(out, machine)
+		out = append(out, s.summarizeFailingMachine(name, runs, lastLines))
 	}
-	notStarted := saltpeter.NotStarted.String()
+
+	neverStarted := func(m api.FailingMachine) bool { return m.State == saltpeter.NotStarted.String() }
 	slices.SortStableFunc(out, func(a, b api.FailingMachine) int {
-		return cmp.Or(boolToInt(a.State == notStarted)-boolToInt(b.State == notStarted), b.InARow-a.InARow)
+		switch {
+		case neverStarted(a) == neverStarted(b):
+			return cmp.Compare(b.InARow, a.InARow)
+		case neverStarted(a):
+			return 1
+		default:
+			return -1
+		}
 	})
 	return out[:min(len(out), maxFailingMachines)]
+}
+
+// summarizeFailingMachine describes the named machine's latest failure, and counts how many times in a row it has
+// failed. The runs must be sorted newest first.
+func (s *Summarizer) summarizeFailingMachine(
+	name string, runs []*saltpeter.Run, lastLines *lastOutputLineReader,
+) api.FailingMachine {
+	machine := api.FailingMachine{Machine: name, State: saltpeter.Failed.String(), Of: len(runs)}
+	for _, r := range runs {
+		target, ok := s.View.FindTarget(r.Num, name)
+		if !ok || target.State.IsSkipped() {
+			continue // the machine took no part in this run
+		}
+		if !targetFailed(&target) {
+			break
+		}
+		machine.InARow++
+		if machine.InARow == 1 {
+			machine.State = target.State.String()
+			machine.Line = lastLines.messageOf(&target)
+		}
+	}
+	return machine
 }

@@ -15,8 +15,14 @@ type machineSet struct {
 	names []string
 	has   map[string]bool
 	// usedByCache is keyed by target type and expression, because thousands of jobs share a few expressions.
-	usedByCache map[[2]string]bool
+	usedByCache map[targetExpression]bool
 	comparisons int
+}
+
+// targetExpression is the setting that selects a job's machines, such as the glob "web-*".
+type targetExpression struct {
+	targetType string
+	text       string
 }
 
 // maxTargetComparisons limits how many names a machineSet compares with target expressions. Beyond the limit, the set
@@ -24,7 +30,7 @@ type machineSet struct {
 const maxTargetComparisons = 2_000_000
 
 func (s *Summarizer) newMachineSet() *machineSet {
-	return &machineSet{view: s.View, has: map[string]bool{}, usedByCache: map[[2]string]bool{}}
+	return &machineSet{view: s.View, has: map[string]bool{}, usedByCache: map[targetExpression]bool{}}
 }
 
 func (s *machineSet) add(name string) {
@@ -37,47 +43,63 @@ func (s *machineSet) add(name string) {
 // literalTargets returns the job's targets if they are machine names: a list, or a glob without wildcards. Otherwise
 // it returns nil.
 func literalTargets(j *saltpeter.Job) []string {
-	if j.TargetType == "list" || (j.TargetType == "glob" && !slices.ContainsFunc(j.Targets, saltpeter.IsPattern)) {
+	isPlainGlob := j.TargetType == "glob" && !slices.ContainsFunc(j.Targets, saltpeter.IsPattern)
+	if j.TargetType == "list" || isPlainGlob {
 		return j.Targets
 	}
 	return nil
 }
 
-// isUsedByJob reports whether the job runs on any machine in the set. For target expressions that only Salt can
-// evaluate, it checks the machines of the job's last run instead.
-func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) (uses bool) {
-	targetType := j.Job.TargetType
-	targets := j.Job.Targets
-	if len(s.names) == 0 || len(targets) == 0 {
+// isUsedByJob reports whether the job runs on any machine in the set. If only Salt can evaluate the job's target
+// expression, the answer is based on the machines of the job's last run.
+func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) bool {
+	if len(s.names) == 0 || len(j.Job.Targets) == 0 {
 		return false
 	}
 	if names := literalTargets(j.Job); names != nil {
 		return slices.ContainsFunc(names, func(name string) bool { return s.has[name] })
 	}
-	key := [2]string{targetType, targets[0]}
-	if uses, cached := s.usedByCache[key]; cached || s.comparisons > maxTargetComparisons {
-		return uses
+
+	target := targetExpression{targetType: j.Job.TargetType, text: j.Job.Targets[0]}
+	if isUsed, cached := s.usedByCache[target]; cached {
+		return isUsed
 	}
-	switch {
-	case targetType == "glob":
-		uses = slices.ContainsFunc(s.names, func(name string) bool {
-			s.comparisons++
-			return saltpeter.MatchPattern(targets[0], name)
-		})
-	case j.LastEnd == nil:
+	if s.comparisons > maxTargetComparisons {
 		return false
-	default:
-		s.view.Outcomes(j.LastEnd.Num, func(_ uint32, name string, _ saltpeter.TargetState) bool {
-			s.comparisons++
-			uses = s.has[name]
-			return !uses
-		})
-		if !uses && (j.Job.NumberOfTargets > 0 || len(j.LastEnd.Machines) > 0) {
-			return false // don't cache this, because the run had only some of the matching machines
-		}
 	}
-	s.usedByCache[key] = uses
-	return uses
+
+	if target.targetType == "glob" {
+		isUsed := s.hasNameMatching(target.text)
+		s.usedByCache[target] = isUsed
+		return isUsed
+	}
+
+	if j.LastEnd == nil {
+		return false
+	}
+	isUsed := s.hasMachineOfRun(j.LastEnd)
+	// A run on only some of the matching machines can't prove that the expression matches none of the set.
+	ranOnAllMatches := j.Job.NumberOfTargets <= 0 && len(j.LastEnd.Machines) == 0
+	if isUsed || ranOnAllMatches {
+		s.usedByCache[target] = isUsed
+	}
+	return isUsed
+}
+
+func (s *machineSet) hasNameMatching(pattern string) bool {
+	return slices.ContainsFunc(s.names, func(name string) bool {
+		s.comparisons++
+		return saltpeter.MatchPattern(pattern, name)
+	})
+}
+
+func (s *machineSet) hasMachineOfRun(r *saltpeter.Run) (found bool) {
+	s.view.Outcomes(r.Num, func(_ uint32, name string, _ saltpeter.TargetState) bool {
+		s.comparisons++
+		found = s.has[name]
+		return !found
+	})
+	return found
 }
 
 // newJobMatcher returns a function that reports whether a job matches every word of query. A word matches if it occurs
@@ -87,7 +109,7 @@ func (s *Summarizer) newJobMatcher(ctx context.Context, query string) func(*jobW
 	if len(words) == 0 {
 		return func(*jobWithHistory) bool { return true }
 	}
-	fleet := s.knownMachines(ctx, false)
+	fleet := s.MachineNames(ctx)
 	machines := make([]*machineSet, len(words))
 	return func(j *jobWithHistory) bool {
 		text := searchableText(j)
@@ -137,10 +159,9 @@ func (s *Summarizer) machinesMatching(word string, fleet []string) *machineSet {
 
 // searchableText returns the lowercase text that job searches are matched against.
 func searchableText(j *jobWithHistory) string {
-	parts := slices.Concat([]string{
-		j.Job.Name, j.Job.Group, cronexpr.CompileCached(&j.Job.Schedule).Description(), j.Job.AfterFailure,
-		j.Job.Command, j.Job.Description,
-	}, j.Job.Predecessors(), j.Job.Targets)
+	scheduleText := cronexpr.CompileCached(&j.Job.Schedule).Description()
+	fields := []string{j.Job.Name, j.Job.Group, scheduleText, j.Job.AfterFailure, j.Job.Command, j.Job.Description}
+	parts := slices.Concat(fields, j.Job.Predecessors(), j.Job.Targets)
 	if j.LastEnd != nil {
 		parts = append(parts, j.LastEnd.State.String())
 	}

@@ -11,19 +11,20 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/api/index"
-	"github.com/syscollective/saltpeter/internal/cache"
 	"github.com/syscollective/saltpeter/internal/failure"
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// Limits on reading the ends of outputs.
 const (
-	tailBytes       = 4 << 10 // bytes read from the end of an output, unless the command failed
-	maxLineBytes    = failure.MaxMessageBytes
-	comparedLines   = 10     // last lines that are compared to group failed machines
-	maxCacheEntries = 50_000 // entries in each map of an outputTailCache
-	maxCachedCauses = 2 * maxFailureReads
+	// tailBytes is how much is read from the end of a machine's output. For a failed command, failure.TailBytes applies
+	// instead.
+	tailBytes = 4 << 10
+	// maxLineBytes limits the length of an output line or message in a response.
+	maxLineBytes = failure.MaxMessageBytes
+	// comparedLines is how many lines at the end of two machines' output must match for the output to count as the
+	// same.
+	comparedLines = 10
+	// lastLineTimeout is how long one response may normally spend on reading the last lines of output.
 	lastLineTimeout = 150 * time.Millisecond
 )
 
@@ -37,7 +38,7 @@ type lastOutputLineReader struct {
 }
 
 func (s *Summarizer) newLastOutputLineReader(ctx context.Context) *lastOutputLineReader {
-	return &lastOutputLineReader{ctx, s.service, s.View, time.Now().Add(lastLineTimeout)}
+	return &lastOutputLineReader{ctx: ctx, service: s.service, view: s.View, deadline: time.Now().Add(lastLineTimeout)}
 }
 
 // firstFailure describes the first machine on which a run failed. If no machine failed, it describes the failure of the
@@ -61,8 +62,11 @@ func (l *lastOutputLineReader) messageOf(t *saltpeter.Target) string {
 	if tail, ok := l.outputTailOf(t); ok {
 		return tail.message
 	}
-	return failure.MessageForTarget(t, "")
+	return messageWithoutOutput(t)
 }
+
+// messageWithoutOutput returns the one-line message that explains a machine's result when no output is available.
+func messageWithoutOutput(t *saltpeter.Target) string { return failure.MessageForTarget(t, "") }
 
 // tailSizeOf returns how many bytes are read from the end of t's output.
 func tailSizeOf(t *saltpeter.Target) uint64 {
@@ -76,9 +80,10 @@ func tailSizeOf(t *saltpeter.Target) uint64 {
 // deadline.
 func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bool) {
 	if t.Stored == 0 {
-		message := failure.MessageForTarget(t, "")
+		message := messageWithoutOutput(t)
 		if earlier, ok := l.findEarlierAttempt(t); ok {
-			message = cmp.Or(l.messageOf(&earlier), earlier.State.String()) + " (not retried: " + message + ")"
+			earlierMessage := cmp.Or(l.messageOf(&earlier), earlier.State.String())
+			message = earlierMessage + " (not retried: " + message + ")"
 		}
 		return outputTail{message: message}, true
 	}
@@ -106,11 +111,15 @@ func (l *lastOutputLineReader) findEarlierAttempt(t *saltpeter.Target) (earlier 
 	if t.State != saltpeter.NotStarted || failure.WasCanceledBeforeStart(t) {
 		return earlier, false
 	}
-	for r, ok := l.view.Run(t.Ref.Run); ok && r.Cause == saltpeter.CauseRetry; {
-		if r, ok = l.view.RunByID(r.Parent); !ok {
+	// Go back through the attempts, to the last one that got further on this machine.
+	r, ok := l.view.Run(t.Ref.Run)
+	for ok && r.Cause == saltpeter.CauseRetry {
+		r, ok = l.view.RunByID(r.Parent)
+		if !ok {
 			break
 		}
-		if earlier, found = l.view.FindTarget(r.Num, t.Machine); found && earlier.State != saltpeter.NotStarted {
+		earlier, found = l.view.FindTarget(r.Num, t.Machine)
+		if found && earlier.State != saltpeter.NotStarted {
 			return earlier, targetFailed(&earlier)
 		}
 	}
@@ -147,33 +156,40 @@ type outputTail struct {
 	lineCount   int    // whole lines in the part that was read
 }
 
-type outputTailKey struct {
-	ref    saltpeter.TargetRef
-	stored uint64
-	state  saltpeter.TargetState
-}
-
+// summarizeOutputTail builds the summary of data, which is the end of t's output.
 func summarizeOutputTail(data []byte, t *saltpeter.Target) outputTail {
 	text := failure.TrimPartialFirstLine(data, t.Stored)
-	var normalized, nameAsText []byte
-	var message, parsed failure.ParsedLine
-	message.Parse(failure.MessageForTarget(t, text), t.Machine)
 	lines := strings.Split(strings.TrimSpace(text), "\n")
-	for _, line := range lines[max(len(lines)-comparedLines, 0):] {
+	lastLines := lines[max(len(lines)-comparedLines, 0):]
+
+	var message failure.ParsedLine
+	message.Parse(failure.MessageForTarget(t, text), t.Machine)
+
+	// Parsing a line gives its Key: the line with placeholders for numbers, IDs, times and the machine's name.
+	const messagePlaceholder = 0
+	const noMachineName = ""
+	var normalized, nameAsText []byte
+	var parsed failure.ParsedLine
+	for _, line := range lastLines {
 		parsed.Parse(plain.RenderTerminalLine(line), t.Machine)
 		if bytes.Equal(parsed.Key, message.Key) {
-			normalized = append(normalized, 0)
-			nameAsText = append(nameAsText, 0)
+			normalized = append(normalized, messagePlaceholder)
+			nameAsText = append(nameAsText, messagePlaceholder)
 			continue
 		}
-		normalized = append(append(normalized, parsed.Key...), '\n')
-		parsed.Parse(parsed.Line, "")
-		nameAsText = append(append(nameAsText, parsed.Key...), '\n')
+		normalized = append(normalized, parsed.Key...)
+		normalized = append(normalized, '\n')
+
+		parsed.Parse(parsed.Line, noMachineName)
+		nameAsText = append(nameAsText, parsed.Key...)
+		nameAsText = append(nameAsText, '\n')
 	}
+
+	textWithoutName := strings.ReplaceAll(text, t.Machine, "\x00")
 	return outputTail{
 		normalizedDigest: saltpeter.DigestOf(normalized),
 		nameAsTextDigest: saltpeter.DigestOf(nameAsText),
-		exactDigest:      saltpeter.DigestOf([]byte(strings.ReplaceAll(text, t.Machine, "\x00"))),
+		exactDigest:      saltpeter.DigestOf([]byte(textWithoutName)),
 		message:          message.Line,
 		lineCount:        len(lines),
 	}
@@ -181,48 +197,3 @@ func summarizeOutputTail(data []byte, t *saltpeter.Target) outputTail {
 
 // sanitizeLine converts text to a single printable line of at most maxLineBytes.
 func sanitizeLine(text string) string { return plain.SingleLine(text, maxLineBytes) }
-
-// outputTailCache caches a summary of the end of each machine's output. For each run, it also caches the first failed
-// machine and the most frequent cause of failure.
-type outputTailCache struct {
-	byTarget      *cache.Map[outputTailKey, outputTail]
-	firstFailures *cache.Map[runResultsCacheKey, uint32]
-	mainCauses    *cache.Map[runResultsCacheKey, mainFailureCause]
-}
-
-func newOutputTailCache() outputTailCache {
-	return outputTailCache{
-		byTarget:      cache.New[outputTailKey, outputTail](maxCacheEntries),
-		firstFailures: cache.New[runResultsCacheKey, uint32](maxCacheEntries),
-		mainCauses:    cache.New[runResultsCacheKey, mainFailureCause](maxCachedCauses),
-	}
-}
-
-// runResultsCacheKey is the cache key for data that is derived from a run's results. It includes the number of machines
-// in each state, so the key changes when a new result arrives.
-type runResultsCacheKey struct {
-	run     uint64
-	claimed int64 // distinguishes runs that have the same number before and after a restore
-	counts  saltpeter.Counts
-}
-
-func runResultsCacheKeyOf(r *saltpeter.Run) runResultsCacheKey {
-	return runResultsCacheKey{r.Num, r.ClaimedMillis, r.Counts}
-}
-
-// firstFailedTarget returns the first target on which r failed.
-func (c *outputTailCache) firstFailedTarget(v View, r *saltpeter.Run) (found saltpeter.Target, ok bool) {
-	key := runResultsCacheKeyOf(r)
-	from, _ := c.firstFailures.Get(key)
-	v.TargetsOf(r.Num, from, func(t saltpeter.Target) bool {
-		ok = index.IsFailureInRun(r, t.State)
-		if ok {
-			found = t
-		}
-		return !ok
-	})
-	if ok {
-		c.firstFailures.Add(key, found.Ref.Target)
-	}
-	return found, ok
-}

@@ -36,44 +36,6 @@ const (
 	week              = 7 * 24 * time.Hour
 )
 
-// weeklyMachineFailureRanking holds each machine's failures in the last week.
-type weeklyMachineFailureRanking struct {
-	byMachine map[string]*api.RankedMachine
-	group     string // the group whose jobs were counted, or empty for all jobs
-	cutAt     api.Time
-}
-
-// rankMachinesByWeeklyFailures ranks the machines by their failures in the last week, counting only the jobs of the
-// given group. The result is computed once per group and shared between callers.
-func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFailureRanking {
-	s.rankingsMu.Lock()
-	defer s.rankingsMu.Unlock()
-	if r := s.rankings[group]; r != nil {
-		return r
-	}
-	ranker := machineRanker{
-		view: s.View, budget: maxRankingWork, counts: countsAgainstMachine, cache: s.service.failedMachines,
-	}
-	if !s.IgnoreLeftOut {
-		ranker.counts = func(t *saltpeter.Target) bool { return !t.WasRequestedButUnmatched() }
-	}
-	if s.RankingTimeout > 0 {
-		ranker.deadline = time.Now().Add(s.RankingTimeout)
-	}
-	ranked := ranker.rank(RunQuery{SinceMillis: s.Now.Add(-week).UnixMilli(), Group: group}, math.MaxInt)
-	r := &weeklyMachineFailureRanking{
-		byMachine: make(map[string]*api.RankedMachine, ranked.Total), group: group, cutAt: ranked.CutAt,
-	}
-	for i := range ranked.Machines {
-		r.byMachine[ranked.Machines[i].Machine] = &ranked.Machines[i]
-	}
-	if s.rankings == nil {
-		s.rankings = map[string]*weeklyMachineFailureRanking{}
-	}
-	s.rankings[group] = r
-	return r
-}
-
 // Machines lists the machines whose names contain query. If state is not empty, it lists only machines in that state.
 // If group is not empty, it counts only the failures of that group's jobs.
 func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (api.MachineList, error) {
@@ -93,7 +55,7 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 		}
 		out.Total++
 		machine := s.summarizeMachine(m, nodeVersion, ranking)
-		if machine.State == machineUnreachable || machine.State == machineSilent {
+		if isMachineDown(&machine) {
 			out.Down = append(out.Down, m.Name)
 		}
 		states := []string{machine.State}
@@ -109,7 +71,9 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 		if state != "" && !slices.Contains(states, state) {
 			return
 		}
-		if len(states) == 1 && machine.State == machineResponding && state == "" {
+		// A machine that needs no attention is only listed by name, unless the caller filters by state.
+		isFine := machine.State == machineResponding && machine.Failed7d <= 0 && !machine.Old
+		if isFine && state == "" {
 			out.Fine = append(out.Fine, m.Name)
 			return
 		}
@@ -119,8 +83,11 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 		return out, err
 	}
 	slices.SortFunc(notable, func(a, b *api.MachineSummary) int {
-		return cmp.Or(cmp.Compare(machineSortKey(a), machineSortKey(b)), cmp.Compare(b.Failed7d, a.Failed7d),
-			cmp.Compare(a.Name, b.Name))
+		return cmp.Or(
+			cmp.Compare(machineSortKey(a), machineSortKey(b)),
+			cmp.Compare(b.Failed7d, a.Failed7d),
+			cmp.Compare(a.Name, b.Name),
+		)
 	})
 	slices.Sort(out.Fine)
 	slices.Sort(out.Down)
@@ -154,52 +121,70 @@ func machineSortKey(m *api.MachineSummary) int {
 	switch {
 	case m.Failures != nil && m.Failures.Alone > 0:
 		return m.Failures.Rank
-	case m.State == machineUnreachable || m.State == machineSilent:
+	case isMachineDown(m):
 		return math.MaxInt - 1
 	default:
 		return math.MaxInt
 	}
 }
 
+func isMachineDown(m *api.MachineSummary) bool {
+	return m.State == machineUnreachable || m.State == machineSilent
+}
+
+// summarizeMachine returns a machine's current state and its failures in the last week.
 func (s *Summarizer) summarizeMachine(
 	m *index.Machine, nodeVersion string, ranking *weeklyMachineFailureRanking,
 ) api.MachineSummary {
 	out := api.MachineSummary{
 		Name:    m.Name,
-		State:   machineResponding,
+		State:   machineStateFromResults(m.Results),
 		Heard:   api.Time(m.Heard),
 		Version: m.Version,
 		Old:     m.Version != "" && m.Version != nodeVersion,
 		Last:    []api.MachineRun{},
 	}
-	for _, r := range m.Results {
-		if r.EndReason == saltpeter.ReasonRestored {
-			continue // a restore marks unfinished targets as lost, whether or not their machines respond
-		}
-		switch {
-		case r.State == saltpeter.Unreachable:
-			out.State = machineUnreachable
-		case r.State == saltpeter.Lost:
-			out.State = machineSilent
-		case r.State.Final() && !r.State.IsSkipped() && r.State != saltpeter.NotStarted, r.State == saltpeter.Started:
-			out.State = machineResponding
-		}
-	}
-	// The ranking is truncated, and the machine's own list of failures may reach further back.
+
+	// If the ranking doesn't cover the whole week, the machine's own list of failures may reach further back. That list
+	// has the failures of all jobs, so it is of no use for a single group.
 	if ranking.cutAt != 0 && ranking.group == "" {
-		for _, r := range m.Failed {
-			out.Failed7d += boolToInt(r.At >= s.Now.Add(-week).UnixMilli())
+		for _, result := range m.Failed {
+			if result.At >= s.Now.Add(-week).UnixMilli() {
+				out.Failed7d++
+			}
 		}
 	}
 	out.Failures = ranking.byMachine[m.Name]
 	if out.Failures != nil {
 		out.Failed7d = max(out.Failed7d, out.Failures.Failed)
 	}
+
 	if w := s.windows.activeForMachine(m.Name); w != nil {
 		out.State = machineMaintenance
 		out.Window = new(WindowOf(w, s.Now))
 	}
 	return out
+}
+
+// machineStateFromResults returns whether a machine is responding, unreachable or silent. The results must be sorted
+// oldest first. The newest result that shows one of these states decides.
+func machineStateFromResults(results []index.MachineResult) string {
+	state := machineResponding
+	for _, r := range results {
+		if r.EndReason == saltpeter.ReasonRestored {
+			continue // a restore marks unfinished targets as lost, whether or not their machines respond
+		}
+		ranCommand := r.State.Final() && !r.State.IsSkipped() && r.State != saltpeter.NotStarted
+		switch {
+		case r.State == saltpeter.Unreachable:
+			state = machineUnreachable
+		case r.State == saltpeter.Lost:
+			state = machineSilent
+		case r.State == saltpeter.Started || ranCommand:
+			state = machineResponding
+		}
+	}
+	return state
 }
 
 // recentResults returns the machine's latest results, oldest first.
@@ -246,4 +231,43 @@ func (s *Summarizer) Machine(ctx context.Context, name, group string) (api.Machi
 		out.Last = append(out.Last, entry)
 	}
 	return out, nil
+}
+
+// weeklyMachineFailureRanking holds each machine's failures in the last week.
+type weeklyMachineFailureRanking struct {
+	byMachine map[string]*api.RankedMachine
+	group     string // the group whose jobs were counted, or empty for all jobs
+	cutAt     api.Time
+}
+
+// rankMachinesByWeeklyFailures ranks the machines by their failures in the last week, counting only the jobs of the
+// given group. The result is computed once per group and shared between callers.
+func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFailureRanking {
+	s.rankingsMu.Lock()
+	defer s.rankingsMu.Unlock()
+	if r := s.rankings[group]; r != nil {
+		return r
+	}
+	ranker := machineRanker{
+		view: s.View, budget: maxRankingWork, counts: countsAgainstMachine, cache: s.service.failedMachines,
+	}
+	if !s.IgnoreLeftOut {
+		ranker.counts = func(t *saltpeter.Target) bool { return !t.WasRequestedButUnmatched() }
+	}
+	if s.RankingTimeout > 0 {
+		ranker.deadline = time.Now().Add(s.RankingTimeout)
+	}
+	lastWeek := RunQuery{SinceMillis: s.Now.Add(-week).UnixMilli(), Group: group}
+	ranked := ranker.rank(lastWeek, math.MaxInt)
+	r := &weeklyMachineFailureRanking{
+		byMachine: make(map[string]*api.RankedMachine, ranked.Total), group: group, cutAt: ranked.CutAt,
+	}
+	for i := range ranked.Machines {
+		r.byMachine[ranked.Machines[i].Machine] = &ranked.Machines[i]
+	}
+	if s.rankings == nil {
+		s.rankings = map[string]*weeklyMachineFailureRanking{}
+	}
+	s.rankings[group] = r
+	return r
 }

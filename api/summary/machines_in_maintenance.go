@@ -1,7 +1,6 @@
 package summary
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -58,19 +57,23 @@ func (s *Summarizer) startsWithMachinesInMaintenance(job *api.Job) (starts []api
 	if !ok || len(s.windows.machineWindows) == 0 {
 		return nil
 	}
-	add := func(at api.Time) {
-		start := api.Planned{Job: job.Name, Group: job.Group, At: cmp.Or(at, api.TimeOf(s.Now))}
+	startAt := func(at api.Time) api.Planned {
+		start := api.Planned{Job: job.Name, Group: job.Group, At: at}
 		s.setMaintenanceMachineCount(&start)
-		start.At = at
-		if start.InMaintenance > 0 {
+		return start
+	}
+
+	// If the job has no future scheduled time, check a start right now. The API reports that start without a time.
+	if job.Never {
+		if start := startAt(api.TimeOf(s.Now)); start.InMaintenance > 0 {
+			start.At = 0
 			starts = append(starts, start)
 		}
 	}
-	if job.Never {
-		add(0)
-	}
 	for _, at := range s.upcomingStartTimes(&jobWithHistory{JobStatus: status, nextStart: job.Next}) {
-		add(at)
+		if start := startAt(at); start.InMaintenance > 0 {
+			starts = append(starts, start)
+		}
 	}
 	return starts
 }
@@ -113,17 +116,25 @@ func (s *Summarizer) countMachinesInMaintenance(job string, subset []string, at 
 	}
 	r := s.lastRunOnAllMachines(&j)
 	if r == nil || r.Counts.Total() == 0 || !s.targetsUnchangedSince(r, &j) {
-		names := slices.Compact(slices.Sorted(slices.Values(literalTargets(j.Job))))
+		names := slices.Sorted(slices.Values(literalTargets(j.Job)))
+		names = slices.Compact(names)
 		return s.countMachinesInWindows(active, names), len(names)
 	}
 	total = r.Counts.Total()
-	key := maintenanceCountCacheKey{j.Job.TargetType, strings.Join(j.Job.Targets, "\n"), total, fmt.Sprint(active)}
+	key := maintenanceCountCacheKey{
+		targetType:   j.Job.TargetType,
+		targets:      strings.Join(j.Job.Targets, "\n"),
+		machineCount: total,
+		windows:      fmt.Sprint(active),
+	}
 	cached, _ := s.maintenanceCounts.Load(key)
-	if count, ok := cached.(int); ok {
-		return count, total
+	if cachedCount, ok := cached.(int); ok {
+		return cachedCount, total
 	}
 	s.View.Outcomes(r.Num, func(_ uint32, machine string, _ saltpeter.TargetState) bool {
-		count += boolToInt(s.isMachineInWindows(active, machine))
+		if s.isMachineInWindows(active, machine) {
+			count++
+		}
 		return true
 	})
 	s.maintenanceCounts.Store(key, count)
@@ -147,7 +158,9 @@ func (s *Summarizer) isMachineInWindows(active []int, machine string) bool {
 
 func (s *Summarizer) countMachinesInWindows(active []int, machines []string) (count int) {
 	for _, machine := range machines {
-		count += boolToInt(s.isMachineInWindows(active, machine))
+		if s.isMachineInWindows(active, machine) {
+			count++
+		}
 	}
 	return count
 }

@@ -26,8 +26,8 @@ func (s *Summarizer) countStartsPerMinute(
 		Skipped: make([]int, size),
 		Planned: make([]int, size),
 	}
-	past, err := s.service.index.RunCountsPerMinute(ctx, now, s.View.Index(),
-		func(g string) bool { return group == "" || g == group })
+	matchesGroup := func(g string) bool { return group == "" || g == group }
+	past, err := s.service.index.RunCountsPerMinute(ctx, now, s.View.Index(), matchesGroup)
 	if err != nil {
 		return out, err
 	}
@@ -44,46 +44,64 @@ func (s *Summarizer) countStartsPerMinute(
 		out.Killed[i] = m.Killed
 	}
 	for _, j := range jobs {
-		if j.Skipped > 0 {
-			for _, skip := range s.recentSkippedStarts(j.Job.Name, firstMinute*60, 0) {
-				for i := skip.Count; i > 0; i-- {
-					minute := estimateSkippedStartTime(&skip, i-1)/60 - firstMinute
-					if minute < 0 {
-						break
-					}
-					if minute < int64(size) {
-						out.Skipped[minute]++
-					}
-				}
-			}
-		}
+		s.addSkippedStartsPerMinute(j, firstMinute, out.Skipped)
 		s.addUpcomingStarts(j, out.Planned[index.MinutesBack:])
 	}
 	return out, nil
+}
+
+// addSkippedStartsPerMinute adds the job's skipped starts to a list of counts per minute. The list begins with
+// firstMinute, which is counted from the Unix epoch.
+func (s *Summarizer) addSkippedStartsPerMinute(j *jobWithHistory, firstMinute int64, perMinute []int) {
+	if j.Skipped == 0 {
+		return
+	}
+	const minRecords = 0
+	for _, skip := range s.recentSkippedStarts(j.Job.Name, firstMinute*60, minRecords) {
+		// Each record is a series of skipped starts. Go through them from newest to oldest.
+		for i := skip.Count; i > 0; i-- {
+			offset := estimateSkippedStartTime(&skip, i-1)/60 - firstMinute
+			if offset < 0 {
+				break
+			}
+			if offset < int64(len(perMinute)) {
+				perMinute[offset]++
+			}
+		}
+	}
 }
 
 // addUpcomingStarts adds the job's upcoming starts to a list of counts per minute. The list begins with the current
 // minute.
 func (s *Summarizer) addUpcomingStarts(j *jobWithHistory, perMinute []int) {
 	now := s.Now.Unix()
+	currentMinute := now / 60
+
+	// Count the starts that users have planned. An overdue one belongs to the current minute.
 	for _, p := range s.expectedPlannedStarts(j.Job.Name) {
-		if minute := max(p.Request.At/60-now/60, 0); minute < int64(len(perMinute)) {
-			perMinute[minute]++
+		offset := max(p.Request.At/60-currentMinute, 0)
+		if offset < int64(len(perMinute)) {
+			perMinute[offset]++
 		}
 	}
+
+	// Count the scheduled starts, beginning with the minute of the job's next start.
 	if j.nextStart == 0 {
 		return
 	}
-	from := int64(j.nextStart)/1000/60 - now/60
-	if from >= int64(len(perMinute)) {
+	firstOffset := int64(j.nextStart)/1000/60 - currentMinute
+	if firstOffset >= int64(len(perMinute)) {
 		return
 	}
-	ticks := s.service.tickCounts.get(now/60, cronexpr.CompileCached(&j.Job.Schedule))
-	for i := from; i < int64(len(perMinute)); i++ {
-		perMinute[i] += int(ticks[i])
-	}
-	if from == 0 { // part of the current minute has already passed
-		perMinute[0] -= int(ticks[0]) - countScheduledTimes(cronexpr.CompileCached(&j.Job.Schedule), now, (now/60+1)*60)
+	schedule := cronexpr.CompileCached(&j.Job.Schedule)
+	scheduled := s.service.tickCounts.get(currentMinute, schedule)
+	for i := firstOffset; i < int64(len(perMinute)); i++ {
+		if i == 0 {
+			// Part of the current minute has passed, so count only the rest of it.
+			perMinute[i] += countScheduledTimes(schedule, now, (currentMinute+1)*60)
+		} else {
+			perMinute[i] += int(scheduled[i])
+		}
 	}
 }
 

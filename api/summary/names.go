@@ -20,6 +20,14 @@ const (
 	maxCommandBytes = 100
 )
 
+// These ranks order the matches of a search, from best to worst.
+const (
+	rankNamePrefix = iota
+	rankNameContains
+	rankCommand
+	rankDescription
+)
+
 // SearchTerms holds the lowercase words of a user's search text. They match in any order and in any case.
 type SearchTerms []string
 
@@ -32,76 +40,61 @@ func ParseSearchTerms(text string) SearchTerms {
 // Match reports whether text contains all the words, ignoring case.
 func (words SearchTerms) Match(text string) bool {
 	text = strings.ToLower(text)
-	return !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(text, word) })
-}
-
-// bestNameMatches holds up to maxNameMatches names, best match first. A lower rank is better, and a shorter name breaks
-// a tie.
-type bestNameMatches []rankedName
-
-type rankedName struct {
-	rank int
-	name string
-}
-
-func (b *bestNameMatches) add(rank int, name string) {
-	pos, _ := slices.BinarySearchFunc(*b, rankedName{rank, name}, func(x, y rankedName) int {
-		return cmp.Or(cmp.Compare(x.rank, y.rank), cmp.Compare(len(x.name), len(y.name)), cmp.Compare(x.name, y.name))
-	})
-	if pos < maxNameMatches {
-		*b = slices.Insert((*b)[:min(len(*b), maxNameMatches-1)], pos, rankedName{rank, name})
+	for _, word := range words {
+		if !strings.Contains(text, word) {
+			return false
+		}
 	}
+	return true
 }
 
-// rank returns 0 if name begins with the first word, and 1 otherwise, so that prefix matches sort first.
+// rank returns the rank of a name that matches the words. A name that begins with the first word ranks better.
 func (words SearchTerms) rank(name string) int {
-	return boolToInt(len(words) > 0 && !strings.HasPrefix(strings.ToLower(name), words[0]))
+	if len(words) == 0 || strings.HasPrefix(strings.ToLower(name), words[0]) {
+		return rankNamePrefix
+	}
+	return rankNameContains
 }
 
-// SearchNames returns the jobs, machines and runs that match a user's search text. Jobs match by name, command or
-// description, machines by name, runs by ID or job name, and planned starts by ID. If text is empty, it returns only
+// SearchNames returns the jobs, machines and runs that match a user's search text. If text is empty, it returns only
 // unfinished runs.
 func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, error) {
 	out := api.Names{Jobs: []api.NamedJob{}, Machines: []string{}, Runs: []api.RunSummary{}}
 	words := ParseSearchTerms(text)
-	addRun := func(r *saltpeter.Run) bool {
-		if r != nil &&
-			!slices.ContainsFunc(out.Runs, func(existing api.RunSummary) bool { return existing.ID == r.ID }) {
-			out.Runs = append(out.Runs, s.summarizeRun(r, 0))
+	addRun := func(r *saltpeter.Run) {
+		const unknownUsualDuration = 0
+		isListed := slices.ContainsFunc(out.Runs, func(listed api.RunSummary) bool { return listed.ID == r.ID })
+		if !isListed {
+			out.Runs = append(out.Runs, s.summarizeRun(r, unknownUsualDuration))
 		}
-		return len(out.Runs) < maxNameMatches
 	}
-	if r, ok := s.View.RunByID(strings.TrimSpace(text)); ok {
+
+	// The text may be the ID of a run, or of a start that a user has planned.
+	id := strings.TrimSpace(text)
+	if r, ok := s.View.RunByID(id); ok {
 		addRun(r)
 	}
-	if p, ok := s.View.PlannedStart(strings.TrimSpace(text)); ok {
-		out.Runs = append(out.Runs, api.RunSummary{
-			ID: p.ID, Job: p.Request.Job, Group: p.Group, State: p.State, Started: unixSecondsToAPITime(p.Request.At),
-			Cause: saltpeter.CauseManual, Actor: p.Actor, Note: p.Request.Note,
-		})
+	if p, ok := s.View.PlannedStart(id); ok {
+		out.Runs = append(out.Runs, plannedStartAsRunSummary(&p))
 	}
-	s.View.Unfinished(func(r *saltpeter.Run) bool { return !words.Match(r.Job) || addRun(r) })
+
+	// Unfinished runs match by the name of their job.
+	s.View.Unfinished(func(r *saltpeter.Run) bool {
+		if !words.Match(r.Job) {
+			return true
+		}
+		addRun(r)
+		return len(out.Runs) < maxNameMatches
+	})
 	if len(words) == 0 {
 		return out, nil
 	}
-	var jobs, machines bestNameMatches
-	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		switch {
-		case words.Match(j.Job.Name):
-			jobs.add(words.rank(j.Job.Name), j.Job.Name)
-		case len(jobs) == maxNameMatches && jobs[maxNameMatches-1].rank <= 1:
-			return true // the list is full of matches by name, which rank higher
-		case words.Match(j.Job.Command):
-			jobs.add(2, j.Job.Name)
-		case j.Job.Description != "" && words.Match(j.Job.Name+"\n"+j.Job.Description):
-			jobs.add(3, j.Job.Name)
-		}
-		return true
-	})
-	for i, match := range jobs {
+
+	// Add the matching jobs, and the last run of the best match.
+	for i, match := range s.bestMatchingJobs(words) {
 		j, _ := s.View.Job(match.name)
 		out.Jobs = append(out.Jobs, namedJobOf(&j))
-		if i == 0 {
+		if i == 0 && j.LastRun != nil {
 			addRun(j.LastRun)
 		}
 	}
@@ -110,6 +103,8 @@ func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, e
 			out.RemovedJobs = append(out.RemovedJobs, j.Name)
 		}
 	}
+
+	var machines bestNameMatches
 	err := s.service.index.ForEachMachine(ctx, s.View.Index(), func(m *index.Machine) {
 		if words.Match(m.Name) {
 			machines.add(words.rank(m.Name), m.Name)
@@ -119,6 +114,37 @@ func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, e
 		out.Machines = append(out.Machines, match.name)
 	}
 	return out, err
+}
+
+// bestMatchingJobs returns the active jobs that match the words best, by name, command or description.
+func (s *Summarizer) bestMatchingJobs(words SearchTerms) (jobs bestNameMatches) {
+	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
+		switch {
+		case words.Match(j.Job.Name):
+			jobs.add(words.rank(j.Job.Name), j.Job.Name)
+		case len(jobs) == maxNameMatches && jobs[maxNameMatches-1].rank <= rankNameContains:
+			return true // the list is full of matches by name, which rank better
+		case words.Match(j.Job.Command):
+			jobs.add(rankCommand, j.Job.Name)
+		case j.Job.Description != "" && words.Match(j.Job.Name+"\n"+j.Job.Description):
+			jobs.add(rankDescription, j.Job.Name)
+		}
+		return true
+	})
+	return jobs
+}
+
+func plannedStartAsRunSummary(p *saltpeter.PlannedStart) api.RunSummary {
+	return api.RunSummary{
+		ID:      p.ID,
+		Job:     p.Request.Job,
+		Group:   p.Group,
+		State:   p.State,
+		Started: unixSecondsToAPITime(p.Request.At),
+		Cause:   saltpeter.CauseManual,
+		Actor:   p.Actor,
+		Note:    p.Request.Note,
+	}
 }
 
 // SimilarNames returns the jobs and machines that a user may have meant by a mistyped name.
@@ -142,4 +168,26 @@ func namedJobOf(j *saltpeter.JobStatus) api.NamedJob {
 		Paused:      j.Paused != nil,
 		Description: abbreviateDescription(j.Job),
 	}
+}
+
+// bestNameMatches holds up to maxNameMatches names, best match first. A lower rank is better, and a shorter name breaks
+// a tie.
+type bestNameMatches []rankedName
+
+type rankedName struct {
+	rank int
+	name string
+}
+
+// add inserts a name at its sorted position. If the list is full, the worst match is dropped.
+func (b *bestNameMatches) add(rank int, name string) {
+	match := rankedName{rank, name}
+	pos, _ := slices.BinarySearchFunc(*b, match, func(x, y rankedName) int {
+		return cmp.Or(cmp.Compare(x.rank, y.rank), cmp.Compare(len(x.name), len(y.name)), cmp.Compare(x.name, y.name))
+	})
+	if pos >= maxNameMatches {
+		return
+	}
+	kept := (*b)[:min(len(*b), maxNameMatches-1)]
+	*b = slices.Insert(kept, pos, match)
 }

@@ -12,13 +12,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
-// Limits on the comparison of two outputs.
 const (
-	// maxComparedBytes limits the comparison of a run's output with that of an earlier, successful run. Only this many
-	// bytes are read from the end of the newer output. Four times as many are read from the earlier output.
+	// maxComparedBytes is how much of the end of a machine's output is searched for new lines.
 	maxComparedBytes = 128 << 10
-	maxNewLines      = 20
-	// maxSuccessLookback is the number of runs that are searched for a success on the same machine.
+	// maxSuccessBytes is how much of the end of an earlier, successful output is read to compare with.
+	maxSuccessBytes = 4 * maxComparedBytes
+	// maxNewLines limits how many new lines of output are returned. The last ones are kept.
+	maxNewLines = 20
+	// maxSuccessLookback limits how many of a job's earlier runs are searched for a success on a given machine.
 	maxSuccessLookback = 200
 )
 
@@ -31,14 +32,18 @@ func (s *Summarizer) NewOutputSinceLastSuccess(ctx context.Context, run, machine
 		return out, err
 	}
 	target, err := FindMachine(s.View, r, machine)
-	if err != nil || r.OutputDropped || r.Cause == saltpeter.CauseExec { // every exec run has a different command
+	if err != nil {
 		return out, err
+	}
+	// There is nothing to compare if the output was deleted, or if the run was a one-off command ("spctl exec").
+	if r.OutputDropped || r.Cause == saltpeter.CauseExec {
+		return out, nil
 	}
 	successRun, successTarget := s.findEarlierSuccessfulRun(r, machine)
 	if successRun == nil {
 		return out, nil
 	}
-	successOutput, err := s.service.readOutputTail(ctx, &successTarget, 4*maxComparedBytes)
+	successOutput, err := s.service.readOutputTail(ctx, &successTarget, maxSuccessBytes)
 	if err != nil {
 		return out, err
 	}
@@ -80,19 +85,18 @@ func normalizedLines(tail []byte, t *saltpeter.Target) iter.Seq2[string, string]
 	}
 }
 
-// findEarlierSuccessfulRun finds an earlier success of r's job, to compare output with. It returns the run and the
-// successful machine's result. found is nil if there is none.
-//
-// It prefers the newest success on the given machine, and falls back to a success on any other machine. It skips runs
-// whose output was deleted.
+// findEarlierSuccessfulRun finds a success of r's job before r, whose output is still stored. It prefers a success on
+// the given machine to one on any other. It returns the run and the successful machine's result, or a nil run if there
+// is none.
 func (s *Summarizer) findEarlierSuccessfulRun(
 	r *saltpeter.Run, machine string,
 ) (found *saltpeter.Run, successTarget saltpeter.Target) {
+	// Search the recent runs, newest first. Remember the first one that succeeded only on other machines.
 	var fallback *saltpeter.Run
 	checked := 0
 	s.View.RunsOfJob(r.Job, r.Num, func(earlier *saltpeter.Run) bool {
 		if earlier.Counts[saltpeter.OK] > 0 && !earlier.OutputDropped {
-			if t, ok := s.View.FindTarget(earlier.Num, machine); ok && t.State == saltpeter.OK {
+			if t, ok := s.successOnMachine(earlier, machine); ok {
 				found, successTarget = earlier, t
 			} else if fallback == nil {
 				fallback = earlier
@@ -104,17 +108,21 @@ func (s *Summarizer) findEarlierSuccessfulRun(
 	if found != nil {
 		return found, successTarget
 	}
-	last := newestRunBeforeNumber(s.View, saltpeter.RunFilter{Job: r.Job, State: isRunOK}, r.Num)
-	if last != nil && !last.OutputDropped {
-		if t, ok := s.View.FindTarget(last.Num, machine); ok && t.State == saltpeter.OK {
-			return last, t
+
+	// The job's last successful run may be older than the runs that were searched.
+	lastOK := newestRunBeforeNumber(s.View, saltpeter.RunFilter{Job: r.Job, State: isRunOK}, r.Num)
+	if lastOK != nil && !lastOK.OutputDropped {
+		if t, ok := s.successOnMachine(lastOK, machine); ok {
+			return lastOK, t
 		}
 		if fallback == nil {
-			fallback = last
+			fallback = lastOK
 		}
 	}
+
+	// Settle for a success on another machine.
 	if fallback != nil {
-		s.View.TargetsOf(fallback.Num, 0, func(t saltpeter.Target) bool {
+		s.View.TargetsOf(fallback.Num, fromFirstTarget, func(t saltpeter.Target) bool {
 			if t.State == saltpeter.OK {
 				found, successTarget = fallback, t
 			}
@@ -122,4 +130,10 @@ func (s *Summarizer) findEarlierSuccessfulRun(
 		})
 	}
 	return found, successTarget
+}
+
+// successOnMachine returns the machine's result in r, and reports whether it is a success.
+func (s *Summarizer) successOnMachine(r *saltpeter.Run, machine string) (t saltpeter.Target, succeeded bool) {
+	t, found := s.View.FindTarget(r.Num, machine)
+	return t, found && t.State == saltpeter.OK
 }

@@ -77,6 +77,13 @@ type View interface {
 	Tokens() []saltpeter.Token
 }
 
+// These arguments make the methods of [View] iterate from the beginning.
+const (
+	fromFirstJob    = ""
+	fromNewestRun   = 0
+	fromFirstTarget = 0
+)
+
 // queuedRunsView is an optional extension of [View] for runs that are queued behind other runs.
 type queuedRunsView interface {
 	// Held returns the earlier run that the given run is waiting for, or nil if it is not waiting.
@@ -189,12 +196,14 @@ func findTargetsInState(
 		}
 		return true
 	})
-	// One call of TargetsOf covers each range of consecutive targets.
-	for more := true; more && len(positions) > 0; {
+	// Call TargetsOf once for each range of consecutive positions.
+	more := true
+	for more && len(positions) > 0 {
 		v.TargetsOf(run, positions[0], func(t saltpeter.Target) bool {
 			positions = positions[1:]
 			more = yield(t)
-			return more && len(positions) > 0 && positions[0] == t.Ref.Target+1
+			nextIsAdjacent := len(positions) > 0 && positions[0] == t.Ref.Target+1
+			return more && nextIsAdjacent
 		})
 	}
 }

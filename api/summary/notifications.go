@@ -11,6 +11,10 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// notificationDonePredicate reports whether a channel has finished with the notification for an event, by either
+// delivering it or giving up.
+type notificationDonePredicate func(channel string, e *saltpeter.Event) bool
+
 // Notifications returns the notification channels, the open alerts and the delivery status of recent notifications.
 func (s *Summarizer) Notifications() api.Notifications {
 	v := s.View
@@ -20,10 +24,11 @@ func (s *Summarizer) Notifications() api.Notifications {
 		Recent:     []api.Notification{},
 		Heartbeats: failingHeartbeats(v),
 	}
-	processed := newNotificationDonePredicate(v)
+	isDone := newNotificationDonePredicate(v)
 	for i := range v.Settings().Channels {
-		out.Channels = append(out.Channels, channelStatus(v, &v.Settings().Channels[i], processed))
+		out.Channels = append(out.Channels, channelStatus(v, &v.Settings().Channels[i], isDone))
 	}
+
 	for a := range v.Alerts {
 		out.Alerts = append(out.Alerts, api.Alert{
 			Kind:     string(a.Kind),
@@ -37,51 +42,61 @@ func (s *Summarizer) Notifications() api.Notifications {
 		})
 	}
 	slices.SortStableFunc(out.Alerts, func(a, b api.Alert) int { return int(b.Since - a.Since) })
+
+	// Told returns the latest events that channels are notified of. List them newest first.
 	for _, e := range slices.Backward(v.Told()) {
-		notification := api.Notification{
-			Time: api.Time(e.Millis), Over: e.Type == saltpeter.EventAlertEnded, Waiting: []string{},
-			Alert: api.Alert{
-				Kind:     e.State,
-				Job:      e.Job,
-				Group:    e.Group,
-				Run:      e.Run,
-				Name:     e.Name,
-				Since:    api.Time(e.Since),
-				Text:     e.Text,
-				Channels: e.Channels,
-			},
-		}
-		switch e.Type {
-		case saltpeter.EventOutput:
-			notification.Kind = e.Type.String()
-		case saltpeter.EventStartDropped:
-			notification.Kind = e.Type.String()
-			notification.Run = "" // the start never became a run
-		}
-		for _, name := range e.Channels {
-			if !channelExists(v, name) {
-				continue
-			}
-			switch {
-			case !processed(name, &e):
-				notification.Waiting = append(notification.Waiting, name)
-			case wasNotificationAbandoned(v, name, &e):
-				notification.NotTold = append(notification.NotTold, name)
-			}
-		}
-		out.Recent = append(out.Recent, notification)
+		out.Recent = append(out.Recent, notificationOfEvent(v, &e, isDone))
 	}
 	return out
 }
 
-// newNotificationDonePredicate returns a function that reports whether a channel has finished with an event's
-// notification, by either delivering it or giving up.
-func newNotificationDonePredicate(v View) func(channel string, e *saltpeter.Event) bool {
-	next := map[string]uint64{}
-	for _, r := range v.Readers() {
-		next[r.Name] = r.Next
+// notificationOfEvent describes the notification for an event, including the channels that have not received it.
+func notificationOfEvent(v View, e *saltpeter.Event, isDone notificationDonePredicate) api.Notification {
+	notification := api.Notification{
+		Time:    api.Time(e.Millis),
+		Over:    e.Type == saltpeter.EventAlertEnded,
+		Waiting: []string{},
+		Alert: api.Alert{
+			Kind:     e.State,
+			Job:      e.Job,
+			Group:    e.Group,
+			Run:      e.Run,
+			Name:     e.Name,
+			Since:    api.Time(e.Since),
+			Text:     e.Text,
+			Channels: e.Channels,
+		},
 	}
-	return func(channel string, e *saltpeter.Event) bool { return e.Seq < next[feedReaderNameForEvent(channel, e)] }
+	switch e.Type {
+	case saltpeter.EventOutput:
+		notification.Kind = e.Type.String()
+	case saltpeter.EventStartDropped:
+		notification.Kind = e.Type.String()
+		notification.Run = "" // the start never became a run
+	}
+
+	for _, channel := range e.Channels {
+		if !channelExists(v, channel) {
+			continue
+		}
+		switch {
+		case !isDone(channel, e):
+			notification.Waiting = append(notification.Waiting, channel)
+		case wasNotificationAbandoned(v, channel, e):
+			notification.NotTold = append(notification.NotTold, channel)
+		}
+	}
+	return notification
+}
+
+func newNotificationDonePredicate(v View) notificationDonePredicate {
+	nextEventByReader := map[string]uint64{}
+	for _, r := range v.Readers() {
+		nextEventByReader[r.Name] = r.Next
+	}
+	return func(channel string, e *saltpeter.Event) bool {
+		return e.Seq < nextEventByReader[feedReaderNameForEvent(channel, e)]
+	}
 }
 
 // feedReaderNameForEvent returns the name of the event feed reader that delivers e to a notification channel. Each
@@ -127,7 +142,8 @@ func failingChannels(v View) (failing []api.Channel) {
 func channelsWithLostNotifications(v View, now time.Time) (channels []api.Channel) {
 	for i := range v.Settings().Channels {
 		c := channelStatus(v, &v.Settings().Channels[i], newNotificationDonePredicate(v))
-		if c.Refused > 0 && now.Sub(time.UnixMilli(int64(c.RefusedAt))) < 24*time.Hour {
+		lastAbandoned := time.UnixMilli(int64(c.RefusedAt))
+		if c.Refused > 0 && now.Sub(lastAbandoned) < 24*time.Hour {
 			channels = append(channels, c)
 		}
 	}
@@ -159,7 +175,7 @@ func channelDeliveryStatus(v View, name string) (out api.Channel) {
 	return out
 }
 
-func channelStatus(v View, c *saltpeter.Channel, processed func(string, *saltpeter.Event) bool) api.Channel {
+func channelStatus(v View, c *saltpeter.Channel, isDone notificationDonePredicate) api.Channel {
 	out := channelDeliveryStatus(v, c.Name)
 	out.Name = c.Name
 	out.Kind = c.Kind
@@ -168,7 +184,7 @@ func channelStatus(v View, c *saltpeter.Channel, processed func(string, *saltpet
 		if !slices.Contains(e.Channels, c.Name) || wasNotificationAbandoned(v, c.Name, &e) {
 			continue
 		}
-		if processed(c.Name, &e) {
+		if isDone(c.Name, &e) {
 			out.Last = api.Time(e.Millis)
 		} else {
 			out.Waiting++

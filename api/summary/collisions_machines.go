@@ -1,0 +1,131 @@
+package summary
+
+import (
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+)
+
+// This file predicts which runs will use the same machine at the same time. It replays the predicted starts in order,
+// and tracks the set of runs that are active on each machine.
+//
+// A job may run on thousands of machines, and most of them then have the same runs. These machines share one set, which
+// is computed once and reported as one conflict.
+
+const (
+	// maxCollisionMachines limits how many machines are named in the report of one conflict between runs.
+	maxCollisionMachines = 3
+	// maxPlanComparisons limits the work that one plan spends on finding runs that share a machine. Each machine and
+	// each run that is examined counts as one comparison.
+	maxPlanComparisons = 500_000
+	// maxConcurrentRuns limits how many overlapping runs are tracked for one machine.
+	maxConcurrentRuns = 100
+)
+
+// concurrentRuns is a set of predicted runs that are active on a machine at the same time. Machines that have the same
+// runs share one concurrentRuns.
+type concurrentRuns struct {
+	runs []*predictedRun // in order of their start
+	// machines names the first few machines that have these runs.
+	machines []string
+	// machineCount is the number of machines to report for this set. It excludes machines that later got a larger set
+	// with the same runs in it.
+	machineCount int
+}
+
+// findMachineConflicts finds the times at which more than maxRuns runs share a machine for at least minOverlapMillis.
+// It assumes that each job uses the machines of its last run.
+func (f *runForecaster) findMachineConflicts(
+	runs []*predictedRun, minOverlapMillis int64, maxRuns int,
+) (found []predictedRunConflict) {
+	for _, set := range f.findConcurrentRuns(runs, minOverlapMillis) {
+		if len(set.runs) <= maxRuns || set.machineCount <= 0 {
+			continue
+		}
+		lastToStart := set.runs[len(set.runs)-1]
+		found = append(found, predictedRunConflict{
+			Collision: api.Collision{
+				At:           api.Time(lastToStart.at),
+				Needed:       len(set.runs),
+				Machines:     set.machines[:min(len(set.machines), set.machineCount)],
+				MachineCount: set.machineCount,
+			},
+			runs: set.runs,
+		})
+	}
+	return found
+}
+
+// findConcurrentRuns returns each set of runs that will be active together on some machine. The runs must be sorted by
+// start time.
+func (f *runForecaster) findConcurrentRuns(runs []*predictedRun, minOverlapMillis int64) (sets []*concurrentRuns) {
+	setByMachine := map[string]*concurrentRuns{}
+	for _, run := range runs {
+		// The machines are unknown if the job has never run, or if it picks them at random.
+		lastRun := run.job.LastEnd
+		if lastRun == nil || run.job.Job.NumberOfTargets > 0 {
+			continue
+		}
+		if f.comparisons >= maxPlanComparisons {
+			f.truncated = true
+			break
+		}
+
+		// Give each of the run's machines a new set that includes the run.
+		windows := f.summarizer.activeMachineWindows(run.at)
+		newSetByOld := map[*concurrentRuns]*concurrentRuns{}
+		f.summarizer.View.Outcomes(lastRun.Num, func(_ uint32, machine string, _ saltpeter.TargetState) bool {
+			f.comparisons++
+			if !run.running && f.summarizer.isMachineInWindows(windows, machine) {
+				return true // maintenance will keep the run off this machine
+			}
+
+			oldSet := setByMachine[machine]
+			newSet := newSetByOld[oldSet]
+			if newSet == nil {
+				newSet = oldSet.withOverlappingRun(run, minOverlapMillis)
+				f.comparisons += len(newSet.runs)
+				newSetByOld[oldSet] = newSet
+				sets = append(sets, newSet)
+			}
+			setByMachine[machine] = newSet
+			newSet.addMachine(machine)
+
+			// If a conflict has only grown, report the machine once, with the new set.
+			if oldSet != nil && newSet.supersedes(oldSet) {
+				oldSet.machineCount--
+			}
+			return true
+		})
+	}
+	return sets
+}
+
+// withOverlappingRun returns a new set that holds run, plus the runs in c that overlap it by at least minOverlapMillis.
+// It leaves out earlier runs of the same job. A nil c is an empty set.
+func (c *concurrentRuns) withOverlappingRun(run *predictedRun, minOverlapMillis int64) *concurrentRuns {
+	next := &concurrentRuns{}
+	if c != nil {
+		// If the set is full, drop its oldest run to make room.
+		excess := max(len(c.runs)+1-maxConcurrentRuns, 0)
+		for _, other := range c.runs[excess:] {
+			if other.job != run.job && other.endMillisForOverlap()-run.at >= minOverlapMillis {
+				next.runs = append(next.runs, other)
+			}
+		}
+	}
+	next.runs = append(next.runs, run)
+	return next
+}
+
+// supersedes reports whether c kept all the runs of old, as far as maxConcurrentRuns allows. c must be the result of
+// old.withOverlappingRun.
+func (c *concurrentRuns) supersedes(old *concurrentRuns) bool {
+	return len(c.runs) > len(old.runs) || len(c.runs) >= maxConcurrentRuns
+}
+
+func (c *concurrentRuns) addMachine(machine string) {
+	c.machineCount++
+	if len(c.machines) < maxCollisionMachines {
+		c.machines = append(c.machines, machine)
+	}
+}

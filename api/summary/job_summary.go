@@ -1,0 +1,168 @@
+package summary
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/plain"
+)
+
+// maxRecentStarts is the number of recent starts in a job's summary.
+const maxRecentStarts = 20
+
+// maxBriefDescriptionBytes limits the length of a job's description in lists.
+const maxBriefDescriptionBytes = 200
+
+// stateSkipped is reported in place of a run state for a skipped start.
+const stateSkipped = "skipped"
+
+// summarizeJob returns the summary of j that job lists show. If lastLines is not nil and the job's last run failed, the
+// summary also describes that run's first failure.
+func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineReader) api.JobSummary {
+	hasFutureTicks := j.nextStart != 0 || !s.hasNoFutureScheduledTime(j)
+	scheduleText := cronexpr.CompileCached(&j.Job.Schedule).Description()
+	out := api.JobSummary{
+		Name:        j.Job.Name,
+		Group:       j.Job.Group,
+		Description: abbreviateDescription(j.Job),
+		InARow:      streakLengthOf(j),
+		UsualMillis: j.history.Usual.Milliseconds(),
+		Next:        j.nextStart,
+		Words:       describeTriggers(j.Job, scheduleText, hasFutureTicks),
+		Timezone:    cmp.Or(j.Job.Schedule.Timezone, "UTC"),
+		Expr:        formatSchedule(&j.Job.Schedule),
+		Targets:     j.machineCount,
+		Recent:      recentStarts(j.history.Recent, s.latestSkipRecords(j.Job.Name, maxRecentStarts)),
+	}
+
+	// Add the last finished run, and the run in progress.
+	if r := j.LastEnd; r != nil {
+		last := summarizeRunOfJob(r, j.Job, j.history.Usual)
+		if lastLines != nil && index.IsJobFailure(r) {
+			last.First = lastLines.firstFailure(r)
+		}
+		out.State = last.State
+		out.Last = &last
+	} else if j.LastRun != nil && j.LastRun.State.Final() { // the job's first run is waiting for its retry
+		out.State = j.LastRun.State.String()
+	}
+	if j.LastRun != nil && !j.LastRun.State.Final() {
+		out.Running = new(basicRunSummary(j.LastRun, j.history.Usual))
+	}
+
+	out.FailsOn = failingMachineNames(&j.JobStatus)
+	out.NextPlanned = s.NextPlannedStart(j.Job.Name)
+	out.Known = KnownFailureOf(j.JobStatus.Known)
+	maintenance, pause := s.windows.activeForJob(j.Job.Name, j.Job.Group)
+	out.Maintenance = windowToAPIOrNil(maintenance, s.Now)
+	out.Paused = windowToAPIOrNil(pause, s.Now)
+	return out
+}
+
+// streakLengthOf returns the length of the job's current streak of failures or successes.
+func streakLengthOf(j *jobWithHistory) int {
+	if !isFailing(&j.JobStatus) || j.Failures <= 0 {
+		return j.history.InARow
+	}
+
+	// A success on other machines ends the streak in the run history, although the job is still failing. So use the
+	// count in the job's status.
+	streak := min(j.Failures, index.MaxInARow)
+
+	// That count restarts after a restore, so the streak in the history may be longer.
+	recent := j.history.Recent
+	if len(recent) > 0 && recent[len(recent)-1].Failed {
+		streak = max(streak, j.history.InARow)
+	}
+	return streak
+}
+
+// latestSkipRecords returns at least the job's last n records of skipped starts, if it has that many, oldest first. It
+// omits starts that were left to another scheduler (shadow mode).
+func (s *Summarizer) latestSkipRecords(job string, n int) []saltpeter.Skip {
+	// The time farFuture selects records by count alone. Ask for twice as many, because up to every second record can
+	// be from shadow mode.
+	return s.recentSkippedStarts(job, farFuture, 2*n)
+}
+
+// recentStarts merges runs and skipped starts into one list of the latest maxRecentStarts starts, oldest first.
+func recentStarts(runs []index.RecentRun, skips []saltpeter.Skip) []api.Start {
+	starts := make([]api.Start, 0, maxRecentStarts)
+	for _, r := range runs {
+		starts = append(starts, api.Start{
+			At: api.Time(r.At), State: r.State.String(), Run: r.ID, Millis: r.Took, DidNotRun: r.Class.DidNotRun(),
+		})
+	}
+
+	// Each skip record is a series of skipped starts. Add them one by one, newest first.
+	for _, skip := range slices.Backward(skips) {
+		isOlderThanAllRuns := len(runs) > 0 && unixSecondsToAPITime(skip.Last) < api.Time(runs[0].At)
+		if isOlderThanAllRuns && len(starts) >= maxRecentStarts {
+			break
+		}
+		for fromEnd := range min(skip.Count, maxRecentStarts) {
+			due := estimateSkippedStartTime(&skip, skip.Count-1-fromEnd)
+			starts = append(starts, api.Start{At: unixSecondsToAPITime(due), State: stateSkipped})
+		}
+	}
+
+	slices.SortStableFunc(starts, func(a, b api.Start) int { return cmp.Compare(a.At, b.At) })
+	excess := max(len(starts)-maxRecentStarts, 0)
+	return starts[excess:]
+}
+
+// estimateSkippedStartTime estimates when the i-th of several consecutive skipped starts was due, in Unix seconds. It
+// assumes even spacing, because only the first and last times are recorded.
+func estimateSkippedStartTime(skip *saltpeter.Skip, i uint64) int64 {
+	if skip.Count < 2 {
+		return skip.Last
+	}
+	return skip.First + int64(float64(skip.Last-skip.First)*float64(i)/float64(skip.Count-1))
+}
+
+// abbreviateDescription returns the first line of the job's description, for use in lists.
+func abbreviateDescription(job *saltpeter.Job) string {
+	line, _, _ := strings.Cut(job.Description, "\n")
+	return plain.SingleLine(line, maxBriefDescriptionBytes)
+}
+
+// summarizeRunOfJob returns a summary of r, a run of job. The run is marked as partial if the job uses only some of its
+// machines each time (number_of_targets).
+func summarizeRunOfJob(r *saltpeter.Run, job *saltpeter.Job, usualDuration time.Duration) api.RunSummary {
+	summary := basicRunSummary(r, usualDuration)
+	summary.Partial = summary.Partial || job.NumberOfTargets > 0
+	return summary
+}
+
+// basicRunSummary returns the parts of a run's summary that can be computed from the run alone. usualDuration is how
+// long the job normally takes, or 0 if unknown.
+func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSummary {
+	return api.RunSummary{
+		ID:          r.ID,
+		Job:         r.Job,
+		Group:       r.Group,
+		State:       r.State.String(),
+		Started:     cmp.Or(unixSecondsToAPITime(r.Tick), api.Time(r.ClaimedMillis)),
+		Ended:       api.Time(r.EndedMillis),
+		Cause:       r.Cause,
+		Actor:       r.Actor,
+		Note:        r.Note,
+		Machines:    r.Counts.Total(),
+		Finished:    r.Counts.Total() - r.Counts.Unfinished(),
+		Failed:      r.Counts.Counted() - int(r.Counts[saltpeter.OK]) - countIgnoredUnreachable(r),
+		NotStarted:  int(r.Counts[saltpeter.NotStarted]),
+		Killed:      int(r.Counts[saltpeter.Killed]),
+		Ignored:     countIgnoredUnreachable(r),
+		Skipped:     r.Counts.Skipped(),
+		DidNotRun:   r.Class().DidNotRun(),
+		UsualMillis: usualDuration.Milliseconds(),
+		Retry:       attemptToAPI(r.Attempt),
+		Partial:     isRunOnMachineSubset(r),
+	}
+}

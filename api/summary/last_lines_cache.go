@@ -1,0 +1,66 @@
+package summary
+
+import (
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/cache"
+)
+
+const (
+	// maxCacheEntries limits how many output summaries an outputTailCache holds, and for how many runs it remembers the
+	// first failed machine.
+	maxCacheEntries = 50_000
+	// maxCachedCauses limits for how many runs an outputTailCache remembers the most frequent cause of failure.
+	maxCachedCauses = 2 * maxFailureReads
+)
+
+// outputTailCache caches a summary of the end of each machine's output. For each run, it also caches the first failed
+// machine and the most frequent cause of failure.
+type outputTailCache struct {
+	byTarget      *cache.Map[outputTailKey, outputTail]
+	firstFailures *cache.Map[runResultsCacheKey, uint32]
+	mainCauses    *cache.Map[runResultsCacheKey, mainFailureCause]
+}
+
+func newOutputTailCache() outputTailCache {
+	return outputTailCache{
+		byTarget:      cache.New[outputTailKey, outputTail](maxCacheEntries),
+		firstFailures: cache.New[runResultsCacheKey, uint32](maxCacheEntries),
+		mainCauses:    cache.New[runResultsCacheKey, mainFailureCause](maxCachedCauses),
+	}
+}
+
+type outputTailKey struct {
+	ref    saltpeter.TargetRef
+	stored uint64
+	state  saltpeter.TargetState
+}
+
+// runResultsCacheKey is the cache key for data that is derived from a run's results. It includes the number of machines
+// in each state, so the key changes when a new result arrives.
+type runResultsCacheKey struct {
+	run     uint64
+	claimed int64 // distinguishes runs that have the same number before and after a restore
+	counts  saltpeter.Counts
+}
+
+func runResultsCacheKeyOf(r *saltpeter.Run) runResultsCacheKey {
+	return runResultsCacheKey{r.Num, r.ClaimedMillis, r.Counts}
+}
+
+// firstFailedTarget returns the first target on which r failed.
+func (c *outputTailCache) firstFailedTarget(v View, r *saltpeter.Run) (found saltpeter.Target, ok bool) {
+	key := runResultsCacheKeyOf(r)
+	from, _ := c.firstFailures.Get(key)
+	v.TargetsOf(r.Num, from, func(t saltpeter.Target) bool {
+		ok = index.IsFailureInRun(r, t.State)
+		if ok {
+			found = t
+		}
+		return !ok
+	})
+	if ok {
+		c.firstFailures.Add(key, found.Ref.Target)
+	}
+	return found, ok
+}

@@ -1,0 +1,135 @@
+package summary
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
+)
+
+// maxWindowDetails limits how many maintenance windows and pauses [Summarizer.Maintenance] returns.
+const maxWindowDetails = 200
+
+// Maintenance returns the current and planned maintenance windows and pauses, followed by those that ended recently.
+// Within each part, the newest comes first.
+func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
+	windows := s.windowsToList()
+	coverages := s.coveragePerMaintenanceWindow(ctx, windows)
+	out := make([]api.WindowDetail, len(windows))
+	for i := range windows {
+		out[i] = api.WindowDetail{Window: WindowOf(&windows[i], s.Now), Machines: len(coverages[i].machines.names)}
+	}
+
+	// Count the jobs that each window affects, and the starts that it skips.
+	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
+		for i := range windows {
+			if coverages[i].coversJob(&j) {
+				out[i].Jobs++
+			}
+			// A window for machines affects jobs, but doesn't skip their starts.
+			if windows[i].CoversJob(j.Job.Name, j.Job.Group) {
+				s.addSkipsCausedByWindow(&out[i], &windows[i], &j)
+				s.updateNextSkippedStart(&out[i], &windows[i], &j)
+			}
+		}
+		return true
+	})
+
+	// Count the runs that are still going on inside each active window.
+	for r := range s.View.Unfinished {
+		for i := range windows {
+			if out[i].Active && coverages[i].allowsRunToContinue(r) {
+				out[i].Running++
+			}
+		}
+	}
+	return out
+}
+
+// windowsToList returns up to maxWindowDetails maintenance windows and pauses, in display order.
+func (s *Summarizer) windowsToList() []saltpeter.Window {
+	hasEnded := func(w saltpeter.Window) bool { return w.End() != 0 && w.End() <= s.Now.UnixMilli() }
+
+	// Sort the ended windows last, so that they are the first to be omitted if there are too many.
+	windows := s.View.Windows()
+	slices.SortStableFunc(windows, func(a, b saltpeter.Window) int {
+		switch {
+		case hasEnded(a) == hasEnded(b):
+			return cmp.Compare(b.FromMillis, a.FromMillis)
+		case hasEnded(a):
+			return 1
+		default:
+			return -1
+		}
+	})
+	return windows[:min(len(windows), maxWindowDetails)]
+}
+
+// coveragePerMaintenanceWindow returns, for each maintenance window, the jobs and machines that it covers. It takes
+// machine names from the run history only, because asking Salt on every call would be too expensive.
+func (s *Summarizer) coveragePerMaintenanceWindow(
+	ctx context.Context, windows []saltpeter.Window,
+) []*maintenanceCoverage {
+	out := make([]*maintenanceCoverage, len(windows))
+	var fleet []string
+	for i := range windows {
+		out[i] = &maintenanceCoverage{summarizer: s, windows: windows[i : i+1], machines: s.newMachineSet()}
+		if windows[i].Scope != saltpeter.ScopeMachine {
+			continue
+		}
+		if fleet == nil {
+			// Use only the names in the run history. Asking Salt on every call would be too expensive.
+			fleet = s.MachineNames(ctx)
+		}
+		if windows[i].Pattern {
+			forEachNameInWindow(&windows[i], fleet, out[i].machines.add)
+		} else {
+			out[i].machines.add(windows[i].Name)
+		}
+	}
+	return out
+}
+
+// addSkipsCausedByWindow counts the starts of j that were skipped because of the maintenance window or pause w. It adds
+// the count to detail.Skipped.
+func (s *Summarizer) addSkipsCausedByWindow(detail *api.WindowDetail, w *saltpeter.Window, j *saltpeter.JobStatus) {
+	if j.Skipped == 0 {
+		return
+	}
+	reason := saltpeter.SkipMaintenance
+	if w.Pause {
+		reason = saltpeter.SkipPaused
+	}
+
+	const minRecords = 0
+	fromUnix := w.FromMillis / 1000
+	for _, skip := range slices.Backward(s.View.LastSkips(j.Job.Name, fromUnix, minRecords)) {
+		lastMillis := skip.Last * 1000
+		if lastMillis < w.FromMillis {
+			return
+		}
+		if skip.Reason == reason && w.ActiveAt(lastMillis) {
+			_, count := countSkippedStartsSince(&skip, fromUnix)
+			detail.Skipped += int(count)
+		}
+	}
+}
+
+// updateNextSkippedStart sets detail.NextSkipped to j's next scheduled time, if the active maintenance window or pause
+// w will skip that start. It keeps an earlier time that another job has set.
+func (s *Summarizer) updateNextSkippedStart(detail *api.WindowDetail, w *saltpeter.Window, j *saltpeter.JobStatus) {
+	if !detail.Active {
+		return
+	}
+	nextUnix, due := cronexpr.CompileCached(&j.Job.Schedule).NextUnix(s.Now.Unix())
+	if !due || !w.ActiveAt(nextUnix*1000) {
+		return
+	}
+	next := unixSecondsToAPITime(nextUnix)
+	if detail.NextSkipped == 0 || next < detail.NextSkipped {
+		detail.NextSkipped = next
+	}
+}

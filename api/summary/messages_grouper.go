@@ -1,0 +1,236 @@
+package summary
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/failure"
+)
+
+// This file groups similar output lines into messages. Lines are similar if they differ only in values such as numbers,
+// IDs or the machine's name. For example, "disk 91% full" and "disk 97% full" have the same key, so they are one
+// message.
+//
+// Grouping has two stages. addLine groups the lines within one run. addRun then adds that run's groups to the totals,
+// so that each run counts once per message.
+
+const (
+	// maxMessages limits how many distinct messages are tracked for one response.
+	maxMessages = 5000
+	// maxRunMessages limits how many distinct messages are tracked in the output of one run.
+	maxRunMessages = 500
+	// maxExamples limits how many output lines are shown as examples of one message.
+	maxExamples = 5
+	// maxJobNames limits how many of the jobs that printed a message are named.
+	maxJobNames = 10
+	// maxChartSteps limits the number of time steps in the chart of how often a message occurred.
+	maxChartSteps = 64
+)
+
+// outputLineGrouper groups similar output lines across many runs. Runs must be added newest first.
+type outputLineGrouper struct {
+	out            api.Messages
+	byKey          map[string]*outputLineGroup
+	machines, jobs nameInterner
+	allMachines    bitSet
+	missing        api.MissingOutput  // runs whose last lines are no longer stored
+	parsed         failure.ParsedLine // reused to avoid allocations
+}
+
+type outputLineGroup struct {
+	api.Message
+	lines          failure.Group
+	machines, jobs bitSet
+}
+
+// runLineGroups holds the output lines of one run, with similar lines grouped together.
+type runLineGroups struct {
+	byKey     map[string]*runLineGroup
+	ungrouped int
+}
+
+type runLineGroup struct {
+	lastLine  api.FoundLine
+	firstTime api.Time
+	lines     failure.Group
+	machines  bitSet
+}
+
+// newOutputLineGrouper returns an empty grouper. Its chart of runs over time covers the search's period. By default,
+// that is the time from oldestRun until now. oldestRun may be nil.
+func newOutputLineGrouper(search *Search, oldestRun *saltpeter.Run, nowMillis int64) *outputLineGrouper {
+	to := nowMillis
+	if search.UntilMillis != 0 {
+		to = min(search.UntilMillis-1, nowMillis)
+	}
+	from := cmp.Or(search.SinceMillis, search.ActiveSinceMillis)
+	if from == 0 && oldestRun != nil {
+		from = oldestRun.ClaimedMillis
+	}
+	if from == 0 || from > to {
+		from = to
+	}
+
+	stepMillis := chooseChartStepMillis(from, to)
+	firstStep := from / stepMillis
+	lastStep := to / stepMillis
+	return &outputLineGrouper{
+		byKey:    map[string]*outputLineGroup{},
+		machines: nameInterner{},
+		jobs:     nameInterner{},
+		out: api.Messages{
+			ChartFrom:       api.Time(firstStep * stepMillis),
+			ChartStepMillis: stepMillis,
+			Chart:           make([]int, lastStep-firstStep+1),
+		},
+	}
+}
+
+// chooseChartStepMillis returns the shortest round step that divides a period into at most maxChartSteps steps.
+func chooseChartStepMillis(fromMillis, toMillis int64) int64 {
+	// The step grows from 1 minute to 5, 15 and 30 minutes, then to 1, 3 and 6 hours. From there it keeps doubling.
+	step := time.Minute.Milliseconds()
+	factors := []int64{5, 3, 2, 2, 3, 2}
+	for toMillis/step-fromMillis/step >= maxChartSteps {
+		step *= factors[0]
+		if len(factors) > 1 {
+			factors = factors[1:]
+		}
+	}
+	return step
+}
+
+// addLine adds an output line to the group of similar lines in its run. It reports whether it had to create a new
+// group.
+func (g *outputLineGrouper) addLine(messages *runLineGroups, line api.FoundLine) bool {
+	g.parsed.Parse(line.Line, line.Machine)
+	key := g.parsed.Key
+	if len(key) == 0 {
+		// Machines that printed nothing are grouped by their state and exit code.
+		key = fmt.Appendf(key, "\n%s %d", line.State, line.Code)
+	}
+	msg, known := messages.byKey[string(key)]
+	if !known {
+		if len(messages.byKey) == maxRunMessages {
+			messages.ungrouped++
+			return false
+		}
+		msg = &runLineGroup{lastLine: line, firstTime: line.Time}
+		if messages.byKey == nil {
+			messages.byKey = map[string]*runLineGroup{}
+		}
+		messages.byKey[string(key)] = msg
+	}
+	if line.Time > msg.lastLine.Time {
+		msg.lastLine = line
+	}
+	msg.firstTime = min(msg.firstTime, line.Time)
+	msg.lines.Add(&g.parsed)
+	if line.Machine != "" {
+		msg.machines.add(g.machines.idFor(line.Machine))
+	}
+	return !known
+}
+
+// addRun adds the grouped lines of the run r to the totals across all runs.
+func (g *outputLineGrouper) addRun(r *saltpeter.Run, messages *runLineGroups) {
+	g.out.Ungrouped += messages.ungrouped
+	if len(messages.byKey) == 0 {
+		return
+	}
+	step := g.chartStepAt(r.ClaimedMillis)
+	jobID := g.jobs.idFor(r.Job)
+	g.out.Runs++
+	g.out.Chart[step]++
+
+	mergeLinesSplitByHostname(messages.byKey)
+	for key, msg := range messages.byKey {
+		g.allMachines.addAll(&msg.machines)
+
+		group := g.byKey[key]
+		if group == nil {
+			if len(g.byKey) == maxMessages {
+				g.out.Ungrouped += msg.lines.Count()
+				continue
+			}
+			// For empty lines, addLine puts the state and exit code after a newline. They are not part of the pattern.
+			pattern, _, _ := strings.Cut(key, "\n")
+			group = &outputLineGroup{
+				Message: api.Message{Pattern: pattern, First: msg.firstTime, Chart: make([]int, len(g.out.Chart))},
+			}
+			g.byKey[key] = group
+		}
+
+		group.Runs++
+		group.Chart[step]++
+		group.addLinesOfRun(msg)
+		if !group.jobs.has(jobID) && len(group.JobNames) < maxJobNames {
+			group.JobNames = append(group.JobNames, r.Job)
+		}
+		group.jobs.add(jobID)
+	}
+}
+
+// chartStepAt returns the position in the chart of a time in Unix milliseconds. A time outside the chart gets the first
+// or the last position.
+func (g *outputLineGrouper) chartStepAt(millis int64) int64 {
+	step := (millis - int64(g.out.ChartFrom)) / g.out.ChartStepMillis
+	if step < 0 {
+		return 0
+	}
+	return min(step, int64(len(g.out.Chart)-1))
+}
+
+func (g *outputLineGroup) addLinesOfRun(msg *runLineGroup) {
+	g.lines.Merge(&msg.lines)
+	g.machines.addAll(&msg.machines)
+	g.First = min(g.First, msg.firstTime)
+	g.Last = max(g.Last, msg.lastLine.Time)
+	if len(g.Examples) < maxExamples {
+		g.Examples = append(g.Examples, msg.lastLine)
+	}
+}
+
+// toAPI returns up to limit groups of similar lines, sorted by the number of runs that printed them, highest first. A
+// limit of 0 means no limit.
+func (g *outputLineGrouper) toAPI(limit int) api.Messages {
+	mergeLinesSplitByHostname(g.byKey)
+	out := g.out
+	out.Messages = len(g.byKey)
+	out.Machines = g.allMachines.size()
+	out.Jobs = len(g.jobs)
+	out.Items = []api.Message{}
+	for _, key := range slices.Sorted(maps.Keys(g.byKey)) {
+		group := g.byKey[key]
+		group.Text = group.lines.Text()
+		group.Lines = group.lines.Count()
+		group.Machines = group.machines.size()
+		group.Jobs = group.jobs.size()
+		out.Items = append(out.Items, group.Message)
+	}
+	slices.SortStableFunc(out.Items, func(a, b api.Message) int {
+		return cmp.Or(cmp.Compare(b.Runs, a.Runs), cmp.Compare(b.Machines, a.Machines), cmp.Compare(b.Last, a.Last))
+	})
+	if limit > 0 {
+		out.Items = out.Items[:min(limit, len(out.Items))]
+	}
+	return out
+}
+
+// nameInterner assigns small consecutive integers to names, so that they can be stored in a bitSet.
+type nameInterner map[string]int
+
+func (n nameInterner) idFor(name string) int {
+	id, known := n[name]
+	if !known {
+		id = len(n)
+		n[name] = id
+	}
+	return id
+}
