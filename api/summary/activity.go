@@ -12,8 +12,13 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// This file builds the activity log: the list of what users did, such as starting a run or pausing a job.
+//
+// No such log is stored. Each request collects the actions from the run history, the replicated state and the change
+// feed (the cluster's stream of events), and then sorts them by time.
+
 // activityReadTimeout limits the time spent collecting user actions for one response. It applies separately to each
-// source, such as the run history or the event feed.
+// source, such as the run history or the change feed.
 const activityReadTimeout = 70 * time.Millisecond
 
 // noJobGroup stands in for the job group of an action that is not tied to one group. Such an action passes every group
@@ -44,16 +49,19 @@ type userActionCollector struct {
 	ActivityQuery
 	view    View
 	actions []api.Action
-	// completeFrom is the time from which no action is missing. At least one source was not read any further back.
+	// completeFrom is the oldest time that the page may include. Older actions may be missing, because the run history
+	// was not read any further back. It is 0 if nothing was left unread.
 	completeFrom api.Time
 }
 
-// Activity returns one page of user actions, newest first. A page never ends between two actions of the same
-// millisecond.
+// Activity returns one page of the log of user actions, newest first. Actions with the same time always stay on one
+// page, so a page may have more than q.Limit actions.
 func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activity, error) {
 	q.Before = cmp.Or(q.Before, math.MaxInt64)
 	collector := &userActionCollector{ActivityQuery: q, view: s.View}
 	out := api.Activity{}
+
+	// The runs and events are slow to read, so skip them if the query wants none of their actions.
 	if q.includesAnyKind(api.ActionStart) {
 		collector.addStartActions()
 	}
@@ -76,12 +84,12 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 		collector.addTokenActions()
 	}
 	collector.addConfigActions()
+
 	out.Items, out.Before = collector.buildPage()
 	return out, nil
 }
 
-// add records action if it matches the query. group is the job group that the action affects, or empty if there is
-// none.
+// add records action if it matches the query. group is the group of the jobs that the action affects, or noJobGroup.
 func (c *userActionCollector) add(action api.Action, group string) {
 	inPeriod := action.Time != 0 && action.Time < c.Before
 	matchesPerson := c.Person == "" || action.Person == c.Person
@@ -144,6 +152,7 @@ func (c *userActionCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bo
 	c.completeFrom = max(c.completeFrom, pageEnd)
 }
 
+// addStartActions adds an action for each run that a user started.
 func (c *userActionCollector) addStartActions() {
 	initialCount := len(c.actions)
 	lastClaimed := int64(0)
@@ -173,14 +182,15 @@ func (c *userActionCollector) addStartActions() {
 	})
 }
 
-// addKillActions adds an action for each run that a user killed. It does not stop once it has enough actions for a
-// page: runs are read in order of their start, and an old run may have been killed just now.
+// addKillActions adds an action for each run that a user killed.
 func (c *userActionCollector) addKillActions() {
+	// Don't stop at a full page. Runs are read in order of their start, and an old run may have been killed just now.
 	c.walkRuns(RunQuery{base: saltpeter.RunFilter{Killed: true}}, func(r *saltpeter.Run) bool {
 		verb := "killed"
 		if wasKilledAfterEnd(r) {
 			verb = "canceled further attempts of"
 		}
+		// A replaced run was killed by the job's next run, not by a user.
 		if r.EndReason != saltpeter.ReasonReplaced {
 			c.add(c.newActionOnRun(r, api.ActionKill, verb, r.KilledBy, r.KilledMillis), r.Group)
 		}
@@ -294,6 +304,8 @@ func (c *userActionCollector) addWindowAction(action api.Action, w *saltpeter.Wi
 	c.add(action, group)
 }
 
+// addKnownFailureActions adds an action for each event in which a user marked a job's failure as known, or removed that
+// mark.
 func (c *userActionCollector) addKnownFailureActions(events []saltpeter.Event) {
 	for _, e := range events {
 		action := api.Action{
@@ -323,14 +335,14 @@ func (c *userActionCollector) addPlannedStartActions(events []saltpeter.Event) {
 			action.Person = e.Actor
 			action.Verb = "planned a start of"
 			action.Note = e.Text
-		case e.Type == saltpeter.EventStartDropped && e.Name != "":
+		case e.Type == saltpeter.EventStartDropped && e.Name != "": // Name is the user who canceled the start
 			action.Kind = api.ActionKill
 			action.Person = e.Name
 			action.Verb = "canceled a planned start of"
 		default:
 			continue
 		}
-		if _, isKept := c.view.PlannedStart(e.Run); isKept {
+		if _, isStillStored := c.view.PlannedStart(e.Run); isStillStored {
 			action.Run = e.Run
 		}
 		c.add(action, e.Group)

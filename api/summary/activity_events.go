@@ -10,25 +10,29 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Limits on reading the change feed.
 const (
-	eventsPerChunk  = 8192
+	// eventsPerChunk is how many consecutive events are read from the change feed and cached as one unit.
+	eventsPerChunk = 8192
+	// maxActionEvents is the number of user action events after which no older part of the change feed is loaded.
 	maxActionEvents = 50_000
 )
 
-// userActionEventCache caches the events that report user actions: pauses, maintenance windows, acknowledged failures
-// and planned starts. The event feed is too large to scan in one request, so each request loads the new events and one
-// more portion of the older ones.
+// userActionEventCache caches the events that report user actions: pauses, maintenance windows, known failures and
+// planned starts.
+//
+// The change feed, the cluster's stream of all events, is too large to scan in one request. So each request loads the
+// new events, and then older chunks until its time is up.
 type userActionEventCache struct {
 	mu     sync.Mutex // guards the fields below
 	epoch  uint64
-	chunks map[uint64]*cachedEventRange // keyed by event number divided by eventsPerChunk
+	chunks map[uint64]*eventChunk // keyed by event number divided by eventsPerChunk
 }
 
-// cachedEventRange holds the cached events from one range of eventsPerChunk event numbers.
-type cachedEventRange struct {
+// eventChunk caches one stretch of the change feed, eventsPerChunk events long. It keeps only the events that report
+// user actions.
+type eventChunk struct {
 	next        uint64 // number of the first unread event
-	firstMillis int64  // time of the first event in the range, in Unix milliseconds
+	firstMillis int64  // time of the first event in the chunk, in Unix milliseconds
 	events      []saltpeter.Event
 }
 
@@ -42,11 +46,11 @@ func (c *userActionEventCache) read(
 
 	// Forget the events that the feed no longer has. A restore begins a new epoch, with a new feed.
 	if c.chunks == nil || c.epoch != epoch {
-		c.chunks = map[uint64]*cachedEventRange{}
+		c.chunks = map[uint64]*eventChunk{}
 		c.epoch = epoch
 	}
 	first, next := feed.Bounds()
-	maps.DeleteFunc(c.chunks, func(chunkNum uint64, _ *cachedEventRange) bool {
+	maps.DeleteFunc(c.chunks, func(chunkNum uint64, _ *eventChunk) bool {
 		return chunkNum < first/eventsPerChunk
 	})
 
@@ -55,7 +59,7 @@ func (c *userActionEventCache) read(
 		chunkNum := (end - 1) / eventsPerChunk
 		begin := max(chunkNum*eventsPerChunk, first)
 		if c.chunks[chunkNum] == nil {
-			c.chunks[chunkNum] = &cachedEventRange{}
+			c.chunks[chunkNum] = &eventChunk{}
 		}
 		chunk := c.chunks[chunkNum]
 
@@ -84,7 +88,7 @@ func (c *userActionEventCache) read(
 }
 
 // read reads the events with numbers in [begin, end) from feed, and stores those that report user actions.
-func (c *cachedEventRange) read(feed Feed, begin, end uint64) error {
+func (c *eventChunk) read(feed Feed, begin, end uint64) error {
 	if begin >= end {
 		return nil
 	}

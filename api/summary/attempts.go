@@ -54,9 +54,10 @@ func firstAttemptOf(v View, r *saltpeter.Run) *saltpeter.Run {
 	return r
 }
 
-// countIgnoredUnreachable counts the unreachable machines in r that the job tolerates. It counts only this attempt,
-// whereas r.Ignored also includes earlier attempts.
+// countIgnoredUnreachable returns how many machines were unreachable in r without counting as failed, because the job
+// tolerates that.
 func countIgnoredUnreachable(r *saltpeter.Run) int {
+	// r.Ignored also includes the machines of earlier attempts.
 	return min(r.Ignored, int(r.Counts[saltpeter.Unreachable]))
 }
 

@@ -5,16 +5,21 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// A machine that is unreachable at a job's scheduled time misses that run. If the job has the catch_up setting, it
+// waits a while for the machine to come back, and then runs on it late. That late run is a catch-up run.
+//
+// This file reports which machines a job is still waiting for, and which have caught up.
+
 const (
+	// maxCatchUpRunsListed limits how many run IDs an [api.CatchUpStatus] lists.
 	maxCatchUpRunsListed = 20
-	// maxAwaitingRunLookback limits how many scheduled runs are read to find a job's catch-up status. The status comes
-	// from the newest finished run that had machines.
+	// maxAwaitingRunLookback limits how many of a job's scheduled runs are searched for the one whose unreachable
+	// machines may still run late.
 	maxAwaitingRunLookback = 200
 )
 
-// catchUpStatusOfRun reports on the machines that missed r because they were unreachable. When they come back, they may
-// run the job late, in a catch-up run. The status lists the machines still awaited and the catch-up runs so far. It is
-// nil if there is nothing to report.
+// catchUpStatusOfRun reports on the machines that were unreachable in r: which of them may still run the job late, and
+// which late runs have happened so far. It returns nil if there is nothing to report.
 //
 // r must be a scheduled run or one of its retries.
 func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
@@ -25,6 +30,8 @@ func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 	if !isScheduled || !r.State.Final() || !mayHaveMissedMachines {
 		return nil
 	}
+
+	// List the machines that the job is waiting for, or say why it has stopped waiting.
 	out := &api.CatchUpStatus{Run: r.ID, Awaited: []string{}, Runs: []string{}}
 	if machines, until := s.View.AwaitedMachines(r, s.Now.UnixMilli()); len(machines) > 0 {
 		out.Awaited = machines[:min(len(machines), maxGroupNames)]
@@ -33,6 +40,8 @@ func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 	} else if r.Counts[saltpeter.Unreachable] > 0 {
 		out.EndText = s.View.CatchUpEndText(r, s.Now.UnixMilli())
 	}
+
+	// List the catch-up runs so far.
 	filter := saltpeter.RunFilter{Job: r.Job, Causes: []string{saltpeter.CauseCatchUp}, Lowest: r.Num}
 	s.View.FindRuns(filter, func(later *saltpeter.Run, _ *saltpeter.Target) bool {
 		if later.Parent != r.ID {
@@ -44,6 +53,7 @@ func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 		}
 		return true
 	})
+
 	if out.AwaitedCount == 0 && out.RunCount == 0 && out.EndText == "" {
 		return nil
 	}
@@ -57,6 +67,8 @@ func (s *Summarizer) CatchUpStatusOfJob(name string) (status *api.CatchUpStatus)
 	if !ok || j.Job.CatchUp == 0 {
 		return nil
 	}
+
+	// A job catches up on at most one scheduled run: the newest finished one that had machines. Search for that run.
 	checked := 0
 	filter := saltpeter.RunFilter{Job: name, Causes: []string{saltpeter.CauseTick, saltpeter.CauseMisfire}}
 	s.View.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
@@ -79,13 +91,15 @@ func wasKilledAfterEnd(r *saltpeter.Run) bool {
 	return killCameAfterEnd && !affectedCommands
 }
 
-// CaughtUpMachines returns the machines that missed r but need no rerun. They were unreachable in r, and then got a
-// late (catch-up) run. That run has either succeeded on them or is still in progress, so a rerun would execute the
-// command twice.
+// CaughtUpMachines returns the machines that were unreachable in r, but have since run the job late or are doing so
+// now. Machines whose late run failed are not included. Rerunning r on a returned machine would execute the command
+// twice.
 func CaughtUpMachines(v View, r *saltpeter.Run) map[string]bool {
 	if r.Counts[saltpeter.Unreachable] == 0 {
 		return nil
 	}
+
+	// Collect the machines on which a catch-up run has succeeded or is in progress.
 	covered := map[string]bool{}
 	for _, later := range catchUpRunsAfter(v, r) {
 		if !later.State.Final() {
@@ -101,6 +115,8 @@ func CaughtUpMachines(v View, r *saltpeter.Run) map[string]bool {
 	if len(covered) == 0 {
 		return nil
 	}
+
+	// Keep those that were unreachable in r.
 	caughtUp := map[string]bool{}
 	v.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
 		if state == saltpeter.Unreachable && covered[machine] {

@@ -8,6 +8,12 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// A plan is a forecast of the runs in a period. This file finds the conflicts between those runs, which the API calls
+// collisions. There are three kinds:
+//   - A job is due again while it is still running (an overrun).
+//   - Runs need more slots than a shared resource has.
+//   - Several runs use the same machine.
+
 const (
 	// maxCollisionsPerKind limits how many conflicts of each kind a plan lists.
 	maxCollisionsPerKind = 30
@@ -193,8 +199,8 @@ func (s *predictedRun) isCheckedForConflicts() bool {
 	return s.willRunOnAnyMachine() && !s.isOnMachineSubset()
 }
 
-// endMillisForOverlap returns the run's end in Unix milliseconds, but at least one second after its start. The minimum
-// lets a run of unknown duration overlap runs that start in the same second.
+// endMillisForOverlap returns the run's predicted end, in Unix milliseconds. Every run is assumed to take at least one
+// second, so runs of unknown duration overlap if they start in the same second.
 func (s *predictedRun) endMillisForOverlap() int64 { return max(s.end, s.at+1000) }
 
 // resourceSlotsNeeded returns how many slots of a shared resource the run needs: one for each machine that it runs on
@@ -205,11 +211,11 @@ func (s *predictedRun) resourceSlotsNeeded() int {
 
 func (c *predictedRunConflict) toAPI() api.Collision {
 	seen := map[*jobForecast]bool{}
-	for _, s := range c.runs {
-		if !seen[s.job] && len(c.Jobs) < maxCollisionJobs {
-			c.Jobs = append(c.Jobs, s.job.Job.Name)
+	for _, run := range c.runs {
+		if !seen[run.job] && len(c.Jobs) < maxCollisionJobs {
+			c.Jobs = append(c.Jobs, run.job.Job.Name)
 		}
-		seen[s.job] = true
+		seen[run.job] = true
 	}
 	c.JobCount = len(seen)
 	return c.Collision

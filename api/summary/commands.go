@@ -12,8 +12,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// summarizeRun returns the summary of r. Unlike basicRunSummary, it includes what an unfinished run is waiting for, and
-// the command of an spctl exec run.
+// Users can run a one-off command on machines with "spctl exec". Such a run belongs to no configured job. It has the
+// cause CauseExec, and is stored under the job name saltpeter.ExecJob.
+
+// summarizeRun returns the complete summary of r. That includes what an unfinished run is waiting for, and the command
+// line of a one-off command. usual is how long the job normally takes, or 0 if unknown.
 func (s *Summarizer) summarizeRun(r *saltpeter.Run, usual time.Duration) api.RunSummary {
 	var out api.RunSummary
 	if job, found := s.View.Definition(r.Digest); found {
@@ -22,6 +25,7 @@ func (s *Summarizer) summarizeRun(r *saltpeter.Run, usual time.Duration) api.Run
 		out = basicRunSummary(r, usual)
 	}
 	out.Retry = retryStatusOf(s.View, r)
+
 	if !r.State.Final() {
 		out.WaitsFor = s.View.WaitsFor(r.Num)
 	}
@@ -29,6 +33,7 @@ func (s *Summarizer) summarizeRun(r *saltpeter.Run, usual time.Duration) api.Run
 		out.BlockingRun = blockingRunID(s.View, r)
 		out.Waiting = int(r.Counts[saltpeter.Waiting])
 	}
+
 	if r.Cause == saltpeter.CauseExec {
 		out.Command = r.Command
 		out.CommandScope = describeExecScope(s.View, r)
@@ -67,7 +72,7 @@ func describeExecScope(v View, r *saltpeter.Run) string {
 		return ""
 	}
 	text := "on " + plain.SingleLine(request.TargetsText(), maxCommandBytes)
-	if r.State != saltpeter.RunClaimed {
+	if r.State != saltpeter.RunClaimed { // a claimed run has no machines yet
 		text += " (" + units.FormatCount(r.Counts.Total(), "machine") + ")"
 	}
 	if request.User != "" {
@@ -91,8 +96,8 @@ func blockingRunID(v View, r *saltpeter.Run) string {
 	return ""
 }
 
-// placeholderJobForExecRuns returns a placeholder job under which job lists show the one-off commands ("spctl exec").
-// It returns nil if the history has no such command, or if a configured job has the same name as the placeholder.
+// placeholderJobForExecRuns returns a stand-in job that represents all one-off commands ("spctl exec") in job lists. It
+// returns nil if the history has no such command, or if a configured job already has the stand-in's name.
 func (s *Summarizer) placeholderJobForExecRuns() *jobWithHistory {
 	if _, exists := s.View.Job(saltpeter.ExecJob); exists {
 		return nil
@@ -105,7 +110,7 @@ func (s *Summarizer) placeholderJobForExecRuns() *jobWithHistory {
 	return found
 }
 
-// HasExecRuns reports whether the history contains a run of spctl exec.
+// HasExecRuns reports whether the history contains a one-off command, which users start with "spctl exec".
 func (s *Summarizer) HasExecRuns() bool { return s.placeholderJobForExecRuns() != nil }
 
 // RecentExecRuns returns the 50 newest runs of one-off commands, which users start with "spctl exec".

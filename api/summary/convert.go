@@ -92,6 +92,7 @@ func RunOf(r *saltpeter.Run) api.Run {
 			counts[s.String()] = int(n)
 		}
 	}
+
 	return api.Run{
 		ID:                r.ID,
 		Num:               r.Num,
@@ -141,9 +142,11 @@ func runToAPIOrNil(r *saltpeter.Run) *api.Run {
 	return new(RunOf(r))
 }
 
-// FailedMachinesOfRun returns the machines on which r failed or was killed. These are the machines on which "spctl
-// start --failed-of" reruns the job. Unreachable machines that have since run the job, or are about to, are left out
-// (see [CaughtUpMachines]).
+// FailedMachinesOfRun returns the machines on which r failed or was killed. The command `spctl start --failed-of`
+// reruns the job on them.
+//
+// An unreachable machine counts as failed, unless it has since run the job late or is about to (see
+// [CaughtUpMachines]).
 func FailedMachinesOfRun(v View, r *saltpeter.Run) []string {
 	names := []string{}
 	caughtUp := CaughtUpMachines(v, r)
@@ -157,8 +160,7 @@ func FailedMachinesOfRun(v View, r *saltpeter.Run) []string {
 	return names
 }
 
-// unixSecondsToAPITime converts a tick (a scheduled time in Unix seconds) to an [api.Time]. Zero stays zero, which is
-// null in JSON.
+// unixSecondsToAPITime converts a time in Unix seconds to an [api.Time]. Zero stays zero, which is null in JSON.
 func unixSecondsToAPITime(seconds int64) api.Time { return api.Time(seconds * 1000) }
 
 func windowToAPIOrNil(w *saltpeter.Window, now time.Time) *api.Window {

@@ -13,22 +13,22 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
-// failedRunsReadTimeout limits how long [Summarizer.FailedRuns] reads failure messages. It is longer than
-// lastLineTimeout, because a command-line client does not refresh: its first response must be as complete as possible.
+// failedRunsReadTimeout limits how long [Summarizer.FailedRuns] spends reading failure messages. The limit is
+// generous, because a command-line client asks only once. A web page can fill in the gaps when it refreshes.
 const failedRunsReadTimeout = 5 * time.Second
 
-// failedRunGroup is an [api.FailedRunGroup] while runs are added to it.
+// failedRunGroup collects the failed runs of one job that have a similar message. It becomes an [api.FailedRunGroup].
 type failedRunGroup struct {
 	api.FailedRunGroup
 	cause failure.Cause
-	// newestOpenRun is the number of the newest run that failed where the job still fails, or 0 if there is none.
+	// newestOpenRun is the number of the group's newest run whose failure is still unresolved, or 0 if there is none.
 	newestOpenRun uint64
 }
 
 type failedRunGroupKey struct {
 	job    string
 	kind   failure.Kind
-	unread bool
+	unread bool // true for the runs whose messages were not read
 }
 
 // FailedRuns returns the failed runs that match q, grouped by job and failure message. See [api.Run.CountsAsFailed] for
@@ -101,17 +101,19 @@ func (l *lastOutputLineReader) readCauseBeforeDeadline(r *saltpeter.Run) (cause 
 	return l.causeOnStillFailingMachines(r, cause), true
 }
 
-// causeOnStillFailingMachines picks the cause of failure to show for r. Some of r's machines may have recovered since,
-// and their errors should not hide a machine that is still broken. So it returns the most frequent cause among the
-// machines that still fail. The fallback is the cause argument, which covers all of r's machines.
+// causeOnStillFailingMachines returns the most frequent cause of failure in r, counting only the machines that still
+// fail. That keeps the errors of recovered machines from hiding one that is still broken.
+//
+// cause is the most frequent cause among all of r's machines. It is returned if no better answer is available.
 func (l *lastOutputLineReader) causeOnStillFailingMachines(r *saltpeter.Run, cause mainFailureCause) mainFailureCause {
 	if cause.others == 0 {
-		return cause
+		return cause // all machines failed for the same reason
 	}
 	j, exists := l.view.Job(r.Job)
 	if !exists || !hasCompleteFailingMachineList(&j) {
 		return cause
 	}
+
 	var tally failure.CauseCounter
 	for _, machine := range j.FailsOn {
 		t, found := l.view.FindTarget(r.Num, machine)
@@ -123,26 +125,24 @@ func (l *lastOutputLineReader) causeOnStillFailingMachines(r *saltpeter.Run, cau
 		}
 		tally.Add(machine, t.State.String(), t.Code, l.messageOf(&t))
 	}
-	if open := tally.Causes(); len(open) > 0 {
-		cause.Cause = open[0]
+	if mostFrequentFirst := tally.Causes(); len(mostFrequentFirst) > 0 {
+		cause.Cause = mostFrequentFirst[0]
 	}
 	return cause
 }
 
-// hasOpenFailure reports whether any of r's failures is still unresolved. A failure is resolved by a later success. It
-// may concern one machine or the job as a whole.
+// hasOpenFailure reports whether any of r's failures is still unresolved, because no later success has cleared it.
 func hasOpenFailure(v View, r *saltpeter.Run) bool {
 	j, _ := v.Job(r.Job)
 	return slices.ContainsFunc(j.FailsOn, func(machine string) bool {
-		if machine == "" {
+		if machine == "" { // the job failed as a whole, not on a particular machine
 			return r.Counts.Counted() == 0 && index.IsJobFailure(r)
 		}
 		return countsAsJobFailureOn(v, r, machine)
 	})
 }
 
-// countsAsJobFailureOn reports whether r's result on machine counts as a failure of the job. It ignores killed runs. It
-// also ignores a manually requested machine that is not among the job's targets.
+// countsAsJobFailureOn reports whether r's result on the named machine counts as a failure of the job.
 func countsAsJobFailureOn(v View, r *saltpeter.Run, machine string) bool {
 	t, found := v.FindTarget(r.Num, machine)
 	if !found || r.State != saltpeter.RunFailed {
@@ -152,8 +152,8 @@ func countsAsJobFailureOn(v View, r *saltpeter.Run, machine string) bool {
 	return index.IsFailureInRun(r, t.State) && !t.WasRequestedButUnmatched()
 }
 
-// addMachineRecoveryStatus adds the current situation to groups of past failures. It notes whether each group's machine
-// has recovered, and on which other machines the job is failing. The groups of each job must be adjacent.
+// addMachineRecoveryStatus notes in each group of failed runs whether its machine has recovered since. It also notes on
+// which other machines the job is failing now. Groups of the same job must be next to each other.
 func (s *Summarizer) addMachineRecoveryStatus(groups []api.FailedRunGroup) {
 	for i := range groups {
 		g := &groups[i]
@@ -161,6 +161,7 @@ func (s *Summarizer) addMachineRecoveryStatus(groups []api.FailedRunGroup) {
 		if !exists {
 			continue
 		}
+
 		newest, _ := s.View.Run(g.Newest.Num)
 		isFineNow := g.Machine != "" && hasCompleteFailingMachineList(&j) && !slices.Contains(j.FailsOn, g.Machine)
 		g.MachineRecovered = isFineNow && countsAsJobFailureOn(s.View, newest, g.Machine)
@@ -262,7 +263,7 @@ func sortFailedRunGroups(groups map[failedRunGroupKey]*failedRunGroup) []api.Fai
 	return out
 }
 
-// jobStateUrgency ranks the values of [api.FailedRunGroup.JobState] by how much attention they need.
+// jobStateUrgency ranks the values of [api.FailedRunGroup.JobState]. A higher result needs more attention.
 func jobStateUrgency(state string) int {
 	switch state {
 	case api.JobStateFailing:

@@ -15,6 +15,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
+// A filter with a mistyped name simply matches nothing, which can look like good news. The functions in this file find
+// the reasons why a result is empty or incomplete, so that the response can point them out.
+
 const (
 	// maxUnknownNames limits how many unknown names are reported for each filter.
 	maxUnknownNames = 10
@@ -51,13 +54,15 @@ func (s *Summarizer) CheckFilterNames(ctx context.Context, q *RunQuery, isEmpty 
 	return &notes
 }
 
-// MissesUnsuccessfulRuns reports whether a query for the state "failed" overlooks other unsuccessful runs, such as runs
-// that could not be launched. It returns false if q does not filter on that state.
+// MissesUnsuccessfulRuns reports whether q asks for failed runs, but its state filter hides other unsuccessful runs,
+// such as those that could not be launched.
 func (s *Summarizer) MissesUnsuccessfulRuns(q RunQuery) bool {
 	wantsState := q.State
 	if wantsState == nil || !wantsState(saltpeter.RunFailed) {
 		return false
 	}
+
+	// Look for an unsuccessful run in the states that q excludes.
 	q.State = func(state saltpeter.RunState) bool { return !wantsState(state) }
 	q.Unsuccessful = true
 	return s.hasRecentRun(q)
@@ -100,6 +105,8 @@ func (s *Summarizer) checkJobNames(filter string) (unknown []api.UnknownName, re
 	return findUnknownNames("job", "no job", unmatched, jobNames(s.View)), removed
 }
 
+// checkGroupName checks the "group" filter for a typo. If the group is unknown, it returns one entry that suggests
+// similar names.
 func (s *Summarizer) checkGroupName(group string) []api.UnknownName {
 	groups := map[string]bool{}
 	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
@@ -109,7 +116,9 @@ func (s *Summarizer) checkGroupName(group string) []api.UnknownName {
 	for _, j := range RemovedJobs(s.View) {
 		groups[j.Group] = true
 	}
-	if groups[group] || s.hasRecentRun(RunQuery{Group: group}) { // the group's jobs may have moved to another
+
+	// A group without jobs is still valid if it has runs. Its jobs may have moved to another group.
+	if groups[group] || s.hasRecentRun(RunQuery{Group: group}) {
 		return nil
 	}
 	return []api.UnknownName{{
@@ -118,11 +127,12 @@ func (s *Summarizer) checkGroupName(group string) []api.UnknownName {
 	}}
 }
 
-// checkMachineNames compares names with the machines in the history. It doesn't ask the launcher, so that reading the
-// history never waits for a Salt master.
+// checkMachineNames returns the names and patterns that match no machine in the run history. It doesn't ask Salt, so a
+// history query never waits for a Salt master.
 func (s *Summarizer) checkMachineNames(ctx context.Context, names []string) []api.UnknownName {
 	unknown := findUnknownNames("machine", "no machine in the history", names, s.MachineNames(ctx))
-	// After a restart, the index lacks machines that last ran long ago.
+
+	// After a restart, MachineNames lacks machines that last ran long ago. So also search the runs for each name.
 	return slices.DeleteFunc(unknown, func(u api.UnknownName) bool {
 		found := false
 		s.View.FindRuns(saltpeter.RunFilter{Machine: u.Name}, func(_ *saltpeter.Run, t *saltpeter.Target) bool {
@@ -139,6 +149,7 @@ func (s *Summarizer) checkPersonName(ctx context.Context, name string, mayListTo
 	if s.hasRecentRun(RunQuery{Person: name}) {
 		return nil
 	}
+
 	activity, err := s.Activity(ctx, ActivityQuery{Tokens: mayListTokens, Limit: math.MaxInt})
 	if err != nil {
 		return nil
@@ -150,8 +161,9 @@ func (s *Summarizer) checkPersonName(ctx context.Context, name string, mayListTo
 	if people[name] {
 		return nil
 	}
+
 	message := "no action by " + name + " is recorded"
-	if activity.Before != 0 {
+	if activity.Before != 0 { // older actions were not read
 		message = "no recent action by " + name + " is recorded"
 	}
 	return []api.UnknownName{{
@@ -176,7 +188,8 @@ func (s *Summarizer) CheckActivityNames(ctx context.Context, q *ActivityQuery) *
 	return &api.FilterNotes{Unknown: unknown}
 }
 
-// hasRecentRun reports whether a run that matches q is found within nameLookupTimeout, starting at the newest.
+// hasRecentRun reports whether any run matches q. It searches from the newest run backward, and gives up after
+// nameLookupTimeout.
 func (s *Summarizer) hasRecentRun(q RunQuery) (found bool) {
 	deadline := time.Now().Add(nameLookupTimeout)
 	q.walkWithDeadline(s.View, fromNewestRun, deadline, func(*saltpeter.Run, *saltpeter.Target) bool {
@@ -186,9 +199,11 @@ func (s *Summarizer) hasRecentRun(q RunQuery) (found bool) {
 	return found
 }
 
-// findUnknownNames reports the names and patterns that match nothing in sortedKnown. It returns at most maxUnknownNames
-// entries. filter and subject label the entries. For example, the filter "job" uses the subject "no job", which gives
-// the message "no job is named x".
+// findUnknownNames returns an entry for each name or pattern that matches nothing in sortedKnown, up to
+// maxUnknownNames.
+//
+// filter is the filter that the names came from, such as "job". subject begins each entry's message, such as "no job"
+// in "no job is named x".
 func findUnknownNames(filter, subject string, names, sortedKnown []string) (unknown []api.UnknownName) {
 	for _, name := range names {
 		if len(unknown) == maxUnknownNames {
@@ -197,6 +212,7 @@ func findUnknownNames(filter, subject string, names, sortedKnown []string) (unkn
 		if _, found := slices.BinarySearch(sortedKnown, name); found {
 			continue
 		}
+
 		verb, literal := "is named", name
 		if saltpeter.IsPattern(name) {
 			matches := func(known string) bool { return saltpeter.MatchPattern(name, known) }

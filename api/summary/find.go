@@ -21,8 +21,8 @@ func FindJob(v View, name string) (saltpeter.JobStatus, error) {
 		WithHint("%s", hintWithSuggestions(name, jobNames(v), "see GET /api/v1/jobs"))
 }
 
-// hintWithSuggestions returns the hint for an error about an unknown name. The hint is the advice in nextStep. If any
-// known names are similar to name, it begins with "did you mean …?".
+// hintWithSuggestions returns the hint for an error about an unknown name. If some known names are similar, the hint
+// begins with "did you mean …?". It ends with the advice in nextStep.
 func hintWithSuggestions(name string, known []string, nextStep string) string {
 	return strings.TrimSpace(suggest.FormatDidYouMean(suggest.Similar(name, known)) + " " + nextStep)
 }
@@ -40,7 +40,7 @@ func FindRun(v View, id string) (*saltpeter.Run, error) {
 		WithHint("see GET /api/v1/runs; old runs are dropped by history_age and history_runs")
 }
 
-// FindMachine returns the target for the named machine in r, or a CodeNotFound error with a hint for the user.
+// FindMachine returns the named machine's state in the run r, or a CodeNotFound error with a hint for the user.
 func FindMachine(v View, r *saltpeter.Run, name string) (saltpeter.Target, error) {
 	t, ok := v.FindTarget(r.Num, name)
 	if ok {

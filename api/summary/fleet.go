@@ -22,7 +22,10 @@ func (s *Summarizer) Fleet(ctx context.Context) (map[string]api.FleetMachine, er
 	for _, name := range s.knownMachines(ctx) {
 		machines[name] = api.FleetMachine{Machine: name}
 	}
-	runIDs := map[uint64]string{} // cached, because thousands of machines share one run
+
+	// Add the details of the machines that have a history. Run IDs are cached, because thousands of machines share one
+	// run.
+	runIDs := map[uint64]string{}
 	err := s.service.index.ForEachMachine(ctx, s.View.Index(), func(m *index.Machine) {
 		out := api.FleetMachine{Machine: m.Name, Heard: api.Time(m.Heard), Host: m.Host, Wrapper: m.Version}
 		if n := len(m.Results); n > 0 {
@@ -37,6 +40,8 @@ func (s *Summarizer) Fleet(ctx context.Context) (map[string]api.FleetMachine, er
 		}
 		machines[m.Name] = out
 	})
+
+	// Mark the machines that are in maintenance.
 	for _, w := range s.View.Windows() {
 		if w.Scope != saltpeter.ScopeMachine || !w.ActiveAt(s.Now.UnixMilli()) {
 			continue
@@ -87,8 +92,8 @@ func (s *Summarizer) addMachinesFromHistory(ctx context.Context, names map[strin
 	}
 }
 
-// Targets returns the machines that a job would run on now, given the machines that match its target expression. The
-// result notes any maintenance window or pause that blocks the job or one of the machines.
+// Targets returns the machines that a job would run on now. The caller supplies the machines that match the job's
+// target expression. The result adds any maintenance window or pause that blocks the job or one of these machines.
 func (s *Summarizer) Targets(job *saltpeter.Job, matched api.Matched) api.JobTargets {
 	out := api.JobTargets{
 		Job: job.Name, NumberOfTargets: job.NumberOfTargets, Batch: formatBatchSize(job.Batch), Matched: matched,

@@ -7,9 +7,15 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// DependentJobs returns the jobs that wait for the success of the named job, directly or through other jobs. Direct
-// followers come first.
+// A job with the setting "after: a" starts when job a succeeds. It is a follower of a, and a is its predecessor.
+//
+// If a pause or maintenance blocks a start of the predecessor, the follower misses a start too. This file finds each
+// job's followers, and predicts these blocked starts for the forecast of upcoming runs.
+
+// DependentJobs returns the jobs that wait for the success of the named job, directly or through other jobs. Those that
+// wait for it directly come first.
 func (s *Summarizer) DependentJobs(job string) []string {
+	// Search breadth first. The list grows while the loop goes through it.
 	chain := []string{job}
 	seen := map[string]bool{job: true}
 	for i := 0; i < len(chain); i++ {
@@ -37,8 +43,9 @@ func (s *Summarizer) indexDependentJobs() map[string][]string {
 }
 
 // skipIfPausedOrInMaintenance marks start as skipped if it falls within one of the given maintenance windows or pauses.
-// It records a skipped start in j.blockedStarts, even if the start was already skipped because of a predecessor job.
+// If start is skipped, for this or any other reason, it is added to j.blockedStarts.
 func (j *jobForecast) skipIfPausedOrInMaintenance(start *predictedRun, windows []*saltpeter.Window) {
+	// The job's own window replaces any reason that the start inherited from a predecessor.
 	if reason := skipReasonAt(windows, start.at); reason != 0 {
 		start.skipReason = reason
 		start.blockedBy = nil
@@ -49,8 +56,8 @@ func (j *jobForecast) skipIfPausedOrInMaintenance(start *predictedRun, windows [
 	}
 }
 
-// willRunOnAnyMachine reports whether the start is expected to run on any machine. Only then does it take time and
-// resources, and start the job's followers.
+// willRunOnAnyMachine reports whether the start is expected to run on at least one machine. Otherwise it takes no time,
+// uses no resources and triggers no other jobs.
 func (s *predictedRun) willRunOnAnyMachine() bool { return s.skipReason == 0 && !s.runsNowhere }
 
 // addMaintenanceBlockedStart records that j's start at the given time is blocked because all its machines are in
@@ -60,9 +67,8 @@ func (j *jobForecast) addMaintenanceBlockedStart(at int64) {
 	j.blockedStarts = append(j.blockedStarts, start)
 }
 
-// predictFirstRunnableStart finds j's first start that can trigger dependent jobs, and stores the time in
-// j.firstTrigger. A start qualifies if at least one of its machines is outside maintenance. This method is for jobs
-// that start too often to be listed.
+// predictFirstRunnableStart finds j's first start that has at least one machine outside maintenance, and stores its
+// time in j.firstTrigger. It is meant for jobs that start too often to predict each start.
 //
 // startFrom(t) must return j's first start at or after t, or 0 if there is none. Times are in Unix milliseconds.
 func (f *runForecaster) predictFirstRunnableStart(j *jobForecast, startFrom func(int64) int64) {
@@ -75,6 +81,8 @@ func (f *runForecaster) predictFirstRunnableStart(j *jobForecast, startFrom func
 			j.firstTrigger = at
 			return
 		}
+
+		// No machine leaves maintenance before one of the active windows ends, so skip ahead to that time.
 		nextEnd := f.to
 		for _, w := range f.summarizer.windows.machineWindows {
 			if w.ActiveAt(at) && w.End() > at {
@@ -83,12 +91,13 @@ func (f *runForecaster) predictFirstRunnableStart(j *jobForecast, startFrom func
 		}
 		at = startFrom(nextEnd)
 	}
+
+	// Maintenance blocks every start in the period.
 	j.addMaintenanceBlockedStart(j.firstStart)
 }
 
-// predictBlockedDependentStarts predicts the starts that j will miss because of its predecessors, the jobs that trigger
-// it. When maintenance or a pause blocks a predecessor, j does not start either. Each missed start gets the time of the
-// predecessor's blocked start.
+// predictBlockedDependentStarts predicts the starts that j will miss because maintenance or a pause blocks a job that
+// triggers j. Each missed start has the time of that job's blocked start.
 func (f *runForecaster) predictBlockedDependentStarts(j *jobForecast) (starts []predictedRun) {
 	names := j.Job.Predecessors()
 	for _, name := range names {
@@ -97,6 +106,7 @@ func (f *runForecaster) predictBlockedDependentStarts(j *jobForecast) (starts []
 			return nil
 		}
 		f.predictJobStarts(predecessor)
+
 		// A job with several predecessors needs only one success of each, at any time.
 		if len(names) > 1 {
 			hasSucceeded := !slices.Contains(j.AfterMissing, name)
@@ -105,6 +115,7 @@ func (f *runForecaster) predictBlockedDependentStarts(j *jobForecast) (starts []
 				continue
 			}
 		}
+
 		for _, blocked := range predecessor.blockedStarts {
 			starts = append(starts, predictedRun{
 				at:          blocked.at,

@@ -5,8 +5,9 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// CountRuns counts the runs that match q, by state. A long history can be counted over several calls: beforeNum, budget
-// and the second result work as in [RunQuery.Walk].
+// CountRuns counts the runs that match q, by state. It goes from the run number beforeNum backward, and stops after
+// reading about budget runs. To continue, call it again with next as beforeNum. See [RunQuery.Walk] for the meaning of
+// zero values.
 func CountRuns(v View, q *RunQuery, beforeNum uint64, budget int) (out api.RunCounts, next uint64) {
 	out = api.RunCounts{States: map[string]int{}}
 	next = q.Walk(v, beforeNum, budget, func(r *saltpeter.Run, _ *saltpeter.Target) bool {

@@ -77,11 +77,12 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 		Paused:                windowToAPIOrNil(status.Paused, now),
 		AfterMissing:          status.AfterMissing,
 	}
+
 	schedule := cronexpr.CompileCached(&job.Schedule)
-	_, due := schedule.Next(now)
+	_, hasFutureTicks := schedule.Next(now)
 	out.Schedule.Except = schedule.ExcludedDateNames()
-	out.Schedule.Words = describeTriggers(job, schedule.Description(), due)
-	out.Never = !due
+	out.Schedule.Words = describeTriggers(job, schedule.Description(), hasFutureTicks)
+	out.Never = !hasFutureTicks
 	out.Next = nextStart
 	return out
 }
@@ -102,11 +103,10 @@ func lastFinishedRunToReport(status *saltpeter.JobStatus) *saltpeter.Run {
 	return status.LastEnd
 }
 
-// failingMachineNames returns the machines on which a job has failed and not succeeded since. It omits the empty name,
-// which represents a failure of the job as a whole.
+// failingMachineNames returns the machines on which a job has failed and not succeeded since.
 func failingMachineNames(j *saltpeter.JobStatus) (machines []string) {
 	for _, name := range j.FailsOn {
-		if name != "" {
+		if name != "" { // an empty name stands for a failure of the job as a whole
 			machines = append(machines, name)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 // retryOfRemovedJobText tells users why a pending retry won't start after its job is removed.
 const retryOfRemovedJobText = "the job was removed (unless it is added back before the retry is due)"
 
-// runToAPIWithJobChanges converts r to its API form. The job may have been edited or removed since r was created.
-// Unlike [RunOf], this function reports how that affects the run.
+// runToAPIWithJobChanges converts r to its API form, like [RunOf]. It also reports whether r's job has been edited or
+// removed since r was created, and how that affects the run.
 func runToAPIWithJobChanges(v View, r *saltpeter.Run) api.Run {
 	out := RunOf(r)
 	out.JobChange = jobChangeSinceRunCreated(v, r)
@@ -47,7 +47,9 @@ func isQueuedRunOfRemovedJob(v View, r *saltpeter.Run) bool {
 		return false
 	}
 	_, exists := v.Job(r.Job)
-	mayWaitForSplay := r.Splay != nil && r.Splay.NextMillis != 0 // that alone doesn't get a run dropped
+	// WaitsFor also reports the wait for a splay, the delay that spreads out the starts of a run's machines. That wait
+	// doesn't count as being queued.
+	mayWaitForSplay := r.Splay != nil && r.Splay.NextMillis != 0
 	return !exists && !mayWaitForSplay && v.WaitsFor(r.Num) != ""
 }
 

@@ -17,7 +17,8 @@ type JobFilter struct {
 	Group string
 }
 
-// JobStates lists the valid values of [JobFilter.State]. The state "hand" selects jobs that only start manually.
+// JobStates lists the valid values of [JobFilter.State]. "hand" selects jobs that only start manually, and "slower"
+// selects jobs whose runs have begun to take longer.
 var JobStates = []string{"failing", "running", "paused", "skipped", "hand", "slower"}
 
 // Jobs returns up to limit jobs that match the filter, sorted by group and name. For the next page, call it again with

@@ -13,7 +13,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// maxRecentStarts is the number of recent starts in a job's summary.
+// maxRecentStarts is how many of a job's latest starts its summary lists.
 const maxRecentStarts = 20
 
 // maxBriefDescriptionBytes limits the length of a job's description in lists.
@@ -117,8 +117,8 @@ func recentStarts(runs []index.RecentRun, skips []saltpeter.Skip) []api.Start {
 	return starts[excess:]
 }
 
-// estimateSkippedStartTime estimates when the i-th of several consecutive skipped starts was due, in Unix seconds. It
-// assumes even spacing, because only the first and last times are recorded.
+// estimateSkippedStartTime estimates when start number i in a series of skipped starts was due, in Unix seconds. Only
+// the first and last times of a series are recorded, so it assumes even spacing. i counts from 0.
 func estimateSkippedStartTime(skip *saltpeter.Skip, i uint64) int64 {
 	if skip.Count < 2 {
 		return skip.Last
@@ -132,8 +132,8 @@ func abbreviateDescription(job *saltpeter.Job) string {
 	return plain.SingleLine(line, maxBriefDescriptionBytes)
 }
 
-// summarizeRunOfJob returns a summary of r, a run of job. The run is marked as partial if the job uses only some of its
-// machines each time (number_of_targets).
+// summarizeRunOfJob returns the summary of the run r, given its job's definition. If the job picks only some of its
+// machines for each run (number_of_targets), the run is marked as partial.
 func summarizeRunOfJob(r *saltpeter.Run, job *saltpeter.Job, usualDuration time.Duration) api.RunSummary {
 	summary := basicRunSummary(r, usualDuration)
 	summary.Partial = summary.Partial || job.NumberOfTargets > 0

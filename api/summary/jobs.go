@@ -11,14 +11,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// Limits on the details that are reported about one job.
 const (
+	// maxJobStarts limits how many runs and skipped starts a job's details list.
 	maxJobStarts = 50
-	maxUpcoming  = 5
+	// maxUpcoming limits how many upcoming starts, and how many excluded days, a job's details list.
+	maxUpcoming = 5
 	// excludedDaysAhead is how many days ahead a job's schedule is searched for excluded days, such as holidays.
-	excludedDaysAhead  = 366
+	excludedDaysAhead = 366
+	// maxFailingMachines limits how many failing machines a job's details describe.
 	maxFailingMachines = 10
-	maxStreakRuns      = 10 // recent runs that are checked for a machine's failure streak
+	// maxStreakRuns limits how many recent runs are checked to count a machine's consecutive failures.
+	maxStreakRuns = 10
 )
 
 // Job returns the details of the named job.
@@ -33,12 +36,15 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 	}
 	j := &jobWithHistory{JobStatus: status, history: history, nextStart: s.nextStartOf(&status, history.Usual)}
 	j.machineCount, j.nextMachineCount = s.lastAndNextMachineCount(&status)
+
 	lastLines := s.newLastOutputLineReader(ctx)
 	out := api.JobDetail{
 		JobSummary: s.summarizeJob(j, lastLines),
 		Starts:     s.jobStartHistory(j, lastLines),
 		Upcoming:   s.upcomingStartTimes(j),
 	}
+
+	// The lists of failing machines may be truncated, so take the largest count available.
 	out.FailingMachines = s.summarizeFailingMachines(j, lastLines)
 	if len(out.FailingMachines) > 0 {
 		out.FailingCount = max(len(out.FailsOn), len(out.FailingMachines))
@@ -46,12 +52,16 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 			out.FailingCount = max(out.FailingCount, out.Last.Failed)
 		}
 	}
+
+	// Replace the basic summary of the run in progress with a complete one.
 	if out.Running != nil {
 		running := s.summarizeRun(j.LastRun, history.Usual)
 		out.Running = &running
 	}
 	out.Trend = s.jobDurationTrend(name)
 	out.Off = s.upcomingExcludedDays(&status.Job.Schedule)
+
+	// Add the job's definition, and where it is written.
 	out.Job = JobOf(&status, s.Now, j.nextStart)
 	out.Job.FailsElsewhere = MachinesWithOlderFailures(s.View, &status)
 	s.AddPendingStarts(&out.Job)
@@ -72,6 +82,8 @@ func (s *Summarizer) jobStartHistory(j *jobWithHistory, lastLines *lastOutputLin
 		starts = append(starts, api.JobStart{RunSummary: runSummary})
 		return len(starts) < maxJobStarts
 	})
+
+	// Each series of skipped starts becomes one entry. The time farFuture selects the records by count alone.
 	for _, skip := range s.View.LastSkips(j.Job.Name, farFuture, maxJobStarts) {
 		apiSkip := SkipOf(&skip)
 		starts = append(starts, api.JobStart{
@@ -81,6 +93,7 @@ func (s *Summarizer) jobStartHistory(j *jobWithHistory, lastLines *lastOutputLin
 			Skip: &apiSkip,
 		})
 	}
+
 	slices.SortStableFunc(starts, func(a, b api.JobStart) int { return cmp.Compare(b.Started, a.Started) })
 	return starts[:min(len(starts), maxJobStarts)]
 }
@@ -102,7 +115,7 @@ func (s *Summarizer) upcomingStartTimes(j *jobWithHistory) []api.Time {
 }
 
 // upcomingExcludedDays returns the next few days that schedule.Except excludes, such as holidays. It looks one year
-// ahead. Days skipped by an "every" interval are not listed, because there would be too many.
+// ahead.
 func (s *Summarizer) upcomingExcludedDays(schedule *saltpeter.Schedule) (days []api.DayOff) {
 	if schedule.Except == "" {
 		return nil
@@ -111,6 +124,7 @@ func (s *Summarizer) upcomingExcludedDays(schedule *saltpeter.Schedule) (days []
 	if err != nil {
 		return nil
 	}
+
 	parsed := cronexpr.CompileCached(schedule)
 	year, month, today := s.Now.In(zone).Date()
 	for i := 0; i <= excludedDaysAhead && len(days) < maxUpcoming; i++ {
@@ -124,13 +138,14 @@ func (s *Summarizer) upcomingExcludedDays(schedule *saltpeter.Schedule) (days []
 	return days
 }
 
-// machinesWhereJobFails returns the machines on which the job is failing. The job's status normally lists them, but the
-// list is empty while any node runs an older version. The fallback is the machines that failed in the run j.LastEnd.
+// machinesWhereJobFails returns the machines on which the job is failing. j.LastEnd must not be nil.
 func (s *Summarizer) machinesWhereJobFails(j *jobWithHistory) []string {
 	names := failingMachineNames(&j.JobStatus)
 	if len(names) > 0 {
 		return names
 	}
+
+	// The job's status lists no machines while any node runs an older version. Use those that failed in its last run.
 	s.View.TargetsOf(j.LastEnd.Num, fromFirstTarget, func(t saltpeter.Target) bool {
 		if targetFailed(&t) {
 			names = append(names, t.Machine)

@@ -9,14 +9,20 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
+// This file finds the jobs that run on given machines. The job search uses it, so that typing "web1" finds a job with
+// the targets "web*". The reports on maintenance windows use it too.
+//
+// Asking Salt for each job would be too slow. Machine names and globs are compared here. For any other kind of target
+// expression, the machines of the job's last run stand in for Salt's answer.
+
 // machineSet is a set of machine names. It can tell which jobs run on those machines, without querying Salt.
 type machineSet struct {
 	view  View
 	names []string
 	has   map[string]bool
-	// usedByCache is keyed by target type and expression, because thousands of jobs share a few expressions.
+	// usedByCache holds earlier results of isUsedByJob. Thousands of jobs share a few target expressions.
 	usedByCache map[targetExpression]bool
-	comparisons int
+	comparisons int // work done so far; see maxTargetComparisons
 }
 
 // targetExpression is the setting that selects a job's machines, such as the glob "web-*".
@@ -25,8 +31,8 @@ type targetExpression struct {
 	text       string
 }
 
-// maxTargetComparisons limits how many names a machineSet compares with target expressions. Beyond the limit, the set
-// finds only jobs that name a machine explicitly.
+// maxTargetComparisons limits the work of a machineSet: how many times it compares a machine name with a job's target
+// expression. After that, it can only rely on earlier answers and on targets that are plain machine names.
 const maxTargetComparisons = 2_000_000
 
 func (s *Summarizer) newMachineSet() *machineSet {
@@ -109,8 +115,9 @@ func (s *Summarizer) newJobMatcher(ctx context.Context, query string) func(*jobW
 	if len(words) == 0 {
 		return func(*jobWithHistory) bool { return true }
 	}
+
 	fleet := s.MachineNames(ctx)
-	machines := make([]*machineSet, len(words))
+	machines := make([]*machineSet, len(words)) // the machines that each word names; filled on first use
 	return func(j *jobWithHistory) bool {
 		text := searchableText(j)
 		for i, word := range words {
@@ -132,9 +139,8 @@ func (s *Summarizer) newJobMatcher(ctx context.Context, query string) func(*jobW
 // such as "net" would find every job.
 const maxSubstringMatches = 5
 
-// machinesMatching returns the machines in fleet that match one lowercase search word. The word may be a machine name,
-// with or without its domain, or a wildcard pattern. If that matches no machine, the result is the machines whose names
-// contain the word, provided that there are at most maxSubstringMatches.
+// machinesMatching returns the machines in fleet that match one lowercase search word. The word may be a machine name
+// with or without its domain, a wildcard pattern, or a part of a name.
 func (s *Summarizer) machinesMatching(word string, fleet []string) *machineSet {
 	set := s.newMachineSet()
 	isPattern := saltpeter.IsPattern(word)
@@ -149,6 +155,8 @@ func (s *Summarizer) machinesMatching(word string, fleet []string) *machineSet {
 			partialMatches = append(partialMatches, name)
 		}
 	}
+
+	// A part of a name counts only if nothing matches better, and only if few machines have that part.
 	if len(set.names) == 0 && len(partialMatches) <= maxSubstringMatches {
 		for _, name := range partialMatches {
 			set.add(name)

@@ -15,6 +15,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
+// Summaries show one line for each machine that explains its result, such as the error that it printed. That line is
+// the machine's message. It is taken from the end of the output (the tail), or from the reason recorded with the
+// result.
+//
+// A run may have thousands of machines. So each response reads output only until a deadline, and caches what it found.
+
 const (
 	// tailBytes is how much is read from the end of a machine's output. For a failed command, failure.TailBytes applies
 	// instead.
@@ -31,7 +37,7 @@ const (
 // lastOutputLineReader reads the last lines of machines' output for one API response. It stops reading at its deadline.
 // Its results are cached across requests, so a repeated request can cover more machines in the same time.
 type lastOutputLineReader struct {
-	ctx      context.Context //nolint:containedctx // of the one answer that it is made for
+	ctx      context.Context //nolint:containedctx // the reader lives for only one request
 	service  *Service
 	view     View
 	deadline time.Time
@@ -41,8 +47,8 @@ func (s *Summarizer) newLastOutputLineReader(ctx context.Context) *lastOutputLin
 	return &lastOutputLineReader{ctx: ctx, service: s.service, view: s.View, deadline: time.Now().Add(lastLineTimeout)}
 }
 
-// firstFailure describes the first machine on which a run failed. If no machine failed, it describes the failure of the
-// whole run, taken from r.Text. It returns nil if r.Text is also empty.
+// firstFailure describes the failure of the first machine on which r failed. If no machine failed, it describes why the
+// run as a whole failed. It returns nil if no such reason is recorded either.
 func (l *lastOutputLineReader) firstFailure(r *saltpeter.Run) *api.FirstFailure {
 	target, ok := l.service.tails.firstFailedTarget(l.view, r)
 	if !ok {
@@ -87,6 +93,7 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 		}
 		return outputTail{message: message}, true
 	}
+
 	key := outputTailKey{t.Ref, t.Stored, t.State}
 	if tail, ok := l.service.tails.byTarget.Get(key); ok {
 		return tail, true
@@ -105,8 +112,9 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 	return tail, true
 }
 
-// findEarlierAttempt finds the failure behind a retry that never started. For example, maintenance may have blocked the
-// retry on t's machine. The machine's failure in the earlier attempt then tells the user more than t does.
+// findEarlierAttempt returns the machine's failure in an earlier attempt, if t is a retry that never started on that
+// machine. For example, maintenance may have blocked the retry. The earlier failure then tells the user more than t
+// does.
 func (l *lastOutputLineReader) findEarlierAttempt(t *saltpeter.Target) (earlier saltpeter.Target, found bool) {
 	if t.State != saltpeter.NotStarted || failure.WasCanceledBeforeStart(t) {
 		return earlier, false
@@ -143,17 +151,19 @@ func (s *Service) readOutputTail(ctx context.Context, t *saltpeter.Target, maxBy
 	return buf[:n], nil
 }
 
-// outputTail summarizes the end of a machine's output.
+// outputTail summarizes the end of a machine's output. Its digests are used to find machines with the same output.
 type outputTail struct {
-	// normalizedDigest is equal for machines whose last lines are the same, apart from numbers, IDs and times. It
-	// omits the text of lines that are like the message, so the message must be compared too.
+	// normalizedDigest identifies the last lines, ignoring numbers, IDs, times and the machine's own name. It leaves
+	// out the text of the message, which must be compared separately.
 	normalizedDigest saltpeter.Digest
 	// nameAsTextDigest is like normalizedDigest, but treats the machine's own name as ordinary text.
 	nameAsTextDigest saltpeter.Digest
-	// exactDigest also covers the numbers, IDs and times.
+	// exactDigest identifies all the text that was read, ignoring only the machine's own name.
 	exactDigest saltpeter.Digest
-	message     string // see failure.MessageForTarget
-	lineCount   int    // whole lines in the part that was read
+	// message is the line that explains the machine's result. See [failure.MessageForTarget].
+	message string
+	// lineCount is the number of whole lines that were read.
+	lineCount int
 }
 
 // summarizeOutputTail builds the summary of data, which is the end of t's output.

@@ -18,7 +18,7 @@ const (
 // machine and the most frequent cause of failure.
 type outputTailCache struct {
 	byTarget      *cache.Map[outputTailKey, outputTail]
-	firstFailures *cache.Map[runResultsCacheKey, uint32]
+	firstFailures *cache.Map[runResultsCacheKey, uint32] // the machine's position in the run
 	mainCauses    *cache.Map[runResultsCacheKey, mainFailureCause]
 }
 
@@ -30,6 +30,8 @@ func newOutputTailCache() outputTailCache {
 	}
 }
 
+// outputTailKey identifies one machine's output in a run. It changes when the output grows or the machine's state
+// changes.
 type outputTailKey struct {
 	ref    saltpeter.TargetRef
 	stored uint64
@@ -48,9 +50,11 @@ func runResultsCacheKeyOf(r *saltpeter.Run) runResultsCacheKey {
 	return runResultsCacheKey{r.Num, r.ClaimedMillis, r.Counts}
 }
 
-// firstFailedTarget returns the first target on which r failed.
+// firstFailedTarget returns the result of the first machine on which r failed, or false if there is none.
 func (c *outputTailCache) firstFailedTarget(v View, r *saltpeter.Run) (found saltpeter.Target, ok bool) {
 	key := runResultsCacheKeyOf(r)
+
+	// Begin at the cached position. Without one, from is 0 and all machines are searched.
 	from, _ := c.firstFailures.Get(key)
 	v.TargetsOf(r.Num, from, func(t saltpeter.Target) bool {
 		ok = index.IsFailureInRun(r, t.State)

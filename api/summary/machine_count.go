@@ -6,7 +6,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxFullRunLookback limits how many runs lastRunOnAllMachines checks.
+// maxFullRunLookback limits how many of a job's runs are searched for one that ran on all of the job's machines.
 const maxFullRunLookback = 200
 
 // isRunOnMachineSubset reports whether r was limited to some of its job's machines.
@@ -30,23 +30,21 @@ func (s *Summarizer) lastRunOnAllMachines(j *saltpeter.JobStatus) (full *saltpet
 	return full
 }
 
-// lastAndNextMachineCount returns how many machines the job ran on last time, and how many are expected next time. It
-// ignores runs that were limited to some machines. A count of 0 means unknown. In particular, next is 0 if the job's
-// targets have been edited since.
+// lastAndNextMachineCount returns how many machines the job ran on last time, and how many are expected next time. Runs
+// that were limited to some machines are ignored. A count is 0 if it is unknown.
 func (s *Summarizer) lastAndNextMachineCount(j *saltpeter.JobStatus) (last, next int) {
 	r := s.lastRunOnAllMachines(j)
 	if r == nil {
 		return 0, 0
 	}
 	if !s.targetsUnchangedSince(r, j) {
-		return r.Counts.Total(), 0
+		return r.Counts.Total(), 0 // the edited targets may match any number of machines
 	}
 	return r.Counts.Total(), r.Counts.Total()
 }
 
-// ExpectedMachines estimates on how many machines the job's next run will be. It uses the last finished run that was
-// not limited to some machines. It returns 0 if there is no such run, or if the job's targets setting has changed
-// since.
+// ExpectedMachines estimates how many machines the job's next run will have, based on its last run on all of its
+// machines. It returns 0 if there is no such run, or if the job's targets setting has been edited since then.
 func (s *Summarizer) ExpectedMachines(job string) int {
 	j, ok := s.View.Job(job)
 	if !ok {

@@ -12,6 +12,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
+// A run may have thousands of machines, but usually only a few different results. This file groups the machines that
+// have the same result and similar output, so that a run can be shown as "998 succeeded, 2 failed with: disk full".
+//
+// Each machine gets a key, made from its result, the last lines of its output and its message. The message is the one
+// line that explains the result. Machines with equal keys form a group. Groups that differ only in details are merged
+// afterward.
+
 // maxGroupsPerResult limits how many groups of machines may have the same state and exit code, but different output.
 // Any further groups are merged into the last one.
 const maxGroupsPerResult = 30
@@ -21,29 +28,33 @@ type machineGrouper struct {
 	lastLines      *lastOutputLineReader
 	nowMillis      int64
 	compareRunning bool // true if few enough machines are running to group them by output
-	outputDropped  bool
-	appliesStates  bool
+	outputDropped  bool // true if the run's output was deleted
+	appliesStates  bool // true if the run applies Salt states
 	groups         map[machineGroupKey]*machineGroup
-	order          []machineGroupKey
-	unread         int
-	message        failure.ParsedLine // reused to avoid allocations
+	order          []machineGroupKey  // the keys of the groups to report
+	unread         int                // number of outputs that could not be read in time
+	message        failure.ParsedLine // the current machine's message; reused to avoid allocations
 }
 
-// machineGroup is an api.MachineGroup that is being built. It lists all its machines.
+// machineGroup collects the machines of a run that have the same result and similar output. Unlike the
+// [api.MachineGroup] in a response, it lists all its machines.
 type machineGroup struct {
 	api.MachineGroup
 	messages failure.Group
-	tail     outputTail // of the first machine's output
+	tail     outputTail // the end of the first machine's output
 }
 
-// machineGroupKey is the result and output by which the machines of a run are grouped.
+// machineGroupKey identifies a group of machines in a run. Machines with equal keys have the same result and similar
+// output.
 type machineGroupKey struct {
-	state            saltpeter.TargetState
-	code, signal     int
-	assumed          bool
+	state        saltpeter.TargetState
+	code, signal int
+	assumed      bool // true if the result is only assumed, because the machine went silent
+	// normalizedDigest identifies the message and the last lines of output, ignoring the numbers in them.
 	normalizedDigest saltpeter.Digest
-	// variant separates machines whose output differs only in numbers. It covers all numbers for a successful machine,
-	// where one such as a version may be the result. For others, it covers those in the message.
+	// variant separates machines whose output differs only in numbers. For a successful machine, all numbers count,
+	// because a number such as a version may be the answer. For other finished machines, only the numbers in the
+	// message count.
 	variant    saltpeter.Digest
 	outputRead bool
 }
@@ -57,7 +68,8 @@ func (g *machineGrouper) addRun(v View, r *saltpeter.Run, query string) {
 			return true
 		}
 		group := g.addTarget(&t)
-		if t.State == saltpeter.Lost && !t.Back {
+
+		if t.State == saltpeter.Lost && !t.Back { // lost, and has not reconnected
 			// The machine had already been silent for r.LostAfterMillis when it was declared lost. The group shows the
 			// shortest silence of its machines.
 			silentMillis := g.nowMillis - t.EndedMillis + r.LostAfterMillis
@@ -69,6 +81,7 @@ func (g *machineGrouper) addRun(v View, r *saltpeter.Run, query string) {
 	})
 }
 
+// addTarget adds one machine to the group with the same result and output, and returns that group.
 func (g *machineGrouper) addTarget(t *saltpeter.Target) *machineGroup {
 	key, tail := g.keyOf(t)
 	group := g.groups[key]
@@ -85,6 +98,7 @@ func (g *machineGrouper) addTarget(t *saltpeter.Target) *machineGroup {
 		g.groups[key] = group
 		g.order = append(g.order, key)
 	}
+
 	group.Identical = group.Identical && tail.exactDigest == group.tail.exactDigest
 	group.messages.Add(&g.message)
 	if g.appliesStates && t.State == saltpeter.Failed && key.outputRead {
@@ -110,14 +124,14 @@ func (g *machineGrouper) matchesQuery(t *saltpeter.Target, text string, deadline
 	return found
 }
 
-// isOutputMissing reports whether the machine has no stored output because the run's output was deleted. Output that
-// arrived after the deletion is not missing.
+// isOutputMissing reports whether the machine's output was deleted.
 func (g *machineGrouper) isOutputMissing(t *saltpeter.Target) bool {
+	// A machine may have sent output after the run's output was deleted.
 	return g.outputDropped && t.Stored == 0
 }
 
-// keyOf returns the key of the group that t belongs to, and a summary of the end of t's output. As a side effect, it
-// parses the line that explains t's result into g.message.
+// keyOf returns the key of the group that a machine belongs to, and a summary of the end of its output. It also stores
+// the machine's parsed message in g.message.
 func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail outputTail) {
 	key = machineGroupKey{state: t.State, code: t.Code, signal: t.Signal, assumed: t.Presumed}
 	compareOutput := t.State.Final() || (g.compareRunning && t.State == saltpeter.Started)
@@ -141,8 +155,8 @@ func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail o
 	return key.withOutput(tail.normalizedDigest, &g.message), tail
 }
 
-// withOutput returns a copy of k that also identifies a machine's output. lastLines is the digest of the end of the
-// output. message is the line that explains the machine's result.
+// withOutput returns a copy of k with the fields that describe a machine's output filled in. lastLines is the digest of
+// the end of the output, and message is the line that explains the machine's result.
 func (k machineGroupKey) withOutput(lastLines saltpeter.Digest, message *failure.ParsedLine) machineGroupKey {
 	k.normalizedDigest = saltpeter.DigestOf(append(lastLines[:], message.Key...))
 	if k.state.Final() && k.state != saltpeter.OK {
@@ -178,8 +192,8 @@ func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 	group.MaxMillis = max(group.MaxMillis, duration)
 }
 
-// updateHiddenLineCount updates a group's count of hidden output lines for a new member, t. A group shows one line of
-// output, and group.MoreLines counts the rest. Call this method before adding t to the group.
+// updateHiddenLineCount updates group.MoreLines, the number of output lines that the group does not show. Call it just
+// before the machine t joins the group.
 func (g *machineGrouper) updateHiddenLineCount(group *api.MachineGroup, t *saltpeter.Target) {
 	tail, _ := g.lastLines.outputTailOf(t) // keyOf has read it
 	moreLines := max(tail.lineCount-1, 0)
@@ -190,11 +204,11 @@ func (g *machineGrouper) updateHiddenLineCount(group *api.MachineGroup, t *saltp
 	mergeHiddenLineCount(group, moreLines, isLowerBound)
 }
 
-// mergeHiddenLineCount updates a group's count of hidden output lines (group.MoreLines) when machines join the group.
-// moreLines is the count for the new machines, and atLeast marks it as a lower bound. If the two counts differ, the
-// group keeps the smaller one as a lower bound.
-func mergeHiddenLineCount(group *api.MachineGroup, moreLines int, atLeast bool) {
-	group.MoreLinesAtLeast = group.MoreLinesAtLeast || atLeast || moreLines != group.MoreLines
+// mergeHiddenLineCount updates a group's number of hidden output lines (group.MoreLines) when machines join the group.
+// moreLines is the number for the joining machines, and isLowerBound says that they may have more.
+func mergeHiddenLineCount(group *api.MachineGroup, moreLines int, isLowerBound bool) {
+	// If the two numbers differ, keep the smaller one and mark it as a lower bound.
+	group.MoreLinesAtLeast = group.MoreLinesAtLeast || isLowerBound || moreLines != group.MoreLines
 	group.MoreLines = min(group.MoreLines, moreLines)
 }
 
@@ -210,8 +224,8 @@ func (g *machineGrouper) machinesGroupedWith(machine string) []string {
 	return []string{}
 }
 
-// sortedGroups returns the groups in the order failed, running, waiting and successful. Within each of these, the
-// largest group comes first.
+// sortedGroups returns the groups of machines in this order: failed, killed, running, waiting, successful, skipped.
+// Within each of these, the largest group comes first.
 func (g *machineGrouper) sortedGroups() []api.MachineGroup {
 	g.mergeGroupsSplitByHostname()
 	g.mergeGroupsDifferingInNumbers()
@@ -223,6 +237,8 @@ func (g *machineGrouper) sortedGroups() []api.MachineGroup {
 			cmp.Compare(a.code, b.code),
 		)
 	})
+
+	// Keep at most maxGroupsPerResult groups for each result. The last one absorbs the rest.
 	var groups []*machineGroup
 	groupsByResult := map[machineGroupKey][]*machineGroup{}
 	for _, key := range g.order {
@@ -236,6 +252,7 @@ func (g *machineGrouper) sortedGroups() []api.MachineGroup {
 		groupsByResult[result] = append(groupsByResult[result], g.groups[key])
 		groups = append(groups, g.groups[key])
 	}
+
 	out := make([]api.MachineGroup, len(groups))
 	for i, group := range groups {
 		out[i] = group.MachineGroup

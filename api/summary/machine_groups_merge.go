@@ -8,6 +8,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
+// The machines of a run are first grouped by their exact machineGroupKey. That can separate machines that have the same
+// problem, in two ways: a message contains one machine's own name, or it contains numbers such as process IDs. This
+// file merges such groups again.
+
 const (
 	// maxNumericVariants limits how many groups of machines may have output that differs only in numbers. If there are
 	// more, they are all merged.

@@ -13,16 +13,21 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
-// The states of a machine, and the other values by which machines can be filtered.
+// These are the states of a machine, as the API reports them.
 const (
 	machineResponding  = "answers"
 	machineUnreachable = "unreachable"
-	machineSilent      = "silent" // the machine was lost during a run
+	// machineSilent is the state of a machine that stopped responding during a run.
+	machineSilent      = "silent"
 	machineMaintenance = "maintenance"
-	// machineFailed and machineOld are extra values for filtering the machine list. The API never reports them as a
-	// machine's state.
+)
+
+// The list of machines can also be filtered by these values, although they are not states.
+const (
+	// machineFailed selects the machines that had a failure in the last week.
 	machineFailed = "failed"
-	machineOld    = "old"
+	// machineOld selects the machines whose wrapper program has a different version than this node.
+	machineOld = "old"
 )
 
 // MachineStates lists the values by which machines can be filtered.
@@ -31,9 +36,11 @@ var MachineStates = []string{
 }
 
 const (
+	// maxListedMachines limits how many machines are listed as needing attention, and how many as fine.
 	maxListedMachines = 200
-	maxDownMachines   = 5
-	week              = 7 * 24 * time.Hour
+	// maxDownMachines limits how many machines are named as unreachable or silent.
+	maxDownMachines = 5
+	week            = 7 * 24 * time.Hour
 )
 
 // Machines lists the machines whose names contain query. If state is not empty, it lists only machines in that state.
@@ -47,8 +54,9 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 		Down:    []string{},
 		CutAt:   ranking.cutAt,
 	}
+
 	nodeVersion := s.service.Node.Status(ctx).Version
-	var notable []*api.MachineSummary
+	var notable []*api.MachineSummary // the machines to describe in full
 	err := s.service.index.ForEachMachine(ctx, s.View.Index(), func(m *index.Machine) {
 		if !strings.Contains(m.Name, query) {
 			return
@@ -58,6 +66,8 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 		if isMachineDown(&machine) {
 			out.Down = append(out.Down, m.Name)
 		}
+
+		// Count the machine under every filter value that would select it.
 		states := []string{machine.State}
 		if machine.Failed7d > 0 {
 			states = append(states, machineFailed)
@@ -71,6 +81,7 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 		if state != "" && !slices.Contains(states, state) {
 			return
 		}
+
 		// A machine that needs no attention is only listed by name, unless the caller filters by state.
 		isFine := machine.State == machineResponding && machine.Failed7d <= 0 && !machine.Old
 		if isFine && state == "" {
@@ -82,6 +93,8 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 	if err != nil {
 		return out, err
 	}
+
+	// Sort the lists, and shorten them after taking their totals.
 	slices.SortFunc(notable, func(a, b *api.MachineSummary) int {
 		return cmp.Or(
 			cmp.Compare(machineSortKey(a), machineSortKey(b)),
@@ -101,7 +114,7 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 	return out, s.addRecentResults(ctx, out.Notable)
 }
 
-// addRecentResults sets the field Recent of each machine.
+// addRecentResults adds each machine's latest results to its summary.
 func (s *Summarizer) addRecentResults(ctx context.Context, machines []api.MachineSummary) error {
 	byName := make(map[string]*api.MachineSummary, len(machines))
 	for i := range machines {
@@ -115,8 +128,8 @@ func (s *Summarizer) addRecentResults(ctx context.Context, machines []api.Machin
 	})
 }
 
-// machineSortKey returns a machine's sort key in the machine list. First come machines that failed in runs where the
-// other machines succeeded, and then machines that don't respond.
+// machineSortKey orders the list of machines, lowest key first. The list begins with machines that failed while other
+// machines in the same run succeeded. Machines that don't respond come next, and then the rest.
 func machineSortKey(m *api.MachineSummary) int {
 	switch {
 	case m.Failures != nil && m.Failures.Alone > 0:
@@ -217,6 +230,8 @@ func (s *Summarizer) Machine(ctx context.Context, name, group string) (api.Machi
 	if err != nil {
 		return out, err
 	}
+
+	// Describe the machine's latest runs, newest first.
 	lastLines := s.newLastOutputLineReader(ctx)
 	for i, result := range slices.Backward(results) {
 		run, ok := s.View.Run(result.Run)
@@ -236,8 +251,8 @@ func (s *Summarizer) Machine(ctx context.Context, name, group string) (api.Machi
 // weeklyMachineFailureRanking holds each machine's failures in the last week.
 type weeklyMachineFailureRanking struct {
 	byMachine map[string]*api.RankedMachine
-	group     string // the group whose jobs were counted, or empty for all jobs
-	cutAt     api.Time
+	group     string   // the group whose jobs were counted, or empty for all jobs
+	cutAt     api.Time // failures before this time may be missing; 0 if the whole week was counted
 }
 
 // rankMachinesByWeeklyFailures ranks the machines by their failures in the last week, counting only the jobs of the
@@ -248,15 +263,19 @@ func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFa
 	if r := s.rankings[group]; r != nil {
 		return r
 	}
+
 	ranker := machineRanker{
 		view: s.View, budget: maxRankingWork, counts: countsAgainstMachine, cache: s.service.failedMachines,
 	}
+
+	// By default, a machine also counts as failed if its run was stopped before the command started there.
 	if !s.IgnoreLeftOut {
 		ranker.counts = func(t *saltpeter.Target) bool { return !t.WasRequestedButUnmatched() }
 	}
 	if s.RankingTimeout > 0 {
 		ranker.deadline = time.Now().Add(s.RankingTimeout)
 	}
+
 	lastWeek := RunQuery{SinceMillis: s.Now.Add(-week).UnixMilli(), Group: group}
 	ranked := ranker.rank(lastWeek, math.MaxInt)
 	r := &weeklyMachineFailureRanking{
@@ -265,6 +284,7 @@ func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFa
 	for i := range ranked.Machines {
 		r.byMachine[ranked.Machines[i].Machine] = &ranked.Machines[i]
 	}
+
 	if s.rankings == nil {
 		s.rankings = map[string]*weeklyMachineFailureRanking{}
 	}

@@ -9,6 +9,11 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// A maintenance window can cover individual machines. A job then still starts, but skips those machines. This file
+// predicts how many of a job's machines will be in maintenance at a future start.
+//
+// A job's machines are known only when it starts, so the prediction uses the machines of its last run.
+
 // maintenanceCountCacheKey is the cache key for the number of a job's machines that are in maintenance. It holds the
 // job's target expression rather than its name, because thousands of jobs share a few expressions.
 type maintenanceCountCacheKey struct {
@@ -17,8 +22,8 @@ type maintenanceCountCacheKey struct {
 	windows             string // the positions of the active windows in maintenanceWindowIndex.machineWindows
 }
 
-// addMachinesInMaintenance records, for each start in plan, how many of its machines will be in maintenance. It ignores
-// skipped starts.
+// addMachinesInMaintenance notes, for each start in the plan, how many of its machines will be in maintenance. It
+// ignores starts that will be skipped.
 func (s *Summarizer) addMachinesInMaintenance(plan *api.Plan) {
 	for i := range plan.Frequent {
 		s.setMaintenanceMachineCount(&plan.Frequent[i].Planned)
@@ -29,6 +34,8 @@ func (s *Summarizer) addMachinesInMaintenance(plan *api.Plan) {
 			if start.Skipped != "" {
 				continue
 			}
+
+			// A retry runs only on the machines that failed.
 			if r, isRetry := s.View.RunByID(start.RetryOf); isRetry {
 				start.InMaintenance = s.MachinesInMaintenanceAt(start.Job, FailedMachinesOfRun(s.View, r), start.At)
 			} else {
@@ -78,48 +85,48 @@ func (s *Summarizer) startsWithMachinesInMaintenance(job *api.Job) (starts []api
 	return starts
 }
 
-// MachinesInMaintenanceAt returns how many of a job's machines will be in maintenance at the given time. If subset is
-// not empty, it checks only those machines.
+// MachinesInMaintenanceAt returns how many of a job's machines will be in maintenance at the given time.
 //
-// Otherwise it has to predict the job's machines:
-//   - Normally it uses the machines of the job's last run on all targets.
-//   - If that run is missing or the targets have changed, it uses the literal machine names in the targets.
-//   - If the job picks new machines for each run, the result is 0.
-//
-// The run history is read only if some machine is in maintenance at that time.
+// If subset is not empty, it checks only those machines. Otherwise it predicts the job's machines, normally from its
+// last run. It returns 0 if they can't be predicted.
 func (s *Summarizer) MachinesInMaintenanceAt(job string, subset []string, at api.Time) (count int) {
 	count, _ = s.countMachinesInMaintenance(job, subset, at)
 	return count
 }
 
 // allMachinesInMaintenance reports whether all of a job's machines are in maintenance at the given time, in Unix
-// milliseconds. If subset is not empty, it checks only those machines. With all machines in maintenance, a start does
-// nothing: it takes no time, uses no resource and triggers no dependent jobs.
+// milliseconds. A start at that time would do nothing. If subset is not empty, only those machines are checked.
 func (s *Summarizer) allMachinesInMaintenance(job string, subset []string, at int64) bool {
 	count, total := s.countMachinesInMaintenance(job, subset, api.Time(at))
 	return count > 0 && count == total
 }
 
 // countMachinesInMaintenance returns how many of a job's machines will be in maintenance at the given time, and how
-// many it checked. [Summarizer.MachinesInMaintenanceAt] describes which machines are checked.
+// many machines it checked. If subset is not empty, it checks only those machines.
 func (s *Summarizer) countMachinesInMaintenance(job string, subset []string, at api.Time) (count, total int) {
 	active := s.activeMachineWindows(int64(at))
 	if len(active) == 0 {
-		return 0, 0
+		return 0, 0 // no need to read the run history
 	}
 	if len(subset) > 0 {
 		return s.countMachinesInWindows(active, subset), len(subset)
 	}
+
+	// The machines can't be predicted if the job picks new ones for each run.
 	j, ok := s.View.Job(job)
 	if !ok || j.Job.NumberOfTargets > 0 {
 		return 0, 0
 	}
+
+	// Without a run on the job's current targets, only the machines that the targets name literally are known.
 	r := s.lastRunOnAllMachines(&j)
 	if r == nil || r.Counts.Total() == 0 || !s.targetsUnchangedSince(r, &j) {
 		names := slices.Sorted(slices.Values(literalTargets(j.Job)))
 		names = slices.Compact(names)
 		return s.countMachinesInWindows(active, names), len(names)
 	}
+
+	// Otherwise assume that the job will have the same machines as in that run.
 	total = r.Counts.Total()
 	key := maintenanceCountCacheKey{
 		targetType:   j.Job.TargetType,
@@ -141,8 +148,8 @@ func (s *Summarizer) countMachinesInMaintenance(job string, subset []string, at 
 	return count, total
 }
 
-// activeMachineWindows returns the positions in s.windows.machineWindows of the windows that are active at the given
-// time, in Unix milliseconds.
+// activeMachineWindows finds the maintenance windows for machines that are active at the given time, in Unix
+// milliseconds. It returns their indexes in s.windows.machineWindows.
 func (s *Summarizer) activeMachineWindows(at int64) (active []int) {
 	for i, w := range s.windows.machineWindows {
 		if w.ActiveAt(at) {

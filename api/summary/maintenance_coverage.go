@@ -15,6 +15,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
+// A maintenance window blocks starts for a period. Its scope is all jobs, a group, a job or a machine, and its name may
+// be a wildcard pattern. One request can set several windows with the same scope and period.
+//
+// This file works out which jobs, machines and runs such windows cover, so that users can see what their request does.
+
 const (
 	// maxCoveredListed limits the starts, runs and warnings that are listed in a report on what maintenance windows
 	// cover.
@@ -36,6 +41,7 @@ type maintenanceCoverage struct {
 func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []saltpeter.Window) (api.Covers, []string) {
 	cov, warnings := s.newMaintenanceCoverage(ctx, windows)
 	out := api.Covers{Machines: len(cov.machines.names), RunIDs: []string{}}
+
 	for r := range s.View.Unfinished {
 		if !cov.coversRun(r) {
 			continue
@@ -49,6 +55,7 @@ func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []saltpete
 			out.RunIDs = append(out.RunIDs, r.ID)
 		}
 	}
+
 	ignoreSchedule := func(*cronexpr.Schedule) {}
 	out.Next = cov.firstAffectedStartPerJob(ignoreSchedule)
 	out.Jobs = len(out.Next)
@@ -125,6 +132,7 @@ func (c *maintenanceCoverage) coversPlannedStart(p *saltpeter.PlannedStart) bool
 	return c.coversJob(&j)
 }
 
+// coversRun reports whether the maintenance windows apply to r's job, or to a machine on which r has not finished.
 func (c *maintenanceCoverage) coversRun(r *saltpeter.Run) bool {
 	if slices.ContainsFunc(c.windows, func(w saltpeter.Window) bool { return w.CoversJob(r.Job, r.Group) }) {
 		return true

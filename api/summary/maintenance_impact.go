@@ -22,20 +22,24 @@ const (
 // MaintenanceImpact reports the starts that the given maintenance windows would prevent. There must be at least one
 // window, and all must have the same scope and period.
 func (s *Summarizer) MaintenanceImpact(ctx context.Context, windows []saltpeter.Window) api.Impact {
+	// Choose the period in which to count starts. Both of its ends are exclusive.
 	start, end := s.Now, s.Now.Add(openEndedHorizon)
-	isPlanned := windows[0].FromMillis > s.Now.UnixMilli()
-	if isPlanned {
+	beginsLater := windows[0].FromMillis > s.Now.UnixMilli()
+	if beginsLater {
 		start = time.UnixMilli(windows[0].FromMillis - 1) // so that a start at the window's first moment counts
 		end = time.UnixMilli(windows[0].FromMillis).Add(openEndedHorizon)
 	}
 	if until := windows[0].UntilMillis; until != 0 {
 		end = time.UnixMilli(until)
 	}
+
 	cov, warnings := s.newMaintenanceCoverage(ctx, windows)
 	machines := slices.Sorted(slices.Values(cov.machines.names))
 	out := api.Impact{
 		Warnings: warnings, MachineCount: len(machines), Machines: machines[:min(len(machines), maxImpactNames)],
 	}
+
+	// Count the blocked starts. Many jobs share a schedule, so each schedule is evaluated only once.
 	counts := map[*cronexpr.Schedule]int{}
 	next := cov.firstAffectedStartPerJob(func(schedule *cronexpr.Schedule) {
 		if _, cached := counts[schedule]; !cached {
@@ -50,16 +54,18 @@ func (s *Summarizer) MaintenanceImpact(ctx context.Context, windows []saltpeter.
 		out.First = next[0].At
 		out.FirstJob = next[0].Job
 	}
+
+	// Count the runs that will still be going on when the windows begin. That is only known if they begin now.
 	for r := range s.View.Unfinished {
-		if !isPlanned && cov.allowsRunToContinue(r) {
+		if !beginsLater && cov.allowsRunToContinue(r) {
 			out.Running++
 		}
 	}
 	return out
 }
 
-// countScheduledTimes counts how often a schedule is due strictly between two Unix times, in seconds. Above
-// maxCountedTicks, the result is an extrapolation.
+// countScheduledTimes counts how often a schedule is due after fromUnix and before untilUnix, both in Unix seconds. If
+// the count reaches maxCountedTicks, the rest is estimated.
 func countScheduledTimes(schedule *cronexpr.Schedule, fromUnix, untilUnix int64) (n int) {
 	at, due := schedule.NextUnix(fromUnix)
 	for due && at < untilUnix {

@@ -68,8 +68,7 @@ func (s *Summarizer) windowsToList() []saltpeter.Window {
 	return windows[:min(len(windows), maxWindowDetails)]
 }
 
-// coveragePerMaintenanceWindow returns, for each maintenance window, the jobs and machines that it covers. It takes
-// machine names from the run history only, because asking Salt on every call would be too expensive.
+// coveragePerMaintenanceWindow returns, for each maintenance window, the jobs and machines that it covers.
 func (s *Summarizer) coveragePerMaintenanceWindow(
 	ctx context.Context, windows []saltpeter.Window,
 ) []*maintenanceCoverage {

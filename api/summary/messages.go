@@ -11,12 +11,19 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
+// This file answers the question "which messages do our runs print, and how often?". It picks output lines from many
+// runs, and passes them to an outputLineGrouper, which combines similar lines.
+//
+// With a search text, it picks the lines that match. Without one, it picks one line for each failed machine: the line
+// that explains the failure, called the "last line" below.
+
 // GroupOutputLines searches the output of runs for search.Text, and groups similar matching lines. Callers should set a
 // time limit in search.Budget.
 //
-// If search.Text is empty, GroupOutputLines groups one line per failed machine instead, typically its error message.
-// Set search.Outcome to select machines with other results. A run may have no selected machine at all. If
-// search.Unsuccessful is set, that run's end reason is used as its line.
+// If search.Text is empty, it groups the error messages of failed machines instead, one line per machine. Two fields
+// adjust this:
+//   - search.Outcome selects machines with other results.
+//   - search.Unsuccessful adds a line for each unsuccessful run without a selected machine, saying why the run ended.
 func (s *Summarizer) GroupOutputLines(ctx context.Context, search Search) (api.Messages, error) {
 	// The grouper's chart depends on the oldest run, which is known only once the search starts. Until then, an empty
 	// grouper provides the result in case of an error.
@@ -29,6 +36,7 @@ func (s *Summarizer) GroupOutputLines(ctx context.Context, search Search) (api.M
 			return groups.toAPI(search.Limit), err
 		}
 	}
+
 	end, err := s.runSearchWithLimiter(ctx, &search, func(scope searchRunRange) (api.SearchEnd, error) {
 		groups = newOutputLineGrouper(&search, scope.oldest, s.Now.UnixMilli())
 		if pattern == nil {
@@ -40,7 +48,7 @@ func (s *Summarizer) GroupOutputLines(ctx context.Context, search Search) (api.M
 	return groups.toAPI(search.Limit), err
 }
 
-// groupMatchingLines adds the output lines that match the pattern to the message groups.
+// groupMatchingLines searches the output of the runs in scope for pattern, and adds each matching line to groups.
 func (s *Summarizer) groupMatchingLines(
 	ctx context.Context, search *Search, scope searchRunRange, pattern *grep.Pattern, groups *outputLineGrouper,
 ) (api.SearchEnd, error) {
@@ -67,7 +75,8 @@ func (s *Summarizer) groupLastOutputLines(
 	if search.Outcome == nil && !search.Unsuccessful {
 		search.Outcome = index.IsFailure
 	}
-	// The reader gets extra time, so that it can finish a run that it began just before the deadline.
+
+	// The reader gets extra time, so that it can finish a run after the deadline.
 	lastLines := &lastOutputLineReader{
 		ctx: ctx, service: s.service, view: s.View, deadline: deadline.Add(maxSearchOvertime),
 	}
@@ -163,7 +172,8 @@ func hasLostAllOutput(t *saltpeter.Target) bool {
 	return t.Stored == 0 && t.LeftOut > 0
 }
 
-// runEndReasonAsFoundLine returns a line that says why r ended without success, although no machine failed.
+// runEndReasonAsFoundLine returns the reason why r ended, in the form of a line of output. It is for runs that were
+// unsuccessful although no machine failed.
 func runEndReasonAsFoundLine(r *saltpeter.Run) api.FoundLine {
 	reason := r.Text
 	if r.State == saltpeter.RunKilled {

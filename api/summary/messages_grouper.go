@@ -43,6 +43,7 @@ type outputLineGrouper struct {
 	parsed         failure.ParsedLine // reused to avoid allocations
 }
 
+// outputLineGroup holds the occurrences of one message across all runs.
 type outputLineGroup struct {
 	api.Message
 	lines          failure.Group
@@ -52,9 +53,10 @@ type outputLineGroup struct {
 // runLineGroups holds the output lines of one run, with similar lines grouped together.
 type runLineGroups struct {
 	byKey     map[string]*runLineGroup
-	ungrouped int
+	ungrouped int // number of lines that are in no group
 }
 
+// runLineGroup holds the occurrences of one message in one run.
 type runLineGroup struct {
 	lastLine  api.FoundLine
 	firstTime api.Time
@@ -106,15 +108,16 @@ func chooseChartStepMillis(fromMillis, toMillis int64) int64 {
 	return step
 }
 
-// addLine adds an output line to the group of similar lines in its run. It reports whether it had to create a new
-// group.
-func (g *outputLineGrouper) addLine(messages *runLineGroups, line api.FoundLine) bool {
+// addLine adds an output line to messages, which holds the grouped lines of one run. It reports whether the line
+// started a new group.
+func (g *outputLineGrouper) addLine(messages *runLineGroups, line api.FoundLine) (isNewGroup bool) {
 	g.parsed.Parse(line.Line, line.Machine)
 	key := g.parsed.Key
 	if len(key) == 0 {
 		// Machines that printed nothing are grouped by their state and exit code.
 		key = fmt.Appendf(key, "\n%s %d", line.State, line.Code)
 	}
+
 	msg, known := messages.byKey[string(key)]
 	if !known {
 		if len(messages.byKey) == maxRunMessages {
@@ -127,6 +130,7 @@ func (g *outputLineGrouper) addLine(messages *runLineGroups, line api.FoundLine)
 		}
 		messages.byKey[string(key)] = msg
 	}
+
 	if line.Time > msg.lastLine.Time {
 		msg.lastLine = line
 	}
@@ -197,14 +201,15 @@ func (g *outputLineGroup) addLinesOfRun(msg *runLineGroup) {
 	}
 }
 
-// toAPI returns up to limit groups of similar lines, sorted by the number of runs that printed them, highest first. A
-// limit of 0 means no limit.
+// toAPI returns up to limit groups of similar lines. The group that occurs in the most runs comes first. A limit of 0
+// means no limit.
 func (g *outputLineGrouper) toAPI(limit int) api.Messages {
 	mergeLinesSplitByHostname(g.byKey)
 	out := g.out
 	out.Messages = len(g.byKey)
 	out.Machines = g.allMachines.size()
 	out.Jobs = len(g.jobs)
+
 	out.Items = []api.Message{}
 	for _, key := range slices.Sorted(maps.Keys(g.byKey)) {
 		group := g.byKey[key]

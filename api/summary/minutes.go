@@ -9,7 +9,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// minutesAhead is the number of minutes after the current one for which upcoming starts are counted.
+// This file builds the data for a chart of job starts per minute, from an hour ago to an hour ahead. Past minutes show
+// the runs and skipped starts in the history. Future minutes are computed from the jobs' schedules.
+
+// minutesAhead is how many minutes into the future the chart of job starts reaches.
 const minutesAhead = 60
 
 // countStartsPerMinute counts the past and upcoming starts of jobs in each minute around the current time.
@@ -26,6 +29,8 @@ func (s *Summarizer) countStartsPerMinute(
 		Skipped: make([]int, size),
 		Planned: make([]int, size),
 	}
+
+	// Count the past runs.
 	matchesGroup := func(g string) bool { return group == "" || g == group }
 	past, err := s.service.index.RunCountsPerMinute(ctx, now, s.View.Index(), matchesGroup)
 	if err != nil {
@@ -36,13 +41,14 @@ func (s *Summarizer) countStartsPerMinute(
 		out.Failed[i] = m.Failed
 		out.Skipped[i] = m.Skipped
 		if m.Killed == 0 {
-			continue
+			continue // out.Killed stays nil unless a run was killed
 		}
 		if out.Killed == nil {
 			out.Killed = make([]int, size)
 		}
 		out.Killed[i] = m.Killed
 	}
+
 	for _, j := range jobs {
 		s.addSkippedStartsPerMinute(j, firstMinute, out.Skipped)
 		s.addUpcomingStarts(j, out.Planned[index.MinutesBack:])
@@ -105,7 +111,8 @@ func (s *Summarizer) addUpcomingStarts(j *jobWithHistory, perMinute []int) {
 	}
 }
 
-// scheduledStartsPerMinute counts how often a schedule is due in each minute, starting with the current one.
+// scheduledStartsPerMinute holds how often a schedule is due in the current minute, and in each minute of the next
+// hour.
 type scheduledStartsPerMinute [minutesAhead + 1]uint8
 
 // scheduledStartCountCache caches how often each schedule is due in each upcoming minute. It is reset when the minute
@@ -116,8 +123,8 @@ type scheduledStartCountCache struct {
 	bySchedule map[*cronexpr.Schedule]*scheduledStartsPerMinute
 }
 
-// get returns how often the schedule is due in each minute, starting with the given one. Minutes are numbered from the
-// Unix epoch.
+// get returns how often the schedule is due in the given minute, and in each minute of the hour after it. Minutes are
+// counted from the Unix epoch.
 func (c *scheduledStartCountCache) get(minute int64, schedule *cronexpr.Schedule) *scheduledStartsPerMinute {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -128,6 +135,7 @@ func (c *scheduledStartCountCache) get(minute int64, schedule *cronexpr.Schedule
 	if cached := c.bySchedule[schedule]; cached != nil {
 		return cached
 	}
+
 	out := &scheduledStartsPerMinute{}
 	at, due := schedule.NextUnix(minute*60 - 1)
 	for due && at/60-minute <= minutesAhead {

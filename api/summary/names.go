@@ -13,10 +13,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
-// Limits on the search by name.
 const (
-	maxNameMatches  = 6
-	maxQueryWords   = 8
+	// maxNameMatches limits how many jobs, machines or runs a search by name returns.
+	maxNameMatches = 6
+	// maxQueryWords limits how many words of a search text are used.
+	maxQueryWords = 8
+	// maxCommandBytes limits the length of a command or target expression in a one-line description.
 	maxCommandBytes = 100
 )
 
@@ -170,8 +172,8 @@ func namedJobOf(j *saltpeter.JobStatus) api.NamedJob {
 	}
 }
 
-// bestNameMatches holds up to maxNameMatches names, best match first. A lower rank is better, and a shorter name breaks
-// a tie.
+// bestNameMatches holds up to maxNameMatches names, best match first. A lower rank is better. At equal rank, the
+// shorter name is better.
 type bestNameMatches []rankedName
 
 type rankedName struct {

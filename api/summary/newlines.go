@@ -12,6 +12,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
+// When a job fails, the lines that it did not print in a successful run often show the cause. This file finds these new
+// lines. Lines are compared after normalizing them, so a different number, ID or time doesn't make a line new.
+
 const (
 	// maxComparedBytes is how much of the end of a machine's output is searched for new lines.
 	maxComparedBytes = 128 << 10
@@ -39,6 +42,7 @@ func (s *Summarizer) NewOutputSinceLastSuccess(ctx context.Context, run, machine
 	if r.OutputDropped || r.Cause == saltpeter.CauseExec {
 		return out, nil
 	}
+
 	successRun, successTarget := s.findEarlierSuccessfulRun(r, machine)
 	if successRun == nil {
 		return out, nil
@@ -55,13 +59,15 @@ func (s *Summarizer) NewOutputSinceLastSuccess(ctx context.Context, run, machine
 	out.Machine = successTarget.Machine
 	out.Started = api.Time(index.RunStartMillis(successRun))
 	out.Cut = target.Stored > uint64(len(output)) || successTarget.Stored > uint64(len(successOutput))
+
+	// Keep the first occurrence of each line that the successful run didn't print. Blank lines are never new.
 	seen := map[string]bool{"": true}
-	for _, message := range normalizedLines(successOutput, &successTarget) {
-		seen[message] = true
+	for _, normalized := range normalizedLines(successOutput, &successTarget) {
+		seen[normalized] = true
 	}
-	for line, message := range normalizedLines(output, &target) {
-		if !seen[message] {
-			seen[message] = true
+	for line, normalized := range normalizedLines(output, &target) {
+		if !seen[normalized] {
+			seen[normalized] = true
 			out.Lines = append(out.Lines, line)
 		}
 	}
@@ -70,15 +76,16 @@ func (s *Summarizer) NewOutputSinceLastSuccess(ctx context.Context, run, machine
 	return out, nil
 }
 
-// normalizedLines yields each complete line in the tail of a machine's output, along with a normalized copy for
-// comparisons. A line that was redrawn, such as a progress bar, is reduced to its final text.
+// normalizedLines yields each whole line in tail, the end of a machine's output. With each line, it yields a normalized
+// copy that has placeholders for numbers, IDs, times and the machine's name.
 func normalizedLines(tail []byte, t *saltpeter.Target) iter.Seq2[string, string] {
 	text := failure.TrimPartialFirstLine(tail, t.Stored)
-	return func(yield func(line, message string) bool) {
-		var message failure.ParsedLine
+	return func(yield func(line, normalized string) bool) {
+		var parsed failure.ParsedLine
 		for line := range strings.Lines(text) {
-			message.Parse(failure.LastLine(line), t.Machine)
-			if !yield(message.Line, string(message.Key)) {
+			// LastLine reduces a line that was redrawn, such as a progress bar, to its final text.
+			parsed.Parse(failure.LastLine(line), t.Machine)
+			if !yield(parsed.Line, string(parsed.Key)) {
 				return
 			}
 		}

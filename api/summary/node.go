@@ -10,68 +10,90 @@ import (
 )
 
 // View is an immutable snapshot of the replicated state, with the methods that the API needs to read it.
+//
+// A target is one machine in one run, with its own state and result. Methods whose yield function returns a bool stop
+// when it returns false.
 type View interface {
+	// Index returns the index of the last Raft log entry that the view includes.
 	Index() uint64
 	ClusterID() string
+	// Epoch returns a counter that starts at 1, and increases each time the cluster is restored or recovered.
 	Epoch() uint64
 	Settings() *saltpeter.Settings
+	// Revision returns the active revision of the configuration.
 	Revision() *saltpeter.Revision
-	History() []saltpeter.PastRevision // newest last
+	// History returns the most recent revisions of the configuration, newest last.
+	History() []saltpeter.PastRevision
+
 	Job(name string) (saltpeter.JobStatus, bool)
+	// Jobs calls yield for each active job whose name sorts after the given name, in order of name.
 	Jobs(after string, yield func(saltpeter.JobStatus) bool)
 	JobCount() int
 	// Definition returns the job definition with digest d. A run's definition stays available even if the job has
 	// changed since.
 	Definition(d saltpeter.Digest) (*saltpeter.Job, bool)
+
 	Run(num uint64) (*saltpeter.Run, bool)
 	RunByID(id string) (*saltpeter.Run, bool)
+	// Runs calls yield for each run whose number is less than before, newest first. If before is 0, it starts at the
+	// newest run.
 	Runs(before uint64, yield func(*saltpeter.Run) bool)
 	RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool)
-	// FindRuns calls yield for each run that matches f, newest first. If f names a machine, it also passes that
-	// machine's target.
+	// FindRuns calls yield for each run that matches f, newest first. If f names a machine, yield also gets that
+	// machine's state in the run.
 	FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool)
-	// Outcomes calls yield with the position, machine and state of each target of a run. It is much faster than
-	// TargetsOf.
+	// Outcomes calls yield with the position, name and state of each machine in a run. It is much faster than
+	// TargetsOf, which decodes all details.
 	Outcomes(run uint64, yield func(target uint32, machine string, state saltpeter.TargetState) bool)
-	// FindOutcomes calls yield for each machine of a run whose state satisfies wanted.
+	// FindOutcomes calls yield for each machine in a run for whose state wanted returns true.
 	FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, yield func(machine string))
-	// HistoryFrom returns when the history of job begins, in Unix milliseconds. An empty job means the whole history.
-	// It returns 0 if no runs are stored.
+	// HistoryFrom returns when the job's stored history begins, in Unix milliseconds, or 0 if no runs are stored. If
+	// job is empty, the result is for all jobs.
 	HistoryFrom(job string) int64
+	// Unfinished calls yield for each unfinished run, oldest first.
 	Unfinished(yield func(*saltpeter.Run) bool)
 	FindTarget(run uint64, machine string) (saltpeter.Target, bool)
+	// TargetsOf calls yield with the details of each machine in a run, starting at the position from.
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
+
+	// Skips returns the job's skipped starts, oldest first. Each record is a series of consecutive skipped starts.
 	Skips(job string) []saltpeter.Skip
-	// LastSkips returns the job's recent skip records, oldest first. Each record is a series of consecutive skipped
-	// starts. The result has the records that end at or after sinceUnix, and always the last minCount records.
-	// LastSkips is much cheaper than Skips, which may return a month of records.
+	// LastSkips returns the job's recent records of skipped starts, oldest first. It returns those that end at or after
+	// sinceUnix, but at least the last minCount. It is much cheaper than Skips, which may return a month of records.
 	LastSkips(job string, sinceUnix int64, minCount int) []saltpeter.Skip
-	// Resources returns each resource with the runs that hold its slots and the runs that wait for them.
+	// Resources returns each shared resource, along with the runs that hold its slots or are waiting for one.
 	Resources() []saltpeter.ResourceUse
 	// WaitsFor describes what prevents the machines of a run from starting. It returns an empty string if nothing does.
 	WaitsFor(run uint64) string
-	// PlannedStart returns the planned start with the given ID, unless it has become a run.
+	// PlannedStart looks up a start that a user has planned for a later time. It returns false once that start has
+	// become a run.
 	PlannedStart(id string) (saltpeter.PlannedStart, bool)
-	// PlannedStarts returns the job's pending starts, earliest first. An empty job means all jobs, including removed
-	// ones. The caller may modify the slice.
+	// PlannedStarts returns the pending starts that users have planned for a job, earliest first. If job is empty, it
+	// returns those of all jobs, including removed jobs. The caller may modify the slice.
 	PlannedStarts(job string) []saltpeter.PlannedStart
-	// HasIdempotencyKey reports whether an earlier start request used key.
+	// HasIdempotencyKey reports whether an earlier request to start a job used the given key.
 	HasIdempotencyKey(key string) bool
-	// AwaitedMachines returns the machines that may still catch up on a scheduled run, and until when, in Unix
-	// milliseconds. That time is 0 unless the run is the one that its job catches up on.
+	// AwaitedMachines returns the machines that missed a scheduled run and may still run the job late. untilMillis is
+	// their deadline, in Unix milliseconds. It is 0 if late runs are not possible for this run.
 	AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []string, untilMillis int64)
-	// CatchUpEndText says why no more machines catch up on a scheduled run. It is empty if some may, or none ever did.
+	// CatchUpEndText explains why a job has stopped waiting for the machines that missed a scheduled run. It returns ""
+	// if the job is still waiting, or never waited.
 	CatchUpEndText(run *saltpeter.Run, nowMillis int64) string
+	// Windows returns the maintenance windows and pauses, including those that ended recently.
 	Windows() []saltpeter.Window
-	// Readers returns the delivery progress of each destination of the change feed.
+
+	// Readers returns the progress of each destination that the cluster's events are delivered to, such as a
+	// notification channel.
 	Readers() []saltpeter.FeedReader
 	// Alerts calls yield for each open alert: first those about the cluster, then those about jobs.
 	Alerts(yield func(saltpeter.JobAlert) bool)
-	// Told returns the latest events that raised or ended an alert, newest last. Their delivery may still be pending.
+	// Told returns the latest events that cause a notification, such as the start or end of an alert, newest last.
+	// Their notifications may not have been delivered yet.
 	Told() []saltpeter.Event
-	// DroppedEarly returns the number of runs that were deleted early, because history_targets or output_total was
-	// exceeded.
+	// DroppedEarly returns how many runs were deleted early, to keep the history within the size limits history_targets
+	// and output_total.
 	DroppedEarly() uint64
+
 	// Token returns the token whose secret has the given hash, even if it is revoked or expired.
 	Token(hash saltpeter.Digest) (saltpeter.Token, bool)
 	Tokens() []saltpeter.Token
@@ -92,23 +114,25 @@ type queuedRunsView interface {
 
 // Node provides read access to the local node.
 type Node interface {
-	// Read returns the replicated state. If stale is true, it returns the node's local state and never fails. Otherwise
-	// it first waits until the state includes every write that was acknowledged before the call (a barrier). That wait
-	// can fail with CodeNoLeader, after at most [api.LeaderWait].
+	// Read returns the replicated state. If stale is true, it returns the node's local copy and never fails.
+	//
+	// Otherwise it first waits until that copy includes every write that was acknowledged before the call. If there is
+	// no leader, it fails with CodeNoLeader after at most [api.LeaderWait].
 	Read(ctx context.Context, stale bool) (View, error)
-	// Output opens the stored output of a target.
+	// Output opens the stored output of one machine in a run.
 	Output(ctx context.Context, ref saltpeter.TargetRef) (Output, error)
-	// Scan searches all output that this node stores. It returns the number of damaged output files.
+	// Scan searches all command output that this node stores. It returns how many output files were too damaged to
+	// read.
 	Scan(ctx context.Context, s *grep.ScanRequest) (unreadable int, err error)
-	// Events returns the change feed.
+	// Events returns the change feed, the cluster's ordered stream of events.
 	Events() Feed
-	// Contact returns this node's name and what it knows about the leader, without blocking. The result is only
-	// informational, and must not be used to make decisions.
+	// Contact returns this node's name and what it knows about the leader, without blocking. The result is only for
+	// display, and must not be used to make decisions.
 	Contact() LeaderContact
 	// Status returns the node's status without blocking.
 	Status(ctx context.Context) NodeStatus
-	// Source returns a job's location in this node's own files, such as "file.yaml:12". It returns an empty string if
-	// those files don't contain the given definition.
+	// Source returns where a job is defined in this node's configuration files, such as "file.yaml:12". It returns ""
+	// if those files don't contain the definition with the given digest.
 	Source(job string, definition saltpeter.Digest) string
 }
 
@@ -122,9 +146,8 @@ type LeaderContact struct {
 
 // Feed is one node's copy of the change feed, the cluster's ordered stream of events.
 type Feed interface {
-	// Events calls yield for each event in order, starting at number firstSeq, until yield returns false. It covers the
-	// events that exist at the time of the call. If the first event is no longer stored, it starts at the oldest stored
-	// one.
+	// Events calls yield for each event from number firstSeq on, until yield returns false. It skips events that are no
+	// longer stored, and doesn't wait for new ones.
 	Events(firstSeq uint64, yield func(saltpeter.Event) bool) error
 	// Bounds returns the number of the oldest stored event, and the number that the next event will get.
 	Bounds() (first, next uint64)
@@ -140,8 +163,8 @@ type Output interface {
 	Size() int64
 	// Gaps returns the positions at which bytes are missing, in order.
 	Gaps() []saltpeter.OutputGap
-	// Final reports whether the output is complete. That requires the target to have a result. The output is still
-	// incomplete if the wrapper that got permission to start has reconnected with the command running.
+	// Final reports whether the output is complete. That is the case once the machine has a result, with one exception:
+	// a machine that was assumed lost may reconnect with its command still running.
 	Final() bool
 	// More returns a channel that is closed when more output is stored or the output becomes final. The channel may
 	// also be closed for other reasons.
@@ -163,13 +186,13 @@ type NodeStatus struct {
 	// Problems lists the problems in this node's configuration files. If any of them is an error, the last valid
 	// configuration stays active.
 	Problems []saltpeter.Problem
-	// UnmergedProblems lists the problems in the files one by one, whereas Problems merges equal warnings about several
-	// jobs. It is empty while a pushed configuration overrides the files. It must not be modified.
+	// UnmergedProblems is like Problems, but repeats a warning for each job that it applies to. It is empty while a
+	// configuration that was pushed through the API overrides the files. It must not be modified.
 	UnmergedProblems []saltpeter.Problem
 	// Faults lists what is broken in this process, such as a failing store or a stalled loop. Any fault makes the node
 	// unhealthy.
 	Faults []string
-	// ClusterFaults lists problems with the cluster or with this node's membership that are not faults of this process.
+	// ClusterFaults lists what is wrong outside this process: with the cluster, or with this node's membership in it.
 	ClusterFaults []string
 	// Retention has warnings about history that is being deleted early, or will be.
 	Retention []string
@@ -179,13 +202,14 @@ type NodeStatus struct {
 	// Forming explains why this node is not a working member of a cluster: it is waiting to join one, or it was
 	// removed. It is empty for a working member.
 	Forming string
-	// Launcher describes the launcher's problem. It is empty if the launcher works.
+	// Launcher describes what is wrong with the launcher, which starts commands through Salt. It is empty if the
+	// launcher works.
 	Launcher string
 	Feed     api.FeedInfo
 }
 
-// findTargetsInState calls yield for each target of a run whose state satisfies wanted, until yield returns false. It
-// decodes only those targets, which is much faster than TargetsOf if they are few.
+// findTargetsInState calls yield for each machine in a run for whose state wanted returns true, until yield returns
+// false. If few machines match, it is much faster than [View.TargetsOf], because it decodes only those.
 func findTargetsInState(
 	v View, run uint64, wanted func(saltpeter.TargetState) bool, yield func(saltpeter.Target) bool,
 ) {
@@ -196,6 +220,7 @@ func findTargetsInState(
 		}
 		return true
 	})
+
 	// Call TargetsOf once for each range of consecutive positions.
 	more := true
 	for more && len(positions) > 0 {

@@ -11,6 +11,12 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// A channel is a destination for notifications, such as a webhook or an email address. Notifications are made from the
+// events in the change feed, the cluster's stream of events.
+//
+// Each channel has two feed readers: one for command output, and one for all other events. A reader records the next
+// event to deliver, and the events that it gave up on. This file derives the delivery status from these records.
+
 // notificationDonePredicate reports whether a channel has finished with the notification for an event, by either
 // delivering it or giving up.
 type notificationDonePredicate func(channel string, e *saltpeter.Event) bool
@@ -99,7 +105,7 @@ func newNotificationDonePredicate(v View) notificationDonePredicate {
 	}
 }
 
-// feedReaderNameForEvent returns the name of the event feed reader that delivers e to a notification channel. Each
+// feedReaderNameForEvent returns the name of the feed reader that delivers the event e to a notification channel. Each
 // channel has two readers: one for command output, and one for all other events.
 func feedReaderNameForEvent(channel string, e *saltpeter.Event) string {
 	if e.Type == saltpeter.EventOutput {
@@ -115,6 +121,7 @@ func wasNotificationAbandoned(v View, channel string, e *saltpeter.Event) bool {
 	})
 }
 
+// failingHeartbeats returns the jobs whose heartbeat URL currently can't be called.
 func failingHeartbeats(v View) (failing []api.Heartbeat) {
 	for _, r := range v.Readers() {
 		if r.Name == saltpeter.ReaderHeartbeat {
@@ -138,7 +145,7 @@ func failingChannels(v View) (failing []api.Channel) {
 	return failing
 }
 
-// channelsWithLostNotifications returns the channels that abandoned a notification within the last day.
+// channelsWithLostNotifications returns the channels that gave up on delivering a notification within the last day.
 func channelsWithLostNotifications(v View, now time.Time) (channels []api.Channel) {
 	for i := range v.Settings().Channels {
 		c := channelStatus(v, &v.Settings().Channels[i], newNotificationDonePredicate(v))
@@ -154,9 +161,9 @@ func channelExists(v View, name string) bool {
 	return slices.ContainsFunc(v.Settings().Channels, func(c saltpeter.Channel) bool { return c.Name == name })
 }
 
-// channelDeliveryStatus returns the delivery problems and counters of the named notification channel. A channel has two
-// event feed readers, one for alerts and one for command output, and the result combines both.
+// channelDeliveryStatus returns the delivery problems and counters of the named notification channel.
 func channelDeliveryStatus(v View, name string) (out api.Channel) {
+	// Combine the channel's two readers. Show the first problem, and the latest reason for giving up on a notification.
 	for _, r := range v.Readers() {
 		if !saltpeter.IsChannelReader(r.Name) || saltpeter.ChannelOfReader(r.Name) != name {
 			continue
@@ -175,11 +182,14 @@ func channelDeliveryStatus(v View, name string) (out api.Channel) {
 	return out
 }
 
+// channelStatus returns a channel's destination and delivery status, including its last delivery and how many
+// notifications are waiting.
 func channelStatus(v View, c *saltpeter.Channel, isDone notificationDonePredicate) api.Channel {
 	out := channelDeliveryStatus(v, c.Name)
 	out.Name = c.Name
 	out.Kind = c.Kind
 	out.To = describeDestination(c)
+
 	for _, e := range v.Told() {
 		if !slices.Contains(e.Channels, c.Name) || wasNotificationAbandoned(v, c.Name, &e) {
 			continue
@@ -193,8 +203,8 @@ func channelStatus(v View, c *saltpeter.Channel, isDone notificationDonePredicat
 	return out
 }
 
-// describeDestination lists a channel's email addresses and hosts. It includes only the host of each URL, because the
-// rest may be a secret.
+// describeDestination lists where a channel sends notifications: its email addresses, and the host of each URL. The
+// rest of a URL is omitted, because it may be a secret.
 func describeDestination(c *saltpeter.Channel) string {
 	hosts := slices.Clone(c.To)
 	for _, address := range c.URLs {
