@@ -1,13 +1,10 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -88,15 +85,9 @@ func (s *ownAddressState) setRaftBlockedReason(reason string) bool {
 	return changed
 }
 
-// addrInRaftConfig returns the address of member id in the Raft configuration, or "" if id is not a member.
-func (n *Node) addrInRaftConfig(id string) string {
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
-		if string(s.ID) == id {
-			return string(s.Address)
-		}
-	}
-	return ""
-}
+// Instance returns a random ID that distinguishes this process from all others, including one that runs on a copy of
+// the same data directory.
+func (n *Node) Instance() string { return n.addrState.instance }
 
 // isOwnAddressConfirmed reports whether this node may use its advertised address. That is true in these cases:
 //   - The address matches the Raft configuration.
@@ -113,11 +104,6 @@ func (n *Node) blockRaftIfAddressChanged() {
 	if !n.isOwnAddressConfirmed() {
 		n.addrState.setRaftBlockedReason(n.describeAddressChange("checking with the other nodes"))
 	}
-}
-
-func (n *Node) describeAddressChange(detail string) string {
-	return fmt.Sprintf("this node was at %s and is at %s now: it has moved, or its data directory is a copy; %s",
-		n.addrInRaftConfig(n.cfg.ID), n.cfg.Advertise, detail)
 }
 
 // watchOwnAddress checks this node's address with the other voters: once at startup, and then periodically while Raft
@@ -146,76 +132,6 @@ func (n *Node) Insist(ctx context.Context) (reason string) {
 	n.addrState.forced.Store(true)
 	n.checkOwnAddress(ctx)
 	return n.addrState.raftBlockedReason()
-}
-
-// addressApprovalPoll holds the other voters' responses to a check of this node's address.
-type addressApprovalPoll struct {
-	responses map[string]JoinResponse // by voter ID
-	voters    int                     // number of voters, including this node
-}
-
-// countApprovals returns the number of voters that have confirmed this node's address or are willing to.
-func (p addressApprovalPoll) countApprovals() int {
-	count := 0
-	for _, resp := range p.responses {
-		if resp.Place != "" {
-			count++
-		}
-	}
-	return count
-}
-
-// allApprove reports whether all of the given members have approved this node's address.
-func (p addressApprovalPoll) allApprove(others []Member) bool {
-	return !slices.ContainsFunc(others, func(m Member) bool { return p.responses[m.ID].Place == "" })
-}
-
-// requiredApprovals returns how many other voters must approve this node's new address.
-//
-// A copy of this node may still be running at the old address. The approvals must leave that copy too few voters for a
-// majority. In a cluster of three, this takes both other voters. If an operator forces the change, a simple majority
-// including this node is enough.
-func (p addressApprovalPoll) requiredApprovals(forced bool) int {
-	quorum := p.voters/2 + 1
-	if forced {
-		return quorum - 1
-	}
-	return p.voters - quorum + 1
-}
-
-// rejectionReason returns a voter's objection to this node, or "" if there is none. A voter objects if this node's data
-// directory is a duplicate or out of date. If several voters object, the lowest voter ID wins.
-func (p addressApprovalPoll) rejectionReason() string {
-	for _, id := range slices.Sorted(maps.Keys(p.responses)) {
-		switch resp := p.responses[id]; resp.Outcome {
-		case Copied:
-			return resp.Reason
-		case Outdated:
-			return "this data directory is an older copy: " + resp.Reason
-		}
-	}
-	return ""
-}
-
-// findCommitLostByMajority checks whether voters have lost a committed entry, which means that their data directories
-// are old copies.
-//
-// commitIndex is the highest commit index that any voter reported. A majority of the voters should have that entry, and
-// missing is true if fewer do. Unresponsive voters are assumed to have it.
-func (p addressApprovalPoll) findCommitLostByMajority(ownLastIndex uint64) (commitIndex uint64, missing bool) {
-	for _, resp := range p.responses {
-		commitIndex = max(commitIndex, resp.Commit)
-	}
-	logsWithEntry := p.voters - 1 - len(p.responses)
-	if ownLastIndex >= commitIndex {
-		logsWithEntry++
-	}
-	for _, resp := range p.responses {
-		if resp.Last >= commitIndex || resp.Instance == "" { // older versions don't report their last index
-			logsWithEntry++
-		}
-	}
-	return commitIndex, logsWithEntry < p.voters/2+1
 }
 
 // checkOwnAddress polls the other voters about this node's address, and requests confirmation of a new address if
@@ -264,6 +180,25 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 	}
 }
 
+// confirmOwnAddress asks the other voters to save this node's new address, and then saves it locally. It returns the
+// reason for a failure, or "" on success.
+//
+// A copy of this node may have contacted the voters since the caller polled them. So their responses are checked again,
+// and any objection is a failure. The approvals are also recounted, unless alreadyConfirmed is set.
+func (n *Node) confirmOwnAddress(ctx context.Context, alreadyConfirmed bool) (reason string) {
+	poll := n.pollVotersAboutAddress(ctx, true)
+	if reason := poll.rejectionReason(); reason != "" {
+		return reason
+	}
+	if !alreadyConfirmed && poll.countApprovals() < poll.requiredApprovals(n.addrState.forced.Load()) {
+		return n.unconfirmedAddressReason(poll)
+	}
+	if err := n.addressBook.saveAddressOverride(n.cfg.ID, n.cfg.Advertise); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
 // unconfirmedAddressReason explains why the voters' responses do not confirm this node's new address. It returns "" if
 // they do.
 func (n *Node) unconfirmedAddressReason(poll addressApprovalPoll) string {
@@ -291,85 +226,9 @@ func (n *Node) unconfirmedAddressReason(poll addressApprovalPoll) string {
 		strings.Join(problems, ", ") + ". If no other node runs with this directory: spctl cluster moved")
 }
 
-// confirmOwnAddress asks the other voters to save this node's new address, and then saves it locally. It returns the
-// reason for a failure, or "" on success.
-//
-// A copy of this node may have contacted the voters since the caller polled them. So their responses are checked again,
-// and any objection is a failure. The approvals are also recounted, unless alreadyConfirmed is set.
-func (n *Node) confirmOwnAddress(ctx context.Context, alreadyConfirmed bool) (reason string) {
-	poll := n.pollVotersAboutAddress(ctx, true)
-	if reason := poll.rejectionReason(); reason != "" {
-		return reason
-	}
-	if !alreadyConfirmed && poll.countApprovals() < poll.requiredApprovals(n.addrState.forced.Load()) {
-		return n.unconfirmedAddressReason(poll)
-	}
-	if err := n.addressBook.saveAddressOverride(n.cfg.ID, n.cfg.Advertise); err != nil {
-		return err.Error()
-	}
-	return ""
-}
-
-// pollVotersAboutAddress asks all other voters to check this node's address. It looks for the voters at their known
-// addresses, and at the additional addresses that Config.Elsewhere returns. If confirm is true, the voters also save
-// this node's new address.
-func (n *Node) pollVotersAboutAddress(ctx context.Context, confirm bool) addressApprovalPoll {
-	// Get these addresses first, so that slow DNS lookups don't use up the timeout for the queries.
-	var extraAddrs []string
-	if n.cfg.Elsewhere != nil {
-		extraAddrs = n.cfg.Elsewhere()
-	}
-	ctx, cancel := context.WithTimeout(ctx, 3*n.identifyNodeTimeout())
-	defer cancel()
-	others := n.otherVoters()
-	poll := addressApprovalPoll{responses: map[string]JoinResponse{}, voters: len(others) + 1}
-	var group sync.WaitGroup
-	var mu sync.Mutex // guards poll.responses
-	query := func(id, addr string) {
-		group.Go(func() {
-			resp, err := n.sendJoinRequest(ctx, id, addr, JoinRequest{
-				Returns: true, Where: true, Settle: confirm, Insist: n.addrState.forced.Load(),
-			})
-			if err != nil || resp.ClusterID != n.cfg.ClusterID || resp.Instance == n.addrState.instance {
-				return
-			}
-			id = cmp.Or(id, resp.ID)
-			mu.Lock()
-			defer mu.Unlock()
-			if previous, known := poll.responses[id]; !known || previous.Place == "" {
-				poll.responses[id] = resp
-			}
-			// Stop waiting for addresses that their nodes have left.
-			if poll.allApprove(others) {
-				cancel()
-			}
-		})
-	}
-	var queried []string
-	for _, m := range others {
-		query(m.ID, m.Addr)
-		// If this node has moved, the others may have too, even to each other's addresses. In that case, allow the
-		// address to be queried again below without an ID.
-		if n.isOwnAddressConfirmed() {
-			queried = append(queried, m.Addr)
-		}
-	}
-	for _, addr := range extraAddrs {
-		if !slices.Contains(queried, addr) && addr != n.cfg.Advertise {
-			query("", addr)
-			queried = append(queried, addr)
-		}
-	}
-	group.Wait()
-	maps.DeleteFunc(poll.responses, func(id string, _ JoinResponse) bool {
-		return !slices.ContainsFunc(others, func(m Member) bool { return m.ID == id })
-	})
-	return poll
-}
-
-// identifyNodeTimeout returns how long to wait for a node to identify itself.
-func (n *Node) identifyNodeTimeout() time.Duration {
-	return electionTimeoutsToIdentify * n.cfg.Timings.Election
+func (n *Node) describeAddressChange(detail string) string {
+	return fmt.Sprintf("this node was at %s and is at %s now: it has moved, or its data directory is a copy; %s",
+		n.addrInRaftConfig(n.cfg.ID), n.cfg.Advertise, detail)
 }
 
 // isLogAheadOf reports whether this node has a newer log than the sender of resp. If so, this node's Raft configuration

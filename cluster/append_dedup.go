@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -103,46 +102,4 @@ func (d *idleAppendEntriesDelayer) cachedEntriesAfter(args *raft.AppendEntriesRe
 		entries = append(entries, log)
 	}
 	return entries
-}
-
-// heartbeatAcks records the send time of the last heartbeat that each follower acknowledged.
-type heartbeatAcks struct {
-	mu     sync.Mutex // guards sentAt
-	sentAt map[raft.ServerID]time.Time
-}
-
-func (h *heartbeatAcks) record(id raft.ServerID, sentAt time.Time) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.sentAt[id] = sentAt
-}
-
-func (h *heartbeatAcks) lastSentAt(id raft.ServerID) time.Time {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.sentAt[id]
-}
-
-// lastMajorityAckTime returns when this leader last had contact with a majority of the voters. For each voter, it uses
-// the send time of the last acknowledged heartbeat. The result is meaningless on a follower.
-func (n *Node) lastMajorityAckTime() time.Time {
-	now := time.Now()
-	n.transport.heartbeats.mu.Lock()
-	defer n.transport.heartbeats.mu.Unlock()
-	var ackTimes []time.Time
-	for _, m := range n.Members() {
-		if !m.Voter {
-			continue
-		}
-		if m.Self {
-			ackTimes = append(ackTimes, now)
-		} else {
-			ackTimes = append(ackTimes, n.transport.heartbeats.sentAt[raft.ServerID(m.ID)])
-		}
-	}
-	if len(ackTimes) == 0 {
-		return time.Time{}
-	}
-	slices.SortFunc(ackTimes, func(a, b time.Time) int { return b.Compare(a) })
-	return ackTimes[len(ackTimes)/2]
 }

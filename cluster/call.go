@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -54,13 +53,6 @@ func (n *Node) Call(
 	return resp, err
 }
 
-func checkPayloadSize(payload []byte) error {
-	if len(payload) > MaxPayload {
-		return fmt.Errorf("%w: payload of %d bytes (allowed: %d)", ErrTooLarge, len(payload), MaxPayload)
-	}
-	return nil
-}
-
 // Ask sends a request to the PeerHandler of the member with the given id, which need not be the leader. It does not
 // retry, because the caller can try another member.
 func (n *Node) Ask(ctx context.Context, id string, prio Priority, kind byte, payload []byte) ([]byte, error) {
@@ -81,6 +73,13 @@ func (n *Node) Ask(ctx context.Context, id string, prio Priority, kind byte, pay
 		return n.links.roundTrip(ctx, m, f)
 	}
 	return nil, fmt.Errorf("ask %s: no member has this id", id)
+}
+
+func checkPayloadSize(payload []byte) error {
+	if len(payload) > MaxPayload {
+		return fmt.Errorf("%w: payload of %d bytes (allowed: %d)", ErrTooLarge, len(payload), MaxPayload)
+	}
+	return nil
 }
 
 // retryUntilHandled calls attempt repeatedly, as long as its error shows that the request was certainly not handled. It
@@ -188,153 +187,4 @@ func (n *Node) runHandler(ctx context.Context, kind byte, req any) (any, error) 
 		err = wrapAsUnknownOutcome(err)
 	}
 	return resp, err
-}
-
-// Barrier waits until this node's state machine has caught up, so that a following read is linearizable. When it
-// returns, this node has applied every entry that any node had acknowledged as committed before the call.
-//
-// Barrier commits one entry through the leader, and returns its index. The entry may also carry other waiting
-// proposals. If there is no leader, Barrier waits for one until ctx ends.
-func (n *Node) Barrier(ctx context.Context) (index uint64, err error) {
-	err = n.retryUntilHandled(ctx, func(ctx context.Context) error {
-		if n.raft.State() == raft.Leader {
-			var committed commitResult
-			committed, err = n.proposeBarrier(ctx)
-			index = committed.index
-		} else {
-			index, err = n.barriers.wait(ctx)
-		}
-		// A barrier is safe to repeat, so retry even if the outcome is unknown.
-		if errors.Is(err, ErrUnknown) && ctx.Err() == nil {
-			err = fmt.Errorf("%w: %s", ErrNotLeader, err.Error())
-		}
-		return err
-	})
-	if err != nil {
-		return 0, fmt.Errorf("barrier: %w", err)
-	}
-	return index, n.fsmAdapter.waitApplied(ctx, index)
-}
-
-// barrierBatcher lets concurrent Barrier calls on a follower share requests to the leader. All callers that arrive
-// while one request is in flight share the next one.
-type barrierBatcher struct {
-	request func(ctx context.Context) (uint64, error)
-	wake    chan struct{}
-	closed  <-chan struct{} // closed when the node shuts down
-
-	mu   sync.Mutex // guards next
-	next *sharedBarrierRequest
-}
-
-// sharedBarrierRequest is one barrier request to the leader, shared by a batch of callers.
-type sharedBarrierRequest struct {
-	done  chan struct{}
-	index uint64
-	err   error
-}
-
-func newBarrierBatcher(request func(ctx context.Context) (uint64, error), closed <-chan struct{}) *barrierBatcher {
-	return &barrierBatcher{request: request, wake: make(chan struct{}, 1), closed: closed}
-}
-
-// wait joins the next barrier request to the leader, and returns the log index of that barrier. It never uses a request
-// that was sent before the call.
-func (b *barrierBatcher) wait(ctx context.Context) (uint64, error) {
-	b.mu.Lock()
-	if b.next == nil {
-		b.next = &sharedBarrierRequest{done: make(chan struct{})}
-	}
-	round := b.next
-	b.mu.Unlock()
-	trySend(b.wake)
-	select {
-	case <-round.done:
-		return round.index, round.err
-	case <-b.closed:
-		return 0, ErrClosed
-	case <-ctx.Done():
-		return 0, ctx.Err()
-	}
-}
-
-// run sends barrier requests until ctx ends. Only one request is in flight at a time, and callers that arrive meanwhile
-// share the next one.
-func (b *barrierBatcher) run(ctx context.Context, timeout time.Duration) {
-	for {
-		select {
-		case <-b.wake:
-		case <-ctx.Done():
-			return
-		}
-		b.mu.Lock()
-		round := b.next
-		b.next = nil
-		b.mu.Unlock()
-		if round != nil {
-			reqCtx, cancel := context.WithTimeout(ctx, timeout)
-			round.index, round.err = b.request(reqCtx)
-			cancel()
-			close(round.done)
-		}
-	}
-}
-
-// requestBarrier requests a barrier from the leader and returns the index of the committed entry.
-func (n *Node) requestBarrier(ctx context.Context) (uint64, error) {
-	resp, err := n.callLeader(ctx, &frame{typ: frameBarrier, prio: High}, nil, nil)
-	if err != nil {
-		return 0, err
-	}
-	if len(resp) != 8 {
-		return 0, wrapAsUnknownOutcome(fmt.Errorf("%w: barrier of %d bytes", errMalformedFrame, len(resp)))
-	}
-	return binary.BigEndian.Uint64(resp), nil
-}
-
-// peerLinkPool holds this node's links, which are its long-lived connections to other nodes. It creates them on demand.
-type peerLinkPool struct {
-	port *peerPortMux
-	// spawn runs a function in a goroutine that Node.Run owns. It returns false if the node is not running.
-	spawn func(func(context.Context)) bool
-
-	mu    sync.Mutex // guards links
-	links map[string]*peerLink
-}
-
-// roundTrip sends a request to peer and waits for the response.
-func (p *peerLinkPool) roundTrip(ctx context.Context, peer Member, f *frame) ([]byte, error) {
-	l, err := p.getOrDial(peer)
-	if err != nil {
-		return nil, err
-	}
-	return l.roundTrip(ctx, f.typ, f.prio, f.kind, f.payload)
-}
-
-// getOrDial returns the link to peer, creating one if necessary. The link may still be connecting.
-func (p *peerLinkPool) getOrDial(peer Member) (*peerLink, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if l := p.links[peer.ID]; l != nil && l.usable() && l.peer.Addr == peer.Addr {
-		return l, nil
-	}
-	l := newPeerLink(peer, p.port)
-	if !p.spawn(l.run) {
-		return nil, ErrClosed
-	}
-	p.links[peer.ID] = l
-	return l, nil
-}
-
-// drainAllLinksExcept gracefully closes the links to all nodes except keepID. It is called when the leader changes.
-// Calls to an unreachable former leader would otherwise keep waiting for that node.
-func (p *peerLinkPool) drainAllLinksExcept(keepID string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for peer, l := range p.links {
-		if peer != keepID {
-			l.retire()
-			delete(p.links, peer)
-		}
-	}
 }

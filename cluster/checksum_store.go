@@ -4,18 +4,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"runtime"
 	"sync"
 
 	"github.com/hashicorp/raft"
 )
-
-// castagnoli is the table for CRC32C, which CPUs compute in hardware.
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// checksumSize is the number of bytes that the checksum adds to an entry's extensions or to a stable store value.
-const checksumSize = 4
 
 // checksumStore wraps Raft's log store and stable store. It adds a checksum to every entry and value, caches the newest
 // entries, and fails permanently after the first error.
@@ -170,44 +163,6 @@ func (s *checksumStore) DeleteRange(first, last uint64) error {
 	return s.runStoreOp("delete entries", func() error { return s.log.DeleteRange(first, last) })
 }
 
-// addChecksum returns a copy of the log entry with the entry's checksum appended to its Extensions field.
-func addChecksum(log *raft.Log) *raft.Log {
-	out := *log
-	out.Extensions = binary.BigEndian.AppendUint32(log.Extensions[:len(log.Extensions):len(log.Extensions)],
-		entryChecksum(log))
-	return &out
-}
-
-// verifyChecksum checks the index and checksum of a stored entry, and copies the entry to dst without the checksum.
-func verifyChecksum(index uint64, stored, dst *raft.Log) error {
-	n := len(stored.Extensions) - checksumSize
-	if n < 0 {
-		return fmt.Errorf("entry %d has no checksum", index)
-	}
-	want := binary.BigEndian.Uint32(stored.Extensions[n:])
-	*dst = *stored
-	dst.Extensions = stored.Extensions[:n:n]
-	if n == 0 {
-		dst.Extensions = nil
-	}
-	if dst.Index != index || entryChecksum(dst) != want {
-		return fmt.Errorf("entry %d is damaged: checksum %08x, stored %08x", index, entryChecksum(dst), want)
-	}
-	return nil
-}
-
-// entryChecksum returns the CRC32C of all fields of an entry that affect Raft's behavior.
-func entryChecksum(log *raft.Log) uint32 {
-	var head [25]byte
-	binary.BigEndian.PutUint64(head[0:], log.Index)
-	binary.BigEndian.PutUint64(head[8:], log.Term)
-	binary.BigEndian.PutUint64(head[16:], uint64(len(log.Data)))
-	head[24] = byte(log.Type)
-	crc := crc32.Update(0, castagnoli, head[:])
-	crc = crc32.Update(crc, castagnoli, log.Data)
-	return crc32.Update(crc, castagnoli, log.Extensions)
-}
-
 // Set implements raft.StableStore. If the store fails, Set ends the calling goroutine instead of returning, because
 // Raft would panic or vote twice.
 func (s *checksumStore) Set(key, value []byte) error {
@@ -240,10 +195,6 @@ func normalizeNotFound(err error) error {
 		return errKeyNotFound
 	}
 	return err
-}
-
-func valueChecksum(key, value []byte) uint32 {
-	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
 }
 
 // SetUint64 implements raft.StableStore.

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"time"
 )
 
 // checkMemberAddress finds out where the sender of req is running, and writes the answer to resp. The sender may be at
@@ -51,6 +52,16 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 	}
 }
 
+// acceptMemberAddressChange saves the new address of the member that sent the request, and uses it from now on. If
+// saving fails, the error is written to resp.
+func (n *Node) acceptMemberAddressChange(req JoinRequest, resp *JoinResponse) {
+	if err := n.addressBook.saveAddressOverride(req.ID, req.Addr); err != nil {
+		resp.Place, resp.Reason = "", err.Error()
+		return
+	}
+	n.log.Info("a member has moved", "node", n.displayName(req.ID), "from", resp.At, "addr", req.Addr)
+}
+
 // findDuplicateNodeAddr looks for a second process with the sender's node ID. It returns that process's address, or ""
 // if there is none.
 //
@@ -66,16 +77,6 @@ func (n *Node) findDuplicateNodeAddr(ctx context.Context, req JoinRequest) strin
 	return addr
 }
 
-// acceptMemberAddressChange saves the new address of the member that sent the request, and uses it from now on. If
-// saving fails, the error is written to resp.
-func (n *Node) acceptMemberAddressChange(req JoinRequest, resp *JoinResponse) {
-	if err := n.addressBook.saveAddressOverride(req.ID, req.Addr); err != nil {
-		resp.Place, resp.Reason = "", err.Error()
-		return
-	}
-	n.log.Info("a member has moved", "node", n.displayName(req.ID), "from", resp.At, "addr", req.Addr)
-}
-
 // identifyNode returns the identity of the node at addr, and reports whether it responded. If wantID is not empty, only
 // the node with that ID can respond.
 func (n *Node) identifyNode(ctx context.Context, wantID, addr string) (resp JoinResponse, responded bool) {
@@ -83,6 +84,11 @@ func (n *Node) identifyNode(ctx context.Context, wantID, addr string) (resp Join
 	defer cancel()
 	resp, err := n.sendJoinRequest(ctx, wantID, addr, JoinRequest{Returns: true})
 	return resp, err == nil
+}
+
+// identifyNodeTimeout returns how long to wait for a node to identify itself.
+func (n *Node) identifyNodeTimeout() time.Duration {
+	return electionTimeoutsToIdentify * n.cfg.Timings.Election
 }
 
 // knownCommitIndex returns the highest index that this node knows to be committed.

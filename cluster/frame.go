@@ -2,16 +2,12 @@ package cluster
 
 import (
 	"bufio"
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"strings"
-	"sync"
 	"sync/atomic"
-	"time"
 )
 
 // MaxPayload is the maximum size in bytes of the request or response payload of a Call.
@@ -88,66 +84,6 @@ func asUnexpectedEOF(err error) error {
 		return io.ErrUnexpectedEOF
 	}
 	return err
-}
-
-// writeBatchSize is the number of bytes of frames that are batched into one write. A high-priority frame waits for at
-// most one such write.
-const writeBatchSize = 64 << 10
-
-// sendQueue holds the frames that wait to be written to one connection, in priority order. It needs no size limit,
-// because maxOpenRequests already limits how many frames are added.
-type sendQueue struct {
-	wake chan struct{}
-
-	mu     sync.Mutex // guards queues
-	queues [numPriorities][]*frame
-}
-
-func newSendQueue() *sendQueue { return &sendQueue{wake: make(chan struct{}, 1)} }
-
-func (q *sendQueue) push(f *frame) {
-	q.mu.Lock()
-	q.queues[f.prio] = append(q.queues[f.prio], f)
-	q.mu.Unlock()
-	trySend(q.wake)
-}
-
-// writeLoop writes queued frames to conn until ctx ends or a write fails. It also sends a ping on each tick of
-// pingTicks, which may be nil.
-func (q *sendQueue) writeLoop(ctx context.Context, conn net.Conn, pingTicks <-chan time.Time) {
-	buf := make([]byte, 0, writeBatchSize)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-q.wake:
-		case <-pingTicks:
-			q.push(&frame{typ: framePing, prio: High})
-		}
-		for buf = q.appendBatch(buf[:0]); len(buf) > 0; buf = q.appendBatch(buf[:0]) {
-			if _, err := conn.Write(buf); err != nil {
-				return
-			}
-		}
-	}
-}
-
-// appendBatch dequeues frames and appends their encoding to buf until it holds writeBatchSize bytes. It drops the
-// frames of abandoned calls.
-func (q *sendQueue) appendBatch(buf []byte) []byte {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for prio := range q.queues {
-		for len(q.queues[prio]) > 0 && len(buf) < writeBatchSize {
-			f := q.queues[prio][0]
-			q.queues[prio][0] = nil
-			q.queues[prio] = q.queues[prio][1:]
-			if f.callState == nil || f.callState.CompareAndSwap(stateQueued, stateSent) {
-				buf = f.appendTo(buf)
-			}
-		}
-	}
-	return buf
 }
 
 // Status codes, sent as the first byte of a response payload.

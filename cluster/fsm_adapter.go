@@ -203,6 +203,22 @@ func (a *fsmAdapter) appliedIndex() uint64 {
 	return a.applied
 }
 
+func (a *fsmAdapter) advanceLastAppendTime(at time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if at.After(a.lastAppendedAt) {
+		a.lastAppendedAt = at
+	}
+}
+
+// lastAppendTime returns the time at which the most recently applied entry was appended to the leader's log. It returns
+// the zero time if that is unknown.
+func (a *fsmAdapter) lastAppendTime() time.Time {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.lastAppendedAt
+}
+
 // waitApplied waits until this node has applied the entry at index.
 func (a *fsmAdapter) waitApplied(ctx context.Context, index uint64) error {
 	for {

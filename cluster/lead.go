@@ -95,28 +95,6 @@ func (n *Node) transferLeadershipOrFail(ctx context.Context, cause error) {
 	}
 }
 
-// changeNotifier wakes all goroutines that wait for a change.
-type changeNotifier struct {
-	mu sync.Mutex // guards ch
-	ch chan struct{}
-}
-
-func newChangeNotifier() *changeNotifier { return &changeNotifier{ch: make(chan struct{})} }
-
-// changed returns a channel that is closed at the next notify.
-func (n *changeNotifier) changed() <-chan struct{} {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.ch
-}
-
-func (n *changeNotifier) notify() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	close(n.ch)
-	n.ch = make(chan struct{})
-}
-
 // watchLeader reacts to leader changes until ctx ends. It records the election, closes the links to all nodes except
 // the new leader, and wakes the callers that wait for a leader.
 func (n *Node) watchLeader(ctx context.Context) {

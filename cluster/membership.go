@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -38,6 +37,67 @@ func (n *Node) Members() []Member {
 	return members
 }
 
+func (n *Node) otherVoters() []Member {
+	return slices.DeleteFunc(n.Members(), func(m Member) bool { return !m.Voter || m.Self })
+}
+
+// addrInRaftConfig returns the address of member id in the Raft configuration, or "" if id is not a member.
+func (n *Node) addrInRaftConfig(id string) string {
+	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+		if string(s.ID) == id {
+			return string(s.Address)
+		}
+	}
+	return ""
+}
+
+// displayName returns the human-readable name of a member, or its ID if the name is unknown.
+func (n *Node) displayName(id string) string {
+	if n.cfg.NameOf != nil {
+		if name := n.cfg.NameOf(id); name != "" {
+			return name
+		}
+	}
+	return id
+}
+
+// LeaderID returns the ID of the current leader as far as this node knows, or "" if it knows of none.
+func (n *Node) LeaderID() string {
+	_, id := n.raft.LeaderWithID()
+	return string(id)
+}
+
+// notLeaderErr returns a *NotLeaderError that identifies the leader, if it is known to be another node.
+func (n *Node) notLeaderErr() error {
+	addr, id := n.raft.LeaderWithID()
+	if string(id) == n.cfg.ID { // this node is just gaining or losing leadership
+		return &NotLeaderError{}
+	}
+	return &NotLeaderError{LeaderID: string(id), LeaderAddr: string(addr)}
+}
+
+// acceptsPeer reports whether the node with the given ID may connect for Raft traffic and requests. Members always may.
+//
+// This node's member list can be outdated, and may even lack the current leader. So unlisted nodes of this cluster are
+// accepted in two cases:
+//   - The list lacks this node itself. This happens after restoring a snapshot taken before this node joined.
+//   - The caller is in a newer list from a join response (see memberListFromLeader). All other members may have been
+//     replaced while this node was down.
+func (n *Node) acceptsPeer(id string) bool {
+	hasSelf := false
+	for _, m := range n.Members() {
+		if m.ID == id {
+			return true
+		}
+		hasSelf = hasSelf || m.Self
+	}
+	if !hasSelf && n.cfg.ClusterID != "" {
+		return true
+	}
+	hint := n.membershipHint.Load()
+	return hint != nil && n.fsmAdapter.appliedIndex() < hint.index && slices.Contains(hint.members, id)
+}
+
 // memberListFromLeader is the member list that a leader sent in response to this node's join request. It may be newer
 // than this node's Raft configuration.
 type memberListFromLeader struct {
@@ -61,28 +121,6 @@ func (n *Node) lastLogTerm() uint64 {
 		return math.MaxUint64
 	}
 	return term
-}
-
-// acceptsPeer reports whether the node with the given ID may connect for Raft traffic and requests. Members always may.
-//
-// This node's member list can be outdated, and may even lack the current leader. So unlisted nodes of this cluster are
-// accepted in two cases:
-//   - The list lacks this node itself. This happens after restoring a snapshot taken before this node joined.
-//   - The caller is in a newer list from a join response (see memberListFromLeader). All other members may have been
-//     replaced while this node was down.
-func (n *Node) acceptsPeer(id string) bool {
-	hasSelf := false
-	for _, m := range n.Members() {
-		if m.ID == id {
-			return true
-		}
-		hasSelf = hasSelf || m.Self
-	}
-	if !hasSelf && n.cfg.ClusterID != "" {
-		return true
-	}
-	hint := n.membershipHint.Load()
-	return hint != nil && n.fsmAdapter.appliedIndex() < hint.index && slices.Contains(hint.members, id)
 }
 
 // initialRaftConfiguration returns the Raft configuration for a new data directory: c.Peers, or only this node if there
@@ -133,79 +171,4 @@ func (n *Node) warnIfPeersDiffer(given raft.Configuration) {
 		n.log.Warn("the given peers differ from those in the data directory, which stay active",
 			"peers", fmt.Sprint(active.Servers))
 	}
-}
-
-// Status describes a node for status pages.
-type Status struct {
-	ID, Name, ClusterID string
-	State               string // leader, follower, candidate or shutdown
-	Serving             bool   // whether this node is running the leader's work
-	Term                uint64
-	LeaderID            string // empty if unknown
-	LeaderAddr          string
-	LastIndex           uint64 // last index of the log
-	CommitIndex         uint64
-	AppliedIndex        uint64        // last index that the state machine has applied
-	ContactAge          time.Duration // see Node.LeaderContact
-	ContactKnown        bool
-	// AsOf is when a leader appended the last applied entry, by that leader's clock. It is zero if unknown.
-	AsOf    time.Time
-	Members []Member
-	// Silent explains why Raft traffic is blocked until this node's address is confirmed (see address_change.go). It is
-	// empty if the traffic is not blocked.
-	Silent string
-	// Err is the error that made the node fail, if any.
-	Err error
-}
-
-var raftStateNames = map[raft.RaftState]string{
-	raft.Leader: "leader", raft.Follower: "follower", raft.Candidate: "candidate", raft.Shutdown: "shutdown",
-}
-
-// Status returns the node's current status. It is only for display and must not be used for decisions, because only a
-// committed entry proves leadership.
-func (n *Node) Status() Status {
-	addr, leader := n.raft.LeaderWithID()
-	age, known := n.LeaderContact()
-	return Status{
-		ID:           n.cfg.ID,
-		Name:         n.cfg.Name,
-		ClusterID:    n.cfg.ClusterID,
-		State:        raftStateNames[n.raft.State()],
-		Serving:      n.leading.Load() != nil,
-		Term:         n.raft.CurrentTerm(),
-		LeaderID:     string(leader),
-		LeaderAddr:   string(addr),
-		LastIndex:    n.raft.LastIndex(),
-		CommitIndex:  n.raft.CommitIndex(),
-		AppliedIndex: n.fsmAdapter.appliedIndex(),
-		ContactAge:   age,
-		ContactKnown: known,
-		Members:      n.Members(),
-		Silent:       n.addrState.raftBlockedReason(),
-		AsOf:         n.fsmAdapter.lastAppendTime(),
-		Err:          n.fatalError(),
-	}
-}
-
-// LeaderContact returns the time since this node's last contact with a majority-backed leader. known is false if there
-// was no contact since Open. The time of contact depends on this node's role:
-//   - Follower: when it last accepted a heartbeat.
-//   - Leader: when it sent the last entry stored by a majority.
-//   - Idle leader: when it sent the last heartbeat acknowledged by a majority.
-func (n *Node) LeaderContact() (age time.Duration, known bool) { return n.contact.age() }
-
-// LeaderID returns the ID of the current leader as far as this node knows, or "" if it knows of none.
-func (n *Node) LeaderID() string {
-	_, id := n.raft.LeaderWithID()
-	return string(id)
-}
-
-// notLeaderErr returns a *NotLeaderError that identifies the leader, if it is known to be another node.
-func (n *Node) notLeaderErr() error {
-	addr, id := n.raft.LeaderWithID()
-	if string(id) == n.cfg.ID { // this node is just gaining or losing leadership
-		return &NotLeaderError{}
-	}
-	return &NotLeaderError{LeaderID: string(id), LeaderAddr: string(addr)}
 }

@@ -2,10 +2,8 @@ package cluster
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"sync"
@@ -16,17 +14,6 @@ import (
 
 	"github.com/syscollective/saltpeter/internal/keys"
 	"github.com/syscollective/saltpeter/internal/sleep"
-)
-
-// The kinds of connection between nodes. The kind is the first byte of the connection header, which is the first
-// message inside TLS.
-const (
-	connKindRaft = 'R'
-	connKindLink = 'F'
-	connKindJoin = 'J'
-
-	prefaceVersion = 1
-	maxHandshakes  = 64 // limit on connections that have not completed the handshake
 )
 
 // errNotRunning is returned when Raft dials another node before Run is called. This keeps Raft from requesting votes
@@ -64,43 +51,6 @@ type peerPortMux struct {
 
 	mu    sync.Mutex // guards conns
 	conns map[*trackedConn]bool
-}
-
-// trackedConn is a connection that is closed when its peerPortMux is closed.
-type trackedConn struct {
-	net.Conn
-	port      *peerPortMux
-	closeOnce sync.Once
-	release   func() // releases the connection's slot; may be nil
-}
-
-func (c *trackedConn) Close() error {
-	err := c.Conn.Close()
-	c.closeOnce.Do(func() {
-		c.port.mu.Lock()
-		delete(c.port.conns, c)
-		c.port.mu.Unlock()
-		if c.release != nil {
-			c.release()
-		}
-	})
-	return err
-}
-
-// trackConn registers conn so that closing the port also closes it. If the port is already closed, it closes conn
-// and returns ErrClosed.
-func (p *peerPortMux) trackConn(conn net.Conn, release func()) (*trackedConn, error) {
-	c := &trackedConn{Conn: conn, port: p, release: release}
-	p.mu.Lock()
-	closed := p.conns == nil
-	if !closed {
-		p.conns[c] = true
-	}
-	p.mu.Unlock()
-	if closed {
-		return nil, errors.Join(ErrClosed, c.Close())
-	}
-	return c, nil
 }
 
 // run accepts connections until ctx ends.
@@ -142,22 +92,6 @@ func (p *peerPortMux) run(ctx context.Context) error {
 	}
 }
 
-// trySend sends on c without blocking, and reports whether it succeeded.
-func trySend(c chan struct{}) bool {
-	select {
-	case c <- struct{}{}:
-		return true
-	default:
-		return false
-	}
-}
-
-func (p *peerPortMux) reject(conn net.Conn, reason string, err error) {
-	p.metrics.rejectedConns.WithLabelValues(reason).Inc()
-	p.log.Debug("connection on the node port refused", "remote", conn.RemoteAddr().String(), "err", err)
-	conn.Close()
-}
-
 // handleConn performs the handshake on an accepted connection. It then passes a Raft connection to Raft, or serves a
 // link or join connection until it ends.
 func (p *peerPortMux) handleConn(ctx context.Context, raw net.Conn, release, releaseHandshake func()) {
@@ -189,68 +123,10 @@ func (p *peerPortMux) handleConn(ctx context.Context, raw net.Conn, release, rel
 	conn.Close()
 }
 
-// serverHandshake authenticates an accepted connection and reads its header, within the handshake timeout.
-func (p *peerPortMux) serverHandshake(
-	ctx context.Context, tracked *trackedConn,
-) (conn net.Conn, kind byte, peer string, err error) {
-	if err := tracked.SetDeadline(time.Now().Add(p.timings.Handshake)); err != nil {
-		return nil, 0, "", err
-	}
-	conn = tracked
-	certID := ""
-	if p.tls != nil {
-		tlsConn := tls.Server(tracked, p.tls.Server())
-		if err := tlsConn.HandshakeContext(ctx); err != nil {
-			return nil, 0, "", fmt.Errorf("%w: %w", errConnRejected, err)
-		}
-		if certID, err = p.tls.PeerID(tlsConn.ConnectionState()); err != nil {
-			return nil, 0, "", fmt.Errorf("%w: %w", errConnRejected, err)
-		}
-		conn = tlsConn
-	}
-	hello, err := readConnectionHeader(conn)
-	if err != nil {
-		return nil, 0, "", err
-	}
-	if err := p.checkConnectionHeader(hello, certID); err != nil {
-		return nil, 0, "", err
-	}
-	return conn, hello.kind, hello.fromID, conn.SetDeadline(time.Time{})
-}
-
-// checkConnectionHeader validates the first message of an accepted connection:
-//   - The caller must not be asking for a different node.
-//   - The caller's claimed ID must match certID, the ID in its TLS certificate.
-//   - The caller must be a member of this cluster, unless it is sending a join request.
-//
-// When a member dials this node by ID, checkConnectionHeader also sets p.addrState.reached. That flag allows this node
-// to request votes (see address_change.go).
-func (p *peerPortMux) checkConnectionHeader(hello connectionHeader, certID string) error {
-	switch {
-	case hello.kind != connKindRaft && hello.kind != connKindLink && hello.kind != connKindJoin:
-		return fmt.Errorf("%w: unknown connection type %q", errConnRejected, hello.kind)
-	case hello.kind != connKindJoin && hello.clusterID != p.clusterID:
-		return fmt.Errorf("%w: it belongs to cluster %q", errConnRejected, hello.clusterID)
-	case hello.toID != "" && hello.toID != p.selfID:
-		return fmt.Errorf("%w: it dialed node %q", errConnRejected, hello.toID)
-	case p.tls != nil && hello.fromID != certID:
-		return fmt.Errorf("%w: it claims to be node %q, but its certificate is for %q",
-			errConnRejected, hello.fromID, certID)
-	}
-	accepted := p.acceptsPeer(hello.fromID)
-	if accepted && hello.toID == p.selfID {
-		p.addrState.reached.Store(true)
-	}
-	switch {
-	case hello.kind == connKindJoin:
-		// The leader checks join requests, so that it can explain a rejection.
-		return nil
-	case !accepted:
-		return fmt.Errorf("%w: node %q is not a member", errConnRejected, hello.fromID)
-	case hello.kind == connKindRaft && p.addrState.raftBlockedReason() != "":
-		return fmt.Errorf("%w: %w", errConnRejected, errAddressUnconfirmed)
-	}
-	return nil
+func (p *peerPortMux) reject(conn net.Conn, reason string, err error) {
+	p.metrics.rejectedConns.WithLabelValues(reason).Inc()
+	p.log.Debug("connection on the node port refused", "remote", conn.RemoteAddr().String(), "err", err)
+	conn.Close()
 }
 
 // connect opens a connection of the given kind to the node at addr. wantID is that node's ID, or "" if only the address
@@ -272,72 +148,6 @@ func (p *peerPortMux) connect(ctx context.Context, kind byte, wantID, addr strin
 	return conn, nil
 }
 
-func (p *peerPortMux) clientHandshake(
-	ctx context.Context, tracked *trackedConn, kind byte, wantID string,
-) (net.Conn, error) {
-	if err := tracked.SetDeadline(time.Now().Add(p.timings.Handshake)); err != nil {
-		return nil, err
-	}
-	stop := context.AfterFunc(ctx, func() { _ = tracked.SetDeadline(time.Unix(1, 0)) })
-	defer stop()
-	var conn net.Conn = tracked
-	if p.tls != nil {
-		tlsConn := tls.Client(tracked, p.tls.Client(wantID))
-		if err := tlsConn.HandshakeContext(ctx); err != nil {
-			return nil, err
-		}
-		conn = tlsConn
-	}
-	hello := connectionHeader{kind: kind, clusterID: p.clusterID, fromID: p.selfID, toID: wantID}
-	if _, err := conn.Write(hello.encode()); err != nil {
-		return nil, fmt.Errorf("write preface: %w", err)
-	}
-	if !stop() {
-		return nil, ctx.Err()
-	}
-	return conn, conn.SetDeadline(time.Time{})
-}
-
-// connectionHeader is the first message on a connection between nodes. The dialing node sends it to state the kind of
-// connection, its cluster, and both node IDs.
-type connectionHeader struct {
-	kind                    byte
-	clusterID, fromID, toID string // toID is empty if the dialing node knows only the address
-}
-
-func (p connectionHeader) encode() []byte {
-	out := []byte{p.kind, prefaceVersion}
-	for _, s := range []string{p.clusterID, p.fromID, p.toID} {
-		s = s[:min(len(s), 255)]
-		out = append(append(out, byte(len(s))), s...)
-	}
-	return out
-}
-
-func readConnectionHeader(r io.Reader) (connectionHeader, error) {
-	var head [2]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return connectionHeader{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
-	}
-	if head[1] != prefaceVersion {
-		return connectionHeader{}, fmt.Errorf("%w: preface version %d (known: %d)",
-			errConnRejected, head[1], prefaceVersion)
-	}
-	hello := connectionHeader{kind: head[0]}
-	for _, field := range []*string{&hello.clusterID, &hello.fromID, &hello.toID} {
-		var size [1]byte
-		if _, err := io.ReadFull(r, size[:]); err != nil {
-			return connectionHeader{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
-		}
-		text := make([]byte, size[0])
-		if _, err := io.ReadFull(r, text); err != nil {
-			return connectionHeader{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
-		}
-		*field = string(text)
-	}
-	return hello, nil
-}
-
 // close closes the listener and all accepted and dialed connections.
 func (p *peerPortMux) close() error {
 	p.closeOnce.Do(func() { close(p.closed) })
@@ -353,6 +163,43 @@ func (p *peerPortMux) close() error {
 		c.Close()
 	}
 	return err
+}
+
+// trackedConn is a connection that is closed when its peerPortMux is closed.
+type trackedConn struct {
+	net.Conn
+	port      *peerPortMux
+	closeOnce sync.Once
+	release   func() // releases the connection's slot; may be nil
+}
+
+func (c *trackedConn) Close() error {
+	err := c.Conn.Close()
+	c.closeOnce.Do(func() {
+		c.port.mu.Lock()
+		delete(c.port.conns, c)
+		c.port.mu.Unlock()
+		if c.release != nil {
+			c.release()
+		}
+	})
+	return err
+}
+
+// trackConn registers conn so that closing the port also closes it. If the port is already closed, it closes conn
+// and returns ErrClosed.
+func (p *peerPortMux) trackConn(conn net.Conn, release func()) (*trackedConn, error) {
+	c := &trackedConn{Conn: conn, port: p, release: release}
+	p.mu.Lock()
+	closed := p.conns == nil
+	if !closed {
+		p.conns[c] = true
+	}
+	p.mu.Unlock()
+	if closed {
+		return nil, errors.Join(ErrClosed, c.Close())
+	}
+	return c, nil
 }
 
 // raftStreamLayer adapts a peerPortMux to raft.StreamLayer.

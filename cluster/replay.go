@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -17,6 +16,26 @@ import (
 
 // committedIndexKey is the key in Raft's stable store for the index of an entry that is known to be committed.
 const committedIndexKey = "Committed"
+
+// replayCommittedEntries applies, at startup, the log entries that are certainly committed. Raft itself would apply
+// nothing until a leader sends the commit index. A node that is its cluster's only voter does not need the replay,
+// because it becomes the leader immediately.
+func (n *Node) replayCommittedEntries(ctx context.Context) {
+	commitIndex := n.store.highestKnownCommittedIndex(n.replayFrom, n.raft.LastIndex())
+	for index := n.replayFrom; index <= commitIndex && ctx.Err() == nil && n.fatalError() == nil; index++ {
+		var log raft.Log
+		if err := n.store.readLog(index, &log); err != nil {
+			return
+		}
+		if log.Type == raft.LogCommand {
+			n.fsmAdapter.applyIfNotYetApplied(&log)
+		}
+	}
+	var log raft.Log
+	if commitIndex > 0 && n.store.readLog(commitIndex, &log) == nil {
+		n.fsmAdapter.advanceLastAppendTime(log.AppendedAt)
+	}
+}
 
 // highestKnownCommittedIndex returns the highest log index that the local store proves to be committed, or 0. There are
 // two sources of proof:
@@ -48,26 +67,6 @@ func (s *checksumStore) highestKnownCommittedIndex(firstIndex, lastIndex uint64)
 	return saved
 }
 
-// replayCommittedEntries applies, at startup, the log entries that are certainly committed. Raft itself would apply
-// nothing until a leader sends the commit index. A node that is its cluster's only voter does not need the replay,
-// because it becomes the leader immediately.
-func (n *Node) replayCommittedEntries(ctx context.Context) {
-	commitIndex := n.store.highestKnownCommittedIndex(n.replayFrom, n.raft.LastIndex())
-	for index := n.replayFrom; index <= commitIndex && ctx.Err() == nil && n.fatalError() == nil; index++ {
-		var log raft.Log
-		if err := n.store.readLog(index, &log); err != nil {
-			return
-		}
-		if log.Type == raft.LogCommand {
-			n.fsmAdapter.applyIfNotYetApplied(&log)
-		}
-	}
-	var log raft.Log
-	if commitIndex > 0 && n.store.readLog(commitIndex, &log) == nil {
-		n.fsmAdapter.advanceLastAppendTime(log.AppendedAt)
-	}
-}
-
 // applyIfNotYetApplied applies an entry, unless it was already applied.
 func (a *fsmAdapter) applyIfNotYetApplied(log *raft.Log) {
 	defer a.calls.trackCall()()
@@ -83,22 +82,6 @@ func (a *fsmAdapter) setRestoredIndex(index uint64) {
 	a.applyMu.Lock()
 	defer a.applyMu.Unlock()
 	a.stateIndex = max(a.stateIndex, index)
-}
-
-func (a *fsmAdapter) advanceLastAppendTime(at time.Time) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if at.After(a.lastAppendedAt) {
-		a.lastAppendedAt = at
-	}
-}
-
-// lastAppendTime returns the time at which the most recently applied entry was appended to the leader's log. It returns
-// the zero time if that is unknown.
-func (a *fsmAdapter) lastAppendTime() time.Time {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.lastAppendedAt
 }
 
 // commitIndexSaver saves the index of the last applied entry in the stable store. After a restart, this index shows how

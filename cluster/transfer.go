@@ -52,10 +52,6 @@ func (n *Node) TransferTo(ctx context.Context, id string) error {
 	return nil
 }
 
-func (n *Node) otherVoters() []Member {
-	return slices.DeleteFunc(n.Members(), func(m Member) bool { return !m.Voter || m.Self })
-}
-
 // catchUpPollInterval is the time between queries for a voter's last log index.
 const catchUpPollInterval = 5 * time.Millisecond
 

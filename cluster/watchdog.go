@@ -12,30 +12,6 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// stuckCallMonitor counts running and finished calls, so that the watchdog can detect calls that hang.
-type stuckCallMonitor struct {
-	finished atomic.Uint64
-	active   atomic.Int64
-}
-
-// trackCall records the start of a call, and returns a function that records its end.
-func (m *stuckCallMonitor) trackCall() func() {
-	m.active.Add(1)
-	return func() {
-		m.finished.Add(1)
-		m.active.Add(-1)
-	}
-}
-
-// isStuck reports whether a call is running and no call has finished since the previous check. It stores the count of
-// finished calls in *lastFinished for the next check.
-func (m *stuckCallMonitor) isStuck(lastFinished *uint64) bool {
-	finished := m.finished.Load()
-	same := finished == *lastFinished
-	*lastFinished = finished
-	return same && m.active.Load() > 0
-}
-
 // idleTicksBeforeEmptyEntry is the number of watchdog ticks between test commits on an idle leader. Each test commits
 // an empty entry. Between tests, the watchdog relies on the diskProbe.
 const idleTicksBeforeEmptyEntry = 300
@@ -126,4 +102,28 @@ func (n *Node) reportStall(subject string, ticks stallCounter) error {
 	err := fmt.Errorf("%w: waiting for %s for %v", ErrStalled, subject, time.Duration(ticks)*n.cfg.Timings.Tick)
 	n.log.Error("node stalled", "err", err, "goroutines", stacks.String())
 	return err
+}
+
+// stuckCallMonitor counts running and finished calls, so that the watchdog can detect calls that hang.
+type stuckCallMonitor struct {
+	finished atomic.Uint64
+	active   atomic.Int64
+}
+
+// trackCall records the start of a call, and returns a function that records its end.
+func (m *stuckCallMonitor) trackCall() func() {
+	m.active.Add(1)
+	return func() {
+		m.finished.Add(1)
+		m.active.Add(-1)
+	}
+}
+
+// isStuck reports whether a call is running and no call has finished since the previous check. It stores the count of
+// finished calls in *lastFinished for the next check.
+func (m *stuckCallMonitor) isStuck(lastFinished *uint64) bool {
+	finished := m.finished.Load()
+	same := finished == *lastFinished
+	*lastFinished = finished
+	return same && m.active.Load() > 0
 }

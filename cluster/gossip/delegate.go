@@ -10,54 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/fxamacker/cbor/v2"
 	"github.com/hashicorp/memberlist"
 )
-
-// NodeMetadata is the information that a node publishes about itself. Overlong fields are truncated.
-type NodeMetadata struct {
-	Name    string `cbor:"1,keyasint,omitempty"`
-	Node    string `cbor:"2,keyasint,omitempty"` // host:port of its node port
-	Version string `cbor:"3,keyasint,omitempty"`
-	Files   string `cbor:"4,keyasint,omitempty"` // digest of its configuration files
-}
-
-// The maximum lengths of NodeMetadata's fields, in bytes. Together they fit in memberlist's 512 bytes of node metadata.
-const (
-	maxNameLen    = 128
-	maxNodeLen    = 128
-	maxVersionLen = 64
-	maxFilesLen   = 96
-)
-
-func (a NodeMetadata) truncated() NodeMetadata {
-	clip := func(s string, n int) string { return s[:min(len(s), n)] }
-	return NodeMetadata{
-		clip(a.Name, maxNameLen), clip(a.Node, maxNodeLen), clip(a.Version, maxVersionLen), clip(a.Files, maxFilesLen),
-	}
-}
-
-func (a NodeMetadata) encode() []byte {
-	b, _ := cbor.Marshal(a.truncated()) // encoding four strings can't fail
-	return b
-}
-
-var decoder = func() cbor.DecMode {
-	// The options are constant and valid, so this can't fail.
-	mode, _ := cbor.DecOptions{
-		MaxMapPairs: 16, MaxArrayElements: 16, MaxNestedLevels: 4, UTF8: cbor.UTF8DecodeInvalid,
-	}.DecMode()
-	return mode
-}()
-
-// decodeNodeMetadata decodes untrusted metadata from another node. It returns an empty value if the data is invalid.
-func decodeNodeMetadata(b []byte) NodeMetadata {
-	var a NodeMetadata
-	if len(b) > memberlist.MetaMaxSize || decoder.Unmarshal(b, &a) != nil {
-		return NodeMetadata{}
-	}
-	return a.truncated()
-}
 
 var errNotMember = errors.New("not a member")
 

@@ -1,0 +1,151 @@
+package cluster
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"time"
+)
+
+// The kinds of connection between nodes. The kind is the first byte of the connection header, which is the first
+// message inside TLS.
+const (
+	connKindRaft = 'R'
+	connKindLink = 'F'
+	connKindJoin = 'J'
+
+	prefaceVersion = 1
+	maxHandshakes  = 64 // limit on connections that have not completed the handshake
+)
+
+// connectionHeader is the first message on a connection between nodes. The dialing node sends it to state the kind of
+// connection, its cluster, and both node IDs.
+type connectionHeader struct {
+	kind                    byte
+	clusterID, fromID, toID string // toID is empty if the dialing node knows only the address
+}
+
+func (p *peerPortMux) clientHandshake(
+	ctx context.Context, tracked *trackedConn, kind byte, wantID string,
+) (net.Conn, error) {
+	if err := tracked.SetDeadline(time.Now().Add(p.timings.Handshake)); err != nil {
+		return nil, err
+	}
+	stop := context.AfterFunc(ctx, func() { _ = tracked.SetDeadline(time.Unix(1, 0)) })
+	defer stop()
+	var conn net.Conn = tracked
+	if p.tls != nil {
+		tlsConn := tls.Client(tracked, p.tls.Client(wantID))
+		if err := tlsConn.HandshakeContext(ctx); err != nil {
+			return nil, err
+		}
+		conn = tlsConn
+	}
+	hello := connectionHeader{kind: kind, clusterID: p.clusterID, fromID: p.selfID, toID: wantID}
+	if _, err := conn.Write(hello.encode()); err != nil {
+		return nil, fmt.Errorf("write preface: %w", err)
+	}
+	if !stop() {
+		return nil, ctx.Err()
+	}
+	return conn, conn.SetDeadline(time.Time{})
+}
+
+// serverHandshake authenticates an accepted connection and reads its header, within the handshake timeout.
+func (p *peerPortMux) serverHandshake(
+	ctx context.Context, tracked *trackedConn,
+) (conn net.Conn, kind byte, peer string, err error) {
+	if err := tracked.SetDeadline(time.Now().Add(p.timings.Handshake)); err != nil {
+		return nil, 0, "", err
+	}
+	conn = tracked
+	certID := ""
+	if p.tls != nil {
+		tlsConn := tls.Server(tracked, p.tls.Server())
+		if err := tlsConn.HandshakeContext(ctx); err != nil {
+			return nil, 0, "", fmt.Errorf("%w: %w", errConnRejected, err)
+		}
+		if certID, err = p.tls.PeerID(tlsConn.ConnectionState()); err != nil {
+			return nil, 0, "", fmt.Errorf("%w: %w", errConnRejected, err)
+		}
+		conn = tlsConn
+	}
+	hello, err := readConnectionHeader(conn)
+	if err != nil {
+		return nil, 0, "", err
+	}
+	if err := p.checkConnectionHeader(hello, certID); err != nil {
+		return nil, 0, "", err
+	}
+	return conn, hello.kind, hello.fromID, conn.SetDeadline(time.Time{})
+}
+
+// checkConnectionHeader validates the first message of an accepted connection:
+//   - The caller must not be asking for a different node.
+//   - The caller's claimed ID must match certID, the ID in its TLS certificate.
+//   - The caller must be a member of this cluster, unless it is sending a join request.
+//
+// When a member dials this node by ID, checkConnectionHeader also sets p.addrState.reached. That flag allows this node
+// to request votes (see address_change.go).
+func (p *peerPortMux) checkConnectionHeader(hello connectionHeader, certID string) error {
+	switch {
+	case hello.kind != connKindRaft && hello.kind != connKindLink && hello.kind != connKindJoin:
+		return fmt.Errorf("%w: unknown connection type %q", errConnRejected, hello.kind)
+	case hello.kind != connKindJoin && hello.clusterID != p.clusterID:
+		return fmt.Errorf("%w: it belongs to cluster %q", errConnRejected, hello.clusterID)
+	case hello.toID != "" && hello.toID != p.selfID:
+		return fmt.Errorf("%w: it dialed node %q", errConnRejected, hello.toID)
+	case p.tls != nil && hello.fromID != certID:
+		return fmt.Errorf("%w: it claims to be node %q, but its certificate is for %q",
+			errConnRejected, hello.fromID, certID)
+	}
+	accepted := p.acceptsPeer(hello.fromID)
+	if accepted && hello.toID == p.selfID {
+		p.addrState.reached.Store(true)
+	}
+	switch {
+	case hello.kind == connKindJoin:
+		// The leader checks join requests, so that it can explain a rejection.
+		return nil
+	case !accepted:
+		return fmt.Errorf("%w: node %q is not a member", errConnRejected, hello.fromID)
+	case hello.kind == connKindRaft && p.addrState.raftBlockedReason() != "":
+		return fmt.Errorf("%w: %w", errConnRejected, errAddressUnconfirmed)
+	}
+	return nil
+}
+
+func (p connectionHeader) encode() []byte {
+	out := []byte{p.kind, prefaceVersion}
+	for _, s := range []string{p.clusterID, p.fromID, p.toID} {
+		s = s[:min(len(s), 255)]
+		out = append(append(out, byte(len(s))), s...)
+	}
+	return out
+}
+
+func readConnectionHeader(r io.Reader) (connectionHeader, error) {
+	var head [2]byte
+	if _, err := io.ReadFull(r, head[:]); err != nil {
+		return connectionHeader{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
+	}
+	if head[1] != prefaceVersion {
+		return connectionHeader{}, fmt.Errorf("%w: preface version %d (known: %d)",
+			errConnRejected, head[1], prefaceVersion)
+	}
+	hello := connectionHeader{kind: head[0]}
+	for _, field := range []*string{&hello.clusterID, &hello.fromID, &hello.toID} {
+		var size [1]byte
+		if _, err := io.ReadFull(r, size[:]); err != nil {
+			return connectionHeader{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
+		}
+		text := make([]byte, size[0])
+		if _, err := io.ReadFull(r, text); err != nil {
+			return connectionHeader{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
+		}
+		*field = string(text)
+	}
+	return hello, nil
+}

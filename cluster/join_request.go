@@ -1,0 +1,188 @@
+package cluster
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+)
+
+// JoinRequest is a node's request to join the cluster, or to check that it is still a member. If the Returns field is
+// true, the request is only a query and never changes the membership.
+type JoinRequest struct {
+	ID, Name  string
+	Addr      string // address of the sender's node port
+	ClusterID string // cluster that owns the sender's data directory; empty if none yet
+	LastIndex uint64 // last index of the sender's log
+	Program   []byte // the sender's Config.Program
+	// Returns marks the request as a query. The receiver identifies itself and checks whether the sender's log has lost
+	// entries (see [Node.Outdated]), but does not admit the sender.
+	Returns bool `json:",omitempty"`
+
+	// Instance identifies the sender's process. See [Node.Instance].
+	Instance string `json:",omitempty"`
+	// Where asks the receiver of a query for the address that it has for the sender (see address_change.go).
+	Where bool `json:",omitempty"`
+	// Settle asks the receiver to confirm and save the sender's new address. It applies only if the Where field is
+	// true.
+	Settle bool `json:",omitempty"`
+	// Insist is set if an operator has declared that no other node uses the sender's ID.
+	Insist bool `json:",omitempty"`
+}
+
+// JoinOutcome is the result of a JoinRequest.
+type JoinOutcome string
+
+// The outcomes of a JoinRequest.
+const (
+	// Admitted means that the node is now a member, or already was one.
+	Admitted JoinOutcome = "admitted"
+	// Refused means that the node was rejected for a reason that retrying will not fix.
+	Refused JoinOutcome = "refused"
+	// Removed means that the node is a former member, and still has the cluster's Raft log.
+	Removed JoinOutcome = "removed"
+	// RetryLater means that no leader could decide, so the node should retry.
+	RetryLater JoinOutcome = "later"
+	// Outdated means that the node's log has lost entries that it once had. See [Node.Outdated].
+	Outdated JoinOutcome = "outdated"
+	// Copied means that another process with the same ID responds at the member's address.
+	Copied JoinOutcome = "copied"
+)
+
+// JoinResponse is the response to a JoinRequest.
+type JoinResponse struct {
+	Outcome   JoinOutcome
+	ClusterID string // the responder's cluster; empty if it has none
+	Reason    string // human-readable explanation; empty if admitted
+	NewID     bool   `json:",omitempty"` // the rejected node may retry with a new ID
+
+	// ID, Name and Instance identify the responding node and its process.
+	ID, Name, Instance string `json:",omitempty"`
+	// Silent is set if the responder's own address is not confirmed.
+	Silent bool `json:",omitempty"`
+	// Idle is the responder's Config.Idle.
+	Idle bool `json:",omitempty"`
+
+	// The following fields are set in response to JoinRequest.Where:
+	//   - Place is the result of checking the sender's address.
+	//   - At is the address that the responder has for the sender.
+	//   - Last, LastTerm and Commit are the last index, last term and commit index of the responder's log.
+	Place                  AddressStatus `json:",omitempty"`
+	At                     string        `json:",omitempty"`
+	Last, LastTerm, Commit uint64        `json:",omitempty"`
+
+	// When the leader admits a node, it lists the IDs of all members in Members, with its current term and last log
+	// index in Term and Index.
+	Members     []string `json:",omitempty"`
+	Term, Index uint64   `json:",omitempty"`
+}
+
+// joinTimeout limits one join request, including the time to forward it to the leader.
+const joinTimeout = 10 * time.Second
+
+// RequestJoin asks the cluster to admit this node. The request goes to the node at addr, which forwards it to the
+// leader. A node without a Raft configuration calls RequestJoin to become a member. A node that has no contact with a
+// leader calls it to find out whether it has been removed.
+//
+// An error means that there was no response. The error wraps keys.ErrPeer if the other node has a different cluster
+// key.
+func (n *Node) RequestJoin(ctx context.Context, addr string) (JoinResponse, error) {
+	resp, err := n.sendJoinRequest(ctx, "", addr, JoinRequest{})
+	if err == nil {
+		n.saveMemberListFromLeader(resp)
+	}
+	return resp, err
+}
+
+// Who returns the identity and cluster of the node at addr. It has no effect on the membership.
+func (n *Node) Who(ctx context.Context, addr string) (JoinResponse, error) {
+	return n.sendJoinRequest(ctx, "", addr, JoinRequest{Returns: true})
+}
+
+// Outdated checks whether this node's data directory is an old copy. The node would then vote without entries that it
+// has acknowledged. Call Outdated before Run, while Raft is not yet contacting other nodes.
+//
+// It asks the other members whether this node's log was once longer. The first member to say yes supplies the reason.
+// If that member knows of a process running on the newer directory, originalAddr is the address of that process.
+//
+// Both results are empty in two cases:
+//   - No member says yes before ctx ends. The node may be healthy, so it is allowed to start.
+//   - This node has a new, unconfirmed address. Confirming the address includes the same check (see address_change.go).
+func (n *Node) Outdated(ctx context.Context) (reason, originalAddr string) {
+	if !n.isOwnAddressConfirmed() {
+		return "", ""
+	}
+	others := slices.DeleteFunc(n.Members(), func(m Member) bool { return m.Self })
+	resp, _ := firstSuccessfulResponse(ctx, others, func(ctx context.Context, m Member) (JoinResponse, bool) {
+		resp, err := n.sendJoinRequest(ctx, m.ID, m.Addr, JoinRequest{Returns: true})
+		return resp, err == nil && resp.Outcome == Outdated
+	})
+	return resp.Reason, resp.At
+}
+
+// sendJoinRequest fills in this node's details and sends req to the node at addr. If wantID is not empty, only the node
+// with that ID may respond.
+func (n *Node) sendJoinRequest(ctx context.Context, wantID, addr string, req JoinRequest) (JoinResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	conn, err := n.port.connect(ctx, connKindJoin, wantID, addr)
+	if err != nil {
+		return JoinResponse{}, err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	req.ID = n.cfg.ID
+	req.Name = n.cfg.Name
+	req.Addr = n.cfg.Advertise
+	req.ClusterID = n.cfg.ClusterID
+	req.Instance = n.addrState.instance
+	req.LastIndex = n.raft.LastIndex()
+	req.Program = n.cfg.Program
+	payload, err := json.Marshal(req)
+	if err != nil {
+		return JoinResponse{}, fmt.Errorf("encode application: %w", err)
+	}
+	f := frame{typ: frameJoin, payload: payload}
+	if _, err := conn.Write(f.appendTo(nil)); err != nil {
+		return JoinResponse{}, fmt.Errorf("apply at %s: %w", addr, err)
+	}
+	respFrame, err := readFrame(bufio.NewReader(conn))
+	if err != nil {
+		return JoinResponse{}, fmt.Errorf("apply at %s: %w", addr, err)
+	}
+	body, err := decodeResponse(respFrame.payload)
+	if err != nil {
+		return JoinResponse{}, fmt.Errorf("apply at %s: %w", addr, err)
+	}
+	var resp JoinResponse
+	if err := json.Unmarshal(body, &resp); err != nil {
+		return JoinResponse{}, fmt.Errorf("decode verdict of %s: %w", addr, err)
+	}
+	return resp, nil
+}
+
+// firstSuccessfulResponse calls query for all members concurrently. As soon as one call succeeds, it cancels the others
+// and returns the successful result.
+func firstSuccessfulResponse[T any](
+	ctx context.Context, members []Member, query func(context.Context, Member) (result T, ok bool),
+) (first T, found bool) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var group sync.WaitGroup
+	results := make(chan T, len(members))
+	for _, m := range members {
+		group.Go(func() {
+			if result, ok := query(ctx, m); ok {
+				results <- result
+				cancel()
+			}
+		})
+	}
+	group.Wait()
+	close(results)
+	first, found = <-results
+	return first, found
+}

@@ -1,0 +1,208 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	maxAppendEntries    = 64 // entries per AppendEntries request; at most 16 MiB
+	maxIdleConnsPerPeer = 3  // size of Raft's connection pool
+	// commitTimeout is Raft's CommitTimeout. In a quiet cluster, a follower learns of a commit after one to two times
+	// this duration. That delays linearizable reads on the follower, so Raft's default of 50 ms is too slow (see the
+	// cluster-pages benchmark).
+	commitTimeout = 10 * time.Millisecond
+	// shutdownTimeout is how long Run and Close wait for goroutines, which a hung disk could block forever.
+	// failedShutdownTimeout applies instead if the node has already failed.
+	shutdownTimeout       = 20 * time.Second
+	failedShutdownTimeout = 5 * time.Second
+)
+
+// Open opens or creates the node's stores, restores the newest snapshot and starts Raft. The node does not accept
+// connections or serve requests until Run is called.
+//
+// Open takes ownership of cfg.Listener, and closes it on failure. If the data directory is damaged, the error describes
+// the damage and wraps ErrStore.
+func Open(cfg Config) (*Node, error) {
+	cfg.Timings = cfg.Timings.withDefaults()
+	cfg.Name = cmp.Or(cfg.Name, cfg.ID)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	if err := cfg.validate(); err != nil {
+		return nil, fmt.Errorf("open node: %w", err)
+	}
+	n := &Node{
+		cfg:            cfg,
+		log:            cfg.Logger.With("component", "cluster"),
+		leaderChange:   newChangeNotifier(),
+		membershipLock: make(chan struct{}, 1),
+		memberAdmitted: make(chan struct{}, 1),
+		closing:        make(chan struct{}),
+		failed:         make(chan struct{}),
+	}
+	n.addrState.instance = rand.Text()
+	n.addrState.checkLock = make(chan struct{}, 1)
+	if err := n.open(); err != nil {
+		return nil, errors.Join(fmt.Errorf("open node: %w", err), n.closeResources())
+	}
+	return n, nil
+}
+
+func (n *Node) open() error {
+	n.metrics = newMetrics(&n.contact)
+	if reg := n.cfg.Registerer; reg != nil {
+		if err := reg.Register(n.metrics.registry); err != nil {
+			return fmt.Errorf("register metrics: %w", err)
+		}
+	}
+	conf, err := n.cfg.initialRaftConfiguration()
+	if err != nil {
+		return err
+	}
+	n.fsmAdapter = newFSMAdapter(n.cfg.FSM, n.stopWithError)
+	n.proposer, n.barriers = newProposer(n), newBarrierBatcher(n.requestBarrier, n.closing)
+	raftLog := newRaftLogger(n.log)
+	snapshots, err := n.openStores(raftLog)
+	if err != nil {
+		return err
+	}
+	n.addressBook.stable = n.store
+	n.addressBook.configuredAddr = n.addrInRaftConfig
+	if err := n.addressBook.load(); err != nil {
+		return err
+	}
+	n.openPeerPortMux(raftLog)
+	return n.startRaft(conf, snapshots, raftLog)
+}
+
+// openStores opens the log, the stable store and the snapshots, and checks that they are consistent with each other.
+func (n *Node) openStores(raftLog *raftLogger) (*gaplessSnapshotStore, error) {
+	var log raft.LogStore
+	var stable raft.StableStore
+	snapshots := &gaplessSnapshotStore{}
+	if n.cfg.Memory != nil {
+		log = n.cfg.Memory.store
+		stable = n.cfg.Memory.store
+		snapshots.SnapshotStore = &n.cfg.Memory.snapshots
+	} else {
+		bolt, err := openBoltStore(n.cfg.Dir)
+		if err != nil {
+			return nil, err
+		}
+		n.disk = bolt
+		log = bolt
+		stable = bolt
+		n.probe = &diskProbe{dir: n.cfg.Dir}
+		if err := removeUnfinishedSnapshots(n.cfg.Dir); err != nil {
+			return nil, err
+		}
+		if snapshots, err = openSnapshots(n.cfg.Dir, raftLog); err != nil {
+			return nil, err
+		}
+	}
+	if n.cfg.WrapLogStore != nil {
+		log = n.cfg.WrapLogStore(log)
+	}
+	if n.cfg.WrapStableStore != nil {
+		stable = n.cfg.WrapStableStore(stable)
+	}
+	n.store = newChecksumStore(log, stable, n.stopWithError)
+	if err := snapshots.loadLogRange(n.store); err != nil {
+		return nil, err
+	}
+	return snapshots, snapshots.verify()
+}
+
+func (n *Node) openPeerPortMux(raftLog *raftLogger) {
+	n.port = &peerPortMux{
+		selfID: n.cfg.ID, clusterID: n.cfg.ClusterID, advertise: n.cfg.Advertise,
+		listener: n.cfg.Listener, dial: n.cfg.Dial, tls: n.cfg.TLS, timings: n.cfg.Timings,
+		members: n.Members, acceptsPeer: n.acceptsPeer, addrState: &n.addrState, log: n.log, metrics: n.metrics,
+		raftConns: make(chan net.Conn), closed: make(chan struct{}), conns: map[*trackedConn]bool{},
+	}
+	n.port.serveLink = func(ctx context.Context, conn net.Conn, peer string) {
+		err := servePeerLink(ctx, conn, 2*n.cfg.Timings.RPC, n.handleFrame)
+		n.log.Debug("link ended", "node", peer, "err", err)
+	}
+	n.port.serveJoin = func(ctx context.Context, conn net.Conn, peer string) {
+		if err := n.serveJoinConn(ctx, conn, peer); err != nil {
+			n.log.Debug("failed to answer join request", "node", peer, "err", err)
+		}
+	}
+	n.links = &peerLinkPool{port: n.port, spawn: n.startGoroutineIfRunning, links: map[string]*peerLink{}}
+	gate := &unreachableFollowerGate{
+		isLeaderOf: n.isLeaderOfMember,
+		changed:    n.leaderChange.changed,
+		closing:    n.closing,
+		down:       map[raft.ServerID]chan struct{}{},
+	}
+	deduper := &idleAppendEntriesDelayer{
+		store: n.store, gate: gate, transferring: n.transferring.Load, acked: map[raft.ServerID]followerLogPosition{},
+	}
+	networkTransport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream:  raftStreamLayer{n.port},
+		MaxPool: maxIdleConnsPerPeer,
+		Timeout: n.cfg.Timings.RPC,
+		// Disable pipelining. With it, a stalled follower could stop replication forever.
+		MaxRPCsInFlight:       1,
+		Logger:                raftLog.Named("transport"),
+		ServerAddressProvider: addressProvider{n},
+	})
+	n.transport = &transport{
+		NetworkTransport: networkTransport,
+		contact:          &n.contact,
+		gate:             gate,
+		addrState:        &n.addrState,
+		deduper:          deduper,
+		heartbeats:       heartbeatAcks{sentAt: map[raft.ServerID]time.Time{}},
+
+		minHeartbeatInterval: n.cfg.Timings.Heartbeat / heartbeatsPerTimeout,
+	}
+}
+
+func (n *Node) startRaft(conf raft.Configuration, snapshots *gaplessSnapshotStore, raftLog *raftLogger) error {
+	timings := n.cfg.Timings
+	raftConf := raft.DefaultConfig()
+	raftConf.LocalID = raft.ServerID(n.cfg.ID)
+	raftConf.HeartbeatTimeout = timings.Heartbeat
+	raftConf.ElectionTimeout = timings.Election
+	raftConf.LeaderLeaseTimeout = timings.Lease
+	raftConf.MaxAppendEntries = maxAppendEntries
+	raftConf.CommitTimeout = commitTimeout
+	raftConf.TrailingLogs = timings.TrailingLogs
+	raftConf.SnapshotThreshold = timings.SnapshotLogs
+	raftConf.SnapshotInterval = timings.SnapshotEvery
+	raftConf.Logger = raftLog
+	raftConf.NoLegacyTelemetry = true
+	if err := n.newRaft(raftConf, conf, snapshots); err != nil {
+		return fmt.Errorf("start raft: %w", err)
+	}
+	snapshots.started.Store(true)
+	// Only the snapshot has been applied so far, because no messages arrive before Run.
+	n.replayFrom = n.raft.AppliedIndex() + 1
+	n.transport.gate.ready.Store(true)
+	n.blockRaftIfAddressChanged()
+	n.warnIfPeersDiffer(conf)
+	return n.fatalError()
+}
+
+// newRaft creates the Raft instance. If the stores are empty, it first writes conf to them as the initial
+// configuration. It skips that step if Config.Wait is set, because the node then waits to join an existing cluster.
+func (n *Node) newRaft(raftConf *raft.Config, conf raft.Configuration, snapshots *gaplessSnapshotStore) error {
+	return n.store.runInOwnGoroutine(func() (err error) {
+		if snapshots.isEmpty() && !n.cfg.Wait {
+			err = n.store.bootstrap(conf)
+		}
+		if err == nil {
+			n.raft, err = raft.NewRaft(raftConf, n.fsmAdapter, n.store, n.store, snapshots, n.transport)
+		}
+		return err
+	})
+}

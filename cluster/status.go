@@ -1,0 +1,60 @@
+package cluster
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Status describes a node for status pages.
+type Status struct {
+	ID, Name, ClusterID string
+	State               string // leader, follower, candidate or shutdown
+	Serving             bool   // whether this node is running the leader's work
+	Term                uint64
+	LeaderID            string // empty if unknown
+	LeaderAddr          string
+	LastIndex           uint64 // last index of the log
+	CommitIndex         uint64
+	AppliedIndex        uint64        // last index that the state machine has applied
+	ContactAge          time.Duration // see Node.LeaderContact
+	ContactKnown        bool
+	// AsOf is when a leader appended the last applied entry, by that leader's clock. It is zero if unknown.
+	AsOf    time.Time
+	Members []Member
+	// Silent explains why Raft traffic is blocked until this node's address is confirmed (see address_change.go). It is
+	// empty if the traffic is not blocked.
+	Silent string
+	// Err is the error that made the node fail, if any.
+	Err error
+}
+
+var raftStateNames = map[raft.RaftState]string{
+	raft.Leader: "leader", raft.Follower: "follower", raft.Candidate: "candidate", raft.Shutdown: "shutdown",
+}
+
+// Status returns the node's current status. It is only for display and must not be used for decisions, because only a
+// committed entry proves leadership.
+func (n *Node) Status() Status {
+	addr, leader := n.raft.LeaderWithID()
+	age, known := n.LeaderContact()
+	return Status{
+		ID:           n.cfg.ID,
+		Name:         n.cfg.Name,
+		ClusterID:    n.cfg.ClusterID,
+		State:        raftStateNames[n.raft.State()],
+		Serving:      n.leading.Load() != nil,
+		Term:         n.raft.CurrentTerm(),
+		LeaderID:     string(leader),
+		LeaderAddr:   string(addr),
+		LastIndex:    n.raft.LastIndex(),
+		CommitIndex:  n.raft.CommitIndex(),
+		AppliedIndex: n.fsmAdapter.appliedIndex(),
+		ContactAge:   age,
+		ContactKnown: known,
+		Members:      n.Members(),
+		Silent:       n.addrState.raftBlockedReason(),
+		AsOf:         n.fsmAdapter.lastAppendTime(),
+		Err:          n.fatalError(),
+	}
+}
