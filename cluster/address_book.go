@@ -103,13 +103,14 @@ func (b *addressBook) saveLocked(next map[string]memberAddressOverride) error {
 // addressProvider supplies Raft's transport with the current addresses of members.
 type addressProvider struct{ n *Node }
 
-// ServerAddr implements raft.ServerAddressProvider.
+// ServerAddr implements raft.ServerAddressProvider. It returns the current address of a member.
 func (p addressProvider) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	if string(id) == p.n.cfg.ID {
 		return raft.ServerAddress(p.n.cfg.Advertise), nil
 	}
-	// Until ready is set, Raft is still starting and does not contact other nodes.
-	if p.n.transport.gate.ready.Load() {
+	// While Raft is starting, its configuration can't be read yet. Raft does not contact other nodes during that time.
+	raftStarted := p.n.transport.gate.ready.Load()
+	if raftStarted {
 		if addr := p.n.addrInRaftConfig(string(id)); addr != "" {
 			return raft.ServerAddress(p.n.addressBook.resolve(string(id), addr)), nil
 		}

@@ -89,14 +89,15 @@ func (s *ownAddressState) setRaftBlockedReason(reason string) bool {
 // the same data directory.
 func (n *Node) Instance() string { return n.addrState.instance }
 
-// isOwnAddressConfirmed reports whether this node may use its advertised address. That is true in these cases:
-//   - The address matches the Raft configuration.
-//   - The address is new, and the other voters have approved it.
-//   - There are no other voters to ask.
-//   - This node is not in the Raft configuration.
+// isOwnAddressConfirmed reports whether this node may use its advertised address for Raft traffic.
 func (n *Node) isOwnAddressConfirmed() bool {
-	addr := n.addrInRaftConfig(n.cfg.ID)
-	return addr == "" || len(n.otherVoters()) == 0 || n.addressBook.resolve(n.cfg.ID, addr) == n.cfg.Advertise
+	configuredAddr := n.addrInRaftConfig(n.cfg.ID)
+	// A node needs no confirmation if it is not a member yet, or if there are no other voters to ask.
+	if configuredAddr == "" || len(n.otherVoters()) == 0 {
+		return true
+	}
+	// The address book returns the configured address, unless the other voters have confirmed a new one.
+	return n.addressBook.resolve(n.cfg.ID, configuredAddr) == n.cfg.Advertise
 }
 
 // blockRaftIfAddressChanged blocks Raft traffic at startup if this node is at a new address that is not confirmed yet.
@@ -114,13 +115,22 @@ func (n *Node) watchOwnAddress(ctx context.Context) {
 			n.log.Warn("address book", "err", err)
 		}
 		n.checkOwnAddress(ctx)
-		for {
-			if !sleep.For(ctx, addressCheckInterval+rand.N(addressCheckInterval/4)) {
-				return
-			}
-			if n.addrState.raftBlockedReason() != "" || n.LeaderID() == "" {
-				break
-			}
+		if !n.waitUntilAddressCheckDue(ctx) {
+			return
+		}
+	}
+}
+
+// waitUntilAddressCheckDue waits until this node has a reason to check its address again: Raft traffic is blocked, or
+// no leader is known. It returns false if ctx ends first.
+func (n *Node) waitUntilAddressCheckDue(ctx context.Context) bool {
+	for {
+		jitter := rand.N(addressCheckInterval / 4)
+		if !sleep.For(ctx, addressCheckInterval+jitter) {
+			return false
+		}
+		if n.addrState.raftBlockedReason() != "" || n.LeaderID() == "" {
+			return true
 		}
 	}
 }
@@ -134,8 +144,8 @@ func (n *Node) Insist(ctx context.Context) (reason string) {
 	return n.addrState.raftBlockedReason()
 }
 
-// checkOwnAddress polls the other voters about this node's address, and requests confirmation of a new address if
-// enough of them approve. It then blocks or unblocks Raft traffic accordingly.
+// checkOwnAddress asks the other voters whether this node may use its address, and blocks or unblocks Raft traffic
+// accordingly.
 func (n *Node) checkOwnAddress(ctx context.Context) {
 	select {
 	case n.addrState.checkLock <- struct{}{}:
@@ -143,56 +153,76 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
+
+	// A sole voter or a non-member needs no confirmation.
 	if len(n.otherVoters()) == 0 || n.addrInRaftConfig(n.cfg.ID) == "" {
 		n.addrState.setRaftBlockedReason("")
 		return
 	}
-	confirmed := n.isOwnAddressConfirmed()
-	moved := false
-	poll := n.pollVotersAboutAddress(ctx, false)
-	for _, resp := range poll.responses {
-		switch {
-		case resp.Place == AddressKnown && resp.At == n.addrInRaftConfig(n.cfg.ID):
-			// The voter reached this process at the configured address, and only one process can respond there.
-			confirmed = true
-		case resp.Instance == "" && n.addrState.reached.Load():
-			// Older versions dial only the configured address, so that is where this node was reached.
-			confirmed = true
-		case resp.Place == AddressFree:
-			moved = true
-			// Unless this node's log is ahead, the voter has the more recent address for this node.
-			confirmed = confirmed && n.isLogAheadOf(resp)
-		}
+
+	reason := n.seekAddressConfirmation(ctx)
+	if ctx.Err() != nil {
+		return
 	}
-	reason := poll.rejectionReason()
-	if reason == "" && !confirmed {
-		reason = n.unconfirmedAddressReason(poll)
+	if changed := n.addrState.setRaftBlockedReason(reason); !changed {
+		return
 	}
-	if reason == "" && (moved || !n.isOwnAddressConfirmed()) {
-		reason = n.confirmOwnAddress(ctx, confirmed)
-	}
-	if ctx.Err() == nil && n.addrState.setRaftBlockedReason(reason) {
-		if reason != "" {
-			n.log.Warn("raft is paused until this node's address is confirmed", "reason", reason)
-		} else {
-			n.log.Info("address confirmed", "addr", n.cfg.Advertise)
-		}
+	if reason != "" {
+		n.log.Warn("raft is paused until this node's address is confirmed", "reason", reason)
+	} else {
+		n.log.Info("address confirmed", "addr", n.cfg.Advertise)
 	}
 }
 
+// seekAddressConfirmation polls the other voters about this node's address. If the address is new and they approve it,
+// it also asks them to save it. It returns the reason why Raft traffic must be blocked, or "" if there is none.
+func (n *Node) seekAddressConfirmation(ctx context.Context) (reason string) {
+	confirmed := n.isOwnAddressConfirmed()
+	moved := false // whether any voter still has an old address for this node
+	poll := n.pollVotersAboutAddress(ctx, pollCheckOnly)
+	for _, resp := range poll.responses {
+		status, addrKnownToVoter := resp.Place, resp.At
+		switch {
+		case status == AddressKnown && addrKnownToVoter == n.addrInRaftConfig(n.cfg.ID):
+			// The voter reached this process at the configured address, and only one process can respond there.
+			confirmed = true
+		case resp.isFromOlderVersion() && n.addrState.reached.Load():
+			// Older versions dial only the configured address, so that is where this node was reached.
+			confirmed = true
+		case status == AddressFree:
+			moved = true
+			// The voter has another address for this node. Trust the voter, unless this node's log is newer.
+			confirmed = confirmed && n.isLogAheadOf(resp)
+		}
+	}
+
+	if reason := poll.rejectionReason(); reason != "" {
+		return reason
+	}
+	if !confirmed {
+		if reason := n.unconfirmedAddressReason(poll); reason != "" {
+			return reason
+		}
+	}
+	if moved || !n.isOwnAddressConfirmed() {
+		return n.confirmOwnAddress(ctx, confirmed)
+	}
+	return ""
+}
+
 // confirmOwnAddress asks the other voters to save this node's new address, and then saves it locally. It returns the
-// reason for a failure, or "" on success.
-//
-// A copy of this node may have contacted the voters since the caller polled them. So their responses are checked again,
-// and any objection is a failure. The approvals are also recounted, unless alreadyConfirmed is set.
+// reason for a failure, or "" on success. If alreadyConfirmed is set, the address needs no further approvals.
 func (n *Node) confirmOwnAddress(ctx context.Context, alreadyConfirmed bool) (reason string) {
-	poll := n.pollVotersAboutAddress(ctx, true)
+	poll := n.pollVotersAboutAddress(ctx, pollCheckAndSave)
+
+	// A copy of this node may have contacted the voters since the previous poll, so check their responses again.
 	if reason := poll.rejectionReason(); reason != "" {
 		return reason
 	}
 	if !alreadyConfirmed && poll.countApprovals() < poll.requiredApprovals(n.addrState.forced.Load()) {
 		return n.unconfirmedAddressReason(poll)
 	}
+
 	if err := n.addressBook.saveAddressOverride(n.cfg.ID, n.cfg.Advertise); err != nil {
 		return err.Error()
 	}
@@ -202,28 +232,30 @@ func (n *Node) confirmOwnAddress(ctx context.Context, alreadyConfirmed bool) (re
 // unconfirmedAddressReason explains why the voters' responses do not confirm this node's new address. It returns "" if
 // they do.
 func (n *Node) unconfirmedAddressReason(poll addressApprovalPoll) string {
-	if commitIndex, missing := poll.findCommitLostByMajority(n.raft.LastIndex()); missing &&
-		!n.addrState.forced.Load() {
+	commitIndex, missing := poll.findCommitLostByMajority(n.raft.LastIndex())
+	if missing && !n.addrState.forced.Load() {
 		return n.describeAddressChange(fmt.Sprintf("entry %d is missing on too many of the nodes that answer: "+
 			"some of their data directories are older copies", commitIndex))
 	}
 	if poll.countApprovals() >= poll.requiredApprovals(n.addrState.forced.Load()) {
 		return ""
 	}
+
+	// Too few voters approve. Explain each missing approval.
 	var problems []string
 	for _, m := range n.otherVoters() {
-		resp, ok := poll.responses[m.ID]
+		resp, responded := poll.responses[m.ID]
 		switch {
-		case !ok:
+		case !responded:
 			problems = append(problems, n.displayName(m.ID)+" does not answer")
-		case resp.Instance == "":
+		case resp.isFromOlderVersion():
 			problems = append(problems, n.displayName(m.ID)+" runs an older version, which can't confirm it")
-		case resp.Place == "":
+		case !resp.approvesAddress():
 			problems = append(problems, resp.Reason)
 		}
 	}
-	return n.describeAddressChange(
-		strings.Join(problems, ", ") + ". If no other node runs with this directory: spctl cluster moved")
+	detail := strings.Join(problems, ", ") + ". If no other node runs with this directory: spctl cluster moved"
+	return n.describeAddressChange(detail)
 }
 
 func (n *Node) describeAddressChange(detail string) string {
@@ -231,9 +263,10 @@ func (n *Node) describeAddressChange(detail string) string {
 		n.addrInRaftConfig(n.cfg.ID), n.cfg.Advertise, detail)
 }
 
-// isLogAheadOf reports whether this node has a newer log than the sender of resp. If so, this node's Raft configuration
-// is at least as recent as the sender's.
+// isLogAheadOf reports whether this node's log is newer than the log of the node that sent resp.
 func (n *Node) isLogAheadOf(resp JoinResponse) bool {
-	term := n.lastLogTerm()
-	return term > resp.LastTerm || (term == resp.LastTerm && n.raft.LastIndex() > resp.Last)
+	if term := n.lastLogTerm(); term != resp.LastTerm {
+		return term > resp.LastTerm
+	}
+	return n.raft.LastIndex() > resp.Last
 }

@@ -14,68 +14,97 @@ type addressApprovalPoll struct {
 	voters    int                     // number of voters, including this node
 }
 
-// pollVotersAboutAddress asks all other voters to check this node's address. It looks for the voters at their known
-// addresses, and at the additional addresses that Config.Elsewhere returns. If confirm is true, the voters also save
-// this node's new address.
-func (n *Node) pollVotersAboutAddress(ctx context.Context, confirm bool) addressApprovalPoll {
-	// Get these addresses first, so that slow DNS lookups don't use up the timeout for the queries.
+// addressPollMode selects what the other voters do when this node polls them about its address.
+type addressPollMode int
+
+const (
+	// pollCheckOnly asks each voter whether it approves this node's address.
+	pollCheckOnly addressPollMode = iota
+	// pollCheckAndSave asks each voter to check this node's new address, and to save it if the voter approves.
+	pollCheckAndSave
+)
+
+// pollVotersAboutAddress asks all other voters to check this node's address, and collects their responses.
+func (n *Node) pollVotersAboutAddress(ctx context.Context, mode addressPollMode) addressApprovalPoll {
+	// The voters may have moved too. Get the other addresses at which they may be found before the timeout starts,
+	// because the DNS lookups can be slow.
 	var extraAddrs []string
 	if n.cfg.Elsewhere != nil {
 		extraAddrs = n.cfg.Elsewhere()
 	}
+
+	// Leave each voter enough time to dial both the old and the new address of this node.
 	ctx, cancel := context.WithTimeout(ctx, 3*n.identifyNodeTimeout())
 	defer cancel()
+
 	others := n.otherVoters()
 	poll := addressApprovalPoll{responses: map[string]JoinResponse{}, voters: len(others) + 1}
 	var group sync.WaitGroup
 	var mu sync.Mutex // guards poll.responses
-	query := func(id, addr string) {
+	startQuery := func(wantID, addr string) {
 		group.Go(func() {
-			resp, err := n.sendJoinRequest(ctx, id, addr, JoinRequest{
-				Returns: true, Where: true, Settle: confirm, Insist: n.addrState.forced.Load(),
-			})
-			if err != nil || resp.ClusterID != n.cfg.ClusterID || resp.Instance == n.addrState.instance {
+			resp, ok := n.requestAddressCheck(ctx, wantID, addr, mode)
+			if !ok {
 				return
 			}
-			id = cmp.Or(id, resp.ID)
+			voterID := cmp.Or(wantID, resp.ID)
 			mu.Lock()
 			defer mu.Unlock()
-			if previous, known := poll.responses[id]; !known || previous.Place == "" {
-				poll.responses[id] = resp
+			// A voter can respond at several addresses. Keep its first approval.
+			if !poll.responses[voterID].approvesAddress() {
+				poll.responses[voterID] = resp
 			}
-			// Stop waiting for addresses that their nodes have left.
 			if poll.allApprove(others) {
-				cancel()
+				cancel() // the remaining queries are no longer needed
 			}
 		})
 	}
-	var queried []string
+
+	// Query each voter at its known address, and then any node at the extra addresses.
+	var skipAddrs []string
 	for _, m := range others {
-		query(m.ID, m.Addr)
-		// If this node has moved, the others may have too, even to each other's addresses. In that case, allow the
-		// address to be queried again below without an ID.
+		startQuery(m.ID, m.Addr)
+		// If this node has moved, the voters may have swapped addresses. A different voter may then be at m.Addr, so
+		// the loop below must not skip that address.
 		if n.isOwnAddressConfirmed() {
-			queried = append(queried, m.Addr)
+			skipAddrs = append(skipAddrs, m.Addr)
 		}
 	}
 	for _, addr := range extraAddrs {
-		if !slices.Contains(queried, addr) && addr != n.cfg.Advertise {
-			query("", addr)
-			queried = append(queried, addr)
+		if !slices.Contains(skipAddrs, addr) && addr != n.cfg.Advertise {
+			startQuery(anyNodeID, addr)
+			skipAddrs = append(skipAddrs, addr)
 		}
 	}
 	group.Wait()
+
+	// An extra address may have led to a node that is not a voter.
 	maps.DeleteFunc(poll.responses, func(id string, _ JoinResponse) bool {
-		return !slices.ContainsFunc(others, func(m Member) bool { return m.ID == id })
+		isVoter := slices.ContainsFunc(others, func(m Member) bool { return m.ID == id })
+		return !isVoter
 	})
 	return poll
 }
 
-// countApprovals returns the number of voters that have confirmed this node's address or are willing to.
+// requestAddressCheck asks the node at addr to check this node's address. ok is true if another process of the same
+// cluster responded.
+func (n *Node) requestAddressCheck(
+	ctx context.Context, wantID, addr string, mode addressPollMode,
+) (resp JoinResponse, ok bool) {
+	resp, err := n.sendJoinRequest(ctx, wantID, addr, JoinRequest{
+		Returns: true,                      // only a query, not a request to join
+		Where:   true,                      // check the sender's address
+		Settle:  mode == pollCheckAndSave,  // save the sender's new address
+		Insist:  n.addrState.forced.Load(), // an operator has forced the move
+	})
+	return resp, err == nil && resp.ClusterID == n.cfg.ClusterID && resp.Instance != n.addrState.instance
+}
+
+// countApprovals returns the number of other voters that approve this node's address.
 func (p addressApprovalPoll) countApprovals() int {
 	count := 0
 	for _, resp := range p.responses {
-		if resp.Place != "" {
+		if resp.approvesAddress() {
 			count++
 		}
 	}
@@ -83,8 +112,13 @@ func (p addressApprovalPoll) countApprovals() int {
 }
 
 // allApprove reports whether all of the given members have approved this node's address.
-func (p addressApprovalPoll) allApprove(others []Member) bool {
-	return !slices.ContainsFunc(others, func(m Member) bool { return p.responses[m.ID].Place == "" })
+func (p addressApprovalPoll) allApprove(members []Member) bool {
+	for _, m := range members {
+		if !p.responses[m.ID].approvesAddress() {
+			return false
+		}
+	}
+	return true
 }
 
 // requiredApprovals returns how many other voters must approve this node's new address.
@@ -114,23 +148,25 @@ func (p addressApprovalPoll) rejectionReason() string {
 	return ""
 }
 
-// findCommitLostByMajority checks whether voters have lost a committed entry, which means that their data directories
-// are old copies.
-//
-// commitIndex is the highest commit index that any voter reported. A majority of the voters should have that entry, and
-// missing is true if fewer do. Unresponsive voters are assumed to have it.
+// findCommitLostByMajority returns the highest commit index that any voter reported. A majority of the voters must have
+// stored that entry. missing is true if fewer have it now, which means that some run on old copies of their data
+// directories.
 func (p addressApprovalPoll) findCommitLostByMajority(ownLastIndex uint64) (commitIndex uint64, missing bool) {
 	for _, resp := range p.responses {
 		commitIndex = max(commitIndex, resp.Commit)
 	}
-	logsWithEntry := p.voters - 1 - len(p.responses)
+
+	// Assume that a voter has the entry if it did not respond, or if its version does not report its last index.
+	unresponsiveVoters := p.voters - 1 - len(p.responses)
+	logsWithEntry := unresponsiveVoters
 	if ownLastIndex >= commitIndex {
 		logsWithEntry++
 	}
 	for _, resp := range p.responses {
-		if resp.Last >= commitIndex || resp.Instance == "" { // older versions don't report their last index
+		if resp.Last >= commitIndex || resp.isFromOlderVersion() {
 			logsWithEntry++
 		}
 	}
-	return commitIndex, logsWithEntry < p.voters/2+1
+	quorum := p.voters/2 + 1
+	return commitIndex, logsWithEntry < quorum
 }

@@ -32,11 +32,14 @@ func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) erro
 	if err := json.Unmarshal(f.payload, &req); err != nil || req.ID != id || req.Addr == "" {
 		return fmt.Errorf("%w: application of node %q", errMalformedFrame, id)
 	}
-	if n.cfg.Met != nil && req.ClusterID != "" && req.ClusterID != n.cfg.ClusterID {
+
+	// Tell the application if the sender belongs to a second cluster that uses the same key.
+	fromOtherCluster := req.ClusterID != "" && req.ClusterID != n.cfg.ClusterID
+	if fromOtherCluster && n.cfg.Met != nil {
 		n.cfg.Met(req)
 	}
 	var encoded []byte
-	if req.Returns {
+	if isQuery := req.Returns; isQuery {
 		encoded, err = json.Marshal(n.handleMembershipQuery(ctx, req))
 	} else {
 		encoded, err = n.forwardJoinToLeader(ctx, f)
@@ -95,7 +98,7 @@ func (n *Node) forwardJoinToLeader(ctx context.Context, f *frame) ([]byte, error
 	if len(n.Members()) == 0 {
 		return retryLater(n.cfg.Name + " is not part of a cluster itself")
 	}
-	encoded, err := n.callLeader(ctx, f, nil, nil)
+	encoded, err := n.callLeader(ctx, f)
 	switch {
 	case errors.Is(err, ErrNotLeader), errors.Is(err, errNotSent):
 		return retryLater("no leader is known to " + n.cfg.Name)
@@ -135,10 +138,11 @@ func (n *Node) handleJoinAsLeader(ctx context.Context, payload []byte) ([]byte, 
 	return json.Marshal(resp)
 }
 
-// admitNode validates a join request. If the sender is an acceptable new node, it is added as a non-voter.
+// admitNode decides on a join request. If the sender is an acceptable new node, admitNode adds it as a non-voter.
 func (n *Node) admitNode(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	resp := n.checkJoinRequest(req)
-	if resp.Outcome == "" && n.cfg.Vet != nil {
+	// The application may have its own reasons to reject a new node.
+	if resp.Outcome == noConflict && n.cfg.Vet != nil {
 		reason, err := n.cfg.Vet(ctx, req)
 		if err != nil {
 			return JoinResponse{}, err
@@ -147,60 +151,77 @@ func (n *Node) admitNode(ctx context.Context, req JoinRequest) (JoinResponse, er
 			resp = JoinResponse{Outcome: Refused, Reason: reason}
 		}
 	}
-	if resp.Outcome == "" {
-		err := n.raft.AddNonvoter(raft.ServerID(req.ID), raft.ServerAddress(req.Addr), 0, n.cfg.Timings.RPC).Error()
-		if err != nil {
-			return JoinResponse{}, n.wrapMembershipErr(err)
-		}
-		n.log.Info("node admitted", "node", req.Name, "id", req.ID, "addr", req.Addr)
-		trySend(n.memberAdmitted)
-		return JoinResponse{Outcome: Admitted}, nil
-	}
 	if resp.Outcome == Refused {
 		n.log.Warn("node refused", "node", req.Name, "id", req.ID, "addr", req.Addr, "reason", resp.Reason)
 	}
-	return resp, nil
+	if resp.Outcome != noConflict {
+		return resp, nil
+	}
+
+	added := n.raft.AddNonvoter(raft.ServerID(req.ID), raft.ServerAddress(req.Addr), anyConfigIndex, n.cfg.Timings.RPC)
+	if err := added.Error(); err != nil {
+		return JoinResponse{}, n.wrapMembershipErr(err)
+	}
+	n.log.Info("node admitted", "node", req.Name, "id", req.ID, "addr", req.Addr)
+	trySend(n.memberAdmitted)
+	return JoinResponse{Outcome: Admitted}, nil
 }
 
-// checkJoinRequest compares the sender of req with the current members, and returns the response. An empty Outcome
-// means that the sender is a new node without conflicts.
+// noConflict is the preliminary outcome for a new node that does not conflict with any member. It is never sent.
+const noConflict JoinOutcome = ""
+
+// checkJoinRequest compares the sender of req with the current members, and returns the response. The outcome is
+// noConflict if the sender is a new node that may be added.
 func (n *Node) checkJoinRequest(req JoinRequest) JoinResponse {
-	reject := func(format string, args ...any) JoinResponse {
-		return JoinResponse{Outcome: Refused, Reason: fmt.Sprintf(format, args...)}
-	}
 	if req.ClusterID != "" && req.ClusterID != n.cfg.ClusterID {
-		return reject("its data directory belongs to cluster %s, this is cluster %s: "+
+		return refuseJoin("its data directory belongs to cluster %s, this is cluster %s: "+
 			"empty the directory if the node should join this one", req.ClusterID, n.cfg.ClusterID)
 	}
+
 	for _, m := range n.Members() {
 		switch {
-		case m.ID == req.ID && m.Addr == req.Addr && m.Voter && req.LastIndex == 0:
-			return reject("it is a voter but has lost its Raft log: "+
-				"remove it (%s), empty its data directory and let it join as a new node", n.displayName(m.ID))
-		case m.ID == req.ID && (m.Addr == req.Addr || n.addressBook.resolve(m.ID, m.Addr) == req.Addr):
-			// The member is at its configured address, or at a confirmed new one.
-			return JoinResponse{Outcome: Admitted}
-		case m.ID == req.ID && req.ClusterID == "" && req.LastIndex == 0:
-			resp := reject("node id %s belongs to %s at %s", req.ID, n.displayName(m.ID), m.Addr)
-			// The node was cloned from another node before that one had joined.
-			resp.NewID = true
-			return resp
 		case m.ID == req.ID:
-			return reject("node id %s belongs to %s at %s: "+
-				"this data directory is a copy of that node's, or its address has changed; "+
-				"remove the old member first: %s",
-				req.ID, n.displayName(m.ID), m.Addr, plain.SpctlCommand("cluster remove", n.displayName(m.ID)))
+			return n.checkJoinWithMemberID(req, m)
 		case m.Addr == req.Addr && m.Self:
-			return reject("address %s is in use by %s: each node needs its own (--advertise)",
+			return refuseJoin("address %s is in use by %s: each node needs its own (--advertise)",
 				req.Addr, n.displayName(m.ID))
 		case m.Addr == req.Addr:
-			return reject("address %s belongs to the member %s under another node id: if its data directory was lost, "+
-				"remove the old member first: %s",
+			return refuseJoin("address %s belongs to the member %s under another node id: "+
+				"if its data directory was lost, remove the old member first: %s",
 				req.Addr, n.displayName(m.ID), plain.SpctlCommand("cluster remove", n.displayName(m.ID)))
 		}
 	}
+
+	// A node that has a log but is not a member must have been removed.
 	if req.LastIndex > 0 {
 		return JoinResponse{Outcome: Removed, Reason: "to let it join again as a new node, empty its data directory"}
 	}
-	return JoinResponse{}
+	return JoinResponse{Outcome: noConflict}
+}
+
+// checkJoinWithMemberID returns the response to a join request whose sender has the same ID as the member m.
+func (n *Node) checkJoinWithMemberID(req JoinRequest, m Member) JoinResponse {
+	hasEmptyLog := req.LastIndex == 0
+	switch {
+	case m.Addr == req.Addr && m.Voter && hasEmptyLog:
+		return refuseJoin("it is a voter but has lost its Raft log: "+
+			"remove it (%s), empty its data directory and let it join as a new node", n.displayName(m.ID))
+	case m.Addr == req.Addr || n.addressBook.resolve(m.ID, m.Addr) == req.Addr:
+		// The sender is the member itself, at its configured address or at a confirmed new one.
+		return JoinResponse{Outcome: Admitted}
+	case req.ClusterID == "" && hasEmptyLog:
+		// The sender was cloned from the member before the member joined. It only needs an ID of its own.
+		resp := refuseJoin("node id %s belongs to %s at %s", req.ID, n.displayName(m.ID), m.Addr)
+		resp.NewID = true
+		return resp
+	default:
+		return refuseJoin("node id %s belongs to %s at %s: "+
+			"this data directory is a copy of that node's, or its address has changed; "+
+			"remove the old member first: %s",
+			req.ID, n.displayName(m.ID), m.Addr, plain.SpctlCommand("cluster remove", n.displayName(m.ID)))
+	}
+}
+
+func refuseJoin(format string, args ...any) JoinResponse {
+	return JoinResponse{Outcome: Refused, Reason: fmt.Sprintf(format, args...)}
 }

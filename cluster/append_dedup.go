@@ -31,55 +31,46 @@ type idleAppendEntriesDelayer struct {
 // followerLogPosition is the term, last index and commit index that a follower has received from the leader.
 type followerLogPosition struct{ term, last, commit uint64 }
 
+// followerLogPositionAfter returns the position that a follower has once it accepts the request.
 func followerLogPositionAfter(args *raft.AppendEntriesRequest) followerLogPosition {
-	return followerLogPosition{args.Term, args.PrevLogEntry + uint64(len(args.Entries)), args.LeaderCommitIndex}
+	return followerLogPosition{
+		term:   args.Term,
+		last:   args.PrevLogEntry + uint64(len(args.Entries)),
+		commit: args.LeaderCommitIndex,
+	}
 }
 
-// recordResult records the follower's log position if the follower accepted the request. If the request failed or was
-// rejected, it forgets the position, because an unreachable follower may have restarted.
-func (d *idleAppendEntriesDelayer) recordResult(id raft.ServerID, args *raft.AppendEntriesRequest, accepted bool) {
+// recordAccepted records the log position of a follower that has accepted the request.
+func (d *idleAppendEntriesDelayer) recordAccepted(id raft.ServerID, args *raft.AppendEntriesRequest) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if accepted {
-		d.acked[id] = followerLogPositionAfter(args)
-		return
-	}
+	d.acked[id] = followerLogPositionAfter(args)
+}
+
+// forgetPosition discards a follower's recorded log position after a request has failed or was rejected. The follower
+// may have restarted, so the next request must not be delayed.
+func (d *idleAppendEntriesDelayer) forgetPosition(id raft.ServerID) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	delete(d.acked, id)
 }
 
-// mustSendNow reports whether an AppendEntries request must be sent without delay. A request may be delayed only if all
-// of the following hold:
-//   - It has no entries.
-//   - It repeats the position that the follower has already acknowledged.
-//   - All entries that precede it are committed.
-//   - No leadership transfer is in progress.
-func (d *idleAppendEntriesDelayer) mustSendNow(id raft.ServerID, args *raft.AppendEntriesRequest) bool {
+// mayDelay reports whether an AppendEntries request may be delayed because it contains nothing new for the follower.
+func (d *idleAppendEntriesDelayer) mayDelay(id raft.ServerID, args *raft.AppendEntriesRequest) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.transferring() || len(args.Entries) > 0 || args.LeaderCommitIndex < args.PrevLogEntry ||
-		d.acked[id] != followerLogPositionAfter(args)
+	if d.transferring() || len(args.Entries) > 0 {
+		return false
+	}
+	allCommitted := args.LeaderCommitIndex >= args.PrevLogEntry
+	return allCommitted && d.acked[id] == followerLogPositionAfter(args)
 }
 
 // waitForEntries waits up to maxRedundantAppendDelay for new log entries, and adds them to the request. It fails if
-// this node is closing or no longer leads the follower.
+// this node is closing or is no longer the follower's leader.
 func (d *idleAppendEntriesDelayer) waitForEntries(id raft.ServerID, args *raft.AppendEntriesRequest) error {
-	timer := time.NewTimer(maxRedundantAppendDelay)
-	defer timer.Stop()
-	for keepWaiting := true; keepWaiting; {
-		appended := d.store.appended.changed()
-		changed := d.gate.changed()
-		if d.transferring() || len(d.cachedEntriesAfter(args)) > 0 {
-			break
-		}
-		select {
-		case <-appended:
-		case <-changed:
-			keepWaiting = d.gate.isLeaderOf(string(id), args.Term)
-		case <-timer.C:
-			keepWaiting = false
-		case <-d.gate.closing:
-			return ErrClosed
-		}
+	if err := d.delay(id, args); err != nil {
+		return err
 	}
 	entries := d.cachedEntriesAfter(args)
 	// Check leadership after reading the entries. If this node is still the leader, no other leader can have written
@@ -89,6 +80,33 @@ func (d *idleAppendEntriesDelayer) waitForEntries(id raft.ServerID, args *raft.A
 	}
 	args.Entries = entries
 	return nil
+}
+
+// delay blocks for up to maxRedundantAppendDelay, or until there is a reason to stop delaying the request. It returns
+// ErrClosed if the node is closing.
+func (d *idleAppendEntriesDelayer) delay(id raft.ServerID, args *raft.AppendEntriesRequest) error {
+	timer := time.NewTimer(maxRedundantAppendDelay)
+	defer timer.Stop()
+	for {
+		// Get the channels before the check, so that no change is missed.
+		appended := d.store.appended.changed()
+		leaderChanged := d.gate.changed()
+		if d.transferring() || len(d.cachedEntriesAfter(args)) > 0 {
+			return nil
+		}
+
+		select {
+		case <-appended:
+		case <-leaderChanged:
+			if !d.gate.isLeaderOf(string(id), args.Term) {
+				return nil
+			}
+		case <-timer.C:
+			return nil
+		case <-d.gate.closing:
+			return ErrClosed
+		}
+	}
 }
 
 // cachedEntriesAfter returns the cached log entries that follow args.PrevLogEntry. It stops at an entry from a term

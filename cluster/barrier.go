@@ -39,7 +39,7 @@ func (n *Node) Barrier(ctx context.Context) (index uint64, err error) {
 
 // requestBarrier requests a barrier from the leader and returns the index of the committed entry.
 func (n *Node) requestBarrier(ctx context.Context) (uint64, error) {
-	resp, err := n.callLeader(ctx, &frame{typ: frameBarrier, prio: High}, nil, nil)
+	resp, err := n.callLeader(ctx, &frame{typ: frameBarrier, prio: High})
 	if err != nil {
 		return 0, err
 	}

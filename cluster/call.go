@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 // Bounds of the exponential backoff between attempts to reach the leader.
@@ -37,13 +35,23 @@ func (n *Node) Call(
 	if prio >= numPriorities {
 		return nil, fmt.Errorf("call: unknown priority %d", prio)
 	}
+
 	f := &frame{typ: frameCall, prio: prio, kind: kind}
 	var resp any
 	err := n.retryUntilHandled(ctx, func(ctx context.Context) error {
-		payload, err := n.callLeader(ctx, f, encode, func(ctx context.Context) (err error) {
+		leader, err := n.knownLeader()
+		if err != nil {
+			return err
+		}
+		if leader.Self {
 			resp, err = n.runHandler(ctx, kind, req)
 			return err
-		})
+		}
+
+		if err := encodePayloadOnce(f, encode); err != nil {
+			return err
+		}
+		payload, err := n.links.roundTrip(ctx, leader, f)
 		if payload != nil {
 			resp = payload
 		}
@@ -51,6 +59,23 @@ func (n *Node) Call(
 	})
 	n.metrics.calls.WithLabelValues(outcomeLabel(err)).Inc()
 	return resp, err
+}
+
+// encodePayloadOnce sets f's payload to the result of encode. It does nothing if an earlier attempt has already set the
+// payload, or if encode is nil.
+func encodePayloadOnce(f *frame, encode func() ([]byte, error)) error {
+	if f.payload != nil || encode == nil {
+		return nil
+	}
+	payload, err := encode()
+	if err != nil {
+		return err
+	}
+	if err := checkPayloadSize(payload); err != nil {
+		return err
+	}
+	f.payload = payload
+	return nil
 }
 
 // Ask sends a request to the PeerHandler of the member with the given id, which need not be the leader. It does not
@@ -90,12 +115,12 @@ func (n *Node) retryUntilHandled(ctx context.Context, attempt func(context.Conte
 		waitExpired = time.After(maxWait)
 	}
 	for delay := minRetryDelay; ; delay = min(delay*2, maxRetryDelay) {
-		changed := n.leaderChange.changed()
+		leaderChanged := n.leaderChange.changed()
 		err := attempt(ctx)
-		notHandled := errors.Is(err, ErrNotLeader) || errors.Is(err, errNotSent) || errors.Is(err, ErrClosed)
-		if !notHandled || errors.Is(err, ErrUnknown) {
+		if !isSafeToRetry(err) {
 			return err
 		}
+
 		select {
 		case <-n.closing:
 			return ErrClosed
@@ -103,10 +128,18 @@ func (n *Node) retryUntilHandled(ctx context.Context, attempt func(context.Conte
 			return fmt.Errorf("%w, gave up: %w", wrapAsNotLeader(err), ctx.Err())
 		case <-waitExpired:
 			return wrapAsNotLeader(err)
-		case <-changed:
+		case <-leaderChanged:
 		case <-time.After(delay):
 		}
 	}
+}
+
+// isSafeToRetry reports whether err proves that a request was not handled.
+func isSafeToRetry(err error) bool {
+	if errors.Is(err, ErrUnknown) {
+		return false
+	}
+	return errors.Is(err, ErrNotLeader) || errors.Is(err, errNotSent) || errors.Is(err, ErrClosed)
 }
 
 // wrapAsNotLeader wraps err in ErrNotLeader, which is how callers recognize a request that was not handled.
@@ -117,33 +150,27 @@ func wrapAsNotLeader(err error) error {
 	return fmt.Errorf("%w: %w", ErrNotLeader, err)
 }
 
-// callLeader makes one attempt to send a request frame to the leader, and returns the response payload. Both callbacks
-// are optional:
-//   - encode creates f's payload if it is missing. It is called only if the leader is another node.
-//   - handleLocally handles the request if the leader is this node. The default is handleFrame.
-func (n *Node) callLeader(
-	ctx context.Context, f *frame, encode func() ([]byte, error), handleLocally func(context.Context) error,
-) ([]byte, error) {
-	addr, id := n.raft.LeaderWithID()
-	switch {
-	case id == raft.ServerID(n.cfg.ID) && handleLocally != nil:
-		return nil, handleLocally(ctx)
-	case id == raft.ServerID(n.cfg.ID):
+// callLeader makes one attempt to send a request frame to the leader, and returns the response payload. If this node is
+// the leader, it handles the frame itself.
+func (n *Node) callLeader(ctx context.Context, f *frame) ([]byte, error) {
+	leader, err := n.knownLeader()
+	if err != nil {
+		return nil, err
+	}
+	if leader.Self {
 		return n.handleFrame(ctx, f)
-	case id == "":
-		return nil, &NotLeaderError{}
 	}
-	if encode != nil && f.payload == nil {
-		payload, err := encode()
-		if err == nil {
-			err = checkPayloadSize(payload)
-		}
-		if err != nil {
-			return nil, err
-		}
-		f.payload = payload
+	return n.links.roundTrip(ctx, leader, f)
+}
+
+// knownLeader returns the current leader, with only ID, Addr and Self filled in. It returns a *NotLeaderError if this
+// node knows of no leader.
+func (n *Node) knownLeader() (Member, error) {
+	addr, id := n.raft.LeaderWithID()
+	if id == "" {
+		return Member{}, &NotLeaderError{}
 	}
-	return n.links.roundTrip(ctx, Member{ID: string(id), Addr: string(addr)}, f)
+	return Member{ID: string(id), Addr: string(addr), Self: string(id) == n.cfg.ID}, nil
 }
 
 // handleFrame handles a request frame from this node or another one, and returns the response payload.
@@ -183,7 +210,7 @@ func (n *Node) runHandler(ctx context.Context, kind byte, req any) (any, error) 
 	defer cancel()
 	defer context.AfterFunc(lead.ctx, cancel)()
 	resp, err := n.cfg.Handler(ctx, kind, req)
-	if err != nil && (errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)) {
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		err = wrapAsUnknownOutcome(err)
 	}
 	return resp, err

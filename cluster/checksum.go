@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"github.com/hashicorp/raft"
 )
@@ -17,21 +18,22 @@ const checksumSize = 4
 // addChecksum returns a copy of the log entry with the entry's checksum appended to its Extensions field.
 func addChecksum(log *raft.Log) *raft.Log {
 	out := *log
-	out.Extensions = binary.BigEndian.AppendUint32(log.Extensions[:len(log.Extensions):len(log.Extensions)],
-		entryChecksum(log))
+	// Clip forces the append to copy the slice, so the original entry stays unchanged.
+	out.Extensions = binary.BigEndian.AppendUint32(slices.Clip(log.Extensions), entryChecksum(log))
 	return &out
 }
 
 // verifyChecksum checks the index and checksum of a stored entry, and copies the entry to dst without the checksum.
 func verifyChecksum(index uint64, stored, dst *raft.Log) error {
-	n := len(stored.Extensions) - checksumSize
-	if n < 0 {
+	checksumStart := len(stored.Extensions) - checksumSize
+	if checksumStart < 0 {
 		return fmt.Errorf("entry %d has no checksum", index)
 	}
-	want := binary.BigEndian.Uint32(stored.Extensions[n:])
+	want := binary.BigEndian.Uint32(stored.Extensions[checksumStart:])
+
 	*dst = *stored
-	dst.Extensions = stored.Extensions[:n:n]
-	if n == 0 {
+	dst.Extensions = slices.Clip(stored.Extensions[:checksumStart])
+	if checksumStart == 0 {
 		dst.Extensions = nil
 	}
 	if dst.Index != index || entryChecksum(dst) != want {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -166,10 +167,9 @@ func (s *checksumStore) DeleteRange(first, last uint64) error {
 // Set implements raft.StableStore. If the store fails, Set ends the calling goroutine instead of returning, because
 // Raft would panic or vote twice.
 func (s *checksumStore) Set(key, value []byte) error {
-	checksummed := binary.BigEndian.AppendUint32(append([]byte(nil), value...), valueChecksum(key, value))
-	return s.exitGoroutineOnFailure(
-		s.runStoreOp("write "+string(key), func() error { return s.stable.Set(key, checksummed) }),
-	)
+	checksummed := binary.BigEndian.AppendUint32(slices.Clone(value), valueChecksum(key, value))
+	err := s.runStoreOp("write "+string(key), func() error { return s.stable.Set(key, checksummed) })
+	return s.exitGoroutineOnFailure(err)
 }
 
 // Get implements raft.StableStore.
@@ -179,11 +179,11 @@ func (s *checksumStore) Get(key []byte) (value []byte, err error) {
 		if err != nil {
 			return normalizeNotFound(err)
 		}
-		n := len(checksummed) - checksumSize
-		if n < 0 || binary.BigEndian.Uint32(checksummed[n:]) != valueChecksum(key, checksummed[:n]) {
+		size := len(checksummed) - checksumSize
+		if size < 0 || binary.BigEndian.Uint32(checksummed[size:]) != valueChecksum(key, checksummed[:size]) {
 			return fmt.Errorf("value of %q is damaged", key)
 		}
-		value = checksummed[:n:n]
+		value = slices.Clip(checksummed[:size])
 		return nil
 	})
 	return value, err
@@ -214,27 +214,27 @@ func (s *checksumStore) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(value), nil
 }
 
-// verifyLog reads the log at startup, so that damage causes an error now instead of a later panic in Raft. It reads
-// backward from the newest entry, and stops at the start of the log or at the first gap. A gap is not damage, because
-// installing a snapshot leaves one.
-//
-// It returns the lowest and highest index that it read, or zeros for an empty log.
+// verifyLog reads the log at startup, so that damage causes an error now instead of a later panic in Raft. It returns
+// the range of contiguous entries at the end of the log, or zeros if the log is empty.
 func (s *checksumStore) verifyLog() (first, last uint64, err error) {
 	oldest, err := s.FirstIndex()
 	if err != nil {
 		return 0, 0, err
 	}
-	if last, err = s.LastIndex(); err != nil || last == 0 {
+	last, err = s.LastIndex()
+	if err != nil || last == 0 {
 		return 0, 0, err
 	}
-	for first = last; ; first-- {
+
+	for index := last; ; index-- {
 		var log raft.Log
-		err := s.readLog(first, &log)
-		if isNotFound(err) && first < last {
-			return first + 1, last, nil
+		err := s.readLog(index, &log)
+		// Stop at a gap. A gap is not damage, because installing a snapshot leaves one.
+		if isNotFound(err) && index < last {
+			return index + 1, last, nil
 		}
-		if err != nil || first == oldest {
-			return first, last, err
+		if err != nil || index == oldest {
+			return index, last, err
 		}
 	}
 }
@@ -253,9 +253,10 @@ func (s *checksumStore) verifyStoredTerm(lastIndex uint64) error {
 		return err
 	}
 	term, err := s.GetUint64([]byte(currentTermKey))
-	if isNotFound(err) || (err == nil && term < log.Term) {
-		return s.markFailed("check the term",
-			fmt.Errorf("the stored term is %d, the log's is %d: it is damaged", term, log.Term))
+	termIsBehindLog := err == nil && term < log.Term
+	if isNotFound(err) || termIsBehindLog {
+		cause := fmt.Errorf("the stored term is %d, the log's is %d: it is damaged", term, log.Term)
+		return s.markFailed("check the term", cause)
 	}
 	return err
 }

@@ -71,7 +71,8 @@ func wrapBoltOpenErr(path string, err error) error {
 // without a helpful message.
 func scanBoltPages(path string) error {
 	info, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) || (err == nil && info.Size() == 0) {
+	isEmpty := err == nil && info.Size() == 0
+	if isEmpty || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: fileLockTimeout})
@@ -86,19 +87,27 @@ func scanBoltPages(path string) error {
 	return wrapBoltOpenErr(path, errors.Join(err, db.Close()))
 }
 
-// The layout of a bbolt file, as far as checkBoltFileLength needs it. The file starts with two meta pages. Each has a
-// 16-byte header followed by the meta fields.
+// The layout of a bbolt meta page, as far as checkBoltFileLength needs it. A bbolt file starts with two meta pages,
+// which describe the last two transactions. Each has a header, followed by the meta fields.
 const (
-	boltMagic          = 0xED0CDAED
-	metaHeaderSize     = 16
-	metaSize           = 64 // including the checksum
-	metaChecksumOffset = 56 // the checksum is the FNV-1a of the preceding meta fields
-	minPageSize        = 512
-	maxPageSize        = 64 << 10
+	// metaHeaderSize is the size in bytes of the header of a bbolt meta page.
+	metaHeaderSize = 16
+	// metaSize is the size in bytes of the fields of a bbolt meta page, including their checksum.
+	metaSize = 64
+	// boltMagic is the value of the first field of every bbolt meta page.
+	boltMagic = 0xED0CDAED
+
+	metaPageSizeOffset  = 8
+	metaPageCountOffset = 40
+	metaTxIDOffset      = 48
+	metaChecksumOffset  = 56
+
+	minPageSize = 512
+	maxPageSize = 64 << 10
 )
 
-// checkBoltFileLength checks that a bbolt file is at least as long as its newest meta page requires. If a full disk or
-// an incomplete copy truncated the file, bbolt would read past its end. A missing file is not an error.
+// checkBoltFileLength returns an error if a bbolt file was truncated, for example by a full disk or an incomplete copy.
+// bbolt would read past the end of such a file. A missing file is not an error.
 func checkBoltFileLength(path string) error {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -112,33 +121,53 @@ func checkBoltFileLength(path string) error {
 	if err != nil || info.Size() == 0 { // bbolt initializes an empty file
 		return err
 	}
-	minSize, found := int64(0), false
-	var newestTxID uint64
+
+	// The newest meta page states how long the file must be.
+	var newest *boltMeta
 	for _, offset := range possibleMetaPageOffsets() {
-		page := make([]byte, metaHeaderSize+metaSize)
-		if _, err := f.ReadAt(page, offset); err != nil {
+		meta := readBoltMeta(f, offset)
+		if meta == nil {
 			continue
 		}
-		meta := page[metaHeaderSize:]
-		hash := fnv.New64a()
-		hash.Write(meta[:metaChecksumOffset])
-		if binary.NativeEndian.Uint32(meta) != boltMagic ||
-			hash.Sum64() != binary.NativeEndian.Uint64(meta[metaChecksumOffset:]) {
-			continue
-		}
-		if txid := binary.NativeEndian.Uint64(meta[48:]); !found || txid > newestTxID {
-			found, newestTxID = true, txid
-			minSize = int64(binary.NativeEndian.Uint64(meta[40:])) * int64(binary.NativeEndian.Uint32(meta[8:]))
+		if newest == nil || meta.txID > newest.txID {
+			newest = meta
 		}
 	}
-	switch {
-	case !found:
+	if newest == nil {
 		return fmt.Errorf("no valid meta page in %d bytes: the file is cut short, damaged or not a Raft log",
 			info.Size())
-	case info.Size() < minSize:
-		return fmt.Errorf("the file is cut short: %d bytes of at least %d", info.Size(), minSize)
+	}
+	if info.Size() < newest.minFileSize {
+		return fmt.Errorf("the file is cut short: %d bytes of at least %d", info.Size(), newest.minFileSize)
 	}
 	return nil
+}
+
+// boltMeta describes a bbolt file as of one transaction. It is read from one of the file's meta pages.
+type boltMeta struct {
+	txID        uint64
+	minFileSize int64 // in bytes
+}
+
+// readBoltMeta reads the bbolt meta page at offset. It returns nil if there is no valid meta page there.
+func readBoltMeta(f *os.File, offset int64) *boltMeta {
+	page := make([]byte, metaHeaderSize+metaSize)
+	if _, err := f.ReadAt(page, offset); err != nil {
+		return nil
+	}
+	fields := page[metaHeaderSize:]
+
+	magic := binary.NativeEndian.Uint32(fields)
+	checksum := binary.NativeEndian.Uint64(fields[metaChecksumOffset:])
+	hash := fnv.New64a()
+	hash.Write(fields[:metaChecksumOffset])
+	if magic != boltMagic || checksum != hash.Sum64() {
+		return nil
+	}
+
+	pageCount := int64(binary.NativeEndian.Uint64(fields[metaPageCountOffset:]))
+	pageSize := int64(binary.NativeEndian.Uint32(fields[metaPageSizeOffset:]))
+	return &boltMeta{txID: binary.NativeEndian.Uint64(fields[metaTxIDOffset:]), minFileSize: pageCount * pageSize}
 }
 
 // possibleMetaPageOffsets returns all offsets at which a bbolt file may have one of its two meta pages. The first meta

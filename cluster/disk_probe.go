@@ -47,6 +47,7 @@ const pageSize = 4096
 // newPageAlignedBuffer returns a page-aligned buffer, as O_DIRECT requires.
 func newPageAlignedBuffer() []byte {
 	buf := make([]byte, 2*pageSize)
-	offset := (pageSize - int(uintptr(unsafe.Pointer(&buf[0]))%pageSize)) % pageSize
+	bytesPastBoundary := int(uintptr(unsafe.Pointer(&buf[0])) % pageSize)
+	offset := (pageSize - bytesPastBoundary) % pageSize
 	return buf[offset : offset+pageSize]
 }

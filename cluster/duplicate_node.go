@@ -6,48 +6,51 @@ import (
 	"time"
 )
 
-// checkMemberAddress finds out where the sender of req is running, and writes the answer to resp. The sender may be at
-// its known address, may have moved, or may be a copy of a running member. To tell which, this node dials both the
-// known and the advertised address.
-//
-// If req.Settle is set, a moved sender's new address is saved.
+// checkMemberAddress finds out whether the sender of req is at its known address, has moved, or is a copy of a running
+// member. It writes the answer to resp. If req.Settle is set, it also saves the new address of a moved sender.
 func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *JoinResponse) {
 	configuredAddr := n.addrInRaftConfig(req.ID)
-	if configuredAddr == "" {
+	if configuredAddr == "" { // the sender is not a member
 		return
 	}
-	resp.At = n.addressBook.resolve(req.ID, configuredAddr)
+	knownAddr := n.addressBook.resolve(req.ID, configuredAddr)
+	resp.At = knownAddr
 	resp.Last = n.raft.LastIndex()
 	resp.LastTerm = n.lastLogTerm()
 	resp.Commit = n.knownCommitIndex()
 	if req.Insist {
-		// An operator's declaration for one node also applies to all nodes that moved with it.
+		// An operator has forced the sender's move. That decision also covers this node, which may have moved with it.
 		n.addrState.forced.Store(true)
 	}
-	atKnownAddr, responded := n.identifyNode(ctx, req.ID, resp.At)
+
+	// Find out which process responds at each of the two addresses.
+	atKnownAddr, knownAddrResponds := n.identifyNode(ctx, req.ID, knownAddr)
 	var atNewAddr JoinResponse
-	if req.Addr != resp.At {
-		atNewAddr, _ = n.identifyNode(ctx, "", req.Addr)
+	if req.Addr != knownAddr {
+		atNewAddr, _ = n.identifyNode(ctx, anyNodeID, req.Addr)
 	}
-	reachedAtNewAddr := atNewAddr.Instance == req.Instance
+	senderIsAtKnownAddr := atKnownAddr.Instance == req.Instance
+	senderIsAtNewAddr := atNewAddr.Instance == req.Instance
+	// A sender at the configured address takes precedence over a process whose own address is unconfirmed (Silent).
+	senderTakesPrecedence := atKnownAddr.Silent && req.Addr == configuredAddr
+
 	switch {
-	case atKnownAddr.Instance == req.Instance:
+	case senderIsAtKnownAddr:
 		resp.Place = AddressKnown
-		// Both addresses lead to the same process, so the new one is an alias of the old one.
-		if reachedAtNewAddr {
+		if senderIsAtNewAddr { // the new address is an alias of the known one
 			n.acceptMemberAddressChange(req, resp)
 		}
-	case responded && (!atKnownAddr.Silent || req.Addr != configuredAddr):
+	case knownAddrResponds && !senderTakesPrecedence:
 		resp.Outcome = Copied
 		resp.Reason = fmt.Sprintf(
 			"%s at %s runs with the same data directory: one of the two is a copy. Stop it, and empty its directory",
-			n.displayName(req.ID), resp.At)
-	case !reachedAtNewAddr:
+			n.displayName(req.ID), knownAddr)
+	case !senderIsAtNewAddr:
 		resp.Reason = fmt.Sprintf("%s can't reach it at %s", n.cfg.Name, req.Addr)
-	case req.Settle:
+	case req.Settle: // the sender has moved, and asks this node to save its new address
 		resp.Place = AddressConfirmed
 		n.acceptMemberAddressChange(req, resp)
-	default:
+	default: // the sender has moved, and asks only for a check
 		resp.Place = AddressFree
 	}
 }
@@ -62,19 +65,18 @@ func (n *Node) acceptMemberAddressChange(req JoinRequest, resp *JoinResponse) {
 	n.log.Info("a member has moved", "node", n.displayName(req.ID), "from", resp.At, "addr", req.Addr)
 }
 
-// findDuplicateNodeAddr looks for a second process with the sender's node ID. It returns that process's address, or ""
-// if there is none.
-//
-// It dials the known address of that ID. The timeout is short, because the address may lead to the sender itself. The
-// sender is still starting and would not answer.
+// findDuplicateNodeAddr looks for a second process that has the same node ID as the sender of req. It returns that
+// process's address, or "" if there is none.
 func (n *Node) findDuplicateNodeAddr(ctx context.Context, req JoinRequest) string {
+	// Use a short timeout. The address may lead to the sender itself, which is still starting and would not answer.
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
 	defer cancel()
-	addr := n.addressBook.resolve(req.ID, n.addrInRaftConfig(req.ID))
-	if peer, responded := n.identifyNode(ctx, req.ID, addr); !responded || peer.Instance == req.Instance {
-		return ""
+	knownAddr := n.addressBook.resolve(req.ID, n.addrInRaftConfig(req.ID))
+	peer, responded := n.identifyNode(ctx, req.ID, knownAddr)
+	if responded && peer.Instance != req.Instance {
+		return knownAddr
 	}
-	return addr
+	return ""
 }
 
 // identifyNode returns the identity of the node at addr, and reports whether it responded. If wantID is not empty, only

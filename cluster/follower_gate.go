@@ -26,42 +26,54 @@ type unreachableFollowerGate struct {
 	down map[raft.ServerID]chan struct{}
 }
 
-func (g *unreachableFollowerGate) send(id raft.ServerID, term uint64, send func() error) error {
+// send waits until the follower counts as reachable, and then calls sendRequest. If that fails, the follower is marked
+// as down.
+func (g *unreachableFollowerGate) send(id raft.ServerID, term uint64, sendRequest func() error) error {
 	if err := g.waitUntilUp(id, term); err != nil {
 		return err
 	}
-	err := send()
+	err := sendRequest()
 	if err != nil {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		if g.down[id] == nil {
-			g.down[id] = make(chan struct{})
-		}
+		g.markDown(id)
 	}
 	return err
 }
 
+// waitUntilUp blocks while the follower is marked as down. It fails if this node is closing or is no longer the
+// follower's leader.
 func (g *unreachableFollowerGate) waitUntilUp(id raft.ServerID, term uint64) error {
-	for g.ready.Load() {
-		changed := g.changed()
+	if !g.ready.Load() {
+		return nil
+	}
+	for {
+		leaderChanged := g.changed()
 		g.mu.Lock()
-		recovered := g.down[id]
+		recovered, isDown := g.down[id]
 		g.mu.Unlock()
-		if recovered == nil {
-			break
+		if !isDown {
+			return nil
 		}
-		// Stop waiting, because Raft keeps sending heartbeats to the follower until this call returns.
+
+		// A former leader must give up, because Raft keeps sending heartbeats to the follower until this call returns.
 		if !g.isLeaderOf(string(id), term) {
 			return fmt.Errorf("send to %s in term %d: %w", id, term, ErrNotLeader)
 		}
 		select {
 		case <-recovered:
-		case <-changed:
+		case <-leaderChanged:
 		case <-g.closing:
 			return ErrClosed
 		}
 	}
-	return nil
+}
+
+// markDown makes further requests to the follower wait until markUp is called.
+func (g *unreachableFollowerGate) markDown(id raft.ServerID) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.down[id] == nil {
+		g.down[id] = make(chan struct{})
+	}
 }
 
 func (g *unreachableFollowerGate) markUp(id raft.ServerID) {

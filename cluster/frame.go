@@ -27,9 +27,17 @@ const (
 	frameJoin                             // a JoinRequest
 )
 
-// frameHeaderSize is the size of a frame's header: 4 bytes for the length of the rest of the frame, 1 byte each for the
-// type, priority and kind, and 8 bytes for the id.
-const frameHeaderSize = 4 + 3 + 8
+const (
+	// frameHeaderSize is the size in bytes of a frame without its payload.
+	frameHeaderSize = lengthFieldSize + 3 + 8
+	// lengthFieldSize is the size in bytes of the first field of a frame, which holds the length of the rest.
+	lengthFieldSize = 4
+	// minFrameLength is the value of the length field in a frame without a payload.
+	minFrameLength = frameHeaderSize - lengthFieldSize
+	// maxFrameLength is the largest valid value of a frame's length field. It includes one extra byte for the status of
+	// a response.
+	maxFrameLength = minFrameLength + MaxPayload + 1
+)
 
 var errMalformedFrame = errors.New("malformed frame")
 
@@ -46,7 +54,7 @@ type frame struct {
 }
 
 func (f *frame) appendTo(dst []byte) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(frameHeaderSize-4+len(f.payload)))
+	dst = binary.BigEndian.AppendUint32(dst, uint32(minFrameLength+len(f.payload)))
 	dst = append(dst, byte(f.typ), byte(f.prio), f.kind)
 	dst = binary.BigEndian.AppendUint64(dst, f.id)
 	return append(dst, f.payload...)
@@ -56,23 +64,29 @@ func (f *frame) appendTo(dst []byte) []byte {
 // that the peer violated the protocol.
 func readFrame(r *bufio.Reader) (*frame, error) {
 	var header [frameHeaderSize]byte
-	if _, err := io.ReadFull(r, header[:4]); err != nil {
+	if _, err := io.ReadFull(r, header[:lengthFieldSize]); err != nil {
 		return nil, err
 	}
-	size := binary.BigEndian.Uint32(header[:4])
-	if size < frameHeaderSize-4 || size > frameHeaderSize-4+MaxPayload+1 {
-		return nil, fmt.Errorf("%w: length %d", errMalformedFrame, size)
+	length := binary.BigEndian.Uint32(header[:lengthFieldSize])
+	if length < minFrameLength || length > maxFrameLength {
+		return nil, fmt.Errorf("%w: length %d", errMalformedFrame, length)
 	}
-	if _, err := io.ReadFull(r, header[4:]); err != nil {
+
+	if _, err := io.ReadFull(r, header[lengthFieldSize:]); err != nil {
 		return nil, asUnexpectedEOF(err)
 	}
 	f := &frame{
-		typ: frameType(header[4]), prio: Priority(header[5]), kind: header[6], id: binary.BigEndian.Uint64(header[7:]),
+		typ:  frameType(header[4]),
+		prio: Priority(header[5]),
+		kind: header[6],
+		id:   binary.BigEndian.Uint64(header[7:]),
 	}
-	if f.typ == 0 || f.typ > frameJoin || f.prio >= numPriorities {
+	knownType := f.typ >= frameCall && f.typ <= frameJoin
+	if !knownType || f.prio >= numPriorities {
 		return nil, fmt.Errorf("%w: type %d, priority %d", errMalformedFrame, f.typ, f.prio)
 	}
-	f.payload = make([]byte, size-(frameHeaderSize-4))
+
+	f.payload = make([]byte, length-minFrameLength)
 	if _, err := io.ReadFull(r, f.payload); err != nil {
 		return nil, asUnexpectedEOF(err)
 	}
@@ -119,7 +133,10 @@ func encodeResponse(body []byte, err error) []byte {
 	}
 }
 
-func truncateErrorText(text string) string { return text[:min(len(text), 4096)] }
+// maxErrorTextBytes limits the length of an error message in a response.
+const maxErrorTextBytes = 4096
+
+func truncateErrorText(text string) string { return text[:min(len(text), maxErrorTextBytes)] }
 
 // decodeResponse is the inverse of encodeResponse.
 func decodeResponse(payload []byte) ([]byte, error) {

@@ -9,15 +9,21 @@ import (
 	"time"
 )
 
-// The kinds of connection between nodes. The kind is the first byte of the connection header, which is the first
-// message inside TLS.
+// The kinds of connection between nodes. The kind is the first byte of the connection header.
 const (
+	// connKindRaft marks a connection that carries Raft's own messages.
 	connKindRaft = 'R'
+	// connKindLink marks a link, the long-lived connection that carries one node's requests to another.
 	connKindLink = 'F'
+	// connKindJoin marks a connection that carries a single JoinRequest and its response.
 	connKindJoin = 'J'
+)
 
+const (
+	// prefaceVersion is the version of the connection header's format.
 	prefaceVersion = 1
-	maxHandshakes  = 64 // limit on connections that have not completed the handshake
+	// maxHeaderIDBytes is the longest ID that fits in a connection header, which stores each length in one byte.
+	maxHeaderIDBytes = 255
 )
 
 // connectionHeader is the first message on a connection between nodes. The dialing node sends it to state the kind of
@@ -33,7 +39,9 @@ func (p *peerPortMux) clientHandshake(
 	if err := tracked.SetDeadline(time.Now().Add(p.timings.Handshake)); err != nil {
 		return nil, err
 	}
-	stop := context.AfterFunc(ctx, func() { _ = tracked.SetDeadline(time.Unix(1, 0)) })
+	// If ctx ends, interrupt the handshake by moving the deadline into the past.
+	longAgo := time.Unix(1, 0)
+	stop := context.AfterFunc(ctx, func() { _ = tracked.SetDeadline(longAgo) })
 	defer stop()
 	var conn net.Conn = tracked
 	if p.tls != nil {
@@ -54,32 +62,33 @@ func (p *peerPortMux) clientHandshake(
 }
 
 // serverHandshake authenticates an accepted connection and reads its header, within the handshake timeout.
-func (p *peerPortMux) serverHandshake(
-	ctx context.Context, tracked *trackedConn,
-) (conn net.Conn, kind byte, peer string, err error) {
+func (p *peerPortMux) serverHandshake(ctx context.Context, tracked *trackedConn) (net.Conn, connectionHeader, error) {
 	if err := tracked.SetDeadline(time.Now().Add(p.timings.Handshake)); err != nil {
-		return nil, 0, "", err
+		return nil, connectionHeader{}, err
 	}
-	conn = tracked
+
+	var conn net.Conn = tracked
 	certID := ""
 	if p.tls != nil {
 		tlsConn := tls.Server(tracked, p.tls.Server())
-		if err := tlsConn.HandshakeContext(ctx); err != nil {
-			return nil, 0, "", fmt.Errorf("%w: %w", errConnRejected, err)
+		err := tlsConn.HandshakeContext(ctx)
+		if err == nil {
+			certID, err = p.tls.PeerID(tlsConn.ConnectionState())
 		}
-		if certID, err = p.tls.PeerID(tlsConn.ConnectionState()); err != nil {
-			return nil, 0, "", fmt.Errorf("%w: %w", errConnRejected, err)
+		if err != nil {
+			return nil, connectionHeader{}, fmt.Errorf("%w: %w", errConnRejected, err)
 		}
 		conn = tlsConn
 	}
-	hello, err := readConnectionHeader(conn)
+
+	header, err := readConnectionHeader(conn)
 	if err != nil {
-		return nil, 0, "", err
+		return nil, connectionHeader{}, err
 	}
-	if err := p.checkConnectionHeader(hello, certID); err != nil {
-		return nil, 0, "", err
+	if err := p.checkConnectionHeader(header, certID); err != nil {
+		return nil, connectionHeader{}, err
 	}
-	return conn, hello.kind, hello.fromID, conn.SetDeadline(time.Time{})
+	return conn, header, conn.SetDeadline(time.Time{})
 }
 
 // checkConnectionHeader validates the first message of an accepted connection:
@@ -95,7 +104,7 @@ func (p *peerPortMux) checkConnectionHeader(hello connectionHeader, certID strin
 		return fmt.Errorf("%w: unknown connection type %q", errConnRejected, hello.kind)
 	case hello.kind != connKindJoin && hello.clusterID != p.clusterID:
 		return fmt.Errorf("%w: it belongs to cluster %q", errConnRejected, hello.clusterID)
-	case hello.toID != "" && hello.toID != p.selfID:
+	case hello.toID != anyNodeID && hello.toID != p.selfID:
 		return fmt.Errorf("%w: it dialed node %q", errConnRejected, hello.toID)
 	case p.tls != nil && hello.fromID != certID:
 		return fmt.Errorf("%w: it claims to be node %q, but its certificate is for %q",
@@ -117,11 +126,12 @@ func (p *peerPortMux) checkConnectionHeader(hello connectionHeader, certID strin
 	return nil
 }
 
-func (p connectionHeader) encode() []byte {
-	out := []byte{p.kind, prefaceVersion}
-	for _, s := range []string{p.clusterID, p.fromID, p.toID} {
-		s = s[:min(len(s), 255)]
-		out = append(append(out, byte(len(s))), s...)
+func (h connectionHeader) encode() []byte {
+	out := []byte{h.kind, prefaceVersion}
+	for _, id := range []string{h.clusterID, h.fromID, h.toID} {
+		size := min(len(id), maxHeaderIDBytes)
+		out = append(out, byte(size))
+		out = append(out, id[:size]...)
 	}
 	return out
 }
@@ -131,11 +141,13 @@ func readConnectionHeader(r io.Reader) (connectionHeader, error) {
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return connectionHeader{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
 	}
-	if head[1] != prefaceVersion {
+	kind, version := head[0], head[1]
+	if version != prefaceVersion {
 		return connectionHeader{}, fmt.Errorf("%w: preface version %d (known: %d)",
-			errConnRejected, head[1], prefaceVersion)
+			errConnRejected, version, prefaceVersion)
 	}
-	hello := connectionHeader{kind: head[0]}
+
+	hello := connectionHeader{kind: kind}
 	for _, field := range []*string{&hello.clusterID, &hello.fromID, &hello.toID} {
 		var size [1]byte
 		if _, err := io.ReadFull(r, size[:]); err != nil {

@@ -48,7 +48,8 @@ func (l *logLimiter) allow(msg string) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	if at, known := l.lastLogged[msg]; known && now.Sub(at) < logRepeatInterval {
+	loggedAt, loggedBefore := l.lastLogged[msg]
+	if loggedBefore && now.Sub(loggedAt) < logRepeatInterval {
 		l.suppressed[msg]++
 		return 0, false
 	}
@@ -89,10 +90,13 @@ func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 // in place.
 func convertLogArgs(args []any) []any {
 	for i, arg := range args {
+		// An hclog.Format is a format string followed by its arguments.
 		if f, ok := arg.(hclog.Format); ok && len(f) > 0 {
-			args[i] = fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
+			format, formatArgs := fmt.Sprint(f[0]), f[1:]
+			args[i] = fmt.Sprintf(format, formatArgs...)
 		}
-		if i%2 == 0 && arg == "error" {
+		isKey := i%2 == 0
+		if isKey && arg == "error" {
 			args[i] = "err"
 		}
 	}

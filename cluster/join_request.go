@@ -80,6 +80,12 @@ type JoinResponse struct {
 	Term, Index uint64   `json:",omitempty"`
 }
 
+// approvesAddress reports whether the responder accepts the address of the node that asked for an address check.
+func (r JoinResponse) approvesAddress() bool { return r.Place != "" }
+
+// isFromOlderVersion reports whether the responder runs a version of Saltpeter that can't check addresses.
+func (r JoinResponse) isFromOlderVersion() bool { return r.Instance == "" }
+
 // joinTimeout limits one join request, including the time to forward it to the leader.
 const joinTimeout = 10 * time.Second
 
@@ -90,7 +96,7 @@ const joinTimeout = 10 * time.Second
 // An error means that there was no response. The error wraps keys.ErrPeer if the other node has a different cluster
 // key.
 func (n *Node) RequestJoin(ctx context.Context, addr string) (JoinResponse, error) {
-	resp, err := n.sendJoinRequest(ctx, "", addr, JoinRequest{})
+	resp, err := n.sendJoinRequest(ctx, anyNodeID, addr, JoinRequest{})
 	if err == nil {
 		n.saveMemberListFromLeader(resp)
 	}
@@ -99,7 +105,7 @@ func (n *Node) RequestJoin(ctx context.Context, addr string) (JoinResponse, erro
 
 // Who returns the identity and cluster of the node at addr. It has no effect on the membership.
 func (n *Node) Who(ctx context.Context, addr string) (JoinResponse, error) {
-	return n.sendJoinRequest(ctx, "", addr, JoinRequest{Returns: true})
+	return n.sendJoinRequest(ctx, anyNodeID, addr, JoinRequest{Returns: true})
 }
 
 // Outdated checks whether this node's data directory is an old copy. The node would then vote without entries that it

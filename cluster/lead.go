@@ -17,30 +17,34 @@ type activeLeaderTerm struct {
 	term uint64
 }
 
-// leadershipLoop starts and stops the leader's work as this node gains and loses leadership. Raft's LeaderCh keeps only
-// the latest signal, so it can report "gained" twice in a row and omit the "lost" in between. The loop therefore stops
-// the work on every signal, and starts it again if the signal is "gained".
+// leadershipLoop starts and stops the leader's work as this node gains and loses leadership, until ctx ends.
 func (n *Node) leadershipLoop(ctx context.Context) error {
-	var group sync.WaitGroup
-	stop := func() {}
-	defer func() { stop(); group.Wait() }()
+	var leaderWork sync.WaitGroup
+	cancelWork := func() {}
+	stopWork := func() {
+		cancelWork()
+		leaderWork.Wait()
+	}
+	defer stopWork()
+
 	for {
-		var gained bool
+		var isLeader bool
 		select {
 		case <-ctx.Done():
 			return nil
-		case gained = <-n.raft.LeaderCh():
+		case isLeader = <-n.raft.LeaderCh():
 		}
-		stop()
-		group.Wait()
-		stop = func() {}
-		if !gained {
+
+		// Stop the previous term's work even if this node is the leader. LeaderCh keeps only the latest signal, so the
+		// node may have lost and regained leadership since the previous one.
+		stopWork()
+		if !isLeader {
 			n.log.Info("leadership lost")
 			continue
 		}
 		leadCtx, cancel := context.WithCancel(ctx)
-		stop = cancel
-		group.Go(func() { n.runLeaderTerm(leadCtx) })
+		cancelWork = cancel
+		leaderWork.Go(func() { n.runLeaderTerm(leadCtx) })
 	}
 }
 
@@ -90,7 +94,9 @@ func (n *Node) serveAsLeader(ctx context.Context, term uint64) error {
 // not succeed, the node is marked as failed, because a leader that does no work is worse than no leader.
 func (n *Node) transferLeadershipOrFail(ctx context.Context, cause error) {
 	n.log.Error("leader tasks stopped, transferring leadership", "err", cause)
-	if err := n.TransferLeadership(ctx); err != nil && !errors.Is(err, ErrNotLeader) && ctx.Err() == nil {
+	err := n.TransferLeadership(ctx)
+	steppedDown := err == nil || errors.Is(err, ErrNotLeader)
+	if !steppedDown && ctx.Err() == nil {
 		n.stopWithError(fmt.Errorf("%w; transfer leadership: %w", cause, err))
 	}
 }
@@ -99,7 +105,8 @@ func (n *Node) transferLeadershipOrFail(ctx context.Context, cause error) {
 // the new leader, and wakes the callers that wait for a leader.
 func (n *Node) watchLeader(ctx context.Context) {
 	observations := make(chan raft.Observation, 16)
-	observer := raft.NewObserver(observations, false, func(o *raft.Observation) bool {
+	const blockWhenFull = false
+	observer := raft.NewObserver(observations, blockWhenFull, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
 		return ok
 	})

@@ -20,6 +20,10 @@ const (
 	// drainTimeout is how long a link that is being closed, such as one to a former leader, waits for outstanding
 	// responses.
 	drainTimeout = 250 * time.Millisecond
+	// drainPollInterval is how often a link that is being closed checks whether all responses have arrived.
+	drainPollInterval = drainTimeout / 25
+	// pingsPerTimeout is how many keepalive pings a link sends within one Timings.RPC.
+	pingsPerTimeout = 4
 )
 
 // errNotSent is wrapped by the error of every request that never left this node.
@@ -54,7 +58,11 @@ type pendingCall struct {
 
 func newPeerLink(peer Member, p *peerPortMux) *peerLink {
 	l := &peerLink{
-		peer: peer, port: p, queue: newSendQueue(), calls: map[uint64]*pendingCall{}, done: make(chan struct{}),
+		peer:  peer,
+		port:  p,
+		queue: newSendQueue(),
+		calls: map[uint64]*pendingCall{},
+		done:  make(chan struct{}),
 	}
 	l.retired, l.retire = context.WithCancel(context.Background())
 	for prio := range l.slots {
@@ -171,21 +179,31 @@ func (l *peerLink) run(ctx context.Context) {
 	}
 }
 
+// runConn connects to the peer and exchanges frames. It returns the error that ended the connection.
 func (l *peerLink) runConn(ctx context.Context) error {
 	conn, err := l.dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+
+	// When either goroutine below returns, it cancels ctx. That closes the connection, which ends readLoop.
 	ctx, cancel := context.WithCancel(ctx)
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer cancel()
-	pingTicker := time.NewTicker(l.port.timings.RPC / 4)
+
+	pingTicker := time.NewTicker(l.port.timings.RPC / pingsPerTimeout)
 	defer pingTicker.Stop()
-	group.Go(func() { defer cancel(); l.queue.writeLoop(ctx, conn, pingTicker.C) })
-	group.Go(func() { defer cancel(); l.waitDrained(ctx) })
+	group.Go(func() {
+		defer cancel()
+		l.queue.writeLoop(ctx, conn, pingTicker.C)
+	})
+	group.Go(func() {
+		defer cancel()
+		l.waitDrained(ctx)
+	})
 	return l.readLoop(conn)
 }
 
@@ -232,7 +250,7 @@ func (l *peerLink) waitDrained(ctx context.Context) {
 	deadline := time.After(drainTimeout)
 	for !l.isIdle() {
 		select {
-		case <-time.After(drainTimeout / 25):
+		case <-time.After(drainPollInterval):
 		case <-deadline:
 			return
 		case <-ctx.Done():

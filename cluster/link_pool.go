@@ -28,8 +28,9 @@ func (p *peerLinkPool) roundTrip(ctx context.Context, peer Member, f *frame) ([]
 func (p *peerLinkPool) getOrDial(peer Member) (*peerLink, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if l := p.links[peer.ID]; l != nil && l.usable() && l.peer.Addr == peer.Addr {
-		return l, nil
+	existing := p.links[peer.ID]
+	if existing != nil && existing.usable() && existing.peer.Addr == peer.Addr {
+		return existing, nil
 	}
 	l := newPeerLink(peer, p.port)
 	if !p.spawn(l.run) {

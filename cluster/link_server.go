@@ -41,7 +41,12 @@ func servePeerLink(ctx context.Context, conn net.Conn, idleTimeout time.Duration
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer cancel()
-	group.Go(func() { defer cancel(); s.queue.writeLoop(ctx, conn, nil) })
+
+	group.Go(func() {
+		defer cancel()
+		var noPingTicks <-chan time.Time // the server only answers the client's pings
+		s.queue.writeLoop(ctx, conn, noPingTicks)
+	})
 	return s.readLoop(ctx, &group)
 }
 
@@ -77,7 +82,8 @@ func (s *peerLinkServer) readLoop(ctx context.Context, group *sync.WaitGroup) er
 func (s *peerLinkServer) registerRequest(ctx context.Context, f *frame) (context.Context, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, duplicate := s.cancels[f.id]; duplicate || s.openRequests[f.prio] >= maxOpenRequests[f.prio] {
+	_, idInUse := s.cancels[f.id]
+	if idInUse || s.openRequests[f.prio] >= maxOpenRequests[f.prio] {
 		return nil, fmt.Errorf("%w: %d requests of priority %d are open, id %d",
 			errMalformedFrame, s.openRequests[f.prio], f.prio, f.id)
 	}
@@ -98,7 +104,8 @@ func (s *peerLinkServer) cancelRequest(id uint64) {
 func (s *peerLinkServer) handleRequest(ctx context.Context, f *frame) {
 	resp, err := s.handler(ctx, f)
 	s.mu.Lock()
-	s.cancels[f.id]()
+	cancel := s.cancels[f.id]
+	cancel()
 	delete(s.cancels, f.id)
 	s.openRequests[f.prio]--
 	s.mu.Unlock()

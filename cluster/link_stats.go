@@ -34,6 +34,13 @@ func (r *rttTracker) record(id string, rtt time.Duration) {
 	r.byPeer[id] = rtt
 }
 
+// averages returns the average round-trip time to each follower, by node ID.
+func (r *rttTracker) averages() map[string]time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return maps.Clone(r.byPeer)
+}
+
 // electionHistory records the times of recent leader elections.
 type electionHistory struct {
 	mu    sync.Mutex // guards the fields below
@@ -41,14 +48,26 @@ type electionHistory struct {
 	times []time.Time
 }
 
+// record adds an election that took place just now. It ignores repeated calls for the same term.
 func (h *electionHistory) record(term uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if term != h.term {
-		h.term = term
-		h.times = append(h.times, time.Now())
-		h.times = h.times[max(len(h.times)-maxElectionHistory, 0):]
+	if term == h.term {
+		return
 	}
+	h.term = term
+	h.times = append(h.times, time.Now())
+	if len(h.times) > maxElectionHistory {
+		h.times = h.times[1:]
+	}
+}
+
+// countRecent returns the number of elections within electionHistoryWindow, and forgets the older ones.
+func (h *electionHistory) countRecent() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.times = slices.DeleteFunc(h.times, func(at time.Time) bool { return time.Since(at) > electionHistoryWindow })
+	return len(h.times)
 }
 
 // LinkStats describes the network latency between nodes and the stability of leadership.
@@ -63,15 +82,9 @@ type LinkStats struct {
 
 // LinkStats returns the round-trip times and recent elections that this node has observed.
 func (n *Node) LinkStats() LinkStats {
-	stats := LinkStats{Slow: n.cfg.Timings.Slow}
-	n.transport.roundTrips.mu.Lock()
-	stats.Trips = maps.Clone(n.transport.roundTrips.byPeer)
-	n.transport.roundTrips.mu.Unlock()
-	n.elections.mu.Lock()
-	defer n.elections.mu.Unlock()
-	n.elections.times = slices.DeleteFunc(n.elections.times, func(at time.Time) bool {
-		return time.Since(at) > electionHistoryWindow
-	})
-	stats.Elections = len(n.elections.times)
-	return stats
+	return LinkStats{
+		Slow:      n.cfg.Timings.Slow,
+		Trips:     n.transport.roundTrips.averages(),
+		Elections: n.elections.countRecent(),
+	}
 }

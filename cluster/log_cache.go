@@ -34,9 +34,6 @@ func (c *logCache) get(index uint64, log *raft.Log) bool {
 }
 
 // put caches newly stored entries, and evicts the oldest entries to stay within the size limit.
-//
-// The cached range stays contiguous. An entry that would leave a gap replaces the whole cache. An entry with an already
-// cached index replaces everything from that index on.
 func (c *logCache) put(logs []*raft.Log) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -44,18 +41,19 @@ func (c *logCache) put(logs []*raft.Log) {
 		next := c.first + uint64(len(c.logs))
 		switch {
 		case len(c.logs) == 0 || log.Index > next || log.Index < c.first:
+			// The entry does not continue the cached range, so it starts a new one.
 			c.resetLocked(log.Index)
 		case log.Index < next:
+			// The entry replaces a cached entry, which invalidates all later ones.
 			c.truncateLocked(log.Index)
 		}
 		c.logs = append(c.logs, *log)
 		c.bytes += cachedEntrySize(log)
 	}
-	n := 0
-	for ; c.bytes > c.maxBytes && n < len(c.logs); n++ {
-		c.bytes -= cachedEntrySize(&c.logs[n])
+
+	for c.bytes > c.maxBytes && len(c.logs) > 0 {
+		c.evictOldestLocked(1)
 	}
-	c.evictOldestLocked(n)
 }
 
 // deleteRange removes the entries from firstIndex to lastIndex, inclusive. If that would leave a gap, it also removes
@@ -68,16 +66,12 @@ func (c *logCache) deleteRange(firstIndex, lastIndex uint64) {
 		return
 	}
 	switch {
-	case firstIndex > c.first:
+	case firstIndex > c.first: // the oldest cached entries remain
 		c.truncateLocked(firstIndex)
-	case lastIndex+1 >= end:
+	case lastIndex+1 >= end: // nothing remains
 		c.resetLocked(0)
-	default:
-		n := int(lastIndex + 1 - c.first)
-		for i := range n {
-			c.bytes -= cachedEntrySize(&c.logs[i])
-		}
-		c.evictOldestLocked(n)
+	default: // the newest cached entries remain
+		c.evictOldestLocked(int(lastIndex + 1 - c.first))
 	}
 }
 
@@ -98,13 +92,19 @@ func (c *logCache) truncateLocked(index uint64) {
 	c.logs = c.logs[:n]
 }
 
-// evictOldestLocked removes the first n entries. Their part of the backing array is freed when append next reallocates
-// it.
+// evictOldestLocked removes the n oldest entries from the cache.
 func (c *logCache) evictOldestLocked(n int) {
+	for i := range n {
+		c.bytes -= cachedEntrySize(&c.logs[i])
+	}
+	// Clearing releases the entries' data. The slots themselves are freed when append next reallocates the slice.
 	clear(c.logs[:n])
 	c.logs = c.logs[n:]
 	c.first += uint64(n)
 }
 
 // cachedEntrySize estimates the memory that a cached entry uses: its data plus the raft.Log struct.
-func cachedEntrySize(log *raft.Log) int { return len(log.Data) + len(log.Extensions) + 128 }
+func cachedEntrySize(log *raft.Log) int {
+	const structSize = 128
+	return len(log.Data) + len(log.Extensions) + structSize
+}

@@ -77,12 +77,7 @@ func (n *Node) notLeaderErr() error {
 }
 
 // acceptsPeer reports whether the node with the given ID may connect for Raft traffic and requests. Members always may.
-//
-// This node's member list can be outdated, and may even lack the current leader. So unlisted nodes of this cluster are
-// accepted in two cases:
-//   - The list lacks this node itself. This happens after restoring a snapshot taken before this node joined.
-//   - The caller is in a newer list from a join response (see memberListFromLeader). All other members may have been
-//     replaced while this node was down.
+// Other nodes may connect only while this node's member list is known to be out of date.
 func (n *Node) acceptsPeer(id string) bool {
 	hasSelf := false
 	for _, m := range n.Members() {
@@ -91,11 +86,20 @@ func (n *Node) acceptsPeer(id string) bool {
 		}
 		hasSelf = hasSelf || m.Self
 	}
+
+	// A list without this node is out of date, and may even lack the current leader. This happens after restoring a
+	// snapshot that was taken before this node joined.
 	if !hasSelf && n.cfg.ClusterID != "" {
 		return true
 	}
-	hint := n.membershipHint.Load()
-	return hint != nil && n.fsmAdapter.appliedIndex() < hint.index && slices.Contains(hint.members, id)
+
+	// All other members may have been replaced while this node was down. So trust the list from the last join response,
+	// until this node's own state has caught up with it.
+	fromLeader := n.membershipHint.Load()
+	if fromLeader == nil || n.fsmAdapter.appliedIndex() >= fromLeader.index {
+		return false
+	}
+	return slices.Contains(fromLeader.members, id)
 }
 
 // memberListFromLeader is the member list that a leader sent in response to this node's join request. It may be newer
@@ -106,10 +110,14 @@ type memberListFromLeader struct {
 	index uint64
 }
 
-// saveMemberListFromLeader saves the member list from a successful join response. It ignores a response with an older
-// term than this node's last log entry. The sender may have been dropped from the cluster by Recover.
+// saveMemberListFromLeader remembers the member list from a successful join response, so that this node accepts
+// connections from those members.
 func (n *Node) saveMemberListFromLeader(resp JoinResponse) {
-	if resp.Outcome != Admitted || resp.ClusterID != n.cfg.ClusterID || resp.Term < n.lastLogTerm() {
+	if resp.Outcome != Admitted || resp.ClusterID != n.cfg.ClusterID {
+		return
+	}
+	// A response from an older term may come from a former leader that Recover has dropped from the cluster.
+	if resp.Term < n.lastLogTerm() {
 		return
 	}
 	n.membershipHint.Store(&memberListFromLeader{members: resp.Members, index: resp.Index})

@@ -19,6 +19,10 @@ const (
 	maxPromotionLag = 64
 )
 
+// anyConfigIndex is the prevIndex argument that makes Raft apply a membership change unconditionally, whatever the
+// index of its current configuration.
+const anyConfigIndex = 0
+
 // lockMembership acquires the lock that serializes membership changes.
 func (n *Node) lockMembership(ctx context.Context) (unlock func(), err error) {
 	select {
@@ -72,48 +76,58 @@ func (n *Node) reconcileMembersLoop(ctx context.Context) {
 	}
 }
 
+// updateAddressOrPromote makes at most one update for m. If m has moved, it writes the new address to the Raft
+// configuration. Otherwise it promotes m if m is a non-voter whose log is nearly up to date.
 func (n *Node) updateAddressOrPromote(ctx context.Context, m Member) error {
-	wantAddr := m.Addr
-	if m.Self {
-		wantAddr = n.cfg.Advertise
-	}
-	if wantAddr != n.addrInRaftConfig(m.ID) {
-		return n.updateMemberAddress(ctx, m, wantAddr)
+	if addr := n.actualAddr(m); addr != n.addrInRaftConfig(m.ID) {
+		return n.updateMemberAddress(ctx, m, addr)
 	}
 	if m.Self || m.Voter {
 		return nil
 	}
+
 	queryCtx, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
-	last, err := n.fetchLastIndex(queryCtx, m)
+	lastIndex, err := n.fetchLastIndex(queryCtx, m)
 	cancel()
-	if err != nil || last+maxPromotionLag < n.raft.CommitIndex() {
+	if err != nil {
 		return err
 	}
+	if lastIndex+maxPromotionLag < n.raft.CommitIndex() { // still too far behind
+		return nil
+	}
 	return n.applyMemberChange(ctx, m, func() raft.Future {
-		return n.raft.AddVoter(raft.ServerID(m.ID), raft.ServerAddress(m.Addr), 0, n.cfg.Timings.RPC)
+		return n.raft.AddVoter(raft.ServerID(m.ID), raft.ServerAddress(m.Addr), anyConfigIndex, n.cfg.Timings.RPC)
 	})
 }
 
+// actualAddr returns the address at which m is running, which the Raft configuration may not have yet.
+func (n *Node) actualAddr(m Member) string {
+	if m.Self {
+		return n.cfg.Advertise
+	}
+	return m.Addr
+}
+
 // updateMemberAddress changes m's address in the Raft configuration to addr.
-//
-// Addresses must be unique, but addr may still be listed as another member's old address. That member then gets a
-// placeholder address (its ID) until a later update sets the real one.
 func (n *Node) updateMemberAddress(ctx context.Context, m Member, addr string) error {
+	// Raft requires unique addresses, but addr may still be listed for another member that has also moved.
 	for _, other := range n.Members() {
-		if other.ID != m.ID && n.addrInRaftConfig(other.ID) == addr {
-			otherAddr := other.Addr
-			if other.Self {
-				otherAddr = n.cfg.Advertise
-			}
-			if otherAddr == addr {
-				return fmt.Errorf("%s and %s are both at %s", n.displayName(m.ID), n.displayName(other.ID), addr)
-			}
-			if err := n.setAddrInRaftConfig(ctx, other, other.ID); err != nil {
-				return err
-			}
-			if err := n.addressBook.saveAddressOverride(other.ID, otherAddr); err != nil {
-				return err
-			}
+		if other.ID == m.ID || n.addrInRaftConfig(other.ID) != addr {
+			continue
+		}
+		otherAddr := n.actualAddr(other)
+		if otherAddr == addr {
+			return fmt.Errorf("%s and %s are both at %s", n.displayName(m.ID), n.displayName(other.ID), addr)
+		}
+
+		// Free addr by giving the other member a placeholder. The address book keeps that member's real address until a
+		// later update writes it to the Raft configuration.
+		placeholderAddr := other.ID
+		if err := n.setAddrInRaftConfig(ctx, other, placeholderAddr); err != nil {
+			return err
+		}
+		if err := n.addressBook.saveAddressOverride(other.ID, otherAddr); err != nil {
+			return err
 		}
 	}
 	return n.setAddrInRaftConfig(ctx, m, addr)
@@ -123,7 +137,7 @@ func (n *Node) updateMemberAddress(ctx context.Context, m Member, addr string) e
 // existing voter.
 func (n *Node) setAddrInRaftConfig(ctx context.Context, m Member, addr string) error {
 	return n.applyMemberChange(ctx, m, func() raft.Future {
-		return n.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(addr), 0, n.cfg.Timings.RPC)
+		return n.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(addr), anyConfigIndex, n.cfg.Timings.RPC)
 	})
 }
 

@@ -41,7 +41,7 @@ func (n *Node) Remove(ctx context.Context, id string, force bool) error {
 		}
 		return n.notLeaderErr()
 	}
-	if err := n.raft.RemoveServer(raft.ServerID(id), 0, n.cfg.Timings.RPC).Error(); err != nil {
+	if err := n.raft.RemoveServer(raft.ServerID(id), anyConfigIndex, n.cfg.Timings.RPC).Error(); err != nil {
 		return n.wrapMembershipErr(err)
 	}
 	// Release any messages that are blocked waiting for the removed node.
@@ -55,7 +55,8 @@ func (n *Node) checkMemberRemoval(ctx context.Context, id string, force bool) er
 	remaining := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.ID == id })
 	if len(remaining) == len(members) {
 		return &RefusedError{
-			Reason: fmt.Sprintf("there is no member %s", n.displayName(id)), Hint: "see: spctl cluster members",
+			Reason: fmt.Sprintf("there is no member %s", n.displayName(id)),
+			Hint:   "see: spctl cluster members",
 		}
 	}
 	alive := n.Alive(ctx)
@@ -125,5 +126,6 @@ func FailureTolerance(members []Member, alive map[string]bool) int {
 			}
 		}
 	}
-	return aliveVoters - (voters/2 + 1)
+	quorum := voters/2 + 1
+	return aliveVoters - quorum
 }

@@ -32,12 +32,18 @@ type memorySnapshot struct {
 }
 
 // Create starts a snapshot, which replaces the previous one when its sink is closed.
-func (m *memorySnapshotStore) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
-	confIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
-	return &memorySnapshotSink{owner: m, meta: raft.SnapshotMeta{
-		Version: version, ID: fmt.Sprintf("%d-%d", term, index), Index: index, Term: term,
-		Configuration: conf, ConfigurationIndex: confIndex,
-	}}, nil
+func (m *memorySnapshotStore) Create(
+	version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, _ raft.Transport,
+) (raft.SnapshotSink, error) {
+	meta := raft.SnapshotMeta{
+		Version:            version,
+		ID:                 fmt.Sprintf("%d-%d", term, index),
+		Index:              index,
+		Term:               term,
+		Configuration:      conf,
+		ConfigurationIndex: confIndex,
+	}
+	return &memorySnapshotSink{owner: m, meta: meta}, nil
 }
 
 // List returns the newest snapshot, if there is one.

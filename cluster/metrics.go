@@ -23,43 +23,58 @@ type metrics struct {
 }
 
 func newMetrics(contact *leaderContactTracker) *metrics {
-	opts := func(name, help string) prometheus.CounterOpts {
-		return prometheus.CounterOpts{Name: "saltpeter_cluster_" + name, Help: help}
-	}
 	registry := prometheus.NewRegistry()
 	factory := promauto.With(registry)
-	factory.NewGaugeFunc(prometheus.GaugeOpts{Name: "saltpeter_cluster_leader_contact_age_seconds",
-		Help: "Time since this node last had contact with a leader that had a majority; -1 = never."},
-		func() float64 {
-			if age, ok := contact.age(); ok {
-				return age.Seconds()
-			}
-			return -1
-		})
+
+	factory.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "saltpeter_cluster_leader_contact_age_seconds",
+		Help: "Time since this node last had contact with a leader that had a majority; -1 = never.",
+	}, func() float64 {
+		if age, ok := contact.age(); ok {
+			return age.Seconds()
+		}
+		return -1
+	})
+
 	return &metrics{
 		registry: registry,
-		entries: factory.NewCounterVec(opts("entries_total", "Log entries proposed here, by outcome."),
-			[]string{"outcome"}),
-		commands: factory.NewCounter(opts("commands_total", "Committed commands proposed by this node.")),
-		bytes: factory.NewCounter(
-			opts("entry_bytes_total", "Bytes of committed entries proposed by this node.")),
+		entries: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "saltpeter_cluster_entries_total",
+			Help: "Log entries proposed here, by outcome.",
+		}, []string{"outcome"}),
+		commands: factory.NewCounter(prometheus.CounterOpts{
+			Name: "saltpeter_cluster_commands_total",
+			Help: "Committed commands proposed by this node.",
+		}),
+		bytes: factory.NewCounter(prometheus.CounterOpts{
+			Name: "saltpeter_cluster_entry_bytes_total",
+			Help: "Bytes of committed entries proposed by this node.",
+		}),
 		commitLatency: factory.NewHistogram(prometheus.HistogramOpts{
 			Name:    "saltpeter_cluster_commit_seconds",
 			Help:    "Time from proposing an entry to applying it.",
-			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
+			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14), // 0.5 ms to about 4 s
 		}),
 		leading: factory.NewGauge(prometheus.GaugeOpts{
-			Name: "saltpeter_cluster_leading", Help: "1 while this node runs the leader's tasks.",
+			Name: "saltpeter_cluster_leading",
+			Help: "1 while this node runs the leader's tasks.",
 		}),
-		calls: factory.NewCounterVec(opts("calls_total", "Requests to the leader sent from here, by outcome."),
-			[]string{"outcome"}),
+		calls: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "saltpeter_cluster_calls_total",
+			Help: "Requests to the leader sent from here, by outcome.",
+		}, []string{"outcome"}),
 		conns: factory.NewGauge(prometheus.GaugeOpts{
-			Name: "saltpeter_cluster_connections", Help: "Accepted connections on the node port.",
+			Name: "saltpeter_cluster_connections",
+			Help: "Accepted connections on the node port.",
 		}),
-		rejectedConns: factory.NewCounterVec(
-			opts("refused_connections_total", "Connections refused on the node port, by reason."), []string{"reason"}),
-		snapshots: factory.NewCounterVec(
-			opts("snapshots_total", "Snapshots taken because of the log's size, by outcome."), []string{"outcome"}),
+		rejectedConns: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "saltpeter_cluster_refused_connections_total",
+			Help: "Connections refused on the node port, by reason.",
+		}, []string{"reason"}),
+		snapshots: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "saltpeter_cluster_snapshots_total",
+			Help: "Snapshots taken because of the log's size, by outcome.",
+		}, []string{"outcome"}),
 	}
 }
 

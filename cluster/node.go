@@ -14,6 +14,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+const (
+	// shutdownTimeout is how long Run and Close wait for goroutines, which a hung disk could block forever.
+	shutdownTimeout = 20 * time.Second
+	// failedShutdownTimeout is how long Run and Close wait for goroutines if the node has already failed.
+	failedShutdownTimeout = 5 * time.Second
+)
+
 // Node is one member of a cluster. Its methods are safe for concurrent use, from Open to Close.
 type Node struct {
 	cfg        Config
@@ -60,36 +67,33 @@ type Node struct {
 //
 // After any error, the process should exit. ErrStore, ErrStalled and ErrHalted identify the cause.
 func (n *Node) Run(ctx context.Context) error {
-	// runCtx outlives ctx, because the leadership transfer at shutdown needs the port and the links.
+	// runCtx outlives ctx, because the leadership transfer at shutdown still needs the connections to other nodes.
 	runCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	if err := n.markRunning(runCtx); err != nil {
 		return err
 	}
 	defer close(n.runDone)
+
+	// The leader's work has its own context, because it must stop before the other goroutines do.
 	leadCtx, stopLead := context.WithCancel(runCtx)
 	defer stopLead()
 	leadDone := make(chan struct{})
-	n.startGoroutineIfRunning(func(context.Context) { defer close(leadDone); n.stopOnError(n.leadershipLoop(leadCtx)) })
-	n.startGoroutineIfRunning(func(ctx context.Context) { n.stopOnError(n.port.run(ctx)) })
-	n.startGoroutineIfRunning(func(ctx context.Context) { n.stopOnError(n.watchdog(ctx)) })
-	n.startGoroutineIfRunning(n.proposer.run)
-	n.startGoroutineIfRunning(func(context.Context) { n.proposer.deliverResults() })
-	n.startGoroutineIfRunning(func(ctx context.Context) { n.barriers.run(ctx, n.cfg.Timings.RPC) })
-	if len(n.otherVoters()) > 0 {
-		n.fsmAdapter.setRestoredIndex(n.replayFrom - 1)
-		n.startGoroutineIfRunning(n.replayCommittedEntries)
-	}
-	n.startGoroutineIfRunning(n.watchLeader)
-	n.startGoroutineIfRunning(n.snapshotLoop)
-	n.startGoroutineIfRunning(n.watchOwnAddress)
+	n.startGoroutineIfRunning(func(context.Context) {
+		defer close(leadDone)
+		n.stopOnError(n.leadershipLoop(leadCtx))
+	})
+	n.startBackgroundTasks()
 
+	// Serve until there is a reason to stop.
 	select {
 	case <-ctx.Done():
 	case <-n.closing:
 	case <-n.failed:
 		n.log.Error("node failed", "err", n.fatalError())
 	}
+
+	// A healthy leader hands over its leadership. The node can still fail during that step.
 	n.markClosing()
 	if n.fatalError() == nil {
 		stopLead()
@@ -101,11 +105,32 @@ func (n *Node) Run(ctx context.Context) error {
 		// Close the connections now, so that the other nodes elect a new leader.
 		_ = n.port.close()
 	}
-	n.runMu.Lock() // no goroutine is spawned after this
+
+	// Stop the remaining goroutines. Canceling under the lock ensures that no new one starts afterward.
+	n.runMu.Lock()
 	cancel()
 	n.runMu.Unlock()
 	n.waitWithShutdownTimeout(n.running.Wait)
 	return n.fatalError()
+}
+
+// startBackgroundTasks starts the goroutines that run on every node, whether or not it is the leader.
+func (n *Node) startBackgroundTasks() {
+	n.startGoroutineIfRunning(func(ctx context.Context) { n.stopOnError(n.port.run(ctx)) })
+	n.startGoroutineIfRunning(func(ctx context.Context) { n.stopOnError(n.watchdog(ctx)) })
+	n.startGoroutineIfRunning(n.proposer.run)
+	n.startGoroutineIfRunning(func(context.Context) { n.proposer.deliverResults() })
+	n.startGoroutineIfRunning(func(ctx context.Context) { n.barriers.run(ctx, n.cfg.Timings.RPC) })
+
+	// A sole voter does not need to replay its log, because it becomes the leader immediately.
+	if len(n.otherVoters()) > 0 {
+		n.fsmAdapter.setRestoredIndex(n.replayFrom - 1)
+		n.startGoroutineIfRunning(n.replayCommittedEntries)
+	}
+
+	n.startGoroutineIfRunning(n.watchLeader)
+	n.startGoroutineIfRunning(n.snapshotLoop)
+	n.startGoroutineIfRunning(n.watchOwnAddress)
 }
 
 // markRunning marks the node as running. It fails if the node is closed or Run was already called.
@@ -170,7 +195,9 @@ func (n *Node) transferOnShutdown(ctx context.Context) {
 	if n.raft.State() != raft.Leader || n.fatalError() != nil {
 		return
 	}
-	if err := n.TransferLeadership(ctx); err != nil && !errors.Is(err, ErrNotLeader) && len(n.otherVoters()) > 0 {
+	err := n.TransferLeadership(ctx)
+	steppedDown := err == nil || errors.Is(err, ErrNotLeader)
+	if !steppedDown && len(n.otherVoters()) > 0 {
 		n.log.Warn("leadership transfer failed", "err", err)
 	}
 }
@@ -228,9 +255,11 @@ func (n *Node) closeResources() error {
 			errs = append(errs, err)
 		}
 	}
-	var closeErr error
-	if n.disk != nil && n.waitWithShutdownTimeout(func() { closeErr = n.disk.Close() }) {
-		errs = append(errs, closeErr)
+	if n.disk != nil {
+		var closeErr error
+		if finished := n.waitWithShutdownTimeout(func() { closeErr = n.disk.Close() }); finished {
+			errs = append(errs, closeErr)
+		}
 	}
 	// Unregister the metrics so that the node can be reopened in the same process.
 	if n.cfg.Registerer != nil {

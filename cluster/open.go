@@ -20,10 +20,6 @@ const (
 	// this duration. That delays linearizable reads on the follower, so Raft's default of 50 ms is too slow (see the
 	// cluster-pages benchmark).
 	commitTimeout = 10 * time.Millisecond
-	// shutdownTimeout is how long Run and Close wait for goroutines, which a hung disk could block forever.
-	// failedShutdownTimeout applies instead if the node has already failed.
-	shutdownTimeout       = 20 * time.Second
-	failedShutdownTimeout = 5 * time.Second
 )
 
 // Open opens or creates the node's stores, restores the newest snapshot and starts Raft. The node does not accept
@@ -67,7 +63,8 @@ func (n *Node) open() error {
 		return err
 	}
 	n.fsmAdapter = newFSMAdapter(n.cfg.FSM, n.stopWithError)
-	n.proposer, n.barriers = newProposer(n), newBarrierBatcher(n.requestBarrier, n.closing)
+	n.proposer = newProposer(n)
+	n.barriers = newBarrierBatcher(n.requestBarrier, n.closing)
 	raftLog := newRaftLogger(n.log)
 	snapshots, err := n.openStores(raftLog)
 	if err != nil {
@@ -78,7 +75,9 @@ func (n *Node) open() error {
 	if err := n.addressBook.load(); err != nil {
 		return err
 	}
-	n.openPeerPortMux(raftLog)
+
+	n.setUpPort()
+	n.setUpRaftTransport(raftLog)
 	return n.startRaft(conf, snapshots, raftLog)
 }
 
@@ -120,15 +119,28 @@ func (n *Node) openStores(raftLog *raftLogger) (*gaplessSnapshotStore, error) {
 	return snapshots, snapshots.verify()
 }
 
-func (n *Node) openPeerPortMux(raftLog *raftLogger) {
+// setUpPort prepares the port that other nodes connect to, and the pool of outgoing links to those nodes.
+func (n *Node) setUpPort() {
 	n.port = &peerPortMux{
-		selfID: n.cfg.ID, clusterID: n.cfg.ClusterID, advertise: n.cfg.Advertise,
-		listener: n.cfg.Listener, dial: n.cfg.Dial, tls: n.cfg.TLS, timings: n.cfg.Timings,
-		members: n.Members, acceptsPeer: n.acceptsPeer, addrState: &n.addrState, log: n.log, metrics: n.metrics,
-		raftConns: make(chan net.Conn), closed: make(chan struct{}), conns: map[*trackedConn]bool{},
+		selfID:      n.cfg.ID,
+		clusterID:   n.cfg.ClusterID,
+		advertise:   n.cfg.Advertise,
+		listener:    n.cfg.Listener,
+		dial:        n.cfg.Dial,
+		tls:         n.cfg.TLS,
+		timings:     n.cfg.Timings,
+		members:     n.Members,
+		acceptsPeer: n.acceptsPeer,
+		addrState:   &n.addrState,
+		log:         n.log,
+		metrics:     n.metrics,
+		raftConns:   make(chan net.Conn),
+		closed:      make(chan struct{}),
+		conns:       map[*trackedConn]bool{},
 	}
 	n.port.serveLink = func(ctx context.Context, conn net.Conn, peer string) {
-		err := servePeerLink(ctx, conn, 2*n.cfg.Timings.RPC, n.handleFrame)
+		idleTimeout := 2 * n.cfg.Timings.RPC
+		err := servePeerLink(ctx, conn, idleTimeout, n.handleFrame)
 		n.log.Debug("link ended", "node", peer, "err", err)
 	}
 	n.port.serveJoin = func(ctx context.Context, conn net.Conn, peer string) {
@@ -137,6 +149,10 @@ func (n *Node) openPeerPortMux(raftLog *raftLogger) {
 		}
 	}
 	n.links = &peerLinkPool{port: n.port, spawn: n.startGoroutineIfRunning, links: map[string]*peerLink{}}
+}
+
+// setUpRaftTransport creates the transport that carries Raft's messages over n.port.
+func (n *Node) setUpRaftTransport(raftLog *raftLogger) {
 	gate := &unreachableFollowerGate{
 		isLeaderOf: n.isLeaderOfMember,
 		changed:    n.leaderChange.changed,
@@ -144,7 +160,10 @@ func (n *Node) openPeerPortMux(raftLog *raftLogger) {
 		down:       map[raft.ServerID]chan struct{}{},
 	}
 	deduper := &idleAppendEntriesDelayer{
-		store: n.store, gate: gate, transferring: n.transferring.Load, acked: map[raft.ServerID]followerLogPosition{},
+		store:        n.store,
+		gate:         gate,
+		transferring: n.transferring.Load,
+		acked:        map[raft.ServerID]followerLogPosition{},
 	}
 	networkTransport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:  raftStreamLayer{n.port},

@@ -16,6 +16,16 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
+const (
+	// maxHandshakes limits how many accepted connections may be in their handshake at the same time.
+	maxHandshakes = 64
+	// acceptRetryDelay is how long to wait after the listener has failed to accept a connection.
+	acceptRetryDelay = 100 * time.Millisecond
+	// anyNodeID is passed in place of a node ID if any node will do, for example to dial whichever node is at an
+	// address.
+	anyNodeID = ""
+)
+
 // errNotRunning is returned when Raft dials another node before Run is called. This keeps Raft from requesting votes
 // too early.
 var errNotRunning = errors.New("the node is not running yet")
@@ -75,7 +85,7 @@ func (p *peerPortMux) run(ctx context.Context) error {
 				return fmt.Errorf("accept on the node port: %w", err)
 			}
 			p.log.Warn("accept on the node port", "err", err) // usually too many open files
-			sleep.For(ctx, 100*time.Millisecond)
+			sleep.For(ctx, acceptRetryDelay)
 			continue
 		}
 		if !trySend(connSlots) {
@@ -84,38 +94,45 @@ func (p *peerPortMux) run(ctx context.Context) error {
 		}
 		if !trySend(handshakeSlots) {
 			<-connSlots
-			p.reject(conn, "too_many",
-				fmt.Errorf("%w: more than %d handshakes at a time", errConnRejected, cap(handshakeSlots)))
+			err := fmt.Errorf("%w: more than %d handshakes at a time", errConnRejected, cap(handshakeSlots))
+			p.reject(conn, "too_many", err)
 			continue
 		}
-		group.Go(func() { p.handleConn(ctx, conn, func() { <-connSlots }, func() { <-handshakeSlots }) })
+		releaseConnSlot := func() { <-connSlots }
+		releaseHandshakeSlot := func() { <-handshakeSlots }
+		group.Go(func() { p.handleConn(ctx, conn, releaseConnSlot, releaseHandshakeSlot) })
 	}
 }
 
 // handleConn performs the handshake on an accepted connection. It then passes a Raft connection to Raft, or serves a
 // link or join connection until it ends.
-func (p *peerPortMux) handleConn(ctx context.Context, raw net.Conn, release, releaseHandshake func()) {
+func (p *peerPortMux) handleConn(ctx context.Context, raw net.Conn, releaseConnSlot, releaseHandshakeSlot func()) {
 	p.metrics.conns.Inc()
-	tracked, err := p.trackConn(raw, func() { release(); p.metrics.conns.Dec() })
+	tracked, err := p.trackConn(raw, func() {
+		releaseConnSlot()
+		p.metrics.conns.Dec()
+	})
 	if err != nil { // trackConn has closed the connection and released its slot
-		releaseHandshake()
+		releaseHandshakeSlot()
 		return
 	}
-	conn, kind, peer, err := p.serverHandshake(ctx, tracked)
-	releaseHandshake()
+
+	conn, header, err := p.serverHandshake(ctx, tracked)
+	releaseHandshakeSlot()
 	if err != nil {
 		p.reject(tracked, "handshake", err)
 		return
 	}
-	switch kind {
+
+	switch header.kind {
 	case connKindLink:
-		p.serveLink(ctx, conn, peer)
+		p.serveLink(ctx, conn, header.fromID)
 	case connKindJoin:
-		p.serveJoin(ctx, conn, peer)
-	default:
+		p.serveJoin(ctx, conn, header.fromID)
+	default: // connKindRaft
 		select {
 		case p.raftConns <- conn:
-			return
+			return // Raft now owns the connection
 		case <-ctx.Done():
 		case <-p.closed:
 		}
@@ -231,7 +248,7 @@ func (l raftStreamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (n
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	wantID := ""
+	wantID := anyNodeID
 	for _, m := range l.members() {
 		if m.Addr == string(addr) {
 			wantID = m.ID

@@ -12,9 +12,11 @@ import (
 
 const (
 	// MaxCommand is the maximum size of a command in bytes.
-	MaxCommand         = maxEntryBytes - 16
-	maxEntryBytes      = 256 << 10
-	maxEntryCommands   = 1024
+	MaxCommand       = maxEntryBytes - 16
+	maxEntryBytes    = 256 << 10
+	maxEntryCommands = 1024
+	// entryHeaderBytes is the size of a log entry without commands, which holds only the format version.
+	entryHeaderBytes   = 1
 	maxEntriesInFlight = 2       // entries passed to Raft whose outcome is still pending
 	maxQueuedBytes     = 4 << 20 // per priority; further proposals block until there is space
 	// proposalOverhead is the number of extra bytes that each proposal counts toward maxQueuedBytes. Without it, empty
@@ -31,9 +33,8 @@ type ProposalResult struct {
 // Propose commits cmd, waits until this node has applied it, and returns the state machine's result. Commands with the
 // same priority are appended in call order. See the package comment for the meaning of errors.
 func (n *Node) Propose(ctx context.Context, prio Priority, cmd []byte) (ProposalResult, error) {
-	result, err := n.submitProposal(ctx, &proposal{
-		prio: prio, cmds: [][]byte{cmd}, size: len(cmd) + entry.LengthPrefixSize(len(cmd)),
-	})
+	encodedSize := entry.LengthPrefixSize(len(cmd)) + len(cmd)
+	result, err := n.submitProposal(ctx, &proposal{prio: prio, cmds: [][]byte{cmd}, size: encodedSize})
 	if err != nil {
 		return ProposalResult{}, err
 	}
@@ -53,7 +54,7 @@ func (n *Node) submitProposal(ctx context.Context, p *proposal) (commitResult, e
 		return commitResult{}, n.notLeaderErr()
 	case p.prio >= numPriorities:
 		return commitResult{}, fmt.Errorf("propose: unknown priority %d", p.prio)
-	case p.size > maxEntryBytes-1:
+	case p.size > maxEntryBytes-entryHeaderBytes:
 		return commitResult{}, fmt.Errorf("%w: command of %d bytes (allowed: %d)", ErrTooLarge, p.size, MaxCommand)
 	}
 	p.done = make(chan struct{})

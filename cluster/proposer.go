@@ -81,12 +81,14 @@ func (p *proposer) enqueue(item *proposal) error {
 	return nil
 }
 
-// tryAddEmptyProposal queues an empty proposal without blocking. The watchdog uses it to test that commits still work.
-// The result is nil if the proposer is closed or the queue is full. In a full queue, the waiting proposals serve as the
-// test.
+// tryAddEmptyProposal queues an empty proposal without blocking, so that the watchdog can test whether commits still
+// work. It returns nil if the queue is full or the proposer is closed.
 func (p *proposer) tryAddEmptyProposal() *proposal {
 	item := &proposal{prio: High, done: make(chan struct{})}
-	if !p.capacity[High].TryAcquire(item.sizeInQueue()) || p.enqueue(item) != nil {
+	if !p.capacity[High].TryAcquire(item.sizeInQueue()) {
+		return nil // the proposals that fill the queue serve as the test
+	}
+	if err := p.enqueue(item); err != nil {
 		return nil
 	}
 	return item
@@ -121,28 +123,25 @@ func (p *proposer) run(ctx context.Context) {
 	}
 }
 
-// shouldSubmitBatch reports whether to submit the queued proposals to Raft now, as one log entry. At most
-// maxEntriesInFlight entries may be in flight. Within that limit, any of these reasons is enough:
-//   - The batch is full.
-//   - The batch has waited long enough (overdue).
-//   - Nothing is in flight, and the batch has as many proposals as the previous one. All active callers have then
-//     probably proposed, so waiting is unlikely to help.
+// shouldSubmitBatch reports whether to pass the queued proposals to Raft now, instead of waiting for more. overdue
+// means that they have already waited for the linger time (see batchLingerTime).
 func (p *proposer) shouldSubmitBatch(overdue bool) bool {
 	if !p.hasQueuedProposals() {
 		return false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	full := p.commands >= maxEntryCommands || p.bytes >= maxEntryBytes
 	inFlight := p.inFlight.Load()
-	switch {
-	case inFlight == 0:
-		return overdue || full || p.queueLenLocked() >= int(p.lastBatchSize.Load())
-	case inFlight < maxEntriesInFlight:
-		return overdue || full
-	default:
+	if inFlight >= maxEntriesInFlight {
 		return false
 	}
+	full := p.commands >= maxEntryCommands || p.bytes >= maxEntryBytes
+	if overdue || full {
+		return true
+	}
+	// If the batch is as large as the previous one, all active callers have probably proposed. With nothing in flight,
+	// there is then no reason to wait.
+	return inFlight == 0 && p.queueLenLocked() >= int(p.lastBatchSize.Load())
 }
 
 // batchLingerTime returns how long to collect proposals before submitting them as one log entry.
@@ -188,28 +187,33 @@ func (p *proposer) submitBatchToRaft() {
 	if err := p.node.fatalError(); err != nil {
 		pending.future = rejectedFuture{err}
 	} else {
-		pending.future = p.node.raft.Apply(data, 0)
+		const noTimeout = 0
+		pending.future = p.node.raft.Apply(data, noTimeout)
 	}
 	p.pending <- pending // never blocks, because the channel's capacity is maxEntriesInFlight
 }
 
-// dequeueBatch removes the proposals for the next entry from the queues, in priority order, and returns them with the
-// entry's size. It stops at the first proposal that does not fit, so that small proposals can't starve a large one of
-// higher priority.
+// dequeueBatch removes as many proposals from the queues as fit in one log entry, highest priority first. It returns
+// them with the entry's size in bytes.
 func (p *proposer) dequeueBatch() (items []*proposal, size int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	size, commands := 1, 0
+	size = entryHeaderBytes
+	commands := 0
 	for prio := range p.queues {
 		dequeued := 0
 		for _, item := range p.queues[prio] {
-			if commands > 0 && (size+item.size > maxEntryBytes || commands+len(item.cmds) > maxEntryCommands) {
+			// Stop at the first proposal that does not fit. Otherwise small proposals could starve a large one of
+			// higher priority.
+			fits := size+item.size <= maxEntryBytes && commands+len(item.cmds) <= maxEntryCommands
+			if commands > 0 && !fits {
 				p.removeFirstLocked(prio, dequeued)
 				return items, size
 			}
+
 			dequeued++
 			if !item.state.CompareAndSwap(stateQueued, stateSent) {
-				continue
+				continue // the caller has withdrawn the proposal
 			}
 			items = append(items, item)
 			size += item.size
@@ -239,7 +243,11 @@ func (p *proposer) close() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
-	for items, _ := p.dequeueBatch(); len(items) > 0; items, _ = p.dequeueBatch() {
+	for {
+		items, _ := p.dequeueBatch()
+		if len(items) == 0 {
+			return
+		}
 		for _, item := range items {
 			item.finish(commitResult{}, ErrClosed)
 		}

@@ -71,7 +71,8 @@ func openStoppedNodeStores(dir string) (*stoppedNodeStores, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &stoppedNodeStores{disk: disk, store: newChecksumStore(disk, disk, func(error) {})}
+	onFailure := func(error) {} // there is no running node to stop
+	r := &stoppedNodeStores{disk: disk, store: newChecksumStore(disk, disk, onFailure)}
 	if err := r.openVerifiedSnapshots(dir); err != nil {
 		return nil, errors.Join(err, disk.Close())
 	}
@@ -80,7 +81,8 @@ func openStoppedNodeStores(dir string) (*stoppedNodeStores, error) {
 
 // openVerifiedSnapshots opens the snapshots, and checks them and the log for consistency as a node does at startup.
 func (r *stoppedNodeStores) openVerifiedSnapshots(dir string) (err error) {
-	if r.snapshots, err = openSnapshots(dir, newRaftLogger(slog.New(slog.DiscardHandler))); err != nil {
+	discardLog := newRaftLogger(slog.New(slog.DiscardHandler))
+	if r.snapshots, err = openSnapshots(dir, discardLog); err != nil {
 		return err
 	}
 	if err := r.snapshots.loadLogRange(r.store); err != nil {
@@ -105,7 +107,10 @@ func (r *stoppedNodeStores) inspect(id string) (info Lost, self raft.Server, err
 		info.LastTerm = usable[0].Term
 		conf = usable[0].Configuration
 	}
-	for index := max(r.snapshots.first, info.LastIndex+1); index <= r.snapshots.last; index++ {
+
+	// Read the log entries that follow the snapshot. They may contain a newer configuration.
+	firstIndex := max(r.snapshots.first, info.LastIndex+1)
+	for index := firstIndex; index <= r.snapshots.last; index++ {
 		var log raft.Log
 		if err := r.store.readLog(index, &log); err != nil {
 			return info, self, err
@@ -118,7 +123,10 @@ func (r *stoppedNodeStores) inspect(id string) (info Lost, self raft.Server, err
 	}
 	for _, s := range conf.Servers {
 		m := Member{
-			ID: string(s.ID), Addr: string(s.Address), Voter: s.Suffrage == raft.Voter, Self: string(s.ID) == id,
+			ID:    string(s.ID),
+			Addr:  string(s.Address),
+			Voter: s.Suffrage == raft.Voter,
+			Self:  string(s.ID) == id,
 		}
 		info.Members = append(info.Members, m)
 		if m.Self {

@@ -22,7 +22,10 @@ const committedIndexKey = "Committed"
 // because it becomes the leader immediately.
 func (n *Node) replayCommittedEntries(ctx context.Context) {
 	commitIndex := n.store.highestKnownCommittedIndex(n.replayFrom, n.raft.LastIndex())
-	for index := n.replayFrom; index <= commitIndex && ctx.Err() == nil && n.fatalError() == nil; index++ {
+	for index := n.replayFrom; index <= commitIndex; index++ {
+		if ctx.Err() != nil || n.fatalError() != nil {
+			break
+		}
 		var log raft.Log
 		if err := n.store.readLog(index, &log); err != nil {
 			return
@@ -37,29 +40,31 @@ func (n *Node) replayCommittedEntries(ctx context.Context) {
 	}
 }
 
-// highestKnownCommittedIndex returns the highest log index that the local store proves to be committed, or 0. There are
-// two sources of proof:
-//   - The index saved by commitIndexSaver.
-//   - The log from firstIndex to lastIndex. A leader has at most maxEntriesInFlight uncommitted command entries. So in
-//     each term, all command entries except the last maxEntriesInFlight are committed.
+// highestKnownCommittedIndex returns the highest log index that this node's own store proves to be committed, or 0 if
+// there is none. It reads only the entries from firstIndex to lastIndex.
 func (s *checksumStore) highestKnownCommittedIndex(firstIndex, lastIndex uint64) uint64 {
 	saved, err := s.GetUint64([]byte(committedIndexKey))
 	if err != nil || saved > lastIndex { // no index was saved, or the log was truncated
 		saved = 0
 	}
+
+	// Search backward for a later entry that must be committed. That is true of a command entry if maxEntriesInFlight
+	// more command entries follow it in the same term.
+	lowestIndex := max(firstIndex, saved+1)
 	var term uint64
-	commands := 0
-	for index := lastIndex; index >= max(firstIndex, saved+1); index-- {
+	commandsInTerm := 0
+	for index := lastIndex; index >= lowestIndex; index-- {
 		var log raft.Log
 		if s.readLog(index, &log) != nil {
 			break
 		}
 		if log.Term != term {
-			term, commands = log.Term, 0
+			term = log.Term
+			commandsInTerm = 0
 		}
 		if log.Type == raft.LogCommand {
-			commands++
-			if commands > maxEntriesInFlight {
+			commandsInTerm++
+			if commandsInTerm > maxEntriesInFlight {
 				return index
 			}
 		}
@@ -90,15 +95,20 @@ type commitIndexSaver struct {
 	lastSeen, saved uint64
 }
 
-// saveIfIdle saves the applied index if the node is idle or stopping. Call it every Timings.Tick. The node is idle if
-// the index is the same as in the previous call. The index is written only if a command was applied since the last
-// save.
-func (s *commitIndexSaver) saveIfIdle(n *Node, stopping bool) {
+// saveIfIdle saves the applied index if it has not changed since the previous call. Call it every Timings.Tick.
+func (s *commitIndexSaver) saveIfIdle(n *Node) {
 	applied := n.fsmAdapter.appliedIndex()
-	lastCommand := n.fsmAdapter.lastCommandIndex.Load()
-	idle := applied == s.lastSeen || stopping
+	idle := applied == s.lastSeen
 	s.lastSeen = applied
-	if !idle || lastCommand <= s.saved || n.fatalError() != nil {
+	if idle {
+		s.save(n, applied)
+	}
+}
+
+// save writes the applied index to the stable store. It does nothing if no command was applied since the last write, or
+// if the node has failed.
+func (s *commitIndexSaver) save(n *Node, applied uint64) {
+	if n.fsmAdapter.lastCommandIndex.Load() <= s.saved || n.fatalError() != nil {
 		return
 	}
 	err := n.store.runInOwnGoroutine(func() error { return n.store.SetUint64([]byte(committedIndexKey), applied) })

@@ -41,7 +41,13 @@ func (q *sendQueue) writeLoop(ctx context.Context, conn net.Conn, pingTicks <-ch
 		case <-pingTicks:
 			q.push(&frame{typ: framePing, prio: High})
 		}
-		for buf = q.appendBatch(buf[:0]); len(buf) > 0; buf = q.appendBatch(buf[:0]) {
+
+		// Write batches until the queue is empty.
+		for {
+			buf = q.appendBatch(buf[:0])
+			if len(buf) == 0 {
+				break
+			}
 			if _, err := conn.Write(buf); err != nil {
 				return
 			}

@@ -11,38 +11,39 @@ import (
 // snapshotRetryDelay is the time between a failed snapshot and the next attempt.
 const snapshotRetryDelay = 10 * time.Second
 
-// snapshotLoop takes a snapshot when enough bytes were applied since the last one, or when Config.SnapshotDue requests
-// it. Raft's own snapshot threshold is not enough, because it counts entries, and an entry can have any size up to 256
-// KiB.
-//
-// The loop also saves the commit index, so that a restart can replay the committed entries (see commitIndexSaver).
+// snapshotLoop takes a snapshot whenever one is due, until ctx ends. It also saves the commit index, so that the node
+// can replay the committed entries after a restart.
 func (n *Node) snapshotLoop(ctx context.Context) {
 	ticker := time.NewTicker(n.cfg.Timings.Tick)
 	defer ticker.Stop()
-	last := time.Now()
-	failed := false
+	lastAttempt := time.Now()
+	lastAttemptFailed := false
 	var saver commitIndexSaver
 	for {
 		select {
 		case <-ctx.Done():
-			saver.saveIfIdle(n, true)
+			saver.save(n, n.fsmAdapter.appliedIndex())
 			return
 		case <-ticker.C:
 		}
-		saver.saveIfIdle(n, false)
+		saver.saveIfIdle(n)
 		n.scaleSnapshotThreshold()
-		since := time.Since(last)
-		if failed && since < snapshotRetryDelay {
+
+		var due bool
+		if lastAttemptFailed {
+			due = time.Since(lastAttempt) >= snapshotRetryDelay
+		} else {
+			due = n.snapshotDue(time.Since(lastAttempt))
+		}
+		if !due {
 			continue
 		}
-		if !failed && !n.snapshotDue(since) {
-			continue
-		}
-		outcome := "ok"
+
 		err := n.raft.Snapshot().Error()
-		last = time.Now()
-		failed = err != nil && !errors.Is(err, raft.ErrRaftShutdown)
-		if failed {
+		lastAttempt = time.Now()
+		lastAttemptFailed = err != nil && !errors.Is(err, raft.ErrRaftShutdown)
+		outcome := "ok"
+		if lastAttemptFailed {
 			outcome = "failed"
 			n.log.Warn("take snapshot", "err", err)
 		}
@@ -50,17 +51,20 @@ func (n *Node) snapshotLoop(ctx context.Context) {
 	}
 }
 
-func (n *Node) snapshotDue(since time.Duration) bool {
+// snapshotDue reports whether to take a snapshot now: either enough bytes were applied since the last one, or
+// Config.SnapshotDue requests it.
+func (n *Node) snapshotDue(sinceLast time.Duration) bool {
 	threshold := n.cfg.Timings.SnapshotBytes
-	// A threshold below the default is set to save space on a small disk, so don't raise it.
-	if sizer, ok := n.fsmAdapter.inner.(SnapshotSizer); ok && threshold >= defaultSnapshotBytes {
+	// Raise the threshold for large snapshots, unless it was set below the default to save space on a small disk.
+	sizer, ok := n.fsmAdapter.inner.(SnapshotSizer)
+	if ok && threshold >= defaultSnapshotBytes {
 		// Use only half the snapshot's size, because a restart replays this many bytes.
 		threshold = max(threshold, sizer.SnapshotSize()/2)
 	}
 	if n.fsmAdapter.bytesSinceSnapshot.Load() >= threshold {
 		return true
 	}
-	return n.cfg.SnapshotDue != nil && n.cfg.SnapshotDue(since)
+	return n.cfg.SnapshotDue != nil && n.cfg.SnapshotDue(sinceLast)
 }
 
 // scaleSnapshotThreshold raises the number of entries after which Raft takes a snapshot, if snapshots are large. They

@@ -84,7 +84,10 @@ func (u *gaplessSnapshotStore) verify() error {
 		}
 		damaged = append(damaged, fmt.Errorf("snapshot %s: %w", meta.ID, err))
 	}
-	if u.first <= 1 && (u.newest == "" || u.last > 0) { // the log is complete without a snapshot
+
+	// Without a snapshot, the log must be complete. An empty log is complete only if no snapshot was ever taken.
+	snapshotReplacedLog := u.last == 0 && u.newest != ""
+	if u.first <= 1 && !snapshotReplacedLog {
 		return nil
 	}
 	damaged = append(damaged,
@@ -120,12 +123,16 @@ func newestSnapshotID(dir string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%w: list snapshots: %w", ErrStore, err)
 	}
-	newest, newestKey := "", [3]uint64{}
+
+	// A snapshot's ID is the name of its directory, such as "3-1200-1767225600000". The numbers are the term, the index
+	// and the Unix time in milliseconds. Snapshots are compared by these numbers, in that order.
+	var newest string
+	var newestKey [3]uint64
 	for _, e := range entries {
-		var key [3]uint64 // term, index, milliseconds
 		if strings.HasSuffix(e.Name(), ".tmp") {
 			continue
 		}
+		var key [3]uint64
 		if _, err := fmt.Sscanf(e.Name(), "%d-%d-%d", &key[0], &key[1], &key[2]); err != nil {
 			continue
 		}

@@ -18,7 +18,7 @@ import (
 //
 // A transfer that fails midway can leave Raft rejecting all writes forever, even in later terms. In that case this node
 // is marked as failed, and Run returns.
-func (n *Node) TransferLeadership(ctx context.Context) error { return n.TransferTo(ctx, "") }
+func (n *Node) TransferLeadership(ctx context.Context) error { return n.TransferTo(ctx, anyNodeID) }
 
 // TransferTo is like TransferLeadership, but transfers leadership to the voter with the given id. If id is empty, any
 // voter may take over.
@@ -63,10 +63,17 @@ const catchUpPollInterval = 5 * time.Millisecond
 func (n *Node) findSuccessor(ctx context.Context, id string) (Member, error) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
 	defer cancel()
-	last := n.raft.LastIndex()
-	voters := slices.DeleteFunc(n.otherVoters(), func(m Member) bool { return id != "" && m.ID != id })
-	successor, found := firstSuccessfulResponse(ctx, voters, func(ctx context.Context, m Member) (Member, bool) {
-		return m, n.waitForCatchUp(ctx, m, last)
+	lastIndex := n.raft.LastIndex()
+	candidates := n.otherVoters()
+	if id != anyNodeID {
+		candidates = slices.DeleteFunc(candidates, func(m Member) bool { return m.ID != id })
+	}
+
+	// It is not enough that a follower responds. One that was recently down may receive no entries for seconds, because
+	// Raft backs off after every failure, and a transfer to it would time out. A connected follower catches up within
+	// milliseconds.
+	successor, found := firstSuccessfulResponse(ctx, candidates, func(ctx context.Context, m Member) (Member, bool) {
+		return m, n.waitForCatchUp(ctx, m, lastIndex)
 	})
 	if !found {
 		return Member{}, ErrNoSuccessor
@@ -77,7 +84,8 @@ func (n *Node) findSuccessor(ctx context.Context, id string) (Member, error) {
 // waitForCatchUp polls m until its log reaches index, and reports whether that happened before ctx ended.
 func (n *Node) waitForCatchUp(ctx context.Context, m Member, index uint64) bool {
 	for {
-		if last, err := n.fetchLastIndex(ctx, m); err == nil && last >= index {
+		lastIndex, err := n.fetchLastIndex(ctx, m)
+		if err == nil && lastIndex >= index {
 			return true
 		}
 		if !sleep.For(ctx, catchUpPollInterval) {

@@ -43,28 +43,36 @@ func (t *transport) RequestVote(
 	return t.NetworkTransport.RequestVote(id, target, args, resp)
 }
 
-// AppendEntries implements raft.Transport.
+// AppendEntries implements raft.Transport. It may delay a request that contains nothing new, or one for a follower that
+// is down.
 func (t *transport) AppendEntries(
 	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	if isHeartbeat(args) {
 		return t.sendHeartbeat(id, target, args, resp)
 	}
-	if !t.deduper.mustSendNow(id, args) {
+	if t.deduper.mayDelay(id, args) {
 		if err := t.deduper.waitForEntries(id, args); err != nil {
 			return err
 		}
 	}
+
 	err := t.gate.send(id, args.Term, func() error { return t.NetworkTransport.AppendEntries(id, target, args, resp) })
-	t.deduper.recordResult(id, args, err == nil && resp.Success && resp.Term == args.Term)
+	if err == nil && resp.Success && resp.Term == args.Term {
+		t.deduper.recordAccepted(id, args)
+	} else {
+		t.deduper.forgetPosition(id)
+	}
 	return err
 }
 
 func (t *transport) sendHeartbeat(
 	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	// Only an acknowledged heartbeat delays the next one, so a follower that is back is found as early as possible.
-	if wait := time.Until(t.heartbeats.lastSentAt(id).Add(t.minHeartbeatInterval)); wait > 0 {
+	// Wait for the minimum interval since the last acknowledged heartbeat. Failed heartbeats cause no wait, so the
+	// leader notices quickly when a follower comes back.
+	notBefore := t.heartbeats.lastSentAt(id).Add(t.minHeartbeatInterval)
+	if wait := time.Until(notBefore); wait > 0 {
 		select {
 		case <-time.After(wait):
 		case <-t.gate.closing:
@@ -73,7 +81,7 @@ func (t *transport) sendHeartbeat(
 	}
 	sentAt := time.Now()
 	if err := t.NetworkTransport.AppendEntries(id, target, args, resp); err != nil {
-		t.deduper.recordResult(id, args, false)
+		t.deduper.forgetPosition(id)
 		return err
 	}
 	t.roundTrips.record(string(id), time.Since(sentAt))
@@ -103,13 +111,16 @@ func (t *transport) InstallSnapshot(
 // SetHeartbeatHandler implements raft.Transport. It wraps handle to record the time of each accepted heartbeat.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
+		// Intercept Raft's response to see whether it accepted the heartbeat, and then pass the response on.
 		callerChan := rpc.RespChan
-		respChan := make(chan raft.RPCResponse, 1)
-		rpc.RespChan = respChan
+		intercepted := make(chan raft.RPCResponse, 1)
+		rpc.RespChan = intercepted
 		handle(rpc)
+
 		select {
-		case rpcResp := <-respChan:
-			if resp, ok := rpcResp.Response.(*raft.AppendEntriesResponse); ok && resp.Success && rpcResp.Error == nil {
+		case rpcResp := <-intercepted:
+			resp, ok := rpcResp.Response.(*raft.AppendEntriesResponse)
+			if ok && resp.Success && rpcResp.Error == nil {
 				t.contact.record(time.Now())
 			}
 			callerChan <- rpcResp

@@ -20,68 +20,97 @@ const idleTicksBeforeEmptyEntry = 300
 // finish. A commit needs about half this many yields.
 const yieldsBeforeStallRecheck = 32
 
-// watchdog monitors the node until ctx ends, and returns an error if the node stops making progress. Raft does not
-// notice every such case. For example, a leader with a hung disk can't commit, but still sends heartbeats from another
-// goroutine and so is never replaced.
-//
-// The watchdog counts its own ticks instead of elapsed time, so that a process that was paused does not look hung. When
-// a call seems stuck, the watchdog yields the processor before it checks again. In an overloaded process, the call's
-// goroutine may just be waiting to be scheduled.
+// watchdog monitors the node until ctx ends, and returns an error if the node stops making progress.
 func (n *Node) watchdog(ctx context.Context) error {
 	ticker := time.NewTicker(n.cfg.Timings.Tick)
 	defer ticker.Stop()
-	var disk, store, apply, commits stallCounter
-	var diskFinished, storeFinished, applyFinished, lastCommitted, lastWorked uint64
-	idleTicks := 0
-	var emptyEntry *proposal
+	var state watchdogState
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-ticker.C:
 		}
-		isLeader := n.raft.State() == raft.Leader
-		pending := n.proposer.hasUncommitted()
-		committed := n.proposer.committed.Load()
-		progressing := n.fsmAdapter.madeProgress(&lastWorked)
-		idleTicks++
-		if pending || committed != lastCommitted {
-			idleTicks = 0
+		state.observe(n)
+
+		stalls := map[string]stallCounter{
+			"the disk":          state.diskStall,
+			"a log store call":  state.storeStall,
+			"applying an entry": state.applyStall,
+			"a commit":          state.commitStall,
 		}
-		emptyEntryDue := isLeader && (n.probe == nil || idleTicks >= idleTicksBeforeEmptyEntry)
-		if emptyEntryDue && (emptyEntry == nil || emptyEntry.isFinished()) {
-			emptyEntry = n.proposer.tryAddEmptyProposal()
-			idleTicks = 0
-			pending = true
-		}
-		if isLeader && !pending {
-			n.contact.record(n.lastMajorityAckTime())
-		}
-		if n.probe != nil {
-			disk.update(n.probe.calls.isStuck(&diskFinished))
-			n.probe.start()
-		}
-		store.update(n.store.calls.isStuck(&storeFinished))
-		apply.update(n.fsmAdapter.calls.isStuck(&applyFinished) && !progressing)
-		commits.update(isLeader && pending && committed == lastCommitted && !progressing)
-		lastCommitted = committed
-		counters := map[string]stallCounter{
-			"the disk":          disk,
-			"a log store call":  store,
-			"applying an entry": apply,
-			"a commit":          commits,
-		}
-		stalled := false
-		for subject, ticks := range counters {
+		anyStalled := false
+		for subject, ticks := range stalls {
 			if int(ticks) >= n.cfg.Timings.StallTicks {
 				return n.reportStall(subject, ticks)
 			}
-			stalled = stalled || ticks > 0
+			anyStalled = anyStalled || ticks > 0
 		}
-		for i := 0; stalled && i < yieldsBeforeStallRecheck && ctx.Err() == nil; i++ {
-			runtime.Gosched()
+
+		// In an overloaded process, an operation that seems stuck may just be waiting to be scheduled. Let it run
+		// before the next check.
+		if anyStalled {
+			for i := 0; i < yieldsBeforeStallRecheck && ctx.Err() == nil; i++ {
+				runtime.Gosched()
+			}
 		}
 	}
+}
+
+// watchdogState holds the information that the watchdog keeps from one tick to the next.
+type watchdogState struct {
+	// These count for how many ticks each kind of operation has been stalled.
+	diskStall, storeStall, applyStall, commitStall stallCounter
+
+	// These are the values that the node's progress counters had at the previous tick.
+	diskCallsFinished  uint64
+	storeCallsFinished uint64
+	applyCallsFinished uint64
+	entriesCommitted   uint64
+	stateMachineWork   uint64
+
+	idleTicks  int       // ticks since the last proposal
+	emptyEntry *proposal // the latest test commit, or nil
+}
+
+// observe checks which of the node's operations have made progress since the previous tick, and updates the stall
+// counters. It also starts the tests that reveal a stall on an idle node.
+func (w *watchdogState) observe(n *Node) {
+	isLeader := n.raft.State() == raft.Leader
+	commitPending := n.proposer.hasUncommitted()
+	committed := n.proposer.committed.Load()
+	nothingCommitted := committed == w.entriesCommitted
+	w.entriesCommitted = committed
+	// A state machine that is working on a slow entry delays applies and commits, but it is not stalled.
+	stateMachineBusy := n.fsmAdapter.madeProgress(&w.stateMachineWork)
+
+	if nothingCommitted && !commitPending {
+		w.idleTicks++
+	} else {
+		w.idleTicks = 0
+	}
+
+	// An idle leader occasionally commits an empty entry as a test. Without a disk probe, it does so on every tick.
+	testDue := n.probe == nil || w.idleTicks >= idleTicksBeforeEmptyEntry
+	testRunning := w.emptyEntry != nil && !w.emptyEntry.isFinished()
+	if isLeader && testDue && !testRunning {
+		w.emptyEntry = n.proposer.tryAddEmptyProposal()
+		w.idleTicks = 0
+		commitPending = true
+	}
+
+	// An idle leader has no commits that prove its contact with a majority, so use the heartbeats instead.
+	if isLeader && !commitPending {
+		n.contact.record(n.lastMajorityAckTime())
+	}
+
+	if n.probe != nil {
+		w.diskStall.update(n.probe.calls.isStuck(&w.diskCallsFinished))
+		n.probe.start()
+	}
+	w.storeStall.update(n.store.calls.isStuck(&w.storeCallsFinished))
+	w.applyStall.update(n.fsmAdapter.calls.isStuck(&w.applyCallsFinished) && !stateMachineBusy)
+	w.commitStall.update(isLeader && commitPending && nothingCommitted && !stateMachineBusy)
 }
 
 // stallCounter counts the consecutive watchdog ticks in which an operation made no progress.

@@ -108,18 +108,24 @@ func (d *memberlistDelegate) AckPayload() []byte {
 	return binary.BigEndian.AppendUint64(nil, uint64(d.cfg.Wall().UnixNano()))
 }
 
-// NotifyPingComplete records the peer's clock offset, assuming that it read its clock halfway through the round trip.
+// NotifyPingComplete records that a peer has answered a ping, and how far its clock is ahead of this node's. The
+// payload holds the peer's time (see AckPayload).
 func (d *memberlistDelegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payload []byte) {
 	d.setProbeRefused(n.Name, false)
 	if len(payload) != 8 {
 		return
 	}
+
+	// Assume that the peer read its clock halfway through the round trip.
 	peerTime := time.Unix(0, int64(binary.BigEndian.Uint64(payload)))
-	ahead := peerTime.Sub(d.cfg.Wall().Round(0).Add(-rtt / 2))
+	now := d.cfg.Wall().Round(0) // Round(0) strips the monotonic clock reading
+	ahead := peerTime.Sub(now.Add(-rtt / 2))
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if p, known := d.seen[n.Name]; known {
-		p.Ahead, p.AheadKnown = ahead, true
+		p.Ahead = ahead
+		p.AheadKnown = true
 		d.seen[n.Name] = p
 	}
 }

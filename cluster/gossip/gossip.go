@@ -170,27 +170,39 @@ func (g *Gossip) resolveIP(addr string) string {
 // Run takes part in gossip until ctx ends, and then announces that this node is leaving. It periodically contacts the
 // members that are not known to be alive, and announces any change in this node's metadata (Config.About).
 func (g *Gossip) Run(ctx context.Context) error {
-	for ticker := time.NewTicker(joinInterval); ; {
+	ticker := time.NewTicker(joinInterval)
+	defer ticker.Stop()
+	for {
 		g.joinMissingMembers(ctx)
-		if about := g.cfg.About(); about != g.announced {
-			if err := g.list.UpdateNode(broadcastInterval); err != nil {
-				g.log.Debug("update not sent", "err", err)
-			}
-			g.announced = about
-		}
+		g.announceChangedMetadata()
 		select {
 		case <-ticker.C:
-			continue
 		case <-ctx.Done():
-		}
-		ticker.Stop()
-		if g.closed.Load() { // memberlist panics if Leave is called after Shutdown
+			g.announceLeave()
 			return nil
 		}
-		if err := g.list.Leave(broadcastInterval); err != nil {
-			g.log.Debug("failed to announce that this node is leaving", "err", err)
-		}
-		return nil
+	}
+}
+
+// announceChangedMetadata sends this node's metadata to the other nodes if it has changed.
+func (g *Gossip) announceChangedMetadata() {
+	metadata := g.cfg.About()
+	if metadata == g.announced {
+		return
+	}
+	if err := g.list.UpdateNode(broadcastInterval); err != nil {
+		g.log.Debug("update not sent", "err", err)
+	}
+	g.announced = metadata
+}
+
+// announceLeave tells the other nodes that this node is leaving.
+func (g *Gossip) announceLeave() {
+	if g.closed.Load() { // memberlist panics if Leave is called after Shutdown
+		return
+	}
+	if err := g.list.Leave(broadcastInterval); err != nil {
+		g.log.Debug("failed to announce that this node is leaving", "err", err)
 	}
 }
 
@@ -230,7 +242,8 @@ func (g *Gossip) Peers() []Peer {
 	// Members returns the nodes that are alive. Read only their names, because memberlist may change the other fields
 	// at any time.
 	for _, m := range g.list.Members() {
-		if i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == m.Name }); i >= 0 && !peers[i].refused {
+		i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == m.Name })
+		if i >= 0 && !peers[i].refused {
 			peers[i].State = Alive
 			peers[i].Left = time.Time{}
 		}

@@ -22,9 +22,12 @@ const (
 )
 
 func (a NodeMetadata) truncated() NodeMetadata {
-	clip := func(s string, n int) string { return s[:min(len(s), n)] }
+	clip := func(s string, maxLen int) string { return s[:min(len(s), maxLen)] }
 	return NodeMetadata{
-		clip(a.Name, maxNameLen), clip(a.Node, maxNodeLen), clip(a.Version, maxVersionLen), clip(a.Files, maxFilesLen),
+		Name:    clip(a.Name, maxNameLen),
+		Node:    clip(a.Node, maxNodeLen),
+		Version: clip(a.Version, maxVersionLen),
+		Files:   clip(a.Files, maxFilesLen),
 	}
 }
 

@@ -60,24 +60,27 @@ func newConnLimitingTransport(
 // acceptLoop passes incoming connections to memberlist, and closes those that exceed maxStreams.
 func (t *connLimitingTransport) acceptLoop() {
 	for {
+		var conn net.Conn
 		select {
-		case conn := <-t.NetTransport.StreamCh():
-			select {
-			case t.slots <- struct{}{}:
-			default:
-				_ = conn.Close()
-				continue
-			}
-			limited := &readLimitedConn{
-				Conn: conn, remaining: maxStreamBytes, release: sync.OnceFunc(func() { <-t.slots }),
-			}
-			select {
-			case t.streams <- limited:
-			case <-t.done:
-				_ = limited.Close()
-				return
-			}
+		case conn = <-t.NetTransport.StreamCh():
 		case <-t.done:
+			return
+		}
+
+		// Take a slot for the connection, or close it if none is free.
+		select {
+		case t.slots <- struct{}{}:
+		default:
+			_ = conn.Close()
+			continue
+		}
+		releaseSlot := sync.OnceFunc(func() { <-t.slots })
+		limited := &readLimitedConn{Conn: conn, remaining: maxStreamBytes, release: releaseSlot}
+
+		select {
+		case t.streams <- limited:
+		case <-t.done:
+			_ = limited.Close()
 			return
 		}
 	}
@@ -86,11 +89,16 @@ func (t *connLimitingTransport) acceptLoop() {
 // DialAddressTimeout connects to a peer, and reports the result to onProbe if the connection is part of a probe.
 func (t *connLimitingTransport) DialAddressTimeout(addr memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	conn, err := t.NetTransport.DialAddressTimeout(addr, timeout)
-	// A probe dials after its UDP ping went unanswered, with the time that it has left. Other dials get streamTimeout,
-	// and a firewall may refuse them although the peer answers pings.
+
+	// Only the timeout identifies a probe: a probe passes its remaining time, and all other dials pass streamTimeout.
+	// Those other dials prove nothing, because a firewall may refuse TCP although the peer answers pings.
 	isProbe := timeout != streamTimeout
-	if isProbe && (err == nil || errors.Is(err, syscall.ECONNREFUSED)) {
-		t.onProbe(addr.Name, err != nil)
+	if !isProbe {
+		return conn, err
+	}
+	refused := errors.Is(err, syscall.ECONNREFUSED)
+	if err == nil || refused {
+		t.onProbe(addr.Name, refused)
 	}
 	return conn, err
 }
