@@ -9,8 +9,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// addressMovesKey is the key under which the address book is saved in Raft's stable store.
-const addressMovesKey = "Moves"
+// When a member moves to a new address, the Raft configuration keeps the old one until a leader commits the change. But
+// there may be no leader until the nodes can reach each other again. So each node keeps its own list of the new
+// addresses that it has confirmed (see address_change.go). These overrides take precedence over the Raft configuration.
+
+// addressBookKey is the key under which the address book is saved in Raft's stable store.
+const addressBookKey = "Moves"
 
 // memberAddressOverride is a member's new address, which this node has confirmed. It takes precedence over the address
 // in the Raft configuration.
@@ -21,16 +25,16 @@ type memberAddressOverride struct {
 	To   string
 }
 
-// addressBook resolves the current address of each member. This is the address in the Raft configuration, unless a
-// confirmed address change overrides it (see address_change.go). Overrides are saved in Raft's stable store, because a
-// restart must not revoke a confirmation.
+// addressBook knows the current address of each member. That is the address in the Raft configuration, unless this node
+// has confirmed a move to a new one.
 type addressBook struct {
+	// stable stores the overrides on disk, because a restart must not revoke a confirmation.
 	stable raft.StableStore
 	// configuredAddr returns a member's address in the Raft configuration, or "" for a non-member.
 	configuredAddr func(id string) string
 
-	mu        sync.Mutex // guards overrides
-	overrides map[string]memberAddressOverride
+	mu        sync.Mutex                       // guards overrides
+	overrides map[string]memberAddressOverride // by node ID
 }
 
 // load reads the saved address overrides from the stable store.
@@ -38,7 +42,7 @@ func (b *addressBook) load() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.overrides = map[string]memberAddressOverride{}
-	data, err := b.stable.Get([]byte(addressMovesKey))
+	data, err := b.stable.Get([]byte(addressBookKey))
 	if isNotFound(err) {
 		return nil
 	}
@@ -55,8 +59,8 @@ func (b *addressBook) load() error {
 func (b *addressBook) resolve(id, configuredAddr string) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if m, ok := b.overrides[id]; ok && m.From == configuredAddr {
-		return m.To
+	if override, ok := b.overrides[id]; ok && override.From == configuredAddr {
+		return override.To
 	}
 	return configuredAddr
 }
@@ -64,15 +68,15 @@ func (b *addressBook) resolve(id, configuredAddr string) string {
 // saveAddressOverride saves a new address for a member, replacing any earlier override. If the Raft configuration
 // already has that address, it only deletes the earlier override.
 func (b *addressBook) saveAddressOverride(id, addr string) error {
-	from := b.configuredAddr(id)
+	configuredAddr := b.configuredAddr(id)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	next := maps.Clone(b.overrides)
-	delete(next, id)
-	if from != addr {
-		next[id] = memberAddressOverride{From: from, To: addr}
+	updated := maps.Clone(b.overrides)
+	delete(updated, id)
+	if configuredAddr != addr {
+		updated[id] = memberAddressOverride{From: configuredAddr, To: addr}
 	}
-	return b.saveLocked(next)
+	return b.saveLocked(updated)
 }
 
 // pruneExpiredOverrides deletes the address overrides that have expired. An override expires when the member's address
@@ -80,23 +84,24 @@ func (b *addressBook) saveAddressOverride(id, addr string) error {
 func (b *addressBook) pruneExpiredOverrides() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	next := maps.Clone(b.overrides)
-	maps.DeleteFunc(next, func(id string, m memberAddressOverride) bool { return b.configuredAddr(id) != m.From })
-	return b.saveLocked(next)
+	updated := maps.Clone(b.overrides)
+	maps.DeleteFunc(updated, func(id string, o memberAddressOverride) bool { return b.configuredAddr(id) != o.From })
+	return b.saveLocked(updated)
 }
 
-func (b *addressBook) saveLocked(next map[string]memberAddressOverride) error {
-	if maps.Equal(next, b.overrides) {
+// saveLocked replaces all overrides, first on disk and then in memory. b.mu must be held.
+func (b *addressBook) saveLocked(updated map[string]memberAddressOverride) error {
+	if maps.Equal(updated, b.overrides) {
 		return nil
 	}
-	data, err := json.Marshal(next)
+	data, err := json.Marshal(updated)
 	if err == nil {
-		err = b.stable.Set([]byte(addressMovesKey), data)
+		err = b.stable.Set([]byte(addressBookKey), data)
 	}
 	if err != nil {
 		return fmt.Errorf("save changed node address: %w", err)
 	}
-	b.overrides = next
+	b.overrides = updated
 	return nil
 }
 

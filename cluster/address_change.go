@@ -13,54 +13,54 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// This file distinguishes a member that has moved to a new address from a copy of its data directory. A copy has the
-// member's ID, log and key, but can't have its address. So the real member is the process that the other nodes reach at
-// the member's address. These rules enforce that:
+// A node that starts at a new address has either moved, or runs on a copy of a member's data directory. A copy must
+// never vote. It has the member's ID, log and key, but it can't have the member's address. So the real member is the
+// process that the other nodes reach at that address. Three rules enforce this:
 //
-//   - A copy never receives a vote request, because the other nodes dial the member's address. It also sends none,
-//     because a node requests votes only after another node has connected to it by its ID.
-//   - A node whose address differs from the Raft configuration has either moved or is a copy. It is silent, meaning
-//     that its Raft traffic is blocked, until enough voters confirm the new address that the rest could not form a
-//     majority with a node at the old address.
-//   - A node confirms a new address only if the member does not respond at the old one.
+//   - A node requests votes only after another member has connected to it by its ID. No member dials a copy, so a copy
+//     neither sends nor receives vote requests.
+//   - A node at a new address blocks its own Raft traffic until enough other voters approve that address. The address
+//     is then confirmed.
+//   - A voter approves a new address only if the member does not respond at the old one (see duplicate_node.go).
 //
-// Moved nodes can therefore find each other, even if all of them move at once. If too few voters respond, an operator
-// must confirm the move.
+// These checks need no leader, so they work even if all nodes move at once. If too few voters respond, an operator must
+// force the move.
 
 const (
-	// addressCheckInterval is how often a node rechecks its own address. The checks repeat only while Raft traffic is
-	// blocked or no leader is known.
+	// addressCheckInterval is how often a node asks the other voters to check its address. It asks only while its Raft
+	// traffic is blocked or it knows of no leader.
 	addressCheckInterval = time.Second
-	// electionTimeoutsToIdentify is the timeout for asking another node for its identity, as a multiple of the election
-	// timeout.
+	// electionTimeoutsToIdentify is how many election timeouts a node waits for another node to identify itself.
 	electionTimeoutsToIdentify = 3
 )
 
-// errAddressUnconfirmed means that this node blocks Raft connections, in both directions, until its address is
-// confirmed.
+// errAddressUnconfirmed means that this node neither opens nor accepts Raft connections, because the other voters have
+// not confirmed its new address yet.
 var errAddressUnconfirmed = errors.New("this node's address is not confirmed")
 
 // errNotReachedByPeer means that this node may not request votes yet, because no other node has connected to it.
 var errNotReachedByPeer = errors.New("no other node has reached this one at its address")
 
-// AddressStatus is the result of one node's check of another member's address. It is empty if the check failed.
+// AddressStatus is a node's answer when a member asks it to check the member's address. It is empty if the node does
+// not approve the address.
 type AddressStatus string
 
 // The results of an address check.
 const (
-	// AddressKnown means that the member still responds at its known address.
+	// AddressKnown means that the checking node reached the member at the address that it already had for that member.
 	AddressKnown AddressStatus = "known"
-	// AddressFree means that the member responds only at its new address. The move can be confirmed.
+	// AddressFree means that the member has left its old address and responds at its new one. The checking node
+	// approves the move, but has not saved it yet.
 	AddressFree AddressStatus = "free"
-	// AddressConfirmed means that the checking node has confirmed and saved the member's new address.
+	// AddressConfirmed means that the checking node has approved and saved the member's new address.
 	AddressConfirmed AddressStatus = "taken"
 )
 
 // ownAddressState tracks whether the other members recognize this node at its current address.
 type ownAddressState struct {
-	instance string      // random ID of this process; see Node.Instance
-	reached  atomic.Bool // another member has connected to this node by its ID
-	forced   atomic.Bool // an operator has declared that no other node uses this ID
+	instance      string      // random ID of this process; see Node.Instance
+	reachedByPeer atomic.Bool // another member has connected to this node by its ID
+	forced        atomic.Bool // an operator has declared that no other node uses this ID
 
 	checkLock chan struct{} // held during an address check
 
@@ -100,15 +100,16 @@ func (n *Node) isOwnAddressConfirmed() bool {
 	return n.addressBook.resolve(n.cfg.ID, configuredAddr) == n.cfg.Advertise
 }
 
-// blockRaftIfAddressChanged blocks Raft traffic at startup if this node is at a new address that is not confirmed yet.
+// blockRaftIfAddressChanged blocks Raft traffic at startup if this node has a new address that the other voters have
+// not confirmed yet.
 func (n *Node) blockRaftIfAddressChanged() {
 	if !n.isOwnAddressConfirmed() {
 		n.addrState.setRaftBlockedReason(n.describeAddressChange("checking with the other nodes"))
 	}
 }
 
-// watchOwnAddress checks this node's address with the other voters: once at startup, and then periodically while Raft
-// traffic is blocked or no leader is known.
+// watchOwnAddress asks the other voters to check this node's address. It asks once at startup, and then periodically
+// while Raft traffic is blocked or no leader is known.
 func (n *Node) watchOwnAddress(ctx context.Context) {
 	for {
 		if err := n.addressBook.pruneExpiredOverrides(); err != nil {
@@ -135,9 +136,10 @@ func (n *Node) waitUntilAddressCheckDue(ctx context.Context) bool {
 	}
 }
 
-// Insist forces a change of this node's address, by asking for confirmation again with fewer approvals required. An
-// operator must first have declared that no other node uses this node's ID. Insist returns the reason why Raft traffic
-// is still blocked, or "" on success.
+// Insist forces this node's move to a new address when too few voters approve it. Approval by a simple majority is then
+// enough. Call Insist only after an operator has declared that no other node uses this node's ID.
+//
+// It returns "" on success, and otherwise the reason why Raft traffic is still blocked.
 func (n *Node) Insist(ctx context.Context) (reason string) {
 	n.addrState.forced.Store(true)
 	n.checkOwnAddress(ctx)
@@ -186,7 +188,7 @@ func (n *Node) seekAddressConfirmation(ctx context.Context) (reason string) {
 		case status == AddressKnown && addrKnownToVoter == n.addrInRaftConfig(n.cfg.ID):
 			// The voter reached this process at the configured address, and only one process can respond there.
 			confirmed = true
-		case resp.isFromOlderVersion() && n.addrState.reached.Load():
+		case resp.isFromOlderVersion() && n.addrState.reachedByPeer.Load():
 			// Older versions dial only the configured address, so that is where this node was reached.
 			confirmed = true
 		case status == AddressFree:
@@ -258,6 +260,7 @@ func (n *Node) unconfirmedAddressReason(poll addressApprovalPoll) string {
 	return n.describeAddressChange(detail)
 }
 
+// describeAddressChange returns a message for operators that names this node's old and new address, followed by detail.
 func (n *Node) describeAddressChange(detail string) string {
 	return fmt.Sprintf("this node was at %s and is at %s now: it has moved, or its data directory is a copy; %s",
 		n.addrInRaftConfig(n.cfg.ID), n.cfg.Advertise, detail)

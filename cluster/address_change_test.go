@@ -28,7 +28,7 @@ func cloneMemory(t *testing.T, src *MemoryStorage) *MemoryStorage {
 			t.Fatal(err)
 		}
 	}
-	for _, key := range []string{currentTermKey, "LastVoteTerm", "LastVoteCand", addressMovesKey} {
+	for _, key := range []string{currentTermKey, "LastVoteTerm", "LastVoteCand", addressBookKey} {
 		if value, err := src.store.Get([]byte(key)); err == nil {
 			if err := out.store.Set([]byte(key), value); err != nil {
 				t.Fatal(err)

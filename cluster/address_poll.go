@@ -8,6 +8,10 @@ import (
 	"sync"
 )
 
+// A node that starts at a new address may be a copy of a member that is still running. Before it takes part in Raft, it
+// polls the other voters. Each voter dials the node's old and new address, and then approves the new one or objects.
+// This file sends the poll and evaluates the responses. See address_change.go for the rules.
+
 // addressApprovalPoll holds the other voters' responses to a check of this node's address.
 type addressApprovalPoll struct {
 	responses map[string]JoinResponse // by voter ID
@@ -26,8 +30,8 @@ const (
 
 // pollVotersAboutAddress asks all other voters to check this node's address, and collects their responses.
 func (n *Node) pollVotersAboutAddress(ctx context.Context, mode addressPollMode) addressApprovalPoll {
-	// The voters may have moved too. Get the other addresses at which they may be found before the timeout starts,
-	// because the DNS lookups can be slow.
+	// The voters may have moved too, so get the other addresses at which they may be found. Do this before starting the
+	// timeout, because DNS lookups can be slow.
 	var extraAddrs []string
 	if n.cfg.Elsewhere != nil {
 		extraAddrs = n.cfg.Elsewhere()
@@ -121,22 +125,23 @@ func (p addressApprovalPoll) allApprove(members []Member) bool {
 	return true
 }
 
-// requiredApprovals returns how many other voters must approve this node's new address.
-//
-// A copy of this node may still be running at the old address. The approvals must leave that copy too few voters for a
-// majority. In a cluster of three, this takes both other voters. If an operator forces the change, a simple majority
-// including this node is enough.
+// requiredApprovals returns how many other voters must approve this node's new address. forced means that an operator
+// has declared that no copy of this node is running.
 func (p addressApprovalPoll) requiredApprovals(forced bool) int {
 	quorum := p.voters/2 + 1
 	if forced {
+		// A simple majority is enough, and this node is part of it.
 		return quorum - 1
 	}
+	// A copy of this node may still run at the old address. The voters that don't approve must be too few to form a
+	// majority with that copy. In a cluster of three, both other voters must therefore approve.
 	return p.voters - quorum + 1
 }
 
 // rejectionReason returns a voter's objection to this node, or "" if there is none. A voter objects if this node's data
-// directory is a duplicate or out of date. If several voters object, the lowest voter ID wins.
+// directory is a duplicate or out of date.
 func (p addressApprovalPoll) rejectionReason() string {
+	// Sort the voters, so that the result is stable if several of them object.
 	for _, id := range slices.Sorted(maps.Keys(p.responses)) {
 		switch resp := p.responses[id]; resp.Outcome {
 		case Copied:
@@ -148,9 +153,8 @@ func (p addressApprovalPoll) rejectionReason() string {
 	return ""
 }
 
-// findCommitLostByMajority returns the highest commit index that any voter reported. A majority of the voters must have
-// stored that entry. missing is true if fewer have it now, which means that some run on old copies of their data
-// directories.
+// findCommitLostByMajority returns the highest commit index that any voter reported. missing is true if fewer than a
+// majority of the voters still have that entry. Some of them must then be running on old copies of their data.
 func (p addressApprovalPoll) findCommitLostByMajority(ownLastIndex uint64) (commitIndex uint64, missing bool) {
 	for _, resp := range p.responses {
 		commitIndex = max(commitIndex, resp.Commit)

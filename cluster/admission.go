@@ -14,13 +14,19 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// serveJoinConn handles the single JoinRequest on conn. The handshake has already verified the sender's id.
+// This file handles the join requests that other nodes send (see join_request.go). Any node answers a request that is
+// only a query. A real request to join is forwarded to the leader, which admits the sender as a non-voter or explains
+// why it can't. The leader promotes the new member to voter later, once its log has caught up.
+
+// serveJoinConn reads one JoinRequest from conn and writes the response. id is the sender's node ID, which the
+// handshake has already verified.
 func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	if err := conn.SetDeadline(time.Now().Add(joinTimeout)); err != nil {
 		return err
 	}
+
 	f, err := readFrame(bufio.NewReader(conn))
 	if err != nil {
 		return err
@@ -38,6 +44,7 @@ func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) erro
 	if fromOtherCluster && n.cfg.Met != nil {
 		n.cfg.Met(req)
 	}
+
 	var encoded []byte
 	if isQuery := req.Returns; isQuery {
 		encoded, err = json.Marshal(n.handleMembershipQuery(ctx, req))
@@ -49,19 +56,24 @@ func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) erro
 	return err
 }
 
-// handleMembershipQuery answers a JoinRequest that is only a query. It checks whether the sender's log has lost
-// entries. If req.Where is set, it also checks the sender's address (see checkMemberAddress). It never adds or removes
-// a member.
+// handleMembershipQuery answers a JoinRequest that is only a query, and so never changes the membership. The response
+// identifies this node, and reports any problem with the sender's log or address.
 func (n *Node) handleMembershipQuery(ctx context.Context, req JoinRequest) JoinResponse {
 	resp := n.addOwnIdentityToResponse(JoinResponse{Outcome: Admitted})
+
+	// A node from outside this cluster learns only this node's identity.
 	if req.ClusterID != n.cfg.ClusterID || req.ClusterID == "" {
 		return resp
 	}
+
+	// The sender is outdated if its log is now shorter than it is known to have been.
 	knownIndex := uint64(0)
 	if n.cfg.LogOf != nil {
 		knownIndex = n.cfg.LogOf(req.ID)
 	}
 	outdated := req.LastIndex < knownIndex
+
+	// Check the sender's address if it asks for that, but don't confirm the move of an outdated sender.
 	if req.Where {
 		req.Settle = req.Settle && !outdated
 		n.checkMemberAddress(ctx, req, &resp)
@@ -86,8 +98,8 @@ func (n *Node) addOwnIdentityToResponse(resp JoinResponse) JoinResponse {
 	return resp
 }
 
-// forwardJoinToLeader passes a join request to the leader, over at most one hop, and returns the encoded JoinResponse.
-// If no leader responds, the outcome is RetryLater.
+// forwardJoinToLeader passes a join request to the leader, and returns the encoded JoinResponse. If no leader responds,
+// the outcome is RetryLater.
 func (n *Node) forwardJoinToLeader(ctx context.Context, f *frame) ([]byte, error) {
 	retryLater := func(reason string) ([]byte, error) {
 		return json.Marshal(n.addOwnIdentityToResponse(JoinResponse{Outcome: RetryLater, Reason: reason}))
@@ -98,6 +110,7 @@ func (n *Node) forwardJoinToLeader(ctx context.Context, f *frame) ([]byte, error
 	if len(n.Members()) == 0 {
 		return retryLater(n.cfg.Name + " is not part of a cluster itself")
 	}
+
 	encoded, err := n.callLeader(ctx, f)
 	switch {
 	case errors.Is(err, ErrNotLeader), errors.Is(err, errNotSent):
@@ -115,15 +128,18 @@ func (n *Node) handleJoinAsLeader(ctx context.Context, payload []byte) ([]byte, 
 	if err := json.Unmarshal(payload, &req); err != nil {
 		return nil, fmt.Errorf("%w: application: %w", errMalformedFrame, err)
 	}
+
 	unlock, err := n.lockMembership(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
-	// The barrier proves that this node is still the leader, so that a deposed leader can't decide.
+
+	// Commit an empty entry to prove that this node is still the leader. A deposed leader must not decide.
 	if _, err := n.proposeBarrier(ctx); err != nil {
 		return nil, err
 	}
+
 	resp, err := n.admitNode(ctx, req)
 	if err != nil {
 		return nil, err

@@ -8,15 +8,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxRedundantAppendDelay is the longest time that a redundant AppendEntries request is delayed. The request is then
-// sent anyway, in case the follower missed something.
+// Raft sends each follower an AppendEntries request every commitTimeout (10 ms), so that followers learn of commits
+// quickly. In an idle cluster these requests contain nothing new, yet they would be most of the work. So the leader
+// remembers what each follower has acknowledged, and holds back a request that only repeats it. If a new entry is
+// stored in the meantime, the leader adds it to the waiting request and sends that at once.
+
+// maxRedundantAppendDelay is the longest time that the leader holds back an AppendEntries request with nothing new in
+// it. The request is then sent anyway, in case the follower missed something.
 const maxRedundantAppendDelay = time.Second
 
-// idleAppendEntriesDelayer delays AppendEntries requests that contain nothing new for the follower. Raft sends such a
-// request every commitTimeout, so that followers learn of commits quickly. Without the delay, these requests would be
-// most of an idle cluster's work.
-//
-// If a new entry is stored during the delay, it is added to the request, which is then sent at once.
+// idleAppendEntriesDelayer delays AppendEntries requests that contain nothing new for the follower. This saves most of
+// an idle cluster's work.
 type idleAppendEntriesDelayer struct {
 	store *checksumStore
 	gate  *unreachableFollowerGate
@@ -90,7 +92,7 @@ func (d *idleAppendEntriesDelayer) delay(id raft.ServerID, args *raft.AppendEntr
 	for {
 		// Get the channels before the check, so that no change is missed.
 		appended := d.store.appended.changed()
-		leaderChanged := d.gate.changed()
+		leaderChanged := d.gate.leaderChanged()
 		if d.transferring() || len(d.cachedEntriesAfter(args)) > 0 {
 			return nil
 		}
@@ -109,11 +111,12 @@ func (d *idleAppendEntriesDelayer) delay(id raft.ServerID, args *raft.AppendEntr
 	}
 }
 
-// cachedEntriesAfter returns the cached log entries that follow args.PrevLogEntry. It stops at an entry from a term
-// other than args.Term, because another leader may have written that entry.
+// cachedEntriesAfter returns the cached log entries that can be added to an empty AppendEntries request. They follow
+// args.PrevLogEntry and belong to the request's term.
 func (d *idleAppendEntriesDelayer) cachedEntriesAfter(args *raft.AppendEntriesRequest) (entries []*raft.Log) {
 	for index := args.PrevLogEntry + 1; len(entries) < maxAppendEntries; index++ {
 		log := new(raft.Log)
+		// An entry from another term may have been written by another leader.
 		if !d.store.cache.get(index, log) || log.Term != args.Term {
 			break
 		}

@@ -11,11 +11,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Barrier waits until this node's state machine has caught up, so that a following read is linearizable. When it
-// returns, this node has applied every entry that any node had acknowledged as committed before the call.
+// A barrier is a log entry that a node waits for, to be sure that it has applied all earlier entries. The leader
+// commits a barrier itself. A follower asks the leader to commit one, and then waits until it has applied that entry
+// too.
+
+// Barrier waits until this node has applied every entry that any node had acknowledged as committed before the call. A
+// read that follows is therefore linearizable.
 //
-// Barrier commits one entry through the leader, and returns its index. The entry may also carry other waiting
-// proposals. If there is no leader, Barrier waits for one until ctx ends.
+// Barrier asks the leader to commit one entry, and returns that entry's index. If there is no leader, it waits for one
+// until ctx ends.
 func (n *Node) Barrier(ctx context.Context) (index uint64, err error) {
 	err = n.retryUntilHandled(ctx, func(ctx context.Context) error {
 		if n.raft.State() == raft.Leader {
@@ -25,7 +29,7 @@ func (n *Node) Barrier(ctx context.Context) (index uint64, err error) {
 		} else {
 			index, err = n.barriers.wait(ctx)
 		}
-		// A barrier is safe to repeat, so retry even if the outcome is unknown.
+		// A barrier is safe to repeat even if its outcome is unknown. Replace the error with one that causes a retry.
 		if errors.Is(err, ErrUnknown) && ctx.Err() == nil {
 			err = fmt.Errorf("%w: %s", ErrNotLeader, err.Error())
 		}
@@ -37,7 +41,7 @@ func (n *Node) Barrier(ctx context.Context) (index uint64, err error) {
 	return index, n.fsmAdapter.waitApplied(ctx, index)
 }
 
-// requestBarrier requests a barrier from the leader and returns the index of the committed entry.
+// requestBarrier asks the leader to commit a barrier entry, and returns that entry's index.
 func (n *Node) requestBarrier(ctx context.Context) (uint64, error) {
 	resp, err := n.callLeader(ctx, &frame{typ: frameBarrier, prio: High})
 	if err != nil {
@@ -49,20 +53,20 @@ func (n *Node) requestBarrier(ctx context.Context) (uint64, error) {
 	return binary.BigEndian.Uint64(resp), nil
 }
 
-// barrierBatcher lets concurrent Barrier calls on a follower share requests to the leader. All callers that arrive
-// while one request is in flight share the next one.
+// barrierBatcher combines concurrent Barrier calls on a follower into fewer requests to the leader. All callers that
+// arrive while one request is in flight share the next one.
 type barrierBatcher struct {
 	request func(ctx context.Context) (uint64, error)
-	wake    chan struct{}
+	wake    chan struct{}   // tells run that a caller is waiting
 	closed  <-chan struct{} // closed when the node shuts down
 
-	mu   sync.Mutex // guards next
-	next *sharedBarrierRequest
+	mu   sync.Mutex            // guards next
+	next *sharedBarrierRequest // the request that has not been sent yet, or nil
 }
 
 // sharedBarrierRequest is one barrier request to the leader, shared by a batch of callers.
 type sharedBarrierRequest struct {
-	done  chan struct{}
+	done  chan struct{} // closed once index and err are set
 	index uint64
 	err   error
 }
@@ -71,19 +75,21 @@ func newBarrierBatcher(request func(ctx context.Context) (uint64, error), closed
 	return &barrierBatcher{request: request, wake: make(chan struct{}, 1), closed: closed}
 }
 
-// wait joins the next barrier request to the leader, and returns the log index of that barrier. It never uses a request
-// that was sent before the call.
+// wait returns the log index of a barrier that the leader committed after this call began. Concurrent callers may share
+// that barrier.
 func (b *barrierBatcher) wait(ctx context.Context) (uint64, error) {
+	// Share the next request. The one in flight is not safe, because its barrier may predate this call.
 	b.mu.Lock()
 	if b.next == nil {
 		b.next = &sharedBarrierRequest{done: make(chan struct{})}
 	}
-	round := b.next
+	shared := b.next
 	b.mu.Unlock()
+
 	trySend(b.wake)
 	select {
-	case <-round.done:
-		return round.index, round.err
+	case <-shared.done:
+		return shared.index, shared.err
 	case <-b.closed:
 		return 0, ErrClosed
 	case <-ctx.Done():
@@ -100,15 +106,18 @@ func (b *barrierBatcher) run(ctx context.Context, timeout time.Duration) {
 		case <-ctx.Done():
 			return
 		}
+
+		// Take the waiting request. Callers that arrive from now on start a new one.
 		b.mu.Lock()
-		round := b.next
+		shared := b.next
 		b.next = nil
 		b.mu.Unlock()
-		if round != nil {
+
+		if shared != nil {
 			reqCtx, cancel := context.WithTimeout(ctx, timeout)
-			round.index, round.err = b.request(reqCtx)
+			shared.index, shared.err = b.request(reqCtx)
 			cancel()
-			close(round.done)
+			close(shared.done)
 		}
 	}
 }

@@ -16,19 +16,19 @@ const (
 
 type leaderWaitContextKey struct{}
 
-// WithLeaderWait returns a context that limits how long Call and Barrier wait for a leader to be available. Once a
-// leader has accepted the request, they wait for its response until ctx ends.
+// WithLeaderWait returns a context that limits how long Call and Barrier wait for a leader to be available. The limit
+// does not apply to a request that a leader has already accepted.
 func WithLeaderWait(ctx context.Context, maxWait time.Duration) context.Context {
 	return context.WithValue(ctx, leaderWaitContextKey{}, maxWait)
 }
 
 // Call sends a request to the leader's Handler, and returns the Handler's result.
 //
-// If this node is the leader, the Handler receives req directly. Otherwise Call gets the payload from encode and sends
-// it in one network hop. The result is then a []byte.
+// If this node is the leader, Call passes req directly to the Handler. Otherwise it sends the bytes that encode
+// returns, and the result is a []byte.
 //
-// Call retries until it finds the current leader, so ctx should have a deadline or come from WithLeaderWait. It retries
-// only requests that were certainly not handled. If the request may have been handled, the error wraps ErrUnknown.
+// Call retries until it reaches the leader, so ctx should have a deadline or come from WithLeaderWait. It never repeats
+// a request that may have been handled. In that case, the error wraps ErrUnknown.
 func (n *Node) Call(
 	ctx context.Context, prio Priority, kind byte, req any, encode func() ([]byte, error),
 ) (any, error) {
@@ -78,8 +78,8 @@ func encodePayloadOnce(f *frame, encode func() ([]byte, error)) error {
 	return nil
 }
 
-// Ask sends a request to the PeerHandler of the member with the given id, which need not be the leader. It does not
-// retry, because the caller can try another member.
+// Ask sends a request to any member, leader or not, and returns the response of that member's Config.PeerHandler. It
+// does not retry, because the caller can try another member.
 func (n *Node) Ask(ctx context.Context, id string, prio Priority, kind byte, payload []byte) ([]byte, error) {
 	if prio >= numPriorities {
 		return nil, fmt.Errorf("ask: unknown priority %d", prio)
@@ -87,6 +87,7 @@ func (n *Node) Ask(ctx context.Context, id string, prio Priority, kind byte, pay
 	if err := checkPayloadSize(payload); err != nil {
 		return nil, err
 	}
+
 	for _, m := range n.Members() {
 		if m.ID != id {
 			continue
@@ -189,7 +190,7 @@ func (n *Node) handleFrame(ctx context.Context, f *frame) ([]byte, error) {
 		return n.cfg.PeerHandler(ctx, f.kind, f.payload)
 	case frameJoin:
 		return n.handleJoinAsLeader(ctx, f.payload)
-	default:
+	default: // frameCall
 		resp, err := n.runHandler(ctx, f.kind, f.payload)
 		payload, _ := resp.([]byte)
 		return payload, err
@@ -199,17 +200,20 @@ func (n *Node) handleFrame(ctx context.Context, f *frame) ([]byte, error) {
 // runHandler calls Config.Handler with a context that is canceled when this node's leadership ends. It returns
 // ErrNotLeader if this node is not serving as the leader.
 func (n *Node) runHandler(ctx context.Context, kind byte, req any) (any, error) {
-	lead := n.leading.Load()
-	if lead == nil {
+	leadership := n.leading.Load()
+	if leadership == nil {
 		return nil, n.notLeaderErr()
 	}
 	if n.cfg.Handler == nil {
 		return nil, &remoteHandlerError{Text: fmt.Sprintf("no handler for requests of kind %d", kind)}
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(lead.ctx, cancel)()
+	defer context.AfterFunc(leadership.ctx, cancel)()
+
 	resp, err := n.cfg.Handler(ctx, kind, req)
+	// A handler that was interrupted may already have done part of its work.
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		err = wrapAsUnknownOutcome(err)
 	}

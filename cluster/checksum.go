@@ -9,10 +9,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// castagnoli is the table for CRC32C, which CPUs compute in hardware.
+// bbolt does not detect flipped bits, so checksumStore adds a CRC32C checksum to everything that it stores. A log entry
+// carries its checksum at the end of its Extensions field. A stable store value carries it at the end of the value.
+
+// castagnoli is the table for CRC32C checksums, which CPUs can compute in hardware.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksumSize is the number of bytes that the checksum adds to an entry's extensions or to a stable store value.
+// checksumSize is the size of a checksum in bytes.
 const checksumSize = 4
 
 // addChecksum returns a copy of the log entry with the entry's checksum appended to its Extensions field.
@@ -23,7 +26,8 @@ func addChecksum(log *raft.Log) *raft.Log {
 	return &out
 }
 
-// verifyChecksum checks the index and checksum of a stored entry, and copies the entry to dst without the checksum.
+// verifyChecksum checks that a stored log entry is intact and has the expected index. It copies the entry to dst,
+// without the checksum.
 func verifyChecksum(index uint64, stored, dst *raft.Log) error {
 	checksumStart := len(stored.Extensions) - checksumSize
 	if checksumStart < 0 {
@@ -54,6 +58,7 @@ func entryChecksum(log *raft.Log) uint32 {
 	return crc32.Update(crc, castagnoli, log.Extensions)
 }
 
+// valueChecksum returns the CRC32C of a key and its value in the stable store.
 func valueChecksum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
 }

@@ -11,19 +11,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// Raft keeps its entries in a log store, and its term and vote in a key-value store called the stable store. Both are
+// backed by bbolt, which does not detect flipped bits and keeps working after a failed sync. Raft, in turn, panics on
+// some store errors and ignores others.
+//
+// checksumStore sits between the two. It reports the first failure to the node, which shuts down. Where an error would
+// make Raft panic, checksumStore ends the calling goroutine with runtime.Goexit instead of returning.
+
 // checksumStore wraps Raft's log store and stable store. It adds a checksum to every entry and value, caches the newest
 // entries, and fails permanently after the first error.
-//
-// The wrapper is needed because bbolt does not detect flipped bits, and keeps working after a failed sync. Raft, in
-// turn, panics on some store errors and ignores others.
-//
-// The first failure is reported to the node, which shuts down. Where the error would make Raft panic, the store calls
-// runtime.Goexit instead of returning.
 type checksumStore struct {
 	log       raft.LogStore
 	stable    raft.StableStore
-	onFailure func(error)
-	calls     stuckCallMonitor
+	onFailure func(error)      // called once, with the first failure
+	calls     stuckCallMonitor // lets the watchdog detect a hung store
 	cache     *logCache
 	appended  *changeNotifier // notified when entries are stored
 
@@ -83,8 +84,7 @@ func (s *checksumStore) runStoreOp(op string, call func() error) (err error) {
 	return s.markFailed(op, err)
 }
 
-// isNotFound reports whether err means that an entry or key does not exist, which is not a store failure. Errors from
-// the stable store must first go through normalizeNotFound.
+// isNotFound reports whether err means that a log entry or key does not exist. Such an error is not a store failure.
 func isNotFound(err error) bool {
 	return errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, errKeyNotFound)
 }
@@ -92,8 +92,8 @@ func isNotFound(err error) bool {
 // errKeyNotFound is the error for a missing key in the stable store. Raft recognizes it by its exact text.
 var errKeyNotFound = errors.New("not found")
 
-// exitGoroutineOnFailure ends the calling goroutine if err is a store failure, and otherwise returns err. It is used in
-// the methods whose errors would make Raft panic.
+// exitGoroutineOnFailure ends the calling goroutine if err is a store failure, because Raft would panic on that error.
+// Otherwise it returns err.
 func (s *checksumStore) exitGoroutineOnFailure(err error) error {
 	if err != nil && !isNotFound(err) {
 		runtime.Goexit()
@@ -101,8 +101,10 @@ func (s *checksumStore) exitGoroutineOnFailure(err error) error {
 	return err
 }
 
-// runInOwnGoroutine runs f in a new goroutine and waits for it, so that a store failure does not end the caller's
-// goroutine (see exitGoroutineOnFailure). It returns f's error joined with the store's failure, if any.
+// runInOwnGoroutine runs f in a new goroutine and waits for it. Use it to call store methods that end their goroutine
+// on failure, such as Set and GetLog.
+//
+// It returns f's error joined with the store's failure, if any.
 func (s *checksumStore) runInOwnGoroutine(f func() error) (err error) {
 	var group sync.WaitGroup
 	group.Go(func() { err = f() })
@@ -164,8 +166,8 @@ func (s *checksumStore) DeleteRange(first, last uint64) error {
 	return s.runStoreOp("delete entries", func() error { return s.log.DeleteRange(first, last) })
 }
 
-// Set implements raft.StableStore. If the store fails, Set ends the calling goroutine instead of returning, because
-// Raft would panic or vote twice.
+// Set implements raft.StableStore. If the write fails, Set ends the calling goroutine instead of returning. Raft would
+// otherwise panic, or vote twice in one term.
 func (s *checksumStore) Set(key, value []byte) error {
 	checksummed := binary.BigEndian.AppendUint32(slices.Clone(value), valueChecksum(key, value))
 	err := s.runStoreOp("write "+string(key), func() error { return s.stable.Set(key, checksummed) })
@@ -189,7 +191,8 @@ func (s *checksumStore) Get(key []byte) (value []byte, err error) {
 	return value, err
 }
 
-// normalizeNotFound converts the "not found" error of raft-boltdb or raft.InmemStore to errKeyNotFound.
+// normalizeNotFound converts a stable store's own "not found" error to errKeyNotFound, so that isNotFound recognizes
+// it. It returns other errors unchanged.
 func normalizeNotFound(err error) error {
 	if err.Error() == errKeyNotFound.Error() { // raft.StableStore defines this error only by its text
 		return errKeyNotFound
@@ -242,8 +245,8 @@ func (s *checksumStore) verifyLog() (first, last uint64, err error) {
 // currentTermKey is the key under which Raft saves its current term in the stable store.
 const currentTermKey = "CurrentTerm"
 
-// verifyStoredTerm checks that the term in the stable store is not older than the term of the log entry at lastIndex. A
-// node that has lost its stored term could vote twice in one term.
+// verifyStoredTerm checks that Raft's saved term is at least the term of the log entry at lastIndex. An older term
+// means that the stable store has lost data, so the node could vote twice in one term.
 func (s *checksumStore) verifyStoredTerm(lastIndex uint64) error {
 	if lastIndex == 0 {
 		return nil
@@ -261,11 +264,11 @@ func (s *checksumStore) verifyStoredTerm(lastIndex uint64) error {
 	return err
 }
 
-// bootstrap writes the first log entry, which is identical on all nodes of the cluster.
-//
-// It replaces raft.BootstrapCluster, which is not crash-safe. If a node is killed between writing its term and its
-// first entry, BootstrapCluster does nothing on the next start, and the node waits forever.
+// bootstrap writes the first log entry of a new cluster, which holds the initial members. Unlike raft.BootstrapCluster,
+// it can be repeated after a crash.
 func (s *checksumStore) bootstrap(conf raft.Configuration) error {
+	// The term already exists if the node crashed before writing the entry. In that case raft.BootstrapCluster would do
+	// nothing, and the node would wait forever.
 	_, err := s.GetUint64([]byte(currentTermKey))
 	if isNotFound(err) {
 		err = s.SetUint64([]byte(currentTermKey), 1)

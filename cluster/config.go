@@ -18,7 +18,7 @@ import (
 // Peer is one voter of a statically configured cluster.
 type Peer struct {
 	ID   string // node ID
-	Addr string // host:port at which other nodes dial its node port
+	Addr string // host:port at which other nodes reach this peer
 }
 
 // Priority determines the order in which queued proposals and requests are sent. Lower values go first, and order is
@@ -27,40 +27,42 @@ type Priority uint8
 
 // The priorities for Propose and Call.
 const (
-	High   Priority = iota // latency-sensitive commands: claims, start claims and kills
-	Normal                 // everything else
-	Low                    // job output
+	// High is the priority for latency-sensitive commands, such as starting or killing a run.
+	High Priority = iota
+	// Normal is the priority for commands that are neither urgent nor bulky.
+	Normal
+	// Low is the priority for job output and background work.
+	Low
 	numPriorities
 )
 
-// Handler handles a request sent with Call. It runs on the leader, and may be called before the Config.Lead function
-// has started. ctx is canceled when the caller's context or the leadership ends.
-//
-// Concurrent requests are not ordered, and a request may arrive twice if its sender did not learn the first outcome. A
-// Handler must return ErrNotLeader only if it did nothing, because Call then retries.
+// Handler handles a request sent with Call. It runs on the leader, possibly before Config.Lead has started. ctx is
+// canceled when the caller gives up or the leadership ends.
 //
 // For a request from another node, req is the []byte payload, and the response must also be a []byte. For a request
 // from this node, req is the value that was passed to Call.
+//
+// Concurrent requests arrive in any order. A request may arrive twice if its sender did not learn the first outcome. A
+// Handler may return ErrNotLeader only if it did nothing, because Call then retries.
 type Handler func(ctx context.Context, kind byte, req any) (any, error)
 
-// LeaderFunc is the type of Config.Lead, the function that runs while this node is the leader. The function starts once
-// the node has committed and applied an entry in the new term. It must return when ctx ends, which happens when
-// leadership is lost or uncertain.
+// LeaderFunc does the work that only the leader may do. It is called once a new leader has committed and applied an
+// entry in its term. It must run until ctx ends, which happens when leadership is lost or uncertain.
 //
-// If it returns before ctx ends, with or without an error, the node transfers leadership. If no other node can take
-// over, the node fails.
+// If it returns earlier, even without an error, the node transfers leadership. If no other node can take over, the node
+// fails.
 type LeaderFunc func(ctx context.Context, term uint64) error
 
 // Config configures a Node. ID, FSM, Listener, Dial and Advertise are required, as is either Dir or Memory.
 type Config struct {
-	ID        string // never reused: a node that loses its data directory needs a new ID
-	Name      string // human-readable name; defaults to ID
-	ClusterID string // must match on both sides of a connection between nodes
-	Dir       string // data directory for the log, the vote and snapshots
-	Memory    *MemoryStorage
-	FSM       raft.FSM
+	ID        string         // never reused: a node that loses its data directory needs a new ID
+	Name      string         // human-readable name; defaults to ID
+	ClusterID string         // must match on both sides of a connection between nodes
+	Dir       string         // data directory for the log, the vote and snapshots
+	Memory    *MemoryStorage // replaces Dir in tests
+	FSM       raft.FSM       // the state machine to replicate
 
-	Listener  net.Listener // the node port; closed by Node.Close
+	Listener  net.Listener // accepts connections from other nodes; closed by Node.Close
 	Dial      func(ctx context.Context, addr string) (net.Conn, error)
 	Advertise string // host:port at which other nodes reach Listener
 	// Peers are the initial voters if the data directory is new. If empty, this node is the only voter.
@@ -78,16 +80,16 @@ type Config struct {
 	// when the sender stops waiting. It may be nil.
 	PeerHandler func(ctx context.Context, kind byte, payload []byte) ([]byte, error)
 
-	// SnapshotDue reports whether a snapshot is needed even though fewer than Timings.SnapshotBytes were applied. It is
-	// called every Timings.Tick, and may be nil. Its argument is the time since the last snapshot, ignoring snapshots
-	// that Raft takes on its own.
+	// SnapshotDue lets the application request a snapshot before Timings.SnapshotBytes is reached. It is called every
+	// Timings.Tick with the time since the last snapshot, not counting snapshots that Raft takes on its own. It may be
+	// nil.
 	SnapshotDue func(since time.Duration) bool
 
 	// Vet validates a node before the leader admits it. A non-empty reason rejects the node. Calls are never
 	// concurrent. It may be nil.
 	Vet func(ctx context.Context, req JoinRequest) (reason string, err error)
-	// LogOf returns how far the given member's log is known to have reached, as a log index, or 0 if that is unknown.
-	// It may be nil. See [Node.Outdated].
+	// LogOf returns the highest log index that the given member is known to have stored, or 0 if that is unknown. A
+	// member with a shorter log has lost entries (see [Node.Outdated]). LogOf may be nil.
 	LogOf func(id string) uint64
 	// Elsewhere returns addresses at which members may be found, in addition to those in the Raft configuration. It may
 	// be nil.
@@ -95,8 +97,8 @@ type Config struct {
 	// Met is called when this node receives a JoinRequest from a node that has the same cluster key but belongs to
 	// another cluster. It may be nil.
 	Met func(req JoinRequest)
-	// Idle marks this node's cluster as a single-node cluster that makes no decisions. The node admits no members, and
-	// other nodes may still form a new cluster.
+	// Idle marks a node that runs alone and makes no decisions. It admits no members, and its presence does not keep
+	// other nodes from forming a new cluster.
 	Idle bool
 	// Program describes this node's binary. It is sent in join requests for the leader's Vet function, which defines
 	// its encoding.
@@ -116,7 +118,7 @@ type Config struct {
 // Timings holds the timeouts and limits of a node. Tests shorten them, and operators may change them. A zero field
 // selects its default.
 type Timings struct {
-	// Slow multiplies the default Heartbeat, and with it Election and Lease, for slow networks. The default is 1.
+	// Slow multiplies the default Heartbeat, Election and Lease, for slow networks. The default is 1.
 	Slow int
 	// Heartbeat is how long a follower waits for the leader before it starts an election. The default is 400 ms.
 	Heartbeat time.Duration
@@ -128,7 +130,8 @@ type Timings struct {
 	RPC time.Duration
 	// Handshake is the timeout for a connection's TLS handshake and header. The default is 5 s.
 	Handshake time.Duration
-	// Linger is how long an entry waits for more commands while another entry is in flight. The default is 1 ms.
+	// Linger is how long the leader collects commands for the next entry while it is still committing the previous one.
+	// The default is 1 ms.
 	Linger time.Duration
 	// Tick is the interval between the watchdog's checks. The default is 1 s.
 	Tick time.Duration
@@ -137,7 +140,8 @@ type Timings struct {
 	// SnapshotBytes is how many bytes of entries must be applied to trigger a snapshot. The default is 32 MiB, or half
 	// the size of the last snapshot if that is more.
 	SnapshotBytes int64
-	// SnapshotEvery is how often Raft checks whether SnapshotLogs is reached. The default is 2 minutes.
+	// SnapshotEvery is how often Raft checks whether there are enough new entries for a snapshot (see SnapshotLogs).
+	// The default is 2 minutes.
 	SnapshotEvery time.Duration
 	// SnapshotLogs is the number of new entries that triggers a snapshot. The default is 16,384, or one for every
 	// 8 KiB of the last snapshot if that is more.
@@ -190,7 +194,7 @@ const (
 	defaultSnapshotBytes = 32 << 20
 	defaultSnapshotLogs  = 16384
 	// snapshotBytesPerEntry makes large snapshots less frequent. After a snapshot of N bytes, Raft waits for at least
-	// N/snapshotBytesPerEntry log entries before taking the next. For comparison, bbolt writes twice as much (16 KiB)
-	// to commit the smallest entry.
+	// N/snapshotBytesPerEntry new log entries. Snapshots then write at most half as much as the log, where even the
+	// smallest entry costs 16 KiB.
 	snapshotBytesPerEntry = 8 << 10
 )

@@ -16,10 +16,14 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 )
 
+// The Raft log is stored in a bbolt file. bbolt trusts that file, so a truncated or damaged one crashes the process
+// without a helpful message. The functions here check the file before opening it for writing, and turn damage into a
+// readable error.
+
 const (
 	raftLogFileName = "raft.db"
-	// snapshotsKept is the number of snapshots on disk. The older one is kept for operators to inspect. Raft can fall
-	// back to it only if gaplessSnapshotStore allows that.
+	// snapshotsKept is the number of snapshots that stay on disk. The older one is kept for operators to inspect. It
+	// also serves as a fallback, but only if the log still has all entries that follow it.
 	snapshotsKept = 2
 	// fileLockTimeout is how long to wait for the previous process to release the log file.
 	fileLockTimeout = time.Second
@@ -34,6 +38,7 @@ func openBoltStore(dir string) (store *raftboltdb.BoltStore, err error) {
 	if err := checkBoltFileLength(path); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrStore, path, err)
 	}
+
 	// bbolt memory-maps the file, so damage that checkBoltFileLength missed causes a memory fault or a panic in bbolt.
 	// Turn both into errors.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
@@ -45,6 +50,7 @@ func openBoltStore(dir string) (store *raftboltdb.BoltStore, err error) {
 	if err := scanBoltPages(path); err != nil {
 		return nil, err
 	}
+
 	store, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{
 		Timeout: fileLockTimeout,
 		// Don't write the free list. A commit then takes two syncs and writes less, and bbolt rebuilds the list by
@@ -66,15 +72,15 @@ func wrapBoltOpenErr(path string, err error) error {
 	}
 }
 
-// scanBoltPages reads every page in use, so that a damaged page causes a panic that the caller can recover from.
-// Otherwise bbolt would find the damage in its own goroutine when it opens the file for writing, and crash the process
-// without a helpful message.
+// scanBoltPages reads every used page of a bbolt file, and panics if one is damaged. The caller can recover from that
+// panic. If bbolt found the damage later, it would panic in its own goroutine and crash the process.
 func scanBoltPages(path string) error {
 	info, err := os.Stat(path)
 	isEmpty := err == nil && info.Size() == 0
 	if isEmpty || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: fileLockTimeout})
 	if err != nil {
 		return wrapBoltOpenErr(path, err)
@@ -170,10 +176,10 @@ func readBoltMeta(f *os.File, offset int64) *boltMeta {
 	return &boltMeta{txID: binary.NativeEndian.Uint64(fields[metaTxIDOffset:]), minFileSize: pageCount * pageSize}
 }
 
-// possibleMetaPageOffsets returns all offsets at which a bbolt file may have one of its two meta pages. The first meta
-// page is at offset 0, and the second is one page later. The page size that the file records may be damaged, so the
-// result has an offset for every possible page size.
+// possibleMetaPageOffsets returns all offsets at which a bbolt file may have one of its two meta pages.
 func possibleMetaPageOffsets() []int64 {
+	// The first meta page is at offset 0, and the second is one page later. The page size that the file records may be
+	// damaged, so try every possible size.
 	offsets := []int64{0}
 	for size := int64(minPageSize); size <= maxPageSize; size *= 2 {
 		offsets = append(offsets, size)

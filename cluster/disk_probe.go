@@ -12,7 +12,7 @@ import (
 // idle node's writes.
 type diskProbe struct {
 	dir   string
-	calls stuckCallMonitor
+	calls stuckCallMonitor // tells the watchdog whether a check is stuck
 }
 
 // start checks the disk in the background, unless the previous check is still running.
@@ -27,13 +27,13 @@ func (p *diskProbe) start() {
 	}()
 }
 
-// check blocks if the storage hangs. It makes two calls:
-//   - A Mkdir of the existing directory, which normally fails at once but blocks while the file system is frozen.
-//   - A read with O_DIRECT, which bypasses the caches and reaches the disk.
-//
-// Errors are ignored, because writing the next log entry will reveal a real failure.
+// check accesses the disk, and so blocks if the storage hangs. It ignores errors, because writing the next log entry
+// will reveal a real failure.
 func (p *diskProbe) check() {
+	// Creating the existing directory normally fails at once, but blocks while the file system is frozen.
 	_ = os.Mkdir(p.dir, 0o700)
+
+	// A read with O_DIRECT bypasses the caches and reaches the disk.
 	f, err := os.OpenFile(filepath.Join(p.dir, raftLogFileName), os.O_RDONLY|unix.O_DIRECT, 0)
 	if err != nil { // for example, an in-memory file system without O_DIRECT
 		return

@@ -14,17 +14,18 @@
 //
 // # The state machine
 //
-// A log entry holds a batch of commands, framed by internal/entry. The batch is empty for barriers and for the
-// watchdog's entries. FSM.Apply must return a []any with one result per command, and Propose returns each result to its
-// proposer. If the entry can't be applied, FSM.Apply must return an error. The node then halts and applies no further
-// entries.
+// A log entry holds a batch of commands, framed by internal/entry. The batch may be empty, because the node also
+// commits entries just to test that it can. FSM.Apply must return a []any with one result per command, and Propose
+// returns each result to its caller. If the entry can't be applied, FSM.Apply must return an error. The node then halts
+// and applies no further entries.
 //
 // # Outcomes
 //
-// A node can prove that it is the leader only by committing an entry, so the errors of Propose and Call fall into two
-// groups. If the error wraps [ErrUnknown], the command may have been committed, or may still be. The caller should then
-// propose the same idempotent command again, never a new command with a new ID. Any other error means that the command
-// was not appended and never will be.
+// A leader can be replaced while it commits a command, so the errors of Propose and Call fall into two groups:
+//
+//   - If the error wraps [ErrUnknown], the command may have been committed, or may still be. The caller should propose
+//     the same idempotent command again, never a new command with a new ID.
+//   - Any other error means that the command was not appended to the log and never will be.
 //
 // # Goroutines and files
 //

@@ -6,6 +6,12 @@ import (
 	"time"
 )
 
+// A member that starts at a new address has either moved, or is a copy of a member that is still running. It asks the
+// other voters to find out which (see address_change.go). This file is the voter's side of that check.
+//
+// The voter dials two addresses: the known address, which it has on record for the member, and the new address, which
+// the request names. Each process has a random Instance ID, so the responses show whether they come from the sender.
+
 // checkMemberAddress finds out whether the sender of req is at its known address, has moved, or is a copy of a running
 // member. It writes the answer to resp. If req.Settle is set, it also saves the new address of a moved sender.
 func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *JoinResponse) {
@@ -55,8 +61,8 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 	}
 }
 
-// acceptMemberAddressChange saves the new address of the member that sent the request, and uses it from now on. If
-// saving fails, the error is written to resp.
+// acceptMemberAddressChange saves req.Addr as the new address of the member that sent req. If saving fails, it replaces
+// the approval in resp with the error.
 func (n *Node) acceptMemberAddressChange(req JoinRequest, resp *JoinResponse) {
 	if err := n.addressBook.saveAddressOverride(req.ID, req.Addr); err != nil {
 		resp.Place, resp.Reason = "", err.Error()

@@ -7,22 +7,26 @@ import (
 
 // Sentinel errors. Test for them with errors.Is.
 var (
-	// ErrNotLeader means that the node was not the leader, and that nothing was appended or handled. Use errors.As with
+	// ErrNotLeader means that a request had no effect, because the node was not the leader. Use errors.As with
 	// *NotLeaderError to get the leader, if it is known.
 	ErrNotLeader = errors.New("not the leader")
-	// ErrUnknown means that the outcome is unknown. The command may be committed already, later, or never.
+	// ErrUnknown means that the outcome of a command is unknown. It may have been committed, may be committed later, or
+	// may never be.
 	ErrUnknown = errors.New("outcome unknown")
-	// ErrClosed means that the node is closed or closing, and that nothing was appended or handled.
+	// ErrClosed means that a request had no effect, because the node is closed or closing.
 	ErrClosed = errors.New("node closed")
 	// ErrTooLarge means that a command or payload does not fit in one log entry or frame.
 	ErrTooLarge = errors.New("too large")
 	// ErrNoSuccessor means that no reachable, up-to-date follower could take over leadership. Nothing was changed.
 	ErrNoSuccessor = errors.New("no follower can take over")
-	// ErrStore is wrapped by every error from Run and Open that is caused by the log, the stable store or a snapshot.
+	// ErrStore means that the Raft log, the stable store or a snapshot is damaged or can't be accessed. Open and Run
+	// wrap it in all such errors.
 	ErrStore = errors.New("store failed")
-	// ErrStalled is wrapped by Run's error if the watchdog stopped the node.
+	// ErrStalled means that the node stopped because it made no progress, for example on a hung disk. Run wraps it in
+	// its error.
 	ErrStalled = errors.New("node stalled")
-	// ErrHalted is wrapped by Run's error if the state machine could not apply an entry.
+	// ErrHalted means that the node stopped because its state machine could not apply an entry. Run wraps it in its
+	// error.
 	ErrHalted = errors.New("state machine halted")
 )
 
@@ -42,9 +46,10 @@ func (e *NotLeaderError) Error() string {
 // Is makes errors.Is(err, ErrNotLeader) true.
 func (e *NotLeaderError) Is(target error) bool { return target == ErrNotLeader }
 
-// remoteHandlerError is an error that a handler returned on another node. Only its text is transmitted, so errors.Is
-// can't identify it. The exceptions are ErrUnknown, ErrNotLeader, ErrClosed and ErrTooLarge, which are sent separately.
-// A handler must encode any other error that callers need to identify in its response payload.
+// remoteHandlerError is an error that a handler returned on another node. Only its text crosses the network, so
+// errors.Is can't identify it. If callers need to identify an error, the handler must encode it in its response.
+//
+// ErrUnknown, ErrNotLeader, ErrClosed and ErrTooLarge have their own status codes, and never arrive as this type.
 type remoteHandlerError struct{ Text string }
 
 func (e *remoteHandlerError) Error() string { return e.Text }

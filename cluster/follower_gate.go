@@ -8,21 +8,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// unreachableFollowerGate blocks the leader's requests to a follower after a send has failed, until a heartbeat reaches
-// that follower again.
+// When a request to a follower fails, Raft retries with a backoff that doubles up to 10 s (see replicateTo in Raft
+// v1.7). A follower that comes back would receive no entries for that long, and commits that need it would stall.
 //
-// Without the gate, Raft would retry with a backoff that doubles up to 10 s (replicateTo in replication.go of v1.7). A
-// follower that came back would receive no entries for that long, and commits that need the follower would stall.
+// The gate keeps that backoff from growing. After one failure, it marks the follower as down, and makes the next
+// request wait instead of failing. Heartbeats bypass the gate, and the first one that gets through reopens it.
+
+// unreachableFollowerGate holds back the leader's requests to a follower that is down, until a heartbeat reaches that
+// follower again.
 type unreachableFollowerGate struct {
 	// ready is set once Raft has started. isLeaderOf must not be called before that.
 	ready atomic.Bool
 	// isLeaderOf reports whether this node is the leader in the given term, and the node with the given ID is a member.
 	isLeaderOf func(id string, term uint64) bool
-	// changed returns a channel that is closed when the leader changes or a member is removed.
-	changed func() <-chan struct{}
+	// leaderChanged returns a channel that is closed when the leader changes or a member is removed.
+	leaderChanged func() <-chan struct{}
+	// closing is closed when the node shuts down.
 	closing <-chan struct{}
 
-	mu   sync.Mutex // guards down
+	mu sync.Mutex // guards down
+	// down has a channel for each follower that is down. The channel is closed when the follower comes back.
 	down map[raft.ServerID]chan struct{}
 }
 
@@ -46,7 +51,7 @@ func (g *unreachableFollowerGate) waitUntilUp(id raft.ServerID, term uint64) err
 		return nil
 	}
 	for {
-		leaderChanged := g.changed()
+		leaderChanged := g.leaderChanged()
 		g.mu.Lock()
 		recovered, isDown := g.down[id]
 		g.mu.Unlock()
@@ -76,6 +81,7 @@ func (g *unreachableFollowerGate) markDown(id raft.ServerID) {
 	}
 }
 
+// markUp releases the requests that are waiting for the follower.
 func (g *unreachableFollowerGate) markUp(id raft.ServerID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -10,6 +10,13 @@ import (
 	"sync/atomic"
 )
 
+// Nodes exchange requests and responses as frames. A frame has this layout, with sizes in bytes and big-endian numbers:
+//
+//	length (4) | type (1) | priority (1) | kind (1) | id (8) | payload
+//
+// The length counts everything after the length field. A response has the same id as its request. Its payload starts
+// with a status byte, followed by the handler's result or the details of an error.
+
 // MaxPayload is the maximum size in bytes of the request or response payload of a Call.
 const MaxPayload = 1 << 20
 
@@ -17,14 +24,22 @@ const MaxPayload = 1 << 20
 type frameType uint8
 
 const (
-	frameCall        frameType = 1 + iota // request for the leader's Handler
-	frameBarrier                          // request to commit a barrier and return its index
-	frameLogPosition                      // request for the receiver's term and last log index
-	frameCancel                           // cancels the request with the same id
-	frameResponse                         // response; the payload is a status byte followed by the body
-	framePing                             // keepalive; the server responds with a ping
-	framePeerCall                         // request for the PeerHandler of the receiver, leader or not
-	frameJoin                             // a JoinRequest
+	// frameCall is a request for the leader's Config.Handler.
+	frameCall frameType = 1 + iota
+	// frameBarrier asks the leader to commit a barrier entry and return its index.
+	frameBarrier
+	// frameLogPosition asks the receiver for its Raft term and last log index.
+	frameLogPosition
+	// frameCancel cancels the earlier request that has the same id.
+	frameCancel
+	// frameResponse answers the request that has the same id.
+	frameResponse
+	// framePing keeps an idle connection alive. The server responds with a ping of its own.
+	framePing
+	// framePeerCall is a request for the Config.PeerHandler of any node, leader or not.
+	framePeerCall
+	// frameJoin carries a JoinRequest, encoded as JSON.
+	frameJoin
 )
 
 const (
@@ -41,18 +56,19 @@ const (
 
 var errMalformedFrame = errors.New("malformed frame")
 
-// frame is one message on a link or join connection.
+// frame is one message between two nodes, such as a request, a response or a ping.
 type frame struct {
 	typ     frameType
 	prio    Priority
-	kind    byte
+	kind    byte // the application's request type, which is passed to the handler
 	id      uint64
 	payload []byte
-	// callState points to the state of the call that sent this frame. The writer sends the frame only if it can change
-	// the state from stateQueued to stateSent. If callState is nil, the frame is always sent.
+	// callState lets the caller withdraw a queued request. The frame is sent only if the state can still be changed
+	// from stateQueued to stateSent. If callState is nil, the frame is always sent.
 	callState *atomic.Int32
 }
 
+// appendTo appends the encoded frame to dst.
 func (f *frame) appendTo(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(minFrameLength+len(f.payload)))
 	dst = append(dst, byte(f.typ), byte(f.prio), f.kind)
@@ -107,7 +123,8 @@ const (
 	statusUnknown
 	statusClosed
 	statusTooLarge
-	statusHandlerError // any other error from the handler, followed by its text
+	// statusHandlerError is the status for an error that has no status of its own. The error's text follows it.
+	statusHandlerError
 )
 
 // encodeResponse encodes a handler's result or error as a response payload.
@@ -156,7 +173,7 @@ func decodeResponse(payload []byte) ([]byte, error) {
 		return nil, fmt.Errorf("%w (reported by the leader): %s", ErrTooLarge, body)
 	case statusHandlerError:
 		return nil, &remoteHandlerError{Text: string(body)}
-	default:
+	default: // statusUnknown, or a status that this version does not know
 		return nil, fmt.Errorf("%w (reported by the leader): %s", ErrUnknown, body)
 	}
 }

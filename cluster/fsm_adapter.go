@@ -13,34 +13,37 @@ import (
 	"github.com/syscollective/saltpeter/internal/entry"
 )
 
-// AppliedIndexer is an optional interface for a state machine. AppliedIndex returns the index of the last applied
-// entry.
-//
-// A follower uses it to learn its position after restoring a snapshot. Otherwise Barrier calls would have to wait for
-// the next entry.
+// fsmAdapter sits between Raft and the application's state machine. Entries normally reach it from Raft. After a
+// restart, the node also replays committed entries itself (see replay.go), so the state machine can be ahead of Raft.
+// The adapter therefore tracks both positions, and skips the entries that Raft passes to it a second time.
+
+// AppliedIndexer is an optional interface for a state machine. It tells the node which entries a restored snapshot
+// includes. Without it, a Barrier call after a restore would have to wait for the next entry.
 type AppliedIndexer interface {
+	// AppliedIndex returns the index of the last applied entry.
 	AppliedIndex() uint64
 }
 
 // ProgressReporter is an optional interface for a state machine that can take a long time to apply one entry. It keeps
-// the watchdog from mistaking slow work for a hang. The Worked method returns a counter that increases as long as the
-// work makes progress.
+// the watchdog from mistaking slow work for a hang.
 type ProgressReporter interface {
+	// Worked returns a counter that increases as long as the state machine makes progress.
 	Worked() uint64
 }
 
 // SnapshotSizer is an optional interface for a state machine with large snapshots. The node uses it to take snapshots
-// less often as they grow. SnapshotSize returns the size of the last snapshot in bytes.
+// less often as they grow.
 type SnapshotSizer interface {
+	// SnapshotSize returns the size of the last snapshot in bytes.
 	SnapshotSize() int64
 }
 
-// fsmAdapter wraps the state machine for Raft. It tracks the applied index, counts the applied bytes to trigger
-// snapshots, and applies no more entries once the state machine has halted.
+// fsmAdapter wraps the state machine for Raft. It tracks the applied index, and counts the bytes applied since the last
+// snapshot. If an entry can't be applied, it halts and rejects all further entries.
 type fsmAdapter struct {
 	inner              raft.FSM
 	onFailure          func(error)
-	calls              stuckCallMonitor
+	calls              stuckCallMonitor // lets the watchdog detect a hung state machine
 	bytesSinceSnapshot atomic.Int64
 
 	// applyMu guards stateIndex and raftIndex. It is held while an entry is applied, which can take long.
@@ -53,18 +56,20 @@ type fsmAdapter struct {
 	// lastCommandIndex is the index of the last applied entry that contained commands.
 	lastCommandIndex atomic.Uint64
 
-	advanced *changeNotifier // notified when applied increases
+	advanced *changeNotifier // notified when the applied index increases
 
 	mu             sync.Mutex // guards the fields below
 	lastAppendedAt time.Time  // when a leader appended the last applied entry
-	haltErr        error
-	applied        uint64 // like stateIndex, but never decreases and can be read while an entry is applied
+	haltErr        error      // why the state machine halted, or nil
+	// applied is the highest index that was ever applied. Unlike stateIndex, it can be read without waiting for
+	// applyMu.
+	applied uint64
 }
 
-// applyResult is the value that fsmAdapter.Apply returns, through Raft, to the proposer.
+// applyResult is the outcome of applying one log entry. Raft passes it from fsmAdapter.Apply back to the proposer.
 type applyResult struct {
 	term    uint64
-	results []any
+	results []any // one for each command in the entry
 	err     error
 }
 
@@ -79,7 +84,8 @@ func (a *fsmAdapter) Apply(log *raft.Log) any {
 	defer a.applyMu.Unlock()
 	a.raftIndex = log.Index
 	a.bytesSinceSnapshot.Add(int64(len(log.Data)))
-	// The entry was already replayed at startup, and no proposer is waiting for its results.
+
+	// Skip an entry that was already replayed at startup. No proposer is waiting for its results.
 	if log.Index <= a.stateIndex {
 		return applyResult{term: log.Term}
 	}
@@ -97,6 +103,7 @@ func (a *fsmAdapter) applyLocked(log *raft.Log) applyResult {
 		a.halt(err)
 		return applyResult{term: log.Term, err: err}
 	}
+
 	a.stateIndex = log.Index
 	if len(results) > 0 {
 		a.lastCommandIndex.Store(log.Index)
@@ -106,8 +113,8 @@ func (a *fsmAdapter) applyLocked(log *raft.Log) applyResult {
 	return applyResult{term: log.Term, results: results}
 }
 
-// applyAndCheckResultCount passes an entry to the state machine and checks that there is one result per command.
-// Otherwise a proposer could receive the result of another command.
+// applyAndCheckResultCount passes an entry to the state machine, and checks that it returns one result per command.
+// With a wrong count, a caller could receive the result of another command.
 func (a *fsmAdapter) applyAndCheckResultCount(log *raft.Log) ([]any, error) {
 	switch results := a.inner.Apply(log).(type) {
 	case error:
@@ -123,15 +130,16 @@ func (a *fsmAdapter) applyAndCheckResultCount(log *raft.Log) ([]any, error) {
 	}
 }
 
-// Snapshot implements raft.FSM. It fails if the state machine has halted, because the state then lacks entries that
-// Raft considers applied.
+// Snapshot implements raft.FSM.
 func (a *fsmAdapter) Snapshot() (raft.FSMSnapshot, error) {
+	// A halted state machine lacks entries that Raft considers applied.
 	if err := a.haltCause(); err != nil {
 		return nil, err
 	}
+
 	a.applyMu.Lock()
 	defer a.applyMu.Unlock()
-	// Raft would label the snapshot with an index older than its contents.
+	// While the state machine is ahead of Raft, Raft would label the snapshot with an index older than its contents.
 	if a.raftIndex < a.stateIndex {
 		return nil, raft.ErrNothingNewToSnapshot
 	}
@@ -150,13 +158,15 @@ func (a *fsmAdapter) Restore(r io.ReadCloser) error {
 		return err
 	}
 	a.bytesSinceSnapshot.Store(0)
-	before := a.stateIndex
+
+	// Find out which entries the restored state includes. Only an AppliedIndexer can tell.
+	previousIndex := a.stateIndex
 	a.stateIndex, a.raftIndex = 0, 0
 	if indexer, ok := a.inner.(AppliedIndexer); ok {
 		a.stateIndex = indexer.AppliedIndex()
-		// If the index did not advance, the state machine kept a state newer than the snapshot, and Raft will pass
-		// those entries to Apply again.
-		if a.stateIndex > before {
+		// Normally the snapshot advances the state, and Raft continues from there. Otherwise the state machine has kept
+		// a state newer than the snapshot, and Raft still has to catch up with it.
+		if a.stateIndex > previousIndex {
 			a.raftIndex = a.stateIndex
 		}
 		a.advanceAppliedIndex(a.stateIndex)
@@ -164,16 +174,16 @@ func (a *fsmAdapter) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// madeProgress reports whether the state machine's progress counter (see ProgressReporter) has changed since the last
-// check. *lastWorked holds the counter's value between checks.
-func (a *fsmAdapter) madeProgress(lastWorked *uint64) bool {
-	worker, ok := a.inner.(ProgressReporter)
+// madeProgress reports whether the state machine's progress counter (see ProgressReporter) differs from *lastCount. It
+// stores the current value in *lastCount for the next call.
+func (a *fsmAdapter) madeProgress(lastCount *uint64) bool {
+	reporter, ok := a.inner.(ProgressReporter)
 	if !ok {
 		return false
 	}
-	before := *lastWorked
-	*lastWorked = worker.Worked()
-	return *lastWorked != before
+	before := *lastCount
+	*lastCount = reporter.Worked()
+	return *lastCount != before
 }
 
 func (a *fsmAdapter) haltCause() error {
@@ -211,8 +221,8 @@ func (a *fsmAdapter) advanceLastAppendTime(at time.Time) {
 	}
 }
 
-// lastAppendTime returns the time at which the most recently applied entry was appended to the leader's log. It returns
-// the zero time if that is unknown.
+// lastAppendTime returns when the leader wrote the last entry that this node has applied. It returns the zero time if
+// that is unknown.
 func (a *fsmAdapter) lastAppendTime() time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()

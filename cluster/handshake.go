@@ -9,6 +9,14 @@ import (
 	"time"
 )
 
+// A connection between nodes starts with a mutual TLS handshake, which proves both node IDs. The dialing node then
+// sends a header, which error messages call the preface:
+//
+//	kind (1 byte) | version (1 byte) | cluster ID | sender's node ID | receiver's node ID
+//
+// Each ID is one length byte followed by the text. The accepting node sends no reply. It closes the connection if it
+// rejects the header.
+
 // The kinds of connection between nodes. The kind is the first byte of the connection header.
 const (
 	// connKindRaft marks a connection that carries Raft's own messages.
@@ -20,8 +28,8 @@ const (
 )
 
 const (
-	// prefaceVersion is the version of the connection header's format.
-	prefaceVersion = 1
+	// headerVersion is the version of the connection header's format.
+	headerVersion = 1
 	// maxHeaderIDBytes is the longest ID that fits in a connection header, which stores each length in one byte.
 	maxHeaderIDBytes = 255
 )
@@ -33,16 +41,19 @@ type connectionHeader struct {
 	clusterID, fromID, toID string // toID is empty if the dialing node knows only the address
 }
 
+// clientHandshake authenticates a dialed connection and sends its header, within the handshake timeout.
 func (p *peerPortMux) clientHandshake(
 	ctx context.Context, tracked *trackedConn, kind byte, wantID string,
 ) (net.Conn, error) {
 	if err := tracked.SetDeadline(time.Now().Add(p.timings.Handshake)); err != nil {
 		return nil, err
 	}
+
 	// If ctx ends, interrupt the handshake by moving the deadline into the past.
 	longAgo := time.Unix(1, 0)
 	stop := context.AfterFunc(ctx, func() { _ = tracked.SetDeadline(longAgo) })
 	defer stop()
+
 	var conn net.Conn = tracked
 	if p.tls != nil {
 		tlsConn := tls.Client(tracked, p.tls.Client(wantID))
@@ -51,11 +62,12 @@ func (p *peerPortMux) clientHandshake(
 		}
 		conn = tlsConn
 	}
-	hello := connectionHeader{kind: kind, clusterID: p.clusterID, fromID: p.selfID, toID: wantID}
-	if _, err := conn.Write(hello.encode()); err != nil {
+
+	header := connectionHeader{kind: kind, clusterID: p.clusterID, fromID: p.selfID, toID: wantID}
+	if _, err := conn.Write(header.encode()); err != nil {
 		return nil, fmt.Errorf("write preface: %w", err)
 	}
-	if !stop() {
+	if !stop() { // ctx has already ended
 		return nil, ctx.Err()
 	}
 	return conn, conn.SetDeadline(time.Time{})
@@ -91,43 +103,42 @@ func (p *peerPortMux) serverHandshake(ctx context.Context, tracked *trackedConn)
 	return conn, header, conn.SetDeadline(time.Time{})
 }
 
-// checkConnectionHeader validates the first message of an accepted connection:
-//   - The caller must not be asking for a different node.
-//   - The caller's claimed ID must match certID, the ID in its TLS certificate.
-//   - The caller must be a member of this cluster, unless it is sending a join request.
-//
-// When a member dials this node by ID, checkConnectionHeader also sets p.addrState.reached. That flag allows this node
-// to request votes (see address_change.go).
-func (p *peerPortMux) checkConnectionHeader(hello connectionHeader, certID string) error {
+// checkConnectionHeader returns an error if this node must reject a connection with the given header. certID is the
+// node ID in the caller's TLS certificate. It also records whether a member has reached this node by its ID.
+func (p *peerPortMux) checkConnectionHeader(header connectionHeader, certID string) error {
 	switch {
-	case hello.kind != connKindRaft && hello.kind != connKindLink && hello.kind != connKindJoin:
-		return fmt.Errorf("%w: unknown connection type %q", errConnRejected, hello.kind)
-	case hello.kind != connKindJoin && hello.clusterID != p.clusterID:
-		return fmt.Errorf("%w: it belongs to cluster %q", errConnRejected, hello.clusterID)
-	case hello.toID != anyNodeID && hello.toID != p.selfID:
-		return fmt.Errorf("%w: it dialed node %q", errConnRejected, hello.toID)
-	case p.tls != nil && hello.fromID != certID:
+	case header.kind != connKindRaft && header.kind != connKindLink && header.kind != connKindJoin:
+		return fmt.Errorf("%w: unknown connection type %q", errConnRejected, header.kind)
+	case header.kind != connKindJoin && header.clusterID != p.clusterID:
+		return fmt.Errorf("%w: it belongs to cluster %q", errConnRejected, header.clusterID)
+	case header.toID != anyNodeID && header.toID != p.selfID:
+		return fmt.Errorf("%w: it dialed node %q", errConnRejected, header.toID)
+	case p.tls != nil && header.fromID != certID:
 		return fmt.Errorf("%w: it claims to be node %q, but its certificate is for %q",
-			errConnRejected, hello.fromID, certID)
+			errConnRejected, header.fromID, certID)
 	}
-	accepted := p.acceptsPeer(hello.fromID)
-	if accepted && hello.toID == p.selfID {
-		p.addrState.reached.Store(true)
+
+	accepted := p.acceptsPeer(header.fromID)
+	// A member that dials this node by ID proves that this process is not running on a copied data directory. From now
+	// on, this node may request votes (see address_change.go).
+	if accepted && header.toID == p.selfID {
+		p.addrState.reachedByPeer.Store(true)
 	}
+
 	switch {
-	case hello.kind == connKindJoin:
+	case header.kind == connKindJoin:
 		// The leader checks join requests, so that it can explain a rejection.
 		return nil
 	case !accepted:
-		return fmt.Errorf("%w: node %q is not a member", errConnRejected, hello.fromID)
-	case hello.kind == connKindRaft && p.addrState.raftBlockedReason() != "":
+		return fmt.Errorf("%w: node %q is not a member", errConnRejected, header.fromID)
+	case header.kind == connKindRaft && p.addrState.raftBlockedReason() != "":
 		return fmt.Errorf("%w: %w", errConnRejected, errAddressUnconfirmed)
 	}
 	return nil
 }
 
 func (h connectionHeader) encode() []byte {
-	out := []byte{h.kind, prefaceVersion}
+	out := []byte{h.kind, headerVersion}
 	for _, id := range []string{h.clusterID, h.fromID, h.toID} {
 		size := min(len(id), maxHeaderIDBytes)
 		out = append(out, byte(size))
@@ -142,13 +153,13 @@ func readConnectionHeader(r io.Reader) (connectionHeader, error) {
 		return connectionHeader{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
 	}
 	kind, version := head[0], head[1]
-	if version != prefaceVersion {
+	if version != headerVersion {
 		return connectionHeader{}, fmt.Errorf("%w: preface version %d (known: %d)",
-			errConnRejected, version, prefaceVersion)
+			errConnRejected, version, headerVersion)
 	}
 
-	hello := connectionHeader{kind: kind}
-	for _, field := range []*string{&hello.clusterID, &hello.fromID, &hello.toID} {
+	header := connectionHeader{kind: kind}
+	for _, field := range []*string{&header.clusterID, &header.fromID, &header.toID} {
 		var size [1]byte
 		if _, err := io.ReadFull(r, size[:]); err != nil {
 			return connectionHeader{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
@@ -159,5 +170,5 @@ func readConnectionHeader(r io.Reader) (connectionHeader, error) {
 		}
 		*field = string(text)
 	}
-	return hello, nil
+	return header, nil
 }

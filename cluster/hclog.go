@@ -11,13 +11,12 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// logRepeatInterval is the minimum time between two identical Raft log messages. Raft logs several per second while a
-// peer is down.
+// logRepeatInterval is the minimum time between two identical log messages from Raft. While a peer is down, Raft
+// repeats the same message several times per second.
 const logRepeatInterval = 10 * time.Second
 
-// raftLogger adapts Raft's logger to slog. It lowers each message by one level, because this package already logs the
-// events that matter to operators. Errors and warnings with the same text are logged at most once per
-// logRepeatInterval.
+// raftLogger writes Raft's log messages to slog. It lowers each message by one level, because this package already logs
+// the events that matter to operators. It also rate-limits repeated errors and warnings.
 type raftLogger struct {
 	hclog.Logger // no-op implementation of the methods that Raft never calls
 
@@ -59,18 +58,23 @@ func (l *logLimiter) allow(msg string) (suppressed int, ok bool) {
 	return suppressed, true
 }
 
+// slogLevels maps each of Raft's log levels to the slog level one step lower. Raft's debug and trace messages are
+// dropped.
 var slogLevels = map[hclog.Level]slog.Level{
 	hclog.Error: slog.LevelWarn,
 	hclog.Warn:  slog.LevelInfo,
 	hclog.Info:  slog.LevelDebug,
 }
 
+// Log implements hclog.Logger.
 func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	slogLevel, ok := slogLevels[level]
 	if !ok || !l.out.Enabled(context.Background(), slogLevel) {
 		return
 	}
 	args = append(slices.Clone(l.args), args...)
+
+	// Rate-limit Raft's errors and warnings.
 	if slogLevel > slog.LevelDebug {
 		suppressed, allowed := l.limiter.allow(msg)
 		if !allowed {
@@ -80,14 +84,15 @@ func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 			args = append(args, "repeated", suppressed)
 		}
 	}
+
 	if l.name != "" {
 		msg = l.name + ": " + msg
 	}
 	l.out.Log(context.Background(), slogLevel, msg, convertLogArgs(args)...)
 }
 
-// convertLogArgs formats hclog's lazy format values as strings, and renames the key "error" to "err". It modifies args
-// in place.
+// convertLogArgs adapts hclog's key-value arguments to slog, in place. It turns hclog.Format values into strings, and
+// renames the key "error" to "err".
 func convertLogArgs(args []any) []any {
 	for i, arg := range args {
 		// An hclog.Format is a format string followed by its arguments.

@@ -10,11 +10,15 @@ import (
 	"time"
 )
 
-// JoinRequest is a node's request to join the cluster, or to check that it is still a member. If the Returns field is
-// true, the request is only a query and never changes the membership.
+// A node sends a JoinRequest over a special kind of connection that does not require membership. The request has two
+// uses. Normally it asks the leader to admit the sender to the cluster. As a query, it only asks the receiver who it
+// is, and what it knows about the sender. This file has the sending side, and admission.go has the receiving side.
+
+// JoinRequest is a node's request to join the cluster. It also serves as a query that changes no membership, for
+// example to ask another node for its identity.
 type JoinRequest struct {
 	ID, Name  string
-	Addr      string // address of the sender's node port
+	Addr      string // host:port at which other nodes reach the sender
 	ClusterID string // cluster that owns the sender's data directory; empty if none yet
 	LastIndex uint64 // last index of the sender's log
 	Program   []byte // the sender's Config.Program
@@ -24,10 +28,10 @@ type JoinRequest struct {
 
 	// Instance identifies the sender's process. See [Node.Instance].
 	Instance string `json:",omitempty"`
-	// Where asks the receiver of a query for the address that it has for the sender (see address_change.go).
+	// Where asks the receiver of a query to check whether the sender has moved or is a copy of a running member (see
+	// address_change.go).
 	Where bool `json:",omitempty"`
-	// Settle asks the receiver to confirm and save the sender's new address. It applies only if the Where field is
-	// true.
+	// Settle asks the receiver to save the sender's new address if the check succeeds. It requires the Where field.
 	Settle bool `json:",omitempty"`
 	// Insist is set if an operator has declared that no other node uses the sender's ID.
 	Insist bool `json:",omitempty"`
@@ -38,17 +42,17 @@ type JoinOutcome string
 
 // The outcomes of a JoinRequest.
 const (
-	// Admitted means that the node is now a member, or already was one.
+	// Admitted means that the sender of a join request is now a member, or already was one.
 	Admitted JoinOutcome = "admitted"
-	// Refused means that the node was rejected for a reason that retrying will not fix.
+	// Refused means that a join request was rejected for a reason that retrying will not fix.
 	Refused JoinOutcome = "refused"
-	// Removed means that the node is a former member, and still has the cluster's Raft log.
+	// Removed means that the sender of a join request was removed from the cluster, but still has its old Raft log.
 	Removed JoinOutcome = "removed"
-	// RetryLater means that no leader could decide, so the node should retry.
+	// RetryLater means that no leader was available to decide on a join request. The sender should try again.
 	RetryLater JoinOutcome = "later"
-	// Outdated means that the node's log has lost entries that it once had. See [Node.Outdated].
+	// Outdated means that the sender of a join request has lost log entries that it once had. See [Node.Outdated].
 	Outdated JoinOutcome = "outdated"
-	// Copied means that another process with the same ID responds at the member's address.
+	// Copied means that another process is already running with the same node ID as the sender of a join request.
 	Copied JoinOutcome = "copied"
 )
 
@@ -61,23 +65,25 @@ type JoinResponse struct {
 
 	// ID, Name and Instance identify the responding node and its process.
 	ID, Name, Instance string `json:",omitempty"`
-	// Silent is set if the responder's own address is not confirmed.
+	// Silent is set if the responder has blocked its Raft traffic, because its own address is not confirmed.
 	Silent bool `json:",omitempty"`
-	// Idle is the responder's Config.Idle.
+	// Idle is set if the responder runs alone and admits no members (see Config.Idle).
 	Idle bool `json:",omitempty"`
 
-	// The following fields are set in response to JoinRequest.Where:
-	//   - Place is the result of checking the sender's address.
-	//   - At is the address that the responder has for the sender.
-	//   - Last, LastTerm and Commit are the last index, last term and commit index of the responder's log.
-	Place                  AddressStatus `json:",omitempty"`
-	At                     string        `json:",omitempty"`
-	Last, LastTerm, Commit uint64        `json:",omitempty"`
+	// The next five fields answer a request for an address check (JoinRequest.Where).
 
-	// When the leader admits a node, it lists the IDs of all members in Members, with its current term and last log
-	// index in Term and Index.
-	Members     []string `json:",omitempty"`
-	Term, Index uint64   `json:",omitempty"`
+	// Place is the result of checking the sender's address.
+	Place AddressStatus `json:",omitempty"`
+	// At is the address that the responder has for the sender. If the outcome is Outdated, it is the address of another
+	// process with the sender's ID, if there is one.
+	At string `json:",omitempty"`
+	// Last, LastTerm and Commit are the last index, last term and commit index of the responder's log.
+	Last, LastTerm, Commit uint64 `json:",omitempty"`
+
+	// Members lists the IDs of all members. The leader sets it when it admits a node.
+	Members []string `json:",omitempty"`
+	// Term and Index are the leader's current term and last log index at the time when it listed Members.
+	Term, Index uint64 `json:",omitempty"`
 }
 
 // approvesAddress reports whether the responder accepts the address of the node that asked for an address check.
@@ -90,8 +96,8 @@ func (r JoinResponse) isFromOlderVersion() bool { return r.Instance == "" }
 const joinTimeout = 10 * time.Second
 
 // RequestJoin asks the cluster to admit this node. The request goes to the node at addr, which forwards it to the
-// leader. A node without a Raft configuration calls RequestJoin to become a member. A node that has no contact with a
-// leader calls it to find out whether it has been removed.
+// leader. A member that has lost contact with the leader can also call RequestJoin, to find out whether it has been
+// removed.
 //
 // An error means that there was no response. The error wraps keys.ErrPeer if the other node has a different cluster
 // key.
@@ -108,20 +114,19 @@ func (n *Node) Who(ctx context.Context, addr string) (JoinResponse, error) {
 	return n.sendJoinRequest(ctx, anyNodeID, addr, JoinRequest{Returns: true})
 }
 
-// Outdated checks whether this node's data directory is an old copy. The node would then vote without entries that it
-// has acknowledged. Call Outdated before Run, while Raft is not yet contacting other nodes.
+// Outdated asks the other members whether this node's data directory is an old copy. Such a node must not vote, because
+// it has lost log entries that it once acknowledged. Call Outdated before Run.
 //
-// It asks the other members whether this node's log was once longer. The first member to say yes supplies the reason.
-// If that member knows of a process running on the newer directory, originalAddr is the address of that process.
-//
-// Both results are empty in two cases:
-//   - No member says yes before ctx ends. The node may be healthy, so it is allowed to start.
-//   - This node has a new, unconfirmed address. Confirming the address includes the same check (see address_change.go).
+// reason is empty unless a member reports lost entries before ctx ends. If that member also finds another process with
+// this node's ID, originalAddr is the address of that process.
 func (n *Node) Outdated(ctx context.Context) (reason, originalAddr string) {
+	// A node at a new address gets the same check when it asks the voters to confirm that address.
 	if !n.isOwnAddressConfirmed() {
 		return "", ""
 	}
+
 	others := slices.DeleteFunc(n.Members(), func(m Member) bool { return m.Self })
+	// A member that does not respond is no reason to keep this node from starting.
 	resp, _ := firstSuccessfulResponse(ctx, others, func(ctx context.Context, m Member) (JoinResponse, bool) {
 		resp, err := n.sendJoinRequest(ctx, m.ID, m.Addr, JoinRequest{Returns: true})
 		return resp, err == nil && resp.Outcome == Outdated
@@ -140,6 +145,7 @@ func (n *Node) sendJoinRequest(ctx context.Context, wantID, addr string, req Joi
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
+
 	req.ID = n.cfg.ID
 	req.Name = n.cfg.Name
 	req.Addr = n.cfg.Advertise
@@ -155,6 +161,7 @@ func (n *Node) sendJoinRequest(ctx context.Context, wantID, addr string, req Joi
 	if _, err := conn.Write(f.appendTo(nil)); err != nil {
 		return JoinResponse{}, fmt.Errorf("apply at %s: %w", addr, err)
 	}
+
 	respFrame, err := readFrame(bufio.NewReader(conn))
 	if err != nil {
 		return JoinResponse{}, fmt.Errorf("apply at %s: %w", addr, err)

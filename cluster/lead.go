@@ -10,8 +10,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// Some work runs only on the leader: handling calls, updating the membership, and the application's Config.Lead. This
+// file starts and stops that work. A newly elected node first commits a barrier, which is an empty log entry. The
+// commit proves that the node really is the leader, and that it has applied all entries of earlier leaders.
+
 // activeLeaderTerm is one period in which this node serves as the leader. It starts once the newly elected node has
-// committed a barrier entry.
+// committed its first entry.
 type activeLeaderTerm struct {
 	ctx  context.Context // canceled when the leadership ends
 	term uint64
@@ -48,8 +52,8 @@ func (n *Node) leadershipLoop(ctx context.Context) error {
 	}
 }
 
-// runLeaderTerm commits a barrier entry and then runs the leader's work until ctx ends. Until the barrier is committed,
-// this node may not have applied all entries of earlier leaders, and may not even be the leader.
+// runLeaderTerm commits an empty entry to prove this node's leadership, and then runs the leader's work until ctx ends.
+// If the work stops early, it hands leadership to another node.
 func (n *Node) runLeaderTerm(ctx context.Context) {
 	start := time.Now()
 	barrier, err := n.proposeBarrier(ctx)
@@ -57,8 +61,10 @@ func (n *Node) runLeaderTerm(ctx context.Context) {
 		n.log.Info("leadership gained", "term", barrier.term, "index", barrier.index, "dur", time.Since(start))
 		err = n.serveAsLeader(ctx, barrier.term)
 	}
+
+	// There is nothing to hand over if the leadership has already ended. Raft reports that to leadershipLoop.
 	if err == nil || ctx.Err() != nil || n.raft.State() != raft.Leader {
-		return // leadershipLoop has received, or will receive, Raft's signal
+		return
 	}
 	n.transferLeadershipOrFail(ctx, err)
 }
@@ -66,16 +72,19 @@ func (n *Node) runLeaderTerm(ctx context.Context) {
 // serveAsLeader does the leader's work for one term. It starts accepting requests for Config.Handler, keeps the Raft
 // membership up to date, and calls Config.Lead. It returns nil only if ctx has ended.
 func (n *Node) serveAsLeader(ctx context.Context, term uint64) error {
+	// Setting n.leading lets requests reach Config.Handler.
 	n.leading.Store(&activeLeaderTerm{ctx: ctx, term: term})
 	n.metrics.leading.Set(1)
 	defer n.metrics.leading.Set(0)
 	defer n.leading.Store(nil)
 	n.leaderChange.notify() // wake the requests that wait for a leader
+
 	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer cancel()
 	group.Go(func() { n.reconcileMembersLoop(ctx) })
+
 	if n.cfg.Lead == nil {
 		<-ctx.Done()
 		return nil
@@ -112,6 +121,7 @@ func (n *Node) watchLeader(ctx context.Context) {
 	})
 	n.raft.RegisterObserver(observer)
 	defer n.raft.DeregisterObserver(observer)
+
 	lastLeader := ""
 	for {
 		select {
@@ -120,6 +130,7 @@ func (n *Node) watchLeader(ctx context.Context) {
 		case <-observations:
 			// Observations may be dropped, so read the current leader from Raft below.
 		}
+
 		addr, id := n.raft.LeaderWithID()
 		if id != "" {
 			n.elections.record(n.raft.CurrentTerm())

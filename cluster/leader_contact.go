@@ -8,15 +8,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// LeaderContact returns the time since this node's last contact with a majority-backed leader. known is false if there
-// was no contact since Open. The time of contact depends on this node's role:
-//   - Follower: when it last accepted a heartbeat.
-//   - Leader: when it sent the last entry stored by a majority.
-//   - Idle leader: when it sent the last heartbeat acknowledged by a majority.
+// A node tracks how long ago it last had contact with a working leader, so that it can tell when it is cut off from the
+// cluster. A follower records each heartbeat that it accepts. The leader records the send time of the last entry that a
+// majority stored or, while it is idle, of the last heartbeat that a majority acknowledged.
+//
+// Raft's own LastContact can't be used. Raft also resets it when a node grants a vote or steps down as the leader.
+
+// LeaderContact returns the time since this node last had contact with a working leader. On the leader itself, it is
+// the time since a majority last confirmed its leadership. known is false if there was no contact since Open.
 func (n *Node) LeaderContact() (age time.Duration, known bool) { return n.contact.age() }
 
-// leaderContactTracker records when this node last had contact with a leader. See Node.LeaderContact for what counts as
-// contact.
+// leaderContactTracker records when this node last had contact with a working leader.
 type leaderContactTracker struct {
 	mu   sync.Mutex // guards last
 	last time.Time
@@ -30,7 +32,8 @@ func (c *leaderContactTracker) record(at time.Time) {
 	}
 }
 
-// age returns the time since the last contact. ok is false if there has been none since the node was opened.
+// age returns the time since the last contact with a leader. ok is false if there has been none since the node was
+// opened.
 func (c *leaderContactTracker) age() (age time.Duration, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -40,8 +43,8 @@ func (c *leaderContactTracker) age() (age time.Duration, ok bool) {
 	return time.Since(c.last), true
 }
 
-// lastMajorityAckTime returns when this leader last had contact with a majority of the voters. For each voter, it uses
-// the send time of the last acknowledged heartbeat. The result is meaningless on a follower.
+// lastMajorityAckTime returns the latest time at which a majority of the voters still followed this leader, judging by
+// the heartbeats that they acknowledged. The result is meaningless on a follower.
 func (n *Node) lastMajorityAckTime() time.Time {
 	now := time.Now()
 	n.transport.heartbeats.mu.Lock()
@@ -60,11 +63,13 @@ func (n *Node) lastMajorityAckTime() time.Time {
 	if len(ackTimes) == 0 {
 		return time.Time{}
 	}
+
+	// Sort newest first. The voters up to and including the middle one then form a majority.
 	slices.SortFunc(ackTimes, func(a, b time.Time) int { return b.Compare(a) })
 	return ackTimes[len(ackTimes)/2]
 }
 
-// heartbeatAcks records the send time of the last heartbeat that each follower acknowledged.
+// heartbeatAcks records, for each follower, when the leader sent the last heartbeat that the follower acknowledged.
 type heartbeatAcks struct {
 	mu     sync.Mutex // guards sentAt
 	sentAt map[raft.ServerID]time.Time

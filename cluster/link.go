@@ -11,14 +11,20 @@ import (
 	"time"
 )
 
-// maxOpenRequests limits the unanswered requests on one link, for each priority. The sender holds back further
-// requests, so that they can't block other priorities on the shared connection.
+// A link is one long-lived connection that carries all of this node's requests to another node. Each request has an ID,
+// which its response repeats, so many requests can be open at once. This file is the client side.
+//
+// If a link breaks, callers need to know whether a retry is safe. A request that was still queued fails with
+// errNotSent, and one that was already sent fails with ErrUnknown. When the leader changes, the old links are retired:
+// they accept no new calls, and close once the pending ones are answered.
+
+// maxOpenRequests limits the unanswered requests on one connection, separately for each priority. Further requests wait
+// on the sending node, so a backlog in one priority can't block the others.
 var maxOpenRequests = [numPriorities]int{High: 2048, Normal: 512, Low: 128}
 
 const (
 	readBufferSize = 64 << 10
-	// drainTimeout is how long a link that is being closed, such as one to a former leader, waits for outstanding
-	// responses.
+	// drainTimeout is the longest time that a closing link waits for outstanding responses.
 	drainTimeout = 250 * time.Millisecond
 	// drainPollInterval is how often a link that is being closed checks whether all responses have arrived.
 	drainPollInterval = drainTimeout / 25
@@ -26,40 +32,39 @@ const (
 	pingsPerTimeout = 4
 )
 
-// errNotSent is wrapped by the error of every request that never left this node.
+// errNotSent means that a request failed before it left this node, so it is safe to retry.
 var errNotSent = errors.New("not sent")
 
-// peerLink is the client side of a long-lived connection to another node, shared by all requests to that node. Requests
-// are written in batches in priority order, and responses may arrive in any order. The run method owns the link's
-// goroutines.
+// peerLink is the client side of a long-lived connection to another node. All requests to that node share it. They are
+// sent in priority order, and responses may arrive in any order.
 type peerLink struct {
 	peer    Member
 	port    *peerPortMux
 	queue   *sendQueue
-	slots   [numPriorities]chan struct{}
-	done    chan struct{}      // closed when the link has ended
-	retired context.Context    // canceled when the link stops accepting calls
-	retire  context.CancelFunc // closes the link once it is idle, or after drainTimeout
+	slots   [numPriorities]chan struct{} // semaphores that enforce maxOpenRequests
+	done    chan struct{}                // closed when the link has ended
+	retired context.Context              // canceled when the link stops accepting calls
+	retire  context.CancelFunc           // closes the link once it is idle, or after drainTimeout
 	lastID  atomic.Uint64
 
-	mu       sync.Mutex // guards calls and closeErr
-	calls    map[uint64]*pendingCall
+	mu       sync.Mutex              // guards calls and closeErr
+	calls    map[uint64]*pendingCall // by request ID
 	closeErr error
 }
 
 // pendingCall is a request that is waiting for its response.
 type pendingCall struct {
 	prio  Priority
-	state atomic.Int32 // stateQueued, stateSent or stateAbandoned
-	done  chan struct{}
+	state atomic.Int32  // stateQueued, stateSent or stateAbandoned
+	done  chan struct{} // closed once resp and err are set
 	resp  []byte
 	err   error
 }
 
-func newPeerLink(peer Member, p *peerPortMux) *peerLink {
+func newPeerLink(peer Member, port *peerPortMux) *peerLink {
 	l := &peerLink{
 		peer:  peer,
-		port:  p,
+		port:  port,
 		queue: newSendQueue(),
 		calls: map[uint64]*pendingCall{},
 		done:  make(chan struct{}),
@@ -86,6 +91,7 @@ func (l *peerLink) usable() bool {
 func (l *peerLink) roundTrip(
 	ctx context.Context, typ frameType, prio Priority, kind byte, payload []byte,
 ) ([]byte, error) {
+	// Wait for a free slot. It is released when the response arrives, or when the request is withdrawn unsent.
 	select {
 	case l.slots[prio] <- struct{}{}:
 	case <-l.done:
@@ -93,6 +99,7 @@ func (l *peerLink) roundTrip(
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: %w", errNotSent, ctx.Err())
 	}
+
 	call := &pendingCall{prio: prio, done: make(chan struct{})}
 	id := l.lastID.Add(1)
 	if err := l.registerCall(id, call); err != nil {
@@ -100,6 +107,7 @@ func (l *peerLink) roundTrip(
 		return nil, err
 	}
 	l.queue.push(&frame{typ: typ, prio: prio, kind: kind, id: id, payload: payload, callState: &call.state})
+
 	select {
 	case <-call.done:
 		return call.resp, call.err
@@ -108,20 +116,26 @@ func (l *peerLink) roundTrip(
 	}
 }
 
-// abandonCall cancels a call whose context has ended. A request that was already sent keeps counting toward
-// maxOpenRequests until its response arrives, because the server still considers it open.
+// abandonCall cancels a call whose context has ended, and returns the result for its caller. The error wraps ErrUnknown
+// if the request was already sent.
 func (l *peerLink) abandonCall(ctx context.Context, id uint64, call *pendingCall) ([]byte, error) {
+	// A request that is still queued can be withdrawn.
 	if call.state.CompareAndSwap(stateQueued, stateAbandoned) {
 		if l.unregisterCall(id) != nil {
 			<-l.slots[call.prio]
 		}
 		return nil, fmt.Errorf("%w: %w", errNotSent, ctx.Err())
 	}
+
+	// The response may have arrived just as ctx ended.
 	select {
 	case <-call.done:
 		return call.resp, call.err
 	default:
 	}
+
+	// Ask the server to cancel the request. The request keeps its slot until the response arrives, because the server
+	// still counts it as open.
 	l.queue.push(&frame{typ: frameCancel, prio: High, id: id})
 	return nil, wrapAsUnknownOutcome(ctx.Err())
 }
@@ -157,18 +171,19 @@ func (l *peerLink) err() error {
 	return l.closeErr
 }
 
-// run connects to the peer and exchanges frames until the connection breaks or ctx ends. Calling l.retire also stops
-// it, after waiting up to drainTimeout for pending calls.
-//
-// Any remaining calls then fail. Sent calls get ErrUnknown, and unsent calls get errNotSent.
+// run connects to the peer and exchanges frames until the connection breaks, the link is closed, or ctx ends. It then
+// fails all calls that are still waiting.
 func (l *peerLink) run(ctx context.Context) {
 	err := l.runConn(ctx)
+
 	l.mu.Lock()
 	l.closeErr = err
 	calls := l.calls
 	l.calls = map[uint64]*pendingCall{}
 	l.mu.Unlock()
 	close(l.done)
+
+	// The caller may retry a request that was never sent. The outcome of the others is unknown.
 	for _, call := range calls {
 		if call.state.CompareAndSwap(stateQueued, stateAbandoned) {
 			call.err = fmt.Errorf("%w: link to %s: %w", errNotSent, l.peer.ID, err)
@@ -207,8 +222,8 @@ func (l *peerLink) runConn(ctx context.Context) error {
 	return l.readLoop(conn)
 }
 
-// dial connects to the peer. It gives up if the link is retired (closed to new calls), as happens when the leader
-// changes. The waiting calls can then go to the new leader.
+// dial connects to the peer. It gives up if the link is retired (closed to new calls) in the meantime, so that the
+// waiting calls can go to a new leader.
 func (l *peerLink) dial(ctx context.Context) (net.Conn, error) {
 	ctx, stop := context.WithTimeout(ctx, l.port.timings.RPC)
 	defer stop()
@@ -216,8 +231,8 @@ func (l *peerLink) dial(ctx context.Context) (net.Conn, error) {
 	return l.port.connect(ctx, connKindLink, l.peer.ID, l.peer.Addr)
 }
 
-// readLoop delivers responses to the pending calls. It fails if no frame, not even a ping, arrives within the RPC
-// timeout.
+// readLoop delivers responses to the pending calls. It returns an error if the connection breaks, or if the peer sends
+// nothing for the duration of Timings.RPC.
 func (l *peerLink) readLoop(conn net.Conn) error {
 	r := bufio.NewReaderSize(conn, readBufferSize)
 	for {
@@ -228,7 +243,7 @@ func (l *peerLink) readLoop(conn net.Conn) error {
 		if err != nil {
 			return err
 		}
-		if f.typ != frameResponse {
+		if f.typ != frameResponse { // for example, a ping
 			continue
 		}
 		if call := l.unregisterCall(f.id); call != nil {

@@ -5,14 +5,17 @@ import (
 	"sync"
 )
 
-// peerLinkPool holds this node's links, which are its long-lived connections to other nodes. It creates them on demand.
+// A link is a long-lived connection that carries all of this node's requests to one other node (see link.go). The pool
+// opens a link on first use, and replaces it if it breaks or the other node moves.
+
+// peerLinkPool holds one long-lived connection (a link) to each node that this node sends requests to.
 type peerLinkPool struct {
 	port *peerPortMux
 	// spawn runs a function in a goroutine that Node.Run owns. It returns false if the node is not running.
 	spawn func(func(context.Context)) bool
 
-	mu    sync.Mutex // guards links
-	links map[string]*peerLink
+	mu    sync.Mutex           // guards links
+	links map[string]*peerLink // by node ID
 }
 
 // roundTrip sends a request to peer and waits for the response.
@@ -40,8 +43,8 @@ func (p *peerLinkPool) getOrDial(peer Member) (*peerLink, error) {
 	return l, nil
 }
 
-// drainAllLinksExcept gracefully closes the links to all nodes except keepID. It is called when the leader changes.
-// Calls to an unreachable former leader would otherwise keep waiting for that node.
+// drainAllLinksExcept gracefully closes the links to all nodes except keepID. Call it when the leader changes, so that
+// requests stop waiting for an unreachable former leader.
 func (p *peerLinkPool) drainAllLinksExcept(keepID string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,20 +9,22 @@ import (
 	"time"
 )
 
-// frameHandler handles one request frame on the server side of a link, and returns the response payload.
+// A link is one long-lived connection that carries all requests from one node to another. This file is the server side.
+// One goroutine reads the frames, one writes them, and each request is handled in a goroutine of its own, so that
+// requests don't block each other. A request counts as open until its handler returns.
+
+// frameHandler handles one request from another node, and returns the response payload.
 type frameHandler func(ctx context.Context, f *frame) ([]byte, error)
 
-// peerLinkServer is the server side of one link between nodes. It has a reader, a writer, and one goroutine for each
-// open request, so that requests don't block each other. servePeerLink owns these goroutines, and maxOpenRequests
-// limits their number.
+// peerLinkServer serves the requests that another node sends over one long-lived connection.
 type peerLinkServer struct {
 	conn        net.Conn
 	queue       *sendQueue
 	handler     frameHandler
 	idleTimeout time.Duration // the connection is closed if no frame arrives for this long
 
-	mu           sync.Mutex // guards cancels and openRequests
-	cancels      map[uint64]context.CancelFunc
+	mu           sync.Mutex                    // guards cancels and openRequests
+	cancels      map[uint64]context.CancelFunc // one for each open request, by request ID
 	openRequests [numPriorities]int
 }
 
@@ -36,6 +38,8 @@ func servePeerLink(ctx context.Context, conn net.Conn, idleTimeout time.Duration
 		idleTimeout: idleTimeout,
 		cancels:     map[uint64]context.CancelFunc{},
 	}
+
+	// Canceling ctx closes the connection, which ends readLoop.
 	ctx, cancel := context.WithCancel(ctx)
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	var group sync.WaitGroup
@@ -50,6 +54,7 @@ func servePeerLink(ctx context.Context, conn net.Conn, idleTimeout time.Duration
 	return s.readLoop(ctx, &group)
 }
 
+// readLoop reads frames until the connection fails. It starts a goroutine in group for each request.
 func (s *peerLinkServer) readLoop(ctx context.Context, group *sync.WaitGroup) error {
 	r := bufio.NewReaderSize(s.conn, readBufferSize)
 	for {
@@ -77,8 +82,8 @@ func (s *peerLinkServer) readLoop(ctx context.Context, group *sync.WaitGroup) er
 	}
 }
 
-// registerRequest records an open request and returns its context. It fails if the peer reuses the ID of an open
-// request or exceeds maxOpenRequests. The failure closes the connection, so a peer can't use unlimited memory.
+// registerRequest records an open request and returns its context. It fails if the request's ID is already in use, or
+// if the peer exceeds maxOpenRequests. That limit keeps a peer from using unlimited memory.
 func (s *peerLinkServer) registerRequest(ctx context.Context, f *frame) (context.Context, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -101,13 +106,16 @@ func (s *peerLinkServer) cancelRequest(id uint64) {
 	}
 }
 
+// handleRequest runs the handler, unregisters the request, and queues the response.
 func (s *peerLinkServer) handleRequest(ctx context.Context, f *frame) {
 	resp, err := s.handler(ctx, f)
+
 	s.mu.Lock()
 	cancel := s.cancels[f.id]
 	cancel()
 	delete(s.cancels, f.id)
 	s.openRequests[f.prio]--
 	s.mu.Unlock()
+
 	s.queue.push(&frame{typ: frameResponse, prio: f.prio, id: f.id, payload: encodeResponse(resp, err)})
 }

@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// rttSmoothingDivisor smooths the average round-trip time: a new sample has a weight of one divided by this number.
+	// rttSmoothingDivisor smooths the average round-trip time. Each new sample has a weight of 1/rttSmoothingDivisor.
 	rttSmoothingDivisor = 8
-	// electionHistoryWindow is how long an election counts in LinkStats.
+	// electionHistoryWindow is how far back LinkStats counts leader elections.
 	electionHistoryWindow = 10 * time.Minute
 	maxElectionHistory    = 100
 )
@@ -43,9 +43,9 @@ func (r *rttTracker) averages() map[string]time.Duration {
 
 // electionHistory records the times of recent leader elections.
 type electionHistory struct {
-	mu    sync.Mutex // guards the fields below
-	term  uint64
-	times []time.Time
+	mu    sync.Mutex  // guards the fields below
+	term  uint64      // Raft term of the latest election
+	times []time.Time // oldest first
 }
 
 // record adds an election that took place just now. It ignores repeated calls for the same term.
@@ -72,7 +72,7 @@ func (h *electionHistory) countRecent() int {
 
 // LinkStats describes the network latency between nodes and the stability of leadership.
 type LinkStats struct {
-	// Slow is the node's Timings.Slow.
+	// Slow is the factor by which this node's timeouts are extended for a slow network (Timings.Slow).
 	Slow int
 	// Trips holds the average round-trip time to other nodes, by ID. It is measured only while this node is the leader.
 	Trips map[string]time.Duration

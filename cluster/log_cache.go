@@ -6,23 +6,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxCacheBytes limits the size of the log cache. Raft's own cache limits only the number of entries, and 512 entries
-// of 256 KiB would take 128 MiB.
+// maxCacheBytes limits the memory that the log cache uses. Raft's own cache is unsuitable because it limits only the
+// number of entries: 512 of the largest would take 128 MiB.
 const maxCacheBytes = 8 << 20
 
-// logCache holds a contiguous range of the newest log entries, up to a size limit. It saves reads because most entries
-// are replicated and applied right after they are written.
+// logCache holds a contiguous range of the newest log entries, up to a size limit. It avoids most disk reads, because
+// entries are usually replicated and applied right after they are written.
 type logCache struct {
 	maxBytes int
 
 	mu    sync.Mutex // guards the fields below
 	first uint64     // index of logs[0]
 	logs  []raft.Log
-	bytes int
+	bytes int // total cachedEntrySize of logs
 }
 
 func newLogCache(maxBytes int) *logCache { return &logCache{maxBytes: maxBytes} }
 
+// get copies the entry at index to log, and reports whether the entry was cached.
 func (c *logCache) get(index uint64, log *raft.Log) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -56,8 +57,8 @@ func (c *logCache) put(logs []*raft.Log) {
 	}
 }
 
-// deleteRange removes the entries from firstIndex to lastIndex, inclusive. If that would leave a gap, it also removes
-// all later entries.
+// deleteRange removes the entries from firstIndex to lastIndex, inclusive. If that would leave a gap in the cache, it
+// also removes all later entries.
 func (c *logCache) deleteRange(firstIndex, lastIndex uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,6 +76,7 @@ func (c *logCache) deleteRange(firstIndex, lastIndex uint64) {
 	}
 }
 
+// resetLocked empties the cache, and sets the index at which the next cached range starts.
 func (c *logCache) resetLocked(first uint64) {
 	clear(c.logs)
 	c.first = first

@@ -14,13 +14,14 @@ import (
 // Member is a node in the Raft configuration.
 type Member struct {
 	ID     string
-	Addr   string // current address of its node port
+	Addr   string // host:port at which other nodes currently reach the member
 	Voter  bool
 	Leader bool // as far as this node knows
 	Self   bool
 }
 
-// Members returns the nodes in the latest Raft configuration in this node's log, sorted by ID.
+// Members returns the cluster's members, sorted by ID. The list comes from the latest Raft configuration in this node's
+// log.
 func (n *Node) Members() []Member {
 	_, leader := n.raft.LeaderWithID()
 	var members []Member
@@ -37,6 +38,7 @@ func (n *Node) Members() []Member {
 	return members
 }
 
+// otherVoters returns all voting members except this node.
 func (n *Node) otherVoters() []Member {
 	return slices.DeleteFunc(n.Members(), func(m Member) bool { return !m.Voter || m.Self })
 }
@@ -95,7 +97,7 @@ func (n *Node) acceptsPeer(id string) bool {
 
 	// All other members may have been replaced while this node was down. So trust the list from the last join response,
 	// until this node's own state has caught up with it.
-	fromLeader := n.membershipHint.Load()
+	fromLeader := n.leaderMemberList.Load()
 	if fromLeader == nil || n.fsmAdapter.appliedIndex() >= fromLeader.index {
 		return false
 	}
@@ -106,7 +108,8 @@ func (n *Node) acceptsPeer(id string) bool {
 // than this node's Raft configuration.
 type memberListFromLeader struct {
 	members []string
-	// index is the leader's last log index at that time. The hint expires once this node has applied that entry.
+	// index is the leader's last log index when it sent the list. The list expires once this node has applied that
+	// entry.
 	index uint64
 }
 
@@ -120,9 +123,10 @@ func (n *Node) saveMemberListFromLeader(resp JoinResponse) {
 	if resp.Term < n.lastLogTerm() {
 		return
 	}
-	n.membershipHint.Store(&memberListFromLeader{members: resp.Members, index: resp.Index})
+	n.leaderMemberList.Store(&memberListFromLeader{members: resp.Members, index: resp.Index})
 }
 
+// lastLogTerm returns the term of the last entry in this node's log, or math.MaxUint64 if Raft does not report it.
 func (n *Node) lastLogTerm() uint64 {
 	term, err := strconv.ParseUint(n.raft.Stats()["last_log_term"], 10, 64)
 	if err != nil {
@@ -138,6 +142,7 @@ func (c *Config) initialRaftConfiguration() (raft.Configuration, error) {
 	if len(peers) == 0 {
 		peers = []Peer{{ID: c.ID, Addr: c.Advertise}}
 	}
+
 	var conf raft.Configuration
 	var errs []error
 	hasSelf := false
@@ -160,12 +165,14 @@ func (c *Config) initialRaftConfiguration() (raft.Configuration, error) {
 	if !hasSelf {
 		errs = append(errs, fmt.Errorf("node %s is not among the peers", c.ID))
 	}
+
+	// Sort the servers, so that every node writes the same first entry.
 	slices.SortFunc(conf.Servers, func(a, b raft.Server) int { return cmp.Compare(a.ID, b.ID) })
 	return conf, errors.Join(errs...)
 }
 
-// warnIfPeersDiffer logs a warning if Config.Peers differs from the Raft configuration in the data directory. The data
-// directory takes precedence.
+// warnIfPeersDiffer logs a warning if the members given in Config.Peers differ from those stored in the data directory.
+// The stored members stay in effect.
 func (n *Node) warnIfPeersDiffer(given raft.Configuration) {
 	if len(n.cfg.Peers) == 0 {
 		return

@@ -9,10 +9,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// The leader keeps the Raft configuration in line with the running nodes. It promotes a new member from non-voter to
+// voter once the member's log has caught up, and it records the new address of a member that has moved. The membership
+// lock ensures that these changes, admissions and removals happen one at a time.
+
 const (
-	// reconcileInterval is how often the leader checks for changed member addresses. While a non-voter awaits
-	// promotion, promotionCheckInterval applies instead.
-	reconcileInterval      = time.Second
+	// reconcileInterval is how often the leader checks whether a member's address has changed.
+	reconcileInterval = time.Second
+	// promotionCheckInterval is how often the leader checks whether a non-voter is ready to become a voter.
 	promotionCheckInterval = 250 * time.Millisecond
 	// maxPromotionLag is how many entries a non-voter may be behind when it is promoted to voter. Some lag is allowed
 	// because the leader keeps appending entries.
@@ -33,8 +37,8 @@ func (n *Node) lockMembership(ctx context.Context) (unlock func(), err error) {
 	}
 }
 
-// HoldMembers calls f with the current members, and prevents this node from admitting, removing or promoting any member
-// until f returns. The list therefore stays complete during f, provided that this node remains the leader.
+// HoldMembers calls f with the current members, and blocks this node from changing the membership until f returns. As
+// long as this node is the leader, the list therefore stays accurate while f runs.
 func (n *Node) HoldMembers(ctx context.Context, f func(members []Member) error) error {
 	unlock, err := n.lockMembership(ctx)
 	if err != nil {
@@ -44,8 +48,8 @@ func (n *Node) HoldMembers(ctx context.Context, f func(members []Member) error) 
 	return f(n.Members())
 }
 
-// wrapMembershipErr converts Raft's error for a failed membership change. It returns ErrNotLeader if the change was
-// certainly not appended, and ErrUnknown otherwise.
+// wrapMembershipErr translates Raft's error for a failed membership change. The result wraps ErrNotLeader if the change
+// certainly did not happen, and ErrUnknown otherwise.
 func (n *Node) wrapMembershipErr(err error) error {
 	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress) ||
 		errors.Is(err, raft.ErrEnqueueTimeout) {
@@ -67,6 +71,7 @@ func (n *Node) reconcileMembersLoop(ctx context.Context) {
 				n.log.Debug("failed to reconcile member", "node", m.ID, "err", err)
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -133,16 +138,16 @@ func (n *Node) updateMemberAddress(ctx context.Context, m Member, addr string) e
 	return n.setAddrInRaftConfig(ctx, m, addr)
 }
 
-// setAddrInRaftConfig changes only m's address in the Raft configuration. It uses AddNonvoter, which does not demote an
-// existing voter.
+// setAddrInRaftConfig changes m's address in the Raft configuration, and leaves its right to vote unchanged.
 func (n *Node) setAddrInRaftConfig(ctx context.Context, m Member, addr string) error {
 	return n.applyMemberChange(ctx, m, func() raft.Future {
+		// For an existing member, AddNonvoter only updates the address. It does not demote a voter.
 		return n.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(addr), anyConfigIndex, n.cfg.Timings.RPC)
 	})
 }
 
-// applyMemberChange calls the given function, which changes m in the Raft configuration, and waits for the result while
-// holding the membership lock. It does nothing if m is no longer a member.
+// applyMemberChange runs one Raft configuration change for m under the membership lock, and waits for the result. It
+// does nothing if m is no longer a member.
 func (n *Node) applyMemberChange(ctx context.Context, m Member, change func() raft.Future) error {
 	unlock, err := n.lockMembership(ctx)
 	if err != nil {
@@ -159,8 +164,7 @@ func (n *Node) applyMemberChange(ctx context.Context, m Member, change func() ra
 	return nil
 }
 
-// isLeaderOfMember reports whether this node is the leader in the given term, and the node with the given ID is
-// a member.
+// isLeaderOfMember reports whether this node is still the leader in the given term, and id is still a member.
 func (n *Node) isLeaderOfMember(id string, term uint64) bool {
 	return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && n.addrInRaftConfig(id) != ""
 }

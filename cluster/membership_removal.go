@@ -13,16 +13,16 @@ import (
 // RefusedError explains why a membership change was rejected. The membership is unchanged.
 type RefusedError struct {
 	Reason string
-	Hint   string
+	Hint   string // what the operator can do next
 }
 
 func (e *RefusedError) Error() string { return e.Reason }
 
-// Remove removes a member from the Raft configuration. It must be called on the leader. If id is the leader's own ID,
-// Remove only transfers leadership and returns ErrNotLeader, so that the request is retried on the next leader.
+// Remove removes a member from the cluster. It must be called on the leader. The leader can't remove itself, so it
+// transfers leadership instead and returns ErrNotLeader. The caller then retries on the new leader.
 //
-// Remove returns a *RefusedError if the removal is unsafe. Setting force allows a removal after which the cluster can't
-// tolerate a failure. A removal that would leave no live majority is always refused.
+// Remove returns a *RefusedError if the cluster would lose its majority. Unless force is set, it also refuses if the
+// cluster would no longer tolerate the failure of a node.
 func (n *Node) Remove(ctx context.Context, id string, force bool) error {
 	unlock, err := n.lockMembership(ctx)
 	if err != nil {
@@ -35,21 +35,24 @@ func (n *Node) Remove(ctx context.Context, id string, force bool) error {
 	if err := n.checkMemberRemoval(ctx, id, force); err != nil {
 		return err
 	}
+
 	if id == n.cfg.ID {
 		if err := n.TransferLeadership(ctx); err != nil {
 			return err
 		}
 		return n.notLeaderErr()
 	}
+
 	if err := n.raft.RemoveServer(raft.ServerID(id), anyConfigIndex, n.cfg.Timings.RPC).Error(); err != nil {
 		return n.wrapMembershipErr(err)
 	}
-	// Release any messages that are blocked waiting for the removed node.
+	// Wake the Raft requests that are waiting for the removed node to respond (see unreachableFollowerGate).
 	n.leaderChange.notify()
 	n.log.Info("node removed", "node", n.displayName(id), "id", id)
 	return nil
 }
 
+// checkMemberRemoval returns a *RefusedError if id is not a member, or if removing it is unsafe.
 func (n *Node) checkMemberRemoval(ctx context.Context, id string, force bool) error {
 	members := n.Members()
 	remaining := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.ID == id })
@@ -59,28 +62,30 @@ func (n *Node) checkMemberRemoval(ctx context.Context, id string, force bool) er
 			Hint:   "see: spctl cluster members",
 		}
 	}
+
 	alive := n.Alive(ctx)
-	before := FailureTolerance(members, alive)
-	after := FailureTolerance(remaining, alive)
+	toleranceBefore := FailureTolerance(members, alive)
+	toleranceAfter := FailureTolerance(remaining, alive)
 	voters := 0
 	for _, m := range remaining {
 		if m.Voter {
 			voters++
 		}
 	}
+
 	switch {
 	case voters == 0:
 		return &RefusedError{
 			Reason: fmt.Sprintf("%s is the last voter", n.displayName(id)),
 			Hint:   "stop it and delete its data directory to end the cluster",
 		}
-	case after < 0:
+	case toleranceAfter < 0:
 		return &RefusedError{
 			Reason: fmt.Sprintf("removing %s leaves %d voters of which fewer than a majority answer",
 				n.displayName(id), voters),
 			Hint: "bring the nodes that are down back first, or remove them first",
 		}
-	case after == 0 && before > 0 && !force:
+	case toleranceAfter == 0 && toleranceBefore > 0 && !force:
 		return &RefusedError{
 			Reason: fmt.Sprintf("removing %s leaves %d voters (no node may fail)", n.displayName(id), voters),
 			Hint:   "add a node first, or use --force",
@@ -89,8 +94,8 @@ func (n *Node) checkMemberRemoval(ctx context.Context, id string, force bool) er
 	return nil
 }
 
-// Alive contacts every member, and returns a map from member ID to whether the member responded. The timeout is one
-// second or Timings.RPC, whichever is shorter. This node always counts as alive.
+// Alive contacts every member and reports, by member ID, which ones responded. It waits for one second or Timings.RPC,
+// whichever is shorter. This node always counts as alive.
 func (n *Node) Alive(ctx context.Context) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, min(time.Second, n.cfg.Timings.RPC))
 	defer cancel()

@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// MemoryStorage is in-memory storage that replaces a node's data directory in tests that use testing/synctest. Its
-// contents survive Close and are available to the next Open.
+// MemoryStorage replaces a node's data directory in tests, which can then run under testing/synctest. Its contents
+// survive Close and are available to the next Open.
 type MemoryStorage struct {
 	store     *raft.InmemStore
 	snapshots memorySnapshotStore
@@ -31,7 +31,7 @@ type memorySnapshot struct {
 	data []byte
 }
 
-// Create starts a snapshot, which replaces the previous one when its sink is closed.
+// Create starts a new snapshot. It replaces the previous snapshot once the returned sink is closed.
 func (m *memorySnapshotStore) Create(
 	version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, _ raft.Transport,
 ) (raft.SnapshotSink, error) {
@@ -68,6 +68,7 @@ func (m *memorySnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser
 	return &meta, io.NopCloser(bytes.NewReader(m.latest.data)), nil
 }
 
+// memorySnapshotSink collects the data of a snapshot while it is being written. It implements raft.SnapshotSink.
 type memorySnapshotSink struct {
 	owner  *memorySnapshotStore
 	meta   raft.SnapshotMeta
@@ -79,6 +80,7 @@ func (s *memorySnapshotSink) Write(p []byte) (int, error) { return s.data.Write(
 func (s *memorySnapshotSink) ID() string                  { return s.meta.ID }
 func (s *memorySnapshotSink) Cancel() error               { s.closed = true; return nil }
 
+// Close makes the snapshot the newest one in its store, unless it was canceled.
 func (s *memorySnapshotSink) Close() error {
 	if s.closed {
 		return nil

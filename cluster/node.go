@@ -41,17 +41,17 @@ type Node struct {
 	addrState   ownAddressState
 	replayFrom  uint64 // index of the first entry after the snapshot that was restored at startup
 
-	proposer       *proposer
-	barriers       *barrierBatcher
-	links          *peerLinkPool
-	leaderChange   *changeNotifier
-	membershipHint atomic.Pointer[memberListFromLeader] // nil if there is none
+	proposer         *proposer
+	barriers         *barrierBatcher
+	links            *peerLinkPool
+	leaderChange     *changeNotifier                      // notified when the leader changes or a member is removed
+	leaderMemberList atomic.Pointer[memberListFromLeader] // nil if there is none
 
-	leading        atomic.Pointer[activeLeaderTerm]
-	transferring   atomic.Bool
-	membershipLock chan struct{} // held during a membership change
-	memberAdmitted chan struct{} // wakes reconcileMembersLoop; capacity 1
-	closing        chan struct{} // closed when Run starts to shut down or Close is called
+	leading        atomic.Pointer[activeLeaderTerm] // nil unless this node is serving as the leader
+	transferring   atomic.Bool                      // set during a leadership transfer
+	membershipLock chan struct{}                    // held during a membership change
+	memberAdmitted chan struct{}                    // wakes reconcileMembersLoop; capacity 1
+	closing        chan struct{}                    // closed when Run starts to shut down or Close is called
 	closeOnce      sync.Once
 	failed         chan struct{} // closed once failErr is set
 
@@ -173,6 +173,7 @@ func (n *Node) stopWithError(err error) {
 	}
 }
 
+// stopOnError calls stopWithError unless err is nil.
 func (n *Node) stopOnError(err error) {
 	if err != nil {
 		n.stopWithError(err)
@@ -186,7 +187,7 @@ func (n *Node) fatalError() error {
 	return n.failErr
 }
 
-// markClosing closes n.closing, so that callers stop waiting for a leader.
+// markClosing signals that the node is shutting down, so that callers stop waiting for a leader.
 func (n *Node) markClosing() { n.closeOnce.Do(func() { close(n.closing) }) }
 
 // transferOnShutdown transfers leadership during a graceful shutdown, so that the cluster does not have to wait for an
@@ -202,9 +203,8 @@ func (n *Node) transferOnShutdown(ctx context.Context) {
 	}
 }
 
-// waitWithShutdownTimeout calls the given function and reports whether it returned within the shutdown timeout. If not,
-// the node is marked as failed. The timeout lets the process exit even if a goroutine is blocked on a hung disk and
-// can't be stopped.
+// waitWithShutdownTimeout calls wait, and reports whether it returned within the shutdown timeout. If it did not, the
+// node is marked as failed. The timeout lets the process exit even if a hung disk blocks wait forever.
 func (n *Node) waitWithShutdownTimeout(wait func()) bool {
 	done := make(chan struct{})
 	go func() { wait(); close(done) }()
@@ -243,24 +243,27 @@ func (n *Node) closeResources() error {
 		// Closing the transport also closes the port. Raft's shutdown would otherwise wait for exchanges on open
 		// connections.
 		errs = append(errs, n.transport.Close())
-		n.waitWithShutdownTimeout(func() { _ = stopped.Error() }) // always nil
+		n.waitWithShutdownTimeout(func() { _ = stopped.Error() }) // the error is always nil
 	} else if n.transport != nil {
 		errs = append(errs, n.transport.Close())
 	}
 	if n.transport != nil {
 		n.transport.CloseStreams()
 	}
+
 	if n.cfg.Listener != nil {
 		if err := n.cfg.Listener.Close(); !errors.Is(err, net.ErrClosed) {
 			errs = append(errs, err)
 		}
 	}
+
 	if n.disk != nil {
 		var closeErr error
 		if finished := n.waitWithShutdownTimeout(func() { closeErr = n.disk.Close() }); finished {
 			errs = append(errs, closeErr)
 		}
 	}
+
 	// Unregister the metrics so that the node can be reopened in the same process.
 	if n.cfg.Registerer != nil {
 		n.cfg.Registerer.Unregister(n.metrics.registry)

@@ -10,13 +10,15 @@ type changeNotifier struct {
 
 func newChangeNotifier() *changeNotifier { return &changeNotifier{ch: make(chan struct{})} }
 
-// changed returns a channel that is closed at the next notify.
+// changed returns a channel that is closed by the next call to notify. Get the channel before checking the state, so
+// that no change is missed.
 func (n *changeNotifier) changed() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.ch
 }
 
+// notify wakes all goroutines that are waiting on a channel from the changed method.
 func (n *changeNotifier) notify() {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -14,11 +14,13 @@ import (
 )
 
 const (
-	maxAppendEntries    = 64 // entries per AppendEntries request; at most 16 MiB
-	maxIdleConnsPerPeer = 3  // size of Raft's connection pool
-	// commitTimeout is Raft's CommitTimeout. In a quiet cluster, a follower learns of a commit after one to two times
-	// this duration. That delays linearizable reads on the follower, so Raft's default of 50 ms is too slow (see the
-	// cluster-pages benchmark).
+	// maxAppendEntries limits the log entries in one AppendEntries request, and so limits the request to 16 MiB.
+	maxAppendEntries = 64
+	// maxIdleConnsPerPeer is how many idle connections to each other node Raft keeps for reuse.
+	maxIdleConnsPerPeer = 3
+	// commitTimeout is how long an idle leader waits before it tells the followers about a new commit. Raft adds a
+	// random delay of up to the same length. Linearizable reads on followers wait for that message, so Raft's default
+	// of 50 ms is too slow (see the cluster-pages benchmark).
 	commitTimeout = 10 * time.Millisecond
 )
 
@@ -34,6 +36,7 @@ func Open(cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
 	}
+
 	n := &Node{
 		cfg:            cfg,
 		log:            cfg.Logger.With("component", "cluster"),
@@ -58,13 +61,14 @@ func (n *Node) open() error {
 			return fmt.Errorf("register metrics: %w", err)
 		}
 	}
-	conf, err := n.cfg.initialRaftConfiguration()
+	initial, err := n.cfg.initialRaftConfiguration()
 	if err != nil {
 		return err
 	}
 	n.fsmAdapter = newFSMAdapter(n.cfg.FSM, n.stopWithError)
 	n.proposer = newProposer(n)
 	n.barriers = newBarrierBatcher(n.requestBarrier, n.closing)
+
 	raftLog := newRaftLogger(n.log)
 	snapshots, err := n.openStores(raftLog)
 	if err != nil {
@@ -78,7 +82,7 @@ func (n *Node) open() error {
 
 	n.setUpPort()
 	n.setUpRaftTransport(raftLog)
-	return n.startRaft(conf, snapshots, raftLog)
+	return n.startRaft(initial, snapshots, raftLog)
 }
 
 // openStores opens the log, the stable store and the snapshots, and checks that they are consistent with each other.
@@ -106,12 +110,14 @@ func (n *Node) openStores(raftLog *raftLogger) (*gaplessSnapshotStore, error) {
 			return nil, err
 		}
 	}
+
 	if n.cfg.WrapLogStore != nil {
 		log = n.cfg.WrapLogStore(log)
 	}
 	if n.cfg.WrapStableStore != nil {
 		stable = n.cfg.WrapStableStore(stable)
 	}
+
 	n.store = newChecksumStore(log, stable, n.stopWithError)
 	if err := snapshots.loadLogRange(n.store); err != nil {
 		return nil, err
@@ -154,12 +160,12 @@ func (n *Node) setUpPort() {
 // setUpRaftTransport creates the transport that carries Raft's messages over n.port.
 func (n *Node) setUpRaftTransport(raftLog *raftLogger) {
 	gate := &unreachableFollowerGate{
-		isLeaderOf: n.isLeaderOfMember,
-		changed:    n.leaderChange.changed,
-		closing:    n.closing,
-		down:       map[raft.ServerID]chan struct{}{},
+		isLeaderOf:    n.isLeaderOfMember,
+		leaderChanged: n.leaderChange.changed,
+		closing:       n.closing,
+		down:          map[raft.ServerID]chan struct{}{},
 	}
-	deduper := &idleAppendEntriesDelayer{
+	delayer := &idleAppendEntriesDelayer{
 		store:        n.store,
 		gate:         gate,
 		transferring: n.transferring.Load,
@@ -179,14 +185,16 @@ func (n *Node) setUpRaftTransport(raftLog *raftLogger) {
 		contact:          &n.contact,
 		gate:             gate,
 		addrState:        &n.addrState,
-		deduper:          deduper,
+		delayer:          delayer,
 		heartbeats:       heartbeatAcks{sentAt: map[raft.ServerID]time.Time{}},
 
 		minHeartbeatInterval: n.cfg.Timings.Heartbeat / heartbeatsPerTimeout,
 	}
 }
 
-func (n *Node) startRaft(conf raft.Configuration, snapshots *gaplessSnapshotStore, raftLog *raftLogger) error {
+// startRaft configures and starts Raft, which restores the newest snapshot. initial lists the members of a new cluster,
+// and is ignored if the node already has a log.
+func (n *Node) startRaft(initial raft.Configuration, snapshots *gaplessSnapshotStore, raftLog *raftLogger) error {
 	timings := n.cfg.Timings
 	raftConf := raft.DefaultConfig()
 	raftConf.LocalID = raft.ServerID(n.cfg.ID)
@@ -200,24 +208,26 @@ func (n *Node) startRaft(conf raft.Configuration, snapshots *gaplessSnapshotStor
 	raftConf.SnapshotInterval = timings.SnapshotEvery
 	raftConf.Logger = raftLog
 	raftConf.NoLegacyTelemetry = true
-	if err := n.newRaft(raftConf, conf, snapshots); err != nil {
+	if err := n.newRaft(raftConf, initial, snapshots); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
+
+	// Raft has chosen its snapshot, so the older ones no longer need to be hidden from it.
 	snapshots.started.Store(true)
 	// Only the snapshot has been applied so far, because no messages arrive before Run.
 	n.replayFrom = n.raft.AppliedIndex() + 1
-	n.transport.gate.ready.Store(true)
+	n.transport.gate.ready.Store(true) // the transport may now use n.raft
 	n.blockRaftIfAddressChanged()
-	n.warnIfPeersDiffer(conf)
+	n.warnIfPeersDiffer(initial)
 	return n.fatalError()
 }
 
-// newRaft creates the Raft instance. If the stores are empty, it first writes conf to them as the initial
-// configuration. It skips that step if Config.Wait is set, because the node then waits to join an existing cluster.
-func (n *Node) newRaft(raftConf *raft.Config, conf raft.Configuration, snapshots *gaplessSnapshotStore) error {
+// newRaft creates the Raft instance. If the stores are empty, it first starts a new cluster with the initial
+// configuration, unless Config.Wait is set.
+func (n *Node) newRaft(raftConf *raft.Config, initial raft.Configuration, snapshots *gaplessSnapshotStore) error {
 	return n.store.runInOwnGoroutine(func() (err error) {
 		if snapshots.isEmpty() && !n.cfg.Wait {
-			err = n.store.bootstrap(conf)
+			err = n.store.bootstrap(initial)
 		}
 		if err == nil {
 			n.raft, err = raft.NewRaft(raftConf, n.fsmAdapter, n.store, n.store, snapshots, n.transport)

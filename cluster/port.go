@@ -16,6 +16,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
+// All traffic between nodes uses one TCP port, the node port. It carries three kinds of connection: Raft's own, links
+// for the requests of one node to another, and join requests. Each connection starts with a mutual TLS handshake and a
+// header that states its kind (see handshake.go). This file accepts connections, limits their number, and passes each
+// one to the handler for its kind.
+
 const (
 	// maxHandshakes limits how many accepted connections may be in their handshake at the same time.
 	maxHandshakes = 64
@@ -26,16 +31,15 @@ const (
 	anyNodeID = ""
 )
 
-// errNotRunning is returned when Raft dials another node before Run is called. This keeps Raft from requesting votes
-// too early.
+// errNotRunning means that Raft tried to dial another node before Node.Run was called. Such dials fail, so that a node
+// can't request votes while it is still starting.
 var errNotRunning = errors.New("the node is not running yet")
 
-// errConnRejected is wrapped by the errors that explain why an incoming connection was rejected.
+// errConnRejected means that this node rejected an incoming connection. The error that wraps it gives the reason.
 var errConnRejected = errors.New("connection refused")
 
-// peerPortMux accepts and dials all TCP connections between nodes. Raft traffic, request links and join requests share
-// one port, and the first byte after the mutual TLS handshake tells them apart. Non-members may connect only to send a
-// join request (see Node.acceptsPeer).
+// peerPortMux accepts and dials all TCP connections between nodes. Raft traffic, requests between members and join
+// requests all share one port. Non-members may connect only to send a join request.
 type peerPortMux struct {
 	selfID, clusterID string
 	advertise         string
@@ -54,13 +58,13 @@ type peerPortMux struct {
 	log       *slog.Logger
 	metrics   *metrics
 
-	running   atomic.Bool // whether Raft may dial other nodes
-	raftConns chan net.Conn
+	running   atomic.Bool   // whether Raft may dial other nodes
+	raftConns chan net.Conn // passes accepted connections to Raft
 	closed    chan struct{}
 	closeOnce sync.Once
 
-	mu    sync.Mutex // guards conns
-	conns map[*trackedConn]bool
+	mu    sync.Mutex            // guards conns
+	conns map[*trackedConn]bool // all open connections; nil once the port is closed
 }
 
 // run accepts connections until ctx ends.
@@ -70,6 +74,8 @@ func (p *peerPortMux) run(ctx context.Context) error {
 	defer stop()
 	var group sync.WaitGroup
 	defer group.Wait()
+
+	// These semaphores limit the open connections, and the connections that are not yet authenticated.
 	connSlots := make(chan struct{}, p.timings.MaxConnections)
 	handshakeSlots := make(chan struct{}, maxHandshakes)
 	for {
@@ -88,6 +94,7 @@ func (p *peerPortMux) run(ctx context.Context) error {
 			sleep.For(ctx, acceptRetryDelay)
 			continue
 		}
+
 		if !trySend(connSlots) {
 			p.reject(conn, "too_many", fmt.Errorf("%w: more than %d connections", errConnRejected, cap(connSlots)))
 			continue
@@ -104,8 +111,8 @@ func (p *peerPortMux) run(ctx context.Context) error {
 	}
 }
 
-// handleConn performs the handshake on an accepted connection. It then passes a Raft connection to Raft, or serves a
-// link or join connection until it ends.
+// handleConn authenticates an accepted connection, and passes it to the handler for its kind. It releases the handshake
+// slot after the handshake, and the connection slot when the connection is closed.
 func (p *peerPortMux) handleConn(ctx context.Context, raw net.Conn, releaseConnSlot, releaseHandshakeSlot func()) {
 	p.metrics.conns.Inc()
 	tracked, err := p.trackConn(raw, func() {
@@ -140,14 +147,15 @@ func (p *peerPortMux) handleConn(ctx context.Context, raw net.Conn, releaseConnS
 	conn.Close()
 }
 
+// reject closes an accepted connection. It logs err, and counts the rejection under the metric label reason.
 func (p *peerPortMux) reject(conn net.Conn, reason string, err error) {
 	p.metrics.rejectedConns.WithLabelValues(reason).Inc()
 	p.log.Debug("connection on the node port refused", "remote", conn.RemoteAddr().String(), "err", err)
 	conn.Close()
 }
 
-// connect opens a connection of the given kind to the node at addr. wantID is that node's ID, or "" if only the address
-// is known.
+// connect opens a connection of the given kind to the node at addr. wantID is the ID that this node expects there, or
+// anyNodeID.
 func (p *peerPortMux) connect(ctx context.Context, kind byte, wantID, addr string) (net.Conn, error) {
 	raw, err := p.dial(ctx, addr)
 	if err != nil {
@@ -187,7 +195,7 @@ type trackedConn struct {
 	net.Conn
 	port      *peerPortMux
 	closeOnce sync.Once
-	release   func() // releases the connection's slot; may be nil
+	release   func() // called once, when the connection is closed; may be nil
 }
 
 func (c *trackedConn) Close() error {
@@ -203,8 +211,8 @@ func (c *trackedConn) Close() error {
 	return err
 }
 
-// trackConn registers conn so that closing the port also closes it. If the port is already closed, it closes conn
-// and returns ErrClosed.
+// trackConn registers conn so that closing the port also closes it. release may be nil, and is called when conn is
+// closed. If the port is already closed, trackConn closes conn and returns ErrClosed.
 func (p *peerPortMux) trackConn(conn net.Conn, release func()) (*trackedConn, error) {
 	c := &trackedConn{Conn: conn, port: p, release: release}
 	p.mu.Lock()
@@ -246,8 +254,10 @@ func (l raftStreamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (n
 	if l.addrState.raftBlockedReason() != "" {
 		return nil, errAddressUnconfirmed
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+	// Raft passes only the address. Look up which member must answer there.
 	wantID := anyNodeID
 	for _, m := range l.members() {
 		if m.Addr == string(addr) {
@@ -257,6 +267,7 @@ func (l raftStreamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (n
 	return l.connect(ctx, connKindRaft, wantID, string(addr))
 }
 
+// nodeAddr is a host:port string that implements net.Addr.
 type nodeAddr string
 
 func (nodeAddr) Network() string  { return "tcp" }

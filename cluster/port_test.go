@@ -220,7 +220,7 @@ func TestPrefaceRoundTrip(t *testing.T) {
 			t.Errorf("round trip of %+v = %+v, %v", hello, got, err)
 		}
 	}
-	_, err := readConnectionHeader(bytes.NewReader([]byte{'R', prefaceVersion + 1, 0, 0, 0}))
+	_, err := readConnectionHeader(bytes.NewReader([]byte{'R', headerVersion + 1, 0, 0, 0}))
 	if !errors.Is(err, errConnRejected) {
 		t.Errorf("unknown version: error = %v, want errConnRejected", err)
 	}

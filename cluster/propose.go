@@ -10,17 +10,23 @@ import (
 	"github.com/syscollective/saltpeter/internal/entry"
 )
 
+// A proposal is one caller's request to commit something to the Raft log. It holds either a command, or nothing at all.
+// An empty proposal is a barrier: once it is applied, so are all earlier entries. Proposals wait in a queue until the
+// proposer combines several of them into one log entry (see proposer.go).
+
 const (
 	// MaxCommand is the maximum size of a command in bytes.
 	MaxCommand       = maxEntryBytes - 16
 	maxEntryBytes    = 256 << 10
 	maxEntryCommands = 1024
 	// entryHeaderBytes is the size of a log entry without commands, which holds only the format version.
-	entryHeaderBytes   = 1
-	maxEntriesInFlight = 2       // entries passed to Raft whose outcome is still pending
-	maxQueuedBytes     = 4 << 20 // per priority; further proposals block until there is space
-	// proposalOverhead is the number of extra bytes that each proposal counts toward maxQueuedBytes. Without it, empty
-	// proposals could queue up without limit.
+	entryHeaderBytes = 1
+	// maxEntriesInFlight limits how many log entries the leader may have passed to Raft without knowing their outcome.
+	maxEntriesInFlight = 2
+	// maxQueuedBytes limits the size of the queued proposals of each priority. Further proposals wait for space.
+	maxQueuedBytes = 4 << 20
+	// proposalOverhead is added to the size of each queued proposal, in bytes. Without it, empty proposals could queue
+	// up without limit.
 	proposalOverhead = 128
 )
 
@@ -41,15 +47,16 @@ func (n *Node) Propose(ctx context.Context, prio Priority, cmd []byte) (Proposal
 	return ProposalResult{Index: result.index, Value: result.results[0]}, nil
 }
 
-// proposeBarrier commits an entry and returns its index and term. The entry may also contain other callers' commands.
+// proposeBarrier commits a log entry without adding a command to it, and waits until this node has applied it. Success
+// proves that this node is the leader. The entry may contain other callers' commands.
 func (n *Node) proposeBarrier(ctx context.Context) (commitResult, error) {
 	return n.submitProposal(ctx, &proposal{prio: High})
 }
 
-// submitProposal queues a proposal and waits for its result. It fails immediately if this node knows that it is not the
-// leader. That check is only a shortcut: nothing but a successful commit proves leadership.
+// submitProposal queues a proposal and waits until it is committed and applied.
 func (n *Node) submitProposal(ctx context.Context, p *proposal) (commitResult, error) {
 	switch {
+	// This check is only a shortcut. Nothing but a successful commit proves leadership.
 	case n.raft.State() != raft.Leader:
 		return commitResult{}, n.notLeaderErr()
 	case p.prio >= numPriorities:
@@ -57,6 +64,7 @@ func (n *Node) submitProposal(ctx context.Context, p *proposal) (commitResult, e
 	case p.size > maxEntryBytes-entryHeaderBytes:
 		return commitResult{}, fmt.Errorf("%w: command of %d bytes (allowed: %d)", ErrTooLarge, p.size, MaxCommand)
 	}
+
 	p.done = make(chan struct{})
 	if err := n.proposer.enqueueWhenSpaceFree(ctx, p); err != nil {
 		return commitResult{}, err
@@ -64,31 +72,31 @@ func (n *Node) submitProposal(ctx context.Context, p *proposal) (commitResult, e
 	return p.wait(ctx)
 }
 
-// commitResult identifies the committed entry that contains a proposal, and holds the results of the proposal's
-// commands.
+// commitResult is the outcome of a committed proposal: the position of its log entry, and the state machine's results.
 type commitResult struct {
 	index, term uint64
 	results     []any
 }
 
-// proposal is a command or barrier that waits to be committed. Its caller can withdraw it until it is added to an
-// entry.
+// proposal is one caller's request to commit a command, or an empty entry (a barrier). The caller can withdraw it as
+// long as it is still queued.
 type proposal struct {
 	prio   Priority
-	cmds   [][]byte // the command; empty for a barrier
-	size   int      // encoded size in the entry, in bytes
-	state  atomic.Int32
+	cmds   [][]byte      // the command; empty for a barrier
+	size   int           // encoded size in the entry, in bytes
+	state  atomic.Int32  // stateQueued, stateSent or stateAbandoned
 	done   chan struct{} // closed once result and err are set
 	result commitResult
 	err    error
 }
 
-// The states of a proposal or pendingCall. Each starts in stateQueued and changes state exactly once, by
-// compare-and-swap. It becomes stateSent when it is passed to Raft or the connection, or stateAbandoned if it is
-// canceled before that.
+// The states of a proposal or pendingCall. The state changes only once, by compare-and-swap.
 const (
+	// stateQueued means that a proposal or call is waiting to be sent, and can still be withdrawn.
 	stateQueued int32 = iota
+	// stateSent means that a proposal was passed to Raft, or that a call was passed to its connection.
 	stateSent
+	// stateAbandoned means that a proposal or call was canceled before it was sent.
 	stateAbandoned
 )
 
@@ -116,6 +124,8 @@ func (p *proposal) wait(ctx context.Context) (commitResult, error) {
 		return p.result, p.err
 	case <-ctx.Done():
 	}
+
+	// Withdraw the proposal if it is still queued.
 	if p.state.CompareAndSwap(stateQueued, stateAbandoned) {
 		return commitResult{}, fmt.Errorf("propose: %w", ctx.Err())
 	}

@@ -15,16 +15,21 @@ import (
 	"github.com/syscollective/saltpeter/internal/entry"
 )
 
-// proposer batches queued proposals into log entries. It uses two goroutines. The run method passes the entries to Raft
-// one at a time, which preserves the order of the queues. The deliverResults method returns the results to the callers.
+// Each log entry costs two disk syncs, whatever its size, so the leader combines many proposals into one entry.
+// Proposals wait in one queue per priority. The run goroutine lingers briefly to collect a batch, and passes it to Raft
+// as one entry. That entry is in flight until the deliverResults goroutine has returned its results to the callers.
+// Only one goroutine submits entries, so the proposals of each priority commit in order.
+
+// proposer combines queued proposals into log entries, passes the entries to Raft, and returns the results to the
+// callers.
 type proposer struct {
 	node          *Node
-	wake          chan struct{}
-	entryDone     chan struct{}
-	pending       chan *inFlightLogEntry
-	capacity      [numPriorities]*semaphore.Weighted
-	inFlight      atomic.Int32
-	lastBatchSize atomic.Int32 // number of proposals in the last completed entry
+	wake          chan struct{}                      // tells run that a proposal was queued
+	entryDone     chan struct{}                      // tells run that an entry is no longer in flight
+	submitted     chan *inFlightLogEntry             // passes entries from run to deliverResults
+	capacity      [numPriorities]*semaphore.Weighted // free space in each queue, in bytes
+	inFlight      atomic.Int32                       // number of entries in flight
+	lastBatchSize atomic.Int32                       // number of proposals in the last completed entry
 
 	committed atomic.Uint64 // number of entries that were committed and applied
 
@@ -48,7 +53,7 @@ func newProposer(n *Node) *proposer {
 		node:      n,
 		wake:      make(chan struct{}, 1),
 		entryDone: make(chan struct{}, maxEntriesInFlight),
-		pending:   make(chan *inFlightLogEntry, maxEntriesInFlight),
+		submitted: make(chan *inFlightLogEntry, maxEntriesInFlight),
 	}
 	for i := range p.capacity {
 		p.capacity[i] = semaphore.NewWeighted(maxQueuedBytes)
@@ -64,8 +69,8 @@ func (p *proposer) enqueueWhenSpaceFree(ctx context.Context, item *proposal) err
 	return p.enqueue(item)
 }
 
-// enqueue appends a proposal to the queue for its priority. The caller must already have reserved space in that queue,
-// by acquiring item.sizeInQueue() from the queue's semaphore in p.capacity.
+// enqueue appends a proposal to the queue for its priority. The caller must already have reserved the proposal's space
+// in p.capacity.
 func (p *proposer) enqueue(item *proposal) error {
 	p.mu.Lock()
 	if p.closed {
@@ -94,14 +99,14 @@ func (p *proposer) tryAddEmptyProposal() *proposal {
 	return item
 }
 
-// hasUncommitted reports whether any proposal is queued or in flight.
+// hasUncommitted reports whether any proposal is still queued or waiting for Raft.
 func (p *proposer) hasUncommitted() bool { return p.inFlight.Load() > 0 || p.hasQueuedProposals() }
 
 // run passes entries to Raft until ctx ends. It then rejects all queued and future proposals.
 func (p *proposer) run(ctx context.Context) {
-	defer close(p.pending)
+	defer close(p.submitted)
 	defer p.close()
-	var timer <-chan time.Time
+	var lingerTimer <-chan time.Time
 	overdue := false // whether the queued proposals have waited for the linger time
 	for {
 		select {
@@ -109,16 +114,19 @@ func (p *proposer) run(ctx context.Context) {
 			return
 		case <-p.wake:
 		case <-p.entryDone:
-		case <-timer:
-			timer, overdue = nil, true
+		case <-lingerTimer:
+			lingerTimer, overdue = nil, true
 		}
-		// submitBatchToRaft can block in Raft, and select doesn't prefer ctx.Done, so ctx may have ended by now.
+
+		// Check ctx again, because submitBatchToRaft can block and the select above doesn't prefer ctx.Done.
 		for ctx.Err() == nil && p.shouldSubmitBatch(overdue) {
 			p.submitBatchToRaft()
-			timer, overdue = nil, false
+			lingerTimer, overdue = nil, false
 		}
-		if timer == nil && !overdue && p.hasQueuedProposals() {
-			timer = time.After(p.batchLingerTime())
+
+		// Give the remaining proposals a short time to grow into a larger batch.
+		if lingerTimer == nil && !overdue && p.hasQueuedProposals() {
+			lingerTimer = time.After(p.batchLingerTime())
 		}
 	}
 }
@@ -145,13 +153,12 @@ func (p *proposer) shouldSubmitBatch(overdue bool) bool {
 }
 
 // batchLingerTime returns how long to collect proposals before submitting them as one log entry.
-//
-// While an entry is being committed, a second small entry would slow down all callers. The wait is then about one disk
-// sync. Otherwise it is shorter: just long enough for recent callers to send their next proposals.
 func (p *proposer) batchLingerTime() time.Duration {
 	if p.inFlight.Load() == 0 {
+		// Wait just long enough for recent callers to send their next proposals.
 		return p.node.cfg.Timings.Linger / 5
 	}
+	// While an entry is being committed, a second small one would slow down all callers. Wait about one disk sync.
 	return p.node.cfg.Timings.Linger
 }
 
@@ -176,21 +183,23 @@ func (p *proposer) submitBatchToRaft() {
 	if len(items) == 0 {
 		return
 	}
-	data := entry.AppendCommand(make([]byte, 0, size), nil)
+
+	data := entry.AppendCommand(make([]byte, 0, size), nil) // an entry without commands
 	for _, item := range items {
 		for _, cmd := range item.cmds {
 			data = entry.AppendCommand(data, cmd)
 		}
 	}
-	pending := &inFlightLogEntry{items: items, proposedAt: time.Now(), size: len(data)}
+
+	batch := &inFlightLogEntry{items: items, proposedAt: time.Now(), size: len(data)}
 	p.inFlight.Add(1)
 	if err := p.node.fatalError(); err != nil {
-		pending.future = rejectedFuture{err}
+		batch.future = rejectedFuture{err}
 	} else {
 		const noTimeout = 0
-		pending.future = p.node.raft.Apply(data, noTimeout)
+		batch.future = p.node.raft.Apply(data, noTimeout)
 	}
-	p.pending <- pending // never blocks, because the channel's capacity is maxEntriesInFlight
+	p.submitted <- batch // never blocks, because the channel's capacity is maxEntriesInFlight
 }
 
 // dequeueBatch removes as many proposals from the queues as fit in one log entry, highest priority first. It returns
@@ -224,17 +233,17 @@ func (p *proposer) dequeueBatch() (items []*proposal, size int) {
 	return items, size
 }
 
-// removeFirstLocked removes the first n proposals from a queue and releases their capacity.
+// removeFirstLocked removes the first n proposals from the queue for prio, and frees their space.
 func (p *proposer) removeFirstLocked(prio, n int) {
-	var cost int64
+	var freedBytes int64
 	for _, item := range p.queues[prio][:n] {
 		p.bytes -= item.size
 		p.commands -= len(item.cmds)
-		cost += item.sizeInQueue()
+		freedBytes += item.sizeInQueue()
 	}
 	p.queues[prio] = slices.Delete(p.queues[prio], 0, n)
-	if cost > 0 {
-		p.capacity[prio].Release(cost)
+	if freedBytes > 0 {
+		p.capacity[prio].Release(freedBytes)
 	}
 }
 
@@ -254,13 +263,15 @@ func (p *proposer) close() {
 	}
 }
 
-// deliverResults waits for Raft to complete each log entry, in order, and passes the results to the proposals in that
-// entry. It returns after proposer.run has exited and all entries are complete.
+// deliverResults waits for each submitted log entry in turn, and returns the results to the callers whose proposals it
+// contains. It returns once the run method has exited and no entry is left.
 func (p *proposer) deliverResults() {
-	for pending := range p.pending {
-		result, err := p.awaitEntry(pending)
+	for batch := range p.submitted {
+		result, err := p.awaitEntry(batch)
+
+		// The entry has one result per command. Give each proposal its part.
 		offset := 0
-		for _, item := range pending.items {
+		for _, item := range batch.items {
 			itemResult := result
 			if err == nil {
 				itemResult.results = result.results[offset : offset+len(item.cmds)]
@@ -268,17 +279,18 @@ func (p *proposer) deliverResults() {
 			}
 			item.finish(itemResult, err)
 		}
-		p.node.metrics.observeProposedEntry(pending, err)
-		p.lastBatchSize.Store(int32(len(pending.items)))
+
+		p.node.metrics.observeProposedEntry(batch, err)
+		p.lastBatchSize.Store(int32(len(batch.items)))
 		p.inFlight.Add(-1)
 		trySend(p.entryDone)
 	}
 }
 
-// awaitEntry waits until Raft has completed an entry, and returns its result. An error that wraps ErrUnknown means that
-// the entry may have been committed, or may still be. Any other error means that it was not appended to the log.
-func (p *proposer) awaitEntry(pending *inFlightLogEntry) (commitResult, error) {
-	if err := pending.future.Error(); err != nil {
+// awaitEntry waits until a log entry is committed and applied, and returns its result. If the error wraps ErrUnknown,
+// the entry may be committed nevertheless. Any other error means that it never reached the log.
+func (p *proposer) awaitEntry(batch *inFlightLogEntry) (commitResult, error) {
+	if err := batch.future.Error(); err != nil {
 		switch {
 		case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 			return commitResult{}, p.node.notLeaderErr()
@@ -288,22 +300,26 @@ func (p *proposer) awaitEntry(pending *inFlightLogEntry) (commitResult, error) {
 			return commitResult{}, wrapAsUnknownOutcome(err)
 		}
 	}
+
 	if err := p.node.fatalError(); err != nil { // a failed node must not acknowledge anything
 		return commitResult{}, wrapAsUnknownOutcome(err)
 	}
-	response, ok := pending.future.Response().(applyResult)
+	response, ok := batch.future.Response().(applyResult)
 	if !ok {
-		return commitResult{}, wrapAsUnknownOutcome(fmt.Errorf("unexpected response %T", pending.future.Response()))
+		return commitResult{}, wrapAsUnknownOutcome(fmt.Errorf("unexpected response %T", batch.future.Response()))
 	}
 	if response.err != nil {
 		return commitResult{}, wrapAsUnknownOutcome(response.err)
 	}
+
 	p.committed.Add(1)
-	p.node.contact.record(pending.proposedAt)
-	return commitResult{index: pending.future.Index(), term: response.term, results: response.results}, nil
+	// The commit proves that a majority still followed this leader when it proposed the entry.
+	p.node.contact.record(batch.proposedAt)
+	return commitResult{index: batch.future.Index(), term: response.term, results: response.results}, nil
 }
 
-// rejectedFuture is the raft.ApplyFuture of an entry that was never passed to Raft, because the node had failed.
+// rejectedFuture is a raft.ApplyFuture that always fails. It stands in for Raft's answer once the node has failed and
+// no longer passes entries to Raft.
 type rejectedFuture struct{ cause error }
 
 func (f rejectedFuture) Error() error  { return fmt.Errorf("%w: %w", ErrClosed, f.cause) }

@@ -12,15 +12,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// recoveryTermIncrement is how much Recover increases the Raft term. The lost nodes may have held further elections.
-// The large jump ensures that the recovery's log entry can't have the same term as one of theirs.
+// A cluster that has lost the majority of its voters for good can't commit anything, not even a membership change. To
+// recover, an operator stops one surviving node. Recover then appends a Raft configuration to that node's log, in which
+// the node is the only member. On its next start, the node elects itself.
+
+// recoveryTermIncrement is how much Recover increases the Raft term. The jump is large so that the new term is
+// certainly higher than any term that the lost nodes have reached.
 const recoveryTermIncrement = 1 << 20
 
 // ErrNothingToRecover means that a data directory contains no Raft state.
 var ErrNothingToRecover = errors.New("there is no raft state")
 
-// Lost describes a cluster that has lost its majority, as recorded in one stopped node's data directory. It holds the
-// members and the position of the last Raft log entry. InspectDataDir and Recover return it.
+// Lost describes a cluster that has lost its majority: its members and the end of its Raft log. The information comes
+// from the data directory of one stopped node.
 type Lost struct {
 	Members   []Member // from the latest configuration in the log, committed or not
 	LastIndex uint64
@@ -31,29 +35,29 @@ type Lost struct {
 // InspectDataDir reads the data directory of a stopped node. The error wraps ErrStore if a node is running on the
 // directory, and ErrNothingToRecover if the directory has no Raft state.
 func InspectDataDir(dir, id string) (Lost, error) {
-	r, err := openStoppedNodeStores(dir)
+	stores, err := openStoppedNodeStores(dir)
 	if err != nil {
 		return Lost{}, err
 	}
-	info, _, err := r.inspect(id)
-	return info, errors.Join(err, r.disk.Close())
+	info, _, err := stores.inspect(id)
+	return info, errors.Join(err, stores.disk.Close())
 }
 
 // Recover makes a stopped node the only member of its cluster. When the node starts, it commits all entries in its log.
 // Entries that only the other nodes had are lost.
 //
-// The change is a single entry appended to the log, so a crash leaves either the old state or the new one. Calling
-// Recover again has no effect.
+// Recover appends a single log entry, so a crash leaves either the old state or the new one. Calling Recover again has
+// no effect.
 func Recover(dir, id string) (Lost, error) {
-	r, err := openStoppedNodeStores(dir)
+	stores, err := openStoppedNodeStores(dir)
 	if err != nil {
 		return Lost{}, err
 	}
-	info, self, err := r.inspect(id)
+	info, self, err := stores.inspect(id)
 	if err == nil && !info.Alone {
-		err = r.makeSoleVoter(info, self)
+		err = stores.makeSoleVoter(info, self)
 	}
-	return info, errors.Join(err, r.disk.Close())
+	return info, errors.Join(err, stores.disk.Close())
 }
 
 // stoppedNodeStores holds the log and snapshots of a stopped node, opened by InspectDataDir or Recover.
@@ -72,32 +76,34 @@ func openStoppedNodeStores(dir string) (*stoppedNodeStores, error) {
 		return nil, err
 	}
 	onFailure := func(error) {} // there is no running node to stop
-	r := &stoppedNodeStores{disk: disk, store: newChecksumStore(disk, disk, onFailure)}
-	if err := r.openVerifiedSnapshots(dir); err != nil {
+	stores := &stoppedNodeStores{disk: disk, store: newChecksumStore(disk, disk, onFailure)}
+	if err := stores.openVerifiedSnapshots(dir); err != nil {
 		return nil, errors.Join(err, disk.Close())
 	}
-	return r, nil
+	return stores, nil
 }
 
-// openVerifiedSnapshots opens the snapshots, and checks them and the log for consistency as a node does at startup.
-func (r *stoppedNodeStores) openVerifiedSnapshots(dir string) (err error) {
+// openVerifiedSnapshots opens the snapshots. Like a starting node, it checks that they and the log are intact and
+// together cover all entries.
+func (stores *stoppedNodeStores) openVerifiedSnapshots(dir string) (err error) {
 	discardLog := newRaftLogger(slog.New(slog.DiscardHandler))
-	if r.snapshots, err = openSnapshots(dir, discardLog); err != nil {
+	if stores.snapshots, err = openSnapshots(dir, discardLog); err != nil {
 		return err
 	}
-	if err := r.snapshots.loadLogRange(r.store); err != nil {
+	if err := stores.snapshots.loadLogRange(stores.store); err != nil {
 		return err
 	}
-	if r.snapshots.isEmpty() {
+	if stores.snapshots.isEmpty() {
 		return fmt.Errorf("%w in %s", ErrNothingToRecover, dir)
 	}
-	return r.snapshots.verify()
+	return stores.snapshots.verify()
 }
 
-// inspect finds the end of the log and the latest Raft configuration. It also returns the configuration's entry for the
-// node with the given ID.
-func (r *stoppedNodeStores) inspect(id string) (info Lost, self raft.Server, err error) {
-	usable, err := r.snapshots.List()
+// inspect returns the cluster's members and the end of its log. self is the member with the given ID, as the latest
+// Raft configuration lists it.
+func (stores *stoppedNodeStores) inspect(id string) (info Lost, self raft.Server, err error) {
+	// Start from the newest usable snapshot, if there is one.
+	usable, err := stores.snapshots.List()
 	if err != nil {
 		return info, self, fmt.Errorf("%w: list snapshots: %w", ErrStore, err)
 	}
@@ -109,10 +115,10 @@ func (r *stoppedNodeStores) inspect(id string) (info Lost, self raft.Server, err
 	}
 
 	// Read the log entries that follow the snapshot. They may contain a newer configuration.
-	firstIndex := max(r.snapshots.first, info.LastIndex+1)
-	for index := firstIndex; index <= r.snapshots.last; index++ {
+	firstIndex := max(stores.snapshots.firstLogIndex, info.LastIndex+1)
+	for index := firstIndex; index <= stores.snapshots.lastLogIndex; index++ {
 		var log raft.Log
-		if err := r.store.readLog(index, &log); err != nil {
+		if err := stores.store.readLog(index, &log); err != nil {
 			return info, self, err
 		}
 		info.LastIndex = log.Index
@@ -121,6 +127,7 @@ func (r *stoppedNodeStores) inspect(id string) (info Lost, self raft.Server, err
 			conf = raft.DecodeConfiguration(log.Data)
 		}
 	}
+
 	for _, s := range conf.Servers {
 		m := Member{
 			ID:    string(s.ID),
@@ -141,19 +148,20 @@ func (r *stoppedNodeStores) inspect(id string) (info Lost, self raft.Server, err
 }
 
 // makeSoleVoter increases the term, and then appends a Raft configuration in which this node is the only member.
-func (r *stoppedNodeStores) makeSoleVoter(info Lost, self raft.Server) error {
-	term, err := r.store.GetUint64([]byte(currentTermKey))
+func (stores *stoppedNodeStores) makeSoleVoter(info Lost, self raft.Server) error {
+	term, err := stores.store.GetUint64([]byte(currentTermKey))
 	if err != nil && !isNotFound(err) {
 		return err
 	}
 	term = max(term, info.LastTerm) + recoveryTermIncrement
 	self.Suffrage = raft.Voter
 	conf := raft.Configuration{Servers: []raft.Server{self}}
-	return r.store.runInOwnGoroutine(func() error {
-		if err := r.store.SetUint64([]byte(currentTermKey), term); err != nil {
+
+	return stores.store.runInOwnGoroutine(func() error {
+		if err := stores.store.SetUint64([]byte(currentTermKey), term); err != nil {
 			return err
 		}
-		return r.store.StoreLog(&raft.Log{
+		return stores.store.StoreLog(&raft.Log{
 			Index: info.LastIndex + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf),
 		})
 	})

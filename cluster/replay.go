@@ -10,16 +10,17 @@ import (
 // power failure would show only the state of its last snapshot, or none. So the node itself replays the entries that
 // are certainly committed, and skips them when Raft applies them later.
 //
-// The log shows which entries these are. A leader proposes an entry only while fewer than maxEntriesInFlight others are
-// pending, so all command entries of a term are committed except possibly the last maxEntriesInFlight. To cover those
-// too, the node saves its applied index whenever no new entries arrive.
+// There are two ways to know that an entry is committed:
+//   - A leader never has more than maxEntriesInFlight uncommitted command entries. So in each term, all but the last
+//     maxEntriesInFlight are committed.
+//   - Whenever the node is idle, it saves the index of the last entry that it has applied. This covers the newest
+//     entries too.
 
 // committedIndexKey is the key in Raft's stable store for the index of an entry that is known to be committed.
 const committedIndexKey = "Committed"
 
 // replayCommittedEntries applies, at startup, the log entries that are certainly committed. Raft itself would apply
-// nothing until a leader sends the commit index. A node that is its cluster's only voter does not need the replay,
-// because it becomes the leader immediately.
+// nothing until it hears from a leader.
 func (n *Node) replayCommittedEntries(ctx context.Context) {
 	commitIndex := n.store.highestKnownCommittedIndex(n.replayFrom, n.raft.LastIndex())
 	for index := n.replayFrom; index <= commitIndex; index++ {
@@ -34,6 +35,8 @@ func (n *Node) replayCommittedEntries(ctx context.Context) {
 			n.fsmAdapter.applyIfNotYetApplied(&log)
 		}
 	}
+
+	// Record how recent the state is, even if the snapshot already included every committed entry.
 	var log raft.Log
 	if commitIndex > 0 && n.store.readLog(commitIndex, &log) == nil {
 		n.fsmAdapter.advanceLastAppendTime(log.AppendedAt)
@@ -82,17 +85,18 @@ func (a *fsmAdapter) applyIfNotYetApplied(log *raft.Log) {
 	}
 }
 
-// setRestoredIndex records that the state restored at startup includes all entries up to the given index.
+// setRestoredIndex records that the snapshot restored at startup includes all entries up to index.
 func (a *fsmAdapter) setRestoredIndex(index uint64) {
 	a.applyMu.Lock()
 	defer a.applyMu.Unlock()
 	a.stateIndex = max(a.stateIndex, index)
 }
 
-// commitIndexSaver saves the index of the last applied entry in the stable store. After a restart, this index shows how
-// much of the log is committed and safe to replay. The log alone can't show whether its newest entries are committed.
+// commitIndexSaver saves the index of the last applied entry to disk. After a restart, that index tells the node how
+// much of its log is committed and safe to replay.
 type commitIndexSaver struct {
-	lastSeen, saved uint64
+	lastSeen uint64 // the applied index at the previous call of saveIfIdle
+	saved    uint64 // the index that was last written
 }
 
 // saveIfIdle saves the applied index if it has not changed since the previous call. Call it every Timings.Tick.

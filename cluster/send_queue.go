@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// writeBatchSize is the number of bytes of frames that are batched into one write. A high-priority frame waits for at
-// most one such write.
+// writeBatchSize is roughly how many bytes are written to a connection at once. A high-priority frame has to wait for
+// at most one such write.
 const writeBatchSize = 64 << 10
 
 // sendQueue holds the frames that wait to be written to one connection, in priority order. It needs no size limit,
-// because maxOpenRequests already limits how many frames are added.
+// because maxOpenRequests already limits the requests on a connection.
 type sendQueue struct {
-	wake chan struct{}
+	wake chan struct{} // tells writeLoop that a frame was queued
 
 	mu     sync.Mutex // guards queues
 	queues [numPriorities][]*frame
@@ -55,16 +55,18 @@ func (q *sendQueue) writeLoop(ctx context.Context, conn net.Conn, pingTicks <-ch
 	}
 }
 
-// appendBatch dequeues frames and appends their encoding to buf until it holds writeBatchSize bytes. It drops the
-// frames of abandoned calls.
+// appendBatch removes frames from the queue, highest priority first, and appends their encoding to buf. It stops when
+// the queue is empty or buf holds at least writeBatchSize bytes.
 func (q *sendQueue) appendBatch(buf []byte) []byte {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for prio := range q.queues {
 		for len(q.queues[prio]) > 0 && len(buf) < writeBatchSize {
 			f := q.queues[prio][0]
-			q.queues[prio][0] = nil
+			q.queues[prio][0] = nil // let the frame be garbage collected
 			q.queues[prio] = q.queues[prio][1:]
+
+			// Mark the request as sent. If that fails, its caller has given up, and the frame is dropped.
 			if f.callState == nil || f.callState.CompareAndSwap(stateQueued, stateSent) {
 				buf = f.appendTo(buf)
 			}

@@ -8,6 +8,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// Raft takes a snapshot after a fixed number of log entries. That is not enough, because an entry can have any size up
+// to 256 KiB. So the node also takes one after a certain number of bytes. Both limits grow with the size of the last
+// snapshot, because large snapshots would otherwise account for most disk writes.
+
 // snapshotRetryDelay is the time between a failed snapshot and the next attempt.
 const snapshotRetryDelay = 10 * time.Second
 
@@ -67,13 +71,15 @@ func (n *Node) snapshotDue(sinceLast time.Duration) bool {
 	return n.cfg.SnapshotDue != nil && n.cfg.SnapshotDue(sinceLast)
 }
 
-// scaleSnapshotThreshold raises the number of entries after which Raft takes a snapshot, if snapshots are large. They
-// would otherwise account for most disk writes.
+// scaleSnapshotThreshold adjusts how many log entries Raft waits for between snapshots. The larger the last snapshot
+// was, the longer Raft waits.
 func (n *Node) scaleSnapshotThreshold() {
 	sizer, ok := n.fsmAdapter.inner.(SnapshotSizer)
+	// A threshold that was set below the default is never raised.
 	if !ok || n.cfg.Timings.SnapshotLogs < defaultSnapshotLogs {
 		return
 	}
+
 	conf := n.raft.ReloadableConfig()
 	threshold := max(n.cfg.Timings.SnapshotLogs, uint64(sizer.SnapshotSize()/snapshotBytesPerEntry))
 	if threshold == conf.SnapshotThreshold {

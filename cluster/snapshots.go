@@ -13,20 +13,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// gaplessSnapshotStore hides snapshots from Raft during startup if they are too old to connect to the log.
-//
-// When the newest snapshot can't be loaded, Raft falls back to an older one. Suppose that one ends at entry 100, and
-// the compacted log starts at entry 200. Raft would silently lose the entries in between.
+// At startup, a node rebuilds its state from a snapshot and the log entries that follow it. If the newest snapshot
+// can't be loaded, Raft falls back to an older one. Suppose that the older one ends at entry 100, and the log now
+// starts at entry 200. Raft would silently lose the entries in between. So Raft is shown only the usable snapshots,
+// which are those that leave no such gap.
+
+// gaplessSnapshotStore wraps Raft's snapshot store. During startup, it hides any snapshot that would leave a gap
+// between its last entry and the start of the log.
 type gaplessSnapshotStore struct {
 	raft.SnapshotStore
-	first, last uint64 // the log's last contiguous range; last is 0 if the log is empty
-	newest      string // ID of the newest snapshot on disk, even if it is unreadable
-	started     atomic.Bool
+	// firstLogIndex and lastLogIndex delimit the contiguous entries at the end of the log. Both are 0 if the log is
+	// empty.
+	firstLogIndex, lastLogIndex uint64
+	// newestID is the ID of the newest snapshot on disk, even if it is unreadable. It is empty if there is none.
+	newestID string
+	// started is set once Raft has started. From then on, no snapshots are hidden.
+	started atomic.Bool
 }
 
 // openSnapshots opens the snapshot store in a data directory.
 func openSnapshots(dir string, log hclog.Logger) (*gaplessSnapshotStore, error) {
-	newest, err := newestSnapshotID(dir)
+	newestID, err := newestSnapshotID(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -34,51 +41,53 @@ func openSnapshots(dir string, log hclog.Logger) (*gaplessSnapshotStore, error) 
 	if err != nil {
 		return nil, fmt.Errorf("%w: open snapshots: %w", ErrStore, err)
 	}
-	return &gaplessSnapshotStore{SnapshotStore: store, newest: newest}, nil
+	return &gaplessSnapshotStore{SnapshotStore: store, newestID: newestID}, nil
 }
 
-// loadLogRange verifies the given store's log and its stored term, and remembers the log's first and last index.
-func (u *gaplessSnapshotStore) loadLogRange(s *checksumStore) (err error) {
-	if u.first, u.last, err = s.verifyLog(); err != nil {
+// loadLogRange reads the given store's log, and records its first and last index. It fails if the log or the saved Raft
+// term is damaged.
+func (s *gaplessSnapshotStore) loadLogRange(store *checksumStore) (err error) {
+	if s.firstLogIndex, s.lastLogIndex, err = store.verifyLog(); err != nil {
 		return err
 	}
-	return s.verifyStoredTerm(u.last)
+	return store.verifyStoredTerm(s.lastLogIndex)
 }
 
-// List implements raft.SnapshotStore.
-func (u *gaplessSnapshotStore) List() ([]*raft.SnapshotMeta, error) {
-	all, err := u.SnapshotStore.List()
-	if err != nil || u.started.Load() {
+// List implements raft.SnapshotStore. During startup, it omits the snapshots that would lose entries.
+func (s *gaplessSnapshotStore) List() ([]*raft.SnapshotMeta, error) {
+	all, err := s.SnapshotStore.List()
+	if err != nil || s.started.Load() {
 		return all, err
 	}
 	var usable []*raft.SnapshotMeta
 	for _, meta := range all {
-		if u.isUsable(meta) {
+		if s.isUsable(meta) {
 			usable = append(usable, meta)
 		}
 	}
 	return usable, nil
 }
 
-// isUsable reports whether the snapshot and the log together cover every entry. If the log is empty or ends before the
-// snapshot does, the snapshot must be the newest on disk.
-func (u *gaplessSnapshotStore) isUsable(meta *raft.SnapshotMeta) bool {
-	if u.last == 0 || meta.Index > u.last {
-		return u.newest == "" || meta.ID == u.newest
+// isUsable reports whether the node can start from the given snapshot without losing any entry.
+func (s *gaplessSnapshotStore) isUsable(meta *raft.SnapshotMeta) bool {
+	// If the log is empty or ends before the snapshot does, it adds nothing. Only the newest snapshot is complete then.
+	if s.lastLogIndex == 0 || meta.Index > s.lastLogIndex {
+		return s.newestID == "" || meta.ID == s.newestID
 	}
-	return meta.Index+1 >= u.first
+	// The log must continue where the snapshot ends.
+	return meta.Index+1 >= s.firstLogIndex
 }
 
-// verify checks that the node can rebuild its state. Either a usable snapshot must open and have a valid checksum, or
-// the log must be complete from its first entry.
-func (u *gaplessSnapshotStore) verify() error {
-	usable, err := u.List()
+// verify checks that the node can rebuild its state. That takes either an intact snapshot that connects to the log, or
+// a log that is complete from its first entry.
+func (s *gaplessSnapshotStore) verify() error {
+	usable, err := s.List()
 	if err != nil {
 		return fmt.Errorf("%w: list snapshots: %w", ErrStore, err)
 	}
 	var damaged []error
 	for _, meta := range usable {
-		_, r, err := u.Open(meta.ID)
+		_, r, err := s.Open(meta.ID) // also verifies the snapshot's checksum
 		if err == nil {
 			return r.Close()
 		}
@@ -86,19 +95,19 @@ func (u *gaplessSnapshotStore) verify() error {
 	}
 
 	// Without a snapshot, the log must be complete. An empty log is complete only if no snapshot was ever taken.
-	snapshotReplacedLog := u.last == 0 && u.newest != ""
-	if u.first <= 1 && !snapshotReplacedLog {
+	snapshotReplacedLog := s.lastLogIndex == 0 && s.newestID != ""
+	if s.firstLogIndex <= 1 && !snapshotReplacedLog {
 		return nil
 	}
 	damaged = append(damaged,
-		fmt.Errorf("the log begins at entry %d and no local snapshot covers the earlier entries", u.first))
+		fmt.Errorf("the log begins at entry %d and no local snapshot covers the earlier entries", s.firstLogIndex))
 	return fmt.Errorf("%w: %w", ErrStore, errors.Join(damaged...))
 }
 
 // isEmpty reports whether there are no log entries and no snapshots.
-func (u *gaplessSnapshotStore) isEmpty() bool {
-	all, err := u.SnapshotStore.List()
-	return err == nil && len(all) == 0 && u.newest == "" && u.last == 0
+func (s *gaplessSnapshotStore) isEmpty() bool {
+	all, err := s.SnapshotStore.List()
+	return err == nil && len(all) == 0 && s.newestID == "" && s.lastLogIndex == 0
 }
 
 // removeUnfinishedSnapshots deletes the partial snapshots that a crash left behind. Raft never deletes them.
@@ -126,7 +135,7 @@ func newestSnapshotID(dir string) (string, error) {
 
 	// A snapshot's ID is the name of its directory, such as "3-1200-1767225600000". The numbers are the term, the index
 	// and the Unix time in milliseconds. Snapshots are compared by these numbers, in that order.
-	var newest string
+	var newestID string
 	var newestKey [3]uint64
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), ".tmp") {
@@ -136,9 +145,9 @@ func newestSnapshotID(dir string) (string, error) {
 		if _, err := fmt.Sscanf(e.Name(), "%d-%d-%d", &key[0], &key[1], &key[2]); err != nil {
 			continue
 		}
-		if newest == "" || slices.Compare(key[:], newestKey[:]) > 0 {
-			newest, newestKey = e.Name(), key
+		if newestID == "" || slices.Compare(key[:], newestKey[:]) > 0 {
+			newestID, newestKey = e.Name(), key
 		}
 	}
-	return newest, nil
+	return newestID, nil
 }

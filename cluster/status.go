@@ -17,13 +17,14 @@ type Status struct {
 	LastIndex           uint64 // last index of the log
 	CommitIndex         uint64
 	AppliedIndex        uint64        // last index that the state machine has applied
-	ContactAge          time.Duration // see Node.LeaderContact
-	ContactKnown        bool
-	// AsOf is when a leader appended the last applied entry, by that leader's clock. It is zero if unknown.
+	ContactAge          time.Duration // time since the last contact with a leader; see Node.LeaderContact
+	ContactKnown        bool          // whether ContactAge is valid
+	// AsOf shows how recent this node's state is. It is the time at which the leader wrote the last applied entry, by
+	// the leader's clock, or zero if that is unknown.
 	AsOf    time.Time
 	Members []Member
-	// Silent explains why Raft traffic is blocked until this node's address is confirmed (see address_change.go). It is
-	// empty if the traffic is not blocked.
+	// Silent is empty on a healthy node. On a node whose address is not confirmed, it explains why Raft traffic is
+	// blocked (see address_change.go).
 	Silent string
 	// Err is the error that made the node fail, if any.
 	Err error

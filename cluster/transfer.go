@@ -16,8 +16,7 @@ import (
 // TransferLeadership transfers leadership to a reachable voter with an up-to-date log. It returns nil once this node is
 // no longer the leader. ErrNotLeader and ErrNoSuccessor mean that nothing was changed.
 //
-// A transfer that fails midway can leave Raft rejecting all writes forever, even in later terms. In that case this node
-// is marked as failed, and Run returns.
+// If the transfer starts and then fails, this node stops with an error.
 func (n *Node) TransferLeadership(ctx context.Context) error { return n.TransferTo(ctx, anyNodeID) }
 
 // TransferTo is like TransferLeadership, but transfers leadership to the voter with the given id. If id is empty, any
@@ -33,16 +32,20 @@ func (n *Node) TransferTo(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
+
 	if !n.transferring.CompareAndSwap(false, true) {
 		return fmt.Errorf("%w: a transfer is under way", ErrNoSuccessor)
 	}
 	defer n.transferring.Store(false)
-	n.store.appended.notify() // wake the requests that idleAppendEntriesDelayer is delaying
+	// Raft waits for its outstanding AppendEntries requests before it transfers, so wake any that are being delayed.
+	n.store.appended.notify()
+
 	start := time.Now()
 	err = n.raft.LeadershipTransferToServer(raft.ServerID(successor.ID), raft.ServerAddress(successor.Addr)).Error()
 	if errors.Is(err, raft.ErrNotLeader) {
 		return n.notLeaderErr()
 	}
+	// A transfer that fails midway can leave Raft rejecting all writes forever, even in later terms. So stop the node.
 	if err != nil {
 		err = fmt.Errorf("transfer leadership to %s: %w", successor.ID, err)
 		n.stopWithError(err)
@@ -52,14 +55,11 @@ func (n *Node) TransferTo(ctx context.Context, id string) error {
 	return nil
 }
 
-// catchUpPollInterval is the time between queries for a voter's last log index.
+// catchUpPollInterval is how often the leader asks a possible successor whether its log has caught up.
 const catchUpPollInterval = 5 * time.Millisecond
 
-// findSuccessor picks a voter to take over leadership: the first one whose log catches up with this node's. If id is
-// not empty, it considers only that voter. It returns ErrNoSuccessor if none catches up within an election timeout.
-//
-// A connected follower catches up within milliseconds. A follower that was recently down may respond but receive no
-// entries for seconds, because Raft backs off after every failure. A transfer to that follower would time out.
+// findSuccessor returns the first voter whose log catches up with this node's. If id is not empty, it considers only
+// that voter. It returns ErrNoSuccessor if none catches up within an election timeout.
 func (n *Node) findSuccessor(ctx context.Context, id string) (Member, error) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
 	defer cancel()
@@ -94,12 +94,13 @@ func (n *Node) waitForCatchUp(ctx context.Context, m Member, index uint64) bool 
 	}
 }
 
-// fetchLastIndex queries m for the last index of its log. The response holds m's term and that index, 8 bytes each.
+// fetchLastIndex asks m for the last index of its log.
 func (n *Node) fetchLastIndex(ctx context.Context, m Member) (uint64, error) {
 	resp, err := n.links.roundTrip(ctx, m, &frame{typ: frameLogPosition, prio: High})
 	if err != nil {
 		return 0, err
 	}
+	// The response holds m's term and then its last index, 8 bytes each.
 	if len(resp) != 16 {
 		return 0, fmt.Errorf("%w: peer state of %d bytes", errMalformedFrame, len(resp))
 	}

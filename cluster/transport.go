@@ -7,37 +7,38 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// transport extends Raft's network transport in five ways:
+// Raft sends its messages through the transport in this file, which differs from Raft's own in five ways:
 //
-//   - It records when this node last accepted a leader's heartbeat. Raft's LastContact can't be used for this, because
-//     Raft also resets it when this node grants a vote or steps down as the leader, even after a long pause.
-//   - It blocks replication to a node that is down until the node responds again (see unreachableFollowerGate).
-//   - It requests no votes until another node has connected to this one (see address_change.go).
-//   - It delays redundant AppendEntries requests (see idleAppendEntriesDelayer).
-//   - It sends fewer heartbeats than Raft asks for (see heartbeatsPerTimeout).
+//   - It requests no votes until a member has connected to this node (see address_change.go).
+//   - It delays AppendEntries requests that contain nothing new (see append_dedup.go).
+//   - It holds back requests to a follower that is down, until the follower responds again (see follower_gate.go).
+//   - It sends fewer heartbeats than Raft asks for.
+//   - It records when heartbeats are accepted (see leader_contact.go).
+
+// transport wraps Raft's network transport. It holds back requests that are unsafe or unnecessary, and records the
+// heartbeats that this node exchanges.
 type transport struct {
 	*raft.NetworkTransport
 	contact    *leaderContactTracker
 	gate       *unreachableFollowerGate
 	addrState  *ownAddressState
-	deduper    *idleAppendEntriesDelayer
+	delayer    *idleAppendEntriesDelayer
 	heartbeats heartbeatAcks
 	roundTrips rttTracker
 
 	minHeartbeatInterval time.Duration
 }
 
-// heartbeatsPerTimeout is the most heartbeats to send to a follower per heartbeat timeout. Raft by itself would send
-// about seven, and they would be most of an idle cluster's work.
+// heartbeatsPerTimeout limits how many heartbeats a follower gets within one Timings.Heartbeat. Raft would send about
+// seven, which would be most of an idle cluster's work.
 const heartbeatsPerTimeout = 3
 
-// RequestVote implements raft.Transport. It fails until another member has connected to this node by ID. That
-// connection proves that this process is the real member, and not running on a copied data directory (see
-// address_change.go).
+// RequestVote implements raft.Transport. It keeps a node that runs on a copied data directory from requesting votes.
 func (t *transport) RequestVote(
 	id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
 ) error {
-	if !t.addrState.reached.Load() {
+	// The other members dial only the real node. Until one of them has connected, this process could be a copy.
+	if !t.addrState.reachedByPeer.Load() {
 		return errNotReachedByPeer
 	}
 	return t.NetworkTransport.RequestVote(id, target, args, resp)
@@ -51,21 +52,22 @@ func (t *transport) AppendEntries(
 	if isHeartbeat(args) {
 		return t.sendHeartbeat(id, target, args, resp)
 	}
-	if t.deduper.mayDelay(id, args) {
-		if err := t.deduper.waitForEntries(id, args); err != nil {
+	if t.delayer.mayDelay(id, args) {
+		if err := t.delayer.waitForEntries(id, args); err != nil {
 			return err
 		}
 	}
 
 	err := t.gate.send(id, args.Term, func() error { return t.NetworkTransport.AppendEntries(id, target, args, resp) })
 	if err == nil && resp.Success && resp.Term == args.Term {
-		t.deduper.recordAccepted(id, args)
+		t.delayer.recordAccepted(id, args)
 	} else {
-		t.deduper.forgetPosition(id)
+		t.delayer.forgetPosition(id)
 	}
 	return err
 }
 
+// sendHeartbeat sends a heartbeat to a follower, and records its round-trip time and whether it was acknowledged.
 func (t *transport) sendHeartbeat(
 	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
@@ -79,11 +81,13 @@ func (t *transport) sendHeartbeat(
 			return ErrClosed
 		}
 	}
+
 	sentAt := time.Now()
 	if err := t.NetworkTransport.AppendEntries(id, target, args, resp); err != nil {
-		t.deduper.forgetPosition(id)
+		t.delayer.forgetPosition(id)
 		return err
 	}
+
 	t.roundTrips.record(string(id), time.Since(sentAt))
 	t.gate.markUp(id)
 	if resp.Success {
@@ -98,7 +102,7 @@ func isHeartbeat(args *raft.AppendEntriesRequest) bool {
 		args.LeaderCommitIndex == 0
 }
 
-// InstallSnapshot implements raft.Transport.
+// InstallSnapshot implements raft.Transport. If the follower is down, it first waits for the follower to come back.
 func (t *transport) InstallSnapshot(
 	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
 	data io.Reader,

@@ -12,12 +12,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// idleTicksBeforeEmptyEntry is the number of watchdog ticks between test commits on an idle leader. Each test commits
-// an empty entry. Between tests, the watchdog relies on the diskProbe.
+// Raft does not notice every node that hangs. For example, a leader with a hung disk can't commit, but it still sends
+// heartbeats and so is never replaced. The watchdog stops such a node.
+//
+// On every tick, it checks the disk, the log store, the state machine and the leader's commits. An operation is stalled
+// if it has work in progress but finished nothing since the previous tick. The watchdog counts ticks instead of elapsed
+// time, so that a process that was paused does not look hung.
+
+// idleTicksBeforeEmptyEntry is how many watchdog ticks an idle leader waits before it commits an empty entry, to test
+// that commits still work. In between, only diskProbe tests the disk.
 const idleTicksBeforeEmptyEntry = 300
 
-// yieldsBeforeStallRecheck is how many times the watchdog yields the processor to let a seemingly stalled operation
-// finish. A commit needs about half this many yields.
+// yieldsBeforeStallRecheck is how many times the watchdog yields the processor, so that an operation that seems stalled
+// can finish. A commit needs about half this many yields.
 const yieldsBeforeStallRecheck = 32
 
 // watchdog monitors the node until ctx ends, and returns an error if the node stops making progress.
@@ -124,7 +131,8 @@ func (c *stallCounter) update(stalled bool) {
 	}
 }
 
-// reportStall logs the stacks of all goroutines for later diagnosis, and returns the error for Run.
+// reportStall logs the stacks of all goroutines for later diagnosis. It returns an error that wraps ErrStalled and
+// names the stalled operation.
 func (n *Node) reportStall(subject string, ticks stallCounter) error {
 	var stacks bytes.Buffer
 	_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // writing to a buffer can't fail

@@ -13,6 +13,12 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
+// memberlist runs the gossip protocol, and reports what it learns through callbacks. The delegate in this file
+// implements them, and keeps one Peer record per member.
+//
+// memberlist probes each peer with a UDP ping, and falls back to TCP if there is no answer. If the peer refuses that
+// TCP connection, its process is not running. The delegate then marks it as gone, sooner than memberlist would.
+
 var errNotMember = errors.New("not a member")
 
 // memberlistDelegate implements memberlist's callbacks. It publishes this node's metadata, rejects non-members, and
@@ -20,8 +26,8 @@ var errNotMember = errors.New("not a member")
 type memberlistDelegate struct {
 	cfg *Config
 
-	mu   sync.Mutex // guards seen
-	seen map[string]Peer
+	mu   sync.Mutex      // guards seen
+	seen map[string]Peer // by node ID
 }
 
 func newMemberlistDelegate(cfg *Config) *memberlistDelegate {
@@ -31,28 +37,30 @@ func newMemberlistDelegate(cfg *Config) *memberlistDelegate {
 // NodeMeta returns the encoded metadata that this node publishes about itself.
 func (d *memberlistDelegate) NodeMeta(int) []byte { return d.cfg.About().encode() }
 
-// NotifyAlive records a member's address and metadata. It rejects non-members. Otherwise any node that has the gossip
-// encryption key could fill this node's memory with made-up node names.
+// NotifyAlive records a member's address and metadata. It returns an error for a non-member, which makes memberlist
+// ignore that node.
 func (d *memberlistDelegate) NotifyAlive(n *memberlist.Node) error {
 	if n.Name == d.cfg.ID {
 		return nil
 	}
+	// Without this check, anyone with the gossip key could fill this node's memory with made-up node names.
 	if _, isMember := d.cfg.Members()[n.Name]; !isMember {
 		return errNotMember
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	p := d.seen[n.Name]
 	p.ID = n.Name
-	p.State = Gone
+	p.State = Gone // the default, which Gossip.Peers overrides for live peers
 	p.About = decodeNodeMetadata(n.Meta)
 	p.Gossip = net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
 	d.seen[n.Name] = p
 	return nil
 }
 
-// peers returns the members that gossip has seen, sorted by ID. It also forgets former members. Every returned peer has
-// the State Gone, even if it is alive. The caller must fill in the real State.
+// peers returns the members that gossip has seen, sorted by ID, and forgets former members. Each peer's State is Gone,
+// so the caller must mark those that are alive.
 func (d *memberlistDelegate) peers() []Peer {
 	members := d.cfg.Members()
 	d.mu.Lock()
@@ -72,12 +80,13 @@ func (d *memberlistDelegate) peers() []Peer {
 // NotifyLeave records when a node left.
 func (d *memberlistDelegate) NotifyLeave(n *memberlist.Node) { d.setLeftAt(n.Name, d.cfg.Wall()) }
 
-// NotifyJoin clears the time at which a node left.
+// NotifyJoin records that a node is present, by clearing the time at which it left.
 func (d *memberlistDelegate) NotifyJoin(n *memberlist.Node) { d.setLeftAt(n.Name, time.Time{}) }
 
 // NotifyUpdate does nothing, because NotifyAlive already receives a node's updated metadata.
 func (d *memberlistDelegate) NotifyUpdate(*memberlist.Node) {}
 
+// setLeftAt records when a peer left, or the zero time if it has joined. Either event supersedes the last probe.
 func (d *memberlistDelegate) setLeftAt(id string, at time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -88,7 +97,8 @@ func (d *memberlistDelegate) setLeftAt(id string, at time.Time) {
 	}
 }
 
-// setProbeRefused records whether a peer refused the connection of a probe.
+// setProbeRefused records whether a peer refused the TCP connection of memberlist's last health probe. A refusal counts
+// as the peer leaving.
 func (d *memberlistDelegate) setProbeRefused(id string, refused bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -130,17 +140,14 @@ func (d *memberlistDelegate) NotifyPingComplete(n *memberlist.Node, rtt time.Dur
 	}
 }
 
-// The remaining methods of memberlist.Delegate exchange application messages and state, which this package does not
-// use.
-
-// NotifyMsg ignores the message.
+// NotifyMsg does nothing, because this package sends no application messages through memberlist.
 func (d *memberlistDelegate) NotifyMsg([]byte) {}
 
-// GetBroadcasts returns no messages.
+// GetBroadcasts returns nil, because this package sends no application messages through memberlist.
 func (d *memberlistDelegate) GetBroadcasts(_, _ int) [][]byte { return nil }
 
-// LocalState returns no state.
+// LocalState returns nil, because this package exchanges no application state through memberlist.
 func (d *memberlistDelegate) LocalState(bool) []byte { return nil }
 
-// MergeRemoteState ignores the remote state.
+// MergeRemoteState does nothing, because this package exchanges no application state through memberlist.
 func (d *memberlistDelegate) MergeRemoteState([]byte, bool) {}

@@ -29,6 +29,7 @@ import (
 )
 
 const (
+	// joinInterval is how often a node tries to contact missing members, and checks its own metadata for changes.
 	joinInterval = 2 * time.Second
 	// streamTimeout limits one TCP exchange, including the dial and any wait for an unresponsive peer.
 	streamTimeout = time.Second
@@ -37,15 +38,17 @@ const (
 	broadcastInterval = 400 * time.Millisecond
 	// rejoinAtNewAddrDelay is how long a node must be gone before it may rejoin with a different address.
 	rejoinAtNewAddrDelay = time.Millisecond
-	// fullSyncInterval is how often two nodes exchange their full state. This repairs missed address changes: a node
-	// ignores a peer's new address while the old address still seems alive.
+	// fullSyncInterval is how often two nodes exchange their full state. This repairs missed address changes, because a
+	// node ignores a peer's new address while the old one still seems alive.
 	fullSyncInterval = 10 * time.Second
 )
 
 // The states of a Peer, as seen by this node. They can be wrong.
 const (
+	// Alive means that a peer responds to gossip.
 	Alive = "alive"
-	Gone  = "gone" // the peer does not respond, or has announced that it is leaving
+	// Gone means that a peer does not respond, or has announced that it is leaving.
+	Gone = "gone"
 )
 
 // Peer is the information that gossip has about another member.
@@ -53,7 +56,7 @@ type Peer struct {
 	ID     string
 	About  NodeMetadata
 	Gossip string // host:port of its gossip port
-	State  string
+	State  string // Alive or Gone
 	// Left is when this node saw the peer leave. It is zero if the peer is alive, or left before this node started
 	// watching.
 	Left time.Time
@@ -61,8 +64,8 @@ type Peer struct {
 	Ahead      time.Duration
 	AheadKnown bool
 
-	// refused is true if the peer's port was closed at the last probe. The peer then counts as gone at once, while
-	// memberlist still waits several seconds for it to answer.
+	// refused is true if the peer's port was closed at the last health probe. The peer then counts as gone at once,
+	// although memberlist waits several more seconds for it.
 	refused bool
 }
 
@@ -73,14 +76,18 @@ type Config struct {
 	Keys      [][]byte // 32 bytes each, newest first
 	Listen    string   // host:port for both TCP and UDP
 	Advertise string   // host at which other nodes reach this one; a port is ignored
-	About     func() NodeMetadata
+	// About returns the metadata that this node publishes about itself.
+	About func() NodeMetadata
 	// Members returns the last known host of every member, including this node, by ID.
 	Members func() map[string]string
 	// Elsewhere returns additional hosts at which members may be found. It may be nil.
 	Elsewhere func() []string
-	Lookup    func(ctx context.Context, host string) ([]string, error)
-	Wall      func() time.Time
-	Log       *slog.Logger // nil discards the log
+	// Lookup resolves a host name to IP addresses.
+	Lookup func(ctx context.Context, host string) ([]string, error)
+	// Wall returns the current wall clock time.
+	Wall func() time.Time
+	// Log receives debug messages. If it is nil, they are discarded.
+	Log *slog.Logger
 }
 
 // Gossip is one node's endpoint in the gossip protocol. Its methods are safe for concurrent use.
@@ -90,7 +97,7 @@ type Gossip struct {
 	port      int
 	list      *memberlist.Memberlist
 	delegate  *memberlistDelegate
-	announced NodeMetadata // the last value sent to the other nodes, or an older one
+	announced NodeMetadata // the metadata that Run last saw; a change triggers an announcement
 
 	closed atomic.Bool
 }
@@ -109,12 +116,14 @@ func Open(cfg Config) (*Gossip, error) {
 	if len(cfg.Keys) == 0 {
 		return nil, errors.New("open gossip port: no key")
 	}
+
 	g.delegate = newMemberlistDelegate(&g.cfg)
 	logger := log.New(logWriter{g.log}, "", 0)
 	trans, err := newConnLimitingTransport(host, g.port, logger, g.delegate.setProbeRefused)
 	if err != nil {
 		return nil, fmt.Errorf("open gossip port: %w", err)
 	}
+
 	conf, err := g.memberlistConfig(host, trans, logger)
 	if err == nil {
 		g.list, err = memberlist.Create(conf)
@@ -136,15 +145,19 @@ func (g *Gossip) memberlistConfig(
 	conf.BindAddr = host
 	conf.BindPort = g.port
 	conf.AdvertisePort = g.port
+	// If the lookup fails, the address is empty, and memberlist uses the address of a network interface.
 	conf.AdvertiseAddr = g.resolveIP(g.cfg.Advertise)
+
 	conf.TCPTimeout = streamTimeout
 	conf.DeadNodeReclaimTime = rejoinAtNewAddrDelay
 	conf.GossipInterval = broadcastInterval
 	conf.PushPullInterval = fullSyncInterval
+
 	conf.Delegate = g.delegate
 	conf.Alive = g.delegate
 	conf.Ping = g.delegate
 	conf.Events = g.delegate
+
 	var err error
 	conf.Keyring, err = memberlist.NewKeyring(g.cfg.Keys, g.cfg.Keys[0])
 	return conf, err
@@ -153,8 +166,7 @@ func (g *Gossip) memberlistConfig(
 // lookupTimeout limits a DNS lookup.
 const lookupTimeout = time.Second
 
-// resolveIP returns the IP address of a host or host:port, or "" if the lookup fails. The empty result is safe to pass
-// to memberlist as the address to advertise: memberlist then uses the address of a network interface.
+// resolveIP returns the IP address of a host or host:port, or "" if the lookup fails.
 func (g *Gossip) resolveIP(addr string) string {
 	if host, _, err := net.SplitHostPort(addr); err == nil {
 		addr = host
@@ -222,6 +234,7 @@ func (g *Gossip) joinMissingMembers(ctx context.Context) {
 	if len(hosts) > 0 && g.cfg.Elsewhere != nil {
 		hosts = append(hosts, g.cfg.Elsewhere()...)
 	}
+
 	for _, host := range hosts {
 		if ctx.Err() != nil {
 			return
@@ -239,8 +252,8 @@ func (g *Gossip) joinMissingMembers(ctx context.Context) {
 // Peers returns the state of the other members, sorted by ID. It omits members that were never seen.
 func (g *Gossip) Peers() []Peer {
 	peers := g.delegate.peers()
-	// Members returns the nodes that are alive. Read only their names, because memberlist may change the other fields
-	// at any time.
+	// memberlist lists the nodes that are alive. Read only their names, because it may change the other fields at any
+	// time.
 	for _, m := range g.list.Members() {
 		i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == m.Name })
 		if i >= 0 && !peers[i].refused {
@@ -260,8 +273,8 @@ func (g *Gossip) Close() error {
 	return nil
 }
 
-// logWriter forwards memberlist's log to slog. It uses debug level, because the cluster's status already shows the
-// health changes that memberlist logs.
+// logWriter forwards memberlist's log to slog at debug level. Operators don't need these messages, because the
+// cluster's status already shows the health of each node.
 type logWriter struct{ log *slog.Logger }
 
 func (w logWriter) Write(p []byte) (int, error) {

@@ -8,7 +8,7 @@ import (
 // NodeMetadata is the information that a node publishes about itself. Overlong fields are truncated.
 type NodeMetadata struct {
 	Name    string `cbor:"1,keyasint,omitempty"`
-	Node    string `cbor:"2,keyasint,omitempty"` // host:port of its node port
+	Node    string `cbor:"2,keyasint,omitempty"` // host:port of its port for Raft traffic and requests
 	Version string `cbor:"3,keyasint,omitempty"`
 	Files   string `cbor:"4,keyasint,omitempty"` // digest of its configuration files
 }
@@ -21,22 +21,23 @@ const (
 	maxFilesLen   = 96
 )
 
-func (a NodeMetadata) truncated() NodeMetadata {
+func (m NodeMetadata) truncated() NodeMetadata {
 	clip := func(s string, maxLen int) string { return s[:min(len(s), maxLen)] }
 	return NodeMetadata{
-		Name:    clip(a.Name, maxNameLen),
-		Node:    clip(a.Node, maxNodeLen),
-		Version: clip(a.Version, maxVersionLen),
-		Files:   clip(a.Files, maxFilesLen),
+		Name:    clip(m.Name, maxNameLen),
+		Node:    clip(m.Node, maxNodeLen),
+		Version: clip(m.Version, maxVersionLen),
+		Files:   clip(m.Files, maxFilesLen),
 	}
 }
 
-func (a NodeMetadata) encode() []byte {
-	b, _ := cbor.Marshal(a.truncated()) // encoding four strings can't fail
+func (m NodeMetadata) encode() []byte {
+	b, _ := cbor.Marshal(m.truncated()) // encoding four strings can't fail
 	return b
 }
 
-var decoder = func() cbor.DecMode {
+// metadataDecoder decodes metadata from other nodes. Its limits are tight, because that input is untrusted.
+var metadataDecoder = func() cbor.DecMode {
 	// The options are constant and valid, so this can't fail.
 	mode, _ := cbor.DecOptions{
 		MaxMapPairs: 16, MaxArrayElements: 16, MaxNestedLevels: 4, UTF8: cbor.UTF8DecodeInvalid,
@@ -46,9 +47,9 @@ var decoder = func() cbor.DecMode {
 
 // decodeNodeMetadata decodes untrusted metadata from another node. It returns an empty value if the data is invalid.
 func decodeNodeMetadata(b []byte) NodeMetadata {
-	var a NodeMetadata
-	if len(b) > memberlist.MetaMaxSize || decoder.Unmarshal(b, &a) != nil {
+	var m NodeMetadata
+	if len(b) > memberlist.MetaMaxSize || metadataDecoder.Unmarshal(b, &m) != nil {
 		return NodeMetadata{}
 	}
-	return a.truncated()
+	return m.truncated()
 }

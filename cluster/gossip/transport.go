@@ -15,8 +15,8 @@ import (
 const (
 	// maxStreams limits the number of TCP connections that are served concurrently.
 	maxStreams = 16
-	// maxStreamBytes limits the bytes read from one connection. Without it, memberlist would read up to 20 MiB before
-	// authenticating the sender. The state of a hundred members fits within the limit.
+	// maxStreamBytes limits the bytes read from one gossip connection. Without it, memberlist would read up to 20 MiB
+	// before authenticating the sender. The limit is enough for a hundred members.
 	maxStreamBytes = 128 << 10
 )
 
@@ -26,12 +26,13 @@ var errStreamTooLong = errors.New("gossip stream exceeds the size limit")
 // use.
 type connLimitingTransport struct {
 	*memberlist.NetTransport
-	// onProbe reports whether the named peer refused or accepted the TCP connection of a probe.
+	// onProbe is called when a peer accepts or refuses the TCP connection of a health probe. memberlist opens such a
+	// connection when its UDP ping gets no answer.
 	onProbe func(id string, refused bool)
 
-	streams   chan net.Conn
-	slots     chan struct{}
-	done      chan struct{}
+	streams   chan net.Conn // passes accepted connections to memberlist
+	slots     chan struct{} // semaphore that enforces maxStreams
+	done      chan struct{} // closed by Shutdown
 	closeOnce sync.Once
 	group     sync.WaitGroup
 }
@@ -86,7 +87,8 @@ func (t *connLimitingTransport) acceptLoop() {
 	}
 }
 
-// DialAddressTimeout connects to a peer, and reports the result to onProbe if the connection is part of a probe.
+// DialAddressTimeout connects to a peer over TCP. If the connection is one of memberlist's health probes, it also tells
+// t.onProbe whether the peer refused it.
 func (t *connLimitingTransport) DialAddressTimeout(addr memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	conn, err := t.NetTransport.DialAddressTimeout(addr, timeout)
 
@@ -119,8 +121,8 @@ func (t *connLimitingTransport) Shutdown() error {
 // readLimitedConn is an accepted connection from which only a limited number of bytes can be read.
 type readLimitedConn struct {
 	net.Conn
-	remaining int
-	release   func()
+	remaining int    // bytes that may still be read
+	release   func() // frees the connection's slot
 }
 
 // Read reads from the connection, and fails once the limit is reached.
@@ -133,7 +135,7 @@ func (c *readLimitedConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close closes the connection, which then no longer counts toward the limit of maxStreams connections.
+// Close closes the connection and frees its slot for another one.
 func (c *readLimitedConn) Close() error {
 	c.release()
 	return c.Conn.Close()
