@@ -14,16 +14,25 @@ import (
 // maxPendingOutputEvents notifications that deliver job output.
 const minAlertEvents = 100
 
-// updateJobAlertLegacy raises or ends the job's alert according to r's outcome. It is called when r finishes, and again
-// if a late result changes the outcome. alreadyFailed is true if r's previous outcome was a failure. If a run is
-// retried, only the last attempt affects the alert.
+// updateJobAlertLegacy raises the job's alert if r failed, and ends it if r succeeded. Only clusters with older rules
+// use it; the others use updateJobHealth.
 //
-// The Rules3 upgrade replaces this function with updateJobHealth.
+// It is called when r finishes, and again if a late result changes r's outcome. alreadyFailed is true if the previous
+// outcome was a failure.
 func (a *applier) updateJobAlertLegacy(r *run, alreadyFailed bool) {
 	j := a.s.mutableJob(r.Job)
-	if !a.s.rulesActive(CodeRules2) || j == nil || !j.Active || j.StatusRun != r.Num || r.TriedAgain() {
+	if j == nil || !j.Active {
 		return
 	}
+	// Clusters that haven't activated Rules2 have no job alerts.
+	if !a.s.rulesActive(CodeRules2) {
+		return
+	}
+	// Only the run that represents the job's health affects the alert, and only if no retry follows it.
+	if j.StatusRun != r.Num || r.TriedAgain() {
+		return
+	}
+
 	event := saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Text: r.Text}
 	switch {
 	case r.State == saltpeter.RunOK:
@@ -40,14 +49,17 @@ func (a *applier) recordFailureAndAlert(j *job, r *run, alreadyFailed bool, even
 	if !alreadyFailed {
 		j.FailureStreak++
 	}
+
 	failedMillis := a.s.firstFailureMillis(r)
-	if !a.s.failedOnlyUnderMaintenance(r, failedMillis, a.env.Millis) {
-		tally := r.CumulativeCounts()
-		event.OK = int(tally[saltpeter.OK])
-		event.Counted = tally.Counted() - r.Ignored
-		event.Code = j.FailureStreak
-		a.raiseAlertForFailureAt(j, saltpeter.AlertFailed, event, failedMillis)
+	if a.s.failedOnlyUnderMaintenance(r, failedMillis, a.env.Millis) {
+		return
 	}
+
+	counts := r.CumulativeCounts()
+	event.OK = int(counts[saltpeter.OK])
+	event.Counted = counts.Counted() - r.Ignored
+	event.Code = j.FailureStreak // in this kind of alert, Code holds the number of consecutive failures
+	a.raiseAlertForFailureAt(j, saltpeter.AlertFailed, event, failedMillis)
 }
 
 // firstFailureMillis returns when the first attempt of r ended. The alert waits for the last retry, but the failure
@@ -87,38 +99,53 @@ func runFailed(r *run) bool {
 // failedOnlyUnderMaintenance reports whether all of r's failed machines are under maintenance at nowMillis. The
 // maintenance must have begun by the time of the failure, failedMillis.
 func (s *state) failedOnlyUnderMaintenance(r *run, failedMillis, nowMillis int64) bool {
-	anyFailed, tally := false, r.CumulativeCounts()
-	// Some machines failed in an earlier attempt.
-	if tally.Counted()-int(tally[saltpeter.OK]) != r.Counts.Counted()-int(r.Counts[saltpeter.OK]) {
+	// The loop below sees only r's own machines, so give up if others failed in an earlier attempt.
+	allAttempts := r.CumulativeCounts()
+	failedInAllAttempts := allAttempts.Counted() - int(allAttempts[saltpeter.OK])
+	failedInThisAttempt := r.Counts.Counted() - int(r.Counts[saltpeter.OK])
+	if failedInAllAttempts != failedInThisAttempt {
 		return false
 	}
+
+	anyFailed := false
 	for i := range r.numTargets() {
-		if t := r.targetAt(i); t.State != saltpeter.OK && !t.State.IsSkipped() {
-			w := s.windows.activeForMachine(t.machine.Value(), nowMillis)
-			if w == nil || w.FromMillis > failedMillis {
-				return false
-			}
-			anyFailed = true
+		t := r.targetAt(i)
+		if t.State == saltpeter.OK || t.State.IsSkipped() {
+			continue
 		}
+		w := s.windows.activeForMachine(t.machine.Value(), nowMillis)
+		if w == nil || w.FromMillis > failedMillis {
+			return false
+		}
+		anyFailed = true
 	}
 	return anyFailed
 }
 
-// alertOnMissedStart raises an alert and extends j's failure streak, if the skip means that the job was due but could
-// not be started. It ignores skips with other reasons, such as maintenance.
+// maxMissedStartsPerSkip is the most that one record of missed starts can add to a job's count of consecutive failures.
+const maxMissedStartsPerSkip = 1 << 20
+
+// alertOnMissedStart treats a missed start as a failure of j: it extends j's failure streak and raises an alert. It
+// does nothing if the start was skipped on purpose, for example because of maintenance.
 func (a *applier) alertOnMissedStart(j *job, skip *saltpeter.Skip) {
 	if !a.s.rulesActive(CodeRules2) || !isMissedStart(skip.Reason) {
 		return
 	}
-	j.FailureStreak += int(min(skip.Count, 1<<20))
+
+	missed := int(min(skip.Count, maxMissedStartsPerSkip))
+	j.FailureStreak += missed
 	if a.s.rulesActive(CodeRules3) {
 		a.s.recordMissedStart(j.Name)
 		if skip.Reason == saltpeter.SkipMissed && j.Active && !a.changingEpoch {
-			a.triggerOnFailureJobs(j.Name, "")
+			const noFailedRun = ""
+			a.triggerOnFailureJobs(j.Name, noFailedRun)
 		}
 	}
+
 	a.raiseAlert(j, saltpeter.AlertMissed, saltpeter.Event{
-		Text: skip.Reason.String(), Code: int(skip.First), Counted: int(min(skip.Count, 1<<20)),
+		Text:    skip.Reason.String(),
+		Code:    int(skip.First), // the first scheduled time that was missed
+		Counted: missed,
 	})
 }
 
@@ -147,26 +174,25 @@ func (a *applier) raiseAlertForFailureAt(j *job, kind saltpeter.AlertKind, e sal
 	}
 }
 
-// shouldRaiseAlert reports whether an alert of the given kind should be raised for j at nowMillis. It returns false if
-// the job:
-//
-//   - has no notification channels
-//   - already has such an alert
-//   - is marked as a known failure
-//   - is under a maintenance that had begun by failedMillis
-//   - has failed fewer than notify_after times in a row (this does not apply to lateness alerts)
+// shouldRaiseAlert reports whether to raise an alert of the given kind for j at nowMillis. failedMillis is when the
+// failure happened.
 func (s *state) shouldRaiseAlert(
 	j *job, def *saltpeter.Job, kind saltpeter.AlertKind, failedMillis, nowMillis int64,
 ) bool {
-	switch {
-	case len(def.Notify) == 0, j.Alert != nil && j.Alert.Kind == kind, j.KnownFailure != nil:
+	hasChannels := len(def.Notify) > 0
+	alreadyRaised := j.Alert != nil && j.Alert.Kind == kind
+	if !hasChannels || alreadyRaised || j.KnownFailure != nil {
 		return false
-	case kind != saltpeter.AlertLate && j.FailureStreak < def.NotifyAfter:
-		return false
-	default:
-		w := s.windows.activeForJob(j.Name, j.Group, nowMillis)
-		return w == nil || w.FromMillis > failedMillis
 	}
+
+	// Wait for notify_after failures in a row. An alert about a late job doesn't wait.
+	if kind != saltpeter.AlertLate && j.FailureStreak < def.NotifyAfter {
+		return false
+	}
+
+	// Maintenance suppresses the alert, unless it began after the failure.
+	w := s.windows.activeForJob(j.Name, j.Group, nowMillis)
+	return w == nil || w.FromMillis > failedMillis
 }
 
 // endAlert ends j's alert, if it has one, and notifies the channels that received it.
@@ -188,27 +214,32 @@ func (a *applier) endAlert(j *job, e saltpeter.Event) {
 // emitAlertEvent appends e to the change feed and to the list of recent alert events.
 func (a *applier) emitAlertEvent(e saltpeter.Event) {
 	if len(a.s.AlertEvents) >= 2*minAlertEvents {
-		// Copy the list, because views share it.
-		a.s.AlertEvents = append(make([]saltpeter.Event, 0, 2*minAlertEvents), a.s.AlertEvents[minAlertEvents:]...)
+		// Drop the oldest events. The rest go into a new list, because views share the current one.
+		newest := a.s.AlertEvents[minAlertEvents:]
+		a.s.AlertEvents = append(make([]saltpeter.Event, 0, 2*minAlertEvents), newest...)
 	}
 	a.s.AlertEvents = append(a.s.AlertEvents, a.emitEvent(e))
 }
 
-// syncChannelReaders adds and removes change feed readers, so that there is one for each notification channel, and one
-// for heartbeats if any job has a heartbeat_url.
+// syncChannelReaders updates the list of change feed readers to match the configuration. Each notification channel gets
+// a reader. One more reader sends heartbeats, if any job has a heartbeat_url.
 func (a *applier) syncChannelReaders(settings *saltpeter.Settings) {
 	if !a.s.rulesActive(CodeRules2) {
 		return
 	}
-	want := make(map[string]bool, len(settings.Channels))
+
+	keep := make(map[string]bool, len(settings.Channels))
 	for i := range settings.Channels {
-		name := saltpeter.ReaderOfChannel(settings.Channels[i].Name)
-		want[name] = true
-		// Keep the reader for output, which emitOutputEvent adds.
-		takesOutput := settings.Channels[i].Kind != saltpeter.ChannelAlertmanager
-		want[saltpeter.OutputReaderOfChannel(settings.Channels[i].Name)] = takesOutput
+		channel := &settings.Channels[i]
+		name := saltpeter.ReaderOfChannel(channel.Name)
+		keep[name] = true
 		a.s.addFeedReader(name, a.env.Millis)
+
+		// A channel that delivers job output has a second reader, which emitOutputEvent adds.
+		canDeliverOutput := channel.Kind != saltpeter.ChannelAlertmanager
+		keep[saltpeter.OutputReaderOfChannel(channel.Name)] = canDeliverOutput
 	}
+
 	hasHeartbeat := slices.ContainsFunc(a.s.revision.Jobs, func(jd saltpeter.JobDigest) bool {
 		return a.s.definitionByDigest(jd.Digest).job.HeartbeatURL != ""
 	})
@@ -217,8 +248,10 @@ func (a *applier) syncChannelReaders(settings *saltpeter.Settings) {
 	} else {
 		a.s.removeFeedReader(saltpeter.ReaderHeartbeat)
 	}
+
+	// Remove the readers that no channel needs any more.
 	a.s.Readers = slices.DeleteFunc(slices.Clone(a.s.Readers), func(r saltpeter.FeedReader) bool {
-		return saltpeter.IsChannelReader(r.Name) && !want[r.Name]
+		return saltpeter.IsChannelReader(r.Name) && !keep[r.Name]
 	})
 }
 
@@ -230,7 +263,10 @@ func (v *View) Alerts(yield func(saltpeter.JobAlert) bool) {
 		}
 	}
 	v.s.jobs.Scan(func(_ string, j *job) bool {
-		return j.Alert == nil || yield(saltpeter.JobAlert{Alert: *j.Alert, Job: j.Name, Group: j.Group})
+		if j.Alert == nil {
+			return true
+		}
+		return yield(saltpeter.JobAlert{Alert: *j.Alert, Job: j.Name, Group: j.Group})
 	})
 }
 

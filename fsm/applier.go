@@ -73,12 +73,14 @@ func (a *applier) checkLeaderTerm() *Refusal {
 	return nil
 }
 
-// markRunChanged records that the current log entry changed a run, so that subscribers such as the leader check the run
-// again.
+// markRunChanged records that the current log entry changed a run. Subscribers, such as the leader's scheduler, then
+// check the run again.
 func (a *applier) markRunChanged(run uint64) {
-	if n := len(a.changed.Runs); n == 0 || a.changed.Runs[n-1] != run {
-		a.changed.Runs = append(a.changed.Runs, run)
+	runs := a.changed.Runs
+	if len(runs) > 0 && runs[len(runs)-1] == run {
+		return // the run was just marked
 	}
+	a.changed.Runs = append(runs, run)
 }
 
 // maxEventTextBytes is the maximum length of each text field of an event.

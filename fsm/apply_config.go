@@ -7,44 +7,6 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func (c *InitCluster) apply(a *applier) any {
-	if c.ClusterID == "" {
-		return newRefusal(saltpeter.CodeInvalid, "a cluster needs an id")
-	}
-	switch a.s.ClusterID {
-	case "", c.ClusterID:
-		a.s.ClusterID = c.ClusterID
-		a.s.Epoch = max(a.s.Epoch, 1)
-		return Done{}
-	default:
-		return newRefusal(saltpeter.CodeConflict, "this cluster is %s, not %s", a.s.ClusterID, c.ClusterID)
-	}
-}
-
-func (c *SetNode) apply(a *applier) any {
-	old, exists := a.s.nodes.Get(c.Node.ID)
-	a.s.nodes.Set(c.Node.ID, c.Node)
-	// A change of Log alone is not worth an event.
-	old.Log = c.Node.Log
-	if exists && old == c.Node {
-		return Done{}
-	}
-	a.emitEvent(saltpeter.Event{Type: saltpeter.EventNodeChanged, Actor: c.Node.Name, Text: c.Node.Version})
-	return Done{}
-}
-
-func (c *ForgetNode) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil { // only the current leader knows the members
-		return refusal
-	}
-	if old, ok := a.s.nodes.Delete(c.ID); ok {
-		a.emitEvent(saltpeter.Event{
-			Type: saltpeter.EventNodeChanged, Actor: old.Name, Text: a.s.wordingForClusterVersion(nodeRemovedText),
-		})
-	}
-	return Done{}
-}
-
 func (c *PutDefinitions) apply(a *applier) any {
 	added := make([]*jobDefinition, 0, len(c.Encoded))
 	for _, encoded := range c.Encoded {
@@ -106,13 +68,16 @@ func (c *ApplyConfig) apply(a *applier) any {
 	return a.activateRevision(c, draft.Jobs, draft.Maintenance)
 }
 
-// activateRevision makes a new revision of the configuration active. A revision can be uploaded in several ApplyConfig
-// commands. c is the last of them, and jobs and maintenance hold the combined contents of all.
+// activateRevision activates a new revision of the configuration. c is the last part of the revision's upload. jobs and
+// maintenance hold the combined contents of all parts.
 func (a *applier) activateRevision(
 	c *ApplyConfig, jobs []saltpeter.JobDigest, maintenance saltpeter.FileMaintenance,
 ) any {
 	s := a.s
-	if (c.From != 0 || c.Pushed) && c.From != s.revision.Number {
+
+	// Validate everything before the first change.
+	hasBaseRevision := c.From != 0 || c.Pushed
+	if hasBaseRevision && c.From != s.revision.Number {
 		return newRefusal(saltpeter.CodeConflict, "revision %d is active, but these files are based on revision %d",
 			s.revision.Number, c.From)
 	}
@@ -123,32 +88,37 @@ func (a *applier) activateRevision(
 	if refusal := s.validateJobList(jobs); refusal != nil {
 		return refusal
 	}
+
 	old := s.revision
 	s.settingsJSON = c.Settings
 	s.configDraft = nil
 	s.revision = &saltpeter.Revision{
-		Number: old.Number + 1, Millis: a.env.Millis, Actor: a.env.Actor, Proposal: c.ID, FilesDigest: c.FilesDigest,
-		Settings: settings, Maintenance: maintenance, Jobs: jobs, Pushed: c.Pushed,
+		Number:      old.Number + 1,
+		Millis:      a.env.Millis,
+		Actor:       a.env.Actor,
+		Proposal:    c.ID,
+		FilesDigest: c.FilesDigest,
+		Settings:    settings,
+		Maintenance: maintenance,
+		Jobs:        jobs,
+		Pushed:      c.Pushed,
 	}
 	a.applyHistoryLimitChange(old.Settings)
 	s.dependents = s.buildDependentJobIndex()
 	s.recordConfigFilesDigest(c.FilesDigest)
+
+	// Switch the jobs to their new definitions, and release the old ones.
 	for _, jd := range jobs {
 		s.addDefinitionRef(jd.Digest, +1)
 	}
 	summary := a.replaceJobs(old.Jobs, jobs)
-	summary.Pushed, summary.By = c.Pushed, c.By
-	summary.Number = s.revision.Number
-	summary.Millis = a.env.Millis
-	summary.Actor = a.env.Actor
-	summary.FilesDigest = c.FilesDigest
-	summary.Jobs = len(jobs)
-	s.PastRevisions = slices.Concat(s.PastRevisions[max(0, len(s.PastRevisions)-maxPastRevisions+1):],
-		[]saltpeter.PastRevision{summary})
+	a.recordPastRevision(c, summary)
 	for _, jd := range old.Jobs {
 		s.addDefinitionRef(jd.Digest, -1)
 	}
 	s.dropUnusedDefinitions()
+
+	// Update everything else that depends on the configuration.
 	s.trackJobsOverRunLimit()
 	a.applyResourceChange(&old.Settings)
 	s.syncConfigFileWindows(maintenance, a.env.Millis, a.env.Actor)
@@ -181,24 +151,43 @@ func (s *state) validateJobList(jobs []saltpeter.JobDigest) *Refusal {
 	return nil
 }
 
-// replaceJobs makes newJobs the active jobs in place of oldJobs, and returns how many were added, changed and removed.
-// The schedules of new, re-added and rescheduled jobs start at the time of this command.
+// recordPastRevision adds the revision that c has just activated to the configuration history. summary holds the
+// numbers of added, changed and removed jobs.
+func (a *applier) recordPastRevision(c *ApplyConfig, summary saltpeter.PastRevision) {
+	s := a.s
+	summary.Pushed = c.Pushed
+	summary.By = c.By
+	summary.Number = s.revision.Number
+	summary.Millis = a.env.Millis
+	summary.Actor = a.env.Actor
+	summary.FilesDigest = c.FilesDigest
+	summary.Jobs = len(s.revision.Jobs)
+
+	excess := max(0, len(s.PastRevisions)+1-maxPastRevisions)
+	s.PastRevisions = slices.Concat(s.PastRevisions[excess:], []saltpeter.PastRevision{summary})
+}
+
+// replaceJobs makes newJobs the active jobs in place of oldJobs. It returns how many jobs were added, changed and
+// removed.
 func (a *applier) replaceJobs(oldJobs, newJobs []saltpeter.JobDigest) (summary saltpeter.PastRevision) {
-	s, now := a.s, a.env.Tick()
+	s := a.s
+	now := a.env.Tick()
+
+	// Add and update jobs. A new or changed schedule starts now, so that the job doesn't run for times in the past.
 	active := make(map[string]bool, len(newJobs))
 	for _, jd := range newJobs {
 		active[jd.Name] = true
 		def := s.definitionByDigest(jd.Digest)
 		j := s.mutableJob(jd.Name)
 		switch {
-		case j == nil:
+		case j == nil: // a new job
 			j = &job{gen: s.gen, Name: jd.Name, HighWaterMark: now}
 			s.jobs.Set(jd.Name, j)
 			summary.Added++
-		case !j.Active:
+		case !j.Active: // a job that was removed earlier
 			j.restartScheduleAt(now)
 			summary.Added++
-		case j.Digest == jd.Digest:
+		case j.Digest == jd.Digest: // an unchanged job
 			continue
 		default:
 			if s.definitionByDigest(j.Digest).job.Schedule != def.job.Schedule {
@@ -213,12 +202,15 @@ func (a *applier) replaceJobs(oldJobs, newJobs []saltpeter.JobDigest) (summary s
 		j.Revision = s.revision.Number
 		s.endCatchUpIfDisabled(j)
 	}
+
+	// Deactivate the removed jobs. They stay in the state, because their runs are still in the history.
 	for _, jd := range oldJobs {
 		if active[jd.Name] {
 			continue
 		}
 		j := s.mutableJob(jd.Name)
-		j.Active, j.FailureStreak = false, 0
+		j.Active = false
+		j.FailureStreak = 0
 		a.endAlert(j, saltpeter.Event{Text: "the job was removed"})
 		s.endCatchUpIfDisabled(j)
 		s.markRemovedJobForPruning(j)

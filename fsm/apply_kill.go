@@ -7,6 +7,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// apply kills the run, or only the listed machines.
 func (c *Kill) apply(a *applier) any {
 	r := a.s.mutableRun(c.Run)
 	if r == nil {
@@ -19,14 +20,23 @@ func (c *Kill) apply(a *applier) any {
 	if refusal != nil {
 		return refusal
 	}
+
 	actor := cmp.Or(a.env.Actor, "somebody")
-	cancelsRetry := r.awaitsRetry() && len(c.Machines) == 0 // killing the whole run also cancels its retry
-	isRepeat := r.KilledBy == actor && r.KilledMillis == a.env.Millis
-	endsCatchUp := len(c.Machines) == 0 && a.s.killWouldEndCatchUp(r, a.env.Millis)
-	if r.State.Final() && !cancelsRetry && !endsCatchUp && !a.canKillFinishedRun(r, indexes) && !isRepeat {
-		return newRefusal(saltpeter.CodeConflict, "run %s is finished (%s)", r.ID, r.State)
+	killsWholeRun := len(c.Machines) == 0
+	// Killing the whole run also cancels what would follow it: a retry, or a catch-up on unreachable machines.
+	cancelsRetry := killsWholeRun && r.awaitsRetry()
+	endsCatchUp := killsWholeRun && a.s.killWouldEndCatchUp(r, a.env.Millis)
+
+	// Refuse if the run has finished and nothing is left to kill.
+	if r.State.Final() {
+		isRepeat := r.KilledBy == actor && r.KilledMillis == a.env.Millis
+		canKill := cancelsRetry || endsCatchUp || a.canKillFinishedRun(r, indexes) || isRepeat
+		if !canKill {
+			return newRefusal(saltpeter.CodeConflict, "run %s is finished (%s)", r.ID, r.State)
+		}
 	}
-	if len(c.Machines) == 0 && r.KilledBy == "" {
+
+	if killsWholeRun && r.KilledBy == "" {
 		r.KilledBy = actor
 		r.KilledMillis = a.env.Millis
 		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: actor})
@@ -39,52 +49,16 @@ func (c *Kill) apply(a *applier) any {
 	}
 	result := a.killTargets(r, indexes, actor)
 	a.markRunChanged(r.Num)
+
+	// A run in state RunClaimed has no targets yet, so it ends at once.
 	if r.State == saltpeter.RunClaimed {
 		a.finishRun(r, saltpeter.RunKilled)
 	}
 	a.finishRunIfDone(r)
-	// A late kill has the same effect on the run's outcome as a timely one.
+
+	// If the run had already finished, update its outcome as if the kill had come in time.
 	if r.State.Final() && r.State != saltpeter.RunLaunchFailed {
 		a.recomputeOutcome(r)
-	}
-	return result
-}
-
-// canKillFinishedRun reports whether to accept a Kill command for the given targets of the finished run r. It returns
-// true in two cases:
-//
-//   - A lost machine may still be running the job.
-//   - The Kill command is a repeat, and must get the same result as the first time.
-func (a *applier) canKillFinishedRun(r *run, indexes []uint32) bool {
-	return slices.ContainsFunc(indexes, func(i uint32) bool {
-		return r.targetAt(i).nonce != nil || a.wasKilledByThisKillCommand(r.targetAt(i))
-	})
-}
-
-// wasKilledByThisKillCommand reports whether the current Kill command ended t while t was still waiting for permission
-// to start. A repeat of the command has the same timestamp, and counts as the same command.
-func (a *applier) wasKilledByThisKillCommand(t *target) bool {
-	return t.State == saltpeter.Killed && t.GrantedMillis == 0 && t.EndedMillis == a.env.Millis
-}
-
-// killTargets kills the given targets. A target that has no permission to start yet ends immediately. The others are
-// flagged, so that their commands get killed.
-func (a *applier) killTargets(r *run, indexes []uint32, actor string) KillResult {
-	var result KillResult
-	for _, i := range indexes {
-		if t := r.targetAt(i); t.State == saltpeter.Waiting || t.State == saltpeter.Launched {
-			a.endTarget(r, i, targetResult{state: saltpeter.Killed, text: "killed before it was started, by " + actor})
-		}
-		t := r.targetAt(i)
-		switch {
-		case a.wasKilledByThisKillCommand(t):
-			result.Ended++
-		case t.nonce != nil:
-			// Granted, started, or lost and possibly still running.
-			r.mutableTarget(i).Flags |= flagKilling
-			a.changed.Kills = append(a.changed.Kills, saltpeter.TargetRef{Run: r.Num, Target: i})
-			result.Pending++
-		}
 	}
 	return result
 }
@@ -106,4 +80,49 @@ func (r *run) targetIndexes(machines []string) ([]uint32, *Refusal) {
 		indexes = append(indexes, i)
 	}
 	return indexes, nil
+}
+
+// canKillFinishedRun reports whether to accept a Kill command for the given targets of the finished run r. It returns
+// true in two cases:
+//
+//   - A lost machine may still be running the job.
+//   - The Kill command is a repeat, and must get the same result as the first time.
+func (a *applier) canKillFinishedRun(r *run, indexes []uint32) bool {
+	return slices.ContainsFunc(indexes, func(i uint32) bool {
+		t := r.targetAt(i)
+		return t.commandMayBeRunning() || a.wasKilledByThisKillCommand(t)
+	})
+}
+
+// commandMayBeRunning reports whether t's machine has permission to run the command, and has not reported a result.
+// This includes a lost machine.
+func (t *target) commandMayBeRunning() bool { return t.nonce != nil }
+
+// wasKilledByThisKillCommand reports whether the current Kill command ended t while t was still waiting for permission
+// to start. A repeat of the command has the same timestamp, and counts as the same command.
+func (a *applier) wasKilledByThisKillCommand(t *target) bool {
+	return t.State == saltpeter.Killed && t.GrantedMillis == 0 && t.EndedMillis == a.env.Millis
+}
+
+// killTargets kills the given targets of r. A target that has no permission to start yet ends immediately. If a
+// target's command may be running, the target is flagged, and its machine is asked to kill the command.
+func (a *applier) killTargets(r *run, indexes []uint32, actor string) KillResult {
+	var result KillResult
+	for _, i := range indexes {
+		state := r.targetAt(i).State
+		if state == saltpeter.Waiting || state == saltpeter.Launched {
+			a.endTarget(r, i, targetResult{state: saltpeter.Killed, text: "killed before it was started, by " + actor})
+		}
+
+		t := r.targetAt(i)
+		switch {
+		case a.wasKilledByThisKillCommand(t):
+			result.Ended++
+		case t.commandMayBeRunning():
+			r.mutableTarget(i).Flags |= flagKilling
+			a.changed.Kills = append(a.changed.Kills, saltpeter.TargetRef{Run: r.Num, Target: i})
+			result.Pending++
+		}
+	}
+	return result
 }

@@ -18,18 +18,25 @@ func (c *MarkKnown) apply(a *applier) any {
 	if refusal := a.checkGroupAccess("job "+j.Name, j.Group); refusal != nil {
 		return refusal
 	}
+
 	if c.Off {
 		a.clearKnownFailure(j, a.env.Actor)
 		return Done{}
 	}
-	if r, ok := a.s.runs.Get(j.StatusRun); !ok || r.State == saltpeter.RunOK {
+
+	// Only a failing job can be marked.
+	statusRun, ok := a.s.runs.Get(j.StatusRun)
+	if !ok || statusRun.State == saltpeter.RunOK {
 		return newRefusal(saltpeter.CodeConflict, "job %q does not fail: its last run was ok, or it has none", c.Job)
 	}
+
 	remark := sanitizeEventText(c.Remark)
 	actor := sanitizeEventText(a.env.Actor)
-	if old := j.KnownFailure; old != nil && old.Remark == remark && old.Actor == actor {
-		return Done{}
+	old := j.KnownFailure
+	if old != nil && old.Remark == remark && old.Actor == actor {
+		return Done{} // the job already has this mark
 	}
+
 	j.KnownFailure = &saltpeter.KnownFailure{Remark: remark, Actor: actor, Millis: a.env.Millis}
 	a.emitEvent(saltpeter.Event{
 		Type: saltpeter.EventKnownFailureSet, Job: j.Name, Group: j.Group, Actor: actor, Text: remark,
@@ -55,7 +62,9 @@ func (a *applier) clearKnownFailure(j *job, actor string) {
 
 // clearKnownFailureIfOK removes the job's known-failure mark if r is the job's last finished run and succeeded.
 func (a *applier) clearKnownFailureIfOK(r *run) {
-	if j := a.s.mutableJob(r.Job); j != nil && r.State == saltpeter.RunOK && j.StatusRun == r.Num {
-		a.clearKnownFailure(j, "")
+	j := a.s.mutableJob(r.Job)
+	if j != nil && r.State == saltpeter.RunOK && j.StatusRun == r.Num {
+		const noActor = ""
+		a.clearKnownFailure(j, noActor)
 	}
 }

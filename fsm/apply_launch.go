@@ -1,19 +1,30 @@
 package fsm
 
-import (
-	"github.com/syscollective/saltpeter"
+import "github.com/syscollective/saltpeter"
+
+// launchMethod says how the machines of a batch run the job's command.
+type launchMethod int
+
+const (
+	// launchWithWrapper starts a wrapper on each machine. The wrapper must ask for permission to run the command.
+	launchWithWrapper launchMethod = iota
+	// launchWithoutWrapper lets Salt run the command directly. The machines get permission right away.
+	launchWithoutWrapper
 )
 
-func (c *LaunchBatch) apply(a *applier) any { return a.launchBatch(c.Run, c.Batch, false) }
+func (c *LaunchBatch) apply(a *applier) any { return a.launchBatch(c.Run, c.Batch, launchWithWrapper) }
 
-func (c *ExecuteBatch) apply(a *applier) any { return a.launchBatch(c.Run, c.Batch, true) }
+func (c *ExecuteBatch) apply(a *applier) any {
+	return a.launchBatch(c.Run, c.Batch, launchWithoutWrapper)
+}
 
-// launchBatch launches a run's next batch of machines. If grantNow is true, the targets also get permission to start
-// right away (see ExecuteBatch).
-func (a *applier) launchBatch(run uint64, batch int, grantNow bool) any {
+// launchBatch launches a run's next batch of machines. It returns a BatchLaunched, which is empty if there is nothing
+// to launch, or a *Refusal.
+func (a *applier) launchBatch(run uint64, batch int, method launchMethod) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
+
 	s := a.s
 	r := s.mutableRun(run)
 	switch {
@@ -27,6 +38,8 @@ func (a *applier) launchBatch(run uint64, batch int, grantNow bool) any {
 	case batch != len(r.Batches) || !s.canLaunchNextBatch(r):
 		return newRefusal(saltpeter.CodeConflict, "batch %d of %s is not next", batch, r.ID)
 	}
+
+	// Find the targets that may start now. Splay delays each machine's start, and too many failures stop the run.
 	a.releaseTargetsPastSplayDelay(r)
 	if batch > 0 {
 		a.enforceStopAfterFailures(r)
@@ -40,13 +53,17 @@ func (a *applier) launchBatch(run uint64, batch int, grantNow bool) any {
 		a.finishRunIfDone(r)
 		return BatchLaunched{}
 	}
+
+	// A launch ID is the current time in microseconds, raised if necessary to keep the IDs increasing.
 	s.LastLaunch = max(s.LastLaunch+1, saltpeter.LaunchID(a.env.Millis*1000))
 	s.runs.byLaunch.Set(int64(s.LastLaunch), r.Num)
 	// Views share the slice, but appending is safe because the new element is beyond their length.
 	r.Batches = append(r.Batches, saltpeter.RunBatch{Launch: s.LastLaunch, Millis: a.env.Millis, Targets: picked})
+
 	for _, i := range picked {
-		a.setTargetState(r, i, saltpeter.Launched).Batch = int32(batch)
-		if grantNow {
+		t := a.setTargetState(r, i, saltpeter.Launched)
+		t.Batch = int32(batch)
+		if method == launchWithoutWrapper {
 			a.grantWithoutWrapper(r, i)
 		}
 		a.emitTargetEvent(r, i, saltpeter.Event{Type: saltpeter.EventMachineStarted})
@@ -66,33 +83,36 @@ func (a *applier) grantWithoutWrapper(r *run, i uint32) {
 	t.GrantedMillis = a.env.Millis
 }
 
-// pickNextBatchTargets returns the indexes of the waiting targets to launch next. A target keeps waiting if a shared
-// resource that the job uses has no free slot for it.
-//
-// As a side effect, it ends the waiting targets whose machines are now under maintenance. If the whole run must be
-// canceled, for example because its job was removed, it ends all waiting targets.
+// pickNextBatchTargets returns the indexes of the waiting targets to launch next. It also ends the waiting targets that
+// must not start, for example because their machines are now under maintenance.
 func (a *applier) pickNextBatchTargets(r *run) []uint32 {
-	picked := make([]uint32, 0, max(0, min(r.BatchSize, int(r.numTargets()-r.launchCursor))))
+	// All targets before r.launchCursor have stopped waiting.
+	remaining := int(r.numTargets() - r.launchCursor)
+	maxPicked := min(r.BatchSize, remaining)
+	picked := make([]uint32, 0, max(0, maxPicked))
 	slots := a.s.resourceSlotBudgetFor(r)
-	dropReason := a.recheckRunWaitingForResource(r)
-	blocked := false // set once a target has to keep waiting; the cursor then stops advancing
+
+	// Consider only the targets whose start delay is over. If the run is canceled, all targets must be ended.
+	cancelReason := a.recheckRunWaitingForResource(r)
 	end := r.numTargetsPastSplayDelay()
-	if dropReason != "" {
+	if cancelReason != "" {
 		end = r.numTargets()
 	}
+
+	anyStillWaiting := false
 	for i := r.launchCursor; i < end && len(picked) < r.BatchSize; i++ {
 		if t := r.targetAt(i); t.State == saltpeter.Waiting {
-			skipReason := a.targetSkipReason(t, dropReason)
+			skipReason := a.targetSkipReason(t, cancelReason)
 			switch {
 			case skipReason != "":
 				a.skipTarget(r, i, skipReason)
 			case slots.hasSlotFor(t.machine.Value(), len(picked)):
 				picked = append(picked, i)
-			default:
-				blocked = true
+			default: // a shared resource has no free slot for this target
+				anyStillWaiting = true
 			}
 		}
-		if !blocked {
+		if !anyStillWaiting {
 			r.launchCursor = i + 1
 		}
 	}
@@ -135,11 +155,19 @@ func (a *applier) skipTarget(r *run, i uint32, reason string) {
 	a.endTarget(r, i, targetResult{state: state, text: reason})
 }
 
+// launchRequestForBatch returns the request that starts the given batch of r on its machines.
 func launchRequestForBatch(r *run, batch int) *saltpeter.Launch {
 	b := r.Batches[batch]
-	launch := &saltpeter.Launch{ID: b.Launch, Run: r.Num, RunID: r.ID, Job: r.Job, Targets: b.Targets,
+	coversAllMatched := r.AllSelected && len(r.Machines) == 0 && len(b.Targets) == int(r.numTargets())
+	launch := &saltpeter.Launch{
+		ID:         b.Launch,
+		Run:        r.Num,
+		RunID:      r.ID,
+		Job:        r.Job,
+		Targets:    b.Targets,
 		Variables:  r.Variables(),
-		AllMatched: r.AllSelected && len(r.Machines) == 0 && len(b.Targets) == int(r.numTargets())}
+		AllMatched: coversAllMatched,
+	}
 	for _, i := range b.Targets {
 		launch.Machines = append(launch.Machines, r.targetAt(i).machine.Value())
 	}

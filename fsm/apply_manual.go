@@ -6,11 +6,15 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// apply starts a manual run of the job, or plans one for later.
 func (c *StartRun) apply(a *applier) any {
-	if result := a.checkIdempotencyKey(&c.Request, saltpeter.Digest{}); result != nil {
+	s := a.s
+	req := &c.Request
+	var noOneOffDigest saltpeter.Digest
+	if result := a.checkIdempotencyKey(req, noOneOffDigest); result != nil {
 		return result
 	}
-	s, req := a.s, &c.Request
+
 	j := s.mutableJob(req.Job)
 	if j == nil || !j.Active {
 		return newRefusal(saltpeter.CodeNotFound, "job %q not found", req.Job)
@@ -21,35 +25,69 @@ func (c *StartRun) apply(a *applier) any {
 	}
 	if s.isInShadowMode(j.Group) {
 		return newRefusal(saltpeter.CodeConflict,
-			"not started: group %q is in shadow mode, so another scheduler runs its jobs",
-			j.Group).
+			"not started: group %q is in shadow mode, so another scheduler runs its jobs", j.Group).
 			withHint("start it there, or take the group over: taken_over in saltpeter_config")
 	}
-	later := req.At != 0 && s.rulesActive(CodeRules5)
-	if w := s.windows.activeForJob(j.Name, j.Group, a.env.Millis); w != nil && !later {
-		return newRefusal(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).
-			withHint("%s", howToEndMaintenance(w))
+
+	// Maintenance that is active now doesn't prevent a start that is planned for later.
+	isForLater := req.At != 0 && s.rulesActive(CodeRules5)
+	w := s.windows.activeForJob(j.Name, j.Group, a.env.Millis)
+	if w != nil && !isForLater {
+		return a.refuseStartDuringWindow(w)
 	}
+	// The request's parameters were validated against the definition with this digest.
 	if req.Digest != "" && req.Digest != j.Digest.String() {
 		return newRefusal(saltpeter.CodeConflict, "not started: job %q has changed just now", req.Job).
 			withHint("try again")
 	}
-	if later {
+
+	if isForLater {
 		return a.planStart(j, def, req)
 	}
-	blocker := s.findOverlapBlocker(j, def, s.overlapScopeOfRequest(def, req), nil, a.env.Millis)
-	if blocker.runID != "" && !s.canQueue(j, def) {
-		if def.Queue != "" {
-			return newRefusal(saltpeter.CodeConflict,
-				"not started: another start is already queued, and only one can wait").
-				withHint("see: %s", s.formatCommandHint("runs", j.Name))
-		}
-		return newRefusal(saltpeter.CodeConflict,
-			"not started: previous run %s is still running (allow_overlap is off)",
-			blocker).
-			withHint("wait for it, or: %s", s.formatCommandHint("kill", blocker.runID))
+	if refusal := a.checkManualStartOverlap(j, def, req); refusal != nil {
+		return refusal
 	}
-	return a.startManualRun(j, def, req, saltpeter.CauseManual, saltpeter.Digest{})
+	return a.startManualRun(j, def, req, saltpeter.CauseManual, noOneOffDigest)
+}
+
+// checkManualStartOverlap refuses req if an active run of j is in the way, and the new run can't queue behind it.
+func (a *applier) checkManualStartOverlap(j *job, def *saltpeter.Job, req *saltpeter.StartRequest) *Refusal {
+	s := a.s
+	var noIgnoredRun *run
+	blocker := s.findOverlapBlocker(j, def, s.overlapScopeOfRequest(def, req), noIgnoredRun, a.env.Millis)
+	if blocker.runID == "" || s.canQueue(j, def) {
+		return nil
+	}
+
+	if def.Queue != "" {
+		return newRefusal(saltpeter.CodeConflict,
+			"not started: another start is already queued, and only one can wait").
+			withHint("see: %s", s.formatCommandHint("runs", j.Name))
+	}
+	return newRefusal(saltpeter.CodeConflict,
+		"not started: previous run %s is still running (allow_overlap is off)", blocker).
+		withHint("wait for it, or: %s", s.formatCommandHint("kill", blocker.runID))
+}
+
+// refuseStartDuringWindow returns the refusal for a manual start that the maintenance window or pause w prevents.
+func (a *applier) refuseStartDuringWindow(w *saltpeter.Window) *Refusal {
+	return newRefusal(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).
+		withHint("%s", howToEndMaintenance(w))
+}
+
+// howToEndMaintenance returns a hint that tells the user how to end the maintenance window w.
+func howToEndMaintenance(w *saltpeter.Window) string {
+	if w.File {
+		return "remove it from saltpeter_maintenance in the configuration files"
+	}
+	switch w.Scope {
+	case saltpeter.ScopeGroup:
+		return "lift it: spctl maintenance off --group " + w.Name
+	case saltpeter.ScopeJob:
+		return "lift it: spctl maintenance off --job " + w.Name
+	default:
+		return "lift it: spctl maintenance off --all"
+	}
 }
 
 // RunCommand is the command behind spctl exec. It carries the definition of a one-off job, and starts a manual run of
@@ -62,12 +100,14 @@ type RunCommand struct {
 // Code implements [Command].
 func (*RunCommand) Code() Code { return CodeRunCommand }
 
+// apply stores the one-off job's definition, and starts a run of it.
 func (c *RunCommand) apply(a *applier) any {
 	s := a.s
 	digest := saltpeter.DigestOf(c.Definition)
 	if result := a.checkIdempotencyKey(&c.Request, digest); result != nil {
 		return result
 	}
+
 	if len(a.env.Groups) > 0 {
 		return newRefusal(saltpeter.CodeForbidden, "a role limited to groups can't use spctl exec")
 	}
@@ -79,9 +119,10 @@ func (c *RunCommand) apply(a *applier) any {
 		return newRefusal(saltpeter.CodeInvalid, "invalid definition for spctl exec")
 	}
 	if w := s.windows.activeForJob(def.Name, def.Group, a.env.Millis); w != nil {
-		return newRefusal(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).
-			withHint("%s", howToEndMaintenance(w))
+		return a.refuseStartDuringWindow(w)
 	}
+
+	// All one-off runs belong to one inactive job. An active job with that name must come from the configuration.
 	j := s.mutableJob(def.Name)
 	switch {
 	case j == nil:
@@ -97,6 +138,7 @@ func (c *RunCommand) apply(a *applier) any {
 	}
 	s.removedJobs.Delete(j.Name)
 	j.Digest = digest
+
 	return a.startManualRun(j, def, &c.Request, saltpeter.CauseExec, digest)
 }
 
@@ -122,20 +164,25 @@ func (a *applier) checkIdempotencyKey(req *saltpeter.StartRequest, defDigest sal
 	}
 }
 
-// startManualRun starts the run that req asks for. defDigest is the digest of a one-off job's definition, or zero.
+// startManualRun starts the run that req asks for, and remembers the request's idempotency key. For a one-off job,
+// defDigest is the digest of its definition. For other jobs, defDigest is zero.
 func (a *applier) startManualRun(
 	j *job, def *saltpeter.Job, req *saltpeter.StartRequest, cause string, defDigest saltpeter.Digest,
 ) any {
 	if refusal := a.checkManualRunLimits(j, req); refusal != nil {
 		return refusal
 	}
+
 	r := a.newManualRun(j, def, req, cause)
 	r.Actor = a.env.Actor
 	r.Origin = a.env.Origin
 	if def.OneOff {
-		r.Command = strings.ToValidUTF8(def.Command[:min(len(def.Command), maxShownCommandBytes)], "")
+		// Cutting the command may split a character, so remove any invalid bytes.
+		shown := def.Command[:min(len(def.Command), maxShownCommandBytes)]
+		r.Command = strings.ToValidUTF8(shown, "")
 	}
 	a.registerNewRun(j, r)
+
 	a.s.addIdempotencyRecord(idempotencyRecord{
 		Key: req.Key, Run: r.Num, RunID: r.ID, RequestDigest: requestDigest(req, defDigest), Millis: a.env.Millis,
 	})

@@ -42,17 +42,19 @@ func (a *applier) applyReport(report *saltpeter.Report) {
 }
 
 // reasonToRejectReport returns why a wrapper's report is rejected, or "" if it is accepted.
-//
-// Only one wrapper has permission to run a target's command, and a report must carry that wrapper's nonce. The nonce is
-// deleted once the target's result is final. From then on, every report is accepted and answered with "done".
 func (a *applier) reasonToRejectReport(report *saltpeter.Report) string {
 	r, ok := a.s.runs.Get(report.Ref.Run)
 	if !ok || report.Ref.Target >= r.numTargets() {
 		return rejectUnknownRun
 	}
+
 	t := r.targetAt(report.Ref.Target)
-	isGrantHolder := t.nonce != nil && *t.nonce == report.Nonce
-	if !t.hasFlag(flagDone) && !isGrantHolder {
+	// Once the result is final, accept every report, so that its wrapper gets the response "done".
+	if t.hasFlag(flagDone) {
+		return ""
+	}
+	// Only one wrapper has permission to run the command. The report must carry the nonce that identifies that wrapper.
+	if t.nonce == nil || *t.nonce != report.Nonce {
 		return rejectNotGrantHolder
 	}
 	return ""
@@ -124,32 +126,37 @@ func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Upda
 // the target is marked as reconnected.
 func (a *applier) recordStarted(r *run, i uint32, update *saltpeter.Update) {
 	t := r.targetAt(i)
+	wasAssumedLost := t.State.Final() && t.hasFlag(flagAssumed)
 	switch {
 	case t.State == saltpeter.Granted:
 		t = a.setTargetState(r, i, saltpeter.Started)
 		t.StartedMillis = a.commandStartMillis(t, update)
-	case t.State.Final() && t.hasFlag(flagAssumed) && !t.hasFlag(flagReconnected):
+	case wasAssumedLost && !t.hasFlag(flagReconnected):
 		t = r.mutableTarget(i)
 		if t.StartedMillis == 0 {
 			t.StartedMillis = a.commandStartMillis(t, update)
 		}
-		a.setReconnected(r, t, true)
+		const reconnected = true
+		a.setReconnected(r, t, reconnected)
 	}
 }
 
-// commandStartMillis returns when t's command started. update must be the first update for t.
-//
-// A wrapper reports the start at once, so the start time is normally the current time. A command without a wrapper may
-// report nothing until it ends. Its start time is the moment it was sent through Salt.
+// commandStartMillis returns when t's command started, in Unix milliseconds. update must be the first update for t.
 func (a *applier) commandStartMillis(t *target, update *saltpeter.Update) int64 {
-	if !a.s.rulesActive(CodeRules5) || t.nonce == nil || !t.nonce.IsWrapperless() {
+	// A wrapper reports the start at once, so the start time is now. Clusters that haven't activated Rules5 assume this
+	// for every command.
+	isWrapperless := t.nonce != nil && t.nonce.IsWrapperless()
+	if !isWrapperless || !a.s.rulesActive(CodeRules5) {
 		return a.env.Millis
 	}
-	publishedMillis := t.GrantedMillis
+
+	// A command without a wrapper may report nothing until it ends. Use the time at which it was sent through Salt.
+	sentMillis := t.GrantedMillis
 	if update.Kind == saltpeter.UpdateStarted {
-		publishedMillis += int64(min(update.AtMillis, math.MaxInt32))
+		// The update says how long after the permission the command was sent.
+		sentMillis += int64(min(update.AtMillis, math.MaxInt32))
 	}
-	return min(publishedMillis, a.env.Millis)
+	return min(sentMillis, a.env.Millis)
 }
 
 // canStoreChunk reports whether a chunk of output is within the limits of the output store.
@@ -158,16 +165,18 @@ func canStoreChunk(update *saltpeter.Update) bool {
 		update.Skipped <= saltpeter.MaxSkipped && len(update.Data) <= outlog.MaxData
 }
 
-// recordOutput stores a chunk of output for target i. If the target has exceeded its output limits, which a correct
-// wrapper never does, the bytes are only counted as truncated.
+// recordOutput stores a chunk of output for target i. Output beyond the target's limits is not stored, and is only
+// counted as truncated.
 func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
 	t := r.mutableTarget(i)
 	job := a.s.definitionByDigest(r.Digest).job
-	frame := outlog.Frame{Seq: update.Seq, Kind: outlog.Data, AtMillis: update.AtMillis, Data: update.Data}
 	withinChunkLimit := !a.s.rulesActive(CodeRules2) || update.Seq <= maxStoredChunks(job)
+
+	frame := outlog.Frame{Seq: update.Seq, Kind: outlog.Data, AtMillis: update.AtMillis, Data: update.Data}
 	switch {
 	case update.Kind == saltpeter.UpdateSkip:
-		// A skip covers update.Covers sequence numbers, and is stored under the last one.
+		// The wrapper has left out some output. The gap may cover several sequence numbers, and is stored under the
+		// last one.
 		frame = outlog.Frame{
 			Seq:      update.Seq + max(update.Covers, 1) - 1,
 			Kind:     outlog.Skip,
@@ -175,6 +184,7 @@ func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
 			Skipped:  update.Skipped,
 		}
 	case !withinChunkLimit || t.StoredBytes+uint64(len(update.Data)) > MaxStoredOutput(job):
+		// A correct wrapper never exceeds these limits. Replace the chunk with a gap.
 		frame = outlog.Frame{
 			Seq: update.Seq, Kind: outlog.Skip, AtMillis: update.AtMillis, Skipped: uint64(len(update.Data)),
 		}
@@ -182,8 +192,10 @@ func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
 	if withinChunkLimit {
 		a.storeOutputFrame(r, t, i, &frame)
 	}
+
 	t.TruncatedBytes += frame.Skipped
 	t.NextSeq = frame.Seq + 1
+	// Change.Words lists the targets that have new output.
 	a.changed.Words = append(a.changed.Words, saltpeter.TargetRef{Run: r.Num, Target: i})
 }
 
@@ -199,9 +211,15 @@ func (a *applier) storeOutputFrame(r *run, t *target, i uint32, frame *outlog.Fr
 	a.s.updateOutputTotals(r, oldSize)
 }
 
+// resultFromUpdate converts the result that a wrapper has reported into a target's result.
 func resultFromUpdate(update *saltpeter.Update) targetResult {
-	result := targetResult{text: update.Text, final: true,
-		code: min(max(update.Code, math.MinInt32), math.MaxInt32), signal: min(max(update.Signal, 0), math.MaxUint8)}
+	result := targetResult{
+		text:  update.Text,
+		final: true,
+		// Clamp both numbers to the types in which a target stores them.
+		code:   min(max(update.Code, math.MinInt32), math.MaxInt32),
+		signal: min(max(update.Signal, 0), math.MaxUint8),
+	}
 	switch {
 	case update.Cause == saltpeter.EndKill:
 		result.state = saltpeter.Killed

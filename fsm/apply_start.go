@@ -15,69 +15,39 @@ const (
 	rejectMaintenance    = "the machine is under maintenance"
 )
 
-// findRequestedRun returns the run that a wrapper's request refers to. The caller must not modify it. If the wrapper's
-// launch ID or machine doesn't match the target, it returns nil and the reason.
-func (s *state) findRequestedRun(ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo) (*run, string) {
-	r, ok := s.runs.Get(ref.Run)
-	if !ok || ref.Target >= r.numTargets() {
-		return nil, rejectUnknownLaunch
-	}
-	t := r.targetAt(ref.Target)
-	if t.Batch < 0 {
-		return nil, rejectNotLaunched
-	}
-	if t.machine.Value() != wrapper.Machine || r.Batches[t.Batch].Launch != wrapper.Launch {
-		return nil, rejectUnknownLaunch
-	}
-	return r, ""
-}
-
+// apply answers a wrapper's request for permission to start the command.
 func (c *StartTarget) apply(a *applier) any {
 	req := &c.Ask
-	r, reason := a.s.findRequestedRun(req.Ref, &req.Sight)
+	wrapper := &req.Sight
+	r, reason := a.s.findRequestedRun(req.Ref, wrapper)
 	if r == nil {
 		return GrantResult{Refusal: reason}
 	}
+
 	r = a.s.mutableRun(r.Num)
-	a.flagDuplicateMachineID(r, req.Ref.Target, &req.Sight)
+	a.flagDuplicateMachineID(r, req.Ref.Target, wrapper)
 	if t := r.targetAt(req.Ref.Target); t.State != saltpeter.Launched {
 		return t.responseToStartRequest(req.Nonce)
 	}
 	return a.grantCommandStart(r, req)
 }
 
-// responseToStartRequest answers a late or repeated request to start t's command. It changes nothing. t must already
-// have ended or have permission to start.
-//
-// Only the wrapper that holds the permission, identified by nonce, is granted it again. Once the command has started,
-// every request is refused.
-func (t *target) responseToStartRequest(nonce saltpeter.Nonce) GrantResult {
-	switch {
-	case t.State == saltpeter.Granted && t.nonce != nil && *t.nonce == nonce && !nonce.IsWrapperless():
-		return GrantResult{Granted: true, Kill: t.hasFlag(flagKilling)}
-	case t.State == saltpeter.Granted:
-		return GrantResult{Refusal: rejectAlreadyGranted}
-	case t.State == saltpeter.Started:
-		return GrantResult{Refusal: rejectAlreadyStarted}
-	case t.State == saltpeter.InMaintenance:
-		return GrantResult{Refusal: rejectMaintenance}
-	default:
-		return GrantResult{Refusal: "this target has ended: " + t.State.String()}
+// apply ends the target as not started, unless it has already ended or got permission to start.
+func (c *RefuseLock) apply(a *applier) any {
+	wrapper := &c.Refusal.Sight
+	r, reason := a.s.findRequestedRun(c.Refusal.Ref, wrapper)
+	if r == nil {
+		return GrantResult{Refusal: reason}
 	}
-}
 
-// flagDuplicateMachineID sets flagTwoHosts on target i if two hosts appear to share one machine ID. The target stores
-// the boot ID of the host that runs its command. A wrapper with a different boot ID indicates a second host.
-func (a *applier) flagDuplicateMachineID(r *run, i uint32, wrapper *saltpeter.WrapperInfo) {
-	if r.targetAt(i).isDuplicateMachineID(wrapper) {
-		r.mutableTarget(i).Flags |= flagTwoHosts
-		a.markRunChanged(r.Num)
+	r = a.s.mutableRun(r.Num)
+	i := c.Refusal.Ref.Target
+	a.flagDuplicateMachineID(r, i, wrapper)
+	if r.targetAt(i).State == saltpeter.Launched {
+		a.endTarget(r, i, notStartedResult(saltpeter.ReasonDeclined, c.Refusal.Text))
+		a.finishRunIfDone(r)
 	}
-}
-
-func (t *target) isDuplicateMachineID(wrapper *saltpeter.WrapperInfo) bool {
-	return t.GrantedMillis != 0 && !t.hasFlag(flagTwoHosts) && !t.hasFlag(flagRebooted) &&
-		wrapper.BootID != t.host.Value().bootID
+	return Done{}
 }
 
 // DecidedGrant tries to answer a wrapper's start request from the current state, which saves a log entry. The caller
@@ -99,13 +69,33 @@ func (v *View) DecidedGrant(
 	return t.responseToStartRequest(nonce), true
 }
 
+// findRequestedRun returns the run that a wrapper's request refers to. The caller must not modify it. If the wrapper's
+// launch ID or machine doesn't match the target, it returns nil and the reason.
+func (s *state) findRequestedRun(ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo) (r *run, reason string) {
+	r, ok := s.runs.Get(ref.Run)
+	if !ok || ref.Target >= r.numTargets() {
+		return nil, rejectUnknownLaunch
+	}
+
+	t := r.targetAt(ref.Target)
+	if t.Batch < 0 {
+		return nil, rejectNotLaunched
+	}
+	if t.machine.Value() != wrapper.Machine || r.Batches[t.Batch].Launch != wrapper.Launch {
+		return nil, rejectUnknownLaunch
+	}
+	return r, ""
+}
+
 // grantCommandStart gives the requesting wrapper permission to start the command. It refuses if the machine is under
 // maintenance or the request is too late. The target must be in state Launched.
 func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantResult {
-	// There is no need to check for a kill: a killed target is no longer in state Launched.
 	i := req.Ref.Target
-	if w := a.s.windows.activeForMachine(req.Sight.Machine, a.env.Millis); w != nil {
-		state := a.s.stateForSkippedTarget(r, req.Sight.Machine, saltpeter.InMaintenance)
+	wrapper := &req.Sight
+
+	// There is no need to check for a kill: a killed target is no longer in state Launched.
+	if w := a.s.windows.activeForMachine(wrapper.Machine, a.env.Millis); w != nil {
+		state := a.s.stateForSkippedTarget(r, wrapper.Machine, saltpeter.InMaintenance)
 		a.endTarget(r, i, targetResult{state: state, text: describeWindow(w)})
 		a.finishRunIfDone(r)
 		return GrantResult{Refusal: rejectMaintenance}
@@ -115,26 +105,51 @@ func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantRe
 		a.finishRunIfDone(r)
 		return r.targetAt(i).responseToStartRequest(req.Nonce)
 	}
+
 	t := a.setTargetState(r, i, saltpeter.Granted)
 	nonce := req.Nonce
 	t.nonce = &nonce
 	t.GrantedMillis = a.env.Millis
-	t.host = unique.Make(hostInfo{bootID: req.Sight.BootID, host: req.Sight.Host, version: req.Sight.Version})
-	t.Text = req.Sight.Remark
+	t.host = unique.Make(hostInfo{bootID: wrapper.BootID, host: wrapper.Host, version: wrapper.Version})
+	t.Text = wrapper.Remark
 	return GrantResult{Granted: true}
 }
 
-func (c *RefuseLock) apply(a *applier) any {
-	r, reason := a.s.findRequestedRun(c.Refusal.Ref, &c.Refusal.Sight)
-	if r == nil {
-		return GrantResult{Refusal: reason}
+// responseToStartRequest answers a late or repeated request to start t's command, without changing anything. t must
+// already have ended, or have permission to start.
+func (t *target) responseToStartRequest(nonce saltpeter.Nonce) GrantResult {
+	isGrantHolder := t.nonce != nil && *t.nonce == nonce && !nonce.IsWrapperless()
+	switch {
+	case t.State == saltpeter.Granted && isGrantHolder:
+		// The wrapper that has the permission may ask again, until its command has started.
+		return GrantResult{Granted: true, Kill: t.hasFlag(flagKilling)}
+	case t.State == saltpeter.Granted:
+		return GrantResult{Refusal: rejectAlreadyGranted}
+	case t.State == saltpeter.Started:
+		return GrantResult{Refusal: rejectAlreadyStarted}
+	case t.State == saltpeter.InMaintenance:
+		return GrantResult{Refusal: rejectMaintenance}
+	default:
+		return GrantResult{Refusal: "this target has ended: " + t.State.String()}
 	}
-	r = a.s.mutableRun(r.Num)
-	i := c.Refusal.Ref.Target
-	a.flagDuplicateMachineID(r, i, &c.Refusal.Sight)
-	if r.targetAt(i).State == saltpeter.Launched {
-		a.endTarget(r, i, notStartedResult(saltpeter.ReasonDeclined, c.Refusal.Text))
-		a.finishRunIfDone(r)
+}
+
+// flagDuplicateMachineID sets flagTwoHosts on target i if two hosts appear to share one machine ID. The target stores
+// the boot ID of the host that runs its command. A wrapper with a different boot ID indicates a second host.
+func (a *applier) flagDuplicateMachineID(r *run, i uint32, wrapper *saltpeter.WrapperInfo) {
+	if r.targetAt(i).isDuplicateMachineID(wrapper) {
+		r.mutableTarget(i).Flags |= flagTwoHosts
+		a.markRunChanged(r.Num)
 	}
-	return Done{}
+}
+
+// isDuplicateMachineID reports whether wrapper runs on a different host than t's command, although both hosts use the
+// same machine ID. It returns false if t is already flagged for this.
+func (t *target) isDuplicateMachineID(wrapper *saltpeter.WrapperInfo) bool {
+	wasGranted := t.GrantedMillis != 0
+	if !wasGranted || t.hasFlag(flagTwoHosts) {
+		return false
+	}
+	// A different boot ID means a different host, unless the machine has rebooted.
+	return !t.hasFlag(flagRebooted) && wrapper.BootID != t.host.Value().bootID
 }

@@ -6,14 +6,19 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// apply records the run's machines, and launches the first batch if the command asks for that.
 func (c *SetTargets) apply(a *applier) any {
 	result := a.setTargets(c)
-	if _, accepted := result.(Done); accepted && c.Launch && a.s.rulesActive(CodeRules5) {
-		return a.launchBatch(c.Run, 0, false)
+	_, accepted := result.(Done)
+	if accepted && c.Launch && a.s.rulesActive(CodeRules5) {
+		const firstBatch = 0
+		return a.launchBatch(c.Run, firstBatch, launchWithWrapper)
 	}
 	return result
 }
 
+// setTargets adds one part to the run's list of matched machines. After the last part, it selects the run's targets
+// from that list. It returns Done or a *Refusal.
 func (a *applier) setTargets(c *SetTargets) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -22,6 +27,8 @@ func (a *applier) setTargets(c *SetTargets) any {
 	if r == nil {
 		return rejectMissingRun(c.Run)
 	}
+
+	// A list that was used to kill the commands of earlier runs is not used a second time.
 	alreadyUsed := r.ReplaceAttempt != "" && r.ReplaceAttempt == c.Attempt
 	if r.State != saltpeter.RunClaimed || alreadyUsed {
 		return Done{} // a complete list was already applied, or the run has ended
@@ -29,6 +36,8 @@ func (a *applier) setTargets(c *SetTargets) any {
 	if blocker := a.s.blockingRun(r); blocker != nil {
 		return newRefusal(saltpeter.CodeConflict, "%s waits for the end of %s", r.ID, blocker.ID)
 	}
+
+	// Part 0 starts a new list. Later parts continue the stored one.
 	draft := partialMachineList{Attempt: c.Attempt}
 	if c.Part != 0 && r.draft != nil {
 		draft = *r.draft
@@ -37,58 +46,38 @@ func (a *applier) setTargets(c *SetTargets) any {
 		return newRefusal(saltpeter.CodeConflict, "part %d of the targets of %s arrived before the earlier parts",
 			c.Part, r.ID)
 	}
-	if draft.NextPart == c.Part {
-		down := make([]bool, len(c.Machines))
-		for _, i := range c.Down {
-			if i >= 0 && i < len(down) {
-				down[i] = true
-			}
-		}
+	if draft.NextPart == c.Part { // otherwise this part is a repeat
 		draft.Machines = slices.Concat(draft.Machines, c.Machines)
-		draft.Down = slices.Concat(draft.Down, down)
+		draft.Down = slices.Concat(draft.Down, c.downFlags())
 		draft.NextPart++
 	}
 	r.draft = &draft
 	if !c.Last {
 		return Done{}
 	}
-	ready := true
+
+	// With "overlap: replace", the job's earlier commands on these machines must end first.
 	if a.s.replacesOnlyOnSharedMachines(r) {
-		ready = a.killCommandsBeingReplaced(r)
+		if canProceed := a.killCommandsBeingReplaced(r); !canProceed {
+			return Done{}
+		}
 	}
-	if ready {
-		a.selectTargets(r)
-	}
+	a.selectTargets(r)
 	return Done{}
 }
 
-// emitEventIfTargetEnded appends the result of target i to the change feed. It does nothing if the target has no result
-// yet.
-func (a *applier) emitEventIfTargetEnded(r *run, i uint32) {
-	t := r.targetAt(i)
-	switch {
-	case t.State == saltpeter.InMaintenance:
-		a.emitTargetEvent(r, i, saltpeter.Event{Type: saltpeter.EventMachineMaintenance, Text: t.Text})
-	case t.State.Final():
-		a.emitMachineResultEvent(r, i, false)
+// downFlags returns one flag for each machine in c.Machines, which is true if that machine is down.
+func (c *SetTargets) downFlags() []bool {
+	down := make([]bool, len(c.Machines))
+	for _, i := range c.Down {
+		if i >= 0 && i < len(down) {
+			down[i] = true
+		}
 	}
+	return down
 }
 
-// emitMachineResultEvent appends the result of target i to the change feed. replacesAssumed is true if the result
-// corrects one that the leader had assumed earlier.
-func (a *applier) emitMachineResultEvent(r *run, i uint32, replacesAssumed bool) {
-	t := r.targetAt(i)
-	a.emitTargetEvent(r, i, saltpeter.Event{
-		Type:    saltpeter.EventMachineResult,
-		Code:    int(t.Code),
-		State:   t.State.String(),
-		Text:    t.Text,
-		Again:   replacesAssumed,
-		Stored:  t.StoredBytes,
-		LeftOut: t.TruncatedBytes,
-	})
-}
-
+// apply ends the listed targets with the results that the leader has inferred.
 func (c *EndTargets) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -97,47 +86,59 @@ func (c *EndTargets) apply(a *applier) any {
 	if r == nil {
 		return rejectMissingRun(c.Run)
 	}
-	// Since Rules5, a waiting machine that is under maintenance is skipped, rather than failed for missing
-	// start_within.
+
+	// A waiting target that may no longer start, for example because of maintenance, is skipped instead of failed.
+	// Clusters that haven't activated Rules5 fail it.
 	maySkip := a.s.rulesActive(CodeRules5) && r.State == saltpeter.RunRunning
-	dropReason := ""
+	cancelReason := ""
 	deadlinePassed := false
 	if maySkip {
-		dropReason = a.recheckRunWaitingForResource(r)
+		cancelReason = a.recheckRunWaitingForResource(r)
 		deadline := a.s.startDeadlineWithSplay(r)
 		deadlinePassed = deadline != 0 && a.env.Millis >= deadline
 	}
+
 	for _, end := range c.Ends {
 		if end.Target >= r.numTargets() {
 			continue
 		}
 		t := r.targetAt(end.Target)
 		if t.State != end.From {
-			continue
+			continue // the target has changed since the leader decided
 		}
-		skipReason := ""
-		if maySkip && end.From == saltpeter.Waiting {
-			skipReason = a.targetSkipReason(t, dropReason)
-		}
-		isUnmatched := end.From == saltpeter.Launched && end.State == saltpeter.Unmatched && a.s.rulesActive(CodeRules2)
-		switch {
-		case skipReason != "":
-			a.skipTarget(r, end.Target, skipReason)
-		case isValidEndForSilentMachine(end.From, end.State), isUnmatched, canInferWrapperlessResult(t, end.State):
-			result := targetResult{state: end.State, text: end.Text, assumed: commandMayHaveRun(end.From)}
-			if end.From == saltpeter.Waiting && end.State == saltpeter.NotStarted && deadlinePassed {
-				result.reason = saltpeter.ReasonTooLate
+		if maySkip && t.State == saltpeter.Waiting {
+			if reason := a.targetSkipReason(t, cancelReason); reason != "" {
+				a.skipTarget(r, end.Target, reason)
+				continue
 			}
-			a.endTarget(r, end.Target, result)
-		case end.State == saltpeter.Failed && a.s.canEndTargetAfterReboot(t):
-			a.endRebootedTarget(r, end.Target, end.Text)
-		case end.From == end.State && t.hasFlag(flagReconnected):
-			// The grant holder had reconnected, and is now silent again.
-			a.setReconnected(r, r.mutableTarget(end.Target), false)
 		}
+		a.applyTargetEnd(r, t, end, deadlinePassed)
 	}
 	a.finishRunIfDone(r)
 	return Done{}
+}
+
+// applyTargetEnd gives t the result that the leader has inferred for it, if the leader may infer such a result.
+// deadlinePassed is true if r's deadline for starting (start_within) has passed.
+func (a *applier) applyTargetEnd(r *run, t *target, end saltpeter.TargetEnd, deadlinePassed bool) {
+	isUnmatched := end.From == saltpeter.Launched && end.State == saltpeter.Unmatched && a.s.rulesActive(CodeRules2)
+	mayInfer := isValidEndForSilentMachine(end.From, end.State) || isUnmatched ||
+		canInferWrapperlessResult(t, end.State)
+
+	switch {
+	case mayInfer:
+		result := targetResult{state: end.State, text: end.Text, assumed: commandMayHaveRun(end.From)}
+		if end.From == saltpeter.Waiting && end.State == saltpeter.NotStarted && deadlinePassed {
+			result.reason = saltpeter.ReasonTooLate
+		}
+		a.endTarget(r, end.Target, result)
+	case end.State == saltpeter.Failed && a.s.canEndTargetAfterReboot(t):
+		a.endRebootedTarget(r, end.Target, end.Text)
+	case end.From == end.State && t.hasFlag(flagReconnected):
+		// A lost machine had reconnected, and is now silent again.
+		const reconnected = false
+		a.setReconnected(r, r.mutableTarget(end.Target), reconnected)
+	}
 }
 
 // isValidEndForSilentMachine reports whether a target may move from oldState to newState when its machine stops
@@ -165,11 +166,11 @@ func commandMayHaveRun(lastState saltpeter.TargetState) bool {
 
 // canInferWrapperlessResult reports whether the leader may assume that t timed out or was killed. This is allowed only
 // for commands that Salt runs without a wrapper, because nothing else would report their result.
-func canInferWrapperlessResult(t *target, to saltpeter.TargetState) bool {
+func canInferWrapperlessResult(t *target, newState saltpeter.TargetState) bool {
 	if t.nonce == nil || !t.nonce.IsWrapperless() {
 		return false
 	}
-	switch to {
+	switch newState {
 	case saltpeter.TimedOut:
 		return t.State == saltpeter.Started
 	case saltpeter.Killed:
@@ -206,6 +207,34 @@ func (c *EndRun) apply(a *applier) any {
 	}
 	a.finishRun(r, c.State)
 	return Done{}
+}
+
+// emitEventIfTargetEnded appends the result of target i to the change feed. It does nothing if the target has no result
+// yet.
+func (a *applier) emitEventIfTargetEnded(r *run, i uint32) {
+	t := r.targetAt(i)
+	switch {
+	case t.State == saltpeter.InMaintenance:
+		a.emitTargetEvent(r, i, saltpeter.Event{Type: saltpeter.EventMachineMaintenance, Text: t.Text})
+	case t.State.Final():
+		const replacesAssumed = false
+		a.emitMachineResultEvent(r, i, replacesAssumed)
+	}
+}
+
+// emitMachineResultEvent appends the result of target i to the change feed. replacesAssumed is true if the result
+// corrects one that the leader had assumed earlier.
+func (a *applier) emitMachineResultEvent(r *run, i uint32, replacesAssumed bool) {
+	t := r.targetAt(i)
+	a.emitTargetEvent(r, i, saltpeter.Event{
+		Type:    saltpeter.EventMachineResult,
+		Code:    int(t.Code),
+		State:   t.State.String(),
+		Text:    t.Text,
+		Again:   replacesAssumed,
+		Stored:  t.StoredBytes,
+		LeftOut: t.TruncatedBytes,
+	})
 }
 
 func rejectMissingRun(num uint64) *Refusal {

@@ -1,21 +1,18 @@
 package fsm
 
 import (
+	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/syscollective/saltpeter"
 )
 
-// hasValidScope reports whether the maintenance window w has a known scope and a fitting name. The name must be empty
-// for ScopeAll, and set for every other scope.
-func hasValidScope(w *saltpeter.Window) bool {
-	_, ok := saltpeter.ParseScope(w.Scope.String())
-	return ok && (w.Scope == saltpeter.ScopeAll) == (w.Name == "")
-}
-
+// apply starts the maintenance window or pause now.
 func (c *SetWindow) apply(a *applier) any {
 	w := c.Window
-	if !hasValidScope(&w) || (w.Pause && w.Scope != saltpeter.ScopeJob) {
+	pausesNonJob := w.Pause && w.Scope != saltpeter.ScopeJob
+	if !hasValidScope(&w) || pausesNonJob {
 		return newRefusal(saltpeter.CodeInvalid, "invalid scope for a maintenance or pause: %s %q", w.Scope, w.Name)
 	}
 	if refusal := a.checkScopeAccess(w.Scope, w.Name); refusal != nil {
@@ -32,15 +29,16 @@ func (c *SetWindow) apply(a *applier) any {
 	if refusal := a.checkWindowLimit(w); refusal != nil {
 		return refusal
 	}
+
+	// Overwrite the fields that the user doesn't get to choose.
 	w.File = false
 	w.OffMillis = 0
 	w.FromMillis = a.env.Millis
 	w.Actor = a.env.Actor
 	w, changed := a.s.setWindow(w)
-	if !changed {
-		return SetWindowResult{Window: w}
+	if changed {
+		a.emitWindowEvent(saltpeter.EventWindowSet, w)
 	}
-	a.emitWindowEvent(saltpeter.EventWindowSet, w)
 	return SetWindowResult{Window: w}
 }
 
@@ -72,6 +70,150 @@ func (c *SetWindows) apply(a *applier) any {
 	return result
 }
 
+// validateWindows returns the reason to reject a SetWindows command with these windows, or nil if all can be set.
+func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
+	if len(list) > maxWindowsPerCommand {
+		return newRefusal(saltpeter.CodeTooLarge, "%d maintenances at once are too many", len(list)).
+			withHint("at most %d; a pattern like web-* covers many machines", maxWindowsPerCommand)
+	}
+
+	for i := range list {
+		w := &list[i]
+		lacksWildcard := w.Pattern && !saltpeter.IsPattern(w.Name)
+		if !hasValidScope(w) || w.Pause || lacksWildcard {
+			return newRefusal(saltpeter.CodeInvalid, "invalid maintenance scope: %s %q", w.Scope, w.Name)
+		}
+		if refusal := a.checkWindowAccess(w); refusal != nil {
+			return refusal
+		}
+		if w.UntilMillis != 0 && w.UntilMillis <= max(a.env.Millis, w.FromMillis) {
+			return newRefusal(saltpeter.CodeInvalid, "the maintenance would end before it begins")
+		}
+	}
+
+	if refusal := a.checkWindowLimit(list...); refusal != nil {
+		return refusal
+	}
+	return a.checkPatternWindowLimit(list)
+}
+
+// checkPatternWindowLimit refuses to add the windows in list if there would then be too many windows with wildcards.
+func (a *applier) checkPatternWindowLimit(list []saltpeter.Window) *Refusal {
+	isOpen := func(w *saltpeter.Window) bool { return isActiveOrPlanned(w, a.env.Millis) }
+
+	// A pattern that already has an open window doesn't count as new.
+	newPatterns := 0
+	for i := range list {
+		w := &list[i]
+		if w.Pattern && !slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), isOpen) {
+			newPatterns++
+		}
+	}
+	existingPatterns := 0
+	for _, w := range a.s.windows.patterns {
+		if !w.File && isOpen(w) {
+			existingPatterns++
+		}
+	}
+
+	if newPatterns > 0 && existingPatterns+newPatterns > maxPatternWindows {
+		return newRefusal(saltpeter.CodeConflict,
+			"%d maintenances with wildcards are on or planned (limit %d)", existingPatterns, maxPatternWindows).
+			withHint("end some: spctl maintenance off; or name machines without wildcards")
+	}
+	return nil
+}
+
+// hasValidScope reports whether the maintenance window w has a known scope and a fitting name. The name must be empty
+// for ScopeAll, and set for every other scope.
+func hasValidScope(w *saltpeter.Window) bool {
+	if _, isKnown := saltpeter.ParseScope(w.Scope.String()); !isKnown {
+		return false
+	}
+	if w.Scope == saltpeter.ScopeAll {
+		return w.Name == ""
+	}
+	return w.Name != ""
+}
+
+// apply ends and starts the maintenance windows that the configuration files define.
+func (c *MaintainFiles) apply(a *applier) any {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
+		return refusal
+	}
+
+	list := slices.Clone(a.s.windows.list)
+	activeIndex := map[configFileWindowKey]int{} // the position in list of each active window from the files
+	for i, w := range list {
+		if w.File && isWindowActive(w, a.env.Millis) {
+			activeIndex[configFileWindowKeyOf(w)] = i
+		}
+	}
+
+	// End the windows in c.Off, unless c.On lists them too.
+	requested := a.s.windowsFromConfigFiles(c.On)
+	keep := map[configFileWindowKey]bool{}
+	for i := range requested {
+		keep[configFileWindowKeyOf(&requested[i])] = true
+	}
+	for _, w := range a.s.windowsFromConfigFiles(c.Off) {
+		key := configFileWindowKeyOf(&w)
+		i, isActive := activeIndex[key]
+		if isActive && !keep[key] {
+			list[i] = canceledWindow(list[i], a.env.Millis)
+			delete(activeIndex, key)
+		}
+	}
+
+	// Start the windows in c.On that aren't active yet.
+	for _, w := range requested {
+		key := configFileWindowKeyOf(&w)
+		if _, isActive := activeIndex[key]; isActive {
+			continue
+		}
+		w.FromMillis = a.env.Millis
+		w.Actor = a.env.Actor
+		// Before Rules1, a name with wildcards was stored as a literal name. Replace such a window, and keep its start
+		// time.
+		literalKey := configFileWindowKey{scope: w.Scope, name: w.Name, pattern: false}
+		if i, isActive := activeIndex[literalKey]; isActive {
+			w.FromMillis = list[i].FromMillis
+			list[i] = canceledWindow(list[i], a.env.Millis)
+		}
+		activeIndex[key] = len(list)
+		list = append(list, &w)
+	}
+
+	a.s.windows = newWindowSet(list)
+	return Done{}
+}
+
+// apply ends the matching windows that users have set.
+func (c *LiftWindow) apply(a *applier) any {
+	if refusal := a.checkScopeAccess(c.Scope, c.Name); refusal != nil {
+		return refusal
+	}
+
+	lifted := saltpeter.Window{Scope: c.Scope, Name: c.Name, Pause: c.Pause}
+	anyEnded, count := a.s.cancelWindows(lifted, a.env.Millis)
+	result := LiftWindowResult{Count: count}
+
+	// Tell the user if the configuration files keep the same window active.
+	fromFiles := lifted
+	fromFiles.File = true
+	for _, w := range a.s.windows.forScope(c.Scope, c.Name) {
+		if areEquivalentWindows(w, &fromFiles) && isWindowActive(w, a.env.Millis) {
+			result.File = true
+		}
+	}
+
+	if anyEnded {
+		lifted.Actor = a.env.Actor
+		a.emitWindowEvent(saltpeter.EventWindowLifted, lifted)
+	}
+	return result
+}
+
 // emitWindowEvent emits an event about the maintenance window or pause w. The event says that w.Actor has set it or
 // ended it, depending on eventType.
 func (a *applier) emitWindowEvent(eventType saltpeter.EventType, w saltpeter.Window) {
@@ -82,125 +224,23 @@ func (a *applier) emitWindowEvent(eventType saltpeter.EventType, w saltpeter.Win
 	a.emitEvent(event)
 }
 
-// validateWindows returns nil if all maintenance windows of one SetWindows command can be set, and otherwise the reason
-// for rejecting the command.
-func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
-	if len(list) > maxWindowsPerCommand {
-		return newRefusal(saltpeter.CodeTooLarge, "%d maintenances at once are too many", len(list)).
-			withHint("at most %d; a pattern like web-* covers many machines", maxWindowsPerCommand)
+func describeWindow(w *saltpeter.Window) string {
+	kind := "maintenance"
+	if w.Pause {
+		kind = "pause"
 	}
-	newPatterns := 0
-	for i := range list {
-		w := &list[i]
-		if !hasValidScope(w) || w.Pause || (w.Pattern && !saltpeter.IsPattern(w.Name)) {
-			return newRefusal(saltpeter.CodeInvalid, "invalid maintenance scope: %s %q", w.Scope, w.Name)
-		}
-		if refusal := a.checkWindowAccess(w); refusal != nil {
-			return refusal
-		}
-		if w.UntilMillis != 0 && w.UntilMillis <= max(a.env.Millis, w.FromMillis) {
-			return newRefusal(saltpeter.CodeInvalid, "the maintenance would end before it begins")
-		}
-		isOpen := func(old *saltpeter.Window) bool { return isActiveOrPlanned(old, a.env.Millis) }
-		if w.Pattern && !slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), isOpen) {
-			newPatterns++
-		}
+	if w.File {
+		return kind + " of the configuration files"
 	}
-	existingPatterns := 0
-	for _, w := range a.s.windows.patterns {
-		if !w.File && isActiveOrPlanned(w, a.env.Millis) {
-			existingPatterns++
-		}
+	text := fmt.Sprintf("%s of %s", kind, w.Scope)
+	if w.Name != "" {
+		text += " " + strconv.Quote(w.Name)
 	}
-	if refusal := a.checkWindowLimit(list...); refusal != nil {
-		return refusal
+	if w.Actor != "" {
+		text += " by " + w.Actor
 	}
-	if newPatterns > 0 && existingPatterns+newPatterns > maxPatternWindows {
-		return newRefusal(saltpeter.CodeConflict,
-			"%d maintenances with wildcards are on or planned (limit %d)",
-			existingPatterns, maxPatternWindows).
-			withHint("end some: spctl maintenance off; or name machines without wildcards")
+	if w.Reason != "" {
+		text += " (" + w.Reason + ")"
 	}
-	return nil
-}
-
-func (c *MaintainFiles) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
-	list := slices.Clone(a.s.windows.list)
-	activeIndex := map[configFileWindowKey]int{}
-	for i, w := range list {
-		if w.File && isWindowActive(w, a.env.Millis) {
-			activeIndex[configFileWindowKeyOf(w)] = i
-		}
-	}
-	requested := a.s.windowsFromConfigFiles(c.On)
-	keep := map[configFileWindowKey]bool{}
-	for i := range requested {
-		keep[configFileWindowKeyOf(&requested[i])] = true
-	}
-	for _, w := range a.s.windowsFromConfigFiles(c.Off) {
-		if i, isActive := activeIndex[configFileWindowKeyOf(&w)]; isActive && !keep[configFileWindowKeyOf(&w)] {
-			list[i] = canceledWindow(list[i], a.env.Millis)
-			delete(activeIndex, configFileWindowKeyOf(&w))
-		}
-	}
-	for _, w := range requested {
-		if _, isActive := activeIndex[configFileWindowKeyOf(&w)]; isActive {
-			continue
-		}
-		w.FromMillis = a.env.Millis
-		w.Actor = a.env.Actor
-		// An existing window treated this pattern as a literal name.
-		if i, isActive := activeIndex[configFileWindowKey{w.Scope, w.Name, false}]; isActive {
-			w.FromMillis = list[i].FromMillis
-			list[i] = canceledWindow(list[i], a.env.Millis)
-		}
-		activeIndex[configFileWindowKeyOf(&w)] = len(list)
-		list = append(list, &w)
-	}
-	a.s.windows = newWindowSet(list)
-	return Done{}
-}
-
-func (c *LiftWindow) apply(a *applier) any {
-	if refusal := a.checkScopeAccess(c.Scope, c.Name); refusal != nil {
-		return refusal
-	}
-	match := saltpeter.Window{Scope: c.Scope, Name: c.Name, Pause: c.Pause}
-	anyEnded, count := a.s.cancelWindows(match, a.env.Millis)
-	result := LiftWindowResult{Count: count}
-	match.File = true
-	for _, w := range a.s.windows.forScope(c.Scope, c.Name) {
-		if areEquivalentWindows(w, &match) && isWindowActive(w, a.env.Millis) {
-			result.File = true
-		}
-	}
-	if anyEnded {
-		match.File, match.Actor = false, a.env.Actor
-		a.emitWindowEvent(saltpeter.EventWindowLifted, match)
-	}
-	return result
-}
-
-func (c *PullMarks) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
-	var ahead []string
-	a.s.jobs.Scan(func(name string, j *job) bool {
-		if j.HighWaterMark > c.To {
-			ahead = append(ahead, name)
-		}
-		return true
-	})
-	for _, name := range ahead {
-		j := a.s.mutableJob(name)
-		j.HighWaterMark = c.To
-		j.SkipSeriesOpen = false // ticks that are claimed again start a new series of skips
-		a.s.rebuildFutureRunIndex(j)
-	}
-	a.changed.Plan = a.changed.Plan || len(ahead) > 0
-	return Done{}
+	return text
 }

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/syscollective/saltpeter"
@@ -49,52 +48,63 @@ func (s *state) eachAttempt(r *run, yield func(*run) bool) {
 	}
 }
 
-// Penalties that rank the machines when a retry picks new ones. The machine with the lowest total penalty is picked
-// first.
+// These penalties rank the machines when a retry picks new ones. The machine with the lowest total is picked first.
 const (
-	penaltyFailed      = 1    // for each attempt in which the machine failed
-	penaltyUnreachable = 1000 // for each attempt in which it was lost or unreachable
+	// penaltyFailed is added to a machine's penalty for each attempt in which the job failed there.
+	penaltyFailed = 1
+	// penaltyUnreachable is added to a machine's penalty for each attempt in which it was lost or unreachable.
+	penaltyUnreachable = 1000
+	// penaltyNeverPick marks a machine that a retry must not pick. It is so low that the total stays negative, whatever
+	// later attempts add.
+	penaltyNeverPick = -1 << 40
 )
 
-// orderMachinesForRetry sorts the candidate machines in draft, best first, for a retry that picks new machines.
-// Machines without a failed attempt come first. Lost and unreachable machines come last.
-//
-// It also removes the machines that:
-//
-//   - have already succeeded
-//   - were lost and may still be running the command (if retryLost is true, only the reconnected ones)
-//   - are listed by machinesExcludedFromRetry
+// orderMachinesForRetry sorts the candidate machines in draft, best first, for a retry that picks new machines. It
+// removes the machines that the retry must not pick. If retryLost is true, a lost machine may be picked.
 func (a *applier) orderMachinesForRetry(r *run, draft *partialMachineList, retryLost bool) {
-	penalty := make(map[string]int)
-	a.s.eachAttempt(r, func(attempt *run) bool {
-		for i := range attempt.numTargets() {
-			t := attempt.targetAt(i)
-			switch {
-			case t.State == saltpeter.OK, t.hasFlag(flagReconnected), t.hasFlag(flagAssumed) && !retryLost:
-				penalty[t.machine.Value()] = -1 << 40
-			case t.State == saltpeter.Lost, t.State == saltpeter.Unreachable:
-				penalty[t.machine.Value()] += penaltyUnreachable
-			case t.State.Final() && !t.State.IsSkipped():
-				penalty[t.machine.Value()] += penaltyFailed
-			}
-		}
-		return true
-	})
+	penalty := a.s.machinePenaltiesForRetry(r, retryLost)
 	excluded := a.s.machinesExcludedFromRetry(r)
-	var order []int
+
+	var order []int // indexes into draft.Machines
 	for i, name := range draft.Machines {
 		if penalty[name] >= 0 && !excluded[name] {
 			order = append(order, i)
 		}
 	}
 	slices.SortStableFunc(order, func(x, y int) int { return penalty[draft.Machines[x]] - penalty[draft.Machines[y]] })
+
 	machines := make([]string, len(order))
 	down := make([]bool, len(order))
 	for to, from := range order {
 		machines[to] = draft.Machines[from]
 		down[to] = draft.Down[from]
 	}
-	draft.Machines, draft.Down = machines, down
+	draft.Machines = machines
+	draft.Down = down
+}
+
+// machinePenaltiesForRetry scores each machine by how it did in the attempts up to r. A machine with a higher penalty
+// is a worse choice for a retry. A machine with a negative penalty must not be picked at all.
+func (s *state) machinePenaltiesForRetry(r *run, retryLost bool) map[string]int {
+	penalty := make(map[string]int)
+	s.eachAttempt(r, func(attempt *run) bool {
+		for i := range attempt.numTargets() {
+			t := attempt.targetAt(i)
+			machine := t.machine.Value()
+			isStillRunning := t.hasFlag(flagReconnected)
+			mayBeRunning := t.hasFlag(flagAssumed)
+			switch {
+			case t.State == saltpeter.OK, isStillRunning, mayBeRunning && !retryLost:
+				penalty[machine] = penaltyNeverPick
+			case t.State == saltpeter.Lost, t.State == saltpeter.Unreachable:
+				penalty[machine] += penaltyUnreachable
+			case t.State.Final() && !t.State.IsSkipped():
+				penalty[machine] += penaltyFailed
+			}
+		}
+		return true
+	})
+	return penalty
 }
 
 // machinesExcludedFromRetry returns the machines that the given retry must not pick. This keeps a machine from running
@@ -138,7 +148,9 @@ func (s *state) machinesSucceededAfter(job string, runNum uint64) (machines []st
 	if !ok {
 		return nil
 	}
-	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]) {
+
+	start := max(0, len(j.Runs)-maxLookBackRuns)
+	for _, num := range slices.Backward(j.Runs[start:]) {
 		r, ok := s.runs.Get(num)
 		if !ok || num <= runNum {
 			break
@@ -170,83 +182,5 @@ func (s *state) clearReplacedMachineFailures(r *run) {
 		if !tookPart[machine] {
 			s.clearMachineFailure(r.Job, machine, r.Num)
 		}
-	}
-}
-
-// recordNoRetryReason stores in r.Attempt why a failed run is not retried, if its job has retries configured.
-func (a *applier) recordNoRetryReason(j *job, r *run) {
-	// Fall back to the run's own definition if the job was removed.
-	retry := a.s.definitionByDigest(r.Digest).job.Retry
-	if j.Active {
-		retry = a.s.definitionByDigest(j.Digest).job.Retry
-	}
-	unsuccessful := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed ||
-		r.State == saltpeter.RunKilled
-	hasReason := r.Attempt != nil && r.Attempt.Dropped != ""
-	if !a.s.rulesActive(CodeRules3) || !unsuccessful || retry.Times == 0 || r.TriedAgain() || hasReason {
-		return
-	}
-	attempt := saltpeter.Attempt{First: r.ID, Whole: len(r.Machines) == 0}
-	if r.Attempt != nil {
-		attempt = *r.Attempt
-	}
-	attempt.Dropped = a.noRetryReason(j, r, &retry)
-	r.Attempt = &attempt
-}
-
-func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
-	switch {
-	case r.KilledBy != "":
-		return "killed by " + r.KilledBy
-	case !j.Active:
-		return a.s.wordingForClusterVersion(jobRemovedText)
-	case a.changingEpoch:
-		return "a backup was restored"
-	}
-	if lostText := a.s.describeLostMachines(r); lostText != "" && !retry.Lost {
-		return lostText + ", and the command may still run there (`retry: {lost: true}` retries those too)"
-	}
-	if r.retryNumber() >= retry.Times {
-		return fmt.Sprintf(a.s.wordingForClusterVersion(retryLimitFormat), formatRepeatCount(retry.Times))
-	}
-	if r.CumulativeCounts()[saltpeter.Killed] > 0 && a.s.rulesActive(CodeRules5) {
-		return "killed machines are not retried"
-	}
-	return a.s.wordingForClusterVersion(noMachineToRetryText)
-}
-
-func formatRepeatCount(n int) string {
-	if n == 1 {
-		return "once"
-	}
-	return fmt.Sprintf("%d times", n)
-}
-
-// describeLostMachines returns a text such as "web-1 was lost", or "" if no machine is lost. Lost machines may still be
-// running the command. The text covers r and its earlier attempts.
-//
-// It also returns "" if r has other failures that could be retried.
-func (s *state) describeLostMachines(r *run) string {
-	var names []string
-	hasOtherFailures := false
-	s.eachAttempt(r, func(attempt *run) bool {
-		for i := range attempt.numTargets() {
-			t := attempt.targetAt(i)
-			if t.hasFlag(flagAssumed) && t.State != saltpeter.OK {
-				names = append(names, t.machine.Value())
-			}
-			if attempt == r && t.isRetryable(false) {
-				hasOtherFailures = true
-			}
-		}
-		return true
-	})
-	switch {
-	case hasOtherFailures || len(names) == 0:
-		return ""
-	case len(names) == 1:
-		return names[0] + " was lost"
-	default:
-		return fmt.Sprintf("%s and %d more were lost", names[0], len(names)-1)
 	}
 }

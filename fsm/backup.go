@@ -5,17 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/backup"
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// WriteBackup writes a backup of the current replicated state to w. Command output is included if meta.Output is set,
-// except for output that retention deletes during the call. The fields of meta that describe the state are filled in
-// automatically.
+// WriteBackup writes a backup of the current replicated state to w. It fills in the fields of meta that describe the
+// state. If meta.Output is set, the backup includes the commands' output, except for any that retention deletes during
+// the call.
 //
-// It returns outlog.ErrSegmentsMissing if this node lacks output segments, ErrHalted if the Store has halted, or an
+// It returns outlog.ErrSegmentsMissing if this node lacks some of the output, ErrHalted if the Store has halted, or an
 // error from w.
 func (st *Store) WriteBackup(w io.Writer, meta backup.Metadata) (backup.Totals, error) {
 	st.mu.Lock()
@@ -26,6 +27,7 @@ func (st *Store) WriteBackup(w io.Writer, meta backup.Metadata) (backup.Totals, 
 	if haltErr != nil {
 		return backup.Totals{}, haltErr
 	}
+
 	s.restoreDraft = nil // an unfinished restore does not belong in a backup
 	meta.Cluster = s.ClusterID
 	meta.Epoch = s.Epoch
@@ -33,13 +35,15 @@ func (st *Store) WriteBackup(w io.Writer, meta backup.Metadata) (backup.Totals, 
 	meta.Jobs = len(s.revision.Jobs)
 	meta.Runs = s.runs.Len()
 	meta.Targets = s.targetCount
+
 	out := backup.NewWriter(w, meta)
 	if meta.Output && output != nil {
 		if err := backUpAllOutput(out, s, output); err != nil {
 			return backup.Totals{}, err
 		}
 	}
-	if err := (&snapshot{state: s}).write(out); err != nil {
+	snap := &snapshot{state: s}
+	if err := snap.write(out); err != nil {
 		return backup.Totals{}, err
 	}
 	return out.Close()
@@ -54,33 +58,55 @@ func backUpAllOutput(w *backup.Writer, s *state, store *outlog.Store) (err error
 		if r.PackedBytes > 0 {
 			err = backUpPackedOutput(w, r, store)
 		} else if r.hasOutput() {
-			for i := uint32(0); i < r.numTargets() && err == nil; i++ {
-				err = backUpTargetOutput(w, r, i, func(k outlog.Key, yield func(outlog.Frame) bool) error {
-					return store.Frames(k, 0, yield)
-				})
-			}
+			err = backUpUnpackedOutput(w, r, store)
 		}
 		return err == nil
 	})
 	return err
 }
 
-// backUpPackedOutput writes a run's packed output to the backup unchanged, so that it is still packed after a restore.
-// It then writes any output that arrived after packing.
-func backUpPackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
-	if err := backUpFrames(w, r, outlog.PackKey(r.outputStoreKey()), outlog.LastPart+1,
-		store.RawFramesOfPackedRun); err != nil {
-		return err
+// backUpUnpackedOutput writes the output of each of r's targets to the backup. It is for a run whose outputs are still
+// stored separately.
+func backUpUnpackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
+	readAllFrames := func(key outlog.Key, yield func(outlog.Frame) bool) error {
+		const fromSeq = 0
+		return store.Frames(key, fromSeq, yield)
 	}
-	unpacked, err := store.UnpackedTargets(r.outputStoreKey())
-	for ; len(unpacked) > 0 && unpacked[0] < r.numTargets() && err == nil; unpacked = unpacked[1:] {
-		err = backUpTargetOutput(w, r, unpacked[0], store.RawFramesOfPackedRun)
+	for i := range r.numTargets() {
+		if err := backUpTargetOutput(w, r, i, readAllFrames); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
-// frameReader calls a function for each frame that is stored under a key, in order.
-type frameReader func(outlog.Key, func(outlog.Frame) bool) error
+// backUpPackedOutput writes r's output to the backup. It is for a run whose targets' outputs have been merged into one
+// record, called a pack.
+func backUpPackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
+	// Copy the pack unchanged, so that the output is still packed after a restore.
+	packKey := outlog.PackKey(r.outputStoreKey())
+	if err := backUpFrames(w, r, packKey, outlog.LastPart+1, store.RawFramesOfPackedRun); err != nil {
+		return err
+	}
+
+	// Copy the output that arrived after the pack was made.
+	lateTargets, err := store.UnpackedTargets(r.outputStoreKey())
+	if err != nil {
+		return err
+	}
+	for _, i := range slices.All(lateTargets) {
+		if i >= r.numTargets() {
+			break
+		}
+		if err := backUpTargetOutput(w, r, i, store.RawFramesOfPackedRun); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// frameReader reads the output that is stored under key. It calls yield for each frame (chunk of output), in order.
+type frameReader func(key outlog.Key, yield func(outlog.Frame) bool) error
 
 func backUpTargetOutput(w *backup.Writer, r *run, i uint32, read frameReader) error {
 	t := r.targetAt(i)
@@ -120,10 +146,11 @@ func backUpFrames(w *backup.Writer, r *run, key outlog.Key, endSeq uint64, read 
 
 // CheckBackup returns an error if the state in a backup is too damaged or too new to restore.
 //
-// It also returns the highest command code used by the backed-up cluster. Every node must support that code; an older
-// node would halt during the restore.
+// It also returns the highest command code that the backup's cluster had used. Every node must support that code,
+// because an older node would halt during the restore.
 func CheckBackup(chunks [][]byte) (used Code, err error) {
-	preview, err := PreviewBackup(chunks, saltpeter.DefaultSettings(), 0)
+	const nowMillis = 0 // the settings and the time affect only preview.Deletes
+	preview, err := PreviewBackup(chunks, saltpeter.DefaultSettings(), nowMillis)
 	return preview.Used, err
 }
 
@@ -138,27 +165,31 @@ type BackupPreview struct {
 // PreviewBackup checks a backup like CheckBackup, and returns what restoring it at nowMillis would do. fileSettings
 // holds the settings from the nodes' configuration files.
 func PreviewBackup(chunks [][]byte, fileSettings saltpeter.Settings, nowMillis int64) (BackupPreview, error) {
-	s, err := readBackupState(chunks, defaultRunPackingConfig(nil), func() {})
+	packing := defaultRunPackingConfig(nil) // without a spill file, the runs stay in memory
+	ignoreProgress := func() {}
+	s, err := readBackupState(chunks, packing, ignoreProgress)
 	if err != nil {
 		return BackupPreview{}, err
 	}
 	preview := BackupPreview{Used: s.HighestCode, Pushed: s.revision.Pushed, Output: int64(s.outputBytes)}
-	active := fileSettings
+
+	// Estimate the deletions with the limits that will apply after the restore. The default limits are those of Rules4.
+	settings := fileSettings
 	if preview.Pushed {
-		active = s.revision.Settings
+		settings = s.revision.Settings
 	}
-	s.raiseHighestCommandCode(CodeRules4) // the default limits of Rules4 apply once the backup is restored
-	preview.Deletes = s.estimateExcessHistory(s.retentionLimitsOf(active), nowMillis)
+	s.raiseHighestCommandCode(CodeRules4)
+	preview.Deletes = s.estimateExcessHistory(s.retentionLimitsOf(settings), nowMillis)
 	return preview, nil
 }
 
 // readBackupState decodes the replicated state from the chunks of a backup. It calls onProgress on every read.
-func readBackupState(chunks [][]byte, p runPackingConfig, onProgress func()) (*state, error) {
+func readBackupState(chunks [][]byte, packing runPackingConfig, onProgress func()) (*state, error) {
 	readers := make([]io.Reader, len(chunks))
 	for i, chunk := range chunks {
 		readers[i] = &progressReader{bytes.NewReader(chunk), onProgress}
 	}
-	s, _, err := readSnapshot(io.MultiReader(readers...), p)
+	s, _, err := readSnapshot(io.MultiReader(readers...), packing)
 	return s, err
 }
 

@@ -3,11 +3,9 @@ package fsm
 import (
 	"cmp"
 	"math"
-	"math/bits"
 	"slices"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/fsm/internal/column"
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
@@ -40,172 +38,49 @@ type encodedRunRef struct {
 	flags     uint8 // the run's state in the low four bits, plus the row flags
 }
 
+// These are the bits of encodedRunRef.flags.
 const (
-	rowHasOutput = 0x80 >> iota
-	rowNotAllOK
-	rowKilled
-	rowOutputDropped
+	rowHasOutput     = 0x80
+	rowNotAllOK      = 0x40
+	rowKilled        = 0x20
+	rowOutputDropped = 0x10
+	rowStateMask     = 0x0f
 )
 
+// runFilterFlags returns the value of encodedRunRef.flags for r.
 func runFilterFlags(r *run) uint8 {
-	return uint8(int(r.State) |
-		rowHasOutput*boolToInt(r.outputSize() > 0) |
-		rowNotAllOK*boolToInt(r.Counts.NotAllOK()) |
-		rowKilled*boolToInt(r.KilledBy != "") |
-		rowOutputDropped*boolToInt(r.OutputDropped))
+	flags := uint8(r.State)
+	if r.outputSize() > 0 {
+		flags |= rowHasOutput
+	}
+	if r.Counts.NotAllOK() {
+		flags |= rowNotAllOK
+	}
+	if r.KilledBy != "" {
+		flags |= rowKilled
+	}
+	if r.OutputDropped {
+		flags |= rowOutputDropped
+	}
+	return flags
 }
 
 func (ref encodedRunRef) state() saltpeter.RunState {
-	return saltpeter.RunState(ref.flags % rowOutputDropped)
+	return saltpeter.RunState(ref.flags & rowStateMask)
 }
 
 // valueRange is the smallest inclusive range that contains all added values.
 type valueRange struct{ lowest, highest int64 }
 
-var emptyRange = valueRange{math.MaxInt64, math.MinInt64}
+// emptyRange is the range to which no value has been added yet.
+var emptyRange = valueRange{lowest: math.MaxInt64, highest: math.MinInt64}
 
-func (r *valueRange) add(v int64)                 { r.lowest, r.highest = min(r.lowest, v), max(r.highest, v) }
+func (r *valueRange) add(v int64) {
+	r.lowest = min(r.lowest, v)
+	r.highest = max(r.highest, v)
+}
+
 func (r valueRange) overlaps(from, to int64) bool { return r.lowest <= to && r.highest >= from }
-
-// bloomFilter is a Bloom filter of machine names. With 16 bits per machine, its false positive rate is about 1 in 70.
-type bloomFilter []uint64
-
-func newBloomFilter(targetCount int) bloomFilter {
-	return make(bloomFilter, 1<<bits.Len(uint(min(max(targetCount, 1), 4096)-1)/4))
-}
-
-func (f bloomFilter) wordAndBitMask(hash uint64) (*uint64, uint64) {
-	return &f[hash>>32&uint64(len(f)-1)], 1<<(hash&63) | 1<<(hash>>6&63)
-}
-
-func (f bloomFilter) add(hash uint64) {
-	cell, mask := f.wordAndBitMask(hash)
-	*cell |= mask
-}
-
-func (f bloomFilter) mayContain(hash uint64) bool {
-	cell, mask := f.wordAndBitMask(hash)
-	return *cell&mask == mask
-}
-
-// blockBuilder builds a runBlock from encoded runs, which must be added in order of run number.
-type blockBuilder struct {
-	runBlock
-	data        []byte
-	targetCount int
-}
-
-// newBlockBuilder returns a builder for a block whose run numbers start at first. If the block replaces an existing
-// one, pass that block as old, so that its search summary is inherited.
-func newBlockBuilder(first uint64, old *runBlock) *blockBuilder {
-	bb := &blockBuilder{
-		runBlock: runBlock{
-			first: first, minEndedMillis: math.MaxInt64, claimed: emptyRange, ticks: emptyRange, launches: emptyRange,
-		},
-		data: make([]byte, 0, 8<<10),
-	}
-	if old != nil {
-		bb.minEndedMillis = old.minEndedMillis
-		bb.maxActiveUntilMillis = old.maxActiveUntilMillis
-		bb.claimed = old.claimed
-		bb.ticks = old.ticks
-		bb.launches = old.launches
-	}
-	return bb
-}
-
-// addEncodedRun registers the encoded run that the caller has just appended to bb.data.
-func (bb *blockBuilder) addEncodedRun(numOffset, flags uint8, targetCount int, large *encodedTargets) {
-	if large != nil {
-		bb.largeTargets = append(bb.largeTargets, make([]*encodedTargets, len(bb.rows)-len(bb.largeTargets))...)
-		bb.largeTargets = append(bb.largeTargets, large)
-	}
-	bb.rows = append(bb.rows, encodedRunRef{
-		endOffset: uint32(len(bb.data)),
-		checksum:  spill.RangeChecksum(bb.data[bb.encodedRunOffset(len(bb.rows)):]),
-		numOffset: numOffset,
-		flags:     flags,
-	})
-	bb.targetCount += targetCount
-}
-
-// addRunAndUpdateSummary adds r to the block, and to the summary that lets searches skip the block. The caller must
-// have just appended r's encoding to bb.data.
-func (bb *blockBuilder) addRunAndUpdateSummary(r *run, large *encodedTargets) {
-	bb.addEncodedRun(uint8(r.Num-bb.first), runFilterFlags(r), r.Counts.Total(), large)
-	bb.minEndedMillis = min(bb.minEndedMillis, r.EndedMillis)
-	bb.maxActiveUntilMillis = max(bb.maxActiveUntilMillis, r.ActiveUntilMillis())
-	bb.claimed.add(r.ClaimedMillis)
-	if r.Tick != 0 {
-		bb.ticks.add(r.Tick)
-	}
-	for _, batch := range r.Batches {
-		bb.launches.add(int64(batch.Launch))
-	}
-}
-
-// finish writes the encoded runs to file, and returns the completed block. symbols is the string table that the runs
-// were encoded with. old is the block being replaced, or nil. Its Bloom filter is reused where possible.
-func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *runBlock) *runBlock {
-	b := bb.runBlock
-	b.rows = slices.Clone(b.rows)
-	b.liveRows = len(b.rows)
-	b.spilled = file.Put(bb.data)
-	b.symbols = symbols
-	b.machines = newBloomFilter(bb.targetCount)
-	reusedFilter := old != nil && len(old.machines) == len(b.machines)
-	if reusedFilter {
-		copy(b.machines, old.machines)
-	}
-	for i, ref := range b.rows {
-		var row encodedRun
-		row.parse(bb.data[b.encodedRunOffset(i):ref.endOffset])
-		hostSymbols := symbols
-		if large := b.separatelyStoredTargetsAt(i); large != nil {
-			if reusedFilter && slices.Contains(old.largeTargets, large) {
-				continue
-			}
-			row.targets = large.bytes()
-			hostSymbols = large.symbols
-		}
-		var hosts column.Column
-		if _, ok := hosts.Read(row.targets, row.targetCount); ok {
-			hosts.CountValues(row.targetCount, func(host uint64, _ int) { b.machines.add(hostSymbols[host].hash) })
-		}
-	}
-	return &b
-}
-
-// buildRunBlock builds a block from the runs that remain in oldBlock, plus newRuns. oldBlock may be nil. newRuns must
-// be sorted by number.
-func (h *runHistory) buildRunBlock(first uint64, oldBlock *runBlock, newRuns []*run) *runBlock {
-	bb := newBlockBuilder(first, oldBlock)
-	addBefore := func(num uint64) {
-		for ; len(newRuns) > 0 && newRuns[0].Num < num; newRuns = newRuns[1:] {
-			r := newRuns[0]
-			bb.data = appendEncodedRun(bb.data, r, h.symbols)
-			if r.packed != nil && r.packed.spilled != nil {
-				bb.addRunAndUpdateSummary(r, r.packed)
-				continue
-			}
-			if r.numTargets() > 0 {
-				bb.data = appendEncodedTargets(bb.data, r, h.symbols)
-			}
-			bb.addRunAndUpdateSummary(r, nil)
-		}
-	}
-	if oldBlock != nil {
-		oldBlock.eachEncodedRun(func(i int, row *encodedRun) bool {
-			addBefore(oldBlock.runNumber(i))
-			bb.data = row.appendWithRemappedSymbols(bb.data, oldBlock.symbols, h.symbols)
-			bb.addEncodedRun(oldBlock.rows[i].numOffset, oldBlock.rows[i].flags, row.targetCount,
-				oldBlock.separatelyStoredTargetsAt(i))
-			return true
-		})
-	}
-	addBefore(math.MaxUint64)
-	return bb.finish(h.spillFile, h.symbols.list, oldBlock)
-}
 
 func (b *runBlock) runNumber(i int) uint64 { return b.first + uint64(b.rows[i].numOffset) }
 
@@ -217,14 +92,15 @@ func (b *runBlock) separatelyStoredTargetsAt(i int) *encodedTargets {
 }
 
 // findEncodedRun returns the index of the run with the given number, and whether the block still contains that run.
-func (b *runBlock) findEncodedRun(num uint64) (int, bool) {
+func (b *runBlock) findEncodedRun(num uint64) (index int, found bool) {
 	i, ok := slices.BinarySearchFunc(b.rows, num-b.first, func(ref encodedRunRef, numOffset uint64) int {
 		return cmp.Compare(uint64(ref.numOffset), numOffset)
 	})
 	return i, ok && b.containsRunAt(i)
 }
 
-func (b *runBlock) containsRunAt(i int) bool { return b.removed[i/64]>>(i%64)&1 == 0 }
+// containsRunAt reports whether the i-th run is still in the block, rather than marked as removed.
+func (b *runBlock) containsRunAt(i int) bool { return b.removed[i/64]&(1<<(i%64)) == 0 }
 
 // withoutRunAt returns a copy of the block in which the i-th run is marked as removed.
 func (b *runBlock) withoutRunAt(i int) *runBlock {
@@ -268,7 +144,11 @@ func (b *runBlock) eachEncodedRun(yield func(int, *encodedRun) bool) bool {
 	var row encodedRun
 	data := b.spilled.Bytes()
 	for i, ref := range b.rows {
-		if b.containsRunAt(i) && row.parse(data[b.encodedRunOffset(i):ref.endOffset]) && !yield(i, &row) {
+		if !b.containsRunAt(i) {
+			continue
+		}
+		parsed := row.parse(data[b.encodedRunOffset(i):ref.endOffset])
+		if parsed && !yield(i, &row) {
 			return false
 		}
 	}
@@ -281,16 +161,19 @@ func (b *runBlock) eachRunReverse(wantsRow func(encodedRunRef) bool, yield func(
 	return b.eachEncodedRunReverse(wantsRow, func(i int, row *encodedRun) bool { return yield(b.decodeRun(i, row)) })
 }
 
-// eachEncodedRunReverse calls yield for the block's runs, newest first, without decoding them. wanted is an optional
-// filter. The result is false if yield stopped the iteration.
-func (b *runBlock) eachEncodedRunReverse(wanted func(encodedRunRef) bool, yield func(int, *encodedRun) bool) bool {
+// eachEncodedRunReverse calls yield for the block's runs, newest first, without decoding them. It skips the runs that
+// wantsRow rejects; a nil wantsRow accepts all. It returns false if yield stopped the iteration.
+func (b *runBlock) eachEncodedRunReverse(wantsRow func(encodedRunRef) bool, yield func(int, *encodedRun) bool) bool {
 	var data []byte
 	var row encodedRun
 	for i, ref := range slices.Backward(b.rows) {
-		if !b.containsRunAt(i) || (wanted != nil && !wanted(ref)) {
+		if !b.containsRunAt(i) {
 			continue
 		}
-		if data == nil {
+		if wantsRow != nil && !wantsRow(ref) {
+			continue
+		}
+		if data == nil { // read the disk only once a row is wanted
 			data = b.spilled.Bytes()
 		}
 		row.parse(data[b.encodedRunOffset(i):ref.endOffset])

@@ -19,8 +19,11 @@ func LocalCapabilities() Capabilities {
 
 // Supports reports whether a node with these capabilities can apply a log that uses commands up to code.
 func (c Capabilities) Supports(code Code) bool {
-	return max(c.Commands, int(BaseCode)) >= int(code) && max(c.Envelope, 1) >= commandVersion &&
-		max(c.Snapshot, 1) >= snapshotVersion
+	// A field that is 0 stands for what the oldest version supports.
+	commands := max(c.Commands, int(BaseCode))
+	envelope := max(c.Envelope, 1)
+	snapshot := max(c.Snapshot, 1)
+	return commands >= int(code) && envelope >= commandVersion && snapshot >= snapshotVersion
 }
 
 // Capabilities returns the capabilities that the node has reported.

@@ -1,10 +1,6 @@
 package fsm
 
 import (
-	"errors"
-	"fmt"
-
-	"github.com/fxamacker/cbor/v2"
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/backup"
 )
@@ -62,13 +58,6 @@ const (
 	CodeCancelPlannedStart Code = 44
 	CodeCatchUp            Code = 45
 )
-
-// commandVersion is the version of the envelope format. It is the second byte of every encoded command.
-const commandVersion = 1
-
-// ErrUnknownCommand means that a log entry needs a newer version of Saltpeter. The state machine halts on such an
-// entry.
-var ErrUnknownCommand = errors.New("unknown command")
 
 // Envelope holds the metadata that accompanies every command.
 type Envelope struct {
@@ -291,6 +280,25 @@ type SetNode struct {
 	Node NodeRecord `cbor:"1,keyasint"`
 }
 
+// NodeRecord is the information that a node publishes about itself.
+type NodeRecord struct {
+	ID       string `cbor:"1,keyasint"`
+	Name     string `cbor:"2,keyasint"`
+	Version  string `cbor:"3,keyasint,omitempty"`
+	Commands int    `cbor:"4,keyasint,omitempty"` // highest command code that the node supports
+	Gateway  string `cbor:"5,keyasint,omitempty"` // URL at which wrappers reach the node
+	Files    string `cbor:"6,keyasint,omitempty"` // digest of the node's configuration files
+	Envelope int    `cbor:"7,keyasint,omitempty"` // highest envelope version that the node supports
+	Snapshot int    `cbor:"8,keyasint,omitempty"` // highest snapshot format that the node can read
+	Salt     bool   `cbor:"9,keyasint,omitempty"` // the node runs on a Salt master's host
+	// Log is the index of an entry that has been in the node's log for at least an hour. If the node's log later ends
+	// before that index, the node was started from an old copy of its disk.
+	Log uint64 `cbor:"10,keyasint,omitempty"`
+	// FilesOver is the digest of the configuration that the cluster was using at the moment when this node's own
+	// configuration files last changed.
+	FilesOver string `cbor:"11,keyasint,omitempty" since:"-"`
+}
+
 // PullMarks is the command that rewinds the jobs' schedules after a clock was wrongly ahead. Each job has a high-water
 // mark: the latest scheduled time that it has run or skipped. The command sets each mark to min(mark, To).
 type PullMarks struct {
@@ -360,6 +368,13 @@ type LoseSegments struct {
 	Segments []LostSegment `cbor:"3,keyasint"`
 }
 
+// LostSegment identifies a segment file of output or events that is missing on every node.
+type LostSegment struct {
+	No   uint64 `cbor:"1,keyasint"`
+	Last uint64 `cbor:"2,keyasint"`
+	Gen  uint32 `cbor:"3,keyasint,omitempty"`
+}
+
 // ExecuteBatch is the command that launches a run's next batch directly through Salt, without a wrapper. The targets
 // get permission to start right away. Their results arrive in a Report that carries saltpeter.WrapperlessNonce.
 type ExecuteBatch struct {
@@ -378,32 +393,6 @@ type SetWindows struct {
 type MaintainFiles struct {
 	On  saltpeter.FileMaintenance `cbor:"1,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
 	Off saltpeter.FileMaintenance `cbor:"2,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
-}
-
-// LostSegment identifies a segment file of output or events that is missing on every node.
-type LostSegment struct {
-	No   uint64 `cbor:"1,keyasint"`
-	Last uint64 `cbor:"2,keyasint"`
-	Gen  uint32 `cbor:"3,keyasint,omitempty"`
-}
-
-// NodeRecord is the information that a node publishes about itself.
-type NodeRecord struct {
-	ID       string `cbor:"1,keyasint"`
-	Name     string `cbor:"2,keyasint"`
-	Version  string `cbor:"3,keyasint,omitempty"`
-	Commands int    `cbor:"4,keyasint,omitempty"` // highest command code that the node supports
-	Gateway  string `cbor:"5,keyasint,omitempty"` // URL at which wrappers reach the node
-	Files    string `cbor:"6,keyasint,omitempty"` // digest of the node's configuration files
-	Envelope int    `cbor:"7,keyasint,omitempty"` // highest envelope version that the node supports
-	Snapshot int    `cbor:"8,keyasint,omitempty"` // highest snapshot format that the node can read
-	Salt     bool   `cbor:"9,keyasint,omitempty"` // the node runs on a Salt master's host
-	// Log is the index of an entry that has been in the node's log for at least an hour. If the node's log later ends
-	// before that index, the node was started from an old copy of its disk.
-	Log uint64 `cbor:"10,keyasint,omitempty"`
-	// FilesOver is the digest of the configuration that the cluster was using at the moment when this node's own
-	// configuration files last changed.
-	FilesOver string `cbor:"11,keyasint,omitempty" since:"-"`
 }
 
 func (*InitCluster) Code() Code    { return CodeInitCluster }
@@ -440,80 +429,3 @@ func (*MarkKnown) Code() Code      { return CodeMarkKnown }
 func (*RetryRuns) Code() Code      { return CodeRetryRuns }
 func (*MarkLate) Code() Code       { return CodeMarkLate }
 func (*SetAlerts) Code() Code      { return CodeSetAlerts }
-
-type encodedCommand struct {
-	_    struct{} `cbor:",toarray"`
-	Env  Envelope
-	Body cbor.RawMessage
-}
-
-var (
-	cborEncoder = must(cbor.CoreDetEncOptions().EncMode())
-	// commandDecoder decodes commands from CBOR. It must accept everything that cborEncoder writes, because an
-	// undecodable command halts the cluster. That includes invalid UTF-8, for example in a launcher's error or a
-	// machine's name.
-	commandDecoder = must(cbor.DecOptions{
-		DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: 1 << 20, MaxMapPairs: 1 << 20, MaxNestedLevels: 16,
-		UTF8: cbor.UTF8DecodeInvalid,
-	}.DecMode())
-)
-
-// must returns v, or panics if err is not nil. Use it only for errors that indicate a bug which this package's tests
-// would catch.
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
-// Encode returns a command as it is stored in a log entry: its code, the envelope version, and then the CBOR array
-// [envelope, body].
-func Encode(env Envelope, c Command) ([]byte, error) {
-	body, err := cborEncoder.Marshal(c)
-	if err != nil {
-		return nil, fmt.Errorf("encode command %d: %w", c.Code(), err)
-	}
-	b, err := cborEncoder.Marshal(encodedCommand{Env: env, Body: body})
-	if err != nil {
-		return nil, fmt.Errorf("encode command %d: %w", c.Code(), err)
-	}
-	return append([]byte{byte(c.Code()), commandVersion}, b...), nil
-}
-
-// Decode is the inverse of Encode. An unknown code or version results in an error that wraps ErrUnknownCommand.
-func Decode(b []byte) (Envelope, Command, error) {
-	if len(b) < 2 {
-		return Envelope{}, nil, fmt.Errorf("decode command: %d bytes", len(b))
-	}
-	newCommand := commandFactory(Code(b[0]))
-	if newCommand == nil || b[1] != commandVersion {
-		return Envelope{}, nil, fmt.Errorf(
-			"%w: code %d version %d (this program knows codes up to %d, version %d: "+
-				"it is older than what the cluster has used)",
-			ErrUnknownCommand, b[0], b[1], maxSupportedCode, commandVersion)
-	}
-	var e encodedCommand
-	if err := commandDecoder.Unmarshal(b[2:], &e); err != nil {
-		return Envelope{}, nil, fmt.Errorf("decode command %d: %w", b[0], err)
-	}
-	c := newCommand()
-	if err := commandDecoder.Unmarshal(e.Body, c); err != nil {
-		return Envelope{}, nil, fmt.Errorf("decode command %d: %w", b[0], err)
-	}
-	return e.Env, c, nil
-}
-
-// DecodeBody decodes a command that has no envelope yet. Nodes forward commands in this form, and the leader adds the
-// envelope.
-func DecodeBody(code Code, body []byte) (Command, error) {
-	newCommand := commandFactory(code)
-	if newCommand == nil {
-		return nil, fmt.Errorf("%w: code %d", ErrUnknownCommand, code)
-	}
-	c := newCommand()
-	if err := commandDecoder.Unmarshal(body, c); err != nil {
-		return nil, fmt.Errorf("decode command %d: %w", code, err)
-	}
-	return c, nil
-}

@@ -1,0 +1,40 @@
+package fsm
+
+import "github.com/syscollective/saltpeter"
+
+// apply sets the cluster's ID, unless the cluster already has a different one.
+func (c *InitCluster) apply(a *applier) any {
+	if c.ClusterID == "" {
+		return newRefusal(saltpeter.CodeInvalid, "a cluster needs an id")
+	}
+	if a.s.ClusterID != "" && a.s.ClusterID != c.ClusterID {
+		return newRefusal(saltpeter.CodeConflict, "this cluster is %s, not %s", a.s.ClusterID, c.ClusterID)
+	}
+	a.s.ClusterID = c.ClusterID
+	a.s.Epoch = max(a.s.Epoch, 1) // epochs are numbered from 1
+	return Done{}
+}
+
+func (c *SetNode) apply(a *applier) any {
+	old, exists := a.s.nodes.Get(c.Node.ID)
+	a.s.nodes.Set(c.Node.ID, c.Node)
+	// A change of Log alone is not worth an event.
+	old.Log = c.Node.Log
+	if exists && old == c.Node {
+		return Done{}
+	}
+	a.emitEvent(saltpeter.Event{Type: saltpeter.EventNodeChanged, Actor: c.Node.Name, Text: c.Node.Version})
+	return Done{}
+}
+
+func (c *ForgetNode) apply(a *applier) any {
+	if refusal := a.checkLeaderTerm(); refusal != nil { // only the current leader knows the members
+		return refusal
+	}
+	if old, ok := a.s.nodes.Delete(c.ID); ok {
+		a.emitEvent(saltpeter.Event{
+			Type: saltpeter.EventNodeChanged, Actor: old.Name, Text: a.s.wordingForClusterVersion(nodeRemovedText),
+		})
+	}
+	return Done{}
+}

@@ -1,0 +1,336 @@
+package fsm
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/backup"
+	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/tidwall/btree"
+)
+
+// restoredKeyBit is set in the storage key of all output that was restored from a backup. Other output is keyed by run
+// number, so the bit prevents collisions.
+const restoredKeyBit = 1 << 63
+
+// apply adds one part of a backup to the upload in progress.
+func (c *RestorePart) apply(a *applier) any {
+	s := a.s
+	if c.ID == "" || c.Part < 0 {
+		return newRefusal(saltpeter.CodeInvalid, "invalid restore id or part number")
+	}
+
+	draft := s.restoreDraft
+	isSameUpload := draft != nil && draft.id == c.ID
+	alreadyReceived := isSameUpload && c.Part < draft.nextPart
+	alreadyRestored := c.ID == s.lastRestore.ID
+	if alreadyReceived || alreadyRestored {
+		return RestorePartResult{Next: c.Part + 1}
+	}
+
+	// Part 0 starts a new upload. Any other part must be the next one of the current upload.
+	if c.Part == 0 {
+		if c.Epoch != 0 && c.Epoch != s.Epoch {
+			return newRefusal(saltpeter.CodeConflict, "the cluster was restored or recovered during this restore").
+				withHint("check what was restored, then start again")
+		}
+		a.discardPartialRestore()
+		draft = &partialRestoreUpload{id: c.ID, outputKeys: new(btree.Map[uint64, uint64])}
+	} else if !isSameUpload || c.Part != draft.nextPart {
+		return newRefusal(saltpeter.CodeConflict, "another restore began, or a part is missing").withHint("begin again")
+	}
+
+	updated := *draft
+	updated.nextPart++
+	updated.lastPartMillis = a.env.Millis
+	switch c.Kind {
+	case backup.KindSnapshot:
+		updated.stateChunks = append(updated.stateChunks, slices.Clone(c.Data))
+	case backup.KindOutput:
+		frames, err := backup.DecodeFrames(c.Data)
+		if err != nil {
+			return newRefusal(saltpeter.CodeInvalid, "part %d can't be read: %v", c.Part, err)
+		}
+		if !canStoreFrames(frames) {
+			return newRefusal(saltpeter.CodeInvalid, "part %d has frames that can't be stored", c.Part)
+		}
+		a.stageBackupOutput(&updated, frames)
+	default:
+		return newRefusal(saltpeter.CodeInvalid, "unknown part kind %d", c.Kind)
+	}
+	s.restoreDraft = &updated
+	return RestorePartResult{Next: updated.nextPart}
+}
+
+// canStoreFrames reports whether the output store can hold all these frames (chunks of output) from a backup.
+func canStoreFrames(frames []backup.Frame) bool {
+	for i := range frames {
+		f := &frames[i]
+		hasValidSeq := f.Seq > 0 && f.Seq < saltpeter.MaxSeq
+		if !hasValidSeq || f.Skipped > saltpeter.MaxSkipped || len(f.Data) > outlog.MaxData {
+			return false
+		}
+	}
+	return true
+}
+
+// stageBackupOutput writes output from a backup to the output store. It uses new keys, which no run refers to until the
+// restore completes.
+func (a *applier) stageBackupOutput(draft *partialRestoreUpload, frames []backup.Frame) {
+	for i := range frames {
+		f := &frames[i]
+		key, ok := draft.outputKeys.Get(f.Run)
+		if !ok {
+			a.s.LastOutputKey++
+			key = restoredKeyBit | a.s.LastOutputKey
+			draft.outputKeys.Set(f.Run, key)
+		}
+		frame := outlog.Frame{Seq: f.Seq, Kind: outlog.Data, AtMillis: f.AtMillis, Data: f.Data}
+		if f.Skip {
+			frame = outlog.Frame{Seq: f.Seq, Kind: outlog.Skip, AtMillis: f.AtMillis, Skipped: f.Skipped}
+		}
+		a.effects.appendOutput(outlog.Key{Run: key, Target: f.Target}, frame)
+	}
+}
+
+// discardPartialRestore discards the parts and the output that an unfinished restore has uploaded.
+func (a *applier) discardPartialRestore() {
+	if a.s.restoreDraft == nil {
+		return
+	}
+	a.s.restoreDraft.outputKeys.Scan(func(_, key uint64) bool {
+		a.effects.dropOutput(key)
+		return true
+	})
+	a.s.restoreDraft = nil
+}
+
+// apply replaces the state with the uploaded backup, and begins a new epoch.
+func (c *Restore) apply(a *applier) any {
+	s := a.s
+	if c.ID != "" && c.ID == s.lastRestore.ID {
+		return s.lastRestore.Restored // the command is a repeat
+	}
+	draft := s.restoreDraft
+	if draft == nil || draft.id != c.ID || draft.nextPart != c.Parts {
+		return newRefusal(saltpeter.CodeConflict, "another restore began, or parts are missing").withHint("begin again")
+	}
+
+	restored, err := readBackupState(draft.stateChunks, s.runs.runPackingConfig, a.effects.reportProgress)
+	if errors.Is(err, ErrNewer) {
+		// Nodes with a newer version accept this backup. Rejecting it here would make the states diverge, so halt.
+		err = fmt.Errorf("restore a backup: %w", err)
+		a.effects.halt(err)
+		return err
+	}
+	if err != nil {
+		a.discardPartialRestore()
+		return newRefusal(saltpeter.CodeInvalid, "the backup can't be read: %v", err)
+	}
+	if restored.ClusterID != s.ClusterID && !c.Foreign {
+		a.discardPartialRestore()
+		return newRefusal(saltpeter.CodeConflict, "the backup is of cluster %s, this is %s",
+			restored.ClusterID, s.ClusterID)
+	}
+
+	result := Restored{Index: a.changed.Index, Epoch: max(s.Epoch, restored.Epoch) + 1}
+	result.LeftOut = a.swapInRestoredState(restored)
+	a.delayDeletionAfterRestore()
+	s.Epoch = result.Epoch
+	result.Ended = a.resetAfterRestoreOrRecovery("restored from a backup")
+	s.lastRestore = lastRestoreResult{ID: c.ID, Restored: result}
+	return result
+}
+
+// swapInRestoredState replaces the current state with one from a backup. It returns how many bytes of the restored
+// runs' output are missing, because neither the backup nor the output store has them.
+func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
+	a.discardPartialOutputPack()
+	old := *a.s
+
+	usedKeys, missingBytes := a.linkRestoredRunsToOutput(restored, &old)
+	a.discardReplacedRuns(&old, usedKeys)
+
+	restored.carryOverJobProgress(&old)
+	restored.carryOverPlannedStarts(&old)
+	restored.carryOverClusterData(&old)
+	restored.RetainCursor = ""
+	restored.restoreDraft = nil
+	restored.configDraft = nil
+
+	*a.s = *restored
+	return missingBytes
+}
+
+// linkRestoredRunsToOutput points each restored run to its output in the output store. It returns the storage keys that
+// the restored runs use, and the size of the output that it could not find.
+func (a *applier) linkRestoredRunsToOutput(restored, old *state) (usedKeys map[uint64]bool, missingBytes uint64) {
+	usedKeys = make(map[uint64]bool)
+	// Scan a copy, because the loop modifies the runs.
+	restored.immutableCopy().runs.Scan(func(r *run) bool {
+		a.effects.reportProgress()
+
+		// Prefer the output that came with the backup. Failing that, this cluster may still have the same output.
+		key, found := old.restoreDraft.outputKeys.Get(r.Num)
+		current, _ := old.runs.Get(r.Num)
+		if !found && restored.ClusterID == old.ClusterID && hasSameOutput(r, current) {
+			key = current.OutputKey
+			found = true
+			// The output may have been packed since the backup, which changes its size in the store.
+			if current.PackedBytes != r.PackedBytes {
+				restored.setPackedOutputSize(restored.mutableRun(r.Num), current.PackedBytes, current.OutputOverhead)
+			}
+		}
+		if key != r.OutputKey {
+			restored.mutableRun(r.Num).OutputKey = key
+		}
+
+		if found {
+			usedKeys[cmp.Or(key, r.Num)] = true // key 0 stands for the run's number
+		} else if r.outputSize() > 0 {
+			incomplete := restored.mutableRun(r.Num)
+			missingBytes += restored.markOutputMissing(incomplete)
+			if old.rulesActive(CodeRules5) || restored.rulesActive(CodeRules5) {
+				incomplete.OutputDropped = true
+				incomplete.OutputNotRestored = true
+			}
+		}
+
+		// Modifying a run decodes it. Encode runs again along the way, to limit the memory in use.
+		restored.packSomeFinishedRuns()
+		return true
+	})
+	return usedKeys, missingBytes
+}
+
+// discardReplacedRuns cleans up after the old state, which a restore replaces. It deletes all output except that under
+// usedKeys, and reports the old state's unfinished runs as changed.
+func (a *applier) discardReplacedRuns(old *state, usedKeys map[uint64]bool) {
+	old.runs.Scan(func(r *run) bool {
+		a.effects.reportProgress()
+		if !usedKeys[r.outputStoreKey()] && r.hasOutput() {
+			a.effects.dropOutput(r.outputStoreKey())
+		}
+		if !r.State.Final() {
+			a.changed.Runs = append(a.changed.Runs, r.Num)
+		}
+		return true
+	})
+
+	// The backup itself may have contained output that no restored run uses.
+	old.restoreDraft.outputKeys.Scan(func(_, key uint64) bool {
+		if !usedKeys[key] {
+			a.effects.dropOutput(key)
+		}
+		return true
+	})
+}
+
+// carryOverJobProgress copies each job's progress from the old state into the restored state s. Progress means the
+// position in the schedule (HighWaterMark), the last success and the alert.
+//
+// A job may have run since the backup was taken. Keeping its position prevents a repeat of those runs, even if the
+// clock goes back or a removed job is added again.
+//
+// s is modified in place, so no View may refer to s yet.
+func (s *state) carryOverJobProgress(old *state) {
+	old.jobs.Scan(func(name string, oldJob *job) bool {
+		j, ok := s.jobs.Get(name)
+		if !ok {
+			j = &job{Name: name, Group: oldJob.Group, Digest: oldJob.Digest}
+			s.jobs.Set(name, j)
+			s.markRemovedJobForPruning(j)
+		}
+		j.HighWaterMark = max(j.HighWaterMark, oldJob.HighWaterMark)
+		j.LastSuccessMillis = max(j.LastSuccessMillis, oldJob.LastSuccessMillis)
+		// Keep this cluster's alerts, not the backup's, because those are the ones that users received.
+		j.Alert = nil
+		j.FailureStreak = 0
+		if j.Active {
+			j.Alert = oldJob.Alert
+			j.FailureStreak = oldJob.FailureStreak
+		}
+		return true
+	})
+}
+
+// carryOverClusterData copies the data that a restore must not roll back from the old state into the restored state s.
+func (s *state) carryOverClusterData(old *state) {
+	// Use a copy-on-write generation that no existing object has. No view shares the restored state.
+	s.gen = max(old.gen, s.gen) + 1
+
+	// Keep the cluster's identity, members and keys. Keeping the tokens ensures that a revoked one doesn't come back.
+	s.ClusterID = old.ClusterID
+	s.nodes = old.nodes
+	s.tokens = old.tokens
+	s.LaunchKeys = old.LaunchKeys
+
+	// Keep the counters, so that no number is reused.
+	s.Index = old.Index
+	s.FeedNext = old.FeedNext
+	s.LastRun = max(old.LastRun, s.LastRun)
+	s.LastLaunch = max(old.LastLaunch, s.LastLaunch)
+	s.LastOutputKey = old.LastOutputKey
+	s.LastLossRound = old.LastLossRound
+
+	// Keep the progress of retention and of the change feed's readers.
+	s.LastRetain = old.LastRetain
+	s.RetentionClock = old.RetentionClock
+	s.DroppedEarly = old.DroppedEarly
+	s.Readers = old.Readers
+	s.PackDraft = old.PackDraft
+
+	// Keep the rules that the cluster has activated, its alerts and its disk limit.
+	s.raiseHighestCommandCode(old.HighestCode)
+	s.AlertEvents = old.AlertEvents
+	s.ClusterAlerts = old.ClusterAlerts
+	s.DiskLimit = old.DiskLimit
+}
+
+// hasSameOutput reports whether backupRun is finished and has the same output as currentRun, its counterpart in the
+// current state. If so, the output store already has that output.
+func hasSameOutput(backupRun, currentRun *run) bool {
+	if currentRun == nil || currentRun.ID != backupRun.ID || currentRun.numTargets() != backupRun.numTargets() {
+		return false
+	}
+	if backupRun.isActive() {
+		return false
+	}
+
+	// Shortcut: if both runs are in compact form, equal encodings mean equal output.
+	bothPacked := backupRun.packed != nil && currentRun.packed != nil
+	if bothPacked && bytes.Equal(backupRun.packed.columns().tail, currentRun.packed.columns().tail) {
+		return true
+	}
+
+	for i := range backupRun.numTargets() {
+		backedUp := backupRun.targetAt(i)
+		current := currentRun.targetAt(i)
+		sameSize := backedUp.StoredBytes == current.StoredBytes && backedUp.TruncatedBytes == current.TruncatedBytes
+		if !sameSize || backedUp.NextSeq != current.NextSeq {
+			return false
+		}
+	}
+	return true
+}
+
+// hasOutput reports whether r has any output. Output that was discarded by truncation counts too.
+func (r *run) hasOutput() bool {
+	if r.outputSize() > 0 {
+		return true
+	}
+	if r.packed != nil {
+		// In compact form, the mask has this bit only if some target has truncated bytes.
+		return r.packed.columns().mask&(1<<colTruncated) != 0
+	}
+	for i := range r.numTargets() {
+		if r.targetAt(i).TruncatedBytes > 0 {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,42 @@
+package fsm
+
+import (
+	"fmt"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/outlog"
+)
+
+// apply gives up on the listed segments, and emits an event about the loss.
+func (c *LoseSegments) apply(a *applier) any {
+	if refusal := a.checkLeaderTerm(); refusal != nil { // only the current leader asks the members for their segments
+		return refusal
+	}
+	if len(c.Segments) == 0 || c.Round != a.s.LastLossRound+1 {
+		return Done{}
+	}
+	a.s.LastLossRound = c.Round
+
+	lost := make([]outlog.SegmentInfo, len(c.Segments))
+	for i, segment := range c.Segments {
+		lost[i] = outlog.SegmentInfo{No: segment.No, Last: segment.Last, Gen: segment.Gen}
+	}
+	a.effects.markSegmentsLost(c.Feed, lost)
+
+	// The change feed needs a new event after it loses segments, and this event serves that purpose too.
+	storeName := "output"
+	if c.Feed {
+		storeName = "the change feed"
+	}
+	a.emitEvent(saltpeter.Event{
+		Type:  saltpeter.EventNodeChanged,
+		Actor: a.env.Actor,
+		Text:  fmt.Sprintf("%d segments of %s are on no node any more", len(lost), storeName),
+	})
+	return Done{}
+}
+
+func (c *CompactOutput) apply(a *applier) any {
+	a.effects.compactOutput(c.From, c.To)
+	return Done{}
+}

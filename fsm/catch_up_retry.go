@@ -1,0 +1,66 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// catchUpBlocksRetry reports whether a retry of r would collide with an unfinished catch-up run. They collide if
+// the catch-up run includes one of r's failed machines.
+func (s *state) catchUpBlocksRetry(r *run) (found bool) {
+	if !s.rulesActive(CodeRules5) {
+		return false
+	}
+	belongsToRun := func(machine string) bool {
+		failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: machine})
+		return failure.LastRun == r.Num
+	}
+	s.eachActiveRun(r.Job, func(other *run) bool {
+		found = other.Cause == saltpeter.CauseCatchUp && !other.State.Final() &&
+			slices.ContainsFunc(other.Machines, belongsToRun)
+		return !found
+	})
+	return found
+}
+
+// hasFailedSiblingCatchUp reports whether a failed catch-up run keeps the job from succeeding, even if the retry r
+// succeeds.
+//
+// A scheduled run can be followed by both a retry and a catch-up run. The retry leaves out the catch-up run's machines,
+// so their failures stay unresolved. The result is false unless both runs stem from the same scheduled run.
+func (s *state) hasFailedSiblingCatchUp(r *run) (found bool) {
+	if r.retryNumber() == 0 {
+		return false
+	}
+	s.eachOpenFailure(r.Job, func(failure openFailure) bool {
+		found = failure.ConfirmedRun != 0 && s.failedInSiblingCatchUp(failure, r)
+		return !found
+	})
+	return found
+}
+
+// failedInSiblingCatchUp reports whether a machine's failure happened in a catch-up run that follows the same scheduled
+// run as the retry r. A success of r does not resolve such a failure.
+//
+// For example, web-1 is unreachable in the scheduled run, and later fails in a catch-up run. The retry r then leaves
+// web-1 out. Even if r succeeds, web-1 is still failing.
+func (s *state) failedInSiblingCatchUp(failure openFailure, r *run) bool {
+	failedRun, ok := s.runs.Get(failure.LastRun)
+	if !ok || r.retryNumber() == 0 {
+		return false
+	}
+	first := s.firstAttemptOf(failedRun)
+	isSibling := first.Cause == saltpeter.CauseCatchUp && first.Parent == r.Attempt.First
+	if !isSibling {
+		return false
+	}
+
+	// Any failure in a retry of the catch-up run counts.
+	if failedRun.retryNumber() > 0 {
+		return true
+	}
+	// In the catch-up run itself, a machine that was just unreachable again doesn't count.
+	i, isTarget := failedRun.findMachine(failure.Machine)
+	return isTarget && failedRun.targetAt(i).State != saltpeter.Unreachable
+}

@@ -1,0 +1,125 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// maxKeyIDBytes is the maximum length of a launch key's ID.
+const maxKeyIDBytes = 64
+
+// lostResultTimeoutMillis is how long to wait for a lost machine's result, counted from the end of the run. A
+// disconnected site should be back within this time.
+//
+// During the wait, the cluster key that launched the run can't be removed. Killing the run ends the wait.
+const lostResultTimeoutMillis = 7 * 24 * 3600 * 1000
+
+func (c *SetLaunchKey) apply(a *applier) any {
+	if refusal := a.checkLeaderTerm(); refusal != nil {
+		return refusal
+	}
+	if c.Key == "" || len(c.Key) > maxKeyIDBytes {
+		return newRefusal(saltpeter.CodeInvalid, "%q is not the id of a key", c.Key)
+	}
+	s := a.s
+	if currentLaunchKey(s.LaunchKeys) == c.Key {
+		return Done{}
+	}
+	s.LaunchKeys = s.launchKeysInUse(a.env.Millis)
+	if currentLaunchKey(s.LaunchKeys) != c.Key {
+		s.LaunchKeys = append(s.LaunchKeys, saltpeter.LaunchKey{From: s.LastLaunch + 1, Key: c.Key})
+	}
+	return Done{}
+}
+
+// currentLaunchKey returns the ID of the cluster key that is used to launch new commands on machines. That is the last
+// entry in keys. It returns "" if keys is empty.
+func currentLaunchKey(keys []saltpeter.LaunchKey) string {
+	if len(keys) == 0 {
+		return ""
+	}
+	return keys[len(keys)-1].Key
+}
+
+// launchKeysInUse returns the cluster keys that are still needed at nowMillis. A key is needed while a wrapper that was
+// launched with it may still report. The result is a new slice.
+func (s *state) launchKeysInUse(nowMillis int64) []saltpeter.LaunchKey {
+	used := make(map[int]bool)
+	s.eachRunExpectingReports(nowMillis, func(r *run) {
+		for _, b := range r.Batches {
+			used[s.launchKeyIndex(b.Launch)] = true
+		}
+	})
+
+	var list []saltpeter.LaunchKey
+	for i, k := range s.LaunchKeys {
+		if used[i] {
+			list = append(list, k)
+		}
+	}
+	return list
+}
+
+// eachRunExpectingReports calls visit once for each run whose wrappers may still report at nowMillis.
+func (s *state) eachRunExpectingReports(nowMillis int64, visit func(*run)) {
+	s.unfinished.Scan(func(num uint64, _ struct{}) bool {
+		if r, ok := s.runs.Get(num); ok {
+			visit(r)
+		}
+		return true
+	})
+
+	// Visit the finished runs in which a lost machine has reconnected.
+	s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
+		r, ok := s.runs.Get(num)
+		if ok && r.State.Final() {
+			visit(r)
+		}
+		return true
+	})
+
+	// Visit the runs that ended recently and still have a lost machine.
+	earliestEnd := timeKey[uint64]{millis: nowMillis - lostResultTimeoutMillis}
+	s.assumedRuns.Ascend(earliestEnd, func(entry timeKey[uint64]) bool {
+		r, ok := s.runs.Get(entry.id)
+		if !ok {
+			return true
+		}
+		alreadyVisited := r.Backs != 0 // Backs counts the reconnected machines
+		if !alreadyVisited && r.mayGetResultFromLostMachine() {
+			visit(r)
+		}
+		return true
+	})
+}
+
+// mayGetResultFromLostMachine reports whether a lost machine of r may still send its result. That is the case if the
+// machine was lost while its wrapper ran the command, and no kill has been requested since.
+func (r *run) mayGetResultFromLostMachine() bool {
+	if r.assumedCount == 0 {
+		return false
+	}
+	for i := range r.numTargets() {
+		t := r.targetAt(i)
+		// A target keeps its wrapper's nonce until the wrapper reports a result.
+		awaitsWrapper := t.nonce != nil && !t.nonce.IsWrapperless()
+		if awaitsWrapper && !t.hasFlag(flagKilling) {
+			return true
+		}
+	}
+	return false
+}
+
+// launchKeyIndex returns the index in s.LaunchKeys of the cluster key that was current when the given launch was made.
+// It returns -1 if the launch is older than all the keys.
+func (s *state) launchKeyIndex(id saltpeter.LaunchID) int {
+	i, found := slices.BinarySearchFunc(s.LaunchKeys, id, func(k saltpeter.LaunchKey, id saltpeter.LaunchID) int {
+		return cmp.Compare(k.From, id)
+	})
+	if found {
+		return i
+	}
+	return i - 1
+}

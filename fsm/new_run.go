@@ -1,0 +1,69 @@
+package fsm
+
+import (
+	"sort"
+	"strconv"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// newRun returns a new run of j, which the caller must add to the state with registerNewRun. The run's ID is derived
+// from the Unix time idSecond.
+func (a *applier) newRun(j *job, def *saltpeter.Job, idSecond int64) *run {
+	s := a.s
+	s.LastRun++
+	settings := &s.revision.Settings
+	return &run{gen: s.gen, Run: saltpeter.Run{
+		Num: s.LastRun, ID: s.unusedRunID(j.Name, idSecond), Job: j.Name, Group: def.Group, Digest: j.Digest,
+		ClaimedMillis: a.env.Millis, Term: a.term,
+		HeartbeatMillis: settings.Heartbeat.Milliseconds(), LostAfterMillis: settings.LostAfter.Milliseconds(),
+	}}
+}
+
+// registerNewRun adds a new run to the replicated state.
+func (a *applier) registerNewRun(j *job, r *run) {
+	s := a.s
+	s.runs.add(r)
+	s.unfinished.Set(r.Num, struct{}{})
+	s.trackActiveRun(r)
+	s.addDefinitionRef(r.Digest, +1)
+	a.cancelSupersededRetries(j, r)
+	j.Runs = append(j.Runs, r.Num)
+	j.ActiveRuns++
+	j.SkipSeriesOpen = false
+	if s.rulesActive(CodeRules5) && s.isRequestedAsFullRun(r) && r.retryNumber() == 0 {
+		j.SucceededDeps = nil // all of the job's dependencies must succeed again
+	}
+	if len(j.Runs) > s.limits.Runs {
+		s.overfullJobs.Set(j.Name, struct{}{})
+	}
+	a.markRunChanged(r.Num)
+	a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRunClaimed, Actor: r.Actor})
+	a.killReplacedRunsAtCreation(r)
+}
+
+// unusedRunID returns a free run ID, made of the job's name and a Unix time in seconds. It tries the given second
+// first, and then later ones. The IDs of planned starts count as taken.
+func (s *state) unusedRunID(job string, second int64) string {
+	// A job that starts more than once per second uses up IDs far into the future, so search in doubling steps.
+	idAt := func(offset int) string { return formatRunID(job, second+int64(offset)) }
+	isFree := func(offset int) bool {
+		id := idAt(offset)
+		_, isPlanned := s.planned.byID.Get(id)
+		return !isPlanned && s.runs.findByID(id) == nil
+	}
+	span := 0
+	for !isFree(span) {
+		span = max(2*span, 1)
+	}
+	return idAt(sort.Search(span, isFree))
+}
+
+// formatRunID returns a run ID such as "backup_1700000000".
+func formatRunID(job string, second int64) string {
+	var buf [96]byte
+	id := append(buf[:0], job...)
+	id = append(id, '_')
+	id = strconv.AppendInt(id, second, 10)
+	return string(id)
+}

@@ -1,0 +1,99 @@
+package fsm
+
+import (
+	"fmt"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// recordNoRetryReason stores why the failed run r is not retried, so that users can see it. It does nothing if the job
+// has no retries configured.
+func (a *applier) recordNoRetryReason(j *job, r *run) {
+	// Clusters that haven't activated Rules3 store no reason.
+	if !a.s.rulesActive(CodeRules3) {
+		return
+	}
+	unsuccessful := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed ||
+		r.State == saltpeter.RunKilled
+	hasReason := r.Attempt != nil && r.Attempt.Dropped != ""
+	if !unsuccessful || r.TriedAgain() || hasReason {
+		return
+	}
+
+	// Use the job's current retry settings. If the job was removed, use those that r ran with.
+	retry := a.s.definitionByDigest(r.Digest).job.Retry
+	if j.Active {
+		retry = a.s.definitionByDigest(j.Digest).job.Retry
+	}
+	if retry.Times == 0 {
+		return
+	}
+
+	// Modify a copy, because views share r.Attempt.
+	attempt := saltpeter.Attempt{First: r.ID, Whole: len(r.Machines) == 0}
+	if r.Attempt != nil {
+		attempt = *r.Attempt
+	}
+	attempt.Dropped = a.noRetryReason(j, r, &retry)
+	r.Attempt = &attempt
+}
+
+// noRetryReason returns the text that tells users why the failed run r is not retried.
+func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
+	switch {
+	case r.KilledBy != "":
+		return "killed by " + r.KilledBy
+	case !j.Active:
+		return a.s.wordingForClusterVersion(jobRemovedText)
+	case a.changingEpoch:
+		return "a backup was restored"
+	}
+
+	lostText := a.s.describeLostMachines(r)
+	if lostText != "" && !retry.Lost {
+		return lostText + ", and the command may still run there (`retry: {lost: true}` retries those too)"
+	}
+	if r.retryNumber() >= retry.Times {
+		return fmt.Sprintf(a.s.wordingForClusterVersion(retryLimitFormat), formatRepeatCount(retry.Times))
+	}
+	if r.CumulativeCounts()[saltpeter.Killed] > 0 && a.s.rulesActive(CodeRules5) {
+		return "killed machines are not retried"
+	}
+	return a.s.wordingForClusterVersion(noMachineToRetryText)
+}
+
+// describeLostMachines names the machines that were lost in r or its earlier attempts, in a text such as "web-1 was
+// lost". It returns "" if no machine was lost, or if r also has other failures that could be retried.
+func (s *state) describeLostMachines(r *run) string {
+	const retryLost = false
+	var names []string
+	hasOtherFailures := false
+	s.eachAttempt(r, func(attempt *run) bool {
+		for i := range attempt.numTargets() {
+			t := attempt.targetAt(i)
+			if t.hasFlag(flagAssumed) && t.State != saltpeter.OK {
+				names = append(names, t.machine.Value())
+			}
+			if attempt == r && t.isRetryable(retryLost) {
+				hasOtherFailures = true
+			}
+		}
+		return true
+	})
+
+	switch {
+	case hasOtherFailures || len(names) == 0:
+		return ""
+	case len(names) == 1:
+		return names[0] + " was lost"
+	default:
+		return fmt.Sprintf("%s and %d more were lost", names[0], len(names)-1)
+	}
+}
+
+func formatRepeatCount(n int) string {
+	if n == 1 {
+		return "once"
+	}
+	return fmt.Sprintf("%d times", n)
+}

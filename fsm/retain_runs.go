@@ -1,0 +1,264 @@
+package fsm
+
+import (
+	"math"
+	"slices"
+)
+
+const (
+	// minRunAgeMillis is how long a finished run is safe from the history_age and history_runs settings. Only the
+	// cluster-wide size limits can delete it earlier.
+	minRunAgeMillis = 3600 * 1000
+	// minAssumedRunAgeMillis replaces minRunAgeMillis for a run with a lost machine, whose real result may still
+	// arrive.
+	minAssumedRunAgeMillis = 24 * 3600 * 1000
+)
+
+// retentionPass holds the working state of one Retain command.
+type retentionPass struct {
+	a *applier
+	s *state
+	// now is the time that ages are measured against, in Unix milliseconds.
+	now    int64
+	result Retained
+
+	// outputLimit is how many bytes of output may remain stored.
+	outputLimit int64
+	// trimmedTargets counts the targets whose output this command has deleted.
+	trimmedTargets int
+}
+
+// These values for an onlyWithOutput parameter select which runs retention may delete.
+const (
+	amongAllRuns        = false
+	amongRunsWithOutput = true
+)
+
+// enforceClusterWideLimits deletes history that exceeds the cluster-wide limits on runs, targets and output. It reports
+// whether work remains for another Retain command.
+func (rt *retentionPass) enforceClusterWideLimits() (more bool) {
+	if rt.dropRunsUntilWithinLimit(amongAllRuns, rt.s.exceedsRunOrTargetLimit) {
+		return true
+	}
+
+	switch {
+	case rt.s.rulesActive(CodeRules5):
+		return rt.enforceOutputLimit()
+	case rt.s.rulesActive(CodeRules4):
+		// Clusters that haven't activated Rules5 only trim each job to its share of the output limit.
+		keepNone := func(*run) bool { return false }
+		return rt.trimOutputToFairShares(noExemptBytes, rt.s.hasRetentionPriority, keepNone)
+	default:
+		// Clusters that haven't activated Rules4 can't delete output without deleting its run.
+		return rt.dropRunsUntilWithinLimit(amongRunsWithOutput, rt.exceedsOutputLimit)
+	}
+}
+
+// exceedsRunOrTargetLimit reports whether the history holds too many runs, or more targets than the history_targets
+// setting allows.
+func (s *state) exceedsRunOrTargetLimit() bool {
+	return s.targetCount+s.emptyRuns > s.limits.Targets || s.runs.Len() > s.limits.AllRuns
+}
+
+func (rt *retentionPass) exceedsOutputLimit() bool { return int64(rt.s.outputBytes) > rt.outputLimit }
+
+// dropRunsUntilWithinLimit deletes runs, least valuable first, until isOverLimit returns false. It never deletes a run
+// that is still needed (see mustKeepRun). It reports whether work remains for another Retain command.
+func (rt *retentionPass) dropRunsUntilWithinLimit(onlyWithOutput bool, isOverLimit func() bool) (more bool) {
+	// Each pass may delete more than the one before:
+	//  1. runs that may expire normally
+	//  2. other runs too, except those with priority, such as each job's newest success and newest failure
+	//  3. runs with priority too
+	passes := [...]func(*run) bool{
+		rt.canExpireRun,
+		func(r *run) bool { return !rt.s.hasRetentionPriority(r) && !rt.mustKeepRun(r) },
+		func(r *run) bool { return !rt.mustKeepRun(r) },
+	}
+
+	maxEndMillis := rt.now - minRunAgeMillis
+	for _, canDrop := range passes {
+		if !isOverLimit() {
+			return false
+		}
+		for _, num := range rt.oldestDroppableRuns(onlyWithOutput, canDrop, maxEndMillis) {
+			if !isOverLimit() {
+				return false
+			}
+			if mayContinue := rt.dropRun(num); !mayContinue {
+				return true
+			}
+		}
+		maxEndMillis = math.MaxInt64 // only the first pass spares young runs
+	}
+	return false
+}
+
+// enforceRunsPerJob deletes each job's runs beyond the history_runs limit. It reports whether work remains for another
+// Retain command.
+func (rt *retentionPass) enforceRunsPerJob() (more bool) {
+	s := rt.s
+
+	// Resume at the job where the previous command stopped, so that every job gets its turn.
+	var names []string
+	s.overfullJobs.Ascend(s.RetainCursor, func(name string, _ struct{}) bool {
+		names = append(names, name)
+		return len(names) <= maxDropsPerRound
+	})
+
+	scanned := 0
+	for _, name := range names {
+		s.RetainCursor = name
+		if scanned >= maxScansPerRound {
+			return false
+		}
+		nums, scannedInJob := rt.runsBeyondPerJobLimit(name)
+		scanned += scannedInJob
+		for _, num := range nums {
+			if mayContinue := rt.dropRun(num); !mayContinue {
+				return true
+			}
+		}
+	}
+
+	reachedLastJob := len(names) <= maxDropsPerRound
+	if reachedLastJob {
+		s.RetainCursor = "" // the next round starts with the first job
+	}
+	return false
+}
+
+// runsBeyondPerJobLimit returns the runs to delete so that the job fits its history_runs limit, oldest first. Runs from
+// the last hour are too young to delete. scanned is the number of runs examined.
+func (rt *retentionPass) runsBeyondPerJobLimit(name string) (nums []uint64, scanned int) {
+	j, ok := rt.s.jobs.Get(name)
+	if !ok || len(j.Runs) <= rt.s.limits.Runs {
+		rt.s.overfullJobs.Delete(name)
+		return nil, 1 // looking at the job counts as one scan
+	}
+
+	excess := len(j.Runs) - rt.s.limits.Runs
+	for _, num := range j.Runs {
+		r, ok := rt.s.runs.Get(num)
+		scanned++
+		if len(nums) == excess || !ok {
+			break
+		}
+		// Stop at the first young run, because later runs are younger still. A run that a wrong clock dated in the
+		// future does not stop the scan.
+		isYoung := r.ClaimedMillis > rt.now-minRunAgeMillis
+		isInFuture := r.ClaimedMillis > rt.a.env.Millis
+		if isYoung && !isInFuture {
+			break
+		}
+		if rt.canExpireRun(r) {
+			nums = append(nums, num)
+		}
+	}
+	return nums, scanned
+}
+
+// enforceMaxRunAge deletes runs that are older than history_age, and reports whether work remains for another Retain
+// command.
+func (rt *retentionPass) enforceMaxRunAge() (more bool) {
+	maxEndMillis := rt.now - rt.s.limits.AgeMillis - 1
+	for _, num := range rt.oldestDroppableRuns(amongAllRuns, rt.canExpireRun, maxEndMillis) {
+		if mayContinue := rt.dropRun(num); !mayContinue {
+			return true
+		}
+	}
+	return false
+}
+
+// oldestDroppableRuns returns the finished runs that pass canDrop and ended no later than maxEndMillis, in order of end
+// time. If onlyWithOutput is true, it ignores runs without output.
+func (rt *retentionPass) oldestDroppableRuns(
+	onlyWithOutput bool, canDrop func(*run) bool, maxEndMillis int64,
+) []uint64 {
+	var nums []uint64
+	scanned := 0
+	rt.s.runs.scanByEndTime(onlyWithOutput, func(r *run) bool {
+		if r.EndedMillis > maxEndMillis {
+			return false
+		}
+		if canDrop(r) {
+			nums = append(nums, r.Num)
+		}
+		scanned++
+		return scanned < maxScansPerRound && len(nums) < maxDropsPerRound
+	})
+	return nums
+}
+
+// canExpireRun reports whether r may be deleted to satisfy the history_age or history_runs setting.
+func (rt *retentionPass) canExpireRun(r *run) bool {
+	age := rt.now - r.EndedMillis
+	mayGetLateResult := r.assumedCount != 0 && age < minAssumedRunAgeMillis
+	isNeeded := rt.s.hasRetentionPriority(r) || rt.mustKeepRun(r) || rt.s.hasPendingCatchUp(r, rt.now)
+	return age >= minRunAgeMillis && !mayGetLateResult && !isNeeded
+}
+
+// mustKeepRun reports whether r is still needed, and so must be kept regardless of any limit.
+func (rt *retentionPass) mustKeepRun(r *run) bool {
+	// If the job's schedule was rewound to before r, only r keeps the job from running twice for that scheduled time.
+	j, ok := rt.s.jobs.Get(r.Job)
+	isAheadOfSchedule := ok && r.Tick > j.HighWaterMark
+	hasReconnectedMachine := r.Backs > 0
+	return !r.State.Final() || hasReconnectedMachine || r.awaitsRetry() || isAheadOfSchedule
+}
+
+// dropRun deletes a run, and counts it in the result. mayContinue is false once the current Retain command has deleted
+// as much as one command may.
+func (rt *retentionPass) dropRun(num uint64) (mayContinue bool) {
+	r, _ := rt.s.runs.Get(num)
+	rt.result.Runs++
+	rt.result.Targets += int(r.numTargets())
+	if !rt.canExpireRun(r) {
+		rt.result.Early++
+		rt.s.DroppedEarly++
+	}
+	rt.a.dropRun(r)
+	return rt.result.Targets < maxDropsPerRound && rt.result.Runs < maxDropsPerRound
+}
+
+// dropRun deletes a finished run and its output.
+func (a *applier) dropRun(r *run) {
+	s := a.s
+	s.runs.remove(r)
+	s.assumedRuns.Delete(r.endTimeKey())
+	s.targetCount -= int(r.numTargets())
+	if r.numTargets() == 0 {
+		s.namedMachines -= len(r.requestedMachines())
+		s.emptyRuns--
+	}
+	s.outputBytes -= r.outputSize()
+	s.addDefinitionRef(r.Digest, -1)
+	a.effects.dropOutput(r.outputStoreKey())
+	if j := s.mutableJob(r.Job); j != nil {
+		j.removeRun(r.Num, s.gen)
+		j.outputBytes -= r.outputSize()
+		s.markRemovedJobForPruning(j)
+	}
+}
+
+// removeRun removes run number num from j.Runs. gen is the state's current copy-on-write generation.
+func (j *job) removeRun(num, gen uint64) {
+	// Views may share j.Runs, so copy it once per generation before changing an element. The run is usually near the
+	// start, so close the gap by moving the earlier elements.
+	if i := slices.Index(j.Runs, num); i >= 0 {
+		if i > 0 && j.runsGen != gen {
+			j.Runs = slices.Clone(j.Runs)
+			j.runsGen = gen
+		}
+		copy(j.Runs[1:i+1], j.Runs[:i])
+		j.Runs = j.Runs[1:]
+	}
+	if j.LastOK == num {
+		j.LastOK = 0
+	}
+	if j.LastFail == num {
+		j.LastFail = 0
+	}
+	if j.StatusRun == num {
+		j.StatusRun = 0
+	}
+}

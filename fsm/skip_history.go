@@ -1,0 +1,134 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// These constants limit the length of each job's skip history. A series is one entry of that history, and covers
+// consecutive scheduled times that were skipped for the same reason.
+const (
+	// minSkipSeriesPerJob is how many series of skipped starts a job always keeps, however old they are.
+	minSkipSeriesPerJob = 100
+	// maxRecentSkipSeries is how many series of skipped starts from the last hour a job can keep. For comparison, a 1.5
+	// s command that is due every second creates 1,800 series per hour.
+	maxRecentSkipSeries = 4000
+	// totalSkipSeriesBudget is how many series of skipped starts all jobs together can keep for the long term. Each job
+	// gets an equal share.
+	totalSkipSeriesBudget = 1_000_000
+	// maxSkipSeriesPerJob caps one job's share of totalSkipSeriesBudget. It is enough for a month with one series of
+	// skipped starts every five minutes.
+	maxSkipSeriesPerJob = 10_000
+)
+
+// recordSkip records scheduled times (ticks) that get no run. Consecutive skips with the same reason are merged into
+// one entry.
+func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
+	j.SkippedTicks += skip.Count
+
+	// Every overlap gets an event. Other skips get one event per series, further down.
+	if skip.Reason == saltpeter.SkipOverlap {
+		// In clusters that haven't activated Rules3, Detail is just the ID of the blocking run.
+		blocker := skip.Detail
+		if a.s.rulesActive(CodeRules3) {
+			blocker = skip.BlockingRunID()
+		}
+		a.emitEvent(saltpeter.Event{
+			Type: saltpeter.EventOverlap, Job: j.Name, Group: j.Group, Run: blocker, Text: blocker,
+		})
+	}
+
+	if a.s.continuesSkipSeries(j, &skip) {
+		j.lastSkip.Last = skip.Last
+		j.lastSkip.Detail = skip.Detail
+		j.lastSkip.BlockingRun = skip.BlockingRun
+		j.lastSkip.Count += skip.Count
+		return
+	}
+
+	// Start a new series.
+	if j.lastSkip.Count > 0 {
+		j.skips = append(j.skips, j.lastSkip)
+	}
+	j.lastSkip = skip
+	j.SkipSeriesOpen = true
+	if skip.Reason != saltpeter.SkipOverlap {
+		a.emitEvent(saltpeter.Event{
+			Type:  saltpeter.EventSkipped,
+			Job:   j.Name,
+			Group: j.Group,
+			State: skip.Reason.String(),
+			Text:  skip.Detail,
+			Code:  int(skip.First),
+		})
+	}
+}
+
+// continuesSkipSeries reports whether skip can be merged into the newest entry of j's history of skipped starts.
+func (s *state) continuesSkipSeries(j *job, skip *saltpeter.Skip) bool {
+	if !j.SkipSeriesOpen || j.lastSkip.Reason != skip.Reason {
+		return false
+	}
+	// Clusters that haven't activated Rules1 merge skips even if their details differ.
+	if !s.rulesActive(CodeRules1) || j.lastSkip.Detail == skip.Detail {
+		return true
+	}
+	// Overlaps with the same run belong together, even if their details name different machines.
+	if s.rulesActive(CodeRules3) && skip.Reason == saltpeter.SkipOverlap {
+		return j.lastSkip.BlockingRunID() == skip.BlockingRunID()
+	}
+	return false
+}
+
+// recordUnscheduledSkip records a skipped start that did not come from j's schedule. dueSeconds is the Unix time at
+// which the start should have happened.
+func (a *applier) recordUnscheduledSkip(j *job, skip saltpeter.Skip, dueSeconds int64) {
+	a.s.pruneSkips(j, a.env.Tick())
+	skip.First = dueSeconds
+	skip.Last = dueSeconds
+	skip.Count = 1
+
+	// Close the series before and after, so that the skip gets an entry of its own.
+	j.SkipSeriesOpen = false
+	a.recordSkip(j, skip)
+	j.SkipSeriesOpen = false
+}
+
+// skipHistory returns the record of the job's skipped starts, oldest first. One entry can cover several consecutive
+// scheduled times.
+func (j *job) skipHistory() []saltpeter.Skip {
+	if j.lastSkip.Count == 0 {
+		return nil
+	}
+	return append(slices.Clip(j.skips), j.lastSkip)
+}
+
+// pruneSkips deletes the oldest entries of j's history of skipped starts, to make room for one more entry.
+func (s *state) pruneSkips(j *job, nowSeconds int64) {
+	historyLimit := s.maxSkipHistoryEntries()
+	hardLimit := max(maxRecentSkipSeries, historyLimit)
+
+	// The newest entry is stored separately, in j.lastSkip.
+	for entries := len(j.skips) + 1; entries >= minSkipSeriesPerJob; entries-- {
+		oldestEntryEnd := j.skips[0].Last
+		keepAsRecent := oldestEntryEnd >= nowSeconds-minRunAgeMillis/1000
+		keepAsHistory := entries < historyLimit && oldestEntryEnd >= nowSeconds-s.limits.AgeMillis/1000
+		if entries < hardLimit && (keepAsRecent || keepAsHistory) {
+			return
+		}
+		j.skips = j.skips[1:]
+	}
+}
+
+// maxSkipHistoryEntries returns how many entries a job's history of skipped starts may have. Entries from the last hour
+// may exceed this limit.
+func (s *state) maxSkipHistoryEntries() int {
+	// Clusters that haven't activated Rules4 keep only the minimum.
+	if !s.rulesActive(CodeRules4) {
+		return minSkipSeriesPerJob
+	}
+	jobCount := max(len(s.revision.Jobs), 1)
+	share := max(totalSkipSeriesBudget/jobCount, minSkipSeriesPerJob)
+	return min(share, maxSkipSeriesPerJob)
+}

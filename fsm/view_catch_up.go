@@ -1,0 +1,85 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+// CatchUpCandidates calls yield for each job that could now run on machines that missed its scheduled run. It passes
+// the names of those machines, which may still be unreachable.
+//
+// The call is cheap: it reads no finished runs, and visits only jobs that are waiting for machines.
+func (v *View) CatchUpCandidates(nowMillis int64, yield func(job string, machines []string)) {
+	next, ok := v.s.awaited.Min()
+	for ok {
+		j, _ := v.s.jobs.Get(next.Job)
+		if ready := v.s.machinesReadyToCatchUp(j, nowMillis); len(ready) > 0 {
+			yield(j.Name, catchUpMachineNames(ready))
+		}
+		next, ok = v.s.firstCatchUpMachineAfterJob(j.Name)
+	}
+}
+
+// firstCatchUpMachineAfterJob finds the next job, in order of name, that has machines waiting to catch up. It returns
+// the first of those machines.
+func (s *state) firstCatchUpMachineAfterJob(job string) (first machineAwaitingCatchUp, found bool) {
+	nextName := job + "\x00" // the lowest string that sorts after job
+	s.awaited.Ascend(machineAwaitingCatchUp{Job: nextName}, func(m machineAwaitingCatchUp) bool {
+		first = m
+		found = true
+		return false
+	})
+	return first, found
+}
+
+// AwaitedMachines returns the machines that missed the given scheduled run and may still catch up, sorted by name.
+// untilMillis is their deadline, in Unix milliseconds. It returns nil if the job is not catching up on this run.
+func (v *View) AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []string, untilMillis int64) {
+	j, ok := v.s.jobs.Get(run.Job)
+	if !ok || nowMillis > v.s.catchUpDeadline(j) || j.CatchUp == nil {
+		return nil, 0
+	}
+	isRetry := run.Attempt != nil && run.Attempt.First == j.CatchUp.RunID
+	if run.Num != j.CatchUp.Run && !isRetry {
+		return nil, 0
+	}
+	awaited := slices.DeleteFunc(v.s.machinesAwaitingCatchUp(j.Name), func(m machineAwaitingCatchUp) bool {
+		return m.Tries >= maxCatchUpTries
+	})
+	return catchUpMachineNames(awaited), v.s.catchUpDeadline(j)
+}
+
+// CatchUpEndText explains to users why the job has stopped waiting for the run's unreachable machines. The run must be
+// a finished scheduled run. The result is "" if the job is still waiting, or never waited.
+func (v *View) CatchUpEndText(run *saltpeter.Run, nowMillis int64) string {
+	j, ok := v.s.jobs.Get(run.Job)
+	if !ok || j.CatchUp == nil || run.Num > j.CatchUp.Run {
+		return ""
+	}
+	awaited := v.s.machinesAwaitingCatchUp(j.Name)
+	machines := units.FormatCount(len(awaited), "machine")
+	switch {
+	case run.Num < j.CatchUp.Run:
+		return "a later scheduled run has replaced this one"
+	case j.CatchUp.EndText != "":
+		return j.CatchUp.EndText
+	case len(awaited) == 0:
+		return "later runs have covered all unreachable machines that the job still targets"
+	case !v.s.hasMachinesToCatchUp(j.Name):
+		return fmt.Sprintf("%s stayed unreachable in %d catch-up runs", machines, maxCatchUpTries)
+	case nowMillis > v.s.catchUpDeadline(j):
+		limit := units.FormatDuration(v.s.definitionByDigest(j.Digest).job.CatchUp)
+		return fmt.Sprintf("%s did not start within %s (catch_up)", machines, limit)
+	}
+	return ""
+}
+
+func catchUpMachineNames(list []machineAwaitingCatchUp) (names []string) {
+	for _, m := range list {
+		names = append(names, m.Machine)
+	}
+	return names
+}
