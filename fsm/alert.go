@@ -7,11 +7,15 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Alerts are decided from the replicated state alone, so users are notified of each change exactly once, whichever node
-// is the leader. Readers of the change feed deliver the notifications (sinks/notify).
+// This file raises and ends alerts. An alert notifies a job's channels that the job has failed, has missed a start, or
+// is late. Raising or ending an alert appends an event to the change feed, and the feed's readers deliver the
+// notifications (see sinks/notify).
+//
+// Alerts are decided from the replicated state alone. Users are therefore notified of each change exactly once,
+// whichever node is the leader.
 
-// minAlertEvents is the minimum number of recent notifications to keep for display. This includes up to
-// maxPendingOutputEvents notifications that deliver job output.
+// minAlertEvents is how many recent notifications the state keeps for display. The list grows to twice this length
+// before it is trimmed. Besides alerts, it holds notifications that deliver a job's output.
 const minAlertEvents = 100
 
 // updateJobAlertLegacy raises the job's alert if r failed, and ends it if r succeeded. Only clusters with older rules
@@ -62,11 +66,12 @@ func (a *applier) recordFailureAndAlert(j *job, r *run, alreadyFailed bool, even
 	a.raiseAlertForFailureAt(j, saltpeter.AlertFailed, event, failedMillis)
 }
 
-// firstFailureMillis returns when the first attempt of r ended. The alert waits for the last retry, but the failure
-// dates from the first attempt. Maintenance that begins between the attempts must not suppress the alert.
+// firstFailureMillis returns when the first attempt of r ended, or anyTime if r has no recorded attempts.
 //
-// It returns the placeholder anyTime if the job has no retries. Before the Rules5 upgrade, it always does.
+// An alert waits for the last retry, but it uses this earlier time as the time of the failure. That way, maintenance
+// that begins between two attempts doesn't suppress the alert.
 func (s *state) firstFailureMillis(r *run) int64 {
+	// Clusters that haven't activated Rules5 ignore when the failure happened.
 	if !s.rulesActive(CodeRules5) || r.Attempt == nil {
 		return anyTime
 	}
@@ -76,8 +81,8 @@ func (s *state) firstFailureMillis(r *run) int64 {
 	return anyTime
 }
 
-// anyTime is a placeholder for the time of a failure. Maintenance suppresses an alert only if the maintenance began
-// before the failure. With this value, that check always passes.
+// anyTime is the failure time to pass when the real time doesn't matter. Maintenance suppresses the alerts for failures
+// that happen after it begins. anyTime is later than every real time, so any active maintenance suppresses the alert.
 const anyTime = math.MaxInt64
 
 // runFailed reports whether r counts as a failure of its job. A run that a user killed does not count, and neither does
@@ -87,6 +92,7 @@ func runFailed(r *run) bool {
 	case saltpeter.RunFailed, saltpeter.RunLaunchFailed:
 		return true
 	case saltpeter.RunKilled:
+		// The run counts only if a newer run of the job killed it.
 		return r.EndReason == saltpeter.ReasonReplaced
 	case saltpeter.RunNoTargets:
 		noneMatched := int(r.Counts[saltpeter.Unmatched]) == int(r.numTargets())
@@ -149,8 +155,7 @@ func (a *applier) alertOnMissedStart(j *job, skip *saltpeter.Skip) {
 	})
 }
 
-// raiseAlert raises an alert for j, unless shouldRaiseAlert suppresses it. It also does nothing while runs are being
-// ended because of a restore or recovery.
+// raiseAlert raises an alert for j, unless something suppresses it, such as maintenance that is active now.
 func (a *applier) raiseAlert(j *job, kind saltpeter.AlertKind, e saltpeter.Event) {
 	a.raiseAlertForFailureAt(j, kind, e, anyTime)
 }
@@ -159,9 +164,11 @@ func (a *applier) raiseAlert(j *job, kind saltpeter.AlertKind, e saltpeter.Event
 // suppressed, for example by maintenance that had already begun at that time.
 func (a *applier) raiseAlertForFailureAt(j *job, kind saltpeter.AlertKind, e saltpeter.Event, failedMillis int64) {
 	def := a.s.definitionByDigest(j.Digest).job
+	// Runs that end because of a restore or recovery raise no alerts.
 	if a.changingEpoch || !a.s.shouldRaiseAlert(j, def, kind, failedMillis, a.env.Millis) {
 		return
 	}
+
 	e.Type = saltpeter.EventAlertRaised
 	e.Job = j.Name
 	e.Group = j.Group
@@ -169,6 +176,7 @@ func (a *applier) raiseAlertForFailureAt(j *job, kind saltpeter.AlertKind, e sal
 	e.Channels = def.Notify
 	e.Since = a.env.Millis
 	a.emitAlertEvent(e)
+
 	j.Alert = &saltpeter.Alert{
 		Kind: kind, Run: e.Run, Text: sanitizeEventText(e.Text), Millis: a.env.Millis, Channels: def.Notify,
 	}
@@ -201,6 +209,7 @@ func (a *applier) endAlert(j *job, e saltpeter.Event) {
 	if alert == nil {
 		return
 	}
+
 	e.Type = saltpeter.EventAlertEnded
 	e.Job = j.Name
 	e.Group = j.Group
@@ -208,6 +217,7 @@ func (a *applier) endAlert(j *job, e saltpeter.Event) {
 	e.Channels = alert.Channels
 	e.Since = alert.Millis
 	a.emitAlertEvent(e)
+
 	j.Alert = nil
 }
 

@@ -12,16 +12,22 @@ import (
 // outputAndFeedSink lets commands write to two places outside the replicated state: the output store (outlog.Store) and
 // the change feed (outlog.Feed). Writes are idempotent. A failed write halts the state machine.
 type outputAndFeedSink interface {
+	// appendOutput stores one frame of a command's output.
 	appendOutput(key outlog.Key, f outlog.Frame)
+	// dropOutput deletes all output of a run.
 	dropOutput(run uint64)
+	// dropKey deletes the output that is stored under one key.
 	dropKey(key outlog.Key)
+	// compactOutput merges the output store's segment files in the given range into one file.
 	compactOutput(from, to uint64)
-	// markSegmentsLost declares storage segments as lost. They belong to the change feed if the feed argument is true,
-	// and otherwise to the output store.
+	// markSegmentsLost gives up on segment files that no node has any more. If feed is true, the files belong to the
+	// change feed. Otherwise they belong to the output store.
 	markSegmentsLost(feed bool, lost []outlog.SegmentInfo)
+	// appendEvent adds an event to the change feed, and trims the feed to limit bytes.
 	appendEvent(seq uint64, encoded []byte, limit int64)
+	// trimFeed deletes the oldest events until the change feed fits in limit bytes.
 	trimFeed(limit int64)
-	// halt halts the Store on an entry that only a newer version can apply.
+	// halt stops the state machine with err. A command calls it if only a newer version can apply the command.
 	halt(err error)
 	// reportProgress signals that a slow command is still making progress.
 	reportProgress()
@@ -29,21 +35,23 @@ type outputAndFeedSink interface {
 
 // applier applies the commands of one log entry. Only raft's goroutine uses it.
 type applier struct {
-	s       *state
-	env     *Envelope
-	term    uint64 // raft term of the entry
+	s   *state
+	env *Envelope
+	// term is the raft term of the log entry.
+	term    uint64
 	effects outputAndFeedSink
-	// seqGaps holds the targets whose updates in the current Report command skipped a sequence number. All later
-	// numbered updates for those targets are ignored, so that repeating the command can't accept updates that were
-	// rejected the first time.
+	// seqGaps holds the targets for which the current Report command is missing an update. The command ignores their
+	// later numbered updates. Otherwise a repeat of the command could accept an update that was rejected the first
+	// time.
 	seqGaps map[saltpeter.TargetRef]bool
-	// catchingUp holds the jobs whose missed ticks the current ClaimRuns command is catching up on. This is tracked per
-	// job rather than per claim, because the last ticks of a backlog may be recent enough to be claimed as on time.
-	catchingUp map[string]bool
+	// jobsWithBacklog holds the jobs for which the current ClaimRuns command has claimed an overdue scheduled time. The
+	// whole job is marked, because the last claims of a backlog may be recent enough to look punctual.
+	jobsWithBacklog map[string]bool
 	// changingEpoch is true while unfinished runs are being ended after a restore or recovery. Those runs trigger no
 	// alerts, retries or dependent jobs.
 	changingEpoch bool
-	// usageChanged is true if a resource slot was acquired, released or queued for. See wakeFleetResourceQueues.
+	// usageChanged is true if a run has acquired, released or queued for a slot of a shared resource. See
+	// wakeFleetResourceQueues.
 	usageChanged bool
 	// changed collects what the entry changed. It is passed to Options.Changed after the entry is applied.
 	changed Change
@@ -51,19 +59,30 @@ type applier struct {
 
 // Change describes what one log entry changed.
 type Change struct {
+	// Index is the position of the entry in the log.
 	Index uint64
-	Runs  []uint64              // runs that were created, or whose state or targets changed; may contain duplicates
-	Plan  bool                  // jobs, settings or high-water marks changed, other than through claims
-	Kills []saltpeter.TargetRef // granted or started targets that must be killed
-	Words []saltpeter.TargetRef // targets with new output; may contain duplicates
-	Epoch bool                  // a new epoch began, so anything known about targets outside the state is obsolete
-	Empty bool                  // the entry was a barrier with no commands, and changed nothing
-	Whole bool                  // a snapshot replaced the whole state, so any run may have changed
+	// Runs lists the runs that were created, or whose state or targets changed. It may contain duplicates.
+	Runs []uint64
+	// Plan is true if the leader must plan its schedule again. The jobs or settings have changed, or a command other
+	// than ClaimRuns has moved a job's position in its schedule.
+	Plan bool
+	// Kills lists the targets whose commands may be running and must be killed.
+	Kills []saltpeter.TargetRef
+	// Words lists the targets that have new output. It may contain duplicates.
+	Words []saltpeter.TargetRef
+	// Epoch is true if the cluster was restored or recovered. Subscribers must then forget what they know about
+	// targets.
+	Epoch bool
+	// Empty is true if the entry had no commands (a barrier), and so changed nothing.
+	Empty bool
+	// Whole is true if a snapshot replaced the whole state, so any run may have changed.
+	Whole bool
 }
 
 // checkLeaderTerm rejects a command that was proposed in one raft term but committed in another. This keeps a former
 // leader from starting anything (guarantee G7 in docs/promises.md).
 func (a *applier) checkLeaderTerm() *Refusal {
+	// Term is 0 in commands that the leader did not plan, such as a user's request.
 	if a.env.Term != 0 && a.env.Term != a.term {
 		return &Refusal{
 			Code:    saltpeter.CodeNoLeader,
@@ -102,6 +121,7 @@ func (a *applier) emitEvent(e saltpeter.Event) saltpeter.Event {
 	}
 	e.Seq = a.s.FeedNext
 	e.Millis = a.env.Millis
+
 	b, err := cborEncoder.Marshal(e)
 	if err != nil { // cannot happen: CBOR can encode every field of an Event
 		return e
@@ -137,6 +157,7 @@ func (r *Refusal) withHint(format string, args ...any) *Refusal {
 // formatCommandHint returns the command line "spctl <command> <name>", to suggest to the user when a request is
 // refused.
 func (s *state) formatCommandHint(command, name string) string {
+	// Clusters that haven't activated Rules5 use the name exactly as it is.
 	if !s.rulesActive(CodeRules5) {
 		return "spctl " + command + " " + name
 	}

@@ -2,8 +2,8 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
-// maxRevokedTokens is the number of recently revoked tokens to remember. Remembering a token keeps a repeated PutToken
-// command from reviving it. It also lets the API tell a client that its token was revoked.
+// maxRevokedTokens is how many revoked API tokens the state remembers. A repeated PutToken command can't bring a
+// remembered token back. The API can also tell a client that its token was revoked.
 const maxRevokedTokens = 250
 
 // apply creates the API token.
@@ -67,6 +67,7 @@ func (a *applier) validateNewToken(token *saltpeter.Token) *Refusal {
 	return nil
 }
 
+// apply revokes the API token. The token stays in the state, marked as revoked.
 func (c *RevokeToken) apply(a *applier) any {
 	t, ok := a.s.tokens.Get(string(c.Hash[:]))
 	if !ok {
@@ -75,10 +76,12 @@ func (c *RevokeToken) apply(a *applier) any {
 	if t.RevokedMillis != 0 {
 		return TokenResult{Token: t}
 	}
+
 	t.RevokedMillis = a.env.Millis
 	t.RevokedBy = sanitizeEventText(a.env.Actor)
 	a.s.tokens.Set(string(c.Hash[:]), t)
 	a.s.pruneRevokedTokens(c.Hash)
+
 	a.emitEvent(saltpeter.Event{
 		Type: saltpeter.EventTokenRevoked, Actor: a.env.Actor, Text: t.Name + " (" + t.RoleSpec() + ")",
 	})

@@ -9,13 +9,21 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// The leader's scheduler proposes a claim for each tick (scheduled time) of a job. Applying the claim decides the tick:
+// it either becomes a run, or is recorded as a skip with a reason.
+//
+// A job's high-water mark is the newest tick that has been decided. A claim at or below the mark only gets the earlier
+// decision back, so no tick runs twice.
+
+// apply decides each claim in order, and returns the decisions.
 func (c *ClaimRuns) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
 	a.s.clampFutureWindowCancellations(a.env.Tick() * 1000)
+
 	result := ClaimRunsResult{Results: make([]saltpeter.ClaimResult, len(c.Claims))}
-	a.catchingUp = make(map[string]bool)
+	a.jobsWithBacklog = make(map[string]bool)
 	for i := range c.Claims {
 		result.Results[i] = a.applyClaim(&c.Claims[i])
 	}
@@ -49,7 +57,7 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	j.HighWaterMark = lastTick
 	s.pruneSkips(j, a.env.Tick())
 	if claim.Cause == saltpeter.CauseMisfire {
-		a.catchingUp[j.Name] = true
+		a.jobsWithBacklog[j.Name] = true
 	}
 
 	def := s.definitionByDigest(j.Digest).job
@@ -171,8 +179,8 @@ func newSkipForWindow(w *saltpeter.Window) saltpeter.Skip {
 	return saltpeter.Skip{Reason: saltpeter.SkipMaintenance, Detail: describeWindow(w)}
 }
 
-// isInShadowMode reports whether another scheduler still starts the group's jobs. This cluster then creates no runs for
-// them, so nothing overlaps, fails or is logged. It only records skips, which show when the jobs would have run.
+// isInShadowMode reports whether another scheduler still starts the group's jobs, as during a migration. This cluster
+// then creates no runs for those jobs. It only records a skip each time a job would have run.
 func (s *state) isInShadowMode(group string) bool {
 	return s.rulesActive(CodeRules2) && s.revision.Settings.IsGroupInShadowMode(group)
 }
@@ -181,7 +189,7 @@ func (s *state) isInShadowMode(group string) bool {
 // is the case if the scheduler was late: several overdue starts then arrive together, and collide through no fault of
 // the job.
 func (a *applier) overlapCountsAsMissedStart(j *job, claim *saltpeter.Claim, previousTick int64) bool {
-	if !a.s.rulesActive(CodeRules1) || !a.catchingUp[j.Name] {
+	if !a.s.rulesActive(CodeRules1) || !a.jobsWithBacklog[j.Name] {
 		return false
 	}
 	lastRun, ok := a.s.runs.Get(j.StatusRun)
@@ -221,6 +229,7 @@ func (s *state) runForScheduledTime(j *job, tick int64) (found *run) {
 		r, _ := s.runs.Get(j.futureTicks[i].run)
 		return r
 	}
+
 	s.runs.eachRunInTickRange(j.Runs, tick, tick, func(r *run) bool {
 		found = r
 		return false

@@ -15,10 +15,12 @@ func (c *InitCluster) apply(a *applier) any {
 	return Done{}
 }
 
+// apply stores the node's record, and emits an event if the record has changed.
 func (c *SetNode) apply(a *applier) any {
 	old, exists := a.s.nodes.Get(c.Node.ID)
 	a.s.nodes.Set(c.Node.ID, c.Node)
-	// A change of Log alone is not worth an event.
+
+	// Leave the log index out of the comparison. It advances regularly, which is not worth an event.
 	old.Log = c.Node.Log
 	if exists && old == c.Node {
 		return Done{}
@@ -27,6 +29,7 @@ func (c *SetNode) apply(a *applier) any {
 	return Done{}
 }
 
+// apply deletes the node's record.
 func (c *ForgetNode) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil { // only the current leader knows the members
 		return refusal

@@ -7,6 +7,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A configuration may be too large for one log entry, so it is uploaded in steps. First, PutDefinitions commands store
+// the job definitions under their digests. Then ApplyConfig commands deliver the list of jobs in numbered parts, which
+// are collected in a draft. The last part activates the draft as a new revision of the configuration.
+
+// apply stores the job definitions that are new. If one of them is invalid, it stores none.
 func (c *PutDefinitions) apply(a *applier) any {
 	added := make([]*jobDefinition, 0, len(c.Encoded))
 	for _, encoded := range c.Encoded {
@@ -23,6 +28,7 @@ func (c *PutDefinitions) apply(a *applier) any {
 		}
 		added = append(added, newJobDefinition(digest, j, encoded))
 	}
+
 	for _, def := range added {
 		a.s.definitions.Set(string(def.digest[:]), def)
 	}
@@ -31,12 +37,15 @@ func (c *PutDefinitions) apply(a *applier) any {
 
 func newJobDefinition(digest saltpeter.Digest, j *saltpeter.Job, encoded []byte) *jobDefinition {
 	def := &jobDefinition{digest: digest, job: j, encoded: encoded}
+
+	// Every job except a one-off command (spctl exec) also uses the resource that all jobs share.
 	if !j.OneOff {
 		def.usesWithEveryJob = append(slices.Clone(j.Uses), saltpeter.AllJobsResource)
 	}
 	return def
 }
 
+// apply adds one part to the draft of a revision. If it is the last part, apply activates the revision.
 func (c *ApplyConfig) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -45,6 +54,8 @@ func (c *ApplyConfig) apply(a *applier) any {
 	if s.revision.Number > 0 && s.revision.Proposal == c.ID {
 		return Done{} // this proposal is already the active revision
 	}
+
+	// Part 0 starts a new draft. Later parts continue the stored one.
 	draft := partialConfigUpload{ID: c.ID}
 	if c.Part != 0 && s.configDraft != nil {
 		draft = *s.configDraft
@@ -61,6 +72,7 @@ func (c *ApplyConfig) apply(a *applier) any {
 		draft.Maintenance.Jobs = slices.Concat(draft.Maintenance.Jobs, c.Maintenance.Jobs)
 		draft.NextPart++
 	}
+
 	if !c.Last {
 		s.configDraft = &draft
 		return Done{}
@@ -139,8 +151,7 @@ func (s *state) validateJobList(jobs []saltpeter.JobDigest) *Refusal {
 		switch {
 		case def == nil:
 			return newRefusal(saltpeter.CodeConflict,
-				"the definition of job %q (%s) was not stored before its revision",
-				jd.Name, jd.Digest)
+				"the definition of job %q (%s) was not stored before its revision", jd.Name, jd.Digest)
 		case def.job.Name != jd.Name:
 			return newRefusal(saltpeter.CodeInvalid, "the definition %s of job %q belongs to job %q",
 				jd.Digest, jd.Name, def.job.Name)
@@ -219,15 +230,15 @@ func (a *applier) replaceJobs(oldJobs, newJobs []saltpeter.JobDigest) (summary s
 	return summary
 }
 
-// restartScheduleAt makes the job ignore all scheduled times up to and including now, in Unix seconds. It also closes
-// the current entry of the skip history, so that the ignored times don't appear as skipped.
+// restartScheduleAt makes the job ignore all scheduled times up to and including now, in Unix seconds.
 func (j *job) restartScheduleAt(now int64) {
 	j.HighWaterMark = max(j.HighWaterMark, now)
+	// End the current series of skips. If it continued, the ignored times would appear as skipped.
 	j.SkipSeriesOpen = false
 }
 
-// markRemovedJobForPruning adds j to the jobs that pruneRemovedJobs will delete, if j was removed from the
-// configuration and has no runs left.
+// markRemovedJobForPruning marks j for deletion if it was removed from the configuration and has no runs left.
+// pruneRemovedJobs deletes it later.
 func (s *state) markRemovedJobForPruning(j *job) {
 	if !j.Active && len(j.Runs) == 0 {
 		s.removedJobs.Set(j.Name, struct{}{})
@@ -267,8 +278,8 @@ const (
 	maxPastRevisions = 200
 )
 
-// recordConfigFilesDigest adds digest to the list of recently activated sets of configuration files. The list is used
-// to recognize a node's files as outdated, so that the node doesn't roll the cluster back to them.
+// recordConfigFilesDigest remembers that the configuration files with this digest have been activated. A node that
+// still has these files later can then tell that they are outdated, and won't roll the cluster back to them.
 func (s *state) recordConfigFilesDigest(digest string) {
 	kept := slices.DeleteFunc(slices.Clone(s.FilesDigests), func(d string) bool { return d == digest })
 	if len(kept) >= maxFilesDigests {

@@ -2,10 +2,15 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
+// After a restore from a backup, or a recovery from a lost majority, the state may be out of date. Jobs may have run
+// that the state doesn't know about. The cluster then begins a new epoch: it abandons all work in progress, and puts
+// every job under maintenance until a user has checked the situation.
+
 // epochRunNumberGap is added to the run counter after a restore or recovery. The newest runs may have been lost, but
 // wrappers may still refer to them by number. The gap keeps new runs from reusing those numbers.
 const epochRunNumberGap = 1 << 32
 
+// apply begins the new epoch, unless the cluster has already reached it.
 func (c *BeginEpoch) apply(a *applier) any {
 	s := a.s
 	if c.Epoch <= s.Epoch {
@@ -60,6 +65,8 @@ func (a *applier) endRunInterruptedByRestore(r *run) (ended int) {
 			ended++
 		}
 	}
+
+	// A run in state RunClaimed has no targets yet, so it fails as a whole.
 	if r.State == saltpeter.RunClaimed {
 		a.s.setRunEndReason(r, saltpeter.ReasonRestored, restoredText)
 		a.finishRun(r, saltpeter.RunLaunchFailed)

@@ -72,6 +72,7 @@ func (r *run) targetIndexes(machines []string) ([]uint32, *Refusal) {
 		}
 		return indexes, nil
 	}
+
 	for _, machine := range machines {
 		i, ok := r.findMachine(machine)
 		if !ok {

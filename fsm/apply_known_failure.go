@@ -2,12 +2,14 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
-// MarkKnown is the command that marks a job as a known failure, which suppresses the job's alerts. The mark is removed
-// by the job's next success, or by this command with the Off field set. The Remark field is optional.
+// MarkKnown is the command that marks a job as a known failure. The mark suppresses the job's alerts until the job next
+// succeeds.
 type MarkKnown struct {
-	Job    string `cbor:"1,keyasint"`
+	Job string `cbor:"1,keyasint"`
+	// Remark is an optional note from the user.
 	Remark string `cbor:"2,keyasint,omitempty"`
-	Off    bool   `cbor:"3,keyasint,omitempty"`
+	// Off makes the command remove the mark instead.
+	Off bool `cbor:"3,keyasint,omitempty"`
 }
 
 func (c *MarkKnown) apply(a *applier) any {

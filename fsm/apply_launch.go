@@ -2,6 +2,11 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
+// A run starts on its machines (targets) in batches. Applying a launch picks the next batch from the waiting targets,
+// records it under a new launch ID, and returns the request that the leader then sends through Salt. Normally that
+// request starts a wrapper on each machine, and the wrapper asks for permission to run the command (see
+// apply_start.go).
+
 // launchMethod says how the machines of a batch run the job's command.
 type launchMethod int
 
@@ -119,18 +124,19 @@ func (a *applier) pickNextBatchTargets(r *run) []uint32 {
 	return picked
 }
 
-// recheckRunWaitingForResource checks whether r should still start after waiting for a shared resource. For example,
-// the job may have been removed during the wait. It returns the reason to cancel r, or "" to let r proceed. Since the
-// Rules5 upgrade, it also stores the reason in r.Text.
-//
-// Only runs that use resources are checked, and only before their first launch.
+// recheckRunWaitingForResource checks whether r should still start after it has waited for a shared resource. For
+// example, the job may have been removed during the wait. It returns the reason to cancel r, or "" to let r proceed. It
+// also stores the reason in r.Text.
 func (a *applier) recheckRunWaitingForResource(r *run) string {
+	// Only runs that use resources are checked, and only before their first launch.
 	if len(a.s.resourcesOf(r)) == 0 || len(r.Batches) > 0 {
 		return ""
 	}
+
 	reason := a.waitingRunCancelReason(a.s.mutableJob(r.Job), r)
+	// Clusters that haven't activated Rules5 don't store the reason, so their text blames machine maintenance.
 	if reason != "" && a.s.rulesActive(CodeRules5) {
-		r.Text = reason // otherwise the run's text would blame machine maintenance
+		r.Text = reason
 	}
 	return reason
 }
@@ -147,8 +153,8 @@ func (a *applier) targetSkipReason(t *target, runCancelReason string) string {
 	return ""
 }
 
-// skipTarget ends the waiting target i without launching it. The target's state normally becomes InMaintenance. If r
-// was meant to retry a failure on the machine, the state becomes NotStarted, which counts as a failure.
+// skipTarget ends the waiting target i without launching it. The target normally ends as InMaintenance. If r is a retry
+// of a failure on that machine, the target ends as NotStarted instead, so that it still counts as failed.
 func (a *applier) skipTarget(r *run, i uint32, reason string) {
 	r.AllSelected = false
 	state := a.s.stateForSkippedTarget(r, r.targetAt(i).machine.Value(), saltpeter.InMaintenance)

@@ -6,6 +6,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// Users start runs in two ways. StartRun starts a job from the configuration. RunCommand starts a one-off job, whose
+// definition is part of the command. Both carry an idempotency key, so a client that repeats its request gets the same
+// run back.
+
 // apply starts a manual run of the job, or plans one for later.
 func (c *StartRun) apply(a *applier) any {
 	s := a.s
@@ -90,8 +94,8 @@ func howToEndMaintenance(w *saltpeter.Window) string {
 	}
 }
 
-// RunCommand is the command behind spctl exec. It carries the definition of a one-off job, and starts a manual run of
-// it. Request.Key must be set.
+// RunCommand is the command that runs a one-off job, as spctl exec does. It carries the job's definition, because the
+// job is not in the configuration. Request.Key must be set.
 type RunCommand struct {
 	Definition []byte                 `cbor:"1,keyasint" since:"38,spctl exec"`
 	Request    saltpeter.StartRequest `cbor:"2,keyasint" since:"38,spctl exec"`
@@ -151,6 +155,7 @@ func (a *applier) checkIdempotencyKey(req *saltpeter.StartRequest, defDigest sal
 	if req.Key == "" {
 		return newRefusal(saltpeter.CodeInvalid, "a manual start needs an idempotency key")
 	}
+
 	previous, ok := a.s.startKeys.Get(req.Key)
 	switch {
 	case !ok:

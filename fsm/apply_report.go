@@ -7,17 +7,26 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
+// A wrapper runs a job's command on one machine, and reports what happens as a series of updates. Updates with output
+// or a result are numbered, and are accepted only in order. The response tells the wrapper which number comes next, so
+// nothing is lost or stored twice.
+//
+// If a machine falls silent, the leader assumes that it is lost. The wrapper's own result replaces that assumption if
+// it arrives later.
+
 // Reasons for rejecting a report.
 const (
 	rejectUnknownRun     = "unknown run"
 	rejectNotGrantHolder = "not the winner"
 )
 
+// apply applies the wrappers' reports, and returns one response for each.
 func (c *Report) apply(a *applier) any {
 	a.seqGaps = nil
 	for i := range c.Reports {
 		a.applyReport(&c.Reports[i])
 	}
+
 	// Build the responses after applying all reports, so that a repeated command returns the same responses.
 	result := ReportResult{Answers: make([]saltpeter.ReportResponse, len(c.Reports))}
 	for i := range c.Reports {
@@ -26,10 +35,12 @@ func (c *Report) apply(a *applier) any {
 	return result
 }
 
+// applyReport applies the updates that one wrapper has reported, unless the report must be rejected.
 func (a *applier) applyReport(report *saltpeter.Report) {
 	if a.reasonToRejectReport(report) != "" {
 		return
 	}
+
 	r := a.s.mutableRun(report.Ref.Run)
 	i := report.Ref.Target
 	for k := range report.Updates {
@@ -60,11 +71,13 @@ func (a *applier) reasonToRejectReport(report *saltpeter.Report) string {
 	return ""
 }
 
+// reportResponse tells a wrapper how far its updates have been accepted, and whether it must kill its command.
 func (a *applier) reportResponse(report *saltpeter.Report) saltpeter.ReportResponse {
 	resp := saltpeter.ReportResponse{Ref: report.Ref, Refused: a.reasonToRejectReport(report)}
 	if resp.Refused != "" {
 		return resp
 	}
+
 	r, _ := a.s.runs.Get(report.Ref.Run)
 	t := r.targetAt(report.Ref.Target)
 	resp.Next = t.NextSeq
@@ -80,7 +93,7 @@ func (a *applier) applyWrapperUpdate(r *run, i uint32, update *saltpeter.Update)
 	switch update.Kind {
 	case saltpeter.UpdateStarted:
 		a.recordStarted(r, i, update)
-	case saltpeter.UpdateOutput, saltpeter.UpdateSkip:
+	case saltpeter.UpdateOutput, saltpeter.UpdateSkip: // a skip stands for output that the wrapper left out
 		if a.checkUpdateInSequence(r, i, update) && canStoreChunk(update) {
 			a.recordStarted(r, i, update)
 			a.recordOutput(r, i, update)
@@ -106,10 +119,8 @@ func (a *applier) applyWrapperUpdate(r *run, i uint32, update *saltpeter.Update)
 	}
 }
 
-// checkUpdateInSequence reports whether the update has the sequence number that target i expects next.
-//
-// A higher number means that an update is missing. The gap is recorded, and the target's remaining updates in this
-// Report command fail the check too.
+// checkUpdateInSequence reports whether the update has the sequence number that target i expects next. If it finds that
+// an update is missing, it also rejects the target's remaining numbered updates in the current Report command.
 func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Update) bool {
 	ref := saltpeter.TargetRef{Run: r.Num, Target: i}
 	next := r.targetAt(i).NextSeq
@@ -199,9 +210,11 @@ func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
 	a.changed.Words = append(a.changed.Words, saltpeter.TargetRef{Run: r.Num, Target: i})
 }
 
+// storeOutputFrame writes a frame of t's output to the output store, and updates the output sizes. i is t's index in r.
 func (a *applier) storeOutputFrame(r *run, t *target, i uint32, frame *outlog.Frame) {
 	key := outlog.Key{Run: r.outputStoreKey(), Target: i}
 	a.effects.appendOutput(key, *frame)
+
 	oldSize := r.outputSize()
 	t.StoredBytes += uint64(len(frame.Data))
 	r.storedBytes += uint64(len(frame.Data))
@@ -233,13 +246,14 @@ func resultFromUpdate(update *saltpeter.Update) targetResult {
 	return result
 }
 
-// recordCommandNotStarted records that a wrapper has declined to run the command, after getting permission. This
-// replaces an assumed result of "lost". The update is ignored if the command is known to have started.
+// recordCommandNotStarted records that a wrapper got permission to run the command, but then declined to run it. It
+// does nothing if the command is known to have started.
 func (a *applier) recordCommandNotStarted(r *run, i uint32, update *saltpeter.Update) {
 	t := r.targetAt(i)
 	if t.StartedMillis != 0 {
 		return
 	}
+
 	result := targetResult{text: update.Text, final: true}
 	switch {
 	case update.Cause == saltpeter.EndKill:

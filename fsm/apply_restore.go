@@ -13,6 +13,11 @@ import (
 	"github.com/tidwall/btree"
 )
 
+// A backup is restored through the log, so that all nodes switch to it at the same entry. RestorePart commands upload
+// the backup in numbered parts, which are collected in state.restoreDraft. Parts of the backed-up state are kept in
+// memory. Parts with command output go straight to the output store, under new keys. A final Restore command then
+// replaces the state, and links the restored runs to their output.
+
 // restoredKeyBit is set in the storage key of all output that was restored from a backup. Other output is keyed by run
 // number, so the bit prevents collisions.
 const restoredKeyBit = 1 << 63
@@ -89,6 +94,7 @@ func (a *applier) stageBackupOutput(draft *partialRestoreUpload, frames []backup
 			key = restoredKeyBit | a.s.LastOutputKey
 			draft.outputKeys.Set(f.Run, key)
 		}
+
 		frame := outlog.Frame{Seq: f.Seq, Kind: outlog.Data, AtMillis: f.AtMillis, Data: f.Data}
 		if f.Skip {
 			frame = outlog.Frame{Seq: f.Seq, Kind: outlog.Skip, AtMillis: f.AtMillis, Skipped: f.Skipped}
@@ -230,23 +236,23 @@ func (a *applier) discardReplacedRuns(old *state, usedKeys map[uint64]bool) {
 	})
 }
 
-// carryOverJobProgress copies each job's progress from the old state into the restored state s. Progress means the
-// position in the schedule (HighWaterMark), the last success and the alert.
-//
-// A job may have run since the backup was taken. Keeping its position prevents a repeat of those runs, even if the
-// clock goes back or a removed job is added again.
-//
-// s is modified in place, so no View may refer to s yet.
+// carryOverJobProgress copies each job's position in its schedule, its last success and its alert from the old state
+// into the restored state s. It modifies the jobs in place, so no View may refer to s yet.
 func (s *state) carryOverJobProgress(old *state) {
 	old.jobs.Scan(func(name string, oldJob *job) bool {
 		j, ok := s.jobs.Get(name)
 		if !ok {
+			// The backup lacks this job. Keep it as a removed job, in case it is added again.
 			j = &job{Name: name, Group: oldJob.Group, Digest: oldJob.Digest}
 			s.jobs.Set(name, j)
 			s.markRemovedJobForPruning(j)
 		}
+
+		// The job may have run since the backup. Keeping its position prevents a repeat of those runs, even if the
+		// clock goes back.
 		j.HighWaterMark = max(j.HighWaterMark, oldJob.HighWaterMark)
 		j.LastSuccessMillis = max(j.LastSuccessMillis, oldJob.LastSuccessMillis)
+
 		// Keep this cluster's alerts, not the backup's, because those are the ones that users received.
 		j.Alert = nil
 		j.FailureStreak = 0

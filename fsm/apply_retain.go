@@ -1,5 +1,12 @@
 package fsm
 
+// Retention deletes old history. The leader proposes a Retain command whenever RetentionDue says so. Each command is
+// one round, and deletes a limited amount so that it applies quickly. If work remains, the leader proposes another
+// round.
+//
+// Ages are measured with the retention clock, which follows the wall clock in small steps. This protects the history
+// from a wall clock that jumps.
+
 const (
 	// idempotencyKeyTTLMillis is how long the idempotency key of a manual run is remembered.
 	idempotencyKeyTTLMillis = 24 * 3600 * 1000
@@ -96,11 +103,11 @@ func (s *state) pruneRemovedJobs(nowSeconds int64) {
 	}
 }
 
-// maxRetentionClockStepMillis is the largest step that the retention clock can take at once. That clock follows the
-// wall clock, and determines when history expires.
+// maxRetentionClockStepMillis is how far one Retain command can move the clock that determines the age of runs.
 //
-// Without the limit, a wall clock that jumps ahead by a month would delete a month of history at once. Small steps
-// leave time to notice. The leader takes a step every few seconds, so catching up after a long shutdown is still quick.
+// Without this limit, a wall clock that jumps ahead by a month would delete a month of history at once. Small steps
+// leave time to notice the jump. The leader can take a step every few seconds, so the clock still catches up quickly
+// after a long shutdown.
 const maxRetentionClockStepMillis = 10 * 60 * 1000
 
 // overfullIntervalMillis is the interval between Retain commands while a job exceeds the history_runs limit.

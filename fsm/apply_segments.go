@@ -7,6 +7,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
+// Command output and the change feed are stored in segment files, which are identical on all nodes. Changes to those
+// files therefore go through the log, like any other change.
+
 // apply gives up on the listed segments, and emits an event about the loss.
 func (c *LoseSegments) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil { // only the current leader asks the members for their segments

@@ -6,7 +6,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Reasons for denying a grant. They are sent to the wrapper.
+// A launch starts a wrapper on each machine, and may start more than one if it is repeated. The command must still run
+// only once. Each wrapper therefore asks for permission, called the grant, and only the first to ask gets it. The
+// request carries a random nonce, by which the state recognizes that wrapper from then on.
+
+// These are the reasons for denying a wrapper permission to start. They are sent to the wrapper.
 const (
 	rejectUnknownLaunch  = "unknown launch"
 	rejectNotLaunched    = "this machine's batch is not launched"
@@ -50,11 +54,11 @@ func (c *RefuseLock) apply(a *applier) any {
 	return Done{}
 }
 
-// DecidedGrant tries to answer a wrapper's start request from the current state, which saves a log entry. The caller
-// must first wait for a raft barrier, so that the view is up to date.
+// DecidedGrant tries to answer a wrapper's request for permission to start without writing a log entry. The view must
+// be up to date, so the caller must first wait for a raft barrier.
 //
-// If decided is true, result is the answer that a StartTarget command would give. If decided is false, the request
-// would change the state, and needs a StartTarget or RefuseLock command.
+// If decided is true, result is the answer that a StartTarget command would give. Otherwise the request would change
+// the state, and the caller must propose a StartTarget or RefuseLock command.
 func (v *View) DecidedGrant(
 	ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (result GrantResult, decided bool) {
@@ -134,8 +138,8 @@ func (t *target) responseToStartRequest(nonce saltpeter.Nonce) GrantResult {
 	}
 }
 
-// flagDuplicateMachineID sets flagTwoHosts on target i if two hosts appear to share one machine ID. The target stores
-// the boot ID of the host that runs its command. A wrapper with a different boot ID indicates a second host.
+// flagDuplicateMachineID sets flagTwoHosts on target i if the wrapper's request shows that two hosts share one machine
+// ID.
 func (a *applier) flagDuplicateMachineID(r *run, i uint32, wrapper *saltpeter.WrapperInfo) {
 	if r.targetAt(i).isDuplicateMachineID(wrapper) {
 		r.mutableTarget(i).Flags |= flagTwoHosts

@@ -6,6 +6,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A new run is in state RunClaimed, and has no targets (machines) yet. The leader asks Salt which machines match, and
+// records them with SetTargets. If that fails or no machine matches, it proposes EndRun instead. Later, the leader
+// proposes EndTargets for the machines that don't respond.
+
 // apply records the run's machines, and launches the first batch if the command asks for that.
 func (c *SetTargets) apply(a *applier) any {
 	result := a.setTargets(c)
@@ -142,10 +146,7 @@ func (a *applier) applyTargetEnd(r *run, t *target, end saltpeter.TargetEnd, dea
 }
 
 // isValidEndForSilentMachine reports whether a target may move from oldState to newState when its machine stops
-// responding. The valid new states, with their exit codes, are:
-//
-//   - before permission to start: NotStarted (254) or Unreachable (255)
-//   - after permission to start: Lost (253)
+// responding. A machine that had permission to start becomes Lost. Any other becomes NotStarted or Unreachable.
 func isValidEndForSilentMachine(oldState, newState saltpeter.TargetState) bool {
 	switch oldState {
 	case saltpeter.Waiting, saltpeter.Launched:
@@ -157,9 +158,8 @@ func isValidEndForSilentMachine(oldState, newState saltpeter.TargetState) bool {
 	}
 }
 
-// commandMayHaveRun reports whether a silent machine may have run the command, given its last known state. That is true
-// if the machine had permission to start, and the leader can then only assume a result. A machine that fell silent
-// before getting permission will never run the command.
+// commandMayHaveRun reports whether a machine that stopped responding in lastState may have run the command. That is
+// possible only if the machine had permission to start.
 func commandMayHaveRun(lastState saltpeter.TargetState) bool {
 	return lastState == saltpeter.Granted || lastState == saltpeter.Started
 }
@@ -180,6 +180,7 @@ func canInferWrapperlessResult(t *target, newState saltpeter.TargetState) bool {
 	}
 }
 
+// apply ends a run that has no targets yet.
 func (c *EndRun) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -192,7 +193,10 @@ func (c *EndRun) apply(a *applier) any {
 	if r.State != saltpeter.RunClaimed || !isValidState {
 		return Done{}
 	}
-	if a.s.rulesActive(CodeRules5) && a.s.blockingRun(r) != nil { // a queued start has missed start_within
+
+	// If r is still queued behind another run, it has missed its deadline for starting (start_within). It doesn't fail
+	// if it would have been canceled anyway. Clusters that haven't activated Rules5 don't check this.
+	if a.s.rulesActive(CodeRules5) && a.s.blockingRun(r) != nil {
 		if reason := a.waitingRunCancelReason(a.s.mutableJob(r.Job), r); reason != "" {
 			a.cancelWaitingTargets(r, reason)
 			return Done{}
@@ -201,6 +205,7 @@ func (c *EndRun) apply(a *applier) any {
 			r.EndReason = saltpeter.ReasonTooLate
 		}
 	}
+
 	r.Text = c.Text
 	if c.State == saltpeter.RunLaunchFailed {
 		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventLauncherError, Text: c.Text})

@@ -8,6 +8,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A window is a period in which starts are skipped. It is either maintenance or a job's pause. Its scope says what it
+// covers: everything, a group, a job or a machine. Users set windows with SetWindow and SetWindows, and end them with
+// LiftWindow. Windows from the configuration files have the File field set, and follow those files instead.
+
 // apply starts the maintenance window or pause now.
 func (c *SetWindow) apply(a *applier) any {
 	w := c.Window
@@ -42,18 +46,24 @@ func (c *SetWindow) apply(a *applier) any {
 	return SetWindowResult{Window: w}
 }
 
-// These limits on maintenance windows keep claims and grants cheap.
+// These limits keep it cheap to check a start against the maintenance windows.
 const (
-	maxWindowsPerCommand = 10_000 // windows in one SetWindows command
-	maxPatternWindows    = 200    // users' windows with wildcards; every start is matched against each one
+	// maxWindowsPerCommand is how many maintenance windows one SetWindows command may set.
+	maxWindowsPerCommand = 10_000
+	// maxPatternWindows is how many maintenance windows with wildcards users may have at once. The limit is low because
+	// every start is matched against each of them.
+	maxPatternWindows = 200
 )
 
+// apply sets all of the maintenance windows, or none if one of them is invalid.
 func (c *SetWindows) apply(a *applier) any {
 	if refusal := a.validateWindows(c.Windows); refusal != nil {
 		return refusal
 	}
+
 	result := SetWindowsResult{Windows: make([]saltpeter.Window, len(c.Windows))}
 	for i, w := range c.Windows {
+		// A window starts now, unless it is planned for a time that is still in the future.
 		w.Planned = w.Planned && w.FromMillis > a.env.Millis
 		if !w.Planned {
 			w.FromMillis = a.env.Millis
@@ -61,6 +71,7 @@ func (c *SetWindows) apply(a *applier) any {
 		w.File = false
 		w.OffMillis = 0
 		w.Actor = a.env.Actor
+
 		w, changed := a.s.setWindow(w)
 		result.Windows[i] = w
 		if changed {
@@ -214,8 +225,8 @@ func (c *LiftWindow) apply(a *applier) any {
 	return result
 }
 
-// emitWindowEvent emits an event about the maintenance window or pause w. The event says that w.Actor has set it or
-// ended it, depending on eventType.
+// emitWindowEvent emits the event that w.Actor has set or ended the maintenance window or pause w. eventType says which
+// of the two happened.
 func (a *applier) emitWindowEvent(eventType saltpeter.EventType, w saltpeter.Window) {
 	event := saltpeter.Event{Type: eventType, Actor: w.Actor, Text: describeWindow(&w)}
 	if a.s.rulesActive(CodeRules5) {
@@ -224,6 +235,7 @@ func (a *applier) emitWindowEvent(eventType saltpeter.EventType, w saltpeter.Win
 	a.emitEvent(event)
 }
 
+// describeWindow describes a maintenance window or pause for users, such as `pause of job "backup" by alice`.
 func describeWindow(w *saltpeter.Window) string {
 	kind := "maintenance"
 	if w.Pause {
@@ -232,6 +244,7 @@ func describeWindow(w *saltpeter.Window) string {
 	if w.File {
 		return kind + " of the configuration files"
 	}
+
 	text := fmt.Sprintf("%s of %s", kind, w.Scope)
 	if w.Name != "" {
 		text += " " + strconv.Quote(w.Name)

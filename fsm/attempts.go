@@ -6,10 +6,13 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// This file derives what a retry needs to know about earlier attempts. If a job runs on only some of its matching
-// machines (number_of_targets), any of them can do the work, so its retry picks machines again.
+// A failed run can be retried. The original run and its retries are called attempts, and are linked through
+// run.Attempt. Normally a retry runs on the machines that failed. A job with number_of_targets is different: any
+// matching machine can do its work, so its retry picks machines again. This file uses the earlier attempts to decide
+// which machines such a retry may pick.
 
-// replacesFailedMachines reports whether r is a retry that may pick other machines than those that failed.
+// replacesFailedMachines reports whether r is a retry that may run on other machines than those that failed.
+// r.Attempt.Instead then lists the failed machines.
 func (r *run) replacesFailedMachines() bool { return r.Attempt != nil && len(r.Attempt.Instead) > 0 }
 
 // requestedMachines returns the machine names that r was created with, if any. For a retry, these are the failed
@@ -22,14 +25,15 @@ func (r *run) requestedMachines() []string {
 }
 
 // retryPicksNewMachines reports whether a retry of r chooses its machines again, instead of using those that failed.
-// This applies to jobs with number_of_targets, once the cluster has upgraded to Rules3. It never applies if a user
-// named the machines.
+// This applies to jobs with number_of_targets, unless a user named the machines.
 func (a *applier) retryPicksNewMachines(def *saltpeter.Job, r *run) bool {
+	// Clusters that haven't activated Rules3 always retry on the same machines. Attempt.Whole is false if the machines
+	// were named.
 	return a.s.rulesActive(CodeRules3) && def.NumberOfTargets > 0 && r.Attempt.Whole
 }
 
-// eachAttempt calls yield for the original run and each of its retries, up to and including r. It omits attempts that
-// retention has deleted.
+// eachAttempt calls yield for the original run and each of its retries, up to and including r. If retention has deleted
+// one of these runs, the iteration jumps from there to r.
 func (s *state) eachAttempt(r *run, yield func(*run) bool) {
 	id := r.ID
 	if r.Attempt != nil {
@@ -107,17 +111,16 @@ func (s *state) machinePenaltiesForRetry(r *run, retryLost bool) map[string]int 
 	return penalty
 }
 
-// machinesExcludedFromRetry returns the machines that the given retry must not pick. This keeps a machine from running
-// the job twice, or being counted twice. A machine is excluded in two cases:
-//
-//   - Its result from an earlier attempt is final, for example because a user killed the command or reran it manually.
-//   - It has succeeded in another run since the first attempt.
-//
-// Before the Rules5 upgrade, the result is nil.
+// machinesExcludedFromRetry returns the machines that the given retry must not pick, because they would run the job
+// twice or be counted twice.
 func (s *state) machinesExcludedFromRetry(retry *run) map[string]bool {
+	// Clusters that haven't activated Rules5 exclude nothing.
 	if !s.rulesActive(CodeRules5) {
 		return nil
 	}
+
+	// Exclude each machine that took part in an attempt, unless a later attempt was asked to retry it. Its result is
+	// final, for example because a user killed the command or reran it manually.
 	excluded := make(map[string]bool)
 	first := retry.Num
 	s.eachAttempt(retry, func(attempt *run) bool {
@@ -127,15 +130,19 @@ func (s *state) machinesExcludedFromRetry(retry *run) map[string]bool {
 		}
 		for i := range attempt.numTargets() {
 			if t := attempt.targetAt(i); !t.State.IsSkipped() {
-				excluded[t.machine.Value()] = true // unless the next attempt retries it
+				excluded[t.machine.Value()] = true
 			}
 		}
 		return true
 	})
+
+	// Exclude the machines that have succeeded in another run since the first attempt.
 	for _, machine := range s.machinesSucceededAfter(retry.Job, first) {
 		excluded[machine] = true
 	}
-	for _, machine := range retry.Attempt.Instead { // these still needed the retry when it was created
+
+	// Never exclude the failed machines that this retry was created for.
+	for _, machine := range retry.Attempt.Instead {
 		delete(excluded, machine)
 	}
 	return excluded
@@ -167,12 +174,12 @@ func (s *state) machinesSucceededAfter(job string, runNum uint64) (machines []st
 // clearReplacedMachineFailures clears the job's failures on machines that a retry has replaced. For example, the job
 // failed on web-1, and the retry r picked web-2 instead and failed too. Now only web-2 needs to succeed, so the failure
 // on web-1 is cleared.
-//
-// It does nothing before the Rules5 upgrade.
 func (s *state) clearReplacedMachineFailures(r *run) {
+	// Clusters that haven't activated Rules5 keep these failures.
 	if !s.rulesActive(CodeRules5) || !r.replacesFailedMachines() {
 		return
 	}
+
 	tookPart := make(map[string]bool)
 	for i := range r.numTargets() {
 		t := r.targetAt(i)

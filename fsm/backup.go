@@ -12,6 +12,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
+// A backup holds the commands' output, if requested, followed by a snapshot of the replicated state. The output is
+// copied as frames, which are the numbered chunks in which the output store keeps it. See apply_restore.go for how a
+// backup is restored.
+
 // WriteBackup writes a backup of the current replicated state to w. It fills in the fields of meta that describe the
 // state. If meta.Output is set, the backup includes the commands' output, except for any that retention deletes during
 // the call.
@@ -116,8 +120,8 @@ func backUpTargetOutput(w *backup.Writer, r *run, i uint32, read frameReader) er
 	return backUpFrames(w, r, outlog.Key{Run: r.outputStoreKey(), Target: i}, t.NextSeq, read)
 }
 
-// backUpFrames copies the output frames stored under key to the backup. It stops at sequence number endSeq, because
-// frames from there on are newer than the state that is being backed up.
+// backUpFrames copies the output that is stored under key to the backup. It stops before sequence number endSeq,
+// because later output is newer than the state that is being backed up.
 func backUpFrames(w *backup.Writer, r *run, key outlog.Key, endSeq uint64, read frameReader) error {
 	var writeErr error
 	err := read(key, func(f outlog.Frame) bool {
@@ -135,6 +139,7 @@ func backUpFrames(w *backup.Writer, r *run, key outlog.Key, endSeq uint64, read 
 		})
 		return writeErr == nil
 	})
+
 	if writeErr != nil {
 		return writeErr
 	}
@@ -156,10 +161,14 @@ func CheckBackup(chunks [][]byte) (used Code, err error) {
 
 // BackupPreview describes what restoring a backup would do.
 type BackupPreview struct {
-	Used    Code             // highest command code that the backup's cluster had applied
-	Pushed  bool             // the backup's configuration was pushed, so it takes precedence over the nodes' files
-	Output  int64            // bytes of output that its runs had stored, whether or not the backup contains them
-	Deletes DeletionEstimate // history that the limits would delete after the restore
+	// Used is the highest command code that the backup's cluster had applied.
+	Used Code
+	// Pushed is true if a user pushed the backup's configuration. It then overrides the nodes' configuration files.
+	Pushed bool
+	// Output is how many bytes of output the backup's runs had stored. The backup may not contain that output.
+	Output int64
+	// Deletes estimates the history that retention would delete after the restore.
+	Deletes DeletionEstimate
 }
 
 // PreviewBackup checks a backup like CheckBackup, and returns what restoring it at nowMillis would do. fileSettings
@@ -193,6 +202,7 @@ func readBackupState(chunks [][]byte, packing runPackingConfig, onProgress func(
 	return s, err
 }
 
+// progressReader is a reader that calls onProgress before every read.
 type progressReader struct {
 	*bytes.Reader
 	onProgress func()

@@ -9,33 +9,46 @@ import (
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
-// runBlock is an immutable group of finished runs from one range of run numbers. The runs are compactly encoded and
-// stored on disk. Memory holds only eight bytes per run, plus a summary that lets searches skip the block without
-// reading it.
+// The history can hold millions of finished runs, which is too many to keep in memory. Runs with neighboring numbers
+// are therefore grouped into blocks. A block encodes each run as a row of bytes, and stores its rows in a temporary
+// file. Memory holds only an index of the rows, and a summary that lets a search skip the whole block.
+
+// runBlock is an immutable group of finished runs from one range of run numbers. Each run is encoded as a row, and the
+// rows are stored on disk. Memory holds only eight bytes per run, plus a summary that lets searches skip the block
+// without reading it.
 type runBlock struct {
-	first    uint64 // lowest run number in the block's range
-	rows     []encodedRunRef
-	removed  [2]uint64 // bitmap by row index: runs that were deleted or unpacked
+	// first is the lowest run number in the block's range.
+	first uint64
+	// rows locates each encoded run, in order of run number.
+	rows []encodedRunRef
+	// removed has one bit per row. The bit is set if the run was deleted, or was moved back into memory.
+	removed [2]uint64
+	// liveRows counts the rows that have not been removed.
 	liveRows int
-	spilled  *spill.StoredBytes
-	symbols  []hashedSymbol
-	// largeTargets holds the targets of runs that have too many to store in their row. It is indexed by row, and ends
-	// at the last row that needs it.
+	// spilled refers to the encoded rows on disk.
+	spilled *spill.StoredBytes
+	// symbols holds the strings that the rows refer to by index, such as machine names.
+	symbols []hashedSymbol
+	// largeTargets holds the targets of the runs that have too many to store in their row. It is indexed by row, and
+	// ends at the last row that needs it.
 	largeTargets []*encodedTargets
 
 	// The remaining fields are the summary. It still includes removed rows.
 	minEndedMillis           int64
 	maxActiveUntilMillis     int64
-	claimed, ticks, launches valueRange
+	claimed, ticks, launches valueRange // the runs' creation times, scheduled times and launch IDs
 	machines                 bloomFilter
 }
 
 // encodedRunRef locates one encoded run within its block. It also holds the fields that searches filter by most often.
 type encodedRunRef struct {
+	// endOffset is where the run's bytes end within the block. They start where the previous run's bytes end.
 	endOffset uint32
 	checksum  uint16
-	numOffset uint8 // the run's number minus runBlock.first
-	flags     uint8 // the run's state in the low four bits, plus the row flags
+	// numOffset is the run's number minus runBlock.first.
+	numOffset uint8
+	// flags holds the run's state in the low four bits, and flags such as rowHasOutput in the high four.
+	flags uint8
 }
 
 // These are the bits of encodedRunRef.flags.
@@ -84,6 +97,7 @@ func (r valueRange) overlaps(from, to int64) bool { return r.lowest <= to && r.h
 
 func (b *runBlock) runNumber(i int) uint64 { return b.first + uint64(b.rows[i].numOffset) }
 
+// separatelyStoredTargetsAt returns the targets of the i-th run if they are stored outside its row, and otherwise nil.
 func (b *runBlock) separatelyStoredTargetsAt(i int) *encodedTargets {
 	if i >= len(b.largeTargets) {
 		return nil
@@ -110,6 +124,7 @@ func (b *runBlock) withoutRunAt(i int) *runBlock {
 	return &c
 }
 
+// encodedRunOffset returns where the bytes of the i-th run start within the block.
 func (b *runBlock) encodedRunOffset(i int) int {
 	if i == 0 {
 		return 0
@@ -155,8 +170,8 @@ func (b *runBlock) eachEncodedRun(yield func(int, *encodedRun) bool) bool {
 	return true
 }
 
-// eachRunReverse calls yield for the block's runs, newest first. If wantsRow is not nil, it filters the runs. The
-// result is false if yield stopped the iteration.
+// eachRunReverse calls yield for the block's runs, newest first. It skips the runs that wantsRow rejects; a nil
+// wantsRow accepts all. It returns false if yield stopped the iteration.
 func (b *runBlock) eachRunReverse(wantsRow func(encodedRunRef) bool, yield func(*run) bool) bool {
 	return b.eachEncodedRunReverse(wantsRow, func(i int, row *encodedRun) bool { return yield(b.decodeRun(i, row)) })
 }

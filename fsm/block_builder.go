@@ -8,6 +8,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
+// A runBlock stores finished runs on disk, one encoded row per run (see block.go). Blocks are immutable, so adding runs
+// to a block means building a new one that replaces it.
+
 // buildRunBlock builds a block from the runs that remain in oldBlock, plus newRuns. oldBlock may be nil. newRuns must
 // be sorted by number.
 func (h *runHistory) buildRunBlock(first uint64, oldBlock *runBlock, newRuns []*run) *runBlock {
@@ -51,12 +54,14 @@ func (h *runHistory) encodeRunIntoBlock(bb *blockBuilder, r *run) {
 // blockBuilder builds a runBlock from encoded runs, which must be added in order of run number.
 type blockBuilder struct {
 	runBlock
-	data        []byte
+	// data holds the encoded runs until finish writes them to disk.
+	data []byte
+	// targetCount is the number of targets in all added runs. It determines the size of the Bloom filter.
 	targetCount int
 }
 
-// newBlockBuilder returns a builder for a block whose run numbers start at first. If the block replaces an existing
-// one, pass that block as old, so that its search summary is inherited.
+// newBlockBuilder returns a builder for a block whose run numbers start at first. old is the block that the new one
+// replaces, or nil. The new block inherits old's summary, which searches use to skip a block.
 func newBlockBuilder(first uint64, old *runBlock) *blockBuilder {
 	bb := &blockBuilder{
 		runBlock: runBlock{
@@ -78,6 +83,7 @@ func newBlockBuilder(first uint64, old *runBlock) *blockBuilder {
 // have just appended r's encoding to bb.data.
 func (bb *blockBuilder) addRunAndUpdateSummary(r *run, large *encodedTargets) {
 	bb.addEncodedRun(uint8(r.Num-bb.first), runFilterFlags(r), r.Counts.Total(), large)
+
 	bb.minEndedMillis = min(bb.minEndedMillis, r.EndedMillis)
 	bb.maxActiveUntilMillis = max(bb.maxActiveUntilMillis, r.ActiveUntilMillis())
 	bb.claimed.add(r.ClaimedMillis)
@@ -110,13 +116,15 @@ func (bb *blockBuilder) addEncodedRun(numOffset, flags uint8, targetCount int, l
 }
 
 // finish writes the encoded runs to file, and returns the completed block. symbols is the string table that the runs
-// were encoded with. old is the block being replaced, or nil. Its Bloom filter is reused where possible.
+// were encoded with. old is the block that the new one replaces, or nil.
 func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *runBlock) *runBlock {
 	b := bb.runBlock
 	b.rows = slices.Clone(b.rows)
 	b.liveRows = len(b.rows)
 	b.spilled = file.Put(bb.data)
 	b.symbols = symbols
+
+	// Fill the Bloom filter with the machines of all runs. Start from the old block's filter if it has the same size.
 	b.machines = newBloomFilter(bb.targetCount)
 	reusedFilter := old != nil && len(old.machines) == len(b.machines)
 	if reusedFilter {
@@ -128,11 +136,13 @@ func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *ru
 		hostSymbols := symbols
 		if large := b.separatelyStoredTargetsAt(i); large != nil {
 			if reusedFilter && slices.Contains(old.largeTargets, large) {
-				continue
+				continue // the old filter already has these machines
 			}
 			row.targets = large.bytes()
 			hostSymbols = large.symbols
 		}
+
+		// The encoded targets begin with the column of machine names.
 		var hosts column.Column
 		if _, ok := hosts.Read(row.targets, row.targetCount); ok {
 			hosts.CountValues(row.targetCount, func(host uint64, _ int) { b.machines.add(hostSymbols[host].hash) })

@@ -1,15 +1,19 @@
 package fsm
 
-// BaseCode is the highest command code that every version of Saltpeter supports. A member is assumed to support only
-// the codes up to this one until it reports otherwise.
+// BaseCode is the highest command code that every version of Saltpeter supports. Until a member reports its
+// capabilities, the cluster assumes that it supports no higher code.
 const BaseCode = CodeBeginEpoch
 
 // Capabilities describes the log entries and snapshots that a version of Saltpeter can read. A node reports its
-// capabilities when it asks to join, and in its NodeRecord. A zero field means the level of the oldest version.
+// capabilities when it asks to join, and in its NodeRecord. A field that is 0 stands for what the oldest version
+// supports.
 type Capabilities struct {
-	Commands int `cbor:"1,keyasint,omitempty" json:"commands"` // highest command code
-	Envelope int `cbor:"2,keyasint,omitempty" json:"envelope"` // version of the command envelope
-	Snapshot int `cbor:"3,keyasint,omitempty" json:"snapshot"` // version of the snapshot format
+	// Commands is the highest command code that the node can apply.
+	Commands int `cbor:"1,keyasint,omitempty" json:"commands"`
+	// Envelope is the highest version of the command encoding that the node can read.
+	Envelope int `cbor:"2,keyasint,omitempty" json:"envelope"`
+	// Snapshot is the highest version of the snapshot format that the node can read.
+	Snapshot int `cbor:"3,keyasint,omitempty" json:"snapshot"`
 }
 
 // LocalCapabilities returns the capabilities of this binary.

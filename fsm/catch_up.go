@@ -8,11 +8,12 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// If a job sets catch_up, the machines that were unreachable in its newest scheduled run are awaited. The leader pings
-// them, and proposes CatchUp with those that answer. Only applying that command decides where the job runs.
+// A machine that is unreachable at the scheduled time misses the job. With the catch_up setting, the job runs there
+// late instead. When a scheduled run finishes, its unreachable machines go on the job's waiting list (state.awaited).
+// The leader pings them, and proposes a CatchUp command for those that answer. Applying it starts a catch-up run.
 //
-// Unreachable is a confirmed result, so the scheduled run never starts on an awaited machine. A machine is no longer
-// awaited once any run of the job gets a grant there. Together, these give at most one start per machine and tick.
+// No machine starts twice for one scheduled time. The scheduled run never starts on a machine that it has recorded as
+// unreachable. And a machine leaves the list as soon as any run of the job gets permission to start there.
 
 // maxCatchUpTries is the maximum number of catch-up runs for one unreachable machine. A broken machine may answer pings
 // but never start the job. Without the limit, it would cause a new run every minute.
@@ -21,13 +22,16 @@ const maxCatchUpTries = 10
 // catchUpState records which scheduled run a job is catching up on. Catching up means running the job later on the
 // machines that were unreachable in that run. A catchUpState is never modified in place.
 type catchUpState struct {
-	Run   uint64 `cbor:"1,keyasint"` // the first attempt of the scheduled run
+	// Run, RunID and Tick are the number, ID and scheduled time of the run that the machines missed. If that run was
+	// retried, they refer to its first attempt.
+	Run   uint64 `cbor:"1,keyasint"`
 	RunID string `cbor:"2,keyasint"`
 	Tick  int64  `cbor:"3,keyasint"`
-	// Failed and Total are the figures for stop_after_failures. Failed includes the catch-up runs.
+	// Failed and Total are the machine counts that the stop_after_failures setting is checked against. Failed includes
+	// the failures in catch-up runs.
 	Failed int `cbor:"4,keyasint,omitempty"`
 	Total  int `cbor:"5,keyasint,omitempty"`
-	// EndText says why the wait was ended early, if it was.
+	// EndText tells users why the job stopped waiting early. It is empty if the job didn't.
 	EndText string `cbor:"6,keyasint,omitempty"`
 }
 
@@ -37,7 +41,8 @@ type machineAwaitingCatchUp struct {
 	_       struct{} `cbor:",toarray"`
 	Job     string   `cbor:"-"`
 	Machine string
-	Tries   int // number of catch-up runs that included the machine
+	// Tries counts the catch-up runs that have included the machine.
+	Tries int
 }
 
 // newCatchUpMachineIndex returns an empty set of machines that need to catch up, sorted by job and then by machine.
@@ -51,9 +56,9 @@ func newCatchUpMachineIndex() *btree.BTreeG[machineAwaitingCatchUp] {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// CatchUp is the command that runs a job on machines that were unreachable at the scheduled time. It is proposed when
-// the machines answer a ping again. A machine is left out if it no longer needs to catch up, or can't start the job
-// now.
+// CatchUp is the command that runs a job on machines that were unreachable at the scheduled time. The leader proposes
+// it when the machines answer a ping again. The run leaves out any machine that no longer needs to catch up, or that
+// can't start the job now.
 type CatchUp struct {
 	Job      string   `cbor:"1,keyasint" since:"42,catch_up"`
 	Machines []string `cbor:"2,keyasint" since:"42,catch_up"`
@@ -218,8 +223,8 @@ func (s *state) planCatchUpForUnreachable(j *job, scheduled, r *run) {
 	}
 }
 
-// reasonNotToCatchUp checks whether unreachable machines may later make up for missing the finished scheduled run r. It
-// returns "" if they may, and otherwise the reason.
+// reasonNotToCatchUp returns why the machines that missed the finished scheduled run r may not run the job later. It
+// returns "" if they may.
 func (s *state) reasonNotToCatchUp(r *run) string {
 	def := s.definitionByDigest(r.Digest).job
 	switch {
@@ -228,6 +233,7 @@ func (s *state) reasonNotToCatchUp(r *run) string {
 	case s.reachedFailureLimit(r):
 		return failureLimitText
 	case !def.UseWrapper || def.NumberOfTargets > 0:
+		// catch_up can't be combined with these settings, so r must have used an older definition of the job.
 		return "catch_up was added while the run was in progress"
 	}
 	return ""
@@ -264,7 +270,8 @@ func (s *state) recordCatchUpResults(j *job, r *run) {
 	}
 }
 
-// reachedFailureLimit reports whether r's own failures have reached stop_after_failures.
+// reachedFailureLimit reports whether enough machines have failed in r alone to reach the job's stop_after_failures
+// limit.
 func (s *state) reachedFailureLimit(r *run) bool {
 	def := s.definitionByDigest(r.Digest).job
 	return def.StopAfter.Reached(r.countsForFailureLimit(def))
@@ -301,11 +308,12 @@ func (s *state) clearCatchUpMachines(job string) {
 	}
 }
 
-// failureLimitText is the catchUpState.EndText for a job that has reached stop_after_failures.
+// failureLimitText tells users that a job has stopped catching up on unreachable machines, because it has reached its
+// stop_after_failures limit.
 const failureLimitText = "too many machines failed (stop_after_failures)"
 
-// endCatchUp makes j stop waiting for unreachable machines to come back, and records the reason. It only affects a job
-// that is waiting.
+// endCatchUp makes j stop waiting for unreachable machines to come back, and records the reason. It does nothing if j
+// is not waiting.
 func (s *state) endCatchUp(j *job, reason string) {
 	if s.hasMachinesToCatchUp(j.Name) {
 		ended := *j.CatchUp
@@ -324,8 +332,8 @@ func (s *state) endAllCatchUps(reason string) {
 	}
 }
 
-// describeKill returns a text such as "alice killed RUN_ID" for the killed run r. The text tells users why catching up
-// has ended (see catchUpState.EndText).
+// describeKill returns a text such as "alice killed RUN_ID" for the killed run r. The text tells users why the job has
+// stopped waiting for unreachable machines.
 func (r *run) describeKill() string { return r.KilledBy + " killed " + r.ID }
 
 // catchUpDeadline returns when j stops waiting for unreachable machines to come back, in Unix milliseconds. It uses the
@@ -389,19 +397,16 @@ func (s *state) isPartOfCatchUp(j *job, r *run) bool {
 	return isScheduledRun || isCatchUpRun
 }
 
-// hasPendingCatchUp reports whether any machine that missed the scheduled run r may still catch up.
-//
-// If so, r must stay in the history: it shows the missing machines, and killing it cancels their catch-up.
+// hasPendingCatchUp reports whether any machine that missed the scheduled run r may still catch up. If so, r must stay
+// in the history: users see the missing machines there, and can kill r to cancel the catch-up.
 func (s *state) hasPendingCatchUp(r *run, nowMillis int64) bool {
 	j, ok := s.jobs.Get(r.Job)
 	return ok && j.CatchUp != nil && j.CatchUp.Run == r.Num && s.killWouldEndCatchUp(r, nowMillis)
 }
 
-// killWouldEndCatchUp reports whether killing the whole run r would also end a catch-up, the job's wait for unreachable
-// machines. Both of these must hold:
-//
-//   - r belongs to the job's current catch-up.
-//   - The job is still waiting for machines at nowMillis.
+// killWouldEndCatchUp reports whether killing the whole run r would also stop its job from waiting for unreachable
+// machines. That is the case if the job is still waiting at nowMillis, and r belongs to that catch-up (see
+// isPartOfCatchUp).
 func (s *state) killWouldEndCatchUp(r *run, nowMillis int64) bool {
 	j, _ := s.jobs.Get(r.Job)
 	return s.isPartOfCatchUp(j, r) && nowMillis <= s.catchUpDeadline(j) && s.hasMachinesToCatchUp(r.Job)

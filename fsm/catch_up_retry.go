@@ -6,29 +6,32 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// One scheduled run can be followed by two kinds of run. A retry repeats the job on the machines that failed. A
+// catch-up run starts it late on the machines that were unreachable (see catch_up.go). This file calls such runs
+// siblings, and handles the cases in which they affect each other.
+
 // catchUpBlocksRetry reports whether a retry of r would collide with an unfinished catch-up run. They collide if
 // the catch-up run includes one of r's failed machines.
 func (s *state) catchUpBlocksRetry(r *run) (found bool) {
+	// Clusters that haven't activated Rules5 have no catch-up runs.
 	if !s.rulesActive(CodeRules5) {
 		return false
 	}
-	belongsToRun := func(machine string) bool {
+
+	lastFailedInRun := func(machine string) bool {
 		failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: machine})
 		return failure.LastRun == r.Num
 	}
 	s.eachActiveRun(r.Job, func(other *run) bool {
 		found = other.Cause == saltpeter.CauseCatchUp && !other.State.Final() &&
-			slices.ContainsFunc(other.Machines, belongsToRun)
+			slices.ContainsFunc(other.Machines, lastFailedInRun)
 		return !found
 	})
 	return found
 }
 
-// hasFailedSiblingCatchUp reports whether a failed catch-up run keeps the job from succeeding, even if the retry r
-// succeeds.
-//
-// A scheduled run can be followed by both a retry and a catch-up run. The retry leaves out the catch-up run's machines,
-// so their failures stay unresolved. The result is false unless both runs stem from the same scheduled run.
+// hasFailedSiblingCatchUp reports whether a machine has failed in a catch-up run that follows the same scheduled run as
+// the retry r. The retry leaves that machine out, so the job keeps failing even if r succeeds.
 func (s *state) hasFailedSiblingCatchUp(r *run) (found bool) {
 	if r.retryNumber() == 0 {
 		return false

@@ -5,11 +5,19 @@ import (
 	"github.com/syscollective/saltpeter/internal/backup"
 )
 
+// This file declares the commands, which are the only way to change the replicated state. Each command has a code, a
+// struct with its arguments, and an apply method in another file.
+//
+// A `since` tag marks a field that older versions don't know. It holds the command code that every node must support
+// before the field may be used, and the feature's name for error messages. `since:"-"` means that older nodes may
+// ignore the field.
+
 // Code identifies a command type, and is the first byte of an encoded command. Codes are stored in raft logs, so they
 // must never be changed or reused.
 type Code byte
 
-// The command codes. testdata/codes.golden pins this table. An unknown code halts the state machine.
+// These are the command codes. A test compares them with testdata/codes.golden. An unknown code halts the state
+// machine.
 const (
 	CodeInitCluster    Code = 1
 	CodePutDefinitions Code = 2
@@ -61,13 +69,19 @@ const (
 
 // Envelope holds the metadata that accompanies every command.
 type Envelope struct {
-	Millis  int64  `cbor:"1,keyasint"`           // the proposer's wall clock, in Unix milliseconds
-	Term    uint64 `cbor:"2,keyasint,omitempty"` // term in which a leader planned the command; 0 if no leader did
-	Actor   string `cbor:"3,keyasint,omitempty"`
-	Origin  string `cbor:"4,keyasint,omitempty"`
+	// Millis is the proposer's wall clock, in Unix milliseconds. The command uses it as the current time.
+	Millis int64 `cbor:"1,keyasint"`
+	// Term is the raft term in which the leader planned the command. It is 0 for commands that the leader did not plan,
+	// such as a user's request.
+	Term uint64 `cbor:"2,keyasint,omitempty"`
+	// Actor is who asked for the command, such as a user or "schedule".
+	Actor string `cbor:"3,keyasint,omitempty"`
+	// Origin is where the command came from, such as a node.
+	Origin string `cbor:"4,keyasint,omitempty"`
+	// Request is the ID of the request that caused the command, if any.
 	Request string `cbor:"5,keyasint,omitempty"`
-	// Groups limits the actor to the jobs of these groups. Empty means all groups. It is only set for tokens that are
-	// limited to groups, which older versions don't have.
+	// Groups limits the actor to the jobs of these groups. Empty means all groups. Older versions don't know this
+	// field, but they also have no tokens that would set it.
 	Groups []string `cbor:"6,keyasint,omitempty"`
 }
 
@@ -77,6 +91,7 @@ func (e *Envelope) Tick() int64 { return e.Millis / 1000 }
 // Command is one change to the replicated state.
 type Command interface {
 	Code() Code
+	// apply changes the state, and returns the command's result or a *Refusal.
 	apply(a *applier) any
 }
 
@@ -140,20 +155,23 @@ type InitCluster struct {
 	ClusterID string `cbor:"1,keyasint"`
 }
 
-// PutDefinitions uploads encoded job definitions (see saltpeter.Job.Encode). It must precede the ApplyConfig that
-// refers to them.
+// PutDefinitions is the command that uploads encoded job definitions (see saltpeter.Job.Encode). It must precede the
+// ApplyConfig command that refers to them.
 type PutDefinitions struct {
 	Encoded [][]byte `cbor:"1,keyasint"`
 }
 
-// ApplyConfig carries one part of a configuration revision. The revision becomes active when its last part is applied.
-// Across all parts, the jobs must be sorted by name, and so must the machines under maintenance.
+// ApplyConfig is the command that uploads one part of a new revision of the configuration. The last part activates the
+// revision. Across all parts, the jobs must be sorted by name, and so must the machines under maintenance.
 type ApplyConfig struct {
-	ID          string                `cbor:"1,keyasint"` // identifies the proposal; part 0 restarts it
-	Part        int                   `cbor:"2,keyasint,omitempty"`
-	Last        bool                  `cbor:"3,keyasint,omitempty"`
-	Jobs        []saltpeter.JobDigest `cbor:"4,keyasint,omitempty"`
-	FilesDigest string                `cbor:"5,keyasint,omitempty"` // only in the last part
+	// ID identifies the upload, and is the same in all its parts.
+	ID string `cbor:"1,keyasint"`
+	// Part is the number of this part. Part 0 starts the upload over.
+	Part int                   `cbor:"2,keyasint,omitempty"`
+	Last bool                  `cbor:"3,keyasint,omitempty"`
+	Jobs []saltpeter.JobDigest `cbor:"4,keyasint,omitempty"`
+	// FilesDigest identifies the configuration files that the revision was made from. It is set in the last part.
+	FilesDigest string `cbor:"5,keyasint,omitempty"`
 	// Settings is a saltpeter.Settings as JSON. It is set in the last part.
 	Settings    []byte                    `cbor:"6,keyasint,omitempty"`
 	Maintenance saltpeter.FileMaintenance `cbor:"7,keyasint,omitzero"`
@@ -161,8 +179,8 @@ type ApplyConfig struct {
 	// revision made from those files is applied.
 	Pushed bool `cbor:"8,keyasint,omitempty" since:"34,spctl config push"`
 	// From is the number of the revision that this one is based on. It is set in the last part. The command is rejected
-	// if a different revision is active. In a pushed revision, 0 means that the cluster must not have a revision yet.
-	// In other revisions, 0 disables the check.
+	// if a different revision is active. The value 0 disables this check, except in a pushed revision, where it means
+	// that the cluster must not have a revision yet.
 	From uint64 `cbor:"9,keyasint,omitempty" since:"34,the revision that a configuration was made from"`
 	// By is the user who asked to activate a node's files. It is set in the last part.
 	By string `cbor:"10,keyasint,omitempty" since:"34,who had a configuration become active"`
@@ -173,28 +191,33 @@ type ClaimRuns struct {
 	Claims []saltpeter.Claim `cbor:"1,keyasint"`
 }
 
-// StartRun starts a manual run of a job, or plans one if Request.At is set. Request.Key must be set.
+// StartRun is the command that starts a manual run of a job. If Request.At is set, it plans the run for that time
+// instead. Request.Key must be set.
 type StartRun struct {
 	Request saltpeter.StartRequest `cbor:"1,keyasint"`
 }
 
-// SetTargets is the command that stores which machines a run matched, in order of preference. Each command carries one
-// part of the list. If a run receives several lists, the first complete one is used.
+// SetTargets is the command that stores which machines a run matched, in order of preference. A long list is split
+// across several commands. If a run receives more than one list, it uses the first that is complete.
 type SetTargets struct {
-	Run      uint64   `cbor:"1,keyasint"`
-	Attempt  string   `cbor:"2,keyasint"` // identifies the list; part 0 restarts it
+	Run uint64 `cbor:"1,keyasint"`
+	// Attempt identifies the list, and is the same in all its parts.
+	Attempt string `cbor:"2,keyasint"`
+	// Part is the number of this part. Part 0 starts the list over.
 	Part     int      `cbor:"3,keyasint,omitempty"`
 	Last     bool     `cbor:"4,keyasint,omitempty"`
 	Machines []string `cbor:"5,keyasint,omitempty"`
-	Down     []int    `cbor:"6,keyasint,omitempty"` // indexes in Machines of the machines that are down
-	// Launch makes the command also do the work of a LaunchBatch for the first batch, and return its result.
+	// Down holds the indexes in Machines of the machines that are down.
+	Down []int `cbor:"6,keyasint,omitempty"`
+	// Launch makes the command also launch the first batch. It then returns the same result as LaunchBatch.
 	Launch bool `cbor:"7,keyasint,omitempty" since:"42,launch with the targets"`
 }
 
-// LaunchBatch launches a run's next batch under a new launch ID.
+// LaunchBatch is the command that launches a run on its next batch of machines, under a new launch ID.
 type LaunchBatch struct {
-	Run   uint64 `cbor:"1,keyasint"`
-	Batch int    `cbor:"2,keyasint,omitempty"` // zero-based
+	Run uint64 `cbor:"1,keyasint"`
+	// Batch is the number of the batch, counted from 0.
+	Batch int `cbor:"2,keyasint,omitempty"`
 }
 
 // StartTarget is the command by which a wrapper asks for permission to start the job on its machine.
@@ -202,23 +225,22 @@ type StartTarget struct {
 	Ask saltpeter.GrantRequest `cbor:"1,keyasint"`
 }
 
-// RefuseLock is the command that records that a wrapper can't start, because the job's lock on its machine is already
-// held.
+// RefuseLock is the command by which a wrapper reports that it can't start the job, because another process on its
+// machine holds the job's lock.
 type RefuseLock struct {
 	Refusal saltpeter.LockRefusal `cbor:"1,keyasint"`
 }
 
-// Report is the command that carries output, results and other updates from the wrappers that run commands.
+// Report is the command that carries output, results and other updates from the wrappers that run jobs on machines.
 type Report struct {
 	Reports []saltpeter.Report `cbor:"1,keyasint"`
 }
 
-// EndTargets is the command that ends targets whose machines don't respond. The leader infers their results.
-//
-// The command also handles a lost machine that reconnected and then fell silent again. The machine's entry in Ends then
-// has From equal to State. The machine stops blocking new runs of the job, until it sends another update.
+// EndTargets is the command that ends a run on machines that don't respond. The leader infers their results.
 type EndTargets struct {
-	Run  uint64                `cbor:"1,keyasint"`
+	Run uint64 `cbor:"1,keyasint"`
+	// Ends lists the inferred results. An entry whose From equals its State marks a lost machine that had reconnected,
+	// and is now silent again. That machine stops blocking new runs of the job until it sends another update.
 	Ends []saltpeter.TargetEnd `cbor:"2,keyasint"`
 }
 
@@ -232,17 +254,19 @@ type EndRun struct {
 
 // Kill is the command that kills a run, or only some of its machines.
 type Kill struct {
-	Run      uint64   `cbor:"1,keyasint"`
-	Machines []string `cbor:"2,keyasint,omitempty"` // empty means the whole run
+	Run uint64 `cbor:"1,keyasint"`
+	// Machines lists the machines to kill the run on. If it is empty, the whole run is killed.
+	Machines []string `cbor:"2,keyasint,omitempty"`
 }
 
-// SetWindow starts a maintenance window or a pause. It replaces an active one with the same scope and name.
+// SetWindow is the command that starts a maintenance window or a pause. It replaces an active one with the same scope
+// and name.
 type SetWindow struct {
 	Window saltpeter.Window `cbor:"1,keyasint"`
 }
 
-// LiftWindow ends the active and planned maintenance windows or pauses with the given scope and name. Windows defined
-// in the configuration files are not affected.
+// LiftWindow is the command that ends the maintenance windows with the given scope and name, whether they are active or
+// planned. If Pause is set, it ends a job's pause instead. It doesn't affect windows from the configuration files.
 type LiftWindow struct {
 	Scope saltpeter.Scope `cbor:"1,keyasint"`
 	Name  string          `cbor:"2,keyasint,omitempty"`
@@ -251,16 +275,15 @@ type LiftWindow struct {
 
 // Retain is the command that deletes history beyond the retention limits. Each command deletes a bounded amount, so
 // that it applies quickly.
-//
-// Round is a sequence number that makes the command safe to repeat (see View.NextRetentionNumber). Ages are measured
-// with the state's RetentionClock, which dampens clock jumps.
-//
-// If Round is 0, the command is always applied, and measures ages from its own timestamp.
 type Retain struct {
+	// Round is a sequence number that makes the command safe to repeat (see View.NextRetentionNumber). A command with
+	// Round 0 is always applied. It measures ages from its own timestamp, without the usual protection against clock
+	// jumps.
 	Round uint64 `cbor:"1,keyasint,omitempty"`
-	Doubt bool   `cbor:"2,keyasint,omitempty"` // the proposer's clock may be wrong, so ages must not advance
-	// Output and Feed are how many bytes of command output and of change feed fit on the smallest disk of any node.
-	// They lower output_total and feed_total; 0 leaves the limit unchanged. Output can also raise output_total if
+	// Doubt is true if the proposer's clock may be wrong. The history then doesn't age.
+	Doubt bool `cbor:"2,keyasint,omitempty"`
+	// Output and Feed are how many bytes of command output and of events fit on the smallest disk of any node. They
+	// lower the output_total and feed_total limits; 0 leaves a limit unchanged. Output can also raise its limit if
 	// View.OutputLimitFollowsDiskSize is true.
 	Output int64 `cbor:"3,keyasint,omitempty" since:"38,output_total by the size of the disk"`
 	Feed   int64 `cbor:"4,keyasint,omitempty" since:"38,feed_total by the size of the disk"`
@@ -268,68 +291,76 @@ type Retain struct {
 	Disk DiskLimit `cbor:"5,keyasint,omitzero" since:"42,delayed deletion"`
 }
 
-// CompactOutput merges a range of sealed output segments into one segment, and omits deleted output. The From and To
-// fields give the range, inclusive.
+// CompactOutput is the command that frees the disk space of deleted output. It merges the output store's segment files
+// From through To into one file. The segments must no longer be open for writing.
 type CompactOutput struct {
 	From uint64 `cbor:"1,keyasint"`
 	To   uint64 `cbor:"2,keyasint"`
 }
 
-// SetNode records the information that a node publishes about itself.
+// SetNode is the command that stores the information that a node publishes about itself.
 type SetNode struct {
 	Node NodeRecord `cbor:"1,keyasint"`
 }
 
 // NodeRecord is the information that a node publishes about itself.
 type NodeRecord struct {
-	ID       string `cbor:"1,keyasint"`
-	Name     string `cbor:"2,keyasint"`
-	Version  string `cbor:"3,keyasint,omitempty"`
-	Commands int    `cbor:"4,keyasint,omitempty"` // highest command code that the node supports
-	Gateway  string `cbor:"5,keyasint,omitempty"` // URL at which wrappers reach the node
-	Files    string `cbor:"6,keyasint,omitempty"` // digest of the node's configuration files
-	Envelope int    `cbor:"7,keyasint,omitempty"` // highest envelope version that the node supports
-	Snapshot int    `cbor:"8,keyasint,omitempty"` // highest snapshot format that the node can read
-	Salt     bool   `cbor:"9,keyasint,omitempty"` // the node runs on a Salt master's host
+	ID      string `cbor:"1,keyasint"`
+	Name    string `cbor:"2,keyasint"`
+	Version string `cbor:"3,keyasint,omitempty"`
+	// Commands is the highest command code that the node supports.
+	Commands int `cbor:"4,keyasint,omitempty"`
+	// Gateway is the URL at which wrappers reach the node.
+	Gateway string `cbor:"5,keyasint,omitempty"`
+	// Files is the digest of the node's configuration files.
+	Files string `cbor:"6,keyasint,omitempty"`
+	// Envelope is the highest version of the command encoding that the node can read.
+	Envelope int `cbor:"7,keyasint,omitempty"`
+	// Snapshot is the highest version of the snapshot format that the node can read.
+	Snapshot int `cbor:"8,keyasint,omitempty"`
+	// Salt is true if the node runs on the same host as a Salt master.
+	Salt bool `cbor:"9,keyasint,omitempty"`
 	// Log is the index of an entry that has been in the node's log for at least an hour. If the node's log later ends
 	// before that index, the node was started from an old copy of its disk.
 	Log uint64 `cbor:"10,keyasint,omitempty"`
-	// FilesOver is the digest of the configuration that the cluster was using at the moment when this node's own
-	// configuration files last changed.
+	// FilesOver is the digest of the configuration that was active when this node's own files last changed.
 	FilesOver string `cbor:"11,keyasint,omitempty" since:"-"`
 }
 
 // PullMarks is the command that rewinds the jobs' schedules after a clock was wrongly ahead. Each job has a high-water
-// mark: the latest scheduled time that it has run or skipped. The command sets each mark to min(mark, To).
+// mark: the latest scheduled time that it has run or skipped. The command lowers every mark that is later than To.
 type PullMarks struct {
-	To int64 `cbor:"1,keyasint"` // a tick, in Unix seconds
+	// To is the time to rewind to, in Unix seconds.
+	To int64 `cbor:"1,keyasint"`
 }
 
-// BeginEpoch is the command that resets all work in progress after a restore, or after recovery from a lost majority.
-// It advances the epoch, a counter of restores and recoveries.
+// BeginEpoch is the command that abandons all work in progress after the cluster was restored, or recovered from losing
+// most of its nodes. It advances the epoch, a counter of restores and recoveries.
 type BeginEpoch struct {
 	Epoch  uint64 `cbor:"1,keyasint"`
 	Reason string `cbor:"2,keyasint,omitempty"`
 }
 
-// PutToken creates an API token. Its creator and creation time come from the envelope. The hash of an earlier token
-// can't be reused.
+// PutToken is the command that creates an API token. The token's creator and creation time come from the command's
+// Envelope. Its secret must differ from those of earlier tokens.
 type PutToken struct {
 	Token saltpeter.Token `cbor:"1,keyasint"`
 }
 
-// RevokeToken permanently revokes an API token. It identifies the token by hash, so a delayed command can't revoke a
-// newer token with the same name.
+// RevokeToken is the command that permanently revokes an API token. It identifies the token by hash, so a delayed
+// command can't revoke a newer token with the same name.
 type RevokeToken struct {
 	Hash saltpeter.Digest `cbor:"1,keyasint"`
-	// KeepStarts keeps the starts that were planned with the token, for example when a user only signs out. An older
-	// node may ignore the field, because no start can be planned while it is a member.
+	// KeepStarts keeps the future starts that were planned with the token, for example when a user only signs out. An
+	// older node may ignore this field, because no start can be planned while such a node is a member.
 	KeepStarts bool `cbor:"2,keyasint,omitempty" since:"-"`
 }
 
-// SetLaunchKey selects the cluster key that future launches use.
+// SetLaunchKey is the command that selects the cluster key for future launches. The cluster key is the secret from
+// which the wrappers' credentials are derived.
 type SetLaunchKey struct {
-	Key string `cbor:"1,keyasint"` // ID of the key
+	// Key is the ID of the key, not the secret itself.
+	Key string `cbor:"1,keyasint"`
 }
 
 // RestorePart is the command that uploads one part of a backup (see internal/backup). A later Restore command activates
@@ -338,58 +369,65 @@ type SetLaunchKey struct {
 // Uploading part 0 discards any other upload in progress. An unfinished upload is also discarded an hour after its
 // latest part.
 type RestorePart struct {
-	ID   string          `cbor:"1,keyasint"` // identifies the restore
+	// ID identifies the upload, and is the same in all its parts.
+	ID   string          `cbor:"1,keyasint"`
 	Part int             `cbor:"2,keyasint,omitempty"`
 	Kind backup.PartKind `cbor:"3,keyasint"`
 	Data []byte          `cbor:"4,keyasint"`
-	// Epoch is the cluster's epoch when this restore was requested, or 0 if unspecified. Every completed restore begins
-	// a new epoch, in which part 0 is rejected. This keeps an abandoned or slow restore from overwriting a newer one.
+	// Epoch is the cluster's epoch when this restore was requested, or 0 to skip the check. Part 0 is rejected if the
+	// epoch has changed since. This keeps an abandoned or slow restore from overwriting a newer one.
 	Epoch uint64 `cbor:"5,keyasint,omitempty"`
 }
 
-// Restore is the command that replaces the replicated state with a backup, which RestorePart commands must have
-// uploaded. It then resets all work in progress and advances the epoch, like BeginEpoch.
+// Restore is the command that replaces the replicated state with a backup. RestorePart commands must have uploaded the
+// backup first. Like BeginEpoch, the command then abandons all work in progress.
 type Restore struct {
-	ID      string `cbor:"1,keyasint"`
-	Parts   int    `cbor:"2,keyasint"`           // number of parts that were uploaded
-	Foreign bool   `cbor:"3,keyasint,omitempty"` // allow a backup of a different cluster
+	ID string `cbor:"1,keyasint"`
+	// Parts is the number of parts that were uploaded.
+	Parts int `cbor:"2,keyasint"`
+	// Foreign allows the backup to come from a different cluster.
+	Foreign bool `cbor:"3,keyasint,omitempty"`
 }
 
-// ForgetNode deletes the NodeRecord of a node that is no longer a member.
+// ForgetNode is the command that deletes the NodeRecord of a node that is no longer a member.
 type ForgetNode struct {
 	ID string `cbor:"1,keyasint"`
 }
 
-// LoseSegments is the command that marks segment files of output or events as lost, because no node has them. The Round
-// field is a sequence number (see View.NextLossRound), so that a repeated command has no effect.
+// LoseSegments is the command that gives up on files of output or events (segments) that no node has any more.
 type LoseSegments struct {
-	Round    uint64        `cbor:"1,keyasint"`
+	// Round is a sequence number that makes the command safe to repeat (see View.NextLossRound).
+	Round uint64 `cbor:"1,keyasint"`
+	// Feed is true if the segments belong to the change feed, and false if they hold output.
 	Feed     bool          `cbor:"2,keyasint,omitempty"`
 	Segments []LostSegment `cbor:"3,keyasint"`
 }
 
 // LostSegment identifies a segment file of output or events that is missing on every node.
 type LostSegment struct {
+	// No and Last are the first and last segment number that the file covers. They differ after a compaction.
 	No   uint64 `cbor:"1,keyasint"`
 	Last uint64 `cbor:"2,keyasint"`
-	Gen  uint32 `cbor:"3,keyasint,omitempty"`
+	// Gen is how many times the segment has been compacted.
+	Gen uint32 `cbor:"3,keyasint,omitempty"`
 }
 
-// ExecuteBatch is the command that launches a run's next batch directly through Salt, without a wrapper. The targets
-// get permission to start right away. Their results arrive in a Report that carries saltpeter.WrapperlessNonce.
+// ExecuteBatch is the command that launches a run's next batch of machines without wrappers, so that Salt runs the job
+// directly. The machines get permission to start right away. Their results arrive in Report commands, which carry
+// saltpeter.WrapperlessNonce in place of a wrapper's nonce.
 type ExecuteBatch struct {
-	Run   uint64 `cbor:"1,keyasint"`
-	Batch int    `cbor:"2,keyasint,omitempty"` // zero-based
+	Run uint64 `cbor:"1,keyasint"`
+	// Batch is the number of the batch, counted from 0.
+	Batch int `cbor:"2,keyasint,omitempty"`
 }
 
-// SetWindows starts or schedules several maintenance windows. Either all of them are set, or none.
+// SetWindows is the command that starts or plans several maintenance windows. Either all of them are set, or none.
 type SetWindows struct {
 	Windows []saltpeter.Window `cbor:"1,keyasint,omitempty" since:"29,lists, wildcards and plans of maintenance"`
 }
 
-// MaintainFiles is the command that updates the maintenance windows defined in the configuration files, without
-// creating a configuration revision. That way, maintenance settings from the valid files take effect even while another
-// file has errors.
+// MaintainFiles is the command that starts (On) and ends (Off) maintenance windows from the configuration files. It
+// needs no new revision of the configuration, so it works even while one of the files has errors.
 type MaintainFiles struct {
 	On  saltpeter.FileMaintenance `cbor:"1,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
 	Off saltpeter.FileMaintenance `cbor:"2,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`

@@ -7,13 +7,15 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// commandVersion is the version of the envelope format. It is the second byte of every encoded command.
+// commandVersion is the version of the format in which commands are encoded. It is the second byte of every encoded
+// command.
 const commandVersion = 1
 
 // ErrUnknownCommand means that a log entry needs a newer version of Saltpeter. The state machine halts on such an
 // entry.
 var ErrUnknownCommand = errors.New("unknown command")
 
+// encodedCommand is the CBOR part of a command in the log. It follows the code and version bytes.
 type encodedCommand struct {
 	_    struct{} `cbor:",toarray"`
 	Env  Envelope
@@ -21,13 +23,17 @@ type encodedCommand struct {
 }
 
 var (
+	// cborEncoder encodes deterministically, so that equal values give the same bytes on every node.
 	cborEncoder = must(cbor.CoreDetEncOptions().EncMode())
 	// commandDecoder decodes commands from CBOR. It must accept everything that cborEncoder writes, because an
 	// undecodable command halts the cluster. That includes invalid UTF-8, for example in a launcher's error or a
 	// machine's name.
 	commandDecoder = must(cbor.DecOptions{
-		DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: 1 << 20, MaxMapPairs: 1 << 20, MaxNestedLevels: 16,
-		UTF8: cbor.UTF8DecodeInvalid,
+		DupMapKey:        cbor.DupMapKeyEnforcedAPF,
+		MaxArrayElements: 1 << 20,
+		MaxMapPairs:      1 << 20,
+		MaxNestedLevels:  16,
+		UTF8:             cbor.UTF8DecodeInvalid,
 	}.DecMode())
 )
 

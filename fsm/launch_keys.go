@@ -7,15 +7,23 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxKeyIDBytes is the maximum length of a launch key's ID.
+// A launch starts wrappers, which run a job's command on the machines. The wrappers authenticate with credentials that
+// are derived from a secret, the cluster key. When that key is rotated, the old key is still needed until its wrappers
+// have reported their results.
+//
+// state.LaunchKeys therefore lists the keys by ID, oldest first, each with the first launch that used it.
+
+// maxKeyIDBytes is the maximum length of the key ID in a SetLaunchKey command.
 const maxKeyIDBytes = 64
 
-// lostResultTimeoutMillis is how long to wait for a lost machine's result, counted from the end of the run. A
+// lostResultTimeoutMillis is how long after the end of a run the cluster still expects a result from a lost machine. A
 // disconnected site should be back within this time.
 //
-// During the wait, the cluster key that launched the run can't be removed. Killing the run ends the wait.
+// The machine needs the run's cluster key to authenticate, so that key can't be removed until the wait is over. Killing
+// the run ends the wait.
 const lostResultTimeoutMillis = 7 * 24 * 3600 * 1000
 
+// apply switches future launches to the given cluster key, and forgets the keys that are no longer needed.
 func (c *SetLaunchKey) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -23,11 +31,14 @@ func (c *SetLaunchKey) apply(a *applier) any {
 	if c.Key == "" || len(c.Key) > maxKeyIDBytes {
 		return newRefusal(saltpeter.CodeInvalid, "%q is not the id of a key", c.Key)
 	}
+
 	s := a.s
 	if currentLaunchKey(s.LaunchKeys) == c.Key {
 		return Done{}
 	}
+
 	s.LaunchKeys = s.launchKeysInUse(a.env.Millis)
+	// Dropping the unused keys may have made c.Key the last entry again.
 	if currentLaunchKey(s.LaunchKeys) != c.Key {
 		s.LaunchKeys = append(s.LaunchKeys, saltpeter.LaunchKey{From: s.LastLaunch + 1, Key: c.Key})
 	}

@@ -14,9 +14,15 @@ func (a *applier) newRun(j *job, def *saltpeter.Job, idSecond int64) *run {
 	s.LastRun++
 	settings := &s.revision.Settings
 	return &run{gen: s.gen, Run: saltpeter.Run{
-		Num: s.LastRun, ID: s.unusedRunID(j.Name, idSecond), Job: j.Name, Group: def.Group, Digest: j.Digest,
-		ClaimedMillis: a.env.Millis, Term: a.term,
-		HeartbeatMillis: settings.Heartbeat.Milliseconds(), LostAfterMillis: settings.LostAfter.Milliseconds(),
+		Num:             s.LastRun,
+		ID:              s.unusedRunID(j.Name, idSecond),
+		Job:             j.Name,
+		Group:           def.Group,
+		Digest:          j.Digest,
+		ClaimedMillis:   a.env.Millis,
+		Term:            a.term,
+		HeartbeatMillis: settings.Heartbeat.Milliseconds(),
+		LostAfterMillis: settings.LostAfter.Milliseconds(),
 	}}
 }
 
@@ -28,30 +34,35 @@ func (a *applier) registerNewRun(j *job, r *run) {
 	s.trackActiveRun(r)
 	s.addDefinitionRef(r.Digest, +1)
 	a.cancelSupersededRetries(j, r)
+
 	j.Runs = append(j.Runs, r.Num)
 	j.ActiveRuns++
 	j.SkipSeriesOpen = false
+	// After a run for all machines, the jobs that j depends on must all succeed again. Retries don't count.
 	if s.rulesActive(CodeRules5) && s.isRequestedAsFullRun(r) && r.retryNumber() == 0 {
-		j.SucceededDeps = nil // all of the job's dependencies must succeed again
+		j.SucceededDeps = nil
 	}
 	if len(j.Runs) > s.limits.Runs {
 		s.overfullJobs.Set(j.Name, struct{}{})
 	}
+
 	a.markRunChanged(r.Num)
 	a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRunClaimed, Actor: r.Actor})
 	a.killReplacedRunsAtCreation(r)
 }
 
 // unusedRunID returns a free run ID, made of the job's name and a Unix time in seconds. It tries the given second
-// first, and then later ones. The IDs of planned starts count as taken.
+// first, and then later ones. An ID is not free if a start that is planned for later has reserved it.
 func (s *state) unusedRunID(job string, second int64) string {
-	// A job that starts more than once per second uses up IDs far into the future, so search in doubling steps.
 	idAt := func(offset int) string { return formatRunID(job, second+int64(offset)) }
 	isFree := func(offset int) bool {
 		id := idAt(offset)
 		_, isPlanned := s.planned.byID.Get(id)
 		return !isPlanned && s.runs.findByID(id) == nil
 	}
+
+	// A job that starts more than once per second uses up IDs far into the future. Double the offset until an ID is
+	// free, and then bisect the range below it.
 	span := 0
 	for !isFree(span) {
 		span = max(2*span, 1)

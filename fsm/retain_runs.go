@@ -5,6 +5,12 @@ import (
 	"slices"
 )
 
+// This file chooses the runs that a Retain command deletes. Three kinds of limit apply, in this order:
+//
+//   - The cluster-wide limits on runs, targets and output. They can delete any run that is no longer needed.
+//   - The history_runs setting, which limits the number of runs per job.
+//   - The history_age setting, which limits the age of a run.
+
 const (
 	// minRunAgeMillis is how long a finished run is safe from the history_age and history_runs settings. Only the
 	// cluster-wide size limits can delete it earlier.
@@ -57,6 +63,7 @@ func (rt *retentionPass) enforceClusterWideLimits() (more bool) {
 // exceedsRunOrTargetLimit reports whether the history holds too many runs, or more targets than the history_targets
 // setting allows.
 func (s *state) exceedsRunOrTargetLimit() bool {
+	// A run without targets counts as one target.
 	return s.targetCount+s.emptyRuns > s.limits.Targets || s.runs.Len() > s.limits.AllRuns
 }
 
@@ -169,8 +176,9 @@ func (rt *retentionPass) enforceMaxRunAge() (more bool) {
 	return false
 }
 
-// oldestDroppableRuns returns the finished runs that pass canDrop and ended no later than maxEndMillis, in order of end
-// time. If onlyWithOutput is true, it ignores runs without output.
+// oldestDroppableRuns returns the numbers of the finished runs that canDrop accepts, oldest first, up to the limit for
+// one Retain command. It ignores runs that ended after maxEndMillis. If onlyWithOutput is true, it also ignores runs
+// without output.
 func (rt *retentionPass) oldestDroppableRuns(
 	onlyWithOutput bool, canDrop func(*run) bool, maxEndMillis int64,
 ) []uint64 {
@@ -230,9 +238,11 @@ func (a *applier) dropRun(r *run) {
 		s.namedMachines -= len(r.requestedMachines())
 		s.emptyRuns--
 	}
+
 	s.outputBytes -= r.outputSize()
 	s.addDefinitionRef(r.Digest, -1)
 	a.effects.dropOutput(r.outputStoreKey())
+
 	if j := s.mutableJob(r.Job); j != nil {
 		j.removeRun(r.Num, s.gen)
 		j.outputBytes -= r.outputSize()
@@ -240,18 +250,19 @@ func (a *applier) dropRun(r *run) {
 	}
 }
 
-// removeRun removes run number num from j.Runs. gen is the state's current copy-on-write generation.
+// removeRun removes all references to run number num from j. gen is the state's current copy-on-write generation.
 func (j *job) removeRun(num, gen uint64) {
-	// Views may share j.Runs, so copy it once per generation before changing an element. The run is usually near the
-	// start, so close the gap by moving the earlier elements.
 	if i := slices.Index(j.Runs, num); i >= 0 {
+		// Views may share j.Runs, so copy it once per generation before changing an element.
 		if i > 0 && j.runsGen != gen {
 			j.Runs = slices.Clone(j.Runs)
 			j.runsGen = gen
 		}
+		// The run is usually near the start, so close the gap by moving the earlier elements.
 		copy(j.Runs[1:i+1], j.Runs[:i])
 		j.Runs = j.Runs[1:]
 	}
+
 	if j.LastOK == num {
 		j.LastOK = 0
 	}

@@ -6,6 +6,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A skip is a start that got no run, for example because of maintenance. Each job keeps a history of its skips, so that
+// users can see why it didn't run. The newest entry is job.lastSkip, and the older ones are in job.skips. The newest
+// entry can grow for as long as job.SkipSeriesOpen is true.
+
 // These constants limit the length of each job's skip history. A series is one entry of that history, and covers
 // consecutive scheduled times that were skipped for the same reason.
 const (

@@ -8,6 +8,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
+// A job with the catch_up setting waits for the machines that were unreachable in its scheduled run, and runs on them
+// when they come back (see catch_up.go). This file tells the leader which machines to ping, and tells users how the
+// wait is going.
+
 // CatchUpCandidates calls yield for each job that could now run on machines that missed its scheduled run. It passes
 // the names of those machines, which may still be unreachable.
 //
@@ -46,6 +50,7 @@ func (v *View) AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []
 	if run.Num != j.CatchUp.Run && !isRetry {
 		return nil, 0
 	}
+
 	awaited := slices.DeleteFunc(v.s.machinesAwaitingCatchUp(j.Name), func(m machineAwaitingCatchUp) bool {
 		return m.Tries >= maxCatchUpTries
 	})
@@ -59,6 +64,7 @@ func (v *View) CatchUpEndText(run *saltpeter.Run, nowMillis int64) string {
 	if !ok || j.CatchUp == nil || run.Num > j.CatchUp.Run {
 		return ""
 	}
+
 	awaited := v.s.machinesAwaitingCatchUp(j.Name)
 	machines := units.FormatCount(len(awaited), "machine")
 	switch {
