@@ -9,6 +9,13 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+func (c *apiCall) getUserActivityLog() error {
+	query := c.parseActivityQuery()
+	return c.respondFromView(func(view summary.View) (any, error) {
+		return c.buildActivityPage(c.srv.summaries.SummarizerFor(view), query)
+	})
+}
+
 // parseActivityQuery parses the filters of a request for the list of user actions.
 func (c *apiCall) parseActivityQuery() summary.ActivityQuery {
 	query := summary.ActivityQuery{
@@ -17,7 +24,7 @@ func (c *apiCall) parseActivityQuery() summary.ActivityQuery {
 		Group:  c.params["group"],
 		Tokens: c.caller.role >= permissions[needTokens].minRole,
 	}
-	limit, before := c.parseNumericPagination(cursorActivity, 63)
+	limit, before := c.parseNumericPagination(cursorActivity, int64Key)
 	query.Limit = limit
 	query.Before = api.Time(before)
 	for _, kind := range query.Kinds {
@@ -37,15 +44,11 @@ func (c *apiCall) buildActivityPage(summarizer *summary.Summarizer, query summar
 	if out.Before != 0 {
 		out.NextCursor = encodeNumericCursor(cursorActivity, uint64(out.Before))
 	}
-	if err == nil && len(out.Items) == 0 && query.Before == 0 {
+
+	// If nothing matches at all, tell the client which names in the filters are unknown.
+	isFirstPage := query.Before == 0
+	if err == nil && isFirstPage && len(out.Items) == 0 {
 		out.Notes = summarizer.CheckActivityNames(c.r.Context(), &query)
 	}
 	return out, err
-}
-
-func (c *apiCall) getUserActivityLog() error {
-	query := c.parseActivityQuery()
-	return c.respondFromView(func(view summary.View) (any, error) {
-		return c.buildActivityPage(c.srv.summaries.SummarizerFor(view), query)
-	})
 }

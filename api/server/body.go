@@ -63,21 +63,6 @@ func requireJSONContentType(contentType string) error {
 	}
 }
 
-// fieldsByJSONKey returns pointers to the fields of the struct *dst, indexed by JSON key.
-func fieldsByJSONKey(dst any) map[string]any {
-	fields := map[string]any{}
-	if dst == nil {
-		return fields
-	}
-	body := reflect.ValueOf(dst).Elem()
-	for _, f := range reflect.VisibleFields(body.Type()) {
-		if key, _, _ := strings.Cut(f.Tag.Get("json"), ","); key != "" {
-			fields[key] = body.FieldByIndex(f.Index).Addr().Interface()
-		}
-	}
-	return fields
-}
-
 func decodeJSONObject(raw []byte, dst any) error {
 	var object map[string]json.RawMessage
 	if err := json.Unmarshal(raw, &object); err != nil {
@@ -111,18 +96,38 @@ func decodeJSONObject(raw []byte, dst any) error {
 	return nil
 }
 
+// fieldsByJSONKey returns pointers to the fields of the struct *dst, indexed by JSON key.
+func fieldsByJSONKey(dst any) map[string]any {
+	fields := map[string]any{}
+	if dst == nil {
+		return fields
+	}
+	body := reflect.ValueOf(dst).Elem()
+	for _, f := range reflect.VisibleFields(body.Type()) {
+		if key, _, _ := strings.Cut(f.Tag.Get("json"), ","); key != "" {
+			fields[key] = body.FieldByIndex(f.Index).Addr().Interface()
+		}
+	}
+	return fields
+}
+
 // malformedJSONError returns the error for a body that is not a JSON object. For a syntax error, it includes the line
 // and column.
 func malformedJSONError(raw []byte, err error) error {
-	if syntaxErr, ok := errors.AsType[*json.SyntaxError](err); ok {
-		before := raw[:min(max(syntaxErr.Offset, 0), int64(len(raw)))]
-		line := 1 + bytes.Count(before, []byte("\n"))
-		col := len(before) - (bytes.LastIndexByte(before, '\n') + 1)
-		e := saltpeter.Errorf(saltpeter.CodeInvalid, "the body is not valid JSON: %w", err)
-		e.Problems = []saltpeter.Problem{{Line: line, Col: max(col, 1), Message: err.Error()}}
-		return e
+	syntaxErr, ok := errors.AsType[*json.SyntaxError](err)
+	if !ok {
+		return saltpeter.Errorf(saltpeter.CodeInvalid, "the body is not a JSON object")
 	}
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "the body is not a JSON object")
+
+	offset := max(syntaxErr.Offset, 0)
+	before := raw[:min(offset, int64(len(raw)))]
+	line := 1 + bytes.Count(before, []byte("\n"))
+	lineStart := bytes.LastIndexByte(before, '\n') + 1
+	col := max(len(before)-lineStart, 1)
+
+	e := saltpeter.Errorf(saltpeter.CodeInvalid, "the body is not valid JSON: %w", err)
+	e.Problems = []saltpeter.Problem{{Line: line, Col: col, Message: err.Error()}}
+	return e
 }
 
 // describeJSONTypeError describes a JSON decoding error without naming Go types.
@@ -165,7 +170,7 @@ func checkMachineNames(names []string) ([]string, error) {
 			fmt.Sprintf("at most %d", maxMachines))
 	}
 	seen := map[string]bool{}
-	unique := names[:0:0]
+	unique := names[:0:0] // empty, and nil only if names is nil
 	for i, name := range names {
 		key := fmt.Sprintf("machines/%d", i)
 		if name == "" {

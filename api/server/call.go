@@ -1,18 +1,25 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
+	"encoding/json"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
 )
+
+// leaderConfirmTimeout limits how long a request waits for the leader, either to confirm a token or to read back a
+// write.
+const leaderConfirmTimeout = 2 * time.Second
 
 // apiCall holds the state of one API request.
 type apiCall struct {
@@ -27,9 +34,9 @@ type apiCall struct {
 	minRole    saltpeter.Role // lowest role that has the permission
 	caller     principal
 	fromCookie bool // the token came from a cookie
-	// barrierView is the up-to-date view that was read to check the token, or nil. The request's first strongly
+	// freshView is the up-to-date view that was read to check the token, or nil. The request's first strongly
 	// consistent read reuses it.
-	barrierView summary.View
+	freshView summary.View
 }
 
 // routeFunc serves one route. If it returns an error, the client gets the error as an api.Problem.
@@ -43,7 +50,14 @@ func (c *apiCall) readStateForRequest() (summary.View, error) {
 	if c.paramErr != nil {
 		return nil, c.paramErr
 	}
-	stale := consistency == "stale" && (minIndex == 0 || c.waitForIndex(minIndex))
+
+	// The client may require a minimum Raft index, to see its own writes. If this node does not reach that index in
+	// time, a stale read becomes a strong one.
+	stale := consistency == "stale"
+	if stale && minIndex != 0 {
+		stale = c.waitForIndex(minIndex)
+	}
+
 	view, err := c.readState(c.r.Context(), stale)
 	if err == nil && view.Index() < minIndex {
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "this cluster has not reached index %d: it is at %d",
@@ -58,8 +72,8 @@ func (c *apiCall) readState(ctx context.Context, stale bool) (summary.View, erro
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var err error
-	view := c.barrierView
-	c.barrierView = nil
+	view := c.freshView
+	c.freshView = nil
 	if view == nil || stale {
 		view, err = c.srv.cfg.Node.Read(ctx, stale)
 	}
@@ -91,7 +105,9 @@ func (c *apiCall) setLeaderHeaders() {
 }
 
 // readLocalState reads this node's copy of the replicated state, without waiting for the leader.
-func (c *apiCall) readLocalState() (summary.View, error) { return c.readState(c.r.Context(), true) }
+func (c *apiCall) readLocalState() (summary.View, error) {
+	return c.readState(c.r.Context(), staleRead)
+}
 
 // readStateAfterWrite returns a view of the replicated state that includes the request's write, and sets the
 // X-Saltpeter-Index header. If no leader responds, it omits the header and returns this node's local state, which may
@@ -99,8 +115,8 @@ func (c *apiCall) readLocalState() (summary.View, error) { return c.readState(c.
 func (c *apiCall) readStateAfterWrite() (summary.View, error) {
 	ctx, cancel := context.WithTimeout(c.r.Context(), leaderConfirmTimeout)
 	defer cancel()
-	c.barrierView = nil // the cached view predates the write
-	view, err := c.readState(ctx, false)
+	c.freshView = nil // the cached view predates the write
+	view, err := c.readState(ctx, strongRead)
 	if err == nil {
 		return view, nil
 	}
@@ -159,11 +175,24 @@ func computeETag(body []byte) string {
 // requestID returns the client's X-Request-Id if it is safe to log, and a random ID otherwise.
 func requestID(r *http.Request) string {
 	clientID := r.Header.Get("X-Request-Id")
-	unsafePart := strings.Trim(clientID, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.")
-	if clientID != "" && len(clientID) <= 64 && unsafePart == "" {
+	const maxLen = 64
+	const safeChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
+	hasOnlySafeChars := strings.Trim(clientID, safeChars) == ""
+	if clientID != "" && len(clientID) <= maxLen && hasOnlySafeChars {
 		return clientID
 	}
 	var b [8]byte
 	rand.Read(b[:]) // documented never to fail
 	return hex.EncodeToString(b[:])
+}
+
+// encodeJSON encodes v in the API's format: on one line, without HTML escaping.
+func encodeJSON(v any) ([]byte, error) {
+	var b bytes.Buffer
+	enc := json.NewEncoder(&b)
+	enc.SetEscapeHTML(false)
+	if err := enc.Encode(v); err != nil {
+		return nil, err
+	}
+	return b.Bytes(), nil
 }

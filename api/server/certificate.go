@@ -30,7 +30,9 @@ const certCheckInterval = time.Second
 
 func (c *certReloader) tlsConfig() *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS12, GetCertificate: c.getCertificate, NextProtos: []string{"h2", "http/1.1"},
+		MinVersion:     tls.VersionTLS12,
+		GetCertificate: c.getCertificate,
+		NextProtos:     []string{"h2", "http/1.1"},
 	}
 }
 
@@ -55,13 +57,18 @@ func (c *certReloader) refreshActiveCert() {
 	if c.onDisk == nil || c.onDisk == c.active {
 		return
 	}
-	if c.active != nil && !isCertValid(c.onDisk, now) && isCertValid(c.active, now) {
+	if c.shouldKeepActive(now) {
 		return
 	}
 	if c.active != nil {
 		c.log.Info("API certificate reloaded", "until", c.onDisk.Leaf.NotAfter)
 	}
 	c.active = c.onDisk
+}
+
+// shouldKeepActive reports whether the active certificate is valid and the one on disk is not. c.mu must be held.
+func (c *certReloader) shouldKeepActive(now time.Time) bool {
+	return c.active != nil && !isCertValid(c.onDisk, now) && isCertValid(c.active, now)
 }
 
 func (c *certReloader) loadIfChanged(now time.Time) {
@@ -84,7 +91,7 @@ func (c *certReloader) loadIfChanged(now time.Time) {
 		if status.Level == api.LevelWarn {
 			level = slog.LevelWarn
 		}
-		kept := c.active != nil && !isCertValid(c.onDisk, now) && isCertValid(c.active, now)
+		kept := c.shouldKeepActive(now)
 		c.log.Log(context.Background(), level, "API certificate: "+status.Problem, "file", c.files.Cert, "kept", kept)
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 // listConfigRevisions lists the revisions of the configuration, newest first.
 func (c *apiCall) listConfigRevisions() error {
-	limit, before := c.parseNumericPagination(cursorConfig, 64)
+	limit, before := c.parseNumericPagination(cursorConfig, uint64Key)
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		page := etagListPage[api.Revision]{Items: []api.Revision{}, Index: view.Index()}
 		for _, revision := range slices.Backward(view.History()) {
@@ -39,8 +39,8 @@ func (c *apiCall) respondWithReloadResult(result api.FilesRead, err error) error
 	if err != nil {
 		return err
 	}
-	c.barrierView = nil // the cached view predates the reload
-	view, err := c.readState(c.r.Context(), false)
+	c.freshView = nil // the cached view predates the reload
+	view, err := c.readState(c.r.Context(), strongRead)
 	if err != nil {
 		return err
 	}

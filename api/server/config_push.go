@@ -27,7 +27,8 @@ func (c *apiCall) getConfigSource() error {
 		}
 		for _, member := range c.srv.cfg.Node.Status(c.r.Context()).Members {
 			node := api.NodeFiles{Node: member.Name, Leader: member.Leader}
-			if same := member.ConfigDigest == rev.FilesDigest; member.ConfigDigest != "" {
+			if member.ConfigDigest != "" { // otherwise the node has not reported its files yet
+				same := member.ConfigDigest == rev.FilesDigest
 				node.Same = &same
 			}
 			out.Nodes = append(out.Nodes, node)
@@ -44,13 +45,14 @@ func (c *apiCall) pushConfig() error {
 		return err
 	}
 	push := api.ConfigPush{Files: body.Files, DryRun: body.DryRun}
-	switch {
-	case body.From != nil:
-		push.From = *body.From
-	case !push.DryRun:
+	if body.From == nil && !body.DryRun {
 		return invalidFieldError("from", "is missing",
 			"the revision that the files are based on; GET /api/v1/config shows the active one")
 	}
+	if body.From != nil {
+		push.From = *body.From
+	}
+
 	result, err := c.srv.cfg.Node.PushConfig(c.r.Context(), c.actor, push)
 	result.Problems = append([]saltpeter.Problem{}, result.Problems...)
 	return c.respondOrError(result, err)

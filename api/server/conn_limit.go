@@ -21,7 +21,8 @@ func connLimit() int {
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) != nil {
 		return maxConnLimit
 	}
-	return int(min(max(files.Cur/fileLimitDivisor, minConnLimit), maxConnLimit))
+	limit := max(files.Cur/fileLimitDivisor, minConnLimit)
+	return int(min(limit, maxConnLimit))
 }
 
 // serverFullResponse is sent to a new connection when the limit is reached and all other connections are busy.
@@ -60,7 +61,9 @@ func (c *connLimiter) onConnState(conn net.Conn, state http.ConnState) {
 		return
 	}
 	c.idleQueue = append(c.idleQueue, conn)
-	if len(c.idleQueue) > 4*c.limit {
+	maxQueueLen := 4 * c.limit
+	if len(c.idleQueue) > maxQueueLen {
+		// Drop the connections that have become busy or were closed.
 		c.idleQueue = slices.DeleteFunc(c.idleQueue, func(old net.Conn) bool { return !c.isIdle(old) })
 	}
 	if len(c.states) > c.limit {

@@ -58,18 +58,22 @@ func (t *connTracker) signalIfDrainedLocked() {
 	}
 }
 
-// drain waits up to timeout for all connections to close, and reports whether they did. New connections that send no
-// request within gracePeriod are closed. When only HTTP/2 connections remain, drain calls closeHTTP2 once to start
-// their graceful shutdown.
+// drain waits up to timeout for all connections to close, and reports whether they did. After gracePeriod, it closes
+// the connections that have not sent a request yet. closeHTTP2 must start the graceful shutdown of HTTP/2 connections,
+// and is called at most once.
 func (t *connTracker) drain(gracePeriod, timeout time.Duration, closeHTTP2 func()) bool {
 	t.mu.Lock()
 	t.drained = make(chan struct{}, 1)
 	t.signalIfDrainedLocked()
 	t.mu.Unlock()
-	defer time.AfterFunc(gracePeriod, t.closeNewConns).Stop()
+
+	graceTimer := time.AfterFunc(gracePeriod, t.closeNewConns)
+	defer graceTimer.Stop()
 	deadline := time.NewTimer(timeout)
 	defer deadline.Stop()
-	for notified := false; ; notified = true {
+
+	closingHTTP2 := false
+	for {
 		select {
 		case <-t.drained:
 		case <-deadline.C:
@@ -78,8 +82,10 @@ func (t *connTracker) drain(gracePeriod, timeout time.Duration, closeHTTP2 func(
 		if t.allClosed() {
 			return true
 		}
-		if !notified {
+		// Only HTTP/2 connections remain, and they stay open until they are asked to close.
+		if !closingHTTP2 {
 			closeHTTP2()
+			closingHTTP2 = true
 		}
 	}
 }

@@ -11,13 +11,20 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// The cookies that hold a browser's token. Browsers accept a cookie with the __Host- prefix only over TLS, so an
-// insecure page can't set it.
+// The cookies that hold a browser's token.
 const (
-	cookieName            = "saltpeter"
-	secureCookieName      = "__Host-saltpeter"
-	defaultCookieLifetime = 90 * 24 * time.Hour // for tokens that don't expire
+	// cookieName names the token cookie of a browser that uses plain HTTP.
+	cookieName = "saltpeter"
+	// secureCookieName names the token cookie of a browser that uses TLS. Browsers accept the __Host- prefix only over
+	// TLS, so an insecure page can't set this cookie.
+	secureCookieName = "__Host-saltpeter"
 )
+
+// defaultCookieLifetime is how long a browser keeps the cookie for a token that doesn't expire.
+const defaultCookieLifetime = 90 * 24 * time.Hour
+
+// expireNow is a cookie lifetime that makes the browser delete the cookie.
+const expireNow = -1
 
 // requestTokenHash returns the hash of the request's token. It tries the Authorization header first, then the cookies.
 func (c *apiCall) requestTokenHash() (hash saltpeter.Digest, present bool, err error) {
@@ -110,7 +117,7 @@ func (s *Server) SignIn(w http.ResponseWriter, r *http.Request, token string) er
 	if err := c.authorize(NeedRead); err != nil {
 		return err
 	}
-	view, err := s.cfg.Node.Read(r.Context(), true)
+	view, err := s.cfg.Node.Read(r.Context(), staleRead)
 	if err != nil {
 		return err
 	}
@@ -142,7 +149,7 @@ func setTokenCookie(w http.ResponseWriter, r *http.Request, value string, lifeti
 		MaxAge:   int(lifetime / time.Second),
 	}
 	if lifetime < 0 {
-		cookie.MaxAge = -1
+		cookie.MaxAge = expireNow
 	}
 	if browserUsesTLS(r) {
 		cookie.Name = secureCookieName

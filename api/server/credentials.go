@@ -1,16 +1,9 @@
 package server
 
 import (
-	"context"
 	"crypto/subtle"
-	"net"
 	"net/http"
-	"os"
-	"os/user"
-	"slices"
-	"strconv"
 	"strings"
-	"syscall"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -47,61 +40,4 @@ func credentialsError(format string, args ...any) *saltpeter.Error {
 func findToken(view summary.View, hash saltpeter.Digest) (saltpeter.Token, bool) {
 	t, ok := view.Token(hash)
 	return t, ok && subtle.ConstantTimeCompare(t.Hash[:], hash[:]) == 1
-}
-
-// socketPeer is the process at the other end of a unix socket.
-type socketPeer struct {
-	uid    uint32
-	groups []uint32
-}
-
-// isAdmin reports whether the peer is root, the user that this node runs as, or a member of adminGroup.
-func (p *socketPeer) isAdmin(adminGroup int) bool {
-	if p.uid == 0 || int(p.uid) == os.Geteuid() {
-		return true
-	}
-	return adminGroup > 0 && slices.Contains(p.groups, uint32(adminGroup))
-}
-
-func (p *socketPeer) name() string {
-	id := strconv.FormatUint(uint64(p.uid), 10)
-	if u, err := user.LookupId(id); err == nil {
-		return u.Username
-	}
-	return "uid " + id
-}
-
-type socketCallerKey struct{}
-
-// socketCaller identifies the user that opened a connection to the unix socket.
-type socketCaller struct {
-	name     string
-	limitKey string // identifies the user in rate limits and stream limits
-	isAdmin  bool
-}
-
-// withSocketCaller adds the user that opened conn to the context, if conn is a unix socket connection.
-func (s *Server) withSocketCaller(ctx context.Context, conn net.Conn) context.Context {
-	rawConn, ok := conn.(syscall.Conn)
-	if !ok || conn.LocalAddr().Network() != "unix" {
-		return ctx
-	}
-	caller := socketCaller{name: "unknown user", limitKey: "socket"}
-	if p, ok := peerOf(rawConn); ok {
-		caller = socketCaller{
-			name: p.name(), limitKey: "uid " + strconv.FormatUint(uint64(p.uid), 10), isAdmin: p.isAdmin(s.cfg.Group),
-		}
-	}
-	return context.WithValue(ctx, socketCallerKey{}, caller)
-}
-
-// socketCallerOf returns the user who sent a request over the unix socket.
-//
-// Users are identified only on connections that [Server.Serve] accepted. On any other connection the caller is treated
-// as an admin, so a custom http.Server must restrict access itself.
-func socketCallerOf(r *http.Request) socketCaller {
-	if caller, ok := r.Context().Value(socketCallerKey{}).(socketCaller); ok {
-		return caller
-	}
-	return socketCaller{name: "unknown user", limitKey: "socket", isAdmin: true}
 }

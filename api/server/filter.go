@@ -11,11 +11,13 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// runFilterParams lists the query parameters that parseRunQuery reads. Routes that have the job in their path omit the
-// first entry, "job".
-var runFilterParams = []string{"job", "state", "group", "machine", "outcome", "cause", "person", "since", "until"}
+// jobRunFilterParams lists the query parameters that filter the runs of one job.
+var jobRunFilterParams = []string{"state", "group", "machine", "outcome", "cause", "person", "since", "until"}
 
-// periodFilterParams are runFilterParams, plus the filters that a report on a period needs.
+// runFilterParams lists the query parameters that filter the runs of all jobs.
+var runFilterParams = slices.Concat([]string{"job"}, jobRunFilterParams)
+
+// periodFilterParams extends runFilterParams with two filters for reports that cover a period of time.
 var periodFilterParams = slices.Concat(runFilterParams, []string{"active_since", "last_attempts"})
 
 // maxFilterNames limits the number of names and patterns in one filter, because each is matched against every machine
@@ -24,9 +26,10 @@ const maxFilterNames = 1000
 
 // parseRunQuery parses the query parameters that filter runs.
 func (c *apiCall) parseRunQuery() summary.RunQuery {
+	noTime := time.UnixMilli(0) // a RunQuery ignores times that are 0
 	query := summary.RunQuery{
-		SinceMillis: c.timeParam("since", time.UnixMilli(0)).UnixMilli(),
-		UntilMillis: c.timeParam("until", time.UnixMilli(0)).UnixMilli(),
+		SinceMillis: c.timeParam("since", noTime).UnixMilli(),
+		UntilMillis: c.timeParam("until", noTime).UnixMilli(),
 		Job:         c.params["job"],
 		Group:       c.params["group"],
 		Person:      c.params["person"],
@@ -34,7 +37,10 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 		Causes:      summary.SplitNames(c.params["cause"]),
 		Outcome:     stateFilterParam(c, "outcome", saltpeter.ParseTargetState, api.MachineWords()),
 	}
-	switch states := strings.Split(c.params["state"], ","); {
+
+	// The state "unsuccessful" stands for several kinds of failure, and must be used alone.
+	states := strings.Split(c.params["state"], ",")
+	switch {
 	case len(states) > 1 && slices.Contains(states, api.StateUnsuccessful):
 		c.recordParamError(saltpeter.Errorf(saltpeter.CodeInvalid, "the state %s can't be combined with other states",
 			api.StateUnsuccessful))
@@ -44,13 +50,15 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 		query.State = stateFilterParam(c, "state", saltpeter.ParseRunState,
 			append(api.RunWords(), api.StateUnsuccessful))
 	}
-	query.ActiveSinceMillis = c.timeParam("active_since", time.UnixMilli(0)).UnixMilli()
+	query.ActiveSinceMillis = c.timeParam("active_since", noTime).UnixMilli()
 	query.LastAttempts = c.boolParam("last_attempts")
 	// An empty job name matches nothing, so that an unset variable in a script does not select all jobs.
 	if job, present := c.params["job"]; present && job == "" {
 		query.State = func(saltpeter.RunState) bool { return false }
 	}
-	if len(query.Machines) > maxFilterNames || strings.Count(query.Job, ",") >= maxFilterNames {
+
+	jobCount := 1 + strings.Count(query.Job, ",")
+	if len(query.Machines) > maxFilterNames || jobCount > maxFilterNames {
 		c.recordParamError(saltpeter.Errorf(saltpeter.CodeInvalid, "a filter takes at most %d names", maxFilterNames).
 			WithHint("a pattern like web-* covers many"))
 	}
@@ -62,26 +70,28 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 	return query
 }
 
-// notesOnUnknownNames returns notes that tell the client which names in query's filters are unknown, or nil if there is
-// nothing to report. isEmpty says whether the query found nothing.
-//
-// Only the first page of a list gets notes. Long polls get none, because they rebuild their response after every
-// change.
+// notesOnUnknownNames returns notes for the client about the names in query that the cluster doesn't know, such as a
+// misspelled job. It returns nil if there is nothing to report. isEmpty is true if the query found nothing.
 func (c *apiCall) notesOnUnknownNames(view summary.View, query *summary.RunQuery, isEmpty bool) *api.FilterNotes {
-	hasNames := query.Job+query.Group+query.Person != "" || len(query.Machines) > 0
-	if !hasNames || c.params["cursor"] != "" || c.params["wait"] != "" {
+	hasNames := query.Job != "" || query.Group != "" || query.Person != "" || len(query.Machines) > 0
+	if !hasNames || !c.wantsFirstPageNotes() {
 		return nil
 	}
 	return c.srv.summaries.SummarizerFor(view).CheckFilterNames(c.r.Context(), query, isEmpty)
 }
+
+// wantsFirstPageNotes reports whether the request asks for the first page of a list, and is not a long poll. Long polls
+// get no notes, because they rebuild their response after every change.
+func (c *apiCall) wantsFirstPageNotes() bool { return c.params["cursor"] == "" && !c.isLongPoll() }
+
+func (c *apiCall) isLongPoll() bool { return c.params["wait"] != "" }
 
 // addUnsuccessfulRunsHint helps a client whose query for the state "failed" found nothing. If there are unsuccessful
 // runs in other states, it returns notes with OtherFailures set. Later pages and long polls don't get this note.
 func (c *apiCall) addUnsuccessfulRunsHint(
 	notes *api.FilterNotes, view summary.View, query *summary.RunQuery,
 ) *api.FilterNotes {
-	if c.params["cursor"] != "" || c.params["wait"] != "" ||
-		!c.srv.summaries.SummarizerFor(view).MissesUnsuccessfulRuns(*query) {
+	if !c.wantsFirstPageNotes() || !c.srv.summaries.SummarizerFor(view).MissesUnsuccessfulRuns(*query) {
 		return notes
 	}
 	notes = cmp.Or(notes, &api.FilterNotes{})
@@ -96,7 +106,7 @@ func (c *apiCall) notesOnMissingResults(
 	view summary.View, query *summary.RunQuery, isEmpty, isLastPage bool,
 ) *api.FilterNotes {
 	notes := c.notesOnUnknownNames(view, query, isEmpty)
-	if !isLastPage || c.params["wait"] != "" {
+	if !isLastPage || c.isLongPoll() {
 		return notes
 	}
 	if from := summary.HistoryStartIfTruncated(view, query); from != 0 {

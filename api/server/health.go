@@ -37,10 +37,11 @@ func (c *apiCall) readyz() error {
 		problems = append(problems,
 			fmt.Sprintf("%d entries are not applied yet (max_lag %d)", node.Commit-node.Applied, maxLag))
 	}
-	if cert := c.srv.Certificate(); cert != nil && cert.Until == 0 {
+	cert := c.srv.Certificate()
+	if cert != nil && cert.Until == 0 { // TLS is on, but there is no usable certificate
 		problems = append(problems, cert.Problem)
 	}
-	view, err := c.srv.cfg.Node.Read(c.r.Context(), true)
+	view, err := c.srv.cfg.Node.Read(c.r.Context(), staleRead)
 	switch {
 	case err != nil:
 		problems = append(problems, "the replicated state can't be read")
@@ -69,14 +70,16 @@ func (c *apiCall) respondHealth(problems []string) error {
 	status, text := http.StatusOK, "ok\n"
 	if len(problems) > 0 {
 		status = http.StatusServiceUnavailable
-		text = "not ok\n"
-	}
-	if len(problems) > 0 && verbose {
-		text = "not ok: send a token to see why\n"
-		if c.checkAccess(NeedRead) == nil {
+		switch {
+		case !verbose:
+			text = "not ok\n"
+		case c.checkAccess(NeedRead) != nil:
+			text = "not ok: send a token to see why\n"
+		default:
 			text = "not ok: " + strings.Join(problems, "; ") + "\n"
 		}
 	}
+
 	c.w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	c.w.WriteHeader(status)
 	c.writeBody([]byte(text))

@@ -3,14 +3,15 @@ package server
 import "github.com/syscollective/saltpeter/api/summary"
 
 func (c *apiCall) countRuns() error {
-	_, before := c.parseNumericPagination(cursorRuns, 64)
+	_, before := c.parseNumericPagination(cursorRuns, uint64Key)
 	query := c.parseRunQuery()
 	return c.respondFromView(func(view summary.View) (any, error) {
 		counts, next := summary.CountRuns(view, &query, before, maxScannedRuns)
 		if next != 0 {
 			counts.NextCursor = encodeNumericCursor(cursorRuns, next)
 		}
-		counts.Notes = c.notesOnUnknownNames(view, &query, len(counts.States) == 0)
+		isEmpty := len(counts.States) == 0
+		counts.Notes = c.notesOnUnknownNames(view, &query, isEmpty)
 		return counts, nil
 	})
 }
@@ -27,7 +28,9 @@ func (c *apiCall) rankMachinesByFailures() error {
 	limit := c.limitParam()
 	return c.respondFromView(func(view summary.View) (any, error) {
 		ranking := summary.RankMachines(view, query, limit)
-		ranking.Notes = c.notesOnMissingResults(view, &query, ranking.Total == 0, ranking.CutAt == 0)
+		isEmpty := ranking.Total == 0
+		countedAllRuns := ranking.CutAt == 0
+		ranking.Notes = c.notesOnMissingResults(view, &query, isEmpty, countedAllRuns)
 		return ranking, nil
 	})
 }

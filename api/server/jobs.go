@@ -1,11 +1,6 @@
 package server
 
 import (
-	"math"
-	"strings"
-	"time"
-	"weak"
-
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
@@ -21,7 +16,8 @@ func (c *apiCall) listJobs() error {
 		var jobs []*saltpeter.JobStatus
 		view.Jobs(after, func(job saltpeter.JobStatus) bool {
 			matches := api.HasText(job.Job.Name, name) && api.JobHasText(job.Job.Name, job.Job.Description, text)
-			if !matches || (hasGroup && job.Job.Group != group) {
+			inGroup := !hasGroup || job.Job.Group == group
+			if !matches || !inGroup {
 				return true
 			}
 			if len(jobs) == limit {
@@ -74,37 +70,9 @@ func (c *apiCall) getJob() error {
 	})
 }
 
-func (c *apiCall) listJobSkippedStarts() error {
-	limit, after := c.parseNumericPagination(cursorSkips, 63)
-	name := c.r.PathValue("job")
-	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		skips := view.Skips(name)
-		if len(skips) == 0 && !summary.IsRemovedJob(view, name) {
-			if _, err := summary.FindJob(view, name); err != nil {
-				return nil, err
-			}
-		}
-		page := etagListPage[api.Skip]{Items: []api.Skip{}, Index: view.Index()}
-		var last int64
-		for _, skip := range skips {
-			if skip.First <= int64(after) {
-				continue
-			}
-			// The cursor can't separate skips of the same second, which planned starts can cause.
-			if len(page.Items) >= limit && skip.First != last {
-				page.NextCursor = encodeNumericCursor(cursorSkips, uint64(last))
-				break
-			}
-			last = skip.First
-			page.Items = append(page.Items, summary.SkipOf(&skip))
-		}
-		return page, nil
-	})
-}
-
 // listNextScheduledTimes lists a job's next scheduled times.
 func (c *apiCall) listNextScheduledTimes() error {
-	count := c.intParam("n", 10, 1, maxNextTicks)
+	count := c.intParam("n", defaultNextTicks, 1, maxNextTicks)
 	after := c.timeParam("after", c.srv.cfg.Now())
 	return c.respondFromView(func(view summary.View) (any, error) {
 		job, err := c.jobFromPath(view)
@@ -129,46 +97,6 @@ func (c *apiCall) resumeJob() error {
 	if _, err := c.jobFromPath(view); err != nil {
 		return err
 	}
-	return c.respondOrError(c.endMaintenanceOrPause(saltpeter.ScopeJob, c.r.PathValue("job"), true))
-}
-
-// jobCacheKey holds everything that a job's JSON depends on, except the current time.
-//
-// Comparing pointers is enough, because values from the replicated state are immutable. The run pointers are weak, so
-// that the cache does not keep deleted runs in memory: a run can have 10,000 machines.
-type jobCacheKey struct {
-	job              *saltpeter.Job
-	digest           saltpeter.Digest
-	revision         uint64
-	active           int
-	skipped          uint64
-	lastRun, lastEnd weak.Pointer[saltpeter.Run]
-	failsOn          string
-	afterMissing     string
-	paused           *saltpeter.Window
-	pauseActive      bool // the paused window is in effect now
-	next             api.Time
-	nextPlanned      api.Time
-}
-
-// encodeJob returns the JSON of a job, from the cache if possible. A cached entry expires when the job is next due.
-func (s *Server) encodeJob(
-	view summary.View, job *saltpeter.JobStatus, now time.Time, next, nextPlanned api.Time,
-) (*preencodedListItem, error) {
-	key := jobCacheKey{
-		job: job.Job, digest: job.Digest, revision: job.Revision, active: job.Active, skipped: job.Skipped,
-		lastRun: weak.Make(job.LastRun), lastEnd: weak.Make(job.LastEnd), failsOn: strings.Join(job.FailsOn, "\x00"),
-		paused: job.Paused, pauseActive: job.Paused != nil && job.Paused.ActiveAt(now.UnixMilli()), next: next,
-		afterMissing: strings.Join(job.AfterMissing, "\x00"), nextPlanned: nextPlanned,
-	}
-	return s.jobCache.get(job.Job.Name, key, now.Unix(), func() (any, int64) {
-		until, due := cronexpr.CompileCached(&job.Job.Schedule).NextUnix(now.Unix())
-		if !due {
-			until = math.MaxInt64
-		}
-		out := summary.JobOf(job, now, next)
-		out.NextPlanned = nextPlanned
-		out.FailsElsewhere = summary.MachinesWithOlderFailures(view, job)
-		return out, until
-	})
+	const isPause = true
+	return c.respondOrError(c.endMaintenanceOrPause(saltpeter.ScopeJob, c.r.PathValue("job"), isPause))
 }

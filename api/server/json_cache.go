@@ -80,20 +80,27 @@ type preencodedListPage struct {
 // encodeWithETag returns the page as JSON, in the same format as api.Page, and its ETag. The ETag is computed from the
 // checksums of the items.
 func (p preencodedListPage) encodeWithETag() (body []byte, tag string, err error) {
-	size := 64 + len(p.nextCursor)
+	const envelopeSize = 64 // estimate for the JSON around the items
+	size := envelopeSize + len(p.nextCursor)
 	for _, item := range p.items {
 		size += len(item.json) + 1
 	}
-	body = append(make([]byte, 0, size), `{"items":[`...)
-	sums := make([]byte, 0, len(p.items)*sha256.Size+len(p.nextCursor))
+	body = make([]byte, 0, size)
+	tagInput := make([]byte, 0, len(p.items)*sha256.Size+len(p.nextCursor))
+
+	body = append(body, `{"items":[`...)
 	for i, item := range p.items {
 		if i > 0 {
 			body = append(body, ',')
 		}
 		body = append(body, item.json...)
-		sums = append(sums, item.sum[:]...)
+		tagInput = append(tagInput, item.sum[:]...)
 	}
-	body = append(append(body, `],"next_cursor":"`...), p.nextCursor...) // cursors need no JSON escaping
-	body, err = appendPageJSONTrailer(append(body, '"'), p.index, p.notes)
-	return body, computeETag(append(sums, p.nextCursor...)), err
+	body = append(body, `],"next_cursor":"`...)
+	body = append(body, p.nextCursor...) // cursors need no JSON escaping
+	body = append(body, '"')
+	tagInput = append(tagInput, p.nextCursor...)
+
+	body, err = appendPageJSONTrailer(body, p.index, p.notes)
+	return body, computeETag(tagInput), err
 }

@@ -8,10 +8,14 @@ import (
 )
 
 func (c *apiCall) markJobFailureAsKnown(body api.KnownBody) error {
-	return c.serveKnownFailureUpdate(body.Remark, false)
+	const unmark = false
+	return c.serveKnownFailureUpdate(body.Remark, unmark)
 }
 
-func (c *apiCall) unmarkJobFailureAsKnown() error { return c.serveKnownFailureUpdate("", true) }
+func (c *apiCall) unmarkJobFailureAsKnown() error {
+	const remark, unmark = "", true
+	return c.serveKnownFailureUpdate(remark, unmark)
+}
 
 func (c *apiCall) serveKnownFailureUpdate(remark string, unmark bool) error {
 	name := c.r.PathValue("job")

@@ -57,6 +57,9 @@ func (l *streamLimiter) release(limitKey string) {
 	}
 }
 
+// addrLimitKey returns the key that identifies the client's address in rate limits.
+func (c *apiCall) addrLimitKey() string { return "addr " + rateLimitKeyForAddr(c.r.RemoteAddr) }
+
 // rateLimitKeyForAddr returns the part of a remote address that rate limits apply to. That is the whole IPv4 address,
 // or the /64 network of an IPv6 address, because a client with one IPv6 address usually controls its whole network.
 func rateLimitKeyForAddr(remoteAddr string) string {
@@ -88,7 +91,8 @@ func newRejectedRequestLogger(log *slog.Logger) *rejectedRequestLogger {
 }
 
 func (r *rejectedRequestLogger) record(ctx context.Context, c *apiCall, err error) {
-	dropped, ok := r.limiter.Allow("")
+	const sharedKey = "" // all rejections count against one limit
+	dropped, ok := r.limiter.Allow(sharedKey)
 	if !ok {
 		return
 	}

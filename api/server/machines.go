@@ -7,7 +7,7 @@ import (
 )
 
 func (c *apiCall) listRunMachines() error {
-	limit, from := c.parseNumericPagination(cursorMachines, 32)
+	limit, from := c.parseNumericPagination(cursorMachines, uint32Key)
 	matchesState := stateFilterParam(c, "state", saltpeter.ParseTargetState, api.MachineWords())
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		run, err := c.runFromPath(view)

@@ -12,7 +12,11 @@ import (
 // are separated by commas. Machine names may also be separated by semicolons and whitespace. If the whole text is the
 // name of an existing job or group, it is not split, even if it contains a comma.
 func parseMaintenanceNames(view summary.View, scope saltpeter.Scope, text string) ([]string, error) {
-	if scope == saltpeter.ScopeAll || (scope != saltpeter.ScopeMachine && jobOrGroupExists(view, scope, text)) {
+	if scope == saltpeter.ScopeAll {
+		return []string{text}, nil
+	}
+	// The name of an existing job or group is not split, even if it contains a comma.
+	if scope != saltpeter.ScopeMachine && jobOrGroupExists(view, scope, text) {
 		return []string{text}, nil
 	}
 	if err := checkTextField("name", text, maxBodySize); err != nil {
@@ -53,14 +57,16 @@ func rejectSaltTargetSyntax(scope saltpeter.Scope, text string) error {
 	if scope != saltpeter.ScopeMachine {
 		return nil
 	}
-	problem := ""
+
+	// A Salt expression starts with a letter for the kind of match and an @, as in G@os:Debian.
+	hasSaltPrefix := strings.IndexByte(text, '@') == 1 && strings.ContainsRune("GPEIJSRNL", rune(text[0]))
+	var problem string
 	switch {
 	case strings.ContainsAny(text, "{}()|^$\\"):
 		problem = "has characters that are not allowed in a pattern"
-	case strings.IndexByte(text, '@') == 1 && strings.ContainsRune("GPEIJSRNL", rune(text[0])):
+	case hasSaltPrefix:
 		problem = "is a Salt target expression"
-	}
-	if problem == "" {
+	default:
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeInvalid, "%q %s", text, problem).

@@ -57,3 +57,11 @@ type Node interface {
 	// Changed returns a channel that is closed at the next change of this node's replicated state.
 	Changed() <-chan struct{}
 }
+
+// Values for the stale argument of Node.Read.
+const (
+	// staleRead returns this node's copy of the replicated state at once, even if there is no leader.
+	staleRead = true
+	// strongRead first waits until this node has applied all acknowledged writes. It needs a leader.
+	strongRead = false
+)

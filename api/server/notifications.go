@@ -14,7 +14,8 @@ func (c *apiCall) testNotificationChannel(name string) (api.ChannelTested, error
 	if err != nil {
 		return api.ChannelTested{}, err
 	}
-	if !slices.ContainsFunc(view.Settings().Channels, func(c saltpeter.Channel) bool { return c.Name == name }) {
+	hasName := func(channel saltpeter.Channel) bool { return channel.Name == name }
+	if !slices.ContainsFunc(view.Settings().Channels, hasName) {
 		return api.ChannelTested{}, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no channel %q", name).
 			WithHint("channels are named in saltpeter_notify; see: spctl notify")
 	}

@@ -4,18 +4,14 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/coreos/go-oidc/v3/oidc"
@@ -38,36 +34,24 @@ const (
 	signOnCookie       = "saltpeter-signing-in"
 )
 
-// Limits and constants of single sign-on.
 const (
-	sessionLifetime     = 12 * time.Hour   // lifetime of the resulting token
-	signOnTimeout       = 10 * time.Minute // time that a user may spend at the provider
-	oidcProviderTimeout = 10 * time.Second
-	signOnOrigin        = "sign-on"
-	maxUserNameLen      = saltpeter.MaxTokenName - 8
-
-	maxOIDCResponseBytes = 1 << 20 // bytes
-	maxOIDCAuthURLLen    = 4 << 10
-
-	maxShownGroups = 20
-	maxShownText   = 300 // bytes of provider text in an error message
+	// sessionLifetime is how long a token from single sign-on stays valid.
+	sessionLifetime = 12 * time.Hour
+	// signOnTimeout is how long a user may take to sign in at the OpenID provider.
+	signOnTimeout = 10 * time.Minute
+	// signOnOrigin is the first word in the Origin field of every token that single sign-on creates.
+	signOnOrigin = "sign-on"
+	// maxShownText limits how many bytes of text from the OpenID provider an error message quotes.
+	maxShownText = 300
 )
-
-// oidcProviderCache caches the discovered OpenID provider and its HTTP client until the settings change.
-type oidcProviderCache struct {
-	mu       sync.Mutex // guards what follows
-	settings *saltpeter.OIDC
-	provider *oidc.Provider
-	client   *http.Client
-}
 
 // signInState is the state that the browser stores in a cookie during single sign-on.
 type signInState struct {
-	State    string `json:"s"`
-	Nonce    string `json:"n"`
-	Verifier string `json:"v"`
-	Next     string `json:"to"`
-	Back     string `json:"b"`
+	State       string `json:"s"`
+	Nonce       string `json:"n"`
+	Verifier    string `json:"v"`
+	Next        string `json:"to"`
+	CallbackURL string `json:"b"`
 }
 
 // SignInURL returns the path at which single sign-on starts, or "" if no provider is configured.
@@ -79,83 +63,11 @@ func (s *Server) SignInURL(ctx context.Context) string {
 }
 
 func (s *Server) oidcSettings(ctx context.Context) *saltpeter.OIDC {
-	view, err := s.cfg.Node.Read(ctx, true)
+	view, err := s.cfg.Node.Read(ctx, staleRead)
 	if err != nil {
 		return nil
 	}
 	return view.Settings().OIDC
-}
-
-// get returns the provider and its HTTP client. It runs OpenID discovery unless they are cached for these settings.
-func (p *oidcProviderCache) get(ctx context.Context, settings *saltpeter.OIDC) (*oidc.Provider, *http.Client, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.provider != nil && p.settings == settings {
-		return p.provider, p.client, nil
-	}
-	client, err := newOIDCHTTPClient(settings)
-	if err != nil {
-		return nil, nil, err
-	}
-	// The provider retains the context to fetch keys later, so the context must outlive the request.
-	provider, err := oidc.NewProvider(oidc.ClientContext(context.WithoutCancel(ctx), client), settings.Issuer)
-	if err != nil {
-		err = bounded.ShortenError(err)
-		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "single sign-on at %s failed: %w",
-			settings.Issuer, err).
-			WithHint("sign in with a token, and see oidc in saltpeter_config")
-	}
-	if size := len(provider.Endpoint().AuthURL); size > maxOIDCAuthURLLen { // the URL is copied into every redirect
-		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable,
-			"single sign-on at %s failed: authorization_endpoint has %d bytes (limit %d)",
-			settings.Issuer, size, maxOIDCAuthURLLen)
-	}
-	p.settings = settings
-	p.provider = provider
-	p.client = client
-	return provider, client, nil
-}
-
-func newOIDCHTTPClient(settings *saltpeter.OIDC) (*http.Client, error) {
-	transport := http.DefaultTransport.(*http.Transport).Clone()
-	transport.MaxResponseHeaderBytes = bounded.MaxHeaderBytes
-	client := &http.Client{Timeout: oidcProviderTimeout, Transport: bounded.Transport(transport, maxOIDCResponseBytes)}
-	if settings.CAFile == "" {
-		return client, nil
-	}
-	caPEM, err := os.ReadFile(settings.CAFile)
-	if err != nil {
-		return nil, fmt.Errorf("read ca_file of oidc: %w", err)
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(caPEM) {
-		return nil, fmt.Errorf("oidc: ca_file %s contains no certificate", settings.CAFile)
-	}
-	transport.TLSClientConfig = &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
-	return client, nil
-}
-
-// oauthConfig returns this server's OAuth 2.0 client configuration. redirectURL is the sign-on callback, on the host
-// through which the browser reached the cluster.
-func (p *oidcProviderCache) oauthConfig(
-	settings *saltpeter.OIDC, provider *oidc.Provider, redirectURL string,
-) (*oauth2.Config, error) {
-	secret := os.Getenv(settings.SecretEnv)
-	if settings.SecretFile != "" {
-		text, err := os.ReadFile(settings.SecretFile)
-		if err != nil {
-			return nil, fmt.Errorf("read client_secret_file of oidc: %w", err)
-		}
-		secret = strings.TrimSpace(string(text))
-	}
-	scopes := append([]string{oidc.ScopeOpenID, "profile", "email"}, settings.Scopes...)
-	return &oauth2.Config{
-		ClientID:     settings.ClientID,
-		ClientSecret: secret,
-		Endpoint:     provider.Endpoint(),
-		RedirectURL:  redirectURL,
-		Scopes:       scopes,
-	}, nil
 }
 
 // signOnHandler serves both steps of single sign-on: the redirect to the provider, and the callback.
@@ -181,15 +93,19 @@ func (s *Server) signOnHandler(origin Origin) http.Handler {
 }
 
 func (c *apiCall) beginSignOn(settings *saltpeter.OIDC) error {
-	if wait := c.srv.authFailures.Delay("addr " + rateLimitKeyForAddr(c.r.RemoteAddr)); wait > 0 {
+	if wait := c.srv.authFailures.Delay(c.addrLimitKey()); wait > 0 {
 		return rateLimitError(wait, "too many failed sign-ins from this address")
 	}
 	next := safeRedirectPath(c.r.URL.Query().Get("next"))
-	// The provider sends the browser back to the configured url. Cookies belong to a host name, so the sign-in must
-	// start there too. Redirect only once, because a proxy may hide the name that the browser requested. Don't redirect
-	// requests on the unix socket, where a proxy always hides it.
+
+	// The provider will send the browser back to the cluster's configured URL. Cookies belong to a host name, so move
+	// the browser to that host before setting the cookie.
+	//
+	// A proxy may hide the host name that the browser requested, which would cause a redirect loop. So redirect only
+	// once, and never on the unix socket, where a proxy always hides the name.
 	base := c.clusterBaseURL(settings)
-	if c.origin == OriginNetwork && !c.sharesCookiesWith(base) && !c.r.URL.Query().Has("moved") {
+	alreadyRedirected := c.r.URL.Query().Has("moved")
+	if c.origin == OriginNetwork && !c.sharesCookiesWith(base) && !alreadyRedirected {
 		query := url.Values{"moved": {"1"}, "next": {next}}
 		http.Redirect(c.w, c.r, base+signOnPath+"?"+query.Encode(), http.StatusSeeOther)
 		return nil
@@ -199,13 +115,13 @@ func (c *apiCall) beginSignOn(settings *saltpeter.OIDC) error {
 		return err
 	}
 	state := signInState{
-		State:    rand.Text(),
-		Nonce:    rand.Text(),
-		Verifier: oauth2.GenerateVerifier(),
-		Next:     next,
-		Back:     c.clusterBaseURL(settings) + signOnCallbackPath,
+		State:       rand.Text(),
+		Nonce:       rand.Text(),
+		Verifier:    oauth2.GenerateVerifier(),
+		Next:        next,
+		CallbackURL: base + signOnCallbackPath,
 	}
-	cfg, err := c.srv.oidcProvider.oauthConfig(settings, provider, state.Back)
+	cfg, err := newOAuthConfig(settings, provider, state.CallbackURL)
 	if err != nil {
 		return err
 	}
@@ -219,59 +135,14 @@ func (c *apiCall) beginSignOn(settings *saltpeter.OIDC) error {
 	return nil
 }
 
-// clusterBaseURL returns the URL at which browsers reach this cluster. If none is configured, it returns the URL that
-// this request used.
-func (c *apiCall) clusterBaseURL(settings *saltpeter.OIDC) string {
-	return cmp.Or(strings.TrimSuffix(settings.URL, "/"), c.requestBaseURL())
-}
-
-func (c *apiCall) requestBaseURL() string {
-	if browserUsesTLS(c.r) {
-		return "https://" + requestedHost(c.r)
-	}
-	return "http://" + requestedHost(c.r)
-}
-
-// sharesCookiesWith reports whether the browser will also send this request's cookies to otherURL. Browsers ignore the
-// port for cookies.
-func (c *apiCall) sharesCookiesWith(otherURL string) bool {
-	other, otherErr := url.Parse(otherURL)
-	current, currentErr := url.Parse(c.requestBaseURL())
-	if otherErr != nil || currentErr != nil || !strings.EqualFold(other.Hostname(), current.Hostname()) {
-		return false
-	}
-	return other.Scheme == "https" || !browserUsesTLS(c.r)
-}
-
-func (c *apiCall) setSignInCookie(value string, maxAge int) {
-	http.SetCookie(c.w, &http.Cookie{
-		Name:     signOnCookie,
-		Value:    value,
-		Path:     signOnPath,
-		MaxAge:   maxAge,
-		HttpOnly: true,
-		SameSite: http.SameSiteLaxMode,
-		Secure:   browserUsesTLS(c.r),
-	})
-}
-
-// safeRedirectPath returns text if it is a path under /ui/ on this server, and "/ui/" otherwise. This prevents open
-// redirects after sign-in.
-func safeRedirectPath(text string) string {
-	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "" || u.Host != "" || !strings.HasPrefix(u.Path, "/ui/") ||
-		strings.Contains(text, `\`) {
-		return "/ui/"
-	}
-	return u.String()
-}
-
 func (c *apiCall) finishSignOn(settings *saltpeter.OIDC) error {
-	state, err := c.readSignInState()
-	if err != nil {
-		return err
+	state, ok := c.readSignInState()
+	if !ok {
+		return saltpeter.Errorf(saltpeter.CodeForbidden,
+			"no sign-in was started in this browser, or it took longer than %s", signOnTimeout).
+			WithHint("sign in again: %s", signOnPath)
 	}
-	c.setSignInCookie("", -1)
+	c.setSignInCookie("", expireNow)
 	query := c.r.URL.Query()
 	if query.Get("state") != state.State || state.State == "" {
 		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer belongs to another sign-in attempt").
@@ -283,26 +154,10 @@ func (c *apiCall) finishSignOn(settings *saltpeter.OIDC) error {
 	}
 	claims, err := c.exchangeCodeForClaims(settings, &state, query.Get("code"))
 	if err != nil {
-		c.srv.authFailures.Take("addr " + rateLimitKeyForAddr(c.r.RemoteAddr))
+		c.srv.authFailures.Take(c.addrLimitKey())
 		return err
 	}
 	return c.startSession(settings, claims, state.Next)
-}
-
-func (c *apiCall) readSignInState() (state signInState, err error) {
-	cookie, err := c.r.Cookie(signOnCookie)
-	if err == nil {
-		var text []byte
-		if text, err = base64.RawURLEncoding.DecodeString(cookie.Value); err == nil {
-			err = json.Unmarshal(text, &state)
-		}
-	}
-	if err != nil {
-		return state, saltpeter.Errorf(saltpeter.CodeForbidden,
-			"no sign-in was started in this browser, or it took longer than %s", signOnTimeout).
-			WithHint("sign in again: %s", signOnPath)
-	}
-	return state, nil
 }
 
 // exchangeCodeForClaims exchanges the authorization code for the user's verified claims.
@@ -313,7 +168,7 @@ func (c *apiCall) exchangeCodeForClaims(
 	if err != nil {
 		return nil, err
 	}
-	cfg, err := c.srv.oidcProvider.oauthConfig(settings, provider, state.Back)
+	cfg, err := newOAuthConfig(settings, provider, state.CallbackURL)
 	if err != nil {
 		return nil, err
 	}
@@ -361,9 +216,9 @@ func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, 
 	name := userNameFromClaims(claims, settings.NameClaim)
 	groups := claimStrings(findClaim(claims, settings.GroupsClaim))
 	role, allowedGroups := roleForGroups(settings.Roles, groups)
-	withheldErr := checkGroupsNotOmitted(settings, claims, name)
-	if role == 0 {
-		return cmp.Or(withheldErr, groupsHaveNoRoleError(settings, groups, name))
+	omittedErr := checkGroupsNotOmitted(settings, claims, name)
+	if role == noRole {
+		return cmp.Or(omittedErr, groupsHaveNoRoleError(settings, groups, name))
 	}
 	secret := api.NewSecret()
 	now := c.srv.cfg.Now()
@@ -384,10 +239,13 @@ func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, 
 	}
 	c.revokePreviousSession(token.Hash)
 	setTokenCookie(c.w, c.r, secret, sessionLifetime)
-	maxRole, maxAllowedGroups := roleForGroups(settings.Roles, slices.Collect(maps.Keys(settings.Roles)))
-	if withheldErr != nil && c.srv.cfg.ProblemPage != nil &&
-		saltpeter.FormatRoleSpec(maxRole, maxAllowedGroups) != token.RoleSpec() {
-		problem := api.NewProblem(withheldErr)
+
+	// If the provider left out the user's groups, the user may be entitled to a higher role. Show a warning then.
+	allGroups := slices.Collect(maps.Keys(settings.Roles))
+	highestRole := saltpeter.FormatRoleSpec(roleForGroups(settings.Roles, allGroups))
+	roleMayBeTooLow := omittedErr != nil && token.RoleSpec() != highestRole
+	if roleMayBeTooLow && c.srv.cfg.ProblemPage != nil {
+		problem := api.NewProblem(omittedErr)
 		problem.Status = http.StatusOK
 		problem.Title = "You are signed in, but only with the role " + token.RoleSpec()
 		c.srv.cfg.ProblemPage(c.w, c.r, problem)
@@ -395,4 +253,69 @@ func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, 
 	}
 	http.Redirect(c.w, c.r, redirectPath, http.StatusSeeOther)
 	return nil
+}
+
+func (c *apiCall) setSignInCookie(value string, maxAge int) {
+	http.SetCookie(c.w, &http.Cookie{
+		Name:     signOnCookie,
+		Value:    value,
+		Path:     signOnPath,
+		MaxAge:   maxAge,
+		HttpOnly: true,
+		SameSite: http.SameSiteLaxMode,
+		Secure:   browserUsesTLS(c.r),
+	})
+}
+
+// readSignInState returns the state that beginSignOn stored in the browser's cookie.
+func (c *apiCall) readSignInState() (state signInState, ok bool) {
+	cookie, err := c.r.Cookie(signOnCookie)
+	if err != nil {
+		return state, false
+	}
+	text, err := base64.RawURLEncoding.DecodeString(cookie.Value)
+	if err != nil {
+		return state, false
+	}
+	err = json.Unmarshal(text, &state)
+	return state, err == nil
+}
+
+// clusterBaseURL returns the URL at which browsers reach this cluster. If none is configured, it returns the URL that
+// this request used.
+func (c *apiCall) clusterBaseURL(settings *saltpeter.OIDC) string {
+	return cmp.Or(strings.TrimSuffix(settings.URL, "/"), c.requestBaseURL())
+}
+
+func (c *apiCall) requestBaseURL() string {
+	if browserUsesTLS(c.r) {
+		return "https://" + requestedHost(c.r)
+	}
+	return "http://" + requestedHost(c.r)
+}
+
+// sharesCookiesWith reports whether the browser will also send this request's cookies to otherURL. Browsers ignore the
+// port for cookies.
+func (c *apiCall) sharesCookiesWith(otherURL string) bool {
+	other, otherErr := url.Parse(otherURL)
+	current, currentErr := url.Parse(c.requestBaseURL())
+	if otherErr != nil || currentErr != nil || !strings.EqualFold(other.Hostname(), current.Hostname()) {
+		return false
+	}
+	return other.Scheme == "https" || !browserUsesTLS(c.r)
+}
+
+// safeRedirectPath returns text if it is a path under /ui/ on this server, and "/ui/" otherwise. This prevents open
+// redirects after sign-in.
+func safeRedirectPath(text string) string {
+	u, err := url.Parse(text)
+	if err != nil {
+		return "/ui/"
+	}
+	// Browsers treat a backslash like a slash.
+	mayLeaveServer := u.Scheme != "" || u.Host != "" || strings.Contains(text, `\`)
+	if mayLeaveServer || !strings.HasPrefix(u.Path, "/ui/") {
+		return "/ui/"
+	}
+	return u.String()
 }

@@ -10,6 +10,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
+const (
+	// maxUserNameLen limits the length of a user's name. It leaves room for the suffix that sessionTokenName adds.
+	maxUserNameLen = saltpeter.MaxTokenName - 8
+	// maxShownGroups limits how many of a user's groups an error message lists.
+	maxShownGroups = 20
+)
+
 // mergeClaims calls decode to get additional OpenID claims, and adds them to the claims map. It does not overwrite
 // existing claims. If decode fails, it adds nothing.
 func mergeClaims(claims map[string]any, settings *saltpeter.OIDC, decode func(any) error) {
@@ -19,7 +26,8 @@ func mergeClaims(claims map[string]any, settings *saltpeter.OIDC, decode func(an
 	}
 	// These two may be nested inside a claim that already exists, which the next loop would skip.
 	for _, wanted := range []string{settings.GroupsClaim, settings.NameClaim} {
-		if found := findClaim(extra, wanted); found != nil && findClaim(claims, wanted) == nil {
+		found := findClaim(extra, wanted)
+		if found != nil && findClaim(claims, wanted) == nil {
 			claims[wanted] = found
 		}
 	}
@@ -51,10 +59,11 @@ func findClaim(claims map[string]any, name string) any {
 // checkGroupsNotOmitted returns an error if the OpenID provider left the user's groups out of the claims because there
 // are too many. Microsoft Entra ID does this, and calls it an overage. name is the user's name, for the error message.
 func checkGroupsNotOmitted(settings *saltpeter.OIDC, claims map[string]any, name string) error {
-	distributed, _ := claims["_claim_names"].(map[string]any)
-	hasGroups := settings.GroupsClaim == "groups" && fmt.Sprint(claims["hasgroups"]) == "true"
-	withheld := distributed[settings.GroupsClaim] != nil || hasGroups
-	if findClaim(claims, settings.GroupsClaim) != nil || !withheld {
+	// Entra ID marks the omission in one of two ways: it lists the claim in _claim_names, or it sets hasgroups.
+	omittedClaims, _ := claims["_claim_names"].(map[string]any)
+	hasGroupsFlag := settings.GroupsClaim == "groups" && fmt.Sprint(claims["hasgroups"]) == "true"
+	markedAsOmitted := omittedClaims[settings.GroupsClaim] != nil || hasGroupsFlag
+	if !markedAsOmitted || findClaim(claims, settings.GroupsClaim) != nil {
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeForbidden,
@@ -114,31 +123,38 @@ func claimStrings(claim any) (list []string) {
 	return list
 }
 
-// roleForGroups maps a user's OpenID groups to roles and returns the highest role, or 0 if there is none. For the
-// operator role, jobGroupNames lists the job groups that the user may act on; nil means all.
-func roleForGroups(roles map[string]string, groups []string) (role saltpeter.Role, jobGroupNames []string) {
+// roleForGroups returns the highest role that a user's OpenID groups grant, or noRole. The roles map gives the role of
+// each OpenID group, and its key "*" applies to every user.
+//
+// An operator can be limited to some groups of jobs. jobGroups lists them, and is nil if there is no such limit.
+func roleForGroups(roles map[string]string, userGroups []string) (role saltpeter.Role, jobGroups []string) {
 	unrestricted := false
 	for _, group := range slices.Sorted(maps.Keys(roles)) {
 		// Keycloak prefixes group names with a slash.
-		if group != "*" && !slices.Contains(groups, group) && !slices.Contains(groups, "/"+group) {
+		isMember := group == "*" || slices.Contains(userGroups, group) || slices.Contains(userGroups, "/"+group)
+		if !isMember {
 			continue
 		}
-		groupRole, granted, err := saltpeter.ParseRoleSpec(roles[group])
-		switch {
-		case err != nil || groupRole < role:
+		groupRole, grantedJobGroups, err := saltpeter.ParseRoleSpec(roles[group])
+		if err != nil || groupRole < role {
 			continue
-		case groupRole > role:
+		}
+
+		// A higher role replaces what was collected so far. Grants of the same role add up.
+		if groupRole > role {
 			role = groupRole
-			jobGroupNames = nil
+			jobGroups = nil
 			unrestricted = false
 		}
-		unrestricted = unrestricted || len(granted) == 0
-		if unrestricted {
-			jobGroupNames = nil
-			continue
+		if len(grantedJobGroups) == 0 {
+			unrestricted = true
 		}
-		jobGroupNames = append(jobGroupNames, granted...)
+		jobGroups = append(jobGroups, grantedJobGroups...)
 	}
-	slices.Sort(jobGroupNames)
-	return role, slices.Compact(jobGroupNames)
+
+	if unrestricted {
+		return role, nil
+	}
+	slices.Sort(jobGroups)
+	return role, slices.Compact(jobGroups)
 }

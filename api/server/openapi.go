@@ -8,9 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 )
 
@@ -68,13 +66,26 @@ func (b *schemaBuilder) buildOperation(method, path string, rt route) jsonObject
 	} else {
 		op["description"] = "Requires the role " + permissions[rt.need].minRole.String() + "."
 	}
+	op["parameters"] = b.buildParameters(method, path, rt)
+	if rt.requestType != nil {
+		content := b.buildContent(rt.requestType)
+		if example := json.RawMessage(rt.example); json.Valid(example) {
+			content["application/json"].(jsonObject)["example"] = example
+		}
+		op["requestBody"] = jsonObject{"content": content}
+	}
+	return op
+}
+
+// buildParameters describes the route's path parameters, query parameters and request headers.
+func (b *schemaBuilder) buildParameters(method, path string, rt route) []jsonObject {
 	params := []jsonObject{}
 	for _, match := range pathParamPattern.FindAllStringSubmatch(path, -1) {
 		params = append(params, jsonObject{
 			"name": match[1], "in": "path", "required": true, "schema": jsonObject{"type": "string"},
 		})
 	}
-	for _, name := range append(slices.Clone(commonParams), rt.params...) {
+	for _, name := range slices.Concat(commonParams, rt.params) {
 		param := paramDocs[name]
 		schema := b.schemaFor(reflect.TypeOf(param.zeroValue))
 		if name == "until" || name == "after" {
@@ -84,22 +95,16 @@ func (b *schemaBuilder) buildOperation(method, path string, rt route) jsonObject
 			"name": name, "in": "query", "description": param.description, "schema": schema,
 		})
 	}
-	if (path == "jobs/{job}/runs" || path == "exec") && method == http.MethodPost {
+
+	startsRun := method == http.MethodPost && (path == "jobs/{job}/runs" || path == "exec")
+	if startsRun {
 		params = append(params, headerParam("Idempotency-Key", "repeating a key within 24 hours returns the same run"))
 	}
 	if rt.supportsLongPoll() {
 		params = append(params,
 			headerParam("If-None-Match", "the ETag of the previous answer; with wait, waits for a different answer"))
 	}
-	op["parameters"] = params
-	if rt.requestType != nil {
-		content := b.buildContent(rt.requestType)
-		if example := json.RawMessage(rt.example); json.Valid(example) {
-			content["application/json"].(jsonObject)["example"] = example
-		}
-		op["requestBody"] = jsonObject{"content": content}
-	}
-	return op
+	return params
 }
 
 func headerParam(name, description string) jsonObject {
@@ -173,134 +178,4 @@ func (b *schemaBuilder) buildContent(v any) jsonObject {
 		return jsonObject{string(mediaType): jsonObject{"schema": schema}}
 	}
 	return jsonObject{"application/json": jsonObject{"schema": b.schemaFor(reflect.TypeOf(v))}}
-}
-
-// schemaBuilder builds JSON schemas for Go types, matching how encoding/json encodes them.
-type schemaBuilder struct{ components jsonObject }
-
-// addTitlesToAvoidNameClashes prevents duplicate type names in clients that are generated from the OpenAPI document. A
-// code generator names the type of a map or enum property by joining the schema's name and the property's name. For
-// Run.counts that gives RunCounts, which is already a schema. Each such property gets a title, which the generator uses
-// instead.
-func (b *schemaBuilder) addTitlesToAvoidNameClashes() {
-	separators := strings.NewReplacer("_", "", ".", "")
-	normalize := func(name string) string { return strings.ToLower(separators.Replace(name)) }
-	taken := map[string]bool{}
-	for name := range b.components {
-		taken[normalize(name)] = true
-	}
-	for name, component := range b.components {
-		for key, property := range component.(jsonObject)["properties"].(jsonObject) {
-			schema := property.(jsonObject)
-			if taken[normalize(name+key)] && (schema["additionalProperties"] != nil || schema["enum"] != nil) {
-				schema["title"] = key + " values"
-			}
-		}
-	}
-}
-
-// enumValues holds the allowed values of enumerated fields, indexed by "Type.json_key".
-var enumValues = map[string][]string{
-	"Run.state":            api.RunWords(),
-	"Machine.state":        api.MachineWords(),
-	"Window.scope":         {"all", "group", "job", "machine"},
-	"Skip.reason":          skipReasonNames(),
-	"Action.kind":          api.ActionKinds(),
-	"Run.cause":            api.CauseWords(),
-	"Token.role":           {"viewer", "operator", "admin"},
-	"OutputPiece.encoding": {"utf-8", "base64"},
-
-	"PlannedManualStart.state": {
-		saltpeter.StartPlanned, api.StartStarted, saltpeter.StartSkipped, saltpeter.StartCanceled,
-	},
-}
-
-func (b *schemaBuilder) schemaFor(t reflect.Type) jsonObject {
-	switch t {
-	case reflect.TypeFor[api.Time]():
-		return jsonObject{"type": []string{"string", "null"}, "format": "date-time"}
-	case reflect.TypeFor[time.Time]():
-		return jsonObject{"type": "string", "format": "date-time"}
-	case reflect.TypeFor[api.Duration]():
-		return jsonObject{"type": []string{"string", "number"}, "description": `seconds, or text such as "2h"`}
-	case reflect.TypeFor[json.RawMessage]():
-		return jsonObject{}
-	}
-	if textMarshaler := reflect.TypeFor[interface{ MarshalText() ([]byte, error) }](); t.Implements(textMarshaler) {
-		return jsonObject{"type": "string"}
-	}
-	switch t.Kind() {
-	case reflect.Pointer:
-		return jsonObject{"anyOf": []jsonObject{b.schemaFor(t.Elem()), {"type": "null"}}}
-	case reflect.Slice, reflect.Array:
-		return jsonObject{"type": "array", "items": b.schemaFor(t.Elem())}
-	case reflect.Map:
-		return jsonObject{"type": "object", "additionalProperties": b.schemaFor(t.Elem())}
-	case reflect.Struct:
-		return b.structSchemaRef(t)
-	case reflect.String:
-		return jsonObject{"type": "string"}
-	case reflect.Bool:
-		return jsonObject{"type": "boolean"}
-	case reflect.Float32, reflect.Float64:
-		return jsonObject{"type": "number"}
-	case reflect.Interface:
-		return jsonObject{}
-	default:
-		return jsonObject{"type": "integer"}
-	}
-}
-
-var invalidSchemaNameChars = regexp.MustCompile(`[^a-zA-Z0-9.]+`)
-
-// structSchemaRef returns a reference to the schema of a struct type. It builds the schema on first use.
-func (b *schemaBuilder) structSchemaRef(t reflect.Type) jsonObject {
-	name := t.Name()
-	if inner, ok := strings.CutPrefix(name, "Page["); ok {
-		name = "PageOf" + inner[strings.LastIndexByte(inner, '.')+1:]
-	} else if !strings.HasPrefix(t.PkgPath(), reflect.TypeFor[api.Run]().PkgPath()) {
-		name = t.String() // qualify types from other packages
-	}
-	// Keep the schema names that generated clients already use.
-	switch {
-	case t == reflect.TypeFor[api.Impact]():
-		name = "Cover"
-	case strings.HasSuffix(name, "Body"):
-		name = strings.ToLower(name[:1]) + name[1:]
-	}
-	name = strings.Trim(invalidSchemaNameChars.ReplaceAllString(name, "."), ".")
-	ref := jsonObject{"$ref": "#/components/schemas/" + name}
-	if _, known := b.components[name]; known {
-		return ref
-	}
-	b.components[name] = nil // placeholder that stops the recursion for recursive types
-	properties := jsonObject{}
-	required := []string{}
-	for _, field := range reflect.VisibleFields(t) {
-		key, options, _ := strings.Cut(field.Tag.Get("json"), ",")
-		if field.Anonymous || !field.IsExported() || key == "-" {
-			continue
-		}
-		if key == "" {
-			key = field.Name
-		}
-		// A nil pointer is omitted, so the value is never null.
-		if field.Type == reflect.TypeFor[*uint64]() && options != "" {
-			field.Type = field.Type.Elem()
-		}
-		schema := b.schemaFor(field.Type)
-		if values := enumValues[name+"."+key]; values != nil {
-			schema["enum"] = values
-		}
-		properties[key] = schema
-		if !strings.Contains(options, "omit") {
-			required = append(required, key)
-		}
-	}
-	if t.Implements(reflect.TypeFor[json.Marshaler]()) {
-		required = []string{} // a custom marshaler writes only the keys that apply
-	}
-	slices.Sort(required)
-	b.components[name] = jsonObject{"type": "object", "properties": properties, "required": required}
-	return ref
 }

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"strconv"
-	"time"
 	"unicode/utf8"
 
 	"github.com/syscollective/saltpeter"
@@ -15,15 +15,16 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// Sizes of output, in bytes.
 const (
-	outputChunkSize       = 64 << 10 // read and written at a time
-	defaultJSONOutputSize = 64 << 10 // default limit of a JSON response
-	maxJSONOutputSize     = 1 << 20
+	// outputChunkSize is how many bytes of a command's output are read and sent at a time.
+	outputChunkSize = 64 << 10
+	// defaultJSONOutputSize is how many bytes of output a JSON response holds if the request sets no limit.
+	defaultJSONOutputSize = 64 << 10
+	// maxJSONOutputSize is how many bytes of output a JSON response holds at most.
+	maxJSONOutputSize = 1 << 20
+	// noLimit is the value of the "limit" parameter if a request for output omits it.
+	noLimit = -1
 )
-
-// streamWriteTimeout is how long a client may take to read one chunk of a stream.
-const streamWriteTimeout = 30 * time.Second
 
 // getOutput responds with one machine's output in a run. By default it sends one chunk as JSON. With the query
 // parameter "format=raw" or "follow", it sends the exact bytes. With "format=sse", it sends chunks as server-sent
@@ -31,11 +32,12 @@ const streamWriteTimeout = 30 * time.Second
 func (c *apiCall) getOutput() error {
 	format := c.enumParam("format", "json", "raw", "sse")
 	follow := c.boolParam("follow")
-	if _, present := c.params["format"]; follow && present && format == "json" {
+	_, hasFormat := c.params["format"]
+	if follow && hasFormat && format == "json" {
 		c.recordParamError(invalidParamError("format", format, "raw or sse (required with follow)"))
 	}
-	limit := c.intParam("limit", -1, 1, 1<<62)
-	if limit >= 0 && format == "sse" {
+	limit := c.intParam("limit", noLimit, 1, maxIntParam)
+	if limit != noLimit && format == "sse" {
 		c.recordParamError(invalidParamError("limit", c.params["limit"], "allowed with format=sse"))
 	}
 	view, err := c.readStateForRequest()
@@ -72,7 +74,7 @@ func (c *apiCall) getOutput() error {
 func (c *apiCall) sendJSONOutput(
 	run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset, limit int64,
 ) error {
-	if limit < 0 {
+	if limit == noLimit {
 		limit = defaultJSONOutputSize
 	}
 	return c.respondOrError(readOutputChunk(run, target, out, offset, min(limit, maxJSONOutputSize)))
@@ -83,7 +85,8 @@ func readOutputChunk(
 	run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset, limit int64,
 ) (api.OutputPiece, error) {
 	final, size := out.Final(), out.Size()
-	data := make([]byte, max(min(limit, size-offset), 0))
+	available := max(size-offset, 0)
+	data := make([]byte, min(limit, available))
 	n, err := out.ReadAt(data, offset)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return api.OutputPiece{}, fmt.Errorf("read output: %w", err)
@@ -116,7 +119,8 @@ func (c *apiCall) sendOutputEvents(
 ) error {
 	if last := c.r.Header.Get("Last-Event-ID"); last != "" {
 		var err error
-		if offset, err = strconv.ParseInt(last, 10, 64); err != nil || offset < 0 {
+		offset, err = strconv.ParseInt(last, 10, 64)
+		if err != nil || offset < 0 {
 			return invalidParamError("header Last-Event-ID", last, "an offset, like the ids in this stream")
 		}
 	}
@@ -126,7 +130,12 @@ func (c *apiCall) sendOutputEvents(
 	}
 	defer release()
 	events := startEventStream(c)
-	for c.r.Method != http.MethodHead {
+	if c.r.Method == http.MethodHead {
+		return nil
+	}
+
+	for {
+		// Call More and Final before reading, so that the next iteration sees any output that arrives in between.
 		more, final := out.More(), out.Final()
 		chunk, err := readOutputChunk(run, target, out, offset, outputChunkSize)
 		if err != nil {
@@ -149,7 +158,6 @@ func (c *apiCall) sendOutputEvents(
 			return nil
 		}
 	}
-	return nil
 }
 
 // sendRawOutput sends the output that is stored so far. It sets Content-Length, so that the client can detect
@@ -157,7 +165,7 @@ func (c *apiCall) sendOutputEvents(
 func (c *apiCall) sendRawOutput(out summary.Output, offset, limit int64) error {
 	final, size := out.Final(), out.Size()
 	length := max(size-offset, 0)
-	if limit >= 0 {
+	if limit != noLimit {
 		length = min(length, limit)
 	}
 	h := c.w.Header()
@@ -175,7 +183,7 @@ func (c *apiCall) sendRawOutput(out summary.Output, offset, limit int64) error {
 // copyOutput writes up to length bytes of stored output to the response. It returns the offset reached, and false if a
 // read or write failed. After a failure the response is simply truncated, because an error can't be sent once the body
 // has started.
-func (c *apiCall) copyOutput(out summary.Output, offset, length int64, buf []byte) (int64, bool) {
+func (c *apiCall) copyOutput(out summary.Output, offset, length int64, buf []byte) (next int64, ok bool) {
 	rc := http.NewResponseController(c.w)
 	for length > 0 {
 		n, err := out.ReadAt(buf[:min(length, int64(len(buf)))], offset)
@@ -197,18 +205,6 @@ func (c *apiCall) copyOutput(out summary.Output, offset, length int64, buf []byt
 	return offset, true
 }
 
-// writeStreamChunk writes one chunk of a stream with a new write deadline, and reports whether the write succeeded.
-func (c *apiCall) writeStreamChunk(rc *http.ResponseController, p []byte) bool {
-	err := ignoreErrNotSupported(rc.SetWriteDeadline(time.Now().Add(streamWriteTimeout)))
-	if err == nil {
-		_, err = c.w.Write(p)
-	}
-	if err != nil {
-		c.srv.cfg.Log.Debug("client is gone", "request", c.actor.Request, "err", err)
-	}
-	return err == nil
-}
-
 // followOutput streams a machine's output until the machine has a result. If the whole output was sent, the
 // X-Saltpeter-Output-Final trailer is "true". Otherwise the client should resume at the offset that it reached, on any
 // node.
@@ -226,11 +222,12 @@ func (c *apiCall) followOutput(out summary.Output, offset, limit int64) error {
 	if c.r.Method == http.MethodHead {
 		return nil
 	}
-	end := int64(1<<63 - 1)
-	if limit >= 0 && limit < end-offset {
+	end := int64(math.MaxInt64)
+	if limit != noLimit && limit < end-offset {
 		end = offset + limit
 	}
-	h.Set("X-Saltpeter-Output-Final", strconv.FormatBool(c.streamOutput(out, offset, end)))
+	complete := c.streamOutput(out, offset, end)
+	h.Set("X-Saltpeter-Output-Final", strconv.FormatBool(complete))
 	c.resetWriteDeadline()
 	return nil
 }

@@ -108,14 +108,6 @@ func (p *PageRequest) setMaintenanceOrPause(
 	return p.withContext(ctx).startMaintenanceOrPause(w, body)
 }
 
-func parseMaintenanceScope(text string) (saltpeter.Scope, error) {
-	scope, ok := saltpeter.ParseScope(text)
-	if !ok {
-		return scope, saltpeter.Errorf(saltpeter.CodeInvalid, "there is no scope %q", text)
-	}
-	return scope, nil
-}
-
 // SplitWindowNames returns the names and patterns in the list that a user entered for a maintenance window. It returns
 // nil if the scope or the list is invalid.
 func SplitWindowNames(view summary.View, scope, list string) []string {
@@ -137,6 +129,36 @@ func (p *PageRequest) EndWindow(ctx context.Context, scope, name string, pause b
 		return api.Lifted{}, err
 	}
 	return p.withContext(ctx).endMaintenanceOrPause(parsedScope, name, pause)
+}
+
+// MaintenanceImpact returns the runs that a maintenance window would block. An endTime of 0 means open-ended.
+func (p *PageRequest) MaintenanceImpact(ctx context.Context, scope, name string, endTime api.Time) (api.Impact, error) {
+	const startNow = 0
+	return p.MaintenanceImpactBetween(ctx, scope, name, startNow, endTime)
+}
+
+// MaintenanceImpactBetween is like MaintenanceImpact, for a window that begins at startTime. A startTime of 0 means
+// now.
+func (p *PageRequest) MaintenanceImpactBetween(
+	ctx context.Context, scope, name string, startTime, endTime api.Time,
+) (api.Impact, error) {
+	parsedScope, err := parseMaintenanceScope(scope)
+	if err != nil {
+		return api.Impact{}, err
+	}
+	summarizer, err := p.Summarizer(ctx)
+	if err != nil {
+		return api.Impact{}, err
+	}
+	template := saltpeter.Window{Scope: parsedScope, FromMillis: int64(startTime), UntilMillis: int64(endTime)}
+	windows, err := maintenanceWindowPerName(summarizer.View, template, name)
+	if err != nil {
+		return api.Impact{}, err
+	}
+	if err := checkMaintenanceNamesExist(summarizer.View, windows); err != nil {
+		return api.Impact{}, err
+	}
+	return summarizer.MaintenanceImpact(ctx, windows), nil
 }
 
 // Cluster returns the status of every member.
@@ -187,39 +209,11 @@ func (p *PageRequest) NodeStatus(ctx context.Context) summary.NodeStatus {
 // MarkFailureKnown marks a failing job as a known failure, which shows that a user is aware of the problem. The mark
 // lasts until the job's next success. An empty remark removes the mark.
 func (p *PageRequest) MarkFailureKnown(ctx context.Context, job, remark string) error {
-	return p.withContext(ctx).setKnownFailureMark(job, remark, remark == "")
+	unmark := remark == ""
+	return p.withContext(ctx).setKnownFailureMark(job, remark, unmark)
 }
 
 // TestChannel makes every node send a test message to a notification channel.
 func (p *PageRequest) TestChannel(ctx context.Context, name string) (api.ChannelTested, error) {
 	return p.withContext(ctx).testNotificationChannel(name)
-}
-
-// MaintenanceImpact returns the runs that a maintenance window would block. An endTime of 0 means open-ended.
-func (p *PageRequest) MaintenanceImpact(ctx context.Context, scope, name string, endTime api.Time) (api.Impact, error) {
-	return p.MaintenanceImpactBetween(ctx, scope, name, 0, endTime)
-}
-
-// MaintenanceImpactBetween is like MaintenanceImpact, for a window that begins at startTime. A startTime of 0 means
-// now.
-func (p *PageRequest) MaintenanceImpactBetween(
-	ctx context.Context, scope, name string, startTime, endTime api.Time,
-) (api.Impact, error) {
-	parsedScope, err := parseMaintenanceScope(scope)
-	if err != nil {
-		return api.Impact{}, err
-	}
-	summarizer, err := p.Summarizer(ctx)
-	if err != nil {
-		return api.Impact{}, err
-	}
-	template := saltpeter.Window{Scope: parsedScope, FromMillis: int64(startTime), UntilMillis: int64(endTime)}
-	windows, err := maintenanceWindowPerName(summarizer.View, template, name)
-	if err == nil {
-		err = checkMaintenanceNamesExist(summarizer.View, windows)
-	}
-	if err != nil {
-		return api.Impact{}, err
-	}
-	return summarizer.MaintenanceImpact(ctx, windows), nil
 }

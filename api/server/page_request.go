@@ -34,7 +34,7 @@ func (s *Server) AuthorizePage(w http.ResponseWriter, r *http.Request, origin Or
 func (p *PageRequest) Caller() api.Who {
 	caller := p.c.caller
 	out := api.Who{Name: caller.name, How: caller.authMethod, Groups: caller.groups}
-	if caller.role != 0 {
+	if caller.role != noRole {
 		out.Role = saltpeter.FormatRoleSpec(caller.role, caller.groups)
 	}
 	return out
@@ -52,19 +52,7 @@ func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, erro
 	if p.summarizer != nil {
 		return p.summarizer, nil
 	}
-	contact := p.c.srv.cfg.Node.Contact()
-	stale := contact.Leader == "" || !contact.Working
-	var view summary.View
-	var err error
-	if !stale {
-		readCtx, cancel := context.WithTimeout(ctx, pageReadTimeout)
-		view, err = p.c.readState(readCtx, false)
-		cancel()
-		stale = err != nil
-	}
-	if stale {
-		view, err = p.c.readState(ctx, true)
-	}
+	view, stale, err := p.readStateForPage(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -73,6 +61,22 @@ func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, erro
 	p.summarizer.IgnoreLeftOut = true
 	p.summarizer.RankingTimeout = pageRankingTimeout
 	return p.summarizer, nil
+}
+
+// readStateForPage returns the up-to-date replicated state if a leader responds within pageReadTimeout. Otherwise it
+// returns this node's own copy, and stale is true.
+func (p *PageRequest) readStateForPage(ctx context.Context) (view summary.View, stale bool, err error) {
+	contact := p.c.srv.cfg.Node.Contact()
+	if contact.Leader != "" && contact.Working {
+		readCtx, cancel := context.WithTimeout(ctx, pageReadTimeout)
+		view, err = p.c.readState(readCtx, strongRead)
+		cancel()
+		if err == nil {
+			return view, false, nil
+		}
+	}
+	view, err = p.c.readState(ctx, staleRead)
+	return view, true, err
 }
 
 // BeginStream prepares the request for a long streaming response. It counts the request against the limit on open
@@ -92,7 +96,7 @@ func (p *PageRequest) RaftIndex() uint64 {
 		last, _ := p.c.srv.cfg.Touched.LastChange()
 		return last
 	}
-	view, err := p.c.srv.cfg.Node.Read(p.c.r.Context(), true)
+	view, err := p.c.srv.cfg.Node.Read(p.c.r.Context(), staleRead)
 	if err != nil {
 		return 0
 	}

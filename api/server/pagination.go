@@ -13,38 +13,6 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// etagListPage is an api.Page that computes its own ETag.
-type etagListPage[T any] api.Page[T]
-
-// encodeWithETag returns the page as JSON, and its ETag. The ETag does not cover p.Index, because that Raft index grows
-// with every change of the replicated state, even if the items stay the same.
-func (p etagListPage[T]) encodeWithETag() (body []byte, tag string, err error) {
-	body, err = encodeJSON(struct {
-		Items      []T    `json:"items"`
-		NextCursor string `json:"next_cursor"`
-	}{p.Items, p.NextCursor})
-	if err != nil {
-		return nil, "", err
-	}
-	tag = computeETag(body)
-	body, err = appendPageJSONTrailer(bytes.TrimRight(body, "}\n"), p.Index, p.Notes)
-	return body, tag, err
-}
-
-// appendPageJSONTrailer appends the "index" and "notes" keys and the closing brace to body, the unfinished JSON of an
-// api.Page. These keys are added separately because the page's ETag does not cover them.
-func appendPageJSONTrailer(body []byte, index uint64, notes *api.FilterNotes) ([]byte, error) {
-	body = strconv.AppendUint(append(body, `,"index":`...), index, 10)
-	if notes != nil {
-		encoded, err := encodeJSON(notes)
-		if err != nil {
-			return nil, err
-		}
-		body = append(append(body, `,"notes":`...), bytes.TrimSpace(encoded)...)
-	}
-	return append(body, "}\n"...), nil
-}
-
 // Cursor kinds. Each letter identifies a list. A cursor consists of its list's letter and the key of the last item on a
 // page. Cursors are opaque to clients, work on every node, and stay valid while items are added or removed.
 const (
@@ -60,6 +28,13 @@ const (
 	cursorTokens    = 't' // key: token name and creation time
 
 	cursorPlannedStarts = 'p' // key: time and ID
+)
+
+// Bit sizes for parseNumericPagination, named after the type that the cursor's number must fit into.
+const (
+	uint32Key = 32
+	int64Key  = 63
+	uint64Key = 64
 )
 
 // parsePagination parses the "limit" and "cursor" query parameters. It returns the page size, and the sort key of the
@@ -139,4 +114,41 @@ func decodeNumericCursor(kind byte, cursor string, bits int) (uint64, error) {
 func invalidCursorError(cursor string) error {
 	return saltpeter.Errorf(saltpeter.CodeInvalid, "cursor %q does not belong to this list", cursor).
 		WithHint("pass next_cursor from the previous page unchanged, or leave it out")
+}
+
+// etagListPage is an api.Page that computes its own ETag.
+type etagListPage[T any] api.Page[T]
+
+// encodeWithETag returns the page as JSON, and its ETag. The ETag does not cover p.Index, because that Raft index grows
+// with every change of the replicated state, even if the items stay the same.
+func (p etagListPage[T]) encodeWithETag() (body []byte, tag string, err error) {
+	body, err = encodeJSON(struct {
+		Items      []T    `json:"items"`
+		NextCursor string `json:"next_cursor"`
+	}{p.Items, p.NextCursor})
+	if err != nil {
+		return nil, "", err
+	}
+	tag = computeETag(body)
+
+	// Reopen the JSON object, and add the keys that the ETag does not cover.
+	body = bytes.TrimRight(body, "}\n")
+	body, err = appendPageJSONTrailer(body, p.Index, p.Notes)
+	return body, tag, err
+}
+
+// appendPageJSONTrailer appends the "index" and "notes" keys and the closing brace to body, the unfinished JSON of an
+// api.Page. These keys are added separately because the page's ETag does not cover them.
+func appendPageJSONTrailer(body []byte, index uint64, notes *api.FilterNotes) ([]byte, error) {
+	body = append(body, `,"index":`...)
+	body = strconv.AppendUint(body, index, 10)
+	if notes != nil {
+		encoded, err := encodeJSON(notes)
+		if err != nil {
+			return nil, err
+		}
+		body = append(body, `,"notes":`...)
+		body = append(body, bytes.TrimSpace(encoded)...)
+	}
+	return append(body, "}\n"...), nil
 }

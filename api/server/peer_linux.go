@@ -18,7 +18,8 @@ func peerOf(conn syscall.Conn) (p socketPeer, ok bool) {
 	var cred *unix.Ucred
 	var sockoptErr error
 	err = raw.Control(func(fd uintptr) {
-		if cred, sockoptErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); sockoptErr == nil {
+		cred, sockoptErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
+		if sockoptErr == nil {
 			p.groups, sockoptErr = peerGroups(fd)
 		}
 	})
@@ -33,15 +34,16 @@ func peerOf(conn syscall.Conn) (p socketPeer, ok bool) {
 // peerGroups returns the peer's supplementary groups. Kernels before 4.13 don't report them, so the list is empty
 // there.
 func peerGroups(fd uintptr) ([]uint32, error) {
-	buf := make([]byte, 64*4)
+	const gidSize = 4 // bytes in a group ID
+	buf := make([]byte, 64*gidSize)
 	for {
 		size := uint32(len(buf))
 		_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, fd, unix.SOL_SOCKET, unix.SO_PEERGROUPS,
 			uintptr(unsafe.Pointer(&buf[0])), uintptr(unsafe.Pointer(&size)), 0)
 		switch {
 		case errno == 0:
-			groups := make([]uint32, 0, size/4)
-			for i := uint32(0); i+4 <= size; i += 4 {
+			groups := make([]uint32, 0, size/gidSize)
+			for i := uint32(0); i+gidSize <= size; i += gidSize {
 				groups = append(groups, binary.NativeEndian.Uint32(buf[i:]))
 			}
 			return groups, nil

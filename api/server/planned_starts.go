@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
 
@@ -10,19 +9,24 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// allJobs is the job name for which PlannedStarts returns the starts of every job.
+const allJobs = ""
+
 // listPlannedStarts lists the pending planned starts, earliest first. It includes those of removed jobs.
 func (c *apiCall) listPlannedStarts() error {
 	group, hasGroup := c.params["group"]
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		found := map[string]api.PlannedManualStart{}
-		for _, p := range c.srv.summaries.SummarizerFor(view).PlannedStarts("") {
-			if (!hasGroup || p.Group == group) && matchesJobList(c.params["job"], p.Job) {
-				found[fmt.Sprintf("%016d %s", p.At, p.ID)] = p
+		for _, start := range c.srv.summaries.SummarizerFor(view).PlannedStarts(allJobs) {
+			inGroup := !hasGroup || start.Group == group
+			if inGroup && matchesJobList(c.params["job"], start.Job) {
+				sortKey := fmt.Sprintf("%016d %s", start.At, start.ID)
+				found[sortKey] = start
 			}
 		}
 		page, err := paginate(c, view, cursorPlannedStarts, found)
-		if len(found) == 0 {
-			page.Notes = c.notesOnUnknownNames(view, &summary.RunQuery{Job: c.params["job"], Group: group}, true)
+		if isEmpty := len(found) == 0; isEmpty {
+			page.Notes = c.notesOnUnknownNames(view, &summary.RunQuery{Job: c.params["job"], Group: group}, isEmpty)
 		}
 		return page, err
 	})
@@ -51,11 +55,13 @@ func (c *apiCall) respondWithPlannedStart(req saltpeter.StartRequest, at api.Tim
 }
 
 // planManualRun validates req and schedules its run for the given time, rounded up to a whole second.
-//
-// The time itself is validated by the state machine, not here. That way, a client can still repeat an accepted request
-// after the planned time has passed.
 func (c *apiCall) planManualRun(req saltpeter.StartRequest, at api.Time) (api.PlannedManualStart, error) {
-	req.At = cmp.Or((int64(at)+999)/1000, -1) // 0 would start the job now
+	// Don't reject past times here: a client must be able to repeat an accepted request after the planned time has
+	// passed. The state machine validates the time.
+	req.At = (int64(at) + 999) / 1000 // milliseconds to seconds
+	if req.At == 0 {
+		req.At = -1 // 0 would start the job now, so use another time in the past
+	}
 	if err := c.checkStartRequest(&req); err != nil {
 		return api.PlannedManualStart{}, err
 	}
@@ -90,14 +96,14 @@ func (c *apiCall) cancelPlannedStart(id string, machines []string) (api.Killed, 
 		return api.Killed{}, err
 	}
 	if run, ok := view.RunByID(id); ok {
-		return c.killExistingRun(view, run, nil)
+		return c.killExistingRun(view, run, machines) // the list is empty, which means all machines
 	}
 	return api.Killed{Run: id, StartCanceled: true}, cancelErr
 }
 
 // countStartsPlannedBy returns how many pending planned starts were requested by the user or token with the given name.
 func countStartsPlannedBy(view summary.View, name string) (count int) {
-	for _, p := range view.PlannedStarts("") {
+	for _, p := range view.PlannedStarts(allJobs) {
 		if p.Actor == name {
 			count++
 		}

@@ -1,10 +1,8 @@
 package server
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"strconv"
@@ -20,6 +18,7 @@ func (c *apiCall) isIdempotent() bool {
 	if c.r.Method != http.MethodPost || c.r.Header.Get("Idempotency-Key") != "" {
 		return true
 	}
+	// Some POST routes change nothing.
 	return c.need == NeedRead || c.need == NeedDiagnose || c.need == needMatch
 }
 
@@ -47,7 +46,8 @@ func (c *apiCall) respondError(err error) {
 	h := c.w.Header()
 	h.Del("Etag")
 	if problem.Retryable {
-		h.Set("Retry-After", strconv.Itoa(1+int(wait/time.Second)))
+		retrySeconds := int(wait/time.Second) + 1
+		h.Set("Retry-After", strconv.Itoa(retrySeconds))
 	}
 	// A request for the callback without a query is not a user signing in, but a program probing the URL, so it gets
 	// JSON instead of a page.
@@ -95,13 +95,8 @@ func (e *httpError) Error() string { return e.err.Error() }
 
 func (e *httpError) Unwrap() error { return e.err }
 
-// encodeJSON encodes v in the API's format: on one line, without HTML escaping.
-func encodeJSON(v any) ([]byte, error) {
-	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(v); err != nil {
-		return nil, err
-	}
-	return b.Bytes(), nil
+// joinNamesForHint returns the first 20 names, separated by commas, for the hint of an error.
+func joinNamesForHint(names []string) string {
+	const maxNames = 20
+	return strings.Join(names[:min(len(names), maxNames)], ", ")
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"fmt"
 	"net/url"
 	"slices"
 	"strconv"
@@ -16,6 +17,9 @@ const (
 	defaultPageSize = 100
 	maxPageSize     = 10_000 // larger limits are reduced to this value
 )
+
+// maxIntParam is the upper bound of integer parameters that have no natural limit, such as offsets.
+const maxIntParam = 1 << 62
 
 // queryParams holds a request's query parameters, after parseQuery has checked that each is known and occurs once.
 type queryParams map[string]string
@@ -35,8 +39,7 @@ func parseQuery(raw string, allowed []string) (queryParams, error) {
 	for name, occurrences := range values {
 		if !slices.Contains(allowed, name) && !slices.Contains(commonParams, name) {
 			return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "unknown parameter %q", name).
-				WithHint("this resource accepts: %s",
-					strings.Join(append(slices.Clone(allowed), commonParams...), ", "))
+				WithHint("this resource accepts: %s", strings.Join(slices.Concat(allowed, commonParams), ", "))
 		}
 		if len(occurrences) > 1 {
 			return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "parameter %q is given %d times",
@@ -64,8 +67,7 @@ func (c *apiCall) intParam(name string, fallback, lo, hi int64) int64 {
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < lo || n > hi {
-		c.recordParamError(invalidParamError(name, text,
-			"a whole number from "+strconv.FormatInt(lo, 10)+" to "+strconv.FormatInt(hi, 10)))
+		c.recordParamError(invalidParamError(name, text, fmt.Sprintf("a whole number from %d to %d", lo, hi)))
 		return fallback
 	}
 	return n
@@ -73,17 +75,26 @@ func (c *apiCall) intParam(name string, fallback, lo, hi int64) int64 {
 
 // limitParam returns the requested page size.
 func (c *apiCall) limitParam() int {
-	return int(min(c.intParam("limit", defaultPageSize, 1, 1<<31), maxPageSize))
+	const maxAccepted = 1 << 31
+	requested := c.intParam("limit", defaultPageSize, 1, maxAccepted)
+	return int(min(requested, maxPageSize))
 }
 
 // boolParam parses a boolean parameter. A name without a value means true.
 func (c *apiCall) boolParam(name string) bool {
 	text, present := c.params[name]
-	isTrue := present && slices.Contains([]string{"", "true", "1", "yes"}, text)
-	if present && !isTrue && !slices.Contains([]string{"false", "0", "no"}, text) {
-		c.recordParamError(invalidParamError(name, text, "true or false"))
+	if !present {
+		return false
 	}
-	return isTrue
+	switch text {
+	case "", "true", "1", "yes":
+		return true
+	case "false", "0", "no":
+		return false
+	default:
+		c.recordParamError(invalidParamError(name, text, "true or false"))
+		return false
+	}
 }
 
 // timeParam parses an RFC 3339 time parameter. It returns fallback if the parameter is absent.
@@ -111,17 +122,22 @@ func (c *apiCall) enumParam(name string, allowed ...string) string {
 	return text
 }
 
-// stateFilterParam parses a comma-separated list of states into a predicate. The value "unfinished" matches every state
-// that is not final. The predicate is nil if the parameter is absent.
-func stateFilterParam[S interface {
+// runOrTargetState is the state of a run, or of one machine in a run.
+type runOrTargetState interface {
 	~uint8
 	Final() bool
-}](c *apiCall, name string, parse func(string) (S, bool), stateNames []string) func(S) bool {
+}
+
+// stateFilterParam parses a comma-separated list of states, and returns a function that reports whether a state is in
+// the list. The word "unfinished" matches every state that is not final. The result is nil if the parameter is absent.
+func stateFilterParam[S runOrTargetState](
+	c *apiCall, name string, parse func(string) (S, bool), stateNames []string,
+) func(S) bool {
 	text, present := c.params[name]
 	if !present {
 		return nil
 	}
-	wanted := new([256]bool)
+	wanted := new([256]bool) // indexed by state
 	unfinished := false
 	for stateName := range strings.SplitSeq(text, ",") {
 		if stateName == "unfinished" {

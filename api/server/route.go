@@ -1,13 +1,8 @@
 package server
 
 import (
-	"maps"
-	"net/http"
-	"net/url"
-	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
@@ -103,84 +98,4 @@ func jsonWriteRoute[B any](need Need, handle func(*apiCall, B) error) route {
 // withPaginationParams returns the given query parameter names together with those for pagination.
 func withPaginationParams(params ...string) []string {
 	return append([]string{"limit", "cursor"}, params...)
-}
-
-// groupRoutesByPath converts a map of routes keyed by "METHOD path" into a nested map, keyed by path and then by
-// method.
-func groupRoutesByPath(all map[string]route) map[string]map[string]route {
-	byPath := map[string]map[string]route{}
-	for name, rt := range all {
-		method, path, _ := strings.Cut(name, " ")
-		if byPath[path] == nil {
-			byPath[path] = map[string]route{}
-		}
-		byPath[path][method] = rt
-	}
-	return byPath
-}
-
-// router finds the routes for a request path. It splits the path into segments before it unescapes them, so that a name
-// in the path may contain any character, even a slash. http.ServeMux works the same way, but fails for the name "/".
-type router struct {
-	bySegmentCount map[int][]pathRoutes
-}
-
-type pathRoutes struct {
-	segments []string // a name in braces matches any non-empty segment
-	methods  map[string]route
-}
-
-func newRouter(all map[string]map[string]route) *router {
-	rt := &router{bySegmentCount: map[int][]pathRoutes{}}
-	for pattern, methods := range all {
-		segments := strings.Split(pattern, "/")
-		rt.bySegmentCount[len(segments)] = append(rt.bySegmentCount[len(segments)], pathRoutes{segments, methods})
-	}
-	return rt
-}
-
-// find looks up the request's path and returns its routes, keyed by HTTP method. It also sets the request's path
-// values.
-func (rt *router) find(r *http.Request) (map[string]route, error) {
-	path := r.URL.EscapedPath()
-	if rest, ok := strings.CutPrefix(path, "/api/v1/"); ok {
-		segments := strings.Split(rest, "/")
-		for _, res := range rt.bySegmentCount[len(segments)] {
-			if res.match(r, segments) {
-				return res.methods, nil
-			}
-		}
-	}
-	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no %s", path).
-		WithHint("the API is under /api/v1, its resources are in /api/v1/openapi.json and in: spctl help api; " +
-			"a slash in a name is written %%2F, which nginx decodes if proxy_pass ends with a slash")
-}
-
-func (res *pathRoutes) match(r *http.Request, segments []string) bool {
-	for i, want := range res.segments {
-		name, isWildcard := strings.CutPrefix(want, "{")
-		if !isWildcard && want != segments[i] {
-			return false
-		}
-		if !isWildcard {
-			continue
-		}
-		value, err := url.PathUnescape(segments[i])
-		if err != nil || value == "" {
-			return false
-		}
-		r.SetPathValue(strings.TrimSuffix(name, "}"), value)
-	}
-	return true
-}
-
-// allowedMethods returns the methods of a resource, for the Allow header.
-func allowedMethods(methods map[string]route) []string {
-	allowed := slices.Collect(maps.Keys(methods))
-	if _, ok := methods[http.MethodGet]; ok {
-		allowed = append(allowed, http.MethodHead)
-	}
-	allowed = append(allowed, http.MethodOptions)
-	slices.Sort(allowed)
-	return allowed
 }

@@ -22,7 +22,7 @@ func (s *Server) routes() map[string]route {
 			withDoc("List a job's next scheduled times", cronexpr.Explanation{}),
 		"GET jobs/{job}/skips": longPollRoute((*apiCall).listJobSkippedStarts, withPaginationParams()...).
 			withDoc("List a job's skipped times, with reasons", api.Page[api.Skip]{}),
-		"GET jobs/{job}/runs": longPollRoute((*apiCall).listRuns, withPaginationParams(runFilterParams[1:]...)...).
+		"GET jobs/{job}/runs": longPollRoute((*apiCall).listRuns, withPaginationParams(jobRunFilterParams...)...).
 			withDoc("List the runs of a job, newest first", api.Page[api.Run]{}),
 		"POST jobs/{job}/runs": jsonWriteRoute(NeedStart, (*apiCall).postRun).
 			withDoc("Start a run, or plan it for the time in at", api.Run{}, `{"note": "again", "machines": ["db07"]}`),
@@ -47,9 +47,10 @@ func (s *Server) routes() map[string]route {
 			withPaginationParams("group", "reason", "since", "until")...).
 			withDoc("List the skipped times of all jobs, newest first", api.Page[api.JobSkip]{}),
 		"POST schedule/explain": route{
-			handle: (*apiCall).explainSchedule, requestType: api.ExplainBody{}, need: NeedRead,
-		}.
-			withDoc("Explain a schedule", cronexpr.Explanation{}, `{"expr": "0 2 * * *"}`),
+			handle:      (*apiCall).explainSchedule,
+			requestType: api.ExplainBody{},
+			need:        NeedRead,
+		}.withDoc("Explain a schedule", cronexpr.Explanation{}, `{"expr": "0 2 * * *"}`),
 
 		// Runs.
 		"GET runs": longPollRoute((*apiCall).listRuns, withPaginationParams(periodFilterParams...)...).
@@ -179,82 +180,107 @@ func (s *Server) routes() map[string]route {
 		"GET /leader": publicRoute((*apiCall).serveIsLeaderProbe, "verbose").
 			withDoc("Check that this node is the leader", mediaText),
 	}
-	maintenance := map[string]route{
-		"GET ": longPollRoute((*apiCall).listMaintenanceWindows, withPaginationParams("all")...).
-			withDoc("List the active maintenance windows", api.Page[api.Window]{}),
-		"PUT ": route{
-			handle: (*apiCall).putMaintenanceWindow, requestType: api.MaintenanceBody{}, need: NeedMaintenance,
-		}.
-			withDoc("Start or schedule a maintenance", api.Maintenance{}, `{"for": "2h"}`),
-		"DELETE ": route{handle: (*apiCall).deleteMaintenanceWindow, need: NeedMaintenance}.
-			withDoc("End a maintenance", api.Lifted{}),
-	}
-	for method, rt := range maintenance {
-		for _, path := range []string{"maintenance", "maintenance/{scope}", "maintenance/{scope}/{name}"} {
-			all[method+path] = rt
-		}
-	}
+
+	maps.Copy(all, maintenanceRoutes())
 	if s.cfg.Cluster != nil {
-		maps.Copy(all, map[string]route{
-			"GET cluster": readRoute(func(c *apiCall) error {
-				return c.respondOrError(s.cfg.Cluster.Cluster(c.r.Context()))
-			}).withDoc("Show the status of all nodes", api.Cluster{}),
-			"GET cluster/health": readRoute(func(c *apiCall) error {
-				return c.respondOrError(s.cfg.Cluster.Health(c.r.Context()))
-			}).withDoc("List problems that need attention", api.Health{}),
-			"POST cluster/init": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ForceBody) error {
-				return c.respondOrError(s.cfg.Cluster.Init(c.r.Context(), c.actor, body.Force))
-			}).withDoc("Start a new cluster with this node", api.ClusterBegun{}, `{}`),
-			"POST cluster/moved": bodylessWriteRoute(NeedCluster, func(c *apiCall) error {
-				return c.respondOrError(s.cfg.Cluster.Moved(c.r.Context(), c.actor))
-			}).withDoc("Confirm that this node has moved and that no copy of its data directory is running",
-				api.Member{}),
-			"POST cluster/leave": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ForceBody) error {
-				return c.respondOrError(s.cfg.Cluster.Leave(c.r.Context(), c.actor, body.Force))
-			}).withDoc("Remove this node from its cluster", api.Removed{}, `{}`),
-			"POST cluster/transfer-leader": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ToBody) error {
-				return c.respondOrError(s.cfg.Cluster.Transfer(c.r.Context(), c.actor, body.To))
-			}).withDoc("Transfer leadership to another node", api.Transferred{}, `{}`),
-			"DELETE cluster/members/{node}": route{
-				handle: (*apiCall).removeMember,
-				params: []string{"force"},
-				need:   NeedCluster,
-			}.withDoc("Remove a node from the cluster", api.Removed{}),
-		})
+		maps.Copy(all, s.clusterRoutes())
 	}
 	if s.cfg.Machines != nil {
-		maps.Copy(all, map[string]route{
-			"GET jobs/{job}/targets": readRoute(func(c *apiCall) error {
-				return c.listJobTargets(false)
-			}).withDoc("List the machines that a job matches now", api.JobTargets{}),
-			"POST jobs/{job}/targets": bodylessWriteRoute(NeedDiagnose, func(c *apiCall) error {
-				return c.listJobTargets(true)
-			}).withDoc("List the machines that a job matches now, and ping them", api.JobTargets{}),
-			"POST targets": route{
-				handle: (*apiCall).resolveTargetExpression, requestType: api.TargetsBody{}, need: needMatch,
-			}.
-				withDoc("List the machines that an expression matches", api.Matched{}, `{"targets": ["db*"]}`),
-			"POST doctor": jsonWriteRoute(NeedDiagnose, (*apiCall).diagnoseMachines).
-				withDoc("Diagnose problems in reaching machines", api.Diagnosis{}, `{}`),
-		})
+		maps.Copy(all, targetRoutes())
 	}
 	if s.cfg.Backups != nil {
-		maps.Copy(all, map[string]route{
-			"GET snapshot": streamRoute((*apiCall).saveSnapshot, "output").withPermission(NeedCluster).
-				withDoc("Save a backup", mediaBytes),
-			"PUT snapshot": route{
-				handle:      (*apiCall).restoreSnapshot,
-				params:      []string{"dry_run", "foreign"},
-				requestType: mediaBytes,
-				need:        NeedCluster,
-				longRunning: true,
-			}.withDoc("Restore a backup", api.Restored{}, "backup"),
-		})
+		maps.Copy(all, backupRoutes())
 	}
 	if s.cfg.Metrics != nil {
 		all["GET /metrics"] = readRoute((*apiCall).serveMetrics).withDoc("Get Prometheus metrics", mediaText)
 	}
 	return all
+}
+
+// maintenanceRoutes returns the routes for maintenance windows. Three paths share the same handlers.
+func maintenanceRoutes() map[string]route {
+	byMethod := map[string]route{
+		"GET": longPollRoute((*apiCall).listMaintenanceWindows, withPaginationParams("all")...).
+			withDoc("List the active maintenance windows", api.Page[api.Window]{}),
+		"PUT": route{
+			handle:      (*apiCall).putMaintenanceWindow,
+			requestType: api.MaintenanceBody{},
+			need:        NeedMaintenance,
+		}.withDoc("Start or schedule a maintenance", api.Maintenance{}, `{"for": "2h"}`),
+		"DELETE": route{handle: (*apiCall).deleteMaintenanceWindow, need: NeedMaintenance}.
+			withDoc("End a maintenance", api.Lifted{}),
+	}
+	all := map[string]route{}
+	for method, rt := range byMethod {
+		for _, path := range []string{"maintenance", "maintenance/{scope}", "maintenance/{scope}/{name}"} {
+			all[method+" "+path] = rt
+		}
+	}
+	return all
+}
+
+// clusterRoutes returns the routes that need Config.Cluster.
+func (s *Server) clusterRoutes() map[string]route {
+	return map[string]route{
+		"GET cluster": readRoute(func(c *apiCall) error {
+			return c.respondOrError(s.cfg.Cluster.Cluster(c.r.Context()))
+		}).withDoc("Show the status of all nodes", api.Cluster{}),
+		"GET cluster/health": readRoute(func(c *apiCall) error {
+			return c.respondOrError(s.cfg.Cluster.Health(c.r.Context()))
+		}).withDoc("List problems that need attention", api.Health{}),
+		"POST cluster/init": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ForceBody) error {
+			return c.respondOrError(s.cfg.Cluster.Init(c.r.Context(), c.actor, body.Force))
+		}).withDoc("Start a new cluster with this node", api.ClusterBegun{}, `{}`),
+		"POST cluster/moved": bodylessWriteRoute(NeedCluster, func(c *apiCall) error {
+			return c.respondOrError(s.cfg.Cluster.Moved(c.r.Context(), c.actor))
+		}).withDoc("Confirm that this node has moved and that no copy of its data directory is running",
+			api.Member{}),
+		"POST cluster/leave": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ForceBody) error {
+			return c.respondOrError(s.cfg.Cluster.Leave(c.r.Context(), c.actor, body.Force))
+		}).withDoc("Remove this node from its cluster", api.Removed{}, `{}`),
+		"POST cluster/transfer-leader": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ToBody) error {
+			return c.respondOrError(s.cfg.Cluster.Transfer(c.r.Context(), c.actor, body.To))
+		}).withDoc("Transfer leadership to another node", api.Transferred{}, `{}`),
+		"DELETE cluster/members/{node}": route{
+			handle: (*apiCall).removeMember,
+			params: []string{"force"},
+			need:   NeedCluster,
+		}.withDoc("Remove a node from the cluster", api.Removed{}),
+	}
+}
+
+// targetRoutes returns the routes that need Config.Machines.
+func targetRoutes() map[string]route {
+	return map[string]route{
+		"GET jobs/{job}/targets": readRoute(func(c *apiCall) error {
+			return c.listJobTargets(withoutPing)
+		}).withDoc("List the machines that a job matches now", api.JobTargets{}),
+		"POST jobs/{job}/targets": bodylessWriteRoute(NeedDiagnose, func(c *apiCall) error {
+			return c.listJobTargets(withPing)
+		}).withDoc("List the machines that a job matches now, and ping them", api.JobTargets{}),
+		"POST targets": route{
+			handle:      (*apiCall).resolveTargetExpression,
+			requestType: api.TargetsBody{},
+			need:        needMatch,
+		}.withDoc("List the machines that an expression matches", api.Matched{}, `{"targets": ["db*"]}`),
+		"POST doctor": jsonWriteRoute(NeedDiagnose, (*apiCall).diagnoseMachines).
+			withDoc("Diagnose problems in reaching machines", api.Diagnosis{}, `{}`),
+	}
+}
+
+// backupRoutes returns the routes that need Config.Backups.
+func backupRoutes() map[string]route {
+	return map[string]route{
+		"GET snapshot": streamRoute((*apiCall).saveSnapshot, "output").withPermission(NeedCluster).
+			withDoc("Save a backup", mediaBytes),
+		"PUT snapshot": route{
+			handle:      (*apiCall).restoreSnapshot,
+			params:      []string{"dry_run", "foreign"},
+			requestType: mediaBytes,
+			need:        NeedCluster,
+			longRunning: true,
+		}.withDoc("Restore a backup", api.Restored{}, "backup"),
+	}
 }
 
 // paramDocs describes each query parameter for the OpenAPI document.

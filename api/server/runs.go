@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/syscollective/saltpeter"
@@ -18,7 +17,7 @@ const maxScannedRuns = 100_000
 
 // listRuns lists runs, newest first. The path or the query may restrict the list to one job.
 func (c *apiCall) listRuns() error {
-	limit, before := c.parseNumericPagination(cursorRuns, 64)
+	limit, before := c.parseNumericPagination(cursorRuns, uint64Key)
 	query := c.parseRunQuery()
 	query.Job = cmp.Or(c.r.PathValue("job"), query.Job)
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
@@ -27,8 +26,9 @@ func (c *apiCall) listRuns() error {
 		if next != 0 {
 			page.NextCursor = encodeNumericCursor(cursorRuns, next)
 		}
-		page.Notes = c.notesOnMissingResults(view, &query, len(runs) == 0, next == 0)
-		if len(runs) == 0 {
+		isEmpty, isLastPage := len(runs) == 0, next == 0
+		page.Notes = c.notesOnMissingResults(view, &query, isEmpty, isLastPage)
+		if isEmpty {
 			page.Notes = c.addUnsuccessfulRunsHint(page.Notes, view, &query)
 		}
 		return page, nil
@@ -62,12 +62,14 @@ func (c *apiCall) postRun(body api.StartBody) error {
 	if req.Machines, err = checkMachineSelection(body.Machines); err != nil {
 		return err
 	}
+	isPlanned := body.At != nil
 	if body.FailedOf != "" {
-		if err := c.selectMachinesForRerun(&req, body.FailedOf, body.At != nil); err != nil {
+		if err := c.selectMachinesForRerun(&req, body.FailedOf, isPlanned); err != nil {
 			return err
 		}
 	}
-	if body.At != nil {
+
+	if isPlanned {
 		return c.respondWithPlannedStart(req, *body.At)
 	}
 	run, err := c.startManualRun(req)
@@ -96,7 +98,10 @@ func (c *apiCall) selectMachinesForRerun(req *saltpeter.StartRequest, runID stri
 	if run.Job != req.Job {
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "run %s belongs to job %s, not %s", run.ID, run.Job, req.Job)
 	}
-	if awaited, _ := view.AwaitedMachines(run, c.srv.cfg.Now().UnixMilli()); isPlanned && len(awaited) > 0 {
+
+	// A machine that was unreachable may still "catch up": it runs the job late, once it is reachable again.
+	awaited, _ := view.AwaitedMachines(run, c.srv.cfg.Now().UnixMilli())
+	if isPlanned && len(awaited) > 0 {
 		return saltpeter.Errorf(saltpeter.CodeConflict,
 			"not planned: the unreachable machines of run %s may catch up first, and would then run twice", run.ID).
 			WithHint("let them catch up, or end the wait first: %s", plain.SpctlCommand("kill", run.ID))
@@ -154,62 +159,4 @@ func parseIdempotencyKey(values []string) (string, error) {
 			WithHint("give it once, with 1 to %d printable ASCII characters without spaces", maxIdempotencyKeyLen)
 	}
 	return key, nil
-}
-
-// postKillRun kills a run on the machines that the body names, or on all of them.
-func (c *apiCall) postKillRun(body api.MachinesBody) error {
-	machines, err := checkMachineSelection(body.Machines)
-	if err != nil {
-		return err
-	}
-	return c.serveKillRequest(machines)
-}
-
-func (c *apiCall) serveKillRequest(machines []string) error {
-	killed, err := c.killRunOnMachines(c.r.PathValue("run"), machines)
-	if err != nil {
-		return err
-	}
-	return c.respond(http.StatusAccepted, killed)
-}
-
-// killRunOnMachines kills a run on the given machines, or on all of its machines if the list is empty. If runID
-// names a planned start, it cancels that start.
-func (c *apiCall) killRunOnMachines(runID string, machines []string) (api.Killed, error) {
-	view, err := c.readStateForRequest()
-	if err != nil {
-		return api.Killed{}, err
-	}
-	if _, isPlanned := view.PlannedStart(runID); isPlanned {
-		return c.cancelPlannedStart(runID, machines)
-	}
-	run, err := summary.FindRun(view, runID)
-	if err != nil {
-		return api.Killed{}, err
-	}
-	return c.killExistingRun(view, run, machines)
-}
-
-// killExistingRun kills run on the given machines, or on all of its machines if the list is empty. The run must come
-// from view.
-func (c *apiCall) killExistingRun(view summary.View, run *saltpeter.Run, machines []string) (api.Killed, error) {
-	for _, machine := range machines {
-		if _, err := summary.FindMachine(view, run, machine); err != nil {
-			return api.Killed{}, err
-		}
-	}
-	killed, err := c.srv.cfg.Node.Kill(c.r.Context(), c.actor, run.Num, slices.Clip(machines))
-	if err != nil {
-		return api.Killed{}, err
-	}
-	out := api.Killed{Run: run.ID, Killed: killed}
-	viewAfter, err := c.readStateAfterWrite()
-	if err != nil || len(machines) > 0 {
-		return out, err
-	}
-	before := c.srv.summaries.SummarizerFor(view).CatchUpStatusOfJob(run.Job)
-	if before.IsWaiting() && !c.srv.summaries.SummarizerFor(viewAfter).CatchUpStatusOfJob(run.Job).IsWaiting() {
-		out.NoLongerAwaited = before.AwaitedCount
-	}
-	return out, nil
 }

@@ -7,13 +7,16 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
+// defaultNextTicks is the number of scheduled times in a response if the request does not set one.
+const defaultNextTicks = 10
+
 // maxNextTicks limits the number of scheduled times in one response.
 const maxNextTicks = 1000
 
 // explainSchedule responds with an explanation of the cron expression in the request body, including its next times. If
 // the expression is invalid, the response still has status 200.
 func (c *apiCall) explainSchedule() error {
-	body := api.ExplainBody{After: api.TimeOf(c.srv.cfg.Now()), N: 10}
+	body := api.ExplainBody{After: api.TimeOf(c.srv.cfg.Now()), N: defaultNextTicks}
 	if err := c.decodeBody(&body); err != nil {
 		return err
 	}

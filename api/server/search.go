@@ -35,7 +35,7 @@ func (c *apiCall) parseSearchParams() summary.Search {
 		Lines:      int(c.intParam("lines", defaultSearchLines, 0, summary.MaxFoundLines)),
 		Budget:     searchBudget,
 	}
-	search.Limit, search.Before = c.parseNumericPagination(cursorRuns, 63)
+	search.Limit, search.Before = c.parseNumericPagination(cursorRuns, int64Key)
 	return search
 }
 
@@ -72,7 +72,8 @@ func setSearchNextCursor(end *api.SearchEnd) {
 func (c *apiCall) getGroupedOutputLines() error {
 	return c.serveSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
 		messages, err := summarizer.GroupOutputLines(c.r.Context(), search)
-		messages.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, err == nil && messages.Runs == 0)
+		isEmpty := err == nil && messages.Runs == 0
+		messages.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, isEmpty)
 		return c.respondWithSearchResult(&messages, &messages.SearchEnd, err)
 	})
 }
@@ -88,7 +89,8 @@ func (c *apiCall) listSaltStates() error {
 	return c.serveSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
 		states, err := summarizer.SaltStates(c.r.Context(),
 			summary.SaltStateSearch{Search: search, Run: c.params["run"], Results: results})
-		states.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, err == nil && states.Total == 0)
+		isEmpty := err == nil && states.Total == 0
+		states.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, isEmpty)
 		return c.respondWithSearchResult(&states, &states.SearchEnd, err)
 	})
 }
@@ -103,42 +105,54 @@ func (c *apiCall) searchRunOutput() error {
 			return c.sendSearchEvents(summarizer, search)
 		}
 		found, err := summarizer.Search(c.r.Context(), search)
-		found.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, err == nil && len(found.Items) == 0)
+		isEmpty := err == nil && len(found.Items) == 0
+		found.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, isEmpty)
 		return c.respondWithSearchResult(&found, &found.SearchEnd, err)
 	})
 }
 
-// sendSearchEvents sends a "run" event for each matching run as it is found, followed by an "end" or "error" event. The
-// event IDs are cursors.
+// sendSearchEvents streams the results of a search as server-sent events. It sends a "run" event for each matching run,
+// and then an "end" or "error" event. Each event ID is a cursor from which the client can resume the search.
 func (c *apiCall) sendSearchEvents(summarizer *summary.Summarizer, search summary.Search) error {
-	// The stream starts lazily, so that a search that can't start is rejected with an HTTP status.
+	search.Budget = 0 // a streaming search has no time limit
+
+	// The stream starts with the first result, so that a search that can't start is rejected with an HTTP status.
 	var events *eventStream
-	search.Budget = 0
 	isEmpty := true
-	end, err := summarizer.StreamSearch(c.r.Context(), search, func(run *api.FoundRun, before uint64) bool {
+
+	// sendResult reports whether the search should continue. A nil run only signals progress.
+	sendResult := func(run *api.FoundRun, position uint64) bool {
 		if events == nil {
 			events = startEventStream(c)
 		}
 		switch {
 		case run != nil:
 			isEmpty = false
-			events.queueEvent("run", encodeNumericCursor(cursorRuns, before), run)
+			events.queueEvent("run", encodeNumericCursor(cursorRuns, position), run)
 		case time.Since(events.lastSent) < searchProgressInterval:
-			return true
+			return true // too early for another progress report
 		default:
-			events.queueID(encodeNumericCursor(cursorRuns, before))
+			events.queueID(encodeNumericCursor(cursorRuns, position))
 		}
+
 		select {
 		case <-c.shutdownChan():
 			return false
 		default:
-			return events.flush() && c.r.Method != http.MethodHead && !c.isTokenInvalidated()
 		}
-	})
+		if !events.flush() {
+			return false
+		}
+		return c.r.Method != http.MethodHead && !c.isTokenInvalidated()
+	}
+
+	end, err := summarizer.StreamSearch(c.r.Context(), search, sendResult)
 	if events == nil && err != nil {
 		c.resetWriteDeadline()
 		return err
 	}
+
+	// Send the last event. An error is sent only if the client is still connected.
 	if events == nil {
 		events = startEventStream(c)
 	}
@@ -151,7 +165,7 @@ func (c *apiCall) sendSearchEvents(summarizer *summary.Summarizer, search summar
 		if problem.Status == http.StatusInternalServerError {
 			c.logInternalError(err)
 		}
-		events.queueEvent("error", "", problem)
+		events.queueEvent("error", noEventID, problem)
 	}
 	events.flush()
 	return nil

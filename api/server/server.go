@@ -7,8 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"runtime/debug"
-	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -117,12 +115,14 @@ func New(cfg Config) (*Server, error) {
 	if cfg.MaxStreams <= 0 {
 		cfg.MaxStreams = defaultMaxStreams
 	}
+
+	maxStreamsPerReader := max(cfg.MaxStreams/4, 1)
 	s := &Server{
 		cfg:           cfg,
 		rejections:    newRejectedRequestLogger(cfg.Log),
 		writeLimiter:  ratelimit.New[string](time.Second/writeRate, writeBurst),
 		authFailures:  ratelimit.New[string](authFailureInterval, authFailureBurst),
-		readerStreams: newStreamLimiter(cfg.MaxStreams, max(cfg.MaxStreams/4, 1)),
+		readerStreams: newStreamLimiter(cfg.MaxStreams, maxStreamsPerReader),
 		adminStreams:  newStreamLimiter(cfg.MaxStreams, cfg.MaxStreams),
 		summaries: summary.New(summary.Config{
 			Node:     cfg.Node,
@@ -157,8 +157,12 @@ func (s *Server) RefreshSummariesLoop(ctx context.Context) error {
 // Serve serves requests on ln until ctx ends. It then ends streams immediately and allows other requests 5 seconds to
 // finish. It closes ln, and returns nil if it stopped because ctx ended.
 func (s *Server) Serve(ctx context.Context, ln net.Listener, origin Origin) error {
-	base, cancel := context.WithCancel(context.WithValue(context.WithoutCancel(ctx), serveContextKey{}, ctx))
+	// Requests must outlive ctx, so that they can finish during shutdown. Streams must end with ctx, so it is stored as
+	// a value, where shutdownChan finds it.
+	base := context.WithValue(context.WithoutCancel(ctx), serveContextKey{}, ctx)
+	base, cancel := context.WithCancel(base)
 	defer cancel()
+
 	srv := &http.Server{
 		Handler:           s.Handler(origin),
 		ReadHeaderTimeout: headerTimeout,
@@ -180,7 +184,10 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, origin Origin) erro
 		sniffer := newTLSSniffingListener(ln, srv.TLSConfig)
 		ln = sniffer
 		snifferDone := make(chan struct{})
-		go func() { defer close(snifferDone); sniffer.run() }()
+		go func() {
+			defer close(snifferDone)
+			sniffer.run()
+		}()
 		defer func() { <-snifferDone }()
 	}
 	serveErr := make(chan error, 1)
@@ -225,190 +232,4 @@ func (c *apiCall) shutdownChan() <-chan struct{} {
 		return serveCtx.Done()
 	}
 	return nil
-}
-
-// Handler returns the HTTP handler for requests from origin.
-func (s *Server) Handler(origin Origin) http.Handler {
-	if s.startupErr != nil {
-		return s.startingHandler(origin)
-	}
-	mux := http.NewServeMux()
-	all := groupRoutesByPath(s.routes())
-	for path, methods := range all {
-		if strings.HasPrefix(path, "/") {
-			mux.Handle(path,
-				s.routeHandler(origin, func(*http.Request) (map[string]route, error) { return methods, nil }))
-			delete(all, path)
-		}
-	}
-	router := newRouter(all)
-	mux.Handle("/", s.routeHandler(origin, router.find))
-	mux.Handle(signOnPath, s.signOnHandler(origin))
-	mux.Handle(signOnCallbackPath, s.signOnHandler(origin))
-	for pattern, newHandler := range s.mounted {
-		mux.Handle(pattern, newHandler(origin))
-	}
-	root := mux
-	if s.cfg.Pages != nil {
-		root = http.NewServeMux()
-		root.Handle("/", s.cfg.Pages(s, origin, mux))
-		root.Handle(signOnPath, mux)
-		root.Handle(signOnCallbackPath, mux)
-	}
-	crossOrigin := http.NewCrossOriginProtection()
-	crossOrigin.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get("Sec-Fetch-Site") == "" && isSameOrigin(r) {
-			root.ServeHTTP(w, r)
-			return
-		}
-		c := s.newCall(w, r, origin)
-		err := crossOriginError(r)
-		s.rejections.record(r.Context(), c, err)
-		c.respondError(err)
-	}))
-	return crossOrigin.Handler(root)
-}
-
-// newCall creates the call for a request, assigns its request ID, and sets the common response headers.
-func (s *Server) newCall(w http.ResponseWriter, r *http.Request, origin Origin) *apiCall {
-	c := &apiCall{srv: s, w: w, r: r, origin: origin, actor: saltpeter.Actor{Request: requestID(r)}}
-	c.actor.Name, c.actor.Origin = connIdentity(r, origin)
-	h := w.Header()
-	h.Set("X-Request-Id", c.actor.Request)
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Cache-Control", "no-store")
-	return c
-}
-
-// routeHandler returns an HTTP handler that looks up each request's path with findRoutes and selects the route by
-// method. The handler checks access, and sends errors as problem responses.
-func (s *Server) routeHandler(origin Origin, findRoutes func(*http.Request) (map[string]route, error)) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		tracked := &responseStartRecorder{ResponseWriter: w}
-		c := s.newCall(tracked, r, origin)
-		defer c.recoverPanic(tracked)
-		methods, err := findRoutes(r)
-		if err != nil {
-			c.respondError(err)
-			return
-		}
-		rt, ok := methods[methodWithHeadAsGet(r)]
-		if !ok {
-			c.respondAllowedMethods(methods)
-			return
-		}
-		if err := c.serveRoute(rt); err != nil {
-			c.respondError(err)
-		}
-	})
-}
-
-// responseStartRecorder records whether a handler has started its response.
-type responseStartRecorder struct {
-	http.ResponseWriter
-	started bool
-}
-
-func (w *responseStartRecorder) WriteHeader(status int) {
-	w.started = true
-	w.ResponseWriter.WriteHeader(status)
-}
-
-func (w *responseStartRecorder) Write(p []byte) (int, error) {
-	w.started = true
-	return w.ResponseWriter.Write(p)
-}
-
-// Unwrap returns the underlying writer, for http.ResponseController.
-func (w *responseStartRecorder) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-// recoverPanic turns a panic in a handler into an error response, because net/http would just close the connection. If
-// the response has already started, it is aborted, so that the client can't mistake it for complete.
-func (c *apiCall) recoverPanic(w *responseStartRecorder) {
-	value := recover()
-	if value == nil {
-		return
-	}
-	err := fmt.Errorf("panic: %v\n%s", value, debug.Stack())
-	if !w.started {
-		c.respondError(err)
-		return
-	}
-	c.logInternalError(err)
-	panic(http.ErrAbortHandler)
-}
-
-func methodWithHeadAsGet(r *http.Request) string {
-	if r.Method == http.MethodHead {
-		return http.MethodGet
-	}
-	return r.Method
-}
-
-func (c *apiCall) serveRoute(rt route) error {
-	if err := c.authorize(rt.need); err != nil {
-		return err
-	}
-	var err error
-	if c.params, err = parseQuery(c.r.URL.RawQuery, rt.params); err != nil {
-		return err
-	}
-	if !rt.longRunning {
-		ctx, cancel := context.WithTimeout(c.r.Context(), callTimeout)
-		defer cancel()
-		c.r = c.r.WithContext(ctx)
-	}
-	return rt.handle(c)
-}
-
-// respondAllowedMethods handles OPTIONS, and any method that the resource does not support.
-func (c *apiCall) respondAllowedMethods(methods map[string]route) {
-	allowed := allowedMethods(methods)
-	c.w.Header().Set("Allow", strings.Join(allowed, ", "))
-	if c.r.Method == http.MethodOptions {
-		c.w.WriteHeader(http.StatusNoContent)
-		return
-	}
-	c.respondError(&httpError{
-		status: http.StatusMethodNotAllowed,
-		err: saltpeter.Errorf(saltpeter.CodeInvalid, "%s is not allowed on %s", c.r.Method, c.r.URL.EscapedPath()).
-			WithHint("allowed: %s", strings.Join(allowed, ", ")),
-	})
-}
-
-// beginStream prepares the request for a long streaming response. It counts the request against the limit on open
-// streams, and removes the connection's deadlines. The caller must call release when the stream ends.
-func (c *apiCall) beginStream() (release func(), err error) {
-	limiter := c.srv.readerStreams
-	if c.caller.role == saltpeter.RoleAdmin {
-		limiter = c.srv.adminStreams
-	}
-	if !limiter.tryAcquire(c.caller.limitKey) {
-		return nil, saltpeter.Errorf(saltpeter.CodeTooMany, "this node has too many open streams").
-			WithHint("try another node, or follow fewer machines")
-	}
-	rc := http.NewResponseController(c.w)
-	readErr := ignoreErrNotSupported(rc.SetReadDeadline(time.Time{}))
-	writeErr := ignoreErrNotSupported(rc.SetWriteDeadline(time.Time{}))
-	if err := errors.Join(readErr, writeErr); err != nil {
-		limiter.release(c.caller.limitKey)
-		return nil, fmt.Errorf("clear connection deadlines: %w", err)
-	}
-	return func() { limiter.release(c.caller.limitKey) }, nil
-}
-
-// resetWriteDeadline sets the connection's write deadline to streamWriteTimeout from now. Streaming handlers run
-// without a deadline. They call this method at the end, so that the final writes can't block forever.
-func (c *apiCall) resetWriteDeadline() {
-	deadline := time.Now().Add(streamWriteTimeout)
-	if err := http.NewResponseController(c.w).SetWriteDeadline(deadline); err != nil {
-		c.srv.cfg.Log.Debug("client is gone", "request", c.actor.Request, "err", err)
-	}
-}
-
-func ignoreErrNotSupported(err error) error {
-	if errors.Is(err, http.ErrNotSupported) {
-		return nil // httptest.ResponseRecorder does not support deadlines
-	}
-	return err
 }

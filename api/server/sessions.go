@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
@@ -36,54 +37,50 @@ func sessionTokenName(user, random string) string {
 	return user + "-" + strings.ToLower(random[:6])
 }
 
+// sessionUser returns the user's name from a token name that sessionTokenName made.
 func sessionUser(session *saltpeter.Token) string {
-	return session.Name[:max(strings.LastIndexByte(session.Name, '-'), 0)]
+	hyphen := strings.LastIndexByte(session.Name, '-')
+	if hyphen < 0 {
+		return ""
+	}
+	return session.Name[:hyphen]
 }
 
-// evictTokens makes room for a new token by revoking up to maxEvictedTokens old ones. It mostly revokes sessions, which
-// are the tokens created by single sign-on. The candidates are:
-//   - expired sessions
-//   - the given user's oldest sessions, if that user has too many
-//   - near the cluster's token limit: any expired token, and then anyone's oldest sessions
-//
-// Pass an empty user if the new token is not a session.
+// evictTokens makes room for a new token by revoking up to maxEvictedTokens old ones. If the new token comes from
+// single sign-on, user is the name of its owner. Otherwise user is empty.
 func (c *apiCall) evictTokens(user string) error {
-	view, err := c.srv.cfg.Node.Read(c.r.Context(), false)
+	view, err := c.srv.cfg.Node.Read(c.r.Context(), strongRead)
 	if err != nil {
 		return err
 	}
-	active := slices.DeleteFunc(slices.Clone(view.Tokens()), func(token saltpeter.Token) bool {
-		return token.RevokedMillis != 0
-	})
 	now := c.srv.cfg.Now().UnixMilli()
-	userExcess := 1 - maxSessionsPerUser
-	for i := range active {
-		if token := &active[i]; user != "" && isSignOnSession(token) && token.ValidAt(now) &&
-			sessionUser(token) == user {
-			userExcess++
+	tokens := tokensInEvictionOrder(view, now)
+
+	// Count how many tokens must go to stay within the user's limit and the cluster's limit.
+	userSessions := 1 // the new one
+	for i := range tokens {
+		token := &tokens[i]
+		if user != "" && isSignOnSession(token) && token.ValidAt(now) && sessionUser(token) == user {
+			userSessions++
 		}
 	}
-	slices.SortStableFunc(active, func(a, b saltpeter.Token) int {
-		if a.ValidAt(now) != b.ValidAt(now) {
-			if b.ValidAt(now) {
-				return -1
-			}
-			return 1
-		}
-		return cmp.Compare(a.CreatedMillis, b.CreatedMillis)
-	})
-	totalExcess := len(active) + tokenHeadroom - saltpeter.MaxTokens
+	userExcess := userSessions - maxSessionsPerUser
+	totalExcess := len(tokens) + tokenHeadroom - saltpeter.MaxTokens
+
 	revoked := 0
-	for i := range active {
-		token := &active[i]
-		isSessionToken := isSignOnSession(token)
-		valid := token.ValidAt(now)
-		overUserLimit := userExcess > 0 && isSessionToken && valid && sessionUser(token) == user
-		expiredSession := isSessionToken && !valid
-		overTotalLimit := totalExcess > 0 && (isSessionToken || !valid)
-		if !overUserLimit && !expiredSession && !overTotalLimit {
+	for i := range tokens {
+		token := &tokens[i]
+		isSession := isSignOnSession(token)
+		expired := !token.ValidAt(now)
+
+		// There are three reasons to revoke a token. None of them applies to a valid token that an admin created.
+		expiredSession := isSession && expired
+		overUserLimit := userExcess > 0 && isSession && !expired && sessionUser(token) == user
+		overTotalLimit := totalExcess > 0 && (isSession || expired)
+		if !expiredSession && !overUserLimit && !overTotalLimit {
 			continue
 		}
+
 		if _, err := c.srv.cfg.Node.RevokeTokenKeepingStarts(c.r.Context(), c.actor, token.Hash); err != nil {
 			return err
 		}
@@ -99,14 +96,36 @@ func (c *apiCall) evictTokens(user string) error {
 	return nil
 }
 
+// tokensInEvictionOrder returns the tokens that have not been revoked. The expired ones come first, and then the valid
+// ones. Each part is sorted oldest first.
+func tokensInEvictionOrder(view summary.View, nowMillis int64) []saltpeter.Token {
+	tokens := slices.DeleteFunc(slices.Clone(view.Tokens()), func(token saltpeter.Token) bool {
+		return token.RevokedMillis != 0
+	})
+	slices.SortStableFunc(tokens, func(a, b saltpeter.Token) int {
+		aExpired, bExpired := !a.ValidAt(nowMillis), !b.ValidAt(nowMillis)
+		switch {
+		case aExpired && !bExpired:
+			return -1
+		case bExpired && !aExpired:
+			return 1
+		default:
+			return cmp.Compare(a.CreatedMillis, b.CreatedMillis)
+		}
+	})
+	return tokens
+}
+
 // SignOut deletes the browser's token cookie. If single sign-on created the token, SignOut also revokes it. An API
 // token that the user pasted in to sign in is not revoked, because it may be in use elsewhere.
 func (s *Server) SignOut(w http.ResponseWriter, r *http.Request) error {
-	setTokenCookie(w, r, "", -1)
-	return s.newCall(w, r, OriginNetwork).revokeCookieSession(saltpeter.Digest{})
+	setTokenCookie(w, r, "", expireNow)
+	var keepNone saltpeter.Digest
+	return s.newCall(w, r, OriginNetwork).revokeCookieSession(keepNone)
 }
 
-// revokeCookieSession revokes the session token in the browser's cookie, unless the token's hash is keepHash.
+// revokeCookieSession revokes the token in the browser's cookie if single sign-on created it. It does nothing if the
+// token's hash is keepHash.
 func (c *apiCall) revokeCookieSession(keepHash saltpeter.Digest) error {
 	hash, present, err := c.requestTokenHash()
 	if err != nil || !present || !c.fromCookie || hash == keepHash {
@@ -114,32 +133,40 @@ func (c *apiCall) revokeCookieSession(keepHash saltpeter.Digest) error {
 	}
 	ctx, cancel := context.WithTimeout(c.r.Context(), signOutTimeout)
 	defer cancel()
-	view, err := c.srv.cfg.Node.Read(ctx, false) // this node's copy may not have the token yet
-	if err != nil {
-		var localErr error
-		if view, localErr = c.srv.cfg.Node.Read(c.r.Context(), true); localErr != nil {
-			return err
+
+	// Catch up with the leader, because this node may not have the token yet. Without a leader, nothing can be revoked,
+	// but this node's copy may still show whether that matters.
+	view, leaderErr := c.srv.cfg.Node.Read(ctx, strongRead)
+	if leaderErr != nil {
+		view, err = c.srv.cfg.Node.Read(c.r.Context(), staleRead)
+		if err != nil {
+			return leaderErr
 		}
 	}
 	token, ok := findToken(view, hash)
 	if !ok {
-		return err
+		return leaderErr // nil if the view is up to date, because the token then doesn't exist
 	}
 	if !isSignOnSession(&token) || !token.ValidAt(c.srv.cfg.Now().UnixMilli()) {
 		return nil
 	}
-	if err == nil {
-		c.actor.Name = token.Name
-		_, err = c.srv.cfg.Node.RevokeTokenKeepingStarts(ctx, c.actor, hash)
+	if leaderErr != nil {
+		return sessionNotRevokedError(&token, leaderErr)
 	}
-	if err != nil {
-		return saltpeter.Errorf(saltpeter.CodeUnavailable,
-			"this browser is signed out, but the cluster could not revoke its token, which stays valid until %s: %w",
-			formatUnixMillis(token.ExpiresMillis), err).
-			WithHint("once the cluster has a leader, an admin can end it: %s",
-				plain.SpctlCommand("token revoke", token.Name))
+
+	c.actor.Name = token.Name
+	if _, err := c.srv.cfg.Node.RevokeTokenKeepingStarts(ctx, c.actor, hash); err != nil {
+		return sessionNotRevokedError(&token, err)
 	}
 	return nil
+}
+
+func sessionNotRevokedError(token *saltpeter.Token, cause error) error {
+	return saltpeter.Errorf(saltpeter.CodeUnavailable,
+		"this browser is signed out, but the cluster could not revoke its token, which stays valid until %s: %w",
+		formatUnixMillis(token.ExpiresMillis), cause).
+		WithHint("once the cluster has a leader, an admin can end it: %s",
+			plain.SpctlCommand("token revoke", token.Name))
 }
 
 // revokePreviousSession revokes the session in the browser's cookie, because a new token is replacing it. newHash

@@ -12,73 +12,132 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// farFutureMillis is a Unix time in milliseconds that is later than any scheduled time.
+const farFutureMillis = int64(1) << 62
+
+// listAllSkippedStarts lists the scheduled starts that were skipped, for all jobs, newest first.
+func (c *apiCall) listAllSkippedStarts() error {
+	query := c.parseSkipQuery()
+	group, hasGroup := c.params["group"]
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
+		found := map[string]api.JobSkip{}
+		addJob := func(job, jobGroup string) {
+			if !hasGroup || jobGroup == group {
+				query.collect(found, view, job, jobGroup)
+			}
+		}
+		view.Jobs("", func(job saltpeter.JobStatus) bool {
+			if job.Skipped > 0 {
+				addJob(job.Job.Name, job.Job.Group)
+			}
+			return true
+		})
+		for _, job := range summary.RemovedJobs(view) {
+			addJob(job.Name, job.Group)
+		}
+
+		page, err := paginate(c, view, cursorSkips, found)
+		page.Notes = c.notesOnUnknownNames(view, &summary.RunQuery{Group: group}, len(found) == 0)
+		return page, err
+	})
+}
+
+// skipQuery selects one page of the skipped starts of all jobs.
+type skipQuery struct {
+	since, until time.Time
+	reasons      []string // nil selects every reason
+	limit        int      // page size
+	after        string   // skipSortKey of the last item on the previous page
+}
+
+func (c *apiCall) parseSkipQuery() skipQuery {
+	query := skipQuery{
+		since: c.timeParam("since", time.UnixMilli(0)),
+		until: c.timeParam("until", time.UnixMilli(farFutureMillis)),
+	}
+	if text, present := c.params["reason"]; present {
+		query.reasons = strings.Split(text, ",")
+	}
+	for _, reason := range query.reasons {
+		if !slices.Contains(skipReasonNames(), reason) {
+			c.recordParamError(invalidParamError("reason", reason, "a reason: "+strings.Join(skipReasonNames(), ", ")))
+		}
+	}
+	query.limit, query.after = c.parsePagination(cursorSkips)
+	return query
+}
+
+// collect adds one job's newest matching skips to found, keyed by skipSortKey. It adds enough to fill a page.
+func (q skipQuery) collect(found map[string]api.JobSkip, view summary.View, job, jobGroup string) {
+	const minCount = 0 // don't include skips that ended before q.since
+	skips := view.LastSkips(job, q.since.Unix(), minCount)
+
+	remaining := q.limit + 1 // one extra item shows that there is a next page
+	var lastAddedTime int64
+	for _, skip := range slices.Backward(skips) {
+		// Don't stop between skips of the same second, because their keys may sort in a different order.
+		if remaining <= 0 && skip.Last != lastAddedTime {
+			break
+		}
+		if skip.Last < q.since.Unix() || skip.First >= q.until.Unix() {
+			continue
+		}
+		if q.reasons != nil && !slices.Contains(q.reasons, skip.Reason.String()) {
+			continue
+		}
+		key := skipSortKey(job, &skip)
+		if key <= q.after {
+			continue
+		}
+
+		found[key] = api.JobSkip{Job: job, Group: jobGroup, Skip: summary.SkipOf(&skip)}
+		remaining--
+		lastAddedTime = skip.Last
+	}
+}
+
+// skipSortKey returns a key that identifies a skip and sorts the newest skips first.
+func skipSortKey(job string, skip *saltpeter.Skip) string {
+	const farFutureSeconds = 1 << 54
+	reversedTime := farFutureSeconds - skip.Last
+
+	// A job can have several skips in one second, because of starts that users planned. The detail tells them apart.
+	detailHash := crc32.ChecksumIEEE([]byte(skip.Detail))
+	return fmt.Sprintf("%016d %s %d %08x", reversedTime, job, skip.First, detailHash)
+}
+
+func (c *apiCall) listJobSkippedStarts() error {
+	limit, after := c.parseNumericPagination(cursorSkips, int64Key)
+	name := c.r.PathValue("job")
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
+		skips := view.Skips(name)
+		if len(skips) == 0 && !summary.IsRemovedJob(view, name) {
+			if _, err := summary.FindJob(view, name); err != nil {
+				return nil, err
+			}
+		}
+		page := etagListPage[api.Skip]{Items: []api.Skip{}, Index: view.Index()}
+		var last int64
+		for _, skip := range skips {
+			if skip.First <= int64(after) {
+				continue
+			}
+			// The cursor can't separate skips of the same second, which planned starts can cause.
+			if len(page.Items) >= limit && skip.First != last {
+				page.NextCursor = encodeNumericCursor(cursorSkips, uint64(last))
+				break
+			}
+			last = skip.First
+			page.Items = append(page.Items, summary.SkipOf(&skip))
+		}
+		return page, nil
+	})
+}
+
 // skipReasonNames returns the names of all reasons for skipping a run.
 func skipReasonNames() (names []string) {
 	for r := saltpeter.SkipReason(1); !strings.HasPrefix(r.String(), "reason "); r++ {
 		names = append(names, r.String())
 	}
 	return names
-}
-
-// farFutureMillis is a Unix time in milliseconds that is later than any scheduled time.
-const farFutureMillis = int64(1) << 62
-
-// listAllSkippedStarts lists the scheduled starts that were skipped, for all jobs, newest first.
-func (c *apiCall) listAllSkippedStarts() error {
-	since := c.timeParam("since", time.UnixMilli(0))
-	until := c.timeParam("until", time.UnixMilli(farFutureMillis))
-	var reasons []string
-	if text, present := c.params["reason"]; present {
-		reasons = strings.Split(text, ",")
-		for _, reason := range reasons {
-			if !slices.Contains(skipReasonNames(), reason) {
-				c.recordParamError(
-					invalidParamError("reason", reason, "a reason: "+strings.Join(skipReasonNames(), ", ")))
-			}
-		}
-	}
-	limit, after := c.parsePagination(cursorSkips)
-	group, hasGroup := c.params["group"]
-	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		found := map[string]api.JobSkip{}
-		addSkips := func(job, jobGroup string) {
-			if hasGroup && jobGroup != group {
-				return
-			}
-			remaining := limit + 1 // one page never needs more skips of a single job
-			lastAdded := int64(0)
-			for _, skip := range slices.Backward(view.LastSkips(job, since.Unix(), 0)) {
-				if remaining <= 0 && skip.Last != lastAdded {
-					break
-				}
-				if skip.Last < since.Unix() || skip.First >= until.Unix() {
-					continue
-				}
-				if reasons != nil && !slices.Contains(reasons, skip.Reason.String()) {
-					continue
-				}
-				// Planned starts can be skipped in the same second as other starts, so the key includes the detail.
-				key := fmt.Sprintf("%016d %s %d %08x", farFutureMillis>>8-skip.Last, job, skip.First,
-					crc32.ChecksumIEEE([]byte(skip.Detail)))
-				if key <= after {
-					continue
-				}
-				found[key] = api.JobSkip{Job: job, Group: jobGroup, Skip: summary.SkipOf(&skip)}
-				remaining--
-				lastAdded = skip.Last
-			}
-		}
-		view.Jobs("", func(job saltpeter.JobStatus) bool {
-			if job.Skipped > 0 {
-				addSkips(job.Job.Name, job.Job.Group)
-			}
-			return true
-		})
-		for _, job := range summary.RemovedJobs(view) {
-			addSkips(job.Name, job.Group)
-		}
-		page, err := paginate(c, view, cursorSkips, found)
-		page.Notes = c.notesOnUnknownNames(view, &summary.RunQuery{Group: group}, len(found) == 0)
-		return page, err
-	})
 }

@@ -57,8 +57,8 @@ func (w *deadlineResponseWriter) Write(p []byte) (int, error) {
 		w.started = true
 		w.c.w.Header().Set("Content-Type", "application/octet-stream")
 	}
-	err := http.NewResponseController(w.c.w).SetWriteDeadline(time.Now().Add(streamWriteTimeout))
-	if err := ignoreErrNotSupported(err); err != nil {
+	rc := http.NewResponseController(w.c.w)
+	if err := ignoreErrNotSupported(rc.SetWriteDeadline(time.Now().Add(streamWriteTimeout))); err != nil {
 		return 0, err
 	}
 	return w.c.w.Write(p)
@@ -92,8 +92,8 @@ func (c *apiCall) restoreSnapshot() error {
 type deadlineBodyReader struct{ c *apiCall }
 
 func (r *deadlineBodyReader) Read(p []byte) (int, error) {
-	err := http.NewResponseController(r.c.w).SetReadDeadline(time.Now().Add(bodyTimeout))
-	if err := ignoreErrNotSupported(err); err != nil {
+	rc := http.NewResponseController(r.c.w)
+	if err := ignoreErrNotSupported(rc.SetReadDeadline(time.Now().Add(bodyTimeout))); err != nil {
 		return 0, fmt.Errorf("read body: %w", err)
 	}
 	return r.c.r.Body.Read(p)

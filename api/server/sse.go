@@ -14,6 +14,9 @@ import (
 // keepAliveInterval is how often an idle stream sends a keep-alive comment.
 const keepAliveInterval = 15 * time.Second
 
+// noEventID is the ID of an event that does not change the position from which the client resumes.
+const noEventID = ""
+
 // eventStream writes a response that consists of server-sent events.
 type eventStream struct {
 	c            *apiCall
@@ -42,7 +45,7 @@ func (s *eventStream) queueEvent(kind, id string, v any) {
 		return
 	}
 	fmt.Fprintf(&s.buf, "event: %s\n", kind)
-	if id != "" {
+	if id != noEventID {
 		fmt.Fprintf(&s.buf, "id: %s\n", id)
 	}
 	fmt.Fprintf(&s.buf, "data: %s\n\n", body)

@@ -19,7 +19,8 @@ func (c *apiCall) getStatus() error {
 	if c.paramErr != nil {
 		return c.paramErr
 	}
-	// A node that is not a working member has no leader to wait for.
+
+	// A node that is waiting to join a cluster, or was removed from one, has no leader to wait for.
 	stale := consistency == "stale" || c.srv.cfg.Node.Status(c.r.Context()).Forming != ""
 	view, err := c.readState(ctx, stale)
 	if err != nil && c.r.Context().Err() == nil {

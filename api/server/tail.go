@@ -16,10 +16,13 @@ const maxTailLines = 1_000_000
 // requestedOutputOffset returns the offset at which an output response starts, based on the "offset" or "tail" query
 // parameter.
 func (c *apiCall) requestedOutputOffset(out summary.Output) (int64, error) {
-	offset := c.intParam("offset", 0, 0, 1<<62)
+	offset := c.intParam("offset", 0, 0, maxIntParam)
 	lines := c.intParam("tail", 0, 0, maxTailLines)
-	if _, hasTail := c.params["tail"]; c.paramErr != nil || !hasTail {
+	if c.paramErr != nil {
 		return offset, c.paramErr
+	}
+	if _, hasTail := c.params["tail"]; !hasTail {
+		return offset, nil
 	}
 	if _, hasOffset := c.params["offset"]; hasOffset {
 		return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "tail and offset can't be combined").
@@ -31,29 +34,36 @@ func (c *apiCall) requestedOutputOffset(out summary.Output) (int64, error) {
 // offsetOfLastLines returns the offset at which the last lineCount lines of the output begin. A final line without a
 // line feed counts as a line.
 func offsetOfLastLines(out summary.Output, lineCount int64) (int64, error) {
-	end := out.Size()
-	buf := make([]byte, outputChunkSize)
+	size := out.Size()
 	if lineCount == 0 {
-		return end, nil
+		return size, nil
 	}
-	isLastChunk := true
-	for pos := end; pos > 0; {
-		from := max(pos-int64(len(buf)), 0)
-		chunk := buf[:pos-from]
-		if _, err := out.ReadAt(chunk, from); err != nil && !errors.Is(err, io.EOF) {
+
+	// Read the output backwards, one chunk at a time, and count the line feeds.
+	buf := make([]byte, outputChunkSize)
+	for end := size; end > 0; {
+		start := max(end-outputChunkSize, 0)
+		chunk := buf[:end-start]
+		if _, err := out.ReadAt(chunk, start); err != nil && !errors.Is(err, io.EOF) {
 			return 0, fmt.Errorf("read output: %w", err)
 		}
-		if isLastChunk && chunk[len(chunk)-1] == '\n' {
-			chunk = chunk[:len(chunk)-1]
+		if end == size {
+			// A line feed at the very end does not begin another line.
+			chunk = bytes.TrimSuffix(chunk, []byte("\n"))
 		}
-		isLastChunk = false
-		for i := bytes.LastIndexByte(chunk, '\n'); i >= 0; i = bytes.LastIndexByte(chunk[:i], '\n') {
+
+		for {
+			lineFeed := bytes.LastIndexByte(chunk, '\n')
+			if lineFeed < 0 {
+				break
+			}
 			lineCount--
 			if lineCount == 0 {
-				return from + int64(i) + 1, nil
+				return start + int64(lineFeed) + 1, nil
 			}
+			chunk = chunk[:lineFeed]
 		}
-		pos = from
+		end = start
 	}
-	return 0, nil
+	return 0, nil // the output has no more than the requested number of lines
 }

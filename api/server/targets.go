@@ -25,6 +25,12 @@ type Machines interface {
 	DiagnoseFleet(ctx context.Context, afterName string) (api.Diagnosis, error)
 }
 
+// Values for the ping argument of Machines.Match.
+const (
+	withPing    = true
+	withoutPing = false
+)
+
 // listJobTargets responds with the machines that a job currently matches. If ping is set, it also pings them.
 func (c *apiCall) listJobTargets(ping bool) error {
 	return c.respondFromView(func(view summary.View) (any, error) {
@@ -50,7 +56,7 @@ func (c *apiCall) resolveTargetExpression() error {
 	if body.TargetType == "" || strings.TrimSpace(body.TargetType) != body.TargetType {
 		return invalidFieldError("target_type", "is not a target type", "glob, list, compound, …")
 	}
-	return c.respondOrError(c.srv.cfg.Machines.Match(c.r.Context(), body.TargetType, body.Targets, false))
+	return c.respondOrError(c.srv.cfg.Machines.Match(c.r.Context(), body.TargetType, body.Targets, withoutPing))
 }
 
 // diagnoseMachines checks for problems between this node, Salt and the machines.

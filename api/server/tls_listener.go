@@ -50,17 +50,19 @@ func (l *tlsSniffingListener) stop(err error) {
 func (l *tlsSniffingListener) sniffProtocol(conn net.Conn) {
 	peeked := &peekedConn{Conn: conn, r: bufio.NewReaderSize(conn, 512)}
 	var out net.Conn = tls.Server(peeked, l.config)
-	if remote, ok := conn.RemoteAddr().(*net.TCPAddr); ok && remote.IP.IsLoopback() {
-		err := conn.SetReadDeadline(time.Now().Add(headerTimeout))
-		first, peekErr := peeked.r.Peek(1)
-		if err = errors.Join(err, peekErr, conn.SetReadDeadline(time.Time{})); err != nil {
+
+	remote, isTCP := conn.RemoteAddr().(*net.TCPAddr)
+	if isTCP && remote.IP.IsLoopback() {
+		first, err := peeked.peekFirstByte()
+		if err != nil {
 			_ = conn.Close() // the client sent nothing
 			return
 		}
-		if first[0] != tlsHandshakeRecord {
+		if first != tlsHandshakeRecord {
 			out = peeked
 		}
 	}
+
 	select {
 	case l.ready <- out:
 	case <-l.closed:
@@ -88,3 +90,14 @@ type peekedConn struct {
 }
 
 func (c *peekedConn) Read(p []byte) (int, error) { return c.r.Read(p) }
+
+// peekFirstByte waits up to headerTimeout for the client's first byte, and returns it without consuming it.
+func (c *peekedConn) peekFirstByte() (byte, error) {
+	setErr := c.SetReadDeadline(time.Now().Add(headerTimeout))
+	first, peekErr := c.r.Peek(1)
+	clearErr := c.SetReadDeadline(time.Time{})
+	if err := errors.Join(setErr, peekErr, clearErr); err != nil {
+		return 0, err
+	}
+	return first[0], nil
+}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -51,7 +50,8 @@ func (c *apiCall) listTokens() error {
 		tokens := map[string]api.Token{}
 		for _, t := range view.Tokens() {
 			if all || t.RevokedMillis == 0 {
-				tokens[fmt.Sprintf("%s %016d", t.Name, t.CreatedMillis)] = toAPIToken(&t, c.srv.cfg.Now())
+				sortKey := fmt.Sprintf("%s %016d", t.Name, t.CreatedMillis)
+				tokens[sortKey] = toAPIToken(&t, c.srv.cfg.Now())
 			}
 		}
 		return paginate(c, view, cursorTokens, tokens)
@@ -68,12 +68,16 @@ func (c *apiCall) createToken(body api.TokenBody) error {
 		return invalidFieldError("role", err.Error(),
 			"such as viewer, operator, admin, or operator:db,web for the jobs of two groups")
 	}
-	if lifetime := time.Duration(body.Expires); lifetime > maxTokenLifetime {
+	lifetime := time.Duration(body.Expires)
+	if lifetime > maxTokenLifetime {
 		return invalidFieldError("expires", "is more than ten years", "leave it out for a token that does not expire")
-	} else if lifetime > 0 {
+	}
+	if lifetime > 0 {
 		token.ExpiresMillis = c.srv.cfg.Now().Add(max(lifetime, time.Millisecond)).UnixMilli()
 	}
-	if err := c.evictTokens(""); err != nil {
+
+	const noUser = "" // the new token is not a sign-on session
+	if err := c.evictTokens(noUser); err != nil {
 		return err
 	}
 	secret := api.NewSecret()
@@ -100,24 +104,33 @@ func (c *apiCall) revokeToken() error {
 		return err
 	}
 	name := c.r.PathValue("token")
-	var names []string
+	token, err := findTokenByName(view, name)
+	if err != nil {
+		return err
+	}
+
+	revoked, err := c.srv.cfg.Node.RevokeToken(c.r.Context(), c.actor, token.Hash)
+	if err != nil {
+		return err
+	}
+	out := toAPIToken(&revoked, c.srv.cfg.Now())
+	out.CanceledStarts = countStartsPlannedBy(view, name) // view still shows the state before the revocation
+	return c.respond(http.StatusOK, out)
+}
+
+// findTokenByName returns the token with the given name. It ignores revoked tokens.
+func findTokenByName(view summary.View, name string) (saltpeter.Token, error) {
+	var otherNames []string
 	for _, token := range view.Tokens() {
 		if token.RevokedMillis != 0 {
 			continue
 		}
-		names = append(names, token.Name)
-		if token.Name != name {
-			continue
+		if token.Name == name {
+			return token, nil
 		}
-		revoked, err := c.srv.cfg.Node.RevokeToken(c.r.Context(), c.actor, token.Hash)
-		if err != nil {
-			return err
-		}
-		out := toAPIToken(&revoked, c.srv.cfg.Now())
-		out.CanceledStarts = countStartsPlannedBy(view, name)
-		return c.respond(http.StatusOK, out)
+		otherNames = append(otherNames, token.Name)
 	}
-	slices.Sort(names)
-	return saltpeter.Errorf(saltpeter.CodeNotFound, "there is no token %q", name).
-		WithHint("tokens: %s", strings.Join(names[:min(len(names), 20)], ", "))
+	slices.Sort(otherNames)
+	return saltpeter.Token{}, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no token %q", name).
+		WithHint("tokens: %s", joinNamesForHint(otherNames))
 }

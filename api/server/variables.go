@@ -40,7 +40,9 @@ func checkEnvVariableLimits(key string, values map[string]string) error {
 		message := fmt.Sprintf("has %d bytes in total (at most %d)", total, maxTotalVariablesSize)
 		return invalidFieldError(key, message, oversizedVariableHint)
 	}
-	if escaped, _ := json.Marshal(values); len(escaped) > maxVariablesJSONSize { // strings always encode
+
+	escaped, _ := json.Marshal(values) // a map of strings always encodes
+	if len(escaped) > maxVariablesJSONSize {
 		message := fmt.Sprintf("has %d bytes when <, >, & and control characters count six times (at most %d)",
 			len(escaped), maxVariablesJSONSize)
 		return invalidFieldError(key, message, oversizedVariableHint)

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -23,37 +24,14 @@ const maxLongPollWait = time.Minute
 // longPollParams lists the query parameters of routes that support long polling.
 var longPollParams = []string{"wait", "index"}
 
-// waitParam parses the "wait" query parameter, which is a number of seconds or a duration such as 30s, up to
-// maxLongPollWait.
-func (c *apiCall) waitParam() time.Duration {
-	text, present := c.params["wait"]
-	if !present {
-		return 0
-	}
-	if n, err := strconv.ParseUint(text, 10, 16); err == nil {
-		text = strconv.FormatUint(n, 10) + "s"
-	}
-	d, err := time.ParseDuration(text)
-	if err != nil || d < 0 || d > maxLongPollWait {
-		c.recordParamError(invalidParamError("wait", text,
-			"a time of 0 to "+strconv.Itoa(int(maxLongPollWait/time.Second))+" seconds, like 30s"))
-	}
-	return d
-}
-
-// etagEncoder is a response that computes its own ETag. List responses implement it to leave the Raft index out of the
-// ETag, because that index also grows with unrelated changes.
-type etagEncoder interface {
-	encodeWithETag() (body []byte, tag string, err error)
-}
-
 // respondWithLongPoll builds a response from the replicated state and sends it. If the request has a "wait" parameter,
 // it first waits until the response differs from what the client already has.
 //
 // The build function may run many times, so validate the request before calling this method.
 func (c *apiCall) respondWithLongPoll(build func(summary.View) (any, error)) error {
 	wait := c.waitParam()
-	afterIndex := c.intParam("index", -1, 0, 1<<62)
+	const anyIndex = -1 // lower than every Raft index
+	afterIndex := c.intParam("index", anyIndex, 0, maxIntParam)
 	view, err := c.readStateForRequest()
 	if err != nil {
 		return err
@@ -82,33 +60,6 @@ func (c *apiCall) respondWithLongPoll(build func(summary.View) (any, error)) err
 	}
 	c.sendJSON(http.StatusOK, body)
 	return nil
-}
-
-// etagList holds the lines of an If-None-Match header.
-type etagList []string
-
-// matches reports whether tag is in the list. It uses weak comparison (RFC 9110, section 13.1.2), which ignores the W/
-// prefix that a compressing proxy adds.
-func (l etagList) matches(tag string) bool {
-	for part := range strings.SplitSeq(strings.Join(l, ","), ",") {
-		part = strings.TrimSpace(part)
-		if part == "*" || strings.TrimPrefix(part, "W/") == tag {
-			return true
-		}
-	}
-	return false
-}
-
-func buildWithETag(view summary.View, build func(summary.View) (any, error)) (body []byte, tag string, err error) {
-	response, err := build(view)
-	if err != nil {
-		return nil, "", err
-	}
-	if encoder, ok := response.(etagEncoder); ok {
-		return encoder.encodeWithETag()
-	}
-	body, err = encodeJSON(response)
-	return body, computeETag(body), err
 }
 
 // longPoll rebuilds the response after every state change, until it is new to the client or maxDuration has passed. A
@@ -159,48 +110,53 @@ func (c *apiCall) waitForChange(changed <-chan struct{}, timeout <-chan time.Tim
 	}
 }
 
-// minIndexHeader lets a client that switches nodes read its own writes. The client sets it to the X-Saltpeter-Index of
-// the write's response.
-const minIndexHeader = "X-Saltpeter-Min-Index"
-
-// minIndexTimeout is how long a stale read waits for this node to catch up. The client names the required Raft index in
-// minIndexHeader. After the timeout, the read goes through the leader.
-const minIndexTimeout = 2 * time.Second
-
-// parseMinRaftIndex returns the Raft index that the client requires this node to have applied, or 0 if the request sets
-// none.
-func (c *apiCall) parseMinRaftIndex() uint64 {
-	text := c.r.Header.Get(minIndexHeader)
-	if text == "" {
+// waitParam parses the "wait" query parameter, which is a number of seconds or a duration such as 30s, up to
+// maxLongPollWait.
+func (c *apiCall) waitParam() time.Duration {
+	text, present := c.params["wait"]
+	if !present {
 		return 0
 	}
-	n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 63)
-	if err != nil {
-		c.recordParamError(
-			invalidParamError("header "+minIndexHeader, text, "an index from an X-Saltpeter-Index header"))
+	if n, err := strconv.ParseUint(text, 10, 16); err == nil {
+		text = strconv.FormatUint(n, 10) + "s"
 	}
-	return n
+	d, err := time.ParseDuration(text)
+	if err != nil || d < 0 || d > maxLongPollWait {
+		want := fmt.Sprintf("a time of 0 to %d seconds, like 30s", int(maxLongPollWait/time.Second))
+		c.recordParamError(invalidParamError("wait", text, want))
+	}
+	return d
 }
 
-// waitForIndex waits until this node's replicated state reaches index, and reports whether it did in time.
-func (c *apiCall) waitForIndex(index uint64) bool {
-	timeout := time.NewTimer(minIndexTimeout)
-	defer timeout.Stop()
-	for {
-		changed := c.srv.cfg.Node.Changed()
-		view, err := c.srv.cfg.Node.Read(c.r.Context(), true)
-		if err != nil {
-			return false
-		}
-		if view.Index() >= index {
+// etagEncoder is a response that computes its own ETag. List responses implement it to leave the Raft index out of the
+// ETag, because that index also grows with unrelated changes.
+type etagEncoder interface {
+	encodeWithETag() (body []byte, tag string, err error)
+}
+
+func buildWithETag(view summary.View, build func(summary.View) (any, error)) (body []byte, tag string, err error) {
+	response, err := build(view)
+	if err != nil {
+		return nil, "", err
+	}
+	if encoder, ok := response.(etagEncoder); ok {
+		return encoder.encodeWithETag()
+	}
+	body, err = encodeJSON(response)
+	return body, computeETag(body), err
+}
+
+// etagList holds the lines of an If-None-Match header.
+type etagList []string
+
+// matches reports whether tag is in the list. It uses weak comparison (RFC 9110, section 13.1.2), which ignores the W/
+// prefix that a compressing proxy adds.
+func (l etagList) matches(tag string) bool {
+	for part := range strings.SplitSeq(strings.Join(l, ","), ",") {
+		part = strings.TrimSpace(part)
+		if part == "*" || strings.TrimPrefix(part, "W/") == tag {
 			return true
 		}
-		select {
-		case <-changed:
-		case <-timeout.C:
-			return false
-		case <-c.r.Context().Done():
-			return false
-		}
 	}
+	return false
 }

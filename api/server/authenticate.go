@@ -1,0 +1,211 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+// principal is the identity behind a request, as far as authentication could establish it.
+type principal struct {
+	role       saltpeter.Role // 0 if the caller is not authenticated
+	name       string         // token name, user name or "anonymous"
+	authMethod string         // "token", "cookie", "socket", "auth: none", "api_read: open"
+	limitKey   string         // identifies the caller in rate limits and stream limits
+	tokenHash  saltpeter.Digest
+	hasToken   bool // authenticated by the token that tokenHash identifies
+	// groups restricts the caller to the jobs of these groups. Empty means all groups. The replicated state enforces
+	// the restriction.
+	groups []string
+}
+
+// connIdentity returns the caller's name and address based on the connection alone, before any credentials are checked.
+func connIdentity(r *http.Request, origin Origin) (name, addr string) {
+	if origin == OriginSocket {
+		return socketCallerOf(r).name, "unix socket"
+	}
+	return "anonymous", r.RemoteAddr
+}
+
+// authenticate identifies the caller by its socket credentials, bearer token or cookie.
+func (c *apiCall) authenticate(view summary.View) (principal, error) {
+	caller := principal{name: "anonymous", limitKey: c.addrLimitKey()}
+	if c.origin == OriginSocket {
+		socketUser := socketCallerOf(c.r)
+		caller.name = socketUser.name
+		caller.limitKey = socketUser.limitKey
+		if socketUser.isAdmin {
+			caller.role = saltpeter.RoleAdmin
+			caller.authMethod = "socket"
+			return caller, nil
+		}
+	}
+
+	hash, present, parseErr := c.requestTokenHash()
+	if view.Settings().Auth == "none" {
+		// Authentication is off, so everyone is an admin. A token only supplies the caller's name.
+		caller.role = saltpeter.RoleAdmin
+		caller.authMethod = "auth: none"
+		token, found := findToken(view, hash)
+		if found && parseErr == nil && token.ValidAt(c.srv.cfg.Now().UnixMilli()) {
+			caller.name = token.Name
+		}
+		return caller, nil
+	}
+	if !present {
+		return caller, parseErr
+	}
+
+	if parseErr != nil {
+		return caller, c.handleBadToken(view, caller.limitKey, parseErr)
+	}
+	token, err := c.lookupValidToken(view, hash, caller.limitKey)
+	if err != nil {
+		return caller, c.handleBadToken(view, caller.limitKey, err)
+	}
+
+	authMethod := "token"
+	if c.fromCookie {
+		authMethod = "cookie"
+	}
+	return principal{
+		role:       token.Role,
+		name:       token.Name,
+		authMethod: authMethod,
+		limitKey:   "token " + string(hash[:]),
+		tokenHash:  hash,
+		hasToken:   true,
+		groups:     token.Groups,
+	}, nil
+}
+
+// handleBadToken handles a request whose token failed with tokenErr. It returns the error for the client, or nil if the
+// request may continue anonymously. A rejection counts against the rate limit of the client that limitKey identifies.
+func (c *apiCall) handleBadToken(view summary.View, limitKey string, tokenErr error) error {
+	// A browser whose session has ended may still read anonymously.
+	if c.fromCookie && view.Settings().APIRead == "open" {
+		return nil
+	}
+	wait := c.srv.authFailures.Take(limitKey)
+	if wait > 0 && saltpeter.CodeOf(tokenErr) == saltpeter.CodeUnauthenticated {
+		return rateLimitError(wait, "too many tokens from this address were refused; the last one: %w", tokenErr)
+	}
+	return tokenErr
+}
+
+// lookupValidToken returns the token with the given hash, or an error if it is unknown, revoked or expired. limitKey
+// identifies the client in the rate limit on failed authentications.
+func (c *apiCall) lookupValidToken(view summary.View, hash saltpeter.Digest, limitKey string) (saltpeter.Token, error) {
+	token, ok := findToken(view, hash)
+
+	// A new token may not have reached this node yet, so catch up with the leader and look again. A client with too
+	// many failures is probably guessing, and gets no second lookup.
+	if !ok && c.srv.authFailures.Delay(limitKey) == 0 {
+		fresh, err := c.readFreshState()
+		if err != nil && !c.srv.cfg.Node.Contact().Working {
+			return token, c.notClusterMemberError()
+		}
+		if err != nil {
+			return token, saltpeter.Errorf(saltpeter.CodeUnavailable,
+				"this node does not know the token and can't reach a leader to check it: %w", err).
+				WithHint("try again, or run spctl status on the node itself, through its unix socket")
+		}
+		token, ok = findToken(fresh, hash)
+	}
+	if !ok {
+		return token, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token does not belong to this cluster").
+			WithHint("%s", c.tokenHint())
+	}
+	return token, c.checkTokenValid(&token)
+}
+
+// checkTokenValid returns an error if the token has been revoked or has expired.
+func (c *apiCall) checkTokenValid(token *saltpeter.Token) error {
+	switch {
+	case token.RevokedMillis != 0:
+		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s was revoked at %s",
+			token.Name, formatUnixMillis(token.RevokedMillis)).WithHint("%s", c.tokenHint())
+	case !token.ValidAt(c.srv.cfg.Now().UnixMilli()):
+		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s expired at %s",
+			token.Name, formatUnixMillis(token.ExpiresMillis)).WithHint("%s", c.tokenHint())
+	default:
+		return nil
+	}
+}
+
+// confirmTokenWithLeader checks that the caller's token was not revoked on another node. If the leader does not
+// respond, writes fail. Reads are still allowed, so that a node that is cut off from the others can serve them.
+func (c *apiCall) confirmTokenWithLeader(perm permission) error {
+	if !c.caller.hasToken {
+		return nil
+	}
+	if c.freshView != nil { // this request has already caught up with the leader
+		return c.recheckToken(c.freshView)
+	}
+
+	contact := c.srv.cfg.Node.Contact()
+	leaderReachable := contact.Leader != "" && contact.Working
+	if !leaderReachable && !perm.isWrite() {
+		return nil
+	}
+	view, err := c.readFreshState()
+	if err != nil && perm.isWrite() {
+		return err
+	}
+	if err != nil {
+		return nil //nolint:nilerr // there is no leader to ask
+	}
+	return c.recheckToken(view)
+}
+
+// readFreshState waits until this node has applied all acknowledged writes, and then reads the replicated state.
+// It waits at most leaderConfirmTimeout. It saves the view in c.freshView, so that the request's next strongly
+// consistent read can reuse it.
+func (c *apiCall) readFreshState() (summary.View, error) {
+	ctx, cancel := context.WithTimeout(c.r.Context(), leaderConfirmTimeout)
+	defer cancel()
+	view, err := c.srv.cfg.Node.Read(ctx, strongRead)
+	if err == nil {
+		c.freshView = view
+	}
+	return view, err
+}
+
+// recheckToken returns an error if the request's token has been revoked or has expired since the request was
+// authorized. Streams call it periodically.
+func (c *apiCall) recheckToken(view summary.View) error {
+	if !c.caller.hasToken {
+		return nil
+	}
+	token, ok := findToken(view, c.caller.tokenHash)
+	// The token was revoked so long ago that it has been deleted.
+	if !ok {
+		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token is no longer valid in this cluster").
+			WithHint("%s", c.tokenHint())
+	}
+	return c.checkTokenValid(&token)
+}
+
+// isTokenInvalidated reports whether the request's token is no longer valid, so that its stream must end.
+func (c *apiCall) isTokenInvalidated() bool {
+	view, err := c.srv.cfg.Node.Read(c.r.Context(), staleRead)
+	return err == nil && c.recheckToken(view) != nil
+}
+
+// tokenHint returns a hint that explains how to send and create a token.
+func (c *apiCall) tokenHint() string {
+	return "send Authorization: Bearer sp_… (spctl: SPCTL_TOKEN, SPCTL_TOKEN_FILE or --token-file); " +
+		"to make a token, on a node as root or in the group saltpeter:\n" +
+		"SPCTL_ADDR=" + c.adminSocketURL() + " spctl token create NAME --role " + c.minRole.String()
+}
+
+func (c *apiCall) adminSocketURL() string {
+	return "unix://" + cmp.Or(c.srv.cfg.Socket, "/run/saltpeter/admin.sock")
+}
+
+func formatUnixMillis(millis int64) string { return api.Time(millis).Time().Format(time.RFC3339) }

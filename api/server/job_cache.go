@@ -1,0 +1,63 @@
+package server
+
+import (
+	"math"
+	"strings"
+	"time"
+	"weak"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
+)
+
+// encodeJob returns the JSON of a job, from the cache if possible. A cached entry expires when the job is next due.
+func (s *Server) encodeJob(
+	view summary.View, job *saltpeter.JobStatus, now time.Time, next, nextPlanned api.Time,
+) (*preencodedListItem, error) {
+	key := jobCacheKey{
+		job:          job.Job,
+		digest:       job.Digest,
+		revision:     job.Revision,
+		active:       job.Active,
+		skipped:      job.Skipped,
+		lastRun:      weak.Make(job.LastRun),
+		lastEnd:      weak.Make(job.LastEnd),
+		failsOn:      strings.Join(job.FailsOn, "\x00"),
+		afterMissing: strings.Join(job.AfterMissing, "\x00"),
+		paused:       job.Paused,
+		pauseActive:  job.Paused != nil && job.Paused.ActiveAt(now.UnixMilli()),
+		next:         next,
+		nextPlanned:  nextPlanned,
+	}
+	return s.jobCache.get(job.Job.Name, key, now.Unix(), func() (any, int64) {
+		until, due := cronexpr.CompileCached(&job.Job.Schedule).NextUnix(now.Unix())
+		if !due {
+			until = math.MaxInt64
+		}
+		out := summary.JobOf(job, now, next)
+		out.NextPlanned = nextPlanned
+		out.FailsElsewhere = summary.MachinesWithOlderFailures(view, job)
+		return out, until
+	})
+}
+
+// jobCacheKey holds everything that a job's JSON depends on, except the current time.
+//
+// Comparing pointers is enough, because values from the replicated state are immutable. The run pointers are weak, so
+// that the cache does not keep deleted runs in memory: a run can have 10,000 machines.
+type jobCacheKey struct {
+	job              *saltpeter.Job
+	digest           saltpeter.Digest
+	revision         uint64
+	active           int
+	skipped          uint64
+	lastRun, lastEnd weak.Pointer[saltpeter.Run]
+	failsOn          string
+	afterMissing     string
+	paused           *saltpeter.Window
+	pauseActive      bool // the paused window is in effect now
+	next             api.Time
+	nextPlanned      api.Time
+}

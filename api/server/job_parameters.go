@@ -1,0 +1,58 @@
+package server
+
+import (
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/jobparams"
+)
+
+// checkJobParameters validates the parameters of a manual run against the job's definition. It may set req.Parameters
+// and req.Digest.
+func (c *apiCall) checkJobParameters(req *saltpeter.StartRequest) error {
+	view, err := c.readStateForRequest()
+	if err != nil {
+		return err
+	}
+	status, ok := view.Job(req.Job)
+	if !ok {
+		return nil // starting the run will report the unknown job
+	}
+	jobHasParameters := len(status.Job.Parameters) > 0
+
+	// A rerun inherits the parameters of its parent, the run that it repeats.
+	if req.Parent != "" && len(req.Parameters) == 0 {
+		parent, found := view.RunByID(req.Parent)
+		if found && (parent.Job == req.Job || jobHasParameters) {
+			req.Parameters = parent.Parameters
+		}
+	}
+	if !jobHasParameters && len(req.Parameters) == 0 {
+		return nil
+	}
+
+	if err := checkEnvVariableLimits("parameters", req.Parameters); err != nil {
+		return err
+	}
+	isPlanned := req.At != 0
+	if isPlanned && view.HasIdempotencyKey(req.Key) {
+		return nil // a repeated request returns the same planned start, even if the job was edited in between
+	}
+	if problem := jobparams.Check(status.Job, req.Parameters); problem != nil {
+		return jobParameterError(shortenMiddle(problem.Message), problem.Hint)
+	}
+
+	// Record the hash of the definition, so that the start is rejected if the job changes after this check. A start
+	// planned for later gets no hash. Its parameters are checked again when it is due, and a hash would make a repeated
+	// request differ from the first once the job is edited.
+	if !isPlanned {
+		req.Digest = status.Digest.String()
+	}
+	return nil
+}
+
+// jobParameterError returns an error about a job parameter. Unlike invalidFieldError, it does not prefix the message
+// with the JSON field, because users know a parameter only by its name.
+func jobParameterError(message, hint string) error {
+	e := saltpeter.Errorf(saltpeter.CodeInvalid, "%s", message).WithHint("%s", hint)
+	e.Problems = []saltpeter.Problem{{Path: "/parameters", Message: message, Hint: hint}}
+	return e
+}

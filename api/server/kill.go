@@ -1,0 +1,74 @@
+package server
+
+import (
+	"net/http"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+// postKillRun kills a run on the machines that the body names, or on all of them.
+func (c *apiCall) postKillRun(body api.MachinesBody) error {
+	machines, err := checkMachineSelection(body.Machines)
+	if err != nil {
+		return err
+	}
+	return c.serveKillRequest(machines)
+}
+
+func (c *apiCall) serveKillRequest(machines []string) error {
+	killed, err := c.killRunOnMachines(c.r.PathValue("run"), machines)
+	if err != nil {
+		return err
+	}
+	return c.respond(http.StatusAccepted, killed)
+}
+
+// killRunOnMachines kills a run on the given machines, or on all of its machines if the list is empty. If runID
+// names a planned start, it cancels that start.
+func (c *apiCall) killRunOnMachines(runID string, machines []string) (api.Killed, error) {
+	view, err := c.readStateForRequest()
+	if err != nil {
+		return api.Killed{}, err
+	}
+	if _, isPlanned := view.PlannedStart(runID); isPlanned {
+		return c.cancelPlannedStart(runID, machines)
+	}
+	run, err := summary.FindRun(view, runID)
+	if err != nil {
+		return api.Killed{}, err
+	}
+	return c.killExistingRun(view, run, machines)
+}
+
+// killExistingRun kills run on the given machines, or on all of its machines if the list is empty. The run must come
+// from view.
+func (c *apiCall) killExistingRun(view summary.View, run *saltpeter.Run, machines []string) (api.Killed, error) {
+	for _, machine := range machines {
+		if _, err := summary.FindMachine(view, run, machine); err != nil {
+			return api.Killed{}, err
+		}
+	}
+	killed, err := c.srv.cfg.Node.Kill(c.r.Context(), c.actor, run.Num, slices.Clip(machines))
+	if err != nil {
+		return api.Killed{}, err
+	}
+	out := api.Killed{Run: run.ID, Killed: killed}
+	viewAfter, err := c.readStateAfterWrite()
+	if err != nil || len(machines) > 0 {
+		return out, err
+	}
+
+	// A job may be waiting for unreachable machines to catch up, that is, to run it late. Killing the whole run can end
+	// that wait. If it did, report the number of those machines.
+	before := c.srv.summaries.SummarizerFor(view).CatchUpStatusOfJob(run.Job)
+	if before.IsWaiting() {
+		after := c.srv.summaries.SummarizerFor(viewAfter).CatchUpStatusOfJob(run.Job)
+		if !after.IsWaiting() {
+			out.NoLongerAwaited = before.AwaitedCount
+		}
+	}
+	return out, nil
+}

@@ -1,0 +1,181 @@
+package server
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+// maxWindowDuration is the longest duration of a maintenance window. A longer window must be open-ended.
+const maxWindowDuration = 10 * 365 * 24 * time.Hour
+
+func (c *apiCall) putMaintenanceWindow() error {
+	scope, name, err := c.requireMaintenanceScopeAndName()
+	if err != nil {
+		return err
+	}
+	var req api.MaintenanceBody
+	if err := c.decodeBody(&req); err != nil {
+		return err
+	}
+	windows, err := c.setMaintenanceWindows(saltpeter.Window{Scope: scope, Name: name}, req)
+	if err != nil {
+		return err
+	}
+	view, err := c.readStateAfterWrite()
+	if err != nil {
+		return err
+	}
+	out := api.Maintenance{Windows: []api.Window{}}
+	for i := range windows {
+		out.Windows = append(out.Windows, summary.WindowOf(&windows[i], c.srv.cfg.Now()))
+	}
+	out.Window = out.Windows[0]
+	out.Covers, out.Warnings = c.srv.summaries.SummarizerFor(view).MaintenanceCoverage(c.r.Context(), windows)
+	return c.respond(http.StatusOK, out)
+}
+
+// startMaintenanceOrPause sets maintenance windows or pauses a job. It returns the first window, or the pause.
+func (c *apiCall) startMaintenanceOrPause(w saltpeter.Window, req api.MaintenanceBody) (api.Window, error) {
+	windows, err := c.setMaintenanceWindows(w, req)
+	if err != nil {
+		return api.Window{}, err
+	}
+	_, err = c.readStateAfterWrite()
+	return summary.WindowOf(&windows[0], c.srv.cfg.Now()), err
+}
+
+// setMaintenanceWindows atomically sets maintenance windows that are copies of template, with the period and reason
+// from req. template.Name may be a list of names, and each name gets its own window. If template.Pause is set, it
+// pauses the one named job instead.
+func (c *apiCall) setMaintenanceWindows(
+	template saltpeter.Window, req api.MaintenanceBody,
+) ([]saltpeter.Window, error) {
+	if err := checkTextField("reason", req.Reason, maxNoteLen); err != nil {
+		return nil, err
+	}
+	template.Actor = c.actor.Name
+	template.Reason = req.Reason
+	if err := setMaintenancePeriod(&req, &template, c.srv.cfg.Now()); err != nil {
+		return nil, err
+	}
+	view, err := c.readStateForRequest()
+	if err != nil {
+		return nil, err
+	}
+	windows, err := maintenanceWindowPerName(view, template, template.Name)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkMaintenanceNamesExist(view, windows); err != nil {
+		return nil, err
+	}
+
+	// Prefer SetWindow, which works with nodes of every version. It handles only one plain window that starts now.
+	if len(windows) == 1 && !windows[0].Pattern && !windows[0].Planned {
+		w, err := c.srv.cfg.Node.SetWindow(c.r.Context(), c.actor, windows[0])
+		return []saltpeter.Window{w}, err
+	}
+	return c.srv.cfg.Node.SetWindows(c.r.Context(), c.actor, windows)
+}
+
+// setMaintenancePeriod validates the times in req and sets the start and end of w.
+func setMaintenancePeriod(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time) error {
+	endCount := 0
+	for _, isSet := range []bool{req.For != 0, req.Until != 0, req.Forever} {
+		if isSet {
+			endCount++
+		}
+	}
+	if endCount != 1 {
+		return saltpeter.Errorf(saltpeter.CodeInvalid, "the duration is missing or given more than once").
+			WithHint(`give exactly one of "for" (seconds, or text like "2h"), "until" (a time) and "forever": true`)
+	}
+	w.FromMillis = now.UnixMilli()
+	if int64(req.From) > w.FromMillis {
+		w.FromMillis = int64(req.From)
+		w.Planned = true
+	}
+	if w.FromMillis-now.UnixMilli() > maxWindowDuration.Milliseconds() {
+		return invalidFieldError("from", "is more than ten years ahead", "")
+	}
+	switch {
+	case req.Forever:
+		return nil
+	case req.For != 0:
+		w.UntilMillis = w.FromMillis + max(time.Duration(req.For).Milliseconds(), 1)
+	default:
+		w.UntilMillis = int64(req.Until)
+	}
+
+	length := w.UntilMillis - w.FromMillis
+	tooLong := length > maxWindowDuration.Milliseconds()
+	switch {
+	case length <= 0 && w.Planned:
+		return invalidFieldError("until", "is before from", "")
+	case length <= 0:
+		return invalidFieldError("until", "is in the past", "give a time in the future")
+	case tooLong && req.For == 0:
+		return invalidFieldError("until", "is more than ten years after the start", `use "forever": true`)
+	case tooLong:
+		return invalidFieldError("for", "is more than ten years", `use "forever": true`)
+	}
+	return nil
+}
+
+// maintenanceWindowPerName returns one copy of template for each name in nameList. If template.Pause is set, it
+// returns only template itself, because a pause applies to exactly one job.
+func maintenanceWindowPerName(
+	view summary.View, template saltpeter.Window, nameList string,
+) ([]saltpeter.Window, error) {
+	if template.Pause {
+		return []saltpeter.Window{template}, nil
+	}
+	names, err := parseMaintenanceNames(view, template.Scope, nameList)
+	if err != nil {
+		return nil, err
+	}
+	windows := make([]saltpeter.Window, len(names))
+	for i, name := range names {
+		w := template
+		w.Name = name
+		w.Pattern = isMaintenancePattern(view, w.Scope, name)
+		windows[i] = w
+	}
+	return windows, nil
+}
+
+// isMaintenancePattern reports whether name is a wildcard pattern. The exact name of a job or group is not a pattern,
+// even if it contains wildcard characters.
+func isMaintenancePattern(view summary.View, scope saltpeter.Scope, name string) bool {
+	if !saltpeter.IsPattern(name) {
+		return false
+	}
+	return scope == saltpeter.ScopeMachine || !jobOrGroupExists(view, scope, name)
+}
+
+// checkMaintenanceNamesExist rejects maintenance windows for jobs and groups that don't exist. Otherwise, after a typo,
+// the operator would believe that a job is stopped while it keeps running. Machine names are not checked, because only
+// Salt knows them.
+func checkMaintenanceNamesExist(view summary.View, windows []saltpeter.Window) error {
+	for i := range windows {
+		w := &windows[i]
+		if w.Pattern {
+			continue
+		}
+		switch {
+		case w.Scope == saltpeter.ScopeJob:
+			if _, err := summary.FindJob(view, w.Name); err != nil {
+				return err
+			}
+		case w.Scope == saltpeter.ScopeGroup && !jobOrGroupExists(view, w.Scope, w.Name):
+			groups := jobGroups(view)
+			return saltpeter.Errorf(saltpeter.CodeNotFound, "no job is in group %q", w.Name).
+				WithHint("groups: %s", joinNamesForHint(groups))
+		}
+	}
+	return nil
+}

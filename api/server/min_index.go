@@ -1,0 +1,53 @@
+package server
+
+import (
+	"strconv"
+	"strings"
+	"time"
+)
+
+// minIndexHeader lets a client that switches nodes read its own writes. The client sets it to the X-Saltpeter-Index of
+// the write's response.
+const minIndexHeader = "X-Saltpeter-Min-Index"
+
+// minIndexTimeout is how long a stale read waits for this node to catch up. The client names the required Raft index in
+// minIndexHeader. After the timeout, the read goes through the leader.
+const minIndexTimeout = 2 * time.Second
+
+// parseMinRaftIndex returns the Raft index that the client requires this node to have applied, or 0 if the request sets
+// none.
+func (c *apiCall) parseMinRaftIndex() uint64 {
+	text := c.r.Header.Get(minIndexHeader)
+	if text == "" {
+		return 0
+	}
+	n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 63)
+	if err != nil {
+		c.recordParamError(
+			invalidParamError("header "+minIndexHeader, text, "an index from an X-Saltpeter-Index header"))
+	}
+	return n
+}
+
+// waitForIndex waits until this node's replicated state reaches index, and reports whether it did in time.
+func (c *apiCall) waitForIndex(index uint64) bool {
+	timeout := time.NewTimer(minIndexTimeout)
+	defer timeout.Stop()
+	for {
+		changed := c.srv.cfg.Node.Changed()
+		view, err := c.srv.cfg.Node.Read(c.r.Context(), staleRead)
+		if err != nil {
+			return false
+		}
+		if view.Index() >= index {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-timeout.C:
+			return false
+		case <-c.r.Context().Done():
+			return false
+		}
+	}
+}

@@ -1,0 +1,154 @@
+package server
+
+import (
+	"encoding/json"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+)
+
+// schemaBuilder builds JSON schemas for Go types, matching how encoding/json encodes them.
+type schemaBuilder struct{ components jsonObject }
+
+func (b *schemaBuilder) schemaFor(t reflect.Type) jsonObject {
+	switch t {
+	case reflect.TypeFor[api.Time]():
+		return jsonObject{"type": []string{"string", "null"}, "format": "date-time"}
+	case reflect.TypeFor[time.Time]():
+		return jsonObject{"type": "string", "format": "date-time"}
+	case reflect.TypeFor[api.Duration]():
+		return jsonObject{"type": []string{"string", "number"}, "description": `seconds, or text such as "2h"`}
+	case reflect.TypeFor[json.RawMessage]():
+		return jsonObject{}
+	}
+	textMarshaler := reflect.TypeFor[interface{ MarshalText() ([]byte, error) }]()
+	if t.Implements(textMarshaler) {
+		return jsonObject{"type": "string"}
+	}
+	switch t.Kind() {
+	case reflect.Pointer:
+		return jsonObject{"anyOf": []jsonObject{b.schemaFor(t.Elem()), {"type": "null"}}}
+	case reflect.Slice, reflect.Array:
+		return jsonObject{"type": "array", "items": b.schemaFor(t.Elem())}
+	case reflect.Map:
+		return jsonObject{"type": "object", "additionalProperties": b.schemaFor(t.Elem())}
+	case reflect.Struct:
+		return b.structSchemaRef(t)
+	case reflect.String:
+		return jsonObject{"type": "string"}
+	case reflect.Bool:
+		return jsonObject{"type": "boolean"}
+	case reflect.Float32, reflect.Float64:
+		return jsonObject{"type": "number"}
+	case reflect.Interface:
+		return jsonObject{}
+	default:
+		return jsonObject{"type": "integer"}
+	}
+}
+
+// structSchemaRef returns a reference to the schema of a struct type. It builds the schema on first use.
+func (b *schemaBuilder) structSchemaRef(t reflect.Type) jsonObject {
+	name := schemaName(t)
+	ref := jsonObject{"$ref": "#/components/schemas/" + name}
+	if _, known := b.components[name]; known {
+		return ref
+	}
+	b.components[name] = nil // placeholder that stops the recursion for recursive types
+	properties := jsonObject{}
+	required := []string{}
+	for _, field := range reflect.VisibleFields(t) {
+		key, options, _ := strings.Cut(field.Tag.Get("json"), ",")
+		if field.Anonymous || !field.IsExported() || key == "-" {
+			continue
+		}
+		if key == "" {
+			key = field.Name
+		}
+		// A nil pointer is omitted, so the value is never null.
+		if field.Type == reflect.TypeFor[*uint64]() && options != "" {
+			field.Type = field.Type.Elem()
+		}
+		schema := b.schemaFor(field.Type)
+		if values := enumValues[name+"."+key]; values != nil {
+			schema["enum"] = values
+		}
+		properties[key] = schema
+		if !strings.Contains(options, "omit") {
+			required = append(required, key)
+		}
+	}
+	if t.Implements(reflect.TypeFor[json.Marshaler]()) {
+		required = []string{} // a custom marshaler writes only the keys that apply
+	}
+	slices.Sort(required)
+	b.components[name] = jsonObject{"type": "object", "properties": properties, "required": required}
+	return ref
+}
+
+// enumValues holds the allowed values of enumerated fields, indexed by "Type.json_key".
+var enumValues = map[string][]string{
+	"Run.state":            api.RunWords(),
+	"Machine.state":        api.MachineWords(),
+	"Window.scope":         {"all", "group", "job", "machine"},
+	"Skip.reason":          skipReasonNames(),
+	"Action.kind":          api.ActionKinds(),
+	"Run.cause":            api.CauseWords(),
+	"Token.role":           {"viewer", "operator", "admin"},
+	"OutputPiece.encoding": {"utf-8", "base64"},
+
+	"PlannedManualStart.state": {
+		saltpeter.StartPlanned, api.StartStarted, saltpeter.StartSkipped, saltpeter.StartCanceled,
+	},
+}
+
+var invalidSchemaNameChars = regexp.MustCompile(`[^a-zA-Z0-9.]+`)
+
+// schemaName returns the name of a struct type's schema in the OpenAPI document.
+func schemaName(t reflect.Type) string {
+	name := t.Name()
+	apiPackage := reflect.TypeFor[api.Run]().PkgPath()
+	if itemType, isPage := strings.CutPrefix(name, "Page["); isPage {
+		// Page[path/to/api.Run] becomes PageOfRun. The closing bracket is removed below.
+		name = "PageOf" + itemType[strings.LastIndexByte(itemType, '.')+1:]
+	} else if !strings.HasPrefix(t.PkgPath(), apiPackage) {
+		name = t.String() // qualify types from other packages
+	}
+
+	// Keep the schema names that generated clients already use.
+	switch {
+	case t == reflect.TypeFor[api.Impact]():
+		name = "Cover"
+	case strings.HasSuffix(name, "Body"):
+		name = strings.ToLower(name[:1]) + name[1:]
+	}
+	return strings.Trim(invalidSchemaNameChars.ReplaceAllString(name, "."), ".")
+}
+
+// addTitlesToAvoidNameClashes prevents duplicate type names in clients that are generated from the OpenAPI document. A
+// code generator names the type of a map or enum property by joining the schema's name and the property's name. For
+// Run.counts that gives RunCounts, which is already a schema. Each such property gets a title, which the generator uses
+// instead.
+func (b *schemaBuilder) addTitlesToAvoidNameClashes() {
+	separators := strings.NewReplacer("_", "", ".", "")
+	normalize := func(name string) string { return strings.ToLower(separators.Replace(name)) }
+	taken := map[string]bool{}
+	for name := range b.components {
+		taken[normalize(name)] = true
+	}
+	for name, component := range b.components {
+		properties := component.(jsonObject)["properties"].(jsonObject)
+		for key, property := range properties {
+			schema := property.(jsonObject)
+			isMapOrEnum := schema["additionalProperties"] != nil || schema["enum"] != nil
+			if isMapOrEnum && taken[normalize(name+key)] {
+				schema["title"] = key + " values"
+			}
+		}
+	}
+}

@@ -1,0 +1,32 @@
+package server
+
+import (
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+func (c *apiCall) listResourceUsage() error {
+	return c.respondWithLongPoll(func(view summary.View) (any, error) {
+		found := map[string]api.ResourceUse{}
+		for _, r := range view.Resources() {
+			found[r.Name] = api.ResourceUse{
+				Name:       r.Name,
+				Most:       r.Most,
+				PerMachine: r.Each,
+				Used:       r.Used,
+				Holders:    toAPIResourceSlots(r.Holders),
+				Waiting:    toAPIResourceSlots(r.Waiting),
+			}
+		}
+		return paginate(c, view, cursorResources, found)
+	})
+}
+
+func toAPIResourceSlots(list []saltpeter.SlotUsage) []api.PlacesOf {
+	out := make([]api.PlacesOf, len(list))
+	for i, usage := range list {
+		out[i] = api.PlacesOf(usage)
+	}
+	return out
+}

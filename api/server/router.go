@@ -1,0 +1,92 @@
+package server
+
+import (
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// router finds the routes for a request path. It splits the path into segments before it unescapes them, so that a name
+// in the path may contain any character, even a slash. http.ServeMux works the same way, but fails for the name "/".
+type router struct {
+	bySegmentCount map[int][]pathRoutes
+}
+
+type pathRoutes struct {
+	segments []string // a name in braces matches any non-empty segment
+	methods  map[string]route
+}
+
+// groupRoutesByPath converts a map of routes keyed by "METHOD path" into a nested map, keyed by path and then by
+// method.
+func groupRoutesByPath(all map[string]route) map[string]map[string]route {
+	byPath := map[string]map[string]route{}
+	for name, rt := range all {
+		method, path, _ := strings.Cut(name, " ")
+		if byPath[path] == nil {
+			byPath[path] = map[string]route{}
+		}
+		byPath[path][method] = rt
+	}
+	return byPath
+}
+
+func newRouter(all map[string]map[string]route) *router {
+	rt := &router{bySegmentCount: map[int][]pathRoutes{}}
+	for pattern, methods := range all {
+		segments := strings.Split(pattern, "/")
+		rt.bySegmentCount[len(segments)] = append(rt.bySegmentCount[len(segments)], pathRoutes{segments, methods})
+	}
+	return rt
+}
+
+// find looks up the request's path and returns its routes, keyed by HTTP method. It also sets the request's path
+// values.
+func (rt *router) find(r *http.Request) (map[string]route, error) {
+	path := r.URL.EscapedPath()
+	if rest, ok := strings.CutPrefix(path, "/api/v1/"); ok {
+		segments := strings.Split(rest, "/")
+		for _, candidate := range rt.bySegmentCount[len(segments)] {
+			if candidate.match(r, segments) {
+				return candidate.methods, nil
+			}
+		}
+	}
+	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no %s", path).
+		WithHint("the API is under /api/v1, its resources are in /api/v1/openapi.json and in: spctl help api; " +
+			"a slash in a name is written %%2F, which nginx decodes if proxy_pass ends with a slash")
+}
+
+// match reports whether a request's path segments fit this path. It stores the values of the wildcards in r.
+func (p *pathRoutes) match(r *http.Request, segments []string) bool {
+	for i, want := range p.segments {
+		if !strings.HasPrefix(want, "{") {
+			if segments[i] != want {
+				return false
+			}
+			continue
+		}
+
+		value, err := url.PathUnescape(segments[i])
+		if err != nil || value == "" {
+			return false
+		}
+		r.SetPathValue(strings.Trim(want, "{}"), value)
+	}
+	return true
+}
+
+// allowedMethods returns the methods of a resource, for the Allow header.
+func allowedMethods(methods map[string]route) []string {
+	allowed := slices.Collect(maps.Keys(methods))
+	if _, ok := methods[http.MethodGet]; ok {
+		allowed = append(allowed, http.MethodHead)
+	}
+	allowed = append(allowed, http.MethodOptions)
+	slices.Sort(allowed)
+	return allowed
+}

@@ -1,0 +1,62 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// streamWriteTimeout is how long a client may take to read one chunk of a stream.
+const streamWriteTimeout = 30 * time.Second
+
+// beginStream prepares the request for a long streaming response. It counts the request against the limit on open
+// streams, and removes the connection's deadlines. The caller must call release when the stream ends.
+func (c *apiCall) beginStream() (release func(), err error) {
+	limiter := c.srv.readerStreams
+	if c.caller.role == saltpeter.RoleAdmin {
+		limiter = c.srv.adminStreams
+	}
+	if !limiter.tryAcquire(c.caller.limitKey) {
+		return nil, saltpeter.Errorf(saltpeter.CodeTooMany, "this node has too many open streams").
+			WithHint("try another node, or follow fewer machines")
+	}
+	rc := http.NewResponseController(c.w)
+	readErr := ignoreErrNotSupported(rc.SetReadDeadline(time.Time{}))
+	writeErr := ignoreErrNotSupported(rc.SetWriteDeadline(time.Time{}))
+	if err := errors.Join(readErr, writeErr); err != nil {
+		limiter.release(c.caller.limitKey)
+		return nil, fmt.Errorf("clear connection deadlines: %w", err)
+	}
+	return func() { limiter.release(c.caller.limitKey) }, nil
+}
+
+// resetWriteDeadline sets the connection's write deadline to streamWriteTimeout from now. Streaming handlers run
+// without a deadline. They call this method at the end, so that the final writes can't block forever.
+func (c *apiCall) resetWriteDeadline() {
+	deadline := time.Now().Add(streamWriteTimeout)
+	if err := http.NewResponseController(c.w).SetWriteDeadline(deadline); err != nil {
+		c.srv.cfg.Log.Debug("client is gone", "request", c.actor.Request, "err", err)
+	}
+}
+
+// writeStreamChunk writes one chunk of a stream with a new write deadline, and reports whether the write succeeded.
+func (c *apiCall) writeStreamChunk(rc *http.ResponseController, p []byte) bool {
+	err := ignoreErrNotSupported(rc.SetWriteDeadline(time.Now().Add(streamWriteTimeout)))
+	if err == nil {
+		_, err = c.w.Write(p)
+	}
+	if err != nil {
+		c.srv.cfg.Log.Debug("client is gone", "request", c.actor.Request, "err", err)
+	}
+	return err == nil
+}
+
+func ignoreErrNotSupported(err error) error {
+	if errors.Is(err, http.ErrNotSupported) {
+		return nil // httptest.ResponseRecorder does not support deadlines
+	}
+	return err
+}
