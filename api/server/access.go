@@ -16,24 +16,35 @@ type Need int
 
 // The permissions that routes and pages can require.
 const (
-	// NeedCluster allows changing the cluster. It is the zero value, so a route that names no permission requires the
-	// highest role.
-	NeedCluster     Need = iota
-	NeedRead             // read the replicated state
-	NeedStart            // start runs
-	NeedKill             // kill runs
-	NeedMaintenance      // start and end maintenance, pause and resume jobs
-	NeedDiagnose         // ping and diagnose machines
+	// NeedCluster is the permission to change the cluster. It is the zero value, so a route that names no permission
+	// requires the highest role.
+	NeedCluster Need = iota
+	// NeedRead is the permission to read the replicated state.
+	NeedRead
+	// NeedStart is the permission to start runs.
+	NeedStart
+	// NeedKill is the permission to kill runs.
+	NeedKill
+	// NeedMaintenance is the permission to start and end maintenance, and to pause and resume jobs.
+	NeedMaintenance
+	// NeedDiagnose is the permission to ping and diagnose machines.
+	NeedDiagnose
+	// needMatch is the permission to list the machines that any Salt target expression matches.
 	needMatch
+	// needExec is the permission to run arbitrary commands on machines.
 	needExec
+	// needTokens is the permission to list, create and revoke tokens.
 	needTokens
-	needNone // public routes, such as health checks, that reveal nothing
+	// needNone marks a public route, such as a health check, which must reveal nothing sensitive.
+	needNone
 )
 
 // permission describes an action and the lowest role that may perform it.
 type permission struct {
 	description string
-	minRole     saltpeter.Role // RoleViewer includes anonymous callers if api_read is open
+	// minRole is the lowest role that may perform the action. With the setting "api_read: open", anonymous callers
+	// count as RoleViewer.
+	minRole saltpeter.Role
 }
 
 // isWrite reports whether the action counts as a write. Every action that a viewer may not perform does.
@@ -116,9 +127,7 @@ func (c *apiCall) checkAccess(need Need) error {
 	return c.confirmTokenWithLeader(perm)
 }
 
-// accessDeniedError returns the error for a caller that lacks the permission perm. The error gives one of three
-// reasons: the caller's role is too low, the caller sent no token, or this node can't decide because it is not in a
-// cluster or has no configuration yet.
+// accessDeniedError returns an error that tells the caller why it lacks the permission perm.
 func (c *apiCall) accessDeniedError(view summary.View, perm permission) error {
 	if c.caller.role != noRole {
 		return saltpeter.Errorf(saltpeter.CodeForbidden, "%s has the role %s, and this needs %s",
@@ -126,6 +135,8 @@ func (c *apiCall) accessDeniedError(view summary.View, perm permission) error {
 			WithHint("to %s you need the role %s; an admin can create a token: spctl token create NAME --role %s",
 				perm.description, perm.minRole, perm.minRole)
 	}
+
+	// The caller sent no token. Ask for one, unless this node is not ready to check tokens.
 	if !c.srv.cfg.Node.Contact().Working {
 		return c.notClusterMemberError()
 	}
@@ -140,8 +151,8 @@ func (c *apiCall) accessDeniedError(view summary.View, perm permission) error {
 		WithHint("%s", c.tokenHint())
 }
 
-// notClusterMemberError returns the error that unauthenticated callers get while this node is not a working cluster
-// member. The error does not reveal why the node is in that state, only how to find out.
+// notClusterMemberError returns the error for an unauthenticated caller while this node is not a working member of a
+// cluster. It hides the cause, and only explains how an admin can look it up.
 func (c *apiCall) notClusterMemberError() error {
 	return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is not part of a cluster").
 		WithHint("as root or a member of the group saltpeter, check the status or create a cluster:\n"+
@@ -176,6 +187,7 @@ func (c *apiCall) checkLoopbackHost() error {
 	case "", "localhost", strings.ToLower(c.srv.cfg.Node.Contact().Name):
 		return nil
 	}
+
 	return saltpeter.Errorf(saltpeter.CodeForbidden,
 		"the Host header names %q, but loopback requests without a token must use this node's own name", host).
 		WithHint("use http://127.0.0.1, http://localhost or a token; " +

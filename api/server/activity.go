@@ -9,6 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// getUserActivityLog lists what users have done, such as starting or killing runs, newest first.
 func (c *apiCall) getUserActivityLog() error {
 	query := c.parseActivityQuery()
 	return c.respondFromView(func(view summary.View) (any, error) {
@@ -24,9 +25,11 @@ func (c *apiCall) parseActivityQuery() summary.ActivityQuery {
 		Group:  c.params["group"],
 		Tokens: c.caller.role >= permissions[needTokens].minRole,
 	}
+
 	limit, before := c.parseNumericPagination(cursorActivity, int64Key)
 	query.Limit = limit
 	query.Before = api.Time(before)
+
 	for _, kind := range query.Kinds {
 		if !slices.Contains(api.ActionKinds(), kind) {
 			c.recordParamError(invalidParamError("kind", kind, "one of "+strings.Join(api.ActionKinds(), ", ")))
@@ -39,6 +42,7 @@ func (c *apiCall) parseActivityQuery() summary.ActivityQuery {
 	return query
 }
 
+// buildActivityPage returns the page of user actions that query selects, with the cursor for the next page.
 func (c *apiCall) buildActivityPage(summarizer *summary.Summarizer, query summary.ActivityQuery) (api.Activity, error) {
 	out, err := summarizer.Activity(c.r.Context(), query)
 	if out.Before != 0 {

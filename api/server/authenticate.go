@@ -11,16 +11,22 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// principal is the identity behind a request, as far as authentication could establish it.
+// This file finds out who sent a request. Admins on the unix socket need no credentials. Other callers identify
+// themselves with a token, which they send in the Authorization header or in a cookie.
+//
+// Tokens are stored in the replicated state, and this node's copy may lag behind. So the node catches up with the
+// leader before it rejects an unknown token, and before it accepts one that may have been revoked.
+
+// principal describes who sent a request: an authenticated user or token, or an anonymous caller.
 type principal struct {
-	role       saltpeter.Role // 0 if the caller is not authenticated
+	role       saltpeter.Role // noRole if the caller is not authenticated
 	name       string         // token name, user name or "anonymous"
 	authMethod string         // "token", "cookie", "socket", "auth: none", "api_read: open"
 	limitKey   string         // identifies the caller in rate limits and stream limits
 	tokenHash  saltpeter.Digest
-	hasToken   bool // authenticated by the token that tokenHash identifies
-	// groups restricts the caller to the jobs of these groups. Empty means all groups. The replicated state enforces
-	// the restriction.
+	hasToken   bool // true if a token authenticated the caller; tokenHash is then set
+	// groups restricts the caller to the jobs of these groups. Empty means all groups. The state machine enforces the
+	// restriction.
 	groups []string
 }
 
@@ -117,6 +123,7 @@ func (c *apiCall) lookupValidToken(view summary.View, hash saltpeter.Digest, lim
 		}
 		token, ok = findToken(fresh, hash)
 	}
+
 	if !ok {
 		return token, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token does not belong to this cluster").
 			WithHint("%s", c.tokenHint())
@@ -163,9 +170,8 @@ func (c *apiCall) confirmTokenWithLeader(perm permission) error {
 	return c.recheckToken(view)
 }
 
-// readFreshState waits until this node has applied all acknowledged writes, and then reads the replicated state.
-// It waits at most leaderConfirmTimeout. It saves the view in c.freshView, so that the request's next strongly
-// consistent read can reuse it.
+// readFreshState reads the replicated state once this node has applied all acknowledged writes. It waits for at most
+// leaderConfirmTimeout. It also saves the result in c.freshView, so that the request need not wait a second time.
 func (c *apiCall) readFreshState() (summary.View, error) {
 	ctx, cancel := context.WithTimeout(c.r.Context(), leaderConfirmTimeout)
 	defer cancel()
@@ -183,15 +189,16 @@ func (c *apiCall) recheckToken(view summary.View) error {
 		return nil
 	}
 	token, ok := findToken(view, c.caller.tokenHash)
-	// The token was revoked so long ago that it has been deleted.
 	if !ok {
+		// The token was revoked so long ago that it has been deleted.
 		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token is no longer valid in this cluster").
 			WithHint("%s", c.tokenHint())
 	}
 	return c.checkTokenValid(&token)
 }
 
-// isTokenInvalidated reports whether the request's token is no longer valid, so that its stream must end.
+// isTokenInvalidated reports whether the request's token has been revoked or has expired. If so, a streaming response
+// must end.
 func (c *apiCall) isTokenInvalidated() bool {
 	view, err := c.srv.cfg.Node.Read(c.r.Context(), staleRead)
 	return err == nil && c.recheckToken(view) != nil

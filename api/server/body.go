@@ -18,13 +18,17 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Limits on request data. They are in bytes, except for maxMachines.
 const (
-	maxBodySize          = 1 << 20
-	maxNoteLen           = 1024
+	// maxBodySize limits the size of a JSON request body, in bytes.
+	maxBodySize = 1 << 20
+	// maxNoteLen limits the length of free text in a request, such as a note or a reason, in bytes.
+	maxNoteLen = 1024
+	// maxIdempotencyKeyLen limits the length of the Idempotency-Key header, in bytes.
 	maxIdempotencyKeyLen = 255
-	maxNameLen           = 255
-	maxMachines          = 10_000 // machine names in one request
+	// maxNameLen limits the length of a name in a request, such as a machine name, in bytes.
+	maxNameLen = 255
+	// maxMachines limits the number of machine names in one request.
+	maxMachines = 10_000
 )
 
 // decodeBody decodes the JSON request body into dst, a pointer to a struct. An empty body is valid. If dst is nil, the
@@ -40,6 +44,7 @@ func (c *apiCall) decodeBodyWithLimit(dst any, limit int64) error {
 	if err != nil {
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "read body: %w", err)
 	}
+
 	if len(bytes.TrimSpace(raw)) == 0 {
 		return nil
 	}
@@ -49,8 +54,8 @@ func (c *apiCall) decodeBodyWithLimit(dst any, limit int64) error {
 	return decodeJSONObject(raw, dst)
 }
 
-// requireJSONContentType returns an error unless the content type is JSON. This protects against cross-origin requests,
-// because browsers don't send JSON to another origin without a preflight request.
+// requireJSONContentType returns an error unless the content type is JSON. This stops forged requests from other
+// websites: a browser sends JSON to another origin only if that origin allows it.
 func requireJSONContentType(contentType string) error {
 	mediaType, _, err := mime.ParseMediaType(contentType)
 	if err == nil && mediaType == "application/json" {
@@ -63,11 +68,14 @@ func requireJSONContentType(contentType string) error {
 	}
 }
 
+// decodeJSONObject decodes raw into the struct *dst. It decodes each key separately, so that the error can list all
+// unknown keys and invalid values.
 func decodeJSONObject(raw []byte, dst any) error {
 	var object map[string]json.RawMessage
 	if err := json.Unmarshal(raw, &object); err != nil {
 		return malformedJSONError(raw, err)
 	}
+
 	bodyErr := saltpeter.Errorf(saltpeter.CodeInvalid, "the body has invalid fields")
 	fields := fieldsByJSONKey(dst)
 	for _, key := range slices.Sorted(maps.Keys(object)) {
@@ -90,6 +98,7 @@ func decodeJSONObject(raw []byte, dst any) error {
 			*list = []string{}
 		}
 	}
+
 	if len(bodyErr.Problems) > 0 {
 		return bodyErr
 	}
@@ -149,8 +158,8 @@ func escapeJSONPointer(key string) string {
 	return strings.NewReplacer("~", "~0", "/", "~1").Replace(key)
 }
 
-// checkTextField returns an error if user-supplied text is longer than limit bytes, is not UTF-8, or contains control
-// characters other than line feeds and tabs.
+// checkTextField validates text from the request field named key. The text must be UTF-8, be at most limit bytes long,
+// and contain no control characters except line feeds and tabs.
 func checkTextField(key, text string, limit int) error {
 	switch {
 	case len(text) > limit:
@@ -169,6 +178,7 @@ func checkMachineNames(names []string) ([]string, error) {
 		return nil, invalidFieldError("machines", fmt.Sprintf("has %d names", len(names)),
 			fmt.Sprintf("at most %d", maxMachines))
 	}
+
 	seen := map[string]bool{}
 	unique := names[:0:0] // empty, and nil only if names is nil
 	for i, name := range names {
@@ -197,6 +207,8 @@ func checkMachineSelection(names []string) ([]string, error) {
 	return checkMachineNames(names)
 }
 
+// invalidFieldError returns the error for an invalid field of the request body. key is the path to the field, such as
+// "note" or "machines/3". The hint may be empty.
 func invalidFieldError(key, message, hint string) error {
 	e := saltpeter.Errorf(saltpeter.CodeInvalid, "%s %s", strings.ReplaceAll(key, "/", " "), message).
 		WithHint("%s", hint)

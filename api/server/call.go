@@ -17,8 +17,8 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// leaderConfirmTimeout limits how long a request waits for the leader, either to confirm a token or to read back a
-// write.
+// leaderConfirmTimeout limits how long a request waits for this node to catch up with the leader. It applies when a
+// token is checked, and when the state is read after a write.
 const leaderConfirmTimeout = 2 * time.Second
 
 // apiCall holds the state of one API request.
@@ -27,14 +27,14 @@ type apiCall struct {
 	w          http.ResponseWriter
 	r          *http.Request
 	origin     Origin
-	actor      saltpeter.Actor
+	actor      saltpeter.Actor // identifies the caller and the request in writes and logs
 	params     queryParams
 	paramErr   error          // error for the first invalid parameter
 	need       Need           // permission that the route requires
 	minRole    saltpeter.Role // lowest role that has the permission
 	caller     principal
-	fromCookie bool // the token came from a cookie
-	// freshView is the up-to-date view that was read to check the token, or nil. The request's first strongly
+	fromCookie bool // true if the token came from a cookie
+	// freshView is the up-to-date state that was read to check the caller's token, or nil. The request's first strongly
 	// consistent read reuses it.
 	freshView summary.View
 }
@@ -42,8 +42,8 @@ type apiCall struct {
 // routeFunc serves one route. If it returns an error, the client gets the error as an api.Problem.
 type routeFunc func(*apiCall) error
 
-// readStateForRequest reads the replicated state with the consistency (strong or stale) that the request asks for. If
-// the handler has already found an invalid query parameter, it returns that error (c.paramErr) instead.
+// readStateForRequest reads the replicated state with the consistency that the request asks for: "strong" includes
+// every acknowledged write, and "stale" may lag behind. It fails if any query parameter parsed so far was invalid.
 func (c *apiCall) readStateForRequest() (summary.View, error) {
 	consistency := c.enumParam("consistency", "strong", "stale")
 	minIndex := c.parseMinRaftIndex()
@@ -67,10 +67,13 @@ func (c *apiCall) readStateForRequest() (summary.View, error) {
 	return view, err
 }
 
-// readState reads the replicated state and sets the response headers that describe its index and the leader.
+// readState reads the replicated state. If stale is true, it does not wait to catch up with the leader. It also sets
+// response headers with the state's Raft index and the current leader.
 func (c *apiCall) readState(ctx context.Context, stale bool) (summary.View, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+
+	// Use c.freshView at most once, because it gets older as the request goes on.
 	var err error
 	view := c.freshView
 	c.freshView = nil
@@ -84,6 +87,7 @@ func (c *apiCall) readState(ctx context.Context, stale bool) (summary.View, erro
 		}
 		return nil, err
 	}
+
 	c.w.Header().Set("X-Saltpeter-Index", strconv.FormatUint(view.Index(), 10))
 	c.setLeaderHeaders()
 	return view, nil
@@ -109,9 +113,8 @@ func (c *apiCall) readLocalState() (summary.View, error) {
 	return c.readState(c.r.Context(), staleRead)
 }
 
-// readStateAfterWrite returns a view of the replicated state that includes the request's write, and sets the
-// X-Saltpeter-Index header. If no leader responds, it omits the header and returns this node's local state, which may
-// lack the write.
+// readStateAfterWrite reads the replicated state, including the write that this request just made. If no leader
+// responds, it returns this node's own copy, which may lack the write.
 func (c *apiCall) readStateAfterWrite() (summary.View, error) {
 	ctx, cancel := context.WithTimeout(c.r.Context(), leaderConfirmTimeout)
 	defer cancel()
@@ -120,6 +123,8 @@ func (c *apiCall) readStateAfterWrite() (summary.View, error) {
 	if err == nil {
 		return view, nil
 	}
+
+	// Omit the index header, because clients take it as an index that includes their write.
 	view, err = c.readLocalState()
 	c.w.Header().Del("X-Saltpeter-Index")
 	return view, err
@@ -181,6 +186,7 @@ func requestID(r *http.Request) string {
 	if clientID != "" && len(clientID) <= maxLen && hasOnlySafeChars {
 		return clientID
 	}
+
 	var b [8]byte
 	rand.Read(b[:]) // documented never to fail
 	return hex.EncodeToString(b[:])

@@ -46,14 +46,15 @@ func (c *certReloader) getCertificate(*tls.ClientHelloInfo) (*tls.Certificate, e
 	return c.active, nil
 }
 
-// refreshActiveCert switches to the certificate on disk. The files may be half written or hold an expired certificate,
-// so it never replaces a valid certificate with an invalid one. c.mu must be held.
+// refreshActiveCert starts serving the certificate on disk, if that has changed. It never replaces a valid certificate
+// with an invalid one, because the files may be half written or expired. c.mu must be held.
 func (c *certReloader) refreshActiveCert() {
 	now := time.Now()
 	if now.Sub(c.lastCheck) > certCheckInterval {
 		c.lastCheck = now
 		c.loadIfChanged(now)
 	}
+
 	if c.onDisk == nil || c.onDisk == c.active {
 		return
 	}
@@ -71,11 +72,14 @@ func (c *certReloader) shouldKeepActive(now time.Time) bool {
 	return c.active != nil && !isCertValid(c.onDisk, now) && isCertValid(c.active, now)
 }
 
+// loadIfChanged reads the certificate files into c.onDisk if they have changed, and logs any problem with them. c.mu
+// must be held.
 func (c *certReloader) loadIfChanged(now time.Time) {
 	fingerprint := fileFingerprint(c.files.Cert) + fileFingerprint(c.files.Key)
 	if fingerprint == c.fingerprint {
 		return
 	}
+
 	c.fingerprint = fingerprint
 	c.onDisk = nil
 	c.loadErr = nil
@@ -86,6 +90,8 @@ func (c *certReloader) loadIfChanged(now time.Time) {
 		return
 	}
 	c.onDisk = &pair
+
+	// The files are readable, but the certificate may still have a problem, such as having expired.
 	if status := api.CertificateOf(c.onDisk, now); status.Level != "" {
 		level := slog.LevelError
 		if status.Level == api.LevelWarn {
@@ -100,6 +106,7 @@ func (c *certReloader) loadIfChanged(now time.Time) {
 func (c *certReloader) status() api.Certificate {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.refreshActiveCert()
 	now := time.Now()
 	if c.active == nil {
@@ -109,6 +116,8 @@ func (c *certReloader) status() api.Certificate {
 	if c.onDisk == c.active {
 		return status
 	}
+
+	// The files have changed, but could not be activated. Explain why.
 	reason := api.CertificateOf(c.onDisk, now).Problem
 	if c.loadErr != nil {
 		reason = c.loadErr.Error()

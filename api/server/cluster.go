@@ -10,18 +10,20 @@ import (
 // Members lets the API inspect and change cluster membership. Its methods return a *saltpeter.Error for any error that
 // may be shown to users.
 type Members interface {
-	// Cluster returns the status of every member, as far as the members respond promptly.
+	// Cluster returns the status of every member. It does not wait long for members that don't respond.
 	Cluster(ctx context.Context) (api.Cluster, error)
 	// Health runs the health checks and returns the problems that need an operator's attention.
 	Health(ctx context.Context) (api.Health, error)
 	// Init makes this node the first member of a new cluster. The node restarts after responding. Unless force is set,
 	// Init fails if another cluster may already exist.
 	Init(ctx context.Context, by saltpeter.Actor, force bool) (api.ClusterBegun, error)
-	// Moved confirms that this node's address has changed and that no other node is running with its data directory.
+	// Moved records an admin's confirmation that this node has moved to a new address, and that no other node is
+	// running on a copy of its data directory.
 	Moved(ctx context.Context, by saltpeter.Actor) (api.Member, error)
-	// Remove removes the member with the given name or ID from the cluster.
+	// Remove removes the member with the given name or ID from the cluster. With force, it proceeds even if the
+	// remaining cluster can't tolerate a failure, or if output on an unreachable member is lost.
 	Remove(ctx context.Context, by saltpeter.Actor, node string, force bool) (api.Removed, error)
-	// Leave removes this node from the cluster.
+	// Leave is like Remove, but removes this node.
 	Leave(ctx context.Context, by saltpeter.Actor, force bool) (api.Removed, error)
 	// Transfer transfers leadership to the named member, or to the most up-to-date member if node is empty.
 	Transfer(ctx context.Context, by saltpeter.Actor, node string) (api.Transferred, error)

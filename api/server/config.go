@@ -39,12 +39,14 @@ func (c *apiCall) respondWithReloadResult(result api.FilesRead, err error) error
 	if err != nil {
 		return err
 	}
+
 	c.freshView = nil // the cached view predates the reload
 	view, err := c.readState(c.r.Context(), strongRead)
 	if err != nil {
 		return err
 	}
-	result.Problems = append([]saltpeter.Problem{}, result.Problems...)
+
+	result.Problems = append([]saltpeter.Problem{}, result.Problems...) // encode nil as [], not null
 	return c.respond(http.StatusOK, api.Reloaded{
 		FilesRead: result,
 		Revision:  view.Revision().Number,

@@ -11,8 +11,8 @@ import (
 // maxConfigPushSize limits the request body of a configuration push, in bytes.
 const maxConfigPushSize = 64 << 20
 
-// getConfigSource responds with where the active configuration came from, and whether each node's own files match that
-// configuration.
+// getConfigSource responds with the source of the active configuration: the nodes' own files, or files that a user
+// pushed. The response also shows which nodes have files that match the active configuration.
 func (c *apiCall) getConfigSource() error {
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		rev := view.Revision()
@@ -25,6 +25,7 @@ func (c *apiCall) getConfigSource() error {
 			Jobs:     view.JobCount(),
 			Nodes:    []api.NodeFiles{},
 		}
+
 		for _, member := range c.srv.cfg.Node.Status(c.r.Context()).Members {
 			node := api.NodeFiles{Node: member.Name, Leader: member.Leader}
 			if member.ConfigDigest != "" { // otherwise the node has not reported its files yet
@@ -37,8 +38,8 @@ func (c *apiCall) getConfigSource() error {
 	})
 }
 
-// pushConfig activates the files in the request body. It is idempotent: files that are already active are not pushed
-// again.
+// pushConfig activates the configuration files in the request body, in place of the nodes' own files. Pushing the files
+// that are already active changes nothing.
 func (c *apiCall) pushConfig() error {
 	var body api.PushBody
 	if err := c.decodeBodyWithLimit(&body, maxConfigPushSize); err != nil {
@@ -54,11 +55,11 @@ func (c *apiCall) pushConfig() error {
 	}
 
 	result, err := c.srv.cfg.Node.PushConfig(c.r.Context(), c.actor, push)
-	result.Problems = append([]saltpeter.Problem{}, result.Problems...)
+	result.Problems = append([]saltpeter.Problem{}, result.Problems...) // encode nil as [], not null
 	return c.respondOrError(result, err)
 }
 
-// revertToLocalConfigFiles switches from a pushed configuration back to the nodes' own configuration files.
+// revertToLocalConfigFiles replaces a configuration that a user pushed through the API with the nodes' own files.
 func (c *apiCall) revertToLocalConfigFiles(body api.BackBody) error {
 	return c.respondWithReloadResult(c.srv.cfg.Node.UseFiles(c.r.Context(), c.actor, body.From, body.DryRun))
 }

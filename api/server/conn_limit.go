@@ -10,9 +10,12 @@ import (
 // Limits on the connections of one network listener. They must leave file descriptors for the rest of the node,
 // including the admin socket.
 const (
-	maxConnLimit     = 4096
-	minConnLimit     = 16
-	fileLimitDivisor = 4 // a listener may use a quarter of the process's open file limit
+	// maxConnLimit is the highest limit on the connections of one network listener.
+	maxConnLimit = 4096
+	// minConnLimit is the lowest limit on the connections of one network listener.
+	minConnLimit = 16
+	// fileLimitDivisor gives each network listener a quarter of the process's limit on open files.
+	fileLimitDivisor = 4
 )
 
 // connLimit returns the maximum number of connections for one network listener.
@@ -30,7 +33,8 @@ const serverFullResponse = "HTTP/1.1 503 Service Unavailable\r\nConnection: clos
 	"Content-Type: text/plain\r\n\r\n" +
 	"this node has too many connections: try another node, or try again later\n"
 
-// connLimiter is a connTracker that also limits the number of connections.
+// connLimiter is a connTracker that also limits the number of connections. At the limit, it makes room for a new
+// connection by closing an idle one. If all others are busy, the new connection gets a 503 response.
 type connLimiter struct {
 	connTracker
 	limit  int // 0 means no limit
@@ -40,13 +44,14 @@ type connLimiter struct {
 	idleQueue []net.Conn
 }
 
-// onConnState is the http.Server's ConnState hook. When the limit is exceeded, it closes the connection that has waited
-// longest for a request. If all other connections are busy, the new one gets a 503 response.
+// onConnState is the http.Server's ConnState hook. It records the connection's new state, and closes an idle connection
+// if there are too many.
 func (c *connLimiter) onConnState(conn net.Conn, state http.ConnState) {
 	c.connTracker.onConnState(conn, state)
 	if c.limit == 0 {
 		return
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if state == http.StateClosed || state == http.StateHijacked {
@@ -60,17 +65,20 @@ func (c *connLimiter) onConnState(conn net.Conn, state http.ConnState) {
 	if !c.isIdle(conn) {
 		return
 	}
+
 	c.idleQueue = append(c.idleQueue, conn)
 	maxQueueLen := 4 * c.limit
 	if len(c.idleQueue) > maxQueueLen {
 		// Drop the connections that have become busy or were closed.
 		c.idleQueue = slices.DeleteFunc(c.idleQueue, func(old net.Conn) bool { return !c.isIdle(old) })
 	}
+
 	if len(c.states) > c.limit {
 		c.evictOldestIdleConn(conn)
 	}
 }
 
+// isIdle reports whether conn is open and waiting for a request. c.mu must be held.
 func (c *connLimiter) isIdle(conn net.Conn) bool {
 	state, open := c.states[conn]
 	return open && (state == http.StateNew || state == http.StateIdle)

@@ -11,11 +11,11 @@ import (
 // connTracker tracks a server's connections, so that shutdown can wait for them to close. During shutdown, it closes
 // connections that have not sent a request yet, because waiting for those could take a long time.
 type connTracker struct {
-	mu         sync.Mutex // guards what follows
-	newConns   map[net.Conn]bool
-	http2Conns map[net.Conn]bool // these stay open until the server asks them to close
+	mu         sync.Mutex        // guards what follows
+	newConns   map[net.Conn]bool // connections that have not sent a request yet
+	http2Conns map[net.Conn]bool // HTTP/2 connections, which stay open until the server asks them to close
 	open       int               // number of open connections of all kinds
-	closing    bool
+	closing    bool              // true once new connections are closed on arrival
 	// drained receives a value when only HTTP/2 connections remain open. It is nil until drain is called.
 	drained chan struct{}
 }
@@ -48,6 +48,7 @@ func (t *connTracker) onConnState(conn net.Conn, state http.ConnState) {
 	t.signalIfDrainedLocked()
 }
 
+// signalIfDrainedLocked wakes up drain if all connections except the HTTP/2 ones have closed. t.mu must be held.
 func (t *connTracker) signalIfDrainedLocked() {
 	if t.drained == nil || t.open > len(t.http2Conns) {
 		return
@@ -96,6 +97,7 @@ func (t *connTracker) allClosed() bool {
 	return t.open == 0
 }
 
+// closeNewConns closes the connections that have not sent a request yet, and any that arrive later.
 func (t *connTracker) closeNewConns() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -32,6 +32,7 @@ func (c *apiCall) requestTokenHash() (hash saltpeter.Digest, present bool, err e
 	if present {
 		return hash, present, err
 	}
+
 	for _, name := range []string{secureCookieName, cookieName} {
 		cookie, err := c.r.Cookie(name)
 		if err != nil || cookie.Value == "" {
@@ -49,20 +50,20 @@ func (c *apiCall) requestTokenHash() (hash saltpeter.Digest, present bool, err e
 	return hash, false, nil
 }
 
-// checkSameSite rejects cross-site requests, so that other websites can't use the user's session cookie. Following a
-// link from another site is allowed.
+// checkSameSite returns an error if a page of another website sent the request, because such a page must not use the
+// user's cookie. Following a link from another site is allowed.
 func (c *apiCall) checkSameSite() error {
 	h := c.r.Header
 	isRead := c.r.Method == http.MethodGet || c.r.Method == http.MethodHead
 	isNavigation := isRead && h.Get("Sec-Fetch-Mode") == "navigate" && h.Get("Sec-Fetch-Dest") == "document"
 	switch h.Get("Sec-Fetch-Site") {
-	case "same-origin", "none":
+	case "same-origin", "none": // "none" means that the user typed the URL or used a bookmark
 		return nil
 	case "": // an old browser, or a connection without TLS
 		if h.Get("Origin") == "" || isSameOrigin(c.r) {
 			return nil
 		}
-	default:
+	default: // another origin
 		if isNavigation {
 			return nil
 		}
@@ -71,14 +72,15 @@ func (c *apiCall) checkSameSite() error {
 		WithHint("programs send Authorization: Bearer sp_… and no cookie")
 }
 
-// isSameOrigin reports whether the request's Origin header names the host that the request was sent to. It also
-// compares with X-Forwarded-Host, because a proxy may have rewritten the Host header. This is safe, because another
-// site's page can't set X-Forwarded-Host.
+// isSameOrigin reports whether the request's Origin header names the host that the request was sent to.
 func isSameOrigin(r *http.Request) bool {
 	origin, err := url.Parse(r.Header.Get("Origin"))
 	if err != nil || origin.Host == "" {
 		return false
 	}
+
+	// A proxy may have rewritten Host, so accept X-Forwarded-Host too. This is safe, because another site's page can't
+	// set that header.
 	return strings.EqualFold(origin.Host, r.Host) || strings.EqualFold(origin.Host, requestedHost(r))
 }
 
@@ -94,15 +96,15 @@ func firstHeaderValue(list string) string {
 	return strings.TrimSpace(first)
 }
 
-// crossOriginError returns the error for a write that was rejected as cross-origin.
-//
-// Over plain HTTP, browsers don't send Sec-Fetch-Site, so the check can only compare Origin with Host. In that case the
-// error also suggests that a proxy may have rewritten Host.
+// crossOriginError returns the error for a write that appears to come from a page of another origin.
 func crossOriginError(r *http.Request) error {
 	origin, err := url.Parse(r.Header.Get("Origin"))
 	if r.Header.Get("Sec-Fetch-Site") != "" || err != nil || origin.Host == "" {
 		return saltpeter.Errorf(saltpeter.CodeForbidden, "a page of another origin may not change anything here")
 	}
+
+	// Over plain HTTP, browsers don't send Sec-Fetch-Site. The write was then rejected only because Origin differs from
+	// Host, so the real cause may be a proxy that rewrites Host.
 	return saltpeter.Errorf(saltpeter.CodeForbidden,
 		"the page is at %s, but the request that arrived is for %s: either the proxy changed the Host header, "+
 			"or this is a page of another site", origin.Host, r.Host).
@@ -111,18 +113,20 @@ func crossOriginError(r *http.Request) error {
 
 // SignIn validates token and stores it in the browser's cookie.
 func (s *Server) SignIn(w http.ResponseWriter, r *http.Request, token string) error {
+	// Put the token into a copy of the request, and authorize that copy.
 	withToken := r.Clone(r.Context())
 	withToken.Header.Set("Authorization", "Bearer "+token)
 	c := s.newCall(w, withToken, OriginNetwork)
 	if err := c.authorize(NeedRead); err != nil {
 		return err
 	}
+
+	// Look up the token to get its expiry. Also validate it: authorize skips that if authentication is off.
 	view, err := s.cfg.Node.Read(r.Context(), staleRead)
 	if err != nil {
 		return err
 	}
 	stored, ok := findToken(view, saltpeter.DigestOf([]byte(token)))
-	// With auth: none, authorize did not validate the token.
 	if !ok {
 		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token does not belong to this cluster").
 			WithHint("%s", c.tokenHint())
@@ -130,6 +134,7 @@ func (s *Server) SignIn(w http.ResponseWriter, r *http.Request, token string) er
 	if err := c.checkTokenValid(&stored); err != nil {
 		return err
 	}
+
 	lifetime := defaultCookieLifetime
 	if stored.ExpiresMillis != 0 {
 		lifetime = time.UnixMilli(stored.ExpiresMillis).Sub(s.cfg.Now())
@@ -139,6 +144,7 @@ func (s *Server) SignIn(w http.ResponseWriter, r *http.Request, token string) er
 	return nil
 }
 
+// setTokenCookie stores a token in the browser's cookie. A negative lifetime deletes the cookie.
 func setTokenCookie(w http.ResponseWriter, r *http.Request, value string, lifetime time.Duration) {
 	cookie := &http.Cookie{
 		Name:     cookieName,

@@ -35,9 +35,9 @@ func credentialsError(format string, args ...any) *saltpeter.Error {
 	return saltpeter.Errorf(saltpeter.CodeUnauthenticated, format, args...).WithHint("send: Authorization: Bearer sp_…")
 }
 
-// findToken returns the token whose secret has the given hash. It compares the hashes in constant time only as a
-// precaution: timing could reveal the hash at most, never the secret.
+// findToken returns the token whose secret has the given hash.
 func findToken(view summary.View, hash saltpeter.Digest) (saltpeter.Token, bool) {
 	t, ok := view.Token(hash)
+	// The constant-time comparison is only a precaution: timing could reveal at most the hash, never the secret.
 	return t, ok && subtle.ConstantTimeCompare(t.Hash[:], hash[:]) == 1
 }

@@ -7,20 +7,24 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// topicFilter selects the events of a stream by topic. An empty filter matches all events.
+// topicFilter selects the events of a stream. Each entry is a topic, such as "runs", "job:NAME" or "run:ID". An empty
+// filter matches all events.
 type topicFilter []string
 
 const topicHint = "a list of runs, machines, skips, maintenance, alerts, cluster, job:NAME, run:ID " +
 	"(a comma in a name is written %2C)"
 
-// topicUnescaper decodes the commas and percent signs in a topic of a comma-separated list.
+// topicUnescaper decodes one topic of the "topics" parameter. Commas separate the topics, so a comma inside a name is
+// written %2C, and a percent sign %25.
 var topicUnescaper = strings.NewReplacer("%2C", ",", "%2c", ",", "%25", "%")
 
+// parseEventTopicFilter parses the "topics" query parameter, such as "alerts,job:backup".
 func (c *apiCall) parseEventTopicFilter() topicFilter {
 	text, present := c.params["topics"]
 	if !present {
 		return nil
 	}
+
 	plainTopics := []string{"runs", "machines", "skips", "maintenance", "alerts", "cluster"}
 	var out topicFilter
 	for topic := range strings.SplitSeq(text, ",") {

@@ -12,7 +12,9 @@ import (
 )
 
 const (
-	maxCommandLen      = 64 << 10 // bytes
+	// maxCommandLen limits the length of a one-off command, in bytes.
+	maxCommandLen = 64 << 10
+	// defaultExecTimeout is how long a one-off command may run if the request sets no timeout.
 	defaultExecTimeout = time.Hour
 )
 

@@ -20,8 +20,8 @@ var runFilterParams = slices.Concat([]string{"job"}, jobRunFilterParams)
 // periodFilterParams extends runFilterParams with two filters for reports that cover a period of time.
 var periodFilterParams = slices.Concat(runFilterParams, []string{"active_since", "last_attempts"})
 
-// maxFilterNames limits the number of names and patterns in one filter, because each is matched against every machine
-// of a run.
+// maxFilterNames limits the number of names and patterns in one filter of a list of runs. Long lists are expensive,
+// because each entry may be matched against every machine of a run.
 const maxFilterNames = 1000
 
 // parseRunQuery parses the query parameters that filter runs.
@@ -52,6 +52,7 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 	}
 	query.ActiveSinceMillis = c.timeParam("active_since", noTime).UnixMilli()
 	query.LastAttempts = c.boolParam("last_attempts")
+
 	// An empty job name matches nothing, so that an unset variable in a script does not select all jobs.
 	if job, present := c.params["job"]; present && job == "" {
 		query.State = func(saltpeter.RunState) bool { return false }
@@ -62,6 +63,7 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 		c.recordParamError(saltpeter.Errorf(saltpeter.CodeInvalid, "a filter takes at most %d names", maxFilterNames).
 			WithHint("a pattern like web-* covers many"))
 	}
+
 	for _, cause := range query.Causes {
 		if !slices.Contains(api.CauseWords(), cause) {
 			c.recordParamError(invalidParamError("cause", cause, "a cause: "+strings.Join(api.CauseWords(), ", ")))
@@ -86,8 +88,8 @@ func (c *apiCall) wantsFirstPageNotes() bool { return c.params["cursor"] == "" &
 
 func (c *apiCall) isLongPoll() bool { return c.params["wait"] != "" }
 
-// addUnsuccessfulRunsHint helps a client whose query for the state "failed" found nothing. If there are unsuccessful
-// runs in other states, it returns notes with OtherFailures set. Later pages and long polls don't get this note.
+// addUnsuccessfulRunsHint returns notes with OtherFailures set if query asks for the state "failed" and so misses other
+// unsuccessful runs, such as those that could not be launched. Otherwise it returns notes unchanged.
 func (c *apiCall) addUnsuccessfulRunsHint(
 	notes *api.FilterNotes, view summary.View, query *summary.RunQuery,
 ) *api.FilterNotes {
@@ -99,9 +101,9 @@ func (c *apiCall) addUnsuccessfulRunsHint(
 	return notes
 }
 
-// notesOnMissingResults returns notes that explain why a list of runs may be incomplete. The first page gets notes
-// about unknown names in the filters. The last page gets a note if the query reaches back further than the stored
-// history.
+// notesOnMissingResults returns notes for the client that explain why a list of runs may be incomplete, or nil if there
+// are none. The first page reports unknown names in the filters. The last page reports whether the query reaches back
+// further than the stored history.
 func (c *apiCall) notesOnMissingResults(
 	view summary.View, query *summary.RunQuery, isEmpty, isLastPage bool,
 ) *api.FilterNotes {

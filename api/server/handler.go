@@ -70,13 +70,14 @@ func (s *Server) rejectCrossOriginWrites(origin Origin, next http.Handler) http.
 	return protection.Handler(next)
 }
 
-// routeHandler returns an HTTP handler that looks up each request's path with findRoutes and selects the route by
-// method. The handler checks access, and sends errors as problem responses.
+// routeHandler returns an HTTP handler that serves API routes. findRoutes returns the routes for a request's path,
+// keyed by method.
 func (s *Server) routeHandler(origin Origin, findRoutes func(*http.Request) (map[string]route, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		tracked := &responseStartRecorder{ResponseWriter: w}
 		c := s.newCall(tracked, r, origin)
 		defer c.recoverPanic(tracked)
+
 		methods, err := findRoutes(r)
 		if err != nil {
 			c.respondError(err)
@@ -93,7 +94,8 @@ func (s *Server) routeHandler(origin Origin, findRoutes func(*http.Request) (map
 	})
 }
 
-// newCall creates the call for a request, assigns its request ID, and sets the common response headers.
+// newCall returns the apiCall for a new request. It assigns the request ID, and sets the headers that every response
+// has.
 func (s *Server) newCall(w http.ResponseWriter, r *http.Request, origin Origin) *apiCall {
 	c := &apiCall{srv: s, w: w, r: r, origin: origin, actor: saltpeter.Actor{Request: requestID(r)}}
 	c.actor.Name, c.actor.Origin = connIdentity(r, origin)
@@ -111,6 +113,7 @@ func methodWithHeadAsGet(r *http.Request) string {
 	return r.Method
 }
 
+// serveRoute checks access, parses the query parameters, and calls the route's handler.
 func (c *apiCall) serveRoute(rt route) error {
 	if err := c.authorize(rt.need); err != nil {
 		return err
@@ -127,7 +130,8 @@ func (c *apiCall) serveRoute(rt route) error {
 	return rt.handle(c)
 }
 
-// respondAllowedMethods handles OPTIONS, and any method that the resource does not support.
+// respondAllowedMethods lists the methods of a resource in the Allow header. The status is 204 for an OPTIONS request,
+// and 405 for any other.
 func (c *apiCall) respondAllowedMethods(methods map[string]route) {
 	allowed := allowedMethods(methods)
 	c.w.Header().Set("Allow", strings.Join(allowed, ", "))
@@ -142,8 +146,8 @@ func (c *apiCall) respondAllowedMethods(methods map[string]route) {
 	})
 }
 
-// recoverPanic turns a panic in a handler into an error response, because net/http would just close the connection. If
-// the response has already started, it is aborted, so that the client can't mistake it for complete.
+// recoverPanic turns a panic in a handler into an error response. Without it, net/http would just close the connection.
+// It must be called with defer.
 func (c *apiCall) recoverPanic(w *responseStartRecorder) {
 	value := recover()
 	if value == nil {
@@ -154,6 +158,8 @@ func (c *apiCall) recoverPanic(w *responseStartRecorder) {
 		c.respondError(err)
 		return
 	}
+
+	// The response has already started. Abort it, so that the client can't mistake it for complete.
 	c.logInternalError(err)
 	panic(http.ErrAbortHandler)
 }

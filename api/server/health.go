@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// defaultMaxLag is the default for the max_lag parameter: how many committed log entries a node may have left to apply
-// and still count as ready. A node that has just started is not ready until it has replayed its log.
+// defaultMaxLag is how many committed Raft log entries a ready node may have left to apply, unless the request sets
+// max_lag. A node that has just started is therefore not ready until it has replayed its log.
 const defaultMaxLag = 1000
 
 // healthz responds with 200 unless something in this process is broken, such as a failing store or a stalled loop.
@@ -18,29 +18,33 @@ func (c *apiCall) healthz() error {
 	return c.respondHealth(c.srv.cfg.Node.Status(c.r.Context()).Faults)
 }
 
-// readyz responds with 200 if this node is ready for requests. A ready node knows a leader, has an active
-// configuration, and reports nothing as broken. It is also at most max_lag (a query parameter) entries behind in
-// applying the Raft log.
-//
-// The "leaderless" query parameter lets a node stay ready for that many seconds after its last contact with a leader.
+// readyz responds with 200 if this node is ready for requests: nothing is broken, it knows a leader, it has applied
+// most of the Raft log, and it has an active configuration.
 func (c *apiCall) readyz() error {
 	maxLag := c.intParam("max_lag", defaultMaxLag, 0, math.MaxInt64)
 	leaderlessSeconds := c.intParam("leaderless", 0, 0, math.MaxInt32)
+
 	node := c.srv.cfg.Node.Status(c.r.Context())
 	problems := slices.Concat(node.Faults, node.Unready)
+
+	// The "leaderless" parameter lets the node stay ready for that many seconds after its last contact with a leader.
 	contact := c.srv.cfg.Node.Contact()
 	recentContact := contact.Known && contact.Age < time.Duration(leaderlessSeconds)*time.Second
 	if node.Leader == "" && !recentContact {
 		problems = append(problems, "no leader is known")
 	}
+
+	// The "max_lag" parameter is the number of committed log entries that the node may have left to apply.
 	if node.Commit > node.Applied && node.Commit-node.Applied > uint64(maxLag) {
 		problems = append(problems,
 			fmt.Sprintf("%d entries are not applied yet (max_lag %d)", node.Commit-node.Applied, maxLag))
 	}
+
 	cert := c.srv.Certificate()
 	if cert != nil && cert.Until == 0 { // TLS is on, but there is no usable certificate
 		problems = append(problems, cert.Problem)
 	}
+
 	view, err := c.srv.cfg.Node.Read(c.r.Context(), staleRead)
 	switch {
 	case err != nil:
@@ -60,13 +64,15 @@ func (c *apiCall) serveIsLeaderProbe() error {
 	return c.respondHealth(nil)
 }
 
-// respondHealth sends the result of a health check as plain text, for load balancers. Anyone may request the result.
-// Only callers with read access see the problems, because those name nodes, addresses and paths.
+// respondHealth sends the result of a health check as plain text: status 200 if there are no problems, and 503
+// otherwise. The "verbose" parameter adds the problems to the text. They name nodes, addresses and paths, so only
+// callers with read access see them.
 func (c *apiCall) respondHealth(problems []string) error {
 	verbose := c.boolParam("verbose")
 	if c.paramErr != nil {
 		return c.paramErr
 	}
+
 	status, text := http.StatusOK, "ok\n"
 	if len(problems) > 0 {
 		status = http.StatusServiceUnavailable

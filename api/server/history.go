@@ -2,6 +2,8 @@ package server
 
 import "github.com/syscollective/saltpeter/api/summary"
 
+// countRuns counts the matching runs by state. One request scans at most maxScannedRuns, and returns a cursor for the
+// rest.
 func (c *apiCall) countRuns() error {
 	_, before := c.parseNumericPagination(cursorRuns, uint64Key)
 	query := c.parseRunQuery()
@@ -16,6 +18,7 @@ func (c *apiCall) countRuns() error {
 	})
 }
 
+// groupFailedRuns responds with the matching failed runs, grouped by job and message.
 func (c *apiCall) groupFailedRuns() error {
 	query := c.parseRunQuery()
 	return c.respondFromView(func(view summary.View) (any, error) {
@@ -23,6 +26,7 @@ func (c *apiCall) groupFailedRuns() error {
 	})
 }
 
+// rankMachinesByFailures responds with a ranking of the machines that fail where others don't.
 func (c *apiCall) rankMachinesByFailures() error {
 	query := c.parseRunQuery()
 	limit := c.limitParam()

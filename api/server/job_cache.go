@@ -31,9 +31,10 @@ func (s *Server) encodeJob(
 		next:         next,
 		nextPlanned:  nextPlanned,
 	}
+
 	return s.jobCache.get(job.Job.Name, key, now.Unix(), func() (any, int64) {
-		until, due := cronexpr.CompileCached(&job.Job.Schedule).NextUnix(now.Unix())
-		if !due {
+		until, hasNext := cronexpr.CompileCached(&job.Job.Schedule).NextUnix(now.Unix())
+		if !hasNext {
 			until = math.MaxInt64
 		}
 		out := summary.JobOf(job, now, next)
@@ -43,21 +44,21 @@ func (s *Server) encodeJob(
 	})
 }
 
-// jobCacheKey holds everything that a job's JSON depends on, except the current time.
-//
-// Comparing pointers is enough, because values from the replicated state are immutable. The run pointers are weak, so
-// that the cache does not keep deleted runs in memory: a run can have 10,000 machines.
+// jobCacheKey holds everything that a job's JSON depends on, except the current time. The cached JSON is reused while
+// the key stays equal. Comparing pointers is enough, because values from the replicated state are immutable.
 type jobCacheKey struct {
-	job              *saltpeter.Job
-	digest           saltpeter.Digest
-	revision         uint64
-	active           int
-	skipped          uint64
+	job      *saltpeter.Job
+	digest   saltpeter.Digest
+	revision uint64
+	active   int
+	skipped  uint64
+	// lastRun and lastEnd are weak pointers, so that the cache does not keep deleted runs in memory. A run can have
+	// 10,000 machines.
 	lastRun, lastEnd weak.Pointer[saltpeter.Run]
-	failsOn          string
-	afterMissing     string
+	failsOn          string // JobStatus.FailsOn, joined to be comparable
+	afterMissing     string // JobStatus.AfterMissing, joined to be comparable
 	paused           *saltpeter.Window
-	pauseActive      bool // the paused window is in effect now
+	pauseActive      bool // true if the job's pause is in effect now
 	next             api.Time
 	nextPlanned      api.Time
 }

@@ -10,8 +10,9 @@ import (
 func (c *apiCall) listJobs() error {
 	limit, after := c.parsePagination(cursorJobs)
 	group, hasGroup := c.params["group"]
-	name, text := c.params["name"], c.params["q"]
+	name, text := c.params["name"], c.params["q"] // q searches descriptions too
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
+		// Select the jobs on this page.
 		page := preencodedListPage{index: view.Index()}
 		var jobs []*saltpeter.JobStatus
 		view.Jobs(after, func(job saltpeter.JobStatus) bool {
@@ -27,6 +28,8 @@ func (c *apiCall) listJobs() error {
 			jobs = append(jobs, &job)
 			return true
 		})
+
+		// Encode each job, with its next start times.
 		summarizer := c.srv.summaries.SummarizerFor(view)
 		next, err := summarizer.NextStartTimes(c.r.Context(), jobs)
 		if err != nil {
@@ -40,6 +43,7 @@ func (c *apiCall) listJobs() error {
 			}
 			page.items = append(page.items, item)
 		}
+
 		page.notes = c.notesOnUnknownNames(view, &summary.RunQuery{Group: group}, len(jobs) == 0)
 		return page, nil
 	})
@@ -61,6 +65,7 @@ func (c *apiCall) getJob() error {
 		if err != nil {
 			return nil, err
 		}
+
 		out := summary.JobOf(&job, summarizer.Now, next[0])
 		out.FailsElsewhere = summary.MachinesWithOlderFailures(view, &job)
 		summarizer.AddPendingStarts(&out)

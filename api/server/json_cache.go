@@ -17,24 +17,24 @@ type preencodedListItem struct {
 	sum  [sha256.Size]byte
 }
 
-// jsonCache caches the JSON of list items by name, because encoding them costs more than the rest of a response.
+// jsonCache caches the JSON of list items, because encoding them is the most expensive part of a response. Name
+// identifies an item, such as a job. Key identifies a version of its data.
 type jsonCache[Name, Key comparable] struct {
 	mu      sync.Mutex // guards what follows
 	entries map[Name]jsonCacheEntry[Key]
-	bytes   int
+	bytes   int // total size of the cached JSON
 }
 
-// jsonCacheEntry is the cached JSON of one list item. The key field identifies the data that the JSON was built from.
-// The entry is valid in the time interval [from, until), in Unix seconds.
+// jsonCacheEntry is the cached JSON of one list item.
 type jsonCacheEntry[Key comparable] struct {
-	key         Key
-	from, until int64
+	key         Key   // version of the data that the JSON was built from
+	from, until int64 // the entry is valid in [from, until), in Unix seconds
 	item        *preencodedListItem
 }
 
-// get returns the JSON of the named item. The key identifies the item's current data: a cached entry is used only if it
-// has the same key and has not expired. Otherwise get calls build for the item and its expiry time, and caches the
-// encoded item. Times are in Unix seconds.
+// get returns the JSON of the named item. It uses the cached JSON if that has the same key and has not expired.
+// Otherwise it calls build, which returns the item and its expiry time, and caches the result. Times are in Unix
+// seconds.
 func (c *jsonCache[Name, Key]) get(
 	name Name, key Key, now int64, build func() (item any, until int64),
 ) (*preencodedListItem, error) {
@@ -44,6 +44,7 @@ func (c *jsonCache[Name, Key]) get(
 	if found && entry.key == key && entry.from <= now && now < entry.until {
 		return entry.item, nil
 	}
+
 	item, until := build()
 	body, err := encodeJSON(item)
 	if err != nil {

@@ -26,8 +26,8 @@ func (c *apiCall) serveKillRequest(machines []string) error {
 	return c.respond(http.StatusAccepted, killed)
 }
 
-// killRunOnMachines kills a run on the given machines, or on all of its machines if the list is empty. If runID
-// names a planned start, it cancels that start.
+// killRunOnMachines kills a run on the given machines, or on all of its machines if the list is empty. If the run is
+// planned for later and has not started yet, it is canceled instead.
 func (c *apiCall) killRunOnMachines(runID string, machines []string) (api.Killed, error) {
 	view, err := c.readStateForRequest()
 	if err != nil {
@@ -51,6 +51,7 @@ func (c *apiCall) killExistingRun(view summary.View, run *saltpeter.Run, machine
 			return api.Killed{}, err
 		}
 	}
+
 	killed, err := c.srv.cfg.Node.Kill(c.r.Context(), c.actor, run.Num, slices.Clip(machines))
 	if err != nil {
 		return api.Killed{}, err

@@ -7,6 +7,9 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// A user can mark a failing job as a known failure, to show that someone is aware of the problem. The mark lasts until
+// the job's next success.
+
 func (c *apiCall) markJobFailureAsKnown(body api.KnownBody) error {
 	const unmark = false
 	return c.serveKnownFailureUpdate(body.Remark, unmark)
@@ -17,6 +20,8 @@ func (c *apiCall) unmarkJobFailureAsKnown() error {
 	return c.serveKnownFailureUpdate(remark, unmark)
 }
 
+// serveKnownFailureUpdate sets or removes the mark on the job in the request path, and responds with the job's new
+// mark.
 func (c *apiCall) serveKnownFailureUpdate(remark string, unmark bool) error {
 	name := c.r.PathValue("job")
 	if err := c.setKnownFailureMark(name, remark, unmark); err != nil {
@@ -30,6 +35,7 @@ func (c *apiCall) serveKnownFailureUpdate(remark string, unmark bool) error {
 	return c.respond(http.StatusOK, api.KnownJob{Job: name, Known: summary.KnownFailureOf(job.Known)})
 }
 
+// setKnownFailureMark marks a job's failure as known. If unmark is true, it removes the mark instead.
 func (c *apiCall) setKnownFailureMark(job, remark string, unmark bool) error {
 	if err := checkTextField("remark", remark, maxNoteLen); err != nil {
 		return err

@@ -13,14 +13,20 @@ import (
 
 // Rate limits. Each node enforces them separately.
 const (
-	writeRate  = 500 // sustained writes per second for one token, user or address
+	// writeRate is how many writes per second one token, user or address may make on average.
+	writeRate = 500
+	// writeBurst is how many writes one token, user or address may make at once.
 	writeBurst = 2500
-	// authFailureInterval limits failed authentications: in the long run, each address may fail once per interval.
+
+	// authFailureInterval is how often an address may fail to authenticate, once it has used up authFailureBurst.
 	authFailureInterval = 3 * time.Second
-	authFailureBurst    = 20
-	// rejectionLogInterval limits the logging of rejected requests: in the long run, one is logged per interval.
+	// authFailureBurst is how many times in quick succession an address may fail to authenticate.
+	authFailureBurst = 20
+
+	// rejectionLogInterval is how often a rejected request is logged, once rejectionLogBurst is used up.
 	rejectionLogInterval = time.Second
-	rejectionLogBurst    = 20
+	// rejectionLogBurst is how many rejected requests are logged in quick succession.
+	rejectionLogBurst = 20
 )
 
 // streamLimiter limits the number of concurrent streams, both in total and for each caller.
@@ -71,6 +77,7 @@ func rateLimitKeyForAddr(remoteAddr string) string {
 	if err != nil {
 		return host
 	}
+
 	addr = addr.Unmap().WithZone("")
 	if addr.Is6() {
 		if network, err := addr.Prefix(64); err == nil {

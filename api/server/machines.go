@@ -6,6 +6,7 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// listRunMachines lists the machines of a run, with the state of each. Its cursor is a machine's position in the run.
 func (c *apiCall) listRunMachines() error {
 	limit, from := c.parseNumericPagination(cursorMachines, uint32Key)
 	matchesState := stateFilterParam(c, "state", saltpeter.ParseTargetState, api.MachineWords())
@@ -14,6 +15,7 @@ func (c *apiCall) listRunMachines() error {
 		if err != nil {
 			return nil, err
 		}
+
 		page := etagListPage[api.Machine]{Items: []api.Machine{}, Index: view.Index()}
 		view.TargetsOf(run.Num, uint32(from), func(target saltpeter.Target) bool {
 			if matchesState != nil && !matchesState(target.State) {
@@ -30,7 +32,8 @@ func (c *apiCall) listRunMachines() error {
 	})
 }
 
-// targetFromPath returns the run and the target that the request path names.
+// targetFromPath looks up the run and the machine in the request path. The target holds the machine's state in that
+// run.
 func (c *apiCall) targetFromPath(view summary.View) (*saltpeter.Run, saltpeter.Target, error) {
 	run, err := c.runFromPath(view)
 	if err != nil {

@@ -9,6 +9,12 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// A maintenance window stops jobs from starting for a period of time. Its scope is all jobs, a group of jobs, one job
+// or one machine, and its name says which. The name may be a wildcard pattern such as web-*. A job's pause is stored as
+// a window too, with Pause set.
+//
+// This file lists and ends windows. maintenance_set.go creates them.
+
 // maintenanceScopeFromPath returns the scope and name of the maintenance window in the request path. A path without a
 // scope means all jobs.
 func (c *apiCall) maintenanceScopeFromPath() (saltpeter.Scope, string, error) {
@@ -43,6 +49,7 @@ func (c *apiCall) listMaintenanceWindows() error {
 	if err != nil {
 		return err
 	}
+
 	includeInactive := c.boolParam("all")
 	hasScope := c.r.PathValue("scope") != ""
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
@@ -81,9 +88,9 @@ func (c *apiCall) deleteMaintenanceWindow() error {
 	return c.respondOrError(c.endMaintenanceOrPause(scope, name, isPause))
 }
 
-// endMaintenanceOrPause ends the maintenance windows with the given scope whose names are in nameList. If isPause is
-// true, it ends pauses instead. A wildcard pattern in the list ends every window whose name matches. Windows defined in
-// the configuration files are not ended.
+// endMaintenanceOrPause ends the maintenance windows that have the given scope and match a name or pattern in nameList.
+// If isPause is true, it ends the pause of the job that nameList names instead. It can't end windows that are defined
+// in the configuration files.
 func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, isPause bool) (api.Lifted, error) {
 	view, err := c.readStateForRequest()
 	if err != nil {
@@ -95,6 +102,7 @@ func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, 
 			return api.Lifted{}, err
 		}
 	}
+
 	result := api.Lifted{Active: []api.Window{}}
 	for _, name := range expandMaintenancePatterns(view, scope, names, isPause) {
 		n, err := c.srv.cfg.Node.LiftWindow(c.r.Context(), c.actor, scope, name, isPause)
@@ -103,6 +111,8 @@ func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, 
 		}
 		result.Lifted += n
 	}
+
+	// Report the windows that still apply, such as those from the configuration files or with a broader pattern.
 	if view, err = c.readStateAfterWrite(); err != nil {
 		return api.Lifted{}, err
 	}
@@ -118,8 +128,8 @@ func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, 
 	return result, nil
 }
 
-// expandMaintenancePatterns resolves the wildcard patterns in a list of names against the existing maintenance windows
-// or pauses. It returns a copy of the list with the matching window names appended.
+// expandMaintenancePatterns returns a copy of names, followed by the names of the existing windows that match a
+// wildcard pattern in names. If pause is true, it looks at pauses instead of maintenance windows.
 func expandMaintenancePatterns(view summary.View, scope saltpeter.Scope, names []string, pause bool) []string {
 	all := slices.Clone(names)
 	for _, w := range view.Windows() {
@@ -138,8 +148,7 @@ func expandMaintenancePatterns(view summary.View, scope saltpeter.Scope, names [
 	return all
 }
 
-// maintenanceAppliesToName reports whether the name of window w matches the given name. Either of the two names may be
-// a wildcard pattern.
+// maintenanceAppliesToName reports whether w.Name matches name. Either one may be a wildcard pattern.
 func maintenanceAppliesToName(w *saltpeter.Window, name string) bool {
 	if w.Name == name {
 		return true

@@ -8,9 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// parseMaintenanceNames splits text into the job, group or machine names that a maintenance window applies to. Names
-// are separated by commas. Machine names may also be separated by semicolons and whitespace. If the whole text is the
-// name of an existing job or group, it is not split, even if it contains a comma.
+// parseMaintenanceNames splits text into the job, group or machine names that a maintenance window applies to. Commas
+// separate the names. Machine names may also be separated by semicolons and whitespace.
 func parseMaintenanceNames(view summary.View, scope saltpeter.Scope, text string) ([]string, error) {
 	if scope == saltpeter.ScopeAll {
 		return []string{text}, nil
@@ -19,12 +18,14 @@ func parseMaintenanceNames(view summary.View, scope saltpeter.Scope, text string
 	if scope != saltpeter.ScopeMachine && jobOrGroupExists(view, scope, text) {
 		return []string{text}, nil
 	}
+
 	if err := checkTextField("name", text, maxBodySize); err != nil {
 		return nil, err
 	}
 	if err := rejectSaltTargetSyntax(scope, text); err != nil {
 		return nil, err
 	}
+
 	isSeparator := func(r rune) bool { return r == ',' }
 	if scope == saltpeter.ScopeMachine {
 		isSeparator = func(r rune) bool { return strings.ContainsRune(",; \t\n", r) }
@@ -36,6 +37,7 @@ func parseMaintenanceNames(view summary.View, scope saltpeter.Scope, text string
 			names = append(names, name)
 		}
 	}
+
 	if len(names) == 0 {
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%q contains no names", text)
 	}
@@ -84,7 +86,7 @@ func jobOrGroupExists(view summary.View, scope saltpeter.Scope, name string) boo
 
 // jobGroups returns the names of all job groups, without duplicates.
 func jobGroups(view summary.View) []string {
-	seen := map[string]bool{"": true}
+	seen := map[string]bool{"": true} // skip jobs without a group
 	groups := []string{}
 	view.Jobs("", func(job saltpeter.JobStatus) bool {
 		if !seen[job.Job.Group] {

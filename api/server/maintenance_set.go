@@ -9,9 +9,11 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// maxWindowDuration is the longest duration of a maintenance window. A longer window must be open-ended.
+// maxWindowDuration limits the duration of a maintenance window that has an end time.
 const maxWindowDuration = 10 * 365 * 24 * time.Hour
 
+// putMaintenanceWindow starts or schedules maintenance for the names in the request path. It responds with the new
+// windows and what they cover.
 func (c *apiCall) putMaintenanceWindow() error {
 	scope, name, err := c.requireMaintenanceScopeAndName()
 	if err != nil {
@@ -21,6 +23,7 @@ func (c *apiCall) putMaintenanceWindow() error {
 	if err := c.decodeBody(&req); err != nil {
 		return err
 	}
+
 	windows, err := c.setMaintenanceWindows(saltpeter.Window{Scope: scope, Name: name}, req)
 	if err != nil {
 		return err
@@ -29,6 +32,7 @@ func (c *apiCall) putMaintenanceWindow() error {
 	if err != nil {
 		return err
 	}
+
 	out := api.Maintenance{Windows: []api.Window{}}
 	for i := range windows {
 		out.Windows = append(out.Windows, summary.WindowOf(&windows[i], c.srv.cfg.Now()))
@@ -48,9 +52,9 @@ func (c *apiCall) startMaintenanceOrPause(w saltpeter.Window, req api.Maintenanc
 	return summary.WindowOf(&windows[0], c.srv.cfg.Now()), err
 }
 
-// setMaintenanceWindows atomically sets maintenance windows that are copies of template, with the period and reason
-// from req. template.Name may be a list of names, and each name gets its own window. If template.Pause is set, it
-// pauses the one named job instead.
+// setMaintenanceWindows atomically sets one maintenance window for each name in template.Name, which may be a list. The
+// windows take their scope from template, and their period and reason from req. If template.Pause is set, it pauses the
+// named job instead.
 func (c *apiCall) setMaintenanceWindows(
 	template saltpeter.Window, req api.MaintenanceBody,
 ) ([]saltpeter.Window, error) {
@@ -62,6 +66,7 @@ func (c *apiCall) setMaintenanceWindows(
 	if err := setMaintenancePeriod(&req, &template, c.srv.cfg.Now()); err != nil {
 		return nil, err
 	}
+
 	view, err := c.readStateForRequest()
 	if err != nil {
 		return nil, err
@@ -84,6 +89,7 @@ func (c *apiCall) setMaintenanceWindows(
 
 // setMaintenancePeriod validates the times in req and sets the start and end of w.
 func setMaintenancePeriod(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time) error {
+	// The request must give the end in exactly one way.
 	endCount := 0
 	for _, isSet := range []bool{req.For != 0, req.Until != 0, req.Forever} {
 		if isSet {
@@ -94,6 +100,8 @@ func setMaintenancePeriod(req *api.MaintenanceBody, w *saltpeter.Window, now tim
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "the duration is missing or given more than once").
 			WithHint(`give exactly one of "for" (seconds, or text like "2h"), "until" (a time) and "forever": true`)
 	}
+
+	// The window starts now, unless the request names a later time.
 	w.FromMillis = now.UnixMilli()
 	if int64(req.From) > w.FromMillis {
 		w.FromMillis = int64(req.From)
@@ -102,6 +110,7 @@ func setMaintenancePeriod(req *api.MaintenanceBody, w *saltpeter.Window, now tim
 	if w.FromMillis-now.UnixMilli() > maxWindowDuration.Milliseconds() {
 		return invalidFieldError("from", "is more than ten years ahead", "")
 	}
+
 	switch {
 	case req.Forever:
 		return nil
@@ -157,9 +166,9 @@ func isMaintenancePattern(view summary.View, scope saltpeter.Scope, name string)
 	return scope == saltpeter.ScopeMachine || !jobOrGroupExists(view, scope, name)
 }
 
-// checkMaintenanceNamesExist rejects maintenance windows for jobs and groups that don't exist. Otherwise, after a typo,
-// the operator would believe that a job is stopped while it keeps running. Machine names are not checked, because only
-// Salt knows them.
+// checkMaintenanceNamesExist returns an error if a window names a job or group that doesn't exist. After a typo, the
+// user would otherwise believe that a job is stopped while it keeps running. Machine names are not checked, because
+// only Salt knows them.
 func checkMaintenanceNamesExist(view summary.View, windows []saltpeter.Window) error {
 	for i := range windows {
 		w := &windows[i]

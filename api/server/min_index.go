@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// minIndexHeader lets a client that switches nodes read its own writes. The client sets it to the X-Saltpeter-Index of
-// the write's response.
+// minIndexHeader is the request header that names the lowest Raft index that a read must include. To see its own write
+// on another node, a client sets it to the X-Saltpeter-Index header of the write's response.
 const minIndexHeader = "X-Saltpeter-Min-Index"
 
-// minIndexTimeout is how long a stale read waits for this node to catch up. The client names the required Raft index in
-// minIndexHeader. After the timeout, the read goes through the leader.
+// minIndexTimeout is how long a stale read waits for this node to reach the Raft index that the client requires. After
+// that, the node asks the leader, as for a strongly consistent read.
 const minIndexTimeout = 2 * time.Second
 
 // parseMinRaftIndex returns the Raft index that the client requires this node to have applied, or 0 if the request sets

@@ -15,44 +15,49 @@ type Node interface {
 	summary.Node
 	// Start starts a manual run. Repeating an idempotency key returns the same run.
 	Start(ctx context.Context, by saltpeter.Actor, req saltpeter.StartRequest) (*saltpeter.Run, error)
-	// PlanStart plans a manual run for req.At, and returns the ID that the run will have. Repeating an idempotency key
-	// returns the same ID. When it returns, this node's replicated state includes the request.
+	// PlanStart plans a manual run for the time req.At, and returns the ID that the run will have. Repeating an
+	// idempotency key returns the same ID. By the time PlanStart returns, this node has applied the write.
 	PlanStart(ctx context.Context, by saltpeter.Actor, req saltpeter.StartRequest) (id string, err error)
-	// CancelPlannedStart cancels a planned start. It fails with CodeNotFound if the start has become a run.
+	// CancelPlannedStart cancels a manual run that was planned for later. It fails with CodeNotFound if the run has
+	// already started.
 	CancelPlannedStart(ctx context.Context, by saltpeter.Actor, id string) error
-	// Exec starts a run of a one-off command, which def describes.
+	// Exec starts a run of a one-off command. def is a job definition that holds the command and its targets.
 	Exec(ctx context.Context, by saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest) (*saltpeter.Run, error)
-	// Kill marks the named machines of a run to be killed, or all of them if machines is empty. It returns the number
-	// of machines marked.
+	// Kill requests that a run be killed on the named machines, or on all of its machines if the list is empty. It
+	// returns the number of machines affected.
 	Kill(ctx context.Context, by saltpeter.Actor, run uint64, machines []string) (killed int, err error)
-	// SetWindow starts a maintenance window or a pause. It replaces an existing window with the same scope and name.
+	// SetWindow starts a maintenance window, or pauses a job. It replaces an existing window with the same scope and
+	// name.
 	SetWindow(ctx context.Context, by saltpeter.Actor, w saltpeter.Window) (saltpeter.Window, error)
-	// SetWindows starts or schedules maintenance windows atomically. It is for the cases that older nodes don't
-	// support: patterns, future windows, and several windows at once.
+	// SetWindows starts or schedules maintenance windows atomically. Unlike SetWindow, it supports name patterns,
+	// future windows and several windows at once, but it doesn't work with older nodes.
 	SetWindows(ctx context.Context, by saltpeter.Actor, windows []saltpeter.Window) ([]saltpeter.Window, error)
-	// LiftWindow ends the windows with the given scope and name that were set through the API, and returns their
-	// number.
+	// LiftWindow ends the maintenance windows with the given scope and name, and returns how many it ended. If pause is
+	// true, it ends a job's pause instead. Windows from the configuration files are not affected.
 	LiftWindow(
 		ctx context.Context, by saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
 	) (lifted int, err error)
-	// MarkKnown marks a job's failure as known until the job's next success. If unmark is true, it removes the mark.
+	// MarkKnown records that a user knows about a job's failure. The mark lasts until the job's next success. If unmark
+	// is true, MarkKnown removes the mark instead.
 	MarkKnown(ctx context.Context, by saltpeter.Actor, job, remark string, unmark bool) error
 	// TestChannel makes every node send a test message to a notification channel.
 	TestChannel(ctx context.Context, by saltpeter.Actor, channel string) ([]api.ChannelTest, error)
 	// PutToken creates a token. Its name must not be in use.
 	PutToken(ctx context.Context, by saltpeter.Actor, t saltpeter.Token) (saltpeter.Token, error)
-	// RevokeToken revokes the token with the given hash on every node, and cancels the starts planned with it.
+	// RevokeToken revokes the token with the given hash on every node. It also cancels the future manual runs that the
+	// token was used to plan.
 	RevokeToken(ctx context.Context, by saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error)
-	// RevokeTokenKeepingStarts is like RevokeToken, but cancels no starts. It is for signing out and for cleaning up.
+	// RevokeTokenKeepingStarts is like RevokeToken, but cancels no planned runs. It is used when a user signs out, and
+	// when old tokens are cleaned up.
 	RevokeTokenKeepingStarts(ctx context.Context, by saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error)
 	// Reload makes the leader read its configuration files, and waits until they are activated or rejected. With force,
 	// files that are older than the active configuration are activated too.
 	Reload(ctx context.Context, by saltpeter.Actor, force bool) (api.FilesRead, error)
-	// PushConfig compares a user's files with the active configuration. It activates the files if they are based on the
-	// active revision.
+	// PushConfig activates configuration files that a user uploaded, and reports how they differ from the active
+	// configuration. It activates them only if p.From is the active revision.
 	PushConfig(ctx context.Context, by saltpeter.Actor, p api.ConfigPush) (api.ConfigPushed, error)
-	// UseFiles is like Reload, but switches from a pushed configuration back to the nodes' own files. If pushedRevision
-	// is not 0, nothing changes unless that revision is active. With dryRun, it only reports what would change.
+	// UseFiles replaces a configuration that a user uploaded with the leader's own files. If pushedRevision is not 0,
+	// it must be the active revision. With dryRun, UseFiles only reports what would change.
 	UseFiles(ctx context.Context, by saltpeter.Actor, pushedRevision uint64, dryRun bool) (api.FilesRead, error)
 	// Changed returns a channel that is closed at the next change of this node's replicated state.
 	Changed() <-chan struct{}

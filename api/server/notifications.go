@@ -7,8 +7,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// testNotificationChannel makes every node send a test message to a channel, because any node may become the leader and
-// have to send notifications.
+// testNotificationChannel makes every node send a test message to the named notification channel. Only the leader sends
+// real notifications, but any node may become the leader.
 func (c *apiCall) testNotificationChannel(name string) (api.ChannelTested, error) {
 	view, err := c.readStateForRequest()
 	if err != nil {
@@ -19,6 +19,7 @@ func (c *apiCall) testNotificationChannel(name string) (api.ChannelTested, error
 		return api.ChannelTested{}, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no channel %q", name).
 			WithHint("channels are named in saltpeter_notify; see: spctl notify")
 	}
+
 	nodes, err := c.srv.cfg.Node.TestChannel(c.r.Context(), c.actor, name)
 	return api.ChannelTested{Channel: name, Nodes: nodes}, err
 }

@@ -24,8 +24,11 @@ import (
 )
 
 // Single sign-on uses the OpenID authorization code flow with PKCE (RFC 7636, and OpenID Connect Core 1.0, section
-// 3.1). The result is an ordinary token. Between the redirect and the callback, all state is stored in a cookie,
-// because another node may handle the callback.
+// 3.1). beginSignOn redirects the browser to the OpenID provider, where the user signs in. The provider sends the
+// browser back with a code, and finishSignOn exchanges that code for claims: the user's name and groups. The groups
+// determine the role, and the user gets an ordinary API token with that role.
+//
+// Another node may handle the second step, so all state between the two steps is stored in a cookie.
 
 // The paths at which single sign-on starts and ends, and the cookie that holds its state in between.
 const (
@@ -47,11 +50,11 @@ const (
 
 // signInState is the state that the browser stores in a cookie during single sign-on.
 type signInState struct {
-	State       string `json:"s"`
-	Nonce       string `json:"n"`
-	Verifier    string `json:"v"`
-	Next        string `json:"to"`
-	CallbackURL string `json:"b"`
+	State       string `json:"s"`  // random value that ties the provider's redirect to this attempt
+	Nonce       string `json:"n"`  // random value that ties the ID token to this attempt
+	Verifier    string `json:"v"`  // PKCE secret, needed to exchange the code
+	Next        string `json:"to"` // path of the page to show after signing in
+	CallbackURL string `json:"b"`  // URL to which the provider sends the browser back
 }
 
 // SignInURL returns the path at which single sign-on starts, or "" if no provider is configured.
@@ -78,6 +81,7 @@ func (s *Server) signOnHandler(origin Origin) http.Handler {
 		if r.URL.Path == signOnCallbackPath {
 			step = c.finishSignOn
 		}
+
 		settings := s.oidcSettings(r.Context())
 		knownPath := r.URL.Path == signOnPath || r.URL.Path == signOnCallbackPath
 		if settings == nil || r.Method != http.MethodGet || !knownPath {
@@ -85,6 +89,7 @@ func (s *Server) signOnHandler(origin Origin) http.Handler {
 				WithHint("see oidc in saltpeter_config"))
 			return
 		}
+
 		if err := step(settings); err != nil {
 			s.rejections.record(r.Context(), c, err)
 			c.respondError(err)
@@ -92,6 +97,7 @@ func (s *Server) signOnHandler(origin Origin) http.Handler {
 	})
 }
 
+// beginSignOn stores a new signInState in the browser's cookie, and redirects the browser to the OpenID provider.
 func (c *apiCall) beginSignOn(settings *saltpeter.OIDC) error {
 	if wait := c.srv.authFailures.Delay(c.addrLimitKey()); wait > 0 {
 		return rateLimitError(wait, "too many failed sign-ins from this address")
@@ -110,6 +116,7 @@ func (c *apiCall) beginSignOn(settings *saltpeter.OIDC) error {
 		http.Redirect(c.w, c.r, base+signOnPath+"?"+query.Encode(), http.StatusSeeOther)
 		return nil
 	}
+
 	provider, _, err := c.srv.oidcProvider.get(c.r.Context(), settings)
 	if err != nil {
 		return err
@@ -125,6 +132,7 @@ func (c *apiCall) beginSignOn(settings *saltpeter.OIDC) error {
 	if err != nil {
 		return err
 	}
+
 	encoded, err := json.Marshal(state)
 	if err != nil {
 		return fmt.Errorf("encode attempt: %w", err)
@@ -135,6 +143,8 @@ func (c *apiCall) beginSignOn(settings *saltpeter.OIDC) error {
 	return nil
 }
 
+// finishSignOn handles the browser's return from the OpenID provider. It checks the provider's response, and signs the
+// user in.
 func (c *apiCall) finishSignOn(settings *saltpeter.OIDC) error {
 	state, ok := c.readSignInState()
 	if !ok {
@@ -143,6 +153,7 @@ func (c *apiCall) finishSignOn(settings *saltpeter.OIDC) error {
 			WithHint("sign in again: %s", signOnPath)
 	}
 	c.setSignInCookie("", expireNow)
+
 	query := c.r.URL.Query()
 	if query.Get("state") != state.State || state.State == "" {
 		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer belongs to another sign-in attempt").
@@ -152,6 +163,7 @@ func (c *apiCall) finishSignOn(settings *saltpeter.OIDC) error {
 		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider refused the sign-in: %s",
 			plain.SingleLine(cmp.Or(query.Get("error_description"), errorCode), maxShownText))
 	}
+
 	claims, err := c.exchangeCodeForClaims(settings, &state, query.Get("code"))
 	if err != nil {
 		c.srv.authFailures.Take(c.addrLimitKey())
@@ -160,7 +172,8 @@ func (c *apiCall) finishSignOn(settings *saltpeter.OIDC) error {
 	return c.startSession(settings, claims, state.Next)
 }
 
-// exchangeCodeForClaims exchanges the authorization code for the user's verified claims.
+// exchangeCodeForClaims sends the authorization code to the OpenID provider, and returns the verified claims about the
+// user, such as the name and groups.
 func (c *apiCall) exchangeCodeForClaims(
 	settings *saltpeter.OIDC, state *signInState, code string,
 ) (map[string]any, error) {
@@ -172,6 +185,7 @@ func (c *apiCall) exchangeCodeForClaims(
 	if err != nil {
 		return nil, err
 	}
+
 	ctx := oidc.ClientContext(c.r.Context(), client)
 	token, err := cfg.Exchange(ctx, code, oauth2.VerifierOption(state.Verifier))
 	if err != nil {
@@ -179,6 +193,8 @@ func (c *apiCall) exchangeCodeForClaims(
 		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider rejected the code: %w", err).
 			WithHint("sign in again: %s", signOnPath)
 	}
+
+	// Verify the ID token and read its claims.
 	rawIDToken, _ := token.Extra("id_token").(string)
 	idVerifier := provider.Verifier(&oidc.Config{ClientID: settings.ClientID, Now: c.srv.cfg.Now})
 	idToken, err := idVerifier.Verify(ctx, rawIDToken)
@@ -194,12 +210,15 @@ func (c *apiCall) exchangeCodeForClaims(
 	if err := idToken.Claims(&claims); err != nil {
 		return nil, fmt.Errorf("read claims: %w", bounded.ShortenError(err))
 	}
-	// Some providers return these claims only from the UserInfo endpoint.
+
+	// If the ID token lacks the groups or the name, look in two other places.
 	if findClaim(claims, settings.GroupsClaim) == nil || findClaim(claims, settings.NameClaim) == nil {
+		// Some providers return them only from the UserInfo endpoint.
 		info, err := provider.UserInfo(ctx, cfg.TokenSource(ctx, token))
 		if err == nil && info.Subject == idToken.Subject {
 			mergeClaims(claims, settings, info.Claims)
 		}
+
 		// By default, Keycloak puts the roles only in the access token.
 		accessVerifier := provider.Verifier(&oidc.Config{SkipClientIDCheck: true, Now: c.srv.cfg.Now})
 		accessToken, err := accessVerifier.Verify(ctx, token.AccessToken)
@@ -220,6 +239,8 @@ func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, 
 	if role == noRole {
 		return cmp.Or(omittedErr, groupsHaveNoRoleError(settings, groups, name))
 	}
+
+	// Create the token, and store it in the browser in place of any previous one.
 	secret := api.NewSecret()
 	now := c.srv.cfg.Now()
 	c.actor.Name = name
@@ -251,6 +272,7 @@ func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, 
 		c.srv.cfg.ProblemPage(c.w, c.r, problem)
 		return nil
 	}
+
 	http.Redirect(c.w, c.r, redirectPath, http.StatusSeeOther)
 	return nil
 }
@@ -302,6 +324,7 @@ func (c *apiCall) sharesCookiesWith(otherURL string) bool {
 	if otherErr != nil || currentErr != nil || !strings.EqualFold(other.Hostname(), current.Hostname()) {
 		return false
 	}
+	// A cookie that was set over TLS is sent only over TLS.
 	return other.Scheme == "https" || !browserUsesTLS(c.r)
 }
 

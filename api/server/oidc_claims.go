@@ -24,13 +24,16 @@ func mergeClaims(claims map[string]any, settings *saltpeter.OIDC, decode func(an
 	if decode(&extra) != nil {
 		return
 	}
-	// These two may be nested inside a claim that already exists, which the next loop would skip.
+
+	// The groups and the name may be nested inside a claim that already exists, and the loop below skips such claims.
+	// So copy these two first.
 	for _, wanted := range []string{settings.GroupsClaim, settings.NameClaim} {
 		found := findClaim(extra, wanted)
 		if found != nil && findClaim(claims, wanted) == nil {
 			claims[wanted] = found
 		}
 	}
+
 	for key, value := range extra {
 		if claims[key] == nil {
 			claims[key] = value
@@ -43,6 +46,8 @@ func findClaim(claims map[string]any, name string) any {
 	if found := claims[name]; found != nil {
 		return found
 	}
+
+	// Try each dot as the boundary between an outer claim and a path inside it.
 	for i := range len(name) {
 		if name[i] != '.' {
 			continue
@@ -56,8 +61,8 @@ func findClaim(claims map[string]any, name string) any {
 	return nil
 }
 
-// checkGroupsNotOmitted returns an error if the OpenID provider left the user's groups out of the claims because there
-// are too many. Microsoft Entra ID does this, and calls it an overage. name is the user's name, for the error message.
+// checkGroupsNotOmitted returns an error if the OpenID provider omitted the user's groups because there are too many,
+// as Microsoft Entra ID does. name is the user's name, for the error message.
 func checkGroupsNotOmitted(settings *saltpeter.OIDC, claims map[string]any, name string) error {
 	// Entra ID marks the omission in one of two ways: it lists the claim in _claim_names, or it sets hasgroups.
 	omittedClaims, _ := claims["_claim_names"].(map[string]any)
@@ -72,8 +77,8 @@ func checkGroupsNotOmitted(settings *saltpeter.OIDC, claims map[string]any, name
 			"or use app roles, with groups_claim: roles in saltpeter_config")
 }
 
-// groupsHaveNoRoleError returns the sign-on error for a user whose groups grant no role. Often the OpenID provider just
-// names the groups differently than the configuration does. The error therefore lists the names that the provider sent.
+// groupsHaveNoRoleError returns the sign-on error for a user whose groups grant no role. It lists the groups that the
+// OpenID provider sent, because their names often just differ from those in the configuration.
 func groupsHaveNoRoleError(settings *saltpeter.OIDC, groups []string, name string) error {
 	if len(groups) == 0 {
 		return saltpeter.Errorf(saltpeter.CodeForbidden,
@@ -82,6 +87,7 @@ func groupsHaveNoRoleError(settings *saltpeter.OIDC, groups []string, name strin
 			WithHint("let the provider add the groups to its ID tokens, or name the claim that has them: " +
 				"oidc: {groups_claim: …} in saltpeter_config")
 	}
+
 	shown := strings.Join(groups[:min(len(groups), maxShownGroups)], ", ")
 	if more := len(groups) - maxShownGroups; more > 0 {
 		shown += fmt.Sprintf(" and %d more", more)
@@ -95,6 +101,7 @@ func groupsHaveNoRoleError(settings *saltpeter.OIDC, groups []string, name strin
 func userNameFromClaims(claims map[string]any, claim string) string {
 	for _, key := range []string{claim, "preferred_username", "email", "sub"} {
 		text, _ := findClaim(claims, key).(string)
+		// Replace the characters that a token name may not contain.
 		name := strings.Map(func(r rune) rune {
 			if saltpeter.CheckTokenName(string(r)) != nil {
 				return '_'

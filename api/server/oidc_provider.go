@@ -27,7 +27,8 @@ const (
 	maxOIDCAuthURLLen = 4 << 10
 )
 
-// oidcProviderCache caches the discovered OpenID provider and its HTTP client until the settings change.
+// oidcProviderCache caches the OpenID provider's endpoints and the HTTP client that connects to them, until the
+// settings change.
 type oidcProviderCache struct {
 	mu       sync.Mutex // guards what follows
 	settings *saltpeter.OIDC
@@ -35,13 +36,15 @@ type oidcProviderCache struct {
 	client   *http.Client
 }
 
-// get returns the provider and its HTTP client. It runs OpenID discovery unless they are cached for these settings.
+// get returns the OpenID provider for the given settings, and its HTTP client. Unless they are cached, it fetches the
+// provider's endpoints (OpenID discovery).
 func (p *oidcProviderCache) get(ctx context.Context, settings *saltpeter.OIDC) (*oidc.Provider, *http.Client, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.provider != nil && p.settings == settings {
 		return p.provider, p.client, nil
 	}
+
 	client, err := newOIDCHTTPClient(settings)
 	if err != nil {
 		return nil, nil, err
@@ -59,6 +62,7 @@ func (p *oidcProviderCache) get(ctx context.Context, settings *saltpeter.OIDC) (
 			"single sign-on at %s failed: authorization_endpoint has %d bytes (limit %d)",
 			settings.Issuer, size, maxOIDCAuthURLLen)
 	}
+
 	p.settings = settings
 	p.provider = provider
 	p.client = client
@@ -72,6 +76,7 @@ func newOIDCHTTPClient(settings *saltpeter.OIDC) (*http.Client, error) {
 	if settings.CAFile == "" {
 		return client, nil
 	}
+
 	caPEM, err := os.ReadFile(settings.CAFile)
 	if err != nil {
 		return nil, fmt.Errorf("read ca_file of oidc: %w", err)
@@ -84,8 +89,8 @@ func newOIDCHTTPClient(settings *saltpeter.OIDC) (*http.Client, error) {
 	return client, nil
 }
 
-// newOAuthConfig returns this server's OAuth 2.0 client configuration. redirectURL is the sign-on callback, on the host
-// through which the browser reached the cluster.
+// newOAuthConfig returns this server's OAuth 2.0 client configuration. redirectURL is where the provider sends the
+// browser after the user has signed in.
 func newOAuthConfig(settings *saltpeter.OIDC, provider *oidc.Provider, redirectURL string) (*oauth2.Config, error) {
 	secret := os.Getenv(settings.SecretEnv)
 	if settings.SecretFile != "" {
@@ -95,6 +100,7 @@ func newOAuthConfig(settings *saltpeter.OIDC, provider *oidc.Provider, redirectU
 		}
 		secret = strings.TrimSpace(string(text))
 	}
+
 	scopes := append([]string{oidc.ScopeOpenID, "profile", "email"}, settings.Scopes...)
 	return &oauth2.Config{
 		ClientID:     settings.ClientID,

@@ -32,6 +32,7 @@ func (s *Server) openAPIDocument() jsonObject {
 		paths[path] = item
 	}
 	builder.addTitlesToAvoidNameClashes()
+
 	return jsonObject{
 		"openapi": "3.1.0",
 		"info": jsonObject{
@@ -53,8 +54,10 @@ func (s *Server) openAPIDocument() jsonObject {
 	}
 }
 
+// pathParamPattern matches a wildcard in the path of a route, such as {job}.
 var pathParamPattern = regexp.MustCompile(`{(\w+)}`)
 
+// buildOperation returns the OpenAPI description of one route.
 func (b *schemaBuilder) buildOperation(method, path string, rt route) jsonObject {
 	op := jsonObject{
 		"summary":     rt.summary,
@@ -85,6 +88,7 @@ func (b *schemaBuilder) buildParameters(method, path string, rt route) []jsonObj
 			"name": match[1], "in": "path", "required": true, "schema": jsonObject{"type": "string"},
 		})
 	}
+
 	for _, name := range slices.Concat(commonParams, rt.params) {
 		param := paramDocs[name]
 		schema := b.schemaFor(reflect.TypeOf(param.zeroValue))
@@ -113,6 +117,7 @@ func headerParam(name, description string) jsonObject {
 
 func (rt *route) supportsLongPoll() bool { return slices.Contains(rt.params, "wait") }
 
+// operationID returns the OpenAPI ID of a route. For example, GET jobs/{job}/runs becomes getJobsJobRuns.
 func operationID(method, path string) string {
 	words := regexp.MustCompile(`[^a-zA-Z0-9]+`).Split(strings.ToLower(method)+" "+path, -1)
 	id := words[0]
@@ -149,6 +154,8 @@ func (b *schemaBuilder) buildResponses(method, path string, rt route) jsonObject
 			},
 		},
 	}
+
+	// Add what is special about particular routes.
 	if path == "jobs/{job}/runs" && method == http.MethodPost {
 		out["202"] = jsonObject{"description": "planned", "content": b.buildContent(api.StartAccepted{})}
 	}
@@ -169,6 +176,8 @@ func (b *schemaBuilder) buildResponses(method, path string, rt route) jsonObject
 	return out
 }
 
+// buildContent describes a request or response body. v is a value of the Go type that is sent as JSON, or a mediaType
+// for any other body.
 func (b *schemaBuilder) buildContent(v any) jsonObject {
 	if mediaType, ok := v.(mediaType); ok {
 		schema := jsonObject{"type": "string"}

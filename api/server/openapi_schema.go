@@ -13,9 +13,13 @@ import (
 )
 
 // schemaBuilder builds JSON schemas for Go types, matching how encoding/json encodes them.
-type schemaBuilder struct{ components jsonObject }
+type schemaBuilder struct {
+	components jsonObject // schemas of the struct types seen so far, by name
+}
 
+// schemaFor returns the JSON schema of a Go type. An empty schema allows any value.
 func (b *schemaBuilder) schemaFor(t reflect.Type) jsonObject {
+	// These types have their own JSON encoding.
 	switch t {
 	case reflect.TypeFor[api.Time]():
 		return jsonObject{"type": []string{"string", "null"}, "format": "date-time"}
@@ -30,6 +34,7 @@ func (b *schemaBuilder) schemaFor(t reflect.Type) jsonObject {
 	if t.Implements(textMarshaler) {
 		return jsonObject{"type": "string"}
 	}
+
 	switch t.Kind() {
 	case reflect.Pointer:
 		return jsonObject{"anyOf": []jsonObject{b.schemaFor(t.Elem()), {"type": "null"}}}
@@ -60,6 +65,7 @@ func (b *schemaBuilder) structSchemaRef(t reflect.Type) jsonObject {
 		return ref
 	}
 	b.components[name] = nil // placeholder that stops the recursion for recursive types
+
 	properties := jsonObject{}
 	required := []string{}
 	for _, field := range reflect.VisibleFields(t) {
@@ -70,7 +76,8 @@ func (b *schemaBuilder) structSchemaRef(t reflect.Type) jsonObject {
 		if key == "" {
 			key = field.Name
 		}
-		// A nil pointer is omitted, so the value is never null.
+
+		// A nil *uint64 with a tag option such as omitempty is left out of the JSON, so its value is never null.
 		if field.Type == reflect.TypeFor[*uint64]() && options != "" {
 			field.Type = field.Type.Elem()
 		}
@@ -83,6 +90,7 @@ func (b *schemaBuilder) structSchemaRef(t reflect.Type) jsonObject {
 			required = append(required, key)
 		}
 	}
+
 	if t.Implements(reflect.TypeFor[json.Marshaler]()) {
 		required = []string{} // a custom marshaler writes only the keys that apply
 	}
@@ -91,7 +99,8 @@ func (b *schemaBuilder) structSchemaRef(t reflect.Type) jsonObject {
 	return ref
 }
 
-// enumValues holds the allowed values of enumerated fields, indexed by "Type.json_key".
+// enumValues lists the allowed values of the fields that are enums. Each key is a schema name and a JSON key, joined by
+// a dot.
 var enumValues = map[string][]string{
 	"Run.state":            api.RunWords(),
 	"Machine.state":        api.MachineWords(),
@@ -130,10 +139,7 @@ func schemaName(t reflect.Type) string {
 	return strings.Trim(invalidSchemaNameChars.ReplaceAllString(name, "."), ".")
 }
 
-// addTitlesToAvoidNameClashes prevents duplicate type names in clients that are generated from the OpenAPI document. A
-// code generator names the type of a map or enum property by joining the schema's name and the property's name. For
-// Run.counts that gives RunCounts, which is already a schema. Each such property gets a title, which the generator uses
-// instead.
+// addTitlesToAvoidNameClashes prevents duplicate type names in clients that are generated from the OpenAPI document.
 func (b *schemaBuilder) addTitlesToAvoidNameClashes() {
 	separators := strings.NewReplacer("_", "", ".", "")
 	normalize := func(name string) string { return strings.ToLower(separators.Replace(name)) }
@@ -141,6 +147,9 @@ func (b *schemaBuilder) addTitlesToAvoidNameClashes() {
 	for name := range b.components {
 		taken[normalize(name)] = true
 	}
+
+	// Code generators name the type of a map or enum property after its schema and its key. For Run.counts that gives
+	// RunCounts, which is also the name of a schema. If the property has a title, they use that instead.
 	for name, component := range b.components {
 		properties := component.(jsonObject)["properties"].(jsonObject)
 		for key, property := range properties {

@@ -26,9 +26,11 @@ const (
 	noLimit = -1
 )
 
-// getOutput responds with one machine's output in a run. By default it sends one chunk as JSON. With the query
-// parameter "format=raw" or "follow", it sends the exact bytes. With "format=sse", it sends chunks as server-sent
-// events until the output is complete.
+// getOutput responds with the output of a run on one machine. The query parameters select one of four forms:
+//   - by default: one chunk, as JSON
+//   - format=raw: the bytes that are stored so far
+//   - follow: the raw bytes, streamed until the output is complete
+//   - format=sse: chunks as server-sent events, streamed until the output is complete
 func (c *apiCall) getOutput() error {
 	format := c.enumParam("format", "json", "raw", "sse")
 	follow := c.boolParam("follow")
@@ -40,6 +42,7 @@ func (c *apiCall) getOutput() error {
 	if limit != noLimit && format == "sse" {
 		c.recordParamError(invalidParamError("limit", c.params["limit"], "allowed with format=sse"))
 	}
+
 	view, err := c.readStateForRequest()
 	if err != nil {
 		return err
@@ -56,6 +59,7 @@ func (c *apiCall) getOutput() error {
 	if err != nil {
 		return err
 	}
+
 	if run.OutputDropped {
 		c.w.Header().Set("X-Saltpeter-Output-Dropped", "true")
 	}
@@ -92,6 +96,7 @@ func readOutputChunk(
 		return api.OutputPiece{}, fmt.Errorf("read output: %w", err)
 	}
 	data = data[:n]
+
 	chunk := api.OutputPiece{
 		Run:      run.ID,
 		Machine:  target.Machine,
@@ -101,7 +106,7 @@ func readOutputChunk(
 		Final:    final,
 		LeftOut:  target.LeftOut,
 		Dropped:  run.OutputDropped,
-		Gaps:     append([]saltpeter.OutputGap{}, out.Gaps()...),
+		Gaps:     append([]saltpeter.OutputGap{}, out.Gaps()...), // encode nil as [], not null
 		Encoding: "utf-8",
 		Data:     string(data),
 	}
@@ -112,8 +117,8 @@ func readOutputChunk(
 	return chunk, nil
 }
 
-// sendOutputEvents sends each chunk as an "output" event whose ID is the next offset, and an "end" event when the
-// output is final. A disconnected client can resume from Last-Event-ID on any node.
+// sendOutputEvents streams output as server-sent events: an "output" event for each chunk, and an "end" event when the
+// output is complete. Each event ID is the offset after the chunk, so a client can resume on any node.
 func (c *apiCall) sendOutputEvents(
 	run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset int64,
 ) error {
@@ -124,6 +129,7 @@ func (c *apiCall) sendOutputEvents(
 			return invalidParamError("header Last-Event-ID", last, "an offset, like the ids in this stream")
 		}
 	}
+
 	release, err := c.beginStream()
 	if err != nil {
 		return err
@@ -142,6 +148,7 @@ func (c *apiCall) sendOutputEvents(
 			c.srv.cfg.Log.Error("read output", "request", c.actor.Request, "err", err)
 			return nil
 		}
+
 		offset = chunk.Next
 		id := strconv.FormatInt(offset, 10)
 		if chunk.Data != "" {
@@ -151,6 +158,7 @@ func (c *apiCall) sendOutputEvents(
 		if ended {
 			events.queueEvent("end", id, chunk)
 		}
+
 		if !events.flush() || ended {
 			return nil
 		}
@@ -168,6 +176,7 @@ func (c *apiCall) sendRawOutput(out summary.Output, offset, limit int64) error {
 	if limit != noLimit {
 		length = min(length, limit)
 	}
+
 	h := c.w.Header()
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("Content-Length", strconv.FormatInt(length, 10))
@@ -180,9 +189,9 @@ func (c *apiCall) sendRawOutput(out summary.Output, offset, limit int64) error {
 	return nil
 }
 
-// copyOutput writes up to length bytes of stored output to the response. It returns the offset reached, and false if a
-// read or write failed. After a failure the response is simply truncated, because an error can't be sent once the body
-// has started.
+// copyOutput writes up to length bytes of stored output to the response, starting at offset. It returns the offset that
+// it reached, and whether all reads and writes succeeded. Failures are only logged, because an error can't be sent once
+// the body has started.
 func (c *apiCall) copyOutput(out summary.Output, offset, length int64, buf []byte) (next int64, ok bool) {
 	rc := http.NewResponseController(c.w)
 	for length > 0 {
@@ -205,15 +214,15 @@ func (c *apiCall) copyOutput(out summary.Output, offset, length int64, buf []byt
 	return offset, true
 }
 
-// followOutput streams a machine's output until the machine has a result. If the whole output was sent, the
-// X-Saltpeter-Output-Final trailer is "true". Otherwise the client should resume at the offset that it reached, on any
-// node.
+// followOutput streams raw output until the command has finished. It sets the X-Saltpeter-Output-Final trailer to
+// "true" if it sent everything. Otherwise the client should resume, on any node, at the offset that it reached.
 func (c *apiCall) followOutput(out summary.Output, offset, limit int64) error {
 	release, err := c.beginStream()
 	if err != nil {
 		return err
 	}
 	defer release()
+
 	h := c.w.Header()
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("Trailer", "X-Saltpeter-Output-Final")
@@ -222,6 +231,7 @@ func (c *apiCall) followOutput(out summary.Output, offset, limit int64) error {
 	if c.r.Method == http.MethodHead {
 		return nil
 	}
+
 	end := int64(math.MaxInt64)
 	if limit != noLimit && limit < end-offset {
 		end = offset + limit
@@ -232,8 +242,8 @@ func (c *apiCall) followOutput(out summary.Output, offset, limit int64) error {
 	return nil
 }
 
-// streamOutput sends output as it arrives, up to endOffset. It reports whether the output is final and was sent
-// completely.
+// streamOutput sends output as it arrives, from offset up to endOffset. It returns true if the output is complete and
+// was sent to its end.
 func (c *apiCall) streamOutput(out summary.Output, offset, endOffset int64) bool {
 	rc := http.NewResponseController(c.w)
 	buf := make([]byte, outputChunkSize)
@@ -251,6 +261,7 @@ func (c *apiCall) streamOutput(out summary.Output, offset, endOffset int64) bool
 		if final || offset >= endOffset {
 			return final && offset >= out.Size()
 		}
+
 		select {
 		case <-more:
 		case <-c.r.Context().Done():

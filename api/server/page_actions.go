@@ -31,7 +31,7 @@ func (p *PageRequest) Start(ctx context.Context, req saltpeter.StartRequest) (ap
 	return summary.RunOf(r), nil
 }
 
-// PlanStart is like Start, but plans the run for a later time.
+// PlanStart is like Start, but plans the run for the given time.
 func (p *PageRequest) PlanStart(
 	ctx context.Context, req saltpeter.StartRequest, at api.Time,
 ) (planned api.PlannedManualStart, err error) {
@@ -81,7 +81,8 @@ func (p *PageRequest) Kill(ctx context.Context, run string, machines []string) (
 	return p.withContext(ctx).killRunOnMachines(run, machines)
 }
 
-// SetWindow starts a maintenance window, or pauses a job if isPause is true. An endTime of 0 means open-ended.
+// SetWindow starts a maintenance window, or pauses a job if isPause is true. If endTime is 0, it lasts until a user
+// ends it.
 func (p *PageRequest) SetWindow(
 	ctx context.Context, scope, name string, isPause bool, reason string, endTime api.Time,
 ) (api.Window, error) {
@@ -89,8 +90,8 @@ func (p *PageRequest) SetWindow(
 		api.MaintenanceBody{PauseBody: api.PauseBody{Reason: reason, Until: endTime}})
 }
 
-// PlanMaintenance sets a maintenance window that begins at startTime, or now if that is 0. An endTime of 0 means
-// open-ended.
+// PlanMaintenance sets a maintenance window from startTime to endTime. If startTime is 0, the window begins now. If
+// endTime is 0, it lasts until a user ends it.
 func (p *PageRequest) PlanMaintenance(
 	ctx context.Context, scope, name, reason string, startTime, endTime api.Time,
 ) (api.Window, error) {
@@ -122,7 +123,7 @@ func SplitWindowNames(view summary.View, scope, list string) []string {
 	return names
 }
 
-// EndWindow ends a maintenance window or pause that SetWindow started.
+// EndWindow ends a maintenance window, or a job's pause if pause is true.
 func (p *PageRequest) EndWindow(ctx context.Context, scope, name string, pause bool) (api.Lifted, error) {
 	parsedScope, err := parseMaintenanceScope(scope)
 	if err != nil {
@@ -131,7 +132,8 @@ func (p *PageRequest) EndWindow(ctx context.Context, scope, name string, pause b
 	return p.withContext(ctx).endMaintenanceOrPause(parsedScope, name, pause)
 }
 
-// MaintenanceImpact returns the runs that a maintenance window would block. An endTime of 0 means open-ended.
+// MaintenanceImpact returns the runs that a maintenance window from now until endTime would block. An endTime of 0
+// means that the window has no end.
 func (p *PageRequest) MaintenanceImpact(ctx context.Context, scope, name string, endTime api.Time) (api.Impact, error) {
 	const startNow = 0
 	return p.MaintenanceImpactBetween(ctx, scope, name, startNow, endTime)
@@ -185,7 +187,7 @@ func (p *PageRequest) TransferLeader(ctx context.Context, memberName string) (ap
 	return p.c.srv.cfg.Cluster.Transfer(ctx, p.c.actor, memberName)
 }
 
-// DiagnoseMachine checks for problems in reaching a machine.
+// DiagnoseMachine checks whether this node can reach a machine, and returns the result of each check.
 func (p *PageRequest) DiagnoseMachine(ctx context.Context, machine string) ([]api.Check, error) {
 	if p.c.srv.cfg.Machines == nil {
 		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't start commands on machines")

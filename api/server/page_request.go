@@ -21,7 +21,8 @@ type PageRequest struct {
 	summarizer *summary.Summarizer // set by the first call of Summarizer
 }
 
-// AuthorizePage authenticates and authorizes a request for a page. Its errors are suitable for api.NewProblem.
+// AuthorizePage checks that the sender of a request for a web page has the given permission. Pass any error to
+// api.NewProblem to show it to the user.
 func (s *Server) AuthorizePage(w http.ResponseWriter, r *http.Request, origin Origin, need Need) (*PageRequest, error) {
 	c := s.newCall(w, r, origin)
 	if err := c.authorize(need); err != nil {
@@ -46,8 +47,8 @@ func (p *PageRequest) May(need Need) bool { return p.c.caller.role >= permission
 // pageReadTimeout is how long a page waits for a leader before it shows this node's own state.
 const pageReadTimeout = 500 * time.Millisecond
 
-// Summarizer returns the request's Summarizer. Every call returns the same one, so all summaries on a page show the
-// same state.
+// Summarizer returns the object from which the page reads its data. Every call returns the same one, so all parts of
+// the page show the same state.
 func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, error) {
 	if p.summarizer != nil {
 		return p.summarizer, nil
@@ -56,9 +57,10 @@ func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, erro
 	if err != nil {
 		return nil, err
 	}
+
 	p.summarizer = p.c.srv.summaries.SummarizerFor(view)
 	p.summarizer.Stale = stale
-	p.summarizer.IgnoreLeftOut = true
+	p.summarizer.IgnoreLeftOut = true // don't blame machines that a stopped run never reached
 	p.summarizer.RankingTimeout = pageRankingTimeout
 	return p.summarizer, nil
 }
@@ -83,7 +85,8 @@ func (p *PageRequest) readStateForPage(ctx context.Context) (view summary.View, 
 // streams, and removes the connection's deadlines. The caller must call release when the stream ends.
 func (p *PageRequest) BeginStream() (release func(), err error) { return p.c.beginStream() }
 
-// TokenInvalidated reports whether a live page must stop streaming because its token is no longer valid.
+// TokenInvalidated reports whether the caller's token has been revoked or has expired. If so, a page that streams
+// updates must stop.
 func (p *PageRequest) TokenInvalidated() bool { return p.c.isTokenInvalidated() }
 
 // Stopping returns a channel that is closed when the server begins to shut down.
@@ -92,6 +95,7 @@ func (p *PageRequest) Stopping() <-chan struct{} { return p.c.shutdownChan() }
 // RaftIndex returns the index of the last Raft log entry that changed this node's replicated state. It is cheap to
 // call.
 func (p *PageRequest) RaftIndex() uint64 {
+	// Config.Touched tracks changes of the state, and already knows the index.
 	if p.c.srv.cfg.Touched != nil {
 		last, _ := p.c.srv.cfg.Touched.LastChange()
 		return last

@@ -13,21 +13,35 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// Cursor kinds. Each letter identifies a list. A cursor consists of its list's letter and the key of the last item on a
-// page. Cursors are opaque to clients, work on every node, and stay valid while items are added or removed.
-const (
-	cursorActivity  = 'a' // key: time of the action
-	cursorJobs      = 'j' // key: job name
-	cursorRuns      = 'r' // key: run number
-	cursorMachines  = 'm' // key: next position in the run
-	cursorSkips     = 's' // key: first skipped tick
-	cursorConfig    = 'c' // key: revision number
-	cursorWindows   = 'w' // key: maintenanceSortKey
-	cursorFleet     = 'f' // key: machine name
-	cursorResources = 'u' // key: resource name
-	cursorTokens    = 't' // key: token name and creation time
+// Lists are sent in pages. Each page has a cursor, which the client passes back to get the next page. A cursor is the
+// base64 form of a letter that identifies the list (its kind), followed by the key at which the page ended. Cursors are
+// opaque to clients, work on every node, and stay valid while items are added or removed.
 
-	cursorPlannedStarts = 'p' // key: time and ID
+// The kinds of cursor, one for each list.
+const (
+	// cursorActivity marks a cursor for the list of user actions. Its key is an action's time.
+	cursorActivity = 'a'
+	// cursorJobs marks a cursor for a list of jobs. Its key is a job's name.
+	cursorJobs = 'j'
+	// cursorRuns marks a cursor for a list of runs. Its key is a run's number.
+	cursorRuns = 'r'
+	// cursorMachines marks a cursor for the machines of a run. Its key is the next machine's position in the run.
+	cursorMachines = 'm'
+	// cursorSkips marks a cursor for a list of skipped starts. For one job, its key is a scheduled time. For all jobs,
+	// it is a skipSortKey.
+	cursorSkips = 's'
+	// cursorConfig marks a cursor for the configuration history. Its key is a revision number.
+	cursorConfig = 'c'
+	// cursorWindows marks a cursor for a list of maintenance windows. Its key is a maintenanceSortKey.
+	cursorWindows = 'w'
+	// cursorFleet marks a cursor for the list of all machines. Its key is a machine's name.
+	cursorFleet = 'f'
+	// cursorResources marks a cursor for the list of shared resources. Its key is a resource's name.
+	cursorResources = 'u'
+	// cursorTokens marks a cursor for the list of tokens. Its key is a token's name and creation time.
+	cursorTokens = 't'
+	// cursorPlannedStarts marks a cursor for the list of planned starts. Its key is a start's time and ID.
+	cursorPlannedStarts = 'p'
 )
 
 // Bit sizes for parseNumericPagination, named after the type that the cursor's number must fit into.
@@ -54,14 +68,15 @@ func (c *apiCall) parseNumericPagination(kind byte, bits int) (limit int, after 
 	return limit, after
 }
 
-// paginate sorts the items by their map keys and returns the page that the request asks for. It is meant for short
-// lists.
+// paginate sorts items by their map keys and returns the page that the request asks for. kind is the type of cursor,
+// such as cursorTokens. Use it only for short lists, because every request sorts the whole list.
 func paginate[T any](c *apiCall, view summary.View, kind byte, items map[string]T) (etagListPage[T], error) {
 	page := etagListPage[T]{Items: []T{}, Index: view.Index()}
 	limit, after := c.parsePagination(kind)
 	if c.paramErr != nil {
 		return page, c.paramErr
 	}
+
 	last := ""
 	for _, key := range slices.Sorted(maps.Keys(items)) {
 		if key <= after {
@@ -85,8 +100,8 @@ func encodeNumericCursor(kind byte, n uint64) string {
 	return encodeCursor(kind, strconv.FormatUint(n, 10))
 }
 
-// decodeCursor returns the item key that a pagination cursor holds, or "" for an empty cursor. It returns an error if
-// the cursor is malformed or belongs to a list other than the one that kind identifies.
+// decodeCursor returns the item key in a pagination cursor, or "" for an empty cursor. It returns an error if the
+// cursor is malformed or is not of the given kind.
 func decodeCursor(kind byte, cursor string) (string, error) {
 	if cursor == "" {
 		return "", nil
@@ -105,6 +120,7 @@ func decodeNumericCursor(kind byte, cursor string, bits int) (uint64, error) {
 		return 0, err
 	}
 	n, err := strconv.ParseUint(key, 10, bits)
+	// Accept only what the server writes: a positive number without leading zeros.
 	if err != nil || n == 0 || strconv.FormatUint(n, 10) != key {
 		return 0, invalidCursorError(cursor)
 	}
@@ -137,8 +153,8 @@ func (p etagListPage[T]) encodeWithETag() (body []byte, tag string, err error) {
 	return body, tag, err
 }
 
-// appendPageJSONTrailer appends the "index" and "notes" keys and the closing brace to body, the unfinished JSON of an
-// api.Page. These keys are added separately because the page's ETag does not cover them.
+// appendPageJSONTrailer completes the JSON of an api.Page. It appends the "index" and "notes" keys and the closing
+// brace to body.
 func appendPageJSONTrailer(body []byte, index uint64, notes *api.FilterNotes) ([]byte, error) {
 	body = append(body, `,"index":`...)
 	body = strconv.AppendUint(body, index, 10)

@@ -15,6 +15,7 @@ func peerOf(conn syscall.Conn) (p socketPeer, ok bool) {
 	if err != nil {
 		return socketPeer{}, false
 	}
+
 	var cred *unix.Ucred
 	var sockoptErr error
 	err = raw.Control(func(fd uintptr) {
@@ -26,13 +27,14 @@ func peerOf(conn syscall.Conn) (p socketPeer, ok bool) {
 	if err != nil || sockoptErr != nil {
 		return socketPeer{}, false
 	}
+
 	p.uid = cred.Uid
 	p.groups = append(p.groups, cred.Gid)
 	return p, true
 }
 
-// peerGroups returns the peer's supplementary groups. Kernels before 4.13 don't report them, so the list is empty
-// there.
+// peerGroups returns the supplementary groups of the process at the other end of the unix socket fd. Linux before 4.13
+// doesn't report them, so the list is empty there.
 func peerGroups(fd uintptr) ([]uint32, error) {
 	const gidSize = 4 // bytes in a group ID
 	buf := make([]byte, 64*gidSize)
@@ -48,7 +50,7 @@ func peerGroups(fd uintptr) ([]uint32, error) {
 			}
 			return groups, nil
 		case errno == unix.ERANGE && int(size) > len(buf):
-			buf = make([]byte, size)
+			buf = make([]byte, size) // too small, so retry with the size that the kernel asked for
 		case errors.Is(errno, unix.ENOPROTOOPT):
 			return nil, nil
 		default:

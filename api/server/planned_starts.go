@@ -9,10 +9,14 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// A planned start is a manual run that a user has scheduled for a later time. When it is due, it becomes a run with the
+// same ID.
+
 // allJobs is the job name for which PlannedStarts returns the starts of every job.
 const allJobs = ""
 
-// listPlannedStarts lists the pending planned starts, earliest first. It includes those of removed jobs.
+// listPlannedStarts lists the manual runs that are planned for later, earliest first. It includes those of jobs that
+// have been removed.
 func (c *apiCall) listPlannedStarts() error {
 	group, hasGroup := c.params["group"]
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
@@ -40,7 +44,7 @@ func matchesJobList(list, job string) bool {
 			return true
 		}
 	}
-	return list == "" || list == job
+	return list == "" || list == job // a job's name may itself contain a comma
 }
 
 // respondWithPlannedStart schedules the manual run that req describes for the given time, and responds with the planned
@@ -62,6 +66,7 @@ func (c *apiCall) planManualRun(req saltpeter.StartRequest, at api.Time) (api.Pl
 	if req.At == 0 {
 		req.At = -1 // 0 would start the job now, so use another time in the past
 	}
+
 	if err := c.checkStartRequest(&req); err != nil {
 		return api.PlannedManualStart{}, err
 	}
@@ -69,6 +74,7 @@ func (c *apiCall) planManualRun(req saltpeter.StartRequest, at api.Time) (api.Pl
 	if err != nil {
 		return api.PlannedManualStart{}, err
 	}
+
 	view, err := c.readLocalState()
 	if err != nil {
 		return api.PlannedManualStart{}, err
@@ -80,13 +86,16 @@ func (c *apiCall) planManualRun(req saltpeter.StartRequest, at api.Time) (api.Pl
 	return planned, nil
 }
 
-// cancelPlannedStart cancels a planned start. If the start has just become a run, it kills that run instead.
+// cancelPlannedStart cancels a run that was planned for later. If the run has just started, it is killed instead. The
+// list of machines must be empty, because a planned start can only be canceled as a whole.
 func (c *apiCall) cancelPlannedStart(id string, machines []string) (api.Killed, error) {
 	if len(machines) > 0 {
 		return api.Killed{}, saltpeter.Errorf(saltpeter.CodeConflict,
 			"%s is a planned start, which can't be canceled on single machines", id).
 			WithHint("name no machines to cancel it entirely, then plan it again for the machines that you want")
 	}
+
+	// CodeNotFound may mean that the start has just become a run, so look for that run before giving up.
 	cancelErr := c.srv.cfg.Node.CancelPlannedStart(c.r.Context(), c.actor, id)
 	if cancelErr != nil && saltpeter.CodeOf(cancelErr) != saltpeter.CodeNotFound {
 		return api.Killed{}, cancelErr
@@ -101,7 +110,7 @@ func (c *apiCall) cancelPlannedStart(id string, machines []string) (api.Killed, 
 	return api.Killed{Run: id, StartCanceled: true}, cancelErr
 }
 
-// countStartsPlannedBy returns how many pending planned starts were requested by the user or token with the given name.
+// countStartsPlannedBy returns how many runs the named user or token has planned for later.
 func countStartsPlannedBy(view summary.View, name string) (count int) {
 	for _, p := range view.PlannedStarts(allJobs) {
 		if p.Actor == name {

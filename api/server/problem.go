@@ -22,40 +22,49 @@ func (c *apiCall) isIdempotent() bool {
 	return c.need == NeedRead || c.need == NeedDiagnose || c.need == needMatch
 }
 
-// respondError sends err to the client as an api.Problem. It removes or replaces the ETag and content headers that the
-// handler may already have set for a successful response.
+// respondError sends err to the client as an api.Problem in JSON. For a request to the web UI, it sends an error page
+// instead.
 func (c *apiCall) respondError(err error) {
 	if c.r.Context().Err() != nil && errors.Is(err, context.Canceled) {
 		return // the client has disconnected
 	}
+
 	problem := api.NewProblem(err)
 	var wait time.Duration
 	if httpErr, ok := errors.AsType[*httpError](err); ok {
 		problem.Status = cmp.Or(httpErr.status, problem.Status)
 		wait = httpErr.retryAfter
 	}
+
+	// A write that timed out may still have taken effect. Unless it is safe to repeat, tell the client to check first.
 	if problem.Code == saltpeter.CodeTimeout && !c.isIdempotent() {
 		problem.Retryable = false
 		problem.Hint = cmp.Or(problem.Hint, api.LookFirst)
 	}
+
 	problem.Instance = c.r.URL.EscapedPath()
 	problem.RequestID = c.actor.Request
 	if problem.Code == saltpeter.CodeInternal {
 		c.logInternalError(err)
 	}
+
+	// The handler may already have set headers for a successful response. Remove the ETag, and overwrite the content
+	// headers below.
 	h := c.w.Header()
 	h.Del("Etag")
 	if problem.Retryable {
 		retrySeconds := int(wait/time.Second) + 1
 		h.Set("Retry-After", strconv.Itoa(retrySeconds))
 	}
-	// A request for the callback without a query is not a user signing in, but a program probing the URL, so it gets
-	// JSON instead of a page.
+
+	// Browsers get a page. A request for the sign-on callback without a query comes from a program that probes the URL,
+	// so it gets JSON.
 	isProbe := c.r.URL.Path == signOnCallbackPath && c.r.URL.RawQuery == ""
 	if c.srv.cfg.ProblemPage != nil && strings.HasPrefix(c.r.URL.Path, "/ui/") && !isProbe {
 		c.srv.cfg.ProblemPage(c.w, c.r, problem)
 		return
 	}
+
 	h.Set("Content-Type", "application/problem+json")
 	if problem.Code == saltpeter.CodeUnauthenticated {
 		h.Set("WWW-Authenticate", authChallenge(c.r))

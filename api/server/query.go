@@ -12,10 +12,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Limits on the number of items in a page.
 const (
+	// defaultPageSize is the number of items in a page if the request sets no limit.
 	defaultPageSize = 100
-	maxPageSize     = 10_000 // larger limits are reduced to this value
+	// maxPageSize is the largest number of items in a page. A request for more gets this many.
+	maxPageSize = 10_000
 )
 
 // maxIntParam is the upper bound of integer parameters that have no natural limit, such as offsets.
@@ -27,14 +28,15 @@ type queryParams map[string]string
 // commonParams lists the query parameters that every route accepts.
 var commonParams = []string{"consistency"}
 
-// parseQuery parses a query string and rejects parameters that the route does not accept. Otherwise a misspelled filter
-// would silently match everything.
+// parseQuery parses a query string. It rejects parameters that are not in allowed or commonParams, so that a misspelled
+// filter can't silently match everything.
 func parseQuery(raw string, allowed []string) (queryParams, error) {
 	values, err := url.ParseQuery(raw)
 	if err != nil {
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "query string: %w", err).
 			WithHint("percent-encode what is not a letter or a digit")
 	}
+
 	params := queryParams{}
 	for name, occurrences := range values {
 		if !slices.Contains(allowed, name) && !slices.Contains(commonParams, name) {
@@ -50,9 +52,11 @@ func parseQuery(raw string, allowed []string) (queryParams, error) {
 	return params, nil
 }
 
-// recordParamError records that a query parameter is invalid. Only the first error is kept. It is later returned by
-// readStateForRequest, respondFromView and respondWithLongPoll. A handler that calls none of these must check
-// c.paramErr itself.
+// recordParamError stores err in c.paramErr, unless that already holds an error. This lets a handler parse all of its
+// query parameters and check only once.
+//
+// readStateForRequest, respondFromView and respondWithLongPoll return the stored error. A handler that calls none of
+// them must check c.paramErr itself.
 func (c *apiCall) recordParamError(err error) { c.paramErr = cmp.Or(c.paramErr, err) }
 
 func invalidParamError(name, value, want string) error {
@@ -80,7 +84,8 @@ func (c *apiCall) limitParam() int {
 	return int(min(requested, maxPageSize))
 }
 
-// boolParam parses a boolean parameter. A name without a value means true.
+// boolParam parses a boolean query parameter. It returns false if the parameter is absent, and true if it has no value,
+// as in "?verbose".
 func (c *apiCall) boolParam(name string) bool {
 	text, present := c.params[name]
 	if !present {
@@ -110,7 +115,8 @@ func (c *apiCall) timeParam(name string, fallback time.Time) time.Time {
 	return t
 }
 
-// enumParam parses a parameter that must be one of the allowed values. The first value is the default.
+// enumParam parses a query parameter that must be one of the allowed values. If the parameter is absent, it returns the
+// first allowed value.
 func (c *apiCall) enumParam(name string, allowed ...string) string {
 	text, present := c.params[name]
 	if !present {
@@ -137,6 +143,7 @@ func stateFilterParam[S runOrTargetState](
 	if !present {
 		return nil
 	}
+
 	wanted := new([256]bool) // indexed by state
 	unfinished := false
 	for stateName := range strings.SplitSeq(text, ",") {

@@ -6,13 +6,15 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// listResourceUsage lists the shared resources, with the runs that hold or wait for their slots. A resource limits how
+// many commands may run at the same time.
 func (c *apiCall) listResourceUsage() error {
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		found := map[string]api.ResourceUse{}
 		for _, r := range view.Resources() {
 			found[r.Name] = api.ResourceUse{
 				Name:       r.Name,
-				Most:       r.Most,
+				Most:       r.Most, // number of slots
 				PerMachine: r.Each,
 				Used:       r.Used,
 				Holders:    toAPIResourceSlots(r.Holders),

@@ -12,7 +12,7 @@ type route struct {
 	handle      routeFunc
 	params      []string // query parameters in addition to commonParams
 	need        Need
-	longRunning bool // exempt from callTimeout; the handler sets its own limits
+	longRunning bool // true if callTimeout does not apply, because the handler sets its own limits
 
 	// The remaining fields describe the route in the OpenAPI document. A test checks them against the handler.
 	summary      string
@@ -30,7 +30,8 @@ const (
 	mediaEvents mediaType = "text/event-stream"
 )
 
-// withDoc returns a copy of the route with the given OpenAPI summary, response type and optional example request.
+// withDoc returns a copy of the route with its OpenAPI documentation: a one-line summary, a value of the response type,
+// and optionally an example request body.
 func (rt route) withDoc(text string, responseType any, example ...string) route {
 	rt.summary = text
 	rt.responseType = responseType
@@ -64,7 +65,8 @@ func streamRoute(h routeFunc, params ...string) route {
 	return route{handle: h, params: params, need: NeedRead, longRunning: true}
 }
 
-// summaryRoute returns a longPollRoute whose response is built with a summary.Summarizer.
+// summaryRoute returns a GET route that responds with the result of build. Like a longPollRoute, it requires read
+// access and lets the client wait for a change.
 func summaryRoute(build func(c *apiCall, summarizer *summary.Summarizer) (any, error), params ...string) route {
 	return longPollRoute(func(c *apiCall) error {
 		return c.respondWithLongPoll(func(view summary.View) (any, error) {
@@ -95,7 +97,7 @@ func jsonWriteRoute[B any](need Need, handle func(*apiCall, B) error) route {
 	}}
 }
 
-// withPaginationParams returns the given query parameter names together with those for pagination.
+// withPaginationParams returns the query parameter names "limit" and "cursor", followed by params.
 func withPaginationParams(params ...string) []string {
 	return append([]string{"limit", "cursor"}, params...)
 }

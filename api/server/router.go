@@ -10,12 +10,13 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// router finds the routes for a request path. It splits the path into segments before it unescapes them, so that a name
-// in the path may contain any character, even a slash. http.ServeMux works the same way, but fails for the name "/".
+// router finds the routes for a request path under /api/v1. A name in the path may contain any character, even an
+// escaped slash. http.ServeMux can't be used for this, because it fails for a name that is just "/".
 type router struct {
 	bySegmentCount map[int][]pathRoutes
 }
 
+// pathRoutes holds the routes of one path, such as jobs/{job}/runs.
 type pathRoutes struct {
 	segments []string // a name in braces matches any non-empty segment
 	methods  map[string]route
@@ -44,11 +45,12 @@ func newRouter(all map[string]map[string]route) *router {
 	return rt
 }
 
-// find looks up the request's path and returns its routes, keyed by HTTP method. It also sets the request's path
-// values.
+// find returns the routes for the request's path, keyed by HTTP method. It also stores the values of the path's
+// wildcards in r, for r.PathValue.
 func (rt *router) find(r *http.Request) (map[string]route, error) {
 	path := r.URL.EscapedPath()
 	if rest, ok := strings.CutPrefix(path, "/api/v1/"); ok {
+		// Split before unescaping, so that an escaped slash stays inside its segment.
 		segments := strings.Split(rest, "/")
 		for _, candidate := range rt.bySegmentCount[len(segments)] {
 			if candidate.match(r, segments) {

@@ -9,9 +9,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// routes returns all routes of the API, keyed by method and path. A path is relative to /api/v1 unless it starts with a
-// slash, and a name in braces matches any path segment. /api/v1/openapi.json is generated from this table.
+// routes returns all routes of the API, keyed by method and path, such as "GET jobs/{job}". A path is relative to
+// /api/v1 unless it starts with a slash. The OpenAPI document is generated from this table.
 func (s *Server) routes() map[string]route {
+	// Each entry gives the kind of route (see route.go), its handler, its query parameters and its documentation.
 	all := map[string]route{
 		// Jobs.
 		"GET jobs": longPollRoute((*apiCall).listJobs, withPaginationParams("group", "name", "q")...).

@@ -11,8 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// maxScannedRuns limits how many runs are scanned for one page. A very selective filter therefore needs more pages, and
-// some of them may be empty.
+// maxScannedRuns limits how many runs are scanned to fill one page of a list. If a filter matches few runs, a page may
+// be short or empty even though more pages follow.
 const maxScannedRuns = 100_000
 
 // listRuns lists runs, newest first. The path or the query may restrict the list to one job.
@@ -50,7 +50,7 @@ func (c *apiCall) getRun() error {
 	})
 }
 
-// postRun starts a manual run and responds with it, or plans one if the body has a time.
+// postRun starts a manual run and responds with it. If body.At is set, it plans the run for that time instead.
 func (c *apiCall) postRun(body api.StartBody) error {
 	req := saltpeter.StartRequest{
 		Job: c.r.PathValue("job"), Note: body.Note, Parent: body.Parent, Parameters: body.Parameters,
@@ -62,6 +62,7 @@ func (c *apiCall) postRun(body api.StartBody) error {
 	if req.Machines, err = checkMachineSelection(body.Machines); err != nil {
 		return err
 	}
+
 	isPlanned := body.At != nil
 	if body.FailedOf != "" {
 		if err := c.selectMachinesForRerun(&req, body.FailedOf, isPlanned); err != nil {
@@ -80,13 +81,14 @@ func (c *apiCall) postRun(body api.StartBody) error {
 	return c.respond(http.StatusCreated, summary.RunOf(run))
 }
 
-// selectMachinesForRerun turns req into a rerun of the run with the given ID, limited to the machines on which that run
-// failed.
+// selectMachinesForRerun changes req to repeat the run with the given ID, only on the machines where that run failed.
+// isPlanned is true if the rerun is planned for later.
 func (c *apiCall) selectMachinesForRerun(req *saltpeter.StartRequest, runID string, isPlanned bool) error {
 	if len(req.Machines) > 0 || req.Parent != "" {
 		return saltpeter.Errorf(saltpeter.CodeInvalid,
 			"failed_of already selects the run and its machines: leave out machines and parent")
 	}
+
 	view, err := c.readStateForRequest()
 	if err != nil {
 		return err
@@ -106,6 +108,7 @@ func (c *apiCall) selectMachinesForRerun(req *saltpeter.StartRequest, runID stri
 			"not planned: the unreachable machines of run %s may catch up first, and would then run twice", run.ID).
 			WithHint("let them catch up, or end the wait first: %s", plain.SpctlCommand("kill", run.ID))
 	}
+
 	req.Parent = run.ID
 	req.Machines = summary.FailedMachinesOfRun(view, run)
 	if len(req.Machines) == 0 && len(summary.CaughtUpMachines(view, run)) > 0 {
@@ -118,7 +121,8 @@ func (c *apiCall) selectMachinesForRerun(req *saltpeter.StartRequest, runID stri
 	return nil
 }
 
-// startManualRun validates req and starts a manual run. When it returns, this node's replicated state contains the run.
+// startManualRun validates req and starts a manual run. By the time it returns, the run is in this node's copy of the
+// replicated state.
 func (c *apiCall) startManualRun(req saltpeter.StartRequest) (*saltpeter.Run, error) {
 	if err := c.checkStartRequest(&req); err != nil {
 		return nil, err
@@ -127,12 +131,12 @@ func (c *apiCall) startManualRun(req saltpeter.StartRequest) (*saltpeter.Run, er
 	if err != nil {
 		return nil, err
 	}
-	_, err = c.readLocalState() // sets the index header of the response
+	_, err = c.readLocalState() // sets the X-Saltpeter-Index header of the response
 	return run, err
 }
 
-// checkStartRequest validates the note, the parent run ID and the job parameters in req. It may modify req, as
-// checkJobParameters describes.
+// checkStartRequest validates the note, the parent run ID and the job parameters in req. It may set req.Parameters and
+// req.Digest.
 func (c *apiCall) checkStartRequest(req *saltpeter.StartRequest) error {
 	if err := checkTextField("note", req.Note, maxNoteLen); err != nil {
 		return err
@@ -153,6 +157,7 @@ func parseIdempotencyKey(values []string) (string, error) {
 	if len(key) >= 2 && key[0] == '"' && key[len(key)-1] == '"' {
 		key = key[1 : len(key)-1]
 	}
+
 	printable := !strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r > '~' })
 	if len(values) > 1 || key == "" || len(key) > maxIdempotencyKeyLen || !printable {
 		return "", saltpeter.Errorf(saltpeter.CodeInvalid, "the Idempotency-Key header is not usable").

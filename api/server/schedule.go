@@ -13,8 +13,8 @@ const defaultNextTicks = 10
 // maxNextTicks limits the number of scheduled times in one response.
 const maxNextTicks = 1000
 
-// explainSchedule responds with an explanation of the cron expression in the request body, including its next times. If
-// the expression is invalid, the response still has status 200.
+// explainSchedule responds with an explanation of the cron expression in the request body, including its next scheduled
+// times. An invalid expression is reported in the response body, with status 200.
 func (c *apiCall) explainSchedule() error {
 	body := api.ExplainBody{After: api.TimeOf(c.srv.cfg.Now()), N: defaultNextTicks}
 	if err := c.decodeBody(&body); err != nil {
@@ -26,6 +26,7 @@ func (c *apiCall) explainSchedule() error {
 	case body.DayMatch != "" && body.DayMatch != "or" && body.DayMatch != "and":
 		return invalidFieldError("day_match", "is not a valid choice", "and, or")
 	}
+
 	texts := cronexpr.ScheduleText{Expr: body.Expr, Zone: body.Timezone, Match: body.DayMatch}
 	return c.respond(http.StatusOK, cronexpr.Explain(texts, body.After.Time(), body.N))
 }

@@ -39,8 +39,8 @@ func (c *apiCall) parseSearchParams() summary.Search {
 	return search
 }
 
-// serveSearch parses the search parameters and calls respond to run the search. The search counts against the limit on
-// open streams.
+// serveSearch parses the search parameters and passes them to respond, which runs the search and sends the result. A
+// search can take long, so it counts against the limit on open streams.
 func (c *apiCall) serveSearch(respond func(*summary.Summarizer, summary.Search) error) error {
 	search := c.parseSearchParams()
 	view, err := c.readStateForRequest()
@@ -63,12 +63,14 @@ func (c *apiCall) respondWithSearchResult(result any, searchEnd *api.SearchEnd, 
 	return c.respondOrError(result, err)
 }
 
+// setSearchNextCursor sets end.NextCursor if the search stopped before the oldest run.
 func setSearchNextCursor(end *api.SearchEnd) {
 	if end.Before != 0 {
 		end.NextCursor = encodeNumericCursor(cursorRuns, end.Before)
 	}
 }
 
+// getGroupedOutputLines searches the output of runs, and groups the lines that it finds by message.
 func (c *apiCall) getGroupedOutputLines() error {
 	return c.serveSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
 		messages, err := summarizer.GroupOutputLines(c.r.Context(), search)
@@ -78,6 +80,7 @@ func (c *apiCall) getGroupedOutputLines() error {
 	})
 }
 
+// listSaltStates searches the output of runs for Salt states that changed, would change or failed.
 func (c *apiCall) listSaltStates() error {
 	results := summary.SplitNames(c.params["result"])
 	for _, result := range results {
@@ -86,6 +89,7 @@ func (c *apiCall) listSaltStates() error {
 				WithHint("allowed: %s", strings.Join(api.SaltStateResults(), ", "))
 		}
 	}
+
 	return c.serveSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
 		states, err := summarizer.SaltStates(c.r.Context(),
 			summary.SaltStateSearch{Search: search, Run: c.params["run"], Results: results})
@@ -95,11 +99,14 @@ func (c *apiCall) listSaltStates() error {
 	})
 }
 
+// searchRunOutput finds the runs whose output matches. It responds with one page of JSON, or with server-sent events if
+// the "format" parameter is "sse".
 func (c *apiCall) searchRunOutput() error {
 	format := c.enumParam("format", "json", "sse")
 	if last := c.r.Header.Get("Last-Event-ID"); last != "" && format == "sse" {
-		c.params["cursor"] = last
+		c.params["cursor"] = last // the client is resuming a stream, whose event IDs are cursors
 	}
+
 	return c.serveSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
 		if format == "sse" {
 			return c.sendSearchEvents(summarizer, search)

@@ -22,22 +22,33 @@ type Origin int
 
 // The listeners on which a request can arrive.
 const (
-	OriginSocket  Origin = iota + 1 // the unix socket, where root and Config.Group are admins
-	OriginNetwork                   // TCP, including loopback
+	// OriginSocket is the unix socket, where root and the members of Config.Group are admins without a token.
+	OriginSocket Origin = iota + 1
+	// OriginNetwork is a TCP listener, including one on a loopback address.
+	OriginNetwork
 )
 
 // Timeouts and limits of the server.
 const (
-	headerTimeout   = 10 * time.Second
-	bodyTimeout     = 30 * time.Second
-	responseTimeout = time.Minute // does not apply to streams
-	callTimeout     = 30 * time.Second
-	idleTimeout     = 2 * time.Minute
+	// headerTimeout is how long a client may take to send the headers of a request.
+	headerTimeout = 10 * time.Second
+	// bodyTimeout is how long a client may take to send a whole request, or each part of an uploaded backup.
+	bodyTimeout = 30 * time.Second
+	// responseTimeout limits the time for writing a response. It does not apply to streams.
+	responseTimeout = time.Minute
+	// callTimeout limits how long a handler may run, unless its route is long-running. It also limits each call of
+	// readState.
+	callTimeout = 30 * time.Second
+	// idleTimeout is how long a connection stays open between requests.
+	idleTimeout = 2 * time.Minute
+	// shutdownTimeout is how long shutdown waits for requests to finish.
 	shutdownTimeout = 5 * time.Second
 	// newConnGracePeriod is how long a new connection has to send its first request during shutdown.
 	newConnGracePeriod = 100 * time.Millisecond
-	maxHeaderBytes     = 64 << 10
-	defaultMaxStreams  = 512
+	// maxHeaderBytes limits the size of a request's headers.
+	maxHeaderBytes = 64 << 10
+	// defaultMaxStreams is the default for Config.MaxStreams.
+	defaultMaxStreams = 512
 )
 
 // Config configures a Server. Only Node is required.
@@ -58,7 +69,7 @@ type Config struct {
 	// Group is the ID of the group whose members are admins on the unix socket, or 0 for none. Root and the user of
 	// this process are always admins there.
 	Group int
-	// Now is the clock for maintenance windows and upcoming ticks. The default is time.Now.
+	// Now is the clock for maintenance windows and scheduled times. The default is time.Now.
 	Now func() time.Time
 	// Pages returns the handler for the web UI. That handler must pass requests that are not for the UI to next, which
 	// serves the API. Cross-origin writes are rejected before they reach the UI. If Pages is nil, there is no web UI.
@@ -85,11 +96,11 @@ type Server struct {
 
 	// Admins have their own stream limit, so that readers can never block a backup.
 	readerStreams, adminStreams *streamLimiter
-	writeLimiter                *ratelimit.RateLimiter[string] // by principal
-	authFailures                *ratelimit.RateLimiter[string] // by address
+	writeLimiter                *ratelimit.RateLimiter[string] // by principal.limitKey
+	authFailures                *ratelimit.RateLimiter[string] // by address or socket user
 	rejections                  *rejectedRequestLogger
 
-	mounted map[string]func(Origin) http.Handler // by ServeMux pattern
+	mounted map[string]func(Origin) http.Handler // handlers that Mount added, by ServeMux pattern
 
 	oidcProvider oidcProviderCache
 
@@ -148,14 +159,14 @@ func (s *Server) Mount(pattern string, newHandler func(Origin) http.Handler) {
 	s.mounted[pattern] = newHandler
 }
 
-// RefreshSummariesLoop updates the cached job and machine summaries periodically, until ctx ends. Config.Touched, which
-// tracks the runs that change, must be set.
+// RefreshSummariesLoop updates the cached job and machine summaries periodically, until ctx ends. It requires
+// Config.Touched to be set.
 func (s *Server) RefreshSummariesLoop(ctx context.Context) error {
 	return s.summaries.RefreshIndex(ctx)
 }
 
-// Serve serves requests on ln until ctx ends. It then ends streams immediately and allows other requests 5 seconds to
-// finish. It closes ln, and returns nil if it stopped because ctx ended.
+// Serve serves requests on ln until ctx ends, and then shuts down: streams end at once, and other requests get 5
+// seconds to finish. Serve closes ln. It returns nil if it stopped because ctx ended.
 func (s *Server) Serve(ctx context.Context, ln net.Listener, origin Origin) error {
 	// Requests must outlive ctx, so that they can finish during shutdown. Streams must end with ctx, so it is stored as
 	// a value, where shutdownChan finds it.
@@ -174,11 +185,13 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, origin Origin) erro
 		ConnContext:       s.withSocketCaller,
 		ErrorLog:          slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
 	}
+
 	conns := new(connLimiter)
 	if origin == OriginNetwork {
 		conns.limit = connLimit()
 	}
 	srv.ConnState = conns.onConnState
+
 	if s.certs != nil && origin == OriginNetwork {
 		srv.TLSConfig = s.certs.tlsConfig()
 		sniffer := newTLSSniffingListener(ln, srv.TLSConfig)
@@ -190,6 +203,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, origin Origin) erro
 		}()
 		defer func() { <-snifferDone }()
 	}
+
 	serveErr := make(chan error, 1)
 	go func() { serveErr <- srv.Serve(ln) }()
 	select {
@@ -197,8 +211,9 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, origin Origin) erro
 		return fmt.Errorf("serve %s: %w", ln.Addr(), err)
 	case <-ctx.Done():
 	}
-	// Once Shutdown has begun, http.Server drops the requests that it reads without responding. So stop accepting
-	// connections first, and let the existing ones finish.
+
+	// Shut down. Don't start with http.Server.Shutdown, which drops newly read requests without responding. Instead,
+	// stop accepting connections, and let the existing ones finish.
 	if err := ln.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 		s.cfg.Log.Warn("close listener", "err", err)
 	}
@@ -215,14 +230,14 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, origin Origin) erro
 	return nil
 }
 
-// shutdownHTTP2 notifies HTTP/2 clients that their connections are closing. They send no new requests, and their
-// pending requests still get responses.
+// shutdownHTTP2 tells HTTP/2 clients to send no new requests. Their pending requests still get responses.
 func shutdownHTTP2(srv *http.Server) {
 	canceled, cancel := context.WithCancel(context.Background())
 	cancel()                   // otherwise Shutdown waits for the connections to close
 	_ = srv.Shutdown(canceled) // the error only reports the canceled context
 }
 
+// serveContextKey is the context key under which a request finds the context that was passed to [Server.Serve].
 type serveContextKey struct{}
 
 // shutdownChan returns a channel that is closed when the server begins to shut down. It returns nil if the request did

@@ -13,26 +13,30 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// A session is the token that a user gets through single sign-on. Its Origin distinguishes it from the tokens that
-// admins create.
+// A session is the token that a user gets through single sign-on. Its Origin field distinguishes it from the tokens
+// that admins create. Every sign-in creates a session, and a cluster holds only saltpeter.MaxTokens tokens, so old
+// sessions are revoked to make room for new tokens.
 
 const (
-	maxSessionsPerUser = 20 // a further session revokes the oldest
-	// tokenHeadroom is the number of token slots to keep free, so that several nodes can create tokens at the same
-	// time. Slots are freed by revoking sessions.
+	// maxSessionsPerUser limits the number of single sign-on sessions of one user. Signing in once more revokes the
+	// oldest.
+	maxSessionsPerUser = 20
+	// tokenHeadroom is how far the number of tokens is kept below the cluster's limit, so that several nodes can create
+	// tokens at the same time.
 	tokenHeadroom = 10
-	// maxEvictedTokens limits how many tokens are revoked before a new one is created, because each revocation takes a
+	// maxEvictedTokens limits how many old tokens are revoked to make room for a new one, because each revocation is a
 	// write to the replicated state.
 	maxEvictedTokens = 20
-	signOutTimeout   = 5 * time.Second // how long signing out waits for the leader
+	// signOutTimeout is how long signing out waits for the leader.
+	signOutTimeout = 5 * time.Second
 )
 
 func isSignOnSession(token *saltpeter.Token) bool {
 	return strings.HasPrefix(token.Origin, signOnOrigin+" ")
 }
 
-// sessionTokenName returns the token name for a user's new single sign-on session: the user's name, a hyphen, and the
-// first six characters of random in lower case. sessionUser recovers the user's name from it.
+// sessionTokenName returns the token name for a new single sign-on session, such as "alice-k3xq7a". The suffix is taken
+// from random, which must have at least six characters.
 func sessionTokenName(user, random string) string {
 	return user + "-" + strings.ToLower(random[:6])
 }
@@ -169,8 +173,8 @@ func sessionNotRevokedError(token *saltpeter.Token, cause error) error {
 			plain.SpctlCommand("token revoke", token.Name))
 }
 
-// revokePreviousSession revokes the session in the browser's cookie, because a new token is replacing it. newHash
-// identifies the new token. A failure is only logged, since the old session expires eventually.
+// revokePreviousSession revokes the session in the browser's cookie, because the token with newHash is replacing it. A
+// failure is only logged, since the old session expires eventually.
 func (c *apiCall) revokePreviousSession(newHash saltpeter.Digest) {
 	if err := c.revokeCookieSession(newHash); err != nil {
 		c.srv.cfg.Log.Warn("the browser's previous session could not be revoked",

@@ -12,6 +12,9 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// A skip records that a job did not start when it was due, for example because of maintenance. One skip covers
+// consecutive scheduled times with the same reason, from First to Last, in Unix seconds.
+
 // farFutureMillis is a Unix time in milliseconds that is later than any scheduled time.
 const farFutureMillis = int64(1) << 62
 
@@ -106,23 +109,28 @@ func skipSortKey(job string, skip *saltpeter.Skip) string {
 	return fmt.Sprintf("%016d %s %d %08x", reversedTime, job, skip.First, detailHash)
 }
 
+// listJobSkippedStarts lists the skipped starts of one job, oldest first.
 func (c *apiCall) listJobSkippedStarts() error {
 	limit, after := c.parseNumericPagination(cursorSkips, int64Key)
 	name := c.r.PathValue("job")
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		skips := view.Skips(name)
+		// Reject an unknown job. A job that was removed from the configuration still counts as known.
 		if len(skips) == 0 && !summary.IsRemovedJob(view, name) {
 			if _, err := summary.FindJob(view, name); err != nil {
 				return nil, err
 			}
 		}
+
 		page := etagListPage[api.Skip]{Items: []api.Skip{}, Index: view.Index()}
 		var last int64
 		for _, skip := range skips {
 			if skip.First <= int64(after) {
 				continue
 			}
-			// The cursor can't separate skips of the same second, which planned starts can cause.
+
+			// The cursor holds only a time, so a page can't end between two skips of the same second. Starts that users
+			// planned can cause such skips.
 			if len(page.Items) >= limit && skip.First != last {
 				page.NextCursor = encodeNumericCursor(cursorSkips, uint64(last))
 				break
@@ -136,6 +144,7 @@ func (c *apiCall) listJobSkippedStarts() error {
 
 // skipReasonNames returns the names of all reasons for skipping a run.
 func skipReasonNames() (names []string) {
+	// Reasons are numbered from 1. For a number past the last reason, String returns "reason N".
 	for r := saltpeter.SkipReason(1); !strings.HasPrefix(r.String(), "reason "); r++ {
 		names = append(names, r.String())
 	}

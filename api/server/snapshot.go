@@ -14,13 +14,14 @@ import (
 // Backups lets the API save and restore the replicated state. Its methods return a *saltpeter.Error for any error that
 // may be shown to users.
 type Backups interface {
-	// Save writes a backup (see internal/backup) to w. If it fails before starting, it writes nothing. An interrupted
-	// backup lacks a valid ending.
+	// Save writes a backup to w, in the format of package internal/backup. If it fails partway, the backup lacks its
+	// ending, so it can't be mistaken for a complete one. If it fails before starting, it writes nothing.
 	Save(ctx context.Context, w io.Writer, o api.SaveOptions) error
 	// Restore reads a complete backup from r, verifies it, and replaces the replicated state with it on all nodes.
 	Restore(ctx context.Context, by saltpeter.Actor, r io.Reader, o api.RestoreOptions) (api.Restored, error)
 }
 
+// saveSnapshot streams a backup to the client.
 func (c *apiCall) saveSnapshot() error {
 	withOutput := c.boolParam("output")
 	consistency := c.enumParam("consistency", "strong", "stale")
@@ -30,15 +31,17 @@ func (c *apiCall) saveSnapshot() error {
 	if c.r.Method == http.MethodHead {
 		return nil
 	}
+
 	release, err := c.beginStream()
 	if err != nil {
 		return err
 	}
 	defer release()
+
 	w := &deadlineResponseWriter{c: c}
 	err = c.srv.cfg.Backups.Save(c.r.Context(), w, api.SaveOptions{Output: withOutput, Stale: consistency == "stale"})
-	// The backup lacks its ending, so the client can't mistake it for complete.
 	if err != nil && w.started {
+		// It is too late to send an error. The client will notice that the backup lacks its ending.
 		c.srv.cfg.Log.Warn("backup interrupted", "request", c.actor.Request, "err", err)
 		return nil
 	}
@@ -49,7 +52,7 @@ func (c *apiCall) saveSnapshot() error {
 // whole backup may take a long time.
 type deadlineResponseWriter struct {
 	c       *apiCall
-	started bool
+	started bool // true after the first write
 }
 
 func (w *deadlineResponseWriter) Write(p []byte) (int, error) {
@@ -64,9 +67,10 @@ func (w *deadlineResponseWriter) Write(p []byte) (int, error) {
 	return w.c.w.Write(p)
 }
 
+// restoreSnapshot restores the backup in the request body.
 func (c *apiCall) restoreSnapshot() error {
 	dryRun := c.boolParam("dry_run")
-	foreign := c.boolParam("foreign")
+	foreign := c.boolParam("foreign") // accept a backup from another cluster
 	if c.paramErr != nil {
 		return c.paramErr
 	}
@@ -77,6 +81,7 @@ func (c *apiCall) restoreSnapshot() error {
 				WithHint("send a backup with the header Content-Type: application/octet-stream"),
 		}
 	}
+
 	release, err := c.beginStream()
 	if err != nil {
 		return err

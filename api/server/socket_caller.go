@@ -18,6 +18,7 @@ type socketCaller struct {
 	isAdmin  bool
 }
 
+// socketCallerKey is the context key for a connection's socketCaller.
 type socketCallerKey struct{}
 
 // withSocketCaller adds the user that opened conn to the context, if conn is a unix socket connection.
@@ -39,8 +40,8 @@ func (s *Server) withSocketCaller(ctx context.Context, conn net.Conn) context.Co
 
 // socketCallerOf returns the user who sent a request over the unix socket.
 //
-// Users are identified only on connections that [Server.Serve] accepted. On any other connection the caller is treated
-// as an admin, so a custom http.Server must restrict access itself.
+// Only [Server.Serve] identifies users. If another http.Server accepted the connection, every caller counts as an
+// admin, so that server must restrict access itself.
 func socketCallerOf(r *http.Request) socketCaller {
 	if caller, ok := r.Context().Value(socketCallerKey{}).(socketCaller); ok {
 		return caller

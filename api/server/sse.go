@@ -33,7 +33,7 @@ func startEventStream(c *apiCall) *eventStream {
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("X-Accel-Buffering", "no") // disable buffering in reverse proxies
 	c.w.WriteHeader(http.StatusOK)
-	s.buf.WriteString("retry: 1000\n\n")
+	s.buf.WriteString("retry: 1000\n\n") // a disconnected client should reconnect after one second
 	return s
 }
 
@@ -66,20 +66,22 @@ func (s *eventStream) flush() bool {
 	return ok && ignoreErrNotSupported(s.rc.Flush()) == nil
 }
 
-// waitForMore blocks until the changed channel is closed, the poll interval passes, or it is time for a keep-alive. For
-// a keep-alive, it queues a comment line for the client.
+// waitForMore blocks until there may be more to send. It wakes up when changed is closed, after the poll interval, or
+// to queue a keep-alive.
 //
 // It returns false if the stream must end, because the request has ended, the server is shutting down, or the caller's
 // token is no longer valid.
 func (s *eventStream) waitForMore(changed <-chan struct{}) bool {
 	keepAlive := time.NewTimer(keepAliveInterval - time.Since(s.lastSent))
 	defer keepAlive.Stop()
-	var poll <-chan time.Time
+
+	var poll <-chan time.Time // nil blocks forever
 	if s.pollInterval > 0 {
 		timer := time.NewTimer(s.pollInterval)
 		defer timer.Stop()
 		poll = timer.C
 	}
+
 	select {
 	case <-poll:
 	case <-changed:

@@ -27,16 +27,18 @@ func NewStartupPlaceholder(startupErr func() error, cfg Config) *Server {
 func (s *Server) startingHandler(origin Origin) http.Handler {
 	unavailable := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/ui/") {
-			w.Header().Set("Refresh", "5")
+			w.Header().Set("Refresh", "5") // seconds
 		}
 		s.newCall(w, r, origin).respondError(s.startupErr())
 	})
+
 	health := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		s.newCall(w, r, origin)
+		s.newCall(w, r, origin) // sets the common response headers
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.WriteHeader(http.StatusServiceUnavailable)
 		_, _ = io.WriteString(w, "not ok: "+api.NewProblem(s.startupErr()).Detail+"\n")
 	})
+
 	mux := http.NewServeMux()
 	mux.Handle("/", unavailable)
 	mux.Handle("GET /{$}", http.RedirectHandler("/ui/", http.StatusSeeOther))

@@ -11,7 +11,7 @@ import (
 // statusTimeout is how long a status request waits for a leader before it falls back to this node's own state.
 const statusTimeout = 2 * time.Second
 
-// getStatus responds with this node's status. It works without a leader, because that is when it is needed most.
+// getStatus responds with this node's status. It works even without a leader, which is when operators need it most.
 func (c *apiCall) getStatus() error {
 	ctx, cancel := context.WithTimeout(c.r.Context(), statusTimeout)
 	defer cancel()
@@ -20,16 +20,18 @@ func (c *apiCall) getStatus() error {
 		return c.paramErr
 	}
 
-	// A node that is waiting to join a cluster, or was removed from one, has no leader to wait for.
+	// Forming is set while the node waits to join a cluster, or after its removal. It then has no leader to wait for.
 	stale := consistency == "stale" || c.srv.cfg.Node.Status(c.r.Context()).Forming != ""
 	view, err := c.readState(ctx, stale)
 	if err != nil && c.r.Context().Err() == nil {
+		// The read failed, but the client is still waiting. Fall back to this node's own state.
 		stale = true
 		view, err = c.readLocalState()
 	}
 	if err != nil {
 		return err
 	}
+
 	status := c.srv.summaries.SummarizerFor(view).Status(c.r.Context())
 	status.Stale = stale
 	status.Certificate = c.srv.Certificate()

@@ -23,6 +23,7 @@ func (c *apiCall) beginStream() (release func(), err error) {
 		return nil, saltpeter.Errorf(saltpeter.CodeTooMany, "this node has too many open streams").
 			WithHint("try another node, or follow fewer machines")
 	}
+
 	rc := http.NewResponseController(c.w)
 	readErr := ignoreErrNotSupported(rc.SetReadDeadline(time.Time{}))
 	writeErr := ignoreErrNotSupported(rc.SetWriteDeadline(time.Time{}))
@@ -33,8 +34,8 @@ func (c *apiCall) beginStream() (release func(), err error) {
 	return func() { limiter.release(c.caller.limitKey) }, nil
 }
 
-// resetWriteDeadline sets the connection's write deadline to streamWriteTimeout from now. Streaming handlers run
-// without a deadline. They call this method at the end, so that the final writes can't block forever.
+// resetWriteDeadline gives the client streamWriteTimeout to read the rest of the response. beginStream removes the
+// deadline, so a handler calls this at the end of a stream, to keep its last writes from blocking forever.
 func (c *apiCall) resetWriteDeadline() {
 	deadline := time.Now().Add(streamWriteTimeout)
 	if err := http.NewResponseController(c.w).SetWriteDeadline(deadline); err != nil {

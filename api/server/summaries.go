@@ -26,6 +26,7 @@ func (c *apiCall) getJobSummaries() error {
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		list, err := c.srv.summaries.SummarizerFor(view).Jobs(c.r.Context(), filter, after, limit)
 		if list.NextCursor != "" {
+			// The summarizer returns a bare job name. Turn it into an opaque cursor.
 			list.NextCursor = encodeCursor(cursorJobs, list.NextCursor)
 		}
 		return list, err
@@ -65,6 +66,8 @@ func (c *apiCall) getJobTimeline() error {
 	})
 }
 
+// getRunForecast lists the runs that are scheduled in a time range, by default for 24 hours from the start of this
+// hour.
 func (c *apiCall) getRunForecast() error {
 	from := c.timeParam("from", c.srv.cfg.Now().Truncate(time.Hour))
 	to := c.timeParam("to", from.Add(24*time.Hour))
@@ -77,6 +80,7 @@ func (c *apiCall) getRunForecast() error {
 	})
 }
 
+// previewMaintenanceImpact responds with the runs that a maintenance window would block, without setting the window.
 func (c *apiCall) previewMaintenanceImpact() error {
 	scope, name, err := c.requireMaintenanceScopeAndName()
 	if err != nil {
@@ -87,6 +91,7 @@ func (c *apiCall) previewMaintenanceImpact() error {
 	if !until.IsZero() { // otherwise the window is open-ended
 		template.UntilMillis = until.UnixMilli()
 	}
+
 	return c.respondFromView(func(view summary.View) (any, error) {
 		windows, err := maintenanceWindowPerName(view, template, name)
 		if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// maxTailLines is the largest value of the tail parameter.
+// maxTailLines limits how many lines a client may request from the end of the output, with the "tail" parameter.
 const maxTailLines = 1_000_000
 
 // requestedOutputOffset returns the offset at which an output response starts, based on the "offset" or "tail" query

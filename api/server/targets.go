@@ -8,20 +8,22 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// maxDiagnosedMachines limits the number of machines that one doctor request may name.
+// maxDiagnosedMachines limits the number of machines that one request to POST /api/v1/doctor may name.
 const maxDiagnosedMachines = 100
 
-// Machines lets the API match machines and diagnose problems in reaching them. Errors that users may see are
-// *saltpeter.Error.
+// Machines lets the API find the machines that a target expression matches, and check whether they are reachable. Its
+// methods return a *saltpeter.Error for any error that may be shown to users.
 type Machines interface {
-	// Masters lists the Salt masters if the launcher is Salt. It waits for at most one second.
+	// Masters lists the Salt masters, if this node starts commands through Salt. It waits for at most one second.
 	Masters(ctx context.Context) []api.SaltMaster
-	// Match asks the launcher which machines currently match an expression. If ping is set, it also pings them.
+	// Match returns the machines that a target expression currently matches. kind is the type of expression, such as
+	// "glob" or "list". If ping is set, Match also pings the machines.
 	Match(ctx context.Context, kind string, targets []string, ping bool) (api.Matched, error)
-	// Diagnose checks for problems in reaching machines, both in general and for the named machines.
+	// Diagnose checks whether this node can reach machines. It runs the general checks as well as checks of the named
+	// machines.
 	Diagnose(ctx context.Context, machines []string) (api.Health, error)
-	// DiagnoseFleet checks as many machines as time allows, in name order, starting with the one that follows
-	// afterName. If afterName is empty, it also runs the general checks.
+	// DiagnoseFleet is like Diagnose, but checks as many machines as time allows, in name order. To continue, pass the
+	// last name checked as afterName. The general checks run only if afterName is empty.
 	DiagnoseFleet(ctx context.Context, afterName string) (api.Diagnosis, error)
 }
 

@@ -9,16 +9,20 @@ import (
 	"time"
 )
 
+// Telling TLS from plain HTTP means waiting for a client's first byte, and that wait must not block other clients. The
+// listener therefore starts a goroutine for each new connection. The goroutine hands the connection to Accept once the
+// protocol is known.
+
 // tlsSniffingListener serves TLS to all clients, but also accepts plain HTTP over loopback, so that existing local
 // programs keep working.
 type tlsSniffingListener struct {
 	net.Listener
 	config    *tls.Config
-	ready     chan net.Conn
-	closed    chan struct{}
+	ready     chan net.Conn // connections whose protocol is known, for Accept
+	closed    chan struct{} // closed when the inner listener fails or is closed
 	closeOnce sync.Once
-	acceptErr error // error of the inner listener; set before closed is closed
-	sniffers  sync.WaitGroup
+	acceptErr error          // the inner listener's error; valid once the closed channel is closed
+	sniffers  sync.WaitGroup // running sniffProtocol goroutines
 }
 
 func newTLSSniffingListener(ln net.Listener, config *tls.Config) *tlsSniffingListener {
@@ -45,8 +49,8 @@ func (l *tlsSniffingListener) stop(err error) {
 	})
 }
 
-// sniffProtocol decides whether a new connection uses TLS, and hands the connection to Accept. A loopback connection
-// may use plain HTTP, which its first byte reveals. All other connections are treated as TLS.
+// sniffProtocol decides whether a new connection uses TLS, and hands the connection to Accept. For a loopback
+// connection, the client's first byte decides. All other connections must use TLS.
 func (l *tlsSniffingListener) sniffProtocol(conn net.Conn) {
 	peeked := &peekedConn{Conn: conn, r: bufio.NewReaderSize(conn, 512)}
 	var out net.Conn = tls.Server(peeked, l.config)

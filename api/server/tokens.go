@@ -11,7 +11,7 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// maxTokenLifetime is the longest lifetime of a token that expires.
+// maxTokenLifetime limits how far in the future the expiry time of a new token may be.
 const maxTokenLifetime = 10 * 365 * 24 * time.Hour
 
 func toAPIToken(t *saltpeter.Token, now time.Time) api.Token {
@@ -43,7 +43,8 @@ func (c *apiCall) whoami() error {
 	})
 }
 
-// listTokens lists the tokens by name. With all=1, it includes recently revoked tokens.
+// listTokens lists the tokens, sorted by name. If the "all" query parameter is set, it includes recently revoked
+// tokens.
 func (c *apiCall) listTokens() error {
 	all := c.boolParam("all")
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
@@ -58,6 +59,8 @@ func (c *apiCall) listTokens() error {
 	})
 }
 
+// createToken creates an API token. The response holds the only copy of its secret, because the cluster stores just the
+// hash.
 func (c *apiCall) createToken(body api.TokenBody) error {
 	if err := saltpeter.CheckTokenName(body.Name); err != nil {
 		return invalidFieldError("name", err.Error(), "")
@@ -80,6 +83,7 @@ func (c *apiCall) createToken(body api.TokenBody) error {
 	if err := c.evictTokens(noUser); err != nil {
 		return err
 	}
+
 	secret := api.NewSecret()
 	token.Hash = saltpeter.DigestOf([]byte(secret))
 	created, err := c.srv.cfg.Node.PutToken(c.r.Context(), c.actor, token)
@@ -91,8 +95,8 @@ func (c *apiCall) createToken(body api.TokenBody) error {
 	return c.respond(http.StatusCreated, out)
 }
 
-// revokesOwnToken reports whether the request revokes the token that authenticated it. Any role may do that, so that
-// the owner of a leaked token need not find an admin first.
+// revokesOwnToken reports whether the caller is asking to revoke its own token. Any role may do that, so that the owner
+// of a leaked token need not find an admin first.
 func (c *apiCall) revokesOwnToken() bool {
 	return c.need == needTokens && c.r.Method == http.MethodDelete && c.caller.hasToken &&
 		c.r.PathValue("token") == c.caller.name

@@ -9,13 +9,14 @@ import (
 )
 
 const (
-	// maxVariableSize is the longest NAME=VALUE that Linux passes to a program, in bytes, without the final NUL.
+	// maxVariableSize is the size of the longest environment variable that Linux passes to a program. It counts the
+	// bytes of NAME=VALUE, without the final NUL.
 	maxVariableSize = 128<<10 - 1
-	// maxTotalVariablesSize limits the total size of a request's variables, in bytes, so that they fit into one log
-	// entry.
+	// maxTotalVariablesSize limits the total size of a request's environment variables, in bytes, so that they fit into
+	// one Raft log entry.
 	maxTotalVariablesSize = 240 << 10
-	// maxVariablesJSONSize limits the JSON size of a request's variables, in bytes. The variables and the job
-	// definition are sent to the wrapper in one message. This limit leaves room for the largest possible job.
+	// maxVariablesJSONSize limits the size of a request's environment variables as JSON, in bytes. They are sent to
+	// each machine in one message with the job definition, and must leave room for the largest possible job.
 	maxVariablesJSONSize = 512 << 10
 
 	oversizedVariableHint = "put the data in a file on the machines, and pass its path"
@@ -36,6 +37,7 @@ func checkEnvVariableLimits(key string, values map[string]string) error {
 		}
 		total += size
 	}
+
 	if total > maxTotalVariablesSize {
 		message := fmt.Sprintf("has %d bytes in total (at most %d)", total, maxTotalVariablesSize)
 		return invalidFieldError(key, message, oversizedVariableHint)

@@ -10,10 +10,12 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// This file implements long polling, which a client requests with the "wait" parameter. If the client also sends
-// If-None-Match, the read blocks until the response differs from the client's copy. If it sends the "index" parameter,
-// the read blocks until the replicated state is newer than that index. If the wait times out, the client gets the same
-// response again, or 304.
+// This file implements long polling: with the "wait" parameter, a read blocks until there is something new for the
+// client. The client says what it already has in one or both of these ways:
+//   - The If-None-Match header holds the ETag of its copy. The read waits until the response has another ETag.
+//   - The "index" parameter holds a Raft index. The read waits until the replicated state is newer than that.
+//
+// If the wait times out, the client gets the current response, or status 304 if the ETag still matches.
 
 // minRebuildInterval is the minimum time between two rebuilds of a long poll's response.
 const minRebuildInterval = 50 * time.Millisecond
@@ -36,11 +38,14 @@ func (c *apiCall) respondWithLongPoll(build func(summary.View) (any, error)) err
 	if err != nil {
 		return err
 	}
+
 	clientTags := etagList(c.r.Header.Values("If-None-Match"))
 	body, tag, err := buildWithETag(view, build)
 	if err != nil {
 		return err
 	}
+
+	// Wait only if the client already has this response.
 	isNew := !clientTags.matches(tag) && int64(view.Index()) > afterIndex
 	if !isNew && wait > 0 {
 		release, err := c.beginStream()
@@ -53,6 +58,7 @@ func (c *apiCall) respondWithLongPoll(build func(summary.View) (any, error)) err
 		}
 		c.resetWriteDeadline()
 	}
+
 	c.w.Header().Set("Etag", tag)
 	if clientTags.matches(tag) {
 		c.w.WriteHeader(http.StatusNotModified)
@@ -62,14 +68,15 @@ func (c *apiCall) respondWithLongPoll(build func(summary.View) (any, error)) err
 	return nil
 }
 
-// longPoll rebuilds the response after every state change, until it is new to the client or maxDuration has passed. A
-// response is new if its ETag is not in clientTags and the state's Raft index is above afterIndex.
+// longPoll calls build after every change of the replicated state, until the response is new to the client or
+// maxDuration has passed. It returns the last response and its ETag.
 func (c *apiCall) longPoll(
 	build func(summary.View) (any, error), clientTags etagList, afterIndex int64, maxDuration time.Duration,
 ) (body []byte, tag string, err error) {
 	timeout := time.NewTimer(maxDuration)
 	defer timeout.Stop()
 	for {
+		// Get the channel before reading, so that no change is missed.
 		changed := c.srv.cfg.Node.Changed()
 		view, err := c.readLocalState()
 		if err != nil {
@@ -81,6 +88,7 @@ func (c *apiCall) longPoll(
 		if body, tag, err = buildWithETag(view, build); err != nil {
 			return nil, "", err
 		}
+
 		isNew := !clientTags.matches(tag) && int64(view.Index()) > afterIndex
 		if isNew || !c.waitForChange(changed, timeout.C) {
 			return body, tag, nil
@@ -100,6 +108,7 @@ func (c *apiCall) waitForChange(changed <-chan struct{}, timeout <-chan time.Tim
 	case <-c.shutdownChan():
 		return false
 	}
+
 	debounce := time.NewTimer(minRebuildInterval)
 	defer debounce.Stop()
 	select {
@@ -118,7 +127,7 @@ func (c *apiCall) waitParam() time.Duration {
 		return 0
 	}
 	if n, err := strconv.ParseUint(text, 10, 16); err == nil {
-		text = strconv.FormatUint(n, 10) + "s"
+		text = strconv.FormatUint(n, 10) + "s" // a bare number means seconds
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < 0 || d > maxLongPollWait {
@@ -134,6 +143,7 @@ type etagEncoder interface {
 	encodeWithETag() (body []byte, tag string, err error)
 }
 
+// buildWithETag calls build, and returns its result as JSON, together with the ETag.
 func buildWithETag(view summary.View, build func(summary.View) (any, error)) (body []byte, tag string, err error) {
 	response, err := build(view)
 	if err != nil {
@@ -149,8 +159,8 @@ func buildWithETag(view summary.View, build func(summary.View) (any, error)) (bo
 // etagList holds the lines of an If-None-Match header.
 type etagList []string
 
-// matches reports whether tag is in the list. It uses weak comparison (RFC 9110, section 13.1.2), which ignores the W/
-// prefix that a compressing proxy adds.
+// matches reports whether tag is in the list. It ignores the W/ prefix, which a proxy adds when it compresses a
+// response (weak comparison, RFC 9110, section 13.1.2).
 func (l etagList) matches(tag string) bool {
 	for part := range strings.SplitSeq(strings.Join(l, ","), ",") {
 		part = strings.TrimSpace(part)
