@@ -48,11 +48,33 @@ func Parse(text string) (*File, error) {
 	if err != nil {
 		return nil, redactSyntaxError(err)
 	}
-	f := &File{source: source, variables: make(map[string]variableValue), functions: make(map[string]bool)}
-	f.declared = make(map[string]error)
-	var onSameLine []*syntax.Assign
+
+	f := &File{
+		source:    source,
+		variables: make(map[string]variableValue),
+		functions: make(map[string]bool),
+		declared:  make(map[string]error),
+	}
+	f.applyStatements(script.Stmts)
+	return f, nil
+}
+
+// Lookup returns the value of a variable.
+func (f *File) Lookup(name string) (string, error) {
+	if v, ok := f.variables[name]; ok {
+		return decodeParsedValue(v.value), v.err
+	}
+	if f.unlistedErr != nil {
+		return "", f.unlistedErr
+	}
+	return "", fmt.Errorf("has no line %s=", name)
+}
+
+// applyStatements goes through the file's statements in order, and records how each one affects the variables.
+func (f *File) applyStatements(stmts []*syntax.Stmt) {
+	var onSameLine []*syntax.Assign // the assignments that precede stmt on its line
 	var lastLine uint
-	for _, stmt := range script.Stmts {
+	for _, stmt := range stmts {
 		if stmt.Pos().Line() != lastLine {
 			onSameLine = nil
 		}
@@ -69,7 +91,6 @@ func Parse(text string) (*File, error) {
 		f.invalidateChangedVariables(stmt)
 		f.recordDeclaredVariables(stmt)
 	}
-	return f, nil
 }
 
 // recordDeclaredVariables remembers the variables that are named in a statement such as `readonly` or `declare`. Such a
@@ -84,17 +105,6 @@ func (f *File) recordDeclaredVariables(stmt *syntax.Stmt) {
 			f.declared[arg.Name.Value] = errorAtLine(stmt, notPlainText)
 		}
 	}
-}
-
-// Lookup returns the value of a variable.
-func (f *File) Lookup(name string) (string, error) {
-	if v, ok := f.variables[name]; ok {
-		return decodeParsedValue(v.value), v.err
-	}
-	if f.unlistedErr != nil {
-		return "", f.unlistedErr
-	}
-	return "", fmt.Errorf("has no line %s=", name)
 }
 
 // applyAssignments sets the variables that a statement of the form "[export] NAME=VALUE..." assigns, and returns the
@@ -141,8 +151,9 @@ func (f *File) applyExport(cmd *syntax.DeclClause) ([]*syntax.Assign, bool) {
 		f.variables[assign.Name.Value] = results[i]
 	}
 	// In export KEY=two words the bare name is most likely the rest of the value.
-	if n := len(assigns); n > 0 && cmd.Args[len(cmd.Args)-1].Naked {
-		f.variables[assigns[n-1].Name.Value] = variableValue{err: errorAtLine(assigns[n-1], notPlainText)}
+	if len(assigns) > 0 && cmd.Args[len(cmd.Args)-1].Naked {
+		last := assigns[len(assigns)-1]
+		f.variables[last.Name.Value] = variableValue{err: errorAtLine(last, notPlainText)}
 	}
 	return assigns, true
 }
@@ -164,7 +175,7 @@ func (f *File) evaluateAssignment(assign *syntax.Assign) variableValue {
 		return variableValue{}
 	}
 	var value strings.Builder
-	if err := f.expandWordParts(&value, assign.Value.Parts, false); err != nil {
+	if err := f.expandWordParts(&value, assign.Value.Parts, unquoted); err != nil {
 		f.invalidateVarsAssignedInWord(assign.Value)
 		return variableValue{err: errorAtLine(assign, err.Error())}
 	}

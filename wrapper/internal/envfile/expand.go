@@ -19,9 +19,17 @@ var (
 	errTooLarge = errors.New("expands to more than 4 MiB")
 )
 
-// expandWordParts appends the value of a shell word's parts to out. quoted is true if the parts are inside double
-// quotes.
-func (f *File) expandWordParts(out *strings.Builder, parts []syntax.WordPart, quoted bool) error {
+// quoting says whether a piece of shell text is inside double quotes, which changes the meaning of \ and ~.
+type quoting int
+
+const (
+	unquoted quoting = iota
+	doubleQuoted
+)
+
+// expandWordParts appends the value of a shell word to out. The parts of a word are literal text, quoted strings and
+// variable references, as in abc'def'$NAME.
+func (f *File) expandWordParts(out *strings.Builder, parts []syntax.WordPart, quotes quoting) error {
 	for _, part := range parts {
 		var err error
 		switch part := part.(type) {
@@ -29,7 +37,7 @@ func (f *File) expandWordParts(out *strings.Builder, parts []syntax.WordPart, qu
 			if strings.HasPrefix(f.source[part.Pos().Offset():], "$\\\n") { // the name follows on the next line
 				return errUnsupportedExpansion
 			}
-			err = appendUnescaped(out, part.Value, quoted)
+			err = appendUnescaped(out, part.Value, quotes)
 		case *syntax.SglQuoted:
 			if part.Dollar { // shells disagree about $'...' and $"..."
 				return errUnsupportedExpansion
@@ -39,7 +47,7 @@ func (f *File) expandWordParts(out *strings.Builder, parts []syntax.WordPart, qu
 			if part.Dollar {
 				return errUnsupportedExpansion
 			}
-			err = f.expandWordParts(out, part.Parts, true)
+			err = f.expandWordParts(out, part.Parts, doubleQuoted)
 		case *syntax.ParamExp:
 			err = f.expandReference(out, part)
 		default:
@@ -82,21 +90,10 @@ func isPlainVariableReference(ref *syntax.ParamExp) bool {
 	return ref.End().Offset()-ref.Pos().Offset() == uint(length)
 }
 
-// isTildeExpandedAfter reports whether a shell would expand an unquoted ~ in an assigned value, given the text before
-// the ~.
-func isTildeExpandedAfter(prefix string) bool {
-	return prefix == "" || strings.HasSuffix(prefix, ":")
-}
-
-// isEscapable reports whether a shell removes a backslash that precedes c. quoted is true inside double quotes.
-func isEscapable(c byte, quoted bool) bool {
-	return !quoted || strings.IndexByte("$`\"", c) >= 0
-}
-
 // appendUnescaped appends text to out without the backslashes that a shell removes.
-func appendUnescaped(out *strings.Builder, text string, quoted bool) error {
+func appendUnescaped(out *strings.Builder, text string, quotes quoting) error {
 	for i := 0; i < len(text); i++ {
-		if text[i] == '~' && !quoted && isTildeExpandedAfter(out.String()) {
+		if text[i] == '~' && quotes == unquoted && isTildeExpandedAfter(out.String()) {
 			return errUnsupportedExpansion
 		}
 		if strings.HasPrefix(text[i:], twoBackslashes) {
@@ -104,10 +101,21 @@ func appendUnescaped(out *strings.Builder, text string, quoted bool) error {
 			i += len(twoBackslashes) - 1
 			continue
 		}
-		if text[i] == '\\' && i+1 < len(text) && isEscapable(text[i+1], quoted) {
+		if text[i] == '\\' && i+1 < len(text) && isEscapable(text[i+1], quotes) {
 			i++
 		}
 		out.WriteByte(text[i])
 	}
 	return nil
+}
+
+// isTildeExpandedAfter reports whether a shell would expand an unquoted ~ in an assigned value, given the text before
+// the ~.
+func isTildeExpandedAfter(prefix string) bool {
+	return prefix == "" || strings.HasSuffix(prefix, ":")
+}
+
+// isEscapable reports whether a shell removes a backslash that precedes c.
+func isEscapable(c byte, quotes quoting) bool {
+	return quotes == unquoted || strings.IndexByte("$`\"", c) >= 0
 }

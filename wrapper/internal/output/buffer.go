@@ -10,11 +10,26 @@ import (
 )
 
 const (
-	maxFrameSize    = 32 << 10 // bytes of payload in one frame
-	flushIntervalMS = 200      // minimum time between frames that are not full
-	middleRate      = 64 << 10 // bytes per second at which the middle of long output is sent
-	middleBurst     = 16 << 10
-	defaultLimit    = 1 << 20
+	// maxFrameSize is the most bytes of output that one frame holds.
+	maxFrameSize = 32 << 10
+	// flushIntervalMS is how long output is collected before a frame that is not full is created, in milliseconds since
+	// the previous frame.
+	flushIntervalMS = 200
+	// defaultLimit is the output limit of a job that sets none, in bytes.
+	defaultLimit = 1 << 20
+	// minPendingCapacity is the fewest bytes that are allocated for collecting a frame.
+	minPendingCapacity = 512
+)
+
+// A token bucket limits the rate at which the middle part of long output is sent.
+const (
+	// middleRate is the rate limit for the middle part of long output, in bytes per second.
+	middleRate = 64 << 10
+	// middleBurst is how many bytes from the middle part of long output can be sent at once.
+	middleBurst = 16 << 10
+	// tokensPerByte is what one byte costs in the rate limit's token bucket. At this price, the bucket gains exactly
+	// middleRate tokens per millisecond.
+	tokensPerByte = 1000
 )
 
 // Buffer splits a command's output into numbered frames for sending, and enforces the job's output limit. It is not
@@ -59,7 +74,7 @@ func NewBuffer(limit int64, createTemp func() (*os.File, error)) (*Buffer, error
 		tail:             tail,
 		headLeft:         limit - half,
 		middleLeft:       half,
-		tokens:           middleBurst * 1000,
+		tokens:           middleBurst * tokensPerByte,
 	}, err
 }
 
@@ -74,11 +89,13 @@ func (b *Buffer) Write(p []byte, atMS uint64) {
 	for len(p) > 0 && b.headLeft > 0 {
 		if len(b.pending) == 0 {
 			b.pendingAtMS = atMS
-			b.pending = make([]byte, 0, min(maxFrameSize, max(len(p), 512)))
+			capacity := max(len(p), minPendingCapacity)
+			b.pending = make([]byte, 0, min(capacity, maxFrameSize))
 		}
-		n := min(len(p), maxFrameSize-len(b.pending), int(min(b.headLeft, maxFrameSize)))
+		roomInFrame := maxFrameSize - len(b.pending)
+		n := min(int64(len(p)), int64(roomInFrame), b.headLeft)
 		b.pending = append(b.pending, p[:n]...)
-		b.headLeft -= int64(n)
+		b.headLeft -= n
 		p = p[n:]
 		if len(b.pending) == maxFrameSize {
 			b.flushPendingOutput(atMS)
@@ -93,7 +110,7 @@ func (b *Buffer) Write(p []byte, atMS uint64) {
 // Flush turns buffered output into frames, as far as the rate limits allow at time atMS. It returns when to call Flush
 // next, or false if no further call is needed for now. Both times are in milliseconds since the command started.
 func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
-	if len(b.pending) == 0 && (b.tail.len() == 0 || b.middleLeft <= 0) {
+	if len(b.pending) == 0 && !b.hasMiddleOutput() {
 		return 0, false
 	}
 	if atMS < b.nextFlushMS {
@@ -101,17 +118,22 @@ func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
 	}
 	b.flushPendingOutput(atMS)
 	b.refillRateLimitTokens(atMS)
-	if n := min(b.tokens/1000, b.middleLeft, b.tail.len()); n > 0 {
-		b.tokens -= n * 1000
+	allowedByRate := b.tokens / tokensPerByte
+	if n := min(allowedByRate, b.middleLeft, b.tail.len()); n > 0 {
+		b.tokens -= n * tokensPerByte
 		b.middleLeft -= n
 		b.flushRingBuffer(n, atMS)
 	}
-	if b.tail.len() == 0 || b.middleLeft <= 0 {
+
+	if !b.hasMiddleOutput() {
 		return 0, false
 	}
 	b.nextFlushMS = atMS + flushIntervalMS
 	return b.nextFlushMS, true
 }
+
+// hasMiddleOutput reports whether the ring buffer holds output that may be sent before the command ends.
+func (b *Buffer) hasMiddleOutput() bool { return b.tail.len() > 0 && b.middleLeft > 0 }
 
 // Finish turns all remaining output into frames. It is called when the command has ended.
 func (b *Buffer) Finish(atMS uint64) {
@@ -131,8 +153,9 @@ func (b *Buffer) Finish(atMS uint64) {
 // The bucket holds at most middleBurst tokens.
 func (b *Buffer) refillRateLimitTokens(atMS uint64) {
 	if atMS > b.lastRefillMS {
-		gain := int64(min(atMS-b.lastRefillMS, 1<<20)) * middleRate
-		b.tokens = min(b.tokens+gain, middleBurst*1000)
+		elapsedMS := min(atMS-b.lastRefillMS, 1<<20) // the cap prevents an overflow
+		earned := int64(elapsedMS) * middleRate
+		b.tokens = min(b.tokens+earned, middleBurst*tokensPerByte)
 		b.lastRefillMS = atMS
 	}
 }

@@ -2,6 +2,7 @@ package output
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"sort"
 
@@ -54,6 +55,14 @@ type bufferedFrame struct {
 	size        int
 }
 
+// endSeq returns the first sequence number after the ones that f covers.
+func (f *bufferedFrame) endSeq() uint64 { return f.seq + f.covers }
+
+// isSpooled reports whether f has a payload in the spool file.
+func (f *bufferedFrame) isSpooled() bool {
+	return f.kind == wire.FrameOutput && f.data == nil && f.size > 0
+}
+
 func newOutputFrameQueue(createTemp func() (*os.File, error)) *outputFrameQueue {
 	return &outputFrameQueue{
 		createTemp:     createTemp,
@@ -79,38 +88,49 @@ func (b *outputFrameQueue) addOutputFrame(data []byte, atMS uint64) {
 		return
 	}
 	f := bufferedFrame{kind: wire.FrameOutput, seq: b.nextSeq, atMS: atMS, covers: 1, size: len(data)}
-	if b.memoryBytes+int64(len(data)) <= b.memoryLimit {
+	b.assignSequenceNumber(uint64(len(data)))
+	if b.fitsInMemory(data) {
 		f.data = data
 		b.memoryBytes += int64(len(data))
 	} else if !b.writeFrameToSpool(&f, data) {
-		b.assignSequenceNumber(uint64(len(data)))
 		b.recordDroppedFrame(f.seq, atMS, uint64(len(data)))
 		return
 	}
-	b.assignSequenceNumber(uint64(len(data)))
 	b.frames = append(b.frames, f)
 }
 
+func (b *outputFrameQueue) fitsInMemory(data []byte) bool {
+	return b.memoryBytes+int64(len(data)) <= b.memoryLimit
+}
+
 // mergeIntoLastFrame appends data to the newest frame if many frames are unacknowledged, and reports whether it did.
-// This keeps many tiny writes from filling the memory with frames while no node is reachable. A frame never grows
-// beyond maxFrameSize, and never changes after it was sent.
+// Without merging, tiny writes would fill the memory with frames while no node is reachable.
 func (b *outputFrameQueue) mergeIntoLastFrame(data []byte) bool {
 	if len(b.frames) < b.mergeThreshold {
 		return false
 	}
 	last := &b.frames[len(b.frames)-1]
-	n := int64(len(data))
-	switch {
-	case last.kind != wire.FrameOutput || last.seq < b.sentSeq || last.size+len(data) > maxFrameSize:
-		return false
-	case last.data != nil && b.memoryBytes+n <= b.memoryLimit:
-		last.data = append(last.data, data...)
-		b.memoryBytes += n
-	case last.data != nil || last.spoolOffset+int64(last.size) != b.spoolEnd || !b.appendToSpool(data):
+	alreadySent := last.seq < b.sentSeq // a frame must never change after it was sent
+	if last.kind != wire.FrameOutput || alreadySent || last.size+len(data) > maxFrameSize {
 		return false
 	}
+
+	// The payload must stay in one piece, either in memory or in the spool file.
+	if last.data != nil {
+		if !b.fitsInMemory(data) {
+			return false
+		}
+		last.data = append(last.data, data...)
+		b.memoryBytes += int64(len(data))
+	} else {
+		endsSpool := last.spoolOffset+int64(last.size) == b.spoolEnd
+		if !endsSpool || !b.appendToSpool(data) {
+			return false
+		}
+	}
+
 	last.size += len(data)
-	b.sizes[last.seq-1] += uint32(n)
+	b.sizes[last.seq-1] += uint32(len(data))
 	return true
 }
 
@@ -139,12 +159,12 @@ func (b *outputFrameQueue) recordDroppedFrame(seq, atMS, size uint64) {
 // assignSequenceNumber assigns the next sequence number to a frame, and records how many bytes of output the frame
 // covers.
 func (b *outputFrameQueue) assignSequenceNumber(size uint64) {
-	if size >= 1<<32-1 {
+	if size >= math.MaxUint32 {
 		if b.largeSizes == nil {
 			b.largeSizes = make(map[uint64]uint64)
 		}
 		b.largeSizes[b.nextSeq] = size
-		size = 1<<32 - 1
+		size = math.MaxUint32
 	}
 	b.sizes = append(b.sizes, uint32(size))
 	b.nextSeq++
@@ -184,11 +204,11 @@ func (b *outputFrameQueue) appendToSpool(data []byte) bool {
 func (b *outputFrameQueue) Ack(nextSeq uint64) {
 	nextSeq = min(nextSeq, b.nextSeq)
 	n := 0
-	for n < len(b.frames) && b.frames[n].seq+b.frames[n].covers <= nextSeq {
+	for n < len(b.frames) && b.frames[n].endSeq() <= nextSeq {
 		f := &b.frames[n]
 		if f.data != nil {
 			b.memoryBytes -= int64(f.size)
-		} else if f.kind == wire.FrameOutput && f.size > 0 {
+		} else if f.isSpooled() {
 			b.spooledFrames--
 		}
 		n++
@@ -210,8 +230,10 @@ func (b *outputFrameQueue) Ack(nextSeq uint64) {
 // If the frame was already discarded, ReadFrame returns a skip frame (a gap marker) that reaches to the oldest frame
 // still kept. If the payload can't be read from disk, it returns a skip frame and an error.
 func (b *outputFrameQueue) ReadFrame(seq uint64) (wire.Frame, uint64, error) {
-	i := sort.Search(len(b.frames), func(i int) bool { return b.frames[i].seq+b.frames[i].covers > seq })
-	if i == len(b.frames) || b.frames[i].seq > seq {
+	i := sort.Search(len(b.frames), func(i int) bool { return b.frames[i].endSeq() > seq })
+	discarded := i == len(b.frames) || b.frames[i].seq > seq
+	if discarded {
+		// Skip ahead to the oldest frame that is still kept.
 		nextSeq := b.nextSeq
 		if i < len(b.frames) {
 			nextSeq = b.frames[i].seq
@@ -219,7 +241,7 @@ func (b *outputFrameQueue) ReadFrame(seq uint64) (wire.Frame, uint64, error) {
 		return b.newSkipFrame(seq, nextSeq), nextSeq, nil
 	}
 	f := &b.frames[i]
-	nextSeq := f.seq + f.covers
+	nextSeq := f.endSeq()
 	// seq is in the middle of a skip frame, so return only the rest of that.
 	if f.seq < seq {
 		return b.newSkipFrame(seq, nextSeq), nextSeq, nil
@@ -228,7 +250,7 @@ func (b *outputFrameQueue) ReadFrame(seq uint64) (wire.Frame, uint64, error) {
 	if f.kind == wire.FrameSkip {
 		frame.Covers = f.covers
 		frame.Skipped = f.skipped
-	} else if f.data == nil && f.size > 0 {
+	} else if f.isSpooled() {
 		frame.Data = make([]byte, f.size)
 		if _, err := b.spool.ReadAt(frame.Data, f.spoolOffset); err != nil {
 			return b.convertToSkipFrame(f), nextSeq, fmt.Errorf("read spool: %w", err)
@@ -245,7 +267,7 @@ func (b *outputFrameQueue) convertToSkipFrame(f *bufferedFrame) wire.Frame {
 	f.skipped = uint64(f.size)
 	f.size = 0
 	b.spooledFrames--
-	b.sentSeq = max(b.sentSeq, f.seq+f.covers)
+	b.sentSeq = max(b.sentSeq, f.endSeq())
 	return wire.Frame{Kind: wire.FrameSkip, Seq: f.seq, AtMillis: f.atMS, Covers: f.covers, Skipped: f.skipped}
 }
 

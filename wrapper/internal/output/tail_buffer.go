@@ -94,33 +94,42 @@ func (b *ringBuffer) grow(endOffset int64) {
 	if endOffset <= int64(len(b.mem)) {
 		return
 	}
-	n := min(max(endOffset, 2*int64(len(b.mem)), 4096), b.capacity)
-	mem := make([]byte, n)
+	const minSize = 4096
+	size := max(endOffset, 2*int64(len(b.mem)), minSize)
+	mem := make([]byte, min(size, b.capacity))
 	copy(mem, b.mem)
 	b.mem = mem
 }
 
 // takeOldest removes and returns up to n of the oldest bytes, with the time at which the first of them was written. If
-// the backing file can't be read, it returns no data, and reports the number of removed bytes as lost.
+// the ring's file can't be read, it returns no data, and reports the number of removed bytes as lost.
 func (b *ringBuffer) takeOldest(n int64) (data []byte, atMS uint64, lost int64) {
 	n = min(n, b.len())
 	data = make([]byte, n)
 	atMS = b.timestampAtOffset(b.begin)
-	for copied := int64(0); copied < n; {
-		pos := (b.begin + copied) % b.capacity
-		part := data[copied:min(n, copied+b.capacity-pos)]
-		if b.file == nil {
-			copy(part, b.mem[pos:])
-		} else if _, err := b.file.ReadAt(part, pos); err != nil {
-			b.begin += n
-			b.pruneWriteTimestamps()
-			return nil, atMS, n
-		}
-		copied += int64(len(part))
-	}
+	err := b.copyFromRing(data)
 	b.begin += n
 	b.pruneWriteTimestamps()
+	if err != nil {
+		return nil, atMS, n
+	}
 	return data, atMS, 0
+}
+
+// copyFromRing fills p with the oldest bytes of the ring, wrapping around at most once.
+func (b *ringBuffer) copyFromRing(p []byte) error {
+	for offset := b.begin; len(p) > 0; {
+		pos := offset % b.capacity
+		n := min(int64(len(p)), b.capacity-pos)
+		if b.file == nil {
+			copy(p[:n], b.mem[pos:])
+		} else if _, err := b.file.ReadAt(p[:n], pos); err != nil {
+			return err
+		}
+		offset += n
+		p = p[n:]
+	}
+	return nil
 }
 
 // recordWriteTimestamp records atMS as the time at which the next byte is written. It does nothing if the previous

@@ -59,21 +59,34 @@ func ReadStat(pid int) (Stat, error) {
 	return parseStat(b)
 }
 
-// parseStat parses the content of /proc/PID/stat. It starts after the process name, which is in parentheses and may
-// itself contain spaces and parentheses.
+// parseStat parses the content of /proc/PID/stat, which is one line such as "42 (my job) S 1 42 42 0 ...".
 func parseStat(b []byte) (Stat, error) {
-	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	if len(fields) < 20 || len(fields[0]) != 1 {
+	// The indexes of the fields that follow the process name. See proc_pid_stat(5).
+	const (
+		stateField     = 0
+		groupField     = 2
+		sessionField   = 3
+		firstCPUField  = 11 // utime, followed by stime, cutime and cstime
+		lastCPUField   = 14
+		startTimeField = 19
+	)
+
+	// The name is in parentheses, and may itself contain spaces and parentheses.
+	afterName := b[bytes.LastIndexByte(b, ')')+1:]
+	fields := strings.Fields(string(afterName))
+	if len(fields) <= startTimeField || len(fields[stateField]) != 1 {
 		return Stat{}, fmt.Errorf("parse stat %q: %d fields", b, len(fields))
 	}
-	group, err1 := strconv.Atoi(fields[2])
-	session, err2 := strconv.Atoi(fields[3])
-	startTime, err3 := strconv.ParseUint(fields[19], 10, 64)
-	if err := errors.Join(err1, err2, err3); err != nil {
+
+	group, groupErr := strconv.Atoi(fields[groupField])
+	session, sessionErr := strconv.Atoi(fields[sessionField])
+	startTime, startTimeErr := strconv.ParseUint(fields[startTimeField], 10, 64)
+	if err := errors.Join(groupErr, sessionErr, startTimeErr); err != nil {
 		return Stat{}, fmt.Errorf("parse stat: %w", err)
 	}
-	stat := Stat{State: fields[0][0], group: group, session: session, StartTime: startTime}
-	for _, field := range fields[11:15] { // utime, stime, cutime, cstime
+
+	stat := Stat{State: fields[stateField][0], group: group, session: session, StartTime: startTime}
+	for _, field := range fields[firstCPUField : lastCPUField+1] {
 		ticks, _ := strconv.ParseInt(field, 10, 64)
 		stat.CPUTime += time.Duration(ticks) * clockTick
 	}
@@ -114,7 +127,10 @@ func ProcessGroupsInSession(session int) []int {
 			continue
 		}
 		stat, err := ReadStat(pid)
-		if err == nil && stat.session == session && !stat.isDead() && !slices.Contains(groups, stat.group) {
+		if err != nil || stat.session != session || stat.isDead() {
+			continue
+		}
+		if !slices.Contains(groups, stat.group) {
 			groups = append(groups, stat.group)
 		}
 	}

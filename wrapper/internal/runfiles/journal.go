@@ -104,8 +104,9 @@ func writeAndRename(tempPath, path string, data []byte) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(data)
-	if err := errors.Join(err, f.Truncate(int64(len(data))), f.Close()); err != nil {
+	_, writeErr := f.Write(data)
+	truncateErr := f.Truncate(int64(len(data)))
+	if err := errors.Join(writeErr, truncateErr, f.Close()); err != nil {
 		return err
 	}
 	return os.Rename(tempPath, path)
@@ -113,7 +114,8 @@ func writeAndRename(tempPath, path string, data []byte) error {
 
 // Remove implements Journal.
 func (j *FileJournal) Remove(entry JournalEntry) error {
-	if err := j.reserve.recycle(j.entryPath(entry)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	err := j.reserve.recycle(j.entryPath(entry))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove journal entry: %w", err)
 	}
 	return nil

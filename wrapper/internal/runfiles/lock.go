@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -80,54 +79,27 @@ func NewFileLocker(dir, guardPath string, journal *FileJournal) Locker {
 
 // Acquire implements Locker.
 func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error) {
-	path, fallback, open := l.resolveLockPath(req)
 	stat, err := procfs.ReadStat(os.Getpid())
 	if err != nil {
 		return nil, fmt.Errorf("read own start time: %w", err)
 	}
 	self := lockOwner{pid: os.Getpid(), run: req.Run, machine: req.Machine, startTime: stat.StartTime}
+	lock := l.newJobLock(req, self)
+
 	deadline := time.Now().Add(lockTimeout)
-	remove := os.Remove
-	keepFile := false
-	if req.Path != "" {
-		open = func(path string) (f *os.File, err error) {
-			f, keepFile, err = openCustomLockFile(path)
-			return f, err
-		}
-	}
 	for {
-		f, other, err := tryLock(open, path, self)
-		if errors.Is(err, unix.ENOSPC) && l.reserve.moveSpareFileTo(path) == nil {
-			remove = l.reserve.recycle
-			continue
-		}
-		if err != nil && !errors.Is(err, errLockHeld) && fallback != "" {
-			path = fallback
-			open = openLockFile
-			fallback = ""
-			continue
-		}
-		if err == nil && fallback != "" {
-			if owner, held := flockOwner(fallback); held {
-				releaseLockFile(path, f, self, remove)
-				other = owner
-				err = errLockHeld
-			}
-		}
+		f, owner, err := lock.tryAcquire()
 		switch {
-		case err != nil && !errors.Is(err, errLockHeld):
-			return nil, fmt.Errorf("lock %s: %w", path, err)
 		case err == nil:
-			if keepFile {
-				remove = func(string) error { return f.Truncate(0) }
-			}
-			stopTouching := touchPeriodically(path, path+ownerFileSuffix)
-			return func() { stopTouching(); releaseLockFile(path, f, self, remove) }, nil
-		case other.run == self.run && other.machine == self.machine:
-			return nil, fmt.Errorf("lock %s: %w", path, ErrSameRun)
+			return lock.hold(f), nil
+		case !errors.Is(err, errLockHeld):
+			return nil, fmt.Errorf("lock %s: %w", lock.path, err)
+		case owner.run == self.run && owner.machine == self.machine:
+			return nil, fmt.Errorf("lock %s: %w", lock.path, ErrSameRun)
 		case time.Now().After(deadline):
-			return nil, &LockHeldError{req.Job, other.pid}
+			return nil, &LockHeldError{Job: req.Job, PID: owner.pid}
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
@@ -136,122 +108,81 @@ func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error
 	}
 }
 
-// resolveLockPath returns the path of the requested lock file, and the function that opens the file.
-//
-// For root, it also returns a fallback path to use if /tmp is full or read-only. The job must still run then, because
-// it may be the one that frees up space.
-func (l fileLocker) resolveLockPath(req LockRequest) (path, fallback string, open func(path string) (*os.File, error)) {
+// jobLock is a lock that one call of Acquire is trying to take, or has taken.
+type jobLock struct {
+	self    lockOwner
+	reserve diskSpaceReserve
+
+	path string
+	// fallbackPath is the lock file to use if path is unusable, or "" if there is none. It lets root's jobs run when
+	// /tmp is full or read-only, which matters because a job may be the one that frees up space.
+	fallbackPath string
+
+	open     func(path string) (*os.File, error) // opens or creates the lock file
+	remove   func(path string) error             // disposes of the lock file when the lock is released
+	keepFile bool                                // other programs may use the file too, so empty it instead of removing it
+}
+
+// newJobLock chooses the lock file for a request, and the way to open that file.
+func (l fileLocker) newJobLock(req LockRequest, self lockOwner) *jobLock {
+	lock := &jobLock{self: self, reserve: l.reserve, open: openLockFile, remove: os.Remove}
 	if req.Path != "" {
-		return req.Path, "", openLockFile
+		lock.path = req.Path
+		lock.open = func(path string) (f *os.File, err error) {
+			f, lock.keepFile, err = openCustomLockFile(path)
+			return f, err
+		}
+		return lock
 	}
+
 	name := "sp_wrapper_" + fileutil.SafeName(req.Job) + ".lock"
-	if l.guardPath == "" {
-		return filepath.Join(l.dir, name), "", openLockFile
+	lock.path = filepath.Join(l.dir, name)
+	if l.guardPath != "" {
+		lock.fallbackPath = filepath.Join(filepath.Dir(l.guardPath), name)
+		lock.open = func(path string) (*os.File, error) { return openRootOnlyLockFile(path, l.guardPath) }
 	}
-	openGuarded := func(path string) (*os.File, error) { return openRootOnlyLockFile(path, l.guardPath) }
-	return filepath.Join(l.dir, name), filepath.Join(filepath.Dir(l.guardPath), name), openGuarded
+	return lock
 }
 
-// tryLock makes one attempt to acquire the lock. If the lock is held, it returns the owner and errLockHeld.
-func tryLock(open func(path string) (*os.File, error), path string, self lockOwner) (*os.File, lockOwner, error) {
-	f, err := open(path)
-	if err != nil {
-		return nil, lockOwner{}, err
-	}
-	other, err := lockAndWritePID(f, path, self)
-	if err != nil {
-		f.Close()
-		return nil, other, err
-	}
-	return f, self, nil
-}
+// tryAcquire takes the lock without waiting, and returns the locked file. If the lock is held, it returns the owner and
+// errLockHeld.
+func (l *jobLock) tryAcquire() (*os.File, lockOwner, error) {
+	for {
+		f, owner, err := tryLock(l.open, l.path, l.self)
 
-// flockOwner reports whether a process holds an flock on the file at path. If so, it also returns the owner that is
-// recorded for the lock.
-func flockOwner(path string) (lockOwner, bool) {
-	f, err := os.OpenFile(path, lockOpenFlags, 0)
-	if err != nil {
-		return lockOwner{}, false
-	}
-	defer f.Close()
-	if !errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK) {
-		return lockOwner{}, false
-	}
-	return readLockOwner(f, path), true
-}
-
-const lockOpenFlags = unix.O_RDWR | unix.O_NOFOLLOW | unix.O_CLOEXEC | unix.O_NONBLOCK
-
-// openLockFile opens or creates a lock file, and never follows a symlink. It uses O_CREAT only if the file does not
-// exist, because in a sticky directory the kernel may reject that flag for another user's file.
-func openLockFile(path string) (*os.File, error) {
-	f, _, err := openOrCreate(path)
-	return f, err
-}
-
-func openOrCreate(path string) (f *os.File, created bool, err error) {
-	for range 10 {
-		f, err = os.OpenFile(path, lockOpenFlags, 0)
-		created = errors.Is(err, fs.ErrNotExist)
-		if created {
-			f, err = os.OpenFile(path, lockOpenFlags|unix.O_CREAT|unix.O_EXCL, 0o600)
+		// If the disk is full, try again with a spare file, and return that file to the reserve later.
+		if errors.Is(err, unix.ENOSPC) && l.reserve.moveSpareFileTo(l.path) == nil {
+			l.remove = l.reserve.recycle
+			continue
 		}
-		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
-			return f, created, err
+
+		pathUnusable := err != nil && !errors.Is(err, errLockHeld)
+		if pathUnusable && l.fallbackPath != "" {
+			l.path = l.fallbackPath
+			l.open = openLockFile
+			l.fallbackPath = ""
+			continue
 		}
+
+		// An earlier run may have had to use the fallback, and may still hold that lock.
+		if err == nil && l.fallbackPath != "" {
+			if fallbackOwner, held := flockOwner(l.fallbackPath); held {
+				releaseLockFile(l.path, f, l.self, l.remove)
+				return nil, fallbackOwner, errLockHeld
+			}
+		}
+		return f, owner, err
 	}
-	return nil, false, fmt.Errorf("open: the file keeps being created and deleted")
 }
 
-// lockAndWritePID locks the open file f and writes the claimant's PID to it. If the lock is already held, it returns
-// the current owner and errLockHeld.
-func lockAndWritePID(f *os.File, path string, claimant lockOwner) (lockOwner, error) {
-	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	if errors.Is(err, unix.EWOULDBLOCK) {
-		return readLockOwner(f, path), errLockHeld
+// hold keeps the locked file f from being cleaned up as old, and returns the function that releases the lock.
+func (l *jobLock) hold(f *os.File) (release func()) {
+	if l.keepFile {
+		l.remove = func(string) error { return f.Truncate(0) }
 	}
-	if err != nil {
-		return lockOwner{}, fmt.Errorf("flock: %w", err)
+	stopTouching := touchPeriodically(l.path, l.path+ownerFileSuffix)
+	return func() {
+		stopTouching()
+		releaseLockFile(l.path, f, l.self, l.remove)
 	}
-	var opened, atPath unix.Stat_t
-	if err := unix.Fstat(int(f.Fd()), &opened); err != nil {
-		return lockOwner{}, fmt.Errorf("fstat: %w", err)
-	}
-	if opened.Mode&unix.S_IFMT != unix.S_IFREG || opened.Nlink > 1 {
-		return lockOwner{}, errors.New("not a regular file, or has more than one hard link")
-	}
-	if err := unix.Lstat(path, &atPath); err != nil || atPath.Ino != opened.Ino || atPath.Dev != opened.Dev {
-		// The previous owner has just removed the file, so the caller must try again.
-		return lockOwner{}, errLockHeld
-	}
-	other := readLockOwner(f, path)
-	if other.pid != 0 && other.pid != claimant.pid && procfs.IsAlive(other.pid, other.startTime) {
-		return other, errLockHeld
-	}
-	// If the disk is too full for the PID, the flock alone has to do. Truncate only after writing, so that the file
-	// keeps a disk block that it already has.
-	n, err := f.WriteAt(fmt.Appendf(nil, "%d\n", claimant.pid), 0)
-	if err != nil && !errors.Is(err, unix.ENOSPC) {
-		return lockOwner{}, fmt.Errorf("write: %w", err)
-	}
-	if err := f.Truncate(int64(n)); err != nil {
-		return lockOwner{}, fmt.Errorf("truncate: %w", err)
-	}
-	claimant.writeOwnerFile(path)
-	return claimant, nil
-}
-
-// releaseLockFile removes the lock file and its companion owner file, and then releases the flock on f. If another
-// process has replaced either file, that file is left alone.
-func releaseLockFile(path string, f *os.File, self lockOwner, remove func(string) error) {
-	if owner, _ := readOwnerFile(path); owner == self {
-		os.Remove(path + ownerFileSuffix)
-	}
-	var opened, atPath unix.Stat_t
-	err1 := unix.Fstat(int(f.Fd()), &opened)
-	err2 := unix.Lstat(path, &atPath)
-	if err1 == nil && err2 == nil && opened.Ino == atPath.Ino && opened.Dev == atPath.Dev {
-		_ = remove(path) // a leftover file is harmless once its flock is released
-	}
-	f.Close()
 }

@@ -5,9 +5,6 @@ import (
 	"io"
 	"os"
 	"strings"
-	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // errNotLockFile reports that a job's lockfile setting names another kind of file, such as a script. Using that file as
@@ -36,43 +33,12 @@ func openCustomLockFile(path string) (f *os.File, keepFile bool, err error) {
 		f.Close()
 		return nil, false, err
 	}
-	return f, len(text) == 0, nil
+	keepFile = len(text) == 0
+	return f, keepFile, nil
 }
 
 // isLockFileContent reports whether text could be the content of a lock file. It accepts more than one number, because
 // the file may contain parts of two PIDs while its owner changes.
 func isLockFileContent(text []byte) bool {
 	return len(text) <= maxLockFileSize && strings.Trim(string(text), "0123456789 \r\n") == ""
-}
-
-// touchInterval is how often the timestamps of a held lock are updated. Cleaners such as systemd-tmpfiles delete files
-// in /tmp that are a few days old, and the next run would then find no lock.
-const touchInterval = time.Hour
-
-// touchPeriodically starts a goroutine that updates the timestamps of the files every touchInterval, so that cleaners
-// of /tmp don't delete them as old. The returned function ends the goroutine and waits for it.
-func touchPeriodically(paths ...string) (stop func()) {
-	quit := make(chan struct{})
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		ticker := time.NewTicker(touchInterval)
-		defer ticker.Stop()
-		for {
-			select {
-			case <-quit:
-				return
-			case <-ticker.C:
-			}
-			now := []unix.Timespec{{Nsec: unix.UTIME_NOW}, {Nsec: unix.UTIME_NOW}}
-			for _, path := range paths {
-				// Ignore errors, because the file may have been deleted.
-				_ = unix.UtimesNanoAt(unix.AT_FDCWD, path, now, unix.AT_SYMLINK_NOFOLLOW)
-			}
-		}
-	}()
-	return func() {
-		close(quit)
-		<-done
-	}
 }

@@ -24,19 +24,29 @@ type lockOwner struct {
 // Locks also work without an owner file.
 const ownerFileSuffix = ".holder"
 
+// maxOwnerFileSize limits how many bytes of an owner file are read.
+const maxOwnerFileSize = 4096
+
+// ownerFileReadFlags opens an owner file without following a symlink or blocking on a pipe.
+const ownerFileReadFlags = unix.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK | unix.O_CLOEXEC
+
 // readLockOwner returns the owner of the open lock file f, or the zero value if the file holds no PID.
 //
 // All details except the PID come from a second file, the owner file. That file may be forged or stale, so it is used
 // only if both files name the same PID and belong to the same user.
 func readLockOwner(f *os.File, path string) lockOwner {
 	var owner lockOwner
-	text, _ := io.ReadAll(io.NewSectionReader(f, 0, 64))
+	text, _ := io.ReadAll(io.NewSectionReader(f, 0, maxLockFileSize))
 	firstLine, _, _ := strings.Cut(string(text), "\n")
 	owner.pid, _ = strconv.Atoi(strings.TrimSpace(firstLine))
 	if owner.pid == 0 {
 		return owner
 	}
-	if details, uid := readOwnerFile(path); details.pid == owner.pid && uid == fileUID(f) {
+
+	// The other details come from the owner file, which may be forged or stale. Trust it only if both files name the
+	// same PID and belong to the same user.
+	details, uid := readOwnerFile(path)
+	if details.pid == owner.pid && uid == fileUID(f) {
 		return details
 	}
 	return owner
@@ -67,25 +77,30 @@ func (o lockOwner) writeOwnerFile(path string) {
 // It returns true if the content looks like an owner file. It also returns true if the file can't be opened, for
 // example because it is missing or a symlink.
 func canReplaceOwnerFile(path string) bool {
-	f, err := os.OpenFile(path, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	f, err := os.OpenFile(path, ownerFileReadFlags, 0)
 	if err != nil {
 		return true
 	}
 	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, 4096))
+	text, err := io.ReadAll(io.LimitReader(f, maxOwnerFileSize))
+	if err != nil {
+		return false
+	}
+
+	// An owner file has a PID on its first line, and at most three more lines.
 	firstLine, rest, _ := strings.Cut(string(text), "\n")
-	return err == nil && isLockFileContent([]byte(firstLine)) && strings.Count(rest, "\n") <= 3
+	return isLockFileContent([]byte(firstLine)) && strings.Count(rest, "\n") <= 3
 }
 
 // readOwnerFile returns the content of a lock's owner file, and the user that the file belongs to. It returns zero
 // values if there is no owner file.
 func readOwnerFile(lockPath string) (owner lockOwner, uid uint32) {
-	f, err := os.OpenFile(lockPath+ownerFileSuffix, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	f, err := os.OpenFile(lockPath+ownerFileSuffix, ownerFileReadFlags, 0)
 	if err != nil {
 		return owner, 0
 	}
 	defer f.Close()
-	lines := bufio.NewScanner(io.LimitReader(f, 4096))
+	lines := bufio.NewScanner(io.LimitReader(f, maxOwnerFileSize))
 	for i := 0; lines.Scan(); i++ {
 		switch line := lines.Text(); i {
 		case 0:

@@ -33,6 +33,11 @@ func openRootOnlyLockFile(path, guardPath string) (*os.File, error) {
 		}
 		f.Close()
 	}
+	return replaceWithNewFile(path)
+}
+
+// replaceWithNewFile creates an empty file that only this user can open, and puts it in place of whatever is at path.
+func replaceWithNewFile(path string) (*os.File, error) {
 	f, err := os.CreateTemp(filepath.Dir(path), ".sp_wrapper-*")
 	if err != nil {
 		return nil, err
@@ -61,12 +66,17 @@ func isTrustedRootLock(f *os.File, path string) bool {
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
 		return false
 	}
-	if st.Mode&unix.S_IFMT != unix.S_IFREG || st.Uid != 0 || st.Nlink != 1 {
+	isRegular := st.Mode&unix.S_IFMT == unix.S_IFREG
+	if !isRegular || st.Uid != 0 || st.Nlink != 1 {
 		return false
 	}
-	if st.Mode&0o077 == 0 {
+	onlyRootCanOpen := st.Mode&0o077 == 0
+	if onlyRootCanOpen {
 		return true
 	}
+
+	// The older Python wrapper creates world-readable lock files. Trust such a file while the process that it names is
+	// alive.
 	owner := readLockOwner(f, path)
 	return procfs.IsAlive(owner.pid, owner.startTime)
 }

@@ -47,20 +47,12 @@ func lookupAccount(ctx context.Context, name string) (*userAccount, error) {
 	if err != nil {
 		return nil, err
 	}
-	fields := strings.Split(line, ":")
-	if len(fields) < 7 {
-		return nil, fmt.Errorf("look up user %q: malformed entry", name)
-	}
-	uid, err1 := strconv.Atoi(fields[2])
-	gid, err2 := strconv.Atoi(fields[3])
-	if err := errors.Join(err1, err2); err != nil {
+	acct, err := parsePasswdEntry(line)
+	if err != nil {
 		return nil, fmt.Errorf("look up user %q: %w", name, err)
 	}
-	acct := &userAccount{
-		Name: fields[0], UID: uid, GID: gid, Home: fields[5], Shell: fields[6], NeedsSwitch: uid != os.Geteuid(),
-	}
-	acct.Home = cmp.Or(acct.Home, "/")
-	acct.Shell = cmp.Or(acct.Shell, "/bin/sh")
+
+	acct.NeedsSwitch = acct.UID != os.Geteuid()
 	if !acct.NeedsSwitch {
 		return acct, nil
 	}
@@ -69,6 +61,26 @@ func lookupAccount(ctx context.Context, name string) (*userAccount, error) {
 	}
 	acct.Groups, err = lookupGroups(ctx, acct)
 	return acct, err
+}
+
+// parsePasswdEntry parses a line in the format of /etc/passwd, "name:password:UID:GID:comment:home:shell".
+func parsePasswdEntry(line string) (*userAccount, error) {
+	fields := strings.Split(line, ":")
+	if len(fields) < 7 {
+		return nil, errors.New("malformed entry")
+	}
+	uid, uidErr := strconv.Atoi(fields[2])
+	gid, gidErr := strconv.Atoi(fields[3])
+	if err := errors.Join(uidErr, gidErr); err != nil {
+		return nil, err
+	}
+	return &userAccount{
+		Name:  fields[0],
+		UID:   uid,
+		GID:   gid,
+		Home:  cmp.Or(fields[5], "/"),
+		Shell: cmp.Or(fields[6], "/bin/sh"),
+	}, nil
 }
 
 // lookupPasswdEntry returns a user's line from /etc/passwd. If the user is not listed there, it runs getent, because a

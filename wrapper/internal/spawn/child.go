@@ -59,7 +59,7 @@ func CloseExtraFilesOnExec() {
 		return
 	}
 	for _, fd := range fds {
-		if n, err := strconv.Atoi(fd.Name()); err == nil && n > 2 {
+		if n, err := strconv.Atoi(fd.Name()); err == nil && n > syscall.Stderr {
 			syscall.CloseOnExec(n)
 		}
 	}

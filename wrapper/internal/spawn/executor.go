@@ -3,18 +3,12 @@ package spawn
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
-	"os/user"
-	"strings"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
@@ -59,43 +53,6 @@ type Process interface {
 // ErrTooLate is returned by [Process.Exec] when too much time has passed since the wrapper requested permission to
 // start the command.
 var ErrTooLate = errors.New("the grant expired before the command could start")
-
-// execParams describes how to execute a command. A child receives it as JSON on its control pipe.
-type execParams struct {
-	Argv     base64Strings `json:"argv"`
-	Env      base64Strings `json:"env"`
-	Dirs     base64Strings `json:"dirs"` // the first one that can be entered is used
-	User     *userAccount  `json:"user,omitempty"`
-	OOMScore string        `json:"oom,omitempty"` // the oom_score_adj to restore
-	Limits   []rlimit      `json:"limits,omitempty"`
-	Deadline time.Duration `json:"deadline"` // latest CLOCK_BOOTTIME for the exec
-}
-
-// base64Strings is a list of strings that survives JSON encoding byte for byte. Paths and environment variables need
-// not be valid UTF-8.
-type base64Strings []string
-
-// MarshalJSON encodes the strings as an array of base64 values.
-func (s base64Strings) MarshalJSON() ([]byte, error) {
-	out := make([][]byte, len(s))
-	for i := range s {
-		out[i] = []byte(s[i])
-	}
-	return json.Marshal(out)
-}
-
-// UnmarshalJSON decodes the output of MarshalJSON.
-func (s *base64Strings) UnmarshalJSON(b []byte) error {
-	var in [][]byte
-	if err := json.Unmarshal(b, &in); err != nil {
-		return err
-	}
-	*s = make(base64Strings, len(in))
-	for i := range in {
-		(*s)[i] = string(in[i])
-	}
-	return nil
-}
 
 // LocalExecutor is the Executor that runs commands as processes on this machine.
 type LocalExecutor struct {
@@ -152,24 +109,9 @@ func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 	if err != nil {
 		return nil, err
 	}
-	params := execParams{
-		Argv:     []string{"/bin/sh", "-c", cmp.Or(spec.Script, spec.Command)},
-		Env:      commandEnv(e.Env, spec, acct),
-		Dirs:     []string{spec.Cwd},
-		User:     acct,
-		OOMScore: e.oomScore,
-	}
-	if spec.Function != "" {
-		params.Argv = saltFunctionArgv(spec.Function, e.saltConfigDir, secrets)
-	}
-	for name, value := range secrets {
-		params.Env = append(params.Env, name+"="+value)
-	}
-	if params.Limits, err = rlimitsFromJobLimits(spec.Limits); err != nil {
+	params, err := e.newExecParams(spec, acct, secrets)
+	if err != nil {
 		return nil, err
-	}
-	if spec.Cwd == "" {
-		params.Dirs = []string{cmp.Or(envValue(params.Env, "HOME"), "/"), "/"}
 	}
 	p, err := e.startProcess(params)
 	if err != nil {
@@ -182,6 +124,35 @@ func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 		return nil, err
 	}
 	return maskSecrets(p, secrets), nil
+}
+
+// newExecParams returns the command line, environment, directory and limits of a job's command.
+func (e *LocalExecutor) newExecParams(
+	spec *saltpeter.CommandSpec, acct *userAccount, secrets map[string]string,
+) (execParams, error) {
+	limits, err := rlimitsFromJobLimits(spec.Limits)
+	if err != nil {
+		return execParams{}, err
+	}
+	params := execParams{
+		Argv:     []string{"/bin/sh", "-c", cmp.Or(spec.Script, spec.Command)},
+		Env:      commandEnv(e.Env, spec, acct),
+		Dirs:     []string{spec.Cwd},
+		User:     acct,
+		OOMScore: e.oomScore,
+		Limits:   limits,
+	}
+	if spec.Function != "" {
+		params.Argv = saltFunctionArgv(spec.Function, e.saltConfigDir, secrets)
+	}
+	for name, value := range secrets {
+		params.Env = append(params.Env, name+"="+value)
+	}
+	if spec.Cwd == "" {
+		home := cmp.Or(envValue(params.Env, "HOME"), "/")
+		params.Dirs = []string{home, "/"}
+	}
+	return params, nil
 }
 
 // startProcess starts the process that will run the command, and keeps it waiting until Exec is called. It first tries
@@ -200,26 +171,25 @@ func (e *LocalExecutor) startProcess(params execParams) (Process, error) {
 // startExecHelperProcess starts a copy of the wrapper that waits to execute the command. The child reads its
 // execParams from file descriptor 3, and writes its status to file descriptor 4.
 func (e *LocalExecutor) startExecHelperProcess(params execParams) (Process, error) {
-	p := &localProcess{params: params}
-	var childFiles [4]*os.File // stdin, output, control, status
-	defer func() {
-		for _, f := range childFiles {
-			f.Close() // safe on a nil file
-		}
-	}()
-	var errs [4]error
-	childFiles[0], errs[0] = os.Open(os.DevNull)
-	p.out, childFiles[1], errs[1] = newOutputPipe()
-	childFiles[2], p.control, errs[2] = os.Pipe()
-	p.status, childFiles[3], errs[3] = os.Pipe()
-	if err := errors.Join(errs[:]...); err != nil {
+	devNull, devNullErr := os.Open(os.DevNull)
+	outputReader, outputWriter, outputErr := newOutputPipe()
+	controlReader, controlWriter, controlErr := os.Pipe()
+	statusReader, statusWriter, statusErr := os.Pipe()
+
+	// p keeps this process's end of each pipe. The child's ends are closed here. Closing a nil file is safe.
+	p := &localProcess{params: params, out: outputReader, control: controlWriter, status: statusReader}
+	defer devNull.Close()
+	defer outputWriter.Close()
+	defer controlReader.Close()
+	defer statusWriter.Close()
+	if err := errors.Join(devNullErr, outputErr, controlErr, statusErr); err != nil {
 		p.Close()
 		return nil, fmt.Errorf("make pipes: %w", err)
 	}
 	proc, startErr := os.StartProcess(e.ChildCommand[0], e.ChildCommand[1:], &os.ProcAttr{
 		Dir:   "/",
 		Env:   []string{},
-		Files: []*os.File{childFiles[0], childFiles[1], childFiles[1], childFiles[2], childFiles[3]},
+		Files: []*os.File{devNull, outputWriter, outputWriter, controlReader, statusWriter},
 		Sys:   &syscall.SysProcAttr{Setsid: true},
 	})
 	if startErr != nil {
@@ -248,177 +218,4 @@ func newOutputPipe() (reader, writer *os.File, err error) {
 	}
 	_ = writer.Chmod(0o666) // most commands work even if this fails
 	return reader, writer, nil
-}
-
-// commandEnv returns the command's environment. Later sources in this list override earlier ones:
-//
-//   - the inherited environment, without the wrapper's internal variables
-//   - the variables of the user's account, such as HOME
-//   - the variables that every job gets
-//   - the job's own env setting
-func commandEnv(inheritedEnv []string, spec *saltpeter.CommandSpec, acct *userAccount) []string {
-	vars := make(map[string]string, len(inheritedEnv)+len(spec.Env)+10)
-	var order []string
-	set := func(name, value string) {
-		if _, ok := vars[name]; !ok {
-			order = append(order, name)
-		}
-		vars[name] = value
-	}
-	for _, entry := range inheritedEnv {
-		name, value, _ := strings.Cut(entry, "=")
-		if !isWrapperOnlyEnvVariable(name) {
-			set(name, value)
-		}
-	}
-	// systemd sets no HOME for services that run as root, such as the minion.
-	if vars["HOME"] == "" {
-		if current, err := user.Current(); err == nil {
-			set("HOME", current.HomeDir)
-		}
-	}
-	if acct != nil {
-		set("HOME", acct.Home)
-		set("USER", acct.Name)
-		set("LOGNAME", acct.Name)
-		set("SHELL", acct.Shell)
-	}
-	set("SP_JOB_NAME", spec.Job)
-	set("SP_JOB_INSTANCE", spec.Run)
-	set("SP_JOB_INSTANCE_NAME", spec.Run)
-	set("SP_MACHINE_ID", spec.Machine)
-	set("PYTHONUNBUFFERED", "1")
-	for name, value := range spec.Env {
-		set(name, value)
-	}
-	env := make([]string, 0, len(order))
-	for _, name := range order {
-		env = append(env, name+"="+vars[name])
-	}
-	return env
-}
-
-// isWrapperOnlyEnvVariable reports whether an environment variable is meant for the wrapper only, and must not reach
-// commands. That includes PWD, which names the wrapper's own directory.
-func isWrapperOnlyEnvVariable(name string) bool {
-	switch name {
-	case "", "SP_CRASHPOINT", "SP_CRASHLOG", "SP_CRASHARM", "NOTIFY_SOCKET", "PWD", "OLDPWD":
-		return true
-	}
-	return false
-}
-
-// localProcess is the Process that LocalExecutor returns.
-type localProcess struct {
-	params    execParams
-	proc      *os.Process
-	startTime uint64
-	control   *os.File
-	status    *os.File
-	out       *os.File
-	suspended *ptraceStoppedCommand // set instead of control and status if ptrace is used
-}
-
-func (p *localProcess) PID() int      { return p.proc.Pid }
-func (p *localProcess) Start() uint64 { return p.startTime }
-
-// Exec implements Process. It lets the waiting child process run the command. A child that is killed just before its
-// exec may still count as started.
-func (p *localProcess) Exec(deadline time.Duration) error {
-	if p.suspended != nil {
-		return p.suspended.resume(deadline)
-	}
-	p.params.Deadline = deadline
-	encoded, err := json.Marshal(p.params)
-	if err != nil {
-		return fmt.Errorf("encode instruction: %w", err)
-	}
-	p.params.Env = nil
-	_, writeErr := p.control.Write(encoded)
-	p.control.Close()
-	// The child writes "ready" just before the exec, and an error if the exec fails. So the command has started if the
-	// pipe closes right after "ready". A child that was killed at that point looks the same.
-	text, err := io.ReadAll(io.LimitReader(p.status, 4096))
-	reason, ready := strings.CutPrefix(string(text), statusReady)
-	switch {
-	case reason == statusTooLate:
-		return ErrTooLate
-	case reason != "":
-		return errors.New(reason)
-	case ready:
-		return nil
-	}
-	return errors.Join(errors.New("child process died before executing the command"), writeErr, err)
-}
-
-// Read implements Process.
-func (p *localProcess) Read(b []byte) (int, error) { return p.out.Read(b) }
-
-// StopReading implements Process.
-func (p *localProcess) StopReading() { _ = p.out.SetReadDeadline(time.Unix(1, 0)) }
-
-// ReadRest implements Process.
-func (p *localProcess) ReadRest(b []byte) (int, error) {
-	raw, err := p.out.SyscallConn()
-	if err != nil {
-		return 0, fmt.Errorf("read remaining output: %w", err)
-	}
-	_ = p.out.SetReadDeadline(time.Time{})
-	var n int
-	var readErr error
-	err = raw.Read(func(fd uintptr) bool {
-		n, readErr = unix.Read(int(fd), b)
-		return true
-	})
-	if err == nil {
-		err = readErr
-	}
-	if err != nil || n <= 0 {
-		return 0, io.EOF
-	}
-	return n, nil
-}
-
-// Wait implements Process.
-func (p *localProcess) Wait() {
-	for {
-		err := unix.Waitid(unix.P_PID, p.proc.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
-		if !errors.Is(err, unix.EINTR) {
-			return
-		}
-	}
-}
-
-// SignalAll implements Process. It signals every process group in the command's session, because shell job control and
-// timeout(1) create additional groups.
-func (p *localProcess) SignalAll(sig syscall.Signal) {
-	_ = syscall.Kill(-p.proc.Pid, sig)
-	for _, group := range procfs.ProcessGroupsInSession(p.proc.Pid) {
-		if group != p.proc.Pid {
-			_ = syscall.Kill(-group, sig)
-		}
-	}
-}
-
-// AnyAlive implements Process.
-func (p *localProcess) AnyAlive() bool { return len(procfs.ProcessGroupsInSession(p.proc.Pid)) > 0 }
-
-// Reap implements Process.
-func (p *localProcess) Reap() syscall.WaitStatus {
-	state, err := p.proc.Wait()
-	if err != nil {
-		return 0
-	}
-	status, _ := state.Sys().(syscall.WaitStatus)
-	return status
-}
-
-// Close implements Process.
-func (p *localProcess) Close() {
-	if p.suspended != nil {
-		p.suspended.close()
-	}
-	for _, f := range []*os.File{p.control, p.status, p.out} {
-		f.Close() // safe on a nil file
-	}
 }

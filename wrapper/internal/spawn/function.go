@@ -38,15 +38,6 @@ func saltFunctionArgv(function, saltConfigDir string, secrets map[string]string)
 	return []string{"/bin/sh", "-fc", script, self, saltConfigDir, secretNames}
 }
 
-// newSecretMatcher returns a matcher for the secrets in the named environment variables.
-func newSecretMatcher(names []string) *patternMatcher {
-	secrets := make(map[string]string, len(names))
-	for _, name := range names {
-		secrets[name] = os.Getenv(name)
-	}
-	return newPatternMatcher(maskableLines(secrets))
-}
-
 // SaltFunctionMain calls a Salt function through salt-call, and returns the job's exit code. The elements of args are:
 //
 //   - the minion's configuration directory, or "" for Salt's default
@@ -60,23 +51,28 @@ func SaltFunctionMain(args []string, out io.Writer) int {
 		fmt.Fprintln(out, saltstate.ErrorLine("no Salt function was given"))
 		return saltstate.ExitNoResult
 	}
+	configDir := args[0]
+	secretNames := strings.Fields(args[1])
 	call := saltstate.CallArgs(args[2:])
-	options := append(saltConfigOptions(args[0]), "--retcode-passthrough")
+
+	options := append(saltConfigOptions(configDir), "--retcode-passthrough")
 	program, err := exec.LookPath("salt-call")
 	if err == nil && !call.AppliesStates() {
-		err = syscall.Exec(program, slices.Concat([]string{program}, options, call), os.Environ())
+		argv := slices.Concat([]string{program}, options, call)
+		err = syscall.Exec(program, argv, os.Environ()) // returns only if it fails
 	}
 	if err != nil {
 		fmt.Fprintln(out, formatSaltCallStartError(err))
 		return saltstate.ExitNoResult
 	}
 	options = append(options, "--out=json", "--out-indent=-1")
-	saltCall := exec.Command(program, append(options, call.WithWaitInQueue().WithoutFullReturn()...)...)
+	stateArgs := call.WithWaitInQueue().WithoutFullReturn()
+	saltCall := exec.Command(program, append(options, stateArgs...)...)
 	terminated := make(chan os.Signal, 1)
 	signal.Notify(terminated, syscall.SIGTERM)
 	defer signal.Stop(terminated)
 	results := make(chan saltStateRunResult, 1)
-	secrets := newSecretMatcher(strings.Fields(args[1]))
+	secrets := newSecretMatcher(secretNames)
 	go func() { results <- applySaltStates(saltCall, call.IsTest(), secrets) }()
 	result := interruptedResult
 	select {
@@ -112,7 +108,7 @@ var interruptedResult = saltStateRunResult{
 func applySaltStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) saltStateRunResult {
 	stdout, stdoutWriter := io.Pipe()
 	stderr := new(saltstate.StderrFilter)
-	maskedStderr := &secretMaskingWriter{secretMasker{matcher: secrets}, stderr}
+	maskedStderr := &secretMaskingWriter{secretMasker: secretMasker{matcher: secrets}, out: stderr}
 	mask := func(text string) string { return maskText(secrets, text) }
 	saltCall.Stdout = stdoutWriter
 	saltCall.Stderr = maskedStderr
@@ -132,6 +128,15 @@ func applySaltStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) s
 	}
 	lines, exitCode := answer.Summarize(process, isTest)
 	return saltStateRunResult{lines, exitCode}
+}
+
+// newSecretMatcher returns a matcher for the secrets in the named environment variables.
+func newSecretMatcher(names []string) *patternMatcher {
+	secrets := make(map[string]string, len(names))
+	for _, name := range names {
+		secrets[name] = os.Getenv(name)
+	}
+	return newPatternMatcher(maskableLines(secrets))
 }
 
 func formatSaltCallStartError(err error) string {

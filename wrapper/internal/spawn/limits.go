@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,73 +13,14 @@ import (
 	"time"
 	"unicode"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/syscollective/saltpeter"
 )
-
-// rlimitResources maps the names of per-process limits, as used in limits.conf, to their resource numbers.
-var rlimitResources = map[string]int{
-	"as":         unix.RLIMIT_AS,
-	"core":       unix.RLIMIT_CORE,
-	"cpu":        unix.RLIMIT_CPU,
-	"data":       unix.RLIMIT_DATA,
-	"fsize":      unix.RLIMIT_FSIZE,
-	"memlock":    unix.RLIMIT_MEMLOCK,
-	"nofile":     unix.RLIMIT_NOFILE,
-	"nproc":      unix.RLIMIT_NPROC,
-	"sigpending": unix.RLIMIT_SIGPENDING,
-	"stack":      unix.RLIMIT_STACK,
-}
-
-// rlimit is the value of one per-process limit. Name is a key of rlimitResources.
-type rlimit struct {
-	Name  string `json:"name"`
-	Value uint64 `json:"most"`
-}
-
-// rlimitsFromJobLimits returns the per-process limits among a job's limits, sorted by name. The "memory" and "cpus"
-// limits are omitted, because applyCgroupLimits sets them.
-func rlimitsFromJobLimits(limits saltpeter.Limits) (rlimits []rlimit, err error) {
-	for _, name := range slices.Sorted(maps.Keys(limits)) {
-		if name == saltpeter.LimitMemory || name == saltpeter.LimitCPUs {
-			continue
-		}
-		if _, ok := rlimitResources[name]; !ok {
-			return nil, fmt.Errorf("limit %s is not known to this sp_wrapper", name)
-		}
-		value := uint64(limits[name])
-		if limits[name] == saltpeter.Unlimited {
-			value = unix.RLIM_INFINITY
-		}
-		rlimits = append(rlimits, rlimit{name, value})
-	}
-	return rlimits, nil
-}
-
-// setRlimits sets the limits of a process whose command has not started running yet.
-func setRlimits(pid int, rlimits []rlimit) error {
-	for _, limit := range rlimits {
-		if err := setRlimit(pid, limit, unix.Prlimit); err != nil {
-			return fmt.Errorf("set limit %s: %w", limit.Name, err)
-		}
-	}
-	return nil
-}
 
 // applyCgroupLimits moves a process into a new systemd unit that has the job's memory and cpus limits. It must be
 // called before the command starts running, so that the command's children belong to the unit too. It does nothing if
 // the job has neither limit.
 func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.CommandSpec) error {
-	var properties [][]string
-	if maxBytes, ok := spec.Limits[saltpeter.LimitMemory]; ok {
-		properties = append(properties,
-			[]string{"MemoryMax", "t", strconv.FormatInt(maxBytes, 10)},
-			[]string{"MemorySwapMax", "t", "0"})
-	}
-	if milliCPUs, ok := spec.Limits[saltpeter.LimitCPUs]; ok {
-		properties = append(properties, []string{"CPUQuotaPerSecUSec", "t", strconv.FormatInt(milliCPUs*1000, 10)})
-	}
+	properties := cgroupProperties(spec.Limits)
 	if len(properties) == 0 {
 		return nil
 	}
@@ -97,7 +37,10 @@ func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.CommandSpec
 	if err != nil {
 		return fmt.Errorf("set limits for memory and cpus: %w: %s", err, bytes.TrimSpace(out))
 	}
-	for name, controller := range map[string]string{saltpeter.LimitMemory: "memory", saltpeter.LimitCPUs: "cpu"} {
+
+	// In some containers, systemd accepts limits that have no effect. So check that the kernel enforces them.
+	controllerByLimit := map[string]string{saltpeter.LimitMemory: "memory", saltpeter.LimitCPUs: "cpu"}
+	for name, controller := range controllerByLimit {
 		if _, limited := spec.Limits[name]; !limited {
 			continue
 		}
@@ -106,6 +49,22 @@ func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.CommandSpec
 		}
 	}
 	return nil
+}
+
+// cgroupProperties returns the properties of a systemd unit that enforce a job's memory and cpus limits. Each property
+// is a name, a D-Bus type ("t" is uint64) and a value.
+func cgroupProperties(limits saltpeter.Limits) [][]string {
+	var properties [][]string
+	if maxBytes, ok := limits[saltpeter.LimitMemory]; ok {
+		properties = append(properties,
+			[]string{"MemoryMax", "t", strconv.FormatInt(maxBytes, 10)},
+			[]string{"MemorySwapMax", "t", "0"})
+	}
+	if milliCPUs, ok := limits[saltpeter.LimitCPUs]; ok {
+		microsPerSecond := milliCPUs * 1000
+		properties = append(properties, []string{"CPUQuotaPerSecUSec", "t", strconv.FormatInt(microsPerSecond, 10)})
+	}
+	return properties
 }
 
 // cgroupControllerTimeout is how long to wait for a cgroup limit to take effect on a process. Some systems have one
@@ -141,26 +100,33 @@ func commandUnitName(run string, pid int) string {
 	}
 	const maxRunLength = 200
 	name := strings.Map(sanitize, run)
-	return fmt.Sprintf("sp_command-%s-%d.scope", name[max(0, len(name)-maxRunLength):], pid)
+	if len(name) > maxRunLength {
+		name = name[len(name)-maxRunLength:]
+	}
+	return fmt.Sprintf("sp_command-%s-%d.scope", name, pid)
 }
 
-// isCgroupLimitEnforced reports whether the kernel enforces a cgroup controller's limits on a systemd unit. In some
-// containers, systemd accepts limits that have no effect.
-//
-// The cgroups argument is the content of /proc/PID/cgroup for a process in the unit. The root argument is the cgroup
-// mount point.
+// isCgroupLimitEnforced reports whether a cgroup controller, such as "memory", is active for a systemd unit. cgroups is
+// the content of /proc/PID/cgroup for a process in the unit, and root is where the cgroup file system is mounted.
 func isCgroupLimitEnforced(cgroups, unit, controller, root string) bool {
 	for line := range strings.Lines(cgroups) {
+		// A line has the form "ID:CONTROLLERS:PATH", such as "4:cpu,cpuacct:/system.slice/x.scope".
 		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(parts) < 3 || !strings.Contains(parts[2], unit) {
+		if len(parts) < 3 {
 			continue
 		}
-		// cgroup v1 has a separate hierarchy for each controller.
-		if slices.Contains(strings.Split(parts[1], ","), controller) {
+		controllers, path := parts[1], parts[2]
+		if !strings.Contains(path, unit) {
+			continue
+		}
+
+		// With cgroup v1, the line lists the active controllers.
+		if slices.Contains(strings.Split(controllers, ","), controller) {
 			return true
 		}
-		_, err := os.Stat(filepath.Join(root, parts[2], controller+".max"))
-		if parts[1] == "" && err == nil {
+		// With cgroup v2, the list is empty. An active controller has a file such as memory.max.
+		_, err := os.Stat(filepath.Join(root, path, controller+".max"))
+		if controllers == "" && err == nil {
 			return true
 		}
 	}

@@ -25,100 +25,25 @@ type secretMasker struct {
 	ready     []byte        // masked output for the caller
 }
 
-// secretMaskingProcess is a Process that hides secrets in its output.
-type secretMaskingProcess struct {
-	Process
-	secretMasker
-	err error // returned once ready is empty
-}
-
-// maskSecrets wraps p so that the secrets are masked in its output. It returns p itself if every line of every secret
-// is too short to mask.
-func maskSecrets(p Process, secrets map[string]string) Process {
-	lines := maskableLines(secrets)
-	if len(lines) == 0 {
-		return p
-	}
-	return &secretMaskingProcess{Process: p, secretMasker: secretMasker{matcher: newPatternMatcher(lines)}}
-}
-
-// maskableLines splits the secrets into lines and trims the spaces around each line. It omits lines that are too short
-// to mask.
-func maskableLines(secrets map[string]string) (lines []string) {
-	for _, value := range secrets {
-		for line := range strings.Lines(value) {
-			line = strings.TrimSpace(line)
-			if len(line) >= minMaskedLength {
-				lines = append(lines, line)
-			}
-		}
-	}
-	return lines
-}
-
-// maskText returns text with every secret that matcher finds replaced by ***. The text must be complete, not one part
-// of a stream.
-func maskText(matcher *patternMatcher, text string) string {
-	m := secretMasker{matcher: matcher}
-	m.maskChunk([]byte(text), true)
-	return string(m.ready)
-}
-
-// secretMaskingWriter hides secrets in what it passes on to out. Call flush after the last write.
-type secretMaskingWriter struct {
-	secretMasker
-	out io.Writer
-}
-
-// Write implements io.Writer.
-func (w *secretMaskingWriter) Write(p []byte) (int, error) { return len(p), w.writeMasked(p, false) }
-
-// flush writes any buffered bytes. Write buffers trailing bytes that could be the start of a secret.
-func (w *secretMaskingWriter) flush() error { return w.writeMasked(nil, true) }
-
-func (w *secretMaskingWriter) writeMasked(p []byte, isLast bool) error {
-	w.maskChunk(p, isLast)
-	_, err := w.out.Write(w.ready)
-	w.ready = w.ready[:0]
-	return err
-}
-
-// Read implements Process.
-func (m *secretMaskingProcess) Read(p []byte) (int, error) { return m.readMasked(m.Process.Read, p) }
-
-// ReadRest implements Process.
-func (m *secretMaskingProcess) ReadRest(p []byte) (int, error) {
-	return m.readMasked(m.Process.ReadRest, p)
-}
-
-func (m *secretMaskingProcess) readMasked(read func([]byte) (int, error), p []byte) (int, error) {
-	for len(m.ready) == 0 {
-		if err := m.err; err != nil {
-			m.err = nil
-			return 0, err
-		}
-		var n int
-		n, m.err = read(p)
-		m.maskChunk(p[:n], errors.Is(m.err, io.EOF))
-	}
-	n := copy(p, m.ready)
-	m.ready = m.ready[n:]
-	return n, nil
-}
-
 // maskChunk processes the next part of the stream, and appends the masked output to m.ready. It holds back any trailing
-// bytes that may be the start of a secret, unless isLast is true.
-func (m *secretMasker) maskChunk(part []byte, isLast bool) {
+// bytes that may be the start of a secret.
+func (m *secretMasker) maskChunk(part []byte) {
 	m.scanForSecrets(part)
-	if isLast {
-		m.state = 0
-		m.split = fragmentedSecretFinder{}
-	}
+
+	// Stop before the earliest partial match, whether or not invisible bytes interrupt it.
 	endOffset := m.bytesRead - int64(m.matcher.nodes[m.state].partial)
 	if len(m.split.offsets) > 0 {
 		endOffset = min(endOffset, m.split.offsets[0])
 	}
 	m.maskAndFlushOutput(endOffset)
+}
+
+// maskLastChunk is like maskChunk for the last part of the stream. It holds nothing back.
+func (m *secretMasker) maskLastChunk(part []byte) {
+	m.scanForSecrets(part)
+	m.state = 0
+	m.split = fragmentedSecretFinder{}
+	m.maskAndFlushOutput(m.bytesRead)
 }
 
 // scanForSecrets appends new output to m.pending, and records the position of each secret that it finds. A secret may
@@ -140,9 +65,13 @@ func (m *secretMasker) scanForSecrets(output []byte) {
 // addMatch records where a secret was found, and merges that range with any earlier matches that it overlaps. The new
 // match must not end before any earlier one.
 func (m *secretMasker) addMatch(match outputRange) {
-	for last := len(m.matches) - 1; last >= 0 && m.matches[last].end > match.start; last-- {
-		match.start = min(match.start, m.matches[last].start)
-		m.matches = m.matches[:last]
+	for len(m.matches) > 0 {
+		last := m.matches[len(m.matches)-1]
+		if last.end <= match.start {
+			break
+		}
+		match.start = min(match.start, last.start)
+		m.matches = m.matches[:len(m.matches)-1]
 	}
 	m.matches = append(m.matches, match)
 }
@@ -165,4 +94,94 @@ func (m *secretMasker) maskAndFlushOutput(endOffset int64) {
 		m.ready = append(m.ready, m.pending[:endOffset-offset]...)
 		m.pending = m.pending[endOffset-offset:]
 	}
+}
+
+// maskableLines splits the secrets into lines and trims the spaces around each line. It omits lines that are too short
+// to mask.
+func maskableLines(secrets map[string]string) (lines []string) {
+	for _, value := range secrets {
+		for line := range strings.Lines(value) {
+			line = strings.TrimSpace(line)
+			if len(line) >= minMaskedLength {
+				lines = append(lines, line)
+			}
+		}
+	}
+	return lines
+}
+
+// maskText returns text with every secret that matcher finds replaced by ***. The text must be complete, not one part
+// of a stream.
+func maskText(matcher *patternMatcher, text string) string {
+	m := secretMasker{matcher: matcher}
+	m.maskLastChunk([]byte(text))
+	return string(m.ready)
+}
+
+// secretMaskingProcess is a Process that hides secrets in its output.
+type secretMaskingProcess struct {
+	Process
+	secretMasker
+	err error // returned once ready is empty
+}
+
+// maskSecrets wraps p so that the secrets are masked in its output. It returns p itself if every line of every secret
+// is too short to mask.
+func maskSecrets(p Process, secrets map[string]string) Process {
+	lines := maskableLines(secrets)
+	if len(lines) == 0 {
+		return p
+	}
+	return &secretMaskingProcess{Process: p, secretMasker: secretMasker{matcher: newPatternMatcher(lines)}}
+}
+
+// Read implements Process.
+func (m *secretMaskingProcess) Read(p []byte) (int, error) { return m.readMasked(m.Process.Read, p) }
+
+// ReadRest implements Process.
+func (m *secretMaskingProcess) ReadRest(p []byte) (int, error) {
+	return m.readMasked(m.Process.ReadRest, p)
+}
+
+func (m *secretMaskingProcess) readMasked(read func([]byte) (int, error), p []byte) (int, error) {
+	for len(m.ready) == 0 {
+		if err := m.err; err != nil {
+			m.err = nil
+			return 0, err
+		}
+		var n int
+		n, m.err = read(p)
+		if errors.Is(m.err, io.EOF) {
+			m.maskLastChunk(p[:n])
+		} else {
+			m.maskChunk(p[:n])
+		}
+	}
+	n := copy(p, m.ready)
+	m.ready = m.ready[n:]
+	return n, nil
+}
+
+// secretMaskingWriter hides secrets in what it passes on to out. Call flush after the last write.
+type secretMaskingWriter struct {
+	secretMasker
+	out io.Writer
+}
+
+// Write implements io.Writer.
+func (w *secretMaskingWriter) Write(p []byte) (int, error) {
+	w.maskChunk(p)
+	return len(p), w.writeReady()
+}
+
+// flush writes any buffered bytes. Write buffers trailing bytes that could be the start of a secret.
+func (w *secretMaskingWriter) flush() error {
+	w.maskLastChunk(nil)
+	return w.writeReady()
+}
+
+func (w *secretMaskingWriter) writeReady() error {
+	_, err := w.out.Write(w.ready)
+	w.ready = w.ready[:0]
+	return err
 }

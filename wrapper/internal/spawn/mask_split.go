@@ -17,33 +17,42 @@ type fragmentedSecretFinder struct {
 	offsets []int64
 }
 
-// scanByte feeds the finder the next byte, c, at the given stream offset. If c completes a fragmented secret, it
-// returns the secret's range and true. A secret is fragmented if it has invisible bytes between its characters.
+// scanByte feeds the finder the byte c, which is at the given offset in the stream. If c completes a secret that has
+// invisible bytes in it, scanByte returns the secret's range and true.
 //
-// rawState is the matcher's state after all earlier bytes, visible or not.
+// rawState is the state of m after all bytes before c, visible or not.
 func (f *fragmentedSecretFinder) scanByte(m *patternMatcher, rawState int32, c byte, offset int64) (outputRange, bool) {
-	wasHidden := f.lastWasHidden
-	f.lastWasHidden = f.isInvisible(c)
-	if len(f.offsets) == 0 {
-		if f.lastWasHidden && !wasHidden {
-			f.state = rawState
-			for start := offset - int64(m.nodes[rawState].partial); start < offset; start++ {
-				f.offsets = append(f.offsets, start)
-			}
-		}
-		return outputRange{}, false
-	}
-	if f.lastWasHidden {
+	invisible := f.isInvisible(c)
+	previousInvisible := f.lastWasHidden
+	f.lastWasHidden = invisible
+	tracking := len(f.offsets) > 0
+
+	switch {
+	case tracking && !invisible:
+		return f.extendPartialMatch(m, c, offset)
+	case tracking:
+		// Give up if the invisible bytes would hold back too much output.
 		if offset-f.offsets[0] > maxFragmentedSecretBytes {
 			f.offsets = nil
 		}
-		return outputRange{}, false
+	case invisible && !previousInvisible:
+		// If c interrupts a partial match, take that match over.
+		f.state = rawState
+		matchStart := offset - int64(m.nodes[rawState].partial)
+		for i := matchStart; i < offset; i++ {
+			f.offsets = append(f.offsets, i)
+		}
 	}
-	return f.extendPartialMatch(m, c, offset)
+	return outputRange{}, false
 }
 
+// isInvisible reports whether c is part of an escape sequence, or a control character other than white space. It must
+// be called once for each byte of the stream, because it keeps track of escape sequences.
 func (f *fragmentedSecretFinder) isInvisible(c byte) bool {
-	return f.escapes.Scan(c) || c == 0x7f || (c < ' ' && (c < '\t' || c > '\r'))
+	const del = 0x7f
+	isControl := c < ' ' || c == del
+	isSpace := '\t' <= c && c <= '\r'
+	return f.escapes.Scan(c) || (isControl && !isSpace)
 }
 
 // extendPartialMatch extends the current partial match of a secret by the visible byte c. If the match is now complete,
@@ -54,11 +63,16 @@ func (f *fragmentedSecretFinder) extendPartialMatch(
 	f.state = m.nextState(f.state, c)
 	f.offsets = append(f.offsets, offset)
 	node := &m.nodes[f.state]
-	if found = node.matched > 0; found {
-		match = outputRange{f.offsets[len(f.offsets)-int(node.matched)], offset + 1}
+	found = node.matched > 0
+	if found {
+		firstByte := len(f.offsets) - int(node.matched)
+		match = outputRange{start: f.offsets[firstByte], end: offset + 1}
 	}
+
+	// Keep only the bytes that may still become a secret. If they are adjacent, secretMasker's own search covers them.
 	f.offsets = f.offsets[len(f.offsets)-int(node.partial):]
-	if len(f.offsets) > 0 && offset-f.offsets[0] < int64(len(f.offsets)) { // no longer interrupted
+	adjacent := len(f.offsets) > 0 && offset-f.offsets[0] < int64(len(f.offsets))
+	if adjacent {
 		f.offsets = f.offsets[:0]
 	}
 	return match, found

@@ -142,7 +142,7 @@ func insertColors(rnd *rand.Rand, text string) string {
 
 func TestMaskSecretsHoldsBackLimitedOutput(t *testing.T) {
 	m := secretMasker{matcher: newPatternMatcher([]string{"hunter22"})}
-	m.maskChunk(append([]byte("hunt"), make([]byte, 2*maxFragmentedSecretBytes)...), false)
+	m.maskChunk(append([]byte("hunt"), make([]byte, 2*maxFragmentedSecretBytes)...))
 	if len(m.pending) > maxFragmentedSecretBytes {
 		t.Errorf("%d bytes are held back", len(m.pending))
 	}

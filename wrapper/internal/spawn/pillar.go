@@ -82,9 +82,14 @@ func queryPillar(ctx context.Context, saltDir string, keys []string) (pillarResp
 	if err != nil {
 		return pillarResponse{}, err
 	}
-	args := append(saltConfigOptions(saltDir), "--no-return-event", "--log-level=quiet", "slsutil.renderer",
-		"default_renderer=jinja", "string="+pillarTemplate, "encoded_keys="+base64.StdEncoding.EncodeToString(encoded),
-		fmt.Sprint("max_length=", maxVariableSize))
+	args := append(saltConfigOptions(saltDir),
+		"--no-return-event", "--log-level=quiet",
+		"slsutil.renderer", "default_renderer=jinja", "string="+pillarTemplate,
+		// The keys are in base64, because salt-call reads its arguments as YAML and would turn 007 into 7.
+		"encoded_keys="+base64.StdEncoding.EncodeToString(encoded),
+		// Cutting the values limits the response's size. A value this long can't be an environment variable anyway.
+		fmt.Sprint("max_length=", maxVariableSize),
+	)
 	reader, writer, err := newOutputPipe()
 	if err != nil {
 		return pillarResponse{}, err
@@ -103,7 +108,8 @@ func queryPillar(ctx context.Context, saltDir string, keys []string) (pillarResp
 		return pillarResponse{}, err
 	}
 	const maxEscape = len(`\ud83d\ude00`) // longest JSON encoding of one character
-	decoder := json.NewDecoder(io.LimitReader(reader, int64(len(keys)+1)*int64(maxVariableSize*maxEscape)))
+	maxResponseSize := int64(len(keys)+1) * int64(maxVariableSize*maxEscape)
+	decoder := json.NewDecoder(io.LimitReader(reader, maxResponseSize))
 	decoder.UseNumber()
 	var response pillarResponse
 	decodeErr := decoder.Decode(&response)
@@ -117,11 +123,15 @@ func queryPillar(ctx context.Context, saltDir string, keys []string) (pillarResp
 	return response, nil
 }
 
-// saltConfigDirForKey returns the minion's configuration directory DIR if keyPath is DIR/pki/minion/minion.pem.
-// Otherwise it returns "".
+// saltConfigDirForKey returns the minion's configuration directory, given the path of its key. For example, it returns
+// /etc/salt for /etc/salt/pki/minion/minion.pem. It returns "" if that directory has no entry named "minion", which is
+// the minion's configuration file.
 func saltConfigDirForKey(keyPath string) string {
+	if keyPath == "" {
+		return ""
+	}
 	dir := filepath.Dir(filepath.Dir(filepath.Dir(keyPath)))
-	if _, err := os.Stat(filepath.Join(dir, "minion")); keyPath == "" || err != nil {
+	if _, err := os.Stat(filepath.Join(dir, "minion")); err != nil {
 		return ""
 	}
 	return dir

@@ -3,7 +3,9 @@ package spawn
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -13,6 +15,55 @@ import (
 
 	"github.com/syscollective/saltpeter"
 )
+
+// rlimitResources maps the names of per-process limits, as used in limits.conf, to their resource numbers.
+var rlimitResources = map[string]int{
+	"as":         unix.RLIMIT_AS,
+	"core":       unix.RLIMIT_CORE,
+	"cpu":        unix.RLIMIT_CPU,
+	"data":       unix.RLIMIT_DATA,
+	"fsize":      unix.RLIMIT_FSIZE,
+	"memlock":    unix.RLIMIT_MEMLOCK,
+	"nofile":     unix.RLIMIT_NOFILE,
+	"nproc":      unix.RLIMIT_NPROC,
+	"sigpending": unix.RLIMIT_SIGPENDING,
+	"stack":      unix.RLIMIT_STACK,
+}
+
+// rlimit is the value of one per-process limit. Name is a key of rlimitResources.
+type rlimit struct {
+	Name  string `json:"name"`
+	Value uint64 `json:"most"`
+}
+
+// rlimitsFromJobLimits returns the per-process limits among a job's limits, sorted by name. The "memory" and "cpus"
+// limits are omitted, because applyCgroupLimits sets them.
+func rlimitsFromJobLimits(limits saltpeter.Limits) (rlimits []rlimit, err error) {
+	for _, name := range slices.Sorted(maps.Keys(limits)) {
+		if name == saltpeter.LimitMemory || name == saltpeter.LimitCPUs {
+			continue
+		}
+		if _, ok := rlimitResources[name]; !ok {
+			return nil, fmt.Errorf("limit %s is not known to this sp_wrapper", name)
+		}
+		value := uint64(limits[name])
+		if limits[name] == saltpeter.Unlimited {
+			value = unix.RLIM_INFINITY
+		}
+		rlimits = append(rlimits, rlimit{name, value})
+	}
+	return rlimits, nil
+}
+
+// setRlimits sets the limits of a process whose command has not started running yet.
+func setRlimits(pid int, rlimits []rlimit) error {
+	for _, limit := range rlimits {
+		if err := setRlimit(pid, limit, unix.Prlimit); err != nil {
+			return fmt.Errorf("set limit %s: %w", limit.Name, err)
+		}
+	}
+	return nil
+}
 
 // prlimitFunc is the signature of unix.Prlimit, which tests replace.
 type prlimitFunc func(pid, resource int, limit, old *unix.Rlimit) error
@@ -25,8 +76,13 @@ func setRlimit(pid int, limit rlimit, prlimit prlimitFunc) error {
 	resource := rlimitResources[limit.Name]
 	set := func(value uint64) error { return prlimit(pid, resource, &unix.Rlimit{Cur: value, Max: value}, nil) }
 	err := set(limit.Value)
+	if !errors.Is(err, unix.EPERM) {
+		return err // nil if the limit was set
+	}
+
+	// The kernel did not permit the value. Read the current limit, to find a value that works or to explain the error.
 	var current unix.Rlimit
-	if !errors.Is(err, unix.EPERM) || prlimit(pid, resource, nil, &current) != nil {
+	if prlimit(pid, resource, nil, &current) != nil {
 		return err
 	}
 	if resource == unix.RLIMIT_NOFILE {
@@ -66,11 +122,15 @@ func ExplainExceededLimit(limits saltpeter.Limits, code int, cpuTime time.Durati
 		value, ok := limits[name]
 		return ok && value != saltpeter.Unlimited
 	}
+
+	// The kernel does not report why it sent a signal, so this is a guess. A shell reports a signal as 128 plus its
+	// number.
 	switch syscall.Signal(code - 128) {
 	case syscall.SIGKILL:
 		// The limit applies to sampled time, which differs a little from the time that /proc reports.
 		allowed := time.Duration(limits["cpu"]) * time.Second
-		if isSet("cpu") && cpuTime >= allowed-max(allowed/20, time.Second/2) {
+		tolerance := max(allowed/20, time.Second/2)
+		if isSet("cpu") && cpuTime >= allowed-tolerance {
 			return fmt.Sprintf("killed, probably for using up its CPU time of %v (limits: cpu)", allowed)
 		}
 		if isSet(saltpeter.LimitMemory) {

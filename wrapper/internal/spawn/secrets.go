@@ -36,7 +36,7 @@ func readSecrets(ctx context.Context, secrets map[string]saltpeter.Secret, saltD
 		}
 		value, err := callUntilContextDone(ctx, func() (string, error) { return readSecretValueFromFile(name, secret) })
 		if err != nil {
-			return nil, fmt.Errorf("secret %s: %s: %w", name, secret.File+secret.EnvFile, err)
+			return nil, fmt.Errorf("secret %s: %s: %w", name, secretPath(secret), err)
 		}
 		values[name] = value
 	}
@@ -85,7 +85,7 @@ func callUntilContextDone[T any](ctx context.Context, fn func() (T, error)) (T, 
 
 // readSecretValueFromFile returns the value of a secret that is configured with the "file" or "env_file" setting.
 func readSecretValueFromFile(name string, secret saltpeter.Secret) (string, error) {
-	text, err := readSecretFile(secret.File + secret.EnvFile)
+	text, err := readSecretFile(secretPath(secret))
 	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		err = pathErr.Err
 	}
@@ -101,6 +101,9 @@ func readSecretValueFromFile(name string, secret saltpeter.Secret) (string, erro
 	}
 	return file.Lookup(name)
 }
+
+// secretPath returns the path of the file that holds a secret. Only one of File and EnvFile is ever set.
+func secretPath(secret saltpeter.Secret) string { return secret.File + secret.EnvFile }
 
 // readSecretFile returns the content of a regular file, without a byte order mark.
 func readSecretFile(path string) (string, error) {
@@ -123,7 +126,9 @@ func readSecretFile(path string) (string, error) {
 	if len(content) > maxSecretFileSize {
 		return "", errors.New("is larger than 1 MiB")
 	}
-	text := strings.TrimPrefix(string(content), "\ufeff")
+
+	const byteOrderMark = "\ufeff"
+	text := strings.TrimPrefix(string(content), byteOrderMark)
 	if strings.TrimSpace(text) == "" {
 		return "", errors.New("is empty")
 	}

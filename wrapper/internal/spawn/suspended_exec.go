@@ -56,7 +56,8 @@ func (e *LocalExecutor) startSuspended(params execParams) (*localProcess, error)
 		attr.Sys.Credential = acct.credential()
 	}
 	p := &localProcess{
-		out: reader, suspended: &ptraceStoppedCommand{deadline: make(chan time.Duration), done: make(chan error, 1)},
+		out:       reader,
+		suspended: &ptraceStoppedCommand{deadline: make(chan time.Duration), done: make(chan error, 1)},
 	}
 	started := make(chan error)
 	go p.runTracer(params, attr, started)
@@ -92,7 +93,10 @@ func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started c
 	// pathViaThreadProcDir doesn't work on the main thread, so use another goroutine.
 	if unix.Gettid() == os.Getpid() {
 		done := make(chan struct{})
-		go func() { defer close(done); p.runTracer(params, attr, started) }()
+		go func() {
+			defer close(done)
+			p.runTracer(params, attr, started)
+		}()
 		<-done
 		return
 	}
@@ -113,9 +117,11 @@ func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started c
 		return
 	}
 	started <- nil
-	deadline, ok := <-p.suspended.deadline
+
+	// Wait for a call of resume or close.
+	deadline, resumed := <-p.suspended.deadline
 	switch {
-	case !ok:
+	case !resumed:
 		_ = proc.Kill()
 	case procfs.TimeSinceBoot() > deadline:
 		// This is the last deadline check before the command runs.

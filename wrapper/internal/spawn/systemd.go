@@ -52,39 +52,50 @@ func moveToOwnSystemdUnit(ctx context.Context, launch string, log *slog.Logger) 
 // result.
 var oomPolicyContinue = []string{"OOMPolicy", "s", "continue"}
 
-// startSystemdScope requests a new systemd scope that contains pid, and returns the output of busctl. If the first call
-// fails, it retries without the OOMPolicy property, which scopes support only since systemd 253.
-func startSystemdScope(ctx context.Context, unit, pid string, extraProperties ...[]string) (out []byte, err error) {
-	for _, policy := range [][]string{oomPolicyContinue, nil} {
-		properties := extraProperties
-		if policy != nil {
-			properties = append(slices.Clip(extraProperties), policy)
-		}
-		cmd := exec.CommandContext(ctx, "busctl", busctlArgsToStartScope(unit, pid, properties...)...)
-		if out, err = bounded.CombinedOutput(cmd); err == nil {
-			return out, nil
-		}
+// startSystemdScope asks systemd to create a scope that contains the process pid, and returns the output of busctl.
+// Each property is a name, a D-Bus type and a value.
+func startSystemdScope(ctx context.Context, unit, pid string, extraProperties ...[]string) ([]byte, error) {
+	start := func(properties [][]string) ([]byte, error) {
+		cmd := exec.CommandContext(ctx, "busctl", busctlArgsToStartScope(unit, pid, properties)...)
+		return bounded.CombinedOutput(cmd)
 	}
-	return out, err
+
+	withOOMPolicy := append(slices.Clone(extraProperties), oomPolicyContinue)
+	if out, err := start(withOOMPolicy); err == nil {
+		return out, nil
+	}
+	// Before systemd 253, scopes don't support OOMPolicy.
+	return start(extraProperties)
 }
 
-// busctlArgsToStartScope returns the busctl arguments that create a systemd scope with the standard properties plus
-// extraProperties.
-//
-// The scope is ordered after network.target, so that a shutdown stops the scope while the network is still up. The
-// command's result can then reach a node, and the shutdown doesn't wait for a disconnected wrapper.
-func busctlArgsToStartScope(unit, pid string, extraProperties ...[]string) []string {
+// busctlArgsToStartScope returns the busctl arguments that create a systemd scope for the process pid. They make the
+// same call as `systemd-run --scope`.
+func busctlArgsToStartScope(unit, pid string, extraProperties [][]string) []string {
 	bus := "--system"
 	if os.Geteuid() != 0 {
 		bus = "--user"
 	}
-	return slices.Concat([]string{
+
+	// Each property is a name, a D-Bus type and a value. An array value starts with its length.
+	properties := [][]string{
+		{"Description", "s", "Saltpeter command"},
+		{"PIDs", "au", "1", pid},
+		// With this order, a shutdown stops the scope while the network is still up. The command's result can then
+		// reach a node, and the shutdown doesn't wait for a disconnected wrapper.
+		{"After", "as", "1", "network.target"},
+	}
+	properties = append(properties, extraProperties...)
+
+	args := []string{
 		bus, "--quiet", "call",
 		"org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager",
-		"StartTransientUnit", "ssa(sv)a(sa(sv))", unit, "fail",
-		strconv.Itoa(3 + len(extraProperties)), "Description", "s", "Saltpeter command", "PIDs", "au", "1", pid,
-		"After", "as", "1", "network.target",
-	}, slices.Concat(extraProperties...), []string{"0"})
+		"StartTransientUnit", "ssa(sv)a(sa(sv))", // the method, and the types of its four arguments
+		unit,
+		"fail", // the mode: don't replace a conflicting systemd job
+		strconv.Itoa(len(properties)),
+	}
+	args = append(args, slices.Concat(properties...)...)
+	return append(args, "0") // no auxiliary units
 }
 
 // awaitProcessInUnit waits until systemd has moved the process into the unit. startSystemdScope only requests the move.
