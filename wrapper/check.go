@@ -64,11 +64,7 @@ func runCheckSubcommand(args []string, version string, streams Streams) error {
 		report.State = checkStateDir(f.state)
 	}
 	if dir := os.Getenv(wire.LogDirEnv); dir != "" {
-		report.Logs = &wire.DirCheckResult{Path: dir}
-		// A real run also creates the directory.
-		if err := errors.Join(os.MkdirAll(dir, 0o755), checkDirWritable(dir)); err != nil {
-			report.Logs.Error = err.Error()
-		}
+		report.Logs = checkLogDir(dir)
 	}
 	if err := printCheckReport(&report, *asJSON, streams.Out); err != nil {
 		return err
@@ -84,25 +80,27 @@ func printCheckReport(report *wire.CheckReport, asJSON bool, out io.Writer) erro
 	if asJSON {
 		return json.NewEncoder(out).Encode(report)
 	}
-	lines := [][3]string{{"sp_wrapper", report.Version, ""}}
+
+	type reportLine struct{ label, subject, result string }
+	lines := []reportLine{{label: "sp_wrapper", subject: report.Version}}
 	if key := report.Key; key != nil {
-		lines = append(lines, [3]string{"key", key.Path, cmp.Or(key.Error, "ok")})
+		lines = append(lines, reportLine{"key", key.Path, cmp.Or(key.Error, "ok")})
 	}
 	if state := report.State; state != nil {
-		lines = append(lines, [3]string{"state", state.Path, cmp.Or(state.Error, "ok")})
+		lines = append(lines, reportLine{"state", state.Path, cmp.Or(state.Error, "ok")})
 	}
 	if logs := report.Logs; logs != nil {
-		lines = append(lines, [3]string{"logs", logs.Path, cmp.Or(logs.Error, "ok")})
+		lines = append(lines, reportLine{"logs", logs.Path, cmp.Or(logs.Error, "ok")})
 	}
 	for _, gateway := range report.Gateways {
 		text := fmt.Sprintf("%s after %d ms", gateway.Result, gateway.Millis)
 		if gateway.Detail != "" {
 			text += ": " + gateway.Detail
 		}
-		lines = append(lines, [3]string{"gateway", gateway.URL, text})
+		lines = append(lines, reportLine{"gateway", gateway.URL, text})
 	}
 	for _, line := range lines {
-		if _, err := fmt.Fprintf(out, "%-10s  %s  %s\n", line[0], line[1], line[2]); err != nil {
+		if _, err := fmt.Fprintf(out, "%-10s  %s  %s\n", line.label, line.subject, line.result); err != nil {
 			return err
 		}
 	}
@@ -140,6 +138,15 @@ func checkStateDir(dir string) *wire.DirCheckResult {
 		return result
 	}
 	if err := checkDirWritable(dir); err != nil {
+		result.Error = err.Error()
+	}
+	return result
+}
+
+// checkLogDir creates the directory for job logs if necessary, as a real run would, and checks that it is writable.
+func checkLogDir(dir string) *wire.DirCheckResult {
+	result := &wire.DirCheckResult{Path: dir}
+	if err := errors.Join(os.MkdirAll(dir, 0o755), checkDirWritable(dir)); err != nil {
 		result.Error = err.Error()
 	}
 	return result

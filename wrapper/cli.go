@@ -63,28 +63,30 @@ func Main(args []string, version string, streams Streams, wrapDeps func(Dependen
 		fmt.Fprint(streams.Err, usage)
 		return exitFailed
 	}
+	program, mode, modeArgs := args[0], args[1], args[2:]
+
 	var err error
-	switch args[1] {
+	switch mode {
 	case modeLaunch:
-		err = runLaunchSubcommand(args[2:], version, streams)
+		err = runLaunchSubcommand(modeArgs, version, streams)
 	case modeWait:
-		err = runWaitSubcommand(args, version, streams)
+		err = runWaitSubcommand(program, modeArgs, version, streams)
 	case modeRun:
-		err = runDetachedWrapper(args[2:], version, ParseOptions, wrapDeps)
+		err = runDetachedWrapper(modeArgs, version, ParseOptions, wrapDeps)
 	case modeWaiting:
-		err = runDetachedWrapper(args[2:], version, parseWaitSubcommandArgs, wrapDeps)
+		err = runDetachedWrapper(modeArgs, version, parseWaitSubcommandArgs, wrapDeps)
 	case modeChild:
 		return spawn.ChildProcessMain(procfs.TimeSinceBoot)
 	case modeFunction:
-		return spawn.SaltFunctionMain(args[2:], streams.Out)
+		return spawn.SaltFunctionMain(modeArgs, streams.Out)
 	case modeCheck:
-		err = runCheckSubcommand(args[2:], version, streams)
+		err = runCheckSubcommand(modeArgs, version, streams)
 	case modeVersion:
 		fmt.Fprintf(streams.Out, "sp_wrapper %s\n", version)
 	case "help", "-h", "-help", "--help":
 		err = flag.ErrHelp
 	default:
-		err = fmt.Errorf("unknown command %q (allowed: launch, wait, check, version)", args[1])
+		err = fmt.Errorf("unknown command %q (allowed: launch, wait, check, version)", mode)
 	}
 	switch {
 	case errors.Is(err, flag.ErrHelp):
@@ -98,26 +100,31 @@ func Main(args []string, version string, streams Streams, wrapDeps func(Dependen
 
 // runLaunchSubcommand implements `sp_wrapper launch`. It validates the arguments and starts the detached wrapper.
 func runLaunchSubcommand(args []string, version string, streams Streams) error {
-	opts, err := parseLaunchArgs(args, quickValidateKeyFile)
+	// Only the background process uses the key. Fully parsing an RSA key would take a quarter of this process's time.
+	flags := newLaunchFlags()
+	flags.skipKeyParsing = true
+	opts, err := flags.parseOptions(args, (*Options).validateLaunchOptions)
 	if err != nil {
 		return err
 	}
 	return startDetachedWrapper(opts, append([]string{"sp_wrapper", modeRun}, args...), version, streams)
 }
 
-// runWaitSubcommand implements `sp_wrapper wait`. It validates the arguments and starts a detached standby wrapper.
-func runWaitSubcommand(args []string, version string, streams Streams) error {
-	opts, err := parseWaitSubcommandArgs(args[2:])
+// runWaitSubcommand implements `sp_wrapper wait`. It validates the arguments and starts a standby wrapper in the
+// background. program is the name by which this binary was called.
+func runWaitSubcommand(program string, args []string, version string, streams Streams) error {
+	opts, err := parseWaitSubcommandArgs(args)
 	if err != nil {
 		return err
 	}
-	path := args[0]
-	if !filepath.IsAbs(path) {
-		if path, err = os.Executable(); err != nil {
+
+	// A standby wrapper needs the path of its binary, to notice an upgrade and to start its replacement.
+	if !filepath.IsAbs(program) {
+		if program, err = os.Executable(); err != nil {
 			return fmt.Errorf("find this program: %w", err)
 		}
 	}
-	detachedArgs := slices.Concat([]string{"sp_wrapper", modeWaiting}, args[2:], []string{"--program", path})
+	detachedArgs := slices.Concat([]string{"sp_wrapper", modeWaiting}, args, []string{"--program", program})
 	return startDetachedWrapper(opts, detachedArgs, version, streams)
 }
 
@@ -127,8 +134,10 @@ func startDetachedWrapper(opts *Options, args []string, version string, streams 
 	if err := fileutil.MakeStateDir(fileutil.WrapperProgram, opts.State); err != nil {
 		return fmt.Errorf("make state directory: %w", err)
 	}
+	// Only a standby wrapper that starts its own replacement passes a readyFD. Otherwise the caller is the Salt minion.
+	startedByMinion := opts.readyFD == 0
 	if opts.SaltKey != "" {
-		opts.newMinionRenameTracker().recordMinionName(opts.readyFD == 0)
+		opts.newMinionRenameTracker().recordMinionName(startedByMinion)
 	}
 	logFile, err := openWrapperLog(opts.State)
 	if err != nil {

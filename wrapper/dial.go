@@ -32,29 +32,37 @@ type gatewayConn struct {
 	challenge *wire.Message
 }
 
-// dialFirstUsable dials the gateways and returns the first connection on which a valid challenge message arrives. It
-// waits for the challenge because a paused node still accepts TCP connections.
-//
-// The dials start in the order of urls, dialStagger apart. After a failed dial, the next one starts immediately. By the
-// time dialFirstUsable returns, all other connections are closed and their goroutines have exited.
+type dialResult struct {
+	gatewayConn
+	err error
+}
+
+// dialFirstUsable dials the gateways in the order of urls, and returns the first connection whose challenge passes
+// validate. By the time it returns, all other connections are closed and their goroutines have exited.
 func dialFirstUsable(
 	ctx context.Context, dialer Dialer, urls []string, validate func(*wire.Message) error,
 ) (gatewayConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout+time.Duration(len(urls))*dialStagger)
 	defer cancel()
-	results := make(chan dialResult)
-	var errs []error
-	started, ended := 0, 0
 	nextDial := time.NewTimer(0)
 	defer nextDial.Stop()
-	var winner gatewayConn
-	won := false
+
+	var (
+		started, ended int // numbers of dials
+		winner         gatewayConn
+		won            bool
+		errs           []error
+	)
+	results := make(chan dialResult)
 	canDialMore := func() bool { return !won && started < len(urls) }
+
+	// The dials overlap: each starts dialStagger after the previous one, or as soon as a dial fails.
 	for ended < started || canDialMore() {
 		select {
 		case <-nextDial.C:
 			if canDialMore() {
-				go func(url string) { results <- dialGateway(ctx, dialer, url, validate) }(urls[started])
+				url := urls[started]
+				go func() { results <- dialGateway(ctx, dialer, url, validate) }()
 				started++
 				nextDial.Reset(dialStagger)
 			}
@@ -69,19 +77,15 @@ func dialFirstUsable(
 			default:
 				won = true
 				winner = result.gatewayConn
-				cancel()
+				cancel() // stops the other dials
 			}
 		}
 	}
+
 	if winner.link == nil {
 		return gatewayConn{}, fmt.Errorf("%w: %w", errNoUsableGateway, errors.Join(errs...))
 	}
 	return winner, nil
-}
-
-type dialResult struct {
-	gatewayConn
-	err error
 }
 
 // dialGateway connects to one gateway, waits for its challenge message, and validates that message.
@@ -116,15 +120,16 @@ func validateChallenge(msg *wire.Message, cluster string) error {
 	return nil
 }
 
-// dialBackoff returns a random delay before the next dial. attempt is 0 for the first dial after a connection was lost.
-//
-// The first delay is up to 200 ms, so that a node's wrappers don't all reconnect at once. Later delays grow to at most
-// 5 s. After about an hour of failures, they are at most 30 s.
+// dialBackoff returns a random delay before the next dial. The delay grows with attempt, which is 0 for the first dial
+// after a connection was lost.
 func dialBackoff(attempt int) time.Duration {
+	// Even the first delay is random, so that the wrappers of a failed node don't all reconnect at once.
 	if attempt == 0 {
 		return rand.N(200 * time.Millisecond)
 	}
-	ceiling := min(250*time.Millisecond<<min(attempt, 10), 5*time.Second)
+
+	doublings := min(attempt, 10) // more could overflow
+	ceiling := min(250*time.Millisecond<<doublings, 5*time.Second)
 	if attempt > longOutageAttempts {
 		ceiling = 30 * time.Second
 	}

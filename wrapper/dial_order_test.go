@@ -23,13 +23,13 @@ func TestDialOrderPutsPreferredURLFirst(t *testing.T) {
 	second := map[string]bool{}
 	for range 200 {
 		s := NewSession(opts, Dependencies{}, HostInfo{}, nil)
-		urls, _ := s.dialOrderAndValidator()
+		urls := s.dialOrder()
 		if urls[0] != preferred {
 			t.Fatalf("first URL = %s, want the preferred one", urls[0])
 		}
 		second[urls[1]] = true
 		s.rejectionCounts[preferred]++
-		urls, _ = s.dialOrderAndValidator()
+		urls = s.dialOrder()
 		if urls[3] != preferred {
 			t.Fatalf("dial order after a rejection = %v, want the preferred URL last", urls)
 		}

@@ -29,10 +29,13 @@ func newFileGatewayCache(stateDir string) fileGatewayCache {
 
 // Note implements GatewayCache.
 func (f fileGatewayCache) Note(urls []string) {
-	text := []byte(strings.Join(slices.Sorted(slices.Values(urls)), "\n") + "\n")
-	if old, err := os.ReadFile(string(f)); err != nil || !bytes.Equal(old, text) {
-		_ = fileutil.WriteAtomic(string(f), text) // the list is optional
+	sorted := slices.Sorted(slices.Values(urls))
+	text := []byte(strings.Join(sorted, "\n") + "\n")
+	stored, err := os.ReadFile(string(f))
+	if err == nil && bytes.Equal(stored, text) {
+		return
 	}
+	_ = fileutil.WriteAtomic(string(f), text) // the list is optional
 }
 
 // Known implements GatewayCache.
@@ -41,7 +44,8 @@ func (f fileGatewayCache) Known() []string {
 	if err != nil {
 		return nil
 	}
-	urls, err := parseURLs(strings.Join(strings.Fields(string(text)), ","))
+	lines := strings.Fields(string(text))
+	urls, err := parseURLs(strings.Join(lines, ","))
 	if err != nil {
 		return nil
 	}
@@ -52,10 +56,14 @@ func (f fileGatewayCache) Known() []string {
 // once a node has accepted the launch. It omits the launch's preferred URLs (Options.First), because they may point to
 // a load balancer that is meant for one job only.
 func (s *Session) cacheGatewayURLsFromLaunch() {
-	if s.standby == nil {
-		isPreferred := func(url string) bool { return slices.Contains(s.opts.First, url) }
-		s.cacheGatewayURLs(slices.DeleteFunc(slices.Clone(s.opts.URLs), isPreferred))
+	if s.standby != nil {
+		return
 	}
+
+	// Omit the launch's preferred URLs, because they may point to a load balancer that is meant for one job only.
+	isPreferred := func(url string) bool { return slices.Contains(s.opts.First, url) }
+	urls := slices.DeleteFunc(slices.Clone(s.opts.URLs), isPreferred)
+	s.cacheGatewayURLs(urls)
 }
 
 // cacheGatewayURLs stores gateway URLs for the other wrappers on this machine. It writes in the background, so that a
@@ -77,4 +85,16 @@ func (s *Session) loadCachedGatewayURLs() {
 			s.urls = append(slices.Clip(s.urls), url)
 		}
 	}
+}
+
+// updateGatewayURLs replaces the gateway URLs learned from nodes with a new comma-separated list. It always keeps the
+// URLs from the command line, because one of them may be a stable address that always leads to some node.
+func (s *Session) updateGatewayURLs(list string) {
+	reported, err := parseURLs(list)
+	if err != nil {
+		s.log.Warn("ignoring a node's list of gateways", "err", err)
+		return
+	}
+	s.cacheGatewayURLs(reported)
+	s.urls, _ = dedupURLs(slices.Concat(s.opts.URLs, reported))
 }

@@ -25,6 +25,22 @@ const (
 	readyTimeout  = time.Minute      // for the successor to be ready for launches
 )
 
+// Handover lets a standby wrapper start a new wrapper process (its successor), which takes over the machine's future
+// launches.
+type Handover interface {
+	// Replaced reports whether the binary on disk differs from the one that is running.
+	Replaced() bool
+	// Start starts a successor from the binary on disk, and returns when the successor is ready for launches. It
+	// returns ErrNoSuccessor if that binary can't run as a standby wrapper.
+	Start(ctx context.Context) error
+	// Ready notifies this wrapper's predecessor, if any, that this wrapper is ready for launches.
+	Ready()
+}
+
+// ErrNoSuccessor reports that the binary now on disk can't run as a standby wrapper. The current wrapper then stops
+// accepting launches, and the cluster starts another wrapper when it needs one.
+var ErrNoSuccessor = errors.New("no successor can take over as the standby wrapper")
+
 // standbyProcessHandover implements Handover by starting the sp_wrapper binary that is currently on disk.
 type standbyProcessHandover struct {
 	path         string   // of the binary
@@ -74,7 +90,8 @@ func (h *standbyProcessHandover) Start(ctx context.Context) error {
 	if err := readyReader.SetReadDeadline(time.Now().Add(readyTimeout)); err != nil {
 		return fmt.Errorf("wait for %s: %w", h.path, err)
 	}
-	defer context.AfterFunc(ctx, func() { readyReader.Close() })()
+	stopWatching := context.AfterFunc(ctx, func() { readyReader.Close() }) // closing the pipe interrupts the read
+	defer stopWatching()
 	if _, err := io.ReadFull(readyReader, make([]byte, 1)); err != nil {
 		return fmt.Errorf("wait for %s: %w", h.path, err)
 	}

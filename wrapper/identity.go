@@ -34,49 +34,60 @@ const maxKeyFileSize = 64 << 10
 type identityProver func(transcript []byte) (*wire.IdentityProof, error)
 
 // loadIdentityProver reads the private key at path and returns a function that proves the machine's identity with that
-// key. It returns nil if kind is identityToken.
+// key. kind is the value of the --identity flag. For identityToken, which needs no key, the function is nil.
 func loadIdentityProver(kind, path string) (identityProver, error) {
-	return loadIdentityProverWith(kind, path, newFileKeyProver, newSaltKeyProver)
+	if kind == identityToken {
+		return nil, nil
+	}
+	block, err := readIdentityKey(kind, path)
+	if err != nil {
+		return nil, err
+	}
+
+	newProver := newSaltKeyProver
+	if kind == identityFile {
+		newProver = newFileKeyProver
+	}
+	prove, err := newProver(block)
+	if err != nil {
+		return nil, fmt.Errorf("--key: %s: %w", path, err)
+	}
+	return prove, nil
 }
 
-// quickValidateKeyFile checks the private key at path for the most common problems, without fully parsing it. It is a
-// cheap substitute for loadIdentityProver and has the same signature, but always returns a nil prover.
-//
-// It is used by the short-lived process that starts the detached wrapper. Fully parsing an RSA key would take a quarter
-// of that process's time.
-func quickValidateKeyFile(kind, path string) (identityProver, error) {
-	return loadIdentityProverWith(kind, path, validatePrivateKeyPEM, validatePrivateKeyPEM)
+// quickValidateKeyFile checks the private key at path for the most common problems. It is much cheaper than
+// loadIdentityProver, because it does not fully parse the key.
+func quickValidateKeyFile(kind, path string) error {
+	if kind == identityToken {
+		return nil
+	}
+	block, err := readIdentityKey(kind, path)
+	if err != nil {
+		return err
+	}
+	if err := validatePrivateKeyPEM(block); err != nil {
+		return fmt.Errorf("--key: %s: %w", path, err)
+	}
+	return nil
 }
 
-// validatePrivateKeyPEM checks that a PEM block holds a complete, unencrypted private key of any type. It always
-// returns a nil prover. That result exists only so that the function can be passed to loadIdentityProverWith.
-func validatePrivateKeyPEM(block *pem.Block) (identityProver, error) {
-	var key asn1.RawValue
+// validatePrivateKeyPEM checks that a PEM block holds a complete, unencrypted private key of any type.
+func validatePrivateKeyPEM(block *pem.Block) error {
 	switch {
 	case !strings.HasSuffix(block.Type, "PRIVATE KEY"):
-		return nil, fmt.Errorf("holds a %q, not a private key", block.Type)
+		return fmt.Errorf("holds a %q, not a private key", block.Type)
 	case block.Headers["DEK-Info"] != "" || strings.HasPrefix(block.Type, "ENCRYPTED"):
-		return nil, errKeyEncrypted
+		return errKeyEncrypted
 	}
+	var key asn1.RawValue
 	_, err := asn1.Unmarshal(block.Bytes, &key)
-	return nil, err
+	return err
 }
 
-// loadIdentityProverWith reads the private key file at path, and returns a function that proves the machine's
-// identity with it. The kind of identity selects the parser: loadFile for a simulated machine's key, or loadSalt for a
-// Salt minion's key.
-func loadIdentityProverWith(
-	kind, path string, loadFile, loadSalt func(*pem.Block) (identityProver, error),
-) (identityProver, error) {
-	var load func(*pem.Block) (identityProver, error)
-	switch kind {
-	case identityToken:
-		return nil, nil
-	case identityFile:
-		load = loadFile
-	case identitySalt:
-		load = loadSalt
-	default:
+// readIdentityKey validates the values of the --identity and --key flags, and returns the key file's first PEM block.
+// kind must not be identityToken, which has no key.
+func readIdentityKey(kind, path string) (*pem.Block, error) {
+	if kind != identitySalt && kind != identityFile {
 		return nil, fmt.Errorf("--identity: %q (allowed: %s, %s, %s)", kind, identitySalt, identityFile, identityToken)
 	}
 	if path == "" {
@@ -86,11 +97,7 @@ func loadIdentityProverWith(
 	if err != nil {
 		return nil, fmt.Errorf("--key: %w", err)
 	}
-	prove, err := load(block)
-	if err != nil {
-		return nil, fmt.Errorf("--key: %s: %w", path, err)
-	}
-	return prove, nil
+	return block, nil
 }
 
 // readKeyFile returns the first PEM block of a file. A read error names the current user, because the key often belongs

@@ -131,7 +131,7 @@ func TestLoadIdentityRejectsBadKeys(t *testing.T) {
 		}
 		// The precheck reports most of these problems to the launcher.
 		passesPrecheck := name == "small" || name == "a curve" || name == "Ed25519" || name == "RSA as file"
-		if _, err := quickValidateKeyFile(tt.kind, tt.path); (err == nil) != passesPrecheck {
+		if err := quickValidateKeyFile(tt.kind, tt.path); (err == nil) != passesPrecheck {
 			t.Errorf("%s: precheck = %v, want it to pass only for a wrong key type or size", name, err)
 		}
 	}

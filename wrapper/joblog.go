@@ -22,10 +22,6 @@ const logWriteTimeout = time.Second
 // errLogWriteTimeout reports that a write to a job log did not finish in time.
 var errLogWriteTimeout = errors.New("the file system is not responding")
 
-// jobLogWriter writes the job logs of a session, with a timeout. After a write times out, all further writes fail until
-// the hung write has finished.
-type jobLogWriter struct{ stalled <-chan error }
-
 // jobLog is the log file that the wrapper keeps for one job, {logdir}/{job}.log. It has the format of the older Python
 // wrapper's log, but omits commands, which may contain secrets. The file is reopened for each record, so it can be
 // rotated at any time. A nil *jobLog writes nothing.
@@ -50,43 +46,6 @@ func (l *jobLog) writeRecord(text string) error {
 		return nil
 	}
 	return l.writeRaw(fmt.Appendf(nil, "%s [%s] %s\n", time.Now().UTC().Format(time.DateTime), l.run, text))
-}
-
-func (l *jobLog) writeRaw(b []byte) error {
-	if err := l.writer.appendWithTimeout(l.path, b); err != nil {
-		return fmt.Errorf("write wrapper log: %w", err)
-	}
-	return nil
-}
-
-// appendWithTimeout appends b to the log at path, and waits at most logWriteTimeout. After a timeout, the write
-// continues in a background goroutine until it finishes or the process exits.
-func (w *jobLogWriter) appendWithTimeout(path string, b []byte) error {
-	if w.stalled != nil && len(w.stalled) == 0 {
-		return errLogWriteTimeout
-	}
-	w.stalled = nil
-	done := make(chan error, 1)
-	go func() { done <- appendToJobLog(path, b) }()
-	select {
-	case err := <-done:
-		return err
-	case <-time.After(logWriteTimeout):
-		w.stalled = done
-		return errLogWriteTimeout
-	}
-}
-
-func appendToJobLog(path string, b []byte) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return err
-	}
-	f, err := openJobLog(path)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	return errors.Join(err, f.Close())
 }
 
 // writeResult logs how the command ended.
@@ -116,9 +75,11 @@ func (l *jobLog) writeOutput(frame wire.Frame) error {
 		b = fmt.Appendf(b, "\n[%d bytes left out]\n", frame.Skipped)
 	}
 	b = append(b, frame.Data...)
-	err := l.writeRaw(b)
-	l.outputStarted = l.outputStarted || err == nil
-	return err
+	if err := l.writeRaw(b); err != nil {
+		return err
+	}
+	l.outputStarted = true
+	return nil
 }
 
 // writeOutputEndMarker writes the OUTPUT END line, if any output was logged.
@@ -128,6 +89,50 @@ func (l *jobLog) writeOutputEndMarker() error {
 	}
 	l.outputStarted = false
 	return l.writeRaw([]byte("\n--- OUTPUT END ---\n"))
+}
+
+func (l *jobLog) writeRaw(b []byte) error {
+	if err := l.writer.appendWithTimeout(l.path, b); err != nil {
+		return fmt.Errorf("write wrapper log: %w", err)
+	}
+	return nil
+}
+
+// jobLogWriter writes the job logs of a session, with a timeout. After a write times out, all further writes fail until
+// the hung write has finished.
+type jobLogWriter struct {
+	stalled <-chan error // receives the result of the write that timed out; nil if there is no such write
+}
+
+// appendWithTimeout appends b to the log at path, and waits at most logWriteTimeout. After a timeout, the write
+// continues in a background goroutine until it finishes or the process exits.
+func (w *jobLogWriter) appendWithTimeout(path string, b []byte) error {
+	stillHung := w.stalled != nil && len(w.stalled) == 0
+	if stillHung {
+		return errLogWriteTimeout
+	}
+	w.stalled = nil
+	done := make(chan error, 1)
+	go func() { done <- appendToJobLog(path, b) }()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(logWriteTimeout):
+		w.stalled = done
+		return errLogWriteTimeout
+	}
+}
+
+func appendToJobLog(path string, b []byte) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	f, err := openJobLog(path)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(b)
+	return errors.Join(err, f.Close())
 }
 
 // moveOutputToJobLog writes a run's unacknowledged output to the job's log file on this machine. This preserves the
@@ -150,5 +155,13 @@ func (s *Session) finishJobLog(run *localRun) {
 	s.moveOutputToJobLog(run)
 	if err := run.log.writeOutputEndMarker(); err != nil {
 		s.log.Warn("failed to write the end marker to the job log", "run", run.entry.Run, "err", err)
+	}
+}
+
+// recordJobLogError saves the first error from writing a run's job log, so that it is sent to the gateway as a warning.
+// Such an error must not fail the job, but operators should see it.
+func (s *Session) recordJobLogError(run *localRun, err error) {
+	if err != nil && run.logWarning == "" {
+		run.logWarning = truncateText(err.Error())
 	}
 }

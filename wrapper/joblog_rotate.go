@@ -19,18 +19,22 @@ const rotatedLogSuffix = ".old"
 // openJobLog opens a job log for appending, and creates it if necessary. It rotates a full log first.
 func openJobLog(path string) (*os.File, error) {
 	for {
-		f, linked, err := fileutil.OpenAppend(path, os.O_CREATE)
-		if err != nil || linked {
+		f, isSymlink, err := fileutil.OpenAppend(path, os.O_CREATE)
+		if err != nil || isSymlink { // a log behind a symlink is never rotated
 			return f, err
 		}
 		info, err := f.Stat()
-		if err == nil && (!info.Mode().IsRegular() || info.Size() < maxJobLogSize) {
+		if err != nil {
+			return nil, errors.Join(err, f.Close())
+		}
+		isFull := info.Mode().IsRegular() && info.Size() >= maxJobLogSize
+		if !isFull {
 			return f, nil
 		}
-		if err == nil {
-			err = rotateJobLog(f, path)
-		}
-		if err = errors.Join(err, f.Close()); err != nil {
+
+		// After the rotation, the next iteration creates a new file.
+		rotateErr := rotateJobLog(f, path)
+		if err := errors.Join(rotateErr, f.Close()); err != nil {
 			return nil, err
 		}
 	}

@@ -1,12 +1,10 @@
 package wrapper
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -150,7 +148,12 @@ func (s *Session) startAcquiringJobLock(ctx context.Context, run *localRun) {
 		return
 	}
 	run.phase = phaseAwaitLock
-	req := LockRequest{Path: run.entry.Lockfile, Job: run.entry.Job, Run: run.entry.Run, Machine: s.opts.Machine}
+	req := LockRequest{
+		Path:    run.entry.Lockfile,
+		Job:     run.entry.Job,
+		Run:     run.entry.Run,
+		Machine: s.opts.Machine,
+	}
 	s.wg.Go(func() {
 		release, err := s.acquireJobLock(ctx, req)
 		select {
@@ -259,42 +262,52 @@ func (s *Session) maybeRequestStart(run *localRun) {
 	run.requestTimes = append(run.requestTimes, s.deps.Boot())
 	run.requestPending = true
 	run.lastRequestAt = s.now
-	s.current.enqueueRequest(
-		s.messageWithRunIdentity(attached, wire.Message{
-			Type: wire.TypeStart, Ask: uint32(len(run.requestTimes)),
-		}), s.now)
+	requestNum := uint32(len(run.requestTimes))
+	request := s.messageWithRunIdentity(attached, wire.Message{Type: wire.TypeStart, Ask: requestNum})
+	s.current.enqueueRequest(request, s.now)
 	s.wakeNoLaterThan(s.now.Add(startRequestTimeout))
 }
 
-// onStartGranted handles the leader's permission to start a run's command. The permission is valid for a limited time,
-// counted from the wrapper's request. If that request is too old or unknown, the wrapper must ask again.
+// onStartGranted handles the leader's permission (the grant) to start a run's command. The wrapper then starts the
+// command, declines to start it, or asks again because the grant has expired.
 func (s *Session) onStartGranted(run *localRun, msg *wire.Message) {
 	run.granted = true
 	if run.phase != phaseRequesting && run.phase != phaseGrantUnknown {
 		return
 	}
-	if msg.Kill {
-		s.reportCommandNotStarted(run, "killed before it started", codeKilled, wire.CauseKill)
+	switch {
+	case msg.Kill:
+		s.reportKilledBeforeStart(run)
+		return
+	case s.stopRequested:
+		s.reportCommandNotStarted(run, "the wrapper was asked to stop before it started")
+		return
+	case run.phase == phaseGrantUnknown:
+		s.reportCommandNotStarted(run, ErrTooLate.Error())
 		return
 	}
-	if s.stopRequested {
-		s.reportCommandNotStarted(run, "the wrapper was asked to stop before it started", codeNotStarted, "")
-		return
-	}
+
+	// A grant repeats the number of the request that it answers, and is valid for a limited time from that request.
 	requestNum := int(msg.Ask)
 	knownRequest := requestNum >= 1 && requestNum <= len(run.requestTimes)
+	if knownRequest && msg.Spec != nil {
+		requestedAt := run.requestTimes[requestNum-1]
+		if s.deps.Boot()-requestedAt <= msg.Spec.StartTimeout() {
+			run.spec = msg.Spec
+			run.deadline = requestedAt + msg.Spec.StartTimeout()
+			run.phase = phaseGranted
+			run.requestPending = false
+			return
+		}
+	}
+
+	// This grant can't be used.
+	newerRequestPending := knownRequest && requestNum < len(run.requestTimes) && run.requestPending
 	switch {
-	case run.phase == phaseGrantUnknown:
-		s.reportCommandNotStarted(run, ErrTooLate.Error(), codeNotStarted, "")
-	case msg.Spec != nil && knownRequest && s.deps.Boot()-run.requestTimes[requestNum-1] <= msg.Spec.StartTimeout():
-		run.spec = msg.Spec
-		run.deadline = run.requestTimes[requestNum-1] + msg.Spec.StartTimeout()
-		run.phase = phaseGranted
-		run.requestPending = false
-	case knownRequest && requestNum < len(run.requestTimes) && run.requestPending:
-		return // a newer request is still pending, so wait for its grant
+	case newerRequestPending:
+		return // wait for the response to the newer request
 	case run.windowExpired:
-		s.reportCommandNotStarted(run, ErrTooLate.Error(), codeNotStarted, "")
+		s.reportCommandNotStarted(run, ErrTooLate.Error())
 	default:
 		run.requestPending = false
 		run.nextRequestAt = run.lastRequestAt.Add(minRequestInterval)
@@ -314,122 +327,49 @@ func (s *Session) startCommandRunner(ctx context.Context, run *localRun) {
 	run.output = out
 	run.log = newJobLog(&s.logWriter, run.spec)
 	run.execution = &commandRunner{
-		localRun: run, spec: run.spec, deadline: run.deadline, journal: s.deps.Journal, executor: s.deps.Executor,
-		minion: s.deps.Minion, events: s.events, chunks: s.chunks, kills: make(chan time.Duration, 1),
+		localRun: run,
+		spec:     run.spec,
+		deadline: run.deadline,
+		journal:  s.deps.Journal,
+		executor: s.deps.Executor,
+		minion:   s.deps.Minion,
+		events:   s.events,
+		chunks:   s.chunks,
+		kills:    make(chan time.Duration, 1),
 		entry: Entry{
-			Run: run.entry.Run, RunNum: run.entry.RunNum, Target: run.entry.Target, Job: run.entry.Job,
-			Launch: run.launch, BootID: s.hostInfo.BootID,
+			Run:    run.entry.Run,
+			RunNum: run.entry.RunNum,
+			Target: run.entry.Target,
+			Job:    run.entry.Job,
+			Launch: run.launch,
+			BootID: s.hostInfo.BootID,
 		},
 	}
 	s.wg.Go(func() { run.execution.run(ctx) })
 }
 
-// reportCommandNotStarted ends a run without executing its command. It releases the job's lock, and prepares a final
-// update that tells the cluster that the command will never start.
-func (s *Session) reportCommandNotStarted(run *localRun, text string, code int, cause string) {
+// reportCommandNotStarted ends a run whose command will never start, and reports the reason to the cluster.
+func (s *Session) reportCommandNotStarted(run *localRun, reason string) {
+	s.declineRun(run, newNotStartedEvent(reason))
+}
+
+// reportKilledBeforeStart ends a run that was killed before its command started, and reports that to the cluster.
+func (s *Session) reportKilledBeforeStart(run *localRun) {
+	s.declineRun(run, newKilledBeforeStartEvent())
+}
+
+// declineRun ends a run without executing its command. It releases the job's lock, and prepares the run's last message
+// to the cluster, which gives the reason and exit code from ev.
+func (s *Session) declineRun(run *localRun, ev sessionEvent) {
 	run.releaseJobLock()
-	s.log.Info("declined", "run", run.entry.Run, "why", text)
+	s.log.Info("declined", "run", run.entry.Run, "why", ev.text)
 	if run.orphaned {
 		run.finish()
 		return
 	}
 	run.phase = phaseFinal
 	run.finalAt = s.now
-	run.final = &wire.Message{Type: wire.TypeDeclined, Text: truncateText(text), Code: code, Cause: cause}
-}
-
-// onEvent handles an event from a background goroutine.
-func (s *Session) onEvent(ev sessionEvent) {
-	run := ev.run
-	switch ev.kind {
-	case eventLock:
-		s.onLockResult(run, ev)
-	case eventDeclined:
-		s.recordJobLogError(run, run.log.writeRecord("Job not started: "+ev.text))
-		s.reportCommandNotStarted(run, ev.text, ev.code, ev.cause)
-		if run.final != nil {
-			run.final.Unmatched = ev.unmatched
-		}
-	case eventStarted:
-		run.phase = phaseRunning
-		run.startedAt = ev.startedAt
-		run.pid = ev.pid
-		s.recordJobLogError(run, run.log.writeRecord("Starting job"))
-	case eventSoftTimeout:
-		run.softTimedOut = true
-	case eventEnded:
-		s.onCommandEnded(run, ev)
-	case eventHandover:
-		s.onSuccessorStartResult(ev.err)
-	}
-}
-
-// onCommandEnded prepares the final update, which reports the command's result to the cluster. It releases the job's
-// lock first, because the next run may start as soon as the cluster has the result.
-func (s *Session) onCommandEnded(run *localRun, ev sessionEvent) {
-	if ev.err != nil {
-		s.log.Warn("can't remove a finished command from the journal", "run", run.entry.Run, "err", ev.err)
-	}
-	run.releaseJobLock()
-	run.output.Finish(ev.elapsedMS)
-	if run.orphaned {
-		s.finishJobLog(run)
-	}
-	s.recordJobLogError(run, run.log.writeResult(ev, run.spec.Timeout))
-	run.phase = phaseFinal
-	run.finalAt = s.now
-	run.final = &wire.Message{
-		Type:     wire.TypeResult,
-		AtMillis: ev.elapsedMS,
-		Code:     ev.code,
-		Signal:   ev.signal,
-		Cause:    ev.cause,
-		Seq:      run.output.NextSeq(),
-	}
-	run.final.Text = cmp.Or(describeTermination(ev, run.spec.Timeout), ev.text)
-	if run.orphaned {
-		run.finish()
-	}
-}
-
-// describeTermination returns the message for a command that timed out or was killed, or "" if none is needed. The
-// wording matches the older Python wrapper, because the message appears in job logs.
-//
-// Sometimes the command itself had already exited, and only a child process was keeping its output open. The message
-// then also explains how to avoid this. The case is common, because users often start daemons from jobs.
-func describeTermination(ev sessionEvent, timeout time.Duration) (text string) {
-	if ev.cause == wire.CauseTimeout {
-		text = fmt.Sprintf("Job exceeded timeout of %v seconds", timeout.Seconds())
-	}
-	if !ev.outputHeldOpen {
-		return text
-	}
-	return fmt.Sprintf("%s; the command itself had ended with code %d, but a child process kept its output open: "+
-		"redirect it (my-daemon >/dev/null 2>&1 &), or set wait_for_children: false",
-		cmp.Or(text, "Job terminated by user request"), ev.code)
-}
-
-// maxTextLength is the length in bytes at which messages for users are cut, so that a gateway accepts them.
-const maxTextLength = 2000
-
-func truncateText(text string) string {
-	if len(text) <= maxTextLength {
-		return text
-	}
-	return strings.ToValidUTF8(text[:maxTextLength], "") + "…"
-}
-
-// recordJobLogError saves the first error from writing a run's job log, so that it is sent to the gateway as a warning.
-// Such an error must not fail the job, but operators should see it.
-func (s *Session) recordJobLogError(run *localRun, err error) {
-	if err != nil && run.logWarning == "" {
-		run.logWarning = truncateText(err.Error())
-	}
-}
-
-func (s *Session) onOutputChunk(c outputChunk) {
-	c.run.output.Write(c.data, c.elapsedMS)
-	c.recycle <- c.data[:cap(c.data)]
+	run.final = &wire.Message{Type: wire.TypeDeclined, Text: truncateText(ev.text), Code: ev.code, Cause: ev.cause}
 }
 
 // stopReportingRun stops sending updates about a run that the cluster does not know. A running command continues, and
@@ -451,4 +391,14 @@ func (s *Session) stopReportingRun(run *localRun, reason string) {
 	default:
 		run.finish()
 	}
+}
+
+// maxTextLength is the length in bytes at which messages for users are cut, so that a gateway accepts them.
+const maxTextLength = 2000
+
+func truncateText(text string) string {
+	if len(text) <= maxTextLength {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxTextLength], "") + "…"
 }

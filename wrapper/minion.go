@@ -119,29 +119,33 @@ func (h *minionNameHistory) currentName() string {
 	return h.Records[len(h.Records)-1].Name
 }
 
-// recordMinionName adds this wrapper's machine name to the history of the minion's names.
-//
-// If startedByMinion is true, the name is current and becomes the newest entry. Otherwise the name was inherited from
-// an older wrapper, and may be outdated. An inherited name is added only if it is missing, as the oldest entry.
+// recordMinionName adds this wrapper's machine name to the history of the minion's names. startedByMinion is true if
+// the minion itself started this wrapper, and false if an older wrapper did.
 func (m *minionRenameTracker) recordMinionName(startedByMinion bool) {
 	history, path := m.readNameHistory()
-	known := slices.ContainsFunc(history.Records, func(r minionNameRecord) bool { return r.Name == m.name })
 	if path == "" || history.Shared || history.currentName() == m.name {
 		return
 	}
-	if known && !startedByMinion {
-		return
-	}
-	record := minionNameRecord{m.name, time.Now()}
+
+	record := minionNameRecord{Name: m.name, At: time.Now()}
 	if startedByMinion {
+		// The minion uses this name now.
 		history.Records = append(history.Records, record)
 	} else {
+		// A name from an older wrapper may be outdated. Add it only if it is missing, and as the oldest entry.
+		if slices.ContainsFunc(history.Records, func(r minionNameRecord) bool { return r.Name == m.name }) {
+			return
+		}
 		history.Records = slices.Insert(history.Records, 0, record)
 	}
-	if excess := len(history.Records) - 1 - maxRenames; excess >= 0 {
-		history.Records = history.Records[excess:]
+
+	// Keep only the last maxRenames changes. If they are all recent, several minions are sharing the key.
+	renames := len(history.Records) - 1
+	if renames >= maxRenames {
+		history.Records = history.Records[renames-maxRenames:]
 		history.Shared = time.Since(history.Records[0].At) < renameWindow
 	}
+
 	if encoded, err := json.Marshal(history); err == nil {
 		_ = fileutil.WriteAtomic(path, encoded)
 	}
@@ -150,20 +154,23 @@ func (m *minionRenameTracker) recordMinionName(startedByMinion bool) {
 // Renamed implements MinionTracker.
 func (m *minionRenameTracker) Renamed() string {
 	history, _ := m.readNameHistory()
-	if current := history.currentName(); current != m.name && !history.Shared {
-		return current
+	current := history.currentName()
+	if history.Shared || current == m.name {
+		return ""
 	}
-	return ""
+	return current
 }
 
 // Begin implements MinionTracker.
 func (m *minionRenameTracker) Begin(run string) string {
-	return m.findStartUnderOtherName(run, true)
+	const recordStart = true
+	return m.findStartUnderOtherName(run, recordStart)
 }
 
 // Began implements MinionTracker.
 func (m *minionRenameTracker) Began(run string) string {
-	return m.findStartUnderOtherName(run, false)
+	const recordStart = false
+	return m.findStartUnderOtherName(run, recordStart)
 }
 
 // findStartUnderOtherName keeps a renamed minion from starting the same run twice. If the run was already started
@@ -184,16 +191,23 @@ func (m *minionRenameTracker) findStartUnderOtherName(run string, recordStart bo
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX); err != nil {
 		return ""
 	}
-	// The file has fixed-size records, indexed by the run's hash, so it needs no searching or cleanup.
+
+	// The file is a hash table with slots of a fixed size, so it needs no searching or cleanup. Each slot is one line:
+	// the hash of a run ID, and the hash of the name under which that run was started.
 	runHash := hashString(run)
-	formatSlot := func(name string) string { return fmt.Sprintf("%016x %016x\n", runHash, hashString(name)) }
+	runField := fmt.Sprintf("%016x", runHash)
+	formatSlot := func(name string) string { return fmt.Sprintf("%s %016x\n", runField, hashString(name)) }
 	ownSlot := formatSlot(m.name)
 	offset := int64(runHash%maxRememberedRuns) * int64(len(ownSlot))
 	buf := make([]byte, len(ownSlot))
 	if _, err := f.ReadAt(buf, offset); err != nil && !errors.Is(err, io.EOF) {
 		return ""
 	}
-	if stored := string(buf); stored != ownSlot && strings.HasPrefix(stored, ownSlot[:16]) {
+
+	stored := string(buf)
+	sameRun := strings.HasPrefix(stored, runField)
+	if sameRun && stored != ownSlot {
+		// The slot has only the hash of the other name, so look for that name in the history.
 		for _, record := range history.Records {
 			if formatSlot(record.Name) == stored {
 				other = record.Name

@@ -22,6 +22,13 @@ import (
 // maxGatewayURLs limits the number of gateway URLs in a list.
 const maxGatewayURLs = 64
 
+// maxFirstDialDelay limits --spread, the time by which a standby wrapper may delay its first dial.
+const maxFirstDialDelay = time.Minute
+
+// maxPlaceLength is the gateway's size limit for the --place flag, in bytes. The flag determines which jobs a standby
+// wrapper can run.
+const maxPlaceLength = 4096
+
 // Options holds the validated arguments of `sp_wrapper launch` or `sp_wrapper wait`.
 type Options struct {
 	Launch  string // launch ID, 20 digits
@@ -55,16 +62,18 @@ type Options struct {
 // optionFlags holds the command-line flags before they are validated.
 type optionFlags struct {
 	*flag.FlagSet
-	opts                            *Options
+	opts *Options // receives the flags that need no conversion
+
+	// The values of the other flags, as they were given.
 	urls, pin, identity, key, state string
-	loadProver                      func(kind, path string) (identityProver, error)
+
+	// skipKeyParsing limits the check of the private key to the most common problems. Options.Prove then stays nil.
+	skipKeyParsing bool
 }
 
 // newOptionFlags returns the flags that the launch, wait and check modes have in common.
 func newOptionFlags(mode string) *optionFlags {
-	f := &optionFlags{
-		FlagSet: flag.NewFlagSet(mode, flag.ContinueOnError), opts: new(Options), loadProver: loadIdentityProver,
-	}
+	f := &optionFlags{FlagSet: flag.NewFlagSet(mode, flag.ContinueOnError), opts: new(Options)}
 	f.SetOutput(io.Discard)
 	f.StringVar(&f.opts.Machine, "machine", "", "this machine's id")
 	f.StringVar(&f.opts.Cluster, "cluster", "", "cluster UUID")
@@ -77,17 +86,17 @@ func newOptionFlags(mode string) *optionFlags {
 
 // ParseOptions parses and validates the arguments after "launch". It prints nothing, and describes any misuse in the
 // error.
-func ParseOptions(args []string) (*Options, error) { return parseLaunchArgs(args, loadIdentityProver) }
+func ParseOptions(args []string) (*Options, error) {
+	return newLaunchFlags().parseOptions(args, (*Options).validateLaunchOptions)
+}
 
-// parseLaunchArgs parses and validates the arguments of `sp_wrapper launch`. The loadKey callback reads the machine's
-// private key: pass loadIdentityProver, or the cheaper quickValidateKeyFile.
-func parseLaunchArgs(args []string, loadKey func(kind, path string) (identityProver, error)) (*Options, error) {
+// newLaunchFlags returns the flags of `sp_wrapper launch`.
+func newLaunchFlags() *optionFlags {
 	f := newOptionFlags(modeLaunch)
-	f.loadProver = loadKey
 	f.StringVar(&f.opts.Launch, "id", "", "launch id")
 	f.StringVar(&f.opts.Token, "token", "", "start token")
 	f.DurationVar(&f.opts.Window, "window", time.Minute, "start window")
-	return f.parseOptions(args, (*Options).validateLaunchOptions)
+	return f
 }
 
 // parseWaitSubcommandArgs parses and validates the arguments after "wait".
@@ -151,37 +160,55 @@ func (f *optionFlags) parseOptions(args []string, validate func(*Options) error)
 		return nil, err
 	}
 	opts := f.opts
-	var errs [5]error
-	errs[0] = validate(opts)
-	errs[1] = cmp.Or(validateRequiredFlag("machine", opts.Machine), validateRequiredFlag("cluster", opts.Cluster))
-	opts.URLs, errs[2] = parseURLs(f.urls)
-	opts.URLs, opts.First = dedupURLs(opts.URLs)
-	opts.Pin, errs[3] = keys.ParsePin(f.pin)
-	opts.Prove, errs[4] = f.loadProver(f.identity, f.key)
-	if err := errors.Join(errs[:]...); err != nil {
+
+	// Report several problems at once.
+	modeErr := validate(opts)
+	namesErr := cmp.Or(validateRequiredFlag("machine", opts.Machine), validateRequiredFlag("cluster", opts.Cluster))
+	urls, urlsErr := parseURLs(f.urls)
+	pin, pinErr := keys.ParsePin(f.pin)
+	var keyErr error
+	if f.skipKeyParsing {
+		keyErr = quickValidateKeyFile(f.identity, f.key)
+	} else {
+		opts.Prove, keyErr = loadIdentityProver(f.identity, f.key)
+	}
+	if err := errors.Join(modeErr, namesErr, urlsErr, pinErr, keyErr); err != nil {
 		return nil, err
 	}
+
+	opts.URLs, opts.First = dedupURLs(urls)
+	opts.Pin = pin
 	if f.identity == identitySalt {
 		var err error
 		if opts.SaltKey, err = filepath.Abs(f.key); err != nil {
 			return nil, fmt.Errorf("--key: %w", err)
 		}
 	}
-	if f.state == "" {
-		opts.State = defaultStateDir(opts.Cluster, opts.Machine)
-		opts.LockDir = "/tmp"
-		if os.Geteuid() == 0 {
-			opts.LockGuard = filepath.Join(stateBaseDir(), ".locks")
-		}
-		return opts, nil
+	if err := opts.setDirectories(f.state); err != nil {
+		return nil, err
 	}
-	dir, err := filepath.Abs(f.state)
-	if err != nil {
-		return nil, fmt.Errorf("--state: %w", err)
-	}
-	opts.State = dir
-	opts.LockDir = dir
 	return opts, nil
+}
+
+// setDirectories chooses the directories for the wrapper's state and for the jobs' lock files. stateFlag is the value
+// of --state, or "" for the defaults.
+func (o *Options) setDirectories(stateFlag string) error {
+	if stateFlag == "" {
+		o.State = defaultStateDir(o.Cluster, o.Machine)
+		o.LockDir = "/tmp"
+		if os.Geteuid() == 0 {
+			o.LockGuard = filepath.Join(stateBaseDir(), ".locks")
+		}
+		return nil
+	}
+
+	dir, err := filepath.Abs(stateFlag)
+	if err != nil {
+		return fmt.Errorf("--state: %w", err)
+	}
+	o.State = dir
+	o.LockDir = dir
+	return nil
 }
 
 // validateLaunchOptions validates the options that only `sp_wrapper launch` has.
@@ -194,9 +221,6 @@ func (o *Options) validateLaunchOptions() error {
 	}
 	return validateRequiredFlag("token", o.Token)
 }
-
-// maxFirstDialDelay limits --spread, the time by which a standby wrapper may delay its first dial.
-const maxFirstDialDelay = time.Minute
 
 // validateWaitOptions validates the options that only `sp_wrapper wait` has.
 func (o *Options) validateWaitOptions() error {
@@ -211,13 +235,10 @@ func (o *Options) validateWaitOptions() error {
 	return nil
 }
 
-// maxPlaceLength is the gateway's size limit for the --place flag, in bytes. The flag determines which jobs a standby
-// wrapper can run.
-const maxPlaceLength = 4096
-
 // validateRequiredFlag returns an error if a required flag is empty, too long, or contains a NUL.
 func validateRequiredFlag(name, value string) error {
-	if value == "" || len(value) > 4096 || strings.ContainsRune(value, 0) {
+	const maxLength = 4096
+	if value == "" || len(value) > maxLength || strings.ContainsRune(value, 0) {
 		return fmt.Errorf("--%s: missing or malformed", name)
 	}
 	return nil

@@ -26,7 +26,10 @@ func (s *Session) onInboundMessage(in inboundMessage) {
 		if msg.URLs != "" {
 			s.updateGatewayURLs(msg.URLs)
 		}
-		s.standby.postponeIdleExit(msg.Stay, s.now)
+		// A node can ask an idle standby wrapper to keep running.
+		if msg.Stay && s.standby != nil {
+			s.standby.stayUntil = s.now.Add(standbyStayTimeout)
+		}
 	case wire.TypeRuns:
 		s.onHelloResponse(l, msg)
 	case wire.TypeRefused:
@@ -71,47 +74,6 @@ func (s *Session) onMessageForRun(l *gatewayLink, attached *runConnectionState, 
 	}
 }
 
-// onHelloResponse handles the gateway's response to the opening hello message. The response lists the runs that may now
-// ask for permission to start. Unlisted runs are resumed instead, and so are runs that have finished asking.
-func (s *Session) onHelloResponse(l *gatewayLink, msg *wire.Message) {
-	if !l.helloPending {
-		// A node also responds to a standby wrapper's drain notice with a runs message.
-		if l.drainSent {
-			l.drainAcked = true
-		}
-		return
-	}
-	l.helloPending = false
-	s.gotRuns = true
-	s.markLinkAccepted(l)
-	s.cacheGatewayURLsFromLaunch()
-	if s.standby != nil {
-		s.onStandbyAccepted(l)
-		return
-	}
-	for _, entry := range msg.Runs {
-		s.attachRunToStartOrResume(l, s.findOrAddRun(entry, s.opts.Launch))
-	}
-	for _, run := range s.runs {
-		if l.findAttachedRun(run) == nil {
-			s.attachRunAndScheduleResume(l, run)
-		}
-	}
-}
-
-// attachRunToStartOrResume adds the run to the connection, and allows it to ask for permission to start. If the
-// run is already past that stage, it schedules a resume message instead.
-func (s *Session) attachRunToStartOrResume(l *gatewayLink, run *localRun) {
-	attached := &runConnectionState{run: run, mayRequest: true}
-	if run.phase >= phaseGrantUnknown && run.needsReporting() {
-		attached.resumeAt = s.now
-	} else if run.phase == phaseRequesting {
-		run.requestPending = false
-		run.nextRequestAt = s.now
-	}
-	l.attachRun(attached)
-}
-
 // onGatewayRejection handles a rejection from the gateway. During the handshake, the rejection applies to the wrapper's
 // hello message. Afterwards, it applies to a single run.
 func (s *Session) onGatewayRejection(l *gatewayLink, msg *wire.Message) {
@@ -136,42 +98,12 @@ func (s *Session) onGatewayRejection(l *gatewayLink, msg *wire.Message) {
 		// The command was granted but never executed. Decline it explicitly, because otherwise the cluster can only
 		// assume a result from the wrapper's silence.
 		attached.acceptsUpdates = true
-		s.reportCommandNotStarted(run, "refused when the start was requested again: "+msg.Text, codeNotStarted, "")
+		s.reportCommandNotStarted(run, "refused when the start was requested again: "+msg.Text)
 	case len(run.requestTimes) > 1:
 		s.askIfStartWasGranted(run)
 	default:
 		s.log.Info("refused", "run", run.entry.Run, "why", msg.Text)
 		run.finish()
-	}
-}
-
-// onHelloRefused handles a node's rejection of the wrapper's opening hello message. If the rejection is temporary, the
-// session tries another node.
-//
-// If the rejection is final, the session drops the runs that never asked for permission to start. For the other runs it
-// sends a resume message, because permission may already have been granted.
-func (s *Session) onHelloRefused(l *gatewayLink, msg *wire.Message) {
-	s.log.Warn("hello refused", "url", l.url, "why", msg.Text, "final", msg.Final)
-	if !msg.Final {
-		s.rejectionCounts[l.url]++
-		s.dropLink(l, "refused: "+msg.Text)
-		return
-	}
-	l.helloPending = false
-	l.registered = false
-	s.helloRejected = true
-	anyResumed := false
-	for _, run := range s.runs {
-		if len(run.requestTimes) == 0 {
-			run.finish()
-			continue
-		}
-		anyResumed = true
-		s.attachRunAndScheduleResume(l, run)
-	}
-	s.gotRuns = true
-	if anyResumed {
-		s.markLinkAccepted(l)
 	}
 }
 
@@ -204,10 +136,9 @@ func (s *Session) onRetryRequest(l *gatewayLink, msg *wire.Message) {
 // already have permission to start, and the response says whether and how to continue the run.
 func (s *Session) onResumeResponse(attached *runConnectionState, msg *wire.Message) {
 	run := attached.run
-	state, known := saltpeter.ParseTargetState(msg.State)
 	switch {
 	case run.phase < phaseGranted:
-		s.onResumeResponseBeforeStart(attached, msg, state, known)
+		s.onResumeResponseBeforeStart(attached, msg)
 	case msg.State == wire.StateUnknown:
 		s.stopReportingRun(run, "unknown run")
 	case msg.Done && run.phase == phaseFinal:
@@ -227,26 +158,23 @@ func (s *Session) onResumeResponse(attached *runConnectionState, msg *wire.Messa
 	}
 }
 
-// onResumeResponseBeforeStart handles the leader's response to a resume message, for a run whose command has not
-// started on this machine. Depending on the response, the wrapper gives up the run or goes on trying to start it.
-//
-// known is false if the cluster does not know the run.
-func (s *Session) onResumeResponseBeforeStart(
-	attached *runConnectionState, msg *wire.Message, state saltpeter.TargetState, known bool,
-) {
+// onResumeResponseBeforeStart is the part of onResumeResponse for a run whose command has not started. Depending on the
+// run's state in the cluster, the wrapper gives up the run or keeps trying to start it.
+func (s *Session) onResumeResponseBeforeStart(attached *runConnectionState, msg *wire.Message) {
 	run := attached.run
+	state, knownToCluster := saltpeter.ParseTargetState(msg.State)
 	holdsGrant := run.granted || msg.Next > 0 // only the grant holder is sent a sequence number
 	switch {
-	case !known || msg.Done:
+	case !knownToCluster || msg.Done:
 		run.finish()
 	case state.Final() && holdsGrant:
 		attached.acceptsUpdates = true
-		s.reportCommandNotStarted(run, "the run was over before it started", codeNotStarted, "")
+		s.reportCommandNotStarted(run, "the run was over before it started")
 	case state.Final():
 		run.finish()
 	case msg.Kill:
 		attached.acceptsUpdates = true
-		s.reportCommandNotStarted(run, "killed before it started", codeKilled, wire.CauseKill)
+		s.reportKilledBeforeStart(run)
 	case run.phase == phaseGrantUnknown:
 		run.finish()
 	case state == saltpeter.Granted:
@@ -272,10 +200,13 @@ func (s *Session) onAck(attached *runConnectionState, msg *wire.Message) {
 	run := attached.run
 	if run.output != nil && msg.Next > 0 {
 		run.output.Ack(msg.Next)
-		attached.ackedSeq = max(attached.ackedSeq, min(msg.Next, run.output.NextSeq()))
+		ackedSeq := min(msg.Next, run.output.NextSeq()) // msg.Next may also count the final update
+		attached.ackedSeq = max(attached.ackedSeq, ackedSeq)
 		attached.nextSeq = max(attached.nextSeq, attached.ackedSeq)
 	}
-	run.startedAcked = run.startedAcked || msg.Started
+	if msg.Started {
+		run.startedAcked = true
+	}
 	finalAcked := msg.Ended && run.phase == phaseFinal
 	if run.phase == phaseLockFailed || finalAcked {
 		run.finish()
@@ -286,12 +217,18 @@ func (s *Session) onAck(attached *runConnectionState, msg *wire.Message) {
 // msg. It does nothing if the gateway has already acknowledged that frame.
 func (s *Session) onResendRequest(l *gatewayLink, attached *runConnectionState, msg *wire.Message) {
 	out := attached.run.output
-	if out == nil || msg.Next == 0 || msg.Next < attached.ackedSeq || msg.Next > out.NextSeq() {
+	if out == nil || msg.Next == 0 {
 		return
+	}
+	if msg.Next < attached.ackedSeq || msg.Next > out.NextSeq() {
+		return // that frame is already acknowledged, or does not exist
 	}
 	attached.nextSeq = msg.Next
 	attached.finalSent = false
-	if l.nextItem != nil && l.nextItem.msg == nil && l.nextItem.frame.Run == msg.Run {
+
+	// If one of the run's frames is about to be sent, it is now out of order.
+	nextIsFrame := l.nextItem != nil && l.nextItem.msg == nil
+	if nextIsFrame && l.nextItem.frame.Run == msg.Run {
 		l.nextItem = nil
 	}
 }
@@ -302,7 +239,7 @@ func (s *Session) onKillRequest(run *localRun, grace time.Duration) {
 	case phaseNew, phaseAwaitLock, phaseLockFailed:
 		run.finish()
 	case phaseRequesting, phaseGrantUnknown, phaseGranted:
-		s.reportCommandNotStarted(run, "killed before it started", codeKilled, wire.CauseKill)
+		s.reportKilledBeforeStart(run)
 	case phasePreparing, phaseRunning:
 		run.execution.kill(grace)
 	}
@@ -313,5 +250,7 @@ func retryDelay(msg *wire.Message) time.Duration {
 	if msg.AfterMS <= 0 {
 		return defaultRetryDelay
 	}
-	return min(max(time.Duration(msg.AfterMS)*time.Millisecond, minRetryDelay), maxRetryDelay)
+	delay := time.Duration(msg.AfterMS) * time.Millisecond
+	delay = max(delay, minRetryDelay)
+	return min(delay, maxRetryDelay)
 }

@@ -4,16 +4,10 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
-	"fmt"
 	"log/slog"
 	"os"
-	"slices"
-	"strings"
 	"sync"
 	"time"
-
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/wire"
 )
 
 const (
@@ -151,6 +145,7 @@ func (s *Session) Run(ctx context.Context) error {
 	s.healthyTimeUpdatedAt = s.startedAt
 	s.orphanWarning = s.describeOrphanedCommands()
 	s.initStandby()
+
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -161,8 +156,8 @@ func (s *Session) Run(ctx context.Context) error {
 			return nil
 		}
 		timer.Reset(s.wakeAt.Sub(s.now))
-		currentOut, currentItem := s.current.nextMessageToSend(s)
-		candidateOut, candidateItem := s.candidate.nextMessageToSend(nil)
+		currentOut, currentItem := s.nextMessageToSend(s.current)
+		candidateOut, candidateItem := s.nextMessageToSend(s.candidate)
 		var handle func()
 		select {
 		case <-ctx.Done():
@@ -229,7 +224,12 @@ func (s *Session) finished() bool {
 	case !s.gotRuns:
 		return s.windowExpired
 	}
-	return !slices.ContainsFunc(s.runs, func(run *localRun) bool { return run.phase != phaseDone })
+	for _, run := range s.runs {
+		if run.phase != phaseDone {
+			return false
+		}
+	}
+	return true
 }
 
 // onStopSignal handles a stop signal such as SIGTERM by abandoning the runs that have no permission to start yet. Those
@@ -248,154 +248,5 @@ func (s *Session) onStopSignal(sig os.Signal) {
 func (s *Session) wakeNoLaterThan(deadline time.Time) {
 	if deadline.Before(s.wakeAt) {
 		s.wakeAt = deadline
-	}
-}
-
-// enforceStartDeadlines gives up on runs that have waited too long for permission to start. The allowed time is called
-// the start window. The window is paused while the wrapper has no healthy connection. A connection is healthy if the
-// node responds and is in contact with the leader.
-func (s *Session) enforceStartDeadlines() {
-	if s.current != nil && !s.current.unhealthy(s.now) {
-		s.healthyTime += s.now.Sub(s.healthyTimeUpdatedAt)
-	}
-	s.healthyTimeUpdatedAt = s.now
-	if !s.gotRuns && s.standby == nil {
-		if s.stopRequested || s.now.Sub(s.startedAt) >= maxStartRequestPeriod || s.healthyTime >= s.opts.Window {
-			s.windowExpired = true
-		}
-		s.wakeNoLaterThan(s.now.Add(s.opts.Window - s.healthyTime))
-		s.wakeNoLaterThan(s.startedAt.Add(maxStartRequestPeriod))
-	}
-	for _, run := range s.runs {
-		if run.phase > phaseRequesting {
-			continue
-		}
-		remaining := run.window - (s.healthyTime - run.healthyTimeAtOpen)
-		if s.stopRequested || s.now.Sub(run.windowOpenedAt) >= maxStartRequestPeriod || remaining <= 0 {
-			s.giveUpStartingRun(run)
-			continue
-		}
-		if s.current == nil && s.deps.Minion != nil {
-			// The nodes may never accept the old name again, and the wrappers under the new name need the job's lock.
-			if s.minionNameIfRenamed() != "" {
-				run.requestPending = false
-				s.giveUpStartingRun(run)
-				continue
-			}
-			s.wakeNoLaterThan(s.now.Add(time.Second))
-		}
-		s.wakeNoLaterThan(s.now.Add(remaining))
-		s.wakeNoLaterThan(run.windowOpenedAt.Add(maxStartRequestPeriod))
-	}
-}
-
-// giveUpStartingRun gives up on starting a run, because the time allowed for starting has passed.
-//
-// If a start request is still unanswered, the run first waits for the response. The response may be a late permission
-// to start, which the wrapper must decline. Otherwise the cluster would keep showing the command as possibly running.
-func (s *Session) giveUpStartingRun(run *localRun) {
-	if !run.windowExpired {
-		run.windowExpired = true
-		run.windowExpiredAt = s.now
-	}
-	// Wait as long as the requested permission would be valid. Wait at least startRequestTimeout, so that a wrapper
-	// that was paused can read the messages that arrived meanwhile.
-	deadline := run.lastRequestAt.Add(saltpeter.MaxExecWithin)
-	if minDeadline := run.windowExpiredAt.Add(startRequestTimeout); deadline.Before(minDeadline) {
-		deadline = minDeadline
-	}
-	if run.requestPending && s.now.Before(deadline) {
-		s.wakeNoLaterThan(deadline)
-		return
-	}
-	s.log.Info("not started: the start window has expired", "run", run.entry.Run)
-	switch {
-	case run.granted:
-		// Decline explicitly, because otherwise the cluster can only assume a result from the wrapper's silence.
-		s.reportCommandNotStarted(run, ErrTooLate.Error(), codeNotStarted, "")
-		s.scheduleResumeMessage(run)
-	case len(run.requestTimes) > 0:
-		s.askIfStartWasGranted(run)
-	default:
-		run.finish()
-	}
-}
-
-// askIfStartWasGranted releases the job's lock, and asks the leader whether the run was granted permission to start.
-// It asks with a resume message.
-//
-// A grant can exist without the wrapper knowing. The response may have been lost, or a loss of quorum may delay the
-// grant by hours. The wrapper must decline an unused grant, or the cluster would show the command as possibly running.
-func (s *Session) askIfStartWasGranted(run *localRun) {
-	run.releaseJobLock()
-	run.phase = phaseGrantUnknown
-	run.finalAt = s.now
-	s.scheduleResumeMessage(run)
-}
-
-// scheduleResumeMessage schedules a resume message, which asks the connected node how to continue the run. It does
-// nothing in two cases:
-//   - The node already accepts the run's updates.
-//   - There is no connection. The next connection sends resume messages anyway.
-func (s *Session) scheduleResumeMessage(run *localRun) {
-	if attached := s.current.findAttachedRun(run); attached != nil && !attached.acceptsUpdates {
-		attached.resumeAt = s.now
-		s.wakeNoLaterThan(s.now)
-	}
-}
-
-// describeOrphanedCommands returns a warning that lists up to ten commands that have outlived their wrappers, or "" if
-// there are none.
-func (s *Session) describeOrphanedCommands() string {
-	entries, err := s.deps.Journal.Orphans()
-	if err != nil {
-		s.log.Warn("journal is not readable", "err", err)
-		return ""
-	}
-	var descriptions []string
-	for _, entry := range entries[:min(len(entries), 10)] {
-		descriptions = append(descriptions, fmt.Sprintf("%s (PID %d)", entry.Run, entry.PID))
-	}
-	if len(descriptions) == 0 {
-		return ""
-	}
-	return "command may still be running: " + strings.Join(descriptions, ", ")
-}
-
-// helloMessage returns the opening message of a connection. A wrapper sends it only if it may still need to start a
-// command. The type is wire.TypeWait for a standby wrapper, and wire.TypeHello otherwise.
-func (s *Session) helloMessage(l *gatewayLink) *wire.Message {
-	if s.standby != nil {
-		return s.standbyHelloMessage(l)
-	}
-	msg := s.newMessageWithWrapperIdentity(wire.TypeHello)
-	msg.Launch = s.opts.Launch
-	msg.Nonce = s.nonce[:]
-	msg.Token = s.opts.Token
-	msg.Text = s.orphanWarning
-	transcript := wire.HandshakeTranscript(
-		s.opts.Cluster, s.opts.Launch, s.opts.Machine, s.nonce[:], l.challenge.Challenge, l.Exporter())
-	s.addIdentityProof(msg, transcript)
-	return msg
-}
-
-// addIdentityProof signs the handshake transcript and adds the signature to msg, if the machine has a key.
-func (s *Session) addIdentityProof(msg *wire.Message, transcript []byte) {
-	if s.opts.Prove == nil {
-		return
-	}
-	var err error
-	if msg.Proof, err = s.opts.Prove(transcript); err != nil {
-		// The message is sent anyway, so that the gateway rejects it and shows the problem.
-		s.log.Error("failed to sign the identity proof", "err", err)
-	}
-}
-
-// newMessageWithWrapperIdentity returns a message of the given type, with the fields that identify this wrapper and its
-// machine.
-func (s *Session) newMessageWithWrapperIdentity(kind wire.Type) *wire.Message {
-	return &wire.Message{
-		Type: kind, Version: wire.Version, Machine: s.opts.Machine,
-		BootID: s.hostInfo.BootID, Host: s.hostInfo.Host, Build: s.hostInfo.Build,
 	}
 }

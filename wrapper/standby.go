@@ -26,22 +26,6 @@ const (
 	maxTargetsPerConn    = 1 << 15         // counted since the connection opened; frames can encode twice as many
 )
 
-// Handover lets a standby wrapper start a new wrapper process (its successor), which takes over the machine's future
-// launches.
-type Handover interface {
-	// Replaced reports whether the binary on disk differs from the one that is running.
-	Replaced() bool
-	// Start starts a successor from the binary on disk, and returns when the successor is ready for launches. It
-	// returns ErrNoSuccessor if that binary can't run as a standby wrapper.
-	Start(ctx context.Context) error
-	// Ready notifies this wrapper's predecessor, if any, that this wrapper is ready for launches.
-	Ready()
-}
-
-// ErrNoSuccessor reports that the binary now on disk can't run as a standby wrapper. The current wrapper then stops
-// accepting launches, and the cluster starts another wrapper when it needs one.
-var ErrNoSuccessor = errors.New("no successor can take over as the standby wrapper")
-
 // standbyState is the additional state of a standby wrapper's session. A nil *standbyState accepts no launches.
 type standbyState struct {
 	startBootTime    time.Duration // CLOCK_BOOTTIME when the session started
@@ -67,14 +51,6 @@ type standbyLinkState struct {
 // acceptsLaunches reports whether the wrapper is a standby wrapper that still accepts launches. The receiver is nil for
 // all other wrappers.
 func (s *standbyState) acceptsLaunches() bool { return s != nil && !s.draining }
-
-// postponeIdleExit handles a node's request that an idle standby wrapper keep running. If stayRequested is true, the
-// wrapper stays for another standbyStayTimeout. The receiver may be nil.
-func (s *standbyState) postponeIdleExit(stayRequested bool, now time.Time) {
-	if s != nil && stayRequested {
-		s.stayUntil = now.Add(standbyStayTimeout)
-	}
-}
 
 // initStandby initializes a standby wrapper's state. It delays the first dial at random, so that wrappers that were
 // started together don't all connect at once.
@@ -219,6 +195,40 @@ func (s *Session) removeFinishedRuns() {
 	}
 }
 
+// stopAcceptingLaunches makes a standby wrapper start draining: it takes no new launches, but the runs that it has
+// already accepted continue to their end.
+func (s *Session) stopAcceptingLaunches(reason string) {
+	s.log.Info("no longer accepting launches", "why", reason)
+	s.standby.draining = true
+	s.standby.drainingSince = s.now
+}
+
+// maybeSendDrainNotice notifies the node, once per connection, if this standby wrapper has stopped accepting launches.
+func (s *Session) maybeSendDrainNotice(l *gatewayLink) {
+	draining := s.standby != nil && s.standby.draining
+	if draining && l.registered && !l.drainSent {
+		l.drainSent = true
+		l.enqueueRequest(&wire.Message{Type: wire.TypeWait, Done: true}, s.now)
+	}
+}
+
+// noMoreLaunchesExpected reports whether a standby wrapper has received its last launch.
+//
+// After the wrapper stops accepting launches, one may still be in transit. So a wrapper that is registered with a node
+// first waits for the node to confirm the stop. The wait lasts at most drainAckTimeout.
+func (s *Session) noMoreLaunchesExpected() bool {
+	standby := s.standby
+	switch {
+	case !standby.draining:
+		return false
+	case s.current == nil, !s.current.registered, s.current.drainAcked:
+		return true
+	}
+	deadline := standby.drainingSince.Add(drainAckTimeout)
+	s.wakeNoLaterThan(deadline)
+	return !s.now.Before(deadline)
+}
+
 // maybeStartSuccessorWrapper starts a new standby wrapper in the background if this one is due to be replaced. The
 // result reaches the session's loop as an eventHandover.
 func (s *Session) maybeStartSuccessorWrapper(ctx context.Context) {
@@ -291,37 +301,4 @@ func (s *Session) onSuccessorStartResult(err error) {
 	default:
 		s.log.Warn("failed to start a new standby wrapper", "err", err)
 	}
-}
-
-// stopAcceptingLaunches makes a standby wrapper start draining: it takes no new launches, but the runs that it has
-// already accepted continue to their end.
-func (s *Session) stopAcceptingLaunches(reason string) {
-	s.log.Info("no longer accepting launches", "why", reason)
-	s.standby.draining = true
-	s.standby.drainingSince = s.now
-}
-
-// maybeSendDrainNotice notifies the node, once per connection, if this standby wrapper has stopped accepting launches.
-func (s *Session) maybeSendDrainNotice(l *gatewayLink) {
-	if s.standby != nil && s.standby.draining && l.registered && !l.drainSent {
-		l.drainSent = true
-		l.enqueueRequest(&wire.Message{Type: wire.TypeWait, Done: true}, s.now)
-	}
-}
-
-// noMoreLaunchesExpected reports whether a standby wrapper has received its last launch.
-//
-// After the wrapper stops accepting launches, one may still be in transit. So a wrapper that is registered with a node
-// first waits for the node to confirm the stop. The wait lasts at most drainAckTimeout.
-func (s *Session) noMoreLaunchesExpected() bool {
-	standby := s.standby
-	switch {
-	case !standby.draining:
-		return false
-	case s.current == nil, !s.current.registered, s.current.drainAcked:
-		return true
-	}
-	deadline := standby.drainingSince.Add(drainAckTimeout)
-	s.wakeNoLaterThan(deadline)
-	return !s.now.Before(deadline)
 }

@@ -4,6 +4,28 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
+// nextMessageToSend returns the next message to send on connection l, and the channel that takes it to l's writer
+// goroutine. The channel is nil if there is nothing to send, so a select never chooses it. l may be nil.
+func (s *Session) nextMessageToSend(l *gatewayLink) (chan<- outboundMessage, outboundMessage) {
+	if l == nil {
+		return nil, outboundMessage{}
+	}
+
+	// Queued control messages go first. The updates of runs follow, but only on the connection that is in use.
+	if l.nextItem == nil && len(l.controlQueue) > 0 {
+		l.nextItem = &outboundMessage{msg: l.controlQueue[0]}
+		l.controlQueue = l.controlQueue[1:]
+	}
+	if l.nextItem == nil && l == s.current {
+		l.nextItem = s.nextUpdateFromAnyRun(l)
+	}
+
+	if l.nextItem == nil {
+		return nil, outboundMessage{}
+	}
+	return l.outgoing, *l.nextItem
+}
+
 // nextUpdateFromAnyRun returns the next message or frame that any run may send on l, or nil if there is none. Runs take
 // turns, so that one with a lot of output doesn't delay the others.
 func (s *Session) nextUpdateFromAnyRun(l *gatewayLink) *outboundMessage {
@@ -30,7 +52,9 @@ func (s *Session) nextUpdateForRun(attached *runConnectionState) *outboundMessag
 	if !attached.acceptsUpdates || run.orphaned || !hasUpdates {
 		return nil
 	}
-	if run.pid != 0 {
+
+	commandStarted := run.pid != 0
+	if commandStarted {
 		if item := s.nextStatusUpdate(attached); item != nil {
 			return item
 		}
@@ -38,7 +62,7 @@ func (s *Session) nextUpdateForRun(attached *runConnectionState) *outboundMessag
 			return item
 		}
 	}
-	allOutputSent := run.output == nil || run.pid == 0 || attached.nextSeq == run.output.NextSeq()
+	allOutputSent := run.output == nil || !commandStarted || attached.nextSeq == run.output.NextSeq()
 	if run.phase == phaseFinal && !attached.finalSent && allOutputSent {
 		attached.finalSent = true
 		return newRunMessage(attached, *run.final)
@@ -70,8 +94,9 @@ func (s *Session) nextStatusUpdate(attached *runConnectionState) *outboundMessag
 func (s *Session) nextOutputFrame(attached *runConnectionState) *outboundMessage {
 	out := attached.run.output
 	attached.nextSeq = max(attached.nextSeq, 1)
-	windowFull := attached.nextSeq > out.FirstUnackedSeq() && attached.nextSeq-out.FirstUnackedSeq() >= maxUnackedFrames
-	if attached.nextSeq >= out.NextSeq() || windowFull {
+	allSent := attached.nextSeq >= out.NextSeq()
+	tooManyUnacked := attached.nextSeq >= out.FirstUnackedSeq()+maxUnackedFrames
+	if allSent || tooManyUnacked {
 		return nil
 	}
 	frame, nextSeq, err := out.ReadFrame(attached.nextSeq)

@@ -1,0 +1,196 @@
+package wrapper
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter/internal/wire"
+)
+
+// beginHandshake starts the protocol on a new connection. If the wrapper may still need permission to start a command,
+// it sends a hello message. Otherwise it schedules a resume message for each run, so that the wrapper can continue to
+// send that run's updates.
+func (s *Session) beginHandshake(l *gatewayLink) {
+	nodeSupportsMode := s.standby == nil || l.challenge.Waits
+	if !s.helloRejected && s.needsHelloMessage() && nodeSupportsMode {
+		l.helloPending = true
+		l.enqueueRequest(s.helloMessage(l), s.now)
+		return
+	}
+	for _, run := range s.runs {
+		s.attachRunAndScheduleResume(l, run)
+	}
+}
+
+// needsHelloMessage reports whether a new connection must open with a hello message. That is the case while the wrapper
+// expects more runs, or has a run that is still trying to start.
+func (s *Session) needsHelloMessage() bool {
+	if s.expectsMoreRuns() {
+		return true
+	}
+	return slices.ContainsFunc(s.runs, func(run *localRun) bool {
+		switch run.phase {
+		case phaseNew, phaseAwaitLock, phaseRequesting, phaseLockFailed:
+			return true
+		}
+		return false
+	})
+}
+
+// helloMessage returns the opening message of a connection. A wrapper sends it only if it may still need to start a
+// command. The type is wire.TypeWait for a standby wrapper, and wire.TypeHello otherwise.
+func (s *Session) helloMessage(l *gatewayLink) *wire.Message {
+	if s.standby != nil {
+		return s.standbyHelloMessage(l)
+	}
+	msg := s.newMessageWithWrapperIdentity(wire.TypeHello)
+	msg.Launch = s.opts.Launch
+	msg.Nonce = s.nonce[:]
+	msg.Token = s.opts.Token
+	msg.Text = s.orphanWarning
+	transcript := wire.HandshakeTranscript(
+		s.opts.Cluster, s.opts.Launch, s.opts.Machine, s.nonce[:], l.challenge.Challenge, l.Exporter())
+	s.addIdentityProof(msg, transcript)
+	return msg
+}
+
+// addIdentityProof signs the handshake transcript and adds the signature to msg, if the machine has a key.
+func (s *Session) addIdentityProof(msg *wire.Message, transcript []byte) {
+	if s.opts.Prove == nil {
+		return
+	}
+	var err error
+	if msg.Proof, err = s.opts.Prove(transcript); err != nil {
+		// The message is sent anyway, so that the gateway rejects it and shows the problem.
+		s.log.Error("failed to sign the identity proof", "err", err)
+	}
+}
+
+// describeOrphanedCommands returns a warning that lists up to ten commands that have outlived their wrappers, or "" if
+// there are none.
+func (s *Session) describeOrphanedCommands() string {
+	entries, err := s.deps.Journal.Orphans()
+	if err != nil {
+		s.log.Warn("journal is not readable", "err", err)
+		return ""
+	}
+	if len(entries) == 0 {
+		return ""
+	}
+
+	const maxListed = 10
+	if len(entries) > maxListed {
+		entries = entries[:maxListed]
+	}
+	var descriptions []string
+	for _, entry := range entries {
+		descriptions = append(descriptions, fmt.Sprintf("%s (PID %d)", entry.Run, entry.PID))
+	}
+	return "command may still be running: " + strings.Join(descriptions, ", ")
+}
+
+// onHelloResponse handles the gateway's response to the opening hello message. The response lists the runs that may now
+// ask for permission to start. Unlisted runs are resumed instead, and so are runs that have finished asking.
+func (s *Session) onHelloResponse(l *gatewayLink, msg *wire.Message) {
+	if !l.helloPending {
+		// A node also responds to a standby wrapper's drain notice with a runs message.
+		if l.drainSent {
+			l.drainAcked = true
+		}
+		return
+	}
+	l.helloPending = false
+	s.gotRuns = true
+	s.markLinkAccepted(l)
+	s.cacheGatewayURLsFromLaunch()
+	if s.standby != nil {
+		s.onStandbyAccepted(l)
+		return
+	}
+	for _, entry := range msg.Runs {
+		s.attachRunToStartOrResume(l, s.findOrAddRun(entry, s.opts.Launch))
+	}
+	for _, run := range s.runs {
+		if l.findAttachedRun(run) == nil {
+			s.attachRunAndScheduleResume(l, run)
+		}
+	}
+}
+
+// onHelloRefused handles a node's rejection of the wrapper's opening hello message. If the rejection is temporary, the
+// session tries another node.
+//
+// If the rejection is final, the session drops the runs that never asked for permission to start. For the other runs it
+// sends a resume message, because permission may already have been granted.
+func (s *Session) onHelloRefused(l *gatewayLink, msg *wire.Message) {
+	s.log.Warn("hello refused", "url", l.url, "why", msg.Text, "final", msg.Final)
+	if !msg.Final {
+		s.rejectionCounts[l.url]++
+		s.dropLink(l, "refused: "+msg.Text)
+		return
+	}
+	l.helloPending = false
+	l.registered = false
+	s.helloRejected = true
+	anyResumed := false
+	for _, run := range s.runs {
+		if len(run.requestTimes) == 0 {
+			run.finish()
+			continue
+		}
+		anyResumed = true
+		s.attachRunAndScheduleResume(l, run)
+	}
+	s.gotRuns = true
+	if anyResumed {
+		s.markLinkAccepted(l)
+	}
+}
+
+// attachRunToStartOrResume adds the run to the connection, and allows it to ask for permission to start. If the
+// run is already past that stage, it schedules a resume message instead.
+func (s *Session) attachRunToStartOrResume(l *gatewayLink, run *localRun) {
+	attached := &runConnectionState{run: run, mayRequest: true}
+	if run.phase >= phaseGrantUnknown && run.needsReporting() {
+		attached.resumeAt = s.now
+	} else if run.phase == phaseRequesting {
+		run.requestPending = false
+		run.nextRequestAt = s.now
+	}
+	l.attachRun(attached)
+}
+
+// attachRunAndScheduleResume adds the run to the connection and schedules a resume message, which asks the node how to
+// continue the run. It skips a run that has nothing more to report.
+func (s *Session) attachRunAndScheduleResume(l *gatewayLink, run *localRun) {
+	if !run.needsReporting() {
+		return
+	}
+	l.attachRun(&runConnectionState{run: run, resumeAt: s.now})
+}
+
+// resumeMessage returns the message that asks the cluster how to continue a run. The message contains the run's secret,
+// which proves that this is the same wrapper as before.
+func (s *Session) resumeMessage(attached *runConnectionState) *wire.Message {
+	msg := s.newMessageWithWrapperIdentity(wire.TypeResume)
+	msg.Run = attached.number
+	msg.Secret = attached.run.secret[:]
+	msg.Launch = attached.run.launch
+	msg.RunNum = attached.run.entry.RunNum
+	msg.Target = attached.run.entry.Target
+	return msg
+}
+
+// newMessageWithWrapperIdentity returns a message of the given type, with the fields that identify this wrapper and its
+// machine.
+func (s *Session) newMessageWithWrapperIdentity(kind wire.Type) *wire.Message {
+	return &wire.Message{
+		Type:    kind,
+		Version: wire.Version,
+		Machine: s.opts.Machine,
+		BootID:  s.hostInfo.BootID,
+		Host:    s.hostInfo.Host,
+		Build:   s.hostInfo.Build,
+	}
+}

@@ -1,0 +1,121 @@
+package wrapper
+
+import (
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// enforceStartDeadlines gives up on runs that have waited too long for permission to start.
+func (s *Session) enforceStartDeadlines() {
+	if s.current != nil && !s.current.unhealthy(s.now) {
+		s.healthyTime += s.now.Sub(s.healthyTimeUpdatedAt)
+	}
+	s.healthyTimeUpdatedAt = s.now
+
+	// Until a gateway has listed the runs, the start window from the command line applies to the whole launch.
+	if !s.gotRuns && s.standby == nil {
+		remaining := s.opts.Window - s.healthyTime
+		if s.isStartWindowOver(s.startedAt, remaining) {
+			s.windowExpired = true
+		}
+		s.wakeNoLaterThan(s.now.Add(remaining))
+		s.wakeNoLaterThan(s.startedAt.Add(maxStartRequestPeriod))
+	}
+
+	for _, run := range s.runs {
+		if run.phase <= phaseRequesting {
+			s.enforceRunStartDeadline(run)
+		}
+	}
+}
+
+// enforceRunStartDeadline gives up on one run if its start window is over. Otherwise it schedules the next check.
+func (s *Session) enforceRunStartDeadline(run *localRun) {
+	used := s.healthyTime - run.healthyTimeAtOpen
+	remaining := run.window - used
+	if s.isStartWindowOver(run.windowOpenedAt, remaining) {
+		s.giveUpStartingRun(run)
+		return
+	}
+
+	// A disconnected wrapper gives up early if its Salt minion was renamed. The nodes may never accept the old name
+	// again, and the wrappers under the new name need the job's lock.
+	if s.current == nil && s.deps.Minion != nil {
+		if s.minionNameIfRenamed() != "" {
+			run.requestPending = false
+			s.giveUpStartingRun(run)
+			return
+		}
+		s.wakeNoLaterThan(s.now.Add(time.Second))
+	}
+
+	s.wakeNoLaterThan(s.now.Add(remaining))
+	s.wakeNoLaterThan(run.windowOpenedAt.Add(maxStartRequestPeriod))
+}
+
+// isStartWindowOver reports whether a start window has ended, given when it opened and how much of it remains. A stop
+// signal ends every window.
+func (s *Session) isStartWindowOver(openedAt time.Time, remaining time.Duration) bool {
+	return s.stopRequested || s.now.Sub(openedAt) >= maxStartRequestPeriod || remaining <= 0
+}
+
+// giveUpStartingRun gives up on starting a run, because the time allowed for starting has passed.
+//
+// If a start request is still unanswered, the run first waits for the response. The response may be a late permission
+// to start, which the wrapper must decline. Otherwise the cluster would keep showing the command as possibly running.
+func (s *Session) giveUpStartingRun(run *localRun) {
+	if !run.windowExpired {
+		run.windowExpired = true
+		run.windowExpiredAt = s.now
+	}
+	// Wait as long as the requested permission would be valid. Wait at least startRequestTimeout, so that a wrapper
+	// that was paused can read the messages that arrived meanwhile.
+	deadline := run.lastRequestAt.Add(saltpeter.MaxExecWithin)
+	if minDeadline := run.windowExpiredAt.Add(startRequestTimeout); deadline.Before(minDeadline) {
+		deadline = minDeadline
+	}
+	if run.requestPending && s.now.Before(deadline) {
+		s.wakeNoLaterThan(deadline)
+		return
+	}
+	s.log.Info("not started: the start window has expired", "run", run.entry.Run)
+	switch {
+	case run.granted:
+		// Decline explicitly, because otherwise the cluster can only assume a result from the wrapper's silence.
+		s.reportCommandNotStarted(run, ErrTooLate.Error())
+		s.scheduleResumeMessage(run)
+	case len(run.requestTimes) > 0:
+		s.askIfStartWasGranted(run)
+	default:
+		run.finish()
+	}
+}
+
+// askIfStartWasGranted releases the job's lock, and asks the leader whether the run was granted permission to start.
+// It asks with a resume message.
+//
+// A grant can exist without the wrapper knowing. The response may have been lost, or a loss of quorum may delay the
+// grant by hours. The wrapper must decline an unused grant, or the cluster would show the command as possibly running.
+func (s *Session) askIfStartWasGranted(run *localRun) {
+	run.releaseJobLock()
+	run.phase = phaseGrantUnknown
+	run.finalAt = s.now
+	s.scheduleResumeMessage(run)
+}
+
+// scheduleResumeMessage schedules a resume message, which asks the connected node how to continue the run. It does
+// nothing in two cases:
+//   - The node already accepts the run's updates.
+//   - There is no connection. The next connection sends resume messages anyway.
+func (s *Session) scheduleResumeMessage(run *localRun) {
+	attached := s.current.findAttachedRun(run)
+	if attached == nil {
+		return // the next connection sends resume messages anyway
+	}
+	if attached.acceptsUpdates {
+		return // the node needs no resume message
+	}
+	attached.resumeAt = s.now
+	s.wakeNoLaterThan(s.now)
+}
