@@ -10,7 +10,8 @@ import (
 // Executor starts the processes that run commands.
 type Executor = spawn.Executor
 
-// Process is a command's process, as returned by an [Executor]. It does not run the command until Exec is called.
+// Process is the process that an [Executor] creates for a command. It waits, and runs the command only when its Exec
+// method is called.
 type Process = spawn.Process
 
 // ErrTooLate is returned by a [Process]'s Exec method if too much time has passed since the wrapper requested
@@ -26,7 +27,7 @@ type Entry = runfiles.JournalEntry
 // Locker acquires the locks that keep the runs of a job from overlapping on this machine.
 type Locker = runfiles.Locker
 
-// LockRequest identifies a lock for a [Locker], and the run that wants it.
+// LockRequest tells a [Locker] which lock to acquire, and for which run.
 type LockRequest = runfiles.LockRequest
 
 // HeldError is returned by a [Locker] if another run or process holds the job's lock.

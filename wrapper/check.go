@@ -21,15 +21,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// checkDialTimeout is how long `sp_wrapper check` waits for a gateway's first message, the challenge.
+// checkDialTimeout is how long `sp_wrapper check` waits for a gateway's first message.
 const checkDialTimeout = 6 * time.Second
 
 // errCheckFailed is returned by runCheckSubcommand after it has printed the problems that it found.
 var errCheckFailed = errors.New("the wrapper can't run on this machine")
 
-// runCheckSubcommand implements `sp_wrapper check`, which tests whether a wrapper could work on this machine. It starts
-// no command. It also needs no start token: a gateway counts as reachable once its first message (the challenge)
-// arrives, which is before authentication.
+// runCheckSubcommand implements `sp_wrapper check`, which tests whether a wrapper could work on this machine. It checks
+// the gateways, the machine's key and the wrapper's directories, and prints a report. It runs no job.
 func runCheckSubcommand(args []string, version string, streams Streams) error {
 	// Without --cluster, any cluster is accepted. Without --key, the key is not checked. Without --machine and --state,
 	// the state directory is not checked.
@@ -44,11 +43,12 @@ func runCheckSubcommand(args []string, version string, streams Streams) error {
 	if f.urls == "" {
 		return errors.New("--urls: missing: wss://host:port, comma-separated")
 	}
-	urls, err1 := parseURLs(f.urls)
-	pin, err2 := keys.ParsePin(f.pin)
-	if err := errors.Join(err1, err2); err != nil {
+	urls, urlsErr := parseURLs(f.urls)
+	pin, pinErr := keys.ParsePin(f.pin)
+	if err := errors.Join(urlsErr, pinErr); err != nil {
 		return err
 	}
+
 	program, _ := os.Executable() // only for display
 	report := wire.CheckReport{
 		Version:  version,
@@ -66,6 +66,7 @@ func runCheckSubcommand(args []string, version string, streams Streams) error {
 	if dir := os.Getenv(wire.LogDirEnv); dir != "" {
 		report.Logs = checkLogDir(dir)
 	}
+
 	if err := printCheckReport(&report, *asJSON, streams.Out); err != nil {
 		return err
 	}
@@ -99,6 +100,7 @@ func printCheckReport(report *wire.CheckReport, asJSON bool, out io.Writer) erro
 		}
 		lines = append(lines, reportLine{"gateway", gateway.URL, text})
 	}
+
 	for _, line := range lines {
 		if _, err := fmt.Fprintf(out, "%-10s  %s  %s\n", line.label, line.subject, line.result); err != nil {
 			return err
@@ -116,6 +118,7 @@ func checkMinionKey(path string) *wire.KeyCheckResult {
 		result.Error = err.Error()
 		return result
 	}
+
 	private, err := parseSaltKey(block)
 	var der []byte
 	if err == nil {
@@ -125,6 +128,7 @@ func checkMinionKey(path string) *wire.KeyCheckResult {
 		result.Error = fmt.Sprintf("%s: %v", path, err)
 		return result
 	}
+
 	sum := sha256.Sum256(der)
 	result.Public = sum[:]
 	return result
@@ -173,17 +177,20 @@ func checkGateways(ctx context.Context, dialer Dialer, urls []string, cluster st
 	return results
 }
 
-// checkGateway tests whether one gateway is reachable, by dialing it and waiting for its challenge message.
+// checkGateway tests whether one gateway is reachable. It needs no credentials, because it only waits for the gateway's
+// first message (the challenge), which comes before authentication. If cluster is "", any cluster is accepted.
 func checkGateway(ctx context.Context, dialer Dialer, gateway, cluster string) wire.DialCheckResult {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, checkDialTimeout)
 	defer cancel()
+
 	otherCluster := false
 	attempt := dialGateway(ctx, dialer, gateway, func(msg *wire.Message) error {
 		want := cmp.Or(cluster, msg.Cluster)
 		otherCluster = msg.Cluster != want
 		return validateChallenge(msg, want)
 	})
+
 	result := wire.DialCheckResult{URL: gateway, Result: wire.DialOK}
 	if attempt.err == nil {
 		attempt.link.Close()

@@ -24,15 +24,25 @@ import (
 
 // The modes of sp_wrapper, which its first argument selects.
 const (
-	modeLaunch  = "launch"  // validates its arguments, starts modeRun in the background, and exits
-	modeRun     = "run"     // the detached process, which requests, runs and reports the commands
-	modeWait    = "wait"    // like modeLaunch, but starts modeWaiting
-	modeWaiting = "waiting" // like modeRun, but as a standby wrapper
-	modeCheck   = "check"   // checks whether a wrapper could work on this machine
-	modeVersion = "version" // prints the version
+	// modeLaunch is the subcommand that the cluster calls to run a job. It validates its arguments, starts sp_wrapper
+	// again in the background with modeRun, and exits.
+	modeLaunch = "launch"
+	// modeRun is the subcommand of the background process that runs a job's command and reports the result.
+	modeRun = "run"
+	// modeWait is the subcommand that starts a standby wrapper, which connects ahead of time and waits for jobs. It
+	// starts sp_wrapper again in the background with modeWaiting, and exits.
+	modeWait = "wait"
+	// modeWaiting is the subcommand of a standby wrapper's background process.
+	modeWaiting = "waiting"
+	// modeCheck is the subcommand that tests whether a wrapper could work on this machine.
+	modeCheck = "check"
+	// modeVersion is the subcommand that prints the version.
+	modeVersion = "version"
 
-	modeChild    = spawn.ChildMode        // waits to execute a command
-	modeFunction = spawn.SaltFunctionMode // calls a job's Salt function
+	// modeChild is the subcommand of a helper process that waits for the wrapper, and then executes a job's command.
+	modeChild = spawn.ChildMode
+	// modeFunction is the subcommand that runs a job which calls a Salt function instead of a shell command.
+	modeFunction = spawn.SaltFunctionMode
 )
 
 const (
@@ -88,6 +98,7 @@ func Main(args []string, version string, streams Streams, wrapDeps func(Dependen
 	default:
 		err = fmt.Errorf("unknown command %q (allowed: launch, wait, check, version)", mode)
 	}
+
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(streams.Out, usage)
@@ -98,7 +109,8 @@ func Main(args []string, version string, streams Streams, wrapDeps func(Dependen
 	return exitOK
 }
 
-// runLaunchSubcommand implements `sp_wrapper launch`. It validates the arguments and starts the detached wrapper.
+// runLaunchSubcommand implements `sp_wrapper launch`. It validates the arguments and starts the wrapper in the
+// background.
 func runLaunchSubcommand(args []string, version string, streams Streams) error {
 	// Only the background process uses the key. Fully parsing an RSA key would take a quarter of this process's time.
 	flags := newLaunchFlags()
@@ -129,16 +141,19 @@ func runWaitSubcommand(program string, args []string, version string, streams St
 }
 
 // startDetachedWrapper starts this binary again in the background, with the given arguments. The new process has its
-// own process session and does not inherit the caller's open files.
+// own Unix session and does not inherit the caller's open files.
 func startDetachedWrapper(opts *Options, args []string, version string, streams Streams) error {
 	if err := fileutil.MakeStateDir(fileutil.WrapperProgram, opts.State); err != nil {
 		return fmt.Errorf("make state directory: %w", err)
 	}
+
 	// Only a standby wrapper that starts its own replacement passes a readyFD. Otherwise the caller is the Salt minion.
 	startedByMinion := opts.readyFD == 0
 	if opts.SaltKey != "" {
 		opts.newMinionRenameTracker().recordMinionName(startedByMinion)
 	}
+
+	// The new process reads from /dev/null, and writes to wrapper.log.
 	logFile, err := openWrapperLog(opts.State)
 	if err != nil {
 		return err
@@ -153,6 +168,7 @@ func startDetachedWrapper(opts *Options, args []string, version string, streams 
 	if opts.readyFD != 0 {
 		files = append(files, os.NewFile(uintptr(opts.readyFD), "ready"))
 	}
+
 	spawn.CloseExtraFilesOnExec()
 	attr := &os.ProcAttr{Env: os.Environ(), Files: files, Sys: &syscall.SysProcAttr{Setsid: true}}
 	proc, err := os.StartProcess("/proc/self/exe", args, attr)
@@ -163,7 +179,8 @@ func startDetachedWrapper(opts *Options, args []string, version string, streams 
 	return proc.Release()
 }
 
-// runDetachedWrapper is the main function of the detached process. It runs a Session with the real dependencies.
+// runDetachedWrapper is the main function of the wrapper's background process. It parses args with parse, and runs a
+// Session until its work is done. wrapDeps is nil except in test builds.
 func runDetachedWrapper(
 	args []string, version string, parse func([]string) (*Options, error), wrapDeps func(Dependencies) Dependencies,
 ) error {
@@ -175,16 +192,19 @@ func runDetachedWrapper(
 	if err := os.Chdir("/"); err != nil {
 		return fmt.Errorf("change directory: %w", err)
 	}
+
 	debug.SetGCPercent(50) // one machine may run many wrappers
 	// The process was started as /proc/self/exe, so ps and pgrep would show it as "exe".
 	_ = os.WriteFile("/proc/self/comm", []byte("sp_wrapper"), 0)
-	name := cmp.Or(opts.Launch, modeWait)
+	launchName := cmp.Or(opts.Launch, modeWait)
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil)).
-		With("component", "wrapper", "launch", name, "pid", os.Getpid())
-	stop := make(chan os.Signal, 4)
+		With("component", "wrapper", "launch", launchName, "pid", os.Getpid())
+
 	// These signals are sent when the machine shuts down, and must not cause a result to be lost. They are handled
 	// rather than ignored, because commands would inherit ignored signals.
+	stop := make(chan os.Signal, 4)
 	signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
+
 	host, err := os.Hostname()
 	if err != nil {
 		host = opts.Machine
@@ -192,7 +212,8 @@ func runDetachedWrapper(
 	currentBootID := procfs.BootID()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	executor := spawn.NewLocalExecutor(ctx, name, opts.SaltKey, log)
+
+	executor := spawn.NewLocalExecutor(ctx, launchName, opts.SaltKey, log)
 	journal := runfiles.NewFileJournal(opts.State, currentBootID)
 	var handover Handover
 	if opts.Waits {
@@ -201,7 +222,7 @@ func runDetachedWrapper(
 	// Cache addresses on disk, so that a DNS outage doesn't delay the start.
 	dnsCache := dnscache.Open(filepath.Join(opts.State, "names.json"), nil)
 	defer dnsCache.Close()
-	parts := Dependencies{
+	deps := Dependencies{
 		Dialer:     newDialer(opts.Pin).withDNSCache(dnsCache),
 		Locker:     runfiles.NewFileLocker(opts.LockDir, opts.LockGuard, journal),
 		Journal:    journal,
@@ -214,9 +235,10 @@ func runDetachedWrapper(
 		Minion:     newMinionTracker(opts),
 	}
 	if wrapDeps != nil {
-		parts = wrapDeps(parts)
+		deps = wrapDeps(deps)
 	}
-	session := NewSession(opts, parts, HostInfo{BootID: currentBootID, Host: host, Build: version}, log)
+
+	session := NewSession(opts, deps, HostInfo{BootID: currentBootID, Host: host, Build: version}, log)
 	if err := session.Run(ctx); err != nil {
 		return fmt.Errorf("run session: %w", err)
 	}

@@ -10,6 +10,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
+// This file keeps a session connected to the gateway of one cluster node. The connection in use is s.current. If it is
+// lost, the session dials again with backoff.
+//
+// If the node stops responding or loses contact with the leader, the session keeps the connection but also dials the
+// other nodes. The new connection is s.candidate, and replaces s.current once its node has accepted the wrapper.
+
 // minStableConnAge is how long a connection must last to count as stable. When a stable connection is lost, the dial
 // backoff starts over.
 const minStableConnAge = 5 * time.Second
@@ -18,15 +24,13 @@ const minStableConnAge = 5 * time.Second
 // queued then, because they would only pile up.
 const stalledQueueLength = 16
 
-// maxLeaderlessDialDelay is the longest delay between dials to other nodes while the connected node responds but has no
-// leader.
-//
-// The delay can be long, because most nodes regain a leader after an election. It is still short enough to leave an
-// isolated node before the cluster assumes that the run is lost.
+// maxLeaderlessDialDelay is the longest pause between attempts to find a better node, while the connected node has no
+// leader. It is long enough for an election, but short enough to leave an isolated node before the cluster assumes that
+// the run is lost.
 const maxLeaderlessDialDelay = 40 * time.Second
 
-// maybeDial dials in the background if there is no connection, or if the current one is unhealthy. The result arrives
-// on s.dialResults.
+// maybeDial dials in the background if there is no connection, or if the connected node is unhealthy. The result
+// arrives on s.dialResults.
 func (s *Session) maybeDial(ctx context.Context) {
 	if s.candidate != nil && s.now.Sub(s.candidate.openedAt) > unhealthyAfter {
 		s.dropLink(s.candidate, "no answer")
@@ -44,9 +48,12 @@ func (s *Session) maybeDial(ctx context.Context) {
 		s.wakeNoLaterThan(s.nextDialAt)
 		return
 	}
+
+	// If no gateway answered the last time, other wrappers on this machine may know newer addresses.
 	if s.current == nil && s.dialAttempts > 0 {
 		s.loadCachedGatewayURLs()
 	}
+
 	urls := s.dialOrder()
 	validate := s.challengeValidator()
 	s.dialing = true
@@ -132,6 +139,7 @@ func (s *Session) onDialResult(ctx context.Context, result dialResult) {
 		s.onDialFailed(result.err)
 		return
 	}
+
 	l := &gatewayLink{
 		Link:      result.link,
 		url:       result.url,
@@ -164,12 +172,11 @@ func (s *Session) onDialFailed(err error) {
 	}
 }
 
-// scheduleRedial sets the time of the next dial, and advances the backoff. The delay is longer while a connection still
-// exists, because replacing it is less urgent.
+// scheduleRedial sets the time of the next dial, and advances the backoff.
 func (s *Session) scheduleRedial() {
 	delay := dialBackoff(s.dialAttempts)
 	if s.current != nil {
-		delay *= 3
+		delay *= 3 // replacing a connection is less urgent than having none
 	}
 	s.nextDialAt = s.now.Add(delay)
 	s.dialAttempts++
@@ -187,8 +194,8 @@ func (s *Session) markLinkAccepted(l *gatewayLink) {
 	}
 }
 
-// dropLink closes the gateway connection l, which may be nil. If l was in use and a replacement connection is open, the
-// session switches to the replacement. Otherwise it schedules a new dial.
+// dropLink closes the gateway connection l, which may be nil. The session then switches to its replacement connection
+// if one is open, or schedules a new dial.
 func (s *Session) dropLink(l *gatewayLink, reason string) {
 	if l == nil {
 		return
@@ -198,6 +205,7 @@ func (s *Session) dropLink(l *gatewayLink, reason string) {
 		l.cancel()
 	}
 	l.Close()
+
 	if l.accepted && s.now.Sub(l.openedAt) > minStableConnAge {
 		s.dialAttempts = 0
 	}
@@ -214,12 +222,14 @@ func (s *Session) dropLink(l *gatewayLink, reason string) {
 	}
 }
 
-// sendDueMessages queues the messages that are due on a connection. These are a hello retry, resume messages, the
-// heartbeat, and a standby wrapper's notice that it accepts no more launches.
+// sendDueMessages queues the control messages that are due on connection l, such as retries and heartbeats. l may be
+// nil.
 func (s *Session) sendDueMessages(l *gatewayLink) {
 	if l == nil {
 		return
 	}
+
+	// Repeat the hello message, if the node asked for a retry.
 	if !l.helloRetryAt.IsZero() {
 		if s.now.Before(l.helloRetryAt) {
 			s.wakeNoLaterThan(l.helloRetryAt)
@@ -228,6 +238,8 @@ func (s *Session) sendDueMessages(l *gatewayLink) {
 			l.enqueueRequest(s.helloMessage(l), s.now)
 		}
 	}
+
+	// Send the resume messages, which ask the cluster how to continue a run.
 	for _, attached := range l.runs {
 		if attached.resumeAt.IsZero() {
 			continue
@@ -240,7 +252,9 @@ func (s *Session) sendDueMessages(l *gatewayLink) {
 		attached.resumePending = true
 		l.enqueueRequest(s.resumeMessage(attached), s.now)
 	}
+
 	s.maybeSendDrainNotice(l)
+
 	// Heartbeats start as soon as the connection opens, because the response shows whether the node is still in contact
 	// with the leader.
 	s.sendHeartbeatIfDue(l)
@@ -257,10 +271,11 @@ func (s *Session) setHeartbeatInterval(interval time.Duration) {
 	if interval == s.heartbeatInterval {
 		return
 	}
+
 	s.heartbeatInterval = interval
 	for _, l := range []*gatewayLink{s.current, s.candidate} {
 		if l != nil {
-			l.lastHeartbeat = time.Time{}
+			l.lastHeartbeat = time.Time{} // makes the next heartbeat due now
 		}
 	}
 }
@@ -270,6 +285,7 @@ func (s *Session) sendHeartbeatIfDue(l *gatewayLink) {
 		s.wakeNoLaterThan(due)
 		return
 	}
+
 	l.lastHeartbeat = s.now
 	l.heartbeatCount++
 	if len(l.controlQueue) < stalledQueueLength {

@@ -12,11 +12,14 @@ import (
 )
 
 const (
-	dialStagger = 250 * time.Millisecond // between the starts of two dials in dialFirstUsable
-	dialTimeout = 10 * time.Second       // for one dial, from connecting to the challenge
+	// dialStagger is how long a wrapper waits for one gateway before it also dials the next one.
+	dialStagger = 250 * time.Millisecond
+	// dialTimeout is how long one dial may take, including the wait for the gateway's first message.
+	dialTimeout = 10 * time.Second
 )
 
-// longOutageAttempts is the number of failed dials after which the outage is assumed to be long, and the backoff grows.
+// longOutageAttempts is the number of failed dials after which a wrapper dials less often. That many dials take about
+// an hour.
 const longOutageAttempts = 1000
 
 // Errors from dialing gateways.
@@ -32,13 +35,14 @@ type gatewayConn struct {
 	challenge *wire.Message
 }
 
+// dialResult is a new connection, or the reason why the dial failed.
 type dialResult struct {
 	gatewayConn
 	err error
 }
 
-// dialFirstUsable dials the gateways in the order of urls, and returns the first connection whose challenge passes
-// validate. By the time it returns, all other connections are closed and their goroutines have exited.
+// dialFirstUsable dials the gateways in the order of urls, and returns the first connection whose opening message
+// passes validate. By the time it returns, all other connections are closed and their goroutines have exited.
 func dialFirstUsable(
 	ctx context.Context, dialer Dialer, urls []string, validate func(*wire.Message) error,
 ) (gatewayConn, error) {
@@ -88,7 +92,7 @@ func dialFirstUsable(
 	return winner, nil
 }
 
-// dialGateway connects to one gateway, waits for its challenge message, and validates that message.
+// dialGateway connects to one gateway, waits for its first message (the challenge), and validates that message.
 func dialGateway(ctx context.Context, dialer Dialer, url string, validate func(*wire.Message) error) dialResult {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -96,6 +100,8 @@ func dialGateway(ctx context.Context, dialer Dialer, url string, validate func(*
 	if result.link, result.err = dialer.Dial(ctx, url); result.err != nil {
 		return result
 	}
+
+	// A paused node still accepts TCP connections, so only its challenge shows that it works.
 	result.challenge, result.err = result.link.Recv(ctx)
 	if result.err == nil {
 		result.err = validate(result.challenge)
@@ -136,7 +142,7 @@ func dialBackoff(attempt int) time.Duration {
 	return ceiling/2 + rand.N(ceiling/2)
 }
 
-// requireLeaderContact returns an error unless the node that sent a challenge has had recent contact with the leader.
+// requireLeaderContact returns an error unless the node that sent msg has had recent contact with the leader.
 func requireLeaderContact(msg *wire.Message) error {
 	if age := timeSinceLeaderContact(msg); age < 0 || age > unhealthyAfter {
 		return fmt.Errorf("gateway is no better than the current one: last contact with the leader %v ago", age)

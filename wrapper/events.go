@@ -8,43 +8,57 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
+// Background goroutines never touch the session's state. They send events and output chunks to the session's loop,
+// which handles them with the functions in this file.
+
 // sessionEventKind identifies the type of a sessionEvent.
 type sessionEventKind int
 
 const (
-	eventLock        sessionEventKind = iota // the wait for the job's lock ended; if err is nil, release unlocks it
-	eventStarted                             // the command was executed
-	eventDeclined                            // the command was not executed, and won't be
-	eventSoftTimeout                         // the job's soft_timeout elapsed
-	eventEnded                               // the command ended, and all its output was delivered
-	eventHandover                            // a handover ended; if err is nil, a new standby wrapper is ready
+	// eventLock reports that the wait for the job's lock has ended, with or without the lock.
+	eventLock sessionEventKind = iota
+	// eventStarted reports that the command is running.
+	eventStarted
+	// eventDeclined reports that the command did not start, and never will.
+	eventDeclined
+	// eventSoftTimeout reports that the command has run for longer than the job's soft_timeout.
+	eventSoftTimeout
+	// eventEnded reports that the command has ended, and that all its output was passed to the session.
+	eventEnded
+	// eventHandover reports whether a new standby wrapper was started to replace this one.
+	eventHandover
 )
 
-// sessionEvent is a notification from a background goroutine to the session's loop. Every kind except eventHandover
-// concerns one run.
+// sessionEvent is a notification from a background goroutine to the session's loop.
 type sessionEvent struct {
-	kind      sessionEventKind
-	run       *localRun
-	err       error
-	release   func()
+	kind sessionEventKind
+	run  *localRun // nil for eventHandover
+	err  error
+
+	// release unlocks the job's lock. It is set in an eventLock without an error.
+	release func()
+
+	// These fields are set in eventStarted.
 	pid       int
 	startedAt time.Time
-	text      string
-	code      int
-	signal    int
-	cause     string
+
+	// These fields are set in eventDeclined and eventEnded.
+	text   string // an explanation for users
+	code   int    // the exit code
+	signal int    // the signal that ended the command, or 0
+	cause  string // why the command ended, such as wire.CauseTimeout
 	// unmatched reports that the run is a duplicate: this machine already runs the command under another name.
 	unmatched      bool
 	outputHeldOpen bool   // the command had exited before the timeout or kill, but a child kept its output open
-	elapsedMS      uint64 // since the command started
+	elapsedMS      uint64 // how long the command ran
 }
 
-// outputChunk is a piece of command output on its way to the session's loop. When the loop is done with data, it must
-// send that slice back on the recycle channel, for reuse.
+// outputChunk is a piece of a command's output on its way to the session's loop. The loop must send the data slice back
+// on the recycle channel when it is done, so that the slice can be reused.
 type outputChunk struct {
 	run       *localRun
 	data      []byte
-	elapsedMS uint64
+	elapsedMS uint64 // when the output was read, counted from the command's start
 	recycle   chan<- []byte
 }
 
@@ -74,18 +88,21 @@ func (s *Session) onEvent(ev sessionEvent) {
 	}
 }
 
-// onCommandEnded prepares the final update, which reports the command's result to the cluster. It releases the job's
-// lock first, because the next run may start as soon as the cluster has the result.
+// onCommandEnded releases the job's lock, and prepares the message that reports the command's result to the cluster.
 func (s *Session) onCommandEnded(run *localRun, ev sessionEvent) {
 	if ev.err != nil {
-		s.log.Warn("can't remove a finished command from the journal", "run", run.entry.Run, "err", ev.err)
+		s.log.Warn("can't remove a finished command from the journal", "run", run.assignment.Run, "err", ev.err)
 	}
+
+	// Release the lock first, because the next run may start as soon as the cluster has the result.
 	run.releaseJobLock()
+
 	run.output.Finish(ev.elapsedMS)
-	if run.orphaned {
+	if run.reportingStopped {
 		s.finishJobLog(run)
 	}
 	s.recordJobLogError(run, run.log.writeResult(ev, run.spec.Timeout))
+
 	run.phase = phaseFinal
 	run.finalAt = s.now
 	run.final = &wire.Message{
@@ -97,16 +114,13 @@ func (s *Session) onCommandEnded(run *localRun, ev sessionEvent) {
 		Seq:      run.output.NextSeq(),
 	}
 	run.final.Text = cmp.Or(describeTermination(ev, run.spec.Timeout), ev.text)
-	if run.orphaned {
+	if run.reportingStopped {
 		run.finish()
 	}
 }
 
 // describeTermination returns the message for a command that timed out or was killed, or "" if none is needed. The
 // wording matches the older Python wrapper, because the message appears in job logs.
-//
-// Sometimes the command itself had already exited, and only a child process was keeping its output open. The message
-// then also explains how to avoid this. The case is common, because users often start daemons from jobs.
 func describeTermination(ev sessionEvent, timeout time.Duration) (text string) {
 	if ev.cause == wire.CauseTimeout {
 		text = fmt.Sprintf("Job exceeded timeout of %v seconds", timeout.Seconds())

@@ -15,6 +15,10 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/spawn"
 )
 
+// This file starts a command once the cluster has permitted it. A start has two steps: the executor creates a process
+// that waits, and Process.Exec lets that process run the command. In between, the PID is written to a journal on disk,
+// so that the command can be found even if the wrapper dies.
+
 // execKillDelay is the extra time that a process gets to execute its command, after a kill request or after the
 // permission to start has expired. The process is then killed.
 const execKillDelay = time.Second
@@ -25,24 +29,24 @@ var (
 	codeKilled     = saltpeter.Killed.Code()
 )
 
-// commandRunner runs one command in its own goroutine. The goroutine starts once the command has permission to start,
-// and exits when the command has ended. Canceling the goroutine's context kills the command, but only tests do that.
+// commandRunner runs one command in its own goroutine, from the permission to start until the command has ended.
+// Canceling the goroutine's context kills the command, but only tests do that.
 type commandRunner struct {
 	localRun *localRun
 	spec     *saltpeter.CommandSpec
-	entry    Entry         // startCommand fills in PID and Start
+	entry    Entry         // the command's journal entry; startCommand fills in its PID and start time
 	deadline time.Duration // latest CLOCK_BOOTTIME at which the command may start
 	journal  Journal
 	executor Executor
-	minion   MinionTracker // nil if unknown
+	minion   MinionTracker // nil if the wrapper has no Salt key
 	events   chan<- sessionEvent
 	chunks   chan<- outputChunk
-	kills    chan time.Duration // the grace period of a kill request; capacity 1
+	kills    chan time.Duration // holds the grace period of a pending kill request; capacity 1
 
 	startedAt        time.Time
-	exited           bool // the command's own process has exited
-	exitedBeforeKill bool // the process had already exited when the timeout or kill request came
-	freeBuffers      chan []byte
+	exited           bool        // the command's own process has exited
+	exitedBeforeKill bool        // the process had already exited when the timeout or kill request came
+	freeBuffers      chan []byte // buffers that are available for reading output
 	// readingSince is when the current read of the output began. It is nil while the reader waits for the session.
 	readingSince atomic.Pointer[time.Time]
 	// cancelPrepare interrupts Executor.Prepare, which may wait for a secret or a user's account.
@@ -51,73 +55,72 @@ type commandRunner struct {
 
 // run prepares, starts and supervises the command, and reports its progress to the session as events. The last event is
 // eventEnded, or eventDeclined if the command never started.
-func (e *commandRunner) run(ctx context.Context) {
-	proc, err := e.prepareProcess(ctx)
+func (r *commandRunner) run(ctx context.Context) {
+	proc, err := r.prepareProcess(ctx)
 	if err != nil {
 		ev := newNotStartedEvent(err.Error())
-		if e.killRequested() {
+		if r.killRequested() {
 			ev = newKilledBeforeStartEvent()
 		}
-		e.sendEvent(ctx, ev)
+		r.sendEvent(ctx, ev)
 		return
 	}
 	defer proc.Close()
 
-	if ev := e.startCommand(ctx, proc); ev.kind == eventDeclined {
+	if ev := r.startCommand(ctx, proc); ev.kind == eventDeclined {
 		proc.Close() // a process that is still waiting exits now
 		proc.Wait()
 		proc.Reap()
-		ev.err = e.journal.Remove(e.entry)
-		e.sendEvent(ctx, ev)
+		ev.err = r.journal.Remove(r.entry)
+		r.sendEvent(ctx, ev)
 		return
 	}
-	e.startedAt = time.Now()
-	e.sendEvent(ctx, sessionEvent{kind: eventStarted, pid: proc.PID(), startedAt: e.startedAt})
+	r.startedAt = time.Now()
+	r.sendEvent(ctx, sessionEvent{kind: eventStarted, pid: proc.PID(), startedAt: r.startedAt})
 
-	cause := e.supervise(ctx, proc)
-	ev := e.collectResult(proc, cause)
-	ev.err = e.journal.Remove(e.entry)
-	e.sendEvent(ctx, ev)
+	cause := r.supervise(ctx, proc)
+	ev := r.collectResult(proc, cause)
+	ev.err = r.journal.Remove(r.entry)
+	r.sendEvent(ctx, ev)
 }
 
 // kill requests that the command be terminated, first with SIGTERM and after the grace period with SIGKILL. Repeated
 // calls have no effect.
-func (e *commandRunner) kill(grace time.Duration) {
+func (r *commandRunner) kill(grace time.Duration) {
 	select {
-	case e.kills <- grace:
+	case r.kills <- grace:
 	default:
 	}
-	if cancel := e.cancelPrepare.Load(); cancel != nil {
+	if cancel := r.cancelPrepare.Load(); cancel != nil {
 		(*cancel)()
 	}
 }
 
 // killRequested reports whether a kill request is waiting to be handled.
-func (e *commandRunner) killRequested() bool { return len(e.kills) > 0 }
+func (r *commandRunner) killRequested() bool { return len(r.kills) > 0 }
 
-// prepareProcess creates the process that will run the command, by calling Executor.Prepare. A kill request interrupts
-// the call.
-func (e *commandRunner) prepareProcess(ctx context.Context) (Process, error) {
+// prepareProcess creates the process that will run the command. A kill request interrupts it.
+func (r *commandRunner) prepareProcess(ctx context.Context) (Process, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	e.cancelPrepare.Store(&cancel)
-	if e.killRequested() {
+	r.cancelPrepare.Store(&cancel)
+	if r.killRequested() {
 		cancel()
 	}
-	return e.executor.Prepare(ctx, e.spec)
+	return r.executor.Prepare(ctx, r.spec)
 }
 
 // startCommand records the command in the journal, and then lets the prepared process execute it. It returns an event
 // of kind eventStarted, or eventDeclined if the command did not start.
-func (e *commandRunner) startCommand(ctx context.Context, proc Process) sessionEvent {
-	e.entry.PID = proc.PID()
-	e.entry.Start = proc.Start()
-	if err := e.journal.Write(e.entry); err != nil {
+func (r *commandRunner) startCommand(ctx context.Context, proc Process) sessionEvent {
+	r.entry.PID = proc.PID()
+	r.entry.Start = proc.Start()
+	if err := r.journal.Write(r.entry); err != nil {
 		return newNotStartedEvent(err.Error())
 	}
 
 	select {
-	case <-e.kills:
+	case <-r.kills:
 		return newKilledBeforeStartEvent()
 	case <-ctx.Done():
 		return newKilledBeforeStartEvent()
@@ -125,41 +128,40 @@ func (e *commandRunner) startCommand(ctx context.Context, proc Process) sessionE
 	}
 
 	// A renamed Salt minion can get the same run under both of its names. Only the first wrapper starts the command.
-	if e.minion != nil {
-		if otherName := e.minion.Begin(e.entry.Run); otherName != "" {
-			return e.newDuplicateRunEvent(otherName)
+	if r.minion != nil {
+		if otherName := r.minion.Begin(r.entry.Run); otherName != "" {
+			return r.newDuplicateRunEvent(otherName)
 		}
 	}
 
 	done := make(chan error, 1)
-	go func() { done <- proc.Exec(e.deadline) }()
-	err := e.awaitExec(ctx, proc, done)
+	go func() { done <- proc.Exec(r.deadline) }()
+	err := r.awaitExec(ctx, proc, done)
 	if err == nil {
 		return sessionEvent{kind: eventStarted}
 	}
 	select {
-	case <-e.kills:
+	case <-r.kills:
 		return newKilledBeforeStartEvent()
 	default:
 		return newNotStartedEvent(err.Error())
 	}
 }
 
-// errStartHung reports that the child hung before it could execute the command, and had to be killed.
+// errStartHung reports that a process hung before it could execute its command, and had to be killed.
 var errStartHung = errors.New("the file system with its working directory or shell is not responding")
 
-// awaitExec waits for the result of Process.Exec on the done channel.
-//
-// The exec can hang, for example on a dead file system. So a kill request or an expired start permission starts a timer
-// of execKillDelay. When the timer fires, awaitExec kills the child process.
-func (e *commandRunner) awaitExec(ctx context.Context, proc Process, done <-chan error) error {
-	var kills chan time.Duration = e.kills
-	// The delay before forceKill lets a healthy child finish the exec, so that a kill request reaches the command
-	// itself. It also gives a wrapper that was paused time to read a result that has arrived meanwhile.
+// awaitExec waits for the result of Process.Exec on the done channel. The exec can hang, for example on a dead file
+// system, so awaitExec kills the process shortly after a kill request or after the permission to start expires.
+func (r *commandRunner) awaitExec(ctx context.Context, proc Process, done <-chan error) error {
+	var kills chan time.Duration = r.kills
+	// forceKill fires when the process is to be killed. Its delay lets a healthy process finish the exec, so that a
+	// kill request reaches the command itself. It also gives a paused wrapper time to read a result that has arrived.
 	var forceKill <-chan time.Time
 	canceled := ctx.Done()
-	grantExpired := time.After(e.spec.StartTimeout())
+	grantExpired := time.After(r.spec.StartTimeout())
 	killed := false
+
 	for {
 		select {
 		case err := <-done:
@@ -168,7 +170,7 @@ func (e *commandRunner) awaitExec(ctx context.Context, proc Process, done <-chan
 			}
 			return err
 		case grace := <-kills:
-			e.kill(grace) // put the request back for startCommand or supervise
+			r.kill(grace) // put the request back for startCommand or supervise
 			kills = nil
 			forceKill = time.After(execKillDelay)
 		case <-canceled:
@@ -184,16 +186,16 @@ func (e *commandRunner) awaitExec(ctx context.Context, proc Process, done <-chan
 }
 
 // collectResult reaps the process of a command that has ended, and returns the event that reports its result.
-func (e *commandRunner) collectResult(proc Process, cause string) sessionEvent {
-	elapsedMS := e.elapsedMS()
-	cpuTime := e.cpuTime(proc)
+func (r *commandRunner) collectResult(proc Process, cause string) sessionEvent {
+	elapsedMS := r.elapsedMS()
+	cpuTime := r.cpuTime(proc)
 	status := proc.Reap()
 
 	ev := sessionEvent{
 		kind:           eventEnded,
 		code:           status.ExitStatus(),
 		cause:          cause,
-		outputHeldOpen: e.exitedBeforeKill && cause != wire.CauseExit,
+		outputHeldOpen: r.exitedBeforeKill && cause != wire.CauseExit,
 		elapsedMS:      elapsedMS,
 	}
 	if status.Signaled() {
@@ -201,29 +203,29 @@ func (e *commandRunner) collectResult(proc Process, cause string) sessionEvent {
 		ev.code = 128 + ev.signal // as a shell reports it
 	}
 	if cause == wire.CauseExit {
-		ev.text = spawn.ExplainExceededLimit(e.spec.Limits, ev.code, cpuTime)
+		ev.text = spawn.ExplainExceededLimit(r.spec.Limits, ev.code, cpuTime)
 	}
 	return ev
 }
 
 // cpuTime returns the CPU time used by a process that has ended but is not yet reaped. It returns 0 if the job has no
 // CPU time limit.
-func (e *commandRunner) cpuTime(proc Process) time.Duration {
-	if _, limited := e.spec.Limits["cpu"]; !limited {
+func (r *commandRunner) cpuTime(proc Process) time.Duration {
+	if _, limited := r.spec.Limits["cpu"]; !limited {
 		return 0
 	}
 	stat, _ := procfs.ReadStat(proc.PID())
 	return stat.CPUTime
 }
 
-func (e *commandRunner) elapsedMS() uint64 {
-	return uint64(max(0, time.Since(e.startedAt).Milliseconds()))
+func (r *commandRunner) elapsedMS() uint64 {
+	return uint64(max(0, time.Since(r.startedAt).Milliseconds()))
 }
 
-func (e *commandRunner) sendEvent(ctx context.Context, ev sessionEvent) {
-	ev.run = e.localRun
+func (r *commandRunner) sendEvent(ctx context.Context, ev sessionEvent) {
+	ev.run = r.localRun
 	select {
-	case e.events <- ev:
+	case r.events <- ev:
 	case <-ctx.Done():
 	}
 }
@@ -239,9 +241,9 @@ func newKilledBeforeStartEvent() sessionEvent {
 }
 
 // newDuplicateRunEvent returns the event for a command that this machine has already started under otherName.
-func (e *commandRunner) newDuplicateRunEvent(otherName string) sessionEvent {
-	oldName, newName := otherName, e.spec.Machine
-	if e.minion.Renamed() != "" { // this wrapper is the one with the old name
+func (r *commandRunner) newDuplicateRunEvent(otherName string) sessionEvent {
+	oldName, newName := otherName, r.spec.Machine
+	if r.minion.Renamed() != "" { // this wrapper is the one with the old name
 		oldName, newName = newName, oldName
 	}
 	ev := newNotStartedEvent(fmt.Sprintf("%s and %s are one machine, which runs the command as %s: "+

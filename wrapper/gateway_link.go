@@ -9,42 +9,50 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// gatewayLink is a session's state for one connection to a node's gateway. It holds the messages that are waiting to be
-// sent, and what the node has reported, such as its last contact with the leader.
+// gatewayLink is a session's state for one connection to a cluster node's gateway. It holds the messages that are
+// waiting to be sent, and what the node has reported, such as its last contact with the leader.
 type gatewayLink struct {
 	Link
-	url          string
-	challenge    *wire.Message
-	cancel       context.CancelFunc
-	outgoing     chan outboundMessage // unbuffered; read by the writer goroutine
-	nextItem     *outboundMessage     // built, but not yet passed to the writer
-	controlQueue []*wire.Message
+	url       string
+	challenge *wire.Message      // the gateway's first message
+	cancel    context.CancelFunc // stops the reader and writer goroutines
 
-	helloPending     bool // hello was sent and has no response yet
-	helloRetryAt     time.Time
-	accepted         bool // the node accepted a hello or resume
-	openedAt         time.Time
-	leaderAge        time.Duration // reported time since the node's last leader contact; negative if never
-	awaitingSince    time.Time     // when the wait for a response began; zero if none is pending
-	lastHeartbeat    time.Time
-	heartbeatCount   uint64
-	runs             []*runConnectionState // sorted by number
-	nextRunNumber    int                   // number for the next attached run; also the count of those so far
-	standbyLinkState                       // used only by a standby wrapper
+	outgoing     chan outboundMessage // unbuffered; read by the writer goroutine
+	nextItem     *outboundMessage     // the next message to send, until the writer takes it
+	controlQueue []*wire.Message      // control messages that wait behind nextItem
+
+	helloPending   bool      // the opening hello message was sent and has no response yet
+	helloRetryAt   time.Time // when to send hello again; zero if no retry is scheduled
+	accepted       bool      // the node has accepted this wrapper
+	openedAt       time.Time
+	leaderAge      time.Duration // time since the node's last contact with the leader; negative if never
+	awaitingSince  time.Time     // when the wait for a response began; zero if none is pending
+	lastHeartbeat  time.Time
+	heartbeatCount uint64
+
+	// runs are the runs that are attached to this connection, sorted by number. Messages identify a run by its number,
+	// which is valid only on this connection.
+	runs          []*runConnectionState
+	nextRunNumber int // the number that the next attached run gets
+
+	standbyLinkState // used only by a standby wrapper
 }
 
 // runConnectionState is the protocol state of one run on one gateway connection.
 type runConnectionState struct {
 	number         int // identifies the run in messages on this connection
 	run            *localRun
-	mayRequest     bool // start requests may be sent, as when the response to hello lists the run
-	acceptsUpdates bool // the node knows that this wrapper is the grant holder
-	resumeAt       time.Time
-	resumePending  bool // resume was sent and has no response yet
+	mayRequest     bool // the node accepts requests for permission to start this run
+	acceptsUpdates bool // the node knows that this wrapper got the permission, so it accepts the run's updates
+
+	// A resume message asks the cluster how to continue the run, for example after a reconnect.
+	resumeAt      time.Time // when to send it; zero if none is scheduled
+	resumePending bool      // it was sent and has no response yet
 
 	nextSeq  uint64 // sequence number of the next frame to send
 	ackedSeq uint64 // this node has acknowledged all lower sequence numbers
 
+	// Each of these records that a message about the run was already sent on this connection.
 	startedSent, softTimeoutSent, warningSent, finalSent bool
 }
 
@@ -114,19 +122,19 @@ func (l *gatewayLink) enqueueRequest(msg *wire.Message, now time.Time) {
 	}
 }
 
-// unhealthy reports whether the node has stopped responding or has lost contact with the leader. If so, the session
-// tries other nodes.
+// unhealthy reports whether the node has stopped responding or has lost contact with the leader.
 func (l *gatewayLink) unhealthy(now time.Time) bool {
 	lostLeader := l.leaderAge < 0 || l.leaderAge > unhealthyAfter
 	return lostLeader || l.unresponsive(now)
 }
 
+// unresponsive reports whether the wrapper has been waiting for a response for longer than unhealthyAfter.
 func (l *gatewayLink) unresponsive(now time.Time) bool {
 	return !l.awaitingSince.IsZero() && now.Sub(l.awaitingSince) > unhealthyAfter
 }
 
-// findAttachedRun returns the run's protocol state on this connection, or nil if the run is not attached to it. The
-// receiver may be nil.
+// findAttachedRun returns the run's state on this connection. It returns nil if attachRun has not added the run, or if
+// l is nil.
 func (l *gatewayLink) findAttachedRun(run *localRun) *runConnectionState {
 	if l == nil {
 		return nil
@@ -139,8 +147,8 @@ func (l *gatewayLink) findAttachedRun(run *localRun) *runConnectionState {
 	return nil
 }
 
-// attachedRunByNumber returns the run that has the given number on this connection, or nil if that run is no longer
-// attached.
+// attachedRunByNumber returns the state of the run that has the given number on this connection, or nil if there is no
+// such run.
 func (l *gatewayLink) attachedRunByNumber(number int) *runConnectionState {
 	i, ok := slices.BinarySearchFunc(l.runs, number, func(attached *runConnectionState, number int) int {
 		return cmp.Compare(attached.number, number)

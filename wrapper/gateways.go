@@ -13,9 +13,9 @@ import (
 // GatewayCache is a list of gateway URLs that the wrappers on one machine share. If all nodes get new addresses while a
 // command is running, the command's wrapper can learn them from a wrapper that was launched later.
 type GatewayCache interface {
-	// Note stores the URLs of all gateways, as reported by a node or a new launch.
+	// Note replaces the stored list of gateway URLs.
 	Note(urls []string)
-	// Known returns the URLs that were stored last.
+	// Known returns the list of gateway URLs that was stored last.
 	Known() []string
 }
 
@@ -52,9 +52,8 @@ func (f fileGatewayCache) Known() []string {
 	return urls
 }
 
-// cacheGatewayURLsFromLaunch shares this launch's gateway URLs with the other wrappers on this machine. It is called
-// once a node has accepted the launch. It omits the launch's preferred URLs (Options.First), because they may point to
-// a load balancer that is meant for one job only.
+// cacheGatewayURLsFromLaunch shares the gateway URLs from the command line with the other wrappers on this machine. It
+// is called once a node has accepted the wrapper. It does nothing in a standby wrapper.
 func (s *Session) cacheGatewayURLsFromLaunch() {
 	if s.standby != nil {
 		return
@@ -87,8 +86,7 @@ func (s *Session) loadCachedGatewayURLs() {
 	}
 }
 
-// updateGatewayURLs replaces the gateway URLs learned from nodes with a new comma-separated list. It always keeps the
-// URLs from the command line, because one of them may be a stable address that always leads to some node.
+// updateGatewayURLs adopts the comma-separated list of gateway URLs that a node has sent, in place of any earlier list.
 func (s *Session) updateGatewayURLs(list string) {
 	reported, err := parseURLs(list)
 	if err != nil {
@@ -96,5 +94,7 @@ func (s *Session) updateGatewayURLs(list string) {
 		return
 	}
 	s.cacheGatewayURLs(reported)
+
+	// Keep the URLs from the command line, because one of them may be a stable address that always leads to some node.
 	s.urls, _ = dedupURLs(slices.Concat(s.opts.URLs, reported))
 }

@@ -17,23 +17,29 @@ import (
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
-// handoverReadyFD is the file descriptor on which a new standby wrapper notifies its predecessor that it is ready.
+// A standby wrapper is a long-lived process that waits for jobs. From time to time it hands that role over to a new
+// process, for example after an upgrade. The old wrapper is called the predecessor, and the new one the successor. The
+// successor inherits a pipe, and writes one byte to it when it is ready to take over.
+
+// handoverReadyFD is the file descriptor on which a new standby wrapper tells the one it replaces that it is ready.
 const handoverReadyFD = 3
 
 const (
-	detachTimeout = 30 * time.Second // for the successor to validate its arguments and detach
-	readyTimeout  = time.Minute      // for the successor to be ready for launches
+	// detachTimeout is how long a new standby wrapper may take to validate its arguments and move to the background.
+	detachTimeout = 30 * time.Second
+	// readyTimeout is how long a new standby wrapper may take to be accepted by a node, once it is in the background.
+	readyTimeout = time.Minute
 )
 
 // Handover lets a standby wrapper start a new wrapper process (its successor), which takes over the machine's future
-// launches.
+// jobs.
 type Handover interface {
 	// Replaced reports whether the binary on disk differs from the one that is running.
 	Replaced() bool
-	// Start starts a successor from the binary on disk, and returns when the successor is ready for launches. It
-	// returns ErrNoSuccessor if that binary can't run as a standby wrapper.
+	// Start starts a new standby wrapper from the binary on disk, and returns when that wrapper is ready. It returns
+	// ErrNoSuccessor if the binary can't run as a standby wrapper.
 	Start(ctx context.Context) error
-	// Ready notifies this wrapper's predecessor, if any, that this wrapper is ready for launches.
+	// Ready announces that this wrapper can take over. It notifies the older wrapper that started this one, if any.
 	Ready()
 }
 
@@ -43,10 +49,10 @@ var ErrNoSuccessor = errors.New("no successor can take over as the standby wrapp
 
 // standbyProcessHandover implements Handover by starting the sp_wrapper binary that is currently on disk.
 type standbyProcessHandover struct {
-	path         string   // of the binary
-	args         []string // arguments for `sp_wrapper wait`
-	originalFile fs.FileInfo
-	readyPipe    *os.File // nil after Ready, or if there is no predecessor
+	path         string      // the path of the binary
+	args         []string    // arguments for `sp_wrapper wait`
+	originalFile fs.FileInfo // the file that was at path when this wrapper started
+	readyPipe    *os.File    // the pipe to the predecessor; nil after Ready, or if there is no predecessor
 }
 
 func newStandbyProcessHandover(path string, args []string, readyFD int) *standbyProcessHandover {
@@ -87,6 +93,8 @@ func (h *standbyProcessHandover) Start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// Wait for the byte that the successor writes when it is ready.
 	if err := readyReader.SetReadDeadline(time.Now().Add(readyTimeout)); err != nil {
 		return fmt.Errorf("wait for %s: %w", h.path, err)
 	}
@@ -98,19 +106,20 @@ func (h *standbyProcessHandover) Start(ctx context.Context) error {
 	return nil
 }
 
-// launchSuccessor starts the standby wrapper that is to replace this one. It runs `sp_wrapper wait`, which exits once
-// the new wrapper has detached. The error wraps ErrNoSuccessor if the binary is missing, is not executable, or fails.
+// launchSuccessor starts the standby wrapper that is to replace this one, and returns once that wrapper is in the
+// background. The error wraps ErrNoSuccessor if the binary is missing, is not executable, or fails.
 func (h *standbyProcessHandover) launchSuccessor(ctx context.Context, readyWriter *os.File) error {
 	ctx, cancel := context.WithTimeout(ctx, detachTimeout)
 	defer cancel()
 	args := slices.Concat([]string{modeWait}, h.args, []string{"--ready", strconv.Itoa(handoverReadyFD)})
 	cmd := exec.CommandContext(ctx, h.path, args...)
 	cmd.Dir = "/"
-	cmd.ExtraFiles = []*os.File{readyWriter}
+	cmd.ExtraFiles = []*os.File{readyWriter} // becomes handoverReadyFD
 	out, err := bounded.CombinedOutput(cmd)
 	if err == nil {
 		return nil
 	}
+
 	_, exited := errors.AsType[*exec.ExitError](err)
 	unusable := exited || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)
 	if ctx.Err() == nil && unusable {

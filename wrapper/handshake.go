@@ -8,11 +8,16 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// beginHandshake starts the protocol on a new connection. If the wrapper may still need permission to start a command,
-// it sends a hello message. Otherwise it schedules a resume message for each run, so that the wrapper can continue to
-// send that run's updates.
+// This file implements the start of a gateway connection. The gateway speaks first, with a challenge. The wrapper then
+// identifies itself in one of two ways:
+//   - A hello message authenticates the machine. The wrapper needs it to learn its runs, and to ask for permission to
+//     start them.
+//   - A resume message presents the secret of one run that the wrapper already has, and asks how to continue that run.
+
+// beginHandshake introduces the wrapper to the node on a new connection. It sends a hello message if the wrapper may
+// still need permission to start a command. Otherwise it asks to resume each unfinished run.
 func (s *Session) beginHandshake(l *gatewayLink) {
-	nodeSupportsMode := s.standby == nil || l.challenge.Waits
+	nodeSupportsMode := s.standby == nil || l.challenge.Waits // older nodes don't support standby wrappers
 	if !s.helloRejected && s.needsHelloMessage() && nodeSupportsMode {
 		l.helloPending = true
 		l.enqueueRequest(s.helloMessage(l), s.now)
@@ -38,24 +43,26 @@ func (s *Session) needsHelloMessage() bool {
 	})
 }
 
-// helloMessage returns the opening message of a connection. A wrapper sends it only if it may still need to start a
-// command. The type is wire.TypeWait for a standby wrapper, and wire.TypeHello otherwise.
+// helloMessage returns the message with which the wrapper authenticates itself on connection l.
 func (s *Session) helloMessage(l *gatewayLink) *wire.Message {
 	if s.standby != nil {
 		return s.standbyHelloMessage(l)
 	}
+
 	msg := s.newMessageWithWrapperIdentity(wire.TypeHello)
 	msg.Launch = s.opts.Launch
 	msg.Nonce = s.nonce[:]
 	msg.Token = s.opts.Token
 	msg.Text = s.orphanWarning
+
 	transcript := wire.HandshakeTranscript(
 		s.opts.Cluster, s.opts.Launch, s.opts.Machine, s.nonce[:], l.challenge.Challenge, l.Exporter())
 	s.addIdentityProof(msg, transcript)
 	return msg
 }
 
-// addIdentityProof signs the handshake transcript and adds the signature to msg, if the machine has a key.
+// addIdentityProof signs the handshake's data (the transcript) with the machine's key, and adds the signature to msg.
+// It does nothing if the machine has no key.
 func (s *Session) addIdentityProof(msg *wire.Message, transcript []byte) {
 	if s.opts.Prove == nil {
 		return
@@ -90,16 +97,17 @@ func (s *Session) describeOrphanedCommands() string {
 	return "command may still be running: " + strings.Join(descriptions, ", ")
 }
 
-// onHelloResponse handles the gateway's response to the opening hello message. The response lists the runs that may now
-// ask for permission to start. Unlisted runs are resumed instead, and so are runs that have finished asking.
+// onHelloResponse handles the gateway's acceptance of the wrapper's hello message. The response lists the runs that may
+// now ask for permission to start.
 func (s *Session) onHelloResponse(l *gatewayLink, msg *wire.Message) {
 	if !l.helloPending {
-		// A node also responds to a standby wrapper's drain notice with a runs message.
+		// A node sends the same type of message to confirm that a standby wrapper has stopped accepting launches.
 		if l.drainSent {
 			l.drainAcked = true
 		}
 		return
 	}
+
 	l.helloPending = false
 	s.gotRuns = true
 	s.markLinkAccepted(l)
@@ -108,9 +116,11 @@ func (s *Session) onHelloResponse(l *gatewayLink, msg *wire.Message) {
 		s.onStandbyAccepted(l)
 		return
 	}
-	for _, entry := range msg.Runs {
-		s.attachRunToStartOrResume(l, s.findOrAddRun(entry, s.opts.Launch))
+
+	for _, assignment := range msg.Runs {
+		s.attachRunToStartOrResume(l, s.findOrAddRun(assignment, s.opts.Launch))
 	}
+	// For any run that the response omits, ask the cluster how to continue.
 	for _, run := range s.runs {
 		if l.findAttachedRun(run) == nil {
 			s.attachRunAndScheduleResume(l, run)
@@ -118,11 +128,8 @@ func (s *Session) onHelloResponse(l *gatewayLink, msg *wire.Message) {
 	}
 }
 
-// onHelloRefused handles a node's rejection of the wrapper's opening hello message. If the rejection is temporary, the
-// session tries another node.
-//
-// If the rejection is final, the session drops the runs that never asked for permission to start. For the other runs it
-// sends a resume message, because permission may already have been granted.
+// onHelloRefused handles a node's rejection of the wrapper's hello message. After a temporary rejection, the session
+// tries another node. After a final one, it stops sending hello messages.
 func (s *Session) onHelloRefused(l *gatewayLink, msg *wire.Message) {
 	s.log.Warn("hello refused", "url", l.url, "why", msg.Text, "final", msg.Final)
 	if !msg.Final {
@@ -130,9 +137,13 @@ func (s *Session) onHelloRefused(l *gatewayLink, msg *wire.Message) {
 		s.dropLink(l, "refused: "+msg.Text)
 		return
 	}
+
 	l.helloPending = false
 	l.registered = false
 	s.helloRejected = true
+
+	// Drop the runs that never asked for permission to start. Ask the cluster about the others, because their
+	// permission may already have been granted.
 	anyResumed := false
 	for _, run := range s.runs {
 		if len(run.requestTimes) == 0 {
@@ -148,13 +159,14 @@ func (s *Session) onHelloRefused(l *gatewayLink, msg *wire.Message) {
 	}
 }
 
-// attachRunToStartOrResume adds the run to the connection, and allows it to ask for permission to start. If the
-// run is already past that stage, it schedules a resume message instead.
+// attachRunToStartOrResume adds the run to the connection, and lets it ask for permission to start. If the run has
+// finished asking, the wrapper asks the cluster how to continue it instead.
 func (s *Session) attachRunToStartOrResume(l *gatewayLink, run *localRun) {
 	attached := &runConnectionState{run: run, mayRequest: true}
 	if run.phase >= phaseGrantUnknown && run.needsReporting() {
 		attached.resumeAt = s.now
 	} else if run.phase == phaseRequesting {
+		// Don't wait for the response to a request that was sent on an earlier connection.
 		run.requestPending = false
 		run.nextRequestAt = s.now
 	}
@@ -177,8 +189,8 @@ func (s *Session) resumeMessage(attached *runConnectionState) *wire.Message {
 	msg.Run = attached.number
 	msg.Secret = attached.run.secret[:]
 	msg.Launch = attached.run.launch
-	msg.RunNum = attached.run.entry.RunNum
-	msg.Target = attached.run.entry.Target
+	msg.RunNum = attached.run.assignment.RunNum
+	msg.Target = attached.run.assignment.Target
 	return msg
 }
 

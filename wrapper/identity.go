@@ -19,9 +19,12 @@ import (
 
 // The values of the --identity flag.
 const (
-	identitySalt  = saltpeter.IdentitySaltKey // the minion's own Salt key, <pki_dir>/minion.pem
-	identityToken = saltpeter.IdentityToken   // no proof other than the launch's token
-	identityFile  = wire.ProofFileKey         // a key that the launcher created for a simulated machine
+	// identitySalt makes a wrapper prove its identity with the Salt minion's own key, <pki_dir>/minion.pem.
+	identitySalt = saltpeter.IdentitySaltKey
+	// identityToken makes a wrapper present only the token from its command line, and no proof made with a key.
+	identityToken = saltpeter.IdentityToken
+	// identityFile makes a wrapper prove its identity with an Ed25519 key file, as simulated machines do.
+	identityFile = wire.ProofFileKey
 )
 
 var errKeyEncrypted = errors.New("is encrypted with a passphrase, which is not supported")
@@ -100,8 +103,7 @@ func readIdentityKey(kind, path string) (*pem.Block, error) {
 	return block, nil
 }
 
-// readKeyFile returns the first PEM block of a file. A read error names the current user, because the key often belongs
-// to another user.
+// readKeyFile returns the first PEM block of a file.
 func readKeyFile(path string) (*pem.Block, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -121,7 +123,8 @@ func readKeyFile(path string) (*pem.Block, error) {
 	return block, nil
 }
 
-// unreadableKeyError returns an error that names the file, the current user, and the reason why the user can't read it.
+// unreadableKeyError returns the error for a key file that can't be read. The error names the current user, because the
+// key often belongs to another user.
 func unreadableKeyError(path string, err error) error {
 	name := "uid " + strconv.Itoa(os.Geteuid())
 	if u, lookupErr := user.LookupId(strconv.Itoa(os.Geteuid())); lookupErr == nil {
@@ -133,6 +136,7 @@ func unreadableKeyError(path string, err error) error {
 	return fmt.Errorf("%s can't be read by user %s: %w", path, name, err)
 }
 
+// newFileKeyProver returns a prover that signs with the Ed25519 key of a simulated machine.
 func newFileKeyProver(block *pem.Block) (identityProver, error) {
 	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
@@ -147,6 +151,7 @@ func newFileKeyProver(block *pem.Block) (identityProver, error) {
 	}, nil
 }
 
+// newSaltKeyProver returns a prover that signs with a Salt minion's RSA key.
 func newSaltKeyProver(block *pem.Block) (identityProver, error) {
 	private, err := parseSaltKey(block)
 	if err != nil {
@@ -174,6 +179,7 @@ func parseSaltKey(block *pem.Block) (*rsa.PrivateKey, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	private, ok := key.(*rsa.PrivateKey)
 	if !ok {
 		return nil, fmt.Errorf("holds a %T (allowed: RSA)", key)

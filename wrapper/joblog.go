@@ -12,6 +12,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
+// A wrapper keeps a log file for each job on the machine itself, in the format of the older Python wrapper:
+//
+//	2026-01-02 03:04:05 [RUN-ID] Starting job
+//	2026-01-02 03:04:09 [RUN-ID] Job completed: SUCCESS
+//
+// The command's output normally goes to the cluster. It is written to the log only if it can't be reported there.
+
 // silentLogLevels lists the log levels at which a wrapper writes no job log.
 var silentLogLevels = map[string]bool{"off": true, "none": true, "quiet": true}
 
@@ -22,14 +29,14 @@ const logWriteTimeout = time.Second
 // errLogWriteTimeout reports that a write to a job log did not finish in time.
 var errLogWriteTimeout = errors.New("the file system is not responding")
 
-// jobLog is the log file that the wrapper keeps for one job, {logdir}/{job}.log. It has the format of the older Python
-// wrapper's log, but omits commands, which may contain secrets. The file is reopened for each record, so it can be
-// rotated at any time. A nil *jobLog writes nothing.
+// jobLog writes one run's records to the job's log file, {logdir}/{job}.log. It never logs the command line, which may
+// contain secrets. The file is reopened for each record, so it can be rotated at any time. A nil *jobLog writes
+// nothing.
 type jobLog struct {
 	writer        *jobLogWriter
 	path          string
-	run           string
-	outputStarted bool // the OUTPUT START line was written
+	run           string // the run ID
+	outputStarted bool   // the OUTPUT START line was written
 }
 
 // newJobLog returns the log that spec configures, or nil if logging is off.
@@ -62,7 +69,8 @@ func (l *jobLog) writeResult(ev sessionEvent, timeout time.Duration) error {
 	return l.writeRecord(fmt.Sprintf("Job completed: FAILED (exit code: %d)", ev.code))
 }
 
-// writeOutput appends a frame of the command's output. It writes the OUTPUT START line before the first frame.
+// writeOutput appends one frame of the command's output to the log. It writes an "OUTPUT START" line before the first
+// frame.
 func (l *jobLog) writeOutput(frame wire.Frame) error {
 	if l == nil {
 		return nil
@@ -112,6 +120,7 @@ func (w *jobLogWriter) appendWithTimeout(path string, b []byte) error {
 		return errLogWriteTimeout
 	}
 	w.stalled = nil
+
 	done := make(chan error, 1)
 	go func() { done <- appendToJobLog(path, b) }()
 	select {
@@ -135,16 +144,16 @@ func appendToJobLog(path string, b []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// moveOutputToJobLog writes a run's unacknowledged output to the job's log file on this machine. This preserves the
-// output when the cluster has no record of the run.
+// moveOutputToJobLog writes the output that the cluster has not acknowledged to the job's log file on this machine.
+// This preserves the output of a run that can't be reported.
 func (s *Session) moveOutputToJobLog(run *localRun) {
 	for run.output.FirstUnackedSeq() < run.output.NextSeq() {
 		frame, nextSeq, err := run.output.ReadFrame(run.output.FirstUnackedSeq())
 		if err != nil {
-			s.log.Warn("output is lost", "run", run.entry.Run, "err", err)
+			s.log.Warn("output is lost", "run", run.assignment.Run, "err", err)
 		}
 		if err := run.log.writeOutput(frame); err != nil {
-			s.log.Warn("failed to write output to the job log", "run", run.entry.Run, "err", err)
+			s.log.Warn("failed to write output to the job log", "run", run.assignment.Run, "err", err)
 		}
 		run.output.Ack(nextSeq)
 	}
@@ -154,12 +163,12 @@ func (s *Session) moveOutputToJobLog(run *localRun) {
 func (s *Session) finishJobLog(run *localRun) {
 	s.moveOutputToJobLog(run)
 	if err := run.log.writeOutputEndMarker(); err != nil {
-		s.log.Warn("failed to write the end marker to the job log", "run", run.entry.Run, "err", err)
+		s.log.Warn("failed to write the end marker to the job log", "run", run.assignment.Run, "err", err)
 	}
 }
 
-// recordJobLogError saves the first error from writing a run's job log, so that it is sent to the gateway as a warning.
-// Such an error must not fail the job, but operators should see it.
+// recordJobLogError saves the first error from writing a run's job log. The error must not fail the job, but operators
+// should see it, so it is later sent to the cluster as a warning.
 func (s *Session) recordJobLogError(run *localRun, err error) {
 	if err != nil && run.logWarning == "" {
 		run.logWarning = truncateText(err.Error())

@@ -9,11 +9,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// maxJobLogSize is the size in bytes at which a job log is rotated. That is several days' worth for a job that runs
-// every second.
+// maxJobLogSize is the size in bytes at which a job log is rotated. A job that runs every second takes several days to
+// reach it.
 const maxJobLogSize = 64 << 20
 
-// rotatedLogSuffix is appended to the name of a rotated job log. It is not a number, because logrotate uses those.
+// rotatedLogSuffix is appended to the name of a rotated job log. It is not a number, so that it can't collide with the
+// names that logrotate uses.
 const rotatedLogSuffix = ".old"
 
 // openJobLog opens a job log for appending, and creates it if necessary. It rotates a full log first.
@@ -40,19 +41,19 @@ func openJobLog(path string) (*os.File, error) {
 	}
 }
 
-// rotateJobLog renames the log file f, which has reached its size limit. The file replaces the previously rotated log.
-// If several wrappers try this at once, only one of them renames the file.
+// rotateJobLog renames the full log file f, which was opened from path, and so replaces the previous rotated log. If
+// several wrappers try this at once, only one of them renames the file.
 func rotateJobLog(f *os.File, path string) error {
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX); err != nil {
 		return err
 	}
-	opened, err1 := f.Stat()
-	current, err2 := os.Lstat(path)
-	if err := errors.Join(err1, err2); err != nil {
+	opened, openedErr := f.Stat()
+	current, currentErr := os.Lstat(path)
+	if err := errors.Join(openedErr, currentErr); err != nil {
 		return err
 	}
 	if !os.SameFile(opened, current) {
-		return nil
+		return nil // another wrapper has already rotated f
 	}
 	return os.Rename(path, path+rotatedLogSuffix)
 }

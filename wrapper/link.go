@@ -19,12 +19,14 @@ import (
 
 // Link is a connection to a gateway. One goroutine may send while another receives.
 type Link interface {
+	// Send sends a control message.
 	Send(ctx context.Context, msg *wire.Message) error
+	// SendFrame sends a frame of a command's output.
 	SendFrame(ctx context.Context, f *wire.Frame) error
 	// Recv returns the next control message.
 	Recv(ctx context.Context) (*wire.Message, error)
-	// Exporter returns the TLS keying material that binds an identity proof to this connection, or nil if there is
-	// none.
+	// Exporter returns a value that is unique to this TLS connection (its exported keying material), or nil if there is
+	// none. The machine signs the value, so that its proof of identity is valid on this connection only.
 	Exporter() []byte
 	// Close closes the connection immediately.
 	Close()
@@ -35,10 +37,11 @@ type Dialer interface {
 	Dial(ctx context.Context, url string) (Link, error)
 }
 
-// tlsExporterSize is the number of bytes of TLS keying material that an identity proof signs.
+// tlsExporterSize is the size in bytes of the value that is exported from a TLS connection to identify it.
 const tlsExporterSize = 32
 
-// webSocketDialer is a Dialer that accepts only gateways with a certificate from the pinned certificate authority.
+// webSocketDialer is a Dialer that opens WebSocket connections over TLS. It trusts only the certificate authority that
+// the --pin flag identifies.
 type webSocketDialer struct {
 	tls  *tls.Config
 	dial func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -57,6 +60,7 @@ func (d *webSocketDialer) withDNSCache(cache *dnscache.Cache) *webSocketDialer {
 
 // Dial implements Dialer.
 func (d *webSocketDialer) Dial(ctx context.Context, url string) (Link, error) {
+	// The TLS handshake is done by dialTLS, because net/http would not expose the connection's keying material.
 	var exporter []byte
 	transport := &http.Transport{
 		DisableKeepAlives:      true,
@@ -67,6 +71,7 @@ func (d *webSocketDialer) Dial(ctx context.Context, url string) (Link, error) {
 			return conn, err
 		},
 	}
+
 	conn, _, err := websocket.Dial(ctx, url, &websocket.DialOptions{ //nolint:bodyclose // the library owns the body
 		HTTPClient:      &http.Client{Transport: transport},
 		CompressionMode: websocket.CompressionDisabled,
@@ -79,8 +84,7 @@ func (d *webSocketDialer) Dial(ctx context.Context, url string) (Link, error) {
 }
 
 // dialTLS opens a TLS connection, and also returns its exported keying material. That value is unique to the
-// connection, and the machine signs it to prove its identity. The handshake is done here instead of in net/http to get
-// access to the value.
+// connection, and the machine signs it to prove its identity.
 func (d *webSocketDialer) dialTLS(ctx context.Context, network, addr string) (net.Conn, []byte, error) {
 	raw, err := d.dial(ctx, network, addr)
 	if err != nil {
@@ -91,6 +95,7 @@ func (d *webSocketDialer) dialTLS(ctx context.Context, network, addr string) (ne
 		raw.Close()
 		return nil, nil, err
 	}
+
 	state := conn.ConnectionState()
 	exporter, err := state.ExportKeyingMaterial(wire.ExporterLabel, nil, tlsExporterSize)
 	if err != nil {

@@ -13,34 +13,53 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/output"
 )
 
-// localRunPhase is how far a run has progressed on this machine. The order of the constants matters, because phases are
-// compared.
+// This file takes one run of a job from its announcement to the start of its command. The wrapper acquires the job's
+// lock, asks the leader for permission to start (the grant), and hands the command to a commandRunner.
+//
+// The last message about a run is its final update. It gives the command's result, or says that the command will never
+// start. In the second case, the wrapper "declines" the run.
+
+// localRunPhase is how far a run has progressed on this machine. Code compares phases with < and >, so the order of the
+// constants matters.
 type localRunPhase int
 
 const (
-	phaseNew          localRunPhase = iota // announced by a gateway
-	phaseAwaitLock                         // waiting for the job's lock
-	phaseRequesting                        // requesting a start
-	phaseLockFailed                        // the lock is unavailable, which must be reported
-	phaseGrantUnknown                      // requests have ended, and a resume must show whether one was granted
-	phaseGranted                           // granted; execution starts in this loop iteration
-	phasePreparing                         // the process is being prepared
-	phaseRunning                           // the command is running
-	phaseFinal                             // ended or declined; waiting for the final update to be acknowledged
-	phaseDone                              // nothing is left to do
+	// phaseNew means that a gateway has announced the run, and nothing else has happened yet.
+	phaseNew localRunPhase = iota
+	// phaseAwaitLock means that the run is waiting for the job's lock.
+	phaseAwaitLock
+	// phaseRequesting means that the wrapper is asking the leader for permission to start the command.
+	phaseRequesting
+	// phaseLockFailed means that the run could not get the job's lock, and the wrapper is reporting that.
+	phaseLockFailed
+	// phaseGrantUnknown means that the wrapper has given up starting the command. It is still finding out whether the
+	// leader granted an earlier request, because it must then decline that permission.
+	phaseGrantUnknown
+	// phaseGranted means that the run has just received permission to start.
+	phaseGranted
+	// phasePreparing means that the command's process is being set up.
+	phasePreparing
+	// phaseRunning means that the command is running.
+	phaseRunning
+	// phaseFinal means that the command has ended or will never start, and the wrapper is waiting for the cluster to
+	// acknowledge that.
+	phaseFinal
+	// phaseDone means that nothing is left to do for the run.
+	phaseDone
 )
 
-// localRun is the wrapper's state for this machine's part in one run of a job. The cluster calls that part a target.
-// Only the goroutine that runs the session's loop may access a localRun.
+// localRun is the wrapper's state for one run of a job on this machine. Only the goroutine that runs the session's loop
+// may access it.
 type localRun struct {
-	entry  wire.RunAssignment
-	launch string
-	secret [sha256.Size]byte // proves to the cluster that this wrapper may report for the run
-	phase  localRunPhase
-	window time.Duration // length of the start window
+	assignment wire.RunAssignment // the run, as the gateway announced it
+	launch     string             // the ID of the launch that brought the run
+	secret     [sha256.Size]byte  // proves to the cluster that this wrapper may report for the run
+	phase      localRunPhase
 
-	windowOpenedAt    time.Time     // when start requests could begin
-	healthyTimeAtOpen time.Duration // Session.healthyTime when the start window opened
+	// The start window is the time during which the wrapper may ask for permission to start.
+	window            time.Duration // its length
+	windowOpenedAt    time.Time     // when it opened
+	healthyTimeAtOpen time.Duration // the value of Session.healthyTime when it opened
 
 	requestTimes    []time.Duration // requestTimes[i] is the CLOCK_BOOTTIME of start request number i+1
 	requestPending  bool            // the newest start request has no response yet
@@ -51,27 +70,27 @@ type localRun struct {
 	granted         bool   // a grant was received, even if it was not usable
 	releaseLock     func() // nil unless the job's lock is held
 
-	spec         *saltpeter.CommandSpec // from the grant
+	spec         *saltpeter.CommandSpec // the command and its settings, which arrive with the grant
 	deadline     time.Duration          // latest CLOCK_BOOTTIME at which the command may start
-	execution    *commandRunner
+	execution    *commandRunner         // nil before phasePreparing
 	log          *jobLog
 	startedAt    time.Time
-	pid          int
+	pid          int // 0 until the command has started
 	output       *output.Buffer
-	softTimedOut bool
-	logWarning   string
+	softTimedOut bool   // the job's soft_timeout has passed
+	logWarning   string // the first error from writing the job log
 
-	startedAcked      bool
-	final             *wire.Message // the final update: result, declined or locked
+	startedAcked      bool          // the cluster has acknowledged that the command started
+	final             *wire.Message // the final update, once it is known
 	finalAt           time.Time     // when phaseFinal or phaseGrantUnknown began
-	lockedAckDeadline time.Time     // when phaseLockFailed ends even without an ack
-	// orphaned reports that the run is not in the replicated state. Its output goes to the job log on this machine
-	// instead.
-	orphaned bool
+	lockedAckDeadline time.Time     // when phaseLockFailed ends, even without an acknowledgment
+	// reportingStopped is set if the cluster does not accept the run's updates. The output then goes to the job log on
+	// this machine instead.
+	reportingStopped bool
 }
 
 // needsReporting reports whether the wrapper still exchanges messages about the run with the cluster.
-func (r *localRun) needsReporting() bool { return r.phase != phaseDone && !r.orphaned }
+func (r *localRun) needsReporting() bool { return r.phase != phaseDone && !r.reportingStopped }
 
 // finish releases the resources of a run that has nothing more to report, and marks it as done.
 func (r *localRun) finish() {
@@ -99,18 +118,19 @@ func (r *localRun) elapsedMS(now time.Time) uint64 {
 }
 
 // findOrAddRun returns the local state of a run that a gateway has announced, and creates that state if the run is new.
-func (s *Session) findOrAddRun(entry wire.RunAssignment, launch string) *localRun {
+func (s *Session) findOrAddRun(assignment wire.RunAssignment, launch string) *localRun {
 	for _, run := range s.runs {
-		if run.entry.RunNum == entry.RunNum && run.entry.Target == entry.Target {
+		if run.assignment.RunNum == assignment.RunNum && run.assignment.Target == assignment.Target {
 			return run
 		}
 	}
+
 	run := &localRun{
-		entry:          entry,
+		assignment:     assignment,
 		launch:         launch,
 		secret:         s.secret,
 		windowOpenedAt: s.startedAt,
-		window:         time.Duration(entry.StartWindowMS) * time.Millisecond,
+		window:         time.Duration(assignment.StartWindowMS) * time.Millisecond,
 	}
 	// A standby wrapper uses a new secret for each run, so that the replicated state can distinguish two launches of
 	// the same run.
@@ -119,39 +139,41 @@ func (s *Session) findOrAddRun(entry wire.RunAssignment, launch string) *localRu
 		run.windowOpenedAt = s.now
 		run.healthyTimeAtOpen = s.healthyTime
 	}
-	if delay := time.Duration(entry.AfterMS) * time.Millisecond; delay > 0 {
+
+	// A job with the splay setting starts after a delay.
+	if delay := time.Duration(assignment.AfterMS) * time.Millisecond; delay > 0 {
 		run.nextRequestAt = s.now.Add(delay)
 		run.windowOpenedAt = run.nextRequestAt // a delayed run gets as much time for requests as any other
 	}
 	if run.window <= 0 {
 		run.window = s.opts.Window
 	}
-	if interval := time.Duration(entry.HeartbeatMS) * time.Millisecond; interval > 0 {
+	if interval := time.Duration(assignment.HeartbeatMS) * time.Millisecond; interval > 0 {
 		s.setHeartbeatInterval(interval)
 	}
+
 	s.runs = append(s.runs, run)
 	return run
 }
 
-// startAcquiringJobLock starts acquiring the job's lock in the background. During the run's start delay, it only
-// schedules a wake-up. A job that allows overlapping runs needs no lock, so its run goes straight to asking for
-// permission to start.
+// startAcquiringJobLock starts acquiring the job's lock in the background, once the run's start delay has passed. If
+// the job needs no lock, the run goes straight to asking for permission to start.
 func (s *Session) startAcquiringJobLock(ctx context.Context, run *localRun) {
-	// The start delay (splay) has not passed yet.
 	if s.now.Before(run.nextRequestAt) {
 		s.wakeNoLaterThan(run.nextRequestAt)
 		return
 	}
-	if run.entry.AllowOverlap {
+	if run.assignment.AllowOverlap {
 		run.phase = phaseRequesting
 		run.nextRequestAt = s.now
 		return
 	}
+
 	run.phase = phaseAwaitLock
 	req := LockRequest{
-		Path:    run.entry.Lockfile,
-		Job:     run.entry.Job,
-		Run:     run.entry.Run,
+		Path:    run.assignment.Lockfile,
+		Job:     run.assignment.Job,
+		Run:     run.assignment.Run,
 		Machine: s.opts.Machine,
 	}
 	s.wg.Go(func() {
@@ -173,7 +195,9 @@ func (s *Session) acquireJobLock(ctx context.Context, req LockRequest) (func(), 
 	if err != nil {
 		return nil, err
 	}
-	// Check the journal only after taking the lock. An earlier check could miss a wrapper that dies in between.
+
+	// The journal lists commands whose wrapper has died. Check it only after taking the lock, because an earlier check
+	// could miss a wrapper that dies in between.
 	orphans, err := s.deps.Journal.Orphans()
 	for _, orphan := range orphans {
 		if orphan.Job == req.Job {
@@ -187,11 +211,11 @@ func (s *Session) acquireJobLock(ctx context.Context, req LockRequest) (func(), 
 	return release, nil
 }
 
-// onLockResult handles the result of acquiring the job's lock. If the run has ended in the meantime, it releases the
-// lock again.
+// onLockResult handles the result of acquiring the job's lock.
 func (s *Session) onLockResult(run *localRun, ev sessionEvent) {
 	switch {
 	case run.phase != phaseAwaitLock:
+		// The run has ended in the meantime.
 		if ev.release != nil {
 			ev.release()
 		}
@@ -199,24 +223,24 @@ func (s *Session) onLockResult(run *localRun, ev sessionEvent) {
 		run.releaseLock = ev.release
 		run.phase = phaseRequesting
 		run.nextRequestAt = s.now
-	case s.deps.Minion != nil && s.deps.Minion.Began(run.entry.Run) != "":
-		// The command already ran under the minion's other name. Request a start anyway, so that this can be reported
-		// after the grant.
+	case s.deps.Minion != nil && s.deps.Minion.Began(run.assignment.Run) != "":
+		// The Salt minion was renamed, and has already started this run under its other name. Ask for a grant anyway,
+		// so that the wrapper can then decline the run as a duplicate.
 		run.phase = phaseRequesting
 		run.nextRequestAt = s.now
 	case errors.Is(ev.err, ErrSameRun):
-		s.log.Info("not started: another wrapper is already handling this run", "run", run.entry.Run)
+		s.log.Info("not started: another wrapper is already handling this run", "run", run.assignment.Run)
 		run.finish()
 	default:
-		s.log.Info("not started", "run", run.entry.Run, "err", ev.err)
+		s.log.Info("not started", "run", run.assignment.Run, "err", ev.err)
 		run.phase = phaseLockFailed
 		run.final = &wire.Message{Type: wire.TypeLocked, Text: truncateText(ev.err.Error())}
 		run.lockedAckDeadline = s.now.Add(run.window + lockedAckTimeout)
 	}
 }
 
-// handleRunTimers does the time-driven work of a run, depending on its phase: it sends start requests, flushes output,
-// or gives up waiting for an acknowledgment.
+// handleRunTimers does the work that is due for a run. Depending on the run's phase, it asks for permission to start,
+// flushes output, or gives up waiting for an acknowledgment.
 func (s *Session) handleRunTimers(run *localRun) {
 	switch run.phase {
 	case phaseRequesting:
@@ -231,7 +255,7 @@ func (s *Session) handleRunTimers(run *localRun) {
 		if nextMS, ok := run.output.Flush(run.elapsedMS(s.now)); ok {
 			s.wakeNoLaterThan(run.startedAt.Add(time.Duration(nextMS) * time.Millisecond))
 		}
-		if run.orphaned {
+		if run.reportingStopped {
 			s.moveOutputToJobLog(run)
 		}
 	case phaseGrantUnknown, phaseFinal:
@@ -251,6 +275,7 @@ func (s *Session) maybeRequestStart(run *localRun) {
 	if attached == nil || !attached.mayRequest || run.windowExpired {
 		return
 	}
+
 	due := run.nextRequestAt
 	if run.requestPending {
 		due = run.lastRequestAt.Add(startRequestTimeout)
@@ -259,6 +284,7 @@ func (s *Session) maybeRequestStart(run *localRun) {
 		s.wakeNoLaterThan(due)
 		return
 	}
+
 	run.requestTimes = append(run.requestTimes, s.deps.Boot())
 	run.requestPending = true
 	run.lastRequestAt = s.now
@@ -322,10 +348,11 @@ func (s *Session) startCommandRunner(ctx context.Context, run *localRun) {
 	}
 	out, err := output.NewBuffer(run.spec.OutputLimit, s.deps.Temp)
 	if err != nil {
-		s.log.Warn("no room for output on disk", "run", run.entry.Run, "err", err)
+		s.log.Warn("no room for output on disk", "run", run.assignment.Run, "err", err)
 	}
 	run.output = out
 	run.log = newJobLog(&s.logWriter, run.spec)
+
 	run.execution = &commandRunner{
 		localRun: run,
 		spec:     run.spec,
@@ -337,10 +364,10 @@ func (s *Session) startCommandRunner(ctx context.Context, run *localRun) {
 		chunks:   s.chunks,
 		kills:    make(chan time.Duration, 1),
 		entry: Entry{
-			Run:    run.entry.Run,
-			RunNum: run.entry.RunNum,
-			Target: run.entry.Target,
-			Job:    run.entry.Job,
+			Run:    run.assignment.Run,
+			RunNum: run.assignment.RunNum,
+			Target: run.assignment.Target,
+			Job:    run.assignment.Job,
 			Launch: run.launch,
 			BootID: s.hostInfo.BootID,
 		},
@@ -362,8 +389,8 @@ func (s *Session) reportKilledBeforeStart(run *localRun) {
 // to the cluster, which gives the reason and exit code from ev.
 func (s *Session) declineRun(run *localRun, ev sessionEvent) {
 	run.releaseJobLock()
-	s.log.Info("declined", "run", run.entry.Run, "why", ev.text)
-	if run.orphaned {
+	s.log.Info("declined", "run", run.assignment.Run, "why", ev.text)
+	if run.reportingStopped {
 		run.finish()
 		return
 	}
@@ -372,18 +399,18 @@ func (s *Session) declineRun(run *localRun, ev sessionEvent) {
 	run.final = &wire.Message{Type: wire.TypeDeclined, Text: truncateText(ev.text), Code: ev.code, Cause: ev.cause}
 }
 
-// stopReportingRun stops sending updates about a run that the cluster does not know. A running command continues, and
-// its output goes to the job log on this machine from now on.
+// stopReportingRun stops sending updates about a run, because the cluster does not accept them. A running command
+// continues, and its output goes to the job log on this machine from now on.
 func (s *Session) stopReportingRun(run *localRun, reason string) {
-	s.log.Warn("the cluster rejects this run's updates", "run", run.entry.Run, "why", reason)
+	s.log.Warn("the cluster rejects this run's updates", "run", run.assignment.Run, "why", reason)
 	switch run.phase {
 	case phasePreparing, phaseRunning:
-		if !run.orphaned {
-			run.orphaned = true
+		if !run.reportingStopped {
+			run.reportingStopped = true
 			s.recordJobLogError(run, run.log.writeRecord("The cluster does not know this run: "+reason))
 		}
 	case phaseFinal:
-		run.orphaned = true
+		run.reportingStopped = true
 		if run.output != nil {
 			s.finishJobLog(run)
 		}
@@ -393,7 +420,7 @@ func (s *Session) stopReportingRun(run *localRun, reason string) {
 	}
 }
 
-// maxTextLength is the length in bytes at which messages for users are cut, so that a gateway accepts them.
+// maxTextLength is the length in bytes at which an error or warning is cut, so that a gateway accepts it.
 const maxTextLength = 2000
 
 func truncateText(text string) string {

@@ -19,27 +19,33 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// MinionTracker detects when a Salt minion is renamed while its wrappers are running. The existing wrappers keep the
-// old name, but Salt uses only the new name. The cluster then sees one machine under two names. All wrappers of the
-// minion share the tracker's state.
+// An operator can rename a Salt minion while it has running wrappers. Those wrappers keep the old name, and new
+// wrappers get the new one. The cluster then sees two machines, and could run a job twice on the same host.
+//
+// To detect this, the wrappers of a minion share two files. One lists the names that the minion has used. The other
+// records which recent runs were started under which name.
+
+// MinionTracker detects that a Salt minion was renamed, and keeps it from starting the same run under both names. All
+// wrappers of the minion share the tracker's state.
 type MinionTracker interface {
-	// Renamed returns the minion's new name, or "" if the minion last started a wrapper under this wrapper's name.
+	// Renamed returns the minion's new name, or "" if the minion still has the name that this wrapper uses.
 	Renamed() string
-	// Begin records that a run's command is about to start. If the command was already started under another name of
-	// the minion, Begin returns that name and records nothing.
+	// Begin records that this wrapper is about to start a run's command, and returns "". If the minion has already
+	// started the run under another name, Begin returns that name and records nothing.
 	Begin(run string) (other string)
-	// Began returns the minion's other name under which a run's command was started, or "" if there is none.
+	// Began checks whether the minion has already started a run under another name. It returns that name, or "".
 	Began(run string) (other string)
 }
 
 const (
-	// If a minion's name changes maxRenames times within renameWindow, several minions must be sharing one key. They
-	// are then treated as separate machines.
-	maxRenames   = 6
+	// maxRenames limits how often a minion's name can plausibly change within renameWindow. If it changes that often,
+	// several minions must be sharing one key, and they are treated as separate machines.
+	maxRenames = 6
+	// renameWindow is the period over which a minion's name changes are counted.
 	renameWindow = 24 * time.Hour
 
-	// maxRememberedRuns is how many started runs a machine remembers, to detect duplicate launches. It is large enough
-	// to cover the period in which a duplicate can still arrive.
+	// maxRememberedRuns is how many started runs a machine remembers, so that it does not start one of them again under
+	// another name. It is enough to cover the period in which such a duplicate can arrive.
 	maxRememberedRuns = 1024
 )
 
@@ -49,9 +55,9 @@ const (
 // The tracker recognizes a minion by its key file, not by its host. Hosts may share a name or be clones of one image,
 // and one host may have several minions.
 type minionRenameTracker struct {
-	dir     string
+	dir     string // the directory of the shared files
 	keyPath string // absolute path of the minion's private key
-	name    string
+	name    string // the machine name that this wrapper uses
 }
 
 // newMinionTracker returns the MinionTracker for a wrapper, or nil if the wrapper has no Salt key.
@@ -72,9 +78,10 @@ func (o *Options) newMinionRenameTracker() *minionRenameTracker {
 	return &minionRenameTracker{dir: dir, keyPath: o.SaltKey, name: o.Machine}
 }
 
-// pathWithSuffix returns the path of one of the tracker's files, which is selected by suffix. The path is derived from
-// the minion's key file on every call, because the minion may have been reinstalled with a new key.
+// pathWithSuffix returns the path of the minion's shared file with the given suffix, "names" or "runs".
 func (m *minionRenameTracker) pathWithSuffix(suffix string) (string, error) {
+	// The file is named after the inode of the minion's key. Look that up on every call, because the minion may have
+	// been reinstalled with a new key.
 	info, err := os.Stat(m.keyPath)
 	if err != nil {
 		return "", err
@@ -173,10 +180,8 @@ func (m *minionRenameTracker) Began(run string) string {
 	return m.findStartUnderOtherName(run, recordStart)
 }
 
-// findStartUnderOtherName keeps a renamed minion from starting the same run twice. If the run was already started
-// under another name, it returns that name. Otherwise it returns "".
-//
-// If recordStart is true, a first start is also recorded under the current name.
+// findStartUnderOtherName checks whether the minion has already started a run under another name, and returns that
+// name. Otherwise it returns "", and if recordStart is true, records the run under this wrapper's name.
 func (m *minionRenameTracker) findStartUnderOtherName(run string, recordStart bool) (other string) {
 	history, _ := m.readNameHistory()
 	path, err := m.pathWithSuffix("runs")
@@ -215,6 +220,7 @@ func (m *minionRenameTracker) findStartUnderOtherName(run string, recordStart bo
 		}
 		return cmp.Or(other, "another name")
 	}
+
 	if recordStart {
 		_, _ = f.WriteAt([]byte(ownSlot), offset) // a full disk must not prevent the start
 	}

@@ -22,38 +22,41 @@ import (
 // maxGatewayURLs limits the number of gateway URLs in a list.
 const maxGatewayURLs = 64
 
-// maxFirstDialDelay limits --spread, the time by which a standby wrapper may delay its first dial.
+// maxFirstDialDelay is the largest allowed value of --spread, which randomly delays a standby wrapper's first dial.
 const maxFirstDialDelay = time.Minute
 
-// maxPlaceLength is the gateway's size limit for the --place flag, in bytes. The flag determines which jobs a standby
-// wrapper can run.
+// maxPlaceLength is the longest value of --place that a gateway accepts, in bytes. That flag selects the jobs that a
+// standby wrapper receives.
 const maxPlaceLength = 4096
 
 // Options holds the validated arguments of `sp_wrapper launch` or `sp_wrapper wait`.
 type Options struct {
-	Launch  string // launch ID, 20 digits
-	Machine string
-	Cluster string // UUID
-	URLs    []string
-	First   []string // the subset of URLs to dial first
-	Token   string
-	Pin     keys.Pin
-	Window  time.Duration // how long to keep requesting a start
-	// proves the machine's identity; nil if the token is enough
+	Launch  string        // the ID of the launch that started this wrapper, 20 digits
+	Machine string        // the name by which the cluster knows this machine
+	Cluster string        // the cluster's UUID
+	URLs    []string      // the gateways to connect to
+	First   []string      // the subset of URLs to dial first
+	Token   string        // allows the wrapper to ask for permission to start the launch's runs
+	Pin     keys.Pin      // identifies the certificate authority of the gateways
+	Window  time.Duration // how long to keep asking for permission to start
+	// Prove signs a handshake with the machine's key, to prove the machine's identity. It is nil if Token is enough.
 	Prove func(transcript []byte) (*wire.IdentityProof, error)
-	State string // directory for the journal, spool and wrapper.log
-	// path of the minion's private key, if that is the identity
+	// State is the directory for the wrapper's own files, such as its journal, buffered output and wrapper.log.
+	State string
+	// SaltKey is the path of the Salt minion's private key. It is empty unless that key proves the machine's identity.
 	SaltKey string
 	// LockDir is the directory of the jobs' default lock files. If it is world-writable and the wrapper is root,
 	// LockGuard is a file that only root can open, which serializes the creation of lock files.
 	LockDir, LockGuard string
 
-	Waits  bool          // run as a standby wrapper; Launch and Token are empty
+	// Waits selects a standby wrapper, which connects ahead of time and waits for launches. Launch and Token are then
+	// empty. The remaining fields apply only to a standby wrapper.
+	Waits  bool
 	Place  string        // opaque value from the launcher that selects the launches to receive
 	Spread time.Duration // maximum random delay before the first dial
-	// programPath is the path of the sp_wrapper binary, from which a successor is started.
+	// programPath is the path of the sp_wrapper binary, from which this wrapper's replacement is started.
 	programPath string
-	// readyFD is the file descriptor on which to notify the predecessor that this wrapper is on standby, or 0.
+	// readyFD is the file descriptor on which this wrapper tells the one it replaces that it is ready, or 0 for none.
 	readyFD int
 	// successorArgs are the arguments for a standby wrapper that replaces this one.
 	successorArgs []string
@@ -71,7 +74,7 @@ type optionFlags struct {
 	skipKeyParsing bool
 }
 
-// newOptionFlags returns the flags that the launch, wait and check modes have in common.
+// newOptionFlags returns the flags that the launch, wait and check subcommands have in common.
 func newOptionFlags(mode string) *optionFlags {
 	f := &optionFlags{FlagSet: flag.NewFlagSet(mode, flag.ContinueOnError), opts: new(Options)}
 	f.SetOutput(io.Discard)
@@ -84,8 +87,8 @@ func newOptionFlags(mode string) *optionFlags {
 	return f
 }
 
-// ParseOptions parses and validates the arguments after "launch". It prints nothing, and describes any misuse in the
-// error.
+// ParseOptions parses and validates the arguments that follow `sp_wrapper launch`. It prints nothing, so the caller
+// must show the error.
 func ParseOptions(args []string) (*Options, error) {
 	return newLaunchFlags().parseOptions(args, (*Options).validateLaunchOptions)
 }
@@ -99,7 +102,7 @@ func newLaunchFlags() *optionFlags {
 	return f
 }
 
-// parseWaitSubcommandArgs parses and validates the arguments after "wait".
+// parseWaitSubcommandArgs parses and validates the arguments that follow `sp_wrapper wait`.
 func parseWaitSubcommandArgs(args []string) (*Options, error) {
 	f := newOptionFlags(modeWait)
 	f.opts.Waits = true
@@ -116,6 +119,7 @@ func parseWaitSubcommandArgs(args []string) (*Options, error) {
 		return nil, fmt.Errorf("--identity: %s can't authenticate a standby wrapper (allowed: %s, %s)",
 			identityToken, identitySalt, identityFile)
 	}
+
 	// Make the paths absolute, because they are used again from another working directory.
 	for _, path := range []*string{&f.key, &f.state} {
 		if *path == "" {
@@ -125,11 +129,14 @@ func parseWaitSubcommandArgs(args []string) (*Options, error) {
 			return nil, fmt.Errorf("find %s: %w", *path, err)
 		}
 	}
+
+	// A wrapper that replaces this one gets the same flags, except for those that apply to this process only.
 	f.Visit(func(arg *flag.Flag) {
 		if arg.Name != "program" && arg.Name != "spread" && arg.Name != "ready" {
 			opts.successorArgs = append(opts.successorArgs, "--"+arg.Name, arg.Value.String())
 		}
 	})
+
 	// Reload the key for each proof, because it may be replaced while the wrapper is on standby.
 	opts.Prove = func(transcript []byte) (*wire.IdentityProof, error) {
 		prove, err := loadIdentityProver(f.identity, f.key)
@@ -153,7 +160,7 @@ func (f *optionFlags) parseArgs(args []string) error {
 }
 
 // parseOptions parses and validates the arguments of `sp_wrapper launch` or `sp_wrapper wait`, and fills in the default
-// directories. The validate function checks the options that are specific to the mode.
+// directories. The validate function checks the options that only that subcommand has.
 func (f *optionFlags) parseOptions(args []string, validate func(*Options) error) (*Options, error) {
 	f.StringVar(&f.identity, "identity", identityToken, "salt-key, ed25519-file or token")
 	if err := f.parseArgs(args); err != nil {
@@ -266,8 +273,8 @@ func parseURLs(list string) ([]string, error) {
 	return urls, nil
 }
 
-// dedupURLs returns the URLs without duplicates, and separately the preferred URLs. A launch marks a URL as preferred
-// by listing it twice. This convention is compatible with older wrappers, which ignore duplicates.
+// dedupURLs returns the URLs without duplicates, and also those that were listed more than once. The cluster lists a
+// URL twice to mark it as preferred, because older wrappers simply ignore a duplicate.
 func dedupURLs(urls []string) (unique, preferred []string) {
 	for _, u := range urls {
 		switch {

@@ -7,8 +7,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// onInboundMessage handles a message or error from a gateway connection. It ignores connections that were already
-// dropped.
+// This file handles the messages that a gateway sends. internal/wire/PROTOCOL.md describes them, and these terms:
+//   - A grant is the permission to start a run's command. Only one wrapper gets it: the grant holder.
+//   - A resume message asks the cluster how to continue a run, for example after a reconnect.
+//   - A run's final update gives the command's result, or says that the command will never start.
+
+// onInboundMessage handles a message or error from a gateway connection. It ignores connections that the session has
+// already closed.
 func (s *Session) onInboundMessage(in inboundMessage) {
 	l := in.link
 	if l != s.current && l != s.candidate {
@@ -18,6 +23,7 @@ func (s *Session) onInboundMessage(in inboundMessage) {
 		s.dropLink(l, in.err.Error())
 		return
 	}
+
 	l.awaitingSince = time.Time{}
 	msg := in.msg
 	switch msg.Type {
@@ -53,9 +59,8 @@ func (s *Session) onMessageForRun(l *gatewayLink, attached *runConnectionState, 
 	}
 	switch msg.Type {
 	case wire.TypeGrant:
-		// The grant holder may repeat its start request, even if hello was rejected.
 		attached.acceptsUpdates = true
-		attached.mayRequest = true
+		attached.mayRequest = true // the grant holder may ask again, even if its hello message was rejected
 		attached.resumePending = false
 		attached.nextSeq = max(attached.nextSeq, 1)
 		s.markLinkAccepted(l) // a grant may also be the response to a resume
@@ -74,8 +79,8 @@ func (s *Session) onMessageForRun(l *gatewayLink, attached *runConnectionState, 
 	}
 }
 
-// onGatewayRejection handles a rejection from the gateway. During the handshake, the rejection applies to the wrapper's
-// hello message. Afterwards, it applies to a single run.
+// onGatewayRejection handles a gateway's refusal of a request. The request is either the wrapper's opening hello
+// message, or a message about one run.
 func (s *Session) onGatewayRejection(l *gatewayLink, msg *wire.Message) {
 	if l.helloPending {
 		s.onHelloRefused(l, msg)
@@ -85,13 +90,16 @@ func (s *Session) onGatewayRejection(l *gatewayLink, msg *wire.Message) {
 	if attached == nil || !attached.run.needsReporting() {
 		return
 	}
+
 	run := attached.run
 	switch {
 	case run.phase == phaseLockFailed || run.phase == phaseGrantUnknown:
+		// The command will not start anyway, so there is nothing more to do.
 		run.finish()
 	case run.phase >= phaseGranted:
 		s.stopReportingRun(run, msg.Text)
 	case !msg.Final:
+		// The start request was rejected, but only for now.
 		run.requestPending = false
 		run.nextRequestAt = s.now.Add(retryDelay(msg))
 	case run.granted:
@@ -100,15 +108,16 @@ func (s *Session) onGatewayRejection(l *gatewayLink, msg *wire.Message) {
 		attached.acceptsUpdates = true
 		s.reportCommandNotStarted(run, "refused when the start was requested again: "+msg.Text)
 	case len(run.requestTimes) > 1:
+		// An earlier request may have been granted without the response arriving.
 		s.askIfStartWasGranted(run)
 	default:
-		s.log.Info("refused", "run", run.entry.Run, "why", msg.Text)
+		s.log.Info("refused", "run", run.assignment.Run, "why", msg.Text)
 		run.finish()
 	}
 }
 
-// onRetryRequest schedules a message to be sent again, after a node has responded that it could not process the
-// message.
+// onRetryRequest handles a node's response that it can't process a message right now. It schedules that message to be
+// sent again.
 func (s *Session) onRetryRequest(l *gatewayLink, msg *wire.Message) {
 	retryAt := s.now.Add(retryDelay(msg))
 	if l.helloPending {
@@ -119,6 +128,7 @@ func (s *Session) onRetryRequest(l *gatewayLink, msg *wire.Message) {
 	if attached == nil || !attached.run.needsReporting() {
 		return
 	}
+
 	run := attached.run
 	switch {
 	case attached.resumePending:
@@ -128,12 +138,12 @@ func (s *Session) onRetryRequest(l *gatewayLink, msg *wire.Message) {
 		run.requestPending = false
 		run.nextRequestAt = retryAt
 	case run.phase == phaseLockFailed:
-		attached.finalSent = false
+		attached.finalSent = false // send the "locked" message again
 	}
 }
 
-// onResumeResponse handles the leader's response to a resume message. The wrapper sends that message for a run that may
-// already have permission to start, and the response says whether and how to continue the run.
+// onResumeResponse handles the leader's instructions on how to continue a run. The wrapper asks for them with a resume
+// message, for example after a reconnect.
 func (s *Session) onResumeResponse(attached *runConnectionState, msg *wire.Message) {
 	run := attached.run
 	switch {
@@ -142,10 +152,12 @@ func (s *Session) onResumeResponse(attached *runConnectionState, msg *wire.Messa
 	case msg.State == wire.StateUnknown:
 		s.stopReportingRun(run, "unknown run")
 	case msg.Done && run.phase == phaseFinal:
+		// The cluster already has this wrapper's final update.
 		run.finish()
 	case msg.Done:
 		s.stopReportingRun(run, "the cluster already has a final update from another wrapper")
 	default:
+		// Continue with the output frame that the cluster expects next.
 		attached.acceptsUpdates = true
 		attached.nextSeq = max(msg.Next, 1)
 		attached.ackedSeq = msg.Next
@@ -165,9 +177,10 @@ func (s *Session) onResumeResponseBeforeStart(attached *runConnectionState, msg 
 	state, knownToCluster := saltpeter.ParseTargetState(msg.State)
 	holdsGrant := run.granted || msg.Next > 0 // only the grant holder is sent a sequence number
 	switch {
-	case !knownToCluster || msg.Done:
+	case !knownToCluster || msg.Done: // Done means that the cluster already has a final update
 		run.finish()
 	case state.Final() && holdsGrant:
+		// The cluster has assumed a result. Tell it that the command never ran.
 		attached.acceptsUpdates = true
 		s.reportCommandNotStarted(run, "the run was over before it started")
 	case state.Final():
@@ -184,8 +197,8 @@ func (s *Session) onResumeResponseBeforeStart(attached *runConnectionState, msg 
 		run.requestPending = false
 		run.nextRequestAt = s.now.Add(time.Second)
 	case s.helloRejected || s.standby != nil:
-		// The run was never granted. A start can't be requested without an accepted hello, or from a node that doesn't
-		// support standby wrappers.
+		// The run was never granted, and the wrapper can't ask for a grant on this connection. Either its hello message
+		// was rejected, or the node doesn't support standby wrappers.
 		run.finish()
 	default:
 		attached.mayRequest = true
@@ -194,8 +207,8 @@ func (s *Session) onResumeResponseBeforeStart(attached *runConnectionState, msg 
 	}
 }
 
-// onAck handles a node's acknowledgment, by discarding the output that the cluster has committed. If the run's final
-// update was acknowledged too, it finishes the run.
+// onAck handles a node's acknowledgment by discarding the output that the cluster has committed. If the run's last
+// message was acknowledged too, it finishes the run.
 func (s *Session) onAck(attached *runConnectionState, msg *wire.Message) {
 	run := attached.run
 	if run.output != nil && msg.Next > 0 {
@@ -213,8 +226,7 @@ func (s *Session) onAck(attached *runConnectionState, msg *wire.Message) {
 	}
 }
 
-// onResendRequest handles a gateway's request to resend output (wire.TypeExpect), starting at the sequence number in
-// msg. It does nothing if the gateway has already acknowledged that frame.
+// onResendRequest handles a gateway's request to send a run's output again, starting at sequence number msg.Next.
 func (s *Session) onResendRequest(l *gatewayLink, attached *runConnectionState, msg *wire.Message) {
 	out := attached.run.output
 	if out == nil || msg.Next == 0 {

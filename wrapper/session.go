@@ -11,39 +11,44 @@ import (
 )
 
 const (
-	// maxStartRequestPeriod is the longest time for which a wrapper keeps sending start requests, even if the job's
-	// start window allows more.
+	// maxStartRequestPeriod is the longest time for which a wrapper keeps asking for permission to start a command,
+	// even if the job's settings allow more.
 	maxStartRequestPeriod = 15 * time.Minute
-	// startRequestTimeout is how long to wait for a response before a start request is repeated with a new number.
+	// startRequestTimeout is how long a wrapper waits for a response before it asks again for permission to start.
 	startRequestTimeout = 5 * time.Second
-	// minRequestInterval is the minimum time between two requests for permission to start. It applies when the wrapper
-	// must ask again after an unusable permission, such as an expired one.
+	// minRequestInterval is the minimum time between two requests for permission to start a command. It applies when
+	// the wrapper has to ask again, for example because the first permission had expired.
 	minRequestInterval = time.Second
-	// unhealthyAfter is how long a node may be silent, or out of contact with the leader, before others are tried.
+	// unhealthyAfter is how long a node may be silent, or out of contact with the leader, before the wrapper tries
+	// other nodes.
 	unhealthyAfter = 10 * time.Second
-	// finalUpdateTimeout is how long a wrapper keeps trying to deliver a run's final update.
+	// finalUpdateTimeout is how long a wrapper keeps trying to report how a run ended.
 	finalUpdateTimeout = 30 * 24 * time.Hour
-	// lockedAckTimeout is how long to wait for the gateway to acknowledge a "locked" message. That message says that
-	// the wrapper could not get the job's lock.
+	// lockedAckTimeout is how long a wrapper waits for an acknowledgment after it has reported that it could not get
+	// the job's lock.
 	lockedAckTimeout = 5 * time.Second
-	// maxUnackedFrames limits how many output frames a run may send before it must wait for an acknowledgment. Frames
-	// are counted by sequence number.
+	// maxUnackedFrames is how many output frames a run may send before it must wait for an acknowledgment. A frame that
+	// covers several sequence numbers counts once for each.
 	maxUnackedFrames = 32
 
+	// defaultHeartbeatInterval is the time between heartbeats, until the cluster sets another.
 	defaultHeartbeatInterval = 5 * time.Second
-	minRetryDelay            = 50 * time.Millisecond
-	maxRetryDelay            = 10 * time.Second
-	defaultRetryDelay        = 500 * time.Millisecond
+
+	// A node can ask a wrapper to repeat a request later. The delay is kept between minRetryDelay and maxRetryDelay,
+	// and is defaultRetryDelay if the node names none.
+	minRetryDelay     = 50 * time.Millisecond
+	maxRetryDelay     = 10 * time.Second
+	defaultRetryDelay = 500 * time.Millisecond
 )
 
-// Dependencies holds everything through which a Session reaches the outside: gateways, locks, files, processes, signals
-// and the boot clock.
+// Dependencies gives a Session its access to the outside world: the network, locks, files, processes, signals and the
+// boot clock. Tests replace these with fakes.
 type Dependencies struct {
 	Dialer   Dialer
 	Locker   Locker
 	Journal  Journal
 	Executor Executor
-	// Boot returns the current CLOCK_BOOTTIME.
+	// Boot returns the time since the machine booted (CLOCK_BOOTTIME).
 	Boot func() time.Duration
 	// Temp creates an unlinked temporary file, for output that doesn't fit in memory.
 	Temp func() (*os.File, error)
@@ -52,7 +57,7 @@ type Dependencies struct {
 	Stop <-chan os.Signal
 	// Gateways shares gateway URLs between the wrappers on this machine. It may be nil.
 	Gateways GatewayCache
-	// Succession starts the next standby wrapper. If it is nil, a standby wrapper never hands over.
+	// Succession starts the wrapper that replaces a standby wrapper. If it is nil, the wrapper is never replaced.
 	Succession Handover
 	// Minion tracks the name of the Salt minion that started the wrapper. It is nil if there is no minion, or it is
 	// unknown.
@@ -61,29 +66,31 @@ type Dependencies struct {
 
 // HostInfo describes the wrapper and its host to the gateway.
 type HostInfo struct {
-	BootID string
-	Host   string
-	Build  string
+	BootID string // changes each time the machine boots
+	Host   string // the host name
+	Build  string // the version of sp_wrapper
 }
 
-// Session runs a wrapper's side of the gateway protocol, from the first message until its last run is reported. An
-// ordinary session serves a single launch. A standby wrapper stays connected, and its session accepts the machine's
-// launches as they arrive.
+// Session is the wrapper's main loop: it connects to a gateway, runs the commands that it is given, and reports them.
+//
+// An ordinary session serves the one launch (a request to run jobs) that started the wrapper. The session of a standby
+// wrapper stays connected, and accepts the machine's launches as they arrive.
 type Session struct {
 	opts          *Options
 	deps          Dependencies
 	hostInfo      HostInfo
 	log           *slog.Logger
-	secret        [sha256.Size]byte
-	nonce         [sha256.Size]byte
-	orphanWarning string        // lists the journal's orphaned commands, for the gateway
-	standby       *standbyState // nil unless this is a standby wrapper
+	secret        [sha256.Size]byte // proves after a reconnect that this is still the same wrapper
+	nonce         [sha256.Size]byte // the hash of secret, which the cluster stores
+	orphanWarning string            // tells the gateway about commands that have outlived their wrappers
+	standby       *standbyState     // nil unless this is a standby wrapper
 
 	runs          []*localRun
-	gotRuns       bool // a gateway has listed the runs, or has finally rejected hello
-	windowExpired bool // the start window ended before gotRuns was set
+	gotRuns       bool // a gateway has listed the runs, or has rejected the wrapper for good
+	windowExpired bool // the time for starting commands ran out before gotRuns was set
 	stopRequested bool // a stop signal arrived, so no more commands may start
-	// helloRejected reports that a gateway has rejected hello for good. A run may still have been granted earlier.
+	// helloRejected reports that a gateway has rejected the wrapper's opening hello message for good. A run may still
+	// have been granted permission to start before that.
 	helloRejected bool
 
 	current, candidate *gatewayLink // the connection in use, and one that may replace it
@@ -97,12 +104,14 @@ type Session struct {
 	startedAt time.Time
 	now       time.Time // the time of the current loop iteration
 	wakeAt    time.Time // the latest time for the next loop iteration
-	// healthyTime is the total time spent connected to a healthy node. Start windows are measured on it.
+	// healthyTime is the total time spent connected to a healthy node. Only this time counts against the time that a
+	// run has for starting.
 	healthyTime          time.Duration
 	healthyTimeUpdatedAt time.Time
 	nextRunIndex         int // round-robin position for sending updates
 	logWriter            jobLogWriter
 
+	// Background goroutines pass their results to the loop on these channels.
 	inbound     chan inboundMessage
 	dialResults chan dialResult
 	events      chan sessionEvent
@@ -110,8 +119,7 @@ type Session struct {
 	wg          sync.WaitGroup
 }
 
-// NewSession returns a session for a wrapper, with a new random secret. After a reconnect, the secret proves that this
-// is still the same wrapper.
+// NewSession returns a session for a wrapper. The session does nothing until Run is called.
 func NewSession(opts *Options, deps Dependencies, hostInfo HostInfo, log *slog.Logger) *Session {
 	s := &Session{
 		opts:              opts,
@@ -134,13 +142,14 @@ func NewSession(opts *Options, deps Dependencies, hostInfo HostInfo, log *slog.L
 	return s
 }
 
-// Run runs the session until the cluster has committed the final update of every run that needs one. If ctx is canceled
-// first, Run kills the running commands and returns the context's error.
+// Run runs the session until all its commands have ended and the cluster has their results. If ctx is canceled first,
+// Run kills the running commands and returns the context's error.
 func (s *Session) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer s.close()
 	defer s.wg.Wait()
 	defer cancel()
+
 	s.startedAt = time.Now()
 	s.healthyTimeUpdatedAt = s.startedAt
 	s.orphanWarning = s.describeOrphanedCommands()
@@ -150,12 +159,14 @@ func (s *Session) Run(ctx context.Context) error {
 	defer timer.Stop()
 	for {
 		s.now = time.Now()
-		s.wakeAt = s.now.Add(time.Hour)
+		s.wakeAt = s.now.Add(time.Hour) // doDueWork lowers this to the next deadline
 		s.doDueWork(ctx)
 		if s.finished() {
 			return nil
 		}
 		timer.Reset(s.wakeAt.Sub(s.now))
+
+		// Wait for one thing to happen. Its handler runs after the select, so that it sees the updated s.now.
 		currentOut, currentItem := s.nextMessageToSend(s.current)
 		candidateOut, candidateItem := s.nextMessageToSend(s.candidate)
 		var handle func()
@@ -178,6 +189,7 @@ func (s *Session) Run(ctx context.Context) error {
 		case sig := <-s.deps.Stop:
 			handle = func() { s.onStopSignal(sig) }
 		}
+
 		s.now = time.Now()
 		if handle != nil {
 			handle()
@@ -197,7 +209,7 @@ func (s *Session) close() {
 	}
 }
 
-// doDueWork does all work that is due now, and schedules the loop's next wake-up for the earliest remaining deadline.
+// doDueWork does all work that is due now, and schedules the loop to wake up for the next deadline.
 func (s *Session) doDueWork(ctx context.Context) {
 	s.now = time.Now()
 	s.enforceStartDeadlines()
@@ -232,11 +244,11 @@ func (s *Session) finished() bool {
 	return true
 }
 
-// onStopSignal handles a stop signal such as SIGTERM by abandoning the runs that have no permission to start yet. Those
-// runs end as if their start deadline had passed.
+// onStopSignal handles a signal such as SIGTERM. The session then abandons the runs that have no permission to start
+// yet, but lets running commands continue.
 func (s *Session) onStopSignal(sig os.Signal) {
 	s.log.Info("asked to stop", "signal", sig.String())
-	s.stopRequested = true
+	s.stopRequested = true // enforceStartDeadlines abandons the runs
 	for _, run := range s.runs {
 		if run.phase == phaseLockFailed {
 			run.finish()

@@ -11,25 +11,40 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
+// An ordinary wrapper is started for one launch, which is the cluster's request to run jobs on a machine. A standby
+// wrapper is started ahead of time. It stays connected and receives launches as messages, which saves the time to start
+// and connect.
+//
+// A standby wrapper stops accepting launches when it is idle, is asked to stop, or has started a new process (its
+// successor) to take over. It is then draining: it finishes the runs that it has, and exits.
+
 const (
-	standbyIdleTimeout = 5 * time.Minute // a standby wrapper exits after this long without a launch
-	standbyStayTimeout = time.Hour       // how long a node's request to stay overrides standbyIdleTimeout
-	maxStandbyRuns     = 200             // hand over after this many runs, because memory use grows
-	// longCommandThreshold is the running time after which a command counts as long. A standby wrapper with a long
-	// command starts a new wrapper to take over future launches. Those launches are then safe if someone kills the old
-	// wrapper.
+	// standbyIdleTimeout is how long a standby wrapper waits for a new job before it exits.
+	standbyIdleTimeout = 5 * time.Minute
+	// standbyStayTimeout is how long an idle standby wrapper keeps running after a node has asked it to stay.
+	standbyStayTimeout = time.Hour
+	// maxStandbyRuns is the number of runs after which a standby wrapper is replaced, because its memory use grows.
+	maxStandbyRuns = 200
+	// longCommandThreshold is how long a command may run before its standby wrapper starts a replacement. Future jobs
+	// are then unaffected if someone kills the wrapper of the long command.
 	longCommandThreshold = 10 * time.Second
-	binaryCheckInterval  = 5 * time.Second // between checks whether the binary was replaced
-	handoverRetryDelay   = time.Minute     // after a successor failed to start
-	drainAckTimeout      = 5 * time.Second // for a node to confirm that it sends no more launches
-	orphanCheckInterval  = time.Second     // launches within this time share one read of the journal
-	maxTargetsPerConn    = 1 << 15         // counted since the connection opened; frames can encode twice as many
+	// binaryCheckInterval is how often a standby wrapper checks whether its binary was replaced on disk.
+	binaryCheckInterval = 5 * time.Second
+	// handoverRetryDelay is how long a standby wrapper waits before it tries again to start its replacement.
+	handoverRetryDelay = time.Minute
+	// drainAckTimeout is how long an exiting standby wrapper waits for its node to confirm that no more jobs will come.
+	drainAckTimeout = 5 * time.Second
+	// orphanCheckInterval is the minimum time between two searches for commands that have outlived their wrappers.
+	orphanCheckInterval = time.Second
+	// maxRunsPerConn is the number of runs after which a standby wrapper reconnects. Runs are numbered per connection,
+	// and this limit is half of what an output frame can encode.
+	maxRunsPerConn = 1 << 15
 )
 
-// standbyState is the additional state of a standby wrapper's session. A nil *standbyState accepts no launches.
+// standbyState is the state that a session has only in a standby wrapper, which stays connected and waits for jobs.
 type standbyState struct {
 	startBootTime    time.Duration // CLOCK_BOOTTIME when the session started
-	lastLaunchAt     time.Time     // initially the session's start
+	lastLaunchAt     time.Time     // when the last launch arrived, or else when the session started
 	stayUntil        time.Time     // a node has asked the wrapper not to exit before this time
 	runCount         int           // runs accepted so far
 	binaryCheckedAt  time.Time
@@ -41,15 +56,15 @@ type standbyState struct {
 	drainingSince   time.Time
 }
 
-// standbyLinkState is the state of a standby wrapper on one connection.
+// standbyLinkState records what a standby wrapper and a node have agreed on one connection.
 type standbyLinkState struct {
 	registered bool // the wrapper has offered to accept launches on this connection
 	drainSent  bool // the wrapper has withdrawn that offer
 	drainAcked bool // the node has confirmed the withdrawal, so no launch is in flight
 }
 
-// acceptsLaunches reports whether the wrapper is a standby wrapper that still accepts launches. The receiver is nil for
-// all other wrappers.
+// acceptsLaunches reports whether the wrapper is a standby wrapper that still accepts new work. In an ordinary wrapper,
+// s is nil and the result is false.
 func (s *standbyState) acceptsLaunches() bool { return s != nil && !s.draining }
 
 // initStandby initializes a standby wrapper's state. It delays the first dial at random, so that wrappers that were
@@ -65,21 +80,23 @@ func (s *Session) initStandby() {
 	}
 }
 
-// standbyHelloMessage returns a standby wrapper's first message on a connection (wire.TypeWait). It records whether the
-// wrapper still accepts launches, both in the message and in l.registered.
+// standbyHelloMessage returns a standby wrapper's first message on connection l, which authenticates the wrapper. It
+// also sets l.registered if the message offers to accept launches.
 func (s *Session) standbyHelloMessage(l *gatewayLink) *wire.Message {
 	msg := s.newMessageWithWrapperIdentity(wire.TypeWait)
 	l.registered = s.standby.acceptsLaunches()
 	msg.Place = s.opts.Place
 	msg.SinceMS = s.standby.startBootTime.Milliseconds()
 	msg.Done = !l.registered
+
 	s.addIdentityProof(msg, wire.StandbyTranscript(s.opts.Cluster, s.opts.Machine, l.challenge.Challenge, l.Exporter()))
 	return msg
 }
 
-// onStandbyAccepted is called when a node has accepted this standby wrapper. It signals readiness to the wrapper being
-// replaced, if any. It then attaches the unfinished runs to the connection, so that they can start or resume.
+// onStandbyAccepted is called when a node has accepted this standby wrapper. It lets the wrapper's unfinished runs
+// continue on connection l.
 func (s *Session) onStandbyAccepted(l *gatewayLink) {
+	// If this wrapper replaces an older one, that one can now stop accepting launches.
 	if s.deps.Succession != nil {
 		s.deps.Succession.Ready()
 	}
@@ -90,32 +107,35 @@ func (s *Session) onStandbyAccepted(l *gatewayLink) {
 	}
 }
 
-// onLaunchMessage adds the runs of a launch that a node has sent to this standby wrapper.
+// onLaunchMessage accepts the new runs that a node has sent to this standby wrapper.
 func (s *Session) onLaunchMessage(l *gatewayLink, msg *wire.Message) {
 	standby := s.standby
 	if standby == nil || s.stopRequested {
 		return
 	}
-	// The wrappers that run under the minion's new name handle its launches.
+
+	// If the Salt minion was renamed, leave the launch to the wrappers that use its new name.
 	if newName := s.minionNameIfRenamed(); newName != "" {
 		if !standby.draining {
 			s.stopAcceptingLaunches("the minion was renamed to " + newName)
 		}
 		return
 	}
+
 	if s.now.Sub(standby.orphansCheckedAt) >= orphanCheckInterval {
 		s.orphanWarning = s.describeOrphanedCommands()
 		standby.orphansCheckedAt = s.now
 	}
+
 	standby.lastLaunchAt = s.now
-	for _, entry := range msg.Runs {
-		run := s.findOrAddRun(entry, msg.Launch)
+	for _, assignment := range msg.Runs {
+		run := s.findOrAddRun(assignment, msg.Launch)
 		if l.findAttachedRun(run) == nil {
 			standby.runCount++
 			s.attachRunToStartOrResume(l, run)
 		}
 	}
-	if l.nextRunNumber >= maxTargetsPerConn {
+	if l.nextRunNumber >= maxRunsPerConn {
 		s.dropLink(l, "the connection has run out of run numbers")
 	}
 }
@@ -129,21 +149,20 @@ func (s *Session) minionNameIfRenamed() string {
 	return s.deps.Minion.Renamed()
 }
 
-// messageWithRunIdentity returns a copy of msg with the fields that identify the run. Use it until the run has
-// permission to start.
-//
-// For an ordinary wrapper, the run's number on this connection is enough. A standby wrapper serves many launches, so it
-// adds the launch ID, run number, target index and nonce. The nonce is the hash of the run's secret.
+// messageWithRunIdentity returns a copy of msg with the fields that identify the run. Use it for messages that are sent
+// before the run has permission to start.
 func (s *Session) messageWithRunIdentity(attached *runConnectionState, msg wire.Message) *wire.Message {
 	msg.Run = attached.number
 	if s.standby == nil {
 		return &msg
 	}
+
+	// A standby wrapper serves many launches, so the run's number on this connection is not enough.
 	run := attached.run
 	nonce := sha256.Sum256(run.secret[:])
 	msg.Launch = run.launch
-	msg.RunNum = run.entry.RunNum
-	msg.Target = run.entry.Target
+	msg.RunNum = run.assignment.RunNum
+	msg.Target = run.assignment.Target
 	msg.Nonce = nonce[:]
 	if msg.Type == wire.TypeStart {
 		msg.Text = s.orphanWarning
@@ -151,8 +170,8 @@ func (s *Session) messageWithRunIdentity(attached *runConnectionState, msg wire.
 	return &msg
 }
 
-// doDueStandbyWork does a standby wrapper's periodic housekeeping. It removes finished runs. When the time has come, it
-// also stops accepting launches or starts a replacement wrapper.
+// doDueStandbyWork does a standby wrapper's periodic housekeeping. It removes finished runs, and decides whether the
+// wrapper should stop accepting launches or start its replacement.
 func (s *Session) doDueStandbyWork(ctx context.Context) {
 	standby := s.standby
 	if standby == nil {
@@ -162,6 +181,7 @@ func (s *Session) doDueStandbyWork(ctx context.Context) {
 	if standby.draining {
 		return
 	}
+
 	idleDeadline := standby.lastLaunchAt.Add(standbyIdleTimeout)
 	if standby.stayUntil.After(idleDeadline) {
 		idleDeadline = standby.stayUntil
@@ -195,15 +215,16 @@ func (s *Session) removeFinishedRuns() {
 	}
 }
 
-// stopAcceptingLaunches makes a standby wrapper start draining: it takes no new launches, but the runs that it has
-// already accepted continue to their end.
+// stopAcceptingLaunches makes a standby wrapper take no new work. The runs that it has already accepted continue to
+// their end.
 func (s *Session) stopAcceptingLaunches(reason string) {
 	s.log.Info("no longer accepting launches", "why", reason)
 	s.standby.draining = true
 	s.standby.drainingSince = s.now
 }
 
-// maybeSendDrainNotice notifies the node, once per connection, if this standby wrapper has stopped accepting launches.
+// maybeSendDrainNotice tells the node if this standby wrapper has stopped accepting launches. It does so once per
+// connection.
 func (s *Session) maybeSendDrainNotice(l *gatewayLink) {
 	draining := s.standby != nil && s.standby.draining
 	if draining && l.registered && !l.drainSent {
@@ -212,10 +233,8 @@ func (s *Session) maybeSendDrainNotice(l *gatewayLink) {
 	}
 }
 
-// noMoreLaunchesExpected reports whether a standby wrapper has received its last launch.
-//
-// After the wrapper stops accepting launches, one may still be in transit. So a wrapper that is registered with a node
-// first waits for the node to confirm the stop. The wait lasts at most drainAckTimeout.
+// noMoreLaunchesExpected reports whether a standby wrapper is done receiving work. It must have stopped accepting
+// launches, and have finished waiting for any that were still in transit.
 func (s *Session) noMoreLaunchesExpected() bool {
 	standby := s.standby
 	switch {
@@ -224,13 +243,16 @@ func (s *Session) noMoreLaunchesExpected() bool {
 	case s.current == nil, !s.current.registered, s.current.drainAcked:
 		return true
 	}
+
+	// The node has not confirmed the stop, so it may just have sent a launch. Wait for the confirmation, but not
+	// forever.
 	deadline := standby.drainingSince.Add(drainAckTimeout)
 	s.wakeNoLaterThan(deadline)
 	return !s.now.Before(deadline)
 }
 
 // maybeStartSuccessorWrapper starts a new standby wrapper in the background if this one is due to be replaced. The
-// result reaches the session's loop as an eventHandover.
+// session's loop passes the result to onSuccessorStartResult.
 func (s *Session) maybeStartSuccessorWrapper(ctx context.Context) {
 	standby := s.standby
 	if s.deps.Succession == nil || standby.handoverPending {
@@ -244,6 +266,7 @@ func (s *Session) maybeStartSuccessorWrapper(ctx context.Context) {
 	if reason == "" {
 		return
 	}
+
 	s.log.Info("handing over to a new standby wrapper", "why", reason)
 	standby.handoverPending = true
 	s.wg.Go(func() {
@@ -262,6 +285,7 @@ func (s *Session) reasonToReplaceWrapper() string {
 	if standby.runCount >= maxStandbyRuns {
 		return "the run limit was reached"
 	}
+
 	for _, run := range s.runs {
 		if run.phase != phaseRunning {
 			continue
@@ -272,6 +296,7 @@ func (s *Session) reasonToReplaceWrapper() string {
 		}
 		s.wakeNoLaterThan(longAt)
 	}
+
 	if nextCheck := standby.binaryCheckedAt.Add(binaryCheckInterval); s.now.Before(nextCheck) {
 		s.wakeNoLaterThan(nextCheck)
 		return ""

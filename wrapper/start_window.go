@@ -6,6 +6,13 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A wrapper keeps asking for permission to start a command (the grant) only for a limited time, the start window. The
+// window counts down only while the wrapper is connected to a healthy node, which is one that responds and is in
+// contact with the leader. In total, it lasts at most maxStartRequestPeriod.
+//
+// A wrapper that gives up must decline any grant that it has not used. Otherwise the cluster would keep showing the
+// command as possibly running.
+
 // enforceStartDeadlines gives up on runs that have waited too long for permission to start.
 func (s *Session) enforceStartDeadlines() {
 	if s.current != nil && !s.current.unhealthy(s.now) {
@@ -60,17 +67,17 @@ func (s *Session) isStartWindowOver(openedAt time.Time, remaining time.Duration)
 	return s.stopRequested || s.now.Sub(openedAt) >= maxStartRequestPeriod || remaining <= 0
 }
 
-// giveUpStartingRun gives up on starting a run, because the time allowed for starting has passed.
-//
-// If a start request is still unanswered, the run first waits for the response. The response may be a late permission
-// to start, which the wrapper must decline. Otherwise the cluster would keep showing the command as possibly running.
+// giveUpStartingRun stops asking for permission to start a run. If a request is still unanswered, it only schedules a
+// wake-up, and must be called again then.
 func (s *Session) giveUpStartingRun(run *localRun) {
 	if !run.windowExpired {
 		run.windowExpired = true
 		run.windowExpiredAt = s.now
 	}
-	// Wait as long as the requested permission would be valid. Wait at least startRequestTimeout, so that a wrapper
-	// that was paused can read the messages that arrived meanwhile.
+
+	// The response to a pending request may be a late grant, which the wrapper must decline. Wait as long as that grant
+	// would be valid. Wait at least startRequestTimeout, so that a wrapper that was paused can read the messages that
+	// arrived meanwhile.
 	deadline := run.lastRequestAt.Add(saltpeter.MaxExecWithin)
 	if minDeadline := run.windowExpiredAt.Add(startRequestTimeout); deadline.Before(minDeadline) {
 		deadline = minDeadline
@@ -79,7 +86,8 @@ func (s *Session) giveUpStartingRun(run *localRun) {
 		s.wakeNoLaterThan(deadline)
 		return
 	}
-	s.log.Info("not started: the start window has expired", "run", run.entry.Run)
+
+	s.log.Info("not started: the start window has expired", "run", run.assignment.Run)
 	switch {
 	case run.granted:
 		// Decline explicitly, because otherwise the cluster can only assume a result from the wrapper's silence.
@@ -92,11 +100,8 @@ func (s *Session) giveUpStartingRun(run *localRun) {
 	}
 }
 
-// askIfStartWasGranted releases the job's lock, and asks the leader whether the run was granted permission to start.
-// It asks with a resume message.
-//
-// A grant can exist without the wrapper knowing. The response may have been lost, or a loss of quorum may delay the
-// grant by hours. The wrapper must decline an unused grant, or the cluster would show the command as possibly running.
+// askIfStartWasGranted releases the job's lock, and asks the leader whether the run was given permission to start. The
+// wrapper may have missed that permission, because a response can be lost, or delayed for hours by an outage.
 func (s *Session) askIfStartWasGranted(run *localRun) {
 	run.releaseJobLock()
 	run.phase = phaseGrantUnknown
@@ -104,10 +109,8 @@ func (s *Session) askIfStartWasGranted(run *localRun) {
 	s.scheduleResumeMessage(run)
 }
 
-// scheduleResumeMessage schedules a resume message, which asks the connected node how to continue the run. It does
-// nothing in two cases:
-//   - The node already accepts the run's updates.
-//   - There is no connection. The next connection sends resume messages anyway.
+// scheduleResumeMessage makes the wrapper ask the connected node how to continue the run, unless that node already
+// accepts the run's updates.
 func (s *Session) scheduleResumeMessage(run *localRun) {
 	attached := s.current.findAttachedRun(run)
 	if attached == nil {

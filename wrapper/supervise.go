@@ -8,6 +8,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
+// This file watches a running command and forwards its output. After a timeout or kill request, it terminates the
+// command in three steps:
+//   - It sends SIGTERM to all of the command's processes.
+//   - After a grace period, it sends SIGKILL to those that remain.
+//   - It reads the remaining output for a limited time. This is called draining.
+
 const (
 	// defaultKillGrace is the time between SIGTERM and SIGKILL, unless the job or the kill request sets another.
 	defaultKillGrace = 10 * time.Second
@@ -40,15 +46,15 @@ type terminationState struct {
 
 // supervise forwards the command's output until the command has ended, and terminates the command on a timeout or kill
 // request. It returns why the command ended: wire.CauseExit, wire.CauseTimeout or wire.CauseKill.
-func (e *commandRunner) supervise(ctx context.Context, proc Process) string {
+func (r *commandRunner) supervise(ctx context.Context, proc Process) string {
 	// With two buffers, one can be filled while the session processes the other.
-	e.freeBuffers = make(chan []byte, 2)
-	e.freeBuffers <- make([]byte, outputChunkSize)
-	e.freeBuffers <- make([]byte, outputChunkSize)
+	r.freeBuffers = make(chan []byte, 2)
+	r.freeBuffers <- make([]byte, outputChunkSize)
+	r.freeBuffers <- make([]byte, outputChunkSize)
 	readDone := make(chan struct{})
 	go func() {
 		defer close(readDone)
-		e.readOutput(ctx, proc)
+		r.readOutput(ctx, proc)
 	}()
 	exited := make(chan struct{})
 	go func() {
@@ -56,9 +62,9 @@ func (e *commandRunner) supervise(ctx context.Context, proc Process) string {
 		proc.Wait()
 	}()
 
-	timeout := newOptionalTimer(e.spec.Timeout)
+	timeout := newOptionalTimer(r.spec.Timeout)
 	defer timeout.Stop()
-	softTimeout := newOptionalTimer(e.spec.SoftTimeout)
+	softTimeout := newOptionalTimer(r.spec.SoftTimeout)
 	defer softTimeout.Stop()
 	term := terminationState{
 		cause:      wire.CauseExit,
@@ -84,21 +90,21 @@ func (e *commandRunner) supervise(ctx context.Context, proc Process) string {
 		case <-exited:
 			exited = nil
 			procEnded = true
-			e.exited = true
+			r.exited = true
 			// If the job waits for child processes, reading continues until they have closed the output pipe.
-			if !e.spec.WaitForChildren {
+			if !r.spec.WaitForChildren {
 				proc.StopReading()
 			}
 
 		case <-softTimeout.C:
-			e.sendEvent(ctx, sessionEvent{kind: eventSoftTimeout})
+			r.sendEvent(ctx, sessionEvent{kind: eventSoftTimeout})
 		case <-timeout.C:
-			e.terminate(proc, &term, wire.CauseTimeout, e.spec.KillGrace)
-		case grace := <-e.kills:
-			e.terminate(proc, &term, wire.CauseKill, grace)
+			r.terminate(proc, &term, wire.CauseTimeout, r.spec.KillGrace)
+		case grace := <-r.kills:
+			r.terminate(proc, &term, wire.CauseKill, grace)
 		case <-canceled:
 			canceled = nil
-			e.terminate(proc, &term, wire.CauseKill, time.Nanosecond) // 0 would select the default grace period
+			r.terminate(proc, &term, wire.CauseKill, time.Nanosecond) // 0 would select the default grace period
 
 		case <-term.killTimer.C:
 			proc.SignalAll(syscall.SIGKILL)
@@ -112,7 +118,7 @@ func (e *commandRunner) supervise(ctx context.Context, proc Process) string {
 		case <-term.drainTimer.C:
 			// The command had exited on its own, so lateCause applies only if its output is being held open.
 			if term.cause == wire.CauseExit {
-				if !readEnded && e.shouldKeepReadingOutput(proc, &term) {
+				if !readEnded && r.shouldKeepReadingOutput(proc, &term) {
 					term.resetOutputDrainTimer()
 					continue
 				}
@@ -127,29 +133,31 @@ func (e *commandRunner) supervise(ctx context.Context, proc Process) string {
 	return term.cause
 }
 
-// terminate sends SIGTERM and schedules SIGKILL. Only the first call has an effect, so a kill request does not change
-// the grace period of a timeout.
-func (e *commandRunner) terminate(proc Process, term *terminationState, cause string, grace time.Duration) {
+// terminate sends SIGTERM to the command, and schedules SIGKILL for the end of the grace period. Only the first call
+// has an effect, so a kill request does not change the grace period of a timeout.
+func (r *commandRunner) terminate(proc Process, term *terminationState, cause string, grace time.Duration) {
 	alreadyCalled := term.cause != wire.CauseExit || term.lateCause != ""
 	if alreadyCalled {
 		return
 	}
 	if grace <= 0 {
-		grace = e.spec.KillGrace
+		grace = r.spec.KillGrace
 	}
 	if grace <= 0 {
 		grace = defaultKillGrace
 	}
-	e.exitedBeforeKill = e.exited
-	// If none of its processes is alive, the command ended on its own, perhaps while the wrapper was paused. Its
-	// remaining output is read, and cause applies only if a process outside its session keeps the output open.
+
+	r.exitedBeforeKill = r.exited
 	if proc.AnyAlive() {
 		term.cause = cause
 		term.pollTicker.Reset(exitPollInterval)
 	} else {
+		// The command ended on its own, perhaps while the wrapper was paused. Read its remaining output. The cause
+		// applies only if a detached process keeps the output open.
 		term.lateCause = cause
 		term.resetOutputDrainTimer()
 	}
+
 	proc.SignalAll(syscall.SIGTERM)
 	term.killTimer.Reset(grace)
 }
@@ -160,8 +168,7 @@ func (t *terminationState) awaitsDescendants() bool {
 	return t.cause != wire.CauseExit && !t.descendantsDone
 }
 
-// resetOutputDrainTimer allows another outputDrainTimeout for reading the rest of a command's output. It is used after
-// a timeout or kill request, if the command has already exited.
+// resetOutputDrainTimer allows another outputDrainTimeout for reading the output of a command that has already exited.
 func (t *terminationState) resetOutputDrainTimer() {
 	t.drainDeadline = time.Now().Add(outputDrainTimeout)
 	t.drainTimer.Reset(outputDrainTimeout)
@@ -175,9 +182,9 @@ func (t *terminationState) stopTimers() {
 
 // shouldKeepReadingOutput reports whether to allow more time for reading the output of a command that has exited. It
 // returns false if the only explanation for the delay is that a detached process holds the output pipe open.
-func (e *commandRunner) shouldKeepReadingOutput(proc Process, term *terminationState) bool {
+func (r *commandRunner) shouldKeepReadingOutput(proc Process, term *terminationState) bool {
 	// The wrapper may still be busy with the previous chunk of output, or may have been until just now.
-	readingSince := e.readingSince.Load()
+	readingSince := r.readingSince.Load()
 	if readingSince == nil || time.Since(*readingSince) < exitPollInterval {
 		return true
 	}
@@ -188,33 +195,37 @@ func (e *commandRunner) shouldKeepReadingOutput(proc Process, term *terminationS
 	return wrapperWasPaused
 }
 
-// readOutput sends the command's output to the session's loop until EOF or StopReading. It then drains the data that is
-// already in the pipe, up to maxDrainBytes.
-func (e *commandRunner) readOutput(ctx context.Context, proc Process) {
+// readOutput sends the command's output to the session's loop. When the output ends or Process.StopReading is called,
+// it still sends the data that is already in the pipe, up to maxDrainBytes.
+func (r *commandRunner) readOutput(ctx context.Context, proc Process) {
 	draining := false
 	drained := 0
 	read := proc.Read
 	for {
 		var buf []byte
 		select {
-		case buf = <-e.freeBuffers:
+		case buf = <-r.freeBuffers:
 		case <-ctx.Done():
 			return
 		}
+
 		start := time.Now()
-		e.readingSince.Store(&start)
+		r.readingSince.Store(&start)
 		n, err := read(buf)
-		e.readingSince.Store(nil)
+		r.readingSince.Store(nil)
+
 		if n > 0 {
-			chunk := outputChunk{run: e.localRun, data: buf[:n], elapsedMS: e.elapsedMS(), recycle: e.freeBuffers}
+			chunk := outputChunk{run: r.localRun, data: buf[:n], elapsedMS: r.elapsedMS(), recycle: r.freeBuffers}
 			select {
-			case e.chunks <- chunk:
+			case r.chunks <- chunk:
 			case <-ctx.Done():
 				return
 			}
 		} else {
-			e.freeBuffers <- buf
+			r.freeBuffers <- buf
 		}
+
+		// The first error switches to draining the pipe, and the second ends the loop.
 		if draining {
 			drained += n
 			if err != nil || drained >= maxDrainBytes {

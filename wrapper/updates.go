@@ -4,6 +4,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
+// This file chooses the next message to send to a gateway. Updates about a run are not queued. They are built from the
+// run's state when the connection is ready for one, so that they can be sent again after a reconnect.
+//
+// A run sends status updates (such as "started"), then numbered frames of output, and last its final update, which
+// gives the result.
+
 // nextMessageToSend returns the next message to send on connection l, and the channel that takes it to l's writer
 // goroutine. The channel is nil if there is nothing to send, so a select never chooses it. l may be nil.
 func (s *Session) nextMessageToSend(l *gatewayLink) (chan<- outboundMessage, outboundMessage) {
@@ -39,17 +45,20 @@ func (s *Session) nextUpdateFromAnyRun(l *gatewayLink) *outboundMessage {
 	return nil
 }
 
-// nextUpdateForRun returns the next item that one run may send, or nil. Status updates go first, then output, and the
-// final update goes last.
+// nextUpdateForRun returns the next message or frame that one run may send, or nil. Status updates go first, then
+// output, and the result goes last.
 func (s *Session) nextUpdateForRun(attached *runConnectionState) *outboundMessage {
 	run := attached.run
+
+	// A run that could not get the job's lock reports that in place of asking for permission to start.
 	if run.phase == phaseLockFailed && attached.mayRequest && !attached.finalSent {
 		attached.finalSent = true
 		run.lockedAckDeadline = s.now.Add(lockedAckTimeout)
 		return &outboundMessage{msg: s.messageWithRunIdentity(attached, *run.final)}
 	}
+
 	hasUpdates := run.phase == phaseRunning || run.phase == phaseFinal
-	if !attached.acceptsUpdates || run.orphaned || !hasUpdates {
+	if !attached.acceptsUpdates || run.reportingStopped || !hasUpdates {
 		return nil
 	}
 
@@ -62,6 +71,7 @@ func (s *Session) nextUpdateForRun(attached *runConnectionState) *outboundMessag
 			return item
 		}
 	}
+
 	allOutputSent := run.output == nil || !commandStarted || attached.nextSeq == run.output.NextSeq()
 	if run.phase == phaseFinal && !attached.finalSent && allOutputSent {
 		attached.finalSent = true
@@ -70,8 +80,8 @@ func (s *Session) nextUpdateForRun(attached *runConnectionState) *outboundMessag
 	return nil
 }
 
-// nextStatusUpdate returns the run's next unsent status message, or nil. A status message reports the command's start,
-// a job log warning, or the soft timeout. It has no sequence number, so it is sent once on every connection.
+// nextStatusUpdate returns the run's next status message that was not sent on this connection, or nil. A status message
+// reports that the command started, that its job log can't be written, or that its soft timeout has passed.
 func (s *Session) nextStatusUpdate(attached *runConnectionState) *outboundMessage {
 	run := attached.run
 	switch {
@@ -93,15 +103,16 @@ func (s *Session) nextStatusUpdate(attached *runConnectionState) *outboundMessag
 // unacknowledged frames has reached maxUnackedFrames.
 func (s *Session) nextOutputFrame(attached *runConnectionState) *outboundMessage {
 	out := attached.run.output
-	attached.nextSeq = max(attached.nextSeq, 1)
+	attached.nextSeq = max(attached.nextSeq, 1) // the first frame has number 1
 	allSent := attached.nextSeq >= out.NextSeq()
 	tooManyUnacked := attached.nextSeq >= out.FirstUnackedSeq()+maxUnackedFrames
 	if allSent || tooManyUnacked {
 		return nil
 	}
+
 	frame, nextSeq, err := out.ReadFrame(attached.nextSeq)
 	if err != nil {
-		s.log.Warn("output is lost", "run", attached.run.entry.Run, "err", err)
+		s.log.Warn("output is lost", "run", attached.run.assignment.Run, "err", err)
 	}
 	frame.Run = attached.number
 	attached.nextSeq = nextSeq

@@ -4,4 +4,5 @@ package main
 
 import "github.com/syscollective/saltpeter/integration/crash/wrapperseams"
 
-func init() { compose = wrapperseams.Install }
+// init installs the hooks that let the crash tests kill the wrapper at chosen points.
+func init() { addTestHooks = wrapperseams.Install }

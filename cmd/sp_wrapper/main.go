@@ -1,5 +1,5 @@
-// Command sp_wrapper runs the commands of a launch on this machine, and reports their output and results to the
-// cluster. Package wrapper implements it, and owns all its goroutines.
+// Command sp_wrapper runs a job's command on this machine, and reports the output and result to the Saltpeter cluster.
+// The implementation, including all goroutines, is in package wrapper.
 package main
 
 import (
@@ -9,9 +9,10 @@ import (
 	"github.com/syscollective/saltpeter/wrapper"
 )
 
-// compose adds test hooks that can crash the wrapper. It is set only in builds with the crashpoints tag.
-var compose func(wrapper.Dependencies) wrapper.Dependencies
+// addTestHooks wraps the wrapper's dependencies with hooks that let tests crash the process. It is nil unless the
+// binary is built with the crashpoints tag.
+var addTestHooks func(wrapper.Dependencies) wrapper.Dependencies
 
 func main() {
-	os.Exit(wrapper.Main(os.Args, buildinfo.Version(), wrapper.Streams{Out: os.Stdout, Err: os.Stderr}, compose))
+	os.Exit(wrapper.Main(os.Args, buildinfo.Version(), wrapper.Streams{Out: os.Stdout, Err: os.Stderr}, addTestHooks))
 }

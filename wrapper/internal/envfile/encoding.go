@@ -2,16 +2,16 @@ package envfile
 
 import "strings"
 
-// Placeholder runes for input that the parser would read differently from a shell.
-//
-// All other input is converted to one rune per byte, because the parser rejects invalid UTF-8, whereas a shell takes it
-// literally.
+// The shell parser library reads some input differently from a real shell. So a file is encoded before it is parsed,
+// and values are decoded afterwards. The encoding turns each byte into one rune, because the parser rejects invalid
+// UTF-8. It also replaces two troublesome inputs with placeholders.
+
 const (
-	// carriageReturn is a placeholder for \r during parsing, because the shell parser would treat \r as a space.
-	// Decoding keeps only the low byte of each rune, which turns U+010D back into \r.
+	// carriageReturn stands in for \r during parsing, because the parser would treat \r as a space. The rune's low byte
+	// is 0x0d, so decoding turns it back into \r.
 	carriageReturn = "\u010d"
-	// twoBackslashes is a placeholder for \\ during parsing. It works around a flaw in the shell parser: in a line that
-	// ends with three backslashes, the parser misses the line continuation.
+	// twoBackslashes stands in for \\ during parsing. Without it, the parser would miss the line continuation in a line
+	// that ends with three backslashes.
 	twoBackslashes = "\u015c"
 )
 
@@ -25,8 +25,8 @@ func encodeForShellParser(text string) string {
 	return strings.NewReplacer("\r", carriageReturn, `\\`, twoBackslashes).Replace(b.String())
 }
 
-// decodeParsedValue converts a parsed variable's value back to its original bytes, one byte per rune. It reverses
-// encodeForShellParser, except for the twoBackslashes placeholder. The caller must replace that placeholder first.
+// decodeParsedValue reverses encodeForShellParser for one value, by keeping the low byte of each rune. The caller must
+// already have replaced any twoBackslashes placeholder.
 func decodeParsedValue(text string) string {
 	b := make([]byte, 0, len(text))
 	for _, r := range text {

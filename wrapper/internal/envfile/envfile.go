@@ -22,16 +22,17 @@ type variableValue struct {
 
 // File holds the variables that an environment file (a file of shell assignments) sets. It is created by [Parse].
 type File struct {
-	source    string // as given to the parser
+	source    string // the file's text, after encodeForShellParser
 	variables map[string]variableValue
-	functions map[string]bool
-	// declared holds the names that appear in a readonly, declare or typeset command. Those commands set attributes
-	// that change what later assignments do.
+	functions map[string]bool // the names of the shell functions that the file defines
+	// declared holds an error for each name that appears in a readonly, declare or typeset command. Those commands can
+	// change what later assignments do, so the values of such variables are unknown.
 	declared map[string]error
-	// unlistedErr is the error for looking up a name that is not in the variables map. It is set by a command that may
-	// set any variable.
+	// unlistedErr is the error for a name that is not in the variables map. It is nil until the file has a command that
+	// may set any variable.
 	unlistedErr error
-	// skippedErr applies to all further assignments. It is set by a command that may end the file early.
+	// skippedErr is the error for assignments that a shell may never reach. It is nil until the file has a command such
+	// as exit.
 	skippedErr error
 	// expanded counts the bytes that references to variables have produced.
 	expanded int
@@ -43,6 +44,7 @@ func Parse(text string) (*File, error) {
 	if before, _, found := strings.Cut(text, "\x00"); found {
 		return nil, fmt.Errorf("line %d: has a NUL character", 1+strings.Count(before, "\n"))
 	}
+
 	source := encodeForShellParser(strings.ReplaceAll(text, "\r\n", "\n"))
 	script, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(source), "")
 	if err != nil {
@@ -59,7 +61,8 @@ func Parse(text string) (*File, error) {
 	return f, nil
 }
 
-// Lookup returns the value of a variable.
+// Lookup returns the value of a variable. It returns an error if the file does not set the variable, or if only a real
+// shell could compute the value.
 func (f *File) Lookup(name string) (string, error) {
 	if v, ok := f.variables[name]; ok {
 		return decodeParsedValue(v.value), v.err
@@ -83,7 +86,9 @@ func (f *File) applyStatements(stmts []*syntax.Stmt) {
 			onSameLine = append(onSameLine, assigns...)
 			continue
 		}
-		// In KEY=abc;def the command is most likely the rest of the value.
+
+		// stmt is a command. In a line such as "KEY=abc;def", the command "def" was most likely meant as part of the
+		// value, so don't trust the assignments before it.
 		for _, assign := range onSameLine {
 			f.variables[assign.Name.Value] = variableValue{err: errorAtLine(stmt, notPlainText)}
 		}
@@ -93,8 +98,8 @@ func (f *File) applyStatements(stmts []*syntax.Stmt) {
 	}
 }
 
-// recordDeclaredVariables remembers the variables that are named in a statement such as `readonly` or `declare`. Such a
-// statement may set attributes that change what later assignments to the variable do. All other statements are ignored.
+// recordDeclaredVariables remembers the variable names in a statement such as `readonly` or `declare`. Such a statement
+// may change what later assignments to those variables do. All other statements are ignored.
 func (f *File) recordDeclaredVariables(stmt *syntax.Stmt) {
 	decl, ok := stmt.Cmd.(*syntax.DeclClause)
 	if !ok || decl.Variant.Value == "export" {
@@ -107,8 +112,8 @@ func (f *File) recordDeclaredVariables(stmt *syntax.Stmt) {
 	}
 }
 
-// applyAssignments sets the variables that a statement of the form "[export] NAME=VALUE..." assigns, and returns the
-// assignments. It returns false for any other statement.
+// applyAssignments applies a statement of the form "[export] NAME=VALUE...", and returns its assignments and true. For
+// any other statement, it does nothing and returns false.
 func (f *File) applyAssignments(stmt *syntax.Stmt) ([]*syntax.Assign, bool) {
 	if stmt.Background || stmt.Negated || len(stmt.Redirs) > 0 {
 		return nil, false
@@ -128,8 +133,8 @@ func (f *File) applyAssignments(stmt *syntax.Stmt) ([]*syntax.Assign, bool) {
 	return nil, false
 }
 
-// applyExport sets the variables that an export command assigns, and returns the assignments. Like a shell, it expands
-// all arguments before it assigns any. It returns false unless cmd is a plain export.
+// applyExport applies a command of the form "export NAME=VALUE...", and returns its assignments and true. For any other
+// command, it does nothing and returns false.
 func (f *File) applyExport(cmd *syntax.DeclClause) ([]*syntax.Assign, bool) {
 	if cmd.Variant.Value != "export" {
 		return nil, false
@@ -139,10 +144,12 @@ func (f *File) applyExport(cmd *syntax.DeclClause) ([]*syntax.Assign, bool) {
 		if arg.Name == nil {
 			return nil, false
 		}
-		if !arg.Naked {
+		if !arg.Naked { // a naked argument is a name without "="
 			assigns = append(assigns, arg)
 		}
 	}
+
+	// Like a shell, expand all values before assigning any.
 	results := make([]variableValue, len(assigns))
 	for i, assign := range assigns {
 		results[i] = f.evaluateAssignment(assign)
@@ -150,7 +157,8 @@ func (f *File) applyExport(cmd *syntax.DeclClause) ([]*syntax.Assign, bool) {
 	for i, assign := range assigns {
 		f.variables[assign.Name.Value] = results[i]
 	}
-	// In export KEY=two words the bare name is most likely the rest of the value.
+
+	// In "export KEY=two words", the last word was most likely meant as part of the value, so don't trust the value.
 	if len(assigns) > 0 && cmd.Args[len(cmd.Args)-1].Naked {
 		last := assigns[len(assigns)-1]
 		f.variables[last.Name.Value] = variableValue{err: errorAtLine(last, notPlainText)}
@@ -167,13 +175,14 @@ func (f *File) evaluateAssignment(assign *syntax.Assign) variableValue {
 		f.invalidateChangedVariables(assign)
 		return variableValue{err: err}
 	}
-	if assign.Append || assign.Index != nil || assign.Array != nil {
+	if assign.Append || assign.Index != nil || assign.Array != nil { // A+=x, A[0]=x or A=(x y)
 		f.invalidateChangedVariables(assign)
 		return variableValue{err: errorAtLine(assign, notPlainText)}
 	}
 	if assign.Value == nil {
 		return variableValue{}
 	}
+
 	var value strings.Builder
 	if err := f.expandWordParts(&value, assign.Value.Parts, unquoted); err != nil {
 		f.invalidateVarsAssignedInWord(assign.Value)
@@ -182,6 +191,7 @@ func (f *File) evaluateAssignment(assign *syntax.Assign) variableValue {
 	return variableValue{value: value.String()}
 }
 
+// notPlainText is the error text for a line that is more than a simple assignment.
 const notPlainText = "is not a plain NAME=VALUE; if it is meant to be one, put the value in single quotes"
 
 func errorAtLine(node syntax.Node, problem string) error {

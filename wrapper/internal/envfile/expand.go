@@ -7,8 +7,8 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// maxExpandedBytes limits the total size of all expanded variable references in a file. Without a limit, each line
-// A=$A$A would double the size.
+// maxExpandedBytes limits the total size of the text that variable references in a file expand to. Without a limit, a
+// file that repeats the line A=$A$A would use exponentially growing memory.
 const maxExpandedBytes = 4 << 20
 
 var (
@@ -34,7 +34,8 @@ func (f *File) expandWordParts(out *strings.Builder, parts []syntax.WordPart, qu
 		var err error
 		switch part := part.(type) {
 		case *syntax.Lit:
-			if strings.HasPrefix(f.source[part.Pos().Offset():], "$\\\n") { // the name follows on the next line
+			// To a shell, a $ before a line continuation starts a reference whose name is on the next line.
+			if strings.HasPrefix(f.source[part.Pos().Offset():], "$\\\n") {
 				return errUnsupportedExpansion
 			}
 			err = appendUnescaped(out, part.Value, quotes)
@@ -77,12 +78,13 @@ func (f *File) expandReference(out *strings.Builder, ref *syntax.ParamExp) error
 	return nil
 }
 
-// isPlainVariableReference reports whether ref is just $NAME or ${NAME}, without an operator such as ":-". It checks
-// the length of the source text, because any operator makes the text longer.
+// isPlainVariableReference reports whether ref is just $NAME or ${NAME}, without an operator such as ":-".
 func isPlainVariableReference(ref *syntax.ParamExp) bool {
 	if ref.Param == nil {
 		return false
 	}
+
+	// Any operator would make the source text longer than the plain form.
 	length := len("${}") + len(ref.Param.Value)
 	if ref.Short {
 		length = len("$") + len(ref.Param.Value)
@@ -102,15 +104,15 @@ func appendUnescaped(out *strings.Builder, text string, quotes quoting) error {
 			continue
 		}
 		if text[i] == '\\' && i+1 < len(text) && isEscapable(text[i+1], quotes) {
-			i++
+			i++ // drop the backslash
 		}
 		out.WriteByte(text[i])
 	}
 	return nil
 }
 
-// isTildeExpandedAfter reports whether a shell would expand an unquoted ~ in an assigned value, given the text before
-// the ~.
+// isTildeExpandedAfter reports whether a shell would expand an unquoted ~ to a home directory. prefix is the part of
+// the assigned value that comes before the ~.
 func isTildeExpandedAfter(prefix string) bool {
 	return prefix == "" || strings.HasSuffix(prefix, ":")
 }

@@ -2,18 +2,24 @@
 //
 // A [Buffer] splits the output into numbered frames, enforces the job's output limit, and keeps the frames in memory
 // or in a temporary file so that they can be sent again. Writing never waits for the cluster: output that can't be
-// kept is counted and reported in a skip frame. The package starts no goroutines.
+// kept is dropped, and a "skip frame" reports the size of the gap. The package starts no goroutines.
 package output
 
 import (
 	"os"
 )
 
+// Long output is kept in three parts, each up to half the size of the output limit:
+//
+//   - The head is the start of the output. It is turned into frames without a rate limit.
+//   - The middle is turned into frames at a limited rate. Until then, it waits in a ring buffer that drops its oldest
+//     bytes when it is full.
+//   - The tail is what remains in the ring buffer when the command ends. It is turned into frames at that point.
+
 const (
 	// maxFrameSize is the most bytes of output that one frame holds.
 	maxFrameSize = 32 << 10
-	// flushIntervalMS is how long output is collected before a frame that is not full is created, in milliseconds since
-	// the previous frame.
+	// flushIntervalMS is the minimum time from one frame to the next, unless the next is full. It is in milliseconds.
 	flushIntervalMS = 200
 	// defaultLimit is the output limit of a job that sets none, in bytes.
 	defaultLimit = 1 << 20
@@ -27,51 +33,44 @@ const (
 	middleRate = 64 << 10
 	// middleBurst is how many bytes from the middle part of long output can be sent at once.
 	middleBurst = 16 << 10
-	// tokensPerByte is what one byte costs in the rate limit's token bucket. At this price, the bucket gains exactly
-	// middleRate tokens per millisecond.
+	// tokensPerByte is how many tokens the rate limiter charges for one byte of output. With this unit, a rate in bytes
+	// per second is the same number as a rate in tokens per millisecond.
 	tokensPerByte = 1000
 )
 
-// Buffer splits a command's output into numbered frames for sending, and enforces the job's output limit. It is not
-// safe for concurrent use. It has no clock, so callers pass all times as milliseconds since the command started.
+// Buffer splits a command's output into numbered frames for sending, and enforces the job's output limit. Output within
+// the limit is kept whole. Longer output is cut to at most 1.5 times the limit, and keeps its start and end.
 //
-// If the output does not exceed the limit, none of it is dropped. Of longer output, at most 1.5 times the limit is
-// kept, in three parts of up to half the limit each:
-//
-//   - The head is the start of the output. It is turned into frames without a rate limit.
-//   - The middle is turned into frames at middleRate bytes per second. Until then it waits in a ring buffer, whose size
-//     is also half the limit.
-//   - The tail is what remains in the ring buffer when the command ends. It is turned into frames at that point.
-//
-// The ring buffer keeps only the newest bytes. A skip frame (a gap marker) reports how many bytes it has dropped.
+// A Buffer is not safe for concurrent use. Its methods take the time in milliseconds since the command started.
 type Buffer struct {
 	*outputFrameQueue
-	tail *ringBuffer
+	ring *ringBuffer // holds the output after the head, until it is turned into frames
 
-	headLeft     int64 // bytes that may still be framed without a rate limit
-	middleLeft   int64 // bytes that may still be framed from tail before the command ends
-	tokens       int64 // token bucket for middleRate, in thousandths of a byte
+	headLeft     int64 // how many more bytes belong to the head
+	middleLeft   int64 // how many more bytes may be taken from the ring buffer before the command ends
+	tokens       int64 // the balance of the token bucket; see tokensPerByte
 	lastRefillMS uint64
 
-	pending     []byte // bytes of the head that are not framed yet
-	pendingAtMS uint64
-	dropped     int64  // bytes that tail has dropped since the last frame
+	pending     []byte // bytes of the head that are being collected for the next frame
+	pendingAtMS uint64 // when the first of those bytes was written
+	dropped     int64  // bytes that the ring buffer has dropped, and that no skip frame has reported yet
 	nextFlushMS uint64 // until this time, only full frames are created
 	finished    bool
 }
 
-// NewBuffer returns a buffer with the given output limit in bytes, or 1 MiB if limit is not positive. createTemp
-// provides files for output that doesn't fit in memory. The buffer is usable even if NewBuffer also returns an error,
-// but then keeps less output.
+// NewBuffer returns a buffer with the given output limit in bytes. If limit is not positive, the limit is 1 MiB.
+// createTemp provides files for output that doesn't fit in memory.
+//
+// If NewBuffer returns an error, the buffer is still usable, but keeps less output.
 func NewBuffer(limit int64, createTemp func() (*os.File, error)) (*Buffer, error) {
 	if limit <= 0 {
 		limit = defaultLimit
 	}
 	half := limit / 2
-	tail, err := newRingBuffer(max(half, 1), createTemp)
+	ring, err := newRingBuffer(max(half, 1), createTemp)
 	return &Buffer{
 		outputFrameQueue: newOutputFrameQueue(createTemp),
-		tail:             tail,
+		ring:             ring,
 		headLeft:         limit - half,
 		middleLeft:       half,
 		tokens:           middleBurst * tokensPerByte,
@@ -80,12 +79,13 @@ func NewBuffer(limit int64, createTemp func() (*os.File, error)) (*Buffer, error
 
 // Close closes the buffer's temporary files, if it has any.
 func (b *Buffer) Close() {
-	b.tail.file.Close()
+	b.ring.file.Close()
 	b.spool.Close()
 }
 
 // Write adds output that the command wrote atMS milliseconds after it started. It does not retain p.
 func (b *Buffer) Write(p []byte, atMS uint64) {
+	// Collect the head of the output into frames.
 	for len(p) > 0 && b.headLeft > 0 {
 		if len(b.pending) == 0 {
 			b.pendingAtMS = atMS
@@ -101,14 +101,16 @@ func (b *Buffer) Write(p []byte, atMS uint64) {
 			b.flushPendingOutput(atMS)
 		}
 	}
+
+	// Everything after the head goes to the ring buffer.
 	if len(p) > 0 {
 		b.flushPendingOutput(atMS)
-		b.dropped += b.tail.write(p, atMS)
+		b.dropped += b.ring.write(p, atMS)
 	}
 }
 
-// Flush turns buffered output into frames, as far as the rate limits allow at time atMS. It returns when to call Flush
-// next, or false if no further call is needed for now. Both times are in milliseconds since the command started.
+// Flush turns buffered output into frames, as far as the rate limits allow at time atMS. If it needs to be called
+// again, ok is true and nextMS says when. Both times are in milliseconds since the command started.
 func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
 	if len(b.pending) == 0 && !b.hasMiddleOutput() {
 		return 0, false
@@ -116,10 +118,11 @@ func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
 	if atMS < b.nextFlushMS {
 		return b.nextFlushMS, true
 	}
+
 	b.flushPendingOutput(atMS)
 	b.refillRateLimitTokens(atMS)
 	allowedByRate := b.tokens / tokensPerByte
-	if n := min(allowedByRate, b.middleLeft, b.tail.len()); n > 0 {
+	if n := min(allowedByRate, b.middleLeft, b.ring.len()); n > 0 {
 		b.tokens -= n * tokensPerByte
 		b.middleLeft -= n
 		b.flushRingBuffer(n, atMS)
@@ -133,7 +136,7 @@ func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
 }
 
 // hasMiddleOutput reports whether the ring buffer holds output that may be sent before the command ends.
-func (b *Buffer) hasMiddleOutput() bool { return b.tail.len() > 0 && b.middleLeft > 0 }
+func (b *Buffer) hasMiddleOutput() bool { return b.ring.len() > 0 && b.middleLeft > 0 }
 
 // Finish turns all remaining output into frames. It is called when the command has ended.
 func (b *Buffer) Finish(atMS uint64) {
@@ -142,15 +145,15 @@ func (b *Buffer) Finish(atMS uint64) {
 	}
 	b.finished = true
 	b.flushPendingOutput(atMS)
-	b.flushRingBuffer(b.tail.len(), atMS)
+	b.flushRingBuffer(b.ring.len(), atMS)
 	if b.dropped > 0 {
 		b.addSkipFrame(uint64(b.dropped), atMS)
 		b.dropped = 0
 	}
 }
 
-// refillRateLimitTokens adds the tokens earned since the last refill to the token bucket that limits the output rate.
-// The bucket holds at most middleBurst tokens.
+// refillRateLimitTokens refills the token bucket that limits the output rate, according to the time that has passed. A
+// full bucket allows middleBurst bytes.
 func (b *Buffer) refillRateLimitTokens(atMS uint64) {
 	if atMS > b.lastRefillMS {
 		elapsedMS := min(atMS-b.lastRefillMS, 1<<20) // the cap prevents an overflow
@@ -160,6 +163,7 @@ func (b *Buffer) refillRateLimitTokens(atMS uint64) {
 	}
 }
 
+// flushPendingOutput turns the collected bytes of the head into a frame, even if that frame is not full.
 func (b *Buffer) flushPendingOutput(atMS uint64) {
 	if len(b.pending) == 0 {
 		return
@@ -170,14 +174,15 @@ func (b *Buffer) flushPendingOutput(atMS uint64) {
 }
 
 // flushRingBuffer turns the n oldest bytes of the ring buffer into frames. If earlier bytes were dropped, it first adds
-// a skip frame, which marks the gap.
+// a frame that marks the gap.
 func (b *Buffer) flushRingBuffer(n int64, atMS uint64) {
 	for n > 0 {
 		if b.dropped > 0 {
-			b.addSkipFrame(uint64(b.dropped), b.tail.timestampAtOffset(b.tail.begin))
+			b.addSkipFrame(uint64(b.dropped), b.ring.timestampAtOffset(b.ring.begin))
 			b.dropped = 0
 		}
-		data, writtenAtMS, lost := b.tail.takeOldest(min(n, maxFrameSize))
+
+		data, writtenAtMS, lost := b.ring.takeOldest(min(n, maxFrameSize))
 		b.dropped += lost
 		if len(data) == 0 && lost == 0 {
 			return

@@ -9,25 +9,28 @@ import (
 // output_limit costs disk space rather than memory.
 const maxTailInMemory = 1 << 20
 
-// ringBuffer is a ring buffer that keeps the newest bytes of a stream. Its offsets count from the start of the stream.
+// ringBuffer keeps the newest bytes of a stream, up to a fixed capacity, and remembers when they were written. Offsets
+// count from the start of the stream, and the byte at an offset is stored at offset % capacity.
 type ringBuffer struct {
 	capacity   int64
-	mem        []byte // grows as needed; unused if file is set
-	file       *os.File
-	begin, end int64               // offsets of the bytes that are kept
+	mem        []byte              // grows as needed; unused if file is set
+	file       *os.File            // the storage, if capacity exceeds maxTailInMemory
+	begin, end int64               // the ring holds the bytes from offset begin up to, but not including, end
 	marks      []timestampedOffset // when bytes were written, oldest first
 }
 
-// timestampedOffset records when the output at a given offset was written. The time applies to all bytes up to the next
-// timestampedOffset.
+// timestampedOffset records when the output at a given offset was written. The same time applies to the bytes that
+// follow, up to the next timestampedOffset.
 type timestampedOffset struct {
 	offset int64
-	atMS   uint64 // since the command started
+	atMS   uint64 // milliseconds since the command started
 }
 
-// timeMarkIntervalMS is the resolution of a ringBuffer's write times, in milliseconds.
+// timeMarkIntervalMS is the minimum time between two timestamps that a ringBuffer records, in milliseconds.
 const timeMarkIntervalMS = 200
 
+// newRingBuffer returns an empty ring. If it needs a file and can't create one, it returns a smaller ring in memory,
+// together with the error.
 func newRingBuffer(capacity int64, createTemp func() (*os.File, error)) (*ringBuffer, error) {
 	b := &ringBuffer{capacity: capacity}
 	if capacity <= maxTailInMemory {
@@ -44,24 +47,27 @@ func newRingBuffer(capacity int64, createTemp func() (*os.File, error)) (*ringBu
 
 func (b *ringBuffer) len() int64 { return b.end - b.begin }
 
-// write appends p to the ring, and returns how many of the oldest bytes were dropped to make space. If p is larger than
-// the ring, the count includes the start of p. If the ring is stored in a file and the write fails, everything in the
-// ring is dropped and counted.
+// write appends p to the ring, and returns how many bytes of the stream had to be dropped.
 func (b *ringBuffer) write(p []byte, atMS uint64) (dropped int64) {
 	b.recordWriteTimestamp(atMS)
+
+	// If p is larger than the ring, drop everything but the end of p.
 	if skip := int64(len(p)) - b.capacity; skip > 0 {
 		dropped = b.len() + skip
 		b.end += skip
 		b.begin = b.end
 		p = p[skip:]
 	}
+	// Drop the oldest bytes to make space.
 	if excess := b.len() + int64(len(p)) - b.capacity; excess > 0 {
 		dropped += excess
 		b.begin += excess
 	}
+
 	err := b.copyIntoRing(p)
 	b.end += int64(len(p))
 	if err != nil {
+		// The write to the file failed, so drop everything in the ring.
 		dropped += b.len()
 		b.begin = b.end
 	}
@@ -88,8 +94,7 @@ func (b *ringBuffer) copyIntoRing(p []byte) error {
 	return nil
 }
 
-// grow enlarges the in-memory ring so that it can hold the stream up to endOffset. It never exceeds the buffer's
-// capacity.
+// grow enlarges the ring's memory to at least endOffset bytes, or to the ring's capacity if that is less.
 func (b *ringBuffer) grow(endOffset int64) {
 	if endOffset <= int64(len(b.mem)) {
 		return
@@ -155,6 +160,7 @@ func (b *ringBuffer) timestampAtOffset(offset int64) uint64 {
 
 // pruneWriteTimestamps drops the timestamps of bytes that are no longer in the buffer.
 func (b *ringBuffer) pruneWriteTimestamps() {
+	// Keep the last timestamp at or before b.begin, because it applies to the oldest byte.
 	n := 0
 	for n+1 < len(b.marks) && b.marks[n+1].offset <= b.begin {
 		n++

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TimeSinceBoot returns CLOCK_BOOTTIME, the time since boot including any suspend. The wrapper uses this clock to limit
-// the time between asking for permission and executing the command.
+// TimeSinceBoot returns the time since the machine booted (CLOCK_BOOTTIME). Unlike Go's monotonic clock, it keeps
+// counting while the machine is suspended.
 func TimeSinceBoot() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
@@ -43,14 +43,14 @@ type Stat struct {
 	// CPUTime is user and system time, including that of the children that the process waited for.
 	CPUTime time.Duration
 
-	group   int
-	session int
+	group   int // the process group ID
+	session int // the session ID
 }
 
-// clockTick is the unit of times in /proc, on all architectures that Go supports.
+// clockTick is the unit of the times in /proc. It is the same on all architectures that Go supports.
 const clockTick = 10 * time.Millisecond
 
-// ReadStat reads /proc/PID/stat. It also works for zombies.
+// ReadStat reads /proc/PID/stat. It also works for a zombie, which is a process that has exited but is not yet reaped.
 func ReadStat(pid int) (Stat, error) {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
@@ -108,8 +108,8 @@ func IsAlive(pid int, startTime uint64) bool {
 	return startTime == 0 || stat.StartTime == startTime
 }
 
-// ProcessGroupsInSession returns the IDs of the live process groups in a process session. A group that contains only
-// zombies is not live.
+// ProcessGroupsInSession returns the IDs of the process groups in a Unix session. It omits groups whose processes have
+// all exited.
 func ProcessGroupsInSession(session int) []int {
 	dir, err := os.Open("/proc")
 	if err != nil {
@@ -120,11 +120,12 @@ func ProcessGroupsInSession(session int) []int {
 	if err != nil {
 		return nil
 	}
+
 	var groups []int
 	for _, name := range names {
 		pid, err := strconv.Atoi(name)
 		if err != nil {
-			continue
+			continue // not a process
 		}
 		stat, err := ReadStat(pid)
 		if err != nil || stat.session != session || stat.isDead() {

@@ -10,20 +10,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// diskSpaceReserve is a directory of spare files that reserve disk space, one block each. The string is the directory's
-// path. When the disk is full, the wrapper reuses the files for locks and journal entries, so that a cleanup job can
-// still start.
+// diskSpaceReserve is the path of a directory of spare files, each of which holds on to one disk block. When the disk
+// is full, the wrapper reuses these files for locks and journal entries, so that a cleanup job can still start.
 type diskSpaceReserve string
 
-// maxReserveFiles is the number of files that a diskSpaceReserve keeps. A running command uses one or two.
+// maxReserveFiles is the most spare files that a diskSpaceReserve keeps. On a full disk, each running command needs one
+// or two of them.
 const maxReserveFiles = 16
 
 func (r diskSpaceReserve) filePath(n int) string {
 	return filepath.Join(string(r), fmt.Sprintf("spare-%d", n))
 }
 
-// moveSpareFileTo moves a spare file from the pool to path, which must not exist. It returns ENOSPC if the pool is
-// empty.
+// moveSpareFileTo moves one of the reserve's spare files to path, which must not exist. It returns ENOSPC if no spare
+// file is left.
 func (r diskSpaceReserve) moveSpareFileTo(path string) error {
 	for n := range maxReserveFiles {
 		if err := renameNoReplace(r.filePath(n), path); !errors.Is(err, fs.ErrNotExist) {
@@ -33,8 +33,8 @@ func (r diskSpaceReserve) moveSpareFileTo(path string) error {
 	return unix.ENOSPC
 }
 
-// recycle moves a file that is no longer needed into the pool. If the pool is full or the move fails, it removes the
-// file.
+// recycle moves an unneeded file into the reserve, where it becomes a spare. If the reserve is full or the move fails,
+// it removes the file.
 func (r diskSpaceReserve) recycle(path string) error {
 	for n := range maxReserveFiles {
 		err := renameNoReplace(path, r.filePath(n))

@@ -15,15 +15,14 @@ import (
 )
 
 // JournalEntry is the journal's record of a command that may be running. It has enough information to find the command
-// after its wrapper has died. It omits the wrapper's secret, so that a reader of the journal can't impersonate the
-// wrapper.
+// after its wrapper has died. It holds no credentials, so a reader of the journal can't impersonate the wrapper.
 type JournalEntry struct {
-	Run     string `json:"run"`
-	RunNum  uint64 `json:"run_num"`
-	Target  uint32 `json:"target"`
+	Run     string `json:"run"`     // the run ID
+	RunNum  uint64 `json:"run_num"` // the run's number in the cluster
+	Target  uint32 `json:"target"`  // this machine's index among the run's machines
 	Job     string `json:"job"`
-	Launch  string `json:"launch"`
-	BootID  string `json:"boot_id"`
+	Launch  string `json:"launch"`      // the ID of the launch that brought the run to this machine
+	BootID  string `json:"boot_id"`     // identifies the boot during which the command started
 	PID     int    `json:"pid"`         // the command's PID, which is also its process group ID
 	Start   uint64 `json:"start"`       // the command's start time, in clock ticks since boot
 	Wrapper int    `json:"wrapper_pid"` // the wrapper's PID
@@ -33,7 +32,7 @@ type JournalEntry struct {
 
 // Journal records on disk which commands may be running.
 type Journal interface {
-	// Write stores an entry. If it returns nil, the entry outlives the wrapper.
+	// Write stores an entry. Once it has returned nil, the entry survives even if the wrapper dies.
 	Write(entry JournalEntry) error
 	// Remove deletes an entry, after its command has ended or failed to start.
 	Remove(entry JournalEntry) error
@@ -41,8 +40,8 @@ type Journal interface {
 	Orphans() ([]JournalEntry, error)
 }
 
-// FileJournal is a Journal that keeps one file per command. Files are written atomically, but not synced: no command
-// survives a power loss, and a sync on a busy disk would delay the start.
+// FileJournal is a Journal that keeps one JSON file per command. Files are written atomically, but not synced to disk.
+// A sync could delay the start, and is not needed because no command survives a power loss.
 type FileJournal struct {
 	dir       string
 	reserve   diskSpaceReserve
@@ -51,8 +50,8 @@ type FileJournal struct {
 	startTime uint64 // this wrapper's start time, in clock ticks since boot
 }
 
-// NewFileJournal returns the journal in a wrapper's state directory. currentBootID is compared with the entries' boot
-// IDs, to recognize commands from before a reboot.
+// NewFileJournal returns the journal in a wrapper's state directory. currentBootID identifies the machine's current
+// boot, so that entries from before a reboot can be ignored.
 func NewFileJournal(stateDir, currentBootID string) *FileJournal {
 	dir := filepath.Join(stateDir, "journal")
 	j := &FileJournal{dir: dir, reserve: diskSpaceReserve(dir), bootID: currentBootID, pid: os.Getpid()}
@@ -81,10 +80,12 @@ func (j *FileJournal) Write(entry JournalEntry) error {
 	if err := os.MkdirAll(j.dir, 0o700); err != nil {
 		return fmt.Errorf("make journal: %w", err)
 	}
+
 	path := j.entryPath(entry)
 	tempPath := path + ".new"
 	err = writeAndRename(tempPath, path, encoded)
 	if errors.Is(err, unix.ENOSPC) {
+		// The disk is full, so overwrite a spare file, which already has a disk block.
 		if err = j.reserve.moveSpareFileTo(tempPath); err == nil {
 			err = writeAndRename(tempPath, path, encoded)
 		}
@@ -99,7 +100,7 @@ func (j *FileJournal) Write(entry JournalEntry) error {
 func writeAndRename(tempPath, path string, data []byte) error {
 	defer os.Remove(tempPath) // does nothing after a successful rename
 
-	// O_TRUNC would free the block of a spare file.
+	// The file is truncated only after the write, because O_TRUNC would free the disk block of a spare file.
 	f, err := os.OpenFile(tempPath, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
@@ -131,6 +132,7 @@ func (j *FileJournal) Orphans() ([]JournalEntry, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read journal: %w", err)
 	}
+
 	var orphans []JournalEntry
 	for _, file := range files {
 		if !strings.HasSuffix(file.Name(), ".json") {
@@ -143,13 +145,14 @@ func (j *FileJournal) Orphans() ([]JournalEntry, error) {
 		}
 		var entry JournalEntry
 		if err := json.Unmarshal(encoded, &entry); err != nil {
-			// Entries are written atomically, so this one is from before a power loss.
+			// Entries are written atomically, so only a power loss can have damaged this one.
 			os.Remove(path)
 			continue
 		}
+
 		sameBoot := entry.BootID == j.bootID
 		if sameBoot && procfs.IsAlive(entry.Wrapper, entry.Since) {
-			continue
+			continue // the wrapper is still running
 		}
 		if sameBoot && procfs.IsAlive(entry.PID, entry.Start) {
 			orphans = append(orphans, entry)

@@ -14,17 +14,25 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
-// Acquire waits up to lockTimeout, so that a job that is due every second does not collide with its previous run.
+// A job's lock is a file that contains only the PID of its owner, for compatibility with the older Python wrapper.
+// Further details about the owner are in a second file (see lock_owner.go).
+//
+// The owner also holds an flock(2) on the lock file, which the kernel releases if the process dies. A lock file without
+// an flock counts as held only while the process that it names is alive.
+
 const (
-	lockTimeout       = 5 * time.Second
+	// lockTimeout is how long Acquire waits for a lock. The wait keeps a job that is due every second from colliding
+	// with its previous run.
+	lockTimeout = 5 * time.Second
+	// lockRetryInterval is the time between two attempts to take a lock that is held.
 	lockRetryInterval = 50 * time.Millisecond
 )
 
-// ErrSameRun reports that the lock is held by another wrapper for the same run and machine. This happens if the
-// launcher started two wrappers.
+// ErrSameRun reports that the lock is held by another wrapper for the same run and machine. This happens if the cluster
+// started two wrappers for one run.
 var ErrSameRun = errors.New("lock is held by the same run")
 
-// errLockHeld reports that one attempt to acquire a lock found it held.
+// errLockHeld reports that a lock is held right now, so the caller may try again later.
 var errLockHeld = errors.New("lock is held")
 
 // LockHeldError reports that another run or process holds a job's lock.
@@ -40,8 +48,8 @@ func (e *LockHeldError) Error() string {
 
 // Locker acquires the locks that keep the runs of a job from overlapping on this machine.
 type Locker interface {
-	// Acquire takes a job's lock, waiting up to five seconds. If the lock is held, the error is ErrSameRun or a
-	// *LockHeldError.
+	// Acquire takes a job's lock, waiting up to five seconds. If the lock is not available, the error is ErrSameRun or
+	// a *LockHeldError.
 	Acquire(ctx context.Context, req LockRequest) (release func(), err error)
 }
 
@@ -54,12 +62,6 @@ type LockRequest struct {
 }
 
 // fileLocker is a Locker that uses lock files.
-//
-// A lock file contains only its owner's PID, for compatibility with the older Python wrapper. Further details about the
-// owner are in a separate file.
-//
-// The owner also holds an flock(2) on the lock file, which the kernel releases if the process dies. A lock file without
-// an flock counts as held only while the process that it names is alive.
 type fileLocker struct {
 	dir       string // directory of the default lock files
 	guardPath string // set if dir is world-writable and the wrapper is root; see openRootOnlyLockFile
@@ -67,12 +69,11 @@ type fileLocker struct {
 	reserve diskSpaceReserve
 }
 
-// NewFileLocker returns a Locker that keeps the jobs' default lock files in dir. When the disk is full, the Locker
-// reuses the spare files that the journal has set aside.
+// NewFileLocker returns a Locker that keeps the jobs' default lock files in dir. On a full disk, it reuses spare files
+// from the journal.
 //
-// If the wrapper runs as root and dir is world-writable, guardPath must name a file that only root can open. The Locker
-// uses that file to protect root's locks from other users (see openRootOnlyLockFile). In all other cases, guardPath
-// must be empty.
+// guardPath must be empty, unless the wrapper runs as root and dir is world-writable. It must then name a file that
+// only root can open, which the Locker uses to protect root's locks from other users.
 func NewFileLocker(dir, guardPath string, journal *FileJournal) Locker {
 	return fileLocker{dir: dir, guardPath: guardPath, reserve: journal.reserve}
 }
@@ -120,7 +121,7 @@ type jobLock struct {
 
 	open     func(path string) (*os.File, error) // opens or creates the lock file
 	remove   func(path string) error             // disposes of the lock file when the lock is released
-	keepFile bool                                // other programs may use the file too, so empty it instead of removing it
+	keepFile bool                                // empty the file on release, instead of removing it
 }
 
 // newJobLock chooses the lock file for a request, and the way to open that file.

@@ -12,6 +12,10 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
+// This file has the operations on a single lock file. Taking the lock means holding an flock(2) on the file and writing
+// the owner's PID to it. The file may be in a directory that other users can write to, such as /tmp.
+
+// lockOpenFlags opens an existing lock file without following a symlink or blocking on a pipe.
 const lockOpenFlags = unix.O_RDWR | unix.O_NOFOLLOW | unix.O_CLOEXEC | unix.O_NONBLOCK
 
 // tryLock makes one attempt to acquire the lock. If the lock is held, it returns the owner and errLockHeld.
@@ -28,8 +32,8 @@ func tryLock(open func(path string) (*os.File, error), path string, self lockOwn
 	return f, self, nil
 }
 
-// lockAndWritePID locks the open file f and writes the claimant's PID to it. If the lock is already held, it returns
-// the current owner and errLockHeld.
+// lockAndWritePID locks the open file f, and records claimant as its owner. If the lock is already held, it returns the
+// current owner and errLockHeld.
 func lockAndWritePID(f *os.File, path string, claimant lockOwner) (lockOwner, error) {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
@@ -57,8 +61,9 @@ func lockAndWritePID(f *os.File, path string, claimant lockOwner) (lockOwner, er
 	if namesOtherProcess && procfs.IsAlive(other.pid, other.startTime) {
 		return other, errLockHeld
 	}
-	// If the disk is too full for the PID, the flock alone has to do. Truncate only after writing, so that the file
-	// keeps a disk block that it already has.
+
+	// If the disk is too full for the PID, rely on the flock alone. Truncate only after writing, so that the file keeps
+	// any disk block that it already has.
 	n, err := f.WriteAt(fmt.Appendf(nil, "%d\n", claimant.pid), 0)
 	if err != nil && !errors.Is(err, unix.ENOSPC) {
 		return lockOwner{}, fmt.Errorf("write: %w", err)
@@ -70,8 +75,8 @@ func lockAndWritePID(f *os.File, path string, claimant lockOwner) (lockOwner, er
 	return claimant, nil
 }
 
-// releaseLockFile removes the lock file and its companion owner file, and then releases the flock on f. If another
-// process has replaced either file, that file is left alone.
+// releaseLockFile releases the lock on f. It first removes the file with the owner's details, and disposes of the lock
+// file by calling remove. It leaves alone any file that another process has replaced.
 func releaseLockFile(path string, f *os.File, self lockOwner, remove func(string) error) {
 	if owner, _ := readOwnerFile(path); owner == self {
 		os.Remove(path + ownerFileSuffix)
@@ -106,15 +111,16 @@ func flockOwner(path string) (lockOwner, bool) {
 	return readLockOwner(f, path), true
 }
 
-// openLockFile opens or creates a lock file, and never follows a symlink. It uses O_CREAT only if the file does not
-// exist, because in a sticky directory the kernel may reject that flag for another user's file.
+// openLockFile opens or creates a lock file, and never follows a symlink.
 func openLockFile(path string) (*os.File, error) {
 	f, _, err := openOrCreate(path)
 	return f, err
 }
 
+// openOrCreate opens the file at path, and creates it if it is missing. It never follows a symlink.
 func openOrCreate(path string) (f *os.File, created bool, err error) {
 	for range 10 {
+		// Try without O_CREAT first. In a sticky directory, the kernel may reject that flag for another user's file.
 		f, err = os.OpenFile(path, lockOpenFlags, 0)
 		created = errors.Is(err, fs.ErrNotExist)
 		if created {

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// errNotLockFile reports that a job's lockfile setting names another kind of file, such as a script. Using that file as
-// a lock would destroy it.
+// errNotLockFile reports that a job's lockfile setting names an existing file that is not a lock, such as a script.
+// Using that file as a lock would destroy it.
 var errNotLockFile = errors.New(
 	"this file is not a lock: it holds more than a process id. Set lockfile to a path that does not exist")
 
@@ -37,8 +37,8 @@ func openCustomLockFile(path string) (f *os.File, keepFile bool, err error) {
 	return f, keepFile, nil
 }
 
-// isLockFileContent reports whether text could be the content of a lock file. It accepts more than one number, because
-// the file may contain parts of two PIDs while its owner changes.
+// isLockFileContent reports whether text could be the content of a lock file, which holds only digits and white space.
+// It accepts several numbers, because the file may contain parts of two PIDs while its owner changes.
 func isLockFileContent(text []byte) bool {
 	return len(text) <= maxLockFileSize && strings.Trim(string(text), "0123456789 \r\n") == ""
 }

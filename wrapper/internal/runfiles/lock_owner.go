@@ -11,17 +11,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// A lock file can hold only a PID, because the older Python wrapper parses its whole content as one. So the other
+// details of a lock's owner are in a second file next to it, the owner file. Locks also work without that file. It has
+// four lines: the PID, the run ID, the machine name, and the process's start time.
+
 // lockOwner identifies the process and run that hold a job's lock.
 type lockOwner struct {
 	pid       int
 	run       string // run ID
 	machine   string
-	startTime uint64 // of the process, in clock ticks since boot; 0 if unknown
+	startTime uint64 // the process's start time, in clock ticks since boot; 0 if unknown
 }
 
-// ownerFileSuffix is appended to a lock file's path to name its owner file, which stores all fields of a lockOwner. The
-// lock file itself can hold only the PID, because the Python Saltpeter's wrapper parses the whole content as a PID.
-// Locks also work without an owner file.
+// ownerFileSuffix is appended to a lock file's path to name the file that describes the lock's owner.
 const ownerFileSuffix = ".holder"
 
 // maxOwnerFileSize limits how many bytes of an owner file are read.
@@ -30,10 +32,8 @@ const maxOwnerFileSize = 4096
 // ownerFileReadFlags opens an owner file without following a symlink or blocking on a pipe.
 const ownerFileReadFlags = unix.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK | unix.O_CLOEXEC
 
-// readLockOwner returns the owner of the open lock file f, or the zero value if the file holds no PID.
-//
-// All details except the PID come from a second file, the owner file. That file may be forged or stale, so it is used
-// only if both files name the same PID and belong to the same user.
+// readLockOwner returns the owner of the open lock file f, or the zero value if the file holds no PID. If the owner's
+// other details can't be trusted, it returns only the PID.
 func readLockOwner(f *os.File, path string) lockOwner {
 	var owner lockOwner
 	text, _ := io.ReadAll(io.NewSectionReader(f, 0, maxLockFileSize))
@@ -52,14 +52,15 @@ func readLockOwner(f *os.File, path string) lockOwner {
 	return owner
 }
 
-// writeOwnerFile writes o to the owner file, which is next to the lock file at path and describes who holds the lock.
-// Errors are ignored. It never follows a symlink, because the directory may be writable by other users.
+// writeOwnerFile records o as the owner of the lock file at path, in a second file next to it. It ignores errors,
+// because locks also work without that file.
 func (o lockOwner) writeOwnerFile(path string) {
 	path += ownerFileSuffix
-	// Don't overwrite an unrelated file.
 	if !canReplaceOwnerFile(path) {
 		return
 	}
+
+	// Always create a new file and never follow a symlink, because other users may be able to write to the directory.
 	os.Remove(path)
 	f, err := os.OpenFile(path, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o644)
 	if err != nil {
@@ -71,15 +72,12 @@ func (o lockOwner) writeOwnerFile(path string) {
 	}
 }
 
-// canReplaceOwnerFile reports whether the file at path may be overwritten with the details of a lock's owner. This
-// protects unrelated files that happen to have the same name.
-//
-// It returns true if the content looks like an owner file. It also returns true if the file can't be opened, for
-// example because it is missing or a symlink.
+// canReplaceOwnerFile reports whether the file at path may be replaced with the details of a lock's owner. It returns
+// false for an unrelated file that happens to have that name.
 func canReplaceOwnerFile(path string) bool {
 	f, err := os.OpenFile(path, ownerFileReadFlags, 0)
 	if err != nil {
-		return true
+		return true // for example, the file is missing or is a symlink
 	}
 	defer f.Close()
 	text, err := io.ReadAll(io.LimitReader(f, maxOwnerFileSize))
@@ -92,8 +90,8 @@ func canReplaceOwnerFile(path string) bool {
 	return isLockFileContent([]byte(firstLine)) && strings.Count(rest, "\n") <= 3
 }
 
-// readOwnerFile returns the content of a lock's owner file, and the user that the file belongs to. It returns zero
-// values if there is no owner file.
+// readOwnerFile returns the details of a lock's owner from the file next to the lock, and the UID that this file
+// belongs to. It returns zero values if there is no such file.
 func readOwnerFile(lockPath string) (owner lockOwner, uid uint32) {
 	f, err := os.OpenFile(lockPath+ownerFileSuffix, ownerFileReadFlags, 0)
 	if err != nil {

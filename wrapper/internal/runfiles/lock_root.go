@@ -13,12 +13,13 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
-// openRootOnlyLockFile opens or creates a lock file that only root can lock. It is for world-writable directories such
-// as /tmp. Another user could block root's jobs by putting a file at path, so files of other users are replaced.
+// openRootOnlyLockFile opens or creates a lock file that only root can lock, in a world-writable directory such as
+// /tmp. It replaces any file that another user has put at path, because that user could otherwise block root's jobs.
 //
-// guardPath must name a file that only root can open. It is locked to serialize calls across wrappers.
+// guardPath must name a file that only root can open.
 func openRootOnlyLockFile(path, guardPath string) (*os.File, error) {
-	// Without the guard, two wrappers could create the lock file at once, and each could replace the other's file.
+	// Lock the guard file first. Otherwise two wrappers could create the lock file at once, and each could replace the
+	// other's file.
 	guard, err := os.OpenFile(guardPath, unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC, 0o600)
 	if err != nil {
 		return nil, err
@@ -27,6 +28,7 @@ func openRootOnlyLockFile(path, guardPath string) (*os.File, error) {
 	if err := unix.Flock(int(guard.Fd()), unix.LOCK_EX); err != nil {
 		return nil, fmt.Errorf("lock %s: %w", guardPath, err)
 	}
+
 	if f, err := os.OpenFile(path, lockOpenFlags, 0); err == nil {
 		if isTrustedRootLock(f, path) {
 			return f, nil
@@ -42,6 +44,7 @@ func replaceWithNewFile(path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	err = os.Rename(f.Name(), path)
 	// If a directory is in the way, rename it and leave its contents alone.
 	for tries := 0; errors.Is(err, fs.ErrExist) && tries < 10; tries++ {
@@ -56,11 +59,8 @@ func replaceWithNewFile(path string) (*os.File, error) {
 	return f, nil
 }
 
-// isTrustedRootLock reports whether root can trust the open lock file f. The file must belong to root, and other users
-// must be unable to open it, because they could otherwise lock it.
-//
-// There is one exception, for the world-readable lock files of the older Python wrapper. Such a file is trusted while
-// the process whose PID it contains is alive.
+// isTrustedRootLock reports whether root can use the open file f as a lock. The file must belong to root. Other users
+// must normally be unable to open it, because they could otherwise lock it.
 func isTrustedRootLock(f *os.File, path string) bool {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {

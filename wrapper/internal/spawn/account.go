@@ -83,12 +83,12 @@ func parsePasswdEntry(line string) (*userAccount, error) {
 	}, nil
 }
 
-// lookupPasswdEntry returns a user's line from /etc/passwd. If the user is not listed there, it runs getent, because a
-// static binary can't query directory services such as LDAP itself.
+// lookupPasswdEntry returns a user's line from /etc/passwd, or the equivalent from a directory service such as LDAP.
 func lookupPasswdEntry(ctx context.Context, name string) (string, error) {
 	if strings.ContainsAny(name, ":\n\x00") || strings.HasPrefix(name, "-") {
 		return "", fmt.Errorf("look up user %q: malformed name", name)
 	}
+
 	text, err := os.ReadFile("/etc/passwd")
 	if err == nil {
 		for line := range bytes.Lines(text) {
@@ -97,6 +97,8 @@ func lookupPasswdEntry(ctx context.Context, name string) (string, error) {
 			}
 		}
 	}
+
+	// A static binary can't query directory services itself, so ask getent.
 	out, err := bounded.Output(exec.CommandContext(ctx, "getent", "passwd", name), maxUserLookupBytes)
 	if err != nil || len(out) == 0 {
 		return "", fmt.Errorf("look up user %q: %w", name, user.UnknownUserError(name))
@@ -118,6 +120,7 @@ func lookupGroups(ctx context.Context, acct *userAccount) ([]int, error) {
 			return nil, fmt.Errorf("look up groups of %q: %w", acct.Name, err)
 		}
 	}
+
 	groups := make([]int, 0, len(ids))
 	for _, id := range ids {
 		gid, err := strconv.Atoi(id)

@@ -11,14 +11,21 @@ import (
 	"time"
 )
 
-// ChildMode is the first argument with which a LocalExecutor starts sp_wrapper as a child. The binary must then call
-// ChildProcessMain.
+// This file is the helper process that starts a command when ptrace can't be used. The wrapper (the parent) starts a
+// copy of its own binary (the child), and talks to it over two pipes. The child waits for the command's parameters on
+// the control pipe, and then replaces itself with the command. It reports any failure on the status pipe.
+
+// ChildMode is the subcommand that starts sp_wrapper as a helper process, which waits and then executes one command.
+// The binary must call ChildProcessMain when this is its first argument.
 const ChildMode = "child"
 
 // Messages that the child writes to its status pipe. A successful exec closes the pipe.
 const (
-	statusReady   = "\x00"     // the child is about to exec; any further text explains why it didn't
-	statusTooLate = "too late" // the parent returns ErrTooLate
+	// statusReady is what the helper process writes just before it executes the command. Any text that follows explains
+	// why the command did not start after all.
+	statusReady = "\x00"
+	// statusTooLate is what the helper process writes if the deadline for starting the command has passed.
+	statusTooLate = "too late"
 )
 
 // File descriptors of the child's pipes.
@@ -27,19 +34,22 @@ const (
 	childStatusFD  = 4
 )
 
-// ChildProcessMain is the main function of a copy of the wrapper that is started to execute one command. It waits until
-// the parent sends the command's parameters over a pipe, and then replaces itself with the command. It returns an exit
-// code only if the command was not executed. bootTime must return the current CLOCK_BOOTTIME.
+// ChildProcessMain is the main function of the helper process that executes one command. It waits for the wrapper to
+// send the command's parameters, and then replaces itself with the command. It returns, with an exit code, only if the
+// command was not executed. bootTime must return the current CLOCK_BOOTTIME.
 func ChildProcessMain(bootTime func() time.Duration) int {
 	CloseExtraFilesOnExec()
 	status := os.NewFile(childStatusFD, "status")
 	control := os.NewFile(childControlFD, "control")
+
 	encoded, err := io.ReadAll(control)
 	control.Close()
 	var params execParams
 	if err != nil || json.Unmarshal(encoded, &params) != nil {
 		return 0 // the parent canceled the start, or died
 	}
+
+	// execCommand returns only if it fails.
 	err = execCommand(params, bootTime, status)
 	text := err.Error()
 	if errors.Is(err, ErrTooLate) {
@@ -65,9 +75,8 @@ func CloseExtraFilesOnExec() {
 	}
 }
 
-// execCommand replaces the calling process with the command, and returns only on failure. It first sets the OOM score,
-// limits, user and directory, and tells the parent that it is ready. The deadline is checked as the very last step
-// before the exec.
+// execCommand applies the command's settings to the calling process, and then replaces that process with the command.
+// It returns only on failure.
 func execCommand(params execParams, bootTime func() time.Duration, status io.Writer) error {
 	if params.OOMScore != "" {
 		// A wrong OOM score must not prevent the run.
@@ -85,9 +94,11 @@ func execCommand(params execParams, bootTime func() time.Duration, status io.Wri
 	if err := chdirToFirstUsable(params.Dirs); err != nil {
 		return err
 	}
+
 	if _, err := io.WriteString(status, statusReady); err != nil {
 		return fmt.Errorf("signal readiness: %w", err)
 	}
+	// Check the deadline last, because any of the steps above may have been slow.
 	if bootTime() > params.Deadline {
 		return ErrTooLate
 	}

@@ -6,7 +6,8 @@
 // wait by stopping it with ptrace. Where that fails, it starts a copy of sp_wrapper as a child, which waits in
 // [ChildProcessMain] and then replaces itself with the command.
 //
-// A process that is stopped with ptrace owns a goroutine until Exec or Close is called. [NewLocalExecutor] starts one
-// that moves the wrapper to its own systemd unit, and exits within two seconds. Reading a secret or checking a
-// directory uses a goroutine that is abandoned if the file system hangs.
+// The package starts these goroutines:
+//   - One for each process that is stopped with ptrace. It exits when Exec or Close is called.
+//   - One in [NewLocalExecutor], which moves the wrapper to its own systemd unit. It exits within two seconds.
+//   - One for each read of a secret or check of a directory. It is abandoned if the file system hangs.
 package spawn

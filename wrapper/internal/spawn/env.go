@@ -7,13 +7,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// commandEnv returns the command's environment. Later sources in this list override earlier ones:
-//
-//   - the inherited environment, without the wrapper's internal variables
-//   - the variables of the user's account, such as HOME
-//   - the variables that every job gets
-//   - the job's own env setting
+// commandEnv returns the environment for a job's command, without its secrets. acct may be nil.
 func commandEnv(inheritedEnv []string, spec *saltpeter.CommandSpec, acct *userAccount) []string {
+	// Each call of set overrides any earlier value of the variable.
 	vars := make(map[string]string, len(inheritedEnv)+len(spec.Env)+10)
 	var order []string
 	set := func(name, value string) {
@@ -22,6 +18,7 @@ func commandEnv(inheritedEnv []string, spec *saltpeter.CommandSpec, acct *userAc
 		}
 		vars[name] = value
 	}
+
 	for _, entry := range inheritedEnv {
 		name, value, _ := strings.Cut(entry, "=")
 		if !isWrapperOnlyEnvVariable(name) {
@@ -34,12 +31,14 @@ func commandEnv(inheritedEnv []string, spec *saltpeter.CommandSpec, acct *userAc
 			set("HOME", current.HomeDir)
 		}
 	}
+
 	if acct != nil {
 		set("HOME", acct.Home)
 		set("USER", acct.Name)
 		set("LOGNAME", acct.Name)
 		set("SHELL", acct.Shell)
 	}
+
 	set("SP_JOB_NAME", spec.Job)
 	set("SP_JOB_INSTANCE", spec.Run)
 	set("SP_JOB_INSTANCE_NAME", spec.Run)
@@ -48,6 +47,7 @@ func commandEnv(inheritedEnv []string, spec *saltpeter.CommandSpec, acct *userAc
 	for name, value := range spec.Env {
 		set(name, value)
 	}
+
 	env := make([]string, 0, len(order))
 	for _, name := range order {
 		env = append(env, name+"="+vars[name])

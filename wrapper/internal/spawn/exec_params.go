@@ -5,19 +5,19 @@ import (
 	"time"
 )
 
-// execParams describes how to execute a command. A child receives it as JSON on its control pipe.
+// execParams describes how to execute a command. It is sent as JSON to the helper process, if one is used.
 type execParams struct {
 	Argv     base64Strings `json:"argv"`
 	Env      base64Strings `json:"env"`
-	Dirs     base64Strings `json:"dirs"` // the first one that can be entered is used
+	Dirs     base64Strings `json:"dirs"` // the working directory is the first that can be entered
 	User     *userAccount  `json:"user,omitempty"`
-	OOMScore string        `json:"oom,omitempty"` // the oom_score_adj to restore
+	OOMScore string        `json:"oom,omitempty"` // the command's oom_score_adj; "" leaves it alone
 	Limits   []rlimit      `json:"limits,omitempty"`
 	Deadline time.Duration `json:"deadline"` // latest CLOCK_BOOTTIME for the exec
 }
 
-// base64Strings is a list of strings that survives JSON encoding byte for byte. Paths and environment variables need
-// not be valid UTF-8.
+// base64Strings is a list of strings that is encoded in JSON as base64. Plain JSON strings would corrupt paths and
+// environment variables that are not valid UTF-8.
 type base64Strings []string
 
 // MarshalJSON encodes the strings as an array of base64 values.

@@ -16,37 +16,39 @@ import (
 
 // Executor starts the processes that run commands.
 type Executor interface {
-	// Prepare starts a process that runs the spec's command only after [Process.Exec] is called. An error means that
-	// nothing was started. ctx applies to this call only, not to the process.
+	// Prepare starts a process that waits, and runs the command in spec only when [Process.Exec] is called. An error
+	// means that nothing was started. ctx applies to this call only, not to the process.
 	Prepare(ctx context.Context, spec *saltpeter.CommandSpec) (Process, error)
 }
 
 // Process is a command's process. Until Exec is called, it waits and does not run the command.
 type Process interface {
+	// PID returns the process ID. Exec does not change it.
 	PID() int
 	// Start returns the process's start time, in clock ticks since boot. Exec does not change it.
 	Start() uint64
-	// Exec lets the process run the command, unless CLOCK_BOOTTIME is past deadline by then. It returns nil if and only
-	// if the command was executed. Otherwise it returns ErrTooLate, or an error about the directory, user or shell.
-	// Exec may hang on a dead file system.
+	// Exec lets the process run the command, and returns nil if and only if the command was executed. It returns
+	// ErrTooLate if the time since boot (CLOCK_BOOTTIME) is past deadline. It may hang on a dead file system.
 	Exec(deadline time.Duration) error
 	// Read reads the command's output. It returns io.EOF once all writers have closed the pipe.
 	Read(p []byte) (int, error)
 	// ReadRest reads output that is already in the pipe, and returns io.EOF if there is none. It is called after
 	// StopReading has interrupted Read.
 	ReadRest(p []byte) (int, error)
-	// StopReading interrupts Read.
+	// StopReading interrupts Read, so that it returns an error instead of waiting for more output.
 	StopReading()
-	// Wait blocks until the process itself has exited. Its PID, which is also its session ID, stays reserved until
-	// Reap.
+	// Wait blocks until the process itself has exited. The PID can't be reused until Reap is called, so it is still
+	// safe to call SignalAll.
 	Wait()
-	// SignalAll sends sig to the command and all processes that it started, except those that left its session.
+	// SignalAll sends sig to the command and all processes that it started, except those that have detached from its
+	// Unix session.
 	SignalAll(sig syscall.Signal)
-	// AnyAlive reports whether any process in the command's session is still running.
+	// AnyAlive reports whether any process in the command's Unix session is still running.
 	AnyAlive() bool
 	// Reap releases the PID and returns the exit status. It must be called after Wait.
 	Reap() syscall.WaitStatus
-	// Close closes the pipes. A process that is still waiting for Exec exits.
+	// Close closes the pipes to the process. If the process is still waiting for Exec, it exits without running the
+	// command.
 	Close()
 }
 
@@ -70,11 +72,11 @@ type LocalExecutor struct {
 	unitReady <-chan struct{}
 }
 
-// NewLocalExecutor returns the executor for a detached wrapper. It must be called only once, because it also lowers the
-// OOM score of the calling process and starts moving that process to its own systemd unit.
+// NewLocalExecutor returns the executor for a wrapper's background process. Call it only once, because it also changes
+// the calling process: it protects the process from the OOM killer, and moves it to its own systemd unit.
 //
-// launchID becomes part of the unit's name. saltKeyPath is the path of the minion's private key, or "". It is used to
-// locate Salt's configuration.
+// launchID becomes part of the unit's name. saltKeyPath is the path of the Salt minion's private key, which shows where
+// Salt's configuration is. It may be empty.
 func NewLocalExecutor(ctx context.Context, launchID, saltKeyPath string, log *slog.Logger) *LocalExecutor {
 	return &LocalExecutor{
 		ChildCommand:  selfReexecCommand(),
@@ -99,6 +101,7 @@ func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 			return nil, ctx.Err()
 		}
 	}
+
 	acct, err := lookupAccount(ctx, spec.User)
 	if err != nil {
 		return nil, err
@@ -155,21 +158,21 @@ func (e *LocalExecutor) newExecParams(
 	return params, nil
 }
 
-// startProcess starts the process that will run the command, and keeps it waiting until Exec is called. It first tries
-// to start the command itself, stopped by ptrace. If that fails, it starts a copy of the wrapper that executes the
-// command later.
+// startProcess starts the process that will run the command, and keeps it waiting until Exec is called.
 func (e *LocalExecutor) startProcess(params execParams) (Process, error) {
+	// The cheapest way is to start the command itself, stopped by ptrace.
 	if e.usePtrace {
 		if p, err := e.startSuspended(params); err == nil {
 			return p, nil
 		}
 	}
-	// The child also reports exactly what is wrong with the user, directory or limits.
+
+	// Otherwise use a helper process, which costs 3 ms of CPU time. If the problem is the user, directory or limits,
+	// the helper also reports exactly what is wrong.
 	return e.startExecHelperProcess(params)
 }
 
-// startExecHelperProcess starts a copy of the wrapper that waits to execute the command. The child reads its
-// execParams from file descriptor 3, and writes its status to file descriptor 4.
+// startExecHelperProcess starts a copy of sp_wrapper that waits to execute the command (see ChildProcessMain).
 func (e *LocalExecutor) startExecHelperProcess(params execParams) (Process, error) {
 	devNull, devNullErr := os.Open(os.DevNull)
 	outputReader, outputWriter, outputErr := newOutputPipe()
@@ -186,6 +189,8 @@ func (e *LocalExecutor) startExecHelperProcess(params execParams) (Process, erro
 		p.Close()
 		return nil, fmt.Errorf("make pipes: %w", err)
 	}
+
+	// The files become the child's stdin, stdout, stderr, childControlFD and childStatusFD.
 	proc, startErr := os.StartProcess(e.ChildCommand[0], e.ChildCommand[1:], &os.ProcAttr{
 		Dir:   "/",
 		Env:   []string{},
@@ -197,6 +202,7 @@ func (e *LocalExecutor) startExecHelperProcess(params execParams) (Process, erro
 		return nil, fmt.Errorf("start child: %w", startErr)
 	}
 	p.proc = proc
+
 	stat, statErr := procfs.ReadStat(proc.Pid)
 	if statErr != nil {
 		p.Close()
@@ -207,15 +213,14 @@ func (e *LocalExecutor) startExecHelperProcess(params execParams) (Process, erro
 	return p, nil
 }
 
-// newOutputPipe returns a pipe for a command's output.
-//
-// The pipe is world-writable, so that a command can open /dev/stderr as any user. Opening /dev/stderr reopens the pipe,
-// and the kernel then checks its permissions. The mode is safe, because only processes that inherit the pipe can reach
-// it.
+// newOutputPipe returns a pipe for a command's output, which the command can write to as any user.
 func newOutputPipe() (reader, writer *os.File, err error) {
 	if reader, writer, err = os.Pipe(); err != nil {
 		return nil, nil, err
 	}
+
+	// If a command opens /dev/stderr, the kernel reopens the pipe and checks its permissions. Making the pipe
+	// world-writable is safe, because only processes that inherit it can reach it.
 	_ = writer.Chmod(0o666) // most commands work even if this fails
 	return reader, writer, nil
 }

@@ -18,20 +18,23 @@ import (
 	"github.com/syscollective/saltpeter/internal/saltstate"
 )
 
-// SaltFunctionMode is the first argument with which a job's process starts sp_wrapper to call a Salt function. The
-// binary must then call SaltFunctionMain.
+// A job can call a Salt function, such as "state.apply web", instead of a shell command. Its command is then sp_wrapper
+// itself in SaltFunctionMode, which runs salt-call. If the function applies Salt states, sp_wrapper turns salt-call's
+// JSON output into a readable summary.
+
+// SaltFunctionMode is the subcommand that makes sp_wrapper call a job's Salt function. The binary must call
+// SaltFunctionMain when this is its first argument.
 const SaltFunctionMode = "function"
 
-// saltOutputWait is how long to wait for more output after salt-call has exited. A daemon that a state started may hold
-// the output open forever.
+// saltOutputWait is how long to wait for more output after salt-call has exited. A Salt state may have started a daemon
+// that keeps the output open forever.
 const saltOutputWait = 2 * time.Second
 
-// saltFunctionArgv returns the command line for a job that calls a Salt function. The function argument holds the
-// function's name and arguments, such as "state.apply web".
-//
-// The command line runs a shell, which splits that text into words and expands variables in it. The shell then replaces
-// itself with this program in SaltFunctionMode (see SaltFunctionMain).
+// saltFunctionArgv returns the command line that runs SaltFunctionMain for a job. The function argument holds the name
+// and arguments of the job's Salt function, such as "state.apply web".
 func saltFunctionArgv(function, saltConfigDir string, secrets map[string]string) []string {
+	// A shell splits the function's text into words and expands its variables, and then replaces itself with this
+	// program. The arguments after the script become $0, $1 and $2.
 	self := "/proc/" + strconv.Itoa(os.Getpid()) + "/exe" // works even if the binary has been replaced on disk
 	script := `exec "$0" ` + SaltFunctionMode + ` "$1" "$2" ` + function
 	secretNames := strings.Join(slices.Sorted(maps.Keys(secrets)), " ")
@@ -65,6 +68,8 @@ func SaltFunctionMain(args []string, out io.Writer) int {
 		fmt.Fprintln(out, formatSaltCallStartError(err))
 		return saltstate.ExitNoResult
 	}
+
+	// The function applies states. Run salt-call as a child process, so that its output can be summarized.
 	options = append(options, "--out=json", "--out-indent=-1")
 	stateArgs := call.WithWaitInQueue().WithoutFullReturn()
 	saltCall := exec.Command(program, append(options, stateArgs...)...)
@@ -79,6 +84,7 @@ func SaltFunctionMain(args []string, out io.Writer) int {
 	case result = <-results:
 	case <-terminated: // a kill or timeout, which signals salt-call too
 	}
+
 	w := bufio.NewWriter(out)
 	for _, line := range result.lines {
 		fmt.Fprintln(w, line)
@@ -93,7 +99,7 @@ type saltStateRunResult struct {
 	exitCode int
 }
 
-// interruptedResult is the result of a job that was stopped while applying Salt states. It has an explicit error line,
+// interruptedResult is the result of a job that was stopped while applying Salt states. It contains an error message,
 // because empty output would suggest that nothing was changed.
 var interruptedResult = saltStateRunResult{
 	lines: []string{saltstate.ErrorLine("stopped before Salt answered: " +
@@ -101,11 +107,11 @@ var interruptedResult = saltStateRunResult{
 	exitCode: 128 + int(syscall.SIGTERM),
 }
 
-// applySaltStates runs a salt-call command that applies Salt states, and returns a summary of the result.
-//
-// It masks secrets before it builds the summary. The job's output is masked again later, but that pass can't recognize
-// a secret that the summary has shortened or reformatted.
+// applySaltStates runs a salt-call command that applies Salt states, and returns a summary of the result with all
+// secrets masked. isTest is true if Salt only reports what it would change.
 func applySaltStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) saltStateRunResult {
+	// Mask the secrets before building the summary. The job's output is masked again later, but that pass can't
+	// recognize a secret that the summary has shortened or reformatted.
 	stdout, stdoutWriter := io.Pipe()
 	stderr := new(saltstate.StderrFilter)
 	maskedStderr := &secretMaskingWriter{secretMasker: secretMasker{matcher: secrets}, out: stderr}
@@ -113,6 +119,7 @@ func applySaltStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) s
 	saltCall.Stdout = stdoutWriter
 	saltCall.Stderr = maskedStderr
 	saltCall.WaitDelay = saltOutputWait
+
 	answers := make(chan saltstate.CallResult)
 	go func() { answers <- saltstate.ReadCallResult(stdout, mask) }()
 	err := saltCall.Run()
@@ -122,6 +129,7 @@ func applySaltStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) s
 	if saltCall.ProcessState == nil {
 		return saltStateRunResult{[]string{formatSaltCallStartError(err)}, saltstate.ExitNoResult}
 	}
+
 	process := saltstate.SaltCallExit{ExitCode: saltCall.ProcessState.ExitCode(), Stderr: stderr.Messages()}
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && !exit.Exited() {
 		process.Stderr = append(process.Stderr, exit.Error()) // names the signal

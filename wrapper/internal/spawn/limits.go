@@ -16,9 +16,12 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// applyCgroupLimits moves a process into a new systemd unit that has the job's memory and cpus limits. It must be
-// called before the command starts running, so that the command's children belong to the unit too. It does nothing if
-// the job has neither limit.
+// A job's "memory" and "cpus" limits apply to all of its processes together. The kernel enforces them through a control
+// group (cgroup), which the wrapper gets by putting the command into a systemd unit of its own. The limits that apply
+// to each process separately are in rlimit.go.
+
+// applyCgroupLimits moves a process into a new systemd unit that enforces the job's "memory" and "cpus" limits, if it
+// has any. Call it before the command starts running, so that the command's children belong to the unit too.
 func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.CommandSpec) error {
 	properties := cgroupProperties(spec.Limits)
 	if len(properties) == 0 {
@@ -27,6 +30,7 @@ func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.CommandSpec
 	if _, err := os.Stat(systemdDir); err != nil {
 		return errors.New("limits for memory and cpus need systemd, which is not running here")
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, systemdUnitTimeout)
 	defer cancel()
 	unit := commandUnitName(spec.Run, pid)
@@ -71,7 +75,8 @@ func cgroupProperties(limits saltpeter.Limits) [][]string {
 // cgroup hierarchy per controller, and systemd needs time to update them all.
 const cgroupControllerTimeout = 500 * time.Millisecond
 
-// awaitCgroupController waits until the kernel enforces the limits of a cgroup controller on the process.
+// awaitCgroupController waits until a cgroup controller, such as "memory", is active for the process in the given
+// systemd unit. It returns an error if that takes longer than cgroupControllerTimeout.
 func awaitCgroupController(ctx context.Context, pid int, unit, controller string) error {
 	ctx, cancel := context.WithTimeout(ctx, cgroupControllerTimeout)
 	defer cancel()
@@ -88,8 +93,8 @@ func awaitCgroupController(ctx context.Context, pid int, unit, controller string
 	}
 }
 
-// commandUnitName returns the name of the systemd unit for a run's command. The name includes the run ID so that
-// operators can find the unit, and has only the characters and length that systemd allows.
+// commandUnitName returns a valid name for the systemd unit of a run's command. The name includes the run ID, so that
+// operators can find the unit.
 func commandUnitName(run string, pid int) string {
 	sanitize := func(r rune) rune {
 		allowed := unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("_.-", r)
@@ -98,6 +103,7 @@ func commandUnitName(run string, pid int) string {
 		}
 		return '_'
 	}
+
 	const maxRunLength = 200
 	name := strings.Map(sanitize, run)
 	if len(name) > maxRunLength {

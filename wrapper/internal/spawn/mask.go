@@ -6,23 +6,27 @@ import (
 	"strings"
 )
 
-// minMaskedLength is the minimum length that a line of a secret must have to be masked in output. Shorter lines would
+// This file replaces a job's secrets with *** in the command's output. Output arrives in chunks, and a secret can span
+// two of them. So bytes that could be the start of a secret (a partial match) are held back until the next chunk shows
+// whether they are. All offsets count from the start of the output.
+
+// minMaskedLength is the length in bytes below which a line of a secret is not masked in output. Shorter lines would
 // match too much ordinary output.
 const minMaskedLength = 6
 
-// outputRange is a range of offsets in a command's output.
+// outputRange is the part of a command's output from offset start up to, but not including, end.
 type outputRange struct{ start, end int64 }
 
-// secretMasker hides secrets in a stream. Each line of a secret is replaced by ***, and overlapping matches become a
-// single ***. The result does not depend on how the stream is split into parts.
+// secretMasker replaces secrets in a stream with ***. Secrets that overlap become a single ***. The result does not
+// depend on how the stream is split into chunks.
 type secretMasker struct {
 	matcher   *patternMatcher
-	state     int32 // the matcher's state after the last byte read
-	split     fragmentedSecretFinder
-	bytesRead int64         // length of the stream so far
-	pending   []byte        // the last bytes read, held back because a secret may begin there
-	matches   []outputRange // found but not yet masked; in order and disjoint
-	ready     []byte        // masked output for the caller
+	state     int32                  // the matcher's state after the last byte read
+	fragments fragmentedSecretFinder // finds secrets that have invisible bytes in them
+	bytesRead int64                  // length of the stream so far
+	pending   []byte                 // the last bytes read, held back because a secret may begin there
+	matches   []outputRange          // secrets that were found but not yet masked; in order and disjoint
+	ready     []byte                 // masked output for the caller
 }
 
 // maskChunk processes the next part of the stream, and appends the masked output to m.ready. It holds back any trailing
@@ -32,8 +36,8 @@ func (m *secretMasker) maskChunk(part []byte) {
 
 	// Stop before the earliest partial match, whether or not invisible bytes interrupt it.
 	endOffset := m.bytesRead - int64(m.matcher.nodes[m.state].partial)
-	if len(m.split.offsets) > 0 {
-		endOffset = min(endOffset, m.split.offsets[0])
+	if len(m.fragments.offsets) > 0 {
+		endOffset = min(endOffset, m.fragments.offsets[0])
 	}
 	m.maskAndFlushOutput(endOffset)
 }
@@ -42,7 +46,7 @@ func (m *secretMasker) maskChunk(part []byte) {
 func (m *secretMasker) maskLastChunk(part []byte) {
 	m.scanForSecrets(part)
 	m.state = 0
-	m.split = fragmentedSecretFinder{}
+	m.fragments = fragmentedSecretFinder{}
 	m.maskAndFlushOutput(m.bytesRead)
 }
 
@@ -51,7 +55,7 @@ func (m *secretMasker) maskLastChunk(part []byte) {
 func (m *secretMasker) scanForSecrets(output []byte) {
 	m.pending = append(m.pending, output...)
 	for _, c := range output {
-		if match, found := m.split.scanByte(m.matcher, m.state, c, m.bytesRead); found {
+		if match, found := m.fragments.scanByte(m.matcher, m.state, c, m.bytesRead); found {
 			m.addMatch(match)
 		}
 		m.bytesRead++
@@ -76,28 +80,30 @@ func (m *secretMasker) addMatch(match outputRange) {
 	m.matches = append(m.matches, match)
 }
 
-// maskAndFlushOutput moves the buffered output up to endOffset to m.ready, with each secret replaced by ***. endOffset
-// must not be past the start of a partly received secret.
+// maskAndFlushOutput moves the output before endOffset from m.pending to m.ready, and replaces each secret in it with
+// ***. The caller must choose endOffset so that any incomplete secret stays in m.pending.
 func (m *secretMasker) maskAndFlushOutput(endOffset int64) {
-	offset := m.bytesRead - int64(len(m.pending))
+	offset := m.bytesRead - int64(len(m.pending)) // the offset of m.pending[0]
 	for len(m.matches) > 0 && m.matches[0].start < max(endOffset, offset) {
 		match := m.matches[0]
 		m.matches = m.matches[1:]
-		if match.start >= offset { // otherwise it extends a mask that was already released
+		// A match that starts before m.pending overlaps a secret that already has its ***.
+		if match.start >= offset {
 			m.ready = append(m.ready, m.pending[:match.start-offset]...)
 			m.ready = append(m.ready, "***"...)
 		}
 		m.pending = m.pending[match.end-offset:]
 		offset = match.end
 	}
+
 	if endOffset > offset {
 		m.ready = append(m.ready, m.pending[:endOffset-offset]...)
 		m.pending = m.pending[endOffset-offset:]
 	}
 }
 
-// maskableLines splits the secrets into lines and trims the spaces around each line. It omits lines that are too short
-// to mask.
+// maskableLines returns the strings to mask in a command's output: each line of each secret, without surrounding
+// spaces. It omits lines that are too short to mask.
 func maskableLines(secrets map[string]string) (lines []string) {
 	for _, value := range secrets {
 		for line := range strings.Lines(value) {
@@ -110,8 +116,8 @@ func maskableLines(secrets map[string]string) (lines []string) {
 	return lines
 }
 
-// maskText returns text with every secret that matcher finds replaced by ***. The text must be complete, not one part
-// of a stream.
+// maskText replaces every secret that matcher finds in text with ***. The text must be complete, not one part of a
+// stream.
 func maskText(matcher *patternMatcher, text string) string {
 	m := secretMasker{matcher: matcher}
 	m.maskLastChunk([]byte(text))
@@ -122,11 +128,10 @@ func maskText(matcher *patternMatcher, text string) string {
 type secretMaskingProcess struct {
 	Process
 	secretMasker
-	err error // returned once ready is empty
+	err error // the last read's error, which is returned after the output in ready
 }
 
-// maskSecrets wraps p so that the secrets are masked in its output. It returns p itself if every line of every secret
-// is too short to mask.
+// maskSecrets wraps p so that the secrets are masked in its output. It returns p itself if there is nothing to mask.
 func maskSecrets(p Process, secrets map[string]string) Process {
 	lines := maskableLines(secrets)
 	if len(lines) == 0 {
@@ -143,6 +148,7 @@ func (m *secretMaskingProcess) ReadRest(p []byte) (int, error) {
 	return m.readMasked(m.Process.ReadRest, p)
 }
 
+// readMasked calls read until it has masked output or an error to return.
 func (m *secretMaskingProcess) readMasked(read func([]byte) (int, error), p []byte) (int, error) {
 	for len(m.ready) == 0 {
 		if err := m.err; err != nil {
@@ -174,7 +180,7 @@ func (w *secretMaskingWriter) Write(p []byte) (int, error) {
 	return len(p), w.writeReady()
 }
 
-// flush writes any buffered bytes. Write buffers trailing bytes that could be the start of a secret.
+// flush writes the bytes that Write has held back because they could be the start of a secret.
 func (w *secretMaskingWriter) flush() error {
 	w.maskLastChunk(nil)
 	return w.writeReady()

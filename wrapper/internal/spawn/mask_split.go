@@ -2,18 +2,24 @@ package spawn
 
 import "github.com/syscollective/saltpeter/internal/plain"
 
-// maxFragmentedSecretBytes limits how much output is buffered while matching a fragmented secret. A secret is
-// fragmented if it has invisible bytes, such as color codes, between its characters.
+// A secret can appear in output with invisible bytes between its characters. For example, grep may print "hunter2" as
+// "hun\x1b[31mter2", and UTF-16 text has NUL bytes. Web pages and notifications remove such bytes and would then show
+// the secret, so it must be masked too.
+//
+// secretMasker searches the raw bytes. When an invisible byte interrupts one of its partial matches,
+// fragmentedSecretFinder takes that match over, and continues it with only the visible bytes.
+
+// maxFragmentedSecretBytes limits how much output is held back when invisible bytes, such as color codes, interrupt
+// what may be a secret.
 const maxFragmentedSecretBytes = 1 << 20
 
-// fragmentedSecretFinder finds secrets that have invisible bytes between their characters, such as grep's color codes
-// or the NUL bytes of UTF-16 text. These secrets must be masked too, because web pages and notifications remove the
-// invisible bytes and would then show the secret.
+// fragmentedSecretFinder finds secrets that have invisible bytes, such as color codes, between their characters.
 type fragmentedSecretFinder struct {
-	escapes       plain.EscapeScanner
-	lastWasHidden bool
-	state         int32 // the matcher's state after the visible bytes; valid only while offsets is not empty
-	// offsets holds the position of each visible byte of a partial match. It is empty unless the match is interrupted.
+	escapes          plain.EscapeScanner
+	lastWasInvisible bool
+	state            int32 // the matcher's state after the visible bytes; valid only while offsets is not empty
+	// offsets holds the stream offset of each visible byte of the partial match. It is empty if there is no partial
+	// match with invisible bytes in it.
 	offsets []int64
 }
 
@@ -23,8 +29,8 @@ type fragmentedSecretFinder struct {
 // rawState is the state of m after all bytes before c, visible or not.
 func (f *fragmentedSecretFinder) scanByte(m *patternMatcher, rawState int32, c byte, offset int64) (outputRange, bool) {
 	invisible := f.isInvisible(c)
-	previousInvisible := f.lastWasHidden
-	f.lastWasHidden = invisible
+	previousInvisible := f.lastWasInvisible
+	f.lastWasInvisible = invisible
 	tracking := len(f.offsets) > 0
 
 	switch {
@@ -55,8 +61,8 @@ func (f *fragmentedSecretFinder) isInvisible(c byte) bool {
 	return f.escapes.Scan(c) || (isControl && !isSpace)
 }
 
-// extendPartialMatch extends the current partial match of a secret by the visible byte c. If the match is now complete,
-// it returns the secret's range and true.
+// extendPartialMatch adds the visible byte c to the part of a secret that has been matched so far. If c completes the
+// secret, it returns the secret's range and true.
 func (f *fragmentedSecretFinder) extendPartialMatch(
 	m *patternMatcher, c byte, offset int64,
 ) (match outputRange, found bool) {

@@ -5,36 +5,47 @@ import (
 	"slices"
 )
 
-// patternMatcher finds many patterns at once in a stream, using the Aho-Corasick algorithm. The time per byte hardly
-// depends on the number of patterns. A state is an index into the nodes slice, and 0 is the initial state.
+// The matcher stores its patterns in a trie: a tree in which each node stands for a prefix of a pattern, and each edge
+// adds one byte. While reading a stream, it stays at the node for the longest prefix that the stream ends with.
+//
+// If that node has no edge for the next byte, the matcher falls back to the node for a shorter prefix and tries again.
+// For example, with the patterns "abx" and "by", the node "ab" falls back to "b", which finds "by" in the text "aby".
+
+// patternMatcher finds many patterns at once in a stream, using the Aho-Corasick algorithm. The caller keeps the state
+// of the search, which is an index into nodes and starts at 0.
 type patternMatcher struct {
-	nodes  []trieNode // a trie in breadth-first order, so that a node's children are adjacent
-	labels []byte     // labels[i] is the byte that leads from its parent to nodes[i]
-	root   [256]int32 // the next state after state 0, where most output stays
+	nodes  []trieNode // the trie in breadth-first order, so that a node's children are adjacent
+	labels []byte     // labels[i] is the byte on the edge that leads to nodes[i]
+	root   [256]int32 // root[c] is the state after reading c in state 0, which is the common case
 }
 
 // trieNode is a node in a patternMatcher's trie. It stands for a prefix of at least one pattern.
 type trieNode struct {
-	firstChild, endChild int32
-	fallback             int32 // the node of the longest proper suffix that is in the trie
-	matched              int32 // length of the longest pattern that ends here, or 0
-	partial              int32 // length of the longest suffix that more input can extend to a pattern
+	firstChild, endChild int32 // the children are nodes[firstChild:endChild]
+	fallback             int32 // the node for this prefix's longest proper suffix that is in the trie
+	matched              int32 // length of the longest pattern that this prefix ends with, or 0
+	partial              int32 // how many of this prefix's last bytes may still grow into a pattern
 }
 
 // newPatternMatcher returns a matcher for the given patterns, none of which may be empty. It sorts the slice in place.
 func newPatternMatcher(patterns []string) *patternMatcher {
+	// After sorting, the patterns that share a prefix are adjacent, and the shortest comes first.
 	slices.Sort(patterns)
-	// Each node has one entry in the queue: its depth, and the patterns that start with its prefix.
+
+	// The nodes are built in breadth-first order. The queue has an entry for each node that still needs its children.
 	type entry struct {
-		depth    int32
-		patterns []string
+		depth    int32    // the length of the node's prefix
+		patterns []string // the patterns that start with that prefix
 	}
 	queue := []entry{{0, slices.Compact(patterns)}}
 	m := &patternMatcher{nodes: make([]trieNode, 1), labels: make([]byte, 1)}
+
 	for i := 0; len(queue) > 0; i++ {
 		depth := queue[0].depth
 		rest := queue[0].patterns
 		queue = queue[1:]
+
+		// A node inherits the matches of its fallback, unless it has longer ones of its own.
 		node := m.nodes[i]
 		node.matched = m.nodes[node.fallback].matched
 		node.partial = m.nodes[node.fallback].partial
@@ -42,14 +53,17 @@ func newPatternMatcher(patterns []string) *patternMatcher {
 			node.matched = depth
 			rest = rest[1:]
 		}
+
+		// Add one child for each group of patterns that have the same next byte.
 		node.firstChild = int32(len(m.nodes))
 		for len(rest) > 0 {
 			node.partial = depth
 			label := rest[0][depth]
-			n := 1
-			for n < len(rest) && rest[n][depth] == label {
-				n++
+			groupSize := 1
+			for groupSize < len(rest) && rest[groupSize][depth] == label {
+				groupSize++
 			}
+
 			var child trieNode
 			if i == 0 {
 				m.root[label] = int32(len(m.nodes))
@@ -58,8 +72,8 @@ func newPatternMatcher(patterns []string) *patternMatcher {
 			}
 			m.nodes = append(m.nodes, child)
 			m.labels = append(m.labels, label)
-			queue = append(queue, entry{depth + 1, rest[:n]})
-			rest = rest[n:]
+			queue = append(queue, entry{depth + 1, rest[:groupSize]})
+			rest = rest[groupSize:]
 		}
 		node.endChild = int32(len(m.nodes))
 		m.nodes[i] = node

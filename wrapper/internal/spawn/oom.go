@@ -6,14 +6,15 @@ import (
 )
 
 const (
+	// oomScorePath is the file that sets how likely the kernel is to kill this process when memory runs out (OOM).
 	oomScorePath = "/proc/self/oom_score_adj"
-	// wrapperOOMScore makes the OOM killer choose almost any other process first, because a run's result is lost if its
-	// wrapper dies.
+	// wrapperOOMScore makes the kernel kill almost any other process before the wrapper when memory runs out. If the
+	// wrapper died, the results of its runs would be lost.
 	wrapperOOMScore = "-900"
 )
 
-// lowerOOMScore lowers the wrapper's own OOM score, and returns the original score, which commands should get. It
-// returns "" if the score could not be changed.
+// lowerOOMScore protects the wrapper from the kernel's out-of-memory killer. It returns the wrapper's original score,
+// so that commands can be given that score again. It returns "" if the score could not be changed.
 func lowerOOMScore() (original string) {
 	b, err := os.ReadFile(oomScorePath)
 	if err != nil {

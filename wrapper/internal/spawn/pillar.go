@@ -15,15 +15,15 @@ import (
 	"syscall"
 )
 
-// pillarTemplate is the Jinja template with which salt-call reads secrets from Salt's pillar. It writes a
-// pillarResponse to file descriptor 3, and its rendered text is empty.
+// A job's secret can come from the pillar, the private data that the Salt master provides to each minion. The obvious
+// way to read it is a Salt function such as pillar.item, but Salt 3008 masks the values that a function returns. All
+// versions also store them in the minion's job cache and its returners, even with --no-return-event.
 //
-// A Salt function that returns the values, such as pillar.item, can't be used. Salt 3008 masks the returned values, and
-// all versions store them in the minion's job cache (cache_jobs) and in its returners, even with --no-return-event.
-//
-// The keys are passed as base64 of a JSON list, because salt-call reads arguments as YAML and would turn 007 into 7. To
-// limit the response's size, values are cut at max_length. A value of that length is too long for an environment
-// variable anyway.
+// So the wrapper has salt-call render a template instead. The template writes the values to a pipe, and returns
+// nothing.
+
+// pillarTemplate is the Jinja template that reads secrets from Salt's pillar. It looks up each key in encoded_keys, and
+// writes the values to file descriptor 3 as a pillarResponse.
 const pillarTemplate = `{% set values = [] %}` +
 	`{% for key in (encoded_keys | base64_decode | load_json) %}` +
 	`{% set value = pillar | traverse(key, none) %}` +
@@ -31,38 +31,40 @@ const pillarTemplate = `{% set values = [] %}` +
 	`{% endfor %}` +
 	`{% do salt['file.write']('/proc/self/fd/3', dict(values=values, failed='_errors' in pillar) | json) %}`
 
-// pillarResponse holds the values that were requested from Salt's pillar. It is the JSON that salt-call prints when it
-// renders pillarTemplate.
+// pillarResponse holds the values that were requested from Salt's pillar. pillarTemplate writes it as JSON.
 type pillarResponse struct {
 	Values []any `json:"values"` // one for each key: a string, json.Number or bool, otherwise nil
 	Failed bool  `json:"failed"` // part of the pillar failed to render or decrypt
 }
 
-// saltMask is what Salt 3008 puts in place of a pillar value.
+// saltMask is the text that Salt version 3008 returns in place of a pillar value that it hides.
 const saltMask = "**********"
 
-// readPillarSecrets reads secrets from Salt's pillar, and returns their values by environment variable name. The keys
-// map holds the pillar key for each variable name. All keys are queried at once, because each salt-call takes seconds.
+// readPillarSecrets reads secrets from Salt's pillar. keys maps the name of each environment variable to its pillar
+// key, and the result maps the same names to their values.
 func readPillarSecrets(ctx context.Context, saltDir string, keys map[string]string) (map[string]string, error) {
 	values := make(map[string]string, len(keys))
 	if len(keys) == 0 {
 		return values, nil
 	}
+
+	// Query all keys at once, because each salt-call takes seconds.
 	names := slices.Sorted(maps.Keys(keys))
-	list := make([]string, len(names))
+	pillarKeys := make([]string, len(names))
 	for i, name := range names {
-		list[i] = keys[name]
+		pillarKeys[i] = keys[name]
 	}
 	response, err := callUntilContextDone(ctx, func() (pillarResponse, error) {
-		return queryPillar(ctx, saltDir, list)
+		return queryPillar(ctx, saltDir, pillarKeys)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("secret %s: ask for the pillar: %w", names[0], err)
 	}
-	// Even a key that is present may then hold a default or a value that is still encrypted.
+	// If the pillar has errors, even a key that is present may hold a default, or a value that is still encrypted.
 	if response.Failed {
 		return nil, fmt.Errorf("secret %s: the machine's pillar has errors: see the Salt master's log", names[0])
 	}
+
 	for i, name := range names {
 		switch value := response.Values[i]; value {
 		case nil, "":
@@ -96,7 +98,8 @@ func queryPillar(ctx context.Context, saltDir string, keys []string) (pillarResp
 	}
 	defer reader.Close()
 	cmd := exec.CommandContext(ctx, "salt-call", args...)
-	cmd.ExtraFiles = []*os.File{writer}
+	cmd.ExtraFiles = []*os.File{writer} // becomes file descriptor 3
+	// Give salt-call its own process group, so that a cancellation also kills its children.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error {
 		reader.Close()
@@ -107,6 +110,7 @@ func queryPillar(ctx context.Context, saltDir string, keys []string) (pillarResp
 	if err != nil {
 		return pillarResponse{}, err
 	}
+
 	const maxEscape = len(`\ud83d\ude00`) // longest JSON encoding of one character
 	maxResponseSize := int64(len(keys)+1) * int64(maxVariableSize*maxEscape)
 	decoder := json.NewDecoder(io.LimitReader(reader, maxResponseSize))
@@ -117,7 +121,8 @@ func queryPillar(ctx context.Context, saltDir string, keys []string) (pillarResp
 	if err := cmd.Wait(); err != nil {
 		return pillarResponse{}, fmt.Errorf("salt-call: %w: try salt-call pillar.ls on the machine", err)
 	}
-	if decodeErr != nil || len(response.Values) != len(keys) { // decodeErr may quote a value
+	if decodeErr != nil || len(response.Values) != len(keys) {
+		// Leave decodeErr out of the message, because it may quote a secret.
 		return pillarResponse{}, errors.New("salt-call gave no valid answer")
 	}
 	return response, nil

@@ -15,14 +15,15 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
-// localProcess is the Process that LocalExecutor returns.
+// localProcess is the Process that LocalExecutor returns. Until Exec is called, it is either the command itself,
+// stopped by ptrace, or a helper process that waits to execute the command.
 type localProcess struct {
 	params    execParams
 	proc      *os.Process
-	startTime uint64
-	control   *os.File
-	status    *os.File
-	out       *os.File
+	startTime uint64                // in clock ticks since boot
+	control   *os.File              // the pipe that sends params to the helper process
+	status    *os.File              // the pipe on which the helper process reports errors
+	out       *os.File              // the pipe that carries the command's output
 	suspended *ptraceStoppedCommand // set instead of control and status if ptrace is used
 }
 
@@ -32,12 +33,13 @@ func (p *localProcess) PID() int { return p.proc.Pid }
 // Start implements Process.
 func (p *localProcess) Start() uint64 { return p.startTime }
 
-// Exec implements Process. It lets the waiting child process run the command. A child that is killed just before its
-// exec may still count as started.
+// Exec implements Process. If the process is killed at the very moment of the exec, Exec may still report success.
 func (p *localProcess) Exec(deadline time.Duration) error {
 	if p.suspended != nil {
 		return p.suspended.resume(deadline)
 	}
+
+	// Send the parameters, for which the helper process is waiting.
 	p.params.Deadline = deadline
 	encoded, err := json.Marshal(p.params)
 	if err != nil {
@@ -46,8 +48,9 @@ func (p *localProcess) Exec(deadline time.Duration) error {
 	p.params.Env = nil
 	_, writeErr := p.control.Write(encoded)
 	p.control.Close()
-	// The child writes "ready" just before the exec, and an error if the exec fails. So the command has started if the
-	// pipe closes right after "ready". A child that was killed at that point looks the same.
+
+	// The helper writes statusReady just before the exec, and an error if the exec fails. So the command has started if
+	// the pipe closes right after statusReady. A helper that was killed at that point looks the same.
 	const maxStatusSize = 4096
 	text, err := io.ReadAll(io.LimitReader(p.status, maxStatusSize))
 	reason, ready := strings.CutPrefix(string(text), statusReady)
@@ -77,7 +80,9 @@ func (p *localProcess) ReadRest(b []byte) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("read remaining output: %w", err)
 	}
-	_ = p.out.SetReadDeadline(time.Time{})
+	_ = p.out.SetReadDeadline(time.Time{}) // undoes StopReading
+
+	// Read once from the file descriptor. Returning true keeps the runtime from waiting for more data.
 	var n int
 	var readErr error
 	err = raw.Read(func(fd uintptr) bool {
@@ -96,6 +101,7 @@ func (p *localProcess) ReadRest(b []byte) (int, error) {
 // Wait implements Process.
 func (p *localProcess) Wait() {
 	for {
+		// WNOWAIT leaves the process unreaped, so that its PID stays reserved.
 		err := unix.Waitid(unix.P_PID, p.proc.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
 		if !errors.Is(err, unix.EINTR) {
 			return
@@ -103,9 +109,10 @@ func (p *localProcess) Wait() {
 	}
 }
 
-// SignalAll implements Process. It signals every process group in the command's session, because shell job control and
-// timeout(1) create additional groups.
+// SignalAll implements Process.
 func (p *localProcess) SignalAll(sig syscall.Signal) {
+	// A negative PID signals a whole process group. Shell job control and timeout(1) create groups of their own, so
+	// signal the other groups in the command's session too.
 	_ = syscall.Kill(-p.proc.Pid, sig)
 	for _, group := range procfs.ProcessGroupsInSession(p.proc.Pid) {
 		if group != p.proc.Pid {

@@ -36,8 +36,8 @@ type rlimit struct {
 	Value uint64 `json:"most"`
 }
 
-// rlimitsFromJobLimits returns the per-process limits among a job's limits, sorted by name. The "memory" and "cpus"
-// limits are omitted, because applyCgroupLimits sets them.
+// rlimitsFromJobLimits returns those of a job's limits that apply to each process separately, sorted by name. That is
+// all of them except "memory" and "cpus".
 func rlimitsFromJobLimits(limits saltpeter.Limits) (rlimits []rlimit, err error) {
 	for _, name := range slices.Sorted(maps.Keys(limits)) {
 		if name == saltpeter.LimitMemory || name == saltpeter.LimitCPUs {
@@ -65,13 +65,10 @@ func setRlimits(pid int, rlimits []rlimit) error {
 	return nil
 }
 
-// prlimitFunc is the signature of unix.Prlimit, which tests replace.
+// prlimitFunc is the signature of unix.Prlimit. Tests pass a fake in its place.
 type prlimitFunc func(pid, resource int, limit, old *unix.Rlimit) error
 
 // setRlimit sets both the soft and the hard value of one resource limit of a process.
-//
-// Linux does not allow an unlimited number of open files. For open files, "unlimited" therefore becomes the kernel's
-// maximum, fs.nr_open. Without CAP_SYS_RESOURCE, it becomes the current hard limit.
 func setRlimit(pid int, limit rlimit, prlimit prlimitFunc) error {
 	resource := rlimitResources[limit.Name]
 	set := func(value uint64) error { return prlimit(pid, resource, &unix.Rlimit{Cur: value, Max: value}, nil) }
@@ -88,6 +85,8 @@ func setRlimit(pid int, limit rlimit, prlimit prlimitFunc) error {
 	if resource == unix.RLIMIT_NOFILE {
 		ceiling := maxOpenFiles()
 		if limit.Value == unix.RLIM_INFINITY {
+			// Linux does not allow an unlimited number of open files, so use the kernel's maximum. Without
+			// CAP_SYS_RESOURCE that may fail too, and the current hard limit is the most that can be set.
 			if set(ceiling) == nil {
 				return nil
 			}
@@ -103,7 +102,8 @@ func setRlimit(pid int, limit rlimit, prlimit prlimitFunc) error {
 	return err
 }
 
-// maxOpenFiles returns fs.nr_open, or the kernel's default if that can't be read.
+// maxOpenFiles returns the highest limit on open files that the kernel allows (fs.nr_open). If that setting can't be
+// read, it returns the kernel's default.
 func maxOpenFiles() uint64 {
 	text, _ := os.ReadFile("/proc/sys/fs/nr_open")
 	if n, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64); err == nil {
@@ -112,11 +112,8 @@ func maxOpenFiles() uint64 {
 	return 1 << 20
 }
 
-// ExplainExceededLimit returns a message that says which resource limit probably ended a command, or "" if the exit
-// code points to none. cpuTime must include the children that the command waited for.
-//
-// The result is a guess. The kernel does not report why it sent a signal, and a shell passes on a child's signal only
-// as 128 plus its number.
+// ExplainExceededLimit guesses from a command's exit code which resource limit ended it, and returns a message for the
+// user. It returns "" if no limit seems responsible. cpuTime must include the children that the command waited for.
 func ExplainExceededLimit(limits saltpeter.Limits, code int, cpuTime time.Duration) string {
 	isSet := func(name string) bool {
 		value, ok := limits[name]
@@ -127,7 +124,7 @@ func ExplainExceededLimit(limits saltpeter.Limits, code int, cpuTime time.Durati
 	// number.
 	switch syscall.Signal(code - 128) {
 	case syscall.SIGKILL:
-		// The limit applies to sampled time, which differs a little from the time that /proc reports.
+		// The kernel enforces the limit on sampled CPU time, which differs a little from the time that /proc reports.
 		allowed := time.Duration(limits["cpu"]) * time.Second
 		tolerance := max(allowed/20, time.Second/2)
 		if isSet("cpu") && cpuTime >= allowed-tolerance {

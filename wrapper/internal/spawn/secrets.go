@@ -19,11 +19,12 @@ import (
 // maxSecretFileSize is the size limit of a file with secrets, in bytes.
 const maxSecretFileSize = 1 << 20
 
-// maxVariableSize is Linux's limit for NAME=VALUE and its closing NUL (MAX_ARG_STRLEN): 128 KiB with 4 KiB pages.
+// maxVariableSize is the most bytes that Linux allows for one environment variable, counting "NAME=VALUE" and a final
+// NUL. The kernel calls it MAX_ARG_STRLEN. It is 128 KiB on most machines.
 var maxVariableSize = 32 * os.Getpagesize()
 
-// readSecrets reads the secrets on this machine, and returns their values by variable name.
-// An error names the secret, but never a value.
+// readSecrets reads a job's secrets from files on this machine or from Salt's pillar, and returns their values by
+// environment variable name. An error names the secret, but never shows its value.
 func readSecrets(ctx context.Context, secrets map[string]saltpeter.Secret, saltDir string) (map[string]string, error) {
 	values := make(map[string]string, len(secrets))
 	pillarKeys := make(map[string]string) // by variable name
@@ -40,11 +41,13 @@ func readSecrets(ctx context.Context, secrets map[string]saltpeter.Secret, saltD
 		}
 		values[name] = value
 	}
+
 	fromPillar, err := readPillarSecrets(ctx, saltDir, pillarKeys)
 	if err != nil {
 		return nil, err
 	}
 	maps.Copy(values, fromPillar)
+
 	for _, name := range names {
 		if err := validateEnvVariable(name, values[name]); err != nil {
 			return nil, fmt.Errorf("secret %s: %w", name, err)
@@ -87,11 +90,14 @@ func callUntilContextDone[T any](ctx context.Context, fn func() (T, error)) (T, 
 func readSecretValueFromFile(name string, secret saltpeter.Secret) (string, error) {
 	text, err := readSecretFile(secretPath(secret))
 	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+		// The caller adds the path to the error.
 		err = pathErr.Err
 	}
 	if err != nil {
 		return "", err
 	}
+
+	// A plain file holds only the value. An environment file holds NAME=VALUE lines.
 	if secret.EnvFile == "" {
 		return strings.TrimRight(text, "\r\n"), nil
 	}

@@ -15,27 +15,31 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
-// ptraceStoppedCommand controls a command that ptrace has stopped before its first instruction. The command already has
-// a PID to record in the journal, and runs as soon as the tracer detaches.
+// The wrapper must record a command's PID before the command runs. To get the PID early, it starts the command under
+// ptrace, as a debugger would. The kernel then stops the command before its first instruction, and lets it run when the
+// wrapper (the tracer) detaches.
 //
-// If a command can't be started this way, the fallback is a copy of the wrapper that waits and then executes the
-// command (see ChildProcessMain). That happens, for example, if the kernel forbids tracing or the command's directory
-// can't be entered right away. The fallback costs 3 ms of CPU time.
+// If this fails, for example because the kernel forbids tracing, the caller uses a helper process (see child.go).
+
+// ptraceStoppedCommand controls a command that ptrace has stopped before its first instruction. Call resume to let the
+// command run, or close to kill it.
 type ptraceStoppedCommand struct {
-	deadline chan time.Duration // receives the deadline of Exec; if closed instead, the command never runs
-	done     chan error
-	once     sync.Once
+	deadline chan time.Duration // resume sends the start deadline to the tracer goroutine; close closes the channel
+	done     chan error         // the tracer goroutine sends back the result for resume
+	once     sync.Once          // only the first call of resume or close has an effect
 }
 
-// workDirStatTimeout limits the wait for a stat of the command's working directory. After that, the command is started
-// through a child process, which can be killed if it hangs.
+// workDirStatTimeout is how long to wait for a command's working directory to respond. If it takes longer, the command
+// is started through a helper process, which can be killed if it hangs.
 const workDirStatTimeout = time.Second
 
 // startSuspended starts a command and stops it before its first instruction.
 func (e *LocalExecutor) startSuspended(params execParams) (*localProcess, error) {
+	// Starting a process in a directory on a dead file system would block all other starts by this wrapper.
 	if !isResponsiveDir(params.Dirs[0]) {
 		return nil, errors.New("the working directory is not responding")
 	}
+
 	devNull, err := os.Open(os.DevNull)
 	if err != nil {
 		return nil, err
@@ -55,6 +59,7 @@ func (e *LocalExecutor) startSuspended(params execParams) (*localProcess, error)
 	if acct := params.User; acct != nil && acct.NeedsSwitch {
 		attr.Sys.Credential = acct.credential()
 	}
+
 	p := &localProcess{
 		out:       reader,
 		suspended: &ptraceStoppedCommand{deadline: make(chan time.Duration), done: make(chan error, 1)},
@@ -68,8 +73,7 @@ func (e *LocalExecutor) startSuspended(params execParams) (*localProcess, error)
 	return p, nil
 }
 
-// isResponsiveDir reports whether dir is a directory whose stat returns within workDirStatTimeout. Starting a process
-// in a directory on a dead file system would block all other starts by this wrapper.
+// isResponsiveDir reports whether dir is a directory, and its file system responds within workDirStatTimeout.
 func isResponsiveDir(dir string) bool {
 	result := make(chan bool, 1)
 	go func() {
@@ -84,13 +88,15 @@ func isResponsiveDir(dir string) bool {
 	}
 }
 
-// runTracer starts the command stopped under ptrace, and later either releases or kills it. The result of the start is
-// sent on the started channel. The goroutine is locked to its thread, because all ptrace requests for a process must
-// come from one thread.
+// runTracer starts the command stopped under ptrace, and sends the result on the started channel. It then waits until
+// it is told to let the command run or to kill it.
 func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started chan<- error) {
+	// All ptrace requests for a process must come from one thread.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	// pathViaThreadProcDir doesn't work on the main thread, so use another goroutine.
+
+	// pathViaThreadProcDir doesn't work on the main thread. While this goroutine occupies that thread, a new goroutine
+	// is sure to get another one.
 	if unix.Gettid() == os.Getpid() {
 		done := make(chan struct{})
 		go func() {
@@ -100,6 +106,9 @@ func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started c
 		<-done
 		return
 	}
+
+	// If the wrapper were killed just after the fork, init would become the tracer, and the command would stay stopped
+	// forever. A path that stops working when this thread dies makes the exec fail instead.
 	proc, err := os.StartProcess(pathViaThreadProcDir(params.Argv[0]), params.Argv, attr)
 	if err != nil {
 		started <- err
@@ -136,19 +145,16 @@ func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started c
 	}
 }
 
-// pathViaThreadProcDir returns an alias for an absolute path. The alias leads through the calling thread's directory in
-// /proc, so it stops working when the thread dies.
+// pathViaThreadProcDir rewrites an absolute path so that it works only while the calling thread is alive. The new path
+// leads through the thread's directory in /proc.
 //
-// This protects commands that start stopped under ptrace. If the wrapper is killed just after the fork, executing the
-// alias fails. With the plain path, init would become the tracer, and the command would stay stopped forever.
-//
-// Do not call it on the main thread. That thread's /proc directory remains until the wrapper is reaped.
+// Do not call it on the main thread, whose directory remains until the dead process is reaped.
 func pathViaThreadProcDir(path string) string {
 	return fmt.Sprintf("/proc/%d/task/%d/../../../..%s", os.Getpid(), unix.Gettid(), path)
 }
 
-// awaitPtraceStop waits until ptrace has stopped the command. It then sets the command's OOM score, records its start
-// time, and tells the kernel to kill the command if the wrapper dies before releasing it.
+// awaitPtraceStop waits until ptrace has stopped the command. It then sets the command's OOM score and records its
+// start time.
 func (p *localProcess) awaitPtraceStop(oomScore string) error {
 	var status unix.WaitStatus
 	for {
@@ -164,6 +170,8 @@ func (p *localProcess) awaitPtraceStop(oomScore string) error {
 	if !status.Stopped() {
 		return errors.New("the command was not suspended")
 	}
+
+	// Have the kernel kill the command if the wrapper dies before letting it run.
 	if err := unix.PtraceSetOptions(p.proc.Pid, unix.PTRACE_O_EXITKILL); err != nil {
 		return fmt.Errorf("suspend the command: %w", err)
 	}

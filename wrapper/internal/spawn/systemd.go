@@ -14,17 +14,21 @@ import (
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
+// This file puts a running process into a systemd unit of its own. Such a unit is called a scope. It is created with
+// busctl, which calls systemd's D-Bus interface from the command line.
+
 const (
-	systemdDir         = "/run/systemd/system" // exists if and only if systemd is running
+	// systemdDir is a directory that exists if and only if systemd is running.
+	systemdDir = "/run/systemd/system"
+	// systemdUnitTimeout is how long systemd may take to create a unit and move a process into it.
 	systemdUnitTimeout = 2 * time.Second
 )
 
-// moveToOwnSystemdUnit moves the wrapper into its own systemd scope, in the background. Otherwise an upgrade of the
-// Salt minion would stop the minion's whole unit, and with it the running commands.
+// moveToOwnSystemdUnit moves the wrapper out of the Salt minion's systemd unit, in the background. Otherwise an upgrade
+// of the minion would stop the wrapper and its commands too.
 //
-// The returned channel is closed when the move has finished or failed, or at once if there is no systemd. After a
-// failure, the wrapper just stays in its current unit. The move uses busctl to make the same call as `systemd-run
-// --scope`.
+// The returned channel is closed when the attempt is over. If it fails or there is no systemd, the wrapper stays where
+// it is.
 func moveToOwnSystemdUnit(ctx context.Context, launch string, log *slog.Logger) <-chan struct{} {
 	done := make(chan struct{})
 	if _, err := os.Stat(systemdDir); err != nil {
@@ -47,9 +51,8 @@ func moveToOwnSystemdUnit(ctx context.Context, launch string, log *slog.Logger) 
 	return done
 }
 
-// oomPolicyContinue makes systemd leave a unit's other processes running when the OOM killer kills one of them. By
-// default, systemd would stop the rest of the command, and also the wrapper, possibly before it has reported the
-// result.
+// oomPolicyContinue is the property that keeps a systemd unit running when the kernel kills one of its processes for
+// lack of memory. By default systemd would stop the whole unit, possibly before the wrapper has reported the result.
 var oomPolicyContinue = []string{"OOMPolicy", "s", "continue"}
 
 // startSystemdScope asks systemd to create a scope that contains the process pid, and returns the output of busctl.
@@ -98,7 +101,8 @@ func busctlArgsToStartScope(unit, pid string, extraProperties [][]string) []stri
 	return append(args, "0") // no auxiliary units
 }
 
-// awaitProcessInUnit waits until systemd has moved the process into the unit. startSystemdScope only requests the move.
+// awaitProcessInUnit waits until systemd has moved the process into the unit, which may happen some time after the
+// request. pid may be "self".
 func awaitProcessInUnit(ctx context.Context, pid, unit string) error {
 	for {
 		cgroups, err := os.ReadFile("/proc/" + pid + "/cgroup")
