@@ -65,23 +65,23 @@ func (c *cli) showNotifications(n *api.Notifications) {
 // channelWarnings returns the problems of a notification channel that need an operator's attention.
 func (c *cli) channelWarnings(ch *api.Channel) (lines []string) {
 	if ch.Problem != "" {
-		lines = append(lines,
-			fmt.Sprintf("%s is not accepting messages: %s (began %s)", ch.Name, ch.Problem, c.relativeTime(ch.Since)))
+		began := c.relativeTime(ch.Since)
+		lines = append(lines, fmt.Sprintf("%s is not accepting messages: %s (began %s)", ch.Name, ch.Problem, began))
 	}
 	if ch.Refused > 0 {
 		lines = append(lines, undeliveredNotificationsLine(ch))
 	}
 	if ch.Dropped > 0 {
-		lines = append(lines,
-			fmt.Sprintf("%s may have missed notifications: feed_total dropped %s before they were read",
-				ch.Name, units.FormatCount(int(ch.Dropped), "event"))) //nolint:gosec // the count fits in an int
+		events := units.FormatCount(int(ch.Dropped), "event")
+		lines = append(lines, fmt.Sprintf(
+			"%s may have missed notifications: feed_total dropped %s before they were read", ch.Name, events))
 	}
 	return lines
 }
 
 func undeliveredNotificationsLine(ch *api.Channel) string {
-	return fmt.Sprintf("%s was not notified of %s; last error: %s",
-		ch.Name, units.FormatCount(int(ch.Refused), "change"), ch.Refusal) //nolint:gosec // the count fits in an int
+	changes := units.FormatCount(int(ch.Refused), "change")
+	return fmt.Sprintf("%s was not notified of %s; last error: %s", ch.Name, changes, ch.Refusal)
 }
 
 func heartbeatFailureLine(h api.Heartbeat) string {
@@ -102,22 +102,28 @@ func (c *cli) showRecentNotifications(recent []api.Notification) {
 	}
 	for i := range recent {
 		n := &recent[i]
-		kind := cell{n.Kind, red}
-		if n.Over {
-			kind = cell{n.OverText(), green}
-		} else if n.Kind == "output" {
-			kind.color = plain
-		}
-		cells := []any{
-			c.relativeTime(n.Time), kind, cmp.Or(n.Job, n.Text), n.Run, strings.Join(n.Told(), ", "),
-			cell{strings.Join(n.Waiting, ", "), yellow},
-		}
+		jobOrText := cmp.Or(n.Job, n.Text)
+		sentTo := strings.Join(n.Told(), ", ")
+		waitsFor := cell{strings.Join(n.Waiting, ", "), yellow}
+		cells := []any{c.relativeTime(n.Time), notificationKindCell(n), jobOrText, n.Run, sentTo, waitsFor}
 		if hasUndelivered {
 			cells = append(cells, cell{strings.Join(n.NotTold, ", "), red})
 		}
 		t.addRow(cells...)
 	}
 	c.printTable(t)
+}
+
+// notificationKindCell returns a table cell that says what a notification is about.
+func notificationKindCell(n *api.Notification) cell {
+	switch {
+	case n.Over: // an alert has ended
+		return cell{n.OverText(), green}
+	case n.Kind == "output": // a job's output, which is not a problem
+		return cell{n.Kind, plain}
+	default:
+		return cell{n.Kind, red}
+	}
 }
 
 func (c *cli) testChannel(ctx context.Context, cl *client.Client, args []string) error {

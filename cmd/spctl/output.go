@@ -62,9 +62,10 @@ func (c *cli) encodeRaw(raw json.RawMessage) (string, error) {
 // useBlockStyle makes a YAML node that was parsed from JSON, and its children, encode as indented YAML. Empty lists and
 // maps stay [] and {}.
 func useBlockStyle(n *yaml.Node) {
-	n.Style = 0
-	if len(n.Content) == 0 && n.Kind != yaml.ScalarNode {
-		n.Style = yaml.FlowStyle
+	n.Style = 0 // the default style, without JSON's quotes and brackets
+	isEmptyListOrMap := len(n.Content) == 0 && n.Kind != yaml.ScalarNode
+	if isEmptyListOrMap {
+		n.Style = yaml.FlowStyle // print [] or {}
 	}
 	for _, child := range n.Content {
 		useBlockStyle(child)
@@ -117,7 +118,8 @@ func (c *cli) printSecret(text string) error {
 }
 
 func (c *cli) makeFileOwnerOnly(f *os.File, info os.FileInfo) {
-	if info.Mode().Perm()&0o077 == 0 {
+	const groupAndOthers = 0o077
+	if info.Mode().Perm()&groupAndOthers == 0 {
 		return
 	}
 	if err := f.Chmod(0o600); err != nil {

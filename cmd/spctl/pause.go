@@ -18,15 +18,16 @@ func (c *cli) pauseCommand() *cobra.Command {
 		Short: "Pause a job's schedule until it is resumed; manual runs still work",
 		Args:  exactArgs("JOB"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
-			d, err := parseDurationFlag("--for", durationText)
+			job := args[0]
+			duration, err := parseDurationFlag("--for", durationText)
 			if err != nil {
 				return err
 			}
-			resp, err := cl.Pause(ctx, args[0], client.Span{For: d, Reason: reason})
-			return printResponse(c, resp, withJobHint(ctx, cl, args[0], err), func(w *api.Window) {
+			resp, err := cl.Pause(ctx, job, client.Span{For: duration, Reason: reason})
+			return printResponse(c, resp, withJobHint(ctx, cl, job, err), func(w *api.Window) {
 				c.stdoutUnlessQuiet("%s is paused %s; resume it with: %s\n",
-					printable(args[0]), c.maintenancePeriodText(w), commandHint("jobs resume", args[0]))
-				c.warnAboutPlannedStarts(ctx, cl, args[0])
+					printable(job), c.maintenancePeriodText(w), commandHint("jobs resume", job))
+				c.warnAboutPlannedStarts(ctx, cl, job)
 			})
 		}),
 	}
@@ -41,12 +42,13 @@ func (c *cli) resumeCommand() *cobra.Command {
 		Short: "Resume a paused job",
 		Args:  exactArgs("JOB"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
-			resp, err := cl.Resume(ctx, args[0])
-			return printResponse(c, resp, withJobHint(ctx, cl, args[0], err), func(l *api.Lifted) {
-				if l.Lifted == 0 {
-					c.stdoutUnlessQuiet("%s was not paused\n", printable(args[0]))
+			job := args[0]
+			resp, err := cl.Resume(ctx, job)
+			return printResponse(c, resp, withJobHint(ctx, cl, job, err), func(ended *api.Lifted) {
+				if ended.Lifted == 0 { // the request ended no pause
+					c.stdoutUnlessQuiet("%s was not paused\n", printable(job))
 				} else {
-					c.stdoutUnlessQuiet("%s is resumed\n", printable(args[0]))
+					c.stdoutUnlessQuiet("%s is resumed\n", printable(job))
 				}
 			})
 		}),
@@ -56,14 +58,17 @@ func (c *cli) resumeCommand() *cobra.Command {
 // maintenancePeriodText describes when a maintenance window or pause ends. It includes the beginning if that is in the
 // future.
 func (c *cli) maintenancePeriodText(w *api.Window) string {
-	from, begin := "", c.now()
+	begin := c.now()
+	fromText := ""
 	if w.From.Time().After(begin) {
-		from, begin = "from "+c.formatTime(w.From)+" ", w.From.Time()
+		begin = w.From.Time()
+		fromText = "from " + c.formatTime(w.From) + " "
 	}
 	if w.Until == 0 {
-		return from + "with no end time"
+		return fromText + "with no end time"
 	}
-	return from + "until " + c.formatTime(w.Until) + " (" + units.FormatRoundedDuration(w.Until.Time().Sub(begin)) + ")"
+	length := units.FormatRoundedDuration(w.Until.Time().Sub(begin))
+	return fromText + "until " + c.formatTime(w.Until) + " (" + length + ")"
 }
 
 // parseDurationFlag parses the value of a duration flag. It returns 0 if text is empty.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +22,7 @@ func (c *cli) parseStartTime(text string, follow bool) (time.Time, error) {
 		return time.Time{}, usageErrorf("--at and --follow can't be combined").
 			WithHint("leave out --follow; once the run has started, follow it with: spctl logs -f RUN")
 	}
-	at, hint, err := units.ParseStartTime(text, c.now(), cmp.Or(c.zone.location, time.UTC))
+	at, hint, err := units.ParseStartTime(text, c.now(), c.userZone())
 	if err != nil {
 		return at, usageErrorf("--at: %w", err).WithHint("%s", hint)
 	}
@@ -33,8 +32,9 @@ func (c *cli) parseStartTime(text string, follow bool) (time.Time, error) {
 func (c *cli) planStart(ctx context.Context, cl *client.Client, req client.Start, at time.Time) error {
 	resp, err := cl.PlanStart(ctx, req, at)
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok {
-		// This spctl sends a valid time, so only a node that doesn't know the key finds fault with it.
-		if slices.ContainsFunc(e.Problems, func(p saltpeter.Problem) bool { return p.Path == "/at" }) {
+		// The time has already been validated. If the node rejects the "at" field, it is too old to know that field.
+		rejectsAtField := slices.ContainsFunc(e.Problems, func(p saltpeter.Problem) bool { return p.Path == "/at" })
+		if rejectsAtField {
 			return newTooOldToPlanError()
 		}
 		if e.Code == saltpeter.CodeTimeout {
@@ -44,8 +44,9 @@ func (c *cli) planStart(ctx context.Context, cl *client.Client, req client.Start
 		}
 	}
 	return printResponse(c, resp, withJobHint(ctx, cl, req.Job, err), func(accepted *api.StartAccepted) {
-		c.printNewPlannedStart(&accepted.PlannedStart)
-		if p := &accepted.PlannedStart; p.IsPending() {
+		p := &accepted.PlannedStart
+		c.printNewPlannedStart(p)
+		if p.IsPending() {
 			c.warnAboutUnmatchedMachines(ctx, cl, p.Job, p.Subset)
 		}
 	})
@@ -106,9 +107,17 @@ func (c *cli) showPlannedStart(p *api.PlannedManualStart) {
 		ended = c.formatTime(p.Ended)
 	}
 	c.printFields([][2]string{
-		{"Run", p.ID}, {"Job", p.Job}, {"State", p.State}, {"Why", p.Text}, {"Due", c.formatAbsAndRelativeTime(p.At)},
-		{"Planned", c.formatTime(p.Planned)}, {"Ended", ended}, {"By", p.Actor + " (" + p.Origin + ")"},
-		{"Note", p.Note}, {"Parameters", formatParameters(p.Parameters)}, {"Machines", joinFirstNames(p.Subset)},
+		{"Run", p.ID},
+		{"Job", p.Job},
+		{"State", p.State},
+		{"Why", p.Text},
+		{"Due", c.formatAbsAndRelativeTime(p.At)},
+		{"Planned", c.formatTime(p.Planned)},
+		{"Ended", ended},
+		{"By", p.Actor + " (" + p.Origin + ")"},
+		{"Note", p.Note},
+		{"Parameters", formatParameters(p.Parameters)},
+		{"Machines", joinFirstNames(p.Subset)},
 		{"Repeats", p.Parent},
 	})
 	c.printPlannedStartWarnings(p)
@@ -141,10 +150,19 @@ func findSkippedPlannedStart(ctx context.Context, cl *client.Client, skip *api.J
 
 // warnAboutPlannedStarts warns if a job that was just paused has planned starts, which ignore the pause.
 func (c *cli) warnAboutPlannedStarts(ctx context.Context, cl *client.Client, job string) {
-	if starts, err := cl.PlannedStarts(ctx, url.Values{"job": {job}}); err == nil && len(starts.Items) > 0 {
-		c.stderr("%s the pause doesn't stop its %s; see: %s\n", c.colorize(yellow, "!"),
-			units.FormatCount(len(starts.Items), "planned start"), commandHint("jobs planned", job))
+	if count := countPlannedStarts(ctx, cl, job); count > 0 {
+		c.stderr("%s the pause doesn't stop its %s; see: %s\n",
+			c.colorize(yellow, "!"), units.FormatCount(count, "planned start"), commandHint("jobs planned", job))
 	}
+}
+
+// countPlannedStarts returns how many starts are planned for a job, or 0 if the request fails.
+func countPlannedStarts(ctx context.Context, cl *client.Client, job string) int {
+	starts, err := cl.PlannedStarts(ctx, url.Values{"job": {job}})
+	if err != nil {
+		return 0
+	}
+	return len(starts.Items)
 }
 
 // plannedStartDetails returns the machines, parameters and note of a planned start, in one line.
@@ -174,9 +192,9 @@ func (c *cli) showPlannedStartsOfJob(starts []api.PlannedManualStart) {
 // hint says how to list them. Otherwise it gives general help, such as similar job names.
 func withRemovedJobHint(ctx context.Context, cl *client.Client, job string, err error) error {
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeNotFound {
-		if starts, listErr := cl.PlannedStarts(ctx, url.Values{"job": {job}}); listErr == nil && len(starts.Items) > 0 {
+		if count := countPlannedStarts(ctx, cl, job); count > 0 {
 			return e.WithHint("it was removed, but still has %s; see: %s",
-				units.FormatCount(len(starts.Items), "planned start"), commandHint("jobs planned", job))
+				units.FormatCount(count, "planned start"), commandHint("jobs planned", job))
 		}
 	}
 	return withJobHint(ctx, cl, job, err)
@@ -194,7 +212,9 @@ func (c *cli) plannedStartsCommand() *cobra.Command {
 			if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
 				return newTooOldToPlanError()
 			}
-			if err == nil && len(starts.Items) == 0 && job != "" && !saltpeter.IsPattern(job) {
+			// If the list is empty, check that the job exists. Its name may be misspelled.
+			namesOneJob := job != "" && !saltpeter.IsPattern(job)
+			if err == nil && len(starts.Items) == 0 && namesOneJob {
 				_, err = cl.Job(ctx, job)
 				err = withJobHint(ctx, cl, job, err)
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/units"
 )
@@ -50,55 +51,72 @@ func (c *cli) configPushCommand() *cobra.Command {
 	return cmd
 }
 
+// pushConfig activates the configuration files in opts.dir. It does a dry run first, so that the user sees the changes
+// and can confirm removals.
 func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
-	files, problems := config.ReadDir(opts.dir)
-	if slices.ContainsFunc(problems, func(p saltpeter.Problem) bool { return p.Level == config.LevelError }) {
-		return c.showInvalidConfig(problems, nil)
+	files, readProblems := config.ReadDir(opts.dir)
+	if slices.ContainsFunc(readProblems, func(p saltpeter.Problem) bool { return p.Level == config.LevelError }) {
+		return c.showInvalidConfig(&api.ConfigPushed{Problems: readProblems})
 	}
+
+	// Let a node check the files and compare them with the active configuration.
 	req := api.ConfigPush{Files: toAPIConfigFiles(files), From: opts.from, DryRun: true}
-	preview, err := c.sendConfigPush(ctx, req)
+	dryRunResp, err := c.sendConfigPush(ctx, req)
 	if err != nil {
 		return err
 	}
-	preview.Value.Problems = slices.Concat([]saltpeter.Problem{}, problems, preview.Value.Problems)
-	if !preview.Value.Valid {
-		return c.showInvalidConfig(preview.Value.Problems, &preview.Value)
+	preview := &dryRunResp.Value
+	preview.Problems = slices.Concat(readProblems, preview.Problems)
+	if !preview.Valid {
+		return c.showInvalidConfig(preview)
 	}
-	c.stderrUnlessQuiet("%s", config.Format(preview.Value.Problems))
+
+	c.stderrUnlessQuiet("%s", config.Format(preview.Problems))
 	if !c.wantsJSONOrYAML() {
 		title := "no configuration is active yet; these files add"
-		if revision := preview.Value.Revision; revision > 0 {
-			title = fmt.Sprintf("changes to revision %d", revision)
+		if preview.Revision > 0 {
+			title = fmt.Sprintf("changes to revision %d", preview.Revision)
 		}
-		c.showConfigChanges(title, preview.Value.Changes, preview.Value.Keys)
+		c.showConfigChanges(title, preview.Changes, preview.Keys)
 		if c.outErr != nil {
 			return c.outErr // don't push changes that the user could not see
 		}
 	}
+
 	if opts.dryRun {
 		if c.wantsJSONOrYAML() {
-			return c.printValue(preview.Value)
+			return c.printValue(preview)
 		}
 		c.stdoutUnlessQuiet("nothing was changed; to activate exactly this: %s\n",
-			commandHint("config push", opts.dir, "--from", fmt.Sprint(preview.Value.Revision)))
+			commandHint("config push", opts.dir, "--from", fmt.Sprint(preview.Revision)))
 		return nil
 	}
 	if !opts.yes {
-		if err := c.confirmDestructiveChanges(ctx, preview.Value.Changes); err != nil {
+		if err := c.confirmDestructiveChanges(ctx, preview.Changes); err != nil {
 			return err
 		}
 	}
+
 	req.DryRun = false
 	if !opts.hasFrom {
-		req.From = preview.Value.Revision
+		req.From = preview.Revision // the push fails if the configuration has changed since the dry run
 	}
 	resp, err := c.sendConfigPush(ctx, req)
 	return printResponse(c, resp, err, func(p *api.ConfigPushed) {
 		c.stdoutUnlessQuiet(
 			"revision %d is active, with %s; the nodes' own files are ignored until: spctl config source files\n",
 			p.Revision, units.FormatCount(p.Jobs, "job"))
-		c.warnAboutOutdatedRuns(ctx, "")
+		c.warnAboutOutdatedRuns(ctx, anyJob)
 	})
+}
+
+func (c *cli) sendConfigPush(ctx context.Context, p api.ConfigPush) (resp client.Answer[api.ConfigPushed], err error) {
+	// Each request gets a new timeout, because the user may have spent a long time at the prompt.
+	err = c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+		resp, err = cl.PushConfig(ctx, p)
+		return err
+	})
+	return resp, err
 }
 
 func toAPIConfigFiles(files []config.File) []api.ConfigFile {
@@ -115,18 +133,14 @@ func toAPIConfigFiles(files []config.File) []api.ConfigFile {
 }
 
 // showInvalidConfig prints why configuration files can't be activated. The returned error makes spctl exit with
-// exitInvalidConfig. resp is the node's response, or nil if no node was asked.
-func (c *cli) showInvalidConfig(problems []saltpeter.Problem, resp *api.ConfigPushed) error {
-	var err error
-	if c.wantsJSONOrYAML() {
-		if resp == nil {
-			resp = &api.ConfigPushed{Problems: problems}
-		}
-		err = c.printValue(resp)
-	} else {
-		c.stdout("%snothing was changed: the files have errors\n", config.Format(problems))
+// exitInvalidConfig.
+func (c *cli) showInvalidConfig(result *api.ConfigPushed) error {
+	if !c.wantsJSONOrYAML() {
+		c.stdout("%snothing was changed: the files have errors\n", config.Format(result.Problems))
+	} else if err := c.printValue(result); err != nil {
+		return err
 	}
-	return errorOrExitCode(err, false, exitInvalidConfig)
+	return silentExitError(exitInvalidConfig)
 }
 
 // confirmDestructiveChanges asks for confirmation on a terminal if a configuration change removes jobs or deletes

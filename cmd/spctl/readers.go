@@ -13,8 +13,8 @@ func (c *cli) feedReaderLagLine(r *api.Reader) string {
 	if r.Behind == 0 {
 		return r.Name + " · up to date"
 	}
-	return fmt.Sprintf("%s · %s behind, since %s", r.Name,
-		units.FormatCount(int(r.Behind), "event"), c.relativeTime(r.Oldest)) //nolint:gosec // the count fits in an int
+	undelivered := units.FormatCount(int(r.Behind), "event")
+	return fmt.Sprintf("%s · %s behind, since %s", r.Name, undelivered, c.relativeTime(r.Oldest))
 }
 
 // feedReaderWarnings returns warnings about delivering the cluster's events to one consumer, such as a search server.
@@ -24,13 +24,14 @@ func feedReaderWarnings(r *api.Reader) (lines []string) {
 		lines = append(lines, fmt.Sprintf("delivery to %s is delayed: %s", r.Name, r.Problem))
 	}
 	if r.Refused > 0 {
-		lines = append(lines, fmt.Sprintf("%s has permanently rejected %s; last error: %s",
-			r.Name, units.FormatCount(int(r.Refused),
-				"document"), r.Refusal)) //nolint:gosec // the count fits in an int
+		rejected := units.FormatCount(int(r.Refused), "document")
+		lines = append(lines,
+			fmt.Sprintf("%s has permanently rejected %s; last error: %s", r.Name, rejected, r.Refusal))
 	}
 	if r.Dropped > 0 {
-		lines = append(lines, fmt.Sprintf("%s is missing %s: feed_total dropped them before they were written",
-			r.Name, units.FormatCount(int(r.Dropped), "event"))) //nolint:gosec // the count fits in an int
+		dropped := units.FormatCount(int(r.Dropped), "event")
+		lines = append(lines,
+			fmt.Sprintf("%s is missing %s: feed_total dropped them before they were written", r.Name, dropped))
 	}
 	return lines
 }

@@ -24,14 +24,14 @@ func (c *cli) recoverCommand() *cobra.Command {
 			"program next to spctl or in PATH.",
 		Args: exactArgs("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			recoverArgs := []string{"recover", "--data-dir", args[0]}
+			var options []string
 			if yes {
-				recoverArgs = append(recoverArgs, "--yes")
+				options = append(options, "--yes")
 			}
 			if dryRun {
-				recoverArgs = append(recoverArgs, "--dry-run")
+				options = append(options, "--dry-run")
 			}
-			return c.runNodeBinary(cmd.Context(), recoverArgs)
+			return c.runSaltpeterRecover(cmd.Context(), args[0], options)
 		},
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
@@ -39,14 +39,17 @@ func (c *cli) recoverCommand() *cobra.Command {
 	return cmd
 }
 
-// runNodeBinary runs the saltpeter binary with spctl's standard input, output and error, and passes on its exit code.
-func (c *cli) runNodeBinary(ctx context.Context, args []string) error {
+// runSaltpeterRecover runs "saltpeter recover" with spctl's standard input, output and error, and passes on its exit
+// code.
+func (c *cli) runSaltpeterRecover(ctx context.Context, dataDir string, options []string) error {
 	binary, err := findNodeBinary()
 	if err != nil {
 		return saltpeter.Errorf(saltpeter.CodeInvalid,
 			"the saltpeter program is neither beside spctl nor in PATH: %w", err).
-			WithHint("run on the node's host: saltpeter recover --data-dir %s", args[2])
+			WithHint("run on the node's host: saltpeter recover --data-dir %s", dataDir)
 	}
+
+	args := append([]string{"recover", "--data-dir", dataDir}, options...)
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Stdin = c.in
 	cmd.Stdout = c.out
@@ -63,9 +66,15 @@ func (c *cli) runNodeBinary(ctx context.Context, args []string) error {
 func findNodeBinary() (string, error) {
 	if self, err := os.Executable(); err == nil {
 		sibling := filepath.Join(filepath.Dir(self), "saltpeter")
-		if info, err := os.Stat(sibling); err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
+		if isExecutableFile(sibling) {
 			return sibling, nil
 		}
 	}
 	return exec.LookPath("saltpeter")
+}
+
+func isExecutableFile(path string) bool {
+	const executeBits = 0o111
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular() && info.Mode()&executeBits != 0
 }

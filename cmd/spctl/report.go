@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"net/url"
@@ -29,8 +28,10 @@ func (c *cli) reportCommand() *cobra.Command {
 		Args: exactArgs(),
 	}
 	cmd.RunE = c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
-		if _, _, err := c.parsePeriod(since, until); err != nil && !cmd.Flags().Changed("since") {
-			since = "18:00" // --until is before the default --since, so start at the 18:00 before it
+		// If --until is earlier than the default of --since, the period starts at the last 18:00 before --until.
+		_, _, periodErr := c.parsePeriod(since, until)
+		if periodErr != nil && !cmd.Flags().Changed("since") {
+			since = "18:00"
 		}
 		return c.printPeriodReport(ctx, cl, group, since, until)
 	})
@@ -73,7 +74,9 @@ func (p *periodReport) period() (since, until api.Time) {
 func (p *periodReport) hasSkipsOutsidePeriod() bool {
 	since, until := p.period()
 	return slices.ContainsFunc(p.Skips, func(s api.JobSkip) bool {
-		return s.Count > 1 && (s.First < since || (until != 0 && s.Last > until))
+		beginsBefore := s.First < since
+		endsAfter := until != 0 && s.Last > until
+		return s.Count > 1 && (beginsBefore || endsAfter)
 	})
 }
 
@@ -87,17 +90,21 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 	if err := report.fetchRuns(ctx, cl, query); err != nil {
 		return err
 	}
-	skips, err := cl.AllSkips(ctx, query, 0)
+
+	skips, err := cl.AllSkips(ctx, query, allListItems)
 	if err != nil {
 		return err
 	}
-	report.Skips = slices.DeleteFunc(append(skips.Items, report.Skips...), func(s api.JobSkip) bool {
+	report.Skips = append(skips.Items, report.Skips...)
+	// In shadow mode, another scheduler starts the jobs. Don't report those starts as skipped.
+	report.Skips = slices.DeleteFunc(report.Skips, func(s api.JobSkip) bool {
 		return s.Reason == saltpeter.SkipShadow.String()
 	})
+
 	if c.wantsJSONOrYAML() {
 		return c.printValue(report)
 	}
-	defer c.warnAboutInvalidConfig(ctx, cl, "")
+	defer c.warnAboutInvalidConfig(ctx, cl, anyJob)
 	return c.showReport(&report)
 }
 
@@ -140,33 +147,35 @@ func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, period 
 	return nil
 }
 
-// fetchNonOKRuns returns the runs that match query, except the successful ones. There may be a million of those, so it
-// only stores their number in p.OK. It also records in p when the history begins.
-//
-// Older nodes can't count runs. With an older node, the result includes the successful runs.
+// fetchNonOKRuns returns the unsuccessful and unfinished runs that match query. It only counts the successful runs, in
+// p.OK, because there may be a million of them. If the node is too old to count runs, it returns all matching runs.
 func (p *periodReport) fetchNonOKRuns(
 	ctx context.Context, cl *client.Client, query url.Values,
 ) (client.List[api.Run], error) {
 	counts, err := cl.CountRuns(ctx, query)
-	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
-		return cl.Runs(ctx, query, 0)
+	isOlderNode := saltpeter.CodeOf(err) == saltpeter.CodeNotFound
+	if isOlderNode {
+		return cl.Runs(ctx, query, allListItems)
 	}
 	if err != nil {
 		return client.List[api.Run]{}, err
 	}
-	since, _ := p.period()
 	okState := saltpeter.RunOK.String()
 	p.OK = counts.States[okState]
 	p.Notes = counts.Notes
+
+	// The response also says when the history begins. That matters only if it is after the start of the period.
+	since, _ := p.period()
 	p.Shorter = counts.Shorter
 	maps.DeleteFunc(p.Shorter, func(_ string, from api.Time) bool { return from <= since })
 	if counts.HistoryFrom > since {
 		p.HistoryFrom = counts.HistoryFrom
 	}
-	others := maps.Clone(query)
-	others.Set("state",
-		strings.Join(slices.DeleteFunc(api.RunWords(), func(state string) bool { return state == okState }), ","))
-	return cl.Runs(ctx, others, 0)
+
+	otherStates := slices.DeleteFunc(api.RunWords(), func(state string) bool { return state == okState })
+	nonOKQuery := maps.Clone(query)
+	nonOKQuery.Set("state", strings.Join(otherStates, ","))
+	return cl.Runs(ctx, nonOKQuery, allListItems)
 }
 
 func (c *cli) showReport(report *periodReport) error {
@@ -176,8 +185,10 @@ func (c *cli) showReport(report *periodReport) error {
 	if until != 0 {
 		period += " until " + c.formatTime(until)
 	}
-	if until != 0 && until <= report.HistoryFrom &&
-		report.OK+len(report.Failed)+len(report.Running)+len(report.Skips) == 0 {
+
+	endsBeforeHistory := until != 0 && until <= report.HistoryFrom
+	isEmpty := report.OK == 0 && len(report.Failed) == 0 && len(report.Running) == 0 && len(report.Skips) == 0
+	if endsBeforeHistory && isEmpty {
 		c.stdout("%s: nothing is known, because the history begins at %s\n", period, c.formatTime(report.HistoryFrom))
 		return nil
 	}
@@ -188,8 +199,9 @@ func (c *cli) showReport(report *periodReport) error {
 		c.stdoutUnlessQuiet("The history begins at %s; older runs may be missing\n", c.formatTime(report.HistoryFrom))
 	}
 	if len(report.Shorter) > 0 {
+		incompleteJobs := slices.Sorted(maps.Keys(report.Shorter))
 		c.stdoutUnlessQuiet("Incomplete for jobs with more runs or skips than are kept: %s\n",
-			printable(joinFirstNames(slices.Sorted(maps.Keys(report.Shorter)))))
+			printable(joinFirstNames(incompleteJobs)))
 	}
 	c.showFailedSection(report)
 	c.showRunningSection(report.Running)
@@ -211,26 +223,34 @@ func jobsWithSkippedStarts(skips []api.JobSkip) map[string]bool {
 	return jobs
 }
 
+// firstFailedOrSkippedJob returns a job from the report to suggest for "spctl why", or "" if there is none.
 func firstFailedOrSkippedJob(report *periodReport) string {
 	for i := range report.Failures {
-		if g := &report.Failures[i]; g.JobState != "" && g.JobState != api.JobStateRemoved {
+		g := &report.Failures[i]
+		isOneOffCommand := g.JobState == ""
+		if !isOneOffCommand && g.JobState != api.JobStateRemoved {
 			return g.Job
 		}
 	}
-	switch {
-	case len(report.Failures) == 0 && len(report.Failed) > 0 && report.Failed[0].Cause != saltpeter.CauseExec:
+
+	hasOnlyUngroupedFailures := len(report.Failures) == 0 && len(report.Failed) > 0
+	if hasOnlyUngroupedFailures && report.Failed[0].Cause != saltpeter.CauseExec {
 		return report.Failed[0].Job
-	case len(report.Skips) > 0:
+	}
+	if len(report.Skips) > 0 {
 		return report.Skips[0].Job
 	}
 	return ""
 }
 
-// countFailedRuns returns the number of failed runs in the report. To agree with the printed table, it sums the groups
-// in p.Failures. If there are no groups, it counts p.Failed, which comes from a separate request.
+// countFailedRuns returns the number of failed runs in the report.
 func (p *periodReport) countFailedRuns() (count int) {
+	// p.Failures and p.Failed come from separate requests, and may disagree. Prefer p.Failures, which the table shows.
 	for i := range p.Failures {
 		count += p.Failures[i].Count
 	}
-	return cmp.Or(count, len(p.Failed))
+	if count == 0 {
+		return len(p.Failed)
+	}
+	return count
 }

@@ -9,6 +9,9 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
+// anyJob stands in for a job name, to ask for the warnings about all jobs.
+const anyJob = ""
+
 // newParentCommand returns a command that only contains subcommands. Run by itself, it prints its help.
 func (c *cli) newParentCommand(name, short string, subcommands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{

@@ -26,11 +26,12 @@ func (c *cli) showResources(all []api.ResourceUse) {
 	t := &table{header: []string{"RESOURCE", "USED", "RUN", "MACHINES", "STATE"}}
 	for i := range all {
 		r := &all[i]
-		used := fmt.Sprintf("%d of %d", r.Used, r.Most)
+		slots := r.Most
+		used := fmt.Sprintf("%d of %d", r.Used, slots)
 		if r.PerMachine {
-			used = fmt.Sprintf("%d, %d per machine", r.Used, r.Most)
+			used = fmt.Sprintf("%d, %d per machine", r.Used, slots)
 		}
-		if len(r.Holders)+len(r.Waiting) == 0 {
+		if len(r.Holders) == 0 && len(r.Waiting) == 0 {
 			t.addRow(r.Name, used, "-", "-", "-")
 		}
 		for _, p := range r.Holders {

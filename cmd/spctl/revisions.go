@@ -35,16 +35,22 @@ func (c *cli) configReloadCommand() *cobra.Command {
 
 func (c *cli) showReloadResult(ctx context.Context, resp client.Answer[api.Reloaded], err error) error {
 	err = printResponse(c, resp, err, func(reloaded *api.Reloaded) {
-		format := "the files of %s are active: revision %d, %s, since %s\n"
-		if !reloaded.InForce {
-			format = "the files of %s are not active: revision %d stays, with %s, since %s\n"
+		problems := config.Format(reloaded.Problems)
+		leader := printable(reloaded.Node)
+		jobs := units.FormatCount(reloaded.Jobs, "job")
+		since := c.formatTime(reloaded.Since)
+		if reloaded.InForce {
+			c.stdout("%sthe files of %s are active: revision %d, %s, since %s\n",
+				problems, leader, reloaded.Revision, jobs, since)
+		} else {
+			c.stdout("%sthe files of %s are not active: revision %d stays, with %s, since %s\n",
+				problems, leader, reloaded.Revision, jobs, since)
 		}
-		c.stdout("%s"+format, config.Format(reloaded.Problems), printable(reloaded.Node), reloaded.Revision,
-			units.FormatCount(reloaded.Jobs, "job"), c.formatTime(reloaded.Since))
+
 		if reloaded.Here != nil {
 			c.stderr("%s\n", c.colorize(yellow, "! "+printable(localFilesWarning(reloaded))))
 		}
-		c.warnAboutOutdatedRuns(ctx, "")
+		c.warnAboutOutdatedRuns(ctx, anyJob)
 	})
 	return errorOrExitCode(err, resp.Value.InForce, exitInvalidConfig)
 }
@@ -52,13 +58,14 @@ func (c *cli) showReloadResult(ctx context.Context, resp client.Answer[api.Reloa
 // localFilesWarning returns a warning that the configuration files on the responding node differ from the active
 // configuration.
 func localFilesWarning(reloaded *api.Reloaded) string {
-	if !reloaded.Here.Valid {
+	local := reloaded.Here
+	if !local.Valid {
 		return fmt.Sprintf("the files of %s, the node you asked, have errors; run there: spctl config check",
-			reloaded.Here.Node)
+			local.Node)
 	}
 	return fmt.Sprintf(
 		"the files of %s, the node you asked, are not active: they would %s — copy them to the leader, %s, too",
-		reloaded.Here.Node, reloaded.Here.String(), reloaded.Node)
+		local.Node, local.String(), reloaded.Node)
 }
 
 func (c *cli) configHistoryCommand() *cobra.Command {
@@ -67,13 +74,13 @@ func (c *cli) configHistoryCommand() *cobra.Command {
 		Use:   "history",
 		Short: "List the configurations that were active, newest first",
 		Args:  exactArgs(),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			if limit < 1 {
 				return usageErrorf("--limit %d is out of range", limit).WithHint("1 or more")
 			}
-			return c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
+			return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
 				return c.listRevisions(ctx, cl, limit)
-			})(cmd, args)
+			})
 		},
 	}
 	cmd.Flags().IntVar(&limit, "limit", 20, "maximum number to list")

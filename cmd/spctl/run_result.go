@@ -23,24 +23,29 @@ func (c *cli) runResultCell(r *api.Run) cell {
 // formatRunResult returns a run's state with the number of machines that it applies to, such as "ok on 3", "failed
 // on 1 of 3" or "ok on 1 of 3, 2 skipped".
 func formatRunResult(r *api.Run) string {
-	finished, ok := r.Counts["counted"], r.Counts[saltpeter.OK.String()]
-	total := finished + countUnfinishedMachines(r)
+	succeeded := r.Counts[saltpeter.OK.String()]
+	finished := r.Counts["counted"] // excludes skipped machines, and unreachable ones that the job ignores
+	participating := finished + countUnfinishedMachines(r)
+	if participating == 0 {
+		return r.State
+	}
+
 	counts := r.FailureCounts()
+	total := participating + counts.Skipped
 	skippedSuffix := ""
 	if counts.Skipped > 0 {
 		skippedSuffix = fmt.Sprintf(", %d skipped", counts.Skipped)
 	}
+
 	switch {
-	case total == 0:
-		return r.State
-	case !r.Final() && total+counts.Skipped == 1:
+	case !r.Final() && total == 1:
 		return r.State
 	case !r.Final():
-		return fmt.Sprintf("%s, %d of %d done", r.State, finished, total+counts.Skipped) + skippedSuffix
-	case r.State == saltpeter.RunOK.String() && ok == total+counts.Skipped:
-		return fmt.Sprintf("ok on %d", ok)
+		return fmt.Sprintf("%s, %d of %d done", r.State, finished, total) + skippedSuffix
+	case r.State == saltpeter.RunOK.String() && succeeded == total:
+		return fmt.Sprintf("ok on %d", succeeded)
 	case r.State == saltpeter.RunOK.String():
-		return "ok on " + formatCountOfTotal(ok, counts.Total) + skippedSuffix
+		return "ok on " + formatCountOfTotal(succeeded, counts.Total) + skippedSuffix
 	case r.State == saltpeter.RunKilled.String() || r.State == saltpeter.RunFailed.String():
 		return joinNonEmpty(" ", r.State, counts.Text(formatCountOfTotal, strconv.Itoa))
 	default:
@@ -54,7 +59,7 @@ func formatCountOfTotal(count, total int) string { return fmt.Sprintf("%d of %d"
 // unfinished run, it formats the time elapsed so far.
 func (c *cli) formatRunDuration(r *api.Run) string {
 	if r.Ended == 0 {
-		return c.formatElapsed(r.Claimed, 0)
+		return c.formatElapsed(r.Claimed, r.Ended)
 	}
 	return formatDuration(r.Times().Duration())
 }

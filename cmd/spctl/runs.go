@@ -3,21 +3,15 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"maps"
 	"net/url"
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/suggest"
-	"github.com/syscollective/saltpeter/internal/units"
 )
 
 func (c *cli) runsCommand() *cobra.Command {
@@ -118,7 +112,11 @@ func (c *cli) machineRunsTable(runs []api.Run) *table {
 		optional:    []string{"BY", "TOOK", "NOTE", "TOOK HERE"},
 	}
 	for i := range runs {
-		r, m := &runs[i], cmp.Or(runs[i].Machine, &api.Machine{}) // a later page may come from an older node
+		r := &runs[i]
+		m := r.Machine
+		if m == nil { // this page of the list came from an older node
+			m = &api.Machine{}
+		}
 		t.addRow(r.ID, c.relativeTime(r.Claimed), startedBy(r), c.formatRunDuration(r), c.runResultCell(r),
 			c.runNotesText(r), machineStateCell(m), formatOptional(m.Code, "%d"), c.formatElapsed(m.Started, m.Ended),
 			r.Group, c.formatTime(r.Claimed), c.formatTime(r.Ended), r.Cause, r.Origin)
@@ -148,9 +146,8 @@ func failureCountsLine(r *api.Run) string {
 		return ""
 	}
 	var parts []string
-	for _, s := range []saltpeter.TargetState{
-		saltpeter.TimedOut, saltpeter.Killed, saltpeter.Lost, saltpeter.Unreachable,
-	} {
+	states := []saltpeter.TargetState{saltpeter.TimedOut, saltpeter.Killed, saltpeter.Lost, saltpeter.Unreachable}
+	for _, s := range states {
 		if n := r.Counts[s.String()]; n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n, s))
 		}
@@ -174,255 +171,4 @@ func (c *cli) retryLine(r *api.Run) string {
 	default:
 		return ""
 	}
-}
-
-func (c *cli) runsShowCommand() *cobra.Command {
-	return c.completeFirstArg(&cobra.Command{
-		Use:   "show RUN",
-		Short: "Show one run or planned start",
-		Args:  exactArgs("RUN"),
-		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
-			resp, err := cl.Run(ctx, args[0])
-			if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
-				planned, plannedErr := cl.PlannedStart(ctx, args[0])
-				if plannedErr == nil && planned.Value.Run == nil {
-					return printResponse(c, planned, nil, c.showPlannedStart)
-				}
-				if plannedErr == nil { // it has just started
-					resp, err = cl.Run(ctx, args[0])
-				}
-			}
-			return printResponse(c, resp, c.withRunHint(ctx, cl, args[0], err), func(r *api.Run) {
-				waitsFor := ""
-				if !r.Final() {
-					if detail, err := cl.RunGroups(ctx, r.ID); err == nil {
-						waitsFor = detail.Value.WaitsFor
-					}
-				}
-				c.showRun(r, waitsFor)
-				c.showSaltStatesOfRun(ctx, cl, r.ID)
-			})
-		}),
-	}, (*cli).recentRunIDs)
-}
-
-func (c *cli) showRun(r *api.Run, waitsFor string) {
-	killed := [2]string{"Killed", ""}
-	if r.KilledAfterEnd {
-		killed = [2]string{"Canceled", "further attempts, at " + c.formatTime(r.Killed) + " by " + r.KilledBy}
-	} else if r.KilledBy != "" {
-		killed[1] = c.formatTime(r.Killed) + " by " + r.KilledBy
-	}
-	planned := ""
-	if r.Planned != 0 {
-		planned = c.formatTime(r.Planned)
-	}
-	reconnected := ""
-	if r.Back > 0 {
-		reconnected = units.FormatCount(r.Back, "machine") + " assumed lost, still running the command"
-	}
-	byLabel := "By"
-	if r.Exec != nil { // the person must not be mistaken for the command's user
-		byLabel = "Started by"
-	}
-	output := outputDropReason(r)
-	c.printFields(slices.Concat([][2]string{
-		{"Run", r.ID},
-		{"Job", r.Job},
-		{"State", formatRunResult(r)},
-		{"Waits for", waitsFor},
-		{"Changed", jobChangeAdvice(r)},
-	}, oneOffCommandFields(r), [][2]string{
-		{"Why", joinNonEmpty("; ", catchUpParentLine(r), r.Text)},
-		{"Scheduled", c.formatTime(r.Scheduled)},
-		{"Planned", planned},
-		{"Claimed", c.formatTime(r.Claimed)},
-		{"Started", c.formatTime(r.Started)},
-		{"Ended", c.formatTime(r.Ended)},
-		{"Took", joinNonEmpty("; ", c.formatRunDuration(r), runWaitText(r))},
-		{byLabel, describeStartedBy(r)},
-		{"Note", r.Note},
-		{"Parameters", formatParameters(r.Parameters)},
-		{"Machines", stateCountsLine(r)},
-		killed,
-		{"Retry", c.retryLine(r)},
-		{"Awaits", cmp.Or(c.awaitedMachinesLine(r.CatchUpStatus), catchUpEndReasonLine(r.CatchUpStatus))},
-		{"Catch-ups", catchUpRunsLine(r.CatchUpStatus)},
-		{"Reconnected", reconnected},
-		{"Output", output},
-		{"Digest", r.Digest},
-	}))
-}
-
-// describeStartedBy says who or what started a run, and from where. If an earlier run triggered this one, it names the
-// earlier run. The recorded actor would be useless in that case, because it is always the scheduler.
-func describeStartedBy(r *api.Run) string {
-	switch r.Cause {
-	case saltpeter.CauseRetry:
-		return joinNonEmpty(" of ", "automatic retry", r.Parent) + " (" + r.Origin + ")"
-	case saltpeter.CauseAfter:
-		return joinNonEmpty(": ", "another job", r.Parent) + " (" + r.Origin + ")"
-	default:
-		return r.Actor + " (" + r.Cause + ", " + r.Origin + ")"
-	}
-}
-
-// oneOffCommandFields returns the fields of spctl runs show that describe a one-off command. They are empty for other
-// runs.
-func oneOffCommandFields(r *api.Run) [][2]string {
-	request := r.Exec
-	if request == nil { // older nodes report only the command
-		return [][2]string{{"Command", r.Command}}
-	}
-	targets := request.TargetsText()
-	if request.AtOnce > 0 {
-		targets += fmt.Sprintf(", %d at a time", request.AtOnce)
-	}
-	return [][2]string{
-		{"Command", request.Command},
-		{"Targets", targets},
-		{"As user", cmp.Or(request.User, "the wrapper's user")},
-		{"Directory", cmp.Or(request.Cwd, "the user's home")},
-		{"Variables", strings.Join(request.EnvNames, ", ")},
-		{"Timeout", formatDuration(time.Duration(request.Timeout * float64(time.Second)))},
-	}
-}
-
-// formatParameters returns the parameters as sorted, shell-quoted NAME=VALUE arguments.
-func formatParameters(params map[string]string) string {
-	var parts []string
-	for _, name := range slices.Sorted(maps.Keys(params)) {
-		parts = append(parts, shellQuote(name+"="+params[name]))
-	}
-	return strings.Join(parts, " ")
-}
-
-// stateCountsLine returns a run's total number of machines, followed by the number in each state.
-func stateCountsLine(r *api.Run) string {
-	parts := []string{fmt.Sprintf("%d", r.Counts["total"])}
-	for _, s := range saltpeter.TargetStates() {
-		if n := r.Counts[s.String()]; n > 0 {
-			parts = append(parts, fmt.Sprintf("%s %d", s, n))
-		}
-	}
-	return strings.Join(parts, " · ")
-}
-
-func (c *cli) runsMachinesCommand() *cobra.Command {
-	var state string
-	cmd := &cobra.Command{
-		Use:   "machines RUN",
-		Short: "List the machines of a run",
-		Args:  exactArgs("RUN"),
-		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
-			machines, err := cl.Machines(ctx, args[0], buildQuery(map[string]string{"state": state}), 0)
-			return printList(c, machines, c.withRunHint(ctx, cl, args[0], err), "no machines", c.showMachines)
-		}),
-	}
-	cmd.Flags().StringVar(&state, "state", "", "only these states, comma-separated, such as failed,lost or unfinished")
-	return c.completeFirstArg(cmd, (*cli).recentRunIDs)
-}
-
-func (c *cli) showMachines(machines []api.Machine) {
-	t := &table{
-		header: []string{
-			"MACHINE", "STATE", "CODE", "STARTED", "TOOK", "OUTPUT", "REMARK", "BEGAN", "ENDED", "HOST", "WRAPPER",
-		},
-		wideColumns:    4,
-		wrapLastColumn: true,
-	}
-	for i := range machines {
-		m := &machines[i]
-		t.addRow(m.Machine, machineStateCell(m), formatOptional(m.Code, "%d"), c.relativeTime(m.Started),
-			c.formatElapsed(m.Started, m.Ended), formatSize(m.Stored), machineNotes(m),
-			c.formatTime(m.Started), c.formatTime(m.Ended), m.Host, m.WrapperVersion)
-	}
-	c.printTable(t)
-}
-
-// isSkippedState reports whether a machine in the given state took no part in the run.
-func isSkippedState(state string) bool {
-	s, ok := saltpeter.ParseTargetState(state)
-	return ok && s.IsSkipped()
-}
-
-func machineStateCell(m *api.Machine) cell {
-	switch {
-	case m.State == "ok":
-		return cell{m.State, green}
-	case !m.Final():
-		return cell{m.State, blue}
-	case isSkippedState(m.State):
-		return cell{m.State, yellow}
-	}
-	return cell{m.State, red}
-}
-
-// machineNotes lists anything unusual about a machine's result, such as a signal or dropped output.
-func machineNotes(m *api.Machine) string {
-	var parts []string
-	add := func(condition bool, text string) {
-		if condition {
-			parts = append(parts, text)
-		}
-	}
-	add(m.Presumed, "assumed")
-	add(m.Replaced, "replaces an assumed result")
-	add(m.Back, "came back, still running")
-	add(m.TwoHosts, "two hosts use this id")
-	add(m.Killing && !m.Final(), "being killed")
-	if signal := machineSignalText(m); signal != "" {
-		parts = append(parts, signal)
-	}
-	add(m.LeftOut > 0, formatSize(m.LeftOut)+" of output dropped")
-	add(m.Text != "", m.Text)
-	return strings.Join(parts, " · ")
-}
-
-// machineSignalText names the signal that ended the command on m, or returns "". If the result has no explanation of
-// its own, the text may add a likely cause.
-func machineSignalText(m *api.Machine) string {
-	switch {
-	case m.State == saltpeter.Failed.String() && m.Code != nil && m.Text == "":
-		return api.SignalText(*m.Code, m.Signal)
-	case m.Signal != 0:
-		return fmt.Sprintf("signal %d", m.Signal)
-	default:
-		return ""
-	}
-}
-
-// withRunHint makes a "run not found" error more helpful, and returns other errors unchanged:
-//   - If runID belongs to a planned start, the error describes that start.
-//   - If runID identifies a job, a hint names the job's newest run.
-//   - Otherwise, a hint lists similar job names.
-func (c *cli) withRunHint(ctx context.Context, cl *client.Client, runID string, err error) error {
-	apiErr, ok := errors.AsType[*saltpeter.Error](err)
-	if !ok || apiErr.Code != saltpeter.CodeNotFound {
-		return err
-	}
-	if _, runErr := cl.Run(ctx, runID); runErr == nil {
-		return err // the run exists, so the error is about something in it
-	}
-	if notStarted := c.checkPlannedStartHasRun(ctx, cl, runID); notStarted != nil {
-		return notStarted
-	}
-	job := runID
-	if i := strings.LastIndexByte(runID, '_'); i > 0 {
-		if _, jobErr := cl.Job(ctx, runID); jobErr != nil {
-			job = runID[:i]
-		}
-	}
-	runs, listErr := cl.Runs(ctx, url.Values{"job": {job}}, 1)
-	if listErr != nil {
-		return err
-	}
-	if len(runs.Items) > 0 {
-		return apiErr.WithHint("the newest run of %s is %s\nsee: %s", job, runs.Items[0].ID, commandHint("runs", job))
-	}
-	if _, jobErr := cl.Job(ctx, job); jobErr == nil {
-		return saltpeter.Errorf(saltpeter.CodeNotFound, "the history has no run of job %s", job).
-			WithHint("it has not run yet, or its runs were deleted; see: %s", commandHint("why", job))
-	}
-	return apiErr.WithHint("%s", didYouMean(suggest.Similar(job, allJobNames(ctx, cl)), "see: spctl runs"))
 }

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
-	"math"
 	"net/url"
 	"strconv"
 	"strings"
@@ -26,9 +24,14 @@ const (
 	defaultStatesLimit = 100
 )
 
+// saltStatesFlags holds the flags of spctl states.
+type saltStatesFlags struct {
+	searchFlags
+	result, run string
+}
+
 func (c *cli) statesCommand() *cobra.Command {
-	var f searchFlags
-	var result, run string
+	var f saltStatesFlags
 	cmd := &cobra.Command{
 		Use:   "states [TEXT]",
 		Short: "List the Salt states that changed, would change or failed",
@@ -36,41 +39,50 @@ func (c *cli) statesCommand() *cobra.Command {
 			"TEXT selects the states whose function or ID contains it. The exit code is 3 if there is none.",
 		Args: argsInRange(0, "TEXT"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
-			emptyMessage := "no states changed or failed"
-			if len(args)+len(f.machines) > 0 || result+f.job+f.group+f.state+f.outcome+f.cause+f.person != "" {
-				emptyMessage = "no matching states changed or failed"
-			}
-			withDefaults := f // f stays as given, so that a young history causes no warning
-			if f.since+f.until+run == "" {
-				withDefaults.since = defaultStatesPeriod
-				emptyMessage += " in the last 24 hours"
-			}
-			query, err := c.searchQuery(&withDefaults, firstArgOr(args, ""))
-			if err != nil {
-				return err
-			}
-			query.Del("regexp")
-			query.Del("ignore_case")
-			maps.Copy(query, buildQuery(map[string]string{
-				"limit": strconv.Itoa(cmp.Or(f.limit, math.MaxInt32)), "result": result, "run": run,
-			}))
-			states, err := cl.SaltStates(ctx, query)
-			if err := printResponse(c, states, err, c.showSaltStates); err != nil {
-				return err
-			}
-			return c.reportSearchOutcome(ctx, cl, &f, states.Value.SearchEnd, states.Value.Total > 0, emptyMessage)
+			return c.listSaltStates(ctx, cl, &f, firstArgOr(args, ""))
 		}),
 	}
 	c.addRunFilterFlags(cmd, &f.runFilterFlags)
 	flags := cmd.Flags()
-	flags.StringVar(&result, "result", "",
+	flags.StringVar(&f.result, "result", "",
 		"only states with these results, comma-separated: "+strings.Join(api.SaltStateResults(), ", "))
-	flags.StringVar(&run, "run", "", "only this run")
+	flags.StringVar(&f.run, "run", "", "only this run")
 	flags.IntVar(&f.limit, "limit", defaultStatesLimit, "how many states; 0 for all")
 	flags.StringVar(&f.cursor, "cursor", "", "continue with the runs that an earlier call did not reach")
 	c.completeFlag(cmd, "result", fixedCompleter(api.SaltStateResults()...))
 	c.completeFlag(cmd, "run", (*cli).recentRunIDs)
 	return cmd
+}
+
+// listSaltStates prints the Salt states that match the flags, and whose function or ID contains text.
+func (c *cli) listSaltStates(ctx context.Context, cl *client.Client, f *saltStatesFlags, text string) error {
+	emptyMessage := "no states changed or failed"
+	hasRunFilter := len(f.machines) > 0 || cmp.Or(f.job, f.group, f.state, f.outcome, f.cause, f.person) != ""
+	if hasRunFilter || text != "" || f.result != "" {
+		emptyMessage = "no matching states changed or failed"
+	}
+
+	// Set the default period in a copy. If f.since were set, reportSearchOutcome would warn about a short history.
+	withDefaults := f.searchFlags
+	if f.since == "" && f.until == "" && f.run == "" {
+		withDefaults.since = defaultStatesPeriod
+		emptyMessage += " in the last 24 hours"
+	}
+
+	query, err := c.searchQuery(&withDefaults, text)
+	if err != nil {
+		return err
+	}
+	query.Del("regexp") // spctl states has neither --regexp nor --ignore-case
+	query.Del("ignore_case")
+	maps.Copy(query, buildQuery(map[string]string{"limit": f.limitParameter(), "result": f.result, "run": f.run}))
+
+	states, err := cl.SaltStates(ctx, query)
+	if err := printResponse(c, states, err, c.showSaltStates); err != nil {
+		return err
+	}
+	found := states.Value.Total > 0
+	return c.reportSearchOutcome(ctx, cl, &f.searchFlags, states.Value.SearchEnd, found, emptyMessage)
 }
 
 func (c *cli) showSaltStates(all *api.SaltStates) {
@@ -146,13 +158,9 @@ func saltStateResultCell(s *api.SaltState) cell {
 // lists every machine that the node's response names.
 func (c *cli) formatSaltStateMachines(s *api.SaltState) string {
 	const maxNames = 4
-	names := s.Machines
-	if c.format != formatWide {
-		names = names[:min(len(names), maxNames)]
+	limit := maxNames
+	if c.format == formatWide {
+		limit = len(s.Machines)
 	}
-	text := strings.Join(names, ", ")
-	if more := s.MachineCount - len(names); more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
+	return joinNamesUpTo(s.Machines, s.MachineCount, limit)
 }

@@ -11,13 +11,28 @@ import (
 // sequences that clear the screen, move the cursor, set the title, query the terminal or hide text, and it resets
 // colors at the end of each line.
 
+// These patterns match the kinds of terminal escape sequence. Most begin with the ESC character (\x1b). Some kinds
+// also have an 8-bit form, which begins with a single character instead.
+const (
+	// csiPattern matches a control sequence (CSI), such as "\x1b[2J", which clears the screen.
+	csiPattern     = "\x1b\\[[0-?]*[ -/]*[@-~]"
+	csi8BitPattern = "\u009b[0-?]*[ -/]*[@-~]"
+
+	// stringPattern matches a sequence that carries text, such as "\x1b]0;title\x07", which sets the window title. If
+	// the terminator is missing, it matches the rest of the input.
+	stringPattern     = "\x1b[\\]PX^_].*?(?:\x07|\x1b\\\\|$)"
+	string8BitPattern = "[\u0090\u0098\u009d\u009e\u009f].*?(?:\x07|\u009c|\x1b\\\\|$)"
+
+	// otherEscapePattern matches the remaining sequences, such as "\x1bc", which resets the terminal.
+	otherEscapePattern = "\x1b[ -/]*[0-~]"
+)
+
 var (
-	// escapeSequence matches terminal escape sequences: CSI sequences, strings such as window titles, and all others.
-	escapeSequence = regexp.MustCompile("(?s)\x1b\\[[0-?]*[ -/]*[@-~]" +
-		"|\x1b[\\]PX^_].*?(?:\x07|\x1b\\\\|$)" +
-		"|\x1b[ -/]*[0-~]" +
-		"|\u009b[0-?]*[ -/]*[@-~]" +
-		"|[\u0090\u0098\u009d\u009e\u009f].*?(?:\x07|\u009c|\x1b\\\\|$)")
+	// escapeSequence matches any terminal escape sequence.
+	escapeSequence = regexp.MustCompile("(?s)" +
+		strings.Join([]string{csiPattern, stringPattern, otherEscapePattern, csi8BitPattern, string8BitPattern}, "|"))
+
+	// colorSequence matches an escape sequence that sets the color or style of text, such as "\x1b[1;31m".
 	colorSequence = regexp.MustCompile("^\x1b\\[[0-9;:]*m$")
 )
 
@@ -37,49 +52,72 @@ func sanitizeLine(line string) string {
 	if isPlainASCII(line) {
 		return line
 	}
+
+	// Remove all escape sequences except those that set a color.
 	colored := false
-	line = escapeSequence.ReplaceAllStringFunc(line, func(s string) string {
-		if !colorSequence.MatchString(s) || hasConcealAttribute(s[2:len(s)-1]) {
+	line = escapeSequence.ReplaceAllStringFunc(line, func(sequence string) string {
+		if !isVisibleColorSequence(sequence) {
 			return ""
 		}
 		colored = true
-		return s
+		return sequence
 	})
+
+	// A line that overwrites itself loses its colors too, because applyCursorMoves works on plain text.
 	if strings.ContainsAny(line, "\r\b") {
 		line = applyCursorMoves(escapeSequence.ReplaceAllString(line, ""))
 		colored = false
 	}
+
+	// Remove the remaining control characters, except the ESC that begins a color sequence.
 	line = strings.Map(func(r rune) rune {
 		if isSafeToPrint(r) || (r == '\x1b' && colored) {
 			return r
 		}
 		return -1
 	}, line)
-	if colored && !strings.HasSuffix(line, "\x1b[0m") {
-		line += "\x1b[0m"
+
+	const resetColors = "\x1b[0m"
+	if colored && !strings.HasSuffix(line, resetColors) {
+		line += resetColors
 	}
 	return line
+}
+
+// isVisibleColorSequence reports whether an escape sequence only sets a color or style, and leaves text visible.
+func isVisibleColorSequence(sequence string) bool {
+	if !colorSequence.MatchString(sequence) {
+		return false
+	}
+	paramList := sequence[len("\x1b[") : len(sequence)-len("m")]
+	return !hasConcealAttribute(paramList)
 }
 
 // hasConcealAttribute reports whether the parameters of an ANSI style sequence include 8, which makes text invisible.
 // An 8 that is part of a color, as in 38;5;8, does not count.
 func hasConcealAttribute(paramList string) bool {
+	const (
+		conceal         = "8"
+		foregroundColor = "38"
+		backgroundColor = "48"
+		underlineColor  = "58"
+	)
 	params := strings.Split(paramList, ";")
 	for i, param := range params {
 		params[i] = strings.TrimLeft(param, "0")
 	}
 	for i := 0; i < len(params); i++ {
-		hasColor := (params[i] == "38" || params[i] == "48") && i+1 < len(params)
+		hasColor := (params[i] == foregroundColor || params[i] == backgroundColor) && i+1 < len(params)
 		switch {
-		case params[i] == "8":
+		case params[i] == conceal:
 			return true
 		case hasColor && params[i+1] == "5": // followed by a palette index
 			i += 2
 		case hasColor && params[i+1] == "2": // followed by red, green and blue
 			i += 4
-		case hasColor || params[i] == "58":
+		case hasColor || params[i] == underlineColor:
 			// Terminals differ in how they read other color formats and underline colors, so any 8 may conceal.
-			return slices.Contains(params[i:], "8")
+			return slices.Contains(params[i:], conceal)
 		}
 	}
 	return false

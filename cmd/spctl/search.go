@@ -1,14 +1,12 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"math"
 	"net/url"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -24,6 +22,15 @@ type searchFlags struct {
 	regexp, ignoreCase bool
 	limit              int
 	cursor             string
+}
+
+// limitParameter returns --limit as the value of a query parameter. A limit of 0, which means all, becomes a very
+// large number.
+func (f *searchFlags) limitParameter() string {
+	if f.limit == 0 {
+		return strconv.Itoa(math.MaxInt32)
+	}
+	return strconv.Itoa(f.limit)
 }
 
 func (c *cli) addSearchFlags(cmd *cobra.Command, f *searchFlags, limitUsage string) {
@@ -95,7 +102,8 @@ func (c *cli) showFoundRun(r *api.FoundRun) {
 		c.stdout("%s\n", printable(r.Run.ID))
 		return
 	}
-	c.stdout("%s  %s  %s on %s\n", printable(r.Run.ID), c.colorize(c.runResultCell(&r.Run).color, r.Run.State),
+	state := c.colorize(c.runResultCell(&r.Run).color, r.Run.State)
+	c.stdout("%s  %s  %s on %s\n", printable(r.Run.ID), state,
 		units.FormatCount(r.Matches, "line"), units.FormatCount(r.Machines, "machine"))
 	for i := range r.Lines {
 		l := &r.Lines[i]
@@ -164,7 +172,7 @@ func (c *cli) printMissingOutput(missing api.MissingOutput) {
 	}
 	report(missing.Deleted, reasonDeleted)
 	report(missing.NotRestored, reasonNotRestored)
-	if missing == (api.MissingOutput{AtLeast: true}) {
+	if missing.AtLeast && missing.Deleted == 0 && missing.NotRestored == 0 {
 		c.stderr("some output may have been deleted: not all runs were checked for that\n")
 	}
 }
@@ -177,72 +185,5 @@ func (c *cli) warnIfSearchPredatesHistory(end api.SearchEnd) {
 	if end.ShorterJobs > 0 {
 		c.stderr("older runs may be missing for %s with more runs or skips than are kept\n",
 			units.FormatCount(end.ShorterJobs, "job"))
-	}
-}
-
-func (c *cli) messagesCommand() *cobra.Command {
-	var f searchFlags
-	cmd := &cobra.Command{
-		Use:   "messages [TEXT]",
-		Short: "Group failure messages, or the lines that contain a text",
-		Long: "Group the messages of machines that failed, or with TEXT all lines that contain it. Numbers, ids, " +
-			"addresses, times and the machine's own name are ignored. The message with the most runs is first. The " +
-			"exit code is 3 if there is none.",
-		Args: argsInRange(0, "TEXT"),
-		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
-			query, err := c.searchQuery(&f, firstArgOr(args, ""))
-			if err != nil {
-				return err
-			}
-			query.Set("limit", strconv.Itoa(cmp.Or(f.limit, math.MaxInt32)))
-			messages, err := cl.Messages(ctx, query)
-			if err := printResponse(c, messages, err, c.showMessageGroups); err != nil {
-				return err
-			}
-			return c.reportSearchOutcome(ctx, cl, &f, messages.Value.SearchEnd, len(messages.Value.Items) > 0,
-				"no messages")
-		}),
-	}
-	c.addSearchFlags(cmd, &f, "how many messages; 0 for all")
-	return cmd
-}
-
-// showMessageGroup prints one result of "spctl messages". The message gets a line of its own, so that it is never
-// truncated. The lines below it say in which jobs, on which machines and when it occurred.
-func (c *cli) showMessageGroup(m *api.Message) {
-	example := &m.Examples[0]
-	text := printable(cmp.Or(m.Text, example.Line, "no output, "+formatStateAndExitCode(example)))
-	if c.format == formatName {
-		c.stdout("%s\n", text)
-		return
-	}
-	jobs, machines := units.FormatCount(m.Jobs, "job"), units.FormatCount(m.Machines, "machine")
-	if m.Jobs <= 2 {
-		jobs = strings.Join(m.JobNames, " and ")
-	}
-	if m.Machines <= 1 {
-		machines = cmp.Or(example.Machine, "no machine")
-	}
-	period := c.formatShortTime(m.Last)
-	if first := c.formatShortTime(m.First); first != period {
-		period = first + " to " + period
-	}
-	c.stdout("%s\n  %s of %s on %s\n  %s; last: %s\n", text, units.FormatCount(m.Runs, "run"), printable(jobs),
-		printable(machines), period, printable(example.Run))
-	if c.format == formatWide {
-		c.stdout("  %s; last on %s\n", units.FormatCount(m.Lines, "line"), printable(example.Machine))
-	}
-}
-
-func (c *cli) showMessageGroups(all *api.Messages) {
-	for i := range all.Items {
-		c.showMessageGroup(&all.Items[i])
-	}
-	if more := all.Messages - len(all.Items); more > 0 {
-		c.stderrUnlessQuiet("%s not shown: raise --limit\n", units.FormatCount(more, "message"))
-	}
-	if lines := all.Ungrouped - all.UngroupedMissing; lines > 0 { // reportSearchOutcome reports the others
-		c.stderrUnlessQuiet("%s not grouped: too many different messages, or the output is missing\n",
-			units.FormatCount(lines, "line"))
 	}
 }

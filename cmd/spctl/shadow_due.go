@@ -31,16 +31,16 @@ type jobDueTimes struct {
 func fetchDueTimes(
 	ctx context.Context, cl *client.Client, since time.Time, records *shadow.RunLog,
 ) (*jobDueTimes, error) {
-	jobs, err := cl.Jobs(ctx, nil, 0)
+	jobs, err := cl.Jobs(ctx, nil, allListItems)
 	if err != nil {
 		return nil, err
 	}
 	query := url.Values{"since": {since.UTC().Format(time.RFC3339)}}
-	skips, err := cl.AllSkips(ctx, query, 0)
+	skips, err := cl.AllSkips(ctx, query, allListItems)
 	if err != nil {
 		return nil, err
 	}
-	runs, err := cl.Runs(ctx, query, 0)
+	runs, err := cl.Runs(ctx, query, allListItems)
 	if err != nil {
 		return nil, err
 	}
@@ -55,36 +55,51 @@ func fetchDueTimes(
 		s := &skips.Items[i]
 		times.addSkippedStarts(s, schedules[s.Job], since.Unix())
 	}
-	claimedAt := map[string]api.Time{}
 	for i := range runs.Items {
 		r := &runs.Items[i]
-		claimedAt[r.ID] = r.Claimed
 		if r.Scheduled != 0 {
-			times.byJob[r.Job] = append(times.byJob[r.Job], shadow.ScheduledStart{
-				At: r.Scheduled.Time().Unix(), Owner: shadow.OwnerCluster,
-			})
+			start := shadow.ScheduledStart{At: r.Scheduled.Time().Unix(), Owner: shadow.OwnerCluster}
+			times.byJob[r.Job] = append(times.byJob[r.Job], start)
 		}
 	}
+
 	for job, due := range times.byJob {
-		due = slices.DeleteFunc(due, func(at shadow.ScheduledStart) bool { return at.At <= times.comparableAfter[job] })
+		due = slices.DeleteFunc(due, func(s shadow.ScheduledStart) bool { return !times.isComparable(job, s.At) })
 		slices.SortFunc(due, func(a, b shadow.ScheduledStart) int { return cmp.Compare(a.At, b.At) })
 		times.byJob[job] = due
 	}
+	times.removeIncomparableEntries(records, runs.Items)
+	return times, nil
+}
+
+// isComparable reports whether a job's due times are known at the given Unix time.
+func (d *jobDueTimes) isComparable(job string, unixTime int64) bool {
+	return unixTime > d.comparableAfter[job]
+}
+
+// removeIncomparableEntries removes two kinds of entry from the Python Saltpeter's log: those from a time when the
+// job's due times are unknown, and those that this cluster wrote about its own runs.
+func (d *jobDueTimes) removeIncomparableEntries(records *shadow.RunLog, ownRuns []api.Run) {
+	createdAt := map[string]api.Time{} // by run ID
+	for i := range ownRuns {
+		createdAt[ownRuns[i].ID] = ownRuns[i].Claimed
+	}
+
 	records.DeleteFunc(func(job string, e *shadow.LogEntry) bool {
-		if e.At.Unix() <= times.comparableAfter[job] {
+		if !d.isComparable(job, e.At.Unix()) {
 			return true
 		}
-		claimed, ours := claimedAt[e.Run]
-		if !ours {
+		created, hasOwnRunID := createdAt[e.Run]
+		if !hasOwnRunID {
 			return false
 		}
 		if e.Kind != shadow.Started {
 			return true
 		}
-		// A start is this cluster's own only if it has exactly the run's claim time, in whole milliseconds.
-		return api.TimeOf(e.At) == claimed && e.At.Nanosecond()%int(time.Millisecond) == 0
+		// A start is this cluster's own only if its time is exactly the run's creation time, in whole milliseconds.
+		isWholeMillisecond := e.At.Nanosecond()%int(time.Millisecond) == 0
+		return isWholeMillisecond && api.TimeOf(e.At) == created
 	})
-	return times, nil
 }
 
 // compileSchedule parses a job's schedule. It returns nil if this version of spctl can't parse it.
@@ -107,7 +122,11 @@ func compileSchedule(s *api.Schedule) *cronexpr.Schedule {
 func (d *jobDueTimes) addSkippedStarts(s *api.JobSkip, schedule *cronexpr.Schedule, sinceUnix int64) {
 	first := s.First.Time().Unix()
 	last := s.Last.Time().Unix()
-	if schedule == nil || !schedule.Due(first) || !schedule.Due(last) {
+
+	// The series stores only its first and last time, so the times in between must be computed from the schedule. If
+	// the schedule is unknown or has changed, the job can only be compared after the end of the series.
+	matchesSchedule := schedule != nil && schedule.Due(first) && schedule.Due(last)
+	if !matchesSchedule {
 		d.comparableAfter[s.Job] = max(d.comparableAfter[s.Job], last)
 		return
 	}
@@ -115,7 +134,8 @@ func (d *jobDueTimes) addSkippedStarts(s *api.JobSkip, schedule *cronexpr.Schedu
 	if s.Reason == saltpeter.SkipShadow.String() {
 		owner = shadow.OwnerPython
 	}
-	for at, ok := schedule.NextUnix(max(first, sinceUnix) - 1); ok && at <= last; at, ok = schedule.NextUnix(at) {
+	from := max(first, sinceUnix)
+	for at, ok := schedule.NextUnix(from - 1); ok && at <= last; at, ok = schedule.NextUnix(at) {
 		d.byJob[s.Job] = append(d.byJob[s.Job], shadow.ScheduledStart{At: at, Owner: owner})
 	}
 }
@@ -123,7 +143,8 @@ func (d *jobDueTimes) addSkippedStarts(s *api.JobSkip, schedule *cronexpr.Schedu
 // jobsOnlyInPython returns the jobs that the Python Saltpeter started but this cluster does not have.
 func (d *jobDueTimes) jobsOnlyInPython(records *shadow.RunLog) (names []string) {
 	for _, name := range slices.Sorted(maps.Keys(records.Jobs)) {
-		if _, known := slices.BinarySearch(d.names, name); !known && len(records.Jobs[name]) > 0 {
+		_, known := slices.BinarySearch(d.names, name)
+		if !known && len(records.Jobs[name]) > 0 {
 			names = append(names, name)
 		}
 	}

@@ -16,11 +16,13 @@ func (c *cli) skipsCommand() *cobra.Command {
 		Short: "List skipped runs of one job or all jobs, with their reasons",
 		Args:  argsInRange(0, "JOB"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
-			if len(args) == 0 || since+until+group != "" {
-				return c.listSkips(ctx, cl, args, group, since, until)
+			job := firstArgOr(args, "")
+			hasFilter := since != "" || until != "" || group != ""
+			if job == "" || hasFilter {
+				return c.listSkips(ctx, cl, job, group, since, until)
 			}
-			skips, err := cl.Skips(ctx, args[0], 0)
-			return printList(c, skips, withJobHint(ctx, cl, args[0], err), "no run was skipped", c.showSkips)
+			skips, err := cl.Skips(ctx, job, allListItems)
+			return printList(c, skips, withJobHint(ctx, cl, job, err), "no run was skipped", c.showSkips)
 		}),
 	}
 	cmd.Flags().StringVar(&since, "since", "", "only since then: 2h, 22:00, yesterday 18:00")
@@ -30,22 +32,22 @@ func (c *cli) skipsCommand() *cobra.Command {
 	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 
-// listSkips prints the starts that were skipped in a period. A non-empty group limits the list to that job group, and
-// jobs[0], if present, to that job.
-func (c *cli) listSkips(ctx context.Context, cl *client.Client, jobs []string, group, since, until string) error {
+// listSkips prints the starts that were skipped in a period. If job or group is not empty, it limits the list.
+func (c *cli) listSkips(ctx context.Context, cl *client.Client, job, group, since, until string) error {
 	from, to, err := c.parsePeriod(since, until)
 	if err != nil {
 		return err
 	}
-	skips, err := cl.AllSkips(ctx, buildQuery(map[string]string{"group": group, "since": from, "until": to}), 0)
+	query := buildQuery(map[string]string{"group": group, "since": from, "until": to})
+	skips, err := cl.AllSkips(ctx, query, allListItems)
 	if err != nil {
 		return err
 	}
-	if len(jobs) > 0 {
-		if err := checkJobIsKnown(ctx, cl, jobs[0]); err != nil {
+	if job != "" {
+		if err := checkJobIsKnown(ctx, cl, job); err != nil {
 			return err
 		}
-		skips = skips.Where(func(s *api.JobSkip) bool { return s.Job == jobs[0] })
+		skips = skips.Where(func(s *api.JobSkip) bool { return s.Job == job })
 	}
 	return printList(c, skips, nil, "nothing was skipped", c.showAllSkips)
 }

@@ -70,12 +70,12 @@ func (c *cli) showConfigSource(s *api.ConfigSource) {
 // switchToLocalConfig makes the cluster use the configuration files on its nodes again, instead of a configuration
 // pushed with spctl. It does a dry run first, so that the user sees the changes and can confirm removals.
 func (c *cli) switchToLocalConfig(ctx context.Context, dryRun, yes bool) error {
-	preview, err := c.requestSwitchToLocalConfig(ctx, 0, true)
+	preview, err := c.requestSwitchToLocalConfig(ctx, switchRequest{dryRun: true})
 	if err != nil {
 		return err
 	}
 	reloaded := &preview.Value
-	invalid := reloaded.Changes == nil && !reloaded.InForce
+
 	if reloaded.Changes != nil && !c.wantsJSONOrYAML() {
 		title := fmt.Sprintf("changes to revision %d from the files of the leader, %s",
 			reloaded.Revision, printable(reloaded.Node))
@@ -84,11 +84,14 @@ func (c *cli) switchToLocalConfig(ctx context.Context, dryRun, yes bool) error {
 			return c.outErr // don't apply changes that the user could not see
 		}
 		if len(reloaded.Others) > 0 {
-			c.stderrUnlessQuiet("%s\n",
-				c.colorize(yellow, "! "+printable(strings.Join(reloaded.Others, ", "))+": files differ from those of "+
-					printable(reloaded.Node)))
+			others := strings.Join(reloaded.Others, ", ")
+			warning := printable(others) + ": files differ from those of " + printable(reloaded.Node)
+			c.stderrUnlessQuiet("%s\n", c.colorize(yellow, "! "+warning))
 		}
 	}
+
+	// A node reports no changes if the files are already active, or if they have errors.
+	invalid := reloaded.Changes == nil && !reloaded.InForce
 	if invalid || dryRun {
 		return c.showConfigNotSwitched(preview, invalid)
 	}
@@ -97,7 +100,7 @@ func (c *cli) switchToLocalConfig(ctx context.Context, dryRun, yes bool) error {
 			return err
 		}
 	}
-	resp, err := c.requestSwitchToLocalConfig(ctx, reloaded.Revision, false)
+	resp, err := c.requestSwitchToLocalConfig(ctx, switchRequest{fromRevision: reloaded.Revision})
 	return c.showReloadResult(ctx, resp, err)
 }
 
@@ -114,28 +117,19 @@ func (c *cli) showConfigNotSwitched(preview client.Answer[api.Reloaded], invalid
 	return errorOrExitCode(err, !invalid, exitInvalidConfig)
 }
 
+// switchRequest holds the options of a request to switch back to the nodes' own files.
+type switchRequest struct {
+	// fromRevision makes the request fail if another revision is active. Zero accepts any revision.
+	fromRevision uint64
+	dryRun       bool
+}
+
 func (c *cli) requestSwitchToLocalConfig(
-	ctx context.Context, from uint64, dryRun bool,
-) (client.Answer[api.Reloaded], error) {
-	return callWithTimeout(ctx, c, func(ctx context.Context, cl *client.Client) (client.Answer[api.Reloaded], error) {
-		return cl.UseFiles(ctx, from, dryRun)
-	})
-}
-
-func (c *cli) sendConfigPush(ctx context.Context, p api.ConfigPush) (client.Answer[api.ConfigPushed], error) {
-	return callWithTimeout(ctx, c,
-		func(ctx context.Context, cl *client.Client) (client.Answer[api.ConfigPushed], error) {
-			return cl.PushConfig(ctx, p)
-		})
-}
-
-// callWithTimeout makes one API request with a fresh timeout. Time that the user spent at an earlier prompt therefore
-// does not count against it.
-func callWithTimeout[T any](
-	ctx context.Context, c *cli, call func(context.Context, *client.Client) (client.Answer[T], error),
-) (resp client.Answer[T], err error) {
+	ctx context.Context, req switchRequest,
+) (resp client.Answer[api.Reloaded], err error) {
+	// Each request gets a new timeout, because the user may have spent a long time at the prompt.
 	err = c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
-		resp, err = call(ctx, cl)
+		resp, err = cl.UseFiles(ctx, req.fromRevision, req.dryRun)
 		return err
 	})
 	return resp, err

@@ -5,8 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
-	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -16,16 +14,20 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/suggest"
-	"github.com/syscollective/saltpeter/internal/units"
 )
 
+// startFlags holds the flags of spctl start.
+type startFlags struct {
+	machines       []string
+	at             string
+	note           string
+	idempotencyKey string
+	follow, yes    bool
+	rerun          rerunFlags
+}
+
 func (c *cli) startCommand() *cobra.Command {
-	var machines []string
-	var req client.Start
-	var follow, yes bool
-	var atText string
-	var rerun rerunFlags
+	var f startFlags
 	cmd := &cobra.Command{
 		Use:   "start JOB [NAME=VALUE...]",
 		Short: "Start a run of a job, now or at a later time",
@@ -38,63 +40,48 @@ func (c *cli) startCommand() *cobra.Command {
 			"22:00 Europe/Zurich.",
 		Args: minArgs(1, "JOB"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var err error
-			if req.Machines, err = parseMachineNames(machines); err != nil {
-				return err
-			}
-			if req.Key == "" && cmd.Flags().Changed("idempotency-key") {
-				return usageErrorf("--idempotency-key is empty")
-			}
-			req.Job = args[0]
-			if req.Parameters, err = parseJobParameters(args[1:]); err != nil {
-				return err
-			}
-			var at *time.Time
-			if cmd.Flags().Changed("at") {
-				parsed, err := c.parseStartTime(atText, follow)
-				if err != nil {
-					return err
-				}
-				at = &parsed
-			}
-			warning, err := c.selectRerunMachines(cmd.Context(), rerun, &req)
+			req, at, err := c.parseStartRequest(cmd, args, &f)
 			if err != nil {
 				return err
 			}
-			c.printReusedParameters(cmd.Context(), req)
-			if warning != "" {
-				c.warn(warning)
-			}
-			if !yes {
-				if err := c.confirmStart(cmd.Context(), req, at, warning != ""); err != nil {
-					return err
-				}
-			}
-			if req.FailedOf != "" { // the machines were only needed for the confirmation
-				req.Machines, req.Parent = nil, ""
-			}
-			if req.Key == "" {
-				// An idempotency key makes the request safe to repeat if the response is lost.
-				req.Key = "spctl-" + rand.Text()
-			}
-			if at == nil {
-				return c.startRun(cmd.Context(), req, follow)
-			}
-			return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
-				return c.planStart(ctx, cl, req, *at)
-			})
+			return c.startJob(cmd.Context(), req, at, &f)
 		},
 	}
-	c.addMachineFlag(cmd, &machines)
-	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "show states and output until the run is finished")
-	cmd.Flags().StringVar(&atText, "at", "", "plan the start for this time, such as 02:00")
-	cmd.Flags().BoolVar(&rerun.failing, "failed", false, "only the machines on which the job is failing")
-	cmd.Flags().StringVar(&rerun.runID, "failed-of", "", "only the machines that failed in this run")
+	c.addMachineFlag(cmd, &f.machines)
+	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false, "show states and output until the run is finished")
+	cmd.Flags().StringVar(&f.at, "at", "", "plan the start for this time, such as 02:00")
+	cmd.Flags().BoolVar(&f.rerun.failing, "failed", false, "only the machines on which the job is failing")
+	cmd.Flags().StringVar(&f.rerun.runID, "failed-of", "", "only the machines that failed in this run")
 	c.completeFlag(cmd, "failed-of", (*cli).recentRunIDs)
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	cmd.Flags().StringVar(&req.Note, "note", "", "a note to store with the run")
-	cmd.Flags().StringVar(&req.Key, "idempotency-key", "", "the same key gives the same run for 24 hours")
+	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask")
+	cmd.Flags().StringVar(&f.note, "note", "", "a note to store with the run")
+	cmd.Flags().StringVar(&f.idempotencyKey, "idempotency-key", "", "the same key gives the same run for 24 hours")
 	return c.completeFirstArg(cmd, (*cli).jobNames)
+}
+
+// parseStartRequest builds a request from the command line of spctl start. It also returns the time given with --at,
+// or nil for an immediate start.
+func (c *cli) parseStartRequest(
+	cmd *cobra.Command, args []string, f *startFlags,
+) (req client.Start, at *time.Time, err error) {
+	req = client.Start{Job: args[0], Note: f.note, Key: f.idempotencyKey}
+	if req.Machines, err = parseMachineNames(f.machines); err != nil {
+		return req, nil, err
+	}
+	if req.Key == "" && cmd.Flags().Changed("idempotency-key") {
+		return req, nil, usageErrorf("--idempotency-key is empty")
+	}
+	if req.Parameters, err = parseJobParameters(args[1:]); err != nil {
+		return req, nil, err
+	}
+	if cmd.Flags().Changed("at") {
+		parsed, err := c.parseStartTime(f.at, f.follow)
+		if err != nil {
+			return req, nil, err
+		}
+		at = &parsed
+	}
+	return req, at, nil
 }
 
 // parseJobParameters parses the NAME=VALUE arguments of spctl start.
@@ -117,49 +104,40 @@ func parseJobParameters(args []string) (map[string]string, error) {
 	return params, nil
 }
 
-// These limits apply to the confirmation prompt before a manual run.
-const (
-	maxUnconfirmedMachines = 10 // runs on more machines need confirmation
-	countTargetsTimeout    = 2 * time.Second
-)
-
-// confirmStart asks the user to confirm a start that has many machines or caused a warning. It asks only on a terminal.
-// at is the planned time, or nil for an immediate start.
-func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time, hasWarning bool) error {
-	if !c.stdinTTY || !c.stdoutTTY {
-		return nil
-	}
-	cl, err := c.apiClient()
+// startJob completes a start request, asks for confirmation if necessary, and sends the request. The job starts at the
+// given time, or immediately if at is nil.
+func (c *cli) startJob(ctx context.Context, req client.Start, at *time.Time, f *startFlags) error {
+	warning, err := c.selectRerunMachines(ctx, f.rerun, &req)
 	if err != nil {
 		return err
 	}
-	n := countTargets(ctx, cl, req)
-	if n <= maxUnconfirmedMachines && !hasWarning {
-		return nil
+	c.printReusedParameters(ctx, req)
+	hasWarning := warning != ""
+	if hasWarning {
+		c.warn(warning)
 	}
-	when := ""
-	if at != nil {
-		when = " at " + c.formatTime(api.TimeOf(*at))
+	if !f.yes {
+		if err := c.confirmStart(ctx, req, at, hasWarning); err != nil {
+			return err
+		}
 	}
-	return c.confirm(ctx, fmt.Sprintf("Start %s on %s%s?", printable(req.Job), units.FormatCount(n, "machine"), when))
-}
 
-// countTargets returns how many machines the requested run would use. It returns 0 after an error or a short timeout,
-// because the run can be started without the count.
-func countTargets(ctx context.Context, cl *client.Client, req client.Start) int {
-	if len(req.Machines) > 0 {
-		return len(req.Machines)
+	if req.FailedOf != "" {
+		// The node selects the machines itself. The list was only needed for the confirmation.
+		req.Machines = nil
+		req.Parent = ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, countTargetsTimeout)
-	defer cancel()
-	targets, err := cl.Targets(ctx, req.Job, false)
-	if err != nil {
-		return 0
+	if req.Key == "" {
+		// An idempotency key makes the request safe to repeat if the response is lost.
+		req.Key = "spctl-" + rand.Text()
 	}
-	if limit := targets.Value.NumberOfTargets; limit > 0 {
-		return min(limit, len(targets.Value.Machines))
+
+	if at == nil {
+		return c.startRun(ctx, req, f.follow)
 	}
-	return len(targets.Value.Machines)
+	return c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+		return c.planStart(ctx, cl, req, *at)
+	})
 }
 
 func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error {
@@ -184,37 +162,6 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 		return c.printStartedRun(resp)
 	}
 	return c.followStartedRun(ctx, cl, &resp.Value)
-}
-
-// warnAboutUnmatchedMachines warns if any of the named machines is not currently a target of the job, because the job
-// won't run there. It prints nothing if the targets can't be determined quickly.
-func (c *cli) warnAboutUnmatchedMachines(ctx context.Context, cl *client.Client, job string, names []string) {
-	if len(names) == 0 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, countTargetsTimeout)
-	defer cancel()
-	targets, err := cl.Targets(ctx, job, false)
-	if err != nil {
-		return
-	}
-	matched := collectNames(targets.Value.Machines, nil, func(m *api.MatchedMachine) string { return m.Machine })
-	slices.Sort(matched)
-	unmatched := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		_, found := slices.BinarySearch(matched, name)
-		return found
-	})
-	if len(unmatched) == 0 {
-		return
-	}
-	advice := cmp.Or(suggest.FormatDidYouMean(suggest.Similar(unmatched[0], matched)),
-		"see: "+commandHint("jobs targets", job))
-	consequence := "it won't run there"
-	if len(unmatched) == len(names) {
-		consequence = "it will run on no machine"
-	}
-	c.warn(fmt.Sprintf("the job's targets don't match %s now, so %s; %s",
-		joinFirstNames(unmatched), consequence, advice))
 }
 
 // retryCommandLine returns the spctl command line that repeats req with the same idempotency key.
@@ -251,7 +198,10 @@ func (c *cli) followStartedRun(ctx context.Context, cl *client.Client, started *
 	} else {
 		c.printRunResult(&run.Value)
 	}
-	return errorOrExitCode(nil, run.Value.State == saltpeter.RunOK.String(), exitFailed)
+	if run.Value.State != saltpeter.RunOK.String() {
+		return silentExitError(exitFailed)
+	}
+	return nil
 }
 
 // followAttempts follows a run and all its retries. It returns the last attempt, which decides the result.
@@ -259,7 +209,8 @@ func (c *cli) followAttempts(ctx context.Context, cl *client.Client, first *api.
 	id := first.ID
 	for {
 		f := newRunFollower(c, cl, id, nil)
-		f.showStates, f.hideOutput = !c.wantsJSONOrYAML(), c.wantsJSONOrYAML()
+		f.showStates = !c.wantsJSONOrYAML()
+		f.hideOutput = c.wantsJSONOrYAML()
 		f.onlyResults = c.quiet || first.Cause == saltpeter.CauseExec
 		run, err := f.follow(ctx)
 		if err == nil && run.Value.TriedAgain() {
@@ -282,11 +233,13 @@ func (c *cli) followAttempts(ctx context.Context, cl *client.Client, first *api.
 func (c *cli) awaitRetry(
 	ctx context.Context, cl *client.Client, run client.Answer[api.Run],
 ) (client.Answer[api.Run], error) {
-	tag, lastResponse := "", c.now()
-	for run.Value.Retry.At != 0 {
-		resp, newTag, err := cl.WaitRun(ctx, run.Value.ID, tag, longPollTimeout)
-		if err == nil && newTag != tag {
-			run, tag = resp, newTag
+	etag := "" // identifies the version of the run that was last received
+	lastResponse := c.now()
+	for run.Value.Retry.At != 0 { // the retry is still pending
+		resp, newETag, err := cl.WaitRun(ctx, run.Value.ID, etag, longPollTimeout)
+		if err == nil && newETag != etag {
+			run = resp
+			etag = newETag
 		}
 		if err := c.waitIfTransient(ctx, err, &lastResponse); err != nil {
 			return run, err

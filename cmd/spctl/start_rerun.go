@@ -42,47 +42,6 @@ func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client
 	return warning, err
 }
 
-// missingParametersWarning returns a warning if the user seems to have forgotten the parameters of a rerun. That is,
-// the job failed on a machine with custom parameters, and req starts it there with the defaults. A success would then
-// hide the original failure. It returns "" if the job can't be fetched.
-func (c *cli) missingParametersWarning(ctx context.Context, req *client.Start) (warning string) {
-	if len(req.Machines) == 0 || len(req.Parameters) > 0 {
-		return ""
-	}
-	_ = c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
-		job, err := cl.Job(ctx, req.Job)
-		failed := job.Value.LastEnd
-		if err != nil || failed == nil || len(failed.Parameters) == 0 {
-			return err
-		}
-		for _, machine := range req.Machines {
-			if slices.Contains(job.Value.FailsOn, machine) && !slices.Contains(job.Value.FailsElsewhere, machine) {
-				warning = "it failed on " + machine + " with " + formatParameters(failed.Parameters) +
-					", but this start uses the defaults; --failed would reuse those values"
-				break
-			}
-		}
-		return nil
-	})
-	return warning
-}
-
-// printReusedParameters prints the parameters that a rerun takes from its parent run, if there are any.
-func (c *cli) printReusedParameters(ctx context.Context, req client.Start) {
-	if req.Parent == "" || len(req.Parameters) > 0 {
-		return
-	}
-	// The note is optional, so an error doesn't prevent the start.
-	_ = c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
-		parent, err := cl.Run(ctx, req.Parent)
-		if err == nil && len(parent.Value.Parameters) > 0 {
-			c.stderrUnlessQuiet("using the parameters of %s: %s\n", printable(req.Parent),
-				printable(formatParameters(parent.Value.Parameters)))
-		}
-		return err
-	})
-}
-
 // selectFailingMachines limits a start request to the machines on which the job has failed and not succeeded since.
 func selectFailingMachines(ctx context.Context, cl *client.Client, req *client.Start) error {
 	resp, err := cl.FailingMachines(ctx, req.Job)
@@ -107,14 +66,15 @@ func selectFailingMachines(ctx context.Context, cl *client.Client, req *client.S
 // selectFailedMachines limits a start request to the machines that failed in an earlier run, and records that run as
 // the new run's parent.
 func (c *cli) selectFailedMachines(ctx context.Context, cl *client.Client, runID string, req *client.Start) error {
-	run, err := c.findRun(ctx, cl, runID, false)
+	const waitForFirstRun = false
+	run, err := c.findRun(ctx, cl, runID, waitForFirstRun)
 	if err != nil {
 		return err
 	}
 	if run.Job != req.Job {
 		return usageErrorf("run %s belongs to job %s, not %s", run.ID, run.Job, req.Job)
 	}
-	machines, err := cl.Machines(ctx, run.ID, nil, 0)
+	machines, err := cl.Machines(ctx, run.ID, nil, allListItems)
 	if err != nil {
 		return err
 	}
@@ -139,4 +99,50 @@ func (c *cli) selectFailedMachines(ctx context.Context, cl *client.Client, runID
 		req.FailedOf = run.ID // the node omits the machines that have caught up
 	}
 	return nil
+}
+
+// missingParametersWarning returns a warning if the user seems to have forgotten the parameters of a rerun. That is,
+// the job failed on a machine with custom parameters, and req starts it there with the defaults. A success would then
+// hide the original failure. It returns "" if the job can't be fetched.
+func (c *cli) missingParametersWarning(ctx context.Context, req *client.Start) (warning string) {
+	if len(req.Machines) == 0 || len(req.Parameters) > 0 {
+		return ""
+	}
+	_ = c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+		job, err := cl.Job(ctx, req.Job)
+		if err != nil {
+			return err
+		}
+		lastRun := job.Value.LastEnd
+		if lastRun == nil || len(lastRun.Parameters) == 0 {
+			return nil
+		}
+		for _, machine := range req.Machines {
+			isFailing := slices.Contains(job.Value.FailsOn, machine)
+			failedInOtherRun := slices.Contains(job.Value.FailsElsewhere, machine)
+			if isFailing && !failedInOtherRun {
+				warning = "it failed on " + machine + " with " + formatParameters(lastRun.Parameters) +
+					", but this start uses the defaults; --failed would reuse those values"
+				break
+			}
+		}
+		return nil
+	})
+	return warning
+}
+
+// printReusedParameters prints the parameters that a rerun takes from its parent run, if there are any.
+func (c *cli) printReusedParameters(ctx context.Context, req client.Start) {
+	if req.Parent == "" || len(req.Parameters) > 0 {
+		return
+	}
+	// The note is optional, so an error doesn't prevent the start.
+	_ = c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+		parent, err := cl.Run(ctx, req.Parent)
+		if err == nil && len(parent.Value.Parameters) > 0 {
+			c.stderrUnlessQuiet("using the parameters of %s: %s\n", printable(req.Parent),
+				printable(formatParameters(parent.Value.Parameters)))
+		}
+		return err
+	})
 }

@@ -49,12 +49,14 @@ var commandSynonyms = map[string][]string{
 // similar name. If parent is "spctl" or "spctl jobs", it prefers known synonyms, followed by exact matches elsewhere in
 // the command tree.
 func suggestCommands(parent *cobra.Command, name string) []string {
-	isAboutJobs := !parent.HasParent() || parent.Name() == "jobs"
-	if synonyms := commandSynonyms[name]; synonyms != nil && isAboutJobs {
-		return synonyms
-	}
-	if paths := findCommandPaths(parent.Root(), name); paths != nil && isAboutJobs {
-		return paths
+	// Below "spctl" and "spctl jobs", first try the synonyms, and then commands of that name anywhere in spctl.
+	if !parent.HasParent() || parent.Name() == "jobs" {
+		if synonyms := commandSynonyms[name]; synonyms != nil {
+			return synonyms
+		}
+		if paths := findCommandPaths(parent.Root(), name); paths != nil {
+			return paths
+		}
 	}
 	return suggest.Nearest(name, subcommandNames(parent))
 }
@@ -77,9 +79,12 @@ func withJobHint(ctx context.Context, cl *client.Client, name string, err error)
 	if !ok || apiErr.Code != saltpeter.CodeNotFound {
 		return err
 	}
-	// The error may be about something else than the job, so ask for the job itself.
+
+	// The error may be about something other than the job, so ask for the job itself.
 	_, findErr := cl.Job(ctx, name)
-	if run := findRunOfInactiveJob(ctx, cl, name, findErr); run != nil && run.Cause != saltpeter.CauseExec {
+	oldRun := findRunOfInactiveJob(ctx, cl, name, findErr)
+	wasRemoved := oldRun != nil && oldRun.Cause != saltpeter.CauseExec
+	if wasRemoved {
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "job %q was removed", name).
 			WithHint("its runs are kept: %s", commandHint("runs", name))
 	}
@@ -90,7 +95,7 @@ func withJobHint(ctx context.Context, cl *client.Client, name string, err error)
 
 // allJobNames returns the names of all jobs, or nil if the request fails.
 func allJobNames(ctx context.Context, cl *client.Client) []string {
-	jobs, err := cl.Jobs(ctx, nil, 0)
+	jobs, err := cl.Jobs(ctx, nil, allListItems)
 	return collectNames(jobs.Items, err, func(j *api.Job) string { return j.Name })
 }
 
@@ -101,7 +106,7 @@ func withMachineHint(ctx context.Context, cl *client.Client, run string, names [
 	if !ok || apiErr.Code != saltpeter.CodeNotFound || len(names) == 0 {
 		return err
 	}
-	machines, listErr := cl.Machines(ctx, run, nil, 0)
+	machines, listErr := cl.Machines(ctx, run, nil, allListItems)
 	if listErr != nil {
 		return err
 	}

@@ -100,7 +100,7 @@ func unknownMachineText(launcher string) string {
 // targetSummary returns one line that counts the machines matched by a job's targets. It also states how many of them a
 // run uses, and how many at a time.
 func targetSummary(t *api.JobTargets) string {
-	up, maintenance := 0, 0
+	var up, maintenance int
 	for i := range t.Machines {
 		m := &t.Machines[i]
 		if m.Up != nil && *m.Up {
@@ -110,10 +110,9 @@ func targetSummary(t *api.JobTargets) string {
 			maintenance++
 		}
 	}
-	parts := []string{
-		fmt.Sprintf("%s: %s matches %s",
-			t.TargetType, strings.Join(t.Targets, ","), units.FormatCount(len(t.Machines), "machine")),
-	}
+
+	matched := units.FormatCount(len(t.Machines), "machine")
+	parts := []string{fmt.Sprintf("%s: %s matches %s", t.TargetType, strings.Join(t.Targets, ","), matched)}
 	if t.Pinged {
 		parts = append(parts, fmt.Sprintf("%d up", up))
 	}

@@ -3,10 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/signal"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -28,41 +26,30 @@ func (c *cli) tokenCommand() *cobra.Command {
 			"operator:db,web is an operator for the jobs of these groups only.",
 		Args: c.rejectUnknownCommand,
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
-			return c.listTokens(ctx, cl, false)
+			const includeRevoked = false
+			return c.listTokens(ctx, cl, includeRevoked)
 		}),
 	}
-	var all bool
-	list := &cobra.Command{
-		Use: "list", Short: "List the tokens, without their secrets", Args: exactArgs(),
-		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
-			return c.listTokens(ctx, cl, all)
-		}),
-	}
-	list.Flags().BoolVar(&all, "all", false, "include recently revoked tokens")
-	cmd.AddCommand(list, c.tokenCreateCommand(), c.completeFirstArg(&cobra.Command{
-		Use: "revoke NAME...", Short: "Revoke tokens on all nodes; anyone may revoke their own",
-		Args: func(cmd *cobra.Command, args []string) error {
-			return exactArgs(slices.Repeat([]string{"NAME"}, max(len(args), 1))...)(cmd, args)
-		},
-		RunE: c.clientRunE(c.revokeTokens),
-	}, (*cli).tokenNames))
+	cmd.AddCommand(c.tokenListCommand(), c.tokenCreateCommand(), c.tokenRevokeCommand())
 	return cmd
 }
 
-func (c *cli) whoamiCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "whoami", Short: "Show your identity and role", Args: exactArgs(),
+func (c *cli) tokenListCommand() *cobra.Command {
+	var includeRevoked bool
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List the tokens, without their secrets",
+		Args:  exactArgs(),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
-			resp, err := cl.Whoami(ctx)
-			return printResponse(c, resp, err, func(w *api.Whoami) {
-				c.stdout("%s, role %s (%s)\n", printable(w.Name), w.Role, w.How)
-			})
+			return c.listTokens(ctx, cl, includeRevoked)
 		}),
 	}
+	cmd.Flags().BoolVar(&includeRevoked, "all", false, "include recently revoked tokens")
+	return cmd
 }
 
-func (c *cli) listTokens(ctx context.Context, cl *client.Client, all bool) error {
-	tokens, err := cl.Tokens(ctx, all)
+func (c *cli) listTokens(ctx context.Context, cl *client.Client, includeRevoked bool) error {
+	tokens, err := cl.Tokens(ctx, includeRevoked)
 	return printList(c, tokens, err, "no tokens", c.showTokens)
 }
 
@@ -99,22 +86,9 @@ func (c *cli) tokenCreateCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
-				resp, err := cl.CreateToken(ctx, args[0], role, lifetime)
-				if err != nil {
-					return err
-				}
-				signal.Ignore(syscall.SIGPIPE) // SIGPIPE would end spctl before it can revoke the token
-				if err = c.printNewToken(resp); err == nil {
-					return nil
-				}
-				ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), revokeTimeout)
-				defer cancel()
-				if _, revokeErr := cl.RevokeToken(ctx, resp.Value.Name); revokeErr != nil {
-					return fmt.Errorf("%w; nobody has the token, but it could not be revoked: %w", err, revokeErr)
-				}
-				return fmt.Errorf("%w; the token was revoked", err)
-			})(cmd, args)
+			return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
+				return c.createToken(ctx, cl, args[0], role, lifetime)
+			})
 		},
 	}
 	cmd.Flags().StringVar(&role, "role", "",
@@ -126,6 +100,27 @@ func (c *cli) tokenCreateCommand() *cobra.Command {
 
 // revokeTimeout limits how long spctl tries to revoke a new token that it failed to print.
 const revokeTimeout = 10 * time.Second
+
+// createToken creates a token and prints it. If printing fails, it revokes the token, because nobody has its secret.
+func (c *cli) createToken(ctx context.Context, cl *client.Client, name, role string, lifetime time.Duration) error {
+	resp, err := cl.CreateToken(ctx, name, role, lifetime)
+	if err != nil {
+		return err
+	}
+
+	signal.Ignore(syscall.SIGPIPE) // SIGPIPE would end spctl before it can revoke the token
+	printErr := c.printNewToken(resp)
+	if printErr == nil {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), revokeTimeout)
+	defer cancel()
+	if _, revokeErr := cl.RevokeToken(ctx, resp.Value.Name); revokeErr != nil {
+		return fmt.Errorf("%w; nobody has the token, but it could not be revoked: %w", printErr, revokeErr)
+	}
+	return fmt.Errorf("%w; the token was revoked", printErr)
+}
 
 // printNewToken prints a newly created token, including its secret.
 func (c *cli) printNewToken(resp client.Answer[api.Token]) error {
@@ -145,6 +140,21 @@ func (c *cli) printNewToken(resp client.Answer[api.Token]) error {
 	return c.printSecret(token.Secret + "\n")
 }
 
+func (c *cli) tokenRevokeCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "revoke NAME...",
+		Short: "Revoke tokens on all nodes; anyone may revoke their own",
+		Args: func(cmd *cobra.Command, args []string) error {
+			// Accept any number of names, but at least one, and no empty ones.
+			count := max(len(args), 1)
+			validate := exactArgs(slices.Repeat([]string{"NAME"}, count)...)
+			return validate(cmd, args)
+		},
+		RunE: c.clientRunE(c.revokeTokens),
+	}
+	return c.completeFirstArg(cmd, (*cli).tokenNames)
+}
+
 func (c *cli) revokeTokens(ctx context.Context, cl *client.Client, names []string) error {
 	for _, name := range names {
 		resp, err := cl.RevokeToken(ctx, name)
@@ -161,63 +171,16 @@ func (c *cli) revokeTokens(ctx context.Context, cl *client.Client, names []strin
 	return nil
 }
 
-// tokenFlags holds the flags that supply an API token.
-type tokenFlags struct {
-	token string // --token
-	file  string
-}
-
-// loadToken returns the API token to send, or "" if there is none. It tries --token, --token-file, SPCTL_TOKEN and
-// SPCTL_TOKEN_FILE, in that order.
-func (c *cli) loadToken() (string, error) {
-	text, source := c.cred.token, "--token"
-	var err error
-	file := c.getenv("SPCTL_TOKEN_FILE")
-	envToken := c.getenv("SPCTL_TOKEN")
-	switch {
-	case text != "":
-		c.stderr("warning: --token shows the token to every user of this host (ps), and to the shell's history: " +
-			"use SPCTL_TOKEN_FILE or --token-file\n")
-	case c.cred.file != "":
-		source = "--token-file (" + c.cred.file + ")"
-		text, err = c.readTokenFile(c.cred.file)
-	case envToken != "":
-		text, source = envToken, "SPCTL_TOKEN"
-	case file != "":
-		source = "SPCTL_TOKEN_FILE (" + file + ")"
-		text, err = c.readTokenFile(file)
-	default:
-		return "", nil
+func (c *cli) whoamiCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "whoami",
+		Short: "Show your identity and role",
+		Args:  exactArgs(),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
+			resp, err := cl.Whoami(ctx)
+			return printResponse(c, resp, err, func(w *api.Whoami) {
+				c.stdout("%s, role %s (%s)\n", printable(w.Name), w.Role, w.How)
+			})
+		}),
 	}
-	if err != nil {
-		return "", err
-	}
-	text = strings.TrimSpace(text)
-	// Don't include text in the error, because it may be a real token with an extra character.
-	if !api.IsSecret(text) {
-		return "", usageErrorf("%s does not contain a token", source).
-			WithHint("a token begins with sp_ and has 51 characters, as spctl token create printed it")
-	}
-	return text, nil
-}
-
-// maxTokenFileSize is the size of the largest token file that spctl reads, in bytes.
-const maxTokenFileSize = 4 << 10
-
-func (c *cli) readTokenFile(path string) (string, error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return "", usageErrorf("read the token's file: %w", err)
-	}
-	if info.Mode().Perm()&0o007 != 0 && info.Mode().IsRegular() {
-		c.stderr("warning: every user of this host can read %s: chmod 600\n", printable(path))
-	}
-	if info.Size() > maxTokenFileSize {
-		return "", usageErrorf("%s has %d bytes: it is not a token file", path, info.Size())
-	}
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return "", usageErrorf("read the token's file: %w", err)
-	}
-	return string(text), nil
 }

@@ -26,7 +26,7 @@ func (c *cli) tonightCommand() *cobra.Command {
 			resp, err := cl.Plan(ctx, buildQuery(map[string]string{"q": firstArgOr(args, ""), "group": group}))
 			return printResponse(c, resp, err, func(plan *api.Plan) {
 				c.showUpcomingStarts(plan)
-				c.warnAboutInvalidConfig(ctx, cl, "")
+				c.warnAboutInvalidConfig(ctx, cl, anyJob)
 			})
 		}),
 	}

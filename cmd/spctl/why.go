@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -57,33 +56,7 @@ type jobDiagnosis struct {
 	Revision *api.Revision `json:"revision,omitempty"`
 }
 
-// timeRange is the time or the day given with --at. Both ends are inclusive. The zero value means that none was given.
-type timeRange struct{ from, to time.Time }
-
-// parseDayOrTime parses the value of --at. A date without a time covers the whole day.
-func (c *cli) parseDayOrTime(text string) (due timeRange, err error) {
-	if text == "" {
-		return due, nil
-	}
-	zone := cmp.Or(c.zone.location, time.UTC)
-	if day, err := time.ParseInLocation(time.DateOnly, strings.TrimSpace(text), zone); err == nil {
-		return timeRange{day, day.AddDate(0, 0, 1).Add(-time.Second)}, nil
-	}
-	due.from, err = c.parsePastTime("--at", text, c.now())
-	due.to = due.from
-	return due, err
-}
-
-func (r timeRange) contains(t api.Time) bool {
-	return !t.Time().Before(r.from) && !t.Time().After(r.to)
-}
-
-// containsPlannedRun reports whether run was planned with "spctl start --at" and began in r. It extends r by a minute,
-// to allow for a late start.
-func (r timeRange) containsPlannedRun(run api.Run) bool {
-	return run.Planned != 0 && timeRange{r.from, r.to.Add(time.Minute)}.contains(run.Claimed)
-}
-
+// diagnoseJob prints what happened to the job's start at the given time, or to its last start if at is "".
 func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at string) error {
 	job, err := cl.Job(ctx, name)
 	runOfInactiveJob := findRunOfInactiveJob(ctx, cl, name, err)
@@ -94,7 +67,6 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 		}
 		return withJobHint(ctx, cl, name, err)
 	}
-	diag := jobDiagnosis{Job: job.Value}
 	due, err := c.parseDayOrTime(at)
 	if err != nil {
 		return err
@@ -102,55 +74,105 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 	if runOfInactiveJob != nil {
 		return c.diagnoseRemovedJob(ctx, cl, runOfInactiveJob, due)
 	}
-	run, skip, err := findRunOrSkip(ctx, cl, &diag.Job, due)
+
+	diag := jobDiagnosis{Job: job.Value}
+	if err := diag.fetchStart(ctx, cl, due); err != nil {
+		return err
+	}
+	if at == "" {
+		err = diag.fetchEarlierFailures(ctx, cl)
+	} else if diag.Run == nil && diag.Skip == nil {
+		err = diag.fetchReasonsForNoStart(ctx, cl, due)
+	}
 	if err != nil {
 		return err
 	}
-	diag.Skip = skip
-	diag.Planned = findSkippedPlannedStart(ctx, cl, skip)
-	if run != nil {
-		detail, err := cl.RunGroups(ctx, run.ID)
-		if err != nil {
-			return err
-		}
-		diag.Run = &detail.Value
-	}
-	if run == nil && skip == nil && at != "" {
-		if diag.Off, diag.Next, err = findExcludedDayReason(ctx, cl, &diag.Job, due); err != nil {
-			return err
-		}
-		from, err := fetchHistoryStart(ctx, cl, name)
-		if err != nil {
-			return err
-		}
-		if from.Time().After(due.from) {
-			diag.HistoryFrom = from
-		}
-		if diag.Revision, err = findRevision(ctx, cl, diag.Job.Revision); err != nil {
-			return err
-		}
-	}
-	if diag.Blocker, err = findBlockingRun(ctx, cl, &diag); err != nil {
-		return err
-	}
-	last := job.Value.LastEnd
-	hasOpenFailures := len(job.Value.FailsOn) > 0 && last != nil
-	alreadyShown := run != nil && last != nil && run.ID == last.ID
-	if at == "" && hasOpenFailures && !alreadyShown {
-		detail, err := cl.RunGroups(ctx, last.ID)
-		if err != nil {
-			return err
-		}
-		diag.Failed = &detail.Value
-	}
-	if at == "" {
-		if diag.Retrying, err = findOtherRunAwaitingRetry(ctx, cl, &diag); err != nil {
-			return err
-		}
-	}
+
 	if c.wantsJSONOrYAML() {
 		return c.printValue(diag)
 	}
 	c.printDiagnosis(ctx, cl, &diag, due)
 	return nil
+}
+
+// fetchStart adds to the diagnosis the run or the skipped start that the user asked about.
+func (d *jobDiagnosis) fetchStart(ctx context.Context, cl *client.Client, due timeRange) error {
+	run, skip, err := findRunOrSkip(ctx, cl, &d.Job, due)
+	if err != nil {
+		return err
+	}
+	d.Skip = skip
+	d.Planned = findSkippedPlannedStart(ctx, cl, skip)
+	if run != nil {
+		detail, err := cl.RunGroups(ctx, run.ID)
+		if err != nil {
+			return err
+		}
+		d.Run = &detail.Value
+	}
+	d.Blocker, err = findBlockingRun(ctx, cl, d)
+	return err
+}
+
+// fetchEarlierFailures adds to the diagnosis the earlier failed runs that still matter: the run because of which the
+// job is still failing, and a run that awaits its retry.
+func (d *jobDiagnosis) fetchEarlierFailures(ctx context.Context, cl *client.Client) (err error) {
+	last := d.Job.LastEnd
+	isFailing := len(d.Job.FailsOn) > 0 && last != nil
+	alreadyShown := d.Run != nil && last != nil && d.Run.Run.ID == last.ID
+	if isFailing && !alreadyShown {
+		detail, err := cl.RunGroups(ctx, last.ID)
+		if err != nil {
+			return err
+		}
+		d.Failed = &detail.Value
+	}
+	d.Retrying, err = findOtherRunAwaitingRetry(ctx, cl, d)
+	return err
+}
+
+// fetchReasonsForNoStart adds to the diagnosis the facts that may explain why nothing is recorded for the requested
+// time: the job's schedule, the start of its history, and its last edit.
+func (d *jobDiagnosis) fetchReasonsForNoStart(ctx context.Context, cl *client.Client, due timeRange) (err error) {
+	if d.Off, d.Next, err = findExcludedDayReason(ctx, cl, &d.Job, due); err != nil {
+		return err
+	}
+	historyStart, err := fetchHistoryStart(ctx, cl, d.Job.Name)
+	if err != nil {
+		return err
+	}
+	if historyStart.Time().After(due.from) {
+		d.HistoryFrom = historyStart
+	}
+	d.Revision, err = findRevision(ctx, cl, d.Job.Revision)
+	return err
+}
+
+// timeRange is the time or the day given with --at. Both ends are inclusive. The zero value means that none was given.
+type timeRange struct{ from, to time.Time }
+
+// parseDayOrTime parses the value of --at. A date without a time covers the whole day.
+func (c *cli) parseDayOrTime(text string) (due timeRange, err error) {
+	if text == "" {
+		return due, nil
+	}
+	if midnight, err := time.ParseInLocation(time.DateOnly, strings.TrimSpace(text), c.userZone()); err == nil {
+		lastSecond := midnight.AddDate(0, 0, 1).Add(-time.Second)
+		return timeRange{from: midnight, to: lastSecond}, nil
+	}
+	due.from, err = c.parsePastTime("--at", text, c.now())
+	due.to = due.from
+	return due, err
+}
+
+func (r timeRange) isZero() bool { return r.from.IsZero() }
+
+func (r timeRange) contains(t api.Time) bool {
+	return !t.Time().Before(r.from) && !t.Time().After(r.to)
+}
+
+// containsPlannedRun reports whether run was requested in advance with "spctl start --at", and began within the range.
+func (r timeRange) containsPlannedRun(run api.Run) bool {
+	extended := timeRange{from: r.from, to: r.to.Add(time.Minute)} // allow for a late start
+	return run.Planned != 0 && extended.contains(run.Claimed)
 }

@@ -12,6 +12,127 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
+// findRunOrSkip returns the job's run in the given period, or else the record of a skipped start. Both are nil if
+// there is neither. If period is the zero value, it returns the result of findLastRunAndSkip.
+func findRunOrSkip(
+	ctx context.Context, cl *client.Client, j *api.Job, period timeRange,
+) (*api.Run, *api.JobSkip, error) {
+	if period.isZero() {
+		return findLastRunAndSkip(ctx, cl, j.Name)
+	}
+
+	run, err := findScheduledRun(ctx, cl, j, period)
+	if err != nil || run != nil {
+		return run, nil, err
+	}
+
+	skip, err := findNewestSkip(ctx, cl, j.Name, func(s *api.Skip) bool {
+		isOutsidePeriod := s.First.Time().After(period.to) || s.Last.Time().Before(period.from)
+		return !isOutsidePeriod
+	})
+	if err != nil || skip != nil {
+		return nil, skip, err
+	}
+
+	// If the user asks about a whole day, a manual run must not hide why the schedule left that day out.
+	isWholeDay := !period.from.Equal(period.to)
+	hasFutureStarts := !j.Never
+	if isWholeDay && hasFutureStarts {
+		return nil, nil, nil
+	}
+	run, err = findUnscheduledRun(ctx, cl, j.Name, period)
+	return run, nil, err
+}
+
+// findLastRunAndSkip returns the job's newest run, and the newest start that was skipped since. Either may be nil.
+func findLastRunAndSkip(ctx context.Context, cl *client.Client, job string) (*api.Run, *api.JobSkip, error) {
+	const limit = 1
+	runs, err := cl.Runs(ctx, url.Values{"job": {job}}, limit)
+	if err != nil {
+		return nil, nil, err
+	}
+	var run *api.Run
+	if len(runs.Items) > 0 {
+		run = &runs.Items[0]
+	}
+
+	skip, err := findNewestSkip(ctx, cl, job, func(s *api.Skip) bool {
+		if run == nil {
+			return true
+		}
+		isAfterRun := s.Last > max(run.Scheduled, run.Claimed)
+		isPlannedForSameSecond := s.PlannedStart != "" && s.Last == run.Scheduled
+		return isAfterRun || isPlannedForSameSecond
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	return run, skip, nil
+}
+
+// findNewestSkip returns the job's newest series of skipped starts for which matches is true, or nil if there is none.
+func findNewestSkip(
+	ctx context.Context, cl *client.Client, job string, matches func(*api.Skip) bool,
+) (*api.JobSkip, error) {
+	skips, err := cl.Skips(ctx, job, allListItems)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range slices.Backward(skips.Items) {
+		if matches(&s) {
+			return &api.JobSkip{Job: job, Skip: s}, nil
+		}
+	}
+	return nil, nil
+}
+
+// findScheduledRun returns the job's newest run that was scheduled for the given period, or nil if there is none. A
+// run that was requested in advance with "spctl start --at" also counts.
+func findScheduledRun(ctx context.Context, cl *client.Client, j *api.Job, period timeRange) (*api.Run, error) {
+	// The API filters runs by when they were created, which can be up to misfire_grace after the scheduled time. So
+	// look for a punctual run first, and then for a late one. Add an hour, in case misfire_grace used to be longer.
+	misfireGrace := time.Duration(j.MisfireGrace * float64(time.Second))
+	since := period.from.Add(-time.Minute)
+	for _, maxDelay := range []time.Duration{time.Minute, misfireGrace + time.Hour} {
+		until := period.to.Add(maxDelay)
+		runs, err := fetchRunsBetween(ctx, cl, j.Name, since, until)
+		if i := slices.IndexFunc(runs, func(r api.Run) bool { return period.contains(r.Scheduled) }); i >= 0 {
+			return &runs[i], nil
+		}
+		if i := slices.IndexFunc(runs, period.containsPlannedRun); i >= 0 {
+			return &runs[i], nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		since = until
+	}
+	return nil, nil
+}
+
+// findUnscheduledRun returns the job's newest run in the given period that was not a regular scheduled run, such as a
+// manual run. It returns nil if there is none.
+func findUnscheduledRun(ctx context.Context, cl *client.Client, job string, period timeRange) (*api.Run, error) {
+	until := period.to.Add(time.Minute) // allow for a late start
+	runs, err := fetchRunsBetween(ctx, cl, job, period.from, until)
+	i := slices.IndexFunc(runs, func(r api.Run) bool { return r.Cause != saltpeter.CauseTick })
+	if i < 0 {
+		return nil, err
+	}
+	return &runs[i], nil
+}
+
+// fetchRunsBetween returns the job's runs that were created between since and until, newest first.
+func fetchRunsBetween(ctx context.Context, cl *client.Client, job string, since, until time.Time) ([]api.Run, error) {
+	query := url.Values{
+		"job":   {job},
+		"since": {since.UTC().Format(time.RFC3339)},
+		"until": {until.UTC().Format(time.RFC3339)},
+	}
+	runs, err := cl.Runs(ctx, query, allListItems)
+	return runs.Items, err
+}
+
 // findOtherRunAwaitingRetry returns the job's newest failed run that is waiting to be retried, or nil if there is none.
 // It ignores runs that are already in diag.
 func findOtherRunAwaitingRetry(ctx context.Context, cl *client.Client, diag *jobDiagnosis) (*api.RunDetail, error) {
@@ -34,7 +155,9 @@ func findOtherRunAwaitingRetry(ctx context.Context, cl *client.Client, diag *job
 func findExcludedDayReason(
 	ctx context.Context, cl *client.Client, j *api.Job, period timeRange,
 ) (reason string, nextDue api.Time, err error) {
-	next, err := cl.NextOf(ctx, j.Name, period.from.Add(-time.Second), 1)
+	const count = 1
+	justBefore := period.from.Add(-time.Second)
+	next, err := cl.NextOf(ctx, j.Name, justBefore, count)
 	if err != nil {
 		return "", 0, err
 	}
@@ -45,10 +168,12 @@ func findExcludedDayReason(
 	if err != nil {
 		zone = time.UTC
 	}
-	for _, off := range next.Value.Off {
-		if off.Day == period.from.In(zone).Format(time.DateOnly) ||
-			off.Day == period.to.In(zone).Format(time.DateOnly) {
-			return off.For, nextDue, nil
+	// The job's time zone may differ from the user's, so the period can touch two of the job's days.
+	firstDay := period.from.In(zone).Format(time.DateOnly)
+	lastDay := period.to.In(zone).Format(time.DateOnly)
+	for _, excluded := range next.Value.Off {
+		if excluded.Day == firstDay || excluded.Day == lastDay {
+			return excluded.For, nextDue, nil
 		}
 	}
 	return "", nextDue, nil
@@ -71,85 +196,12 @@ func findBlockingRun(ctx context.Context, cl *client.Client, diag *jobDiagnosis)
 	return &detail.Value, err
 }
 
-// findRunOrSkip returns the job's run in the given period, or else the record of a skipped start.
-//
-// A zero period selects the newest run. If a start was skipped after that run, both are returned.
-func findRunOrSkip(
-	ctx context.Context, cl *client.Client, j *api.Job, period timeRange,
-) (*api.Run, *api.JobSkip, error) {
-	run, err := findScheduledRun(ctx, cl, j, period)
-	if err != nil || (run != nil && !period.from.IsZero()) {
-		return run, nil, err
-	}
-	skips, err := cl.Skips(ctx, j.Name, 0)
-	if err != nil {
-		return nil, nil, err
-	}
-	matches := func(s *api.Skip) bool {
-		if period.from.IsZero() {
-			isPlannedForSameSecond := s.PlannedStart != "" && run != nil && s.Last == run.Scheduled
-			return run == nil || s.Last > max(run.Scheduled, run.Claimed) || isPlannedForSameSecond
-		}
-		return run == nil && !period.to.Before(s.First.Time()) && !period.from.After(s.Last.Time())
-	}
-	var skip *api.JobSkip
-	for _, s := range slices.Backward(skips.Items) {
-		if matches(&s) {
-			skip = &api.JobSkip{Job: j.Name, Skip: s}
-			break
-		}
-	}
-	// For a whole day, a manual run must not hide why the schedule left that day out.
-	if run == nil && skip == nil && !period.from.IsZero() && (period.from.Equal(period.to) || j.Never) {
-		run, err = findUnscheduledRun(ctx, cl, j.Name, period)
-	}
-	return run, skip, err
-}
-
-// findUnscheduledRun returns the job's newest run that began in the period or within a minute after it, such as a
-// manual run. It ignores regular scheduled runs (CauseTick), and returns nil if no other run is found.
-func findUnscheduledRun(ctx context.Context, cl *client.Client, job string, period timeRange) (*api.Run, error) {
-	runs, err := cl.Runs(ctx, url.Values{
-		"job":   {job},
-		"since": {period.from.UTC().Format(time.RFC3339)},
-		"until": {period.to.Add(time.Minute).UTC().Format(time.RFC3339)},
-	}, 0)
-	i := slices.IndexFunc(runs.Items, func(r api.Run) bool { return r.Cause != saltpeter.CauseTick })
+// findRevision returns the configuration revision with the given number, or nil if it is no longer stored.
+func findRevision(ctx context.Context, cl *client.Client, number uint64) (*api.Revision, error) {
+	revisions, err := cl.History(ctx, allListItems)
+	i := slices.IndexFunc(revisions.Items, func(r api.Revision) bool { return r.Revision == number })
 	if i < 0 {
 		return nil, err
 	}
-	return &runs.Items[i], nil
-}
-
-// findScheduledRun returns j's newest run whose scheduled time is in the given period. If there is none, it looks for a
-// manual run that a user requested in advance for that period. If period is the zero value, it returns the job's newest
-// run.
-func findScheduledRun(ctx context.Context, cl *client.Client, j *api.Job, period timeRange) (*api.Run, error) {
-	if period.from.IsZero() {
-		runs, err := cl.Runs(ctx, url.Values{"job": {j.Name}}, 1)
-		if err != nil || len(runs.Items) == 0 {
-			return nil, err
-		}
-		return &runs.Items[0], nil
-	}
-	// A run is claimed at its scheduled time or up to misfire_grace later. The second search adds an hour, because
-	// misfire_grace may have been longer at the time.
-	since := period.from.Add(-time.Minute)
-	for _, late := range []time.Duration{time.Minute, time.Hour + time.Duration(j.MisfireGrace*float64(time.Second))} {
-		until := period.to.Add(late)
-		runs, err := cl.Runs(ctx, url.Values{
-			"job": {j.Name}, "since": {since.UTC().Format(time.RFC3339)}, "until": {until.UTC().Format(time.RFC3339)},
-		}, 0)
-		if i := slices.IndexFunc(runs.Items, func(r api.Run) bool { return period.contains(r.Scheduled) }); i >= 0 {
-			return &runs.Items[i], nil
-		}
-		if i := slices.IndexFunc(runs.Items, period.containsPlannedRun); i >= 0 {
-			return &runs.Items[i], nil
-		}
-		if err != nil {
-			return nil, err
-		}
-		since = until
-	}
-	return nil, nil
+	return &revisions.Items[i], nil
 }

@@ -2,24 +2,11 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/api/client"
 )
-
-// findRevision returns the configuration revision with the given number, or nil if it is no longer stored.
-func findRevision(ctx context.Context, cl *client.Client, number uint64) (*api.Revision, error) {
-	revisions, err := cl.History(ctx, 0)
-	i := slices.IndexFunc(revisions.Items, func(r api.Revision) bool { return r.Revision == number })
-	if i < 0 {
-		return nil, err
-	}
-	return &revisions.Items[i], nil
-}
 
 // describeMissingStart explains why there is neither a run nor a skip at the time given with --at.
 func (c *cli) describeMissingStart(diag *jobDiagnosis, due timeRange) []string {
@@ -28,19 +15,45 @@ func (c *cli) describeMissingStart(diag *jobDiagnosis, due timeRange) []string {
 		at = diag.Next
 	}
 	noRecord := "no record of a start at " + c.formatTime(at)
+
+	// The current schedule explains a past time only if the job has not been added or edited since.
 	revision := diag.Revision
-	switch {
-	case revision == nil || revision.Since <= at || at.Time().After(c.now()):
+	changedLater := revision != nil && revision.Since > at
+	if !changedLater || at.Time().After(c.now()) {
 		return []string{c.explainNoRunAt(diag, due)}
-	case revision.Changed == 0:
+	}
+
+	switch {
+	case revision.Changed == 0: // the revision edited no job, so it must have added this one
 		return []string{noRecord + ": the job was added later, at " + c.formatTime(revision.Since)}
-	case diag.HistoryFrom != 0 && due.contains(diag.Next): // a record would have been deleted
+	case diag.HistoryFrom != 0 && due.contains(diag.Next): // the job was due, but any record has been deleted
 		return []string{c.explainNoRunAt(diag, due)}
 	default:
 		return []string{
 			noRecord + ": the job was added or last edited later, at " + c.formatTime(revision.Since),
 			"by its current schedule, " + cmp.Or(c.describeNotDue(diag, due), "it is due then"),
 		}
+	}
+}
+
+// explainNoRunAt explains why a job has no run at the given time. For example, the job was not due, or the time is
+// in the future or before the stored history.
+func (c *cli) explainNoRunAt(diag *jobDiagnosis, due timeRange) string {
+	notDue := c.describeNotDue(diag, due)
+	next := c.formatTime(diag.Next)
+	isBeforeHistory := diag.HistoryFrom != 0
+	switch {
+	case notDue != "" && isBeforeHistory && diag.Revision == nil: // the job may not have existed yet
+		return "the job's history begins at " + c.formatTime(diag.HistoryFrom) + "; by its current schedule, " + notDue
+	case notDue != "":
+		return notDue
+	case diag.Next.Time().After(c.now()):
+		return "that is in the future: it is due at " + next
+	case isBeforeHistory:
+		return "no record of a start at " + next + ": the job's history begins at " + c.formatTime(diag.HistoryFrom)
+	default:
+		return "it was due at " + next + ", but there is no record of it; " +
+			"the cluster may have been starting, or was restored later; see: spctl activity"
 	}
 }
 
@@ -58,25 +71,5 @@ func (c *cli) describeNotDue(diag *jobDiagnosis, due timeRange) string {
 		return "it is not due then; next due: " + c.formatTime(diag.Next)
 	default:
 		return ""
-	}
-}
-
-// explainNoRunAt explains why a job has no run at the given time. For example, the job was not due, or the time is
-// in the future or before the stored history.
-func (c *cli) explainNoRunAt(diag *jobDiagnosis, due timeRange) string {
-	notDue := c.describeNotDue(diag, due)
-	next := c.formatTime(diag.Next)
-	switch {
-	case notDue != "" && diag.HistoryFrom != 0 && diag.Revision == nil: // the job may not have existed yet
-		return "the job's history begins at " + c.formatTime(diag.HistoryFrom) + "; by its current schedule, " + notDue
-	case notDue != "":
-		return notDue
-	case diag.Next.Time().After(c.now()):
-		return "that is in the future: it is due at " + next
-	case diag.HistoryFrom != 0:
-		return "no record of a start at " + next + ": the job's history begins at " + c.formatTime(diag.HistoryFrom)
-	default:
-		return "it was due at " + next + ", but there is no record of it; " +
-			"the cluster may have been starting, or was restored later; see: spctl activity"
 	}
 }

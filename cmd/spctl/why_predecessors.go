@@ -14,29 +14,34 @@ const maxPredecessorsChecked = 20
 // describeBlockedPredecessors returns a line for each job that is holding up j, for example by being paused. It checks
 // j's direct and indirect dependencies, and skips jobs that can't be fetched.
 func describeBlockedPredecessors(ctx context.Context, cl *client.Client, j *api.Job) (lines []string) {
-	names := awaitedPredecessors(j)
-	if len(names) == 0 {
+	queue := awaitedPredecessors(j)
+	if len(queue) == 0 {
 		return nil
 	}
 	windows, _ := cl.Maintenance(ctx) // empty after an error
+
 	seen := map[string]bool{}
-	for i := 0; i < min(len(names), maxPredecessorsChecked); i++ {
-		if seen[names[i]] {
+	for i := 0; i < len(queue) && i < maxPredecessorsChecked; i++ {
+		name := queue[i]
+		if seen[name] {
 			continue
 		}
-		seen[names[i]] = true
-		predecessor, err := cl.Job(ctx, names[i])
+		seen[name] = true
+		resp, err := cl.Job(ctx, name)
 		if err != nil {
 			continue
 		}
-		state := describeBlockingState(&predecessor.Value, windows.Items)
-		if state == "" && names[i] == j.After && isBlockedByPartialRun(&predecessor.Value, j) {
+		predecessor := &resp.Value
+
+		state := describeBlockingState(predecessor, windows.Items)
+		if state == "" && name == j.After && isBlockedByPartialRun(predecessor, j) {
 			state = "last ran on only some machines, and needs a full run to start it"
 		}
 		if state != "" {
-			lines = append(lines, "it follows "+names[i]+", which "+state+"; see: "+commandHint("why", names[i]))
+			lines = append(lines, "it follows "+name+", which "+state+"; see: "+commandHint("why", name))
 		} else {
-			names = append(names, awaitedPredecessors(&predecessor.Value)...)
+			// Nothing is wrong with this job, so check the jobs that it waits for.
+			queue = append(queue, awaitedPredecessors(predecessor)...)
 		}
 	}
 	return lines
@@ -63,7 +68,8 @@ func awaitedPredecessors(j *api.Job) []string {
 // describeBlockingState says why j isn't succeeding, such as "is paused". It returns "" if there is no known reason.
 func describeBlockingState(j *api.Job, windows []api.Window) string {
 	for i := range windows {
-		if maintenanceBlocksJob(&windows[i], j) && !windows[i].Pause && windows[i].Active {
+		w := &windows[i]
+		if w.Active && !w.Pause && maintenanceBlocksJob(w, j) {
 			return "is in maintenance"
 		}
 	}

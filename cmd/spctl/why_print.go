@@ -10,20 +10,6 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-func (c *cli) describeNextStart(j *api.Job) string {
-	switch {
-	case isTriggeredByOtherJobs(j) && j.Schedule.Words != "never":
-		return j.Name + " runs " + j.Schedule.Words
-	case j.Schedule.Words != "never":
-		return fmt.Sprintf("%s is due %s; next: %s", j.Name, j.Schedule.Words, c.nextRunCell(j).text)
-	case j.After != "":
-		return j.Name + " runs after " + j.After + " succeeds"
-	case j.AfterFailure != "":
-		return j.Name + " runs after " + j.AfterFailure + " fails"
-	}
-	return j.Name + " runs only manually"
-}
-
 func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDiagnosis, due timeRange) {
 	j := &diag.Job
 	lines := []string{c.describeNextStart(j)}
@@ -44,7 +30,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 		if line := catchUpEndReasonLine(diag.Run.Run.CatchUpStatus); line != "" {
 			lines = append(lines, line)
 		}
-	case !due.from.IsZero():
+	case !due.isZero():
 		lines = append(lines, c.describeMissingStart(diag, due)...)
 	default:
 		lines = append(lines, "the history has no run of it: it has not been due yet, or its runs were deleted")
@@ -52,20 +38,38 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	if missing := pendingDependenciesLine(j); missing != "" {
 		lines = append(lines, "it is waiting for "+missing)
 	}
-	if due.from.IsZero() {
+	if due.isZero() {
 		lines = append(lines, describeBlockedPredecessors(ctx, cl, j)...)
 	}
 	lines = append(lines, c.describeOpenFailures(ctx, cl, diag)...)
 	if diag.Retrying != nil {
-		lines = append(append(lines, "an earlier run failed and will be retried:"), c.describeRun(diag.Retrying)...)
+		lines = append(lines, "an earlier run failed and will be retried:")
+		lines = append(lines, c.describeRun(diag.Retrying)...)
 	}
-	for _, line := range append(lines, c.describePendingStarts(j)...) {
+	lines = append(lines, c.describePendingStarts(j)...)
+
+	for _, line := range lines {
 		c.stdout("%s", c.wrapAdvice(printable(line)))
 	}
 	c.warnAboutInvalidConfig(ctx, cl, j.Name)
 	c.printJobWarnings(ctx, cl, j.Name)
 	c.warnAboutOutdatedRuns(ctx, j.Name, diag.Run, diag.Blocker)
 	c.warnAboutMaintenance(ctx, cl, []api.Job{*j})
+}
+
+func (c *cli) describeNextStart(j *api.Job) string {
+	hasSchedule := j.Schedule.Words != "never"
+	switch {
+	case hasSchedule && isTriggeredByOtherJobs(j):
+		return j.Name + " runs " + j.Schedule.Words
+	case hasSchedule:
+		return fmt.Sprintf("%s is due %s; next: %s", j.Name, j.Schedule.Words, c.nextRunCell(j).text)
+	case j.After != "":
+		return j.Name + " runs after " + j.After + " succeeds"
+	case j.AfterFailure != "":
+		return j.Name + " runs after " + j.AfterFailure + " fails"
+	}
+	return j.Name + " runs only manually"
 }
 
 // describeOpenFailures describes where the job is still failing, its last failed run, and how to clear the failures. It
@@ -89,7 +93,8 @@ func (c *cli) describeOpenFailures(ctx context.Context, cl *client.Client, diag 
 			return append(lines, "its targets no longer match "+joinFirstNames(unmatched)+"; "+fullRunAdvice(j.Name))
 		}
 	}
-	if failing, err := cl.FailingMachines(ctx, j.Name); err == nil && failing.Value.ParameterConflict != "" {
+	failing, err := cl.FailingMachines(ctx, j.Name)
+	if err == nil && failing.Value.ParameterConflict != "" {
 		return append(lines, failing.Value.ParameterConflict+"; repeat each failed run with --failed-of")
 	}
 	return append(lines, rerunFailingMachinesAdvice(j.Name))
@@ -103,42 +108,6 @@ func (c *cli) describeRunOfJob(j *api.Job, detail *api.RunDetail) []string {
 	}
 	lines, _ := c.describeRunResult(detail)
 	return lines
-}
-
-// adviceForSkip returns what the user can do about a skipped start, or "" if there is no advice.
-func adviceForSkip(skip *api.JobSkip) string {
-	switch skip.Reason {
-	case saltpeter.SkipMaintenance.String():
-		return "a maintenance was on; see what is still on: spctl maintenance"
-	case saltpeter.SkipPaused.String():
-		return "the job was paused; resume it with: " + commandHint("jobs resume", skip.Job)
-	case saltpeter.SkipOverlap.String():
-		return "the previous run was still running; see: " + commandHint("runs", skip.Job)
-	case saltpeter.SkipMissed.String():
-		return "no node could start it in time (misfire_grace); see: spctl events --topics cluster"
-	case saltpeter.SkipNoLauncher.String():
-		return "nothing could start it on machines; see: spctl doctor"
-	case saltpeter.SkipChanged.String():
-		return "the job was changed or removed before the start; see: spctl config history"
-	default:
-		return ""
-	}
-}
-
-// skipSummaryLine says when and why a job did not run.
-func (c *cli) skipSummaryLine(skip *api.JobSkip) string {
-	times := "at " + c.formatTime(skip.Last)
-	if skip.Count > 1 {
-		times = fmt.Sprintf("%d times from %s to %s", skip.Count, c.formatTime(skip.First), c.formatTime(skip.Last))
-	}
-	line := "it did not run " + times + ": " + skip.Reason
-	if skip.PlannedStart != "" {
-		line = "a planned start was skipped " + times + ": " + skip.Reason
-	}
-	if skip.Detail != "" {
-		line += " (" + skip.Detail + ")"
-	}
-	return line
 }
 
 func (c *cli) describeSkip(diag *jobDiagnosis) []string {
@@ -160,7 +129,8 @@ func (c *cli) describeSkip(diag *jobDiagnosis) []string {
 		return lines // a plain start would have other machines and parameters
 	}
 	if blocker := diag.Blocker; blocker != nil {
-		lines = append(append(lines, "it was blocked by:"), c.describeRun(blocker)...)
+		lines = append(lines, "it was blocked by:")
+		lines = append(lines, c.describeRun(blocker)...)
 		if !blocker.Run.Final() {
 			return append(lines, "if it hangs, end it: "+commandHint("kill", blocker.Run.ID))
 		}
@@ -177,4 +147,40 @@ func (c *cli) describeSkip(diag *jobDiagnosis) []string {
 		lines = append(lines, advice)
 	}
 	return append(lines, start+commandHint("start", skip.Job, "--follow"))
+}
+
+// skipSummaryLine says when and why a job did not run.
+func (c *cli) skipSummaryLine(skip *api.JobSkip) string {
+	times := "at " + c.formatTime(skip.Last)
+	if skip.Count > 1 {
+		times = fmt.Sprintf("%d times from %s to %s", skip.Count, c.formatTime(skip.First), c.formatTime(skip.Last))
+	}
+	line := "it did not run " + times + ": " + skip.Reason
+	if skip.PlannedStart != "" {
+		line = "a planned start was skipped " + times + ": " + skip.Reason
+	}
+	if skip.Detail != "" {
+		line += " (" + skip.Detail + ")"
+	}
+	return line
+}
+
+// adviceForSkip returns what the user can do about a skipped start, or "" if there is no advice.
+func adviceForSkip(skip *api.JobSkip) string {
+	switch skip.Reason {
+	case saltpeter.SkipMaintenance.String():
+		return "a maintenance was on; see what is still on: spctl maintenance"
+	case saltpeter.SkipPaused.String():
+		return "the job was paused; resume it with: " + commandHint("jobs resume", skip.Job)
+	case saltpeter.SkipOverlap.String():
+		return "the previous run was still running; see: " + commandHint("runs", skip.Job)
+	case saltpeter.SkipMissed.String():
+		return "no node could start it in time (misfire_grace); see: spctl events --topics cluster"
+	case saltpeter.SkipNoLauncher.String():
+		return "nothing could start it on machines; see: spctl doctor"
+	case saltpeter.SkipChanged.String():
+		return "the job was changed or removed before the start; see: spctl config history"
+	default:
+		return ""
+	}
 }

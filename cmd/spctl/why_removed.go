@@ -11,21 +11,25 @@ import (
 // diagnoseRemovedJob implements "spctl why" for a job that is not in the configuration but still has runs in the
 // history. The caller passes the newest of those runs. The output has no advice on starting the job.
 func (c *cli) diagnoseRemovedJob(ctx context.Context, cl *client.Client, newest *api.Run, due timeRange) error {
-	isExec := newest.Cause == saltpeter.CauseExec
-	diag := jobDiagnosis{Job: api.Job{Name: newest.Job, Group: newest.Group}, Removed: !isExec}
-	run := newest
-	if !isExec {
+	diag := jobDiagnosis{Job: api.Job{Name: newest.Job, Group: newest.Group}}
+	var run *api.Run // the run to describe, if any
+	var lines []string
+
+	// The runs of "spctl exec" also get here, because their job is not in the configuration either.
+	if newest.Cause == saltpeter.CauseExec {
+		lines = append(lines, "one-off commands belong to no job; see: "+commandHint("runs", newest.Job))
+		if due.isZero() { // one-off commands are never due, so none of them matches --at
+			run = newest
+		}
+	} else {
+		diag.Removed = true
+		lines = append(lines, newest.Job+" was removed; its runs are kept: "+commandHint("runs", newest.Job))
 		var err error
 		if run, diag.Skip, err = findRunOrSkip(ctx, cl, &diag.Job, due); err != nil {
 			return err
 		}
-	} else if !due.from.IsZero() {
-		run = nil // one-off commands are never due
 	}
-	lines := []string{newest.Job + " was removed; its runs are kept: " + commandHint("runs", newest.Job)}
-	if isExec {
-		lines[0] = "one-off commands belong to no job; see: " + commandHint("runs", newest.Job)
-	}
+
 	if diag.Skip != nil {
 		lines = append(lines, c.skipSummaryLine(diag.Skip))
 	}

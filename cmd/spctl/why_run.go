@@ -10,12 +10,58 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// isTargetingProblem reports whether the job's targets may be the reason why a run got no machines.
-func isTargetingProblem(r *api.Run) bool {
-	if r.EndReason != "" || r.Counts[saltpeter.InMaintenance.String()] > 0 {
-		return false
+// describeRun returns lines that describe a run's result, and say what to do next.
+func (c *cli) describeRun(detail *api.RunDetail) []string {
+	lines, canRerun := c.describeRunResult(detail)
+	if canRerun {
+		lines = append(lines, rerunAdvice(detail)...)
 	}
-	return r.State == saltpeter.RunNoTargets.String() || r.State == saltpeter.RunLaunchFailed.String()
+	return lines
+}
+
+// describeRunResult returns lines that describe a run's result and how to investigate it. It also reports whether the
+// run can be repeated on its failed machines.
+func (c *cli) describeRunResult(detail *api.RunDetail) (lines []string, canRerun bool) {
+	r := &detail.Run
+	lines = []string{c.runSummaryLine(r)}
+	if detail.WaitsFor != "" {
+		lines = append(lines, "it waits for "+detail.WaitsFor)
+	}
+	for i := range detail.Groups {
+		if group := &detail.Groups[i]; group.State != saltpeter.OK.String() {
+			lines = append(lines, machineGroupLine(group))
+		}
+	}
+
+	// Suggest how to investigate.
+	failures := summarizeMachineFailures(detail.Groups)
+	jobExists := detail.Job
+	if advice := jobChangeAdvice(r); advice != "" {
+		lines = append(lines, advice)
+	}
+	if failures.waitedTooLong || r.EndReason == saltpeter.ReasonTooLate.String() {
+		lines = append(lines,
+			"see what it waited for: spctl resources; "+commandHint("runs", r.Job)+"; or raise start_within")
+	} else if isTargetingProblem(r) && jobExists {
+		lines = append(lines,
+			"check what the targets match now: spctl config check --online; "+commandHint("jobs targets", r.Job))
+	}
+	if failures.hasOutput {
+		lines = append(lines, "see their output: "+commandHint("logs", r.ID, "--failed"))
+	}
+	silent := failures.silentMachine
+	if r.CatchUpStatus != nil && r.CatchUpStatus.RunCount > 0 {
+		lines = append(lines, "see the catch-up runs for machines that were back: "+catchUpRunsLine(r.CatchUpStatus))
+	} else if silent != "" && !areFailedMachinesInMaintenance(detail) {
+		lines = append(lines, "find out why "+silent+" did not run it: "+commandHint("doctor", silent))
+	}
+	wasRetried := r.Retry != nil && r.Retry.Next != ""
+	if wasRetried {
+		lines = append(lines, "see how the retry went: "+commandHint("runs show", r.Retry.Next))
+	}
+
+	canRerun = failures.canRerun && jobExists && r.Final() && !wasRetried
+	return lines, canRerun
 }
 
 // runSummaryLine summarizes a run in one line.
@@ -34,6 +80,54 @@ func (c *cli) runSummaryLine(r *api.Run) string {
 	return joinNonEmpty("; ", line, runWaitText(r), catchUpParentLine(r), c.retryLine(r))
 }
 
+// machineFailures summarizes the failed machines of a run. It determines which advice spctl why gives.
+type machineFailures struct {
+	// canRerun is true if a failed machine is not known to have left the job's targets.
+	canRerun bool
+	// waitedTooLong is true if a machine waited longer than the job's start_within limit.
+	waitedTooLong bool
+	// hasOutput is true if a machine failed after it had started the command.
+	hasOutput bool
+	// silentMachine names a machine that never started the command, for no known reason. It may be empty.
+	silentMachine string
+}
+
+func summarizeMachineFailures(groups []api.MachineGroup) (failures machineFailures) {
+	for i := range groups {
+		group := &groups[i]
+		state, known := saltpeter.ParseTargetState(group.State)
+		hasFailed := known && state.Final() && state != saltpeter.OK && !state.IsSkipped()
+		if !hasFailed {
+			continue
+		}
+
+		if group.EndReason != saltpeter.ReasonNotMatched.String() {
+			failures.canRerun = true
+		}
+		if group.EndReason == saltpeter.ReasonTooLate.String() {
+			failures.waitedTooLong = true
+		}
+		neverStarted := state == saltpeter.Unreachable || state == saltpeter.NotStarted
+		if !neverStarted {
+			failures.hasOutput = true
+		} else if group.EndReason == "" && failures.silentMachine == "" {
+			failures.silentMachine = group.Machines[0]
+		}
+	}
+	return failures
+}
+
+// machineGroupLine describes a group of machines that have the same result, with their message if they share one.
+func machineGroupLine(group *api.MachineGroup) string {
+	state := group.State
+	if group.State == saltpeter.Failed.String() {
+		state += " with " + api.ExitCodeText(group.Code, group.Signal)
+	}
+	names := joinNamesTruncated(group.Machines, group.Count)
+	text := fmt.Sprintf("  %s on %s: %s", state, units.FormatCount(group.Count, "machine"), names)
+	return joinNonEmpty(" — ", text, group.Line) + moreLinesSuffix(group)
+}
+
 // moreLinesSuffix returns a suffix such as " (and 3 more lines)", or "". When several Salt states fail, only one line
 // of the output is shown. The suffix counts the lines about the other states.
 func moreLinesSuffix(group *api.MachineGroup) string {
@@ -47,70 +141,12 @@ func moreLinesSuffix(group *api.MachineGroup) string {
 	return " (and " + count + ")"
 }
 
-// describeRun returns lines that describe a run's result, and say what to do next.
-func (c *cli) describeRun(detail *api.RunDetail) []string {
-	lines, canRerun := c.describeRunResult(detail)
-	if canRerun {
-		lines = append(lines, rerunAdvice(detail)...)
+// isTargetingProblem reports whether the job's targets may be the reason why a run got no machines.
+func isTargetingProblem(r *api.Run) bool {
+	if r.EndReason != "" || r.Counts[saltpeter.InMaintenance.String()] > 0 {
+		return false
 	}
-	return lines
-}
-
-// describeRunResult returns lines that describe a run's result and how to investigate it. It also reports whether the
-// run can be repeated on its failed machines.
-func (c *cli) describeRunResult(detail *api.RunDetail) (lines []string, canRerun bool) {
-	r := &detail.Run
-	lines = []string{c.runSummaryLine(r)}
-	hasOutput := false
-	silentMachine := ""
-	waitedTooLong := r.EndReason == saltpeter.ReasonTooLate.String()
-	if detail.WaitsFor != "" {
-		lines = append(lines, "it waits for "+detail.WaitsFor)
-	}
-	for i := range detail.Groups {
-		group := &detail.Groups[i]
-		if group.State == saltpeter.OK.String() {
-			continue
-		}
-		names := joinNamesTruncated(group.Machines, group.Count)
-		state := group.State
-		if group.State == saltpeter.Failed.String() {
-			state += " with " + api.ExitCodeText(group.Code, group.Signal)
-		}
-		text := fmt.Sprintf("  %s on %s: %s", state, units.FormatCount(group.Count, "machine"), names)
-		lines = append(lines, joinNonEmpty(" — ", text, group.Line)+moreLinesSuffix(group))
-		if s, ok := saltpeter.ParseTargetState(group.State); ok && s.Final() && !s.IsSkipped() {
-			canRerun = canRerun || group.EndReason != saltpeter.ReasonNotMatched.String()
-			waitedTooLong = waitedTooLong || group.EndReason == saltpeter.ReasonTooLate.String()
-			if s != saltpeter.Unreachable && s != saltpeter.NotStarted {
-				hasOutput = true
-			} else if group.EndReason == "" {
-				silentMachine = cmp.Or(silentMachine, group.Machines[0])
-			}
-		}
-	}
-	if advice := jobChangeAdvice(r); advice != "" {
-		lines = append(lines, advice)
-	}
-	if waitedTooLong {
-		lines = append(lines,
-			"see what it waited for: spctl resources; "+commandHint("runs", r.Job)+"; or raise start_within")
-	} else if isTargetingProblem(r) && detail.Job {
-		lines = append(lines,
-			"check what the targets match now: spctl config check --online; "+commandHint("jobs targets", r.Job))
-	}
-	if hasOutput {
-		lines = append(lines, "see their output: "+commandHint("logs", r.ID, "--failed"))
-	}
-	if r.CatchUpStatus != nil && r.CatchUpStatus.RunCount > 0 {
-		lines = append(lines, "see the catch-up runs for machines that were back: "+catchUpRunsLine(r.CatchUpStatus))
-	} else if silentMachine != "" && !areFailedMachinesInMaintenance(detail) {
-		lines = append(lines, "find out why "+silentMachine+" did not run it: "+commandHint("doctor", silentMachine))
-	}
-	if r.Retry != nil && r.Retry.Next != "" {
-		return append(lines, "see how the retry went: "+commandHint("runs show", r.Retry.Next)), false
-	}
-	return lines, canRerun && detail.Job && r.Final()
+	return r.State == saltpeter.RunNoTargets.String() || r.State == saltpeter.RunLaunchFailed.String()
 }
 
 // rerunAdvice returns advice on repeating a finished run on its failed machines. If a rerun is unnecessary or
@@ -118,11 +154,14 @@ func (c *cli) describeRunResult(detail *api.RunDetail) (lines []string, canRerun
 func rerunAdvice(detail *api.RunDetail) (lines []string) {
 	r := &detail.Run
 	check := cmp.Or(detail.Rerun, &api.RerunCheck{}) // older nodes omit it
-	if check.Warning != "" {
+	hasNewerRuns := check.Warning != ""              // the warning describes later runs on the same machines
+	if hasNewerRuns {
 		lines = append(lines, check.Warning)
 	}
+
+	allRecovered := check.Machines > 0 && check.Succeeded == check.Machines
 	switch {
-	case check.Machines > 0 && check.Succeeded == check.Machines:
+	case allRecovered:
 		return lines
 	case check.JobInMaintenance:
 		return append(lines, "it can't be run again while the job is in maintenance; see: spctl maintenance")
@@ -130,13 +169,13 @@ func rerunAdvice(detail *api.RunDetail) (lines []string) {
 		return append(lines, "a new run would skip those machines, which are in maintenance; see: spctl maintenance")
 	case check.TargetsChanged && check.JobFailing:
 		return append(lines, "its targets have changed since; "+fullRunAdvice(r.Job))
-	case check.Warning != "" && check.JobFailing:
+	case hasNewerRuns && check.JobFailing:
 		return append(lines, rerunFailingMachinesAdvice(r.Job))
-	case check.Warning != "":
+	case hasNewerRuns:
 		return lines // --failed-of would repeat the newer runs' work
 	}
 	advice := "run it again on those machines: "
-	if r.Retry != nil && r.Retry.At != 0 {
+	if r.AwaitsRetry() {
 		advice = "or run it again now, instead of the retry: "
 	}
 	return append(lines, advice+commandHint("start", r.Job, "--failed-of", r.ID, "--follow"))
@@ -150,12 +189,18 @@ func fullRunAdvice(job string) string {
 	return "a full run that succeeds clears the old failures: " + commandHint("start", job, "--follow")
 }
 
+func rerunFailingMachinesAdvice(job string) string {
+	return "run it again where it still fails: " + commandHint("start", job, "--failed", "--follow")
+}
+
 // findUnmatchedMachines returns the elements of machines that a run left out because they didn't match the job's
 // targets.
 func findUnmatchedMachines(detail *api.RunDetail, machines []string) []string {
 	var unmatched []string
-	if r := &detail.Run; isTargetingProblem(r) && r.State == saltpeter.RunNoTargets.String() && r.Counts["total"] == 0 {
-		unmatched = r.Subset
+	r := &detail.Run
+	matchedNothing := r.State == saltpeter.RunNoTargets.String() && r.Counts["total"] == 0
+	if matchedNothing && isTargetingProblem(r) {
+		unmatched = r.Subset // the machines that the user asked for
 	}
 	for i := range detail.Groups {
 		g := &detail.Groups[i]
@@ -165,8 +210,4 @@ func findUnmatchedMachines(detail *api.RunDetail, machines []string) []string {
 	}
 	isMatched := func(name string) bool { return !slices.Contains(unmatched, name) }
 	return slices.DeleteFunc(slices.Clone(machines), isMatched)
-}
-
-func rerunFailingMachinesAdvice(job string) string {
-	return "run it again where it still fails: " + commandHint("start", job, "--failed", "--follow")
 }

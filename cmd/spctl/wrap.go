@@ -56,9 +56,10 @@ func (c *cli) wrapAdvice(line string) string {
 		return line + "\n"
 	}
 	indent := line[:len(line)-len(strings.TrimLeft(line, " "))]
+	nextIndent := indent + "  "
 	prose, command, hasCommand := strings.Cut(line, ": spctl ")
 	if !hasCommand {
-		return wrapText(line, indent, indent+"  ", c.termWidth)
+		return wrapText(line, indent, nextIndent, c.termWidth)
 	}
-	return wrapText(prose+":", indent, indent+"  ", c.termWidth) + indent + "  spctl " + command + "\n"
+	return wrapText(prose+":", indent, nextIndent, c.termWidth) + nextIndent + "spctl " + command + "\n"
 }

@@ -37,8 +37,11 @@ func (c *cli) resolveZone() error {
 	return nil
 }
 
+// userZone returns the time zone in which spctl displays and parses times.
+func (c *cli) userZone() *time.Location { return cmp.Or(c.zone.location, time.UTC) }
+
 // inUserZone converts t to the user's time zone.
-func (c *cli) inUserZone(t api.Time) time.Time { return t.Time().In(cmp.Or(c.zone.location, time.UTC)) }
+func (c *cli) inUserZone(t api.Time) time.Time { return t.Time().In(c.userZone()) }
 
 // formatTime formats t with its date and zone. It returns "-" if t is 0.
 func (c *cli) formatTime(t api.Time) string {
@@ -54,8 +57,7 @@ func (c *cli) formatShortTime(t api.Time) string {
 		return "-"
 	}
 	at := c.inUserZone(t)
-	now := c.now().In(cmp.Or(c.zone.location, time.UTC))
-	if at.Format(time.DateOnly) == now.Format(time.DateOnly) {
+	if c.isToday(at) {
 		return at.Format("15:04:05")
 	}
 	return at.Format("01-02 15:04:05")
@@ -66,14 +68,21 @@ func (c *cli) formatShortTime(t api.Time) string {
 func (c *cli) formatMinute(t api.Time) string {
 	at := c.inUserZone(t)
 	age := c.now().Sub(at)
+	const day = 24 * time.Hour
 	switch {
-	case at.Format(time.DateOnly) == c.now().In(at.Location()).Format(time.DateOnly):
+	case c.isToday(at):
 		return at.Format("15:04")
-	case age > -24*time.Hour && age < 5*24*time.Hour:
+	case age > -day && age < 5*day: // from five days ago until one day ahead
 		return at.Format("Mon 15:04")
 	default:
 		return at.Format("01-02 15:04")
 	}
+}
+
+// isToday reports whether t is on the current day, in t's own time zone.
+func (c *cli) isToday(t time.Time) bool {
+	now := c.now().In(t.Location())
+	return t.Format(time.DateOnly) == now.Format(time.DateOnly)
 }
 
 // parseTimeFlag parses the value of a time flag, such as "tomorrow 06:00".
@@ -104,11 +113,12 @@ func (c *cli) parsePeriod(since, until string) (from, to string, err error) {
 	if err != nil {
 		return "", "", err
 	}
-	if !begin.Before(end) && until == "" {
-		return "", "", usageErrorf("--since %s is in the future", c.formatTime(api.TimeOf(begin)))
-	}
 	if !begin.Before(end) {
-		return "", "", usageErrorf("--since %s is not before --until", c.formatTime(api.TimeOf(begin)))
+		beginText := c.formatTime(api.TimeOf(begin))
+		if until == "" {
+			return "", "", usageErrorf("--since %s is in the future", beginText)
+		}
+		return "", "", usageErrorf("--since %s is not before --until", beginText)
 	}
 	return begin.UTC().Format(time.RFC3339Nano), to, nil
 }
@@ -119,7 +129,7 @@ func (c *cli) parsePastTime(flag, text string, upperBound time.Time) (time.Time,
 	if d, err := units.ParseDuration(text); err == nil && d > 0 {
 		return c.now().Add(-d), nil
 	}
-	m, err := units.ParseTimeSpec(text, c.now(), cmp.Or(c.zone.location, time.UTC))
+	m, err := units.ParseTimeSpec(text, c.now(), c.userZone())
 	if err != nil {
 		return upperBound, usageErrorf("%s %q is neither a duration nor a time", flag, text).
 			WithHint("for example 2h, 3d, 22:00, yesterday 18:00 or 2026-12-24 22:00")

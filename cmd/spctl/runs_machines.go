@@ -1,0 +1,97 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
+)
+
+func (c *cli) runsMachinesCommand() *cobra.Command {
+	var state string
+	cmd := &cobra.Command{
+		Use:   "machines RUN",
+		Short: "List the machines of a run",
+		Args:  exactArgs("RUN"),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
+			query := buildQuery(map[string]string{"state": state})
+			machines, err := cl.Machines(ctx, args[0], query, allListItems)
+			return printList(c, machines, c.withRunHint(ctx, cl, args[0], err), "no machines", c.showMachines)
+		}),
+	}
+	cmd.Flags().StringVar(&state, "state", "", "only these states, comma-separated, such as failed,lost or unfinished")
+	return c.completeFirstArg(cmd, (*cli).recentRunIDs)
+}
+
+func (c *cli) showMachines(machines []api.Machine) {
+	t := &table{
+		header: []string{
+			"MACHINE", "STATE", "CODE", "STARTED", "TOOK", "OUTPUT", "REMARK", "BEGAN", "ENDED", "HOST", "WRAPPER",
+		},
+		wideColumns:    4,
+		wrapLastColumn: true,
+	}
+	for i := range machines {
+		m := &machines[i]
+		t.addRow(m.Machine, machineStateCell(m), formatOptional(m.Code, "%d"), c.relativeTime(m.Started),
+			c.formatElapsed(m.Started, m.Ended), formatSize(m.Stored), machineNotes(m),
+			c.formatTime(m.Started), c.formatTime(m.Ended), m.Host, m.WrapperVersion)
+	}
+	c.printTable(t)
+}
+
+func machineStateCell(m *api.Machine) cell {
+	switch {
+	case m.State == "ok":
+		return cell{m.State, green}
+	case !m.Final():
+		return cell{m.State, blue}
+	case isSkippedState(m.State):
+		return cell{m.State, yellow}
+	}
+	return cell{m.State, red}
+}
+
+// isSkippedState reports whether a machine in the given state took no part in the run.
+func isSkippedState(state string) bool {
+	s, ok := saltpeter.ParseTargetState(state)
+	return ok && s.IsSkipped()
+}
+
+// machineNotes lists anything unusual about a machine's result, such as a signal or dropped output.
+func machineNotes(m *api.Machine) string {
+	var parts []string
+	add := func(condition bool, text string) {
+		if condition {
+			parts = append(parts, text)
+		}
+	}
+	add(m.Presumed, "assumed")
+	add(m.Replaced, "replaces an assumed result")
+	add(m.Back, "came back, still running")
+	add(m.TwoHosts, "two hosts use this id")
+	add(m.Killing && !m.Final(), "being killed")
+	signal := machineSignalText(m)
+	add(signal != "", signal)
+	add(m.LeftOut > 0, formatSize(m.LeftOut)+" of output dropped")
+	add(m.Text != "", m.Text)
+	return strings.Join(parts, " · ")
+}
+
+// machineSignalText names the signal that ended the command on m, or returns "". If the result has no explanation of
+// its own, the text may add a likely cause.
+func machineSignalText(m *api.Machine) string {
+	switch {
+	case m.State == saltpeter.Failed.String() && m.Code != nil && m.Text == "":
+		return api.SignalText(*m.Code, m.Signal)
+	case m.Signal != 0:
+		return fmt.Sprintf("signal %d", m.Signal)
+	default:
+		return ""
+	}
+}

@@ -1,0 +1,197 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+func (c *cli) runsShowCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "show RUN",
+		Short: "Show one run or planned start",
+		Args:  exactArgs("RUN"),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
+			return c.showRunOrPlannedStart(ctx, cl, args[0])
+		}),
+	}
+	return c.completeFirstArg(cmd, (*cli).recentRunIDs)
+}
+
+func (c *cli) showRunOrPlannedStart(ctx context.Context, cl *client.Client, id string) error {
+	resp, err := cl.Run(ctx, id)
+	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
+		// The ID may belong to a start that was planned with "spctl start --at".
+		if planned, plannedErr := cl.PlannedStart(ctx, id); plannedErr == nil {
+			if planned.Value.Run == nil {
+				return printResponse(c, planned, nil, c.showPlannedStart)
+			}
+			resp, err = cl.Run(ctx, id) // the run began between the two requests
+		}
+	}
+
+	return printResponse(c, resp, c.withRunHint(ctx, cl, id, err), func(r *api.Run) {
+		waitsFor := ""
+		if !r.Final() {
+			if detail, err := cl.RunGroups(ctx, r.ID); err == nil {
+				waitsFor = detail.Value.WaitsFor
+			}
+		}
+		c.showRun(r, waitsFor)
+		c.showSaltStatesOfRun(ctx, cl, r.ID)
+	})
+}
+
+func (c *cli) showRun(r *api.Run, waitsFor string) {
+	killed := [2]string{"Killed", ""}
+	if r.KilledAfterEnd {
+		killed = [2]string{"Canceled", "further attempts, at " + c.formatTime(r.Killed) + " by " + r.KilledBy}
+	} else if r.KilledBy != "" {
+		killed = [2]string{"Killed", c.formatTime(r.Killed) + " by " + r.KilledBy}
+	}
+	planned := ""
+	if r.Planned != 0 {
+		planned = c.formatTime(r.Planned)
+	}
+	reconnected := ""
+	if r.Back > 0 {
+		reconnected = units.FormatCount(r.Back, "machine") + " assumed lost, still running the command"
+	}
+	byLabel := "By"
+	if r.Exec != nil { // the person must not be mistaken for the command's user
+		byLabel = "Started by"
+	}
+
+	fields := [][2]string{
+		{"Run", r.ID},
+		{"Job", r.Job},
+		{"State", formatRunResult(r)},
+		{"Waits for", waitsFor},
+		{"Changed", jobChangeAdvice(r)},
+	}
+	fields = append(fields, oneOffCommandFields(r)...)
+	fields = append(fields, [][2]string{
+		{"Why", joinNonEmpty("; ", catchUpParentLine(r), r.Text)},
+		{"Scheduled", c.formatTime(r.Scheduled)},
+		{"Planned", planned},
+		{"Claimed", c.formatTime(r.Claimed)},
+		{"Started", c.formatTime(r.Started)},
+		{"Ended", c.formatTime(r.Ended)},
+		{"Took", joinNonEmpty("; ", c.formatRunDuration(r), runWaitText(r))},
+		{byLabel, describeStartedBy(r)},
+		{"Note", r.Note},
+		{"Parameters", formatParameters(r.Parameters)},
+		{"Machines", stateCountsLine(r)},
+		killed,
+		{"Retry", c.retryLine(r)},
+		{"Awaits", cmp.Or(c.awaitedMachinesLine(r.CatchUpStatus), catchUpEndReasonLine(r.CatchUpStatus))},
+		{"Catch-ups", catchUpRunsLine(r.CatchUpStatus)},
+		{"Reconnected", reconnected},
+		{"Output", outputDropReason(r)},
+		{"Digest", r.Digest},
+	}...)
+	c.printFields(fields)
+}
+
+// describeStartedBy says who or what started a run, and from where. If an earlier run triggered this one, it names the
+// earlier run. The recorded actor would be useless in that case, because it is always the scheduler.
+func describeStartedBy(r *api.Run) string {
+	switch r.Cause {
+	case saltpeter.CauseRetry:
+		return joinNonEmpty(" of ", "automatic retry", r.Parent) + " (" + r.Origin + ")"
+	case saltpeter.CauseAfter:
+		return joinNonEmpty(": ", "another job", r.Parent) + " (" + r.Origin + ")"
+	default:
+		return r.Actor + " (" + r.Cause + ", " + r.Origin + ")"
+	}
+}
+
+// oneOffCommandFields returns the fields of spctl runs show that describe a one-off command. They are empty for other
+// runs.
+func oneOffCommandFields(r *api.Run) [][2]string {
+	request := r.Exec
+	if request == nil { // older nodes report only the command
+		return [][2]string{{"Command", r.Command}}
+	}
+	targets := request.TargetsText()
+	if request.AtOnce > 0 {
+		targets += fmt.Sprintf(", %d at a time", request.AtOnce)
+	}
+	return [][2]string{
+		{"Command", request.Command},
+		{"Targets", targets},
+		{"As user", cmp.Or(request.User, "the wrapper's user")},
+		{"Directory", cmp.Or(request.Cwd, "the user's home")},
+		{"Variables", strings.Join(request.EnvNames, ", ")},
+		{"Timeout", formatDuration(time.Duration(request.Timeout * float64(time.Second)))},
+	}
+}
+
+// formatParameters returns the parameters as sorted, shell-quoted NAME=VALUE arguments.
+func formatParameters(params map[string]string) string {
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(params)) {
+		parts = append(parts, shellQuote(name+"="+params[name]))
+	}
+	return strings.Join(parts, " ")
+}
+
+// stateCountsLine returns a run's total number of machines, followed by the number in each state.
+func stateCountsLine(r *api.Run) string {
+	parts := []string{fmt.Sprintf("%d", r.Counts["total"])}
+	for _, s := range saltpeter.TargetStates() {
+		if n := r.Counts[s.String()]; n > 0 {
+			parts = append(parts, fmt.Sprintf("%s %d", s, n))
+		}
+	}
+	return strings.Join(parts, " · ")
+}
+
+// withRunHint makes a "run not found" error more helpful, and returns other errors unchanged:
+//   - If runID belongs to a planned start, the error describes that start.
+//   - If runID identifies a job, a hint names the job's newest run.
+//   - Otherwise, a hint lists similar job names.
+func (c *cli) withRunHint(ctx context.Context, cl *client.Client, runID string, err error) error {
+	apiErr, ok := errors.AsType[*saltpeter.Error](err)
+	if !ok || apiErr.Code != saltpeter.CodeNotFound {
+		return err
+	}
+	if _, runErr := cl.Run(ctx, runID); runErr == nil {
+		return err // the run exists, so the error is about something in it
+	}
+	if notStarted := c.checkPlannedStartHasRun(ctx, cl, runID); notStarted != nil {
+		return notStarted
+	}
+	job := runID
+	if i := strings.LastIndexByte(runID, '_'); i > 0 {
+		if _, jobErr := cl.Job(ctx, runID); jobErr != nil {
+			job = runID[:i]
+		}
+	}
+	runs, listErr := cl.Runs(ctx, url.Values{"job": {job}}, 1)
+	if listErr != nil {
+		return err
+	}
+	if len(runs.Items) > 0 {
+		return apiErr.WithHint("the newest run of %s is %s\nsee: %s", job, runs.Items[0].ID, commandHint("runs", job))
+	}
+	if _, jobErr := cl.Job(ctx, job); jobErr == nil {
+		return saltpeter.Errorf(saltpeter.CodeNotFound, "the history has no run of job %s", job).
+			WithHint("it has not run yet, or its runs were deleted; see: %s", commandHint("why", job))
+	}
+	return apiErr.WithHint("%s", didYouMean(suggest.Similar(job, allJobNames(ctx, cl)), "see: spctl runs"))
+}

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/suggest"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+// maxUnconfirmedMachines is the largest number of machines on which spctl starts a job without asking the user.
+const maxUnconfirmedMachines = 10
+
+// countTargetsTimeout limits how long spctl waits for the list of a job's machines when it can do without that list.
+const countTargetsTimeout = 2 * time.Second
+
+// confirmStart asks the user to confirm a start that has many machines or caused a warning. It asks only on a terminal.
+// at is the planned time, or nil for an immediate start.
+func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time, hasWarning bool) error {
+	if !c.stdinTTY || !c.stdoutTTY {
+		return nil
+	}
+	cl, err := c.apiClient()
+	if err != nil {
+		return err
+	}
+	n := countTargets(ctx, cl, req)
+	if n <= maxUnconfirmedMachines && !hasWarning {
+		return nil
+	}
+	when := ""
+	if at != nil {
+		when = " at " + c.formatTime(api.TimeOf(*at))
+	}
+	return c.confirm(ctx, fmt.Sprintf("Start %s on %s%s?", printable(req.Job), units.FormatCount(n, "machine"), when))
+}
+
+// countTargets returns how many machines the requested run would use. It returns 0 after an error or a short timeout,
+// because the run can be started without the count.
+func countTargets(ctx context.Context, cl *client.Client, req client.Start) int {
+	if len(req.Machines) > 0 {
+		return len(req.Machines)
+	}
+	targets, err := fetchTargetsQuickly(ctx, cl, req.Job)
+	if err != nil {
+		return 0
+	}
+	if limit := targets.Value.NumberOfTargets; limit > 0 {
+		return min(limit, len(targets.Value.Machines))
+	}
+	return len(targets.Value.Machines)
+}
+
+// warnAboutUnmatchedMachines warns if any of the named machines is not currently a target of the job, because the job
+// won't run there. It prints nothing if the targets can't be determined quickly.
+func (c *cli) warnAboutUnmatchedMachines(ctx context.Context, cl *client.Client, job string, names []string) {
+	if len(names) == 0 {
+		return
+	}
+	targets, err := fetchTargetsQuickly(ctx, cl, job)
+	if err != nil {
+		return
+	}
+	matched := collectNames(targets.Value.Machines, nil, func(m *api.MatchedMachine) string { return m.Machine })
+	slices.Sort(matched)
+	unmatched := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		_, found := slices.BinarySearch(matched, name)
+		return found
+	})
+	if len(unmatched) == 0 {
+		return
+	}
+
+	advice := suggest.FormatDidYouMean(suggest.Similar(unmatched[0], matched))
+	if advice == "" {
+		advice = "see: " + commandHint("jobs targets", job)
+	}
+	consequence := "it won't run there"
+	if len(unmatched) == len(names) {
+		consequence = "it will run on no machine"
+	}
+	c.warn(fmt.Sprintf("the job's targets don't match %s now, so %s; %s",
+		joinFirstNames(unmatched), consequence, advice))
+}
+
+// fetchTargetsQuickly returns the machines that a job would run on now. It gives up after countTargetsTimeout.
+func fetchTargetsQuickly(ctx context.Context, cl *client.Client, job string) (client.Answer[api.JobTargets], error) {
+	ctx, cancel := context.WithTimeout(ctx, countTargetsTimeout)
+	defer cancel()
+	const ping = false
+	return cl.Targets(ctx, job, ping)
+}

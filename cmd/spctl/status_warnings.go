@@ -1,0 +1,194 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+// The status could have thousands of warnings, so the long lists are shortened.
+const (
+	// maxMachineWindowsShown is how many maintenance windows of individual machines spctl status lists.
+	maxMachineWindowsShown = 5
+	// maxProblemsShown is how many problems in the configuration files spctl status lists.
+	maxProblemsShown = 20
+)
+
+// statusWarnings collects the lines at the end of spctl status. A line's color shows how serious it is: red for an
+// error, yellow for a warning, and plain for a note.
+type statusWarnings struct{ lines []cell }
+
+func (w *statusWarnings) add(color string, texts ...string) {
+	for _, text := range texts {
+		w.lines = append(w.lines, cell{text, color})
+	}
+}
+
+func (w *statusWarnings) addf(color, format string, args ...any) {
+	w.add(color, fmt.Sprintf(format, args...))
+}
+
+// showStatusWarnings prints everything in the status that needs an operator's attention.
+func (c *cli) showStatusWarnings(s *api.Status) {
+	var w statusWarnings
+
+	// A node that is still joining knows no leader, although the cluster may have one. Don't warn in that case.
+	isJoining := s.Forming != ""
+	if s.Stale && !isJoining {
+		w.add(red, c.staleResponseWarning())
+	}
+	w.add(red, s.Faults...)
+	w.addCertificateProblem(s.Certificate)
+	if isJoining {
+		w.add(yellow, s.Forming)
+	}
+
+	w.addDeliveryProblems(s)
+	if s.Shadow != nil {
+		w.add(plain, shadowStatusLine(s.Shadow))
+	}
+	c.authWarned = s.Banner != "" // the banner says that authentication is off, so don't warn about that again
+	if c.authWarned {
+		w.add(yellow, s.Banner)
+	}
+	w.add(yellow, c.maintenanceLines(s.Maintenance)...)
+	w.addMemberProblems(s)
+	w.addConfigProblems(s.Config.Problems)
+
+	w.add(yellow, s.Retention...)
+	if n := s.Runs.DroppedEarly; n > 0 {
+		w.addf(yellow, "%s deleted earlier than history_age and history_runs allow: raise history_targets",
+			units.FormatCount(int(n), "run"))
+	}
+	if !s.Config.Valid {
+		w.add(red, "the files have errors: the last good configuration stays active; see: spctl config check")
+	}
+
+	for _, line := range w.lines {
+		symbol := "! "
+		if line.color == plain {
+			symbol = "→ "
+		}
+		c.stdout("%s\n", c.colorize(line.color, symbol+printable(line.text)))
+	}
+}
+
+func (w *statusWarnings) addCertificateProblem(cert *api.Certificate) {
+	if cert == nil || cert.Level == "" {
+		return
+	}
+	colors := map[string]string{api.LevelWarn: yellow, api.LevelFail: red}
+	w.addf(colors[cert.Level], "API: %s (%s)", cert.Problem, api.CertificateHint)
+}
+
+// addDeliveryProblems warns about events, notifications and heartbeats that the cluster could not deliver.
+func (w *statusWarnings) addDeliveryProblems(s *api.Status) {
+	for i := range s.Readers {
+		w.add(yellow, feedReaderWarnings(&s.Readers[i])...)
+	}
+	for i := range s.Channels {
+		ch := &s.Channels[i]
+		w.addf(yellow, "notifications to %s are failing: %s; see: spctl notify", ch.Name, ch.Problem)
+	}
+	for i := range s.NotTold { // the channels that recently gave up on a notification
+		w.add(yellow, undeliveredNotificationsLine(&s.NotTold[i]))
+	}
+	for _, h := range s.Heartbeats {
+		w.add(yellow, heartbeatFailureLine(h))
+	}
+}
+
+// addMemberProblems warns about nodes that are down, or whose files differ from the active configuration.
+func (w *statusWarnings) addMemberProblems(s *api.Status) {
+	var differFromPushed []string
+	for i := range s.Cluster.Members {
+		m := &s.Cluster.Members[i]
+		if m.Seen == "gone" {
+			w.addf(yellow, "%s is down; see: spctl cluster health", m.Name)
+		}
+
+		differs := m.ConfigDigest != "" && s.Config.Digest != "" && m.ConfigDigest != s.Config.Digest
+		if !differs {
+			continue
+		}
+		switch {
+		case s.Config.Source == api.SourcePushed:
+			differFromPushed = append(differFromPushed, m.Name)
+		case m.ID != s.Node.ID:
+			w.addf(yellow, "%s: its configuration files differ from the active ones", m.Name)
+		}
+	}
+
+	// The nodes' files are ignored after a push, so a difference is only worth a note.
+	if len(differFromPushed) > 0 {
+		w.addf(plain, "%s: files differ from the pushed configuration", strings.Join(differFromPushed, ", "))
+	}
+}
+
+func (w *statusWarnings) addConfigProblems(problems []saltpeter.Problem) {
+	for i, p := range problems {
+		if i == maxProblemsShown {
+			rest := units.FormatCount(len(problems)-i, "more problem")
+			w.addf(yellow, "%s with the files; see: spctl config check", rest)
+			break
+		}
+		color := yellow
+		switch p.Level {
+		case "error":
+			color = red
+		case "note":
+			color = plain
+		}
+		w.addf(color, "%s", p)
+	}
+}
+
+// maintenanceLines returns one line per maintenance window. It lists at most maxMachineWindowsShown windows of
+// individual machines, and counts the rest in a final line.
+func (c *cli) maintenanceLines(windows []api.Window) []string {
+	var lines []string
+	machineWindows := 0
+	for i := range windows {
+		if windows[i].Scope == "machine" {
+			machineWindows++
+			if machineWindows > maxMachineWindowsShown {
+				continue
+			}
+		}
+		lines = append(lines, c.maintenanceLine(&windows[i]))
+	}
+	if omitted := machineWindows - maxMachineWindowsShown; omitted > 0 {
+		rest := units.FormatCount(omitted, "more machine")
+		lines = append(lines, fmt.Sprintf("maintenance of %s: see spctl maintenance", rest))
+	}
+	return lines
+}
+
+// maintenanceLine describes a maintenance window in one line.
+func (c *cli) maintenanceLine(w *api.Window) string {
+	scope := "everything"
+	if w.Scope != "all" {
+		scope = w.Scope + " " + w.Name
+	}
+	return "maintenance of " + scope + " " + c.maintenanceDetails(w)
+}
+
+// maintenanceDetails describes how long a maintenance window or pause lasts, who started it, and why.
+func (c *cli) maintenanceDetails(w *api.Window) string {
+	var line string
+	switch {
+	case w.File:
+		line = "from the configuration files"
+	case w.Until != 0:
+		line = fmt.Sprintf("until %s (%s) by %s", c.formatTime(w.Until), c.relativeTime(w.Until), w.Actor)
+	default:
+		line = fmt.Sprintf("since %s with no end time, by %s", c.relativeTime(w.From), w.Actor)
+	}
+	if w.Reason != "" {
+		line += fmt.Sprintf(" — %q", w.Reason)
+	}
+	return line
+}
