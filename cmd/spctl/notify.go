@@ -46,6 +46,7 @@ func (c *cli) showNotifications(n *api.Notifications) {
 		c.stderrUnlessQuiet("nobody is notified: the configuration has no channel; see: spctl help notifications\n")
 		return
 	}
+
 	t := &table{header: []string{"CHANNEL", "KIND", "TO", "WAITING", "LAST"}}
 	for i := range n.Channels {
 		ch := &n.Channels[i]
@@ -79,6 +80,7 @@ func (c *cli) channelWarnings(ch *api.Channel) (lines []string) {
 	return lines
 }
 
+// undeliveredNotificationsLine says how many notifications the cluster gave up sending to a channel, and why.
 func undeliveredNotificationsLine(ch *api.Channel) string {
 	changes := units.FormatCount(int(ch.Refused), "change")
 	return fmt.Sprintf("%s was not notified of %s; last error: %s", ch.Name, changes, ch.Refusal)
@@ -94,12 +96,14 @@ func (c *cli) showRecentNotifications(recent []api.Notification) {
 		c.stderrUnlessQuiet("no notifications yet\n")
 		return
 	}
+
 	c.stdout("\n")
 	t := &table{header: []string{"TIME", "WHAT", "JOB", "RUN", "SENT TO", "WAITS FOR"}}
 	hasUndelivered := slices.ContainsFunc(recent, func(n api.Notification) bool { return len(n.NotTold) > 0 })
 	if hasUndelivered {
 		t.header = append(t.header, "NOT SENT TO")
 	}
+
 	for i := range recent {
 		n := &recent[i]
 		jobOrText := cmp.Or(n.Job, n.Text)
@@ -126,6 +130,8 @@ func notificationKindCell(n *api.Notification) cell {
 	}
 }
 
+// testChannel makes every node send a test message to the channel in args[0]. If one fails, spctl exits with
+// exitFailed.
 func (c *cli) testChannel(ctx context.Context, cl *client.Client, args []string) error {
 	resp, err := cl.TestChannel(ctx, args[0])
 	allSent := true

@@ -29,18 +29,18 @@ func (c *cli) checkOutputFormat() error {
 		return nil
 	}
 	invalid := c.format
-	c.format = formatTable
+	c.format = formatTable // the error itself must be printed in a valid format
 	return usageErrorf("unknown output format %q", invalid).WithHint("use -o %s", strings.Join(formats, ", "))
 }
 
 func (c *cli) wantsJSONOrYAML() bool { return c.format == formatJSON || c.format == formatYAML }
 
-// encodeRaw formats a JSON object as JSON or YAML text, depending on the output format. For YAML, every call after the
-// first puts the document separator "---" in front.
+// encodeRaw formats a JSON object in the selected output format, JSON or YAML.
 func (c *cli) encodeRaw(raw json.RawMessage) (string, error) {
 	if c.format != formatYAML {
 		return string(bytes.TrimRight(raw, "\n")) + "\n", nil
 	}
+
 	var doc yaml.Node // JSON is valid YAML, and a yaml.Node keeps the order of the keys
 	if err := yaml.Unmarshal(raw, &doc); err != nil {
 		return "", fmt.Errorf("read answer: %w", err)
@@ -52,6 +52,8 @@ func (c *cli) encodeRaw(raw json.RawMessage) (string, error) {
 	if err := enc.Encode(&doc); err != nil {
 		return "", fmt.Errorf("encode output: %w", err)
 	}
+
+	// Every document after the first needs a separator.
 	c.yamlDocs++
 	if c.yamlDocs > 1 {
 		return "---\n" + b.String(), nil
@@ -59,8 +61,7 @@ func (c *cli) encodeRaw(raw json.RawMessage) (string, error) {
 	return b.String(), nil
 }
 
-// useBlockStyle makes a YAML node that was parsed from JSON, and its children, encode as indented YAML. Empty lists and
-// maps stay [] and {}.
+// useBlockStyle changes the style of n and its children, so that they are encoded as indented YAML and not like JSON.
 func useBlockStyle(n *yaml.Node) {
 	n.Style = 0 // the default style, without JSON's quotes and brackets
 	isEmptyListOrMap := len(n.Content) == 0 && n.Kind != yaml.ScalarNode
@@ -107,6 +108,7 @@ func (c *cli) printSecret(text string) error {
 	if regular {
 		c.makeFileOwnerOnly(f, info)
 	}
+
 	c.stdout("%s", text)
 	if c.outErr != nil || !regular {
 		return c.outErr

@@ -55,8 +55,8 @@ func (c *cli) resumeCommand() *cobra.Command {
 	}, (*cli).jobNames)
 }
 
-// maintenancePeriodText describes when a maintenance window or pause ends. It includes the beginning if that is in the
-// future.
+// maintenancePeriodText says when a maintenance window or pause ends. If it has not begun yet, the text also says when
+// it begins.
 func (c *cli) maintenancePeriodText(w *api.Window) string {
 	begin := c.now()
 	fromText := ""

@@ -16,6 +16,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
+// A planned start is a manual run that a user requested for a later time, with "spctl start --at". It gets its run ID
+// at once, but no run exists until that time. It then becomes a run, unless it is skipped or was canceled.
+
 // parseStartTime parses the --at flag of spctl start.
 func (c *cli) parseStartTime(text string, follow bool) (time.Time, error) {
 	if follow {
@@ -29,6 +32,7 @@ func (c *cli) parseStartTime(text string, follow bool) (time.Time, error) {
 	return at, nil
 }
 
+// planStart asks the cluster to start a job at the given time, and prints the result.
 func (c *cli) planStart(ctx context.Context, cl *client.Client, req client.Start, at time.Time) error {
 	resp, err := cl.PlanStart(ctx, req, at)
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok {
@@ -43,6 +47,7 @@ func (c *cli) planStart(ctx context.Context, cl *client.Client, req client.Start
 				retryCommandLine(req, "--at", at.Format(time.RFC3339Nano)))
 		}
 	}
+
 	return printResponse(c, resp, withJobHint(ctx, cl, req.Job, err), func(accepted *api.StartAccepted) {
 		p := &accepted.PlannedStart
 		c.printNewPlannedStart(p)
@@ -57,9 +62,9 @@ func newTooOldToPlanError() error {
 		WithHint("upgrade all nodes first; spctl cluster status shows their versions")
 }
 
-// printNewPlannedStart prints the result of "spctl start --at". A repeated request returns the original start, so p may
-// no longer be pending.
+// printNewPlannedStart prints the result of "spctl start --at".
 func (c *cli) printNewPlannedStart(p *api.PlannedManualStart) {
+	// If the request was a repeat, p is the original start, which may no longer be pending.
 	switch {
 	case c.quiet || c.format == formatName:
 		c.stdout("%s\n", printable(p.ID))
@@ -123,9 +128,8 @@ func (c *cli) showPlannedStart(p *api.PlannedManualStart) {
 	c.printPlannedStartWarnings(p)
 }
 
-// checkPlannedStartHasRun checks that a start planned with "spctl start --at" has become a run. If it hasn't, the
-// result is a not-found error that describes the start's state. It returns nil if the ID is unknown or the request
-// fails.
+// checkPlannedStartHasRun returns a not-found error if id belongs to a planned start that has not become a run. In all
+// other cases it returns nil, even if the request fails.
 func (c *cli) checkPlannedStartHasRun(ctx context.Context, cl *client.Client, id string) error {
 	resp, err := cl.PlannedStart(ctx, id)
 	if err == nil && resp.Value.Run == nil {
@@ -135,8 +139,8 @@ func (c *cli) checkPlannedStartHasRun(ctx context.Context, cl *client.Client, id
 	return nil
 }
 
-// findSkippedPlannedStart fetches the "spctl start --at" request behind a skipped start. It returns nil if skip is nil
-// or no request is stored.
+// findSkippedPlannedStart returns the planned start that skip refers to. It returns nil if there is none, or if it
+// can't be fetched. skip may be nil.
 func findSkippedPlannedStart(ctx context.Context, cl *client.Client, skip *api.JobSkip) *api.PlannedManualStart {
 	if skip == nil || skip.PlannedStart == "" {
 		return nil
@@ -174,7 +178,7 @@ func plannedStartDetails(p *api.PlannedManualStart) string {
 	return joinNonEmpty(" · ", machines, formatParameters(p.Parameters), p.Note)
 }
 
-// showPlannedStartsOfJob prints the fields of spctl jobs show that list the job's planned starts.
+// showPlannedStartsOfJob prints a job's planned starts as part of "spctl jobs show".
 func (c *cli) showPlannedStartsOfJob(starts []api.PlannedManualStart) {
 	for i := range starts {
 		p := &starts[i]
@@ -212,6 +216,7 @@ func (c *cli) plannedStartsCommand() *cobra.Command {
 			if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
 				return newTooOldToPlanError()
 			}
+
 			// If the list is empty, check that the job exists. Its name may be misspelled.
 			namesOneJob := job != "" && !saltpeter.IsPattern(job)
 			if err == nil && len(starts.Items) == 0 && namesOneJob {
@@ -236,7 +241,7 @@ func (c *cli) showPlannedStarts(starts []api.PlannedManualStart) {
 	c.printTable(t)
 }
 
-// killableIDs is the completer for spctl kill. It offers unfinished runs and planned starts.
+// killableIDs returns the IDs of unfinished runs and planned starts, for the shell completion of "spctl kill".
 func (c *cli) killableIDs(ctx context.Context, cl *client.Client) []string {
 	starts, err := cl.PlannedStarts(ctx, nil)
 	planned := collectNames(starts.Items, err, func(p *api.PlannedManualStart) string { return p.ID })

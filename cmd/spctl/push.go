@@ -19,8 +19,8 @@ import (
 // pushOptions holds the argument and flags of spctl config push.
 type pushOptions struct {
 	dir     string
-	from    uint64
-	hasFrom bool // --from was given
+	from    uint64 // the configuration revision that the files are based on
+	hasFrom bool   // true if --from was given
 	dryRun  bool
 	yes     bool
 }
@@ -159,16 +159,17 @@ func (c *cli) confirmDestructiveChanges(ctx context.Context, changes *api.Config
 	return c.confirm(ctx, "Remove "+strings.Join(losses, ", and ")+"?")
 }
 
-// maxChangesShown is how many configuration changes are listed.
+// maxChangesShown is the maximum number of configuration changes that spctl prints as text.
 const maxChangesShown = 100
 
-// showConfigChanges prints the changes to the active configuration, one line per job. Each line also lists the job's
-// changed keys, if changedKeysByJob has them.
+// showConfigChanges prints one line for each job that is added, changed or removed. changedKeysByJob may be nil. If it
+// has an entry for a job, the job's line also names the changed keys.
 func (c *cli) showConfigChanges(title string, changes *api.ConfigChanges, changedKeysByJob map[string][]string) {
 	if changes.Empty() {
 		c.stdoutUnlessQuiet("%s: none\n", title)
 		return
 	}
+
 	var lines []string
 	add := func(color, symbol string, names ...string) {
 		for _, name := range names {
@@ -188,6 +189,7 @@ func (c *cli) showConfigChanges(title string, changes *api.ConfigChanges, change
 	if changes.Maintenance {
 		add(yellow, "~", "saltpeter_maintenance")
 	}
+
 	if more := len(lines) - maxChangesShown; more > 0 {
 		lines = append(lines[:maxChangesShown], fmt.Sprintf("and %d more; -o json lists them", more+changes.LeftOut))
 	}

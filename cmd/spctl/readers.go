@@ -7,8 +7,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// feedReaderLagLine describes how many events have yet to be delivered to a consumer of the cluster's events, such as a
-// search server.
+// feedReaderLagLine says how far a feed reader is behind. A feed reader delivers the cluster's events to a
+// destination such as Elasticsearch.
 func (c *cli) feedReaderLagLine(r *api.Reader) string {
 	if r.Behind == 0 {
 		return r.Name + " · up to date"
@@ -17,8 +17,8 @@ func (c *cli) feedReaderLagLine(r *api.Reader) string {
 	return fmt.Sprintf("%s · %s behind, since %s", r.Name, undelivered, c.relativeTime(r.Oldest))
 }
 
-// feedReaderWarnings returns warnings about delivering the cluster's events to one consumer, such as a search server.
-// They cover delayed, rejected and dropped events.
+// feedReaderWarnings returns warnings about events that did not reach a destination such as Elasticsearch, because
+// they were delayed, rejected or dropped.
 func feedReaderWarnings(r *api.Reader) (lines []string) {
 	if r.Problem != "" {
 		lines = append(lines, fmt.Sprintf("delivery to %s is delayed: %s", r.Name, r.Problem))

@@ -12,8 +12,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// recoverCommand returns spctl cluster recover, which runs "saltpeter recover". The saltpeter binary does the work,
-// because spctl only talks to nodes and does not know the layout of a data directory.
+// recoverCommand returns the command "spctl cluster recover". It delegates to "saltpeter recover", because spctl does
+// not know the layout of a node's data directory.
 func (c *cli) recoverCommand() *cobra.Command {
 	var yes, dryRun bool
 	cmd := &cobra.Command{

@@ -56,10 +56,9 @@ type periodReport struct {
 	Failures []api.FailedRunGroup `json:"failures,omitempty"`
 	// HistoryFrom is when the stored history begins. It is set only if that is later than the start of the period.
 	HistoryFrom api.Time `json:"history_from,omitempty"`
-	// Shorter maps a job's name to the start of its stored history, for jobs whose history begins later than the
-	// overall history.
+	// Shorter lists the jobs that have a shorter history than the others. Each value is when the job's history begins.
 	Shorter map[string]api.Time `json:"shorter,omitempty"`
-	// Notes reports an unknown group.
+	// Notes is set if --group names an unknown group.
 	Notes *api.FilterNotes `json:"notes,omitempty"`
 }
 
@@ -69,8 +68,8 @@ func (p *periodReport) period() (since, until api.Time) {
 	return timeFromQuery(span, "since"), timeFromQuery(span, "until")
 }
 
-// hasSkipsOutsidePeriod reports whether a series of skipped starts extends beyond the report's period. The report's
-// skip count is then inexact, because a series doesn't store the time of each start.
+// hasSkipsOutsidePeriod reports whether the report counts skipped starts from outside its period. This can happen
+// because consecutive skipped starts are stored as a single record.
 func (p *periodReport) hasSkipsOutsidePeriod() bool {
 	since, until := p.period()
 	return slices.ContainsFunc(p.Skips, func(s api.JobSkip) bool {
@@ -108,21 +107,22 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 	return c.showReport(&report)
 }
 
-// fetchRuns adds to the report the runs that were in progress during the period. It also fetches the failed runs
-// grouped by job and message. If a run was retried, only its last attempt in the period counts.
+// fetchRuns adds to the report the runs that were in progress during the period.
 func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, period url.Values) error {
 	query := maps.Clone(period)
 	query.Del("since")
 	query.Set("active_since", p.Since)
-	query.Set("last_attempts", "true")
+	query.Set("last_attempts", "true") // of a run that was retried, only the last attempt in the period counts
+
 	groups, err := cl.FailedRuns(ctx, query)
 	isOlderNode := saltpeter.CodeOf(err) == saltpeter.CodeNotFound
-	if isOlderNode { // it can only list the runs that began in the period
+	if isOlderNode { // an older node can only list the runs that began in the period
 		query = period
 	} else if err != nil {
 		return err
 	}
 	p.Failures = groups.Value.Groups
+
 	runs, err := p.fetchNonOKRuns(ctx, cl, query)
 	if err != nil {
 		return err
@@ -138,7 +138,7 @@ func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, period 
 			p.OK++
 		case r.CountsAsFailed():
 			p.Failed = append(p.Failed, r)
-		case r.WasSkipped():
+		case r.WasSkipped(): // the run used no machine, so report it as a skipped start
 			p.Skips = append(p.Skips, api.JobSkip{Job: r.Job, Group: r.Group, Skip: api.Skip{
 				Reason: reasonRanNowhere, Count: 1, First: r.Claimed, Last: r.Claimed, Detail: r.Text,
 			}})
@@ -192,6 +192,7 @@ func (c *cli) showReport(report *periodReport) error {
 		c.stdout("%s: nothing is known, because the history begins at %s\n", period, c.formatTime(report.HistoryFrom))
 		return nil
 	}
+
 	c.stdoutUnlessQuiet("%s:\n%s ok, %d failed, %d still running; %s did not run when due\n", period,
 		units.FormatCount(report.OK, "run"), report.countFailedRuns(), len(report.Running),
 		units.FormatCount(len(jobsWithSkippedStarts(report.Skips)), "job"))
@@ -203,6 +204,7 @@ func (c *cli) showReport(report *periodReport) error {
 		c.stdoutUnlessQuiet("Incomplete for jobs with more runs or skips than are kept: %s\n",
 			printable(joinFirstNames(incompleteJobs)))
 	}
+
 	c.showFailedSection(report)
 	c.showRunningSection(report.Running)
 	c.showSkippedSection(report.Skips)

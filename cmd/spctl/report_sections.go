@@ -19,13 +19,15 @@ const (
 	maxOmittedJobNames    = 20
 )
 
-// showFailedSection prints a report's failed runs, grouped into one row per job and message. With -o wide, it also
-// lists the individual runs. With -o name, or if the node can't group runs, it lists only the individual runs.
+// showFailedSection prints the part of a report that lists the failed runs.
 func (c *cli) showFailedSection(report *periodReport) {
+	// Normally, the runs are grouped into one row per job and message.
 	if len(report.Failures) > 0 && c.format != formatName {
 		c.stdoutUnlessQuiet("\nFailed\n")
 		c.showFailureGroups(report.Failures)
 	}
+
+	// List the individual runs with -o wide or -o name, or if the node is too old to group them.
 	listsRuns := c.format != formatTable || len(report.Failures) == 0
 	if listsRuns && len(report.Failed) > 0 {
 		c.stdoutUnlessQuiet("\nFailed runs\n")
@@ -60,6 +62,7 @@ func (c *cli) showFailureGroups(groups []api.FailedRunGroup) {
 // selectFailureGroups splits groups of failed runs into those that get a row in the report and those that don't fit. It
 // keeps their order. Every job gets a row before any job gets a second one.
 func selectFailureGroups(groups []api.FailedRunGroup) (shown, omitted []api.FailedRunGroup) {
+	// Each pass gives every job one more row, until the table is full.
 	isShown := make([]bool, len(groups))
 	count := 0
 	for range maxFailureRowsPerJob {
@@ -72,6 +75,7 @@ func selectFailureGroups(groups []api.FailedRunGroup) (shown, omitted []api.Fail
 			}
 		}
 	}
+
 	for i := range groups {
 		if isShown[i] {
 			shown = append(shown, groups[i])
@@ -82,13 +86,14 @@ func selectFailureGroups(groups []api.FailedRunGroup) (shown, omitted []api.Fail
 	return shown, omitted
 }
 
-// describeOmittedGroups returns a line that counts the failed runs that did not fit in a report's table. The line also
-// names the jobs that are still failing but don't appear in the table at all.
+// describeOmittedGroups summarizes in one line the failed runs that did not fit in a report's table.
 func describeOmittedGroups(shown, omitted []api.FailedRunGroup) string {
 	isMentioned := map[string]bool{}
 	for i := range shown {
 		isMentioned[shown[i].Job] = true
 	}
+
+	// Count the omitted runs and their jobs. Collect the jobs that are still failing but have no row in the table.
 	runs := 0
 	jobs := map[string]bool{}
 	var failing []string
@@ -101,6 +106,7 @@ func describeOmittedGroups(shown, omitted []api.FailedRunGroup) string {
 			failing = append(failing, g.Job)
 		}
 	}
+
 	line := fmt.Sprintf("and %s of %s; see -o wide.",
 		units.FormatCount(runs, "more failed run"), units.FormatCount(len(jobs), "job"))
 	if len(failing) == 0 {
@@ -120,12 +126,14 @@ func jobStateCell(state string) cell {
 	}
 }
 
-// describeFailureGroup returns the message of a group of failed runs, in the form "machine: result: message". The
-// result, such as "lost", is omitted for an ordinary failure with a nonzero exit code.
+// describeFailureGroup returns the error message that a group of failed runs has in common, with details such as the
+// machine's name.
 func (c *cli) describeFailureGroup(g *api.FailedRunGroup) string {
-	if g.Unread {
+	if g.Unread { // the node did not read the output of these runs
 		return "(older runs; too many to read their messages)"
 	}
+
+	// Build "machine: result: message". Leave out a result, such as "lost", if the table already shows it.
 	message := g.Line
 	if c.format != formatWide {
 		message = plaintext.SingleLine(message, maxReportMessageBytes)
@@ -137,6 +145,8 @@ func (c *cli) describeFailureGroup(g *api.FailedRunGroup) string {
 		message = joinNonEmpty(": ", g.State, message)
 	}
 	message = joinNonEmpty(": ", g.Machine, message)
+
+	// Append the remarks.
 	if g.Newest.Cause == saltpeter.CauseExec {
 		message += " (last: " + g.Newest.ID + ")"
 	}
@@ -160,7 +170,7 @@ func (c *cli) showRunningSection(runs []api.Run) {
 	}
 	omitted := 0
 	if c.format == formatTable {
-		omitted = max(len(runs)-maxRunningRows, 0)
+		omitted = max(len(runs)-maxRunningRows, 0) // the newest runs come first
 	}
 	c.stdoutUnlessQuiet("\nStill running\n")
 	c.printTable(c.runsTable(runs[omitted:]))

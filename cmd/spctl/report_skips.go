@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// showSkippedSection prints a report's skipped starts, with one row per job and reason. With -o wide or -o name, each
-// series of consecutive skipped starts gets its own row.
+// showSkippedSection prints the part of a report that lists the skipped starts. It groups them by job and reason,
+// except with -o wide or -o name.
 func (c *cli) showSkippedSection(skips []api.JobSkip) {
 	if len(skips) == 0 {
 		return
@@ -19,6 +19,7 @@ func (c *cli) showSkippedSection(skips []api.JobSkip) {
 		c.showAllSkips(skips)
 		return
 	}
+
 	t := &table{header: []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"}, wrapLastColumn: true}
 	for _, g := range groupSkips(skips) {
 		job, detail := g.jobs[0], g.Detail
@@ -31,25 +32,25 @@ func (c *cli) showSkippedSection(skips []api.JobSkip) {
 	c.printTable(t)
 }
 
-// reasonRanNowhere is the reason that a report shows when a run skipped all its machines. The exact cause is in the
-// run's text: machine maintenance, overlap, a pause or the job's removal.
+// reasonRanNowhere is the reason that a report shows for a run that skipped all its machines. The run's text has the
+// exact cause, such as maintenance.
 const reasonRanNowhere = "skipped"
 
-// skipGroup holds skipped starts that have the same reason.
+// skipGroup is one row in a report's table of skipped starts. It sums up starts that were skipped for the same reason.
 type skipGroup struct {
 	api.Skip
 	jobs []string
 }
 
-// groupSkips groups skipped starts by job and reason, with the largest group first. If that gives more than maxSkipRows
-// groups, the smaller groups that share a reason are merged across jobs.
+// groupSkips groups skipped starts by job and reason, with the largest group first. If there are many groups, the
+// smaller ones cover several jobs.
 func groupSkips(skips []api.JobSkip) []skipGroup {
 	groups := make([]skipGroup, len(skips))
 	for i := range skips {
 		groups[i] = skipGroup{skips[i].Skip, []string{skips[i].Job}}
 	}
 	groups = mergeSkipGroups(groups, func(g *skipGroup) string {
-		if g.Reason == reasonRanNowhere { // only the detail has the cause
+		if g.Reason == reasonRanNowhere { // the actual cause is in Detail, so group by that too
 			return g.Reason + " " + g.jobs[0] + " " + g.Detail
 		}
 		return g.Reason + " " + g.jobs[0]
@@ -64,8 +65,7 @@ func groupSkips(skips []api.JobSkip) []skipGroup {
 	return append(groups[:kept], mergedAcrossJobs...)
 }
 
-// mergeSkipGroups merges the groups that have the same key, and sorts the result with the largest first. If merged
-// groups differ in their Detail field, the field is cleared.
+// mergeSkipGroups merges the groups for which keyOf returns the same key. It returns the largest group first.
 func mergeSkipGroups(groups []skipGroup, keyOf func(*skipGroup) string) (merged []skipGroup) {
 	indexByKey := map[string]int{}
 	for _, g := range groups {
@@ -75,6 +75,7 @@ func mergeSkipGroups(groups []skipGroup, keyOf func(*skipGroup) string) (merged 
 			merged = append(merged, g)
 			continue
 		}
+
 		sum := &merged[i]
 		sum.Count += g.Count
 		sum.First = min(sum.First, g.First)

@@ -9,7 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// anyJob stands in for a job name, to ask for the warnings about all jobs.
+// anyJob is the empty job name. It asks for warnings about all jobs, instead of one particular job.
 const anyJob = ""
 
 // newParentCommand returns a command that only contains subcommands. Run by itself, it prints its help.
@@ -59,8 +59,8 @@ func printResponse[T any](c *cli, resp client.Answer[T], err error, showText fun
 	return c.outErr
 }
 
-// printList prints a list from the API as JSON, YAML or text. Text is printed by showText, except that an empty list
-// prints emptyMessage to standard error. If err is not nil, it only returns err.
+// printList prints a list from the API in the selected format, and calls showText for text output. An empty list
+// prints emptyMessage to standard error instead of text. If err is not nil, printList prints nothing and returns err.
 func printList[T any](c *cli, list client.List[T], err error, emptyMessage string, showText func([]T)) error {
 	if err != nil {
 		return err
@@ -77,8 +77,8 @@ func printList[T any](c *cli, list client.List[T], err error, emptyMessage strin
 	return c.outErr
 }
 
-// errorOrExitCode returns err if it is not nil. Otherwise it returns nil if the command succeeded, and the given exit
-// code if it did not.
+// errorOrExitCode returns the error that a command should end with. If err is nil but the command has not succeeded,
+// it returns code, which only sets spctl's exit code. Otherwise it returns err.
 func errorOrExitCode(err error, succeeded bool, code silentExitError) error {
 	if err == nil && !succeeded {
 		return code
@@ -97,8 +97,8 @@ func buildQuery(values map[string]string) url.Values {
 	return query
 }
 
-// collectNames returns the name of each item. It returns nil if err is not nil, because the names are only used for
-// suggestions.
+// collectNames returns the name of each item, for use in suggestions. err is the error from fetching the items. If it
+// is not nil, there are no names.
 func collectNames[T any](items []T, err error, name func(*T) string) []string {
 	if err != nil {
 		return nil

@@ -22,6 +22,8 @@ func (c *cli) resourcesCommand() *cobra.Command {
 	}
 }
 
+// showResources prints one row for each run that holds or waits for a resource. A resource has a number of slots, which
+// limits how many commands may use it at the same time.
 func (c *cli) showResources(all []api.ResourceUse) {
 	t := &table{header: []string{"RESOURCE", "USED", "RUN", "MACHINES", "STATE"}}
 	for i := range all {

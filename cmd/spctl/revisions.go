@@ -33,6 +33,8 @@ func (c *cli) configReloadCommand() *cobra.Command {
 	return cmd
 }
 
+// showReloadResult prints whether the leader's configuration files are now active. If they are not, spctl exits with
+// exitInvalidConfig.
 func (c *cli) showReloadResult(ctx context.Context, resp client.Answer[api.Reloaded], err error) error {
 	err = printResponse(c, resp, err, func(reloaded *api.Reloaded) {
 		problems := config.Format(reloaded.Problems)
@@ -99,6 +101,7 @@ func (c *cli) listRevisions(ctx context.Context, cl *client.Client, limit int) e
 		c.stderr("no configuration has been active yet\n")
 		return nil
 	}
+
 	t := &table{header: []string{"REVISION", "SINCE", "FROM", "JOBS", "ADDED", "CHANGED", "REMOVED"}}
 	for _, r := range list.Items {
 		from := r.Node

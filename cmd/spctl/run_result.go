@@ -20,8 +20,8 @@ func (c *cli) runResultCell(r *api.Run) cell {
 	return cell{formatRunResult(r), color}
 }
 
-// formatRunResult returns a run's state with the number of machines that it applies to, such as "ok on 3", "failed
-// on 1 of 3" or "ok on 1 of 3, 2 skipped".
+// formatRunResult formats a run's state and its machine counts. Examples are "ok on 3", "failed on 1 of 3" and
+// "ok on 1 of 3, 2 skipped".
 func formatRunResult(r *api.Run) string {
 	succeeded := r.Counts[saltpeter.OK.String()]
 	finished := r.Counts["counted"] // excludes skipped machines, and unreachable ones that the job ignores

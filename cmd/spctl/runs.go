@@ -56,7 +56,7 @@ func (c *cli) listRuns(ctx context.Context, cl *client.Client, query url.Values,
 	if err != nil {
 		return err
 	}
-	if len(runs.Items) == 0 {
+	if len(runs.Items) == 0 { // the job's name may be misspelled
 		if err := checkJobFilter(ctx, cl, query.Get("job")); err != nil {
 			return err
 		}
@@ -74,7 +74,7 @@ func (c *cli) showRuns(runs client.List[api.Run]) {
 		c.stderrUnlessQuiet("no runs\n")
 		return
 	}
-	if runs.Items[0].Machine != nil {
+	if runs.Items[0].Machine != nil { // the list is filtered by a single machine
 		c.printTable(c.machineRunsTable(runs.Items))
 	} else {
 		c.printTable(c.runsTable(runs.Items))
@@ -124,13 +124,13 @@ func (c *cli) machineRunsTable(runs []api.Run) *table {
 	return t
 }
 
+// runNotesText returns the text of the NOTE column for a run.
 func (c *cli) runNotesText(r *api.Run) string {
 	return joinNonEmpty(" · ", r.Command, formatParameters(r.Parameters), r.Note, cmp.Or(r.Text, failureCountsLine(r)),
 		c.retryLine(r), catchUpParentLine(r), runWaitText(r), r.JobChangeText())
 }
 
-// startedBy returns who started a run. For a run that another run triggered, such as a retry, it returns that cause
-// instead.
+// startedBy returns who started a run. If another run triggered it, the result is the kind of trigger, such as "retry".
 func startedBy(r *api.Run) string {
 	switch r.Cause {
 	case saltpeter.CauseRetry, saltpeter.CauseCatchUp, saltpeter.CauseAfter:
@@ -139,8 +139,8 @@ func startedBy(r *api.Run) string {
 	return r.Actor
 }
 
-// failureCountsLine counts a failed run's machines by kind of failure, such as "1 killed, 2 lost". It doesn't count
-// machines on which the command simply exited with a nonzero code, or never started.
+// failureCountsLine counts the unusual failures in a failed run, as in "1 killed, 2 lost". It covers machines that
+// timed out, were killed, were lost or were unreachable.
 func failureCountsLine(r *api.Run) string {
 	if r.State != saltpeter.RunFailed.String() {
 		return ""

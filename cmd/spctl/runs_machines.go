@@ -57,7 +57,7 @@ func machineStateCell(m *api.Machine) cell {
 	return cell{m.State, red}
 }
 
-// isSkippedState reports whether a machine in the given state took no part in the run.
+// isSkippedState reports whether state means that a machine took no part in its run.
 func isSkippedState(state string) bool {
 	s, ok := saltpeter.ParseTargetState(state)
 	return ok && s.IsSkipped()
@@ -83,11 +83,11 @@ func machineNotes(m *api.Machine) string {
 	return strings.Join(parts, " · ")
 }
 
-// machineSignalText names the signal that ended the command on m, or returns "". If the result has no explanation of
-// its own, the text may add a likely cause.
+// machineSignalText names the signal that ended the command on a machine, or returns "" if there was none.
 func machineSignalText(m *api.Machine) string {
 	switch {
 	case m.State == saltpeter.Failed.String() && m.Code != nil && m.Text == "":
+		// The failure has no other explanation, so add a likely cause, such as running out of memory.
 		return api.SignalText(*m.Code, m.Signal)
 	case m.Signal != 0:
 		return fmt.Sprintf("signal %d", m.Signal)

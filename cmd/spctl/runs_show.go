@@ -56,6 +56,7 @@ func (c *cli) showRunOrPlannedStart(ctx context.Context, cl *client.Client, id s
 	})
 }
 
+// showRun prints the fields of a run. waitsFor says what is blocking the run, or is "" if nothing is.
 func (c *cli) showRun(r *api.Run, waitsFor string) {
 	killed := [2]string{"Killed", ""}
 	if r.KilledAfterEnd {
@@ -72,7 +73,7 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		reconnected = units.FormatCount(r.Back, "machine") + " assumed lost, still running the command"
 	}
 	byLabel := "By"
-	if r.Exec != nil { // the person must not be mistaken for the command's user
+	if r.Exec != nil { // a one-off command also has the field "As user", so "By" would be ambiguous
 		byLabel = "Started by"
 	}
 
@@ -107,9 +108,9 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 	c.printFields(fields)
 }
 
-// describeStartedBy says who or what started a run, and from where. If an earlier run triggered this one, it names the
-// earlier run. The recorded actor would be useless in that case, because it is always the scheduler.
+// describeStartedBy says who or what started a run, and from where.
 func describeStartedBy(r *api.Run) string {
+	// If an earlier run triggered this one, name that run. r.Actor would only name the scheduler.
 	switch r.Cause {
 	case saltpeter.CauseRetry:
 		return joinNonEmpty(" of ", "automatic retry", r.Parent) + " (" + r.Origin + ")"
@@ -120,8 +121,8 @@ func describeStartedBy(r *api.Run) string {
 	}
 }
 
-// oneOffCommandFields returns the fields of spctl runs show that describe a one-off command. They are empty for other
-// runs.
+// oneOffCommandFields returns the labels and values that describe a run of "spctl exec". For other runs, the values are
+// empty.
 func oneOffCommandFields(r *api.Run) [][2]string {
 	request := r.Exec
 	if request == nil { // older nodes report only the command
@@ -161,10 +162,7 @@ func stateCountsLine(r *api.Run) string {
 	return strings.Join(parts, " · ")
 }
 
-// withRunHint makes a "run not found" error more helpful, and returns other errors unchanged:
-//   - If runID belongs to a planned start, the error describes that start.
-//   - If runID identifies a job, a hint names the job's newest run.
-//   - Otherwise, a hint lists similar job names.
+// withRunHint adds advice to a "run not found" error. It returns other errors unchanged.
 func (c *cli) withRunHint(ctx context.Context, cl *client.Client, runID string, err error) error {
 	apiErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok || apiErr.Code != saltpeter.CodeNotFound {
@@ -173,15 +171,20 @@ func (c *cli) withRunHint(ctx context.Context, cl *client.Client, runID string, 
 	if _, runErr := cl.Run(ctx, runID); runErr == nil {
 		return err // the run exists, so the error is about something in it
 	}
+
 	if notStarted := c.checkPlannedStartHasRun(ctx, cl, runID); notStarted != nil {
 		return notStarted
 	}
+
+	// Guess which job the user meant. runID may be a job's name, or a run ID, which is the name plus "_" and a suffix.
 	job := runID
 	if i := strings.LastIndexByte(runID, '_'); i > 0 {
 		if _, jobErr := cl.Job(ctx, runID); jobErr != nil {
 			job = runID[:i]
 		}
 	}
+
+	// Suggest the job's newest run, or else similar job names.
 	runs, listErr := cl.Runs(ctx, url.Values{"job": {job}}, 1)
 	if listErr != nil {
 		return err

@@ -20,7 +20,7 @@ import (
 const (
 	// defaultStatesPeriod is how far back spctl states looks without --since, --until or --run.
 	defaultStatesPeriod = "24h"
-	// defaultStatesLimit is how many states are listed without --limit.
+	// defaultStatesLimit is how many Salt states spctl lists if --limit is not given.
 	defaultStatesLimit = 100
 )
 
@@ -94,7 +94,7 @@ func (c *cli) showSaltStates(all *api.SaltStates) {
 	}
 	for i := range all.Items {
 		s := &all.Items[i]
-		if c.format == formatName && s.Result == api.StateError { // it has no ID
+		if c.format == formatName && s.Result == api.StateError { // -o name prints IDs, and an error has none
 			continue
 		}
 		t.addRow(saltStateResultCell(s), s.Function, s.ID, s.Runs, c.formatShortTime(s.Last),
@@ -106,11 +106,11 @@ func (c *cli) showSaltStates(all *api.SaltStates) {
 	c.reportOmittedSaltStates(all, "raise --limit")
 }
 
-// showSaltStatesOfRun lists the Salt states of a run below its other fields. It prints nothing for a run that applies
-// no states.
+// showSaltStatesOfRun prints the table of Salt states in "spctl runs show". It prints nothing if the run applies no
+// states.
 func (c *cli) showSaltStatesOfRun(ctx context.Context, cl *client.Client, run string) {
 	resp, err := cl.SaltStates(ctx, url.Values{"run": {run}, "limit": {strconv.Itoa(defaultStatesLimit)}})
-	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound { // the node is too old to have state jobs
+	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound { // the node is too old to support Salt states
 		return
 	}
 	if err == nil && !resp.Value.Complete {
@@ -119,6 +119,7 @@ func (c *cli) showSaltStatesOfRun(ctx context.Context, cl *client.Client, run st
 	if err != nil {
 		c.stderr("the list of Salt states is incomplete: %v\n", err)
 	}
+
 	t := &table{header: []string{"RESULT", "FUNCTION", "ID", "MACHINES", "CAUSE"}, wrapLastColumn: true}
 	for i := range resp.Value.Items {
 		s := &resp.Value.Items[i]

@@ -93,8 +93,8 @@ func isVisibleColorSequence(sequence string) bool {
 	return !hasConcealAttribute(paramList)
 }
 
-// hasConcealAttribute reports whether the parameters of an ANSI style sequence include 8, which makes text invisible.
-// An 8 that is part of a color, as in 38;5;8, does not count.
+// hasConcealAttribute reports whether an ANSI style sequence makes text invisible. paramList holds the sequence's
+// parameters, such as "1;31".
 func hasConcealAttribute(paramList string) bool {
 	const (
 		conceal         = "8"
@@ -106,6 +106,8 @@ func hasConcealAttribute(paramList string) bool {
 	for i, param := range params {
 		params[i] = strings.TrimLeft(param, "0")
 	}
+
+	// Look for the conceal parameter. Skip the arguments of colors, because the 8 in "38;5;8" is only a color number.
 	for i := 0; i < len(params); i++ {
 		hasColor := (params[i] == foregroundColor || params[i] == backgroundColor) && i+1 < len(params)
 		switch {

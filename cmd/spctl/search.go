@@ -16,7 +16,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// searchFlags are the flags that spctl search and spctl messages share.
+// searchFlags holds the flags of the commands that search the output of runs, such as "spctl search".
 type searchFlags struct {
 	runFilterFlags
 	regexp, ignoreCase bool
@@ -123,15 +123,17 @@ func formatStateAndExitCode(l *api.FoundLine) string {
 }
 
 // reportSearchOutcome prints what a search left out, such as older runs or deleted output. It returns the error that
-// determines the exit code.
+// determines the exit code. found says whether anything matched, and emptyMessage is printed if nothing did.
 func (c *cli) reportSearchOutcome(
 	ctx context.Context, cl *client.Client, f *searchFlags, end api.SearchEnd, found bool, emptyMessage string,
 ) error {
+	// If nothing matched, the job's name may be misspelled.
 	if !found && end.Complete {
 		if err := checkJobFilter(ctx, cl, f.job); err != nil {
 			return err
 		}
 	}
+
 	c.printFilterNotes(end.Notes)
 	if end.NextCursor != "" {
 		c.stderrUnlessQuiet("older runs were not searched; continue with --cursor %s\n", printable(end.NextCursor))
@@ -140,6 +142,7 @@ func (c *cli) reportSearchOutcome(
 	if f.since != "" || !found {
 		c.warnIfSearchPredatesHistory(end)
 	}
+
 	switch {
 	case end.Unreadable > 0:
 		return saltpeter.Errorf(saltpeter.CodeInternal,

@@ -46,14 +46,15 @@ func (c *cli) showMessageGroups(all *api.Messages) {
 	if more := all.Messages - len(all.Items); more > 0 {
 		c.stderrUnlessQuiet("%s not shown: raise --limit\n", units.FormatCount(more, "message"))
 	}
-	if lines := all.Ungrouped - all.UngroupedMissing; lines > 0 { // reportSearchOutcome reports the others
+	// Don't count the lines of runs whose output is gone, because reportSearchOutcome reports those runs.
+	if lines := all.Ungrouped - all.UngroupedMissing; lines > 0 {
 		c.stderrUnlessQuiet("%s not grouped: too many different messages, or the output is missing\n",
 			units.FormatCount(lines, "line"))
 	}
 }
 
-// showMessageGroup prints one result of "spctl messages". The message gets a line of its own, so that it is never
-// truncated. The lines below it say in which jobs, on which machines and when it occurred.
+// showMessageGroup prints one result of "spctl messages": a message, and below it where and when the message occurred.
+// The message has a line of its own, so that it is never truncated.
 func (c *cli) showMessageGroup(m *api.Message) {
 	example := &m.Examples[0]
 	text := printable(cmp.Or(m.Text, example.Line, "no output, "+formatStateAndExitCode(example)))
@@ -75,6 +76,7 @@ func (c *cli) showMessageGroup(m *api.Message) {
 	if first := c.formatShortTime(m.First); first != period {
 		period = first + " to " + period
 	}
+
 	c.stdout("%s\n  %s of %s on %s\n  %s; last: %s\n", text, units.FormatCount(m.Runs, "run"), printable(jobs),
 		printable(machines), period, printable(example.Run))
 	if c.format == formatWide {

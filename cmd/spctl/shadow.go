@@ -16,6 +16,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
+// Before a cluster replaces the Python Saltpeter, this program's predecessor, it can run in shadow mode. It then
+// records when each job is due, but leaves the start to the Python Saltpeter. "spctl shadow report" compares these due
+// times with the Python Saltpeter's log. Each problem, such as a missed, late or duplicate start, is called a finding.
+
 func (c *cli) shadowCommand() *cobra.Command {
 	return c.newParentCommand("shadow", "Compare this cluster with the scheduler that it will replace",
 		c.shadowReportCommand())
@@ -26,8 +30,8 @@ type shadowReportOptions struct {
 	logs, documents, index string
 	since, late            string
 
-	from          time.Time
-	lateThreshold time.Duration
+	from          time.Time     // the parsed value of --since
+	lateThreshold time.Duration // the parsed value of --late
 }
 
 func (c *cli) shadowReportCommand() *cobra.Command {
@@ -67,16 +71,16 @@ type shadowComparison struct {
 	Unknown []string             `json:"unknown"` // jobs that only the Python Saltpeter has
 	Last    api.Time             `json:"last"`    // time of the Python Saltpeter's last entry
 	After   int                  `json:"after"`   // number of starts that were due after Last
-	due     int
-	made    int
+	due     int                  // number of starts that were due, in all jobs
+	made    int                  // number of due starts that the Python Saltpeter made
 }
 
-// jobStartComparison compares one job's scheduled times with the starts that the Python Saltpeter made.
+// jobStartComparison compares when one job was due with when the old scheduler, the Python Saltpeter, started it.
 type jobStartComparison struct {
 	Job      string           `json:"job"`
 	Due      int              `json:"due"`
 	Made     int              `json:"made"`
-	Skipped  int              `json:"skipped"` // because the previous run was still running
+	Skipped  int              `json:"skipped"` // starts skipped because the previous run was still running
 	Findings []shadow.Finding `json:"findings"`
 	result   shadow.Result
 }
@@ -89,6 +93,7 @@ func (c *cli) runShadowReport(ctx context.Context, cl *client.Client, opts *shad
 	if opts.lateThreshold, err = units.ParseDuration(opts.late); err != nil {
 		return usageErrorf("--late %q is not a duration", opts.late).WithHint("write seconds, or 10s, 1m")
 	}
+
 	records, err := c.readPythonRunLog(ctx, opts)
 	if err != nil {
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "%v", err)
@@ -99,6 +104,7 @@ func (c *cli) runShadowReport(ctx context.Context, cl *client.Client, opts *shad
 	if err != nil {
 		return err
 	}
+
 	if c.wantsJSONOrYAML() {
 		return c.printValue(comparison)
 	}
@@ -112,9 +118,12 @@ func (c *cli) readPythonRunLog(ctx context.Context, opts *shadowReportOptions) (
 	if opts.logs != "" {
 		return shadow.ReadLogs(opts.logs, opts.from)
 	}
+
 	if !strings.Contains(opts.documents, "://") {
 		opts.documents = "http://" + opts.documents
 	}
+
+	// If the URL has a user but no password, take the password from the environment.
 	if u, err := url.Parse(opts.documents); err == nil && u.User != nil {
 		if _, given := u.User.Password(); !given {
 			u.User = url.UserPassword(u.User.Username(), c.getenv("SPCTL_SEARCH_PASSWORD"))
@@ -125,7 +134,8 @@ func (c *cli) readPythonRunLog(ctx context.Context, opts *shadowReportOptions) (
 	return shadow.ReadFromSearchServer(ctx, server, opts.from)
 }
 
-// compareStarts compares the scheduled times that this cluster recorded with the Python Saltpeter's records.
+// compareStarts compares when the jobs were due, according to this cluster, with when the Python Saltpeter started
+// them, according to records.
 func (c *cli) compareStarts(
 	ctx context.Context, cl *client.Client, opts *shadowReportOptions, records *shadow.RunLog,
 ) (*shadowComparison, error) {
@@ -133,6 +143,7 @@ func (c *cli) compareStarts(
 	if err != nil {
 		return nil, err
 	}
+
 	comparison := &shadowComparison{
 		Since:   opts.from.UTC().Format(time.RFC3339),
 		Jobs:    []jobStartComparison{},
@@ -140,11 +151,12 @@ func (c *cli) compareStarts(
 		Last:    api.TimeOf(records.Last),
 	}
 	compareOpts := shadow.Options{
-		Until:     c.now().Add(-time.Minute),
+		Until:     c.now().Add(-time.Minute), // newer starts may not be logged yet
 		Begin:     records.First,
 		End:       records.Last.Add(-5 * time.Second),
 		LateAfter: opts.lateThreshold,
 	}
+
 	for _, job := range due.names {
 		result := shadow.Compare(job, due.byJob[job], records.Jobs[job], compareOpts)
 		if result.Due == 0 && len(result.Findings) == 0 {
@@ -163,6 +175,7 @@ func (c *cli) compareStarts(
 		})
 	}
 	comparison.Unknown = append(comparison.Unknown, due.jobsOnlyInPython(records)...)
+
 	if comparison.due == 0 {
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict,
 			"this cluster has recorded no start in shadow mode since %s", c.formatTime(api.TimeOf(opts.from))).

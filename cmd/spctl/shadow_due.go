@@ -15,19 +15,21 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// jobDueTimes records when each job was due, and which scheduler was responsible for each start.
+// "spctl shadow report" checks the Python Saltpeter, this program's predecessor, against the times at which each job
+// was due. This file reconstructs those times from the cluster's history. A due time appears there as a run or as a
+// skipped start. Consecutive skipped starts are stored as a single record, called a series.
+
+// jobDueTimes records when each job was due, and whether this cluster or the Python Saltpeter had to start it.
 type jobDueTimes struct {
-	names           []string // all job names, sorted
-	byJob           map[string][]shadow.ScheduledStart
-	comparableAfter map[string]int64 // Unix time by job; until then, the job had a different schedule
+	names []string // all job names, sorted
+	byJob map[string][]shadow.ScheduledStart
+	// comparableAfter maps a job's name to a Unix time. The job's due times are unknown up to that time, usually
+	// because it had a different schedule.
+	comparableAfter map[string]int64
 }
 
-// fetchDueTimes returns when each job was due since the given time, according to this cluster's runs and skipped
-// starts.
-//
-// It also removes two kinds of entries from records, the Python Saltpeter's log:
-//   - entries written by this cluster
-//   - entries from periods with unknown due times
+// fetchDueTimes returns when each job was due since the given time, according to this cluster's history. It also
+// modifies records, the Python Saltpeter's log, by removing the entries that can't be compared with those times.
 func fetchDueTimes(
 	ctx context.Context, cl *client.Client, since time.Time, records *shadow.RunLog,
 ) (*jobDueTimes, error) {
@@ -44,6 +46,7 @@ func fetchDueTimes(
 	if err != nil {
 		return nil, err
 	}
+
 	times := &jobDueTimes{byJob: map[string][]shadow.ScheduledStart{}, comparableAfter: map[string]int64{}}
 	schedules := map[string]*cronexpr.Schedule{}
 	for i := range jobs.Items {
@@ -51,6 +54,8 @@ func fetchDueTimes(
 		times.names = append(times.names, j.Name)
 		schedules[j.Name] = compileSchedule(&j.Schedule)
 	}
+
+	// Collect the due times of the skipped starts and of the scheduled runs.
 	for i := range skips.Items {
 		s := &skips.Items[i]
 		times.addSkippedStarts(s, schedules[s.Job], since.Unix())
@@ -115,10 +120,8 @@ func compileSchedule(s *api.Schedule) *cronexpr.Schedule {
 	return schedule
 }
 
-// addSkippedStarts records the due times of a series of skipped starts, from sinceUnix on. The series stores only its
-// first and last time, so the times in between are computed from schedule.
-//
-// That is impossible if schedule is nil or has changed. The job is then compared only after the end of the series.
+// addSkippedStarts records the due time of each skipped start that s covers, from sinceUnix on. schedule is the job's
+// current schedule, or nil if it is unknown.
 func (d *jobDueTimes) addSkippedStarts(s *api.JobSkip, schedule *cronexpr.Schedule, sinceUnix int64) {
 	first := s.First.Time().Unix()
 	last := s.Last.Time().Unix()
@@ -130,6 +133,7 @@ func (d *jobDueTimes) addSkippedStarts(s *api.JobSkip, schedule *cronexpr.Schedu
 		d.comparableAfter[s.Job] = max(d.comparableAfter[s.Job], last)
 		return
 	}
+
 	owner := shadow.OwnerNone
 	if s.Reason == saltpeter.SkipShadow.String() {
 		owner = shadow.OwnerPython

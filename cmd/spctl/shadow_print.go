@@ -11,6 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
+// showShadowComparison prints the result of "spctl shadow report": how many of the due starts the old scheduler made,
+// and which ones it missed, delayed or duplicated.
 func (c *cli) showShadowComparison(comparison *shadowComparison) {
 	counts := map[string]int{} // by kind of problem
 	skipped := 0
@@ -20,6 +22,7 @@ func (c *cli) showShadowComparison(comparison *shadowComparison) {
 			counts[f.What] += f.Times
 		}
 	}
+
 	line := fmt.Sprintf("%s of %s were due. The other scheduler made %d",
 		units.FormatCount(comparison.due, "start"), units.FormatCount(len(comparison.Jobs), "job"), comparison.made)
 	if skipped > 0 {
@@ -70,6 +73,7 @@ func (c *cli) showShadowFindings(comparison *shadowComparison) {
 	if len(all) == 0 {
 		return
 	}
+
 	c.stdoutUnlessQuiet("\n")
 	c.printTable(jobs)
 	c.showNewestFindings(all)
@@ -90,6 +94,7 @@ func (c *cli) showNewestFindings(all []shadow.Finding) {
 		findings.addRow(f.Job, description, fmt.Sprint(f.Times), c.formatShortTime(api.TimeOf(f.First)),
 			c.formatShortTime(api.TimeOf(f.Last)))
 	}
+
 	c.stdoutUnlessQuiet("\n")
 	c.printTable(findings)
 	if older := len(all) - maxFindingsShown; older > 0 {

@@ -52,6 +52,7 @@ func (c *cli) listSkips(ctx context.Context, cl *client.Client, job, group, sinc
 	return printList(c, skips, nil, "nothing was skipped", c.showAllSkips)
 }
 
+// showAllSkips prints a table of skipped starts that may belong to different jobs.
 func (c *cli) showAllSkips(skips []api.JobSkip) {
 	t := &table{header: []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"}, wrapLastColumn: true}
 	for i := range skips {
@@ -62,6 +63,7 @@ func (c *cli) showAllSkips(skips []api.JobSkip) {
 	c.printTable(t)
 }
 
+// showSkips prints a table of one job's skipped starts.
 func (c *cli) showSkips(skips []api.Skip) {
 	t := &table{header: []string{"REASON", "TICKS", "FIRST", "LAST", "DETAIL"}, wrapLastColumn: true}
 	for i := range skips {

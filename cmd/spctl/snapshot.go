@@ -78,6 +78,7 @@ func (c *cli) inspectBackup(ctx context.Context, path string) error {
 	return nil
 }
 
+// showBackup prints prefix, followed by a summary of a backup on the same line.
 func (c *cli) showBackup(prefix string, b verifiedBackup) {
 	output := "without output"
 	if b.about.Output {
@@ -90,6 +91,7 @@ func (c *cli) showBackup(prefix string, b verifiedBackup) {
 		output, b.totals.SHA256)
 }
 
+// backupReadError converts an error from reading a backup into an error for the user. It returns nil if err is nil.
 func backupReadError(path string, err error) error {
 	switch {
 	case err == nil:
@@ -107,13 +109,14 @@ func backupReadError(path string, err error) error {
 	return fileError("read", path, err)
 }
 
+// fileError converts the error of a file operation into an error for the user, such as "read PATH: permission denied".
 func fileError(verb, path string, err error) error {
 	code := saltpeter.CodeInternal
 	if errors.Is(err, fs.ErrNotExist) {
 		code = saltpeter.CodeNotFound
 	}
 	if p, ok := errors.AsType[*fs.PathError](err); ok {
-		err = p.Err
+		err = p.Err // don't repeat the operation and the path
 	}
 	return saltpeter.Errorf(code, "%s %s: %w", verb, path, err)
 }

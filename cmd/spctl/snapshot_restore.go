@@ -18,6 +18,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
+// restoreFlags holds the flags of "spctl snapshot restore".
 type restoreFlags struct{ yes, dryRun, foreign bool }
 
 func (c *cli) snapshotRestoreCommand() *cobra.Command {
@@ -117,6 +118,7 @@ func (c *cli) showRestoreResult(r *api.Restored) {
 	c.stdout("%s", text)
 }
 
+// sendBackup uploads the whole backup in f to a node, which restores it or does a dry run.
 func sendBackup(
 	ctx context.Context, cl *client.Client, f *os.File, flags restoreFlags,
 ) (client.Answer[api.Restored], error) {

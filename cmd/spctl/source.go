@@ -53,6 +53,7 @@ func (c *cli) showConfigSource(s *api.ConfigSource) {
 	}
 	c.stdout("revision %d: %s, with %s, since %s\n",
 		s.Revision, printable(origin), units.FormatCount(s.Jobs, "job"), c.formatTime(s.Since))
+
 	var differing []string
 	for _, n := range s.Nodes {
 		if n.Same != nil && !*n.Same {
@@ -90,7 +91,7 @@ func (c *cli) switchToLocalConfig(ctx context.Context, dryRun, yes bool) error {
 		}
 	}
 
-	// A node reports no changes if the files are already active, or if they have errors.
+	// Changes is nil if the files are already active, or if they have errors.
 	invalid := reloaded.Changes == nil && !reloaded.InForce
 	if invalid || dryRun {
 		return c.showConfigNotSwitched(preview, invalid)
@@ -104,8 +105,8 @@ func (c *cli) switchToLocalConfig(ctx context.Context, dryRun, yes bool) error {
 	return c.showReloadResult(ctx, resp, err)
 }
 
-// showConfigNotSwitched prints that "spctl config source files" changed nothing, either because of --dry-run or because
-// the files are invalid.
+// showConfigNotSwitched prints that "spctl config source files" changed nothing. The reason is errors in the files if
+// invalid is true, and --dry-run otherwise.
 func (c *cli) showConfigNotSwitched(preview client.Answer[api.Reloaded], invalid bool) error {
 	err := printResponse(c, preview, nil, func(reloaded *api.Reloaded) {
 		text := "nothing was changed"

@@ -140,6 +140,7 @@ func (c *cli) startJob(ctx context.Context, req client.Start, at *time.Time, f *
 	})
 }
 
+// startRun starts a job now. If follow is true, it prints the run's progress until the run finishes.
 func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error {
 	cl, err := c.apiClient()
 	if err != nil {
@@ -156,6 +157,7 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 	if err != nil {
 		return withJobHint(reqCtx, cl, req.Job, err)
 	}
+
 	c.warnAboutInvalidConfig(reqCtx, cl, req.Job)
 	c.warnAboutUnmatchedMachines(reqCtx, cl, req.Job, req.Machines)
 	if !follow {
@@ -164,7 +166,8 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 	return c.followStartedRun(ctx, cl, &resp.Value)
 }
 
-// retryCommandLine returns the spctl command line that repeats req with the same idempotency key.
+// retryCommandLine returns an spctl command line that sends req again. It includes req's idempotency key, so the job
+// can't start twice.
 func retryCommandLine(req client.Start, extraOptions ...string) string {
 	options := []string{"--idempotency-key", req.Key}
 	if len(req.Machines) > 0 && req.Parent == "" {
@@ -212,6 +215,7 @@ func (c *cli) followAttempts(ctx context.Context, cl *client.Client, first *api.
 		f.showStates = !c.wantsJSONOrYAML()
 		f.hideOutput = c.wantsJSONOrYAML()
 		f.onlyResults = c.quiet || first.Cause == saltpeter.CauseExec
+
 		run, err := f.follow(ctx)
 		if err == nil && run.Value.TriedAgain() {
 			if !c.wantsJSONOrYAML() {
@@ -222,6 +226,7 @@ func (c *cli) followAttempts(ctx context.Context, cl *client.Client, first *api.
 		if err != nil {
 			return run, c.warnIfRunContinues(id, err)
 		}
+
 		if run.Value.Retry == nil || run.Value.Retry.Next == "" {
 			return run, nil
 		}
@@ -248,8 +253,8 @@ func (c *cli) awaitRetry(
 	return run, nil
 }
 
-// warnIfRunContinues tells the user that the run goes on although spctl has stopped following it. It does so only if
-// err is an interrupt or a timeout, and it returns err unchanged.
+// warnIfRunContinues tells the user that a run is still in progress, if err shows that spctl stopped following it
+// because of an interrupt or a timeout. It returns err unchanged.
 func (c *cli) warnIfRunContinues(run string, err error) error {
 	timedOut := errors.Is(err, context.DeadlineExceeded) || saltpeter.CodeOf(err) == saltpeter.CodeTimeout
 	stoppedEarly := timedOut || errors.Is(err, context.Canceled)

@@ -9,14 +9,18 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
+// A rerun starts a job again, only on machines where it failed. With --failed, these are all machines on which the job
+// is still failing. With --failed-of RUN, they are the machines that failed in that one run. The failed run becomes the
+// new run's parent, and its parameters are reused unless the user sets any.
+
 // rerunFlags holds the flags of spctl start that select machines by their failures.
 type rerunFlags struct {
 	failing bool   // --failed
 	runID   string // --failed-of
 }
 
-// selectRerunMachines applies --failed or --failed-of, which limit a start request to machines where the job failed. It
-// returns a warning if the start may be a mistake, for example because newer runs have already done the work.
+// selectRerunMachines limits a start request to the machines where the job failed, if --failed or --failed-of is given.
+// It returns a warning if the start may be a mistake, for example because newer runs have already done the work.
 func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client.Start) (warning string, err error) {
 	switch {
 	case f == rerunFlags{}:
@@ -26,11 +30,12 @@ func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client
 	case len(req.Machines) > 0:
 		return "", usageErrorf("-m and --failed-of can't be combined").WithHint("leave out one of them")
 	}
+
 	err = c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		if f.failing {
 			return selectFailingMachines(ctx, cl, req)
 		}
-		if err := c.selectFailedMachines(ctx, cl, f.runID, req); err != nil {
+		if err := c.selectMachinesFailedInRun(ctx, cl, f.runID, req); err != nil {
 			return err
 		}
 		// The warning is optional, so an error doesn't prevent the start.
@@ -63,9 +68,11 @@ func selectFailingMachines(ctx context.Context, cl *client.Client, req *client.S
 	return nil
 }
 
-// selectFailedMachines limits a start request to the machines that failed in an earlier run, and records that run as
-// the new run's parent.
-func (c *cli) selectFailedMachines(ctx context.Context, cl *client.Client, runID string, req *client.Start) error {
+// selectMachinesFailedInRun limits a start request to the machines that failed in an earlier run. It records that run
+// as the new run's parent.
+func (c *cli) selectMachinesFailedInRun(
+	ctx context.Context, cl *client.Client, runID string, req *client.Start,
+) error {
 	const waitForFirstRun = false
 	run, err := c.findRun(ctx, cl, runID, waitForFirstRun)
 	if err != nil {
@@ -74,6 +81,7 @@ func (c *cli) selectFailedMachines(ctx context.Context, cl *client.Client, runID
 	if run.Job != req.Job {
 		return usageErrorf("run %s belongs to job %s, not %s", run.ID, run.Job, req.Job)
 	}
+
 	machines, err := cl.Machines(ctx, run.ID, nil, allListItems)
 	if err != nil {
 		return err
@@ -88,6 +96,9 @@ func (c *cli) selectFailedMachines(ctx context.Context, cl *client.Client, runID
 			WithHint("see: %s", commandHint("runs machines", run.ID))
 	}
 	req.Parent = run.ID
+
+	// A machine that was unreachable may have run the job since, in a catch-up run. If that is possible, let the node
+	// select the machines, because it leaves out those that have caught up.
 	if run.Counts[saltpeter.Unreachable.String()] == 0 {
 		return nil
 	}
@@ -96,18 +107,19 @@ func (c *cli) selectFailedMachines(ctx context.Context, cl *client.Client, runID
 		return err
 	}
 	if full.Value.CatchUpStatus != nil || run.Cause == saltpeter.CauseCatchUp {
-		req.FailedOf = run.ID // the node omits the machines that have caught up
+		req.FailedOf = run.ID
 	}
 	return nil
 }
 
-// missingParametersWarning returns a warning if the user seems to have forgotten the parameters of a rerun. That is,
-// the job failed on a machine with custom parameters, and req starts it there with the defaults. A success would then
-// hide the original failure. It returns "" if the job can't be fetched.
+// missingParametersWarning warns if req would start a job with its default parameters on a machine where the job failed
+// with other parameters. A success would then hide that failure. It returns the warning, or "" if there is none.
 func (c *cli) missingParametersWarning(ctx context.Context, req *client.Start) (warning string) {
 	if len(req.Machines) == 0 || len(req.Parameters) > 0 {
 		return ""
 	}
+
+	// The warning is optional, so an error doesn't prevent the start.
 	_ = c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		job, err := cl.Job(ctx, req.Job)
 		if err != nil {
@@ -117,6 +129,7 @@ func (c *cli) missingParametersWarning(ctx context.Context, req *client.Start) (
 		if lastRun == nil || len(lastRun.Parameters) == 0 {
 			return nil
 		}
+
 		for _, machine := range req.Machines {
 			isFailing := slices.Contains(job.Value.FailsOn, machine)
 			failedInOtherRun := slices.Contains(job.Value.FailsElsewhere, machine)

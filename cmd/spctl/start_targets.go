@@ -18,8 +18,8 @@ const maxUnconfirmedMachines = 10
 // countTargetsTimeout limits how long spctl waits for the list of a job's machines when it can do without that list.
 const countTargetsTimeout = 2 * time.Second
 
-// confirmStart asks the user to confirm a start that has many machines or caused a warning. It asks only on a terminal.
-// at is the planned time, or nil for an immediate start.
+// confirmStart asks the user to confirm a start if it affects many machines, or if hasWarning is true. It asks only on
+// a terminal. at is the planned time, or nil for an immediate start.
 func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time, hasWarning bool) error {
 	if !c.stdinTTY || !c.stdoutTTY {
 		return nil
@@ -32,6 +32,7 @@ func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time,
 	if n <= maxUnconfirmedMachines && !hasWarning {
 		return nil
 	}
+
 	when := ""
 	if at != nil {
 		when = " at " + c.formatTime(api.TimeOf(*at))
@@ -65,6 +66,7 @@ func (c *cli) warnAboutUnmatchedMachines(ctx context.Context, cl *client.Client,
 	if err != nil {
 		return
 	}
+
 	matched := collectNames(targets.Value.Machines, nil, func(m *api.MatchedMachine) string { return m.Machine })
 	slices.Sort(matched)
 	unmatched := slices.DeleteFunc(slices.Clone(names), func(name string) bool {

@@ -29,6 +29,7 @@ func (c *cli) statusCommand() *cobra.Command {
 func (c *cli) runStatusCommand(ctx context.Context, cl *client.Client, _ []string) error {
 	resp, err := cl.Status(ctx)
 	err = printResponse(c, resp, err, func(s *api.Status) { c.showStatus(s, countFailingJobs(ctx, cl, s)) })
+
 	s := &resp.Value
 	certOK := s.Certificate == nil || s.Certificate.Level != api.LevelFail
 	healthy := len(s.Faults) == 0 && s.Cluster.Leader != "" && s.Config.Valid && s.Launcher.Problem == "" && certOK
@@ -40,7 +41,7 @@ const failingJobsTimeout = 2 * time.Second
 
 // countFailingJobs returns the number of failing jobs, or 0 if that is unknown.
 func countFailingJobs(ctx context.Context, cl *client.Client, s *api.Status) int {
-	if s.Stale || s.Forming != "" {
+	if s.Stale || s.Forming != "" { // the node has no leader, or has not joined a cluster yet
 		return 0
 	}
 	ctx, cancel := context.WithTimeout(ctx, failingJobsTimeout)
@@ -55,22 +56,26 @@ func (c *cli) showStatus(s *api.Status, failingJobs int) {
 		fmt.Fprintf(&b, "%s %s\n",
 			c.colorize(faint, fmt.Sprintf("%-11s", name)), printable(fmt.Sprintf(format, args...)))
 	}
+
 	uptime := "-"
 	if s.Node.Started != 0 {
 		uptime = formatRoughDuration(s.Time.Time().Sub(s.Node.Started.Time()))
 	}
 	line("Node", "%s · %s · up %s · version %s", s.Node.Name, s.Node.Role, uptime, s.Version)
+
 	leader := "no leader"
 	if s.Cluster.Leader != "" {
 		leader = "leader " + s.Cluster.Leader
 	}
 	nodes := max(len(s.Cluster.Members), 1)
 	line("Cluster", "%s · %s · term %d", units.FormatCount(nodes, "node"), leader, s.Cluster.Term)
+
 	jobs := fmt.Sprintf("%d · %d paused", s.Jobs.Total, s.Jobs.Paused)
 	if failingJobs > 0 {
 		jobs += fmt.Sprintf(" · %d failing; see: spctl jobs --failing", failingJobs)
 	}
 	line("Jobs", "%s", jobs)
+
 	line("Runs", "%d in progress · last: %s", s.Runs.Unfinished, c.lastRunLine(s.Runs.Last))
 	line("Config", "%s", c.configLine(&s.Config))
 	if s.Launcher.Kind != "" {
@@ -82,6 +87,7 @@ func (c *cli) showStatus(s *api.Status, failingJobs int) {
 	for i := range s.Readers {
 		line("Documents", "%s", c.feedReaderLagLine(&s.Readers[i]))
 	}
+
 	c.stdout("%s", b.String())
 	if len(s.Cluster.Members) > 1 {
 		c.showMembers(s)

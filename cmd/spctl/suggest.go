@@ -23,7 +23,7 @@ func didYouMean(suggestions []string, nextStep string) string {
 	return "did you mean: " + strings.Join(suggestions, ", ") + "\n" + nextStep
 }
 
-// commandSynonyms maps words that other tools use to the equivalent commands.
+// commandSynonyms maps command names that users may know from other tools to the equivalent spctl commands.
 var commandSynonyms = map[string][]string{
 	"run":      {"spctl start", "spctl exec", "spctl runs"},
 	"trigger":  {"spctl start"},
@@ -45,9 +45,7 @@ var commandSynonyms = map[string][]string{
 	"validate": {"spctl config check"},
 }
 
-// suggestCommands returns suggestions for an unknown subcommand of parent. Normally these are the subcommands with a
-// similar name. If parent is "spctl" or "spctl jobs", it prefers known synonyms, followed by exact matches elsewhere in
-// the command tree.
+// suggestCommands returns the commands that the user may have meant by name, an unknown subcommand of parent.
 func suggestCommands(parent *cobra.Command, name string) []string {
 	// Below "spctl" and "spctl jobs", first try the synonyms, and then commands of that name anywhere in spctl.
 	if !parent.HasParent() || parent.Name() == "jobs" {
@@ -88,6 +86,7 @@ func withJobHint(ctx context.Context, cl *client.Client, name string, err error)
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "job %q was removed", name).
 			WithHint("its runs are kept: %s", commandHint("runs", name))
 	}
+
 	problems := append(describeInvalidConfig(ctx, cl, name), describeJobWarnings(ctx, cl, name)...)
 	nextStep := cmp.Or(strings.Join(problems, "\n"), "see: spctl jobs")
 	return apiErr.WithHint("%s", didYouMean(suggest.Similar(name, allJobNames(ctx, cl)), nextStep))
@@ -99,8 +98,8 @@ func allJobNames(ctx context.Context, cl *client.Client) []string {
 	return collectNames(jobs.Items, err, func(j *api.Job) string { return j.Name })
 }
 
-// withMachineHint adds similar machine names to a not-found error. It returns err unchanged if it is another kind of
-// error, or if all the named machines are in the run.
+// withMachineHint adds a hint to a not-found error if one of names is not a machine of the run. The hint suggests
+// similar machine names. In all other cases, it returns err unchanged.
 func withMachineHint(ctx context.Context, cl *client.Client, run string, names []string, err error) error {
 	apiErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok || apiErr.Code != saltpeter.CodeNotFound || len(names) == 0 {

@@ -15,20 +15,19 @@ type cell struct{ text, color string }
 type table struct {
 	header []string
 	rows   [][]cell
-	// tight separates columns with one space instead of two.
+	// If tight is true, the columns are separated by one space instead of two.
 	tight bool
 	// wideColumns is how many trailing columns are printed only with -o wide.
 	wideColumns int
 	// nameColumn is the index of the column that -o name prints.
 	nameColumn int
-	// wrapLastColumn prints the last column in full below each row if the table is too wide for the terminal.
+	// If wrapLastColumn is true and the table is too wide for the terminal, the last cell moves below its row.
 	wrapLastColumn bool
 	// optional names the columns that are omitted, in this order, while the table is too wide for the terminal.
 	optional []string
 }
 
-// addRow appends a row. Each argument is a cell, or any other value, which is formatted with fmt.Sprint. Empty cells
-// are shown as "-".
+// addRow appends a row. An argument that is not a cell is formatted with fmt.Sprint. Empty cells are shown as "-".
 func (t *table) addRow(cells ...any) {
 	var row []cell
 	for _, v := range cells {

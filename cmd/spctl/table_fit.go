@@ -27,7 +27,7 @@ const (
 	longCellWidth = 40
 )
 
-// wholeColumns names the columns that are never truncated, because a part of a result, time or number is misleading.
+// wholeColumns names the table columns that are never truncated. A truncated result, time or number would mislead.
 var wholeColumns = []string{
 	"RESULT", "LAST RESULT", "STATE", "NOW", "THIS MACHINE", "REASON", "CODE",
 	"STARTED", "TOOK", "FIRST", "LAST", "NEXT", "RUNS", "TIMES", "TIME", "TAKES",
@@ -55,8 +55,8 @@ func (t *table) rearrangeToFit(maxWidth int) (linesBelow []string) {
 	return linesBelow
 }
 
-// staysReadableAtWidth reports whether the table can be made to fit in maxWidth without becoming hard to read. That
-// means keeping the names in the first column whole, and shrinking no other column below comfortableColumnWidth.
+// staysReadableAtWidth reports whether the table can fit in maxWidth with its first column intact, and with no column
+// shrunk below comfortableColumnWidth.
 func (t *table) staysReadableAtWidth(maxWidth int) bool {
 	widths := t.columnWidths()
 	t.shrinkTextColumns(widths, maxWidth, comfortableColumnWidth)
@@ -97,8 +97,8 @@ func (t *table) resultColumnOverflows() bool {
 	return slices.ContainsFunc(t.rows, func(row []cell) bool { return text.StringWidth(row[column].text) > width })
 }
 
-// splitLongResultCells shortens the long cells of the RESULT column, so that one of them doesn't widen the column for
-// all rows. Each is cut at its first comma. It returns the removed text of each row, or "" for a row that was not cut.
+// splitLongResultCells cuts each long cell of the RESULT column at its first comma, so that the column can be narrower.
+// For each row, it returns the text that was cut off, or "".
 func (t *table) splitLongResultCells() []string {
 	rests := make([]string, len(t.rows))
 	column := t.resultColumn()
@@ -115,8 +115,8 @@ func (t *table) splitLongResultCells() []string {
 	return rests
 }
 
-// columnWidths returns the width that each column needs for its cells. It ignores cells that are far longer than their
-// column's median, because one long name would otherwise pad every row.
+// columnWidths returns the width that each column needs. It ignores unusually long cells, because one long name would
+// otherwise widen its column in every row.
 func (t *table) columnWidths() []int {
 	widths := make([]int, len(t.header))
 	cellWidths := make([]int, 0, len(t.rows))
@@ -145,10 +145,8 @@ func (t *table) columnWidths() []int {
 	return widths
 }
 
-// widenColumnsForRow returns a copy of sharedWidths that is widened to fit the row's oversized cells. It returns nil if
-// no cell is oversized.
-//
-// The cell in column i is oversized if it is wider than naturalWidths[i], the column's width on an unlimited terminal.
+// widenColumnsForRow returns the column widths for a row with unusually long cells, or nil for an ordinary row.
+// sharedWidths are the widths that ordinary rows use, and naturalWidths are those widths before any shrinking.
 func widenColumnsForRow(sharedWidths, naturalWidths []int, row []cell) (rowWidths []int) {
 	for i, item := range row {
 		if width := text.StringWidth(item.text); width > naturalWidths[i] {
@@ -161,9 +159,10 @@ func widenColumnsForRow(sharedWidths, naturalWidths []int, row []cell) (rowWidth
 	return rowWidths
 }
 
-// shrinkColumns narrows the columns to fit the table in maxWidth, as far as their minimum widths allow. Users copy
-// names from the first column, so the other columns shrink before it does. It modifies and returns widths.
+// shrinkColumns narrows the columns to fit the table in maxWidth, as far as their minimum widths allow. It modifies
+// and returns widths.
 func (t *table) shrinkColumns(widths []int, maxWidth int) []int {
+	// Users copy names from the first column, so it shrinks only after the others have reached a comfortable width.
 	t.shrinkTextColumns(widths, maxWidth, comfortableColumnWidth)
 	excess := t.totalWidth(widths) - maxWidth
 	if excess > 0 && widths[0] > minNameWidth {

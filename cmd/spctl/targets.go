@@ -88,8 +88,8 @@ func machineNoteCell(t *api.JobTargets, m *api.MatchedMachine) cell {
 	return cell{unknownMachineText(t.Launcher), red}
 }
 
-// unknownMachineText explains why a machine is unknown. The reason depends on the launcher, that is, on whether
-// commands run through Salt or locally.
+// unknownMachineText explains why the cluster doesn't know a machine. launcher says whether commands run through Salt
+// or locally.
 func unknownMachineText(launcher string) string {
 	if launcher == saltpeter.LauncherSalt {
 		return "unknown: no master has accepted a key"

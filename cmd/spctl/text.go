@@ -15,7 +15,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// These are the colors, as ANSI SGR parameters.
+// These are the colors and styles of text. Each value is the number in the ANSI escape sequence that selects it.
 const (
 	plain  = ""
 	red    = "31"
@@ -87,7 +87,7 @@ func joinNonEmpty(sep string, parts ...string) string {
 // shellQuote returns name as a single printable shell word, quoted if necessary.
 func shellQuote(name string) string { return plaintext.ShellQuote(printable(name)) }
 
-// commandHint returns a printable spctl command line that acts on name. See [plaintext.SpctlCommand].
+// commandHint returns the command line "spctl COMMAND NAME OPTIONS", quoted for the shell and safe to print.
 func commandHint(command, name string, options ...string) string {
 	return printable(plaintext.SpctlCommand(command, name, options...))
 }
@@ -154,7 +154,7 @@ func (c *cli) formatElapsed(start, end api.Time) string {
 
 func formatSize(n uint64) string { return units.FormatRoundedSize(n) }
 
-// maxNamesListed is how many names one line of output lists.
+// maxNamesListed is the maximum number of names in a comma-separated list.
 const maxNamesListed = 8
 
 // joinFirstNames joins up to maxNamesListed names with commas, and adds "and others" if there are more.
@@ -166,14 +166,14 @@ func joinFirstNames(names []string) string {
 	return text
 }
 
-// joinNamesTruncated joins up to maxNamesListed names with commas, and adds how many were left out, as in "a, b and 3
-// more". The total argument is the full count, which may exceed len(names).
+// joinNamesTruncated joins up to maxNamesListed names and counts the rest, as in "a, b and 3 more". names may itself be
+// incomplete, so total gives the full count.
 func joinNamesTruncated(names []string, total int) string {
 	return joinNamesUpTo(names, total, maxNamesListed)
 }
 
-// joinNamesUpTo joins up to limit names with commas and counts the rest, as in "a, b and 3 more". total is the full
-// count, which may exceed len(names).
+// joinNamesUpTo joins up to limit names and counts the rest, as in "a, b and 3 more". names may itself be incomplete,
+// so total gives the full count.
 func joinNamesUpTo(names []string, total, limit int) string {
 	names = names[:min(len(names), limit)]
 	text := strings.Join(names, ", ")

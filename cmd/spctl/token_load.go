@@ -10,7 +10,7 @@ import (
 // tokenFlags holds the flags that supply an API token.
 type tokenFlags struct {
 	token string // --token
-	file  string
+	file  string // --token-file
 }
 
 // loadToken returns the API token to send, or "" if there is none. It tries --token, --token-file, SPCTL_TOKEN and
@@ -41,6 +41,7 @@ func (c *cli) loadToken() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	text = strings.TrimSpace(text)
 	// Don't include text in the error, because it may be a real token with an extra character.
 	if !api.IsSecret(text) {

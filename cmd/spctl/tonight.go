@@ -35,6 +35,7 @@ func (c *cli) tonightCommand() *cobra.Command {
 	return cmd
 }
 
+// showUpcomingStarts prints a forecast of the next starts, followed by the collisions between them.
 func (c *cli) showUpcomingStarts(plan *api.Plan) {
 	c.printFilterNotes(plan.Notes)
 	t := &table{header: []string{"JOB", "NEXT", "TAKES", "MACHINES", "NOTE"}, wrapLastColumn: true}
@@ -48,6 +49,8 @@ func (c *cli) showUpcomingStarts(plan *api.Plan) {
 		}
 		t.addRow(p.Job, c.formatMinute(p.At), takes, machines, note)
 	}
+
+	// A job that starts very often gets a single row.
 	omitted := plan.FrequentCount - len(plan.Frequent)
 	for i := range plan.Frequent {
 		job := &plan.Frequent[i]
@@ -57,6 +60,8 @@ func (c *cli) showUpcomingStarts(plan *api.Plan) {
 		}
 		addRow(&job.Planned, job.UsualMillis, note)
 	}
+
+	// The other jobs get one row per start. The node may list only some of an hour's starts.
 	for _, hour := range plan.Hours {
 		omitted += hour.Starts + hour.Skipped - len(hour.Listed)
 		for i := range hour.Listed {
@@ -64,6 +69,7 @@ func (c *cli) showUpcomingStarts(plan *api.Plan) {
 			addRow(&start.Planned, start.UsualMillis, describeExpectedStart(start))
 		}
 	}
+
 	if len(t.rows) == 0 {
 		c.stderrUnlessQuiet("no matching job starts before %s\n", c.formatTime(plan.To))
 		return
@@ -77,6 +83,7 @@ func (c *cli) showUpcomingStarts(plan *api.Plan) {
 	}
 }
 
+// describeExpectedStart returns the note for an upcoming start: what triggers it, and what may prevent it.
 func describeExpectedStart(start *api.PlannedStart) string {
 	var skipped, after, planned, retry string
 	if start.Skipped != "" {
@@ -94,6 +101,8 @@ func describeExpectedStart(start *api.PlannedStart) string {
 	return joinNonEmpty(" · ", skipped, start.MaintenanceText(), after, planned, retry)
 }
 
+// showScheduleCollisions prints the upcoming starts that will get in each other's way, for example because they need
+// the same machines.
 func (c *cli) showScheduleCollisions(plan *api.Plan) {
 	if len(plan.Collisions) == 0 {
 		return

@@ -28,8 +28,8 @@ func (c *cli) whyCommand() *cobra.Command {
 	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 
-// jobDiagnosis holds what is known about a job's last start, or the start at a given time. It is the output of spctl
-// why.
+// jobDiagnosis is the output of "spctl why". It holds what is known about one start of a job: the last start, or the
+// one at the time given with --at.
 type jobDiagnosis struct {
 	Job  api.Job        `json:"job"`
 	Run  *api.RunDetail `json:"run"`  // null if there was no run
@@ -38,12 +38,12 @@ type jobDiagnosis struct {
 	Removed bool `json:"removed,omitempty"`
 	// Blocker is the earlier run that was still in progress, if the start was skipped because of it.
 	Blocker *api.RunDetail `json:"blocker,omitempty"`
-	// Failed is the run that caused the job's open failures, on machines where the job has not succeeded since. It is
-	// nil if the Run field already holds that run.
+	// Failed is an earlier run that failed on machines where the job has not succeeded since. It is nil if the Run
+	// field already holds that run.
 	Failed *api.RunDetail `json:"failed,omitempty"`
 	// Retrying is a failed run whose retry is pending. It is nil if another field already holds that run.
 	Retrying *api.RunDetail `json:"retrying,omitempty"`
-	// Planned is the planned start that was skipped, if the skip is about one and that start is still stored.
+	// Planned is the "spctl start --at" request that was skipped, if there is one and it is still stored.
 	Planned *api.PlannedManualStart `json:"planned_start,omitempty"`
 	// Off is why the job is not due on the requested day: the name of a calendar, or the job's "every" interval.
 	Off string `json:"off,omitempty"`
@@ -114,8 +114,8 @@ func (d *jobDiagnosis) fetchStart(ctx context.Context, cl *client.Client, due ti
 	return err
 }
 
-// fetchEarlierFailures adds to the diagnosis the earlier failed runs that still matter: the run because of which the
-// job is still failing, and a run that awaits its retry.
+// fetchEarlierFailures adds to the diagnosis the earlier failed runs that still matter: a run whose failure is still
+// unresolved, and a run that awaits its retry.
 func (d *jobDiagnosis) fetchEarlierFailures(ctx context.Context, cl *client.Client) (err error) {
 	last := d.Job.LastEnd
 	isFailing := len(d.Job.FailsOn) > 0 && last != nil

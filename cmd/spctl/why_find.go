@@ -12,8 +12,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// findRunOrSkip returns the job's run in the given period, or else the record of a skipped start. Both are nil if
-// there is neither. If period is the zero value, it returns the result of findLastRunAndSkip.
+// findRunOrSkip returns the job's run in the given period, or else the record of a skipped start. Both may be nil.
+//
+// If period is the zero value, it returns the job's newest run, and the newest start that was skipped since.
 func findRunOrSkip(
 	ctx context.Context, cl *client.Client, j *api.Job, period timeRange,
 ) (*api.Run, *api.JobSkip, error) {
@@ -133,8 +134,8 @@ func fetchRunsBetween(ctx context.Context, cl *client.Client, job string, since,
 	return runs.Items, err
 }
 
-// findOtherRunAwaitingRetry returns the job's newest failed run that is waiting to be retried, or nil if there is none.
-// It ignores runs that are already in diag.
+// findOtherRunAwaitingRetry returns the newest run of diag.Job that is waiting to be retried, or nil if there is none.
+// It ignores the runs that diag already holds.
 func findOtherRunAwaitingRetry(ctx context.Context, cl *client.Client, diag *jobDiagnosis) (*api.RunDetail, error) {
 	var shownIDs []string
 	for _, shown := range []*api.RunDetail{diag.Run, diag.Blocker, diag.Failed} {
@@ -150,8 +151,8 @@ func findOtherRunAwaitingRetry(ctx context.Context, cl *client.Client, diag *job
 	return &detail.Value, err
 }
 
-// findExcludedDayReason returns why a job's schedule excludes the day of the given period, or "" if it doesn't. It also
-// returns the first scheduled time at or after the period's start.
+// findExcludedDayReason returns why a job is not due on the day of the given period, such as a holiday calendar. The
+// reason is "" if that day is not excluded. nextDue is the job's first scheduled time at or after period.from.
 func findExcludedDayReason(
 	ctx context.Context, cl *client.Client, j *api.Job, period timeRange,
 ) (reason string, nextDue api.Time, err error) {
@@ -164,6 +165,7 @@ func findExcludedDayReason(
 	if len(next.Value.Next) > 0 {
 		nextDue = next.Value.Next[0]
 	}
+
 	zone, err := cronexpr.LoadLocation(j.Schedule.Timezone)
 	if err != nil {
 		zone = time.UTC
@@ -179,8 +181,8 @@ func findExcludedDayReason(
 	return "", nextDue, nil
 }
 
-// findBlockingRun returns the run that was still in progress and so caused diag's skipped start. It returns nil if no
-// run was to blame, or if the run is no longer in the history.
+// findBlockingRun returns the run that caused the skip in diag.Skip, because it was still in progress. It returns nil
+// if there is no such run, or if the run is no longer in the history.
 func findBlockingRun(ctx context.Context, cl *client.Client, diag *jobDiagnosis) (*api.RunDetail, error) {
 	if diag.Skip == nil || diag.Skip.BlockingRun == "" {
 		return nil, nil

@@ -8,11 +8,14 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// describeMissingStart explains why there is neither a run nor a skip at the time given with --at.
+// This file handles the case that "spctl why --at" finds neither a run nor a skipped start at the requested time. It
+// infers the reason from the job's schedule, from when the job was last edited, and from how far back its history goes.
+
+// describeMissingStart explains why the history has neither a run nor a skipped start at the time given with --at.
 func (c *cli) describeMissingStart(diag *jobDiagnosis, due timeRange) []string {
 	at := api.TimeOf(due.from)
 	if due.contains(diag.Next) {
-		at = diag.Next
+		at = diag.Next // --at may be a whole day, so name the time at which the job was due
 	}
 	noRecord := "no record of a start at " + c.formatTime(at)
 

@@ -8,6 +8,9 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
+// A job can be set to start after other jobs have succeeded. Those jobs are its predecessors, and it is their follower.
+// If a follower doesn't start, the cause is often a predecessor, so "spctl why" checks them too.
+
 // maxPredecessorsChecked limits how many jobs spctl why fetches while it follows a chain of dependencies.
 const maxPredecessorsChecked = 20
 
@@ -47,8 +50,8 @@ func describeBlockedPredecessors(ctx context.Context, cl *client.Client, j *api.
 	return lines
 }
 
-// isBlockedByPartialRun reports whether follower is still waiting because predecessor last ran on only some of its
-// machines. A partial run can succeed without triggering the follower.
+// isBlockedByPartialRun reports whether the follower job has not started because its predecessor last ran on only some
+// of its machines. Such a run can succeed without starting the follower.
 func isBlockedByPartialRun(predecessor, follower *api.Job) bool {
 	r := predecessor.LastRun
 	if r == nil || len(r.Subset) == 0 || r.State != saltpeter.RunOK.String() {
@@ -73,11 +76,12 @@ func describeBlockingState(j *api.Job, windows []api.Window) string {
 			return "is in maintenance"
 		}
 	}
+
 	next := nextStartInMaintenance(j)
 	switch {
 	case j.Paused != nil && j.Paused.Active:
 		return "is paused"
-	case next != nil && next.InMaintenance == next.Machines:
+	case next != nil && next.InMaintenance == next.Machines: // all machines will be in maintenance at the next start
 		return next.MaintenanceText()
 	case len(j.FailsOn) > 0:
 		return "is failing on " + joinFirstNames(j.FailsOn)

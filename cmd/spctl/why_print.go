@@ -10,8 +10,11 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
+// printDiagnosis prints the result of "spctl why" as text. due is the time given with --at, if any.
 func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDiagnosis, due timeRange) {
 	j := &diag.Job
+
+	// Describe the job's schedule and current state.
 	lines := []string{c.describeNextStart(j)}
 	if line := describeMachineMaintenance(j); line != "" {
 		lines = append(lines, line+"; see: spctl maintenance")
@@ -22,6 +25,8 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	if j.Known != nil {
 		lines = append(lines, "its failure was marked as known "+c.describeKnownFailure(j.Known))
 	}
+
+	// Describe the start that the user asked about.
 	switch {
 	case diag.Skip != nil:
 		lines = append(lines, c.describeSkip(diag)...)
@@ -35,6 +40,8 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	default:
 		lines = append(lines, "the history has no run of it: it has not been due yet, or its runs were deleted")
 	}
+
+	// Describe what else affects the job: the jobs that it waits for, earlier failures and pending starts.
 	if missing := pendingDependenciesLine(j); missing != "" {
 		lines = append(lines, "it is waiting for "+missing)
 	}
@@ -72,21 +79,23 @@ func (c *cli) describeNextStart(j *api.Job) string {
 	return j.Name + " runs only manually"
 }
 
-// describeOpenFailures describes where the job is still failing, its last failed run, and how to clear the failures. It
-// returns nil if diag.Run already shows all the failures.
+// describeOpenFailures returns lines about the machines on which the job failed earlier and has not succeeded since.
+// It returns nil if there are none, or if diag.Run already shows all of them.
 func (c *cli) describeOpenFailures(ctx context.Context, cl *client.Client, diag *jobDiagnosis) (lines []string) {
 	j := &diag.Job
-	isSpread := len(j.FailsElsewhere) > 0
+	spansSeveralRuns := len(j.FailsElsewhere) > 0 // the job is failing on machines that did not fail in j.LastEnd
 	switch {
 	case diag.Failed != nil:
 		lines = []string{"it has failed on " + joinFirstNames(j.FailsOn) + " and has not succeeded there since:"}
 		lines = append(lines, c.describeRunOfJob(j, diag.Failed)...)
-	case isSpread:
+	case spansSeveralRuns:
 		lines = []string{"counting earlier runs, it is failing on " + joinFirstNames(j.FailsOn)}
 	}
-	if !isSpread {
+	if !spansSeveralRuns {
 		return lines
 	}
+
+	// Repeating one run can't clear the failures of several runs, so suggest another way.
 	lines = append(lines, "see the earlier failures: "+commandHint("runs", j.Name, "--state", "failed"))
 	if last := cmp.Or(diag.Failed, diag.Run); last != nil {
 		if unmatched := findUnmatchedMachines(last, j.FailsOn); len(unmatched) > 0 {
@@ -100,16 +109,18 @@ func (c *cli) describeOpenFailures(ctx context.Context, cl *client.Client, diag 
 	return append(lines, rerunFailingMachinesAdvice(j.Name))
 }
 
-// describeRunOfJob returns lines that describe a run's result and say what to do next. If the job also has unresolved
-// failures from other runs, it doesn't suggest repeating this run. That would fix only some of the failures.
+// describeRunOfJob returns lines that describe a run of j, and say what to do next.
 func (c *cli) describeRunOfJob(j *api.Job, detail *api.RunDetail) []string {
 	if len(j.FailsElsewhere) == 0 {
 		return c.describeRun(detail)
 	}
+
+	// The job also has unresolved failures from other runs. Don't suggest repeating this run, which would leave those.
 	lines, _ := c.describeRunResult(detail)
 	return lines
 }
 
+// describeSkip returns lines that explain the skipped start in diag.Skip, and say what to do next.
 func (c *cli) describeSkip(diag *jobDiagnosis) []string {
 	skip := diag.Skip
 	if skip.Reason == saltpeter.SkipShadow.String() {
@@ -118,6 +129,7 @@ func (c *cli) describeSkip(diag *jobDiagnosis) []string {
 			"to see whether that scheduler started it: spctl shadow report",
 		}
 	}
+
 	lines := []string{c.skipSummaryLine(skip)}
 	if p := diag.Planned; p != nil {
 		lines = append(lines, "before you start it again, see what was planned: "+commandHint("runs show", p.ID))
@@ -126,8 +138,9 @@ func (c *cli) describeSkip(diag *jobDiagnosis) []string {
 		if diag.Run != nil {
 			lines = append(lines, "its last run: "+c.runSummaryLine(&diag.Run.Run))
 		}
-		return lines // a plain start would have other machines and parameters
+		return lines // don't suggest "spctl start", which would lack the planned machines and parameters
 	}
+
 	if blocker := diag.Blocker; blocker != nil {
 		lines = append(lines, "it was blocked by:")
 		lines = append(lines, c.describeRun(blocker)...)
@@ -136,6 +149,7 @@ func (c *cli) describeSkip(diag *jobDiagnosis) []string {
 		}
 		return append(lines, "start it now with: "+commandHint("start", skip.Job, "--follow"))
 	}
+
 	if diag.Run != nil {
 		lines = append(lines, "before that, "+c.runSummaryLine(&diag.Run.Run))
 	}

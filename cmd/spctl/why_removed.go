@@ -9,7 +9,7 @@ import (
 )
 
 // diagnoseRemovedJob implements "spctl why" for a job that is not in the configuration but still has runs in the
-// history. The caller passes the newest of those runs. The output has no advice on starting the job.
+// history. newest is the job's newest run.
 func (c *cli) diagnoseRemovedJob(ctx context.Context, cl *client.Client, newest *api.Run, due timeRange) error {
 	diag := jobDiagnosis{Job: api.Job{Name: newest.Job, Group: newest.Group}}
 	var run *api.Run // the run to describe, if any
@@ -44,6 +44,7 @@ func (c *cli) diagnoseRemovedJob(ctx context.Context, cl *client.Client, newest 
 	if run == nil && diag.Skip == nil {
 		lines = append(lines, "the history has no start that was due at "+c.formatTime(api.TimeOf(due.from)))
 	}
+
 	if c.wantsJSONOrYAML() {
 		return c.printValue(diag)
 	}

@@ -82,11 +82,11 @@ func (c *cli) runSummaryLine(r *api.Run) string {
 
 // machineFailures summarizes the failed machines of a run. It determines which advice spctl why gives.
 type machineFailures struct {
-	// canRerun is true if a failed machine is not known to have left the job's targets.
+	// canRerun is true if a machine failed for a reason other than not matching the job's targets.
 	canRerun bool
 	// waitedTooLong is true if a machine waited longer than the job's start_within limit.
 	waitedTooLong bool
-	// hasOutput is true if a machine failed after it had started the command.
+	// hasOutput is true if a failed machine may have run the command, and so may have output.
 	hasOutput bool
 	// silentMachine names a machine that never started the command, for no known reason. It may be empty.
 	silentMachine string
@@ -128,8 +128,8 @@ func machineGroupLine(group *api.MachineGroup) string {
 	return joinNonEmpty(" — ", text, group.Line) + moreLinesSuffix(group)
 }
 
-// moreLinesSuffix returns a suffix such as " (and 3 more lines)", or "". When several Salt states fail, only one line
-// of the output is shown. The suffix counts the lines about the other states.
+// moreLinesSuffix returns a text such as " (and 3 more lines)" if a group's message shows only one of several lines
+// about Salt states. Otherwise it returns "".
 func moreLinesSuffix(group *api.MachineGroup) string {
 	if group.MoreLines == 0 {
 		return ""
@@ -141,7 +141,7 @@ func moreLinesSuffix(group *api.MachineGroup) string {
 	return " (and " + count + ")"
 }
 
-// isTargetingProblem reports whether the job's targets may be the reason why a run got no machines.
+// isTargetingProblem reports whether a run reached no machine, and the job's target expression may be the cause.
 func isTargetingProblem(r *api.Run) bool {
 	if r.EndReason != "" || r.Counts[saltpeter.InMaintenance.String()] > 0 {
 		return false
@@ -181,10 +181,12 @@ func rerunAdvice(detail *api.RunDetail) (lines []string) {
 	return append(lines, advice+commandHint("start", r.Job, "--failed-of", r.ID, "--follow"))
 }
 
+// areFailedMachinesInMaintenance reports whether all machines that failed in a run are now in maintenance.
 func areFailedMachinesInMaintenance(detail *api.RunDetail) bool {
 	return detail.Rerun != nil && detail.Rerun.InMaintenance == detail.Rerun.Machines
 }
 
+// fullRunAdvice suggests running a job on all of its machines.
 func fullRunAdvice(job string) string {
 	return "a full run that succeeds clears the old failures: " + commandHint("start", job, "--follow")
 }
@@ -193,8 +195,8 @@ func rerunFailingMachinesAdvice(job string) string {
 	return "run it again where it still fails: " + commandHint("start", job, "--failed", "--follow")
 }
 
-// findUnmatchedMachines returns the elements of machines that a run left out because they didn't match the job's
-// targets.
+// findUnmatchedMachines returns those of the given machines that a run left out because the job's targets did not match
+// them.
 func findUnmatchedMachines(detail *api.RunDetail, machines []string) []string {
 	var unmatched []string
 	r := &detail.Run

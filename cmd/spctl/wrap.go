@@ -49,8 +49,8 @@ func wrapText(content, firstPrefix, prefix string, width int) string {
 	return b.String() + "\n"
 }
 
-// wrapAdvice wraps a line that is too wide for the terminal, and adds a line break. A command that the line suggests is
-// moved to a line of its own, and stays whole so that it can be copied.
+// wrapAdvice wraps a line to the terminal's width, and ends it with a line break. If a wrapped line suggests an spctl
+// command, the command stays whole on a line of its own, so that it can be copied.
 func (c *cli) wrapAdvice(line string) string {
 	if !c.stdoutTTY || c.termWidth == 0 || text.StringWidth(line) <= c.termWidth {
 		return line + "\n"

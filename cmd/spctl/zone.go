@@ -63,8 +63,8 @@ func (c *cli) formatShortTime(t api.Time) string {
 	return at.Format("01-02 15:04:05")
 }
 
-// formatMinute formats t briefly, to the minute. It uses "15:04" for today, "Mon 15:04" from five days ago until one
-// day ahead, and "01-02 15:04" otherwise.
+// formatMinute formats t briefly, to the minute. The layout is "15:04" for today, "Mon 15:04" for nearby days, and
+// "01-02 15:04" otherwise.
 func (c *cli) formatMinute(t api.Time) string {
 	at := c.inUserZone(t)
 	age := c.now().Sub(at)
@@ -87,17 +87,15 @@ func (c *cli) isToday(t time.Time) bool {
 
 // parseTimeFlag parses the value of a time flag, such as "tomorrow 06:00".
 func (c *cli) parseTimeFlag(flag, text string, zone *time.Location) (units.TimeSpec, error) {
-	m, err := units.ParseTimeSpec(text, c.now(), zone)
+	spec, err := units.ParseTimeSpec(text, c.now(), zone)
 	if err != nil {
-		return m, usageErrorf("%s: %w", flag, err).WithHint(units.TimeSpecHint)
+		return spec, usageErrorf("%s: %w", flag, err).WithHint(units.TimeSpecHint)
 	}
-	return m, nil
+	return spec, nil
 }
 
-// parsePeriod converts the values of --since and --until to RFC 3339 timestamps. Each value is a past time or a
-// duration before now, and an empty value stays empty.
-//
-// A time of day means its latest occurrence, so "--since 22:00 --until 06:00" is last night.
+// parsePeriod converts the values of --since and --until to RFC 3339 timestamps. Each value is a time, such as "22:00",
+// or a duration before now, such as "2h". An empty value stays empty.
 func (c *cli) parsePeriod(since, until string) (from, to string, err error) {
 	end := c.now()
 	if until != "" {
@@ -109,6 +107,8 @@ func (c *cli) parsePeriod(since, until string) (from, to string, err error) {
 	if since == "" {
 		return "", to, nil
 	}
+
+	// Resolve --since relative to the end, so that "--since 22:00 --until 06:00" means last night.
 	begin, err := c.parsePastTime("--since", since, end)
 	if err != nil {
 		return "", "", err
@@ -123,16 +123,16 @@ func (c *cli) parsePeriod(since, until string) (from, to string, err error) {
 	return begin.UTC().Format(time.RFC3339Nano), to, nil
 }
 
-// parsePastTime parses a flag that names a time in the past. A duration counts back from now. A time of day means its
-// last occurrence before upperBound.
+// parsePastTime parses the value of a flag that names a time in the past. A duration, such as "2h", counts back from
+// now. A time of day, such as "22:00", means the last such time at or before upperBound.
 func (c *cli) parsePastTime(flag, text string, upperBound time.Time) (time.Time, error) {
 	if d, err := units.ParseDuration(text); err == nil && d > 0 {
 		return c.now().Add(-d), nil
 	}
-	m, err := units.ParseTimeSpec(text, c.now(), c.userZone())
+	spec, err := units.ParseTimeSpec(text, c.now(), c.userZone())
 	if err != nil {
 		return upperBound, usageErrorf("%s %q is neither a duration nor a time", flag, text).
 			WithHint("for example 2h, 3d, 22:00, yesterday 18:00 or 2026-12-24 22:00")
 	}
-	return m.LastAtOrBefore(upperBound), nil
+	return spec.LastAtOrBefore(upperBound), nil
 }
