@@ -81,7 +81,6 @@ func (l *loader) readCalendar(r *mapReader, f yamlField) calendar {
 	errorsBefore := l.errorCount
 	noHintSuffix := func() string { return "" }
 
-	const allowScalar = true
 	for item, text := range r.stringItems(f.name, allowScalar) {
 		if !isICalFileName(text) {
 			if day, ok := r.readDateItem(item, text, noHintSuffix); ok {
@@ -150,7 +149,6 @@ func (r *mapReader) readDateItem(item yamlField, text string, hintSuffix func() 
 func (s *scheduleReader) readExcludedDays() string {
 	var out []string
 	size := 0
-	const allowScalar = true
 	for item, text := range s.stringItems("except", allowScalar) {
 		cal, isCalendar := s.calendars[text]
 		if !isCalendar {

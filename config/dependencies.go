@@ -9,7 +9,6 @@ import (
 
 // readDependencies reads the keys "after" and "after_failure", which name the jobs that trigger this job.
 func (r jobReader) readDependencies() {
-	const allowScalar = true
 	names := r.readStrings("after", allowScalar)
 
 	// A job stores a single predecessor in After, and several in AfterAll.

@@ -129,7 +129,6 @@ func (m *maintenanceReader) readNames(
 
 	recordPositions := key == "machines" && len(f.val.list) <= maxMachinePositions
 	seen := make(map[string]bool)
-	const allowScalar = true
 	for item, text := range r.stringItems(key, allowScalar) {
 		// An operator who writes "web1, web2" in a hurry means two names. But a job's name may contain a comma, so
 		// don't split a known name.

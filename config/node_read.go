@@ -234,7 +234,6 @@ func (n *Node) setOptionFromFile(r *mapReader, o nodeOption) {
 	var values []string
 	switch o.valuePtr(n).(type) {
 	case *[]string:
-		const allowScalar = true
 		for _, item := range r.readStrings(f.name, allowScalar) {
 			values = append(values, splitCommaList(item)...)
 		}

@@ -2,16 +2,8 @@ package config
 
 import (
 	"cmp"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"net"
-	"net/mail"
-	"net/url"
-	"os"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -20,201 +12,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-const (
-	// maxChannels limits the number of notification channels, because each channel reads all events independently.
-	maxChannels    = 50
-	maxNotifyAfter = 1000
-	// minOutputInterval guards against floods of messages. A job with notify_output gets a warning if it runs more
-	// often than this.
-	minOutputInterval = 5 * time.Minute
+// maxNotifyAfter is the largest allowed value of the "notify_after" key.
+const maxNotifyAfter = 1000
 
-	channelHint = "for example, saltpeter_notify: {ops: {email: ops@example.org, smtp: 'mail.example.org:587'}}"
-)
-
-// channelKeys lists the valid keys of a channel in saltpeter_notify.
-var channelKeys = []string{
-	"email", "smtp", "from", "tls", "webhook", "webhook_file", "webhook_env", "body", "alertmanager", "user",
-	"password_file", "password_env", "token_file", "token_env", "ca_file", "insecure",
-}
-
-var channelNamePattern = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,64}$`)
-
-// readChannels returns the channels in the saltpeter_notify sections of all files, sorted by name. Defining a channel
-// twice is an error.
-func readChannels(rep *problemReport, sections []yamlField) []saltpeter.Channel {
-	var channels []saltpeter.Channel
-	first := make(map[string]yamlField)
-	for _, section := range sections {
-		for _, f := range section.val.fields {
-			path := joinPath(notifyKey, f.name)
-			previous, isDuplicate := first[f.name]
-			switch {
-			case isDuplicate:
-				pos := previous.key.pos()
-				rep.errorf(f.key.pos(), path, "rename one of them", "the channel is defined in %s:%d:%d too",
-					pos.src.name, pos.line, pos.col)
-			case !channelNamePattern.MatchString(f.name):
-				rep.errorf(f.key.pos(), path, "letters, digits, . _ and - are allowed, 64 at most",
-					"%s is not a valid channel name", replaceUnprintable(f.name))
-			case f.val.kind != kindMap:
-				// Don't show the value, which may be a secret.
-				rep.errorf(f.key.pos(), path, channelHint, "is %s, expected a mapping", f.val.kind)
-			default:
-				mapping := rep.normalizeKeySpelling(f.val, path, setOf(channelKeys))
-				r := channelReader{newMapReader(rep, mapping, path)}
-				channels = append(channels, r.readChannel(f))
-			}
-			if !isDuplicate {
-				first[f.name] = f
-			}
-		}
-	}
-	if len(channels) > maxChannels {
-		rep.errorf(sections[0].key.pos(), notifyKey, "", "there are %d channels (allowed: up to %d)",
-			len(channels), maxChannels)
-	}
-	slices.SortFunc(channels, func(a, b saltpeter.Channel) int { return strings.Compare(a.Name, b.Name) })
-	return channels
-}
-
-// channelReader reads the keys of one notification channel.
-type channelReader struct{ *mapReader }
-
-func (r channelReader) readChannel(f yamlField) saltpeter.Channel {
-	r.secret = true
-	c := saltpeter.Channel{
-		Name:   f.name,
-		Kind:   saltpeter.ChannelWebhook,
-		Access: r.readCredentials("token", "write the user name for the receiver"),
-	}
-	_, isEmail := r.mapping.field("email")
-	_, isAlertmanager := r.mapping.field("alertmanager")
-	switch {
-	case isEmail:
-		r.readEmailChannel(&c)
-	case isAlertmanager:
-		c.Kind = saltpeter.ChannelAlertmanager
-		r.readAlertmanagerURLs(&c)
-	default:
-		r.readWebhook(f, &c)
-		c.Body = r.readWebhookBody()
-	}
-	r.checkCredentials(f, &c.Access, "token")
-	r.rejectUnknownKeys("a channel for "+c.Kind, channelKeys)
-	return c
-}
-
-// readWebhook reads a webhook's URL. A secret URL can instead be stored in a file or an environment variable on each
-// node.
-func (r channelReader) readWebhook(f yamlField, c *saltpeter.Channel) {
-	c.URLFile = r.readAbsolutePath("webhook_file")
-	c.URLEnv = r.readOptionalMatchingString("webhook_env", variableNamePattern, variableHint)
-	if urlField, ok := r.lookUpKey("webhook"); ok {
-		text := r.readString("webhook", "")
-		if err := checkWebhookURL(text); err != nil {
-			r.reportError(urlField, "for example, https://chat.example/hook", "%v", err)
-		} else if isSecretURL(text) {
-			r.warn(urlField, "put it in a file that only the nodes can read, and write webhook_file: /path",
-				"anyone who has this URL can post to the channel, and anyone who may read the configuration can see it")
-		}
-		c.URLs = []string{text}
-	}
-	if f, ok := r.lookUpKey("webhook_file"); ok {
-		r.warnIfWorldReadable(f, c.URLFile)
-	}
-	if countNonEmpty(c.URLFile, c.URLEnv, r.readString("webhook", "")) != 1 {
-		r.errorf(f.key.pos(), r.path, channelHint,
-			"needs one of email, alertmanager, webhook, webhook_file and webhook_env")
-	}
-}
-
-// readEmailChannel reads the recipients, sender and SMTP server of an email channel. TLS is on by default, unless the
-// server is on localhost and needs no login.
-func (r channelReader) readEmailChannel(c *saltpeter.Channel) {
-	c.Kind = saltpeter.ChannelEmail
-	c.To = r.readStrings("email", true)
-	c.From = r.readString("from", "")
-	for _, key := range []string{"email", "from"} {
-		for _, address := range map[string][]string{"email": c.To, "from": {c.From}}[key] {
-			if f, ok := r.lookUpKey(key); ok {
-				if _, err := mail.ParseAddress(address); err != nil {
-					r.reportError(f, "for example, ops@example.org", "%q is not an email address", address)
-				}
-			}
-		}
-	}
-	c.Server = r.readString("smtp", "localhost:25")
-	host, port, err := net.SplitHostPort(c.Server)
-	if n, portErr := strconv.Atoi(port); err != nil || host == "" || portErr != nil || n < 1 || n > 65535 {
-		f, _ := r.lookUpKey("smtp")
-		r.reportError(f, "for example, mail.example.org:587", "expected host:port")
-	}
-	c.Plain = !r.readBool("tls", !isLocalHost(host) || c.Access.User != "")
-	if f, ok := r.lookUpKey("user"); ok && c.Plain && !isLocalHost(host) {
-		r.reportError(f, "leave tls: false out", "a login needs TLS: otherwise the password is sent unencrypted")
-	}
-}
-
-// readAlertmanagerURLs reads the URLs of one Alertmanager cluster.
-func (r channelReader) readAlertmanagerURLs(c *saltpeter.Channel) {
-	c.URLs = r.readStrings("alertmanager", true)
-	for _, address := range c.URLs {
-		if err := checkWebhookURL(address); err != nil {
-			f, _ := r.lookUpKey("alertmanager")
-			r.reportError(f, "for example, http://alerts.example:9093", "%v", err)
-		}
-	}
-}
-
-// checkWebhookURL validates an HTTP or HTTPS URL. The error does not include the URL, which may be a secret.
-func checkWebhookURL(text string) error {
-	u, err := url.Parse(text)
-	switch {
-	case err != nil || !isHTTPURL(u):
-		return errors.New("not an address")
-	case u.User != nil:
-		return errors.New("the address can't contain a user or password: use the keys user and password_file")
-	}
-	return nil
-}
-
-// isSecretURL reports whether a webhook URL is itself a credential. That is assumed for URLs with a query and for
-// well-known chat services.
-func isSecretURL(text string) bool {
-	u, err := url.Parse(text)
-	if err != nil {
-		return false
-	}
-	chatHosts := []string{"hooks.slack.com", "discord.com", "webhook.office.com", "chat.googleapis.com"}
-	return u.RawQuery != "" || slices.ContainsFunc(chatHosts, func(host string) bool {
-		return u.Hostname() == host || strings.HasSuffix(u.Hostname(), "."+host)
-	})
-}
-
-// readWebhookBody reads the template for a webhook's request body, which is either a mapping or a string of JSON.
-func (r channelReader) readWebhookBody() json.RawMessage {
-	f, ok := r.lookUpKey("body")
-	if !ok {
-		return nil
-	}
-	text := f.val.toJSON()
-	if f.val.kind == kindString {
-		text = json.RawMessage(strings.TrimSpace(f.val.text))
-	}
-	if (f.val.kind != kindString && f.val.kind != kindMap) || !json.Valid(text) {
-		r.reportError(f, "write body: {text: $text}", "is neither a mapping nor JSON")
-		return nil
-	}
-	os.Expand(string(text), func(variable string) string {
-		if variable != "$" && !slices.Contains(saltpeter.ChannelWords, variable) {
-			r.reportError(f, "known: $"+strings.Join(saltpeter.ChannelWords, ", $")+"; $$ stands for $",
-				"there is no $%s",
-				variable)
-		}
-		return ""
-	})
-	return text
-}
+// minOutputInterval is the shortest time between runs that is reasonable for a job that sends its output to a
+// notification channel. A job that runs more often gets a warning, because it could flood the channel.
+const minOutputInterval = 5 * time.Minute
 
 // notifyDefaults holds the notification settings from saltpeter_config, which apply to jobs that don't override them.
 type notifyDefaults struct {
@@ -232,28 +35,29 @@ func (n *notifyDefaults) channelsFor(group string) []string {
 	return n.groups["*"]
 }
 
-// readNotifyDefaults reads the default notification channels, which are either one list for all jobs or a list per job
-// group.
+// readNotifyDefaults reads the settings "notify" and "notify_after". The value of "notify" is either one list of
+// channels for all jobs, or a mapping from job groups to such lists.
 func (r settingsReader) readNotifyDefaults() {
-	r.settings.notify = notifyDefaults{
-		groups: make(map[string][]string), notifyAfter: r.readInt("notify_after", 0, 1, maxNotifyAfter),
-	}
+	defaults := &r.settings.notify
+	defaults.groups = make(map[string][]string)
+	defaults.notifyAfter = r.readInt("notify_after", 0, 1, maxNotifyAfter)
+
 	f, ok := r.lookUpKey("notify")
 	if !ok {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.settings.notify.groups["*"] = r.readChannelNames(f, r.settings.Channels)
+		defaults.groups["*"] = r.readChannelNames(f, r.settings.Channels)
 	}
 	for _, group := range f.val.fields {
-		r.settings.notify.groups[group.name] = r.readChannelNames(yamlField{
-			"notify." + group.name, group.key, group.val,
-		},
-			r.settings.Channels)
-		r.settings.notify.groupFields = append(r.settings.notify.groupFields,
-			yamlField{group.name, group.key, group.key})
+		channelList := yamlField{name: "notify." + group.name, key: group.key, val: group.val}
+		defaults.groups[group.name] = r.readChannelNames(channelList, r.settings.Channels)
+
+		// A problem with the group's name should point at that name, so use the key as the value too.
+		groupName := yamlField{name: group.name, key: group.key, val: group.key}
+		defaults.groupFields = append(defaults.groupFields, groupName)
 	}
-	r.settings.Notify = r.settings.notify.groups["*"]
+	r.settings.Notify = defaults.groups["*"]
 }
 
 // readNotifyOptions reads a job's keys "notify" and "notify_after", falling back to the defaults in s.
@@ -287,7 +91,9 @@ func (r jobReader) readNotifyOutput(s *settingsWithJobDefaults) {
 				"%s is an Alertmanager, which only takes alerts", c.Name)
 		}
 	}
-	if len(r.job.NotifyOutput) > 0 && alwaysRecursWithin(&r.job.Schedule, minOutputInterval-time.Second) {
+
+	const tooShortInterval = minOutputInterval - time.Second
+	if len(r.job.NotifyOutput) > 0 && alwaysRecursWithin(&r.job.Schedule, tooShortInterval) {
 		r.warn(f, "make sure that it usually prints nothing",
 			"the job is due more often than every five minutes, and each run with output sends a message")
 	}
@@ -309,44 +115,44 @@ func (r jobReader) readMonitoringOptions() {
 	}
 }
 
-// readChannelNames returns the notification channels that f names. It reports an error for each undefined channel.
+// readChannelNames returns the names of the notification channels listed in f. It reports an error for each name that
+// is not in definedChannels.
 func (r *mapReader) readChannelNames(f yamlField, definedChannels []saltpeter.Channel) []string {
 	if f.val.isEmptyOrFalse() {
 		return nil
 	}
-	sub := &mapReader{
-		problemReport: r.problemReport,
-		mapping:       &yamlValue{fields: []yamlField{{f.name, f.key, f.val}}},
-		path:          r.path,
-		used:          map[string]bool{},
-	}
-	// This was already reported as an error, and the search below would be slow.
 	if len(definedChannels) > maxChannels {
+		// Having too many channels was already reported as an error, and searching them all would be slow.
 		return nil
 	}
-	names := make([]string, len(definedChannels))
-	for i := range definedChannels {
-		names[i] = definedChannels[i].Name
-	}
+
+	// stringItems finds its list by key, but f may come from a nested mapping. Give it a mapping that holds only f.
+	sub := newMapReader(r.problemReport, &yamlValue{fields: []yamlField{f}}, r.path)
 	var items []yamlField
-	var out []string
-	for item, name := range sub.stringItems(f.name, true) {
+	var names []string
+	for item, name := range sub.stringItems(f.name, allowScalar) {
 		items = append(items, item)
-		out = append(out, name)
+		names = append(names, name)
 	}
-	// Only warn, because files written before channels existed may have this key.
-	if len(names) == 0 {
+
+	if len(definedChannels) == 0 {
+		// Only warn, because files written before channels existed may have this key.
 		r.warn(f, channelHint, "nobody is notified: there is no channel in %s", notifyKey)
 		return nil
 	}
-	for i, name := range out {
-		if slices.Contains(names, name) {
+
+	definedNames := make([]string, len(definedChannels))
+	for i := range definedChannels {
+		definedNames[i] = definedChannels[i].Name
+	}
+	for i, name := range names {
+		if slices.Contains(definedNames, name) {
 			continue
 		}
-		hint := cmp.Or(suggest.DidYouMean(name, names), "known: "+strings.Join(names, ", "))
+		hint := cmp.Or(suggest.DidYouMean(name, definedNames), "known: "+strings.Join(definedNames, ", "))
 		r.reportError(items[i], hint, "there is no channel %s in %s", replaceUnprintable(name), notifyKey)
 	}
-	return out
+	return names
 }
 
 // warnUnusedChannels warns about notification channels that no "notify" or "notify_output" key refers to. Defining a
@@ -361,9 +167,8 @@ func (l *loader) warnUnusedChannels(s *settingsWithJobDefaults, jobs []*saltpete
 	for _, section := range l.channels {
 		for _, f := range section.val.fields {
 			if channelNamePattern.MatchString(f.name) && !used[f.name] {
-				l.warnf(f.key.pos(), joinPath(notifyKey, f.name),
-					fmt.Sprintf("write notify: [%s] in %s, or in a job", f.name, configKey),
-					"this channel is unused: no notify names it")
+				hint := fmt.Sprintf("write notify: [%s] in %s, or in a job", f.name, configKey)
+				l.warnf(f.key.pos(), joinPath(notifyKey, f.name), hint, "this channel is unused: no notify names it")
 			}
 		}
 	}
@@ -371,13 +176,13 @@ func (l *loader) warnUnusedChannels(s *settingsWithJobDefaults, jobs []*saltpete
 
 // warnUnknownNotifyGroups warns if the "notify" setting names a job group that has no jobs. Operators would otherwise
 // expect notifications that never arrive.
-func (l *loader) warnUnknownNotifyGroups(defaults *notifyDefaults, known map[string]bool) {
-	m := maintenanceReader{problemReport: &l.problemReport}
-	for _, f := range defaults.groupFields {
-		if f.name != "*" {
-			m.warnIfUnknownName(newMapReader(&l.problemReport, &yamlValue{}, joinPath(configKey, "notify")), f,
-				f.name, known,
-				"no job is in this group")
+func (l *loader) warnUnknownNotifyGroups(defaults *notifyDefaults, knownGroups map[string]bool) {
+	// The maintenance reader already knows how to check the name of a group.
+	nameChecker := maintenanceReader{problemReport: &l.problemReport}
+	r := newMapReader(&l.problemReport, &yamlValue{}, joinPath(configKey, "notify"))
+	for _, group := range defaults.groupFields {
+		if group.name != "*" {
+			nameChecker.warnIfUnknownName(r, group, group.name, knownGroups, "no job is in this group")
 		}
 	}
 }

@@ -19,8 +19,8 @@ var reservedVariables = []string{
 	"NODE_OPTIONS",
 }
 
-// readParameters reads the "parameters" key. It lists the environment variables that a user may set when starting the
-// job manually, each with a pattern that its value must match.
+// readParameters reads a job's "parameters" key. Parameters are environment variables that a user may set when starting
+// the job manually. Each has a regular expression that its value must match.
 func (r jobReader) readParameters() {
 	f, ok := r.lookUpKey("parameters")
 	if !ok {
@@ -31,57 +31,54 @@ func (r jobReader) readParameters() {
 			f.val.describe())
 		return
 	}
+
 	r.job.Parameters = make(map[string]string, len(f.val.fields))
 	for _, param := range f.val.fields {
-		path := r.keyPath("parameters." + param.name)
-		if param.val.kind == kindMap {
-			patternField, ok := r.readParameterWithDescription(param)
-			if !ok {
-				continue
-			}
-			param.val = patternField.val
-		}
-		_, isSecret := r.job.Secrets[param.name]
-		pattern, err := compileWholeMatch(param.val.text)
-		defaultValue, hasDefault := r.job.Env[param.name]
-		switch {
-		case !variableNamePattern.MatchString(param.name):
-			r.errorf(param.key.pos(), path, "write letters, digits and _", "%s is not a valid variable name",
-				replaceUnprintable(param.name))
-		case strings.HasPrefix(param.name, "SP_"), strings.HasPrefix(param.name, "LD_"),
-			slices.Contains(reservedVariables, param.name):
-			r.errorf(param.key.pos(), path, "use another name", "%s changes which programs run", param.name)
-		case isSecret:
-			r.errorf(param.key.pos(), path, "leave one out", "is in secrets too")
-		case param.val.kind == kindMap || param.val.kind == kindList || param.val.text == "":
-			r.errorf(param.pos(), path, "write '.*' for any text", "is %s, expected a pattern for the whole value",
-				param.val.describe())
-		case err != nil:
-			r.errorf(param.pos(), path, "see https://github.com/google/re2/wiki/Syntax",
-				"is not a valid pattern: %v", err)
-		case hasDefault && !pattern.MatchString(defaultValue):
-			r.errorf(param.pos(), path, "change one of them", "does not match the default in env")
-		default:
-			r.job.Parameters[param.name] = param.val.text
-		}
+		r.readParameter(param)
 	}
-	manualOnly := r.job.Schedule.Written == cronexpr.Never && len(r.job.Predecessors()) == 0 && r.job.AfterFailure == ""
-	for _, name := range slices.Sorted(maps.Keys(r.job.Parameters)) {
-		if _, hasDefault := r.job.Env[name]; !hasDefault && !manualOnly {
-			r.reportError(f, "write its default: env: {"+name+": …}, or schedule: never",
-				"%s has no value unless someone gives one", name)
-		}
-	}
+	r.checkParameterDefaults(f)
 	r.warnIfParameterSingleQuoted()
-	isParameter := func(name string) bool { return r.job.Parameters[name] != "" }
-	if name := script.FindUnquotedVariable(r.job.Command, isParameter); name != "" && r.job.Shell == "" {
-		command, ok := r.lookUpKey("command")
-		if !ok {
-			command, _ = r.lookUpKey("function")
+	r.warnIfParameterUnquoted()
+}
+
+// readParameter adds one parameter to the job, if it is valid. Its value is either a pattern, or a mapping with a
+// pattern and a description.
+func (r jobReader) readParameter(param yamlField) {
+	if param.val.kind == kindMap {
+		patternField, hasPattern := r.readParameterWithDescription(param)
+		if !hasPattern {
+			return
 		}
-		r.warn(command, `write "$`+name+`"`,
-			"$%s is not quoted: the shell splits its value at spaces and expands * to file names", name)
+		param.val = patternField.val
 	}
+
+	path := r.keyPath("parameters." + param.name)
+	_, isSecret := r.job.Secrets[param.name]
+	pattern, err := compileWholeMatch(param.val.text)
+	defaultValue, hasDefault := r.job.Env[param.name]
+	switch {
+	case !variableNamePattern.MatchString(param.name):
+		r.errorf(param.key.pos(), path, "write letters, digits and _", "%s is not a valid variable name",
+			replaceUnprintable(param.name))
+	case isReservedVariable(param.name):
+		r.errorf(param.key.pos(), path, "use another name", "%s changes which programs run", param.name)
+	case isSecret:
+		r.errorf(param.key.pos(), path, "leave one out", "is in secrets too")
+	case param.val.isListOrMap() || param.val.text == "":
+		r.errorf(param.pos(), path, "write '.*' for any text", "is %s, expected a pattern for the whole value",
+			param.val.describe())
+	case err != nil:
+		r.errorf(param.pos(), path, "see https://github.com/google/re2/wiki/Syntax", "is not a valid pattern: %v", err)
+	case hasDefault && !pattern.MatchString(defaultValue):
+		r.errorf(param.pos(), path, "change one of them", "does not match the default in env")
+	default:
+		r.job.Parameters[param.name] = param.val.text
+	}
+}
+
+// isReservedVariable reports whether name is an environment variable that can't be a job parameter.
+func isReservedVariable(name string) bool {
+	return strings.HasPrefix(name, "SP_") || strings.HasPrefix(name, "LD_") || slices.Contains(reservedVariables, name)
 }
 
 // maxParameterDescriptionLength is the maximum number of characters in a parameter's description.
@@ -89,13 +86,15 @@ const maxParameterDescriptionLength = 200
 
 // readParameterWithDescription reads a parameter in the form {pattern: …, description: …}. It stores the description,
 // and returns the pattern's field, or false if there is none.
-func (r jobReader) readParameterWithDescription(param yamlField) (yamlField, bool) {
+func (r jobReader) readParameterWithDescription(param yamlField) (pattern yamlField, hasPattern bool) {
 	sub := newMapReader(r.problemReport, param.val, r.keyPath("parameters."+param.name))
-	pattern, hasPattern := sub.lookUpKey("pattern")
+	pattern, hasPattern = sub.lookUpKey("pattern")
 	if !hasPattern {
 		r.errorf(param.pos(), sub.path, "write pattern: '.*' for any text", "has no pattern")
 	}
-	description := strings.Join(strings.Fields(plain.MultiLine(sub.readString("description", ""))), " ")
+
+	description := plain.MultiLine(sub.readString("description", ""))
+	description = strings.Join(strings.Fields(description), " ") // put it on one line
 	if length := utf8.RuneCountInString(description); length > maxParameterDescriptionLength {
 		f, _ := sub.lookUpKey("description")
 		sub.reportError(f, "move the details to the job's description", "has %d characters (at most %d)",
@@ -120,14 +119,46 @@ func compileWholeMatch(pattern string) (*regexp.Regexp, error) {
 	return regexp.Compile(`^(?:` + pattern + `)$`)
 }
 
+// checkParameterDefaults reports an error at f for each parameter that has no default in the job's "env". A job that
+// only starts manually needs no defaults, because the user can supply the values.
+func (r jobReader) checkParameterDefaults(f yamlField) {
+	hasSchedule := r.job.Schedule.Written != cronexpr.Never
+	followsAnotherJob := len(r.job.Predecessors()) > 0 || r.job.AfterFailure != ""
+	if !hasSchedule && !followsAnotherJob {
+		return
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.job.Parameters)) {
+		if _, hasDefault := r.job.Env[name]; !hasDefault {
+			r.reportError(f, "write its default: env: {"+name+": …}, or schedule: never",
+				"%s has no value unless someone gives one", name)
+		}
+	}
+}
+
+// warnIfParameterUnquoted warns if the job's command uses a parameter without quotes, as in rm $FILE.
+func (r jobReader) warnIfParameterUnquoted() {
+	name := script.FindUnquotedVariable(r.job.Command, r.isParameter)
+	usesWindowsShell := r.job.Shell != ""
+	if name == "" || usesWindowsShell {
+		return
+	}
+	command, ok := r.lookUpKey("command")
+	if !ok {
+		command, _ = r.lookUpKey("function")
+	}
+	r.warn(command, `write "$`+name+`"`,
+		"$%s is not quoted: the shell splits its value at spaces and expands * to file names", name)
+}
+
+func (r jobReader) isParameter(name string) bool { return r.job.Parameters[name] != "" }
+
 // warnIfEnvIsNotPassed warns that a job without the wrapper (sp_wrapper) doesn't receive its "env" variables. The
 // warning leaves out job parameters, which are always passed.
 func (r jobReader) warnIfEnvIsNotPassed() {
 	const hint = "put the variables into the command"
 	f, ok := r.lookUpKey("env")
-	dropped := slices.DeleteFunc(slices.Sorted(maps.Keys(r.job.Env)), func(name string) bool {
-		return r.job.Parameters[name] != ""
-	})
+	variables := slices.Sorted(maps.Keys(r.job.Env))
+	dropped := slices.DeleteFunc(variables, r.isParameter)
 	switch {
 	case !ok || len(dropped) == 0:
 		return

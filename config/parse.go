@@ -60,16 +60,22 @@ func parseYAML(text string) (root *yaml.Node, secondDocLine int, err error) {
 	}()
 	dec := yaml.NewDecoder(strings.NewReader(text))
 	var doc, next yaml.Node
-	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
-		return nil, 0, nil
-	} else if err != nil {
+	err = dec.Decode(&doc)
+	if errors.Is(err, io.EOF) {
+		return nil, 0, nil // the text has no document
+	}
+	if err != nil {
 		return nil, 0, err
 	}
-	if err := dec.Decode(&next); err == nil {
+
+	// Look for a second document. Normally there is none, and the decoder returns io.EOF.
+	err = dec.Decode(&next)
+	if err == nil {
 		secondDocLine = max(next.Line, 1)
 	} else if !errors.Is(err, io.EOF) {
 		return nil, 0, err
 	}
+
 	if len(doc.Content) == 0 {
 		return nil, secondDocLine, nil
 	}

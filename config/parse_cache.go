@@ -16,31 +16,25 @@ type parseCache struct {
 	progress func(percent int)        // optional callback for the progress of a load
 }
 
-// reportProgress passes the percentage of the load that is complete to the progress callback, if there is one.
-//
-// A load has two phases: parsing the files (0 to 50%) and reading the jobs (50 to 100%). basePercent is where the
-// current phase starts. The done and total arguments count that phase's files or jobs.
-func (c *parseCache) reportProgress(done, total, basePercent int) {
-	if c.progress != nil {
-		c.progress(basePercent + 50*done/total)
-	}
-}
-
 // loadWithoutPanicGuard parses and validates the configuration files. Unlike [parseCache.load], it neither recovers
-// from panics nor enforces a timeout.
+// from panics nor enforces a timeout. readProblems are the problems found while reading the files from disk.
 func (c *parseCache) loadWithoutPanicGuard(
-	files []File, problems []saltpeter.Problem, guard *configLoadWatchdog,
+	files []File, readProblems []saltpeter.Problem, guard *configLoadWatchdog,
 ) *Result {
+	hasUnreadableFiles := countProblemsAtLevel(readProblems, LevelError) > 0
 	l := &loader{
 		jobsByName:         make(map[string]yamlField),
 		iCals:              make(map[string]*iCalFile),
 		guard:              guard,
 		today:              time.Now().UTC().Format(time.DateOnly),
-		mayHideMaintenance: countProblemsAtLevel(problems, LevelError) > 0,
+		mayHideMaintenance: hasUnreadableFiles, // an unreadable file may have a maintenance section
 	}
-	for _, p := range problems {
+	for _, p := range readProblems {
 		l.addProblem(p)
 	}
+
+	// Parse the files that are new or have changed, and take the others from the cache.
+	const percentAlreadyDone = 0
 	parsedFiles := make(map[string]*parsedFile, len(files))
 	for i, f := range files {
 		guard.setCurrentFile(f.Name)
@@ -50,16 +44,27 @@ func (c *parseCache) loadWithoutPanicGuard(
 		}
 		parsedFiles[f.Name] = parsed
 		l.addFile(parsed)
-		c.reportProgress(i+1, len(files), 0)
+		c.reportProgress(i+1, len(files), percentAlreadyDone)
 	}
+
 	result := l.buildResult(c)
 	if result == nil {
+		// The settings have changed, so the cached jobs may have outdated defaults. Start over with an empty cache.
 		*c = parseCache{progress: c.progress}
-		return c.loadWithoutPanicGuard(files, problems, guard)
+		return c.loadWithoutPanicGuard(files, readProblems, guard)
 	}
 	c.files = parsedFiles
-	l.finishResult(result, files, countProblemsAtLevel(problems, LevelError) > 0)
+	l.finishResult(result, files, hasUnreadableFiles)
 	return result
+}
+
+// reportProgress tells the progress callback, if there is one, how far the load has come. A load has two halves:
+// parsing the files, and reading the jobs. done and total count the files or jobs of the current half, and
+// percentAlreadyDone is 0 in the first half and 50 in the second.
+func (c *parseCache) reportProgress(done, total, percentAlreadyDone int) {
+	if c.progress != nil {
+		c.progress(percentAlreadyDone + 50*done/total)
+	}
 }
 
 // cachedJobEntry is the YAML entry of a job, together with the cached result of reading it.

@@ -32,10 +32,12 @@ func (n *Node) AdvertiseHost() string {
 	if !n.isSet("bind") {
 		return ""
 	}
-	if a, err := netip.ParseAddr(normalizeAddress(n.Bind)); err != nil || a.IsUnspecified() {
+	bind := normalizeAddress(n.Bind)
+	addr, err := netip.ParseAddr(bind)
+	if err != nil || addr.IsUnspecified() { // others can't connect to 0.0.0.0 or ::
 		return ""
 	}
-	return normalizeAddress(n.Bind)
+	return bind
 }
 
 // AdvertiseHostPort returns the host:port at which other nodes reach this node. The host comes from --advertise, or

@@ -21,6 +21,14 @@ var (
 	allLimits   = slices.Concat([]string{"cpu", saltpeter.LimitCPUs}, sizeLimits, countLimits)
 )
 
+// The allowed ranges of the process limits.
+const (
+	maxCountLimit  = 1 << 30
+	minMemoryLimit = 1 << 20 // bytes
+	minCPUs        = 0.01
+	maxCPUs        = 4096
+)
+
 // readProcessLimits reads the "limits" key, which restricts the memory, CPU and other resources of the command.
 func (r jobReader) readProcessLimits() {
 	f, ok := r.lookUpKey("limits")
@@ -39,12 +47,17 @@ func (r jobReader) readProcessLimits() {
 		if !ok {
 			continue
 		}
-		// The memory and cpus limits are not inherited from the minion, so unlimited is the same as omitting them.
-		perCommand := name == saltpeter.LimitMemory || name == saltpeter.LimitCPUs
-		if value := sub.readProcessLimit(name, limit); value != saltpeter.Unlimited || !perCommand {
-			r.job.Limits[name] = value
+		value := sub.readProcessLimit(name, limit)
+
+		// A command inherits most limits from the Salt minion, so "unlimited" changes something. It doesn't inherit
+		// memory and cpus, so for those two, "unlimited" is the same as leaving the key out.
+		unlimitedByDefault := name == saltpeter.LimitMemory || name == saltpeter.LimitCPUs
+		if value == saltpeter.Unlimited && unlimitedByDefault {
+			continue
 		}
+		r.job.Limits[name] = value
 	}
+
 	sub.forEachUnknownKey(func(limit yamlField) {
 		hint := cmp.Or(suggest.DidYouMean(limit.name, allLimits), "known: "+strings.Join(allLimits, ", "))
 		sub.errorf(limit.key.pos(), sub.keyPath(limit.name), hint, "%s is not a limit", replaceUnprintable(limit.name))
@@ -64,12 +77,20 @@ func (r *mapReader) readProcessLimit(name string, f yamlField) int64 {
 	case slices.Contains(sizeLimits, name):
 		return r.readSizeLimit(name, f)
 	case slices.Contains(countLimits, name):
-		return int64(r.readInt(name, 0, 1, 1<<30))
+		return int64(r.readInt(name, 0, 1, maxCountLimit))
 	case name == "cpu":
 		return r.readCPUTimeLimit(f)
+	default:
+		return r.readProcessorLimit(f)
 	}
+}
+
+// readProcessorLimit returns the "cpus" limit, in thousandths of a processor.
+func (r *mapReader) readProcessorLimit(f yamlField) int64 {
+	// Accept "2 cores", but no other units, because 500m and 50% don't mean 500 and 50 processors.
 	number := processorUnit.ReplaceAllString(strings.TrimSpace(f.val.text), "")
-	if cpus, err := strconv.ParseFloat(number, 64); err == nil && cpus >= 0.01 && cpus <= 4096 {
+	cpus, err := strconv.ParseFloat(number, 64)
+	if err == nil && cpus >= minCPUs && cpus <= maxCPUs {
 		return int64(cpus * 1000)
 	}
 	r.reportError(f, "write a number of processors, such as 1.5", "is %s", f.val.describe())
@@ -91,7 +112,7 @@ func (r *mapReader) readSizeLimit(name string, f yamlField) int64 {
 	case f.val.kind == kindInt && size != 0:
 		hint := fmt.Sprintf("write %s: %sKiB for what limits.conf calls %s", name, f.val.text, f.val.text)
 		r.reportError(f, hint, "has no unit")
-	case name == saltpeter.LimitMemory && size < 1<<20:
+	case name == saltpeter.LimitMemory && size < minMemoryLimit:
 		r.reportError(f, "write 1MiB or more, or unlimited", "is too little memory for a command")
 	}
 	return size
@@ -106,8 +127,8 @@ func (r *mapReader) readCPUTimeLimit(f yamlField) int64 {
 	case err != nil || d < time.Second || d > units.MaxDuration:
 		r.reportError(f, "write a time such as 90s or 5m, or unlimited", "is %s, expected 1s or more", f.val.describe())
 	case f.val.kind == kindInt:
-		r.reportError(f, fmt.Sprintf("write cpu: %sm for what limits.conf calls %s", f.val.text, f.val.text),
-			"has no unit")
+		hint := fmt.Sprintf("write cpu: %sm for what limits.conf calls %s", f.val.text, f.val.text)
+		r.reportError(f, hint, "has no unit")
 	}
 	return int64(d.Seconds())
 }

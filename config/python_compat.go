@@ -38,46 +38,55 @@ func (r jobReader) describeLegacyEscapingBug(text string) string {
 	return "the Python program " + strings.Join(changes, " and ")
 }
 
-// wrapperDisabled reports whether the job runs its command without the wrapper (sp_wrapper). That is the case if the
-// job sets use_wrapper: false or the "shell" key.
-func (r jobReader) wrapperDisabled() bool {
-	f, ok := r.mapping.field("use_wrapper")
-	return r.job.Shell != "" || (ok && f.val.kind == kindBool && !f.val.boolVal)
-}
-
 // legacyVariablePattern matches the environment variables that only the Python Saltpeter passed to commands.
 var legacyVariablePattern = regexp.MustCompile(
 	`\bSP_(?:COMMAND|TIMEOUT|CWD|USER|LOCKFILE|ALLOW_OVERLAP|WEBSOCKET_URL|WRAPPER_LOGLEVEL|WRAPPER_LOGDIR)\b=?`)
 
-// noteLegacyEnvVariables adds a note if the job's command uses an environment variable that the Python Saltpeter
-// provided but this version does not, such as SP_TIMEOUT. Each note suggests a replacement, if there is one.
+// noteLegacyEnvVariables adds a note for each variable in the job's command, such as SP_TIMEOUT, that only the Python
+// Saltpeter provided.
 func (r jobReader) noteLegacyEnvVariables() {
 	f, ok := r.lookUpKey("command")
 	if !ok || r.wrapperDisabled() {
 		return
 	}
+
 	seen := map[string]bool{}
 	for _, found := range legacyVariablePattern.FindAllString(r.job.Command, -1) {
 		name, isAssignment := strings.CutSuffix(found, "=")
-		if _, inEnv := r.job.Env[name]; inEnv || isAssignment || seen[name] {
-			seen[name] = true
+		if seen[name] {
 			continue
 		}
 		seen[name] = true
-		replacement := map[string]string{
-			"SP_TIMEOUT": strconv.Itoa(int(r.job.Timeout.Seconds())),
-			"SP_CWD":     "$PWD",
-			"SP_USER":    "$(id -un)",
-			"SP_COMMAND": "the intended text",
-		}[name]
-		hint := "there is no replacement: remove it"
-		if replacement != "" {
-			hint = "write " + replacement + " instead"
+
+		_, inEnv := r.job.Env[name]
+		if inEnv || isAssignment {
+			continue // the job sets the variable itself
 		}
-		// Unrelated software may use SP_USER too, so it is no evidence of a legacy file.
-		r.isLegacy = r.isLegacy || name != "SP_USER"
-		r.noteLegacyDifference(f, hint, "%s is empty now (the Python program passed it to commands)", name)
+		// Unrelated software may use SP_USER too, so only the other names show that the file is an old one.
+		if name != "SP_USER" {
+			r.isLegacy = true
+		}
+		r.noteLegacyDifference(f, r.legacyVariableHint(name),
+			"%s is empty now (the Python program passed it to commands)", name)
 	}
+}
+
+// legacyVariableHint returns advice on replacing a variable that only the Python Saltpeter provided.
+func (r jobReader) legacyVariableHint(name string) string {
+	var replacement string
+	switch name {
+	case "SP_TIMEOUT":
+		replacement = strconv.Itoa(int(r.job.Timeout.Seconds()))
+	case "SP_CWD":
+		replacement = "$PWD"
+	case "SP_USER":
+		replacement = "$(id -un)"
+	case "SP_COMMAND":
+		replacement = "the intended text"
+	default:
+		return "there is no replacement: remove it"
+	}
+	return "write " + replacement + " instead"
 }
 
 // legacyKeys lists keys that are common in files written for the Python Saltpeter and rare in other files.
@@ -92,6 +101,11 @@ func (r *problemReport) detectLegacyConfig(m *yamlValue) {
 	r.isLegacy = r.isLegacy || hasLegacyKeys(m)
 }
 
+// hasLegacyKeys reports whether the keys of the mapping m are typical of files written for the Python Saltpeter.
 func hasLegacyKeys(m *yamlValue) bool {
-	return len(missingKeys(m, legacyKeys...)) < len(legacyKeys) || len(missingKeys(m, requiredScheduleFields...)) == 0
+	if len(missingKeys(m, legacyKeys...)) < len(legacyKeys) {
+		return true // at least one of legacyKeys is present
+	}
+	// Old files write a schedule as five separate keys (min, hour and so on), rather than as one cron expression.
+	return len(missingKeys(m, requiredScheduleFields...)) == 0
 }

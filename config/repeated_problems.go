@@ -29,29 +29,41 @@ type similarProblemCount struct {
 // similar problems at a YAML key are kept. One "N more problems" entry replaces the rest.
 func (r *problemReport) suppressExcessProblem(p saltpeter.Problem) bool {
 	if p.Path == "" {
-		return false
+		return false // the problem is not at a YAML key
 	}
-	key := similarProblemKey{p.File, p.Path, p.Level, p.Python}
-	if i := strings.LastIndexByte(key.path, '['); i > 0 && strings.HasSuffix(key.path, "]") {
-		key.path = key.path[:i]
-	}
+
+	key := similarProblemKey{file: p.File, path: trimListIndex(p.Path), level: p.Level, python: p.Python}
 	if r.repeats == nil {
 		r.repeats = make(map[similarProblemKey]similarProblemCount)
 	}
 	count := r.repeats[key]
 	count.total++
-	if count.total == maxProblemsPerKey+1 {
+	excess := count.total - maxProblemsPerKey
+
+	// The first problem over the limit becomes the "N more problems" entry.
+	if excess == 1 {
+		summary := p
+		summary.Path = key.path
+		summary.Source = ""
+		summary.Hint = ""
 		count.summaryIndex = len(r.problems)
-		p.Path = key.path
-		p.Source = ""
-		p.Hint = ""
-		r.problems = append(r.problems, p)
+		r.problems = append(r.problems, summary)
 	}
 	r.repeats[key] = count
-	if count.total <= maxProblemsPerKey {
+
+	if excess <= 0 {
 		return false
 	}
-	r.problems[count.summaryIndex].Message = units.FormatCount(count.total-maxProblemsPerKey, "more problem") +
-		" not shown"
+	r.problems[count.summaryIndex].Message = units.FormatCount(excess, "more problem") + " not shown"
 	return true
+}
+
+// trimListIndex removes the list index from the end of a key's path. For example, it turns "backup.targets[3]" into
+// "backup.targets".
+func trimListIndex(path string) string {
+	bracket := strings.LastIndexByte(path, '[')
+	if bracket > 0 && strings.HasSuffix(path, "]") {
+		return path[:bracket]
+	}
+	return path
 }

@@ -35,6 +35,104 @@ type problemDedupKey struct {
 	message   string
 }
 
+// errorf adds an error. The hint may be empty.
+func (r *problemReport) errorf(pos sourcePosition, path, hint, format string, args ...any) {
+	r.addProblemAt(LevelError, pos, path, hint, fmt.Sprintf(format, args...))
+}
+
+func (r *problemReport) warnf(pos sourcePosition, path, hint, format string, args ...any) {
+	r.addProblemAt(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
+}
+
+func (r *problemReport) notef(pos sourcePosition, path, hint, format string, args ...any) {
+	r.addProblemAt(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
+}
+
+// noteLegacyDifferencef adds a note about behavior that differs from the Python Saltpeter. The note becomes a warning
+// if the files turn out to be written for that program.
+func (r *problemReport) noteLegacyDifferencef(pos sourcePosition, path, hint, format string, args ...any) {
+	problem := newProblem(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
+	problem.Python = true
+	r.addProblem(problem)
+}
+
+// promoteLegacyNotesToWarnings turns the notes about differences from the Python Saltpeter into warnings, if the files
+// were written for that program.
+func (r *problemReport) promoteLegacyNotesToWarnings() {
+	for i := range r.problems {
+		if r.problems[i].Python && r.isLegacy {
+			r.problems[i].Level = LevelWarning
+		}
+	}
+}
+
+// warnPreexistingIssuef adds a warning that is unrelated to migrating from the Python Saltpeter: the job has the
+// problem in both versions. It marks the warning by setting Problem.Always.
+func (r *problemReport) warnPreexistingIssuef(pos sourcePosition, path, hint, format string, args ...any) {
+	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
+	problem.Always = true
+	r.addProblem(problem)
+}
+
+// addProblemAt adds a problem of the given level at pos. The path argument is the dotted path of the YAML key, such as
+// "backup.targets".
+func (r *problemReport) addProblemAt(level string, pos sourcePosition, path, hint, message string) {
+	r.addProblem(newProblem(level, pos, path, hint, message))
+}
+
+func newProblem(level string, pos sourcePosition, path, hint, message string) saltpeter.Problem {
+	problem := saltpeter.Problem{
+		Line:    pos.line,
+		Col:     pos.col,
+		Len:     pos.length,
+		Path:    path,
+		Level:   level,
+		Message: message,
+		Hint:    hint,
+		Source:  pos.sourceLine(),
+	}
+	if pos.src != nil {
+		problem.File = pos.src.name
+	}
+	return problem
+}
+
+func (r *problemReport) addProblem(p saltpeter.Problem) {
+	if p.Level == LevelError {
+		r.errorCount++
+	}
+	isDuplicate := r.seen[problemDedupKey{p.File, p.Line, p.Col, p.Message}]
+	if isDuplicate {
+		return
+	}
+	if r.suppressExcessProblem(p) {
+		return
+	}
+	r.appendOnce(p)
+}
+
+// appendOnce appends a problem unless the report already has the same message at the same position.
+func (r *problemReport) appendOnce(p saltpeter.Problem) {
+	key := problemDedupKey{p.File, p.Line, p.Col, p.Message}
+	if r.seen[key] {
+		return
+	}
+	if r.seen == nil {
+		r.seen = make(map[problemDedupKey]bool)
+	}
+	r.seen[key] = true
+	r.problems = append(r.problems, p)
+}
+
+// merge adds the problems of another report to r.
+func (r *problemReport) merge(other *problemReport) {
+	for _, p := range other.problems {
+		r.appendOnce(p)
+	}
+	r.errorCount += other.errorCount
+	r.isLegacy = r.isLegacy || other.isLegacy
+}
+
 // maxSuggestions limits the "did you mean" searches of one report, because each search scans all names.
 const maxSuggestions = 20
 
@@ -63,121 +161,29 @@ func didYouMeanIfFewNames[V any](r *problemReport, name string, known map[string
 	return didYouMean(r, name, known)
 }
 
-// addProblemAt adds a problem of the given level at pos. The path argument is the dotted path of the YAML key, such as
-// "backup.targets".
-func (r *problemReport) addProblemAt(level string, pos sourcePosition, path, hint, message string) {
-	r.addProblem(newProblem(level, pos, path, hint, message, false))
-}
-
-func newProblem(
-	level string, pos sourcePosition, path, hint, message string, isLegacyDifference bool,
-) saltpeter.Problem {
-	problem := saltpeter.Problem{
-		Line:    pos.line,
-		Col:     pos.col,
-		Len:     pos.length,
-		Path:    path,
-		Level:   level,
-		Message: message,
-		Hint:    hint,
-		Source:  pos.sourceLine(),
-		Python:  isLegacyDifference,
-	}
-	if pos.src != nil {
-		problem.File = pos.src.name
-	}
-	return problem
-}
-
-func (r *problemReport) addProblem(p saltpeter.Problem) {
-	if p.Level == LevelError {
-		r.errorCount++
-	}
-	if !r.seen[problemDedupKey{p.File, p.Line, p.Col, p.Message}] && !r.suppressExcessProblem(p) {
-		r.appendOnce(p)
-	}
-}
-
-// appendOnce appends a problem unless the report already has the same message at the same position.
-func (r *problemReport) appendOnce(p saltpeter.Problem) {
-	key := problemDedupKey{p.File, p.Line, p.Col, p.Message}
-	if r.seen[key] {
-		return
-	}
-	if r.seen == nil {
-		r.seen = make(map[problemDedupKey]bool)
-	}
-	r.seen[key] = true
-	r.problems = append(r.problems, p)
-}
-
-// merge adds the problems of another report to r.
-func (r *problemReport) merge(other *problemReport) {
-	for _, p := range other.problems {
-		r.appendOnce(p)
-	}
-	r.errorCount += other.errorCount
-	r.isLegacy = r.isLegacy || other.isLegacy
-}
-
-// errorf adds an error. The hint may be empty.
-func (r *problemReport) errorf(pos sourcePosition, path, hint, format string, args ...any) {
-	r.addProblemAt(LevelError, pos, path, hint, fmt.Sprintf(format, args...))
-}
-
-func (r *problemReport) warnf(pos sourcePosition, path, hint, format string, args ...any) {
-	r.addProblemAt(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
-}
-
-// noteLegacyDifferencef adds a note about behavior that differs from the Python Saltpeter. The note becomes a warning
-// if the files turn out to be written for that program.
-func (r *problemReport) noteLegacyDifferencef(pos sourcePosition, path, hint, format string, args ...any) {
-	r.addProblem(newProblem(LevelNote, pos, path, hint, fmt.Sprintf(format, args...), true))
-}
-
-// warnPreexistingIssuef adds a warning that is unrelated to migrating from the Python Saltpeter: the job has the
-// problem in both versions. It marks the warning by setting Problem.Always.
-func (r *problemReport) warnPreexistingIssuef(pos sourcePosition, path, hint, format string, args ...any) {
-	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...), false)
-	problem.Always = true
-	r.addProblem(problem)
-}
-
-// promoteLegacyNotesToWarnings turns the notes about differences from the Python Saltpeter into warnings, if the files
-// were written for that program.
-func (r *problemReport) promoteLegacyNotesToWarnings() {
-	for i := range r.problems {
-		if r.problems[i].Python && r.isLegacy {
-			r.problems[i].Level = LevelWarning
-		}
-	}
-}
-
-func (r *problemReport) notef(pos sourcePosition, path, hint, format string, args ...any) {
-	r.addProblemAt(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
-}
-
-// CondenseProblems shortens a list of problems to what a running node should report. It merges warnings and notes that
-// differ only in position into one, with a count. It drops the notes about differences from the Python Saltpeter, which
-// only a configuration check shows.
+// CondenseProblems shortens a list of problems for a running node to report:
+//   - Warnings and notes that differ only in their position become one entry, with a count.
+//   - Problems that only point out a difference from the Python Saltpeter are dropped. A configuration check still
+//     shows them.
 func CondenseProblems(problems []saltpeter.Problem) []saltpeter.Problem {
 	condensed := []saltpeter.Problem{}
-	indexByKey := map[saltpeter.Problem]int{}
-	duplicates := map[int]int{}
+	indexByText := map[saltpeter.Problem]int{} // index in condensed, by level, message and hint
+	duplicatesByIndex := map[int]int{}         // number of problems merged into each entry of condensed
 	for _, p := range problems {
-		key := saltpeter.Problem{Level: p.Level, Message: p.Message, Hint: p.Hint}
-		index, known := indexByKey[key]
 		if p.Python {
 			continue
 		}
-		if known && p.Level != LevelError {
-			duplicates[index]++
+		text := saltpeter.Problem{Level: p.Level, Message: p.Message, Hint: p.Hint}
+		index, isDuplicate := indexByText[text]
+		if isDuplicate && p.Level != LevelError {
+			duplicatesByIndex[index]++
 			continue
 		}
-		indexByKey[key] = len(condensed)
+		indexByText[text] = len(condensed)
 		condensed = append(condensed, p)
 	}
-	for index, n := range duplicates {
+
+	for index, n := range duplicatesByIndex {
 		condensed[index].Message += "; the same in " + units.FormatCount(n, "more place")
 	}
 	return condensed

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,8 +30,11 @@ func (r settingsReader) readResources() {
 				"%s is not a valid resource name", replaceUnprintable(entry.name))
 			continue
 		}
-		text, perMachine := strings.CutSuffix(strings.Join(strings.Fields(entry.val.text), " "), " per machine")
-		slots, err := strconv.Atoi(text)
+
+		// The value is a number, such as "4" or "1 per machine".
+		singleSpaced := strings.Join(strings.Fields(entry.val.text), " ")
+		number, perMachine := strings.CutSuffix(singleSpaced, " per machine")
+		slots, err := strconv.Atoi(number)
 		if err != nil || slots < 1 || slots > maxMachines {
 			r.errorf(entry.pos(), path, resourceHint, "is %s", entry.val.describe())
 			continue
@@ -43,14 +45,17 @@ func (r settingsReader) readResources() {
 
 // readUsedResources reads the "uses" key, which lists the shared resources that the job needs.
 func (r jobReader) readUsedResources(s *settingsWithJobDefaults) {
-	for _, name := range r.readStrings("uses", true) {
-		if _, ok := s.Resources[name]; ok && name != saltpeter.AllJobsResource {
+	for _, name := range r.readStrings("uses", allowScalar) {
+		_, isDefined := s.Resources[name]
+		if isDefined && name != saltpeter.AllJobsResource {
 			r.job.Uses = append(r.job.Uses, name)
 			continue
 		}
 		f, _ := r.lookUpKey("uses")
-		hint := cmp.Or(didYouMeanIfFewNames(r.problemReport, name, s.Resources),
-			"write in "+configKey+": resources: {"+name+": 1}")
+		hint := didYouMeanIfFewNames(r.problemReport, name, s.Resources)
+		if hint == "" {
+			hint = "write in " + configKey + ": resources: {" + name + ": 1}"
+		}
 		r.reportError(f, hint, "there is no resource %s", replaceUnprintable(name))
 	}
 	slices.Sort(r.job.Uses)

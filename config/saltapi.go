@@ -2,9 +2,7 @@ package config
 
 import (
 	"errors"
-	"fmt"
 	"net/url"
-	"path/filepath"
 	"regexp"
 
 	"github.com/syscollective/saltpeter"
@@ -18,6 +16,8 @@ var saltAPIKeys = []string{"url", "eauth", "user", "password_file", "password_en
 
 const saltAPIHint = "write salt_api: [{url: 'https://salt:8000', eauth: sharedsecret, user: saltpeter, " +
 	"password_file: /etc/saltpeter-salt-api}]"
+
+var userPattern = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
 
 // readSaltAPI reads the salt-api endpoints. They are used to reach Salt masters on which no Saltpeter node runs.
 func (r settingsReader) readSaltAPI() {
@@ -35,7 +35,7 @@ func (r settingsReader) readSaltAPI() {
 	}
 	seen := make(map[string]bool)
 	for i, v := range f.val.list {
-		item := yamlField{fmt.Sprintf("salt_api[%d]", i), f.key, v}
+		item := f.listItem(i, v)
 		if v.kind != kindMap {
 			r.reportError(item, saltAPIHint, "is %s, expected a mapping with url, eauth, user and password_file",
 				v.kind)
@@ -65,12 +65,14 @@ func (r settingsReader) readSaltAPIEndpoint(item yamlField) saltpeter.SaltAPI {
 	}
 	out.PasswordEnv = sub.readOptionalMatchingString("password_env", variableNamePattern,
 		variableHint+", such as SALT_API_PASSWORD")
+
+	hasOnePasswordSource := countNonEmpty(out.PasswordFile, out.PasswordEnv) == 1
 	if f, ok := sub.mapping.field("password"); ok {
-		sub.used["password"] = true
+		sub.used["password"] = true // don't report it again as an unknown key
 		// Point at the key and leave the password out of the message, because problems are displayed.
 		sub.errorf(f.key.pos(), sub.keyPath("password"), "write password_file: /path or password_env: NAME",
 			"a password can't be written here: every node stores and shows the configuration")
-	} else if (out.PasswordFile == "") == (out.PasswordEnv == "") {
+	} else if !hasOnePasswordSource {
 		sub.errorf(item.pos(), sub.path, "write one of password_file: /path and password_env: NAME",
 			"needs password_file or password_env")
 	}
@@ -82,39 +84,6 @@ func (r settingsReader) readSaltAPIEndpoint(item yamlField) saltpeter.SaltAPI {
 	sub.warnInsecureEndpoint(&out)
 	sub.rejectUnknownKeys("salt_api", saltAPIKeys)
 	return out
-}
-
-var userPattern = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
-
-// readRequiredMatchingString returns the string value of a required key. The value must match pattern.
-func (r *mapReader) readRequiredMatchingString(key string, pattern *regexp.Regexp, hint string) string {
-	if _, ok := r.lookUpKey(key); !ok {
-		r.errorf(r.mapping.pos(), r.keyPath(key), hint, "%s is missing", key)
-	}
-	return r.readOptionalMatchingString(key, pattern, hint)
-}
-
-// readOptionalMatchingString returns the string value of an optional key. The value must match pattern. It returns ""
-// if the key is absent or invalid.
-func (r *mapReader) readOptionalMatchingString(key string, pattern *regexp.Regexp, hint string) string {
-	text := r.readString(key, "")
-	if f, _ := r.lookUpKey(key); text != "" && !pattern.MatchString(text) {
-		r.reportError(f, hint, "has an invalid format")
-		return ""
-	}
-	return text
-}
-
-// readAbsolutePath returns the value of key, which must be an absolute file path. It returns "" if the key is absent or
-// invalid.
-func (r *mapReader) readAbsolutePath(key string) string {
-	text := r.readString(key, "")
-	if text != "" && !filepath.IsAbs(text) {
-		f, _ := r.lookUpKey(key)
-		r.reportError(f, "write the file's absolute path, the same on every node", "is not an absolute file path")
-		return ""
-	}
-	return text
 }
 
 func (r *mapReader) readEndpointURL() string {

@@ -24,8 +24,14 @@ const (
 )
 
 var kindDescriptions = [...]string{
-	kindNull: "empty", kindBool: "a boolean", kindInt: "a number", kindFloat: "a number", kindDate: "a date",
-	kindString: "a string", kindList: "a list", kindMap: "a mapping",
+	kindNull:   "empty",
+	kindBool:   "a boolean",
+	kindInt:    "a number",
+	kindFloat:  "a number",
+	kindDate:   "a date",
+	kindString: "a string",
+	kindList:   "a list",
+	kindMap:    "a mapping",
 }
 
 func (k yamlKind) String() string { return kindDescriptions[k] }
@@ -33,15 +39,28 @@ func (k yamlKind) String() string { return kindDescriptions[k] }
 // These are PyYAML's patterns for unquoted scalars. Go's YAML libraries follow different rules, so their type detection
 // is not used.
 var (
-	intPattern = regexp.MustCompile(
-		`^(?:[-+]?0b[0-1_]+|[-+]?0[0-7_]+|[-+]?(?:0|[1-9][0-9_]*)|[-+]?0x[0-9a-fA-F_]+|` +
-			`[-+]?[1-9][0-9_]*(?::[0-5]?[0-9])+)$`)
-	floatPattern = regexp.MustCompile(
-		`^(?:[-+]?[0-9][0-9_]*\.[0-9_]*(?:[eE][-+][0-9]+)?|\.[0-9][0-9_]*(?:[eE][-+][0-9]+)?|` +
-			`[-+]?[0-9][0-9_]*(?::[0-5]?[0-9])+\.[0-9_]*|[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN))$`)
-	datePattern = regexp.MustCompile(
-		`^(?:[0-9]{4}-[0-9]{2}-[0-9]{2}|[0-9]{4}-[0-9][0-9]?-[0-9][0-9]?(?:[Tt]|[ \t]+)[0-9][0-9]?:[0-9]{2}:[0-9]{2}` +
-			`(?:\.[0-9]*)?(?:[ \t]*(?:Z|[-+][0-9][0-9]?(?::[0-9]{2})?))?)$`)
+	intPattern = regexp.MustCompile(`^(?:` +
+		`[-+]?0b[0-1_]+|` + // binary: 0b101
+		`[-+]?0[0-7_]+|` + // octal: 010
+		`[-+]?(?:0|[1-9][0-9_]*)|` + // decimal: 1_000
+		`[-+]?0x[0-9a-fA-F_]+|` + // hexadecimal: 0xFF
+		`[-+]?[1-9][0-9_]*(?::[0-5]?[0-9])+` + // base 60: 1:30
+		`)$`)
+
+	floatPattern = regexp.MustCompile(`^(?:` +
+		`[-+]?[0-9][0-9_]*\.[0-9_]*(?:[eE][-+][0-9]+)?|` + // 1.5 or 1.5e+3
+		`\.[0-9][0-9_]*(?:[eE][-+][0-9]+)?|` + // .5
+		`[-+]?[0-9][0-9_]*(?::[0-5]?[0-9])+\.[0-9_]*|` + // base 60: 1:30.5
+		`[-+]?\.(?:inf|Inf|INF)|` +
+		`\.(?:nan|NaN|NAN)` +
+		`)$`)
+
+	datePattern = regexp.MustCompile(`^(?:` +
+		`[0-9]{4}-[0-9]{2}-[0-9]{2}|` + // a date alone: 2026-12-24
+		`[0-9]{4}-[0-9][0-9]?-[0-9][0-9]?(?:[Tt]|[ \t]+)` + // or a date,
+		`[0-9][0-9]?:[0-9]{2}:[0-9]{2}(?:\.[0-9]*)?` + // a time,
+		`(?:[ \t]*(?:Z|[-+][0-9][0-9]?(?::[0-9]{2})?))?` + // and an optional time zone
+		`)$`)
 )
 
 // yamlScalar is the type and parsed value of a YAML scalar.
@@ -62,7 +81,9 @@ func resolveScalar(text string) yamlScalar {
 	case "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF":
 		return yamlScalar{kind: kindBool}
 	}
-	if !strings.ContainsRune("-+.0123456789", rune(text[0])) {
+
+	mayBeNumberOrDate := strings.ContainsRune("-+.0123456789", rune(text[0]))
+	if !mayBeNumberOrDate {
 		return yamlScalar{kind: kindString}
 	}
 	switch {
@@ -116,36 +137,36 @@ func parseInt(text string) *big.Int {
 
 // parseBase60 parses a YAML 1.1 base 60 integer. For example, 1:30 is 90.
 func parseBase60(digits string) *big.Int {
-	n, sixty := new(big.Int), big.NewInt(60)
+	n := new(big.Int)
+	sixty := big.NewInt(60)
 	for part := range strings.SplitSeq(digits, ":") {
 		if p, ok := new(big.Int).SetString(part, 10); ok {
-			n.Add(n.Mul(n, sixty), p)
+			n.Mul(n, sixty)
+			n.Add(n, p)
 		}
 	}
 	return n
 }
 
-// parseFloat returns the value of a string that matches floatPattern.
-func parseFloat(text string) (float64, bool) {
+// parseFloat returns the value of a YAML 1.1 float. The text must match floatPattern. ok is false if it is too long.
+func parseFloat(text string) (value float64, ok bool) {
 	lower := strings.ToLower(strings.ReplaceAll(text, "_", ""))
-	switch strings.TrimLeft(lower, "+-") {
-	case ".inf":
-		if lower[0] == '-' {
-			return math.Inf(-1), true
-		}
-		return math.Inf(1), true
-	case ".nan":
-		return math.NaN(), true
-	}
-	if len(lower) > maxDigits {
-		return 0, false
-	}
 	unsigned := strings.TrimLeft(lower, "+-")
-	sign := 1.0
-	if lower[0] == '-' {
+	sign := 1
+	if strings.HasPrefix(lower, "-") {
 		sign = -1
 	}
-	value := 0.0
+
+	switch {
+	case unsigned == ".inf":
+		return math.Inf(sign), true
+	case unsigned == ".nan":
+		return math.NaN(), true
+	case len(lower) > maxDigits:
+		return 0, false
+	}
+
+	// A base 60 number, such as 1:30.5, has several parts. An ordinary number has one.
 	for part := range strings.SplitSeq(unsigned, ":") {
 		p, err := strconv.ParseFloat(part, 64)
 		// An out-of-range value becomes infinity, as in Python.
@@ -154,7 +175,7 @@ func parseFloat(text string) (float64, bool) {
 		}
 		value = value*60 + p
 	}
-	return sign * value, true
+	return float64(sign) * value, true
 }
 
 // nonDecimalBase returns the name of the base in which YAML 1.1 reads a number, such as "octal" for 010. It returns ""
@@ -188,24 +209,4 @@ func suggestDecimalSpelling(text string) string {
 		}
 	}
 	return digits
-}
-
-// formatPythonFloat formats f like Python's str().
-func formatPythonFloat(f float64) string {
-	switch {
-	case math.IsInf(f, 1):
-		return "inf"
-	case math.IsInf(f, -1):
-		return "-inf"
-	case math.IsNaN(f):
-		return "nan"
-	}
-	if a := math.Abs(f); a != 0 && (a < 1e-4 || a >= 1e16) {
-		return strconv.FormatFloat(f, 'e', -1, 64)
-	}
-	s := strconv.FormatFloat(f, 'f', -1, 64)
-	if !strings.Contains(s, ".") {
-		s += ".0"
-	}
-	return s
 }

@@ -61,6 +61,18 @@ func (r *mapReader) readCredentials(tokenPrefix, userHint string) saltpeter.Sear
 	return out
 }
 
+// checkCredentials reports an error unless the credentials are one of these: a user with exactly one password source,
+// exactly one token source, or nothing.
+func (r *mapReader) checkCredentials(f yamlField, access *saltpeter.SearchAccess, tokenPrefix string) {
+	sources := countNonEmpty(access.PasswordFile, access.PasswordEnv, access.APIKeyFile, access.APIKeyEnv)
+	hasUser := access.User != ""
+	hasPassword := access.PasswordFile != "" || access.PasswordEnv != ""
+	if sources > 1 || hasUser != hasPassword {
+		r.errorf(f.key.pos(), r.path, "for example, user: saltpeter, password_file: /etc/saltpeter-secret",
+			"needs a user with password_file or password_env, or else %[1]s_file or %[1]s_env", tokenPrefix)
+	}
+}
+
 func countNonEmpty(texts ...string) (n int) {
 	for _, text := range texts {
 		if text != "" {
@@ -68,15 +80,4 @@ func countNonEmpty(texts ...string) (n int) {
 		}
 	}
 	return n
-}
-
-// checkCredentials reports an error unless the credentials are one of these: a user with exactly one password source,
-// exactly one token source, or nothing.
-func (r *mapReader) checkCredentials(f yamlField, access *saltpeter.SearchAccess, tokenPrefix string) {
-	hasPassword := access.PasswordFile != "" || access.PasswordEnv != ""
-	if countNonEmpty(access.PasswordFile, access.PasswordEnv, access.APIKeyFile, access.APIKeyEnv) > 1 ||
-		hasPassword != (access.User != "") {
-		r.errorf(f.key.pos(), r.path, "for example, user: saltpeter, password_file: /etc/saltpeter-secret",
-			"needs a user with password_file or password_env, or else %[1]s_file or %[1]s_env", tokenPrefix)
-	}
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"regexp"
 	"strings"
 
@@ -28,37 +29,51 @@ func (r jobReader) readSecrets() {
 	}
 	r.job.Secrets = make(map[string]saltpeter.Secret, len(f.val.fields))
 	for _, entry := range f.val.fields {
-		path := r.keyPath("secrets." + entry.name)
-		_, inEnv := r.job.Env[entry.name]
-		switch {
-		case strings.HasPrefix(entry.name, "SP_"):
-			r.errorf(entry.key.pos().redacted(), r.keyPath("secrets"), "use another name",
-				"%s is not a valid secret name: names that begin with SP_ are reserved", replaceUnprintable(entry.name))
-		case !variableNamePattern.MatchString(entry.name):
-			r.errorf(entry.key.pos().redacted(), r.keyPath("secrets"), "write letters, digits and _",
-				"%s is not a valid secret name", replaceUnprintable(entry.name))
-			continue
-		case inEnv:
-			r.errorf(entry.key.pos().redacted(), path, "leave one out", "is in env too")
-			continue
-		case entry.val.kind != kindMap:
-			r.errorf(entry.pos().redacted(), path, secretHint, "does not say where the machine finds the value")
-			continue
-		}
-		sub := newMapReader(r.problemReport, entry.val, path)
-		sub.secret = true
-		secret := saltpeter.Secret{
-			File:    sub.readString("file", ""),
-			EnvFile: sub.readString("env_file", ""),
-			Pillar:  sub.readString("pillar", ""),
-		}
-		file := secret.File + secret.EnvFile
-		switch {
-		case countNonEmpty(secret.File, secret.EnvFile, secret.Pillar) != 1 || len(entry.val.fields) != 1:
-			r.errorf(entry.pos().redacted(), path, secretHint, "needs exactly one source")
-		case file != "" && !strings.HasPrefix(file, "/"):
-			r.errorf(entry.pos().redacted(), path, "write the absolute path on the machines", "is not an absolute path")
-		}
-		r.job.Secrets[entry.name] = secret
+		r.readSecret(entry)
 	}
+}
+
+// readSecret adds one entry of "secrets" to the job. The entry's key is the name of an environment variable.
+func (r jobReader) readSecret(entry yamlField) {
+	path := r.keyPath("secrets." + entry.name)
+	_, inEnv := r.job.Env[entry.name]
+	switch {
+	case strings.HasPrefix(entry.name, "SP_"):
+		r.errorf(entry.key.pos().redacted(), r.keyPath("secrets"), "use another name",
+			"%s is not a valid secret name: names that begin with SP_ are reserved", replaceUnprintable(entry.name))
+		// Go on to check the entry's value too.
+	case !variableNamePattern.MatchString(entry.name):
+		r.errorf(entry.key.pos().redacted(), r.keyPath("secrets"), "write letters, digits and _",
+			"%s is not a valid secret name", replaceUnprintable(entry.name))
+		return
+	case inEnv:
+		r.errorf(entry.key.pos().redacted(), path, "leave one out", "is in env too")
+		return
+	case entry.val.kind != kindMap:
+		r.errorf(entry.pos().redacted(), path, secretHint, "does not say where the machine finds the value")
+		return
+	}
+	r.job.Secrets[entry.name] = r.readSecretSource(entry, path)
+}
+
+// readSecretSource reads where a machine finds one secret: in a file of its own, in a file of environment variables, or
+// in Salt's pillar data.
+func (r jobReader) readSecretSource(entry yamlField, path string) saltpeter.Secret {
+	sub := newMapReader(r.problemReport, entry.val, path)
+	sub.secret = true
+	secret := saltpeter.Secret{
+		File:    sub.readString("file", ""),
+		EnvFile: sub.readString("env_file", ""),
+		Pillar:  sub.readString("pillar", ""),
+	}
+
+	sources := countNonEmpty(secret.File, secret.EnvFile, secret.Pillar)
+	file := cmp.Or(secret.File, secret.EnvFile)
+	switch {
+	case sources != 1 || len(entry.val.fields) != 1:
+		r.errorf(entry.pos().redacted(), path, secretHint, "needs exactly one source")
+	case file != "" && !strings.HasPrefix(file, "/"):
+		r.errorf(entry.pos().redacted(), path, "write the absolute path on the machines", "is not an absolute path")
+	}
+	return secret
 }

@@ -31,40 +31,41 @@ func (r settingsReader) apiListensBeyondLoopback() bool {
 	return r.settings.APIWS && !isLoopback(r.settings.APIBind)
 }
 
-// SecurityWarnings warns if this node's settings expose an unprotected API to the network. The API is unprotected if
-// the cluster settings s allow access without a token.
+// SecurityWarnings returns warnings if this node opens its API to the network while the cluster settings s allow access
+// without a token.
 func (n *Node) SecurityWarnings(s saltpeter.Settings) []saltpeter.Problem {
-	opensAPI := n.isSet("api") && n.API
-	bindsLoopback := n.isSet("bind") && isLoopback(normalizeAddress(n.Bind))
-	// If the cluster settings open the API (s.APIWS), loading them has already produced a warning.
-	if !opensAPI || s.APIWS || bindsLoopback {
+	if s.APIWS {
+		// The cluster settings open the API themselves, so loading them has already produced the warnings.
 		return nil
 	}
-	var out []saltpeter.Problem
-	settings := []struct {
-		enabled      bool
-		name, allows string
-	}{
-		{s.Auth == "none", "auth: none", "start commands on all machines"},
-		{s.APIRead == "open", "api_read: open", "read commands, their variables and their output"},
+	opensAPI := n.isSet("api") && n.API
+	bindsLoopback := n.isSet("bind") && isLoopback(normalizeAddress(n.Bind))
+	if !opensAPI || bindsLoopback {
+		return nil
 	}
-	for _, setting := range settings {
-		if setting.enabled {
-			out = append(out, saltpeter.Problem{
-				File:  n.SettingSource("api"),
-				Level: LevelWarning,
-				Hint:  "remove one of the two, and give people tokens",
-				Message: fmt.Sprintf("the API is open to the network, and %s lets everybody %s",
-					setting.name, setting.allows),
-			})
-		}
+
+	var warnings []saltpeter.Problem
+	warn := func(setting, allowedAction string) {
+		warnings = append(warnings, saltpeter.Problem{
+			File:    n.SettingSource("api"),
+			Level:   LevelWarning,
+			Hint:    "remove one of the two, and give people tokens",
+			Message: fmt.Sprintf("the API is open to the network, and %s lets everybody %s", setting, allowedAction),
+		})
 	}
-	return out
+	if s.Auth == "none" {
+		warn("auth: none", "start commands on all machines")
+	}
+	if s.APIRead == "open" {
+		warn("api_read: open", "read commands, their variables and their output")
+	}
+	return warnings
 }
 
 // warnInsecureEndpoint warns about settings that could leak the password of a salt-api endpoint.
 func (r *mapReader) warnInsecureEndpoint(endpoint *saltpeter.SaltAPI) {
-	if u, err := url.Parse(endpoint.URL); err == nil && u.Scheme == "http" && !isLocalHost(u.Hostname()) {
+	u, err := url.Parse(endpoint.URL)
+	if err == nil && u.Scheme == "http" && !isLocalHost(u.Hostname()) {
 		f, _ := r.lookUpKey("url")
 		r.warn(f, "write https://, and have salt-api use TLS", "the password is sent over the network unencrypted")
 	}
@@ -80,7 +81,12 @@ func (r *mapReader) warnInsecureEndpoint(endpoint *saltpeter.SaltAPI) {
 // warnIfWorldReadable warns if every user of this host can read the secret file at path. It does nothing if the file
 // does not exist on this host.
 func (r *mapReader) warnIfWorldReadable(f yamlField, path string) {
-	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Mode()&0o004 != 0 {
+	const readableByOthers = 0o004
+	info, err := os.Stat(path)
+	if err != nil {
+		return
+	}
+	if info.Mode().IsRegular() && info.Mode()&readableByOthers != 0 {
 		r.warnf(f.key.pos().redacted(), r.keyPath(f.name), "chmod 600 it", "every user of this host can read the file")
 	}
 }

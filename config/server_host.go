@@ -12,21 +12,32 @@ import (
 // hostNamePattern matches the host names that can be passed to wrappers. Other characters would not get through Salt.
 var hostNamePattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
 
-// ServerAddress converts a saltpeter_server_host value (HOST or HOST:PORT) to the host:port that wrappers on machines
-// connect to. If the value has no port, it uses defaultPort, the port on which nodes listen for wrappers.
+// ServerAddress converts the value of a job's "saltpeter_server_host" key to a host:port. Wrappers use that address to
+// connect to the cluster. The value is HOST or HOST:PORT. If it has no port, defaultPort is used.
 func ServerAddress(text, defaultPort string) (string, error) {
-	host := text
-	if h, p, err := net.SplitHostPort(text); err == nil {
-		host, defaultPort = h, p
+	host, port, err := net.SplitHostPort(text)
+	if err != nil {
+		host, port = text, defaultPort
 	}
 	host = strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
-	if a, err := netip.ParseAddr(host); (err != nil || a.Zone() != "") && !hostNamePattern.MatchString(host) {
+
+	addr, err := netip.ParseAddr(host)
+	isPlainIP := err == nil && addr.Zone() == "" // without an IPv6 zone such as %eth0
+	if !isPlainIP && !hostNamePattern.MatchString(host) {
 		return "", fmt.Errorf("%q is not the address of a host", text)
 	}
-	if n, err := strconv.Atoi(defaultPort); err != nil || n < 1 || n > 65535 {
+	if !isValidPort(port) {
 		return "", fmt.Errorf("%q has no port from 1 to 65535", text)
 	}
-	return net.JoinHostPort(host, defaultPort), nil
+	return net.JoinHostPort(host, port), nil
+}
+
+// maxPort is the highest TCP port number.
+const maxPort = 65535
+
+func isValidPort(text string) bool {
+	port, err := strconv.Atoi(text)
+	return err == nil && port >= 1 && port <= maxPort
 }
 
 // readServerHost reads the address that sp_wrapper, which runs commands on machines, tries first when it connects back
@@ -34,7 +45,8 @@ func ServerAddress(text, defaultPort string) (string, error) {
 func (r *mapReader) readServerHost(key, fallback string) string {
 	text := r.readString(key, fallback)
 	if f, ok := r.lookUpKey(key); ok && text != "" {
-		if _, err := ServerAddress(text, "1"); err != nil {
+		const anyValidPort = "1" // only the error matters here
+		if _, err := ServerAddress(text, anyValidPort); err != nil {
 			r.warn(f, "write HOST or HOST:PORT", "%v: wrappers connect only to the nodes", err)
 		}
 	}

@@ -1,20 +1,13 @@
 package config
 
 import (
-	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
-	"net"
-	"net/netip"
-	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/suggest"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -25,15 +18,21 @@ const (
 	minOutputLimit  = 1 << 10
 	maxOutputLimit  = 256 << 20
 
-	minInterval    = 100 * time.Millisecond
-	maxInterval    = 15 * time.Minute
-	minOutputTotal = 1 << 20
-	// minFeedTotal is the lowest valid feed_total, the size limit of the change feed. It allows two segments, because
-	// the feed deletes only whole segments and always keeps the newest.
-	minFeedTotal   = 32 << 20
-	maxTotalSize   = 1 << 40
-	maxHistoryRuns = 10_000_000
+	minInterval     = 100 * time.Millisecond
+	maxInterval     = 15 * time.Minute
+	minOutputTotal  = 1 << 20
+	maxTotalSize    = 1 << 40
+	maxHistoryRuns  = 10_000_000
+	maxHistoryDelay = 7 * 24 * time.Hour
 )
+
+// minFeedTotal is the smallest allowed "feed_total", the size limit in bytes for stored events. The events are kept in
+// segments that can only be deleted whole, and the newest is never deleted, so the limit must fit two segments.
+const minFeedTotal = 32 << 20
+
+// shortHistoryAge is the value below which the "history_age" setting gets a warning. Keeping runs for so short a time
+// is probably a mistake.
+const shortHistoryAge = 12 * time.Hour
 
 // Default values of the wrapper settings.
 const (
@@ -45,17 +44,29 @@ const (
 // settingsWithJobDefaults holds the cluster settings and the defaults that jobs inherit.
 type settingsWithJobDefaults struct {
 	saltpeter.Settings
-	wrapperPath, wrapperLogLevel, wrapperLogDir, serverHost string
+
+	wrapperPath     string
+	wrapperLogLevel string
+	wrapperLogDir   string
+	serverHost      string
 	runSuccessThresholds
 	notify    notifyDefaults
 	calendars calendars
+}
+
+// settingsReader reads the keys of saltpeter_config into settings.
+type settingsReader struct {
+	*mapReader
+	settings *settingsWithJobDefaults
 }
 
 // readSettings reads the cluster settings from the merged saltpeter_config section. The section is nil if no file has
 // one.
 func (l *loader) readSettings(section *yamlValue, channels []saltpeter.Channel) *settingsWithJobDefaults {
 	s := &settingsWithJobDefaults{
-		Settings: saltpeter.DefaultSettings(), wrapperLogLevel: defaultLogLevel, wrapperLogDir: defaultLogDir,
+		Settings:        saltpeter.DefaultSettings(),
+		wrapperLogLevel: defaultLogLevel,
+		wrapperLogDir:   defaultLogDir,
 	}
 	s.Channels = channels
 	if section == nil {
@@ -92,37 +103,11 @@ func (r settingsReader) readAll() {
 	s.serverHost = r.readServerHost("default_saltpeter_server_host", "")
 }
 
-// checkEncodedSize rejects settings that don't fit into one entry of the replicated log.
-func (r settingsReader) checkEncodedSize() {
-	encoded, err := json.Marshal(r.settings.Settings)
-	switch {
-	case err != nil:
-		r.errorf(r.mapping.pos(), configKey, "", "%v", err)
-	case len(encoded) > maxEncodedSize:
-		message := fmt.Sprintf("the settings are too large: %d bytes (at most %d)", len(encoded), maxEncodedSize)
-		// This can't fail, because the channels were just encoded as part of the settings.
-		channels, _ := json.Marshal(r.settings.Channels)
-		largest, size := largestField(r.mapping, nil)
-		// Each key of saltpeter_config is stored twice: parsed, and as written.
-		if len(channels) > 2*size {
-			r.errorf(r.mapping.pos(), notifyKey, "shorten the channels' bodies or address lists", "%s", message)
-			return
-		}
-		r.reportError(largest, "shorten it", "%s", message)
-	}
-}
-
-// settingsReader reads the keys of saltpeter_config into settings.
-type settingsReader struct {
-	*mapReader
-	settings *settingsWithJobDefaults
-}
-
 // readGeneralSettings reads the settings for the launcher, authentication and logging.
 func (r settingsReader) readGeneralSettings() {
 	s := r.settings
 	s.Launcher = r.readChoice("launcher", saltpeter.LauncherSalt, saltpeter.LauncherLocal)
-	s.LocalMinions = r.readStrings("local_minions", false)
+	s.LocalMinions = r.readStrings("local_minions", requireList)
 	if f, ok := r.lookUpKey("local_minions"); ok && s.Launcher != saltpeter.LauncherLocal {
 		r.warn(f, "write launcher: local to simulate these machines on this host",
 			"has no effect with launcher: %s", s.Launcher)
@@ -133,73 +118,18 @@ func (r settingsReader) readGeneralSettings() {
 	s.Auth = r.readChoice("auth", "token", "none")
 	s.APIRead = r.readChoice("api_read", "token", "open")
 	s.WrapperIdentity = r.readChoice("wrapper_identity", saltpeter.IdentitySaltKey, saltpeter.IdentityToken)
-	s.NoneWaits = !r.readBool("waiting_wrappers", !s.NoneWaits)
+
+	// Standby wrappers stay connected and wait for the next run. The settings store the opposite flag, NoneWaits.
+	standbyByDefault := !s.NoneWaits
+	useStandbyWrappers := r.readBool("waiting_wrappers", standbyByDefault)
+	s.NoneWaits = !useStandbyWrappers
+
 	s.SaltLaunch = r.readChoice("salt_launch", saltpeter.SaltLaunchRunAll, saltpeter.SaltLaunchModule)
 	if f, ok := r.lookUpKey("salt_launch"); ok && s.Launcher != saltpeter.LauncherSalt {
 		r.warn(f, "leave it out", "has no effect with launcher: %s", s.Launcher)
 	}
 	s.Debug = r.readBool("debug", s.Debug)
 	s.LogDir = r.readString("logdir", s.LogDir)
-}
-
-func (r settingsReader) readListenAddresses() {
-	s := r.settings
-	s.APIWS = r.readBool("api_ws", s.APIWS)
-	s.APIPort = r.readInt("api_ws_port", s.APIPort, 1, 65535)
-	s.WrapperPort = r.readInt("machines_ws_port", s.WrapperPort, 1, 65535)
-	s.APIBind = r.readAddress("api_ws_bind_addr", s.APIBind)
-	s.WrapperBind = r.readAddress("machines_ws_bind_addr", s.WrapperBind)
-	if f, ok := r.lookUpKey("machines_ws_port"); ok && s.APIPort == s.WrapperPort {
-		r.reportError(f, "give each a port of its own", "the API also uses port %d (api_ws_port)", s.APIPort)
-	} else if f, ok := r.lookUpKey("api_ws_port"); ok && s.APIPort == s.WrapperPort {
-		r.reportError(f, "give each a port of its own", "wrappers also use port %d (machines_ws_port)", s.APIPort)
-	}
-}
-
-func (r settingsReader) readAddress(key, fallback string) string {
-	text := r.readString(key, fallback)
-	addr, err := parseListenAddress(text)
-	if err != nil && checkHost(text) == nil {
-		addr, err = resolveHost(text)
-	}
-	if err != nil {
-		f, _ := r.lookUpKey(key)
-		r.reportError(f, "for example, 0.0.0.0, 127.0.0.1 or ::", "%v", err)
-		return fallback
-	}
-	return addr
-}
-
-// lookupTimeout limits the duration of a DNS lookup.
-const lookupTimeout = 2 * time.Second
-
-// resolveHost returns the first IP address of a host name. Each node resolves the name itself, so the result can differ
-// between nodes.
-func resolveHost(name string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
-	defer cancel()
-	found, err := net.DefaultResolver.LookupHost(ctx, name)
-	if err != nil || len(found) == 0 {
-		return "", fmt.Errorf("%q is neither an IP address nor a name that this host can resolve", name)
-	}
-	return parseListenAddress(found[0])
-}
-
-// parseListenAddress parses an IP address to listen on. It also accepts localhost, but no other host names, because
-// their addresses may change.
-func parseListenAddress(text string) (string, error) {
-	text = strings.TrimSuffix(strings.TrimPrefix(text, "["), "]")
-	if text == "localhost" {
-		return "127.0.0.1", nil
-	}
-	if text == "" {
-		return "0.0.0.0", nil // as in the Python Saltpeter
-	}
-	a, err := netip.ParseAddr(text)
-	if err != nil {
-		return "", fmt.Errorf("%q is not an IP address", text)
-	}
-	return a.Unmap().String(), nil
 }
 
 func (r settingsReader) readTimeouts() {
@@ -225,22 +155,6 @@ func (r settingsReader) readTimeouts() {
 	}
 }
 
-// firstPresentField returns the field for the first of the given keys that is set. If none is set, it returns a
-// placeholder whose position is the whole section.
-func (r settingsReader) firstPresentField(keys ...string) yamlField {
-	for _, k := range keys {
-		if f, ok := r.lookUpKey(k); ok {
-			return f
-		}
-	}
-	return yamlField{name: keys[0], key: r.mapping, val: r.mapping}
-}
-
-const (
-	shortHistoryAge = 12 * time.Hour // a shorter history_age is probably a mistake
-	maxHistoryDelay = 7 * 24 * time.Hour
-)
-
 func (r settingsReader) readStorageLimits() {
 	s := r.settings
 	s.OutputLimit = r.readSize("output_limit", s.OutputLimit, minOutputLimit, maxOutputLimit)
@@ -255,132 +169,72 @@ func (r settingsReader) readStorageLimits() {
 	s.OutputTotal = r.readSize("output_total", s.OutputTotal, minOutputTotal, maxTotalSize)
 	s.FeedTotal = r.readSize("feed_total", s.FeedTotal, minFeedTotal, maxTotalSize)
 	// One machine can store up to 1.5 times output_limit.
-	if maxPerMachine := s.OutputLimit / 2 * 3; s.OutputTotal < maxPerMachine {
+	maxPerMachine := s.OutputLimit / 2 * 3
+	if s.OutputTotal < maxPerMachine {
 		r.reportError(r.firstPresentField("output_total", "output_limit"),
 			"make output_total at least 1.5 times output_limit",
 			"output_total is %s: one machine may store %d bytes", units.FormatSize(s.OutputTotal), maxPerMachine)
 	}
 }
 
-func (r settingsReader) readSearchSettings() {
-	s := r.settings
-	s.Elasticsearch = r.readSearchURLs("elasticsearch")
-	s.Opensearch = r.readSearchURLs("opensearch")
-	s.ElasticsearchIndex = r.readIndexName("elasticsearch_index", s.ElasticsearchIndex)
-	s.OpensearchIndex = r.readIndexName("opensearch_index", s.OpensearchIndex)
-	s.ElasticsearchAccess = r.readSearchCredentials("elasticsearch_access", s.Elasticsearch)
-	s.OpensearchAccess = r.readSearchCredentials("opensearch_access", s.Opensearch)
-}
-
-// readSearchURLs returns the URLs of search servers, joined by commas. The value is a list or a single string. As in
-// the Python Saltpeter, false means no servers.
-func (r settingsReader) readSearchURLs(key string) string {
-	f, ok := r.lookUpKey(key)
-	switch {
-	case !ok || (f.val.kind == kindBool && !f.val.boolVal):
-		return ""
-	case f.val.kind == kindMap:
-		r.reportError(f, "for example, https://es.example:9200",
-			"is a mapping, expected an address or a list of addresses")
-		return ""
-	}
-	items := f.val.list
-	if f.val.kind != kindList {
-		items = []*yamlValue{f.val}
-	}
-	var out []string
-	for _, v := range items {
-		err := checkSearchURLs(v.text)
-		if v.kind == kindList || v.kind == kindMap {
-			err = errInvalidSearchURL
-		}
-		if err != nil {
-			r.errorf(v.pos().redacted(), r.keyPath(key), "for example, https://es.example:9200", "%v", err)
-			return ""
-		}
-		if v.text != "" {
-			out = append(out, v.text)
+// firstPresentField returns the field for the first of the given keys that is set. If none is set, it returns a
+// placeholder whose position is the whole section.
+func (r settingsReader) firstPresentField(keys ...string) yamlField {
+	for _, k := range keys {
+		if f, ok := r.lookUpKey(k); ok {
+			return f
 		}
 	}
-	return strings.Join(out, ",")
+	return yamlField{name: keys[0], key: r.mapping, val: r.mapping}
 }
 
-// errInvalidSearchURL does not include the URL, which may contain a password.
-var errInvalidSearchURL = errors.New("not the address of a search server")
+// checkEncodedSize rejects settings that don't fit into one entry of the Raft log.
+func (r settingsReader) checkEncodedSize() {
+	encoded, err := json.Marshal(r.settings.Settings)
+	if err != nil {
+		r.errorf(r.mapping.pos(), configKey, "", "%v", err)
+		return
+	}
+	if len(encoded) <= maxEncodedSize {
+		return
+	}
+	message := fmt.Sprintf("the settings are too large: %d bytes (at most %d)", len(encoded), maxEncodedSize)
 
-// checkSearchURLs validates a comma-separated list of search servers. Each must be an HTTP or HTTPS URL or, as in the
-// Python Saltpeter, a plain host:port.
-func checkSearchURLs(text string) error {
-	for server := range strings.SplitSeq(text, ",") {
-		if err := checkSearchURL(strings.TrimSpace(server)); err != nil {
-			return err
-		}
+	// Point at whatever takes more space: the notification channels, or the largest key of saltpeter_config. That key
+	// counts double, because it is stored both parsed and as written.
+	channels, _ := json.Marshal(r.settings.Channels) // can't fail: they were just encoded as part of the settings
+	largest, largestSize := largestField(r.mapping, nil)
+	if len(channels) > 2*largestSize {
+		r.errorf(r.mapping.pos(), notifyKey, "shorten the channels' bodies or address lists", "%s", message)
+		return
 	}
-	return nil
-}
-
-func checkSearchURL(text string) error {
-	if text == "" {
-		return nil
-	}
-	full := text
-	if !strings.Contains(text, "://") {
-		full = "http://" + text
-	}
-	u, err := url.Parse(full)
-	if err != nil || !isHTTPURL(u) {
-		return errInvalidSearchURL
-	}
-	return nil
-}
-
-func (r settingsReader) readIndexName(key, fallback string) string {
-	text := r.readString(key, fallback)
-	if err := checkIndexName(text); err != nil {
-		f, _ := r.lookUpKey(key)
-		r.warn(f, "write lower-case letters, digits, - and _", "%v: %s is used instead", err, fallback)
-		return fallback
-	}
-	return text
-}
-
-// checkIndexName rejects index names that search servers don't accept.
-func checkIndexName(name string) error {
-	if name == "" || strings.ToLower(name) != name || strings.ContainsAny(name, `\/*?"<>| ,#:`) ||
-		strings.ContainsAny(name[:1], "-_+.") || len(name) > 200 {
-		return fmt.Errorf("%q is not a valid index name", name)
-	}
-	return nil
+	r.reportError(largest, "shorten it", "%s", message)
 }
 
 // warnUnknownKey warns about an unknown key in saltpeter_config. As in the Python Saltpeter, the key is ignored.
 func (r settingsReader) warnUnknownKey(f yamlField) {
-	for _, o := range nodeOptions() {
-		if f.name == fileKeyForFlag(o.flag) {
-			r.warnf(f.key.pos(), r.keyPath(f.name), fmt.Sprintf("write %s in %s, or use --%s or %s on each node",
-				f.name, DefaultNodeFile, o.flag, envNameForFlag(o.flag)),
-				"%s has no effect here: it differs from node to node, and these files are for the whole cluster",
-				f.name)
-			return
+	pos := f.key.pos()
+	path := r.keyPath(f.name)
+
+	// The key may be a setting of a single node.
+	for _, option := range nodeOptions() {
+		if f.name != fileKeyForFlag(option.flag) {
+			continue
 		}
-	}
-	if f.name == notifyKey || f.name == maintenanceKey {
-		r.warnf(f.key.pos(), r.keyPath(f.name), "move it to the left margin, beside "+configKey, "has no effect here")
+		hint := fmt.Sprintf("write %s in %s, or use --%s or %s on each node",
+			f.name, DefaultNodeFile, option.flag, envNameForFlag(option.flag))
+		r.warnf(pos, path, hint,
+			"%s has no effect here: it differs from node to node, and these files are for the whole cluster", f.name)
 		return
 	}
-	r.warnf(f.key.pos(), r.keyPath(f.name), unknownKeyHint(f.name, slices.Collect(maps.Keys(r.used))),
-		"%s is not a setting, and has no effect", f.name)
-}
 
-// unknownKeyHint returns advice for an unknown key: either a similar known key or, if there are only a few, a list of
-// all known keys.
-func unknownKeyHint(name string, known []string) string {
-	known = slices.Sorted(slices.Values(known))
-	if suggestion := suggest.DidYouMean(name, known); suggestion != "" {
-		return suggestion
+	// It may be a top-level section that is indented by mistake.
+	if f.name == notifyKey || f.name == maintenanceKey {
+		r.warnf(pos, path, "move it to the left margin, beside "+configKey, "has no effect here")
+		return
 	}
-	if len(known) <= 5 {
-		return "known: " + strings.Join(known, ", ")
-	}
-	return "leave it out"
+
+	// Every valid setting has been looked up by now, so r.used lists them all.
+	validKeys := slices.Collect(maps.Keys(r.used))
+	r.warnf(pos, path, unknownKeyHint(f.name, validKeys), "%s is not a setting, and has no effect", f.name)
 }

@@ -1,12 +1,10 @@
 package config
 
-import "fmt"
-
 // readShadowMode reads the settings "shadow" and "taken_over". In shadow mode, this cluster runs beside another
 // scheduler and starts only the job groups listed in "taken_over".
 func (r settingsReader) readShadowMode() {
 	r.settings.Shadow = r.readBool("shadow", false)
-	r.settings.TakenOver = r.readStrings("taken_over", true)
+	r.settings.TakenOver = r.readStrings("taken_over", allowScalar)
 	if f, ok := r.lookUpKey("taken_over"); ok && !r.settings.Shadow {
 		r.warn(f, "leave it out, or write shadow: true",
 			"has no effect without shadow: this cluster starts the jobs of all groups")
@@ -25,16 +23,14 @@ func warnUnknownTakenOverGroups(rep *problemReport, section *yamlValue, groups m
 	if !ok {
 		return
 	}
-	names := f.val.list
-	if f.val.kind != kindList {
-		names = []*yamlValue{f.val}
-	}
-	m := maintenanceReader{problemReport: rep}
-	for i, name := range names {
+
+	// The maintenance reader already knows how to check the name of a group.
+	nameChecker := maintenanceReader{problemReport: rep}
+	for i, group := range f.val.asList() {
 		item := f
 		if f.val.kind == kindList {
-			item = yamlField{fmt.Sprintf("%s[%d]", f.name, i), f.key, name}
+			item = f.listItem(i, group)
 		}
-		m.warnIfUnknownName(r, item, name.text, groups, "no job is in this group")
+		nameChecker.warnIfUnknownName(r, item, group.text, groups, "no job is in this group")
 	}
 }

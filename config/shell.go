@@ -46,6 +46,13 @@ func (r jobReader) readUseWrapper() bool {
 	return false
 }
 
+// wrapperDisabled reports whether the job runs its command without the wrapper (sp_wrapper). That is the case if the
+// job sets use_wrapper: false or the "shell" key.
+func (r jobReader) wrapperDisabled() bool {
+	f, ok := r.mapping.field("use_wrapper")
+	return r.job.Shell != "" || (ok && f.val.isFalse())
+}
+
 // keyThatDisabledWrapper returns the setting that turned the job's wrapper off, for use in messages.
 func (r jobReader) keyThatDisabledWrapper() string {
 	if r.job.Shell != "" {

@@ -4,8 +4,9 @@ package config
 // fields that grow when stored, storedSizes can supply a larger size by field name.
 func largestField(m *yamlValue, storedSizes map[string]int) (largest yamlField, size int) {
 	for _, f := range m.fields {
-		if n := max(len(f.val.toJSON()), storedSizes[f.name]); n > size {
-			largest, size = f, n
+		fieldSize := max(len(f.val.toJSON()), storedSizes[f.name])
+		if fieldSize > size {
+			largest, size = f, fieldSize
 		}
 	}
 	return largest, size

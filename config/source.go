@@ -16,7 +16,7 @@ type sourceFile struct {
 	lines     []string // without line breaks
 	lineEnds  []string // the line break that ends each line
 	asciiOnly bool     // the file has only ASCII characters
-	cursor    byteOffsetCache
+	offsets   byteOffsetCache
 }
 
 func newSourceFile(name, text string) *sourceFile {
@@ -40,8 +40,13 @@ func isASCII(text string) bool {
 }
 
 // nextLineBreak returns the offset and length of the first line break in text, or len(text) and 0 if there is none.
-// YAML 1.1 treats NEL, LS and PS as line breaks, in addition to CR and LF.
+// Like YAML 1.1, it recognizes three Unicode line breaks in addition to CR and LF.
 func nextLineBreak(text string) (offset, length int) {
+	const (
+		nextLine           = "\u0085"
+		lineSeparator      = "\u2028"
+		paragraphSeparator = "\u2029"
+	)
 	for i := 0; i < len(text); i++ {
 		switch text[i] {
 		case '\n':
@@ -51,13 +56,13 @@ func nextLineBreak(text string) (offset, length int) {
 				return i, 2
 			}
 			return i, 1
-		case 0xC2:
-			if strings.HasPrefix(text[i:], "\u0085") {
-				return i, 2
+		case nextLine[0]:
+			if strings.HasPrefix(text[i:], nextLine) {
+				return i, len(nextLine)
 			}
-		case 0xE2:
-			if strings.HasPrefix(text[i:], "\u2028") || strings.HasPrefix(text[i:], "\u2029") {
-				return i, 3
+		case lineSeparator[0]: // both separators have the same first byte and the same length
+			if strings.HasPrefix(text[i:], lineSeparator) || strings.HasPrefix(text[i:], paragraphSeparator) {
+				return i, len(lineSeparator)
 			}
 		}
 	}
@@ -99,19 +104,36 @@ func (p sourcePosition) redacted() sourcePosition {
 	return p
 }
 
-// locateScalar returns the exact position of a scalar's text, given the line and character column from the YAML parser.
-// It searches onward from that column, because an anchor, a tag or a quote may come first. If the text is not found,
-// the position covers the rest of the line.
+// sourceLine returns the line of the file to show with a problem. It returns "" if the line is too long to be useful,
+// or may contain a password that others could read in the output.
+func (p sourcePosition) sourceLine() string {
+	if p.src == nil || p.secret {
+		return ""
+	}
+	text := p.src.line(p.line)
+	if len(text) > maxShownLineLen || script.MayContainSecret(text) {
+		return ""
+	}
+	return text
+}
+
+// locateScalar returns the exact position of a scalar's text in the file. line and charCol say where the YAML parser
+// found the scalar. Both count from 1, and charCol is in characters.
 func (s *sourceFile) locateScalar(line, charCol int, text string) sourcePosition {
 	lineText := s.line(line)
-	col := s.cursor.byteOffsetOfChar(lineText, charCol-1)
-	pos := sourcePosition{src: s, line: line, col: col + 1}
-	if i := strings.Index(lineText[col:], text); text != "" && i >= 0 {
-		pos.col += i
-		pos.length, pos.verbatim = len(text), true
+	offset := s.offsets.byteOffsetOfChar(lineText, charCol-1)
+	rest := lineText[offset:]
+	pos := sourcePosition{src: s, line: line, col: offset + 1}
+
+	// Search for the text, because an anchor, a tag or a quote may come before it.
+	textOffset := strings.Index(rest, text)
+	if text == "" || textOffset < 0 {
+		pos.length = len(strings.TrimRight(rest, " \t")) // underline the rest of the line instead
 		return pos
 	}
-	pos.length = len(strings.TrimRight(lineText[col:], " \t"))
+	pos.col += textOffset
+	pos.length = len(text)
+	pos.verbatim = true
 	return pos
 }
 
@@ -144,16 +166,4 @@ func byteOffset(line string, chars int) int {
 		offset += n
 	}
 	return offset
-}
-
-// sourceLine returns the line of the file to show with a problem. It returns "" if the line is too long to be useful,
-// or may contain a password that others could read in the output.
-func (p sourcePosition) sourceLine() string {
-	if p.src == nil || p.secret {
-		return ""
-	}
-	if l := p.src.line(p.line); len(l) <= maxShownLineLen && !script.MayContainSecret(l) {
-		return l
-	}
-	return ""
 }

@@ -6,17 +6,17 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// runSuccessThresholds holds the limits that decide whether a run counts as ok:
-//   - unreachable is the share of machines that may be unreachable.
-//   - success is the share of machines that must succeed, or 0 for all of them.
-type runSuccessThresholds struct{ unreachable, success saltpeter.Share }
+// runSuccessThresholds holds the limits that decide whether a run on several machines counts as successful.
+type runSuccessThresholds struct {
+	unreachable saltpeter.Share // the share of machines that may be unreachable
+	success     saltpeter.Share // the share of machines that must succeed; 0 means all of them
+}
 
 // readSuccessThresholds reads the keys "unreachable" and "success" from a job or from saltpeter_config.
 func (r *mapReader) readSuccessThresholds(fallback runSuccessThresholds) runSuccessThresholds {
 	out := runSuccessThresholds{
-		unreachable: r.readPercentage("unreachable", fallback.unreachable,
-			map[string]saltpeter.Share{"fail": 0, "ignore": saltpeter.FullShare}),
-		success: r.readPercentage("success", fallback.success, nil),
+		unreachable: r.readUnreachableShare(fallback.unreachable),
+		success:     r.readPercentage("success", fallback.success),
 	}
 	if f, ok := r.lookUpKey("success"); ok && out.success == 0 {
 		r.reportError(f, "write 1% or more; to ignore machines that are down, use unreachable: ignore",
@@ -29,27 +29,40 @@ func (r *mapReader) readSuccessThresholds(fallback runSuccessThresholds) runSucc
 	return out
 }
 
-// readPercentage returns the percentage that key is set to. The value may also be a word from the keywords map, such as
-// "ignore".
-func (r *mapReader) readPercentage(
-	key string, fallback saltpeter.Share, keywords map[string]saltpeter.Share,
-) saltpeter.Share {
-	f, ok := r.lookUpKey(key)
+// readUnreachableShare returns the share of machines that may be unreachable. The value of the "unreachable" key is a
+// percentage, "fail" (0%) or "ignore" (100%).
+func (r *mapReader) readUnreachableShare(fallback saltpeter.Share) saltpeter.Share {
+	f, ok := r.lookUpKey("unreachable")
 	if !ok {
 		return fallback
 	}
 	text, _ := f.val.pythonStr()
-	if s, ok := keywords[strings.ToLower(strings.TrimSpace(text))]; ok {
-		return s
+	switch strings.ToLower(strings.TrimSpace(text)) {
+	case "fail":
+		return 0
+	case "ignore":
+		return saltpeter.FullShare
 	}
-	s, err := saltpeter.ParseShare(text)
+	return r.parsePercentage(f, fallback, "write fail, ignore, or the share that may be unreachable, such as 2%")
+}
+
+// readPercentage returns the value of key, which must be a percentage such as 95%.
+func (r *mapReader) readPercentage(key string, fallback saltpeter.Share) saltpeter.Share {
+	f, ok := r.lookUpKey(key)
+	if !ok {
+		return fallback
+	}
+	return r.parsePercentage(f, fallback, "write a percentage from 0% to 100%, such as 95%")
+}
+
+// parsePercentage returns the percentage in f. If the value is invalid, it reports an error with the given hint, and
+// returns fallback.
+func (r *mapReader) parsePercentage(f yamlField, fallback saltpeter.Share, hint string) saltpeter.Share {
+	text, _ := f.val.pythonStr()
+	share, err := saltpeter.ParseShare(text)
 	if err != nil {
-		hint := "write a percentage from 0% to 100%, such as 95%"
-		if keywords != nil {
-			hint = "write fail, ignore, or the share that may be unreachable, such as 2%"
-		}
 		r.reportError(f, hint, "is %s", f.val.describe())
 		return fallback
 	}
-	return s
+	return share
 }

@@ -1,10 +1,7 @@
 package config
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
 )
@@ -29,6 +26,12 @@ type yamlField struct {
 	val  *yamlValue
 }
 
+// listItem returns a field for v, which is item i of the list in f. The field has a name such as "targets[2]", so that
+// a problem can point at that item.
+func (f yamlField) listItem(i int, v *yamlValue) yamlField {
+	return yamlField{name: fmt.Sprintf("%s[%d]", f.name, i), key: f.key, val: v}
+}
+
 // pos returns the position of the field's value, or of its key if the value is empty.
 func (f yamlField) pos() sourcePosition {
 	if f.val.kind == kindNull && f.val.text == "" {
@@ -42,20 +45,31 @@ func (v *yamlValue) pos() sourcePosition {
 	if v == nil || v.src == nil {
 		return sourcePosition{}
 	}
-	if v.kind == kindList || v.kind == kindMap {
-		p := v.src.locateScalar(v.line, v.charCol, "")
-		if v.kind == kindMap && len(v.fields) > 0 && v.fields[0].key.line == v.line &&
-			v.fields[0].key.charCol == v.charCol {
+
+	if v.isListOrMap() {
+		if v.startsWithKey() {
 			return v.fields[0].key.pos()
 		}
-		p.length = min(p.length, 1)
-		return p
+		pos := v.src.locateScalar(v.line, v.charCol, "")
+		pos.length = min(pos.length, 1) // underline only the first character, such as [ or {
+		return pos
 	}
-	p := v.src.locateScalar(v.line, v.charCol, v.text)
+
+	pos := v.src.locateScalar(v.line, v.charCol, v.text)
 	if v.quoted && v.text == "" {
-		p.length = min(p.length, len("''"))
+		pos.length = min(pos.length, len("''")) // there is no text, so underline the quotes
 	}
-	return p
+	return pos
+}
+
+// startsWithKey reports whether v is a mapping that begins in the file with its first key, rather than with a { or an
+// anchor.
+func (v *yamlValue) startsWithKey() bool {
+	if v.kind != kindMap || len(v.fields) == 0 {
+		return false
+	}
+	firstKey := v.fields[0].key
+	return firstKey.line == v.line && firstKey.charCol == v.charCol
 }
 
 // field returns the mapping's field with the given name, and whether it exists.
@@ -68,26 +82,9 @@ func (v *yamlValue) field(name string) (yamlField, bool) {
 	return yamlField{}, false
 }
 
-// pythonStr formats a scalar like Python's str(). It returns false if v is a list or a mapping.
-func (v *yamlValue) pythonStr() (string, bool) {
-	switch v.kind {
-	case kindNull:
-		return "None", true
-	case kindBool:
-		if v.boolVal {
-			return "True", true
-		}
-		return "False", true
-	case kindInt:
-		return v.intVal.String(), true
-	case kindFloat:
-		return formatPythonFloat(v.floatVal), true
-	case kindDate, kindString:
-		return v.text, true
-	default:
-		return "", false
-	}
-}
+func (v *yamlValue) isListOrMap() bool { return v.kind == kindList || v.kind == kindMap }
+
+func (v *yamlValue) isFalse() bool { return v.kind == kindBool && !v.boolVal }
 
 // isEmptyOrFalse reports whether v is null, false, or an empty string, list or mapping.
 func (v *yamlValue) isEmptyOrFalse() bool {
@@ -101,34 +98,44 @@ func (v *yamlValue) isEmptyOrFalse() bool {
 	}
 }
 
-// toSingleQuotedEscapes converts the escapes in a double-quoted string literal to those of a single-quoted one.
-var toSingleQuotedEscapes = strings.NewReplacer(`\"`, `"`, "'", `\'`)
-
-// pythonRepr formats v like Python's repr(), which is also what str() returns for a list or mapping. Dates are
-// formatted as strings.
-func (v *yamlValue) pythonRepr() string {
-	var parts []string
-	switch v.kind {
-	case kindList:
-		for _, item := range v.list {
-			parts = append(parts, item.pythonRepr())
-		}
-		return "[" + strings.Join(parts, ", ") + "]"
-	case kindMap:
-		for _, f := range v.fields {
-			parts = append(parts, f.key.pythonRepr()+": "+f.val.pythonRepr())
-		}
-		return "{" + strings.Join(parts, ", ") + "}"
-	case kindString, kindDate:
-		quoted := strconv.Quote(v.text)
-		if strings.Contains(v.text, "'") && !strings.Contains(v.text, `"`) {
-			return quoted
-		}
-		return "'" + toSingleQuotedEscapes.Replace(quoted[1:len(quoted)-1]) + "'"
-	default:
-		s, _ := v.pythonStr()
-		return s
+// asList returns the items of v if it is a list. Any other value counts as a list of one.
+func (v *yamlValue) asList() []*yamlValue {
+	if v.kind == kindList {
+		return v.list
 	}
+	return []*yamlValue{v}
+}
+
+// describe returns v's text in quotes, for use in a message. If v is long or has no text, it returns the kind of value
+// instead, such as "a list".
+func (v *yamlValue) describe() string {
+	const maxShownBytes = 40
+	if v.isListOrMap() || v.kind == kindNull {
+		return v.kind.String()
+	}
+	if len(v.text) > maxShownBytes {
+		return "a string"
+	}
+	return fmt.Sprintf("%q", v.text)
+}
+
+// asInt returns v as an integer, and reports whether it is one. Quoted integers are accepted.
+func (v *yamlValue) asInt() (int64, bool) {
+	if v.kind == kindInt && v.intVal.IsInt64() {
+		return v.intVal.Int64(), true
+	}
+	n, err := strconv.ParseInt(v.text, 10, 64)
+	hasPlusSign := strings.HasPrefix(v.text, "+")
+	return n, v.kind == kindString && err == nil && !hasPlusSign
+}
+
+// nonDecimalBase returns the name of the base, such as "octal", if v is an unquoted number that is not decimal.
+// Otherwise it returns "".
+func (v *yamlValue) nonDecimalBase() string {
+	if v.quoted || (v.kind != kindInt && v.kind != kindFloat) {
+		return ""
+	}
+	return nonDecimalBase(v.text)
 }
 
 // keyName returns the text of a mapping key as written, or "null" for a null key.
@@ -137,90 +144,4 @@ func (v *yamlValue) keyName() string {
 		return "null"
 	}
 	return v.text
-}
-
-// jsonKeyName returns a mapping key as Python's json module would write it.
-func (v *yamlValue) jsonKeyName() string {
-	switch v.kind {
-	case kindNull, kindBool:
-		return string(v.toJSON())
-	default:
-		s, _ := v.pythonStr()
-		return s
-	}
-}
-
-// toJSON returns v as JSON, keeping the YAML types. Numbers that JSON can't represent (.inf, .nan) become strings.
-func (v *yamlValue) toJSON() json.RawMessage {
-	var b bytes.Buffer
-	v.writeJSON(&b)
-	return b.Bytes()
-}
-
-func (v *yamlValue) writeJSON(b *bytes.Buffer) {
-	switch v.kind {
-	case kindNull:
-		b.WriteString("null")
-	case kindBool:
-		fmt.Fprint(b, v.boolVal)
-	case kindInt:
-		b.WriteString(v.intVal.String())
-	case kindFloat:
-		v.writeJSONFloat(b)
-	case kindDate, kindString:
-		writeJSONString(b, v.text)
-	case kindList:
-		v.writeJSONArray(b)
-	case kindMap:
-		v.writeJSONObject(b)
-	}
-}
-
-func (v *yamlValue) writeJSONFloat(b *bytes.Buffer) {
-	if math.IsInf(v.floatVal, 0) || math.IsNaN(v.floatVal) {
-		writeJSONString(b, v.text)
-		return
-	}
-	b.WriteString(formatPythonFloat(v.floatVal))
-}
-
-func (v *yamlValue) writeJSONArray(b *bytes.Buffer) {
-	b.WriteByte('[')
-	for i, item := range v.list {
-		if i > 0 {
-			b.WriteByte(',')
-		}
-		item.writeJSON(b)
-	}
-	b.WriteByte(']')
-}
-
-func (v *yamlValue) writeJSONObject(b *bytes.Buffer) {
-	b.WriteByte('{')
-	for i, f := range v.fields {
-		if i > 0 {
-			b.WriteByte(',')
-		}
-		writeJSONString(b, f.key.jsonKeyName())
-		b.WriteByte(':')
-		f.val.writeJSON(b)
-	}
-	b.WriteByte('}')
-}
-
-// writeJSONString writes s as a JSON string, without the HTML escaping that json.Marshal applies. Encoding a string
-// can't fail.
-func writeJSONString(b *bytes.Buffer, s string) {
-	// Most strings need no escaping.
-	if isASCII(s) && !strings.ContainsFunc(s, func(c rune) bool { return c < ' ' || c == '"' || c == '\\' }) {
-		b.WriteString(`"` + s + `"`)
-		return
-	}
-	var quoted bytes.Buffer
-	enc := json.NewEncoder(&quoted)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(s); err != nil {
-		quoted.WriteString(`""`)
-	}
-	b.WriteString(strings.TrimSuffix(quoted.String(), "\n"))
 }

@@ -66,7 +66,7 @@ func newWatcher(dir string, log *slog.Logger, deliver func(*Result), loadDir fun
 		reload:  make(chan chan *Result),
 		stopped: make(chan struct{}),
 	}
-	w.loadAndDeliver(true)
+	w.loadAndDeliver(deliverAlways)
 	return w
 }
 
@@ -80,10 +80,11 @@ func (w *Watcher) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case reply := <-w.reload:
-			reply <- w.loadAndDeliver(true)
+			reply <- w.loadAndDeliver(deliverAlways)
 		case <-ticker.C:
 			w.poll()
-			ticker.Reset(max(minPollInterval, time.Duration(w.fileCount)*pollIntervalPerFile))
+			interval := time.Duration(w.fileCount) * pollIntervalPerFile
+			ticker.Reset(max(interval, minPollInterval))
 		}
 	}
 }
@@ -104,40 +105,53 @@ func (w *Watcher) Reload(ctx context.Context) (*Result, error) {
 // poll checks the directory for changes, and loads it once a change has been stable for minQuietPolls polls.
 func (w *Watcher) poll() {
 	stamp := dirFingerprint(w.dir)
-	switch {
-	case stamp == w.loadedStamp:
-		w.polledStamp, w.quietPolls = stamp, 0
-		return
-	case stamp != w.polledStamp:
-		w.polledStamp, w.quietPolls = stamp, 0
+	isAlreadyLoaded := stamp == w.loadedStamp
+	isStillChanging := stamp != w.polledStamp
+	if isAlreadyLoaded || isStillChanging {
+		w.polledStamp = stamp
+		w.quietPolls = 0
 		return
 	}
+
 	w.quietPolls++
 	if w.quietPolls >= minQuietPolls {
-		w.loadAndDeliver(false)
+		w.loadAndDeliver(deliverIfChanged)
 	}
 }
 
-// loadAndDeliver reads the whole directory and passes the result to the deliver callback. Unless alwaysDeliver is true,
-// it skips the callback in two cases:
-//   - The result is the same as the last one.
-//   - The directory changed during the read, so the result may mix old and new files. A later poll loads it again.
-func (w *Watcher) loadAndDeliver(alwaysDeliver bool) *Result {
+// deliveryMode says when [Watcher.loadAndDeliver] passes a result to the callback.
+type deliveryMode int
+
+const (
+	// deliverAlways delivers every result.
+	deliverAlways deliveryMode = iota
+	// deliverIfChanged delivers a result only if it is new, and the directory did not change while it was being read.
+	deliverIfChanged
+)
+
+// loadAndDeliver loads the directory and returns the result. Depending on mode, it also passes the result to the
+// deliver callback.
+func (w *Watcher) loadAndDeliver(mode deliveryMode) *Result {
 	w.loadedStamp = dirFingerprint(w.dir)
 	w.polledStamp = w.loadedStamp
 	w.quietPolls = 0
 	result := w.loadDir(w.dir)
 	w.fileCount = len(result.Files)
-	if stampAfter := dirFingerprint(w.dir); stampAfter != w.loadedStamp && !alwaysDeliver {
-		w.loadedStamp = ""
-		w.polledStamp = stampAfter
+
+	// If the directory changed during the load, the result may mix old and new files.
+	dirAfterLoad := dirFingerprint(w.dir)
+	if mode == deliverIfChanged && dirAfterLoad != w.loadedStamp {
+		w.loadedStamp = "" // forget this load, so that a later poll repeats it
+		w.polledStamp = dirAfterLoad
 		return result
 	}
-	current := resultFingerprint(result)
-	if current == w.lastFingerprint && !alwaysDeliver {
+
+	fingerprint := resultFingerprint(result)
+	if mode == deliverIfChanged && fingerprint == w.lastFingerprint {
 		return result
 	}
-	w.lastFingerprint = current
+	w.lastFingerprint = fingerprint
+
 	w.log.Info("configuration read", "dir", w.dir, "summary", result.Summary(), "digest", result.Digest)
 	w.logNewProblems(result.Problems)
 	w.deliver(result)
@@ -197,7 +211,8 @@ func appendFileFingerprint(b []byte, path, name string) []byte {
 	}
 	inode, ctime := fileStamp(info)
 	for _, n := range [...]int64{info.Size(), info.ModTime().UnixNano(), int64(inode), ctime, int64(info.Mode())} {
-		b = strconv.AppendInt(append(b, '/'), n, 36)
+		b = append(b, '/')
+		b = strconv.AppendInt(b, n, 36) // base 36 is the most compact
 	}
 	return append(b, '\n')
 }

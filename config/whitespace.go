@@ -10,11 +10,77 @@ import (
 const unicodeSpaceClass = `[\x{A0}\x{202F}\x{2007}\x{3000}\x{2002}\x{2003}` +
 	`\x{2009}\x{200A}\x{200B}\x{200C}\x{2060}\x{FEFF}]`
 
-var (
-	unicodeIndentPattern = regexp.MustCompile(`^ *(?:- *)*` + unicodeSpaceClass + `[ ` + unicodeSpaceClass[1:] + `*`)
-	unicodeColonPattern  = regexp.MustCompile(`^( *(?:- +)*)("[^"]*"|'[^']*'|[^\s'":#\x{FF1A}]+)` + unicodeSpaceClass +
-		`*(?::` + unicodeSpaceClass + `|\x{FF1A}|` + unicodeSpaceClass + `:)[ ` + unicodeSpaceClass[1:] + `*`)
-)
+// anySpaces is a regexp for any number of spaces, whether they are ASCII or in unicodeSpaceClass.
+const anySpaces = `(?: |` + unicodeSpaceClass + `)*`
+
+// unicodeIndentPattern matches the indentation and list dashes of a line, if they include a non-ASCII space.
+var unicodeIndentPattern = regexp.MustCompile(`^ *(?:- *)*` + unicodeSpaceClass + anySpaces)
+
+// unicodeColonPattern matches a line up to the start of its value, if the colon after the key is full-width (U+FF1A) or
+// has a non-ASCII space next to it.
+var unicodeColonPattern = regexp.MustCompile(`^` +
+	`( *(?:- +)*)` + // group 1: the indentation and list dashes
+	`("[^"]*"|'[^']*'|[^\s'":#\x{FF1A}]+)` + // group 2: the key, with or without quotes
+	unicodeSpaceClass + `*` +
+	`(?::` + unicodeSpaceClass + `|\x{FF1A}|` + unicodeSpaceClass + `:)` + // the faulty colon
+	anySpaces)
+
+// normalizeWhitespace replaces the non-ASCII spaces and colons in s that clearly break the YAML syntax, and warns about
+// them. It also warns about invisible line separators. s is a working copy, and the warnings point at original.
+func (s *sourceFile) normalizeWhitespace(original *sourceFile, rep *problemReport) {
+	for i, line := range s.lines {
+		endsWithUnicodeBreak := strings.Trim(s.lineEnds[i], "\r\n") != ""
+		if endsWithUnicodeBreak {
+			endOfLine := sourcePosition{src: original, line: i + 1, col: len(line) + 1}
+			rep.warnf(endOfLine, "", "retype the two lines as one", "this line ends with an invisible line separator")
+		}
+
+		offset, char := findLookalikeChar(line)
+		isInvisible := char.ascii == ""
+		affectsSyntax := char.isSpace() || isInvisible || char.ascii == ":"
+		if offset < 0 || !affectsSyntax {
+			continue
+		}
+		normalized := normalizeYAMLLine(line)
+		if normalized == line {
+			continue
+		}
+
+		// An indented line may be part of a multi-line string, which must not change. Fix it only if it has a known
+		// key. If a line that is left alone causes a syntax error, tryNormalizeWhitespace gets another chance.
+		key, _, _ := strings.Cut(strings.TrimLeft(normalized, " -"), ":")
+		isIndented := strings.HasPrefix(line, " ")
+		if !isIndented || allKnownKeys()[canonicalKey(key)] {
+			s.applyNormalizedLine(i, normalized, original, rep)
+		}
+	}
+}
+
+// tryNormalizeWhitespace tries to fix a syntax error by replacing non-ASCII spaces and colons, and reports whether it
+// succeeded. It tries one line at a time, from the error back to the start of the top-level entry. A change that
+// doesn't help is undone.
+func (r *syntaxErrorRecoverer) tryNormalizeWhitespace(from, to, errorLine int) bool {
+	if r.asciiOnly {
+		return false
+	}
+	for i := errorLine - 1; i >= from && r.budget > 0; i-- {
+		previous := r.lines[i]
+		normalized := normalizeYAMLLine(previous)
+		if normalized == previous {
+			continue
+		}
+
+		// Keep the change only if the error disappears, or the next error is further down.
+		r.lines[i] = normalized
+		_, syntaxErr := r.parseLines(from, to)
+		if syntaxErr == nil || r.findErrorLine(from, to, syntaxErr) > errorLine {
+			r.applyNormalizedLine(i, normalized, r.original, r.rep)
+			return true
+		}
+		r.lines[i] = previous
+	}
+	return false
+}
 
 // normalizeYAMLLine replaces non-ASCII spaces and colons where YAML needs ASCII: in the line's indentation and around
 // the colon after its key.
@@ -23,74 +89,29 @@ func normalizeYAMLLine(line string) string {
 		line = replaceLookalikeChars(indent) + line[len(indent):]
 	}
 	if loc := unicodeColonPattern.FindStringSubmatchIndex(line); loc != nil {
-		line = line[:loc[5]] + ": " + line[loc[1]:]
+		keyEnd := loc[5]     // the end of group 2
+		valueStart := loc[1] // the end of the whole match
+		line = line[:keyEnd] + ": " + line[valueStart:]
 	}
 	return line
-}
-
-// normalizeWhitespace replaces non-ASCII spaces and colons that would break the YAML syntax. It also warns about
-// invisible line separators. It makes only fixes that are certainly right. After a syntax error, tryNormalizeWhitespace
-// tries the uncertain ones.
-func (s *sourceFile) normalizeWhitespace(original *sourceFile, rep *problemReport) {
-	for i, line := range s.lines {
-		if strings.Trim(s.lineEnds[i], "\r\n") != "" {
-			rep.warnf(sourcePosition{src: original, line: i + 1, col: len(line) + 1}, "", "retype the two lines as one",
-				"this line ends with an invisible line separator")
-		}
-		offset, found := findLookalikeChar(line)
-		affectsSyntax := found.isSpace() || found.ascii == "" || found.ascii == ":"
-		if offset < 0 || !affectsSyntax {
-			continue
-		}
-		normalized := normalizeYAMLLine(line)
-		if normalized == line {
-			continue
-		}
-		key, _, _ := strings.Cut(strings.TrimLeft(normalized, " -"), ":")
-		// The fix is certain if the line begins with the offending character, is not indented, or has a known key.
-		if canonical := canonicalKey(key); offset == 0 || line[0] != ' ' || allKnownKeys()[canonical] {
-			s.applyNormalizedLine(i, normalized, original, rep)
-		}
-	}
 }
 
 // applyNormalizedLine replaces lines[i] with its normalized form, and warns about the non-ASCII character that was
 // replaced.
 func (s *sourceFile) applyNormalizedLine(i int, normalized string, original *sourceFile, rep *problemReport) {
 	offset, found := findLookalikeChar(original.lines[i])
-	pos := sourcePosition{
-		src:    original,
-		line:   i + 1,
-		col:    offset + 1,
-		length: len(original.lines[i][offset:]) - len(strings.TrimLeftFunc(original.lines[i][offset:], isLookalike)),
-	}
+
+	// Underline that character, and any others of its kind that follow directly.
+	rest := original.lines[i][offset:]
+	length := len(rest) - len(strings.TrimLeftFunc(rest, isLookalike))
+	pos := sourcePosition{src: original, line: i + 1, col: offset + 1, length: length}
 	rep.warnf(pos, "", "retype it",
 		"there is %s where YAML needs an ordinary character: it is read as one "+
 			"(the Python program dropped this whole file)", found.description)
 	s.lines[i] = normalized
 }
 
-func isLookalike(c rune) bool { _, ok := lookalikes[c]; return ok }
-
-// tryNormalizeWhitespace tries to fix a syntax error by replacing non-ASCII spaces and colons, and reports whether it
-// succeeded. It tries one line at a time, from the error back to the start of the top-level entry. A change that
-// doesn't help is undone.
-func (r *syntaxErrorRecoverer) tryNormalizeWhitespace(from, to, line int) bool {
-	if r.asciiOnly {
-		return false
-	}
-	for i := line - 1; i >= from && r.budget > 0; i-- {
-		previous := r.lines[i]
-		normalized := normalizeYAMLLine(previous)
-		if normalized == previous {
-			continue
-		}
-		r.lines[i] = normalized
-		if _, syntaxErr := r.parseLines(from, to); syntaxErr == nil || r.findErrorLine(from, to, syntaxErr) > line {
-			r.applyNormalizedLine(i, normalized, r.original, r.rep)
-			return true
-		}
-		r.lines[i] = previous
-	}
-	return false
+func isLookalike(c rune) bool {
+	_, ok := lookalikes[c]
+	return ok
 }

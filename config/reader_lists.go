@@ -1,0 +1,86 @@
+package config
+
+import (
+	"fmt"
+	"iter"
+	"strings"
+)
+
+// maxItemSize is the maximum size of one string in a list, in bytes.
+const maxItemSize = 32 << 10
+
+// The values of the acceptScalar argument of readStrings and stringItems.
+const (
+	// allowScalar accepts a single string as a list of one.
+	allowScalar = true
+	// requireList accepts only a YAML list.
+	requireList = false
+)
+
+// readStrings returns a list of non-empty strings. If acceptScalar is true, a single string counts as a list of one.
+func (r *mapReader) readStrings(key string, acceptScalar bool) (out []string) {
+	for _, text := range r.stringItems(key, acceptScalar) {
+		out = append(out, text)
+	}
+	return out
+}
+
+// stringItems yields the strings in a list, like readStrings. Each string comes with a field that gives its position in
+// the file.
+func (r *mapReader) stringItems(key string, acceptScalar bool) iter.Seq2[yamlField, string] {
+	return func(yield func(yamlField, string) bool) {
+		f, ok := r.lookUpKey(key)
+		if !ok {
+			return
+		}
+		isScalar := !f.val.isListOrMap()
+		if f.val.kind == kindMap || (isScalar && !acceptScalar) {
+			r.reportError(f, fmt.Sprintf("write %s: [a, b]", key), "is %s, expected a list", f.val.describe())
+			return
+		}
+
+		values := f.val.asList()
+		seen := make(map[string]bool, len(values))
+		for i, v := range values {
+			item := f.listItem(i, v)
+			if !r.checkStringItem(item, seen) {
+				continue
+			}
+			text := r.cleanPastedText(item, v.text)
+			if isScalar {
+				item = f // the caller's problems should name the key without "[0]"
+			}
+			if !yield(item, text) {
+				return
+			}
+		}
+	}
+}
+
+// checkStringItem reports whether a list item is a valid string and not a duplicate. It adds a good item to seenItems,
+// and reports a problem for a bad one.
+func (r *mapReader) checkStringItem(item yamlField, seenItems map[string]bool) bool {
+	v := item.val
+	s := v.text
+	_, isScalar := v.pythonStr()
+	switch {
+	case v.kind == kindNull && s != "":
+		r.reportError(item, fmt.Sprintf("write '%s' in quotes, or leave it out", s),
+			"%s looks like text, but YAML reads it as empty", s)
+	case !isScalar || strings.TrimSpace(s) == "":
+		r.reportError(item, "write a string", "is %s, expected a string", v.describe())
+	case strings.ContainsFunc(s, isControlChar):
+		r.reportError(item, "leave it out", "contains a control character")
+	case len(s) > maxItemSize:
+		r.reportError(item, "shorten it", "has %d bytes (at most %d)", len(s), maxItemSize)
+	case seenItems[s]:
+		r.warn(item, "leave one out", "%s appears twice", s)
+	default:
+		seenItems[s] = true
+		r.noteLegacyTypeCoercion(item)
+		return true
+	}
+	return false
+}
+
+func isControlChar(c rune) bool { return c < 0x20 || (c >= 0x7f && c < 0xa0) }

@@ -1,0 +1,56 @@
+package config
+
+import (
+	"time"
+
+	"github.com/syscollective/saltpeter/internal/cronexpr"
+)
+
+// scheduleCompiler compiles schedules and caches them for the duration of one load, because many jobs share a schedule.
+type scheduleCompiler struct {
+	cache     map[scheduleInput]scheduleCompileResult
+	calendars calendars
+}
+
+type scheduleCompileResult struct {
+	fields   cronexpr.Fields
+	warnings []string
+	neverDue bool
+	err      error
+}
+
+func newScheduleCompiler() *scheduleCompiler {
+	return &scheduleCompiler{cache: make(map[scheduleInput]scheduleCompileResult)}
+}
+
+// compile compiles a schedule, or returns the cached result. loc must be the time zone that input names.
+func (c *scheduleCompiler) compile(input scheduleInput, loc *time.Location) scheduleCompileResult {
+	if cached, ok := c.cache[input]; ok {
+		return cached
+	}
+
+	options := cronexpr.Options{
+		Location: loc,
+		Or:       input.matchAny,
+		And:      input.matchAll,
+		Every:    input.every,
+		Except:   input.except,
+	}
+	var result scheduleCompileResult
+	var compiled *cronexpr.Schedule
+	if input.expr != "" {
+		result.fields, compiled, result.err = cronexpr.Parse(input.expr, options)
+	} else {
+		compiled, result.err = cronexpr.Compile(input.fields, options)
+	}
+
+	if result.err == nil {
+		result.fields = compiled.Fields()
+		result.warnings = compiled.Warnings()
+		// Search from 1970 rather than from now, so that the result does not depend on today's date.
+		before1970 := time.Unix(-1, 0)
+		result.neverDue = compiled.IsNeverDueAfter(before1970)
+	}
+	c.cache[input] = result
+	return result
+}

@@ -1,0 +1,85 @@
+package config
+
+import (
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+// readStopAfterFailures reads how many machines may fail before a run stops starting further batches. The limit is a
+// number or a percentage.
+func (r jobReader) readStopAfterFailures() {
+	f, ok := r.lookUpKey("stop_after_failures")
+	if !ok {
+		return
+	}
+
+	text, _ := f.val.pythonStr()
+	if strings.HasSuffix(strings.TrimSpace(text), "%") {
+		r.job.StopAfter.Share = r.readPercentage("stop_after_failures", 0)
+	} else {
+		r.job.StopAfter.Machines = r.readInt("stop_after_failures", 0, 1, maxMachines)
+	}
+
+	// The limit matters only if some machines start later than others: in a later batch, after waiting for a shared
+	// resource, or to catch up on a run that they missed.
+	_, usesResources := r.lookUpKey("uses")
+	_, catchesUp := r.lookUpKey("catch_up")
+	someStartLater := r.job.Batch.Size != 0 || usesResources || catchesUp
+	if !someStartLater {
+		r.warn(f, "add batch_size, such as 10%", "has no effect without batch_size: all machines start at once")
+	}
+}
+
+// maxSplay is the longest time that a wrapper may wait before it starts the command.
+const maxSplay = 24 * time.Hour
+
+// readSplay reads the "splay" key, which spreads a job's start on different machines over a period of time.
+func (r jobReader) readSplay() {
+	r.job.Splay = r.readDuration("splay", 0, 0, maxSplay)
+	if f, ok := r.lookUpKey("splay"); ok && r.job.Splay > 0 && !r.job.UseWrapper {
+		r.reportError(f, "leave out splay or "+r.keyThatDisabledWrapper(),
+			"needs the wrapper, which does the waiting on each machine")
+	}
+}
+
+// warnRiskyOverlapReplace warns about keys that are risky together with "overlap: replace". For example, the old
+// run may be killed, and then "start_within" may expire before the new run starts.
+func (r jobReader) warnRiskyOverlapReplace() {
+	j := r.job
+	f, ok := r.lookUpKey("overlap")
+	if !ok || j.Queue != saltpeter.QueueReplace {
+		return
+	}
+	mayStartLate := len(j.Uses) > 0 || j.Batch.Size > 0 || j.KillGrace >= j.StartWithin
+	switch {
+	case j.StartWithin > 0 && mayStartLate:
+		r.warn(f, "leave out start_within, or write overlap: wait",
+			"can kill commands without replacing them: start_within may pass before the new ones start")
+	case j.Splay > 0 && alwaysRecursWithin(&j.Schedule, j.Splay):
+		r.warn(f, "make splay shorter, or write overlap: wait",
+			"never starts on some machines: the next run replaces them during their splay delay")
+	case j.StopAfter != (saltpeter.MachineLimit{}):
+		r.warn(f, "leave out stop_after_failures, or write overlap: wait",
+			"can kill commands without replacing them: stop_after_failures may end the new run early")
+	}
+}
+
+// warnIfDelayPastStartDeadline warns about delays that reach the job's "start_within" deadline. It checks the retry
+// delay and "splay", the period over which starts are spread.
+func (r jobReader) warnIfDelayPastStartDeadline() {
+	limit := r.job.StartWithin
+	if limit == 0 {
+		return
+	}
+	if f, ok := r.lookUpKey("retry"); ok && r.job.Retry.Delay >= limit {
+		r.warn(f, "make the delay shorter, or start_within longer",
+			"never happens: retries must also start within %s (start_within)", units.FormatDuration(limit))
+	}
+	if f, ok := r.lookUpKey("splay"); ok && r.job.Splay >= limit {
+		r.warn(f, "make splay shorter, or start_within longer",
+			"can start machines later than %s: start_within doesn't limit this delay", units.FormatDuration(limit))
+	}
+}

@@ -1,0 +1,92 @@
+package config
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// warnSuspiciousTargets warns about the first target expression that probably matches no machine. Otherwise the job
+// could silently run nowhere, night after night.
+func (r jobReader) warnSuspiciousTargets(f yamlField) {
+	for i, text := range r.job.Targets {
+		item := f
+		if f.val.kind == kindList && len(f.val.list) == len(r.job.Targets) {
+			item = f.listItem(i, f.val.list[i])
+		}
+		if message, hint := diagnoseTarget(r.job.TargetType, text); message != "" {
+			r.warn(item, hint, "%s", message)
+			return
+		}
+	}
+}
+
+// diagnoseTarget returns a message and a hint if an expression of the given target type probably does not match what
+// the user intended. Otherwise it returns empty strings.
+func diagnoseTarget(targetType, text string) (message, hint string) {
+	switch targetType {
+	case "list":
+		if hasWildcards(text) {
+			return "a list takes names, not patterns: no machine has this name",
+				fmt.Sprintf("write target_type: compound and targets: '%s'", strings.ReplaceAll(text, ",", " or "))
+		}
+		return diagnoseMinionID(text)
+	case "compound":
+		if strings.Contains(text, ",") && !strings.Contains(text, "@") && !hasWildcards(text) {
+			return "no machine's id looks like this", fmt.Sprintf("write targets: 'L@%s', or target_type: list", text)
+		}
+	case "grain", "grain_pcre", "pillar", "pillar_pcre":
+		if !strings.Contains(text, ":") {
+			return "has no colon", "write NAME:VALUE, such as 'os:Debian'"
+		}
+	case "glob":
+		return diagnoseMinionID(text)
+	}
+	return "", ""
+}
+
+// allMachinesWords holds words that users write to mean all machines, but that Salt treats as a minion ID.
+var allMachinesWords = map[string]bool{"all": true, "any": true, "everybody": true, "everything": true, ".*": true}
+
+var (
+	simpleGlobPattern   = regexp.MustCompile(`^[\w.*?-]+$`)
+	charClassPattern    = regexp.MustCompile(`\[[^\]]*\]`)
+	compoundExprPattern = regexp.MustCompile(`(?:^|[\s(])(?:[GEPILJSRN]@|(?:and|or|not)\s)`)
+	cidrPattern         = regexp.MustCompile(`^[0-9a-fA-F.:]+/\d+$`)
+	regexpSyntaxPattern = regexp.MustCompile(`\.\*|\.\+|\\|[\^$|()+]`)
+)
+
+// diagnoseMinionID returns a message and a hint if text does not look like a minion ID or a glob of minion IDs.
+// Otherwise it returns empty strings.
+func diagnoseMinionID(text string) (message, hint string) {
+	if allMachinesWords[strings.ToLower(text)] {
+		return fmt.Sprintf("means a machine named %s", text), "write targets: '*' for all machines"
+	}
+	if simpleGlobPattern.MatchString(text) {
+		return "", ""
+	}
+	message = "no machine's id looks like this"
+	withoutClasses := charClassPattern.ReplaceAllString(text, "")
+	switch {
+	case compoundExprPattern.MatchString(text):
+		return message, "write target_type: compound"
+	case cidrPattern.MatchString(text):
+		return message, "write target_type: ipcidr"
+	case strings.Contains(withoutClasses, ",") && hasWildcards(text):
+		return message, fmt.Sprintf("write target_type: compound and targets: '%s'",
+			strings.Join(splitCommaList(text), " or "))
+	case strings.Contains(withoutClasses, ",") && !strings.ContainsAny(withoutClasses, "{}"):
+		return message, "write target_type: list"
+	case regexpSyntaxPattern.MatchString(text):
+		return message, "write target_type: pcre for a regular expression"
+	case strings.ContainsAny(withoutClasses, "{}"):
+		return message, "write target_type: compound, with ' or ' between patterns"
+	case strings.Contains(withoutClasses, ":"):
+		return message, "write target_type: grain, or pillar"
+	case strings.ContainsAny(withoutClasses, " \t"):
+		return message, "put commas between the machines, and write target_type: list"
+	case strings.ContainsAny(withoutClasses, "/"):
+		return message, "a machine's id can't contain /"
+	}
+	return "", ""
+}
