@@ -12,7 +12,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// maxNotifyAfter is the largest allowed value of the "notify_after" key.
+// This file decides who is notified about which job. A channel is a named destination, such as an email address or a
+// webhook, and is defined in saltpeter_notify. The cluster settings choose the default channels, and a job can override
+// them:
+//
+//	saltpeter_config:
+//	  notify: {"*": [ops], databases: [dba]}
+//	backup:
+//	  notify: [ops, dba]
+
+// maxNotifyAfter is the largest allowed value of "notify_after", the number of consecutive failures at which
+// notifications begin.
 const maxNotifyAfter = 1000
 
 // minOutputInterval is the shortest time between runs that is reasonable for a job that sends its output to a
@@ -21,9 +31,12 @@ const minOutputInterval = 5 * time.Minute
 
 // notifyDefaults holds the notification settings from saltpeter_config, which apply to jobs that don't override them.
 type notifyDefaults struct {
-	// groups maps job groups to channels. The entry "*" applies to all other groups and to the cluster itself.
-	groups      map[string][]string
-	groupFields []yamlField // the keys of groups in the file, for reporting problems
+	// groups maps each job group to the names of its channels. The entry "*" applies to all other groups, and to alerts
+	// about the cluster itself.
+	groups map[string][]string
+	// groupFields records where each group's name is in the file, for reporting problems.
+	groupFields []yamlField
+	// notifyAfter is the number of consecutive failures at which notifications begin, or 0 if it is not set.
 	notifyAfter int
 }
 
@@ -66,14 +79,15 @@ func (r jobReader) readNotifyOptions(s *settingsWithJobDefaults) {
 	if f, ok := r.lookUpKey("notify"); ok {
 		r.job.Notify = r.readChannelNames(f, s.Channels)
 	}
+
 	r.job.NotifyAfter = r.readInt("notify_after", s.notify.notifyAfter, 1, maxNotifyAfter)
 	if r.job.NotifyAfter == 1 || len(r.job.Notify) == 0 {
-		// Store the same value as when the key is absent, so that the encoded job does not change.
+		// The key makes no difference. Store 0, so that the job is encoded the same way as without the key.
 		r.job.NotifyAfter = 0
 	}
 }
 
-// readNotifyOutput reads a job's key "notify_output".
+// readNotifyOutput reads a job's "notify_output" key, which names the channels that receive the command's output.
 func (r jobReader) readNotifyOutput(s *settingsWithJobDefaults) {
 	f, ok := r.lookUpKey("notify_output")
 	if !ok {
@@ -83,6 +97,7 @@ func (r jobReader) readNotifyOutput(s *settingsWithJobDefaults) {
 		r.reportError(f, "write notify_output: [CHANNEL]", "name the channels that receive the output")
 		return
 	}
+
 	r.job.NotifyOutput = r.readChannelNames(f, s.Channels)
 	for i := range s.Channels {
 		c := &s.Channels[i]
@@ -99,12 +114,14 @@ func (r jobReader) readNotifyOutput(s *settingsWithJobDefaults) {
 	}
 }
 
-// readMonitoringOptions reads a job's keys "finish_within" and "heartbeat_url".
+// readMonitoringOptions reads a job's "finish_within" deadline, and the "heartbeat_url" of an external monitoring
+// service.
 func (r jobReader) readMonitoringOptions() {
 	r.job.FinishWithin = r.readDuration("finish_within", 0, time.Second, units.MaxDuration)
 	if f, ok := r.lookUpKey("finish_within"); ok && len(r.job.Notify) == 0 {
 		r.warn(f, "write notify: [CHANNEL]", "nobody is notified about this job")
 	}
+
 	f, ok := r.lookUpKey("heartbeat_url")
 	if !ok {
 		return
@@ -164,6 +181,7 @@ func (l *loader) warnUnusedChannels(s *settingsWithJobDefaults, jobs []*saltpete
 			used[name] = true
 		}
 	}
+
 	for _, section := range l.channels {
 		for _, f := range section.val.fields {
 			if channelNamePattern.MatchString(f.name) && !used[f.name] {

@@ -14,6 +14,13 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// This file reads the saltpeter_notify section. It defines channels, which are the destinations of notifications:
+//
+//	saltpeter_notify:
+//	  ops:    {email: ops@example.org, smtp: 'mail.example.org:587'}
+//	  chat:   {webhook_file: /etc/saltpeter-chat-url}
+//	  alerts: {alertmanager: 'http://alerts.example:9093'}
+
 // maxChannels limits the number of notification channels. Each channel adds load, because it reads all of the
 // cluster's events.
 const maxChannels = 50
@@ -70,6 +77,7 @@ func readChannels(rep *problemReport, sections []yamlField) []saltpeter.Channel 
 // channelReader reads the keys of one notification channel.
 type channelReader struct{ *mapReader }
 
+// readChannel reads the channel that f defines. The keys decide its kind: email, Alertmanager or, by default, webhook.
 func (r channelReader) readChannel(f yamlField) saltpeter.Channel {
 	r.secret = true
 	c := saltpeter.Channel{
@@ -77,6 +85,7 @@ func (r channelReader) readChannel(f yamlField) saltpeter.Channel {
 		Kind:   saltpeter.ChannelWebhook,
 		Access: r.readCredentials("token", "write the user name for the receiver"),
 	}
+
 	_, isEmail := r.mapping.field("email")
 	_, isAlertmanager := r.mapping.field("alertmanager")
 	switch {
@@ -89,6 +98,7 @@ func (r channelReader) readChannel(f yamlField) saltpeter.Channel {
 		r.readWebhook(f, &c)
 		c.Body = r.readWebhookBody()
 	}
+
 	r.checkCredentials(f, &c.Access, "token")
 	r.rejectUnknownKeys("a channel for "+c.Kind, channelKeys)
 	return c
@@ -132,7 +142,7 @@ func (r channelReader) checkEmailAddresses(key string, addresses ...string) {
 	}
 }
 
-// readAlertmanagerURLs reads the URLs of one Alertmanager cluster.
+// readAlertmanagerURLs reads the "alertmanager" key into c. The key lists the servers of one Alertmanager cluster.
 func (r channelReader) readAlertmanagerURLs(c *saltpeter.Channel) {
 	c.URLs = r.readStrings("alertmanager", allowScalar)
 	for _, address := range c.URLs {
@@ -143,11 +153,12 @@ func (r channelReader) readAlertmanagerURLs(c *saltpeter.Channel) {
 	}
 }
 
-// readWebhook reads a webhook's URL. A secret URL can instead be stored in a file or an environment variable on each
-// node.
+// readWebhook reads where a webhook's URL comes from: the configuration itself or, if the URL is secret, a file or an
+// environment variable on each node.
 func (r channelReader) readWebhook(f yamlField, c *saltpeter.Channel) {
 	c.URLFile = r.readAbsolutePath("webhook_file")
 	c.URLEnv = r.readOptionalMatchingString("webhook_env", variableNamePattern, variableHint)
+
 	if urlField, ok := r.lookUpKey("webhook"); ok {
 		text := r.readString("webhook", "")
 		if err := checkWebhookURL(text); err != nil {
@@ -161,6 +172,7 @@ func (r channelReader) readWebhook(f yamlField, c *saltpeter.Channel) {
 	if f, ok := r.lookUpKey("webhook_file"); ok {
 		r.warnIfWorldReadable(f, c.URLFile)
 	}
+
 	if countNonEmpty(c.URLFile, c.URLEnv, r.readString("webhook", "")) != 1 {
 		r.errorf(f.key.pos(), r.path, channelHint,
 			"needs one of email, alertmanager, webhook, webhook_file and webhook_env")

@@ -7,7 +7,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// readRoles reads the mapping from the identity provider's groups to Saltpeter roles.
+// readRoles reads the "roles" key of the single sign-on settings. It returns the Saltpeter role for each group of users
+// at the identity provider.
 func (r *mapReader) readRoles() map[string]string {
 	const hint = "write roles: {GROUP: viewer, operator, operator:GROUP-OF-JOBS or admin}; '*' is everybody"
 	f, ok := r.lookUpKey("roles")
@@ -15,17 +16,18 @@ func (r *mapReader) readRoles() map[string]string {
 		r.errorf(r.mapping.pos(), r.keyPath("roles"), hint, "roles is missing or not a mapping: nobody could sign in")
 		return nil
 	}
-	out := make(map[string]string, len(f.val.fields))
-	for _, role := range f.val.fields {
-		text, isScalar := role.val.pythonStr()
+
+	roles := make(map[string]string, len(f.val.fields))
+	for _, group := range f.val.fields {
+		text, isScalar := group.val.pythonStr()
 		_, _, err := saltpeter.ParseRoleSpec(text)
 		if !isScalar || err != nil {
-			r.errorf(role.pos(), r.keyPath("roles")+"."+role.name, hint, "this is not a role")
+			r.errorf(group.pos(), r.keyPath("roles")+"."+group.name, hint, "this is not a role")
 			continue
 		}
-		out[role.name] = text
+		roles[group.name] = text
 	}
-	return out
+	return roles
 }
 
 // warnWildcardRoles warns about risky uses of * in the "roles" setting, which maps single sign-on groups to roles.
@@ -77,7 +79,7 @@ var openSignUpProviders = []struct{ host, path, hint string }{
 	{"login.microsoftonline.com", "/common", microsoftHint},
 	{"login.microsoftonline.com", "/consumers", microsoftHint},
 	{"login.microsoftonline.com", "/organizations", microsoftHint},
-	// the tenant of personal accounts
+	// This tenant holds all personal Microsoft accounts.
 	{"login.microsoftonline.com", "/9188040d-6c67-4c5b-b112-36a304b66dad", microsoftHint},
 	{"login.live.com", "", microsoftHint},
 	{"gitlab.com", "", groupsHint},
@@ -100,6 +102,7 @@ var openSignUpProviders = []struct{ host, path, hint string }{
 	{"clerk.accounts.dev", "", signUpHint},
 }
 
+// Advice on restricting access, for the entries of openSignUpProviders.
 const (
 	microsoftHint = "name your company's own tenant: issuer: https://login.microsoftonline.com/TENANT-ID/v2.0"
 	groupsHint    = "give roles to groups of the provider, not to '*'"

@@ -1,13 +1,12 @@
 package config
 
-// maxReadableSize is the size in bytes of the largest job or settings section that is worth validating. Larger ones are
-// rejected immediately. It exceeds the real limit, maxEncodedSize, so that a slightly oversized job still gets its
-// other problems reported.
+// maxReadableSize is the size in bytes above which a job or settings section is rejected without being validated. It is
+// twice the real size limit, so that a job that is only slightly too large still has its other problems reported.
 const maxReadableSize = 2 * maxEncodedSize
 
-// rejectOversized reports an error and returns true if f is larger than maxReadableSize. A few bytes of YAML aliases
-// can expand to megabytes, which would take seconds to encode.
+// rejectOversized reports an error and returns true if the value of f is larger than maxReadableSize.
 func (r *problemReport) rejectOversized(f yamlField, message, hint string) bool {
+	// Only estimate the size. A few bytes of YAML aliases can expand to megabytes, which would take seconds to encode.
 	if f.val.sizeUpTo(maxReadableSize) <= maxReadableSize {
 		return false
 	}
@@ -15,8 +14,8 @@ func (r *problemReport) rejectOversized(f yamlField, message, hint string) bool 
 	return true
 }
 
-// oversizedJobHint returns advice on shrinking a job that is too large. The advice targets the first key that exceeds
-// the size limit by itself, if there is one.
+// oversizedJobHint returns advice on shrinking a job that is too large. If a single key exceeds the size limit, the
+// advice is about that key.
 func oversizedJobHint(job yamlField) string {
 	for _, f := range job.val.fields {
 		if f.val.sizeUpTo(maxEncodedSize) > maxEncodedSize {

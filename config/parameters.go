@@ -12,8 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/script"
 )
 
-// reservedVariables lists the environment variables that can't be job parameters, because they change how programs are
-// found or run. Anyone allowed to start the job could otherwise run arbitrary code.
+// reservedVariables lists environment variables that change how programs are found or run. They can't be job
+// parameters, because anyone who may start the job could then run arbitrary code.
 var reservedVariables = []string{
 	"PATH", "IFS", "ENV", "BASH_ENV", "SHELLOPTS", "BASHOPTS", "PS4", "PYTHONPATH", "PERL5LIB", "PERL5OPT", "RUBYOPT",
 	"NODE_OPTIONS",
@@ -84,8 +84,8 @@ func isReservedVariable(name string) bool {
 // maxParameterDescriptionLength is the maximum number of characters in a parameter's description.
 const maxParameterDescriptionLength = 200
 
-// readParameterWithDescription reads a parameter in the form {pattern: …, description: …}. It stores the description,
-// and returns the pattern's field, or false if there is none.
+// readParameterWithDescription reads a parameter in the form {pattern: …, description: …}. It stores the description in
+// the job, and returns the field that holds the pattern.
 func (r jobReader) readParameterWithDescription(param yamlField) (pattern yamlField, hasPattern bool) {
 	sub := newMapReader(r.problemReport, param.val, r.keyPath("parameters."+param.name))
 	pattern, hasPattern = sub.lookUpKey("pattern")
@@ -101,6 +101,7 @@ func (r jobReader) readParameterWithDescription(param yamlField) (pattern yamlFi
 			length, maxParameterDescriptionLength)
 	}
 	sub.rejectUnknownKeys("a parameter", []string{"pattern", "description"})
+
 	if description != "" {
 		if r.job.ParameterDescriptions == nil {
 			r.job.ParameterDescriptions = map[string]string{}
@@ -152,13 +153,13 @@ func (r jobReader) warnIfParameterUnquoted() {
 
 func (r jobReader) isParameter(name string) bool { return r.job.Parameters[name] != "" }
 
-// warnIfEnvIsNotPassed warns that a job without the wrapper (sp_wrapper) doesn't receive its "env" variables. The
-// warning leaves out job parameters, which are always passed.
+// warnIfEnvIsNotPassed warns that the variables in "env" won't reach the job's command. Call it only for a job that
+// runs without sp_wrapper, the program that normally sets them.
 func (r jobReader) warnIfEnvIsNotPassed() {
 	const hint = "put the variables into the command"
 	f, ok := r.lookUpKey("env")
 	variables := slices.Sorted(maps.Keys(r.job.Env))
-	dropped := slices.DeleteFunc(variables, r.isParameter)
+	dropped := slices.DeleteFunc(variables, r.isParameter) // parameters are passed even without the wrapper
 	switch {
 	case !ok || len(dropped) == 0:
 		return

@@ -16,18 +16,22 @@ func parseSource(src *sourceFile, rep *problemReport) *yaml.Node {
 	if !checkUTF8(src, rep) {
 		return nil
 	}
+
+	// Make all repairs on a copy, so that problems can still show the lines as the user wrote them.
 	working := *src
 	working.lines = slices.Clone(src.lines)
-	// Drop the version directive. The library rejects 1.2, and every file is read as 1.1 anyway.
+	// Drop a "%YAML 1.x" line. The YAML library rejects version 1.2, and every file is read as 1.1 anyway.
 	if len(working.lines) > 0 && strings.HasPrefix(working.lines[0], "%YAML 1.") {
 		working.lines[0] = ""
 	}
 	if !src.asciiOnly {
 		working.normalizeWhitespace(src, rep)
 	}
+
 	text := working.joinLines(0, len(working.lines))
 	root, secondDocLine, err := parseYAML(text)
 	if err != nil {
+		// Repair or blank the broken top-level entries, and parse again.
 		recovery := syntaxErrorRecoverer{
 			sourceFile: &working,
 			original:   src,
@@ -37,11 +41,12 @@ func parseSource(src *sourceFile, rep *problemReport) *yaml.Node {
 		}
 		recovery.recoverAllEntries()
 		root, secondDocLine, err = parseYAML(working.joinLines(0, len(working.lines)))
-		// Each entry parses on its own, but the file as a whole does not.
 		if err != nil {
+			// Each entry parses on its own, but the file does not. Treat it as a single entry to report the error.
 			recovery.recoverEntry(0, len(working.lines))
 		}
 	}
+
 	if secondDocLine > 0 {
 		rep.errorf(src.locateScalar(secondDocLine, 1, ""), "", "put each document into a file of its own",
 			"a second YAML document begins here (the Python program dropped this whole file)")
@@ -58,6 +63,7 @@ func parseYAML(text string) (root *yaml.Node, secondDocLine int, err error) {
 			root, err = nil, fmt.Errorf("parse YAML: %v", r)
 		}
 	}()
+
 	dec := yaml.NewDecoder(strings.NewReader(text))
 	var doc, next yaml.Node
 	err = dec.Decode(&doc)

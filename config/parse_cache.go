@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// parseCache keeps parsed files from one load to the next, because most files don't change. It never affects the result
-// of a load.
+// parseCache keeps parsed configuration files and their jobs from one load to the next, because most files don't
+// change. It only saves time: a load has the same result without it.
 type parseCache struct {
 	files    map[string]*parsedFile   // by file name
 	settings *settingsWithJobDefaults // the settings with which the cached jobs were read
@@ -70,13 +70,12 @@ func (c *parseCache) reportProgress(done, total, percentAlreadyDone int) {
 // cachedJobEntry is the YAML entry of a job, together with the cached result of reading it.
 type cachedJobEntry struct {
 	yamlField
-	report     problemReport
+	report     problemReport  // the problems found in this job
 	job        *saltpeter.Job // nil until read; must not be used if report has errors
-	targetsPos sourcePosition
+	targetsPos sourcePosition // the position of the job's "targets" value
 }
 
-// readJobIfNotCached converts the entry's YAML to a job, unless that was already done. To save memory, it then discards
-// the YAML except for the job's dependencies.
+// readJobIfNotCached converts the entry's YAML to a job and stores it in e.job, unless an earlier load already did.
 func (e *cachedJobEntry) readJobIfNotCached(s *settingsWithJobDefaults, schedules *scheduleCompiler) {
 	if e.job != nil {
 		return
@@ -85,6 +84,8 @@ func (e *cachedJobEntry) readJobIfNotCached(s *settingsWithJobDefaults, schedule
 	if targets, ok := e.val.field("targets"); ok {
 		e.targetsPos = targets.pos()
 	}
+
+	// To save memory, discard the YAML. Keep only the keys that name other jobs, because every load checks them again.
 	retained := new(yamlValue)
 	for _, key := range []string{"after", "after_failure"} {
 		if after, ok := e.val.field(key); ok {
@@ -94,8 +95,10 @@ func (e *cachedJobEntry) readJobIfNotCached(s *settingsWithJobDefaults, schedule
 	e.val = retained
 }
 
-// equivalentTo reports whether s and other would produce the same jobs from the same files.
+// equivalentTo reports whether s and other hold the same settings and job defaults. If they do, cached jobs are still
+// valid.
 func (s *settingsWithJobDefaults) equivalentTo(other *settingsWithJobDefaults) bool {
+	// Ignore groupFields, which only records positions in the files.
 	a, b := *s, *other
 	a.notify.groupFields, b.notify.groupFields = nil, nil
 	return reflect.DeepEqual(a, b)

@@ -20,8 +20,8 @@ func (n *Node) JoinAddresses() []string {
 	return out
 }
 
-// AdvertiseHost returns the host at which others reach this node, from --advertise or --bind. It returns "" if neither
-// specifies a host, in which case only the node's name can be used.
+// AdvertiseHost returns the host at which others reach this node, as given by the --advertise or --bind flag. It
+// returns "" if neither flag names a specific host.
 func (n *Node) AdvertiseHost() string {
 	if n.Advertise != "" {
 		if host, _, err := net.SplitHostPort(n.Advertise); err == nil {
@@ -29,6 +29,7 @@ func (n *Node) AdvertiseHost() string {
 		}
 		return n.Advertise
 	}
+
 	if !n.isSet("bind") {
 		return ""
 	}
@@ -40,9 +41,9 @@ func (n *Node) AdvertiseHost() string {
 	return bind
 }
 
-// AdvertiseHostPort returns the host:port at which other nodes reach this node. The host comes from --advertise, or
-// else from --bind. If neither gives one, it uses the node's name, and returns an error if that name does not resolve
-// or resolves to a loopback address.
+// AdvertiseHostPort returns the host:port at which other nodes reach this node. The host comes from --advertise, from
+// --bind, or else from the node's name. In the last case it resolves the name with lookup, and returns an error if
+// other nodes could not use the result.
 func (n *Node) AdvertiseHostPort(lookup func(host string) ([]string, error)) (string, error) {
 	if _, _, err := net.SplitHostPort(n.Advertise); err == nil {
 		return n.Advertise, nil
@@ -50,6 +51,8 @@ func (n *Node) AdvertiseHostPort(lookup func(host string) ([]string, error)) (st
 	if host := n.AdvertiseHost(); host != "" {
 		return hostPort(host, n.NodePort), nil
 	}
+
+	// Fall back to the node's name. It must resolve, and not to a loopback address.
 	hint := "give --advertise ADDRESS, or --bind ADDRESS"
 	addrs, err := lookup(n.Name)
 	if err != nil {

@@ -14,7 +14,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// The names of the process limits, grouped by unit.
+// The names of the process limits, grouped by unit. Most come from /etc/security/limits.conf. Note that "cpu" limits
+// CPU time, while "cpus" limits the number of processors.
 var (
 	sizeLimits  = []string{saltpeter.LimitMemory, "as", "core", "data", "fsize", "memlock", "stack"}
 	countLimits = []string{"nofile", "nproc", "sigpending"}
@@ -40,6 +41,7 @@ func (r jobReader) readProcessLimits() {
 			"is %s, expected a mapping", f.val.describe())
 		return
 	}
+
 	sub := newMapReader(r.problemReport, f.val, r.keyPath(f.name))
 	r.job.Limits = make(saltpeter.Limits)
 	for _, name := range allLimits {
@@ -64,7 +66,8 @@ func (r jobReader) readProcessLimits() {
 	})
 }
 
-// readProcessLimit returns the value of one process limit, such as memory or CPU time. It reports at most one error.
+// readProcessLimit returns the value of one process limit, such as memory or CPU time. If the value is invalid, it
+// reports one error.
 func (r *mapReader) readProcessLimit(name string, f yamlField) int64 {
 	switch strings.ToLower(f.val.text) {
 	case "unlimited":
@@ -73,6 +76,7 @@ func (r *mapReader) readProcessLimit(name string, f yamlField) int64 {
 		r.reportError(f, "write "+name+": unlimited", "is %s", f.val.describe())
 		return 0
 	}
+
 	switch {
 	case slices.Contains(sizeLimits, name):
 		return r.readSizeLimit(name, f)
@@ -97,12 +101,11 @@ func (r *mapReader) readProcessorLimit(f yamlField) int64 {
 	return 0
 }
 
-// processorUnit matches a word that may follow the number in "cpus", as in "2 cores". Other units are errors, because
-// 500m and 50% don't mean 500 and 50 processors.
+// processorUnit matches a word that may follow a number of processors, as in "2 cores" or "4 vCPUs".
 var processorUnit = regexp.MustCompile(`(?i)\s*(core|v?cpu|processor)s?$`)
 
-// readSizeLimit returns a process limit in bytes. Numbers other than 0 need a unit, because users who know limits.conf
-// may expect a bare number to mean KiB.
+// readSizeLimit returns a process limit in bytes. The value must have a unit unless it is 0, because a bare number is
+// ambiguous: in /etc/security/limits.conf it means KiB.
 func (r *mapReader) readSizeLimit(name string, f yamlField) int64 {
 	text, _ := f.val.pythonStr()
 	size, err := units.ParseSize(text)
@@ -118,8 +121,8 @@ func (r *mapReader) readSizeLimit(name string, f yamlField) int64 {
 	return size
 }
 
-// readCPUTimeLimit returns the CPU time limit in seconds. The value needs a unit, because users who know limits.conf
-// may expect a bare number to mean minutes.
+// readCPUTimeLimit returns the CPU time limit in seconds. The value must have a unit, because a bare number is
+// ambiguous: in /etc/security/limits.conf it means minutes.
 func (r *mapReader) readCPUTimeLimit(f yamlField) int64 {
 	text, _ := f.val.pythonStr()
 	d, err := units.ParseDuration(text)

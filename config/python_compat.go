@@ -6,6 +6,10 @@ import (
 	"strings"
 )
 
+// Saltpeter replaces an earlier program, the Python Saltpeter, and accepts its files. This file finds places where a
+// job now behaves differently, and "legacy" always refers to that program. The differences are reported as notes. If
+// the files seem to be written for the Python Saltpeter, the notes become warnings.
+
 // describeLegacyEscapingBug describes how the Python Saltpeter would have corrupted text when sending it to a machine.
 // It returns "" if the text would have arrived intact.
 func (r jobReader) describeLegacyEscapingBug(text string) string {
@@ -22,6 +26,7 @@ func (r jobReader) describeLegacyEscapingBug(text string) string {
 	case hasSingleQuote:
 		return ""
 	}
+
 	var changes []string
 	if strings.Contains(text, `\`) {
 		changes = append(changes, "doubled the backslashes")
@@ -38,7 +43,8 @@ func (r jobReader) describeLegacyEscapingBug(text string) string {
 	return "the Python program " + strings.Join(changes, " and ")
 }
 
-// legacyVariablePattern matches the environment variables that only the Python Saltpeter passed to commands.
+// legacyVariablePattern matches the names of the environment variables that only the Python Saltpeter passed to
+// commands. If the name is being assigned, the match includes the "=".
 var legacyVariablePattern = regexp.MustCompile(
 	`\bSP_(?:COMMAND|TIMEOUT|CWD|USER|LOCKFILE|ALLOW_OVERLAP|WEBSOCKET_URL|WRAPPER_LOGLEVEL|WRAPPER_LOGDIR)\b=?`)
 
@@ -94,9 +100,8 @@ var legacyKeys = []string{
 	"elasticsearch", "opensearch", "default_wrapper_loglevel", "default_saltpeter_server_host", "utc", "hard_timeout",
 }
 
-// detectLegacyConfig sets r.isLegacy if m seems to be written for the Python Saltpeter. It assumes so if m has a key
-// from legacyKeys, or has all five cron fields as separate keys. With r.isLegacy set, notes about changed behavior
-// become warnings.
+// detectLegacyConfig sets r.isLegacy if the mapping m seems to be written for this program's predecessor, the Python
+// Saltpeter.
 func (r *problemReport) detectLegacyConfig(m *yamlValue) {
 	r.isLegacy = r.isLegacy || hasLegacyKeys(m)
 }

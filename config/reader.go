@@ -14,8 +14,8 @@ import (
 type mapReader struct {
 	*problemReport
 	mapping *yamlValue
-	path    string
-	used    map[string]bool
+	path    string          // the dotted path of the mapping, such as "backup.retry"
+	used    map[string]bool // the keys that have been looked up
 	// secret is true if the values may contain a password. Problems then name only the key, and omit the source line.
 	secret bool
 }
@@ -29,6 +29,7 @@ func newMapReader(rep *problemReport, mapping *yamlValue, path string) *mapReade
 	}
 }
 
+// keyPath returns the dotted path by which problems name a key, such as "backup.retry.delay".
 func (r *mapReader) keyPath(key string) string { return joinPath(r.path, key) }
 
 // lookUpKey returns the field for key, and records the lookup so that the key is not reported as unknown. The boolean
@@ -39,15 +40,15 @@ func (r *mapReader) lookUpKey(key string) (yamlField, bool) {
 	return f, ok && f.val.kind != kindNull
 }
 
-// nestedMapReader returns a reader for the nested mapping in f. Keys that are variant spellings of validKeys, such as
-// Target-Type, are read as the canonical key.
+// nestedMapReader returns a reader for the mapping in f. The reader accepts other spellings of validKeys, such as
+// Target-Type for target_type.
 func (r *mapReader) nestedMapReader(f yamlField, validKeys []string) *mapReader {
 	path := r.keyPath(f.name)
 	mapping := r.normalizeKeySpelling(f.val, path, setOf(validKeys))
 	return newMapReader(r.problemReport, mapping, path)
 }
 
-// forEachUnknownKey calls fn for every key that no read method has looked up.
+// forEachUnknownKey calls fn for every key of the mapping that has not been looked up.
 func (r *mapReader) forEachUnknownKey(fn func(f yamlField)) {
 	for _, f := range r.mapping.fields {
 		if !r.used[f.name] {
@@ -56,8 +57,8 @@ func (r *mapReader) forEachUnknownKey(fn func(f yamlField)) {
 	}
 }
 
-// rejectUnknownKeys reports an error for every key that no read method has looked up. Each error refers to the mapping
-// as mappingName, and suggests one of validKeys.
+// rejectUnknownKeys reports an error for every key that has not been looked up, so call it after reading all valid
+// keys. The errors say "X is not a key of mappingName", and suggest one of validKeys.
 func (r *mapReader) rejectUnknownKeys(mappingName string, validKeys []string) {
 	r.forEachUnknownKey(func(f yamlField) {
 		r.errorf(f.key.pos(), r.keyPath(f.name), unknownKeyHint(f.name, validKeys), "%s is not a key of %s",
@@ -79,8 +80,7 @@ func unknownKeyHint(name string, known []string) string {
 	return "leave it out"
 }
 
-// requiredKeys holds the keys that a job must have. warnEmptyKeys skips them, because they get their own error when
-// they are missing.
+// requiredKeys holds the keys that are an error, rather than a warning, if a job leaves their value empty.
 var requiredKeys = setOf(append([]string{"schedule", "command", "targets"}, requiredScheduleFields...))
 
 // warnEmptyKeys warns about known keys that have no value, because the default may not be what the user intended.
@@ -91,7 +91,7 @@ func (r *mapReader) warnEmptyKeys() {
 			continue
 		}
 		hint := "leave it out, or write a value"
-		if f.val.text != "" {
+		if f.val.text != "" { // the user wrote null or ~, and may have meant that as text
 			hint += ": '" + f.val.text + "' in quotes is the text"
 		}
 		r.warn(f, hint, "is empty, and is treated as not set")
@@ -111,6 +111,7 @@ func (r *mapReader) reportError(f yamlField, hint, format string, args ...any) {
 	r.errorf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
 }
 
+// warn adds a warning at the value of f.
 func (r *mapReader) warn(f yamlField, hint, format string, args ...any) {
 	r.warnf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
 }

@@ -25,8 +25,8 @@ func (r *mapReader) readStrings(key string, acceptScalar bool) (out []string) {
 	return out
 }
 
-// stringItems yields the strings in a list, like readStrings. Each string comes with a field that gives its position in
-// the file.
+// stringItems is like readStrings, but yields each string together with its field. The caller can use the field to
+// report a problem at that item.
 func (r *mapReader) stringItems(key string, acceptScalar bool) iter.Seq2[yamlField, string] {
 	return func(yield func(yamlField, string) bool) {
 		f, ok := r.lookUpKey(key)
@@ -57,30 +57,31 @@ func (r *mapReader) stringItems(key string, acceptScalar bool) iter.Seq2[yamlFie
 	}
 }
 
-// checkStringItem reports whether a list item is a valid string and not a duplicate. It adds a good item to seenItems,
-// and reports a problem for a bad one.
+// checkStringItem reports whether a list item is a valid string that is not yet in seenItems. If so, it adds the item
+// to seenItems. Otherwise it reports a problem.
 func (r *mapReader) checkStringItem(item yamlField, seenItems map[string]bool) bool {
 	v := item.val
-	s := v.text
+	text := v.text
 	_, isScalar := v.pythonStr()
 	switch {
-	case v.kind == kindNull && s != "":
-		r.reportError(item, fmt.Sprintf("write '%s' in quotes, or leave it out", s),
-			"%s looks like text, but YAML reads it as empty", s)
-	case !isScalar || strings.TrimSpace(s) == "":
+	case v.kind == kindNull && text != "":
+		r.reportError(item, fmt.Sprintf("write '%s' in quotes, or leave it out", text),
+			"%s looks like text, but YAML reads it as empty", text)
+	case !isScalar || strings.TrimSpace(text) == "":
 		r.reportError(item, "write a string", "is %s, expected a string", v.describe())
-	case strings.ContainsFunc(s, isControlChar):
+	case strings.ContainsFunc(text, isControlChar):
 		r.reportError(item, "leave it out", "contains a control character")
-	case len(s) > maxItemSize:
-		r.reportError(item, "shorten it", "has %d bytes (at most %d)", len(s), maxItemSize)
-	case seenItems[s]:
-		r.warn(item, "leave one out", "%s appears twice", s)
+	case len(text) > maxItemSize:
+		r.reportError(item, "shorten it", "has %d bytes (at most %d)", len(text), maxItemSize)
+	case seenItems[text]:
+		r.warn(item, "leave one out", "%s appears twice", text)
 	default:
-		seenItems[s] = true
+		seenItems[text] = true
 		r.noteLegacyTypeCoercion(item)
 		return true
 	}
 	return false
 }
 
+// isControlChar reports whether c is an ASCII or Latin-1 control character.
 func isControlChar(c rune) bool { return c < 0x20 || (c >= 0x7f && c < 0xa0) }

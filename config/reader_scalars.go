@@ -13,7 +13,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// readString returns a scalar's text as written in the file, even if YAML reads it as another type.
+// The read methods in this file each return the value of one key. If the value is invalid, they report an error. If it
+// is invalid or the key is absent, they return a fallback, so that the caller can go on and find further problems.
+//
+// The "Python Saltpeter" is this program's predecessor. Its files are still accepted, so numbers are read as it read
+// them.
+
+// readString returns the value of key exactly as it is written in the file, even if it looks like a number or a
+// boolean.
 func (r *mapReader) readString(key, fallback string) string {
 	f, ok := r.lookUpKey(key)
 	if !ok {
@@ -33,16 +40,17 @@ func (r *mapReader) readString(key, fallback string) string {
 
 // readChoice returns the value of key, which must be one of choices. The first choice is the default.
 func (r *mapReader) readChoice(key string, choices ...string) string {
-	s := r.readString(key, choices[0])
-	if slices.Contains(choices, s) {
-		return s
+	text := r.readString(key, choices[0])
+	if slices.Contains(choices, text) {
+		return text
 	}
+
 	f, _ := r.lookUpKey(key)
 	hint := "allowed: " + strings.Join(choices, ", ")
-	if suggestion := suggest.DidYouMean(s, choices); suggestion != "" {
+	if suggestion := suggest.DidYouMean(text, choices); suggestion != "" {
 		hint = suggestion + " " + hint
 	}
-	r.reportError(f, hint, "%s is not a valid value", cmp.Or(f.val.describe(), s))
+	r.reportError(f, hint, "%s is not a valid value", cmp.Or(f.val.describe(), text))
 	return choices[0]
 }
 
@@ -78,18 +86,18 @@ func (r *mapReader) readAbsolutePath(key string) string {
 	return text
 }
 
-// readBool returns a boolean value. It also accepts 0, 1 and quoted booleans.
+// readBool returns the value of key as a boolean. It also accepts 0, 1 and quoted booleans.
 func (r *mapReader) readBool(key string, fallback bool) bool {
 	f, ok := r.lookUpKey(key)
 	if !ok {
 		return fallback
 	}
-	s, _ := f.val.pythonStr()
+	text, _ := f.val.pythonStr()
 	switch {
 	case f.val.kind == kindBool:
 		return f.val.boolVal
-	case f.val.kind == kindInt && (s == "0" || s == "1"):
-		return s == "1"
+	case f.val.kind == kindInt && (text == "0" || text == "1"):
+		return text == "1"
 	case f.val.kind == kindString:
 		// Accept a quoted boolean.
 		resolved := resolveScalar(trimUnicodeSpacesOrQuotes(strings.TrimSpace(f.val.text)))
@@ -101,7 +109,7 @@ func (r *mapReader) readBool(key string, fallback bool) bool {
 	return fallback
 }
 
-// readInt returns an integer between low and high, inclusive.
+// readInt returns the value of key, which must be an integer from low to high, inclusive.
 func (r *mapReader) readInt(key string, fallback, low, high int) int {
 	f, ok := r.lookUpKey(key)
 	if !ok {
@@ -117,66 +125,68 @@ func (r *mapReader) readInt(key string, fallback, low, high int) int {
 	return fallback
 }
 
-// readDuration returns a duration between low and high, inclusive.
+// readDuration returns the value of key, which must be a duration from low to high, inclusive.
 func (r *mapReader) readDuration(key string, fallback, low, high time.Duration) time.Duration {
 	f, ok := r.lookUpKey(key)
 	if !ok {
 		return fallback
 	}
-	s, _ := f.val.pythonStr()
+	text, _ := f.val.pythonStr()
 	if f.val.kind == kindBool || f.val.kind == kindDate || f.val.isListOrMap() {
 		r.reportError(f, units.DurationHint, "is %s, expected a duration", f.val.describe())
 		return fallback
 	}
+
 	r.warnIfNotDecimal(f)
-	if strings.EqualFold(s, "none") { // YAML reads none as a string
-		s = "0"
+	if strings.EqualFold(text, "none") { // "none" is an ordinary string in YAML, not null
+		text = "0"
 	}
-	d, err := units.ParseDuration(s)
+	d, err := units.ParseDuration(text)
 	switch {
 	case err != nil:
 		r.reportError(f, units.DurationHint, "%v", err)
 	case d < low || d > high:
 		hint := fmt.Sprintf("allowed: %s to %s", units.FormatDuration(low), units.FormatDuration(high))
-		r.reportError(f, hint, "%s is out of range", s)
+		r.reportError(f, hint, "%s is out of range", text)
 	default:
 		return d
 	}
 	return fallback
 }
 
-// readSize returns a size in bytes between low and high, inclusive.
+// readSize returns the value of key, which must be a size in bytes from low to high, inclusive.
 func (r *mapReader) readSize(key string, fallback, low, high int64) int64 {
 	f, ok := r.lookUpKey(key)
 	if !ok {
 		return fallback
 	}
-	s, _ := f.val.pythonStr()
+	text, _ := f.val.pythonStr()
 	if f.val.kind != kindInt && f.val.kind != kindString && f.val.kind != kindFloat {
 		r.reportError(f, units.SizeHint, "is %s, expected a size", f.val.describe())
 		return fallback
 	}
+
 	r.warnIfNotDecimal(f)
-	n, err := units.ParseSize(s)
+	n, err := units.ParseSize(text)
 	switch {
 	case err != nil:
 		r.reportError(f, units.SizeHint, "%v", err)
 	case n < low || n > high:
 		hint := fmt.Sprintf("allowed: %s to %s", units.FormatSize(low), units.FormatSize(high))
-		r.reportError(f, hint, "%s is out of range", s)
+		r.reportError(f, hint, "%s is out of range", text)
 	default:
 		return n
 	}
 	return fallback
 }
 
-// warnIfNotDecimal warns if YAML 1.1 reads the number in f in a base other than 10, such as 010 (octal) or 1:30 (base
-// 60).
+// warnIfNotDecimal warns if the number in f is not read as decimal. In YAML 1.1, for example, 010 is octal and 1:30 is
+// base 60.
 func (r *mapReader) warnIfNotDecimal(f yamlField) {
 	if base := f.val.nonDecimalBase(); base != "" {
-		s, _ := f.val.pythonStr()
-		r.warn(f, fmt.Sprintf("write %s: %s, or '%s' in quotes for the text", f.key.text, s, f.val.text),
-			"%s is %s to YAML (%s), as it was to the Python program", f.val.text, s, base)
+		decimal, _ := f.val.pythonStr()
+		r.warn(f, fmt.Sprintf("write %s: %s, or '%s' in quotes for the text", f.key.text, decimal, f.val.text),
+			"%s is %s to YAML (%s), as it was to the Python program", f.val.text, decimal, base)
 	}
 }
 

@@ -11,22 +11,21 @@ import (
 // warnings and notes are counted separately.
 const maxProblemsPerKey = 5
 
-// similarProblemKey identifies a group of similar problems: those with the same file, YAML key and level. Problems
-// about differences from the Python Saltpeter form separate groups. At most maxProblemsPerKey problems of a group are
-// shown.
+// similarProblemKey identifies a group of similar problems, such as the errors in the items of one list. Only the first
+// few problems of each group are shown.
 type similarProblemKey struct {
 	file, path, level string
-	python            bool
+	python            bool // the problems only point out differences from the Python Saltpeter
 }
 
-// similarProblemCount counts the similar problems at one YAML key, for the "N more problems" summary.
+// similarProblemCount counts the problems in one group of similar problems.
 type similarProblemCount struct {
-	total        int
+	total        int // includes the problems that are not shown
 	summaryIndex int // index in problemReport.problems of the "N more problems" entry
 }
 
-// suppressExcessProblem counts p, and reports whether the caller should drop it. Only the first maxProblemsPerKey
-// similar problems at a YAML key are kept. One "N more problems" entry replaces the rest.
+// suppressExcessProblem counts p, and returns true if the caller should drop it because its YAML key already has
+// maxProblemsPerKey similar problems. It keeps one "N more problems" entry in the report for those that are dropped.
 func (r *problemReport) suppressExcessProblem(p saltpeter.Problem) bool {
 	if p.Path == "" {
 		return false // the problem is not at a YAML key

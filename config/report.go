@@ -13,29 +13,35 @@ import (
 
 // The values of [saltpeter.Problem.Level].
 const (
-	LevelError   = "error"   // the configuration can't be activated
-	LevelWarning = "warning" // the configuration works, but probably not as intended
-	LevelNote    = "note"    // for information only
+	// LevelError marks a problem that prevents the configuration from being activated.
+	LevelError = "error"
+	// LevelWarning marks something that works, but probably not as the user intended.
+	LevelWarning = "warning"
+	// LevelNote marks a remark that is for information only.
+	LevelNote = "note"
 )
 
 // problemReport collects the problems found in configuration files. A problem is reported only once, even if several
 // jobs share its line through a YAML anchor.
 type problemReport struct {
-	problems        []saltpeter.Problem
-	seen            map[problemDedupKey]bool
-	repeats         map[similarProblemKey]similarProblemCount
+	problems []saltpeter.Problem
+	seen     map[problemDedupKey]bool                  // the problems added so far, for detecting duplicates
+	repeats  map[similarProblemKey]similarProblemCount // the number of problems at each YAML key
+
 	errorCount      int  // includes duplicate and suppressed errors
 	suggestionCount int  // number of "did you mean" searches so far
-	isLegacy        bool // the files appear to be written for the Python Saltpeter
+	isLegacy        bool // the files seem to be written for this program's predecessor, the Python Saltpeter
 }
 
+// problemDedupKey holds the parts of a problem that must be equal for it to count as a duplicate.
 type problemDedupKey struct {
 	file      string
 	line, col int
 	message   string
 }
 
-// errorf adds an error. The hint may be empty.
+// errorf adds an error at pos. path names the YAML key, such as "backup.targets", and hint suggests a fix. Both may be
+// empty.
 func (r *problemReport) errorf(pos sourcePosition, path, hint, format string, args ...any) {
 	r.addProblemAt(LevelError, pos, path, hint, fmt.Sprintf(format, args...))
 }
@@ -66,8 +72,8 @@ func (r *problemReport) promoteLegacyNotesToWarnings() {
 	}
 }
 
-// warnPreexistingIssuef adds a warning that is unrelated to migrating from the Python Saltpeter: the job has the
-// problem in both versions. It marks the warning by setting Problem.Always.
+// warnPreexistingIssuef adds a warning about a problem that the job would also have in the Python Saltpeter. Users who
+// migrate from that program can then tell that the problem is not new.
 func (r *problemReport) warnPreexistingIssuef(pos sourcePosition, path, hint, format string, args ...any) {
 	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
 	problem.Always = true
@@ -97,6 +103,8 @@ func newProblem(level string, pos sourcePosition, path, hint, message string) sa
 	return problem
 }
 
+// addProblem adds p, unless it is a duplicate or its YAML key already has too many problems. An error is counted either
+// way.
 func (r *problemReport) addProblem(p saltpeter.Problem) {
 	if p.Level == LevelError {
 		r.errorCount++
@@ -133,7 +141,8 @@ func (r *problemReport) merge(other *problemReport) {
 	r.isLegacy = r.isLegacy || other.isLegacy
 }
 
-// maxSuggestions limits the "did you mean" searches of one report, because each search scans all names.
+// maxSuggestions limits how often one report searches for a "did you mean" hint, because each search scans all known
+// names.
 const maxSuggestions = 20
 
 // didYouMean returns a "did you mean" hint that lists the candidates similar to name. It returns "" if none is similar,
@@ -149,11 +158,10 @@ func didYouMean[V any](r *problemReport, name string, candidates map[string]V) s
 // maxSuggestionCandidates is the maximum number of known names that didYouMeanIfFewNames searches.
 const maxSuggestionCandidates = 200
 
-// didYouMeanIfFewNames returns a "did you mean" hint that lists the known names similar to name. To save time, it
-// returns "" if there are more than maxSuggestionCandidates known names.
+// didYouMeanIfFewNames is like didYouMean, but returns "" if there are too many known names to search quickly.
 //
-// Use it instead of didYouMean while reading a job. didYouMean limits its work only per report, and every job has a
-// report of its own.
+// Use it while reading a job. Every job has a report of its own, so didYouMean's limit per report would not bound the
+// work for thousands of jobs.
 func didYouMeanIfFewNames[V any](r *problemReport, name string, known map[string]V) string {
 	if len(known) > maxSuggestionCandidates {
 		return ""

@@ -22,6 +22,7 @@ func (r settingsReader) readResources() {
 			f.val.describe())
 		return
 	}
+
 	r.settings.Resources = make(map[string]saltpeter.Resource, len(f.val.fields))
 	for _, entry := range f.val.fields {
 		path := r.keyPath("resources." + entry.name)
@@ -51,6 +52,7 @@ func (r jobReader) readUsedResources(s *settingsWithJobDefaults) {
 			r.job.Uses = append(r.job.Uses, name)
 			continue
 		}
+
 		f, _ := r.lookUpKey("uses")
 		hint := didYouMeanIfFewNames(r.problemReport, name, s.Resources)
 		if hint == "" {

@@ -17,7 +17,8 @@ const (
 	defaultRetryDelay = time.Minute
 )
 
-// readRetry reads a job's "retry" key, which is either a number of retries or a mapping with the keys in retryKeys.
+// readRetry reads a job's "retry" key. Its value is either a number of retries, or a mapping such as {times: 3, delay:
+// 5m}.
 func (r jobReader) readRetry() {
 	f, ok := r.lookUpKey("retry")
 	if !ok {
@@ -29,6 +30,7 @@ func (r jobReader) readRetry() {
 		}
 		return
 	}
+
 	sub := r.nestedMapReader(f, retryKeys)
 	retry := saltpeter.Retry{
 		Times: sub.readInt("times", 1, 0, maxRetries),
@@ -37,6 +39,7 @@ func (r jobReader) readRetry() {
 	}
 	sub.rejectUnknownKeys("retry", retryKeys)
 	sub.warnEmptyKeys()
+
 	if retry.Times == 0 {
 		return
 	}
@@ -48,7 +51,7 @@ func (r jobReader) readRetry() {
 	}
 }
 
-// alwaysRecursWithin reports whether the schedule's upcoming times are never more than d apart.
+// alwaysRecursWithin reports whether a schedule is due at least once every d, judging by its upcoming times.
 func alwaysRecursWithin(s *saltpeter.Schedule, d time.Duration) bool {
 	interval := longestUpcomingInterval(s)
 	return interval > 0 && interval <= d

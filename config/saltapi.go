@@ -8,7 +8,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxEndpoints limits the entries of salt_api, because every node checks the health of each one every few seconds.
+// maxEndpoints limits the number of salt-api servers, because every node checks the health of each one every few
+// seconds.
 const maxEndpoints = 32
 
 // saltAPIKeys lists the valid keys of a salt_api entry.
@@ -17,9 +18,11 @@ var saltAPIKeys = []string{"url", "eauth", "user", "password_file", "password_en
 const saltAPIHint = "write salt_api: [{url: 'https://salt:8000', eauth: sharedsecret, user: saltpeter, " +
 	"password_file: /etc/saltpeter-salt-api}]"
 
+// userPattern matches a user name: up to 256 characters, without spaces or ASCII control characters.
 var userPattern = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
 
-// readSaltAPI reads the salt-api endpoints. They are used to reach Salt masters on which no Saltpeter node runs.
+// readSaltAPI reads the "salt_api" setting, a list of endpoints of Salt's HTTP API. Nodes use them to reach Salt
+// masters on other hosts.
 func (r settingsReader) readSaltAPI() {
 	f, ok := r.lookUpKey("salt_api")
 	if !ok {
@@ -33,6 +36,7 @@ func (r settingsReader) readSaltAPI() {
 		r.reportError(f, "", "has %d endpoints (allowed: up to %d)", len(f.val.list), maxEndpoints)
 		return
 	}
+
 	seen := make(map[string]bool)
 	for i, v := range f.val.list {
 		item := f.listItem(i, v)
@@ -50,11 +54,11 @@ func (r settingsReader) readSaltAPI() {
 	}
 }
 
-// readSaltAPIEndpoint reads one entry of salt_api.
+// readSaltAPIEndpoint reads the URL, login and TLS options of one salt-api server.
 func (r settingsReader) readSaltAPIEndpoint(item yamlField) saltpeter.SaltAPI {
 	sub := r.nestedMapReader(item, saltAPIKeys)
 	sub.secret = true
-	out := saltpeter.SaltAPI{
+	endpoint := saltpeter.SaltAPI{
 		EAuth: sub.readRequiredMatchingString("eauth", variableNamePattern,
 			"write the module of external_auth: sharedsecret, pam, ldap, file, ..."),
 		User:         sub.readRequiredMatchingString("user", userPattern, "write a user of external_auth"),
@@ -63,27 +67,29 @@ func (r settingsReader) readSaltAPIEndpoint(item yamlField) saltpeter.SaltAPI {
 		CAFile:       sub.readAbsolutePath("ca_file"),
 		Insecure:     sub.readBool("insecure", false),
 	}
-	out.PasswordEnv = sub.readOptionalMatchingString("password_env", variableNamePattern,
+	endpoint.PasswordEnv = sub.readOptionalMatchingString("password_env", variableNamePattern,
 		variableHint+", such as SALT_API_PASSWORD")
 
-	hasOnePasswordSource := countNonEmpty(out.PasswordFile, out.PasswordEnv) == 1
+	hasOnePasswordSource := countNonEmpty(endpoint.PasswordFile, endpoint.PasswordEnv) == 1
 	if f, ok := sub.mapping.field("password"); ok {
 		sub.used["password"] = true // don't report it again as an unknown key
-		// Point at the key and leave the password out of the message, because problems are displayed.
+		// Don't put the password into the message, because others can read it.
 		sub.errorf(f.key.pos(), sub.keyPath("password"), "write password_file: /path or password_env: NAME",
 			"a password can't be written here: every node stores and shows the configuration")
 	} else if !hasOnePasswordSource {
 		sub.errorf(item.pos(), sub.path, "write one of password_file: /path and password_env: NAME",
 			"needs password_file or password_env")
 	}
-	if out.Insecure && out.CAFile != "" {
+
+	if endpoint.Insecure && endpoint.CAFile != "" {
 		f, _ := sub.lookUpKey("insecure")
 		sub.reportError(f, "leave out insecure or ca_file",
 			"insecure accepts any certificate, so ca_file has no effect")
 	}
-	sub.warnInsecureEndpoint(&out)
+
+	sub.warnInsecureEndpoint(&endpoint)
 	sub.rejectUnknownKeys("salt_api", saltAPIKeys)
-	return out
+	return endpoint
 }
 
 func (r *mapReader) readEndpointURL() string {

@@ -9,6 +9,10 @@ import (
 	"strings"
 )
 
+// This file decides what an unquoted YAML value means: null, a boolean, a number, a date or a string. It follows
+// Python's PyYAML library, which implements YAML 1.1, because Saltpeter must read the files of its Python predecessor
+// in the same way. Some of the rules are surprising: "no" is false, 010 is 8, and 1:30 is 90.
+
 // yamlKind is the YAML 1.1 type of a value.
 type yamlKind uint8
 
@@ -17,7 +21,8 @@ const (
 	kindBool
 	kindInt
 	kindFloat
-	kindDate // stored as the original text
+	// kindDate is a date or a timestamp. It is not parsed: only its text is kept.
+	kindDate
 	kindString
 	kindList
 	kindMap
@@ -36,8 +41,7 @@ var kindDescriptions = [...]string{
 
 func (k yamlKind) String() string { return kindDescriptions[k] }
 
-// These are PyYAML's patterns for unquoted scalars. Go's YAML libraries follow different rules, so their type detection
-// is not used.
+// PyYAML recognizes unquoted numbers and dates by these patterns. Go's YAML libraries follow different rules.
 var (
 	intPattern = regexp.MustCompile(`^(?:` +
 		`[-+]?0b[0-1_]+|` + // binary: 0b101
@@ -66,9 +70,9 @@ var (
 // yamlScalar is the type and parsed value of a YAML scalar.
 type yamlScalar struct {
 	kind     yamlKind
-	boolVal  bool     // for kindBool
-	intVal   *big.Int // for kindInt
-	floatVal float64  // for kindFloat
+	boolVal  bool     // set if kind is kindBool
+	intVal   *big.Int // set if kind is kindInt
+	floatVal float64  // set if kind is kindFloat
 }
 
 // resolveScalar determines the type and value of an unquoted scalar in the same way as PyYAML.
@@ -101,10 +105,11 @@ func resolveScalar(text string) yamlScalar {
 	return yamlScalar{kind: kindString}
 }
 
-// maxDigits is the maximum length of a number. Longer numbers are treated as strings.
+// maxDigits is the maximum number of digits in a YAML number. Longer numbers are treated as strings.
 const maxDigits = 100
 
-// parseInt returns the value of a string that matches intPattern, or nil if it has no digits or too many.
+// parseInt returns the value of a YAML 1.1 integer. The text must match intPattern. It returns nil if the number has no
+// digits, or too many.
 func parseInt(text string) *big.Int {
 	digits := strings.ReplaceAll(text, "_", "")
 	negative := strings.HasPrefix(digits, "-")
@@ -112,6 +117,7 @@ func parseInt(text string) *big.Int {
 	if len(digits) > maxDigits {
 		return nil
 	}
+
 	var ok bool
 	n := new(big.Int)
 	switch {
@@ -129,6 +135,7 @@ func parseInt(text string) *big.Int {
 	if !ok {
 		return nil
 	}
+
 	if negative {
 		n.Neg(n)
 	}
@@ -198,8 +205,8 @@ func nonDecimalBase(text string) string {
 	return ""
 }
 
-// suggestDecimalSpelling returns what the user probably meant by a number that YAML doesn't read as decimal. It turns
-// the octal 010 into 10, and leaves the base 60 number 1:30 as it is.
+// suggestDecimalSpelling guesses what the user meant by a number that YAML doesn't read as decimal. For the octal 010,
+// it returns 10. Other forms, such as 1:30, only lose their sign and underscores.
 func suggestDecimalSpelling(text string) string {
 	digits := strings.ReplaceAll(strings.TrimLeft(text, "+-"), "_", "")
 	if nonDecimalBase(text) == "octal" {

@@ -10,9 +10,18 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// scheduleFields lists the keys that define a schedule field by field. All except sec and year are required.
+// A job's schedule is written either as one cron expression, or as a separate key for each cron field:
+//
+//	schedule: "30 2 * * 1-5"
+//	{min: 30, hour: 2, dom: "*", mon: "*", dow: 1-5}
+//
+// This file reads both forms and the keys that modify them. Package cronexpr then parses and compiles the text.
+
+// scheduleFields lists the job keys that each hold one cron field. "dom" is the day of the month, and "dow" is the day
+// of the week.
 var scheduleFields = []string{"sec", "min", "hour", "dom", "mon", "dow", "year"}
 
+// requiredScheduleFields lists the keys that a job must have if it writes its schedule as separate cron fields.
 var requiredScheduleFields = []string{"min", "hour", "dom", "mon", "dow"}
 
 // scheduleInput holds the values of a job's schedule keys, before they are compiled.
@@ -36,8 +45,8 @@ func (in *scheduleInput) isNever() bool { return strings.TrimSpace(in.expr) == c
 type scheduleReader struct {
 	*mapReader
 	*scheduleCompiler
-	fields map[string]yamlField // the keys that are present, by the name that cronexpr uses in errors
-	failed bool
+	fields map[string]yamlField // the schedule keys read so far, by name, for finding the position of an error
+	failed bool                 // the schedule has an error that makes it unusable
 }
 
 // readSchedule reads a job's schedule and reports its problems. The result must not be used if there were errors.
@@ -120,9 +129,8 @@ func (s *scheduleReader) readCronFields(input *scheduleInput) {
 	}
 }
 
-// readCronField returns the text of one schedule field, such as "hour". It reads the value as the Python Saltpeter did,
-// but rejects ambiguous numbers such as the octal 010. If the field is invalid, it returns "*" so that the other fields
-// can still be compiled. A missing required field also becomes "*".
+// readCronField returns the text of one cron field, such as "hour". It returns "" for an optional field that is absent.
+// For a field that is invalid, or required but absent, it returns "*" so that the other fields can still be checked.
 func (s *scheduleReader) readCronField(name string) string {
 	f, ok := s.lookUpKey(name)
 	if !ok {
@@ -135,6 +143,8 @@ func (s *scheduleReader) readCronField(name string) string {
 		return "*"
 	}
 	s.fields[name] = f
+
+	// Convert the value to text in the same way as the Python Saltpeter, this program's predecessor.
 	text, _ := f.val.pythonStr()
 	if s.rejectInvalidType(f, text) {
 		return "*"
@@ -190,6 +200,8 @@ func (s *scheduleReader) fixLookalikeChars(f yamlField, text string) string {
 	return replaceLookalikeChars(trimUnicodeSpacesOrQuotes(text))
 }
 
+// readDayMatch reads the "day_match" key. It says whether a day must match both the day of the month and the day of the
+// week ("and"), or just one of them ("or").
 func (s *scheduleReader) readDayMatch(input *scheduleInput) {
 	f, ok := s.lookUpKey("day_match")
 	if !ok {
@@ -215,8 +227,11 @@ func (s *scheduleReader) readDayFilters(input *scheduleInput) {
 			s.warn(f, "leave it out", "has no effect: the job has no schedule")
 		}
 	}
+
 	input.except = s.readExcludedDays()
 	input.every = s.mapReader.readString("every", "")
+
+	// A value such as "hourly" is a whole schedule, and belongs in the "schedule" key.
 	if suggestion := suggestSchedule(input.every); suggestion != "" {
 		s.reject(s.fields["every"], "write schedule: '"+suggestion+"' alone",
 			"selects which days of the schedule are kept, such as 2 weeks from 2026-01-10")
@@ -266,13 +281,14 @@ func (s *scheduleReader) toSchedule(input scheduleInput, result scheduleCompileR
 	}
 }
 
+// reject reports an error at f, and marks the schedule as unusable.
 func (s *scheduleReader) reject(f yamlField, hint, format string, args ...any) {
 	s.failed = true
 	s.reportError(f, hint, format, args...)
 }
 
-// firstPresentField returns the field for the first of the named schedule keys that is set. If none is set, it returns
-// a placeholder whose position is the whole job.
+// firstPresentField returns the first of the named schedule keys that the job has, as the place to report a problem. If
+// the job has none of them, the result points at the job itself.
 func (s *scheduleReader) firstPresentField(names ...string) yamlField {
 	for _, n := range names {
 		if f, ok := s.fields[n]; ok {

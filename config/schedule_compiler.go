@@ -6,16 +6,18 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// scheduleCompiler compiles schedules and caches them for the duration of one load, because many jobs share a schedule.
+// scheduleCompiler compiles the schedules of jobs. Many jobs share a schedule, so it caches the results until the
+// configuration has been loaded.
 type scheduleCompiler struct {
 	cache     map[scheduleInput]scheduleCompileResult
-	calendars calendars
+	calendars calendars // the named lists of days that a job's "except" key can refer to
 }
 
+// scheduleCompileResult is the outcome of compiling one schedule.
 type scheduleCompileResult struct {
 	fields   cronexpr.Fields
 	warnings []string
-	neverDue bool
+	neverDue bool // no date matches the schedule, as with February 30
 	err      error
 }
 

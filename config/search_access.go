@@ -13,34 +13,35 @@ var searchAccessKeys = []string{
 
 const searchAccessHint = "for example, {user: saltpeter, password_file: /etc/saltpeter-search}"
 
-// readSearchCredentials reads the credentials and TLS options for an Elasticsearch or OpenSearch server from the
-// mapping under key. The servers argument holds the server's comma-separated URLs, and is used to warn about
-// unencrypted HTTP.
-func (r settingsReader) readSearchCredentials(key, servers string) (out saltpeter.SearchAccess) {
+// readSearchCredentials reads the login and TLS options for Elasticsearch or OpenSearch from the mapping under key. It
+// warns if serverURLs, a comma-separated list, includes an unencrypted http:// URL.
+func (r settingsReader) readSearchCredentials(key, serverURLs string) (access saltpeter.SearchAccess) {
 	f, ok := r.lookUpKey(key)
 	if !ok {
-		return out
+		return access
 	}
 	if f.val.kind != kindMap {
 		// Don't show the value, which may be the secret itself.
 		r.errorf(f.val.pos().redacted(), r.keyPath(key), searchAccessHint, "is %s, expected a mapping", f.val.kind)
-		return out
+		return access
 	}
+
 	sub := r.nestedMapReader(f, searchAccessKeys)
 	sub.secret = true
-	out = sub.readCredentials("api_key", "write a user of the search server")
-	sub.checkCredentials(f, &out, "api_key")
-	if strings.Contains(servers, "http://") {
+	access = sub.readCredentials("api_key", "write a user of the search server")
+	sub.checkCredentials(f, &access, "api_key")
+	if strings.Contains(serverURLs, "http://") {
 		sub.warnf(f.key.pos(), sub.path, "write https://", "the secret is sent over the network unencrypted")
 	}
 	sub.rejectUnknownKeys(key, searchAccessKeys)
-	return out
+	return access
 }
 
-// readCredentials reads the TLS options and credentials for an external service. The credentials are either a user and
-// password, or a token. The token is read from the keys tokenPrefix+"_file" and tokenPrefix+"_env".
+// readCredentials reads the login and TLS options for an external service, such as a search server or a webhook. The
+// login is either a user and password, or a token. tokenPrefix names the token's keys: for "api_key", they are
+// api_key_file and api_key_env. userHint is shown if the user name is invalid.
 func (r *mapReader) readCredentials(tokenPrefix, userHint string) saltpeter.SearchAccess {
-	out := saltpeter.SearchAccess{
+	access := saltpeter.SearchAccess{
 		PasswordFile: r.readAbsolutePath("password_file"),
 		APIKeyFile:   r.readAbsolutePath(tokenPrefix + "_file"),
 		CAFile:       r.readAbsolutePath("ca_file"),
@@ -49,20 +50,21 @@ func (r *mapReader) readCredentials(tokenPrefix, userHint string) saltpeter.Sear
 		APIKeyEnv:    r.readOptionalMatchingString(tokenPrefix+"_env", variableNamePattern, variableHint),
 		User:         r.readOptionalMatchingString("user", userPattern, userHint),
 	}
+
 	for _, key := range []string{"password_file", tokenPrefix + "_file"} {
 		if fileField, ok := r.lookUpKey(key); ok {
 			r.warnIfWorldReadable(fileField, r.readString(key, ""))
 		}
 	}
-	if f, ok := r.lookUpKey("insecure"); ok && out.Insecure {
+	if f, ok := r.lookUpKey("insecure"); ok && access.Insecure {
 		r.warn(f, "write ca_file: /path to the CA certificate",
 			"anyone on the network path can impersonate the server and get the secret")
 	}
-	return out
+	return access
 }
 
-// checkCredentials reports an error unless the credentials are one of these: a user with exactly one password source,
-// exactly one token source, or nothing.
+// checkCredentials reports an error at f if the login in access is incomplete or ambiguous. A valid login is either a
+// user with one source for the password, or one source for a token. Having no login is valid too.
 func (r *mapReader) checkCredentials(f yamlField, access *saltpeter.SearchAccess, tokenPrefix string) {
 	sources := countNonEmpty(access.PasswordFile, access.PasswordEnv, access.APIKeyFile, access.APIKeyEnv)
 	hasUser := access.User != ""

@@ -27,6 +27,7 @@ func (r jobReader) readSecrets() {
 			"is %s, expected a mapping", f.val.kind)
 		return
 	}
+
 	r.job.Secrets = make(map[string]saltpeter.Secret, len(f.val.fields))
 	for _, entry := range f.val.fields {
 		r.readSecret(entry)

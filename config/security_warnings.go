@@ -16,17 +16,20 @@ func (r settingsReader) warnInsecureSettings() {
 			"anyone who can reach port %d can start commands on all machines: api_ws opens it to the network",
 			s.APIPort)
 	}
+
 	if f, ok := r.lookUpKey("api_read"); ok && s.APIRead == "open" && r.apiListensBeyondLoopback() {
 		r.warn(f, "remove api_read, and give people tokens",
 			"anyone who can reach port %d can read commands, their variables and their output: "+
 				"api_ws opens it to the network", s.APIPort)
 	}
+
 	if f, ok := r.lookUpKey("wrapper_identity"); ok && s.WrapperIdentity == saltpeter.IdentityToken {
 		r.warn(f, "remove it, so that machines authenticate with their Salt keys",
 			"anyone who can see the Salt job can fetch its machines' commands and forge their results")
 	}
 }
 
+// apiListensBeyondLoopback reports whether the settings let other hosts reach the API.
 func (r settingsReader) apiListensBeyondLoopback() bool {
 	return r.settings.APIWS && !isLoopback(r.settings.APIBind)
 }

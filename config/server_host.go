@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-// hostNamePattern matches the host names that can be passed to wrappers. Other characters would not get through Salt.
+// hostNamePattern matches the host names that can be sent to machines. It allows only characters that Salt passes on
+// unchanged.
 var hostNamePattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
 
 // ServerAddress converts the value of a job's "saltpeter_server_host" key to a host:port. Wrappers use that address to
@@ -40,8 +41,8 @@ func isValidPort(text string) bool {
 	return err == nil && port >= 1 && port <= maxPort
 }
 
-// readServerHost reads the address that sp_wrapper, which runs commands on machines, tries first when it connects back
-// to the cluster. It warns if the address is invalid.
+// readServerHost reads the cluster's preferred address for wrappers, the programs that run commands on machines. It
+// warns if the address is invalid.
 func (r *mapReader) readServerHost(key, fallback string) string {
 	text := r.readString(key, fallback)
 	if f, ok := r.lookUpKey(key); ok && text != "" {

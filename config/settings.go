@@ -34,7 +34,7 @@ const minFeedTotal = 32 << 20
 // is probably a mistake.
 const shortHistoryAge = 12 * time.Hour
 
-// Default values of the wrapper settings.
+// The default settings for sp_wrapper, the program that runs commands on machines.
 const (
 	defaultWrapperPath = saltpeter.WrapperPath
 	defaultLogLevel    = "normal"
@@ -60,8 +60,8 @@ type settingsReader struct {
 	settings *settingsWithJobDefaults
 }
 
-// readSettings reads the cluster settings from the merged saltpeter_config section. The section is nil if no file has
-// one.
+// readSettings reads the cluster settings. section holds the saltpeter_config keys of all files, or is nil if there are
+// none.
 func (l *loader) readSettings(section *yamlValue, channels []saltpeter.Channel) *settingsWithJobDefaults {
 	s := &settingsWithJobDefaults{
 		Settings:        saltpeter.DefaultSettings(),
@@ -72,18 +72,20 @@ func (l *loader) readSettings(section *yamlValue, channels []saltpeter.Channel) 
 	if section == nil {
 		section = &yamlValue{yamlScalar: yamlScalar{kind: kindMap}}
 	}
+
 	r := settingsReader{newMapReader(&l.problemReport, section, configKey), s}
 	s.Written = section.toJSON()
 	l.detectLegacyConfig(section)
 	r.readAll()
 	s.calendars = l.readCalendars(r.mapReader)
+
 	r.warnInsecureSettings()
 	r.forEachUnknownKey(r.warnUnknownKey)
 	r.checkEncodedSize()
 	return s
 }
 
-// readAll reads every setting except calendars from saltpeter_config.
+// readAll reads all settings in saltpeter_config, except for the calendars.
 func (r settingsReader) readAll() {
 	s := r.settings
 	r.readGeneralSettings()
@@ -96,6 +98,8 @@ func (r settingsReader) readAll() {
 	r.readShadowMode()
 	r.readNotifyDefaults()
 	r.readResources()
+
+	// The remaining settings are defaults for jobs.
 	s.runSuccessThresholds = r.readSuccessThresholds(runSuccessThresholds{})
 	s.wrapperPath = r.readWrapperPath("default_wrapper_path", "")
 	s.wrapperLogLevel = r.readString("default_wrapper_loglevel", s.wrapperLogLevel)
@@ -106,6 +110,8 @@ func (r settingsReader) readAll() {
 // readGeneralSettings reads the settings for the launcher, authentication and logging.
 func (r settingsReader) readGeneralSettings() {
 	s := r.settings
+
+	// The launcher starts commands, either through Salt or on simulated machines on this host.
 	s.Launcher = r.readChoice("launcher", saltpeter.LauncherSalt, saltpeter.LauncherLocal)
 	s.LocalMinions = r.readStrings("local_minions", requireList)
 	if f, ok := r.lookUpKey("local_minions"); ok && s.Launcher != saltpeter.LauncherLocal {
@@ -115,6 +121,7 @@ func (r settingsReader) readGeneralSettings() {
 	if s.Launcher == saltpeter.LauncherLocal && len(s.LocalMinions) == 0 {
 		s.LocalMinions = saltpeter.DefaultLocalMinions()
 	}
+
 	s.Auth = r.readChoice("auth", "token", "none")
 	s.APIRead = r.readChoice("api_read", "token", "open")
 	s.WrapperIdentity = r.readChoice("wrapper_identity", saltpeter.IdentitySaltKey, saltpeter.IdentityToken)
@@ -128,10 +135,13 @@ func (r settingsReader) readGeneralSettings() {
 	if f, ok := r.lookUpKey("salt_launch"); ok && s.Launcher != saltpeter.LauncherSalt {
 		r.warn(f, "leave it out", "has no effect with launcher: %s", s.Launcher)
 	}
+
 	s.Debug = r.readBool("debug", s.Debug)
 	s.LogDir = r.readString("logdir", s.LogDir)
 }
 
+// readTimeouts reads the time limits for starting, monitoring and killing commands, and checks that they are
+// consistent.
 func (r settingsReader) readTimeouts() {
 	s := r.settings
 	s.Heartbeat = r.readDuration("heartbeat", s.Heartbeat, minInterval, maxInterval)
@@ -142,6 +152,7 @@ func (r settingsReader) readTimeouts() {
 	s.ResolveRetry = r.readDuration("resolve_retry", s.ResolveRetry, 0, maxInterval)
 	s.MisfireGrace = r.readDuration("misfire_grace", s.MisfireGrace, 0, maxMisfireGrace)
 	s.KillGrace = r.readDuration("kill_grace", s.KillGrace, 0, maxKillGrace)
+
 	if s.LostAfter < 2*s.Heartbeat {
 		r.reportError(r.firstPresentField("lost_after", "heartbeat"), "make lost_after at least twice the heartbeat",
 			"lost_after is %s and heartbeat %s: one late heartbeat would mark a machine as lost",
@@ -155,9 +166,11 @@ func (r settingsReader) readTimeouts() {
 	}
 }
 
+// readStorageLimits reads how much run history, command output and event data the nodes keep.
 func (r settingsReader) readStorageLimits() {
 	s := r.settings
 	s.OutputLimit = r.readSize("output_limit", s.OutputLimit, minOutputLimit, maxOutputLimit)
+
 	s.HistoryAge = r.readDuration("history_age", s.HistoryAge, time.Hour, units.MaxDuration)
 	if f, ok := r.lookUpKey("history_age"); ok && s.HistoryAge < shortHistoryAge {
 		r.warn(f, "write days as 90d: m means minutes, and a bare number seconds",
@@ -166,8 +179,10 @@ func (r settingsReader) readStorageLimits() {
 	s.HistoryDelay = r.readDuration("history_delay", 0, time.Second, maxHistoryDelay)
 	s.HistoryRuns = r.readInt("history_runs", s.HistoryRuns, 1, maxHistoryRuns)
 	s.HistoryTargets = r.readInt("history_targets", s.HistoryTargets, 100, 100*maxHistoryRuns)
+
 	s.OutputTotal = r.readSize("output_total", s.OutputTotal, minOutputTotal, maxTotalSize)
 	s.FeedTotal = r.readSize("feed_total", s.FeedTotal, minFeedTotal, maxTotalSize)
+
 	// One machine can store up to 1.5 times output_limit.
 	maxPerMachine := s.OutputLimit / 2 * 3
 	if s.OutputTotal < maxPerMachine {
@@ -177,8 +192,8 @@ func (r settingsReader) readStorageLimits() {
 	}
 }
 
-// firstPresentField returns the field for the first of the given keys that is set. If none is set, it returns a
-// placeholder whose position is the whole section.
+// firstPresentField returns the first of the given keys that is set, as the place to report a problem. If none is set,
+// the result points at the settings section itself.
 func (r settingsReader) firstPresentField(keys ...string) yamlField {
 	for _, k := range keys {
 		if f, ok := r.lookUpKey(k); ok {

@@ -9,6 +9,7 @@ import (
 	"time"
 )
 
+// readListenAddresses reads the addresses and ports on which nodes listen for API clients and for wrappers.
 func (r settingsReader) readListenAddresses() {
 	s := r.settings
 	s.APIWS = r.readBool("api_ws", s.APIWS)
@@ -28,6 +29,7 @@ func (r settingsReader) readListenAddresses() {
 	}
 }
 
+// readAddress returns the IP address to listen on that key specifies. If the value is a host name, it is resolved.
 func (r settingsReader) readAddress(key, fallback string) string {
 	text := r.readString(key, fallback)
 	addr, err := parseListenAddress(text)
@@ -42,8 +44,8 @@ func (r settingsReader) readAddress(key, fallback string) string {
 	return addr
 }
 
-// parseListenAddress parses an IP address to listen on. It also accepts localhost, but no other host names, because
-// their addresses may change.
+// parseListenAddress parses an IP address to listen on. It also accepts "localhost", and "" for all addresses. It does
+// not look up host names.
 func parseListenAddress(text string) (string, error) {
 	text = strings.TrimSuffix(strings.TrimPrefix(text, "["), "]")
 	if text == "localhost" {

@@ -7,6 +7,7 @@ import (
 	"strings"
 )
 
+// readSearchSettings reads the settings for exporting to Elasticsearch and OpenSearch.
 func (r settingsReader) readSearchSettings() {
 	s := r.settings
 	s.Elasticsearch = r.readSearchURLs("elasticsearch")
@@ -17,12 +18,12 @@ func (r settingsReader) readSearchSettings() {
 	s.OpensearchAccess = r.readSearchCredentials("opensearch_access", s.Opensearch)
 }
 
-// readSearchURLs returns the URLs of search servers, joined by commas. The value is a list or a single string. As in
-// the Python Saltpeter, false means no servers.
+// readSearchURLs returns the server URLs under key, joined by commas. The value may be a list, a single string, or
+// false for no servers.
 func (r settingsReader) readSearchURLs(key string) string {
 	f, ok := r.lookUpKey(key)
 	switch {
-	case !ok || f.val.isFalse():
+	case !ok || f.val.isFalse(): // false means no servers, as in the Python Saltpeter
 		return ""
 	case f.val.kind == kindMap:
 		r.reportError(f, "for example, https://es.example:9200",
@@ -47,11 +48,12 @@ func (r settingsReader) readSearchURLs(key string) string {
 	return strings.Join(out, ",")
 }
 
-// errInvalidSearchURL does not include the URL, which may contain a password.
+// errInvalidSearchURL is the error for a malformed Elasticsearch or OpenSearch address. Its message omits the address,
+// which may contain a password.
 var errInvalidSearchURL = errors.New("not the address of a search server")
 
-// checkSearchURLs validates a comma-separated list of search servers. Each must be an HTTP or HTTPS URL or, as in the
-// Python Saltpeter, a plain host:port.
+// checkSearchURLs validates a comma-separated list of search servers. Each must be an HTTP or HTTPS URL, or a plain
+// host:port.
 func checkSearchURLs(text string) error {
 	for server := range strings.SplitSeq(text, ",") {
 		if err := checkSearchURL(strings.TrimSpace(server)); err != nil {
@@ -67,7 +69,7 @@ func checkSearchURL(text string) error {
 	}
 	full := text
 	if !strings.Contains(text, "://") {
-		full = "http://" + text
+		full = "http://" + text // the Python Saltpeter accepted a plain host:port
 	}
 	u, err := url.Parse(full)
 	if err != nil || !isHTTPURL(u) {
@@ -76,6 +78,7 @@ func checkSearchURL(text string) error {
 	return nil
 }
 
+// readIndexName returns the name of a search index. If the name is invalid, it warns and returns fallback.
 func (r settingsReader) readIndexName(key, fallback string) string {
 	text := r.readString(key, fallback)
 	if err := checkIndexName(text); err != nil {

@@ -9,14 +9,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
+// Normally a job's command runs under sp_wrapper, a program on each machine that passes it to /bin/sh. A job for
+// Windows machines selects another shell with the "shell" key. The wrapper supports only /bin/sh, so Salt then runs the
+// command directly. The key "use_wrapper: false" turns the wrapper off too.
+
 // shells lists the valid values of the key "shell".
 var shells = []string{saltpeter.ShellCmd, saltpeter.ShellPowerShell, saltpeter.ShellPwsh}
 
 // windowsAbsolutePathPattern matches paths such as C:\ops, C:/ops and \\server\share.
 var windowsAbsolutePathPattern = regexp.MustCompile(`^(?:[A-Za-z]:[\\/]|\\\\[^\\])`)
 
-// readShell reads the "shell" key, which selects a Windows shell such as cmd or powershell. An invalid value is only a
-// warning, because the Python Saltpeter ignored the key and old files may have it.
+// readShell reads a job's "shell" key, which selects a Windows shell such as cmd or powershell.
 func (r jobReader) readShell() {
 	f, ok := r.lookUpKey("shell")
 	if !ok {
@@ -26,6 +29,8 @@ func (r jobReader) readShell() {
 		r.job.Shell = f.val.text
 		return
 	}
+
+	// Only warn, because the Python Saltpeter ignored this key, and files written for it may have any value.
 	hint := "allowed: " + strings.Join(shells, ", ")
 	if suggestion := suggest.DidYouMean(f.val.text, shells); suggestion != "" {
 		hint = suggestion + " " + hint
@@ -33,8 +38,8 @@ func (r jobReader) readShell() {
 	r.warn(f, hint, "is ignored: the command is run by /bin/sh")
 }
 
-// readUseWrapper reports whether the job's command runs under sp_wrapper, according to the "use_wrapper" key. The
-// default is true. It returns false for a job that sets "shell", because the wrapper can only run /bin/sh.
+// readUseWrapper reads the "use_wrapper" key, and reports whether the job's command runs under sp_wrapper. That is the
+// default, except for jobs that select a Windows shell.
 func (r jobReader) readUseWrapper() bool {
 	if r.job.Shell == "" {
 		return r.readBool("use_wrapper", true)
@@ -53,7 +58,7 @@ func (r jobReader) wrapperDisabled() bool {
 	return r.job.Shell != "" || (ok && f.val.isFalse())
 }
 
-// keyThatDisabledWrapper returns the setting that turned the job's wrapper off, for use in messages.
+// keyThatDisabledWrapper names the key that makes the job run without sp_wrapper, for use in messages.
 func (r jobReader) keyThatDisabledWrapper() string {
 	if r.job.Shell != "" {
 		return "shell"

@@ -1,7 +1,7 @@
 package config
 
-// largestField returns the largest field of the mapping m, and its size in bytes. Fields are measured as JSON. For
-// fields that grow when stored, storedSizes can supply a larger size by field name.
+// largestField returns the largest field of the mapping m, and its size in bytes as JSON. Some fields take more space
+// once they are stored. storedSizes gives their real sizes by name, and may be nil.
 func largestField(m *yamlValue, storedSizes map[string]int) (largest yamlField, size int) {
 	for _, f := range m.fields {
 		fieldSize := max(len(f.val.toJSON()), storedSizes[f.name])

@@ -10,7 +10,8 @@ import (
 // maxShownLineLen is the maximum length in bytes of a source line that is shown with a problem.
 const maxShownLineLen = 400
 
-// sourceFile is the text of one file, split at YAML's line breaks so that line numbers match the parser's.
+// sourceFile is the text of a configuration file, split into lines. It uses YAML's definition of a line break, so that
+// its line numbers match the parser's.
 type sourceFile struct {
 	name      string
 	lines     []string // without line breaks
@@ -22,10 +23,10 @@ type sourceFile struct {
 func newSourceFile(name, text string) *sourceFile {
 	s := &sourceFile{name: name, asciiOnly: isASCII(text)}
 	for text != "" {
-		i, n := nextLineBreak(text)
-		s.lines = append(s.lines, text[:i])
-		s.lineEnds = append(s.lineEnds, text[i:i+n])
-		text = text[i+n:]
+		offset, length := nextLineBreak(text)
+		s.lines = append(s.lines, text[:offset])
+		s.lineEnds = append(s.lineEnds, text[offset:offset+length])
+		text = text[offset+length:]
 	}
 	return s
 }
@@ -95,7 +96,7 @@ type sourcePosition struct {
 	// verbatim is true if the value appears in the file exactly as parsed, for example without escape sequences. In
 	// that case, byte i of the value is at column col+i.
 	verbatim bool
-	secret   bool // the line must not be shown
+	secret   bool // the line may contain a secret, and must not be shown
 }
 
 // redacted returns a copy of p whose source line is not shown, because it may contain a secret.
@@ -104,8 +105,8 @@ func (p sourcePosition) redacted() sourcePosition {
 	return p
 }
 
-// sourceLine returns the line of the file to show with a problem. It returns "" if the line is too long to be useful,
-// or may contain a password that others could read in the output.
+// sourceLine returns the text of the line at p, to be shown with a problem. It returns "" if the line is too long, or
+// may contain a secret.
 func (p sourcePosition) sourceLine() string {
 	if p.src == nil || p.secret {
 		return ""
@@ -140,15 +141,18 @@ func (s *sourceFile) locateScalar(line, charCol int, text string) sourcePosition
 // byteOffsetCache converts character offsets in a line to byte offsets. It remembers the last result, so that locating
 // all items of a long one-line list takes linear time.
 type byteOffsetCache struct {
-	line         string
-	chars, bytes int
+	line  string // the line of the last conversion
+	chars int    // the character offset that was converted last
+	bytes int    // the byte offset that it corresponds to
 }
 
 // byteOffsetOfChar converts a character index in line to a byte offset.
 func (c *byteOffsetCache) byteOffsetOfChar(line string, charIndex int) int {
 	if len(line) <= maxShownLineLen {
-		return byteOffset(line, charIndex)
+		return byteOffset(line, charIndex) // a short line is not worth caching
 	}
+
+	// Continue counting from the last result. Start over for another line or an earlier character.
 	charIndex = max(charIndex, 0)
 	if line != c.line || charIndex < c.chars {
 		*c = byteOffsetCache{line: line}

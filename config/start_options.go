@@ -8,8 +8,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// readStopAfterFailures reads how many machines may fail before a run stops starting further batches. The limit is a
-// number or a percentage.
+// This file reads and checks the job keys that decide when each machine starts the command:
+//
+//   - "stop_after_failures" starts no more machines once too many have failed.
+//   - "splay" delays each machine by a different amount, so that they don't all start at once.
+//   - "start_within" is the deadline for starting.
+//   - "overlap: replace" kills the previous run to make way for the new one.
+
+// readStopAfterFailures reads the "stop_after_failures" key: how many machines may fail before a run stops starting the
+// command on others. The value is a number or a percentage.
 func (r jobReader) readStopAfterFailures() {
 	f, ok := r.lookUpKey("stop_after_failures")
 	if !ok {
@@ -33,7 +40,7 @@ func (r jobReader) readStopAfterFailures() {
 	}
 }
 
-// maxSplay is the longest time that a wrapper may wait before it starts the command.
+// maxSplay is the largest allowed "splay", the period over which a job's start is spread across its machines.
 const maxSplay = 24 * time.Hour
 
 // readSplay reads the "splay" key, which spreads a job's start on different machines over a period of time.
@@ -45,14 +52,16 @@ func (r jobReader) readSplay() {
 	}
 }
 
-// warnRiskyOverlapReplace warns about keys that are risky together with "overlap: replace". For example, the old
-// run may be killed, and then "start_within" may expire before the new run starts.
+// warnRiskyOverlapReplace checks a job with "overlap: replace", where a new run kills the previous one. It warns if
+// another key could then keep the new run from starting on some machines.
 func (r jobReader) warnRiskyOverlapReplace() {
 	j := r.job
 	f, ok := r.lookUpKey("overlap")
 	if !ok || j.Queue != saltpeter.QueueReplace {
 		return
 	}
+
+	// The new run may have to wait for a shared resource, for an earlier batch, or for the killed command to exit.
 	mayStartLate := len(j.Uses) > 0 || j.Batch.Size > 0 || j.KillGrace >= j.StartWithin
 	switch {
 	case j.StartWithin > 0 && mayStartLate:
@@ -67,19 +76,19 @@ func (r jobReader) warnRiskyOverlapReplace() {
 	}
 }
 
-// warnIfDelayPastStartDeadline warns about delays that reach the job's "start_within" deadline. It checks the retry
-// delay and "splay", the period over which starts are spread.
+// warnIfDelayPastStartDeadline warns if a job's retry delay or start delay ("splay") is at least as long as its
+// deadline for starting ("start_within").
 func (r jobReader) warnIfDelayPastStartDeadline() {
-	limit := r.job.StartWithin
-	if limit == 0 {
+	deadline := r.job.StartWithin
+	if deadline == 0 {
 		return
 	}
-	if f, ok := r.lookUpKey("retry"); ok && r.job.Retry.Delay >= limit {
+	if f, ok := r.lookUpKey("retry"); ok && r.job.Retry.Delay >= deadline {
 		r.warn(f, "make the delay shorter, or start_within longer",
-			"never happens: retries must also start within %s (start_within)", units.FormatDuration(limit))
+			"never happens: retries must also start within %s (start_within)", units.FormatDuration(deadline))
 	}
-	if f, ok := r.lookUpKey("splay"); ok && r.job.Splay >= limit {
+	if f, ok := r.lookUpKey("splay"); ok && r.job.Splay >= deadline {
 		r.warn(f, "make splay shorter, or start_within longer",
-			"can start machines later than %s: start_within doesn't limit this delay", units.FormatDuration(limit))
+			"can start machines later than %s: start_within doesn't limit this delay", units.FormatDuration(deadline))
 	}
 }

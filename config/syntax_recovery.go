@@ -9,26 +9,35 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
+// The YAML library stops at a file's first syntax error, and often blames the wrong line. To report every error where
+// it is, this file splits the text into top-level entries (such as one job each) and parses them separately. A broken
+// entry is repaired if possible, and otherwise replaced with blank lines. The rest of the file can then be read as
+// usual.
+//
+// A range (from, to) is a pair of zero-based indexes into the file's lines. A single line number counts from 1.
+
 const (
 	// maxSyntaxErrors is the maximum number of syntax errors reported for one file.
 	maxSyntaxErrors = 1000
-	// maxReparseBytes is the maximum number of bytes that are parsed again to locate the syntax errors of one file.
+	// maxReparseBytes limits the work of locating one file's syntax errors, which parses parts of the file repeatedly.
+	// It is the number of bytes that may be parsed in addition to the file's own size.
 	maxReparseBytes = 8 << 20
 )
 
-// syntaxErrorRecoverer reports the YAML syntax errors of a file, and repairs or removes the broken lines so that the
-// rest can be read. It parses each top-level entry separately, so that an error such as an unclosed quote is reported
-// near its cause.
+// syntaxErrorRecoverer reports the YAML syntax errors of a file. It repairs or blanks the broken lines, so that the
+// rest of the file can be read.
 type syntaxErrorRecoverer struct {
-	*sourceFile // the working copy; lines are blanked, never removed
-	original    *sourceFile
+	*sourceFile             // the working copy; lines are blanked, never removed
+	original    *sourceFile // the unchanged file, which problems refer to
 	rep         *problemReport
 	budget      int             // number of bytes that may still be parsed
 	errorCount  int             // number of syntax errors reported so far
-	anchors     map[string]bool // the anchors seen so far; false if the defining entry was removed
-	entryKind   yaml.Kind       // the node kind that all top-level entries must have
+	anchors     map[string]bool // the YAML anchors (&name) seen so far; false if their entry was blanked
+	entryKind   yaml.Kind       // whether the file is a mapping or a list; 0 until that is known
 }
 
+// recoverAllEntries repairs or blanks each top-level entry that has a syntax error. After too many errors, it blanks
+// the rest of the file.
 func (r *syntaxErrorRecoverer) recoverAllEntries() {
 	starts := r.topLevelEntryStartLines()
 	for i, from := range starts {
@@ -108,7 +117,7 @@ func (r *syntaxErrorRecoverer) recoverEntry(from, to int) {
 	}
 }
 
-// syntaxError is an error from the YAML library, parsed from its message because the library has no typed errors.
+// syntaxError holds the details of an error message from the YAML library.
 type syntaxError struct {
 	line    int    // the line in the file according to the library, or 0 if unknown
 	message string // without the "yaml:" prefix and the line number
@@ -116,9 +125,13 @@ type syntaxError struct {
 }
 
 var (
+	// yamlErrorPattern splits an error message of the YAML library into the line number, and either the name of an
+	// undefined anchor or the rest of the message.
 	yamlErrorPattern = regexp.MustCompile(`^yaml: (?:line (\d+): )?(?:unknown anchor '(.*)' referenced|(.*))`)
-	anchorPattern    = regexp.MustCompile(`&([\w.-]+)`)
-	aliasUsePattern  = regexp.MustCompile(`(?:^|[\s\[{,])\*([\w.-]+)`)
+	// anchorPattern matches the definition of a YAML anchor, such as &defaults, and captures its name.
+	anchorPattern = regexp.MustCompile(`&([\w.-]+)`)
+	// aliasUsePattern matches a reference to a YAML anchor, such as *defaults, and captures its name.
+	aliasUsePattern = regexp.MustCompile(`(?:^|[\s\[{,])\*([\w.-]+)`)
 )
 
 // parseLines parses lines[from:to] as a YAML document of its own. The lines may use anchors from earlier entries.
@@ -200,6 +213,7 @@ func (r *syntaxErrorRecoverer) findErrorLine(from, to int, syntaxErr *syntaxErro
 			return n + 1
 		}
 	}
+
 	// The search failed or used up its budget, so fall back to the library's line number.
 	return max(syntaxErr.line, from+1)
 }

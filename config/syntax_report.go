@@ -6,7 +6,11 @@ import (
 	"strings"
 )
 
-// reportSyntaxError reports the syntax error on a line with a user-friendly message.
+// The YAML library's error messages rarely tell a user what to change. This file looks at the broken line itself, and
+// names the common mistakes. The file could not be parsed, so everything here works on its plain text.
+
+// reportSyntaxError reports syntaxErr at the given line. If it recognizes a common mistake there, it describes that
+// instead.
 func (r *syntaxErrorRecoverer) reportSyntaxError(line int, syntaxErr *syntaxError) {
 	text := r.line(line)
 	body := strings.TrimLeft(text, " ")
@@ -30,6 +34,7 @@ func (r *syntaxErrorRecoverer) reportSyntaxError(line int, syntaxErr *syntaxErro
 		r.reportError(pos, "", "add a space after it", "this is not YAML: the colon after a key needs a space after it")
 		return
 	}
+
 	message, hint := diagnoseLine(body)
 	if message == "" {
 		message = syntaxErr.message
@@ -61,9 +66,10 @@ func (r *syntaxErrorRecoverer) reportError(pos sourcePosition, path, hint, forma
 // missingSpacePattern matches a key whose colon is not followed by a space.
 var missingSpacePattern = regexp.MustCompile(`^ *(?:- +)?([\w-]+):[^\s/\\]`)
 
-// findMissingSpaceAfterColon looks for a known key that has no space after its colon, and returns that key's line
-// number, or 0. It checks the given line and the one above, because the parser may report the error one line late.
+// findMissingSpaceAfterColon looks for a mistake such as "user:root", where a known key has no space after its colon.
+// It returns the number of the line with the mistake, or 0 if there is none near the given line.
 func (r *syntaxErrorRecoverer) findMissingSpaceAfterColon(line int) int {
+	// Check the line above too, because the parser may report the error one line late.
 	for _, n := range []int{line, line - 1} {
 		found := missingSpacePattern.FindStringSubmatch(r.line(n))
 		if found == nil {
@@ -76,7 +82,8 @@ func (r *syntaxErrorRecoverer) findMissingSpaceAfterColon(line int) int {
 	return 0
 }
 
-// diagnoseLine returns a message and a hint if the line shows a common syntax mistake, and empty strings otherwise.
+// diagnoseLine returns a message and a hint if a line has a common YAML mistake, and empty strings otherwise. body is
+// the line without its leading spaces.
 func diagnoseLine(body string) (message, hint string) {
 	if strings.HasPrefix(body, "```") {
 		return "``` is Markdown, probably pasted from a web page or chat", "remove the line"

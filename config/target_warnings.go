@@ -6,6 +6,10 @@ import (
 	"strings"
 )
 
+// Salt interprets a job's targets according to its "target_type". The default type, glob, matches minion IDs (the names
+// of machines) against a pattern such as "web*". An expression of another type is still a valid glob, but matches
+// nothing. This file recognizes such mistakes, and suggests the type that the user probably meant.
+
 // warnSuspiciousTargets warns about the first target expression that probably matches no machine. Otherwise the job
 // could silently run nowhere, night after night.
 func (r jobReader) warnSuspiciousTargets(f yamlField) {
@@ -45,19 +49,20 @@ func diagnoseTarget(targetType, text string) (message, hint string) {
 	return "", ""
 }
 
-// allMachinesWords holds words that users write to mean all machines, but that Salt treats as a minion ID.
+// allMachinesWords holds words that users write to mean all machines, but that Salt takes for the name of one machine.
 var allMachinesWords = map[string]bool{"all": true, "any": true, "everybody": true, "everything": true, ".*": true}
 
+// These patterns recognize the different kinds of Salt target expressions.
 var (
-	simpleGlobPattern   = regexp.MustCompile(`^[\w.*?-]+$`)
-	charClassPattern    = regexp.MustCompile(`\[[^\]]*\]`)
-	compoundExprPattern = regexp.MustCompile(`(?:^|[\s(])(?:[GEPILJSRN]@|(?:and|or|not)\s)`)
-	cidrPattern         = regexp.MustCompile(`^[0-9a-fA-F.:]+/\d+$`)
-	regexpSyntaxPattern = regexp.MustCompile(`\.\*|\.\+|\\|[\^$|()+]`)
+	simpleGlobPattern   = regexp.MustCompile(`^[\w.*?-]+$`)                                  // web*.example.com
+	charClassPattern    = regexp.MustCompile(`\[[^\]]*\]`)                                   // [1-5] in web[1-5]
+	compoundExprPattern = regexp.MustCompile(`(?:^|[\s(])(?:[GEPILJSRN]@|(?:and|or|not)\s)`) // G@os:Debian and web*
+	cidrPattern         = regexp.MustCompile(`^[0-9a-fA-F.:]+/\d+$`)                         // 10.0.0.0/8
+	regexpSyntaxPattern = regexp.MustCompile(`\.\*|\.\+|\\|[\^$|()+]`)                       // ^web(1|2)
 )
 
-// diagnoseMinionID returns a message and a hint if text does not look like a minion ID or a glob of minion IDs.
-// Otherwise it returns empty strings.
+// diagnoseMinionID returns a message and a hint if text looks like neither a machine's name nor a glob pattern for such
+// names. Otherwise it returns empty strings.
 func diagnoseMinionID(text string) (message, hint string) {
 	if allMachinesWords[strings.ToLower(text)] {
 		return fmt.Sprintf("means a machine named %s", text), "write targets: '*' for all machines"
@@ -65,6 +70,8 @@ func diagnoseMinionID(text string) (message, hint string) {
 	if simpleGlobPattern.MatchString(text) {
 		return "", ""
 	}
+
+	// Guess what the user meant from the special characters. Ignore those inside [...], where a glob allows them.
 	message = "no machine's id looks like this"
 	withoutClasses := charClassPattern.ReplaceAllString(text, "")
 	switch {

@@ -11,11 +11,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/match"
 )
 
+// readTargets reads the keys that select the machines a job runs on. "targets" is either a YAML list, or one Salt
+// expression such as "web*".
 func (r jobReader) readTargets() {
 	j := r.job
 	j.TargetType = r.readTargetType()
 	j.NumberOfTargets = r.readInt("number_of_targets", 0, 0, maxMachines)
 	r.readBatchSize()
+
 	f, ok := r.lookUpKey("targets")
 	if !ok {
 		r.reportMissingKey("targets", "write targets: '*' for all machines")
@@ -26,6 +29,7 @@ func (r jobReader) readTargets() {
 		r.checkTargetList(f)
 		return
 	}
+
 	if text := strings.TrimSpace(r.readString("targets", "")); text != "" {
 		j.Targets = []string{text}
 	}
@@ -67,13 +71,13 @@ func isListOfMinionIDs(v *yamlValue) bool {
 	return true
 }
 
-// minionIDPattern matches a typical minion ID.
+// minionIDPattern matches a typical minion ID, which is Salt's name for a machine.
 var minionIDPattern = regexp.MustCompile(`^[\p{L}\p{N}_.-]+$`)
 
 func hasWildcards(text string) bool { return strings.ContainsAny(text, "*?[") }
 
-// checkTargetList validates targets that are written as a YAML list against the job's target type. For the type
-// "compound", it joins the items into one expression.
+// checkTargetList checks that the job's target type accepts a YAML list of targets. For the type "compound", it also
+// joins the items into one expression.
 func (r jobReader) checkTargetList(f yamlField) {
 	switch {
 	case len(f.val.list) == 0:
@@ -91,18 +95,21 @@ func (r jobReader) checkTargetList(f yamlField) {
 	}
 }
 
-// checkLocalLauncherTargets rejects target expressions that the local launcher can't evaluate. The local launcher
-// simulates machines on this host. Targets for the Salt launcher aren't checked, because only Salt knows what it
-// supports.
+// checkLocalLauncherTargets applies if the cluster simulates its machines on this host ("launcher: local") instead of
+// using Salt. It rejects target expressions that the simulation can't evaluate.
 func (r jobReader) checkLocalLauncherTargets(s *settingsWithJobDefaults) {
 	if s.Launcher != saltpeter.LauncherLocal {
-		return
+		return // only Salt knows which expressions it supports
 	}
+
+	// Match against no machines, which only validates the expression.
 	_, err := match.Machines(nil, r.job.TargetType, r.job.Targets)
 	matchErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok {
 		return
 	}
+
+	// Point at "target_type" if the type itself is unsupported, and otherwise at the expression.
 	f, _ := r.lookUpKey("targets")
 	if !slices.Contains(match.TargetTypes, r.job.TargetType) {
 		f, _ = r.lookUpKey("target_type")

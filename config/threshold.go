@@ -22,7 +22,8 @@ func (r *mapReader) readSuccessThresholds(fallback runSuccessThresholds) runSucc
 		r.reportError(f, "write 1% or more; to ignore machines that are down, use unreachable: ignore",
 			"is zero, so a run would succeed even if every machine failed")
 	}
-	// Store 100% as the zero value, so that the encoded job is the same as without the key.
+
+	// 100% is the default. Store it as 0, so that the job is encoded the same way as without the key.
 	if out.success == saltpeter.FullShare {
 		out.success = 0
 	}

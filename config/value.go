@@ -6,17 +6,19 @@ import (
 	"strings"
 )
 
-// yamlValue is a YAML node decoded by the rules of YAML 1.1, with aliases resolved and merges applied.
+// yamlValue is a decoded YAML value, together with its position in the file. Aliases (*name) and merges (<<) have
+// already been replaced by the values that they refer to.
 type yamlValue struct {
 	yamlScalar
-	text          string // a scalar's text as written
-	quoted        bool   // a quoted or block scalar, which is a string whatever it looks like
-	list          []*yamlValue
-	fields        []yamlField // a mapping's fields in order, with unique keys
-	isMergeSource bool        // another mapping merges this one with <<
-	src           *sourceFile
-	line          int
-	charCol       int // one-based column, in characters
+	text          string       // a scalar's text as written
+	quoted        bool         // the scalar is quoted or a | or > block, so it is a string whatever it looks like
+	list          []*yamlValue // a list's items
+	fields        []yamlField  // a mapping's fields in order, with unique keys
+	isMergeSource bool         // another mapping merges this one with <<
+
+	src     *sourceFile
+	line    int // one-based line number
+	charCol int // one-based column, in characters
 }
 
 // yamlField is a key and its value in a YAML mapping.
@@ -106,8 +108,8 @@ func (v *yamlValue) asList() []*yamlValue {
 	return []*yamlValue{v}
 }
 
-// describe returns v's text in quotes, for use in a message. If v is long or has no text, it returns the kind of value
-// instead, such as "a list".
+// describe returns a short description of v for an error message. That is its text in quotes or, if it has no short
+// text, its kind, such as "a list".
 func (v *yamlValue) describe() string {
 	const maxShownBytes = 40
 	if v.isListOrMap() || v.kind == kindNull {

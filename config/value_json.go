@@ -77,8 +77,7 @@ func (v *yamlValue) jsonKeyName() string {
 	}
 }
 
-// writeJSONString writes s as a JSON string, without the HTML escaping that json.Marshal applies. Encoding a string
-// can't fail.
+// writeJSONString writes s as a JSON string. Unlike json.Marshal, it does not escape the HTML characters <, > and &.
 func writeJSONString(b *bytes.Buffer, s string) {
 	// Most strings need no escaping.
 	needsEscape := func(c rune) bool { return c < ' ' || c == '"' || c == '\\' }
@@ -86,11 +85,12 @@ func writeJSONString(b *bytes.Buffer, s string) {
 		b.WriteString(`"` + s + `"`)
 		return
 	}
+
 	var quoted bytes.Buffer
 	enc := json.NewEncoder(&quoted)
 	enc.SetEscapeHTML(false)
 	if err := enc.Encode(s); err != nil {
-		quoted.WriteString(`""`)
+		quoted.WriteString(`""`) // unreachable: encoding a string can't fail
 	}
 	b.WriteString(strings.TrimSuffix(quoted.String(), "\n"))
 }

@@ -6,6 +6,9 @@ import (
 	"strings"
 )
 
+// Saltpeter's predecessor was written in Python, and turned YAML values into text with str(). This file reproduces that
+// conversion, so that files written for the old program keep their meaning.
+
 // pythonStr formats a scalar like Python's str(). It returns false if v is a list or a mapping.
 func (v *yamlValue) pythonStr() (text string, isScalar bool) {
 	switch v.kind {
@@ -56,7 +59,8 @@ func (v *yamlValue) pythonRepr() string {
 	}
 }
 
-// toSingleQuotedEscapes converts the escapes in a double-quoted string literal to those of a single-quoted one.
+// toSingleQuotedEscapes adapts the contents of a double-quoted string literal for use in single quotes. It turns \"
+// into ", and ' into \'.
 var toSingleQuotedEscapes = strings.NewReplacer(`\"`, `"`, "'", `\'`)
 
 // formatPythonFloat formats f like Python's str().

@@ -16,35 +16,34 @@ import (
 const (
 	// minPollInterval is the minimum time between two polls of the directory.
 	minPollInterval = 2 * time.Second
-	// pollIntervalPerFile scales the poll interval with the number of files, because polling thousands of files takes
-	// noticeable CPU time.
+	// pollIntervalPerFile is the time between two polls for each file in the directory. Large directories are polled
+	// less often, because checking thousands of files takes noticeable CPU time.
 	pollIntervalPerFile = 400 * time.Microsecond
-	// minQuietPolls is how many consecutive polls must see no further change before a changed directory is loaded.
-	// Until then, an editor or a deployment may still be writing.
+	// minQuietPolls is the number of polls for which a modified directory must stay unchanged before it is loaded. The
+	// wait lets an editor or a deployment finish writing.
 	minQuietPolls = 2
 )
 
 // ErrStopped is returned by [Watcher.Reload] after [Watcher.Run] has returned.
 var ErrStopped = errors.New("configuration watcher has stopped")
 
-// Watcher loads a configuration directory and polls it for changes. It reloads once a change has been stable for two
-// polls. Every result goes to a callback, even a result with errors. The caller must keep the last good configuration
-// active.
+// Watcher loads a configuration directory, polls it, and reloads it once a change has been stable for two polls. It
+// passes each result to a callback. If a result has errors, the caller should keep using the last good configuration.
 type Watcher struct {
 	dir     string
 	deliver func(*Result)
 	log     *slog.Logger
-	loadDir func(dir string) *Result // tests can replace it
-	reload  chan chan *Result
-	stopped chan struct{}
+	loadDir func(dir string) *Result // loads the directory; tests can replace it
+	reload  chan chan *Result        // requests from Reload, each with a channel for the reply
+	stopped chan struct{}            // closed when Run returns
 
 	// The remaining fields are owned by the goroutine that calls Run.
-	loadedStamp     string // the directory's stamp at the last load
-	polledStamp     string // the directory's stamp at the last poll
-	quietPolls      int    // number of consecutive polls without a change
-	lastFingerprint string // fingerprint of the last delivered result
-	logged          map[saltpeter.Problem]bool
-	fileCount       int // number of files at the last load
+	dirAtLastLoad string                     // the directory's fingerprint when it was last loaded
+	dirAtLastPoll string                     // the directory's fingerprint at the last poll
+	quietPolls    int                        // number of consecutive polls without a change
+	lastDelivered string                     // the fingerprint of the last delivered result
+	logged        map[saltpeter.Problem]bool // the problems of the last delivered result, already logged
+	fileCount     int                        // number of files at the last load
 }
 
 // NewWatcher creates a watcher for dir and performs the first load.
@@ -89,7 +88,8 @@ func (w *Watcher) Run(ctx context.Context) error {
 	}
 }
 
-// Reload loads the directory immediately, even if nothing changed. It delivers the result and also returns it.
+// Reload loads the directory immediately, even if nothing changed. It passes the result to the watcher's callback, and
+// also returns it.
 func (w *Watcher) Reload(ctx context.Context) (*Result, error) {
 	reply := make(chan *Result, 1)
 	select {
@@ -104,11 +104,11 @@ func (w *Watcher) Reload(ctx context.Context) (*Result, error) {
 
 // poll checks the directory for changes, and loads it once a change has been stable for minQuietPolls polls.
 func (w *Watcher) poll() {
-	stamp := dirFingerprint(w.dir)
-	isAlreadyLoaded := stamp == w.loadedStamp
-	isStillChanging := stamp != w.polledStamp
+	dirNow := dirFingerprint(w.dir)
+	isAlreadyLoaded := dirNow == w.dirAtLastLoad
+	isStillChanging := dirNow != w.dirAtLastPoll
 	if isAlreadyLoaded || isStillChanging {
-		w.polledStamp = stamp
+		w.dirAtLastPoll = dirNow
 		w.quietPolls = 0
 		return
 	}
@@ -132,25 +132,25 @@ const (
 // loadAndDeliver loads the directory and returns the result. Depending on mode, it also passes the result to the
 // deliver callback.
 func (w *Watcher) loadAndDeliver(mode deliveryMode) *Result {
-	w.loadedStamp = dirFingerprint(w.dir)
-	w.polledStamp = w.loadedStamp
+	w.dirAtLastLoad = dirFingerprint(w.dir)
+	w.dirAtLastPoll = w.dirAtLastLoad
 	w.quietPolls = 0
 	result := w.loadDir(w.dir)
 	w.fileCount = len(result.Files)
 
 	// If the directory changed during the load, the result may mix old and new files.
 	dirAfterLoad := dirFingerprint(w.dir)
-	if mode == deliverIfChanged && dirAfterLoad != w.loadedStamp {
-		w.loadedStamp = "" // forget this load, so that a later poll repeats it
-		w.polledStamp = dirAfterLoad
+	if mode == deliverIfChanged && dirAfterLoad != w.dirAtLastLoad {
+		w.dirAtLastLoad = "" // forget this load, so that a later poll repeats it
+		w.dirAtLastPoll = dirAfterLoad
 		return result
 	}
 
 	fingerprint := resultFingerprint(result)
-	if mode == deliverIfChanged && fingerprint == w.lastFingerprint {
+	if mode == deliverIfChanged && fingerprint == w.lastDelivered {
 		return result
 	}
-	w.lastFingerprint = fingerprint
+	w.lastDelivered = fingerprint
 
 	w.log.Info("configuration read", "dir", w.dir, "summary", result.Summary(), "digest", result.Digest)
 	w.logNewProblems(result.Problems)
@@ -172,8 +172,8 @@ func (w *Watcher) logNewProblems(problems []saltpeter.Problem) {
 	w.logged = current
 }
 
-// resultFingerprint returns a string that identifies a result. It covers the problems as well as the file contents,
-// because the same contents can have different problems.
+// resultFingerprint returns a string that identifies the result of a load. It covers the files' contents and the
+// problems found, because the same files can have different problems at different times.
 func resultFingerprint(r *Result) string {
 	var b strings.Builder
 	b.WriteString(r.Digest)
@@ -183,18 +183,21 @@ func resultFingerprint(r *Result) string {
 	return b.String()
 }
 
-// dirFingerprint returns a string that changes whenever a relevant file in dir changes.
+// dirFingerprint returns a string that changes whenever a configuration file in dir changes. It uses only metadata,
+// such as sizes and times.
 func dirFingerprint(dir string) string {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return "unreadable: " + stripPathFromError(err).Error()
 	}
+
 	b := make([]byte, 0, 100*len(entries))
-	for _, e := range entries {
-		if name := e.Name(); isConfigFile(name) {
+	for _, entry := range entries {
+		if name := entry.Name(); isConfigFile(name) {
 			b = appendFileFingerprint(b, dir+"/"+name, name)
-		} else if p, ok := ignoredEntryWarning(dir, e); ok {
-			b = append(b, p.String()+"\n"...)
+		} else if warning, ok := ignoredEntryWarning(dir, entry); ok {
+			// The entry is not loaded, but it causes a warning, so adding or removing it changes the result.
+			b = append(b, warning.String()+"\n"...)
 		}
 	}
 	return string(b)
@@ -209,6 +212,7 @@ func appendFileFingerprint(b []byte, path, name string) []byte {
 	if err != nil {
 		return append(b, "/"+stripPathFromError(err).Error()+"\n"...)
 	}
+
 	inode, ctime := fileStamp(info)
 	for _, n := range [...]int64{info.Size(), info.ModTime().UnixNano(), int64(inode), ctime, int64(info.Mode())} {
 		b = append(b, '/')

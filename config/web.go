@@ -9,7 +9,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// oidcKeys lists the valid keys of the oidc setting.
+// oidcKeys lists the valid keys of the "oidc" setting, which configures single sign-on with OpenID Connect.
 var oidcKeys = []string{
 	"issuer", "client_id", "client_secret_file", "client_secret_env", "ca_file", "url", "scopes", "name_claim",
 	"groups_claim", "roles",
@@ -18,6 +18,8 @@ var oidcKeys = []string{
 const oidcHint = "write oidc: {issuer: 'https://sso.example', client_id: saltpeter, " +
 	"client_secret_file: /etc/saltpeter-oidc, roles: {ops: operator}}"
 
+// clientIDPattern matches an OpenID Connect client ID: up to 256 characters, without spaces or ASCII control
+// characters.
 var clientIDPattern = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
 
 // readWebSettings reads the settings for the web UI: the cluster name, the TLS certificate and single sign-on.
@@ -57,9 +59,10 @@ func (r settingsReader) readOIDC() {
 		r.reportError(f, oidcHint, "is %s, expected a mapping with issuer, client_id and roles", f.val.kind)
 		return
 	}
+
 	sub := r.nestedMapReader(f, oidcKeys)
 	sub.secret = true
-	out := &saltpeter.OIDC{
+	oidc := &saltpeter.OIDC{
 		Issuer: sub.readRequiredWebURL("issuer"),
 		URL:    sub.readWebURL("url"),
 		ClientID: sub.readRequiredMatchingString("client_id", clientIDPattern,
@@ -72,16 +75,17 @@ func (r settingsReader) readOIDC() {
 		Roles:       sub.readRoles(),
 	}
 	if _, ok := sub.lookUpKey("client_secret_env"); ok {
-		out.SecretEnv = sub.readRequiredMatchingString("client_secret_env", variableNamePattern,
+		oidc.SecretEnv = sub.readRequiredMatchingString("client_secret_env", variableNamePattern,
 			"write the name of an environment variable on the nodes")
 	}
-	if out.SecretFile != "" && out.SecretEnv != "" {
+
+	if oidc.SecretFile != "" && oidc.SecretEnv != "" {
 		sub.errorf(f.pos(), sub.path, "leave one out", "client_secret_file and client_secret_env are both set")
 	}
-	sub.warnWildcardRoles(out.Issuer)
-	sub.warnIfURLHasPath(out.URL)
+	sub.warnWildcardRoles(oidc.Issuer)
+	sub.warnIfURLHasPath(oidc.URL)
 	sub.rejectUnknownKeys("oidc", oidcKeys)
-	r.settings.OIDC = out
+	r.settings.OIDC = oidc
 }
 
 // warnIfURLHasPath warns if the public URL of the web UI has a path, because the UI works only at the root of a host.

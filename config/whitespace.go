@@ -5,8 +5,13 @@ import (
 	"strings"
 )
 
-// unicodeSpaceClass is a regexp class of the characters that look like a space or are invisible, but are not whitespace
-// in YAML.
+// Text that is pasted from a web page or a chat often contains characters that only look like ASCII, such as no-break
+// spaces and full-width colons. In a line's indentation or after its key, they break the YAML syntax invisibly. This
+// file replaces ("normalizes") them and warns about it. normalizeWhitespace fixes the clear cases before parsing, and
+// tryNormalizeWhitespace tries the others after a syntax error.
+
+// unicodeSpaceClass is a regexp character class for non-ASCII spaces and zero-width characters. They look like
+// whitespace, but YAML treats them as text.
 const unicodeSpaceClass = `[\x{A0}\x{202F}\x{2007}\x{3000}\x{2002}\x{2003}` +
 	`\x{2009}\x{200A}\x{200B}\x{200C}\x{2060}\x{FEFF}]`
 
@@ -56,13 +61,14 @@ func (s *sourceFile) normalizeWhitespace(original *sourceFile, rep *problemRepor
 	}
 }
 
-// tryNormalizeWhitespace tries to fix a syntax error by replacing non-ASCII spaces and colons, and reports whether it
-// succeeded. It tries one line at a time, from the error back to the start of the top-level entry. A change that
-// doesn't help is undone.
+// tryNormalizeWhitespace tries to fix the syntax error on errorLine by replacing non-ASCII spaces and colons in
+// lines[from:to]. It reports whether it succeeded.
 func (r *syntaxErrorRecoverer) tryNormalizeWhitespace(from, to, errorLine int) bool {
 	if r.asciiOnly {
 		return false
 	}
+
+	// The cause may be above the error, so try one line at a time, going up.
 	for i := errorLine - 1; i >= from && r.budget > 0; i-- {
 		previous := r.lines[i]
 		normalized := normalizeYAMLLine(previous)
@@ -96,8 +102,8 @@ func normalizeYAMLLine(line string) string {
 	return line
 }
 
-// applyNormalizedLine replaces lines[i] with its normalized form, and warns about the non-ASCII character that was
-// replaced.
+// applyNormalizedLine replaces lines[i] with normalized, and warns about the first character in the original line that
+// only looks like ASCII.
 func (s *sourceFile) applyNormalizedLine(i int, normalized string, original *sourceFile, rep *problemReport) {
 	offset, found := findLookalikeChar(original.lines[i])
 

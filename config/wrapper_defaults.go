@@ -9,9 +9,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// ApplyWrapperDefaults sets the wrapper options of j to the defaults in the cluster settings s. It is meant for jobs
-// that are not defined in a file, such as those of spctl exec.
+// ApplyWrapperDefaults fills in j's options for sp_wrapper, the program that runs commands on machines, from the
+// defaults in the cluster settings s. It is meant for jobs that are not defined in a file, such as one-off commands
+// from "spctl exec".
 func ApplyWrapperDefaults(s *saltpeter.Settings, j *saltpeter.Job) error {
+	// Settings has no fields for these defaults, so read them from s.Written, which holds the settings as JSON.
 	var defaults struct {
 		Path     string `json:"default_wrapper_path"`
 		LogLevel string `json:"default_wrapper_loglevel"`
@@ -23,7 +25,8 @@ func ApplyWrapperDefaults(s *saltpeter.Settings, j *saltpeter.Job) error {
 			return fmt.Errorf("read the settings of wrappers: %w", err)
 		}
 	}
-	if strings.HasSuffix(defaults.Path, ".py") { // ignore the Python Saltpeter's wrapper
+
+	if strings.HasSuffix(defaults.Path, ".py") { // the old Python wrapper doesn't work with this version
 		defaults.Path = ""
 	}
 	j.WrapperPath = cmp.Or(defaults.Path, defaultWrapperPath)
