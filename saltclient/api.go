@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // defaultAPITimeout is the default timeout of a salt-api request. Salt's own timeouts are several minutes long.
@@ -89,18 +88,20 @@ func (a *API) Close() {
 	}
 }
 
-// Publish sends the Salt job p to its minions through salt-api's local_async client, with p.ID as the job ID.
-//
-// Two responses are ambiguous. An empty one means that no minion matches or that the master is overloaded. HTTP 500
-// means an unknown nodegroup or a general failure. In both cases, Publish resolves the target to find the cause.
+// Publish implements Master. It sends the Salt job p to its minions through salt-api, with p.ID as the job ID.
 func (a *API) Publish(ctx context.Context, p *Publication) ([]string, error) {
 	if err := p.Target.validateForAPI(); err != nil {
 		return nil, err
 	}
+
 	resp, err := a.publish(ctx, p, p.ID.String())
-	if len(resp.Minions) > 0 || (err != nil && !hasHTTPStatus(err, http.StatusInternalServerError)) {
+	isAmbiguous := len(resp.Minions) == 0 && (err == nil || hasHTTPStatus(err, http.StatusInternalServerError))
+	if !isAmbiguous {
 		return resp.Minions, err
 	}
+
+	// An empty response means that no minion matches, or that the master is overloaded. HTTP 500 means an unknown
+	// nodegroup, or a general failure. Resolve the target to find the cause.
 	matched, resolveErr := a.Resolve(ctx, p.Target)
 	switch {
 	case errors.Is(resolveErr, ErrExpression):
@@ -122,14 +123,17 @@ type publishResponse struct {
 	Minions []string `json:"minions"`
 }
 
-// publish sends one job to salt-api. If jid is empty, Salt chooses the job ID.
+// letSaltChooseJobID is the job ID to pass to API.publish if Salt should generate one.
+const letSaltChooseJobID = ""
+
+// publish sends one Salt job to salt-api, with jid as its job ID. It does not wait for the minions to run the job.
 func (a *API) publish(ctx context.Context, p *Publication, jid string) (publishResponse, error) {
 	fields := addTargetFields(p.Target, map[string]any{"client": "local_async", "fun": p.Function})
 	if len(p.Kwargs) > 0 {
 		// Don't use "arg": Salt would parse a string such as X=5 in it as a keyword argument.
 		fields["kwarg"] = p.Kwargs
 	}
-	if jid != "" {
+	if jid != letSaltChooseJobID {
 		fields["jid"] = jid
 	}
 	var resp publishResponse
@@ -141,91 +145,6 @@ func (a *API) publish(ctx context.Context, p *Publication, jid string) (publishR
 		timeout:           p.Target.apiTimeout(),
 	})
 	return resp, err
-}
-
-// addTargetFields adds a target expression to the fields of a salt-api call, and returns the same map.
-func addTargetFields(e TargetExpression, fields map[string]any) map[string]any {
-	fields["tgt_type"] = e.Type
-	if e.Type == "list" || len(e.Text) > 1 {
-		fields["tgt"] = e.Text
-	} else {
-		fields["tgt"] = e.Text[0]
-	}
-	return fields
-}
-
-// The interval between polls for ping replies starts at the minimum and doubles up to the maximum.
-const (
-	minPingPollInterval = 300 * time.Millisecond
-	maxPingPollInterval = 2 * time.Second
-)
-
-// Ping publishes test.ping and polls the master's job cache for replies. It does not use salt-api's event stream. The
-// stream would be faster, but it would deliver every event on the master, not just the replies.
-func (a *API) Ping(ctx context.Context, ping Ping, answered func(minion string)) error {
-	wanted := stringSet(ping.Minions)
-	pending := make(map[string]bool, len(ping.Minions))
-	jid := "" // Salt chooses the job ID of the first publish, and the others reuse it
-	for _, target := range ping.splitIntoSaltTargets() {
-		resp, err := a.publish(ctx, &Publication{Target: target, Function: "test.ping"}, jid)
-		if err != nil {
-			return err
-		}
-		if len(resp.Minions) == 0 {
-			if matched, err := a.Resolve(ctx, target); err != nil || len(matched.Minions) > 0 {
-				return fmt.Errorf("%w: salt-api returned no minions for a ping", ErrOutcomeUnknown)
-			}
-			continue
-		}
-		jid = resp.JID
-		for _, minion := range resp.Minions {
-			if wanted[minion] {
-				pending[minion] = true
-			}
-		}
-	}
-	return a.waitForPingReplies(ctx, jid, pending, answered)
-}
-
-// waitForPingReplies polls the job cache until all pending minions have replied or ctx is done. It returns an error if
-// ctx is canceled or if no poll succeeded.
-func (a *API) waitForPingReplies(
-	ctx context.Context, jid string, pending map[string]bool, answered func(string),
-) error {
-	lastErr := fmt.Errorf("%w: no time left to check which minions answered", ErrUnreachable)
-	polled := len(pending) == 0
-	interval := minPingPollInterval
-	for len(pending) > 0 && sleep.For(ctx, interval) {
-		interval = min(2*interval, maxPingPollInterval)
-		returns, err := a.pollPingReturns(ctx, jid)
-		if err != nil {
-			lastErr = err
-			continue
-		}
-		polled = true
-		for _, r := range returns {
-			if pending[r.Minion] {
-				delete(pending, r.Minion)
-				answered(r.Minion)
-			}
-		}
-	}
-	switch {
-	case errors.Is(ctx.Err(), context.Canceled):
-		return ctx.Err()
-	case polled:
-		return nil
-	default:
-		return lastErr
-	}
-}
-
-func (a *API) pollPingReturns(ctx context.Context, jid string) ([]Return, error) {
-	if err := acquireSemaphore(ctx, a.pingPollSlots); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
-	}
-	defer func() { <-a.pingPollSlots }()
-	return a.fetchJobReturns(ctx, jid)
 }
 
 // Returns returns the results of a publication from the master's job cache. It ignores the output limit, because
@@ -258,33 +177,9 @@ func (a *API) fetchJobReturns(ctx context.Context, jid string) ([]Return, error)
 // field, the whole entry is treated as the return value.
 func decodeJobResult(minion string, raw json.RawMessage) Return {
 	var r rawMinionReturn
-	if json.Unmarshal(raw, &r) != nil || r.Return == nil {
+	if err := json.Unmarshal(raw, &r); err != nil || r.Return == nil {
 		r = rawMinionReturn{Return: raw}
 	}
 	r.Minion = minion
 	return r.decode()
-}
-
-// addSaltRunnerFields adds the fields that make a salt-api request call the given Salt runner (a function that runs on
-// the master). It returns the same map.
-func addSaltRunnerFields(function string, fields map[string]any) map[string]any {
-	fields["client"], fields["fun"] = "runner", function
-	return fields
-}
-
-// callSaltWheelFunction calls a Salt wheel function, which runs on the master itself, and decodes its return value into
-// result. Salt signals a failed function by returning a string instead of the expected value; callSaltWheelFunction
-// then returns an error.
-func (a *API) callSaltWheelFunction(
-	ctx context.Context, fun string, fields map[string]any, timeout time.Duration, result any,
-) error {
-	fields["client"], fields["fun"] = "wheel", fun
-	var resp struct {
-		Data struct{ Return json.RawMessage }
-	}
-	req := &apiRequest{fields: fields, result: &resp, unknownOutcomeErr: ErrUnreachable, timeout: timeout}
-	if err := a.call(ctx, req); err != nil {
-		return err
-	}
-	return decodeSaltResult(resp.Data.Return, result, ErrUnreachable)
 }

@@ -1,77 +1,13 @@
 package saltclient
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"net/http/httptrace"
-	"os"
-	"sync/atomic"
 	"time"
-
-	"github.com/syscollective/saltpeter/internal/bounded"
 )
-
-const (
-	// maxResponseBytes limits the size of a salt-api response. The grains of 10,000 minions fit within it.
-	maxResponseBytes = 64 << 20
-	// idleConnTimeout is how long an idle HTTP connection stays open.
-	idleConnTimeout = time.Minute
-)
-
-// httpClient returns the HTTP client, which it creates on first use.
-func (a *API) httpClient() (*http.Client, error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.client != nil {
-		return a.client, nil
-	}
-	pool, err := loadCertPool(a.opts.CAFile)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
-	}
-	a.client = &http.Client{
-		// Following a redirect would send the password or token to another server.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Transport: &http.Transport{
-			DialContext:            a.opts.Dial,
-			IdleConnTimeout:        idleConnTimeout,
-			MaxIdleConnsPerHost:    8,
-			TLSHandshakeTimeout:    a.opts.Limit,
-			MaxResponseHeaderBytes: bounded.MaxHeaderBytes,
-			TLSClientConfig: &tls.Config{
-				RootCAs:            pool,
-				InsecureSkipVerify: a.opts.Insecure, //nolint:gosec // only if the operator has configured it
-				MinVersion:         tls.VersionTLS12,
-			},
-		},
-	}
-	return a.client, nil
-}
-
-// loadCertPool reads the PEM certificates in the named file. If the name is "", it returns nil, which selects the
-// system's CAs.
-func loadCertPool(file string) (*x509.CertPool, error) {
-	if file == "" {
-		return nil, nil
-	}
-	pemData, err := os.ReadFile(file)
-	if err != nil {
-		return nil, fmt.Errorf("read ca_file: %w", err)
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pemData) {
-		return nil, fmt.Errorf("ca_file %s holds no certificate", file)
-	}
-	return pool, nil
-}
 
 // apiRequest describes one function call through salt-api. Salt's own term for it is "lowstate".
 type apiRequest struct {
@@ -82,7 +18,7 @@ type apiRequest struct {
 	timeout           time.Duration // 0 means APIOptions.Limit
 }
 
-// call calls a function through salt-api. If the session has expired, it logs in again and retries once.
+// call calls a Salt function through salt-api. If the session has expired, it logs in again and retries once.
 func (a *API) call(ctx context.Context, req *apiRequest) error {
 	if req.fields["client"] == "runner" {
 		if err := acquireSemaphore(ctx, a.runnerSlots); err != nil {
@@ -90,9 +26,11 @@ func (a *API) call(ctx context.Context, req *apiRequest) error {
 		}
 		defer func() { <-a.runnerSlots }()
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(req.timeout, a.opts.Limit))
 	defer cancel()
-	expiredToken := ""
+
+	var expiredToken string // the token that salt-api rejected in the first attempt
 	for {
 		token, err := a.session.getToken(ctx, expiredToken, a.login)
 		if err != nil {
@@ -101,15 +39,53 @@ func (a *API) call(ctx context.Context, req *apiRequest) error {
 		if !req.startDeadline.IsZero() && time.Now().After(req.startDeadline) {
 			return fmt.Errorf("%w: the login took too long to start in time", ErrUnreachable)
 		}
+
 		err = a.post(ctx, "/", token, []any{req.fields}, req.result, req.unknownOutcomeErr)
 		if !hasHTTPStatus(err, http.StatusUnauthorized) {
 			return err
 		}
-		if expiredToken != "" || !sessionMayHaveExpired(err) {
+
+		alreadyRetried := expiredToken != ""
+		if alreadyRetried || !sessionMayHaveExpired(err) {
 			return fmt.Errorf("%w: %v for user %q: %w", ErrDenied, req.fields["fun"], a.opts.User, err)
 		}
 		expiredToken = token
 	}
+}
+
+// callSaltWheelFunction calls a Salt wheel function, which runs on the master itself, and decodes its return value into
+// result. Salt signals a failed function by returning a string instead of the expected value; callSaltWheelFunction
+// then returns an error.
+func (a *API) callSaltWheelFunction(
+	ctx context.Context, fun string, fields map[string]any, timeout time.Duration, result any,
+) error {
+	fields["client"], fields["fun"] = "wheel", fun
+	var resp struct {
+		Data struct{ Return json.RawMessage }
+	}
+	req := &apiRequest{fields: fields, result: &resp, unknownOutcomeErr: ErrUnreachable, timeout: timeout}
+	if err := a.call(ctx, req); err != nil {
+		return err
+	}
+	return decodeSaltResult(resp.Data.Return, result, ErrUnreachable)
+}
+
+// addSaltRunnerFields adds the fields that make a salt-api request call the given Salt runner (a function that runs on
+// the master). It returns the same map.
+func addSaltRunnerFields(function string, fields map[string]any) map[string]any {
+	fields["client"], fields["fun"] = "runner", function
+	return fields
+}
+
+// addTargetFields adds a target expression to the fields of a salt-api call, and returns the same map.
+func addTargetFields(e TargetExpression, fields map[string]any) map[string]any {
+	fields["tgt_type"] = e.Type
+	if e.Type == "list" || len(e.Text) > 1 {
+		fields["tgt"] = e.Text
+	} else {
+		fields["tgt"] = e.Text[0]
+	}
+	return fields
 }
 
 // acquireSemaphore blocks until it can send on the semaphore channel, or until ctx is done. The caller releases the
@@ -123,75 +99,10 @@ func acquireSemaphore(ctx context.Context, semaphore chan struct{}) error {
 	}
 }
 
-// post sends one request and decodes salt-api's response into result. If a failure leaves the outcome of the request
-// unknown, the returned error wraps unknownOutcomeErr.
-func (a *API) post(ctx context.Context, path, token string, body, result any, unknownOutcomeErr error) error {
-	client, err := a.httpClient()
-	if err != nil {
-		return err
+// apiTimeout returns the timeout of a salt-api call that evaluates e, or 0 for the default timeout.
+func (e TargetExpression) apiTimeout() time.Duration {
+	if e.dependsOnMinionData() {
+		return matchTimeout
 	}
-	payload, err := json.Marshal(body)
-	if err != nil {
-		return fmt.Errorf("%w: encode request: %w", ErrUnreachable, err)
-	}
-	var connected atomic.Bool
-	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
-	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodPost, a.opts.URL+path,
-		bytes.NewReader(payload))
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrUnreachable, err)
-	}
-	req.Header.Set("Content-Type", "application/json")
-	req.Header.Set("Accept", "application/json")
-	req.Header.Set("X-Requested-With", "XMLHttpRequest")
-	if token != "" {
-		req.Header.Set("X-Auth-Token", token)
-	}
-	resp, err := client.Do(req)
-	if err != nil {
-		if !connected.Load() { // without a connection, the request can't have arrived
-			unknownOutcomeErr = ErrUnreachable
-		}
-		return fmt.Errorf("%w: %w", unknownOutcomeErr, bounded.ShortenError(err))
-	}
-	defer func() { _ = resp.Body.Close() }()
-	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
-	switch {
-	case resp.StatusCode != http.StatusOK:
-		return newStatusError(resp, respBody, unknownOutcomeErr)
-	case err != nil:
-		return fmt.Errorf("%w: read answer: %w", unknownOutcomeErr, bounded.ShortenError(err))
-	case len(respBody) > maxResponseBytes:
-		return fmt.Errorf("%w: the answer is longer than %d bytes", unknownOutcomeErr, maxResponseBytes)
-	}
-	return decodeResponseBody(respBody, result, unknownOutcomeErr)
-}
-
-// decodeResponseBody decodes the single element of a {"return":[...]} body into result.
-func decodeResponseBody(body []byte, result any, unknownOutcomeErr error) error {
-	var envelope struct{ Return []json.RawMessage }
-	if err := json.Unmarshal(body, &envelope); err != nil || len(envelope.Return) != 1 {
-		return fmt.Errorf("%w: the response is not from salt-api", unknownOutcomeErr)
-	}
-	return decodeSaltResult(envelope.Return[0], result, unknownOutcomeErr)
-}
-
-// decodeSaltResult decodes the return value of a Salt function into result. It returns an error if the function failed,
-// which Salt signals by returning a string or a boolean instead of the expected value.
-func decodeSaltResult(raw json.RawMessage, result any, unknownOutcomeErr error) error {
-	var text string
-	if json.Unmarshal(raw, &text) == nil && len(raw) > 0 && raw[0] == '"' {
-		if _, wantsString := result.(*string); !wantsString {
-			return fmt.Errorf("%w: salt says: %s", unknownOutcomeErr, summarizeError(text))
-		}
-	}
-	err := json.Unmarshal(raw, result)
-	var typeErr *json.UnmarshalTypeError
-	switch {
-	case errors.As(err, &typeErr):
-		return fmt.Errorf("%w: salt answers with %.100s instead of %s", unknownOutcomeErr, typeErr.Value, typeErr.Type)
-	case err != nil:
-		return fmt.Errorf("%w: the answer is empty", unknownOutcomeErr)
-	}
-	return nil
+	return 0
 }

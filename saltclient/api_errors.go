@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"html"
 	"net/http"
-	"slices"
 	"strings"
 )
 
@@ -43,7 +42,15 @@ var denialMessages = []string{"Authorization error", "Authentication failure of 
 // sessionMayHaveExpired reports whether an HTTP 401 error could be caused by an expired session.
 func sessionMayHaveExpired(err error) bool {
 	e, ok := errors.AsType[*statusError](err)
-	return ok && !slices.ContainsFunc(denialMessages, func(text string) bool { return strings.Contains(e.text, text) })
+	if !ok {
+		return false
+	}
+	for _, message := range denialMessages {
+		if strings.Contains(e.text, message) {
+			return false
+		}
+	}
+	return true
 }
 
 // newStatusError returns the error for a salt-api response with a status other than 200. The error wraps ErrDenied for
@@ -86,7 +93,9 @@ func summarizeError(text string) string {
 		lines := strings.Split(strings.TrimSpace(text), "\n")
 		text = lines[len(lines)-1]
 	}
-	text = strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r <= ' ' || r == 0x7f }), " ")
+
+	isSpaceOrControl := func(r rune) bool { return r <= ' ' || r == 0x7f }
+	text = strings.Join(strings.FieldsFunc(text, isSpaceOrControl), " ")
 	if len(text) > maxErrorTextBytes {
 		text = strings.ToValidUTF8(text[:maxErrorTextBytes], "") + "…"
 	}

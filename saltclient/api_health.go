@@ -33,7 +33,8 @@ const masterInfoPendingNote = "version, zmq_filtering and accepted keys are not 
 // needs the master, so the check fails if salt-api is up but the master is down.
 func (a *API) Health(ctx context.Context) (Health, error) {
 	start := time.Now()
-	if _, err := a.publish(ctx, &Publication{Target: noMinionTarget, Function: "test.ping"}, ""); err != nil {
+	ping := &Publication{Target: noMinionTarget, Function: "test.ping"}
+	if _, err := a.publish(ctx, ping, letSaltChooseJobID); err != nil {
 		return Health{}, fmt.Errorf("test publish: %w", err)
 	}
 	elapsed := time.Since(start)
@@ -43,32 +44,31 @@ func (a *API) Health(ctx context.Context) (Health, error) {
 }
 
 // cachedMasterInfo returns the master's details, such as its version, and refreshes them if they have expired. Details
-// that can't be fetched are listed in [Health.Notes]. During a refresh, other callers get the previous details, or wait
-// if there are none yet.
+// that can't be fetched are listed in [Health.Notes].
 func (a *API) cachedMasterInfo(ctx context.Context) Health {
 	a.mu.Lock()
 	info := a.info
 	perms := slices.Clone(a.info.perms)
-	switch {
-	case info.refreshDone != nil && !info.loaded:
+
+	// While another caller refreshes the details, use the previous ones. Wait only if there are none yet.
+	isRefreshing := info.refreshDone != nil
+	if isRefreshing && !info.loaded {
 		a.mu.Unlock()
-		select {
-		case <-info.refreshDone:
-			a.mu.Lock()
-			defer a.mu.Unlock()
-			return a.info.health
-		case <-ctx.Done():
-			return Health{Notes: masterInfoPendingNote}
-		}
-	case info.refreshDone != nil, time.Now().Before(info.expires):
+		return a.waitForMasterInfo(ctx, info.refreshDone)
+	}
+	if isRefreshing || time.Now().Before(info.expires) {
 		a.mu.Unlock()
 		return info.health
 	}
+
+	// Refresh the details without holding the lock.
 	done := make(chan struct{})
 	defer close(done)
 	a.info.refreshDone = done
 	a.mu.Unlock()
+
 	health, cacheable := a.fetchMasterInfo(ctx, perms)
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.info.refreshDone = nil
@@ -80,6 +80,18 @@ func (a *API) cachedMasterInfo(ctx context.Context) Health {
 	return health
 }
 
+// waitForMasterInfo waits until another caller has fetched the master's details, and returns them.
+func (a *API) waitForMasterInfo(ctx context.Context, refreshDone <-chan struct{}) Health {
+	select {
+	case <-refreshDone:
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		return a.info.health
+	case <-ctx.Done():
+		return Health{Notes: masterInfoPendingNote}
+	}
+}
+
 // fetchMasterInfo fetches the master's details, such as its version, and reports whether they may be cached. They may
 // be cached if every request either succeeded or was denied for lack of permission.
 func (a *API) fetchMasterInfo(ctx context.Context, perms []string) (health Health, cacheable bool) {
@@ -89,7 +101,9 @@ func (a *API) fetchMasterInfo(ctx context.Context, perms []string) (health Healt
 		if err == nil {
 			return
 		}
-		cacheable = cacheable && errors.Is(err, ErrDenied)
+		if !errors.Is(err, ErrDenied) {
+			cacheable = false // the failure may be temporary
+		}
 		notes = append(notes, text)
 	}
 	var keys struct{ Minions []string }

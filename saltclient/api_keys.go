@@ -40,9 +40,8 @@ func (a *API) ReadKeys(ctx context.Context, minions []string) (map[string][]byte
 		match = strings.Join(globs, ",")
 	}
 	var resp struct{ Minions map[string]string }
-	if err := a.callSaltWheelFunction(
-		ctx, "key.print", map[string]any{"match": match}, keyReadTimeout, &resp,
-	); err != nil {
+	fields := map[string]any{"match": match}
+	if err := a.callSaltWheelFunction(ctx, "key.print", fields, keyReadTimeout, &resp); err != nil {
 		return nil, err
 	}
 	keys := make(map[string][]byte, len(resp.Minions))

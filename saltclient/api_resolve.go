@@ -13,32 +13,33 @@ import (
 )
 
 // Resolve returns the minions that an expression matches according to the master's caches. It contacts no minion.
-//
-// It gets the minions from Salt's cache.mine function, because that response is small. However, cache.mine returns all
-// minions when none match. So Resolve uses cache.grains to check that one of the returned minions really matches. This
-// check also distinguishes an invalid expression from one that matches nothing.
 func (a *API) Resolve(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	if err := e.validateForAPI(); err != nil {
 		return MatchResult{}, err
 	}
-	found, err := a.minionsInMasterCache(ctx, "cache.mine", e)
-	switch {
-	case err != nil:
+
+	candidates, err := a.minionsInMasterCache(ctx, "cache.mine", e)
+	if err != nil {
 		return MatchResult{}, err
-	case e.Type == "list":
-		return matchResultForListTarget(e.Text, found), nil
-	case len(found) == 0, e.Type == "glob" && e.Text[0] == "*":
-		return MatchResult{Minions: found}, nil
 	}
-	sample := slices.IndexFunc(found, func(id string) bool {
-		return isCompoundSafeWord(id) && !strings.Contains(id, ",")
-	})
-	term, ok := asCompoundTerm(e)
-	if sample < 0 || !ok {
-		found, err = a.minionsInMasterCache(ctx, "cache.grains", e)
-		return MatchResult{Minions: found}, err
+	if e.Type == "list" {
+		return matchResultForListTarget(e.Text, candidates), nil
 	}
-	return a.verifyMatchWithSampleMinion(ctx, e, term, found, found[sample])
+	matchesEveryMinion := e.Type == "glob" && e.Text[0] == "*"
+	if len(candidates) == 0 || matchesEveryMinion {
+		return MatchResult{Minions: candidates}, nil
+	}
+
+	// Testing one candidate requires a compound expression that contains both e and the candidate's ID.
+	sampleIndex := slices.IndexFunc(candidates, fitsInListTerm)
+	term, isTerm := asCompoundTerm(e)
+	if sampleIndex >= 0 && isTerm {
+		return a.verifyMatchWithSampleMinion(ctx, e, term, candidates, candidates[sampleIndex])
+	}
+
+	// No such expression can be written, so fetch the grains of all matching minions.
+	minions, err := a.minionsInMasterCache(ctx, "cache.grains", e)
+	return MatchResult{Minions: minions}, err
 }
 
 // verifyMatchWithSampleMinion checks whether the candidates really match the expression e. The candidates come from
@@ -71,15 +72,22 @@ func (a *API) verifyMatchWithSampleMinion(
 	return MatchResult{}, nil
 }
 
-// matchResultForListTarget splits listedIDs into known and missing minions. returnedIDs is the master's answer to a
-// cache.mine query for that list.
+// matchResultForListTarget splits the IDs of a list target into the minions that the master knows and those that it
+// doesn't. returnedIDs is the sorted result of Salt's cache.mine function for that list.
 func matchResultForListTarget(listedIDs, returnedIDs []string) MatchResult {
-	// cache.mine returns all minions when none match. So an ID that was not asked for means that nothing matched.
 	ids := sortUnique(slices.Clone(listedIDs))
-	if slices.ContainsFunc(returnedIDs, func(id string) bool { _, ok := slices.BinarySearch(ids, id); return !ok }) {
-		return MatchResult{Missing: ids}
+
+	// cache.mine returns all minions when none match. So an ID that was not asked for means that nothing matched.
+	for _, id := range returnedIDs {
+		if _, isListed := slices.BinarySearch(ids, id); !isListed {
+			return MatchResult{Missing: ids}
+		}
 	}
-	missing := slices.DeleteFunc(ids, func(id string) bool { _, ok := slices.BinarySearch(returnedIDs, id); return ok })
+
+	missing := slices.DeleteFunc(ids, func(id string) bool {
+		_, isReturned := slices.BinarySearch(returnedIDs, id)
+		return isReturned
+	})
 	return MatchResult{Minions: returnedIDs, Missing: missing}
 }
 
@@ -88,23 +96,32 @@ func (e TargetExpression) validateForAPI() error {
 	if err := e.validate(); err != nil {
 		return err
 	}
-	if _, known := compoundPrefixes[e.Type]; !known && e.Type != "list" && e.Type != "compound" {
+
+	_, isTermType := compoundPrefixes[e.Type]
+	isKnownType := isTermType || e.Type == "list" || e.Type == "compound"
+	if !isKnownType {
 		return fmt.Errorf("%w: target_type %q is not known", ErrExpression, e.Type)
 	}
-	if e.Type != "ipcidr" {
-		return nil
-	}
-	address, mask, hasMask := strings.Cut(e.Text[0], "/")
-	_, err := netip.ParseAddr(address)
-	if err == nil && hasMask {
-		if _, atoiErr := strconv.Atoi(mask); atoiErr != nil {
-			_, err = netip.ParseAddr(mask)
-		}
-	}
-	if err != nil {
+	if e.Type == "ipcidr" && !isAddressOrNetwork(e.Text[0]) {
 		return fmt.Errorf("%w: ipcidr %q is not an address or network", ErrExpression, e.Text[0])
 	}
 	return nil
+}
+
+// isAddressOrNetwork reports whether text has a form such as "10.0.0.1", "10.0.0.0/8" or "10.0.0.0/255.0.0.0".
+func isAddressOrNetwork(text string) bool {
+	address, mask, hasMask := strings.Cut(text, "/")
+	if _, err := netip.ParseAddr(address); err != nil {
+		return false
+	}
+	if !hasMask {
+		return true
+	}
+	if _, err := strconv.Atoi(mask); err == nil {
+		return true
+	}
+	_, err := netip.ParseAddr(mask)
+	return err == nil
 }
 
 // compoundPrefixes maps each target type to its prefix in a compound expression.
@@ -114,7 +131,7 @@ var compoundPrefixes = map[string]string{
 }
 
 // asCompoundTerm converts e to a term of a compound expression, and reports whether that is possible.
-func asCompoundTerm(e TargetExpression) (string, bool) {
+func asCompoundTerm(e TargetExpression) (term string, ok bool) {
 	text := e.Text[0]
 	if e.Type == "compound" {
 		return text, len(e.Text) == 1
@@ -134,6 +151,11 @@ func isCompoundSafeWord(text string) bool {
 		return false
 	}
 	return !strings.ContainsFunc(text, unicode.IsSpace)
+}
+
+// fitsInListTerm reports whether a minion ID can be written in a list term of a compound expression, as in "L@id1,id2".
+func fitsInListTerm(id string) bool {
+	return isCompoundSafeWord(id) && !strings.Contains(id, ",")
 }
 
 // minionsInMasterCache calls one of Salt's cache runner functions for a target expression, and returns the sorted

@@ -41,7 +41,8 @@ func (s *loginSession) getToken(
 	}
 	defer func() { <-s.lock }()
 	now := time.Now()
-	if s.token != "" && s.token != expiredToken && now.Before(s.renewAt) {
+	hasValidToken := s.token != "" && s.token != expiredToken && now.Before(s.renewAt)
+	if hasValidToken {
 		return s.token, nil
 	}
 	if s.deniedErr != nil && now.Before(s.retryAt) {
@@ -62,7 +63,7 @@ func (s *loginSession) getToken(
 }
 
 // login logs in to salt-api, and returns the token and how long to use it.
-func (a *API) login(ctx context.Context) (string, time.Duration, error) {
+func (a *API) login(ctx context.Context) (token string, lifetime time.Duration, err error) {
 	password, err := a.opts.Password()
 	if err != nil {
 		return "", 0, fmt.Errorf("%w: password of %s: %w", ErrDenied, a.opts.User, err)
@@ -73,7 +74,7 @@ func (a *API) login(ctx context.Context) (string, time.Duration, error) {
 		Start, Expire float64
 		Perms         json.RawMessage
 	}
-	err = a.post(ctx, "/login", "", body, &resp, ErrUnreachable)
+	err = a.post(ctx, "/login", noToken, body, &resp, ErrUnreachable)
 	switch {
 	case hasHTTPStatus(err, http.StatusUnauthorized):
 		return "", 0, fmt.Errorf("%w: login of %q with eauth %q: %w", ErrDenied, a.opts.User, a.opts.EAuth, err)

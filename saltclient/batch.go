@@ -3,13 +3,8 @@ package saltclient
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
-	"strconv"
 	"strings"
 	"sync"
-
-	"github.com/syscollective/saltpeter"
 )
 
 // A minion forks and spends 0.2 s on every publication, regardless of its content. So launches that arrive while a
@@ -28,19 +23,6 @@ const (
 	// launches.
 	maxBundleOutputBytes = 64 << 10
 )
-
-// bundleScript is a shell script that starts one wrapper for each of several launches. $0 is the wrapper's path. $1 is
-// a list of these words:
-//   - "launch:token" is a launch to start.
-//   - "+" means that this machine's own data matches the targets of the launches that follow.
-//   - "-" means that the data does not match.
-//
-// For each launch that fails to start, the script prints the launch ID, an exit code and the reason.
-const bundleScript = `set -f; w=$0; ` + findWrapperScript +
-	`p=$1; shift; own=1; said=$(for x in $p; do case $x in -) own=;; +) own=1;; *) (` +
-	`if [ "$own" ]; then text=$("$w" launch --id "${x%%:*}" --token "${x#*:}" "$@" 2>&1); code=$?; else text="` +
-	unmatchedText + `"; code=125; fi; ` +
-	`[ $code = 0 ] || echo "${x%%:*} $code" $text) & ;; esac; done; wait); [ -z "$said" ] || { echo "$said"; exit 1; }`
 
 // pendingLaunch is a launch that is waiting in a launchBatcher to be published. Its result fields are valid once its
 // done channel is closed.
@@ -103,30 +85,45 @@ func (m *Masters) publishPendingLaunches(ctx context.Context, c *masterConnectio
 // groupLaunchesIntoBundles divides launches into bundles, which are groups small enough to be published as one Salt
 // job. Only launches with the same bundleGroupingKey share a bundle.
 func groupLaunchesIntoBundles(launches []*pendingLaunch) (bundles [][]*pendingLaunch) {
-	openBundles := make(map[string]int) // bundle key → index in bundles
-	sizes := make(map[int]int)
-	machines := make(map[int]map[string]bool)
+	// openBundle tracks the size of a bundle that can still take more launches.
+	type openBundle struct {
+		index    int // position in bundles
+		bytes    int
+		machines map[string]bool
+	}
+	openByKey := make(map[string]openBundle)
+
 	for _, launch := range launches {
-		payload := launch.publication.payload
-		key := payload.bundleGroupingKey()
-		index, ok := openBundles[key]
-		size := len(launch.machines) * (len(payload.id) + len(payload.token) + 2)
-		for _, id := range launch.machines {
-			size += len(id)
-		}
-		if !ok || sizes[index]+size > maxBundleBytes || len(machines[index])+len(launch.machines) > maxBundleMachines {
-			index = len(bundles)
+		key := launch.publication.payload.bundleGroupingKey()
+		size := launch.bytesInBundle()
+
+		open, exists := openByKey[key]
+		hasRoom := open.bytes+size <= maxBundleBytes && len(open.machines)+len(launch.machines) <= maxBundleMachines
+		if !exists || !hasRoom {
+			open = openBundle{index: len(bundles), machines: make(map[string]bool)}
 			bundles = append(bundles, nil)
-			openBundles[key] = index
-			machines[index] = make(map[string]bool)
 		}
-		bundles[index] = append(bundles[index], launch)
-		sizes[index] += size
+
+		bundles[open.index] = append(bundles[open.index], launch)
+		open.bytes += size
 		for _, id := range launch.machines {
-			machines[index][id] = true
+			open.machines[id] = true
 		}
+		openByKey[key] = open
 	}
 	return bundles
+}
+
+// bytesInBundle estimates how many bytes the launch adds to the command line of a bundle.
+func (l *pendingLaunch) bytesInBundle() int {
+	// The command line contains each machine's ID, and the word "launchID:token" once per machine.
+	payload := l.publication.payload
+	wordBytes := len(payload.id) + len(":") + len(payload.token) + len(" ")
+	size := 0
+	for _, id := range l.machines {
+		size += len(id) + wordBytes
+	}
+	return size
 }
 
 // publishLaunchBundle publishes several launches as one Salt job (a bundle), and wakes the callers that wait for them.
@@ -135,7 +132,8 @@ func (m *Masters) publishLaunchBundle(ctx context.Context, c *masterConnection, 
 	ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
 	defer cancel()
 	p := launches[0].publication
-	if len(launches) > 1 {
+	isBundle := len(launches) > 1
+	if isBundle {
 		var machines []string
 		for _, launch := range launches {
 			machines = append(machines, launch.machines...)
@@ -151,7 +149,7 @@ func (m *Masters) publishLaunchBundle(ctx context.Context, c *masterConnection, 
 	expected, err := c.publish(ctx, &p)
 	for _, launch := range launches {
 		// If nothing was published, the launches may be bundled again for the next master.
-		if len(launches) > 1 && !isDefinitelyNotPublished(err) {
+		if isBundle && !isDefinitelyNotPublished(err) {
 			m.history.recordLaunchInBundle(launch.publication.ID, p.ID)
 		}
 		launch.expected, launch.err = expected, err
@@ -164,69 +162,6 @@ func (m *Masters) publishLaunchBundle(ctx context.Context, c *masterConnection, 
 func (p *launchPayload) bundleGroupingKey() string {
 	fields := []string{p.wrapperPath, p.cluster, p.pin, p.window.String(), p.identity, strings.Join(p.urls, ",")}
 	return strings.Join(fields, "\x00")
-}
-
-// multiLaunchCommandTemplate returns a Jinja command template that starts the wrappers of several launches. Each
-// machine selects its own launches when it renders the template.
-func multiLaunchCommandTemplate(launches []*pendingLaunch) string {
-	type group struct {
-		matchTerms        []string // see launchPayload.matchTerms
-		launchesByMachine map[string][]string
-	}
-	var groups []*group
-	for _, launch := range launches {
-		payload := launch.publication.payload
-		i := slices.IndexFunc(groups, func(g *group) bool { return slices.Equal(g.matchTerms, payload.matchTerms) })
-		if i < 0 {
-			i = len(groups)
-			groups = append(groups, &group{
-				matchTerms: payload.matchTerms, launchesByMachine: make(map[string][]string),
-			})
-		}
-		for _, id := range launch.machines {
-			groups[i].launchesByMachine[id] = append(groups[i].launchesByMachine[id], payload.id+":"+payload.token)
-		}
-	}
-	var template strings.Builder
-	for _, g := range groups {
-		template.WriteString("{% set mine = {")
-		for _, id := range slices.Sorted(maps.Keys(g.launchesByMachine)) {
-			words := strings.Join(g.launchesByMachine[id], " ")
-			template.WriteString(jinjaString(id) + ": " + jinjaString(words) + ", ")
-		}
-		template.WriteString("}.get(opts['id'] | string) %}{% if mine %}")
-		if g.matchTerms != nil {
-			template.WriteString("{{ '+' if " + jinjaMatchCondition(g.matchTerms) + " else '-' }} ")
-		} else {
-			template.WriteString("+ ")
-		}
-		template.WriteString("{{ mine }} {% endif %}")
-	}
-	payload := launches[0].publication.payload
-	return payload.wrapperShellCommand(bundleScript,
-		"'"+template.String()+"'", "--machine", machineTemplate, "--cluster", payload.cluster,
-		"--urls", shellQuote(strings.Join(payload.urls, ",")), "--pin", payload.pin,
-		"--window", payload.window.String(), "--identity", payload.identity,
-	)
-}
-
-// extractLaunchFailure returns the failure of the given launch, or nil if r reports none. r must be a minion's result
-// for a bundle, which is one Salt job that starts several launches.
-func (r *Return) extractLaunchFailure(launchID saltpeter.LaunchID) *Return {
-	if r.Refused != "" {
-		return r
-	}
-	for line := range strings.Lines(r.Stdout) {
-		if rest, ok := strings.CutPrefix(line, launchID.String()+" "); ok {
-			codeText, text, _ := strings.Cut(rest, " ")
-			code, _ := strconv.Atoi(codeText)
-			return &Return{Minion: r.Minion, Code: max(code, 1), Stdout: text}
-		}
-	}
-	if r.Code != 0 && r.Stdout == "" { // the script itself failed
-		return r
-	}
-	return nil
 }
 
 // Gathers reports whether concurrent launches may be combined into one Salt job. It implements scheduler.BatchLauncher.

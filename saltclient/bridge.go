@@ -28,6 +28,8 @@ const (
 	// bridgeUnansweredCallTimeout is the longest wait for a response after a call's deadline. After that, bridge.py is
 	// killed, even if it is still sending other messages.
 	bridgeUnansweredCallTimeout = 30 * time.Second
+	// minBridgeRestartDelay is the delay before the first restart of bridge.py. It doubles with each further restart.
+	minBridgeRestartDelay = 250 * time.Millisecond
 	// maxBridgeRestartDelay is the longest delay before bridge.py is restarted.
 	maxBridgeRestartDelay = 30 * time.Second
 	// defaultBridgeCallTimeout is the timeout for calls whose context has no deadline.
@@ -46,7 +48,12 @@ type BridgeOptions struct {
 }
 
 // bridgeTimeouts holds the bridge's timing parameters, so that tests can shorten them.
-type bridgeTimeouts struct{ start, hung, stuck, restartDelay time.Duration }
+type bridgeTimeouts struct {
+	start        time.Duration // defaults to bridgeStartTimeout
+	hung         time.Duration // defaults to bridgeHungTimeout
+	stuck        time.Duration // defaults to bridgeUnansweredCallTimeout
+	restartDelay time.Duration // defaults to minBridgeRestartDelay
+}
 
 // Bridge is a Master for the Salt master on this host. It runs bridge.py in Salt's own Python interpreter. It does not
 // need salt-api or any Salt permissions, but must run as root or as the master's user.
@@ -79,9 +86,13 @@ func NewBridge(opts BridgeOptions) *Bridge {
 	timeouts.start = cmp.Or(timeouts.start, bridgeStartTimeout)
 	timeouts.hung = cmp.Or(timeouts.hung, bridgeHungTimeout)
 	timeouts.stuck = cmp.Or(timeouts.stuck, bridgeUnansweredCallTimeout)
-	timeouts.restartDelay = cmp.Or(timeouts.restartDelay, 250*time.Millisecond)
+	timeouts.restartDelay = cmp.Or(timeouts.restartDelay, minBridgeRestartDelay)
+
 	return &Bridge{
-		opts: opts, returns: newReturnCache(), saltLog: newLogForwarder(opts.Logger), changed: make(chan struct{}),
+		opts:    opts,
+		returns: newReturnCache(),
+		saltLog: newLogForwarder(opts.Logger),
+		changed: make(chan struct{}),
 	}
 }
 
@@ -91,7 +102,7 @@ func (b *Bridge) Name() string { return b.opts.Name }
 // Run keeps the bridge process running until ctx is done. It restarts the process, with exponential backoff, whenever
 // the process exits or is killed for hanging.
 func (b *Bridge) Run(ctx context.Context) error {
-	defer b.setProcess(nil, errors.New("the bridge to salt has ended"))
+	defer b.setUnavailable(errors.New("the bridge to salt has ended"))
 	delay := b.opts.timeouts.restartDelay
 	lastLogged := ""
 	for ctx.Err() == nil {
@@ -109,7 +120,7 @@ func (b *Bridge) Run(ctx context.Context) error {
 				delay = b.opts.timeouts.restartDelay
 			}
 		} else {
-			b.setProcess(nil, err)
+			b.setUnavailable(err)
 			if lastLogged != err.Error() {
 				lastLogged = err.Error()
 				b.opts.Logger.Error("bridge to salt can't be started, retrying", "master", b.opts.Name, "err", err)
@@ -130,15 +141,29 @@ func (b *Bridge) runProcessOnce(ctx context.Context) (ready bool, err error) {
 		}
 	}
 	p := newBridgeProcess(b, python)
-	return p.runProcess(ctx, func() { b.setProcess(p, nil) }, func() { b.setProcess(nil, nil) })
+	onReady := func() { b.setProcess(p) }
+	onExit := func() { b.setProcess(nil) } // calls now wait for the restart
+	return p.runProcess(ctx, onReady, onExit)
 }
 
-// setProcess sets the bridge.py process that serves calls, or the error that kept it from starting. If both arguments
-// are nil, calls block until a process is set.
-func (b *Bridge) setProcess(p *bridgeProcess, startErr error) {
+// setProcess sets the bridge.py process that serves calls. If p is nil, calls wait for the next process.
+func (b *Bridge) setProcess(p *bridgeProcess) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.current, b.startErr = p, startErr
+	b.current, b.startErr = p, nil
+	b.wakeWaitingCalls()
+}
+
+// setUnavailable makes all calls fail with err until setProcess is called.
+func (b *Bridge) setUnavailable(err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.current, b.startErr = nil, err
+	b.wakeWaitingCalls()
+}
+
+// wakeWaitingCalls wakes the callers that are blocked in waitForProcess. b.mu must be held.
+func (b *Bridge) wakeWaitingCalls() {
 	close(b.changed)
 	b.changed = make(chan struct{})
 }

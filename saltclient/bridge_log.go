@@ -13,7 +13,9 @@ import (
 const (
 	// maxLogLineBytes limits the length of a line of Salt's output in the node's log.
 	maxLogLineBytes = 2 << 10
-	// logBurst is how many lines may be logged in a burst. After that, the limit is one line per second.
+	// logLinesPerSecond is the rate limit for copying Salt's output to the node's log.
+	logLinesPerSecond = 1
+	// logBurst is how many lines of Salt's output may be logged at once before the rate limit applies.
 	logBurst = 20
 )
 
@@ -27,7 +29,7 @@ type logForwarder struct {
 }
 
 func newLogForwarder(logger *slog.Logger) *logForwarder {
-	return &logForwarder{logger: logger, limiter: rate.NewLimiter(1, logBurst)}
+	return &logForwarder{logger: logger, limiter: rate.NewLimiter(logLinesPerSecond, logBurst)}
 }
 
 // forwardLines logs each line from r until reading fails. It truncates long lines.

@@ -1,7 +1,6 @@
 package saltclient
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"encoding/pem"
@@ -13,10 +12,20 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// These error classes are set by the Go side. All others come from bridge.py.
+// A failed call has an error class. bridge.py reports most classes, but the node sets these two itself.
 const (
-	errorClassExited  = "gone" // the process exited during the call
-	errorClassTimeout = "late" // no response arrived before the deadline
+	// errorClassExited marks a call that failed because bridge.py exited after the request was sent.
+	errorClassExited = "gone"
+	// errorClassTimeout marks a call that bridge.py did not answer before the deadline.
+	errorClassTimeout = "late"
+)
+
+const (
+	// pingEventBusTimeout is how long a ping waits for bridge.py to connect to the master's event bus.
+	pingEventBusTimeout = 3 * time.Second
+	// healthEventBusTimeout is how long a health check waits for bridge.py to connect to the master's event bus. It
+	// connects about 0.2 s after it starts.
+	healthEventBusTimeout = 2 * time.Second
 )
 
 // bridgeErrorClasses maps the error classes that bridge.py reports to Go errors.
@@ -34,7 +43,7 @@ func (b *Bridge) Resolve(ctx context.Context, e TargetExpression) (MatchResult, 
 	if err := e.validate(); err != nil {
 		return matched, err
 	}
-	err := b.call(ctx, "resolve", map[string]any{"type": e.Type, "text": e.Text}, &matched, ErrUnreachable, nil)
+	err := b.query(ctx, "resolve", map[string]any{"type": e.Type, "text": e.Text}, &matched)
 	return matched, err
 }
 
@@ -69,7 +78,8 @@ func (b *Bridge) publish(ctx context.Context, jid string, p *Publication) ([]str
 		fields["expires"] = p.Deadline
 	}
 	var resp struct{ Minions []string }
-	err := b.call(ctx, "publish", fields, &resp, ErrOutcomeUnknown, nil)
+	req := bridgeRequest{op: "publish", fields: fields, result: &resp, unknownOutcomeErr: ErrOutcomeUnknown}
+	err := b.call(ctx, req)
 	return resp.Minions, err
 }
 
@@ -84,8 +94,8 @@ func (b *Bridge) Ping(ctx context.Context, ping Ping, answered func(minion strin
 	if err != nil {
 		return err
 	}
-	busCtx, cancel := context.WithTimeout(ctx, 3*time.Second)
-	defer cancel()
+	busCtx, cancelBus := context.WithTimeout(ctx, pingEventBusTimeout)
+	defer cancelBus()
 	if err := proc.waitForEventBus(busCtx); err != nil {
 		return err
 	}
@@ -105,6 +115,14 @@ func (b *Bridge) Ping(ctx context.Context, ping Ping, answered func(minion strin
 			}
 		}
 	}
+	return waitForBridgePingReplies(ctx, proc, replies, pending, answered)
+}
+
+// waitForBridgePingReplies calls answered for each minion that replies, until no minion is pending or ctx is done.
+// Reaching ctx's deadline is not an error.
+func waitForBridgePingReplies(
+	ctx context.Context, proc *bridgeProcess, replies <-chan string, pending map[string]bool, answered func(string),
+) error {
 	for len(pending) > 0 {
 		select {
 		case minion := <-replies:
@@ -122,21 +140,14 @@ func (b *Bridge) Ping(ctx context.Context, ping Ping, answered func(minion strin
 	return nil
 }
 
-func stringSet(ids []string) map[string]bool {
-	set := make(map[string]bool, len(ids))
-	for _, id := range ids {
-		set[id] = true
-	}
-	return set
-}
-
 // Returns returns the results received from the master's event bus. It looks up missing results in the master's job
 // cache.
 func (b *Bridge) Returns(
 	ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int,
 ) ([]Return, error) {
 	jid := id.String()
-	err := b.fetchReturns(ctx, jid, b.returns.takeMinionsDueForLookup(jid, minions, time.Now()), outputLimit)
+	missing := b.returns.takeMinionsDueForLookup(jid, minions, time.Now())
+	err := b.fetchReturns(ctx, jid, missing, outputLimit)
 	return b.returns.returnsForMinions(jid, minions), err
 }
 
@@ -147,13 +158,22 @@ func (b *Bridge) fetchReturns(ctx context.Context, jid string, minions []string,
 	}
 	start := time.Now()
 	fields := map[string]any{"jid": jid, "minions": minions, "output": outputLimit}
-	err := b.call(ctx, "lookup", fields, &struct{}{}, ErrUnreachable, func(part json.RawMessage) error {
+
+	// bridge.py sends each minion's result as a partial response. The final response is empty.
+	cacheReturn := func(part json.RawMessage) error {
 		var r rawMinionReturn
 		if err := json.Unmarshal(part, &r); err != nil {
 			return err
 		}
 		b.returns.addReturn(jid, r)
 		return nil
+	}
+	err := b.call(ctx, bridgeRequest{
+		op:                "lookup",
+		fields:            fields,
+		result:            &struct{}{},
+		unknownOutcomeErr: ErrUnreachable,
+		onPart:            cacheReturn,
 	})
 	if err != nil {
 		b.returns.recordJobCacheLookupFailure(jid)
@@ -169,7 +189,7 @@ func (b *Bridge) Key(ctx context.Context, minion string) ([]byte, error) {
 		return nil, fmt.Errorf("%w: %q can't be a minion's id", ErrNoKey, minion)
 	}
 	var resp struct{ PEM string }
-	if err := b.call(ctx, "key", map[string]any{"minion": minion}, &resp, ErrUnreachable, nil); err != nil {
+	if err := b.query(ctx, "key", map[string]any{"minion": minion}, &resp); err != nil {
 		return nil, err
 	}
 	if block, _ := pem.Decode([]byte(resp.PEM)); block == nil {
@@ -189,13 +209,12 @@ func (b *Bridge) Health(ctx context.Context) (Health, error) {
 		Keys          int
 	}
 	if proc, err := b.waitForProcess(ctx); err == nil {
-		// The event bus connects about 0.2 s after the process starts.
-		busCtx, cancel := context.WithTimeout(ctx, 2*time.Second)
+		busCtx, cancel := context.WithTimeout(ctx, healthEventBusTimeout)
 		_ = proc.waitForEventBus(busCtx) // the response includes the state of the bus
 		cancel()
 	}
 	start := time.Now()
-	if err := b.call(ctx, "health", map[string]any{}, &resp, ErrUnreachable, nil); err != nil {
+	if err := b.query(ctx, "health", map[string]any{}, &resp); err != nil {
 		return Health{}, err
 	}
 	health := Health{Version: resp.Salt, Took: time.Since(start), Filtered: resp.Filtered, Minions: resp.Keys}
@@ -217,31 +236,48 @@ func (b *Bridge) Health(ctx context.Context) (Health, error) {
 const noDataCacheNote = "minion_data_cache is off, so grain and pillar targets match all minions, " +
 	"and most end as not started: set it to True"
 
-// call sends a request to bridge.py and decodes the response into result. If a failure leaves the outcome of the
-// request unknown, the returned error wraps unknownOutcomeErr. The optional onPart callback receives each partial
-// response.
-func (b *Bridge) call(
-	ctx context.Context, op string, fields map[string]any, result any, unknownOutcomeErr error,
-	onPart func(json.RawMessage) error,
-) error {
+// bridgeRequest describes one operation for bridge.py to perform.
+type bridgeRequest struct {
+	op     string         // name of the operation, such as "publish"
+	fields map[string]any // arguments of the operation
+	result any            // pointer to the value that the response is decoded into
+	// unknownOutcomeErr is the error to wrap if a failure leaves it unknown whether the operation was performed.
+	unknownOutcomeErr error
+	// onPart receives each partial response. It may be nil.
+	onPart func(json.RawMessage) error
+}
+
+// query performs an operation that publishes nothing, and decodes the response into result.
+func (b *Bridge) query(ctx context.Context, op string, fields map[string]any, result any) error {
+	return b.call(ctx, bridgeRequest{op: op, fields: fields, result: result, unknownOutcomeErr: ErrUnreachable})
+}
+
+// call sends a request to bridge.py and decodes the response into req.result.
+func (b *Bridge) call(ctx context.Context, req bridgeRequest) error {
 	ctx, cancel := ensureDeadline(ctx)
 	defer cancel()
 	proc, err := b.waitForProcess(ctx)
 	if err != nil {
 		return err
 	}
-	line, err := proc.call(ctx, op, fields, onPart)
+
+	resp, err := proc.call(ctx, req.op, req.fields, req.onPart)
 	if err != nil {
 		return err
 	}
-	switch {
-	case line.Class == errorClassTimeout:
-		return fmt.Errorf("%w: the bridge: %s: %w", unknownOutcomeErr, line.Error, ctx.Err())
-	case line.Error != "":
-		return fmt.Errorf("%w: %s", cmp.Or(bridgeErrorClasses[line.Class], unknownOutcomeErr), line.Error)
+	if resp.Class == errorClassTimeout {
+		return fmt.Errorf("%w: the bridge: %s: %w", req.unknownOutcomeErr, resp.Error, ctx.Err())
 	}
-	if err := json.Unmarshal(line.OK, result); err != nil {
-		return fmt.Errorf("decode bridge's answer to %s: %w", op, err)
+	if resp.Error != "" {
+		class, isKnown := bridgeErrorClasses[resp.Class]
+		if !isKnown {
+			class = req.unknownOutcomeErr
+		}
+		return fmt.Errorf("%w: %s", class, resp.Error)
+	}
+
+	if err := json.Unmarshal(resp.OK, req.result); err != nil {
+		return fmt.Errorf("decode bridge's answer to %s: %w", req.op, err)
 	}
 	return nil
 }

@@ -1,11 +1,8 @@
 package saltclient
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -17,8 +14,6 @@ import (
 	"sync"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -29,6 +24,8 @@ const (
 	maxQueuedRequests = 1024
 	// bridgeExitTimeout is how long the bridge may take to exit after its stdin is closed, before it is killed.
 	bridgeExitTimeout = 2 * time.Second
+	// hangChecksPerTimeout is how many times the node checks for a hanging bridge.py within bridgeHungTimeout.
+	hangChecksPerTimeout = 5
 )
 
 // bridgeProcess is one running instance of bridge.py. Dedicated goroutines write the requests and read the responses,
@@ -50,37 +47,14 @@ type bridgeProcess struct {
 	exitErr    error // why the process exited or was killed
 }
 
-// bridgeCall is one request to the bridge and its response.
-type bridgeCall struct {
-	id        uint64
-	line      []byte
-	deadline  time.Time
-	writtenAt time.Time                   // zero until the request is written
-	onPart    func(json.RawMessage) error // receives partial responses; may be nil
-	done      chan struct{}               // closed when response is set
-	response  bridgeMessage
-	overdue   bool // checkForHang has already seen this call overdue once
-}
-
-// bridgeMessage is one line of the bridge's output: an event, a response or a partial response.
-type bridgeMessage struct {
-	Event    string          `json:"event"`
-	Protocol int             `json:"protocol"`
-	Salt     string          `json:"salt"`
-	Up       bool            `json:"up"`
-	ID       uint64          `json:"id"`
-	OK       json.RawMessage `json:"ok"`
-	Part     json.RawMessage `json:"part"`
-	Error    string          `json:"error"`
-	Class    string          `json:"class"`
-	JID      string          `json:"jid"`
-	rawMinionReturn
-}
-
 func newBridgeProcess(bridge *Bridge, python string) *bridgeProcess {
 	return &bridgeProcess{
-		bridge: bridge, python: python, queue: make(chan *bridgeCall, maxQueuedRequests), exited: make(chan struct{}),
-		pending: make(map[uint64]*bridgeCall), busChanged: make(chan struct{}),
+		bridge:     bridge,
+		python:     python,
+		queue:      make(chan *bridgeCall, maxQueuedRequests),
+		exited:     make(chan struct{}),
+		pending:    make(map[uint64]*bridgeCall),
+		busChanged: make(chan struct{}),
 	}
 }
 
@@ -163,131 +137,21 @@ func (p *bridgeProcess) start() (stdin io.WriteCloser, stdout, stderr io.Reader,
 func bridgeEnvironment(nodeEnv []string) []string {
 	env := slices.DeleteFunc(slices.Clone(nodeEnv), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
-		return name == "NOTIFY_SOCKET" || name == "PYTHONSTARTUP" || name == "LANG" ||
-			strings.HasPrefix(name, "SUDO_") || strings.HasPrefix(name, "SALTPETER_") ||
-			strings.HasPrefix(name, "SPCTL_") || strings.HasPrefix(name, "LC_")
+		isNodeSetting := name == "NOTIFY_SOCKET" ||
+			strings.HasPrefix(name, "SALTPETER_") || strings.HasPrefix(name, "SPCTL_")
+		isLocale := name == "LANG" || strings.HasPrefix(name, "LC_")
+		// With the SUDO_ variables, Salt would check the permissions of the user who ran sudo.
+		isFromSudo := strings.HasPrefix(name, "SUDO_")
+		return isNodeSetting || isLocale || isFromSudo || name == "PYTHONSTARTUP"
 	})
 	return append(env, "LANG=C.UTF-8", "PYTHONUNBUFFERED=1", "PYTHONWARNINGS=ignore")
-}
-
-// kill kills the process group immediately. Only the first reason is recorded.
-func (p *bridgeProcess) kill(reason error) {
-	p.mu.Lock()
-	p.exitErr = cmp.Or(p.exitErr, reason)
-	p.mu.Unlock()
-	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
-}
-
-// markExited fails all pending calls and closes p.exited. The process must have exited.
-func (p *bridgeProcess) markExited(reason error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.exitErr = cmp.Or(p.exitErr, reason)
-	for id, call := range p.pending {
-		call.response = bridgeMessage{Error: "the bridge ended: " + p.exitErr.Error(), Class: errorClassExited}
-		if call.writtenAt.IsZero() {
-			call.response.Class = "unreachable"
-		}
-		delete(p.pending, id)
-		close(call.done)
-	}
-	close(p.exited)
-}
-
-// writeRequests writes queued requests to stdin until the process exits. It skips requests whose callers have given up.
-func (p *bridgeProcess) writeRequests(stdin io.WriteCloser) {
-	defer stdin.Close()
-	for {
-		select {
-		case <-p.exited:
-			return
-		case call := <-p.queue:
-			p.mu.Lock()
-			_, isPending := p.pending[call.id]
-			if isPending {
-				call.writtenAt = time.Now()
-			}
-			p.mu.Unlock()
-			if !isPending {
-				continue
-			}
-			if _, err := stdin.Write(call.line); err != nil {
-				return // stdout closes too, which ends runProcess
-			}
-		}
-	}
-}
-
-// readResponses reads and handles the messages from bridge.py until stdout closes. It calls onReady at the first
-// "hello" event, with which bridge.py announces that it is ready.
-func (p *bridgeProcess) readResponses(stdout io.Reader, onReady func()) {
-	lines := bufio.NewScanner(stdout)
-	lines.Buffer(make([]byte, 64<<10), maxBridgeLineBytes)
-	gotHello := false
-	for lines.Scan() {
-		var line bridgeMessage
-		if err := json.Unmarshal(bytes.TrimSpace(lines.Bytes()), &line); err != nil {
-			p.bridge.saltLog.logLine(p.bridge.opts.Name, "unexpected output from the bridge: "+lines.Text())
-			continue
-		}
-		if len(line.Error) > maxLogLineBytes { // the text is copied into errors and logs
-			line.Error = strings.ToValidUTF8(line.Error[:maxLogLineBytes], "") + "…"
-		}
-		switch {
-		case line.Event == "fatal":
-			p.kill(errors.New(line.Error))
-		case line.Event == "hello" && line.Protocol != bridgeProtocol:
-			p.kill(fmt.Errorf("the bridge speaks protocol %d, this node %d", line.Protocol, bridgeProtocol))
-		case line.Event == "hello" && !gotHello:
-			gotHello = true
-			p.bridge.opts.Logger.Info("bridge to salt is ready",
-				"master", p.bridge.opts.Name, "salt", line.Salt, "python", p.python)
-			onReady()
-		default:
-			p.handleMessage(&line)
-		}
-	}
-	if err := lines.Err(); err != nil && !errors.Is(err, os.ErrClosed) {
-		p.kill(fmt.Errorf("read from bridge: %w", err))
-	}
-}
-
-// handleMessage handles one message from bridge.py. The message is a minion's result, a change in the connection to the
-// master's event bus, or a response (possibly partial) to a pending call.
-func (p *bridgeProcess) handleMessage(line *bridgeMessage) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.lastLineAt = time.Now()
-	switch line.Event {
-	case "return":
-		p.bridge.returns.addReturn(line.JID, line.rawMinionReturn)
-		return
-	case "bus":
-		p.busUp = line.Up
-		close(p.busChanged)
-		p.busChanged = make(chan struct{})
-		return
-	}
-	call := p.pending[line.ID]
-	if call == nil {
-		return // the call is no longer pending
-	}
-	if line.Part != nil {
-		if call.onPart != nil {
-			_ = call.onPart(line.Part)
-		}
-		return
-	}
-	call.response = *line
-	delete(p.pending, line.ID)
-	close(call.done)
 }
 
 // supervise stops the process when ctx is done, and kills it if it does not start in time or hangs.
 func (p *bridgeProcess) supervise(ctx context.Context, stdin io.Closer, hello chan struct{}) {
 	startTimer := time.NewTimer(p.bridge.opts.timeouts.start)
 	defer startTimer.Stop()
-	ticker := time.NewTicker(p.bridge.opts.timeouts.hung / 5)
+	ticker := time.NewTicker(p.bridge.opts.timeouts.hung / hangChecksPerTimeout)
 	defer ticker.Stop()
 	done := ctx.Done()
 	var exitTimeout <-chan time.Time
@@ -340,83 +204,26 @@ func (p *bridgeProcess) checkForHang(now time.Time) error {
 	return nil
 }
 
-// call sends a request and waits for the response. ctx must have a deadline, after which the bridge also drops the
-// request.
-func (p *bridgeProcess) call(
-	ctx context.Context, op string, fields map[string]any, onPart func(json.RawMessage) error,
-) (bridgeMessage, error) {
-	deadline, _ := ctx.Deadline()
-	call := &bridgeCall{deadline: deadline, onPart: onPart, done: make(chan struct{})}
-	expires, ok := fields["expires"].(time.Time)
-	if !ok || expires.After(deadline) {
-		expires = deadline
-	}
-	var now unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &now); err != nil {
-		return bridgeMessage{}, fmt.Errorf("read clock: %w", err)
-	}
-	fields["op"] = op
-	fields["expires"] = (time.Duration(now.Nano()) + time.Until(expires)).Seconds()
-	if err := p.enqueue(call, fields); err != nil {
-		return bridgeMessage{}, err
-	}
-	select {
-	case <-call.done:
-		return call.response, nil
-	case <-ctx.Done():
-	}
+// kill kills the process group immediately. Only the first reason is recorded.
+func (p *bridgeProcess) kill(reason error) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	if call.writtenAt.IsZero() { // removing the call ensures that it is never written
-		delete(p.pending, call.id)
-		return bridgeMessage{}, fmt.Errorf("%w: the bridge is not reading requests: %w", ErrUnreachable, ctx.Err())
-	}
-	call.onPart = nil
-	return bridgeMessage{Error: "no answer in time", Class: errorClassTimeout}, nil
+	p.exitErr = cmp.Or(p.exitErr, reason)
+	p.mu.Unlock()
+	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
 }
 
-// enqueue assigns an ID to call, encodes the request and queues it for writing. It fails if the queue is full.
-func (p *bridgeProcess) enqueue(call *bridgeCall, fields map[string]any) error {
+// markExited fails all pending calls and closes p.exited. The process must have exited.
+func (p *bridgeProcess) markExited(reason error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	select {
-	case <-p.exited:
-		return fmt.Errorf("%w: %w", ErrUnreachable, p.exitErr)
-	default:
-	}
-	p.lastID++
-	call.id = p.lastID
-	fields["id"] = p.lastID
-	line, err := json.Marshal(fields)
-	if err != nil {
-		return fmt.Errorf("encode request: %w", err)
-	}
-	line = append(line, '\n')
-	call.line = line
-	select {
-	case p.queue <- call:
-		p.pending[call.id] = call
-		return nil
-	default:
-		return fmt.Errorf("%w: %d requests are waiting for the bridge", ErrUnreachable, maxQueuedRequests)
-	}
-}
-
-// waitForEventBus waits until bridge.py is connected to the master's event bus.
-func (p *bridgeProcess) waitForEventBus(ctx context.Context) error {
-	for {
-		p.mu.Lock()
-		up, changed := p.busUp, p.busChanged
-		p.mu.Unlock()
-		if up {
-			return nil
+	p.exitErr = cmp.Or(p.exitErr, reason)
+	for id, call := range p.pending {
+		call.response = bridgeMessage{Error: "the bridge ended: " + p.exitErr.Error(), Class: errorClassExited}
+		if call.writtenAt.IsZero() {
+			call.response.Class = "unreachable"
 		}
-		select {
-		case <-changed:
-		case <-p.exited:
-			return fmt.Errorf("%w: the bridge ended", ErrUnreachable)
-		case <-ctx.Done():
-			return fmt.Errorf("%w: the master's event bus is silent", ErrUnreachable)
-		}
+		delete(p.pending, id)
+		close(call.done)
 	}
+	close(p.exited)
 }

@@ -45,7 +45,7 @@ func pythonCandidates(searchPath string) []pythonCandidate {
 	var candidates []pythonCandidate
 	seen := make(map[string]bool)
 	add := func(python, source string) {
-		if info, err := os.Stat(python); err == nil && !info.IsDir() && info.Mode()&0o111 != 0 && !seen[python] {
+		if isExecutableFile(python) && !seen[python] {
 			seen[python] = true
 			candidates = append(candidates, pythonCandidate{python, source})
 		}
@@ -70,6 +70,11 @@ func pythonCandidates(searchPath string) []pythonCandidate {
 	return candidates
 }
 
+func isExecutableFile(file string) bool {
+	info, err := os.Stat(file)
+	return err == nil && !info.IsDir() && info.Mode()&0o111 != 0
+}
+
 // shebangPython returns the Python interpreter named in the "#!" line of file, or "" if there is none.
 func shebangPython(file, searchPath string) string {
 	f, err := os.Open(file)
@@ -81,21 +86,31 @@ func shebangPython(file, searchPath string) string {
 	if err != nil || !strings.HasPrefix(string(line), "#!") {
 		return ""
 	}
-	words := strings.Fields(string(line[2:]))
+
+	// Skip env and its flags, as in "#!/usr/bin/env -S python3".
+	words := strings.Fields(string(line[len("#!"):]))
 	for len(words) > 0 && (filepath.Base(words[0]) == "env" || strings.HasPrefix(words[0], "-")) {
 		words = words[1:]
 	}
 	if len(words) == 0 || !strings.HasPrefix(filepath.Base(words[0]), "python") {
 		return ""
 	}
-	if filepath.IsAbs(words[0]) {
-		return words[0]
+	return findProgram(words[0], searchPath)
+}
+
+// findProgram returns the absolute path of a program, or "" if it is not found. A relative name is looked up in the
+// absolute directories of searchPath.
+func findProgram(name, searchPath string) string {
+	if filepath.IsAbs(name) {
+		return name
 	}
 	for _, dir := range filepath.SplitList(searchPath) {
-		if file := filepath.Join(dir, words[0]); filepath.IsAbs(file) {
-			if _, err := os.Stat(file); err == nil {
-				return file
-			}
+		file := filepath.Join(dir, name)
+		if !filepath.IsAbs(file) {
+			continue
+		}
+		if _, err := os.Stat(file); err == nil {
+			return file
 		}
 	}
 	return ""

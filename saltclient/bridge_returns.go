@@ -20,6 +20,9 @@ const (
 	// lookup is, the longer the interval.
 	minLookupInterval = 5 * time.Second
 	maxLookupInterval = 20 * time.Second
+	// lookupDelayFactor spaces out slow job cache lookups. Each second that a lookup takes delays the next lookup by
+	// this many seconds.
+	lookupDelayFactor = 20
 )
 
 // rawMinionReturn is a minion's result of a job (a "return" in Salt's terms), in Salt's JSON format.
@@ -31,36 +34,43 @@ type rawMinionReturn struct {
 	LeftOut int             `json:"left_out"` // bytes truncated by bridge.py
 }
 
-// decode converts a minion's result from Salt's JSON format to a Return. It handles two special cases:
-//   - If Salt itself failed, the return value is an error message. It goes into the Refused field.
-//   - If the command timed out, Salt reports code 0, and the real exit code is inside the return value.
+// decode converts a minion's result from Salt's JSON format to a Return.
 func (r rawMinionReturn) decode() Return {
 	out := Return{Minion: r.Minion, Success: r.Success == nil || *r.Success, LeftOut: r.LeftOut}
 	if r.Code != nil {
 		out.Code = *r.Code
 	}
-	var text string
-	var cmdResult struct {
-		Code   *int `json:"retcode"`
-		Stdout *string
-		Stderr string
-	}
-	switch {
-	case json.Unmarshal(r.Return, &text) == nil && len(r.Return) > 0 && r.Return[0] == '"':
+
+	// A string is Salt's error message if the job failed, and the function's output otherwise.
+	if text, isString := decodeJSONString(r.Return); isString {
 		if out.Code != 0 || !out.Success {
 			out.Refused = text
 		} else {
 			out.Stdout = text
 		}
-	case json.Unmarshal(r.Return, &cmdResult) == nil && cmdResult.Stdout != nil:
-		out.Stdout = *cmdResult.Stdout
-		out.Stderr = cmdResult.Stderr
-		if cmdResult.Code != nil {
-			// If the outer code is 0 but the inner one is not, the minion killed the command at its timeout.
-			out.TimedOut = *cmdResult.Code != 0 && r.Code != nil && *r.Code == 0
-			out.Code = *cmdResult.Code
+		return out
+	}
+
+	// cmd.run_all returns an object with the command's output and exit code.
+	var command struct {
+		Code   *int `json:"retcode"`
+		Stdout *string
+		Stderr string
+	}
+	if err := json.Unmarshal(r.Return, &command); err == nil && command.Stdout != nil {
+		out.Stdout = *command.Stdout
+		out.Stderr = command.Stderr
+		if command.Code != nil {
+			// If the minion killed the command at its timeout, the job has code 0 although the command failed.
+			jobHasCodeZero := r.Code != nil && *r.Code == 0
+			out.TimedOut = jobHasCodeZero && *command.Code != 0
+			out.Code = *command.Code
 		}
-	case string(r.Return) != "null":
+		return out
+	}
+
+	// Any other value is kept as JSON text.
+	if string(r.Return) != "null" {
 		out.Stdout = string(r.Return)
 	}
 	return out
@@ -86,7 +96,9 @@ type jobReturns struct {
 
 func newReturnCache() *returnCache {
 	return &returnCache{
-		maxBytes: maxCachedReturnBytes, jobs: make(map[string]*jobReturns), listeners: make(map[string]func(string)),
+		maxBytes:  maxCachedReturnBytes,
+		jobs:      make(map[string]*jobReturns),
+		listeners: make(map[string]func(string)),
 	}
 }
 
@@ -102,23 +114,26 @@ func (c *returnCache) getOrAddJob(jid string) *jobReturns {
 	return job
 }
 
-// evict drops the oldest jobs until the cache is within its limits. If the newest job alone is too large, evict drops
-// some of its returns. c.mu must be held.
+// evict drops results, oldest job first, until the cache is within its limits. c.mu must be held.
 func (c *returnCache) evict() {
+	// Drop whole jobs, but keep the newest one.
 	for len(c.order) > 1 && (len(c.order) > maxCachedJobs || c.bytes > c.maxBytes) {
-		for _, ret := range c.jobs[c.order[0]].minions {
+		oldestID := c.order[0]
+		for _, ret := range c.jobs[oldestID].minions {
 			c.bytes -= ret.totalSize()
 		}
-		delete(c.jobs, c.order[0])
+		delete(c.jobs, oldestID)
 		c.order = slices.Delete(c.order, 0, 1)
 	}
-	last := c.jobs[c.order[len(c.order)-1]].minions
-	for minion, ret := range last {
+
+	// If the newest job alone is too large, drop some of its results.
+	newest := c.jobs[c.order[len(c.order)-1]]
+	for minion, ret := range newest.minions {
 		if c.bytes <= c.maxBytes {
 			return
 		}
 		c.bytes -= ret.totalSize()
-		delete(last, minion)
+		delete(newest.minions, minion)
 	}
 }
 
@@ -177,7 +192,10 @@ func (c *returnCache) recordJobCacheLookupSuccess(jid string, elapsed time.Durat
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	job := c.getOrAddJob(jid)
-	job.nextLookup = job.nextLookup.Add(min(20*elapsed, maxLookupInterval-minLookupInterval))
+
+	// takeMinionsDueForLookup has already added minLookupInterval.
+	extraDelay := min(lookupDelayFactor*elapsed, maxLookupInterval-minLookupInterval)
+	job.nextLookup = job.nextLookup.Add(extraDelay)
 }
 
 // totalSize returns the combined length of r's output and minion ID, in bytes.

@@ -32,10 +32,15 @@ func (c *WrapperCheck) Publication() (Publication, error) {
 	if err := payload.validateSharedFields(); err != nil {
 		return Publication{}, err
 	}
-	kwargs := cmdRunAllKwargs(payload.wrapperShellCommand(wrapperStartScript,
-		"check --json --machine", machineTemplate, "--cluster", c.Cluster,
-		"--urls", shellQuote(strings.Join(c.URLs, ",")), "--pin", c.Pin,
-	), wrapperCheckTimeout)
+
+	command := payload.wrapperShellCommand(wrapperStartScript,
+		"check", "--json",
+		"--machine", machineTemplate,
+		"--cluster", c.Cluster,
+		"--urls", shellQuote(strings.Join(c.URLs, ",")),
+		"--pin", c.Pin,
+	)
+	kwargs := cmdRunAllKwargs(command, wrapperCheckTimeout)
 	if len(c.Env) > 0 {
 		kwargs["env"] = c.Env
 	}

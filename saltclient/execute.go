@@ -1,12 +1,10 @@
 package saltclient
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -16,70 +14,6 @@ import (
 // through one master. Another master is tried only if the first one certainly published nothing. The minion's return is
 // the only source of information about the result.
 
-// slowMasterResultsWait is how long [Masters.Returned] waits for the other masters after the first one has responded.
-const slowMasterResultsWait = 500 * time.Millisecond
-
-// errNoQueryID is returned when minions can't be queried because Options.QuestionID is nil.
-var errNoQueryID = errors.New("querying minions is not configured")
-
-// wrapperlessPublication returns the Salt job that runs a job's command directly, without the wrapper. The Salt job
-// contains the command, so anyone who can see Salt's jobs can read it. A launch with the wrapper does not expose the
-// command in this way.
-func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time) Publication {
-	command := shellCommandLine(job.Shell, job.Command)
-	kwargs := map[string]any{
-		"cmd":             command,
-		"redirect_stderr": true,
-		"output_loglevel": "quiet",
-		"env":             wrapperlessCommandEnv(launch, job),
-	}
-	maps.Copy(kwargs, shellKwargs(job.Shell))
-	if job.Cwd != "" {
-		kwargs["cwd"] = job.Cwd
-	}
-	if job.User != "" {
-		kwargs["runas"] = job.User
-	}
-	if job.Timeout > 0 {
-		kwargs["timeout"] = int((job.Timeout + time.Second - 1) / time.Second)
-	}
-	target := jobTargetExpression(job)
-	if terms := target.termsCheckableByMinion(); terms != nil {
-		kwargs["template"] = "jinja"
-		kwargs["cmd"] = "{% if " + jinjaMatchCondition(terms) + " %}{{ " + jinjaString(command) + " }}{% else %}" +
-			targetMismatchCommandLine(job.Shell) + "{% endif %}"
-		if job.Cwd != "" { // Salt renders cwd as a template too
-			kwargs["cwd"] = "{{ " + jinjaString(job.Cwd) + " }}"
-		}
-	}
-	// The Python Saltpeter used cmd.run, but that returns 0 for a command that was killed at its timeout.
-	return Publication{
-		ID:       launch.ID,
-		Target:   target,
-		Function: "cmd.run_all",
-		Kwargs:   kwargs,
-		Deadline: deadline,
-		Output:   jobOutputLimit(job),
-	}
-}
-
-// wrapperlessCommandEnv returns the environment of a command that runs without the wrapper. It omits the job's env
-// setting, as the older Python version of Saltpeter does, but includes the default values of job parameters.
-func wrapperlessCommandEnv(launch *saltpeter.Launch, job *saltpeter.Job) map[string]string {
-	env := make(map[string]string)
-	for name := range job.Parameters {
-		if value, ok := job.Env[name]; ok {
-			env[name] = value
-		}
-	}
-	maps.Copy(env, launch.Variables)
-	env["SP_JOB_NAME"], env["SP_JOB_INSTANCE_NAME"] = launch.Job, launch.RunID
-	return env
-}
-
-// jobOutputLimit returns how many bytes of a command's output to fetch from Salt.
-func jobOutputLimit(job *saltpeter.Job) int { return int(min(job.OutputLimit, maxBridgeLineBytes/8)) }
-
 // Execute runs a job's command on the launch's machines without the wrapper, at most once on each. It publishes nothing
 // after the deadline.
 //
@@ -88,7 +22,6 @@ func jobOutputLimit(job *saltpeter.Job) int { return int(min(job.OutputLimit, ma
 func (m *Masters) Execute(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time,
 ) (unreached []string, err error) {
-	// bridge.py sends the output as one line of JSON. Leave room for escaping, which can turn one byte into six.
 	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
 		return launch.Machines, errNoMaster
@@ -100,12 +33,12 @@ func (m *Masters) Execute(
 		}
 		return out
 	}
-	unreached, errs := m.sendWithFailover(ctx, conns, launch.Machines, splitIntoLists,
-		func(c *masterConnection, mastersLeft int, part recipientGroup) ([]string, error) {
-			// Leave time for the other masters in case this one hangs.
-			timeout := time.Until(deadline) / time.Duration(mastersLeft)
-			return m.runCommandWithoutWrapper(ctx, c, p, timeout, part.machines)
-		})
+	send := func(c *masterConnection, mastersLeft int, group recipientGroup) ([]string, error) {
+		// Leave time for the other masters in case this one hangs.
+		timeout := time.Until(deadline) / time.Duration(mastersLeft)
+		return m.runCommandWithoutWrapper(ctx, c, p, timeout, group.machines)
+	}
+	unreached, errs := m.sendWithFailover(ctx, conns, launch.Machines, splitIntoLists, send)
 	return unreached, errors.Join(errs...)
 }
 
@@ -118,10 +51,10 @@ func (m *Masters) runCommandWithoutWrapper(
 	// recipients, but a machine that is missing from that list may still have received the job.
 	queryCtx, cancel := context.WithDeadline(ctx, p.Deadline)
 	defer cancel()
-	known, err := queryMaster(queryCtx, c, min(masterCallTimeout, timeout),
-		func(ctx context.Context, master Master) (MatchResult, error) {
-			return master.Resolve(ctx, TargetExpression{Type: "list", Text: machines})
-		})
+	resolve := func(ctx context.Context, master Master) (MatchResult, error) {
+		return master.Resolve(ctx, TargetExpression{Type: "list", Text: machines})
+	}
+	known, err := queryMaster(queryCtx, c, min(masterCallTimeout, timeout), resolve)
 	if err != nil {
 		return machines, err
 	}
@@ -155,83 +88,65 @@ func isDefinitelyNotPublished(err error) bool {
 	return errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDenied) || errors.Is(err, ErrExpression)
 }
 
-// Returned returns the results that the masters have received so far for a command started by Execute. It waits only
-// briefly for slow masters. If several masters have a result from the same machine, the first response wins.
-func (m *Masters) Returned(
-	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job,
-) ([]saltpeter.WrapperlessResult, error) {
-	conns := m.connectionsHealthyFirst()
-	if len(conns) == 0 {
-		return nil, errNoMaster
+// wrapperlessPublication returns the Salt job that runs a job's command directly, without the wrapper. The Salt job
+// contains the command, so anyone who can see Salt's jobs can read it. A launch with the wrapper does not expose the
+// command in this way.
+func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time) Publication {
+	command := shellCommandLine(job.Shell, job.Command)
+	kwargs := map[string]any{
+		"cmd":             command,
+		"redirect_stderr": true,
+		"output_loglevel": "quiet",
+		"env":             wrapperlessCommandEnv(launch, job),
 	}
-	byMinion := make(map[string]Return)
-	var errs []error
-	fetch := func(ctx context.Context, master Master) ([]Return, error) {
-		return master.Returns(ctx, launch.ID, launch.Machines, jobOutputLimit(job))
+	maps.Copy(kwargs, shellKwargs(job.Shell))
+	if job.Cwd != "" {
+		kwargs["cwd"] = job.Cwd
 	}
-	for _, reply := range queryAllMasters(ctx, conns, slowMasterResultsWait, fetch) {
-		for _, r := range reply.value {
-			if _, known := byMinion[r.Minion]; !known {
-				byMinion[r.Minion] = r
-			}
-		}
-		if reply.err != nil {
-			errs = append(errs, reply.err)
-		}
+	if job.User != "" {
+		kwargs["runas"] = job.User
 	}
-	if len(errs) == len(conns) {
-		return nil, errors.Join(errs...)
+	if job.Timeout > 0 {
+		kwargs["timeout"] = int((job.Timeout + time.Second - 1) / time.Second) // in seconds, rounded up
 	}
-	var out []saltpeter.WrapperlessResult
-	for _, machine := range launch.Machines {
-		if r, ok := byMinion[machine]; ok {
-			out = append(out, r.toWrapperlessResult(job.Shell))
+	target := jobTargetExpression(job)
+	if terms := target.termsCheckableByMinion(); terms != nil {
+		kwargs["template"] = "jinja"
+		kwargs["cmd"] = jinjaIfMinionMatches(terms, jinjaVerbatim(command), targetMismatchCommandLine(job.Shell))
+		if job.Cwd != "" { // Salt renders cwd as a template too
+			kwargs["cwd"] = jinjaVerbatim(job.Cwd)
 		}
 	}
-	return out, nil
+	// The Python Saltpeter used cmd.run, but that returns 0 for a command that was killed at its timeout.
+	return Publication{
+		ID:       launch.ID,
+		Target:   target,
+		Function: "cmd.run_all",
+		Kwargs:   kwargs,
+		Deadline: deadline,
+		Output:   jobOutputLimit(job),
+	}
 }
 
-// maxRejectionTextBytes limits how much of a Salt error is stored in the replicated state. The target's output contains
-// the full text.
-const maxRejectionTextBytes = 200
+// wrapperlessCommandEnv returns the environment of a command that runs without the wrapper. It omits the job's env
+// setting, as the older Python version of Saltpeter does, but includes the default values of job parameters.
+func wrapperlessCommandEnv(launch *saltpeter.Launch, job *saltpeter.Job) map[string]string {
+	env := make(map[string]string)
+	for name := range job.Parameters {
+		if value, ok := job.Env[name]; ok {
+			env[name] = value
+		}
+	}
+	maps.Copy(env, launch.Variables)
+	env["SP_JOB_NAME"], env["SP_JOB_INSTANCE_NAME"] = launch.Job, launch.RunID
+	return env
+}
 
-// trimmedValue is the placeholder that Salt puts in an event when a string is too long. The original string is lost.
-// Even the master's job cache lacks it, because the result is already trimmed on the minion.
-const trimmedValue = "VALUE_TRIMMED"
-
-// trimmedOutputText is stored in place of an output that Salt has replaced with trimmedValue.
-const trimmedOutputText = "Salt discarded the output because it exceeds max_event_size (1 MiB by default): " +
-	"print less, or raise that setting on the minion and the master"
-
-// toWrapperlessResult converts a minion's result to a saltpeter.WrapperlessResult. It is for commands that Salt ran
-// directly, without the wrapper. The shell argument is the job's shell, for use in error messages.
-func (r Return) toWrapperlessResult(shell string) saltpeter.WrapperlessResult {
-	if r.TimedOut {
-		r.Stdout = shortenTimeoutMessage(r.Stdout)
-	}
-	if r.Stdout == trimmedValue {
-		r.Stdout = trimmedOutputText
-	}
-	out := saltpeter.WrapperlessResult{
-		Machine: r.Minion, Code: r.Code, TimedOut: r.TimedOut, Output: []byte(r.Stdout + r.Stderr), LeftOut: r.LeftOut,
-	}
-	if r.isTargetMismatch() {
-		return saltpeter.WrapperlessResult{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.errorText()}
-	}
-	if shell != "" {
-		r.Refused = shortenShellStartError(shell, r.Refused)
-	}
-	if r.Refused != "" {
-		line, _, _ := strings.Cut(r.Refused, "\n")
-		out.Text = "salt: " + strings.ToValidUTF8(line[:min(len(line), maxRejectionTextBytes)], "")
-		out.Output = []byte(r.Refused)
-		out.Code = cmp.Or(out.Code, 1)
-	}
-	if r.IsWindowsShellMissing() {
-		out.Text = missingShellMessage(shell)
-		out.Output = []byte(r.Refused + "\n" + out.Text) // summaries show the last line
-	}
-	return out
+// jobOutputLimit returns how many bytes of a command's output to fetch from Salt.
+func jobOutputLimit(job *saltpeter.Job) int {
+	// bridge.py sends the output as one line of JSON. Leave room for escaping, which can turn one byte into six.
+	const maxOutputBytes = maxBridgeLineBytes / 8
+	return int(min(job.OutputLimit, maxOutputBytes))
 }
 
 // Running returns the machines that are still running a launch's command. It calls saltutil.find_job through every
@@ -244,7 +159,10 @@ func (m *Masters) Running(
 		return nil, err
 	}
 	for _, machine := range machines {
-		if r, ok := replies[machine]; ok && r.Refused == "" && r.Stdout != "" && r.Stdout != "{}" {
+		// find_job returns a description of the job while it runs, and an empty object otherwise.
+		reply, replied := replies[machine]
+		describesJob := reply.Refused == "" && reply.Stdout != "" && reply.Stdout != "{}"
+		if replied && describesJob {
 			running = append(running, machine)
 		}
 	}
@@ -265,6 +183,9 @@ func (m *Masters) Stop(ctx context.Context, launch *saltpeter.Launch, machines [
 	return err
 }
 
+// errNoQueryID is returned when minions can't be queried because Options.QuestionID is nil.
+var errNoQueryID = errors.New("querying minions is not configured")
+
 // callSaltutilForLaunch calls a saltutil function on the given machines, with a launch's job ID as its argument. The
 // call itself is published under a new job ID.
 func (m *Masters) callSaltutilForLaunch(
@@ -274,7 +195,6 @@ func (m *Masters) callSaltutilForLaunch(
 		return nil, errNoQueryID
 	}
 	kwargs := map[string]any{"jid": launchID.String()}
-	return m.QueryMinions(ctx, Publication{
-		ID: m.opts.QuestionID(machines), Function: function, Kwargs: kwargs,
-	}, machines)
+	p := Publication{ID: m.opts.QuestionID(machines), Function: function, Kwargs: kwargs}
+	return m.QueryMinions(ctx, p, machines)
 }

@@ -21,10 +21,10 @@ func queryAllMasters[T any](
 	ctx context.Context, connections []*masterConnection, gracePeriod time.Duration,
 	query func(context.Context, Master) (T, error),
 ) []masterReply[T] {
-	return fanOutToConnections(ctx, connections, gracePeriod,
-		func(ctx context.Context, c *masterConnection) (T, error) {
-			return queryMaster(ctx, c, masterCallTimeout, query)
-		})
+	call := func(ctx context.Context, c *masterConnection) (T, error) {
+		return queryMaster(ctx, c, masterCallTimeout, query)
+	}
+	return fanOutToConnections(ctx, connections, gracePeriod, call)
 }
 
 // fanOutToConnections runs a callback for all connections concurrently, and returns the results in order of arrival.
@@ -60,4 +60,13 @@ func fanOutToConnections[T any](
 		}
 	}
 	return out
+}
+
+// forEachConnection calls f for all connections concurrently, and waits for the calls to return.
+func (m *Masters) forEachConnection(f func(*masterConnection)) {
+	var wg sync.WaitGroup
+	for _, c := range m.allConnections() {
+		wg.Go(func() { f(c) })
+	}
+	wg.Wait()
 }

@@ -54,6 +54,11 @@ type keyFetchBatch struct {
 	err     error
 }
 
+// includes reports whether the batch requests the minion's key.
+func (b *keyFetchBatch) includes(minion string) bool {
+	return b.minions == nil || b.minions[minion]
+}
+
 type cachedKey struct {
 	key     []byte
 	expires time.Time
@@ -95,7 +100,7 @@ func (k *keyCache) joinOrCreateBatch(ctx context.Context, minion string) *keyFet
 	if time.Now().Before(k.retryAt) {
 		return k.denied
 	}
-	if k.current != nil && (k.current.minions == nil || k.current.minions[minion]) {
+	if k.current != nil && k.current.includes(minion) {
 		return k.current
 	}
 	if k.next == nil {
@@ -112,12 +117,15 @@ func (k *keyCache) joinOrCreateBatch(ctx context.Context, minion string) *keyFet
 
 // fetchPendingBatches fetches batches of keys one after another until none is pending.
 func (k *keyCache) fetchPendingBatches(ctx context.Context) {
-	for more := true; more; {
+	for {
 		sleep.For(ctx, keyBatchDelay)
 		req, minions := k.startNextBatch()
 		start := time.Now()
 		req.keys, req.err = k.read(ctx, minions)
-		more = k.finishBatch(req, start)
+		morePending := k.finishBatch(req, start)
+		if !morePending {
+			return
+		}
 	}
 }
 
@@ -137,7 +145,7 @@ func (k *keyCache) startNextBatch() (req *keyFetchBatch, minions []string) {
 
 // finishBatch caches the keys that a batch has fetched, and wakes the callers that wait for it. It reports whether
 // another batch is pending.
-func (k *keyCache) finishBatch(req *keyFetchBatch, start time.Time) bool {
+func (k *keyCache) finishBatch(req *keyFetchBatch, start time.Time) (morePending bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.current = nil
@@ -149,14 +157,13 @@ func (k *keyCache) finishBatch(req *keyFetchBatch, start time.Time) bool {
 	}
 	cached := make(map[string]cachedKey, len(k.cached)+len(req.keys))
 	for minion, old := range k.cached {
-		requested := req.minions == nil || req.minions[minion]
-		refreshed := requested && req.err == nil
+		refreshed := req.includes(minion) && req.err == nil
 		if !refreshed && start.Before(old.expires) {
 			cached[minion] = old
 		}
 	}
 	for minion, key := range req.keys {
-		cached[minion] = cachedKey{key, start.Add(keyCacheTTL)}
+		cached[minion] = cachedKey{key: key, expires: start.Add(keyCacheTTL)}
 	}
 	k.cached = cached
 	close(req.done)

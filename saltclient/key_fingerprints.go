@@ -1,11 +1,8 @@
 package saltclient
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -58,6 +55,7 @@ func (c *masterConnection) refreshFingerprints(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
 	defer cancel()
+
 	c.mu.Lock()
 	previous := c.fingerprints
 	c.mu.Unlock()
@@ -65,28 +63,42 @@ func (c *masterConnection) refreshFingerprints(ctx context.Context) {
 	if err != nil {
 		return
 	}
+
+	// Track the master's own key, because minions reject a master whose key has changed.
+	if latest.Own == "" {
+		latest.Own = previous.Own
+	}
 	c.mu.Lock()
-	if previous.Own != "" && latest.Own != "" && previous.Own != latest.Own {
+	if previous.Own != "" && previous.Own != latest.Own {
 		c.reachability.masterKeyChanged = true
 	}
-	c.fingerprints.Own = cmp.Or(latest.Own, previous.Own)
+	c.fingerprints.Own = latest.Own
 	c.mu.Unlock()
+
 	if latest.Marks == nil {
-		return
+		return // the minions' keys have not changed
 	}
-	latest.Own = cmp.Or(latest.Own, previous.Own)
-	updated := keyFingerprintCache{KeyFingerprints: latest, deleted: make(map[string]bool)}
-	previouslyAccepted := stringSet(slices.Collect(maps.Keys(previous.KeyFingerprints.Marks)))
-	for _, minions := range []map[string]bool{previous.deleted, previouslyAccepted} {
-		for minion := range minions {
-			if _, accepted := latest.Marks[minion]; !accepted {
-				updated.deleted[minion] = true
-			}
-		}
-	}
+	updated := keyFingerprintCache{KeyFingerprints: latest, deleted: findDeletedKeys(previous, latest)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.fingerprints = updated
+}
+
+// findDeletedKeys returns the set of minions that once had an accepted key, but have none in latest.
+func findDeletedKeys(previous keyFingerprintCache, latest KeyFingerprints) map[string]bool {
+	deleted := make(map[string]bool)
+	addIfMissing := func(minion string) {
+		if _, accepted := latest.Marks[minion]; !accepted {
+			deleted[minion] = true
+		}
+	}
+	for minion := range previous.deleted {
+		addIfMissing(minion)
+	}
+	for minion := range previous.Marks {
+		addIfMissing(minion)
+	}
+	return deleted
 }
 
 // fingerprintOf returns the fingerprint of the machine's accepted key, or "" if none is known. It also reports whether
@@ -94,7 +106,7 @@ func (c *masterConnection) refreshFingerprints(ctx context.Context) {
 func (c *masterConnection) fingerprintOf(machine string) (fingerprint string, deleted bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.fingerprints.KeyFingerprints.Marks[machine], c.fingerprints.deleted[machine]
+	return c.fingerprints.Marks[machine], c.fingerprints.deleted[machine]
 }
 
 // KeyFingerprint returns a string that changes when a master replaces or deletes the machine's accepted key. It uses
@@ -114,7 +126,7 @@ func (m *Masters) KeyFingerprint(machine string) string {
 func (m *Masters) MachinesWithSameKey(machine string) (others []string) {
 	for _, c := range m.allConnections() {
 		c.mu.Lock()
-		fingerprints := c.fingerprints.KeyFingerprints.Marks // never modified, so it can be read without the lock
+		fingerprints := c.fingerprints.Marks // never modified, so it can be read without the lock
 		c.mu.Unlock()
 		machineFingerprint := fingerprints[machine]
 		for other, fingerprint := range fingerprints {
@@ -130,7 +142,7 @@ func (m *Masters) MachinesWithSameKey(machine string) (others []string) {
 // an earlier result. If the keys have not changed since that result, the fingerprints may be omitted. It implements
 // keyFingerprinter.
 func (b *Bridge) KeyMarks(ctx context.Context, knownState string) (result KeyFingerprints, err error) {
-	err = b.call(ctx, "marks", map[string]any{"known": knownState}, &result, ErrUnreachable, nil)
+	err = b.query(ctx, "marks", map[string]any{"known": knownState}, &result)
 	return result, err
 }
 
@@ -146,6 +158,9 @@ func (r *RemoteMaster) KeyMarks(ctx context.Context, knownState string) (KeyFing
 
 // keyListInterval is how often the accepted keys are listed through salt-api.
 const keyListInterval = time.Minute
+
+// deniedKeyListDelay is the extra wait before the accepted keys are listed again after salt-api has denied the request.
+const deniedKeyListDelay = time.Hour
 
 // KeyMarks lists the minions whose keys the master has accepted. It uses each minion's ID as the key's fingerprint,
 // because reading the keys through salt-api is expensive. The result therefore shows added and deleted keys, but not
@@ -166,7 +181,7 @@ func (a *API) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints,
 		if errors.Is(err, ErrDenied) {
 			a.mu.Lock()
 			defer a.mu.Unlock()
-			a.keysListedAt = time.Now().Add(time.Hour)
+			a.keysListedAt = time.Now().Add(deniedKeyListDelay)
 		}
 		return KeyFingerprints{}, err
 	}

@@ -59,7 +59,7 @@ func (m *Masters) KeyStatuses(ctx context.Context, machines []string) map[string
 // Standings returns the problems with the given minions' keys or cached data. Minions without problems are omitted. It
 // implements keyStatusReader.
 func (b *Bridge) Standings(ctx context.Context, minions []string) (statuses map[string]KeyStatus, err error) {
-	err = b.call(ctx, "standings", map[string]any{"minions": minions}, &statuses, ErrUnreachable, nil)
+	err = b.query(ctx, "standings", map[string]any{"minions": minions}, &statuses)
 	return statuses, err
 }
 
@@ -111,8 +111,8 @@ func (a *API) minionsWithoutGrains(ctx context.Context, accepted []string) (ids 
 		return nil
 	}
 	var grainsByMinion map[string]map[string]json.RawMessage
-	fields := addTargetFields(TargetExpression{Type: "list", Text: accepted},
-		addSaltRunnerFields("cache.grains", map[string]any{}))
+	target := TargetExpression{Type: "list", Text: accepted}
+	fields := addTargetFields(target, addSaltRunnerFields("cache.grains", map[string]any{}))
 	req := &apiRequest{fields: fields, result: &grainsByMinion, unknownOutcomeErr: ErrUnreachable}
 	if err := a.call(ctx, req); err != nil {
 		return nil

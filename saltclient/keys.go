@@ -12,10 +12,8 @@ import (
 // queried too. The delay is short, because the connecting wrapper gives up after masterCallTimeout.
 const keyFallbackDelay = 500 * time.Millisecond
 
-// Keys returns an iterator over the public keys that the masters have accepted for a machine.
-//
-// Cached keys come first. If the caller wants more, Keys queries the preferred master. It queries the other masters
-// after the first answer, or after keyFallbackDelay at the latest. Keys are yielded as they arrive.
+// Keys returns an iterator over the public keys that the masters have accepted for a machine. Cached keys come first,
+// and the masters are queried only if the caller keeps iterating.
 //
 // Each failing master yields an error. ErrNoKey is yielded in only two cases: no master has a key, or a master has
 // deleted the machine's key.
@@ -26,49 +24,63 @@ func (m *Masters) Keys(ctx context.Context, machine string) iter.Seq2[[]byte, er
 			yield(nil, errNoMaster)
 			return
 		}
+
 		for _, c := range conns {
-			if key := c.keys.lookup(machine); key != nil && !yield(key, nil) {
+			key := c.keys.lookup(machine)
+			if key == nil {
+				continue
+			}
+			if !yield(key, nil) {
 				return
 			}
 		}
-		ctx, cancel := context.WithCancel(ctx)
-		replies := make(chan masterReply[[]byte], len(conns))
-		var wg sync.WaitGroup
-		defer wg.Wait()
-		defer cancel()
-		startFetch := func(connections []*masterConnection) {
-			for _, c := range connections {
-				wg.Go(func() {
-					key, err := c.fetchKey(ctx, machine)
-					replies <- masterReply[[]byte]{conn: c, value: key, err: err}
-				})
+		yieldKeysFromMasters(ctx, conns, machine, yield)
+	}
+}
+
+// yieldKeysFromMasters fetches a machine's key from every master, and yields the keys and errors as they arrive.
+func yieldKeysFromMasters(
+	ctx context.Context, conns []*masterConnection, machine string, yield func([]byte, error) bool,
+) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+
+	replies := make(chan masterReply[[]byte], len(conns))
+	startFetch := func(connections []*masterConnection) {
+		for _, c := range connections {
+			wg.Go(func() {
+				key, err := c.fetchKey(ctx, machine)
+				replies <- masterReply[[]byte]{conn: c, value: key, err: err}
+			})
+		}
+	}
+
+	// Ask only the first master for now. Ask the others after its reply, or after keyFallbackDelay at the latest.
+	startFetch(conns[:1])
+	askOthersOnce := sync.OnceFunc(func() { startFetch(conns[1:]) })
+	fallback := time.After(keyFallbackDelay)
+
+	received, withoutKey := 0, 0
+	for received < len(conns) {
+		select {
+		case <-fallback:
+		case reply := <-replies:
+			received++
+			shouldYield := true
+			if errors.Is(reply.err, ErrNoKey) {
+				// Report a missing key only once all masters agree. Report a deleted key at once, even though an
+				// unresponsive master may still have it.
+				withoutKey++
+				_, deleted := reply.conn.fingerprintOf(machine)
+				shouldYield = withoutKey == len(conns) || deleted
+			}
+			if shouldYield && !yield(reply.value, reply.err) {
+				return
 			}
 		}
-		startFetch(conns[:1])
-		fetchFromOthers := sync.OnceFunc(func() { startFetch(conns[1:]) })
-		fallback := time.After(keyFallbackDelay)
-		missing := 0
-		// The post statement queries the other masters after the first reply or the fallback delay.
-		for received := 0; received < len(conns); fetchFromOthers() {
-			select {
-			case <-fallback:
-				continue
-			case reply := <-replies:
-				received++
-				if errors.Is(reply.err, ErrNoKey) {
-					missing++
-					_, deleted := reply.conn.fingerprintOf(machine)
-					// Report a missing key only once all masters agree. Report a deleted key at once, even though an
-					// unresponsive master may still have it.
-					if missing < len(conns) && !deleted {
-						continue
-					}
-				}
-				if !yield(reply.value, reply.err) {
-					return
-				}
-			}
-		}
+		askOthersOnce()
 	}
 }
 

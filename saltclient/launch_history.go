@@ -45,9 +45,7 @@ func newLaunchHistory() launchHistory {
 
 // mastersAndBundleIDs returns the Salt masters that sent a launch to its minions. One Salt job can carry several
 // launches, so it also returns the IDs of any such shared jobs.
-func (h *launchHistory) mastersAndBundleIDs(
-	id saltpeter.LaunchID,
-) (masters []string, bundles []saltpeter.LaunchID) {
+func (h *launchHistory) mastersAndBundleIDs(id saltpeter.LaunchID) (masters []string, bundles []saltpeter.LaunchID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if record := h.launches[id]; record != nil {
@@ -105,8 +103,11 @@ func (h *launchHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchRecord {
 func (h *launchHistory) recordWrapperConnected(id saltpeter.LaunchID, machine string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if _, known := h.lastSeen[machine]; !known && len(h.lastSeen) >= maxTrackedMachines {
-		clear(h.lastSeen) // only for a new machine, or a fleet of exactly this size would clear the map every time
+
+	// Clear a full map only for a new machine. Otherwise, a fleet of exactly this size would clear it every time.
+	_, known := h.lastSeen[machine]
+	if !known && len(h.lastSeen) >= maxTrackedMachines {
+		clear(h.lastSeen)
 	}
 	h.lastSeen[machine] = time.Now()
 	delete(h.missedPing, machine)

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/syscollective/saltpeter"
-	"golang.org/x/sync/singleflight"
 )
 
 const (
@@ -108,12 +108,16 @@ func (m *Masters) checkHealth(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
 		defer cancel()
 		c.recordHealthCheck(c.getMaster().Health(ctx))
-		if state := c.state(); c.updateLastLoggedHealth(state.Err != nil) {
-			if state.Err != nil {
-				m.opts.Logger.Warn("salt master is failing", "master", state.Name, "err", state.Err)
-			} else {
-				m.opts.Logger.Info("salt master works again", "master", state.Name)
-			}
+
+		state := c.state()
+		failing := state.Err != nil
+		if changed := c.updateLastLoggedHealth(failing); !changed {
+			return
+		}
+		if failing {
+			m.opts.Logger.Warn("salt master is failing", "master", state.Name, "err", state.Err)
+		} else {
+			m.opts.Logger.Info("salt master works again", "master", state.Name)
 		}
 	})
 }
@@ -148,7 +152,8 @@ func (m *Masters) allConnections() []*masterConnection {
 		if c == nil {
 			c = newMasterConnection(m.opts.Limits)
 		}
-		c.setMaster(master, len(masters) == 1)
+		isOnlyMaster := len(masters) == 1
+		c.setMaster(master, isOnlyMaster)
 		current[name] = c
 		conns = append(conns, c)
 	}
@@ -159,8 +164,14 @@ func (m *Masters) allConnections() []*masterConnection {
 // connectionsHealthyFirst returns all connections in order of preference, with the failing ones last.
 func (m *Masters) connectionsHealthyFirst() []*masterConnection {
 	conns := m.allConnections()
+	rank := func(c *masterConnection) int {
+		if c.isWorking() {
+			return 0
+		}
+		return 1
+	}
 	slices.SortStableFunc(conns, func(a, b *masterConnection) int {
-		return cmp.Compare(a.healthSortKey(), b.healthSortKey())
+		return cmp.Compare(rank(a), rank(b))
 	})
 	return conns
 }
@@ -180,15 +191,16 @@ func (m *Masters) Resolve(
 		return nil, err
 	}
 	machines := slices.Clone(found.all)
-	wanted := job.NumberOfTargets
+	neededCount := job.NumberOfTargets
 	if len(subset) > 0 {
 		inSubset := stringSet(subset)
 		machines = slices.DeleteFunc(machines, func(id string) bool { return !inSubset[id] })
-		wanted = 0
+		neededCount = needAllMachines
 	}
 	var up map[string]bool
 	if needUp && len(machines) > 0 {
-		if up, err = m.findUpMachines(ctx, machines, jobTargetExpression(&job), found, wanted); err != nil {
+		up, err = m.findUpMachines(ctx, machines, jobTargetExpression(&job), found, neededCount)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -203,4 +215,12 @@ func (m *Masters) Resolve(
 func sortUnique(ids []string) []string {
 	slices.Sort(ids)
 	return slices.Compact(ids)
+}
+
+func stringSet(ids []string) map[string]bool {
+	set := make(map[string]bool, len(ids))
+	for _, id := range ids {
+		set[id] = true
+	}
+	return set
 }

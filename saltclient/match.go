@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/singleflight"
@@ -17,17 +15,6 @@ import (
 // matchTimeout is how long a master may take to match an expression. To match grains or pillar, the master must scan
 // the data of all its minions.
 const matchTimeout = 20 * time.Second
-
-// apiTimeout returns the timeout of a salt-api call that evaluates e, or 0 for the default timeout.
-func (e TargetExpression) apiTimeout() time.Duration {
-	if e.minionDataMatchTerms() == nil {
-		return 0
-	}
-	return matchTimeout
-}
-
-// cacheKey returns a string that identifies e.
-func (e TargetExpression) cacheKey() string { return e.Type + " " + strings.Join(e.Text, ",") }
 
 // mergedTargetMatch holds the minions that an expression matches on all masters. It is shared between callers, and must
 // not be modified.
@@ -40,7 +27,7 @@ type mergedTargetMatch struct {
 func (m mergedTargetMatch) minionsOnWorkingMasters() map[string]bool {
 	known := make(map[string]bool, len(m.all))
 	for c, ids := range m.byConn {
-		if c.healthSortKey() == 0 {
+		if c.isWorking() {
 			for _, id := range ids {
 				known[id] = true
 			}
@@ -63,36 +50,14 @@ func (m *Masters) matchTarget(ctx context.Context, e TargetExpression) (mergedTa
 	return resolveWithSingleflight(ctx, &m.matchGroup, e, m.matchOnAllMasters)
 }
 
-// resolveWithSingleflight lets concurrent callers with the same expression share one call of the resolve function. That
-// call continues even if the caller that started it is canceled.
-func resolveWithSingleflight[T any](
-	ctx context.Context, group *singleflight.Group, e TargetExpression,
-	resolve func(ctx context.Context, e TargetExpression, key string) (T, error),
-) (T, error) {
-	key := e.cacheKey()
-	result := group.DoChan(key, func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), matchTimeout)
-		defer cancel()
-		return resolve(ctx, e, key)
-	})
-	select {
-	case res := <-result:
-		found, _ := res.Val.(T)
-		return found, res.Err
-	case <-ctx.Done():
-		var zero T
-		return zero, fmt.Errorf("match %s: %w", e.Type, ctx.Err())
-	}
-}
-
-// matchOnAllMasters resolves e on all masters, and combines the matching minions. If a master does not respond, its
-// last result is used. That way, machines that only this master knows are not dropped from runs while it restarts.
+// matchOnAllMasters asks all masters which minions match e, and combines their answers. key is e's cache key.
 func (m *Masters) matchOnAllMasters(ctx context.Context, e TargetExpression, key string) (mergedTargetMatch, error) {
 	found := mergedTargetMatch{byConn: make(map[*masterConnection][]string)}
 	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
 		return found, errNoMaster
 	}
+
 	toQuery, skipped, grace := selectMastersForMatch(conns, key)
 	replies, failures, err := resolveOnMasters(ctx, toQuery, grace, e, (*masterConnection).resolveAndCacheMatch)
 	if err != nil {
@@ -102,29 +67,47 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e TargetExpression, key
 	for _, reply := range replies {
 		found.byConn[reply.conn] = reply.value.Minions
 	}
-	isRejection := func(reply masterReply[MatchResult]) bool { return errors.Is(reply.err, ErrExpression) }
+
 	if len(replies) > 0 {
 		// Ignore masters that reject the expression: a nodegroup may be defined on only some of them.
-		failures = slices.DeleteFunc(failures, isRejection)
+		failures = slices.DeleteFunc(failures, rejectsExpression)
+
+		// For a master that failed, use its last result. Otherwise, the machines that only this master knows would be
+		// dropped from runs while it restarts.
 		for _, failure := range failures {
 			found.byConn[failure.conn] = m.lastMatchedMinions(failure.conn, key)
 		}
 	}
+
 	for _, ids := range found.byConn {
 		found.all = append(found.all, ids...)
 	}
-	// An empty match is an error if a master failed, because that master might match some machines.
 	if len(found.all) == 0 {
-		err := joinReplyErrors(failures)
-		onlyRejections := !slices.ContainsFunc(failures,
-			func(f masterReply[MatchResult]) bool { return !isRejection(f) })
-		if err != nil && onlyRejections {
-			err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err)
-		}
-		return found, err
+		return found, errorForEmptyMatch(failures)
 	}
 	found.all = sortUnique(found.all)
 	return found, nil
+}
+
+// rejectsExpression reports whether a master replied that it does not understand the target expression.
+func rejectsExpression(reply masterReply[MatchResult]) bool {
+	return errors.Is(reply.err, ErrExpression)
+}
+
+// errorForEmptyMatch returns the error to report when no minion was matched. It returns nil if no master failed.
+// Otherwise the empty match is an error, because a master that failed might have matched some minions.
+func errorForEmptyMatch(failures []masterReply[MatchResult]) error {
+	err := joinReplyErrors(failures)
+	if err == nil {
+		return nil
+	}
+	for _, failure := range failures {
+		if !rejectsExpression(failure) {
+			return err
+		}
+	}
+	// Every failure is a rejection, so the expression itself is invalid.
+	return saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err)
 }
 
 // resolveOnMasters resolves e on all connections concurrently, and separates the successful replies from the failures.
@@ -156,16 +139,16 @@ func (c *masterConnection) resolveTarget(ctx context.Context, e TargetExpression
 // resolveAndCacheMatch returns the minions that an expression matches on this master, and caches the result. The
 // request continues even if its callers stop waiting, so that a slow master's result is available for the next run.
 func (c *masterConnection) resolveAndCacheMatch(ctx context.Context, e TargetExpression) (MatchResult, error) {
-	return resolveWithSingleflight(ctx, &c.matchGroup, e,
-		func(ctx context.Context, e TargetExpression, key string) (MatchResult, error) {
-			found, err := c.resolveTarget(ctx, e)
-			// An expression that a master rejects matches no minion on that master.
-			if err == nil || errors.Is(err, ErrExpression) {
-				// Store a non-nil slice even for an empty match, because nil means that the master never responded.
-				c.lastMatches.store(key, append([]string{}, found.Minions...))
-			}
-			return found, err
-		})
+	resolve := func(ctx context.Context, e TargetExpression, key string) (MatchResult, error) {
+		found, err := c.resolveTarget(ctx, e)
+		// An expression that a master rejects matches no minion on that master.
+		if err == nil || errors.Is(err, ErrExpression) {
+			// Store a non-nil slice even for an empty match, because nil means that the master never responded.
+			c.lastMatches.store(key, append([]string{}, found.Minions...))
+		}
+		return found, err
+	}
+	return resolveWithSingleflight(ctx, &c.matchGroup, e, resolve)
 }
 
 func joinReplyErrors(failures []masterReply[MatchResult]) error {
@@ -176,28 +159,29 @@ func joinReplyErrors(failures []masterReply[MatchResult]) error {
 	return errors.Join(errs...)
 }
 
-// selectMastersForMatch chooses which masters to ask for the minions that match a target expression. key is the
-// expression's cache key.
+// selectMastersForMatch chooses which masters to ask for the minions that match an expression. key is the expression's
+// cache key, and conns must list the working masters first.
 //
-// While any master works, failing masters are skipped. However, every master is asked at least once about each
-// expression.
-//
-// grace is how long to wait for more responses after the first. It is longer if a working master has no cached result
-// to fall back on.
+// It also returns the errors of the masters that it skips, and how long to wait for slow masters after the first
+// response.
 func selectMastersForMatch(
 	conns []*masterConnection, key string,
 ) (toQuery []*masterConnection, skipped []masterReply[MatchResult], grace time.Duration) {
 	grace = slowMasterMatchWait
-	anyWorking := conns[0].healthSortKey() == 0
+	anyWorking := conns[0].isWorking()
 	for _, c := range conns {
-		last, cached := c.lastMatches.lookup(key)
+		lastMatch, askedBefore := c.lastMatches.lookup(key)
 		err := c.state().Err
-		if err != nil && cached && anyWorking {
+
+		// Skip a failing master while another one works. But ask every master at least once about each expression.
+		if err != nil && askedBefore && anyWorking {
 			skipped = append(skipped, masterReply[MatchResult]{conn: c, err: err})
 			continue
 		}
 		toQuery = append(toQuery, c)
-		if err == nil && last == nil {
+
+		// Wait longer for a working master that has no cached result to fall back on.
+		if err == nil && lastMatch == nil {
 			grace = uncachedMasterMatchWait
 		}
 	}
@@ -217,41 +201,24 @@ func (m *Masters) lastMatchedMinions(c *masterConnection, key string) []string {
 	return last
 }
 
-// maxMatchCacheSize is the size at which a targetMatchCache starts a new generation and drops the previous one.
-const maxMatchCacheSize = 200_000
-
-// targetMatchCache holds the minions that one master most recently matched for each target expression. To bound its
-// size, it keeps two generations of entries and drops the older one when the newer one is full.
-type targetMatchCache struct {
-	mu                sync.Mutex          // guards the fields below
-	current, previous map[string][]string // a nil slice means that the master was queried but never responded
-	size              int                 // number of expressions and minion IDs in current
-}
-
-func (c *targetMatchCache) store(key string, ids []string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.current == nil || c.size >= maxMatchCacheSize {
-		c.previous = c.current
-		c.current = make(map[string][]string)
-		c.size = 0
+// resolveWithSingleflight lets concurrent callers with the same expression share one call of the resolve function. That
+// call continues even if the caller that started it is canceled.
+func resolveWithSingleflight[T any](
+	ctx context.Context, group *singleflight.Group, e TargetExpression,
+	resolve func(ctx context.Context, e TargetExpression, key string) (T, error),
+) (T, error) {
+	key := e.cacheKey()
+	result := group.DoChan(key, func() (any, error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), matchTimeout)
+		defer cancel()
+		return resolve(ctx, e, key)
+	})
+	select {
+	case res := <-result:
+		found, _ := res.Val.(T)
+		return found, res.Err
+	case <-ctx.Done():
+		var zero T
+		return zero, fmt.Errorf("match %s: %w", e.Type, ctx.Err())
 	}
-	old, exists := c.current[key]
-	if !exists {
-		c.size++
-	}
-	c.size += len(ids) - len(old)
-	c.current[key] = ids
-}
-
-// lookup returns the minion IDs cached under an expression's key, and whether an entry exists. An entry with nil IDs
-// means that the master was queried but never responded.
-func (c *targetMatchCache) lookup(key string) (ids []string, cached bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	ids, cached = c.current[key]
-	if !cached {
-		ids, cached = c.previous[key]
-	}
-	return ids, cached
 }

@@ -1,6 +1,10 @@
 package saltclient
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
 
 // metricsCollector exports the metrics of the current masters. The "master" label is a node name or an endpoint URL.
 type metricsCollector struct{ masters *Masters }
@@ -63,5 +67,33 @@ func (c *masterConnection) collectMetrics(ch chan<- prometheus.Metric) {
 	emit(descs.inFlight, prometheus.GaugeValue, float64(len(c.publishSlots)), "publish")
 	emit(descs.inFlight, prometheus.GaugeValue, float64(len(c.querySlots)), "ask")
 	emit(descs.waiting, prometheus.GaugeValue, float64(c.waitingCalls.Load()))
-	emit(descs.waited, prometheus.CounterValue, float64(c.waitedNanos.Load())/1e9)
+	emit(descs.waited, prometheus.CounterValue, float64(c.waitedNanos.Load())/float64(time.Second))
+}
+
+// callMetrics holds the totals for a connection's metrics.
+type callMetrics struct {
+	publishes, failedPublishes float64
+	queries, failedQueries     float64 // all calls other than publishes
+	publishedBytes             float64
+}
+
+// countCall updates the metrics for one call. publishedBytes is 0 unless the call was a publish.
+func (c *masterConnection) countCall(publishedBytes int, err error) {
+	failed := !indicatesHealthyMaster(err)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if publishedBytes == 0 {
+		c.counts.queries++
+		if failed {
+			c.counts.failedQueries++
+		}
+		return
+	}
+
+	c.counts.publishes++
+	if failed {
+		c.counts.failedPublishes++
+	}
+	c.counts.publishedBytes += float64(publishedBytes)
 }

@@ -48,6 +48,9 @@ func (e TargetExpression) minionDataMatchTerms() []string {
 	}
 }
 
+// dependsOnMinionData reports whether e can match minions by data such as grains or pillar, and not only by their IDs.
+func (e TargetExpression) dependsOnMinionData() bool { return e.minionDataMatchTerms() != nil }
+
 // termsCheckableByMinion returns the Salt compound terms of e that a minion can check against its own grains and
 // pillar. It returns nil if e uses a nodegroup, because minions don't know the master's nodegroups.
 func (e TargetExpression) termsCheckableByMinion() []string {
@@ -61,6 +64,15 @@ func (e TargetExpression) termsCheckableByMinion() []string {
 func hasNodegroup(terms []string) bool {
 	return slices.ContainsFunc(terms, func(term string) bool { return strings.HasPrefix(term, "N@") })
 }
+
+// jinjaIfMinionMatches returns a Jinja template that chooses between two texts. It renders ifMatch on a minion whose
+// own data matches the terms, such as "G@os:Debian". On any other minion, it renders ifMismatch.
+func jinjaIfMinionMatches(terms []string, ifMatch, ifMismatch string) string {
+	return "{% if " + jinjaMatchCondition(terms) + " %}" + ifMatch + "{% else %}" + ifMismatch + "{% endif %}"
+}
+
+// jinjaVerbatim returns a Jinja template that renders exactly as text, even if text contains Jinja syntax.
+func jinjaVerbatim(text string) string { return "{{ " + jinjaString(text) + " }}" }
 
 // jinjaMatchCondition returns a Jinja condition that is true if the rendering minion matches the compound terms.
 func jinjaMatchCondition(terms []string) string {
@@ -86,18 +98,25 @@ func (e TargetExpression) saltTargetForMinions(minions []string) TargetExpressio
 	return e.intersectWithMinions(minions)
 }
 
-// intersectWithMinions returns a Salt target that means "matches e and is one of the given minions".
-//
-// It returns just the list of minions if e depends only on minion IDs. It does the same if a term of e contains
-// whitespace, because Salt would split that term. An expression with a nodegroup is never dropped.
+// intersectWithMinions returns a Salt target that means "matches e and is one of the given minions". It returns a plain
+// list of the minions if e adds nothing to the list, or can't be combined with it.
 func (e TargetExpression) intersectWithMinions(minions []string) TargetExpression {
+	list := TargetExpression{Type: "list", Text: minions}
 	terms := e.minionDataMatchTerms()
-	hasSpace := func(term string) bool { return strings.ContainsFunc(term, unicode.IsSpace) }
-	if terms == nil || (!hasNodegroup(terms) && slices.ContainsFunc(terms, hasSpace)) {
-		return TargetExpression{Type: "list", Text: minions}
+	if terms == nil {
+		return list // e depends only on minion IDs
 	}
-	words := slices.Concat([]string{"("}, terms, []string{")", "and", "("}, compoundTermsForMinionIDs(minions),
-		[]string{")"})
+
+	// Salt would split a term that contains whitespace, so such an expression is left out. One that uses a nodegroup is
+	// always kept, because Salt evaluates nodegroups only in targets.
+	hasSpace := func(term string) bool { return strings.ContainsFunc(term, unicode.IsSpace) }
+	if !hasNodegroup(terms) && slices.ContainsFunc(terms, hasSpace) {
+		return list
+	}
+
+	// The result has the form: ( G@os:Debian ) and ( L@web1,web2 )
+	idTerms := compoundTermsForMinionIDs(minions)
+	words := slices.Concat([]string{"("}, terms, []string{")", "and", "("}, idTerms, []string{")"})
 	return TargetExpression{Type: "compound", Text: words}
 }
 
@@ -106,7 +125,7 @@ func (e TargetExpression) intersectWithMinions(minions []string) TargetExpressio
 func compoundTermsForMinionIDs(ids []string) (terms []string) {
 	var plain, patterns []string
 	for _, id := range ids {
-		if isCompoundSafeWord(id) && !strings.Contains(id, ",") {
+		if fitsInListTerm(id) {
 			plain = append(plain, id)
 		} else {
 			patterns = append(patterns, minionIDPattern(id))

@@ -24,7 +24,11 @@ func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.
 		return nil, err
 	}
 	payload := launchPayload{
-		cluster: s.Cluster, pin: pin, urls: s.URLs(job), window: spread, wrapperPath: job.WrapperPath,
+		cluster:     s.Cluster,
+		pin:         pin,
+		urls:        s.URLs(job),
+		window:      spread,
+		wrapperPath: job.WrapperPath,
 	}
 	if err := payload.validateSharedFields(); err != nil {
 		return nil, err
@@ -41,11 +45,15 @@ func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.
 		}}, nil
 	}
 	words := []string{
-		"/bin/sh -c", shellQuote(wrapperStartScript), shellQuote(payload.wrapperPath), "wait", "--machine",
-		machineTemplate,
-		"--cluster", payload.cluster, "--urls", shellQuote(strings.Join(payload.urls, ",")),
-		"--pin", payload.pin, "--identity", saltpeter.IdentitySaltKey, "--key", keyPathTemplate,
-		"--place", shellQuote(payload.wrapperPath), "--spread", spread.String(),
+		"/bin/sh -c", shellQuote(wrapperStartScript), shellQuote(payload.wrapperPath), "wait",
+		"--machine", machineTemplate,
+		"--cluster", payload.cluster,
+		"--urls", shellQuote(strings.Join(payload.urls, ",")),
+		"--pin", payload.pin,
+		"--identity", saltpeter.IdentitySaltKey,
+		"--key", keyPathTemplate,
+		"--place", shellQuote(payload.wrapperPath),
+		"--spread", spread.String(),
 	}
 	return &Publication{
 		Function: "cmd.run_all",
@@ -57,9 +65,14 @@ func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.
 // is the path of the job's wrapper binary, or "" if the job can't use standby wrappers. It implements
 // scheduler.Prestarter.
 func (m *Masters) Place(job *saltpeter.Job) string {
-	// The expression depends on minion data, but can't be used in a ping's target.
-	if m.Judged(job) && jobTargetExpression(job).intersectWithMinions([]string{"x"}).Type == "list" {
-		return ""
+	target := jobTargetExpression(job)
+	if target.dependsOnMinionData() {
+		// Judge must then find the matching machines with a ping. That is impossible if the target can't be combined
+		// with a list of minions, in which case the result is just the list.
+		pingTarget := target.intersectWithMinions([]string{"x"}) // any minion ID will do
+		if pingTarget.Type == "list" {
+			return ""
+		}
 	}
 	return job.WrapperPath
 }
@@ -67,13 +80,13 @@ func (m *Masters) Place(job *saltpeter.Job) string {
 // Judged reports whether each machine must check the job's target against its own grains or pillar. It implements
 // scheduler.Prestarter.
 func (m *Masters) Judged(job *saltpeter.Job) bool {
-	return jobTargetExpression(job).minionDataMatchTerms() != nil
+	return jobTargetExpression(job).dependsOnMinionData()
 }
 
 // Judge returns the machines whose own grains or pillar match the job's target. It finds them with a ping that only
 // matching machines reply to. It implements scheduler.Prestarter.
 func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []string) ([]string, error) {
-	return m.ping(ctx, machines, jobTargetExpression(job), pingIdleTimeout, nil)
+	return m.ping(ctx, machines, pingOptions{filter: jobTargetExpression(job), idleTimeout: pingIdleTimeout})
 }
 
 // Summon starts standby wrappers, which wait for future launches, on the given machines. So that they don't all connect

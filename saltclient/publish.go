@@ -4,20 +4,10 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 )
-
-// Certain always returns false, which means that a successful Publish does not guarantee that all wrappers have
-// started. A minion misses the launch if it is down or listens to another master.
-func (m *Masters) Certain() bool { return false }
-
-// WrapperConnected records that the wrapper of a launch has connected from machine.
-func (m *Masters) WrapperConnected(id saltpeter.LaunchID, machine string) {
-	m.history.recordWrapperConnected(id, machine)
-}
 
 // Publish starts the wrappers of a launch on its machines, using the launch ID as the job ID. Each machine is reached
 // through one master that knows it. If that master fails, Publish tries the next one. A repeated call for the same
@@ -42,20 +32,26 @@ func (m *Masters) publishToAllMachines(
 		return errNoMaster
 	}
 	split := func(machines []string) []recipientGroup { return splitIntoRecipientGroups(launch, job, machines) }
-	send := func(c *masterConnection, _ int, part recipientGroup) ([]string, error) {
-		return m.publishToGroup(ctx, c, *p, part)
+	send := func(c *masterConnection, _ int, group recipientGroup) ([]string, error) {
+		return m.publishToGroup(ctx, c, *p, group)
 	}
-	remaining, errs := m.sendWithFailover(ctx, conns, launch.Machines, split, send)
-	if len(remaining) > 0 && len(errs) == 0 && job.TargetType == "list" && ctx.Err() == nil {
-		return m.checkMissingKeys(ctx, remaining)
+	unreached, errs := m.sendWithFailover(ctx, conns, launch.Machines, split, send)
+
+	if len(errs) > 0 {
+		if len(unreached) == len(launch.Machines) {
+			return errors.Join(errs...)
+		}
+		return newUnreachedError(unreached, errs)
 	}
-	if len(errs) == 0 && len(remaining) == 0 {
+
+	// No master failed. Report the machines that will never start a wrapper, so that the run doesn't wait for them.
+	if len(unreached) == 0 {
 		return m.checkRenamedMinions(launch.Machines)
 	}
-	if len(remaining) == len(launch.Machines) || len(errs) == 0 {
-		return errors.Join(errs...)
+	if job.TargetType == "list" && ctx.Err() == nil {
+		return m.checkMissingKeys(ctx, unreached)
 	}
-	return newUnreachedError(remaining, errs)
+	return nil
 }
 
 // newUnreachedError returns an error that makes the scheduler publish to the given machines again. It is for machines
@@ -84,105 +80,21 @@ func (m *Masters) connectionsUntriedFirst(id saltpeter.LaunchID) []*masterConnec
 	return slices.Concat(unusedConns, usedConns)
 }
 
-// preferredMasterLookup returns a function that maps a machine to the name of the master that it listens to. The
-// function returns "" if that master is unknown or failing.
-func (m *Masters) preferredMasterLookup(conns []*masterConnection) func(machine string) string {
-	working := make(map[string]bool, len(conns))
-	for _, c := range conns {
-		working[c.getMaster().Name()] = c.healthSortKey() == 0
+// splitIntoRecipientGroups splits the machines of a launch into groups that each need one publish.
+func splitIntoRecipientGroups(launch *saltpeter.Launch, job *saltpeter.Job, machines []string) []recipientGroup {
+	// A large launch for all of the job's machines needs only one publish, to the job's own target expression. The
+	// expression may match extra machines by now. That is harmless, because they get no permission to run the command.
+	target := jobTargetExpression(job)
+	isLarge := len(machines) > maxMachinesPerListTarget
+	if isLarge && launch.AllMatched && target.isSentToMinionsUnexpanded() {
+		return []recipientGroup{{target: target, machines: machines}}
 	}
-	return func(machine string) string {
-		if preferred := m.history.preferredMaster(machine); working[preferred] {
-			return preferred
-		}
-		return ""
-	}
-}
 
-// groupMachinesByConnection groups machines by the master connection to use in the given attempt, counted from 0.
-func groupMachinesByConnection(
-	preferred func(machine string) string, conns []*masterConnection, attempt int, machines []string,
-) map[*masterConnection][]string {
-	groups := make(map[*masterConnection][]string, 1)
-	for _, machine := range machines {
-		c := connectionForAttempt(conns, preferred(machine), attempt)
-		groups[c] = append(groups[c], machine)
+	var groups []recipientGroup
+	for list := range slices.Chunk(machines, maxMachinesPerListTarget) {
+		groups = append(groups, recipientGroup{target: target.saltTargetForMinions(list), machines: list})
 	}
 	return groups
-}
-
-// connectionForAttempt returns the master connection to use in the given attempt. Attempt 0 uses the preferred master,
-// if there is one. Later attempts use the remaining connections in order.
-func connectionForAttempt(conns []*masterConnection, preferredMaster string, attempt int) *masterConnection {
-	index := slices.IndexFunc(conns, func(c *masterConnection) bool { return c.getMaster().Name() == preferredMaster })
-	switch {
-	case index <= 0 || attempt > index:
-		return conns[attempt]
-	case attempt == 0:
-		return conns[index]
-	default:
-		return conns[attempt-1]
-	}
-}
-
-// sendWithFailover sends a Salt job to machines. If a machine is not reached through one master, it tries the next
-// master. It returns the machines that were never reached, and all errors.
-//
-// Each attempt uses two callbacks:
-//   - split divides one master's machines into groups.
-//   - send publishes to one group, and returns the unreached machines. Calls run concurrently. mastersLeft counts the
-//     masters still to try, including the current one.
-func (m *Masters) sendWithFailover(
-	ctx context.Context, conns []*masterConnection, machines []string, split func(machines []string) []recipientGroup,
-	send func(c *masterConnection, mastersLeft int, part recipientGroup) ([]string, error),
-) (unreached []string, errs []error) {
-	unreached = machines
-	preferred := m.preferredMasterLookup(conns)
-	var mu sync.Mutex // guards unreached and errs
-	for round := 0; round < len(conns) && len(unreached) > 0 && ctx.Err() == nil; round++ {
-		groups := groupMachinesByConnection(preferred, conns, round, unreached)
-		unreached = nil
-		var wg sync.WaitGroup
-		for c, group := range groups {
-			for _, part := range split(group) {
-				wg.Go(func() {
-					missing, err := send(c, len(conns)-round, part)
-					mu.Lock()
-					defer mu.Unlock()
-					unreached = append(unreached, missing...)
-					if err != nil {
-						errs = append(errs, err)
-					}
-				})
-			}
-		}
-		wg.Wait()
-	}
-	return unreached, errs
-}
-
-// recipientGroup is a group of machines that one Salt job is meant to reach, with the Salt target that selects them.
-type recipientGroup struct {
-	target   TargetExpression
-	machines []string
-}
-
-// splitIntoRecipientGroups splits machines into groups that are published to separately. A group normally lists at most
-// maxMachinesPerListTarget machines by name.
-//
-// If a large launch covers all of the job's machines, it can use one group with the job's own target expression. The
-// expression may match extra machines by now. This is harmless, because extra machines get no permission to start the
-// command.
-func splitIntoRecipientGroups(launch *saltpeter.Launch, job *saltpeter.Job, machines []string) []recipientGroup {
-	target := jobTargetExpression(job)
-	if launch.AllMatched && len(machines) > maxMachinesPerListTarget && target.isSentToMinionsUnexpanded() {
-		return []recipientGroup{{target, machines}}
-	}
-	var out []recipientGroup
-	for list := range slices.Chunk(machines, maxMachinesPerListTarget) {
-		out = append(out, recipientGroup{target.saltTargetForMinions(list), list})
-	}
-	return out
 }
 
 // publishToGroup sends a publication to one group of machines through one master, and returns the machines that the
@@ -191,14 +103,16 @@ func (m *Masters) publishToGroup(
 	ctx context.Context, c *masterConnection, p Publication, group recipientGroup,
 ) ([]string, error) {
 	p.Target = group.target
+
+	// A small launch may share a Salt job (a bundle) with other launches. If it was already sent in a bundle, it is
+	// retried on its own.
+	isSmallList := group.target.Type == "list" && len(group.machines) <= maxMachinesPerBundledLaunch
+	canBundle := p.payload != nil && isSmallList && m.Gathers()
+	_, earlierBundles := m.history.mastersAndBundleIDs(p.ID)
+
 	var expected []string
 	var err error
-	canBundle := p.payload != nil && group.target.Type == "list" &&
-		len(group.machines) <= maxMachinesPerBundledLaunch &&
-		m.Gathers()
-	// A launch that was already sent in a bundle is retried on its own.
-	_, bundleIDs := m.history.mastersAndBundleIDs(p.ID)
-	if canBundle && len(bundleIDs) == 0 {
+	if canBundle && len(earlierBundles) == 0 {
 		launch := &pendingLaunch{publication: p, machines: group.machines, done: make(chan struct{})}
 		expected, err = m.publishBatched(ctx, c, launch)
 	} else {
@@ -220,17 +134,11 @@ func (m *Masters) publishToGroup(
 	return missing, nil
 }
 
-// size estimates the size of p on the master's publish bus, in bytes.
-func (p *Publication) size() int {
-	n := 256
-	for _, t := range p.Target.Text {
-		n += len(t) + 4
-	}
-	for k, v := range p.Kwargs {
-		n += len(k) + 4
-		if s, ok := v.(string); ok {
-			n += len(s)
-		}
-	}
-	return n
+// WrapperConnected records that the wrapper of a launch has connected from machine.
+func (m *Masters) WrapperConnected(id saltpeter.LaunchID, machine string) {
+	m.history.recordWrapperConnected(id, machine)
 }
+
+// Certain always returns false, which means that a successful Publish does not guarantee that all wrappers have
+// started. A minion misses the launch if it is down or listens to another master.
+func (m *Masters) Certain() bool { return false }

@@ -37,7 +37,10 @@ type minionReachability struct {
 
 // allMinionsUnreachable reports whether the master is considered unable to reach any minion.
 func (r *minionReachability) allMinionsUnreachable() bool {
-	return r.failedProbes >= maxFailedProbes || (r.masterKeyChanged && r.failedProbes > 0)
+	if r.masterKeyChanged {
+		return r.failedProbes > 0 // the new key explains the silence, so one failed probe is enough
+	}
+	return r.failedProbes >= maxFailedProbes
 }
 
 func (r *minionReachability) probeDue() bool {
@@ -87,11 +90,11 @@ func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 // probeMinions tests whether the master can reach minions, by pinging a random sample. If no minion replies, it records
 // a failed probe. A master without minions is not tested.
 func (c *masterConnection) probeMinions(ctx context.Context) {
-	// A failing master is tested only if its own key has changed since the last reply from a minion.
 	c.mu.Lock()
-	minions := slices.Collect(maps.Keys(c.fingerprints.KeyFingerprints.Marks))
-	sampleSize := probeSampleSize
+	minions := slices.Collect(maps.Keys(c.fingerprints.Marks)) // all minions with an accepted key
+	// A failing master is probed only if its own key has changed since the last reply from a minion.
 	shouldProbe := c.err == nil || c.reachability.masterKeyChanged
+	sampleSize := probeSampleSize
 	if c.reachability.failedProbes > 0 {
 		sampleSize = maxMachinesPerListTarget
 	}
@@ -100,14 +103,16 @@ func (c *masterConnection) probeMinions(ctx context.Context) {
 		return
 	}
 	rand.Shuffle(len(minions), func(i, j int) { minions[i], minions[j] = minions[j], minions[i] })
+	sample := minions[:min(sampleSize, len(minions))]
+
+	// One reply is enough, so the first one cancels the ping.
 	pingCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	sample := minions[:min(sampleSize, len(minions))]
-	// One reply is enough, so the first one cancels the ping.
 	err := c.ping(pingCtx, masterCallTimeout, Ping{Minions: sample}, func(string) { cancel() })
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if pingCtx.Err() == nil && err == nil {
+	sentButUnanswered := pingCtx.Err() == nil && err == nil
+	if sentButUnanswered {
 		c.reachability.failedProbes++
 		c.reachability.lastFailedProbe = time.Now()
 	}

@@ -15,7 +15,7 @@ const (
 	returnOverheadBytes = 128
 )
 
-// Returns implements Master. It fetches large results in several pages.
+// Returns implements Master. It fetches the minions' results from the other node, in several pages if they are large.
 func (r *RemoteMaster) Returns(
 	ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int,
 ) ([]Return, error) {
@@ -23,25 +23,31 @@ func (r *RemoteMaster) Returns(
 	req := &remoteRequest{Kind: kindReturns, ID: id, Minions: sortUnique(slices.Clone(minions)), Output: outputLimit}
 	for {
 		resp, err := r.roundTrip(ctx, req)
-		var last *Return // its output may continue on this page
+
+		// The last result of the previous page may be incomplete, so take it out until this page continues it.
+		var incomplete *Return
 		if n := len(returns); n > 0 {
-			last = &returns[n-1]
+			incomplete = &returns[n-1]
 			returns = returns[:n-1]
 		}
 		if err != nil {
 			return returns, err
 		}
-		// If the minion differs, the other node has evicted the incomplete return, so it is dropped.
-		if last != nil && len(resp.Returns) > 0 && resp.Returns[0].Minion == last.Minion {
-			resp.Returns[0] = last.appendOutput(&resp.Returns[0])
+
+		// If the page starts with another minion, the other node no longer has the incomplete result. It is dropped.
+		page := resp.Returns
+		if incomplete != nil && len(page) > 0 && page[0].Minion == incomplete.Minion {
+			page[0] = incomplete.appendOutput(&page[0])
 		}
-		returns = append(returns, resp.Returns...)
+		returns = append(returns, page...)
 		if !resp.More || len(returns) == 0 {
 			return returns, nil
 		}
-		last = &returns[len(returns)-1]
-		index, _ := slices.BinarySearch(req.Minions, last.Minion)
-		req.Minions = req.Minions[index:]
+
+		// Request the next page, starting with the rest of the last result.
+		last := &returns[len(returns)-1]
+		lastIndex, _ := slices.BinarySearch(req.Minions, last.Minion)
+		req.Minions = req.Minions[lastIndex:]
 		req.Offset = last.outputSize()
 	}
 }
@@ -51,13 +57,15 @@ func (r *RemoteMaster) Returns(
 func pageOfReturns(returns []Return, offset int) (page []Return, more bool) {
 	remaining := returnsPageBytes
 	for i := range returns {
-		r := returns[i].sliceOutput(offset, remaining)
-		page = append(page, r)
-		remaining -= r.totalSize() + returnOverheadBytes
+		part := returns[i].sliceOutput(offset, remaining)
+		page = append(page, part)
+		remaining -= part.totalSize() + returnOverheadBytes
 		if remaining <= 0 {
-			return page, i+1 < len(returns) || offset+r.outputSize() < returns[i].outputSize()
+			hasMoreResults := i+1 < len(returns)
+			hasMoreOutput := offset+part.outputSize() < returns[i].outputSize()
+			return page, hasMoreResults || hasMoreOutput
 		}
-		offset = 0
+		offset = 0 // the offset applies only to the first result
 	}
 	return page, false
 }

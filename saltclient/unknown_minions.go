@@ -35,9 +35,8 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 		}
 		for _, newName := range m.MachinesWithSameKey(id) {
 			if m.history.wrapperSeenSince(newName, since) {
-				renamed[id] = id + " does not answer, and " + newName +
-					" has the same key: if the minion was renamed, delete its old key: salt-key -d " +
-					plain.ShellQuote(id)
+				renamed[id] = id + " does not answer, and " + newName + " has the same key: " +
+					"if the minion was renamed, delete its old key: salt-key -d " + plain.ShellQuote(id)
 			}
 		}
 	}

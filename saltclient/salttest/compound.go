@@ -84,12 +84,14 @@ var termTypes = map[string]string{"G": "grain", "I": "pillar", "L": "list", "E":
 
 // termToExpression converts one term of a compound expression to a standalone expression.
 func termToExpression(word string) saltclient.TargetExpression {
-	if prefix, text, ok := strings.Cut(word, "@"); ok && termTypes[prefix] != "" {
-		e := saltclient.TargetExpression{Type: termTypes[prefix], Text: []string{text}}
-		if e.Type == "list" {
-			e.Text = strings.Split(text, ",")
-		}
-		return e
+	prefix, text, hasPrefix := strings.Cut(word, "@")
+	targetType, isKnown := termTypes[prefix]
+	switch {
+	case !hasPrefix || !isKnown:
+		return saltclient.TargetExpression{Type: "glob", Text: []string{word}}
+	case targetType == "list":
+		return saltclient.TargetExpression{Type: "list", Text: strings.Split(text, ",")}
+	default:
+		return saltclient.TargetExpression{Type: targetType, Text: []string{text}}
 	}
-	return saltclient.TargetExpression{Type: "glob", Text: []string{word}}
 }

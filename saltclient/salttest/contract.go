@@ -179,8 +179,7 @@ func checkRepublishToMoreMinions(t *testing.T, s *Subject) {
 
 func checkExpiredDeadline(t *testing.T, s *Subject) {
 	id, later := nextLaunchID(), nextLaunchID()
-	fun, kwargs := s.CountedJob(id)
-	p := &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit}
+	p := s.countedPublication(id, listExpr(s.Up[0]))
 	p.Deadline = time.Now().Add(-time.Second)
 	_, err := s.Master.Publish(s.timeoutContext(t), p)
 	if !errors.Is(err, saltclient.ErrUnreachable) {
@@ -190,8 +189,7 @@ func checkExpiredDeadline(t *testing.T, s *Subject) {
 	s.mustPublish(t, later, listExpr(s.Up[0]), s.Up[0])
 	s.waitForExecutions(t, later, s.Up[0])
 	s.waitForExecutions(t, id)
-	fun, kwargs = s.CountedJob(id)
-	p = &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit}
+	p = s.countedPublication(id, listExpr(s.Up[0]))
 	p.Deadline = time.Now().Add(s.Timeout)
 	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
 		t.Errorf("Publish before the deadline failed: %v", err)
@@ -228,7 +226,8 @@ func checkJobReturns(t *testing.T, s *Subject) {
 		t.Fatal(err)
 	}
 	r := s.waitForReturns(t, id, s.Up[0])[s.Up[0]]
-	if !strings.HasPrefix(r.Stdout, "ou") || len(r.Stdout)+len(r.Stderr)+r.LeftOut != 6 {
+	totalBytes := len(r.Stdout) + len(r.Stderr) + r.LeftOut
+	if !strings.HasPrefix(r.Stdout, "ou") || totalBytes != len("out")+len("err") {
 		t.Errorf("truncated return = %+v, want kept and omitted bytes to total 6", r)
 	}
 }
@@ -246,15 +245,6 @@ func checkRejectedJob(t *testing.T, s *Subject) {
 	if r := s.waitForReturns(t, id, s.Up[0])[s.Up[0]]; r.Refused == "" || r.Code == 0 {
 		t.Errorf("return = %+v, want a rejection with a nonzero code", r)
 	}
-}
-
-// ping returns the minions that reply within timeout.
-func (s *Subject) ping(t *testing.T, timeout time.Duration, minions ...string) (map[string]bool, error) {
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	defer cancel()
-	up := make(map[string]bool)
-	err := s.Master.Ping(ctx, saltclient.Ping{Minions: minions}, func(m string) { up[m] = true })
-	return up, err
 }
 
 func checkPing(t *testing.T, s *Subject) {
@@ -344,10 +334,8 @@ func checkConcurrentCalls(t *testing.T, s *Subject) {
 		ids[i] = nextLaunchID()
 		wg.Go(func() {
 			m := s.Up[i%len(s.Up)]
-			fun, kwargs := s.CountedJob(ids[i])
-			got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{
-				ID: ids[i], Target: listExpr(m), Function: fun, Kwargs: kwargs, Output: outputLimit,
-			})
+			p := s.countedPublication(ids[i], listExpr(m))
+			got, err := s.Master.Publish(s.timeoutContext(t), p)
 			if err == nil && !slices.Equal(got, []string{m}) {
 				err = fmt.Errorf("published to %q, not to %q", got, m)
 			}
@@ -421,8 +409,8 @@ func checkFaultRecovery(t *testing.T, s *Subject) {
 			elapsed := time.Since(start)
 			cancel()
 			needsMaster := name == "publish" || name == "health"
-			if needsMaster && !errors.Is(err, saltclient.ErrUnreachable) &&
-				!errors.Is(err, saltclient.ErrOutcomeUnknown) {
+			reportsFault := errors.Is(err, saltclient.ErrUnreachable) || errors.Is(err, saltclient.ErrOutcomeUnknown)
+			if needsMaster && !reportsFault {
 				t.Errorf("%s: %s = %v, want ErrUnreachable or ErrOutcomeUnknown", fault.Name, name, err)
 			}
 			if elapsed > timeout+2*time.Second {
@@ -430,17 +418,7 @@ func checkFaultRecovery(t *testing.T, s *Subject) {
 			}
 		}
 		fault.End(t)
-		deadline := time.Now().Add(4 * s.Timeout)
-		for {
-			_, err := s.Master.Health(s.timeoutContext(t))
-			if err == nil {
-				break
-			}
-			if time.Now().After(deadline) {
-				t.Fatalf("%s: the master did not recover: %v", fault.Name, err)
-			}
-			time.Sleep(100 * time.Millisecond)
-		}
+		s.waitForRecovery(t, fault.Name)
 		// A Master may publish through several Salt clients, each with its own state.
 		for range 10 {
 			s.mustPublish(t, nextLaunchID(), listExpr(s.Up[0]), s.Up[0])

@@ -57,14 +57,18 @@ func (s *Subject) timeoutContext(t *testing.T) context.Context {
 	return ctx
 }
 
+// countedPublication returns a test job for the target e. s.Executions reports how often each minion has run the job.
+func (s *Subject) countedPublication(id saltpeter.LaunchID, e saltclient.TargetExpression) *saltclient.Publication {
+	fun, kwargs := s.CountedJob(id)
+	return &saltclient.Publication{ID: id, Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit}
+}
+
 // mustPublish publishes a test job, built by s.CountedJob, to the target e. It fails the test unless the recipients
 // that the master reports are exactly those in want.
 func (s *Subject) mustPublish(t *testing.T, id saltpeter.LaunchID, e saltclient.TargetExpression, want ...string) {
 	t.Helper()
-	fun, kwargs := s.CountedJob(id)
-	got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{
-		ID: id, Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit,
-	})
+	p := s.countedPublication(id, e)
+	got, err := s.Master.Publish(s.timeoutContext(t), p)
 	if err != nil || !equalUnordered(got, want) {
 		t.Fatalf("publish to %v: got %q, %v, want %q", e, got, err, want)
 	}
@@ -113,4 +117,29 @@ func (s *Subject) waitForExecutions(t *testing.T, id saltpeter.LaunchID, minions
 
 func equalUnordered(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
+}
+
+// waitForRecovery waits until the master passes a health check again after the named fault.
+func (s *Subject) waitForRecovery(t *testing.T, faultName string) {
+	t.Helper()
+	deadline := time.Now().Add(4 * s.Timeout)
+	for {
+		_, err := s.Master.Health(s.timeoutContext(t))
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%s: the master did not recover: %v", faultName, err)
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
+// ping returns the minions that reply within timeout.
+func (s *Subject) ping(t *testing.T, timeout time.Duration, minions ...string) (map[string]bool, error) {
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	up := make(map[string]bool)
+	err := s.Master.Ping(ctx, saltclient.Ping{Minions: minions}, func(m string) { up[m] = true })
+	return up, err
 }

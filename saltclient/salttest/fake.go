@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -13,18 +12,6 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/saltclient"
 )
-
-// Fault describes how calls to a fake master misbehave. The zero value has no effect.
-type Fault struct {
-	// Ops lists the affected calls: resolve, publish, ping, returns, key, standings or health. Nil means all.
-	Ops           []string
-	Calls         int           // number of calls to affect; 0 means all until ClearFaults
-	Delay         time.Duration // how long each call takes
-	Hang          bool          // calls block until their context is done
-	Err           error         // error that the calls return
-	Delivered     bool          // a publish is delivered even if it fails, hangs or has an empty response
-	EmptyResponse bool          // a publish reports no matching minions, as an overloaded master does
-}
 
 // FakeMaster is a simulated Salt master for the minions of a Fleet.
 type FakeMaster struct {
@@ -50,20 +37,6 @@ func (f *Fleet) NewMaster(name string) *FakeMaster {
 	}
 }
 
-// InjectFault injects a fault. Several faults can be active, and each call uses the first one that applies to it.
-func (m *FakeMaster) InjectFault(fault Fault) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.faults = append(m.faults, &fault)
-}
-
-// ClearFaults removes all faults.
-func (m *FakeMaster) ClearFaults() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.faults = nil
-}
-
 // SetHealth sets the value that the Health method returns. h.Minions is ignored, because Health always reports the
 // current number of minions.
 func (m *FakeMaster) SetHealth(h saltclient.Health) {
@@ -79,145 +52,18 @@ func (m *FakeMaster) CallCount(op string) int {
 	return m.calls[op]
 }
 
-// applyFault makes a call of the operation op fail, wait or hang, as specified by the first injected fault that
-// applies. If the fault lets a publish reach the minions anyway (Fault.Delivered), applyFault first calls deliver.
-func (m *FakeMaster) applyFault(ctx context.Context, op string, deliver func()) (Fault, error) {
-	fault := m.nextFault(op)
-	if fault.Delivered && deliver != nil {
-		deliver()
-	}
-	timeoutErr := saltclient.ErrUnreachable
-	if op == "publish" {
-		timeoutErr = saltclient.ErrOutcomeUnknown
-	}
-	wait := time.After(fault.Delay)
-	if fault.Hang {
-		wait = nil
-	}
-	if fault.Hang || fault.Delay > 0 {
-		select {
-		case <-wait:
-		case <-ctx.Done():
-			return fault, fmt.Errorf("%w: %w", timeoutErr, ctx.Err())
-		}
-	}
-	if ctx.Err() != nil {
-		return fault, fmt.Errorf("%w: %w", saltclient.ErrUnreachable, ctx.Err())
-	}
-	return fault, fault.Err
-}
-
-// nextFault counts a call of op and returns the first fault that applies to it, or the zero Fault.
-func (m *FakeMaster) nextFault(op string) Fault {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.calls[op]++
-	for i, fault := range m.faults {
-		if fault.Ops != nil && !slices.Contains(fault.Ops, op) {
-			continue
-		}
-		if fault.Calls > 0 {
-			fault.Calls--
-			if fault.Calls == 0 {
-				m.faults = slices.Delete(m.faults, i, i+1)
-			}
-		}
-		return *fault
-	}
-	return Fault{}
-}
-
 // Name returns the master's name.
 func (m *FakeMaster) Name() string { return m.name }
 
 // Resolve returns the minions that e matches. It supports glob, pcre, list, nodegroup, grain, pillar and compounds of
 // these.
 func (m *FakeMaster) Resolve(ctx context.Context, e saltclient.TargetExpression) (saltclient.MatchResult, error) {
-	if _, err := m.applyFault(ctx, "resolve", nil); err != nil {
+	if err := m.applyFault(ctx, "resolve"); err != nil {
 		return saltclient.MatchResult{}, err
 	}
 	m.fleet.mu.Lock()
 	defer m.fleet.mu.Unlock()
 	return m.match(e)
-}
-
-// match returns the minions that e matches according to this master. m.fleet.mu must be held.
-func (m *FakeMaster) match(e saltclient.TargetExpression) (saltclient.MatchResult, error) {
-	var out saltclient.MatchResult
-	fleet := m.fleet
-	matches, err := fleet.compileMatcher(e, m.name)
-	if err != nil {
-		return out, err
-	}
-	known := fleet.acceptedIDs()
-	for _, id := range known {
-		if matches(id) {
-			out.Minions = append(out.Minions, id)
-		}
-	}
-	if e.Type == "list" {
-		for _, id := range e.Text {
-			if !slices.Contains(known, id) {
-				out.Missing = append(out.Missing, id)
-			}
-		}
-		slices.Sort(out.Missing)
-	}
-	return out, nil
-}
-
-// compileMatcher returns a function that evaluates e against the cached data of the named master. If master is "", it
-// uses the minions' own data.
-func (f *Fleet) compileMatcher(e saltclient.TargetExpression, master string) (matchFunc, error) {
-	if e.Type == "list" {
-		return func(id string) bool { return slices.Contains(e.Text, id) }, nil
-	}
-	if e.Type == "compound" {
-		parser := compoundParser{
-			strings.Fields(strings.Join(e.Text, " ")),
-			func(word string) (matchFunc, error) { return f.compileMatcher(termToExpression(word), master) },
-		}
-		return parser.parse()
-	}
-	if len(e.Text) != 1 {
-		return nil, fmt.Errorf("%w: %d texts", saltclient.ErrExpression, len(e.Text))
-	}
-	text := e.Text[0]
-	switch e.Type {
-	case "glob":
-		pattern := strings.NewReplacer(`\*`, ".*", `\?`, ".").Replace(regexp.QuoteMeta(text))
-		return regexpMatcher("^(?s:" + pattern + ")$")
-	case "pcre":
-		return regexpMatcher("^(?:" + text + ")")
-	case "nodegroup":
-		group, ok := f.groups[text]
-		if !ok {
-			return nil, fmt.Errorf("%w: unknown nodegroup %q", saltclient.ErrExpression, text)
-		}
-		return func(id string) bool { return slices.Contains(group, id) }, nil
-	case "grain", "pillar":
-		key, value, ok := strings.Cut(text, ":")
-		if !ok {
-			return func(string) bool { return false }, nil
-		}
-		return func(id string) bool {
-			minion := f.minions[id]
-			data := minion.Grains
-			if e.Type == "pillar" {
-				data = minion.Pillar
-			}
-			return data[key] == value || slices.Contains(minion.UncachedOn, master)
-		}, nil
-	}
-	return nil, fmt.Errorf("%w: %s %q", saltclient.ErrExpression, e.Type, text)
-}
-
-func regexpMatcher(pattern string) (matchFunc, error) {
-	re, err := regexp.Compile(strings.ReplaceAll(pattern, `\Z`, `\z`)) // Go's \z is Python's \Z
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", saltclient.ErrExpression, err)
-	}
-	return re.MatchString, nil
 }
 
 // Publish runs p on the matching minions. A minion that has already seen the job ID does not run it again.
@@ -231,7 +77,12 @@ func (m *FakeMaster) Publish(ctx context.Context, p *saltclient.Publication) ([]
 		}
 		return got.Minions, err
 	}
-	fault, err := m.applyFault(ctx, "publish", func() { _, _ = publish() })
+
+	fault := m.nextFault("publish")
+	if fault.Delivered {
+		_, _ = publish() // the minions get the job, whatever the caller is told
+	}
+	err := fault.simulate(ctx, saltclient.ErrOutcomeUnknown)
 	switch {
 	case err != nil:
 		return nil, err
@@ -245,7 +96,7 @@ func (m *FakeMaster) Publish(ctx context.Context, p *saltclient.Publication) ([]
 
 // Ping calls answered for each minion that replies, in the order of their delays.
 func (m *FakeMaster) Ping(ctx context.Context, ping saltclient.Ping, answered func(minion string)) error {
-	if _, err := m.applyFault(ctx, "ping", nil); err != nil {
+	if err := m.applyFault(ctx, "ping"); err != nil {
 		return err
 	}
 	start := time.Now()
@@ -284,8 +135,13 @@ func (m *FakeMaster) pingReplies(ping saltclient.Ping) (replies []pingReply, com
 			continue // a master does not wait for a minion without an accepted key
 		}
 		minion := m.fleet.reachableMinion(id, m.name)
-		targeted := minion != nil && (ping.By.Type == "" || m.fleet.matchesMinionLocalData(id, ping.By))
-		if !targeted || !minion.receiveJob(jid) || minion.Silent {
+		hasFilter := ping.By.Type != ""
+		if minion == nil || (hasFilter && !m.fleet.matchesMinionLocalData(id, ping.By)) {
+			complete = false
+			continue
+		}
+		isNewJob := minion.receiveJob(jid)
+		if !isNewJob || minion.Silent {
 			complete = false
 			continue
 		}
@@ -322,14 +178,15 @@ func pingContextError(ctx context.Context) error {
 func (m *FakeMaster) Returns(
 	ctx context.Context, id saltpeter.LaunchID, minions []string, _ int,
 ) ([]saltclient.Return, error) {
-	if _, err := m.applyFault(ctx, "returns", nil); err != nil {
+	if err := m.applyFault(ctx, "returns"); err != nil {
 		return nil, err
 	}
 	m.fleet.mu.Lock()
 	defer m.fleet.mu.Unlock()
 	var out []saltclient.Return
 	for _, ret := range m.fleet.returns[m.name][id] {
-		if !time.Now().Before(ret.arrivesAt) && slices.Contains(minions, ret.Minion) {
+		hasArrived := !time.Now().Before(ret.arrivesAt)
+		if hasArrived && slices.Contains(minions, ret.Minion) {
 			out = append(out, ret.Return)
 		}
 	}
@@ -339,7 +196,7 @@ func (m *FakeMaster) Returns(
 
 // Key returns a minion's accepted key.
 func (m *FakeMaster) Key(ctx context.Context, minion string) ([]byte, error) {
-	if _, err := m.applyFault(ctx, "key", nil); err != nil {
+	if err := m.applyFault(ctx, "key"); err != nil {
 		return nil, err
 	}
 	m.fleet.mu.Lock()
@@ -353,7 +210,7 @@ func (m *FakeMaster) Key(ctx context.Context, minion string) ([]byte, error) {
 
 // Health returns the value set by SetHealth, with the current number of accepted minions.
 func (m *FakeMaster) Health(ctx context.Context) (saltclient.Health, error) {
-	if _, err := m.applyFault(ctx, "health", nil); err != nil {
+	if err := m.applyFault(ctx, "health"); err != nil {
 		return saltclient.Health{}, err
 	}
 	m.fleet.mu.Lock()
@@ -369,7 +226,7 @@ func (m *FakeMaster) Health(ctx context.Context) (saltclient.Health, error) {
 // Standings returns the KeyStatus configured for each of the given minions, and omits minions without problems. If this
 // master has no cached data for a minion (see Minion.UncachedOn), the status has its Blank field set.
 func (m *FakeMaster) Standings(ctx context.Context, minions []string) (map[string]saltclient.KeyStatus, error) {
-	if _, err := m.applyFault(ctx, "standings", nil); err != nil {
+	if err := m.applyFault(ctx, "standings"); err != nil {
 		return nil, err
 	}
 	m.fleet.mu.Lock()
@@ -378,7 +235,9 @@ func (m *FakeMaster) Standings(ctx context.Context, minions []string) (map[strin
 	for _, id := range minions {
 		if minion := m.fleet.minions[id]; minion != nil {
 			status := minion.KeyStatus
-			status.Blank = status.Blank || slices.Contains(minion.UncachedOn, m.name)
+			if slices.Contains(minion.UncachedOn, m.name) {
+				status.Blank = true
+			}
 			if status != (saltclient.KeyStatus{}) {
 				out[id] = status
 			}

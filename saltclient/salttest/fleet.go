@@ -13,10 +13,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"maps"
-	"regexp"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -173,7 +170,10 @@ func (m *Minion) receiveJob(jid string) bool {
 func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclient.Publication) {
 	for _, id := range minions {
 		m := f.reachableMinion(id, master)
-		if m == nil || !f.matchesMinionLocalData(id, p.Target) || !m.receiveJob(p.ID.String()) {
+		if m == nil || !f.matchesMinionLocalData(id, p.Target) {
+			continue
+		}
+		if isNewJob := m.receiveJob(p.ID.String()); !isNewJob {
 			continue
 		}
 		if f.executions[p.ID] == nil {
@@ -191,40 +191,7 @@ func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclie
 		if f.returns[master] == nil {
 			f.returns[master] = make(map[saltpeter.LaunchID][]scheduledReturn)
 		}
-		f.returns[master][p.ID] = append(f.returns[master][p.ID], scheduledReturn{time.Now().Add(m.Delay), ret})
+		scheduled := scheduledReturn{arrivesAt: time.Now().Add(m.Delay), Return: ret}
+		f.returns[master][p.ID] = append(f.returns[master][p.ID], scheduled)
 	}
-}
-
-// guardedCommandPattern matches a command template that runs only on minions whose own data matches the target.
-var guardedCommandPattern = regexp.MustCompile(
-	`^{% if salt\['match\.compound'\]\(\[(.*?)\]\) %}.*{% else %}.*echo "(.*)"; exit (\d+)'?{% endif %}$`)
-
-// checkMinionSideMatch simulates a minion that checks the target against its own grains and pillar before it runs p. If
-// the minion does not match, matched is false, and unmatchedReturn is the result that the minion sends instead of
-// running p.
-func (f *Fleet) checkMinionSideMatch(
-	id string, p *saltclient.Publication,
-) (unmatchedReturn saltclient.Return, matched bool) {
-	text, _ := p.Kwargs["cmd"].(string)
-	terms, guarded := p.Kwargs["match"].([]string)
-	if guarded {
-		unmatchedReturn = saltclient.Return{Code: 1, Refused: "ERROR: its own data does not match the targets, what"}
-	}
-	if found := guardedCommandPattern.FindStringSubmatch(text); found != nil {
-		guarded = true
-		for literal := range strings.SplitSeq(found[1], ", ") {
-			term, _ := strconv.Unquote(literal)
-			terms = append(terms, term)
-		}
-		unmatchedReturn.Stdout = found[2] + "\n"
-		unmatchedReturn.Code, _ = strconv.Atoi(found[3])
-	}
-	return unmatchedReturn, !guarded ||
-		f.matchesMinionLocalData(id, saltclient.TargetExpression{Type: "compound", Text: terms})
-}
-
-// matchesMinionLocalData reports whether e matches the minion's own data.
-func (f *Fleet) matchesMinionLocalData(id string, e saltclient.TargetExpression) bool {
-	matches, err := f.compileMatcher(e, "")
-	return err == nil && matches(id)
 }

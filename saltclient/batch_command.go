@@ -1,0 +1,119 @@
+package saltclient
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// bundleScript is a shell script that starts the wrappers of several launches in parallel. $0 is the wrapper's path, $1
+// lists the launches, and the other arguments are passed to every wrapper. For each launch that fails to start, the
+// script prints a line with the launch ID, an exit code and the reason.
+const bundleScript = `set -f; w=$0; ` + findWrapperScript +
+	`p=$1; shift; own=1; ` +
+	// $said collects the output of the loop over the words in $1.
+	`said=$(for x in $p; do case $x in ` +
+	// "+" and "-" set $own, which says whether this machine matches the targets of the launches that follow.
+	`-) own=;; +) own=1;; ` +
+	// Any other word is "launchID:token". Handle it in a background subshell.
+	`*) (` +
+	`if [ "$own" ]; then text=$("$w" launch --id "${x%%:*}" --token "${x#*:}" "$@" 2>&1); code=$?; ` +
+	`else text="` + unmatchedText + `"; code=125; fi; ` +
+	`[ $code = 0 ] || echo "${x%%:*} $code" $text` +
+	`) & ;; ` +
+	`esac; done; wait); ` +
+	// Any output means that a launch failed.
+	`[ -z "$said" ] || { echo "$said"; exit 1; }`
+
+// multiLaunchCommandTemplate returns the command line that starts the wrappers of several launches, as a Jinja
+// template. All machines receive the same template, and each one selects its own launches when it renders it.
+func multiLaunchCommandTemplate(launches []*pendingLaunch) string {
+	var launchList strings.Builder
+	for _, group := range groupLaunchesByMatchTerms(launches) {
+		group.writeTemplate(&launchList)
+	}
+
+	// All launches in a bundle have the same values for the remaining flags.
+	payload := launches[0].publication.payload
+	return payload.wrapperShellCommand(bundleScript,
+		"'"+launchList.String()+"'",
+		"--machine", machineTemplate,
+		"--cluster", payload.cluster,
+		"--urls", shellQuote(strings.Join(payload.urls, ",")),
+		"--pin", payload.pin,
+		"--window", payload.window.String(),
+		"--identity", payload.identity,
+	)
+}
+
+// launchGroup holds launches that require the same grains or pillar, so that a machine checks its data once for all of
+// them.
+type launchGroup struct {
+	matchTerms        []string            // the condition, such as "G@os:Debian"; nil if there is none
+	launchesByMachine map[string][]string // each launch is written as "launchID:token"
+}
+
+func groupLaunchesByMatchTerms(launches []*pendingLaunch) []*launchGroup {
+	var groups []*launchGroup
+	for _, launch := range launches {
+		payload := launch.publication.payload
+		i := slices.IndexFunc(groups, func(g *launchGroup) bool {
+			return slices.Equal(g.matchTerms, payload.matchTerms)
+		})
+		if i < 0 {
+			i = len(groups)
+			groups = append(groups, &launchGroup{
+				matchTerms:        payload.matchTerms,
+				launchesByMachine: make(map[string][]string),
+			})
+		}
+
+		byMachine := groups[i].launchesByMachine
+		for _, id := range launch.machines {
+			byMachine[id] = append(byMachine[id], payload.id+":"+payload.token)
+		}
+	}
+	return groups
+}
+
+// writeTemplate writes a Jinja template that renders as "+" or "-", followed by the rendering machine's launches. "+"
+// means that the machine matches g.matchTerms. On a machine without launches in g, the template renders as nothing.
+func (g *launchGroup) writeTemplate(template *strings.Builder) {
+	// Look up the machine's ID in a table of all machines: {"web1": "launchID:token ...", ...}.
+	template.WriteString("{% set mine = {")
+	for _, id := range slices.Sorted(maps.Keys(g.launchesByMachine)) {
+		words := strings.Join(g.launchesByMachine[id], " ")
+		template.WriteString(jinjaString(id) + ": " + jinjaString(words) + ", ")
+	}
+	template.WriteString("}.get(opts['id'] | string) %}")
+
+	template.WriteString("{% if mine %}")
+	if g.matchTerms != nil {
+		template.WriteString("{{ '+' if " + jinjaMatchCondition(g.matchTerms) + " else '-' }} ")
+	} else {
+		template.WriteString("+ ")
+	}
+	template.WriteString("{{ mine }} {% endif %}")
+}
+
+// extractLaunchFailure returns the failure of the given launch, or nil if r reports none. r must be a minion's result
+// for a bundle, which is one Salt job that starts several launches.
+func (r *Return) extractLaunchFailure(launchID saltpeter.LaunchID) *Return {
+	if r.Refused != "" {
+		return r
+	}
+	for line := range strings.Lines(r.Stdout) {
+		if rest, ok := strings.CutPrefix(line, launchID.String()+" "); ok {
+			codeText, text, _ := strings.Cut(rest, " ")
+			code, _ := strconv.Atoi(codeText)
+			return &Return{Minion: r.Minion, Code: max(code, 1), Stdout: text}
+		}
+	}
+	if r.Code != 0 && r.Stdout == "" { // the script itself failed
+		return r
+	}
+	return nil
+}

@@ -1,0 +1,141 @@
+package saltclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// MasterState is the status of a master as shown to operators.
+type MasterState struct {
+	Name     string
+	Health   Health    // from the last successful health check; zero before the first
+	Failing  string    // text of Err; empty if the master works
+	Err      error     // wraps one of this package's error classes; nil if the master works
+	Unasked  bool      // the master has neither succeeded nor failed yet
+	Silent   bool      // the master works, but no minion replies through it; only the leader checks this
+	NewKey   bool      // the master's own key has changed since a minion last replied
+	Since    time.Time // when the master last started or stopped failing
+	Waiting  int       // number of calls that are waiting because of Limits
+	InFlight int
+}
+
+func (c *masterConnection) state() MasterState {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	state := MasterState{
+		Name:     c.master.Name(),
+		Health:   c.health,
+		Since:    c.stateSince,
+		Waiting:  int(c.waitingCalls.Load()),
+		InFlight: len(c.publishSlots) + len(c.querySlots),
+		Unasked:  !c.contacted,
+	}
+	if c.err != nil {
+		state.Failing = c.err.Error()
+		state.Err = c.err
+	} else {
+		state.Silent = c.reachability.allMinionsUnreachable()
+		state.NewKey = c.reachability.masterKeyChanged
+	}
+	return state
+}
+
+// callAndTrackHealth runs a call to the master with a timeout, and updates the master's health from the result.
+// publishedBytes is the size of the Salt job that the call publishes, or 0 if the call is a query.
+func (c *masterConnection) callAndTrackHealth(
+	ctx context.Context, timeout time.Duration, publishedBytes int, call func(context.Context) error,
+) error {
+	callCtx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := call(callCtx)
+	c.countCall(publishedBytes, err)
+
+	// A query does not prove that the master works. Many queries are served from files even if the master is down.
+	isPublish := publishedBytes > 0
+	if isPublish && indicatesHealthyMaster(err) {
+		c.recordSuccess()
+	}
+	if err == nil {
+		return nil
+	}
+
+	hitCallTimeout := errors.Is(err, context.DeadlineExceeded) && callCtx.Err() != nil && ctx.Err() == nil
+	if hitCallTimeout {
+		err = fmt.Errorf("%w within %s", ErrOutcomeUnknown, timeout)
+	}
+	err = fmt.Errorf("%s: %w", c.getMaster().Name(), err)
+
+	// Mark the master as failing only if the error is its fault.
+	if indicatesHealthyMaster(err) {
+		return err
+	}
+	if ctx.Err() != nil {
+		return err // the caller gave up
+	}
+	if !isPublish && errors.Is(err, ErrDenied) {
+		return err // a master that denies a query may still allow publishes
+	}
+	c.recordFailure(err)
+	return err
+}
+
+// indicatesHealthyMaster reports whether err is nil or an error that a healthy master can return.
+func indicatesHealthyMaster(err error) bool {
+	return err == nil || errors.Is(err, ErrNoKey) || errors.Is(err, ErrExpression)
+}
+
+// recordHealthCheck updates the master's state from the result of a health check.
+func (c *masterConnection) recordHealthCheck(health Health, err error) {
+	if err != nil {
+		c.recordFailure(fmt.Errorf("%s: %w", c.getMaster().Name(), err))
+		return
+	}
+	c.recordSuccess()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.health = health
+}
+
+func (c *masterConnection) recordSuccess() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.failureCount > 0 {
+		c.stateSince = time.Now()
+		c.failing = make(chan struct{})
+	}
+	c.failureCount = 0
+	c.err = nil
+	c.contacted = true
+}
+
+// recordFailure marks the master as failing with err.
+func (c *masterConnection) recordFailure(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.failureCount == 0 {
+		c.stateSince = time.Now()
+		close(c.failing)
+	}
+	c.failureCount++
+	c.err, c.contacted = err, true
+}
+
+// isWorking reports whether the master is not marked as failing. A master that has not been contacted yet counts as
+// working.
+func (c *masterConnection) isWorking() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.failureCount == 0
+}
+
+// updateLastLoggedHealth stores whether the master is failing, and reports whether the stored value changed. This lets
+// the caller log each change of health only once.
+func (c *masterConnection) updateLastLoggedHealth(failing bool) (changed bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	changed = failing != c.loggedFailing
+	c.loggedFailing = failing
+	return changed
+}

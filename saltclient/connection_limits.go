@@ -1,0 +1,116 @@
+package saltclient
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// Limits restricts the load on each master. A zero field selects the default.
+type Limits struct {
+	// Publishes is the maximum number of publishes per second. The default of 200 is twice the capacity of a master
+	// with two cores.
+	Publishes float64
+	// Bytes is the maximum number of bytes per second sent to minions. The default of 1 GiB fills a 10 Gbit/s link.
+	Bytes int
+	// InFlight is the maximum number of concurrent publishes. The same limit applies separately to other requests. The
+	// default is 8.
+	InFlight int
+}
+
+func (limits Limits) withDefaults() Limits {
+	return Limits{
+		Publishes: cmp.Or(limits.Publishes, 200),
+		Bytes:     cmp.Or(limits.Bytes, 1<<30),
+		InFlight:  cmp.Or(limits.InFlight, 8),
+	}
+}
+
+// waitForLoadLimits blocks until the connection's load limits allow another call, and records the wait for metrics. Its
+// error wraps ErrUnreachable.
+func (c *masterConnection) waitForLoadLimits(ctx context.Context, slots chan struct{}, broadcastSize int) error {
+	start := time.Now()
+	c.waitingCalls.Add(1)
+	err := c.acquireCallQuota(ctx, slots, broadcastSize)
+	c.waitingCalls.Add(-1)
+	c.waitedNanos.Add(int64(time.Since(start)))
+	if err != nil {
+		return fmt.Errorf("%w: wait for %s: %w", ErrUnreachable, c.getMaster().Name(), err)
+	}
+	return nil
+}
+
+// acquireCallQuota blocks until the master's load limits allow another call. It waits for the rate limiters if
+// broadcastSize is positive. It then takes a slot in the semaphore, unless the semaphore is nil.
+func (c *masterConnection) acquireCallQuota(
+	ctx context.Context, semaphore chan struct{}, broadcastSize int,
+) error {
+	var failing <-chan struct{} // nil for queries, which are served from files even if the master is down
+	if broadcastSize > 0 {
+		failing = c.masterFailedChan()
+		if err := c.publishLimiter.Wait(ctx); err != nil {
+			return err
+		}
+		if err := c.byteLimiter.WaitN(ctx, min(broadcastSize, c.byteLimiter.Burst())); err != nil {
+			return err
+		}
+	}
+	if semaphore == nil {
+		return nil
+	}
+	select {
+	case semaphore <- struct{}{}:
+		return nil
+	case <-failing:
+		return errMasterFailed
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// errMasterFailed is returned when a master starts failing while a publish is waiting for a slot.
+var errMasterFailed = errors.New("the master started failing while the request was queued")
+
+// masterFailedChan returns a channel that is closed when the master starts failing, so that waiting callers can switch
+// to another master. It returns nil if the master is already failing, or if there is no other master.
+func (c *masterConnection) masterFailedChan() <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.isOnlyMaster || c.failureCount > 0 {
+		return nil
+	}
+	return c.failing
+}
+
+// estimateBroadcastBytes estimates the total number of bytes that the master sends to minions when it publishes p.
+// Normally, all of its minions receive p, even those that don't match the target. If the target is a list and Salt's
+// zmq_filtering option is on, only the listed minions do.
+func (c *masterConnection) estimateBroadcastBytes(p *Publication) int {
+	health := c.state().Health
+	receivers := health.Minions
+	if health.Filtered && p.Target.Type == "list" {
+		receivers = len(p.Target.Text)
+	}
+	return p.size() * max(1, receivers)
+}
+
+// size estimates the size of p on the master's publish bus, in bytes.
+func (p *Publication) size() int {
+	const (
+		envelopeBytes     = 256 // the job ID, the function name and Salt's own fields
+		itemOverheadBytes = 4   // the encoding of one list item or argument
+	)
+	size := envelopeBytes
+	for _, text := range p.Target.Text {
+		size += len(text) + itemOverheadBytes
+	}
+	for name, value := range p.Kwargs {
+		size += len(name) + itemOverheadBytes
+		if text, ok := value.(string); ok {
+			size += len(text)
+		}
+	}
+	return size
+}

@@ -1,0 +1,101 @@
+package saltclient
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// slowMasterResultsWait is how long [Masters.Returned] waits for the other masters after the first one has responded.
+const slowMasterResultsWait = 500 * time.Millisecond
+
+// maxRejectionTextBytes limits how much of a Salt error is stored in the replicated state. The target's output contains
+// the full text.
+const maxRejectionTextBytes = 200
+
+// trimmedValue is the placeholder that Salt puts in an event when a string is too long. The original string is lost.
+// Even the master's job cache lacks it, because the result is already trimmed on the minion.
+const trimmedValue = "VALUE_TRIMMED"
+
+// trimmedOutputText is stored in place of an output that Salt has replaced with trimmedValue.
+const trimmedOutputText = "Salt discarded the output because it exceeds max_event_size (1 MiB by default): " +
+	"print less, or raise that setting on the minion and the master"
+
+// Returned returns the results that the masters have received so far for a command started by Execute. It waits only
+// briefly for slow masters. If several masters have a result from the same machine, the first response wins.
+func (m *Masters) Returned(
+	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job,
+) ([]saltpeter.WrapperlessResult, error) {
+	conns := m.connectionsHealthyFirst()
+	if len(conns) == 0 {
+		return nil, errNoMaster
+	}
+	byMinion := make(map[string]Return)
+	var errs []error
+	fetch := func(ctx context.Context, master Master) ([]Return, error) {
+		return master.Returns(ctx, launch.ID, launch.Machines, jobOutputLimit(job))
+	}
+	for _, reply := range queryAllMasters(ctx, conns, slowMasterResultsWait, fetch) {
+		for _, r := range reply.value {
+			if _, known := byMinion[r.Minion]; !known {
+				byMinion[r.Minion] = r
+			}
+		}
+		if reply.err != nil {
+			errs = append(errs, reply.err)
+		}
+	}
+	if len(errs) == len(conns) {
+		return nil, errors.Join(errs...)
+	}
+	var out []saltpeter.WrapperlessResult
+	for _, machine := range launch.Machines {
+		if r, ok := byMinion[machine]; ok {
+			out = append(out, r.toWrapperlessResult(job.Shell))
+		}
+	}
+	return out, nil
+}
+
+// toWrapperlessResult converts a minion's result to a saltpeter.WrapperlessResult. It is for commands that Salt ran
+// directly, without the wrapper. The shell argument is the job's shell, for use in error messages.
+func (r Return) toWrapperlessResult(shell string) saltpeter.WrapperlessResult {
+	if r.TimedOut {
+		r.Stdout = shortenTimeoutMessage(r.Stdout)
+	}
+	if r.Stdout == trimmedValue {
+		r.Stdout = trimmedOutputText
+	}
+	out := saltpeter.WrapperlessResult{
+		Machine:  r.Minion,
+		Code:     r.Code,
+		TimedOut: r.TimedOut,
+		Output:   []byte(r.Stdout + r.Stderr),
+		LeftOut:  r.LeftOut,
+	}
+	if r.isTargetMismatch() {
+		return saltpeter.WrapperlessResult{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.errorText()}
+	}
+	if shell != "" {
+		r.Refused = shortenShellStartError(shell, r.Refused)
+	}
+	if r.Refused != "" {
+		line, _, _ := strings.Cut(r.Refused, "\n")
+		if len(line) > maxRejectionTextBytes {
+			line = line[:maxRejectionTextBytes]
+		}
+		out.Text = "salt: " + strings.ToValidUTF8(line, "")
+		out.Output = []byte(r.Refused)
+		if out.Code == 0 {
+			out.Code = 1
+		}
+	}
+	if r.IsWindowsShellMissing() {
+		out.Text = missingShellMessage(shell)
+		out.Output = []byte(r.Refused + "\n" + out.Text) // summaries show the last line
+	}
+	return out
+}

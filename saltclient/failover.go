@@ -1,0 +1,103 @@
+package saltclient
+
+import (
+	"context"
+	"slices"
+	"sync"
+)
+
+// recipientGroup is a group of machines that one Salt job is meant to reach, with the Salt target that selects them.
+type recipientGroup struct {
+	target   TargetExpression
+	machines []string
+}
+
+// sendFunc publishes a Salt job to one group of machines through one master, and returns the machines that it did not
+// reach. mastersLeft is the number of masters still to try, including this one.
+type sendFunc func(c *masterConnection, mastersLeft int, group recipientGroup) (unreached []string, err error)
+
+// sendWithFailover sends a Salt job to machines, and tries one master after another until each machine is reached. It
+// returns the machines that were never reached, and all errors.
+//
+// The split function divides one master's machines into groups. The send function is called for all groups
+// concurrently.
+func (m *Masters) sendWithFailover(
+	ctx context.Context, conns []*masterConnection, machines []string,
+	split func(machines []string) []recipientGroup, send sendFunc,
+) (unreached []string, errs []error) {
+	unreached = machines
+	preferred := m.preferredMasterLookup(conns)
+	var mu sync.Mutex // guards unreached and errs
+
+	for attempt := range len(conns) {
+		if len(unreached) == 0 || ctx.Err() != nil {
+			break
+		}
+		machinesByConn := groupMachinesByConnection(preferred, conns, attempt, unreached)
+		mastersLeft := len(conns) - attempt
+
+		// The machines that this attempt misses are the input of the next attempt.
+		unreached = nil
+		var wg sync.WaitGroup
+		for c, connMachines := range machinesByConn {
+			for _, group := range split(connMachines) {
+				wg.Go(func() {
+					missed, err := send(c, mastersLeft, group)
+					mu.Lock()
+					defer mu.Unlock()
+					unreached = append(unreached, missed...)
+					if err != nil {
+						errs = append(errs, err)
+					}
+				})
+			}
+		}
+		wg.Wait()
+	}
+	return unreached, errs
+}
+
+// preferredMasterLookup returns a function that maps a machine to the name of the master that it listens to. The
+// function returns "" if that master is unknown or failing.
+func (m *Masters) preferredMasterLookup(conns []*masterConnection) func(machine string) string {
+	working := make(map[string]bool, len(conns))
+	for _, c := range conns {
+		working[c.getMaster().Name()] = c.isWorking()
+	}
+	return func(machine string) string {
+		if preferred := m.history.preferredMaster(machine); working[preferred] {
+			return preferred
+		}
+		return ""
+	}
+}
+
+// groupMachinesByConnection groups machines by the master connection to use in the given attempt, counted from 0.
+func groupMachinesByConnection(
+	preferred func(machine string) string, conns []*masterConnection, attempt int, machines []string,
+) map[*masterConnection][]string {
+	groups := make(map[*masterConnection][]string, 1)
+	for _, machine := range machines {
+		c := connectionForAttempt(conns, preferred(machine), attempt)
+		groups[c] = append(groups[c], machine)
+	}
+	return groups
+}
+
+// connectionForAttempt returns the connection to use in the given attempt, counted from 0. The preferred master is
+// tried first, if there is one. The other masters follow in the order of conns.
+func connectionForAttempt(conns []*masterConnection, preferredMaster string, attempt int) *masterConnection {
+	preferredIndex := slices.IndexFunc(conns, func(c *masterConnection) bool {
+		return c.getMaster().Name() == preferredMaster
+	})
+	switch {
+	case preferredIndex < 0:
+		return conns[attempt]
+	case attempt == 0:
+		return conns[preferredIndex]
+	case attempt <= preferredIndex:
+		return conns[attempt-1] // the masters before the preferred one are tried one attempt later
+	default:
+		return conns[attempt]
+	}
+}

@@ -1,0 +1,79 @@
+package saltclient
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// Refused returns a failure for each of the given machines that could not start the launch's wrapper. It finds only the
+// failures that minions have reported to a master so far. It implements scheduler.LaunchErrorSource.
+func (m *Masters) Refused(
+	ctx context.Context, launch saltpeter.LaunchID, machines []string,
+) (failures []saltpeter.WrapperlessResult) {
+	// Several masters may have a result from the same machine. Report each machine only once.
+	reported := make(map[string]bool)
+	addIfFailed := func(r *Return) {
+		failed := r.Code != 0 || r.Refused != ""
+		if !failed || reported[r.Minion] {
+			return
+		}
+		reported[r.Minion] = true
+		failures = append(failures, saltpeter.WrapperlessResult{
+			Machine:   r.Minion,
+			Declined:  true,
+			Unmatched: r.isTargetMismatch(),
+			Text:      r.Minion + " started no wrapper: " + r.errorText(),
+		})
+	}
+
+	// The launch may have been sent in a bundle, a Salt job that starts several launches and has its own job ID.
+	_, bundleIDs := m.history.mastersAndBundleIDs(launch)
+	for _, bundleID := range bundleIDs {
+		m.forEachReturn(ctx, bundleID, machines, maxBundleOutputBytes, func(r *Return) {
+			if failure := r.extractLaunchFailure(launch); failure != nil {
+				addIfFailed(failure)
+			}
+		})
+	}
+
+	// It may also have been sent on its own, with the launch ID as the job ID.
+	if len(failures) == 0 {
+		m.forEachReturn(ctx, launch, machines, maxErrorTextBytes, addIfFailed)
+	}
+	return failures
+}
+
+// forEachReturn fetches the machines' results of a Salt job from all masters, and calls visit for each result. It
+// ignores errors from the masters.
+func (m *Masters) forEachReturn(
+	ctx context.Context, id saltpeter.LaunchID, machines []string, outputLimit int, visit func(*Return),
+) {
+	fetch := func(ctx context.Context, master Master) ([]Return, error) {
+		return master.Returns(ctx, id, machines, outputLimit)
+	}
+	for _, reply := range queryAllMasters(ctx, m.connectionsHealthyFirst(), slowMasterMatchWait, fetch) {
+		for i := range reply.value {
+			visit(&reply.value[i])
+		}
+	}
+}
+
+// errorText returns the minion's error message as one line. If the message suggests a command such as "salt MINION
+// ...", the placeholder MINION is replaced with the minion's ID.
+func (r *Return) errorText() string {
+	if r.IsWindowsShellMissing() {
+		return windowsHint
+	}
+	text := cmp.Or(r.Refused, r.Stderr+r.Stdout)
+	if text == "" {
+		text = fmt.Sprintf("exit code %d", r.Code)
+	}
+	text = summarizeError(text)
+
+	// Some messages suggest a command such as "salt MINION state.apply ...". Fill in the minion's ID.
+	return strings.ReplaceAll(text, "salt MINION ", "salt "+shellQuote(r.Minion)+" ")
+}

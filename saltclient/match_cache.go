@@ -1,0 +1,48 @@
+package saltclient
+
+import (
+	"strings"
+	"sync"
+)
+
+// maxMatchCacheSize is the size at which a targetMatchCache starts a new generation and drops the previous one.
+const maxMatchCacheSize = 200_000
+
+// targetMatchCache holds the minions that one master most recently matched for each target expression. To bound its
+// size, it keeps two generations of entries and drops the older one when the newer one is full.
+type targetMatchCache struct {
+	mu                sync.Mutex          // guards the fields below
+	current, previous map[string][]string // a nil slice means that the master was queried but never responded
+	size              int                 // number of expressions and minion IDs in current
+}
+
+func (c *targetMatchCache) store(key string, ids []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.current == nil || c.size >= maxMatchCacheSize {
+		c.previous = c.current
+		c.current = make(map[string][]string)
+		c.size = 0
+	}
+	old, exists := c.current[key]
+	if !exists {
+		c.size++
+	}
+	c.size += len(ids) - len(old)
+	c.current[key] = ids
+}
+
+// lookup returns the minion IDs cached under an expression's key, and whether an entry exists. An entry with nil IDs
+// means that the master was queried but never responded.
+func (c *targetMatchCache) lookup(key string) (ids []string, cached bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ids, cached = c.current[key]
+	if !cached {
+		ids, cached = c.previous[key]
+	}
+	return ids, cached
+}
+
+// cacheKey returns a string that identifies e.
+func (e TargetExpression) cacheKey() string { return e.Type + " " + strings.Join(e.Text, ",") }

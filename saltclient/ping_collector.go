@@ -1,0 +1,120 @@
+package saltclient
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+)
+
+// pingCollector collects the replies to one ping, which may use several masters.
+type pingCollector struct {
+	pingOptions
+	total  int                // number of machines that are pinged
+	cancel context.CancelFunc // ends the ping on all masters
+
+	mu        sync.Mutex // guards the fields below
+	up        map[string]bool
+	idleTimer *time.Timer // calls cancel after idleTimeout; nil until the first reply
+	// sent is true once a master has completed the ping or delivered a reply.
+	sent bool
+	errs []error
+}
+
+// pingViaMaster pings machines through one master. Missing replies are not an error, because machines may be down.
+func (p *pingCollector) pingViaMaster(ctx context.Context, c *masterConnection, machines []string) {
+	timeout := masterCallTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = time.Until(deadline)
+	}
+	isMajority := 2*len(machines) > p.total
+	ping := Ping{Minions: machines, By: p.filter, Most: isMajority, Quiet: p.idleTimeout}
+	err := c.ping(ctx, timeout, ping, p.handleReply)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err == nil {
+		p.sent = true
+	} else {
+		p.errs = append(p.errs, err)
+	}
+}
+
+func (p *pingCollector) handleReply(machine string) {
+	isFirst := p.recordReply(machine)
+	if isFirst && p.onReply != nil {
+		p.onReply(machine)
+	}
+}
+
+// recordReply marks machine as up, and reports whether this is its first reply.
+func (p *pingCollector) recordReply(machine string) (isFirst bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.sent = true
+	if p.up[machine] {
+		return false
+	}
+	p.up[machine] = true
+	if len(p.up) == p.total {
+		p.cancel()
+		return true
+	}
+	if p.idleTimeout == 0 {
+		return true
+	}
+	if p.idleTimer == nil {
+		p.idleTimer = time.AfterFunc(p.idleTimeout, p.cancel)
+	} else {
+		p.idleTimer.Reset(p.idleTimeout)
+	}
+	return true
+}
+
+// resetIdleTimer restarts the timer that ends the ping when no more replies arrive. It does nothing if the timer has
+// not started, or if all machines have replied.
+func (p *pingCollector) resetIdleTimer() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.idleTimer != nil && len(p.up) < p.total {
+		p.idleTimer.Reset(p.idleTimeout)
+	}
+}
+
+func (p *pingCollector) unanswered(machines []string) []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return p.up[m] })
+}
+
+func (p *pingCollector) respondingMachines(machines []string) ([]string, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.idleTimer != nil {
+		p.idleTimer.Stop()
+	}
+	if !p.sent {
+		return nil, errors.Join(p.errs...)
+	}
+	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !p.up[m] }), nil
+}
+
+// collectPingReplies pings through a single master and returns the minions that replied. It returns when all have
+// replied, when no further reply has arrived within the [Ping.Quiet] duration, or when ctx is done.
+func collectPingReplies(ctx context.Context, m Master, ping Ping) ([]string, error) {
+	pingCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	collector := &pingCollector{
+		pingOptions: pingOptions{idleTimeout: ping.Quiet},
+		total:       len(ping.Minions),
+		cancel:      cancel,
+		up:          make(map[string]bool, len(ping.Minions)),
+	}
+	err := m.Ping(pingCtx, ping, collector.handleReply)
+	endedByCollector := pingCtx.Err() != nil && ctx.Err() == nil
+	if endedByCollector {
+		err = nil
+	}
+	up, _ := collector.respondingMachines(ping.Minions) // err already shows whether the ping was sent
+	return up, err
+}

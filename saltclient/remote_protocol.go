@@ -1,0 +1,112 @@
+package saltclient
+
+import (
+	"errors"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// remoteRequestKind identifies the operation of a remoteRequest. The values are sent between nodes, so only append new
+// ones.
+type remoteRequestKind byte
+
+const (
+	kindResolve remoteRequestKind = iota + 1
+	kindPublish
+	kindPing
+	kindReturns
+	kindKey
+	kindHealth
+	kindClock
+	kindKeyStatuses
+	kindFingerprints
+)
+
+// remoteRequest is a request from a RemoteMaster to another node. Kind determines which fields are used.
+type remoteRequest struct {
+	Kind remoteRequestKind `cbor:"1,keyasint"`
+	// Timeout is how long the sender waits. Zero means no limit.
+	Timeout time.Duration      `cbor:"2,keyasint,omitempty"`
+	Term    uint64             `cbor:"3,keyasint,omitempty"`
+	Target  TargetExpression   `cbor:"4,keyasint,omitzero"`
+	Publish *Publication       `cbor:"5,keyasint,omitempty"`
+	Minions []string           `cbor:"6,keyasint,omitempty"`
+	ID      saltpeter.LaunchID `cbor:"7,keyasint,omitempty"`
+	Output  int                `cbor:"8,keyasint,omitempty"`
+	// Offset is how many bytes of the first return's output were already sent.
+	Offset int `cbor:"9,keyasint,omitempty"`
+	// Deadline is the publication's deadline, measured from the receiver's clockOrigin.
+	Deadline time.Duration `cbor:"10,keyasint,omitempty"`
+	// Most and Quiet carry [Ping.Most] and [Ping.Quiet].
+	Most  bool          `cbor:"11,keyasint,omitempty"`
+	Quiet time.Duration `cbor:"12,keyasint,omitempty"`
+	// KnownState is the argument of KeyMarks.
+	KnownState string `cbor:"13,keyasint,omitempty"`
+}
+
+// remoteResponse is the response to a remoteRequest.
+type remoteResponse struct {
+	Class   byte          `cbor:"1,keyasint,omitempty"` // 1 + index into wireErrorClasses; 0 means success
+	Error   string        `cbor:"2,keyasint,omitempty"`
+	Minions []string      `cbor:"3,keyasint,omitempty"`
+	Missing []string      `cbor:"4,keyasint,omitempty"`
+	Returns []Return      `cbor:"5,keyasint,omitempty"`
+	Key     []byte        `cbor:"6,keyasint,omitempty"`
+	Health  *Health       `cbor:"7,keyasint,omitempty"`
+	More    bool          `cbor:"8,keyasint,omitempty"` // more returns follow, or the rest of the last one
+	Clock   time.Duration `cbor:"9,keyasint,omitempty"` // time since the responder's clockOrigin
+
+	KeyStatuses  map[string]KeyStatus `cbor:"10,keyasint,omitempty"`
+	Fingerprints *KeyFingerprints     `cbor:"11,keyasint,omitempty"`
+}
+
+// wireErrorClasses lists the error classes that are sent between nodes by index, so only append new ones.
+var wireErrorClasses = []error{ErrOutcomeUnknown, ErrUnreachable, ErrDenied, ErrExpression, ErrNoKey}
+
+// encodeError stores err in the response. An error that wraps none of wireErrorClasses is sent as ErrOutcomeUnknown.
+func (resp *remoteResponse) encodeError(err error) {
+	index := slices.IndexFunc(wireErrorClasses, func(class error) bool { return errors.Is(err, class) })
+	if index < 0 {
+		index = slices.Index(wireErrorClasses, ErrOutcomeUnknown)
+	}
+	resp.Error = err.Error()
+	resp.Class = byte(index) + 1
+}
+
+// decodeError returns the error that the other node reported, or nil if the request succeeded.
+func (resp *remoteResponse) decodeError() error {
+	if resp.Class == 0 {
+		return nil
+	}
+	class := ErrOutcomeUnknown // for a class that this version does not know
+	if index := int(resp.Class) - 1; index < len(wireErrorClasses) {
+		class = wireErrorClasses[index]
+	}
+	return &remoteError{class: class, text: resp.Error}
+}
+
+// remoteError is an error reported by another node. It unwraps to its error class.
+type remoteError struct {
+	class error
+	text  string
+}
+
+func (e *remoteError) Error() string { return e.text }
+
+func (e *remoteError) Unwrap() error { return e.class }
+
+var (
+	// cborEncoder encodes messages between nodes, and preserves times exactly. Its options are constant and valid, so
+	// creating it can't fail.
+	cborEncoder, _ = cbor.EncOptions{Time: cbor.TimeRFC3339Nano}.EncMode()
+	// cborDecoder decodes messages between nodes. Its options are constant and valid, so creating it can't fail.
+	cborDecoder, _ = cbor.DecOptions{
+		DefaultMapType: reflect.TypeFor[map[string]any](), // nested maps must remain encodable as JSON
+		UTF8:           cbor.UTF8DecodeInvalid,            // long output may be split in the middle of a character
+	}.DecMode()
+)

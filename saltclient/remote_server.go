@@ -1,0 +1,107 @@
+package saltclient
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// clockOrigin is the zero point of this node's monotonic clock. Other nodes express the deadlines that they send here
+// as offsets from this point. Wall-clock times would be too imprecise, because nodes may disagree by seconds.
+var clockOrigin = time.Now()
+
+// maxClockSkew is the largest expected difference between the wall clocks of two nodes. It is the tolerance for
+// checking a request's deadline by the wall clock. That check is needed because the monotonic clock stops while a host
+// is suspended.
+const maxClockSkew = 5 * time.Second
+
+// ServeRemote executes another node's request on the given Salt master and returns the encoded response. It rejects a
+// publish from a leader whose Raft term is older than newestTerm, the newest term that this node knows.
+func ServeRemote(ctx context.Context, master Master, newestTerm uint64, payload []byte) ([]byte, error) {
+	var req remoteRequest
+	if err := cborDecoder.Unmarshal(payload, &req); err != nil {
+		return nil, fmt.Errorf("decode request: %w", err)
+	}
+	if req.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, req.Timeout)
+		defer cancel()
+	}
+	resp := new(remoteResponse)
+	if err := req.execute(ctx, master, newestTerm, resp); err != nil {
+		resp.encodeError(err)
+	}
+	return cborEncoder.Marshal(resp)
+}
+
+// execute runs req on master and fills in resp.
+func (req *remoteRequest) execute(
+	ctx context.Context, master Master, newestTerm uint64, resp *remoteResponse,
+) (err error) {
+	switch req.Kind {
+	case kindResolve:
+		var matched MatchResult
+		matched, err = master.Resolve(ctx, req.Target)
+		resp.Minions = matched.Minions
+		resp.Missing = matched.Missing
+	case kindPublish:
+		resp.Minions, err = req.publish(ctx, master, newestTerm)
+	case kindPing:
+		ping := Ping{Minions: req.Minions, By: req.Target, Most: req.Most, Quiet: req.Quiet}
+		resp.Minions, err = collectPingReplies(ctx, master, ping)
+	case kindReturns:
+		var returns []Return
+		returns, err = master.Returns(ctx, req.ID, req.Minions, req.Output)
+		// The partly sent return is no longer cached, so the offset does not apply.
+		if len(returns) > 0 && returns[0].Minion != req.Minions[0] {
+			req.Offset = 0
+		}
+		resp.Returns, resp.More = pageOfReturns(returns, req.Offset)
+	case kindKey:
+		if len(req.Minions) != 1 {
+			return fmt.Errorf("%w: the key request names %d minions instead of one", ErrNoKey, len(req.Minions))
+		}
+		resp.Key, err = master.Key(ctx, req.Minions[0])
+	case kindHealth:
+		resp.Health = new(Health)
+		*resp.Health, err = master.Health(ctx)
+	case kindClock:
+		resp.Clock = time.Since(clockOrigin)
+	case kindKeyStatuses:
+		reader, ok := master.(keyStatusReader)
+		if !ok {
+			return fmt.Errorf("%w: this master can't report the state of its minions", ErrUnreachable)
+		}
+		resp.KeyStatuses, err = reader.Standings(ctx, req.Minions)
+	case kindFingerprints:
+		fingerprinter, ok := master.(keyFingerprinter)
+		if !ok {
+			return fmt.Errorf("%w: this master can't tell which keys have changed", ErrUnreachable)
+		}
+		resp.Fingerprints = new(KeyFingerprints)
+		*resp.Fingerprints, err = fingerprinter.KeyMarks(ctx, req.KnownState)
+	default:
+		err = fmt.Errorf("%w: this node's version does not know request %d", ErrUnreachable, req.Kind)
+	}
+	return err
+}
+
+// publish publishes the Salt job in req. It rejects the request if the sender is no longer the leader, or if the job's
+// deadline has passed.
+func (req *remoteRequest) publish(ctx context.Context, master Master, newestTerm uint64) ([]string, error) {
+	if req.Term < newestTerm || req.Publish == nil {
+		return nil, fmt.Errorf("%w: refused: published by the leader of term %d, and this node knows of term %d",
+			ErrUnreachable, req.Term, newestTerm)
+	}
+
+	if wallDeadline := req.Publish.Deadline; !wallDeadline.IsZero() {
+		// The monotonic clock stops while a host is suspended, so check the deadline roughly by the wall clock too.
+		if time.Now().After(wallDeadline.Add(maxClockSkew)) {
+			return nil, fmt.Errorf("%w: refused: the publish deadline %s has passed", ErrUnreachable, wallDeadline)
+		}
+
+		// The master enforces the exact deadline, which the sender has expressed on this node's monotonic clock.
+		req.Publish.Deadline = time.Now().Add(req.Deadline - time.Since(clockOrigin))
+	}
+	return master.Publish(ctx, req.Publish)
+}
