@@ -17,6 +17,13 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// salt-api is Salt's HTTP interface to a master. Each request names a function and a "client", which says where the
+// function runs:
+//   - "local_async" publishes a job to minions, and returns without waiting for their results.
+//   - "runner" and "wheel" run a function on the master itself. Wheel functions manage the minions' keys.
+//
+// The minions' results are read later from the job cache, where the master stores them.
+
 // defaultAPITimeout is the default timeout of a salt-api request. Salt's own timeouts are several minutes long.
 const defaultAPITimeout = 10 * time.Second
 
@@ -25,8 +32,8 @@ const defaultAPITimeout = 10 * time.Second
 // down, until concurrent publishes fail with HTTP 500.
 const maxConcurrentRunners = 4
 
-// maxConcurrentPingPolls limits the concurrent polls for ping replies. Each poll takes one of the slots for Salt runner
-// calls, and launches need those slots too. Without a limit, repeated polls for offline machines could take every slot.
+// maxConcurrentPingPolls limits the concurrent polls for ping replies to half of the allowed Salt runner calls.
+// Launches need runner calls too, and repeated polls for offline machines could otherwise use all of them.
 const maxConcurrentPingPolls = maxConcurrentRunners / 2
 
 // APIOptions holds the address and credentials of a salt-api endpoint. URL, EAuth, User and Password are required.
@@ -45,8 +52,8 @@ type APIOptions struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// API is a Master that is reached through salt-api (rest_cherrypy). It keeps one login session. Sessions are specific
-// to an endpoint, and are lost when salt-api restarts.
+// API is a Master that is reached through salt-api, Salt's HTTP interface (rest_cherrypy). It keeps one login session,
+// which is valid only for this endpoint and is lost when salt-api restarts.
 //
 // API starts no goroutine that outlives a call.
 type API struct {
@@ -117,7 +124,7 @@ func (a *API) Publish(ctx context.Context, p *Publication) ([]string, error) {
 	}
 }
 
-// publishResponse is salt-api's response to a local_async call.
+// publishResponse is salt-api's response to a publish: the job ID, and the minions that are expected to run the job.
 type publishResponse struct {
 	JID     string   `json:"jid"`
 	Minions []string `json:"minions"`
@@ -136,6 +143,7 @@ func (a *API) publish(ctx context.Context, p *Publication, jid string) (publishR
 	if jid != letSaltChooseJobID {
 		fields["jid"] = jid
 	}
+
 	var resp publishResponse
 	err := a.call(ctx, &apiRequest{
 		fields:            fields,
@@ -147,8 +155,8 @@ func (a *API) publish(ctx context.Context, p *Publication, jid string) (publishR
 	return resp, err
 }
 
-// Returns returns the results of a publication from the master's job cache. It ignores the output limit, because
-// salt-api can't truncate results.
+// Returns implements Master. It reads the minions' results of a Salt job from the master's job cache. It ignores the
+// output limit, because salt-api can't truncate results.
 func (a *API) Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, _ int) ([]Return, error) {
 	all, err := a.fetchJobReturns(ctx, id.String())
 	wanted := sortUnique(slices.Clone(minions))
@@ -166,6 +174,7 @@ func (a *API) fetchJobReturns(ctx context.Context, jid string) ([]Return, error)
 	if err := a.call(ctx, &apiRequest{fields: fields, result: &resp, unknownOutcomeErr: ErrUnreachable}); err != nil {
 		return nil, err
 	}
+
 	out := make([]Return, 0, len(resp.Result))
 	for _, minion := range slices.Sorted(maps.Keys(resp.Result)) {
 		out = append(out, decodeJobResult(minion, resp.Result[minion]))

@@ -11,11 +11,16 @@ import (
 
 // apiRequest describes one function call through salt-api. Salt's own term for it is "lowstate".
 type apiRequest struct {
-	fields            map[string]any
-	result            any
-	unknownOutcomeErr error         // error class to report if the outcome of the call is unknown
-	startDeadline     time.Time     // latest time to send the call; zero means no deadline
-	timeout           time.Duration // 0 means APIOptions.Limit
+	// fields is the body of the request: the client, the function's name and its arguments.
+	fields map[string]any
+	// result points to the value that the response is decoded into.
+	result any
+	// unknownOutcomeErr is the error to wrap if a failure leaves it unknown whether Salt ran the function.
+	unknownOutcomeErr error
+	// startDeadline is the latest time to send the call. Zero means no deadline.
+	startDeadline time.Time
+	// timeout limits the call, including any login. Zero means APIOptions.Limit.
+	timeout time.Duration
 }
 
 // call calls a Salt function through salt-api. If the session has expired, it logs in again and retries once.
@@ -53,9 +58,8 @@ func (a *API) call(ctx context.Context, req *apiRequest) error {
 	}
 }
 
-// callSaltWheelFunction calls a Salt wheel function, which runs on the master itself, and decodes its return value into
-// result. Salt signals a failed function by returning a string instead of the expected value; callSaltWheelFunction
-// then returns an error.
+// callSaltWheelFunction calls a Salt wheel function, such as key.print, and decodes its return value into result. Wheel
+// functions run on the master itself.
 func (a *API) callSaltWheelFunction(
 	ctx context.Context, fun string, fields map[string]any, timeout time.Duration, result any,
 ) error {

@@ -14,6 +14,7 @@ const maxErrorTextBytes = 300
 
 // statusError is a salt-api response with a status other than 200.
 type statusError struct {
+	// class is the error that this one wraps, such as ErrDenied or ErrUnreachable.
 	class  error
 	status int
 	text   string // salt-api's error message
@@ -35,8 +36,8 @@ func hasHTTPStatus(err error, status int) bool {
 
 // denialMessages lists the salt-api error messages for which logging in again would not help.
 //
-// salt-api uses status 401 both for an expired session and for a missing permission. Only the message tells the two
-// apart. No other decision depends on message text.
+// salt-api uses status 401 both for an expired session and for a missing permission, and only the message tells the two
+// apart. This is the only decision that depends on the text of a salt-api error.
 var denialMessages = []string{"Authorization error", "Authentication failure of type", "Could not authenticate"}
 
 // sessionMayHaveExpired reports whether an HTTP 401 error could be caused by an expired session.
@@ -53,8 +54,8 @@ func sessionMayHaveExpired(err error) bool {
 	return true
 }
 
-// newStatusError returns the error for a salt-api response with a status other than 200. The error wraps ErrDenied for
-// the statuses 400, 401 and 403, ErrUnreachable for other 3xx and 4xx statuses, and unknownOutcomeErr for the rest.
+// newStatusError returns the error for a salt-api response with a status other than 200. If the status does not prove
+// that Salt executed nothing, the error wraps unknownOutcomeErr.
 func newStatusError(resp *http.Response, body []byte, unknownOutcomeErr error) error {
 	status := resp.StatusCode
 	e := &statusError{class: unknownOutcomeErr, status: status, text: errorBodyText(body)}
@@ -78,6 +79,7 @@ func errorBodyText(body []byte) string {
 	if json.Unmarshal(body, &object) == nil {
 		return summarizeError(object.Return)
 	}
+
 	_, rest, ok := strings.Cut(string(body), "<p>")
 	if !ok {
 		return ""

@@ -9,24 +9,23 @@ import (
 	"time"
 )
 
-// masterInfoTTL is how long rarely changing details of a master, such as its version and key count, are cached.
+// masterInfoTTL is how long to cache the details of a master that rarely change, such as its version and key count.
 const masterInfoTTL = 5 * time.Minute
 
 // noMinionTarget is a target that never matches, because a minion ID can't contain a slash.
 var noMinionTarget = TargetExpression{Type: "list", Text: []string{"saltpeter/nobody"}}
 
-// masterInfo holds cached details of the master behind an endpoint.
+// masterInfo holds cached details of the Salt master behind a salt-api endpoint.
 type masterInfo struct {
-	perms       []string // permissions from the last login; only those that are plain strings
-	health      Health
-	expires     time.Time
+	perms       []string      // permissions from the last login; only those that are plain strings
+	health      Health        // the details that were fetched last
+	expires     time.Time     // when health must be fetched again
 	refreshDone chan struct{} // closed when the current refresh finishes; nil if none is running
 	noDataCache bool          // the master is known to have minion_data_cache off
 	loaded      bool          // at least one refresh has finished
 }
 
-// masterInfoPendingNote is a placeholder for the master's details in a health result. It is used if the health check
-// times out while the first fetch of the details is still running.
+// masterInfoPendingNote is the note in a health result whose details are missing because they are still being fetched.
 const masterInfoPendingNote = "version, zmq_filtering and accepted keys are not known yet"
 
 // Health checks the master behind salt-api by publishing test.ping to a target that matches no minion. The publish
@@ -38,6 +37,7 @@ func (a *API) Health(ctx context.Context) (Health, error) {
 		return Health{}, fmt.Errorf("test publish: %w", err)
 	}
 	elapsed := time.Since(start)
+
 	health := a.cachedMasterInfo(ctx)
 	health.Took = elapsed
 	return health, nil
@@ -92,8 +92,8 @@ func (a *API) waitForMasterInfo(ctx context.Context, refreshDone <-chan struct{}
 	}
 }
 
-// fetchMasterInfo fetches the master's details, such as its version, and reports whether they may be cached. They may
-// be cached if every request either succeeded or was denied for lack of permission.
+// fetchMasterInfo fetches the master's details, such as its version. perms lists the permissions of the salt-api user.
+// cacheable is false if a request failed for a reason that may be temporary.
 func (a *API) fetchMasterInfo(ctx context.Context, perms []string) (health Health, cacheable bool) {
 	cacheable = true
 	var notes []string
@@ -106,17 +106,21 @@ func (a *API) fetchMasterInfo(ctx context.Context, perms []string) (health Healt
 		}
 		notes = append(notes, text)
 	}
+
 	var keys struct{ Minions []string }
 	err := a.callSaltWheelFunction(ctx, "key.list_all", map[string]any{}, a.opts.Limit, &keys)
 	noteFailure(err, "accepted keys can't be counted: no permission for wheel key.list_all, or no answer")
 	health.Minions = len(keys.Minions)
-	// A denied call exposes the login's secrets on the master's event bus, so only make calls that are certainly
-	// allowed. Users should not grant config.get and salt.cmd just to see a version, because both are very powerful.
+
+	// Call runner functions only if the user may call all of them, because a denied call exposes the login token on the
+	// master's event bus. Nobody should have to allow config.get and salt.cmd just to see a version: both are very
+	// powerful.
 	if slices.Contains(perms, "@runner") {
 		callRunner := func(fun, arg string, result any) error {
 			fields := addSaltRunnerFields(fun, map[string]any{"arg": []string{arg}})
 			return a.call(ctx, &apiRequest{fields: fields, result: result, unknownOutcomeErr: ErrUnreachable})
 		}
+
 		hasDataCache := true
 		noteFailure(callRunner("config.get", "minion_data_cache", &hasDataCache), "minion_data_cache unknown")
 		a.mu.Lock()
@@ -125,9 +129,11 @@ func (a *API) fetchMasterInfo(ctx context.Context, perms []string) (health Healt
 		if !hasDataCache {
 			notes = append(notes, noDataCacheNote)
 		}
+
 		noteFailure(callRunner("salt.cmd", "test.version", &health.Version), "version unknown")
 		noteFailure(callRunner("config.get", "zmq_filtering", &health.Filtered), "zmq_filtering unknown")
 	}
+
 	if health.Version == "3008.0" || health.Version == "3008.1" {
 		notes = append(notes,
 			"salt-api of "+health.Version+" forgets sessions within a minute: install 3008.2 or later")

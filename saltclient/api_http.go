@@ -27,8 +27,8 @@ const (
 	noToken = ""
 )
 
-// post sends one request and decodes salt-api's response into result. If a failure leaves the outcome of the request
-// unknown, the returned error wraps unknownOutcomeErr.
+// post sends one request and decodes salt-api's response into result. If a failure leaves it unknown whether Salt
+// handled the request, the returned error wraps unknownOutcomeErr.
 func (a *API) post(ctx context.Context, path, token string, body, result any, unknownOutcomeErr error) error {
 	client, err := a.httpClient()
 	if err != nil {
@@ -38,6 +38,8 @@ func (a *API) post(ctx context.Context, path, token string, body, result any, un
 	if err != nil {
 		return fmt.Errorf("%w: encode request: %w", ErrUnreachable, err)
 	}
+
+	// Track whether a connection is established, because that decides what a failure means.
 	var connected atomic.Bool
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
 	ctx = httptrace.WithClientTrace(ctx, trace)
@@ -51,6 +53,7 @@ func (a *API) post(ctx context.Context, path, token string, body, result any, un
 	if token != noToken {
 		req.Header.Set("X-Auth-Token", token)
 	}
+
 	resp, err := client.Do(req)
 	if err != nil {
 		if !connected.Load() { // without a connection, the request can't have arrived
@@ -59,6 +62,7 @@ func (a *API) post(ctx context.Context, path, token string, body, result any, un
 		return fmt.Errorf("%w: %w", unknownOutcomeErr, bounded.ShortenError(err))
 	}
 	defer func() { _ = resp.Body.Close() }()
+
 	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
 	switch {
 	case resp.StatusCode != http.StatusOK:
@@ -80,8 +84,8 @@ func decodeResponseBody(body []byte, result any, unknownOutcomeErr error) error 
 	return decodeSaltResult(envelope.Return[0], result, unknownOutcomeErr)
 }
 
-// decodeSaltResult decodes the return value of a Salt function into result. It returns an error if the function failed,
-// which Salt signals by returning a string or a boolean instead of the expected value.
+// decodeSaltResult decodes the return value of a Salt function into result. If the function failed, it returns an error
+// that wraps unknownOutcomeErr.
 func decodeSaltResult(raw json.RawMessage, result any, unknownOutcomeErr error) error {
 	// If a function fails, Salt returns a string or a boolean instead of the expected value.
 	text, isString := decodeJSONString(raw)
@@ -113,6 +117,7 @@ func (a *API) httpClient() (*http.Client, error) {
 	if a.client != nil {
 		return a.client, nil
 	}
+
 	pool, err := loadCertPool(a.opts.CAFile)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)

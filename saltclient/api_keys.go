@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// globEscaper turns a minion ID into a glob for key.print. A comma separates globs and can't be escaped, so it is
-// replaced with a wildcard.
+// globEscaper turns a minion ID into a glob pattern for Salt's function key.print. Salt treats a comma as a separator
+// between patterns, and offers no way to escape it. So a comma becomes the wildcard "?".
 var globEscaper = strings.NewReplacer("[", "[[]", "*", "[*]", "?", "[?]", ",", "?")
 
 // Key returns the public key that the master has accepted for a minion.
@@ -39,11 +39,14 @@ func (a *API) ReadKeys(ctx context.Context, minions []string) (map[string][]byte
 		}
 		match = strings.Join(globs, ",")
 	}
+
 	var resp struct{ Minions map[string]string }
 	fields := map[string]any{"match": match}
 	if err := a.callSaltWheelFunction(ctx, "key.print", fields, keyReadTimeout, &resp); err != nil {
 		return nil, err
 	}
+
+	// Skip entries that are not PEM-encoded keys.
 	keys := make(map[string][]byte, len(resp.Minions))
 	for id, text := range resp.Minions {
 		if block, _ := pem.Decode([]byte(text)); block != nil {
@@ -53,8 +56,8 @@ func (a *API) ReadKeys(ctx context.Context, minions []string) (map[string][]byte
 	return keys, nil
 }
 
-// isValidMinionID reports whether id can be a minion ID. It must be safe to use as a file name, because the master uses
-// it as one.
+// isValidMinionID reports whether id can be a minion ID. The master uses minion IDs as file names, so an ID must be a
+// safe file name.
 func isValidMinionID(id string) bool {
 	return id != "" && !strings.HasPrefix(id, ".") && !strings.ContainsAny(id, "/\\\x00")
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// The interval between polls for ping replies starts at the minimum and doubles up to the maximum.
 const (
+	// minPingPollInterval is the wait before the first poll for ping replies. The wait doubles after each poll.
 	minPingPollInterval = 300 * time.Millisecond
+	// maxPingPollInterval is the longest wait between two polls for ping replies.
 	maxPingPollInterval = 2 * time.Second
 )
 
-// Ping publishes test.ping and polls the master's job cache for replies. It does not use salt-api's event stream. The
-// stream would be faster, but it would deliver every event on the master, not just the replies.
+// Ping implements Master. It publishes test.ping, and polls the master's job cache for the replies.
 func (a *API) Ping(ctx context.Context, ping Ping, answered func(minion string)) error {
 	wanted := stringSet(ping.Minions)
 	pending := make(map[string]bool, len(ping.Minions))
@@ -36,6 +36,7 @@ func (a *API) Ping(ctx context.Context, ping Ping, answered func(minion string))
 			}
 			continue
 		}
+
 		jid = resp.JID
 		for _, minion := range resp.Minions {
 			if wanted[minion] {
@@ -43,6 +44,8 @@ func (a *API) Ping(ctx context.Context, ping Ping, answered func(minion string))
 			}
 		}
 	}
+
+	// salt-api's event stream would be faster than polling, but it delivers every event on the master.
 	return a.waitForPingReplies(ctx, jid, pending, answered)
 }
 
@@ -69,6 +72,7 @@ func (a *API) waitForPingReplies(
 			}
 		}
 	}
+
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
 		return ctx.Err()
@@ -79,6 +83,7 @@ func (a *API) waitForPingReplies(
 	}
 }
 
+// pollPingReturns fetches the replies to a ping. It waits if too many such polls are running.
 func (a *API) pollPingReturns(ctx context.Context, jid string) ([]Return, error) {
 	if err := acquireSemaphore(ctx, a.pingPollSlots); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)

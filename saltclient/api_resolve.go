@@ -12,6 +12,13 @@ import (
 	"unicode"
 )
 
+// This file finds the minions that match a target expression, using two of Salt's functions that read the master's
+// cache. cache.grains is accurate, but its response is large. cache.mine has a small response, but returns all minions
+// when none match. So Resolve takes the candidates from cache.mine, and tests one of them with cache.grains.
+//
+// The test uses a compound expression, which combines terms such as "G@os:Debian" (a grain) and "L@web1" (a list of
+// minion IDs) with "and", "or" and "not".
+
 // Resolve returns the minions that an expression matches according to the master's caches. It contacts no minion.
 func (a *API) Resolve(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	if err := e.validateForAPI(); err != nil {
@@ -42,15 +49,14 @@ func (a *API) Resolve(ctx context.Context, e TargetExpression) (MatchResult, err
 	return MatchResult{Minions: minions}, err
 }
 
-// verifyMatchWithSampleMinion checks whether the candidates really match the expression e. The candidates come from
-// Salt's cache.mine function, which wrongly returns all minions when none match. Testing one candidate, sampleID, is
-// therefore enough.
+// verifyMatchWithSampleMinion tests whether one of the candidates, sampleID, matches e. Either all candidates match or
+// none does, so it returns all of them or none. It returns ErrExpression if Salt can't evaluate e.
 //
-// It returns all candidates if the sample matches, and none otherwise. It returns ErrExpression if Salt can't evaluate
-// e. compoundTerm must be e in Salt's compound syntax.
+// compoundTerm must be e in the syntax of Salt's compound expressions.
 func (a *API) verifyMatchWithSampleMinion(
 	ctx context.Context, e TargetExpression, compoundTerm string, candidates []string, sampleID string,
 ) (MatchResult, error) {
+	// Query "e and the sample". The result contains the sample only if the sample matches e.
 	intersection := TargetExpression{Type: "compound", Text: []string{"( " + compoundTerm + " ) and L@" + sampleID}}
 	ids, err := a.minionsInMasterCache(ctx, "cache.grains", intersection)
 	if err != nil {
@@ -59,6 +65,8 @@ func (a *API) verifyMatchWithSampleMinion(
 	if slices.Contains(ids, sampleID) {
 		return MatchResult{Minions: candidates}, nil
 	}
+
+	// Either nothing matches e, or e is invalid. For a valid e, the result of "e or the sample" contains the sample.
 	union := TargetExpression{Type: "compound", Text: []string{"( " + compoundTerm + " ) or L@" + sampleID}}
 	ids, err = a.minionsInMasterCache(ctx, "cache.grains", union)
 	if err != nil {
@@ -124,13 +132,14 @@ func isAddressOrNetwork(text string) bool {
 	return err == nil
 }
 
-// compoundPrefixes maps each target type to its prefix in a compound expression.
+// compoundPrefixes maps a target type to the prefix that marks it in Salt's compound expressions, as in "G@os:Debian".
 var compoundPrefixes = map[string]string{
 	"glob": "", "pcre": "E@", "grain": "G@", "grain_pcre": "P@", "pillar": "I@", "pillar_pcre": "J@",
 	"nodegroup": "N@", "range": "R@", "ipcidr": "S@",
 }
 
-// asCompoundTerm converts e to a term of a compound expression, and reports whether that is possible.
+// asCompoundTerm converts e to text that can be part of a Salt compound expression, such as "G@os:Debian". ok is false
+// if that is impossible.
 func asCompoundTerm(e TargetExpression) (term string, ok bool) {
 	text := e.Text[0]
 	if e.Type == "compound" {
@@ -138,13 +147,13 @@ func asCompoundTerm(e TargetExpression) (term string, ok bool) {
 	}
 	prefix, known := compoundPrefixes[e.Type]
 	if e.Type == "glob" && strings.Contains(text, "@") {
-		return "", false
+		return "", false // Salt could mistake the start of the glob for a prefix
 	}
 	return prefix + text, known && isCompoundSafeWord(text)
 }
 
-// isCompoundSafeWord reports whether Salt would read text in a compound expression as a single word that is not an
-// operator.
+// isCompoundSafeWord reports whether text can be a term in a Salt compound expression. It must be a single word, and
+// not an operator.
 func isCompoundSafeWord(text string) bool {
 	switch text {
 	case "", "and", "or", "not", "(", ")":
@@ -158,8 +167,8 @@ func fitsInListTerm(id string) bool {
 	return isCompoundSafeWord(id) && !strings.Contains(id, ",")
 }
 
-// minionsInMasterCache calls one of Salt's cache runner functions for a target expression, and returns the sorted
-// minion IDs in the result.
+// minionsInMasterCache calls the Salt function cache.mine or cache.grains for a target expression, and returns the
+// sorted minion IDs in the result.
 func (a *API) minionsInMasterCache(ctx context.Context, function string, e TargetExpression) ([]string, error) {
 	var entries map[string]json.RawMessage
 	req := &apiRequest{

@@ -26,13 +26,13 @@ type loginSession struct {
 	lock chan struct{} // semaphore of size 1 that guards the fields below
 
 	token     string
-	renewAt   time.Time
-	deniedErr error // error of the last login, if Salt denied it
-	retryAt   time.Time
+	renewAt   time.Time // when to replace token with a new one
+	deniedErr error     // error of the last login, if Salt denied it
+	retryAt   time.Time // earliest time of the next login after a denied one
 }
 
-// getToken returns a valid salt-api token, and logs in if necessary. A login is needed if the cached token is missing,
-// is due for renewal, or is the one passed as expiredToken.
+// getToken returns a valid salt-api token, and calls login if it needs a new one. expiredToken is a token that salt-api
+// has just rejected, or "". That token is not reused from the cache.
 func (s *loginSession) getToken(
 	ctx context.Context, expiredToken string, login func(context.Context) (string, time.Duration, error),
 ) (string, error) {
@@ -40,6 +40,7 @@ func (s *loginSession) getToken(
 		return "", fmt.Errorf("%w: wait for login: %w", ErrUnreachable, err)
 	}
 	defer func() { <-s.lock }()
+
 	now := time.Now()
 	hasValidToken := s.token != "" && s.token != expiredToken && now.Before(s.renewAt)
 	if hasValidToken {
@@ -48,6 +49,7 @@ func (s *loginSession) getToken(
 	if s.deniedErr != nil && now.Before(s.retryAt) {
 		return "", s.deniedErr
 	}
+
 	s.token, s.deniedErr = "", nil
 	token, lifetime, err := login(ctx)
 	if errors.Is(err, ErrDenied) {
@@ -68,6 +70,7 @@ func (a *API) login(ctx context.Context) (token string, lifetime time.Duration, 
 	if err != nil {
 		return "", 0, fmt.Errorf("%w: password of %s: %w", ErrDenied, a.opts.User, err)
 	}
+
 	body := map[string]string{"username": a.opts.User, "password": password, "eauth": a.opts.EAuth}
 	var resp struct {
 		Token         string
@@ -83,14 +86,15 @@ func (a *API) login(ctx context.Context) (token string, lifetime time.Duration, 
 	case resp.Token == "":
 		return "", 0, fmt.Errorf("%w: login: the answer contains no token", ErrUnreachable)
 	}
+
 	a.mu.Lock()
 	a.info.perms = parseStringPermissions(resp.Perms)
 	a.mu.Unlock()
 	return resp.Token, tokenLifetime(resp.Start, resp.Expire), nil
 }
 
-// tokenLifetime returns how long to use a token. start and expire are in seconds on the master's clock, so only their
-// difference is meaningful.
+// tokenLifetime returns how long to use a token before renewing it. start and expire are the ends of the token's
+// validity, in seconds on the master's clock.
 func tokenLifetime(start, expire float64) time.Duration {
 	seconds := (expire - start) * tokenRenewFraction
 	if math.IsNaN(seconds) || seconds < 0 || seconds > maxSessionAge.Seconds() {

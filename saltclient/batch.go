@@ -7,38 +7,40 @@ import (
 	"sync"
 )
 
-// A minion forks and spends 0.2 s on every publication, regardless of its content. So launches that arrive while a
-// publish is in progress are collected, and then sent in one publication, called a bundle. A launch that arrives alone
-// is not delayed.
+// A minion forks and spends 0.2 s on every Salt job, regardless of its content. So launches that arrive while a publish
+// is in progress are collected, and then sent together in one Salt job, called a bundle. A launch that arrives alone is
+// not delayed.
+//
+// Each master has its own queue of waiting launches. One goroutine empties the queue, and exits when nothing is left.
 
 const (
-	// maxMachinesPerBundledLaunch is the size limit for bundling a launch with others into one Salt job. A launch with
-	// more machines would gain little, and is published on its own.
+	// maxMachinesPerBundledLaunch is the most machines that a launch may have if it is to share a Salt job with other
+	// launches. A larger launch would gain little, and is published on its own.
 	maxMachinesPerBundledLaunch = 16
-	// maxBundleBytes and maxBundleMachines limit the size of a bundle, a Salt job that carries several launches. Large
-	// bundles are costly, because every minion sends the job's whole command line back with its result.
-	maxBundleBytes    = 32 << 10
+	// maxBundleBytes limits the size of a bundle, a Salt job that carries several launches. Large bundles are costly,
+	// because every minion sends the job's whole command line back with its result.
+	maxBundleBytes = 32 << 10
+	// maxBundleMachines limits the number of machines in a bundle, a Salt job that carries several launches.
 	maxBundleMachines = 200
-	// maxBundleOutputBytes limits how much of a minion's output is read for a publication that carries several
-	// launches.
+	// maxBundleOutputBytes limits how much of a minion's output is read for a Salt job that carries several launches.
 	maxBundleOutputBytes = 64 << 10
 )
 
-// pendingLaunch is a launch that is waiting in a launchBatcher to be published. Its result fields are valid once its
-// done channel is closed.
+// pendingLaunch is a launch that is waiting in a launchBatcher to be published.
 type pendingLaunch struct {
 	publication Publication
 	machines    []string
-	done        chan struct{}
-	expected    []string // minions that the master listed as recipients
-	err         error
+
+	done     chan struct{} // closed once the fields below are set
+	expected []string      // minions that the master listed as recipients
+	err      error
 }
 
 // launchBatcher collects the launches that are waiting to be published through one master.
 type launchBatcher struct {
 	mu      sync.Mutex // guards the fields below
 	pending []*pendingLaunch
-	running bool
+	running bool // a goroutine is publishing the pending launches
 }
 
 // publishBatched publishes a launch through one master, together with the other launches that are waiting for that
@@ -50,10 +52,12 @@ func (m *Masters) publishBatched(ctx context.Context, c *masterConnection, launc
 	needsStart := !batcher.running
 	batcher.running = true
 	batcher.mu.Unlock()
+
 	if needsStart {
 		// The goroutine serves all waiting callers, so it must survive this one. It exits when no launch is left.
 		go m.publishPendingLaunches(context.WithoutCancel(ctx), c)
 	}
+
 	select {
 	case <-launch.done:
 		return launch.expected, launch.err
@@ -74,6 +78,8 @@ func (m *Masters) publishPendingLaunches(ctx context.Context, c *masterConnectio
 		if len(launches) == 0 {
 			return
 		}
+
+		// Launches that arrive during these publishes are collected for the next iteration.
 		var wg sync.WaitGroup
 		for _, bundle := range groupLaunchesIntoBundles(launches) {
 			wg.Go(func() { m.publishLaunchBundle(ctx, c, bundle) })
@@ -82,8 +88,8 @@ func (m *Masters) publishPendingLaunches(ctx context.Context, c *masterConnectio
 	}
 }
 
-// groupLaunchesIntoBundles divides launches into bundles, which are groups small enough to be published as one Salt
-// job. Only launches with the same bundleGroupingKey share a bundle.
+// groupLaunchesIntoBundles divides launches into bundles. A bundle is a group of launches that have the same wrapper
+// settings, and that fit into one Salt job.
 func groupLaunchesIntoBundles(launches []*pendingLaunch) (bundles [][]*pendingLaunch) {
 	// openBundle tracks the size of a bundle that can still take more launches.
 	type openBundle struct {
@@ -131,6 +137,7 @@ func (l *pendingLaunch) bytesInBundle() int {
 func (m *Masters) publishLaunchBundle(ctx context.Context, c *masterConnection, launches []*pendingLaunch) {
 	ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
 	defer cancel()
+
 	p := launches[0].publication
 	isBundle := len(launches) > 1
 	if isBundle {
@@ -146,9 +153,11 @@ func (m *Masters) publishLaunchBundle(ctx context.Context, c *masterConnection, 
 			Kwargs:   cmdRunAllKwargs(multiLaunchCommandTemplate(launches), wrapperStartTimeout),
 		}
 	}
+
 	expected, err := c.publish(ctx, &p)
 	for _, launch := range launches {
-		// If nothing was published, the launches may be bundled again for the next master.
+		// Remember the bundle's job ID, because minions report failures under it. A launch with such a record is not
+		// bundled again, so skip the record if nothing was published.
 		if isBundle && !isDefinitelyNotPublished(err) {
 			m.history.recordLaunchInBundle(launch.publication.ID, p.ID)
 		}

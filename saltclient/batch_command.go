@@ -9,6 +9,14 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A bundle is one Salt job that starts the wrappers of several launches. All its machines receive the same command
+// line, a Jinja template that each machine renders to a list of its own launches:
+//
+//	/bin/sh -c SCRIPT /path/to/sp_wrapper '+ ID1:TOKEN1 ID2:TOKEN2 - ID3:TOKEN3' --machine web1 ...
+//
+// "+" means that the machine's own grains and pillar match the targets of the launches that follow. "-" means that they
+// don't, so the script reports those launches as failed instead of starting them.
+
 // bundleScript is a shell script that starts the wrappers of several launches in parallel. $0 is the wrapper's path, $1
 // lists the launches, and the other arguments are passed to every wrapper. For each launch that fails to start, the
 // script prints a line with the launch ID, an exit code and the reason.
@@ -79,8 +87,9 @@ func groupLaunchesByMatchTerms(launches []*pendingLaunch) []*launchGroup {
 	return groups
 }
 
-// writeTemplate writes a Jinja template that renders as "+" or "-", followed by the rendering machine's launches. "+"
-// means that the machine matches g.matchTerms. On a machine without launches in g, the template renders as nothing.
+// writeTemplate writes the part of the command template that lists the group's launches. Each machine renders it as "+"
+// or "-", followed by its own launches. "+" means that the machine matches g.matchTerms. A machine that has no launches
+// in the group renders nothing.
 func (g *launchGroup) writeTemplate(template *strings.Builder) {
 	// Look up the machine's ID in a table of all machines: {"web1": "launchID:token ...", ...}.
 	template.WriteString("{% set mine = {")
@@ -99,12 +108,15 @@ func (g *launchGroup) writeTemplate(template *strings.Builder) {
 	template.WriteString("{{ mine }} {% endif %}")
 }
 
-// extractLaunchFailure returns the failure of the given launch, or nil if r reports none. r must be a minion's result
-// for a bundle, which is one Salt job that starts several launches.
+// extractLaunchFailure returns the failure of one launch, or nil if r reports none. r must be a minion's result of a
+// bundle, a Salt job that starts several launches.
 func (r *Return) extractLaunchFailure(launchID saltpeter.LaunchID) *Return {
+	// If Salt could not run the script, all launches have failed.
 	if r.Refused != "" {
 		return r
 	}
+
+	// The script prints "launchID exitCode reason" for each launch that failed.
 	for line := range strings.Lines(r.Stdout) {
 		if rest, ok := strings.CutPrefix(line, launchID.String()+" "); ok {
 			codeText, text, _ := strings.Cut(rest, " ")
@@ -112,6 +124,7 @@ func (r *Return) extractLaunchFailure(launchID saltpeter.LaunchID) *Return {
 			return &Return{Minion: r.Minion, Code: max(code, 1), Stdout: text}
 		}
 	}
+
 	if r.Code != 0 && r.Stdout == "" { // the script itself failed
 		return r
 	}

@@ -18,15 +18,16 @@ import (
 var bridgeScript string
 
 const (
-	// bridgeProtocol is the version of the line protocol between the node and bridge.py.
+	// bridgeProtocol is the version of the protocol between the node and its Python helper process, bridge.py.
 	bridgeProtocol = 1
-	// bridgeStartTimeout is how long bridge.py may take to load Salt. Loading takes 0.2 s once the files are cached.
+	// bridgeStartTimeout is how long bridge.py may take to load Salt. Loading takes 0.2 s once Salt's files are in the
+	// page cache.
 	bridgeStartTimeout = 30 * time.Second
-	// bridgeHungTimeout is the grace period after a call's deadline. When it ends, bridge.py is killed if it has sent
-	// nothing at all since the request.
+	// bridgeHungTimeout limits the wait for a bridge.py that has gone silent. The process is killed this long after a
+	// call's deadline if it has sent nothing at all since the request.
 	bridgeHungTimeout = 5 * time.Second
-	// bridgeUnansweredCallTimeout is the longest wait for a response after a call's deadline. After that, bridge.py is
-	// killed, even if it is still sending other messages.
+	// bridgeUnansweredCallTimeout limits the wait for a bridge.py that sends other messages but leaves a call
+	// unanswered. The process is killed this long after the call's deadline.
 	bridgeUnansweredCallTimeout = 30 * time.Second
 	// minBridgeRestartDelay is the delay before the first restart of bridge.py. It doubles with each further restart.
 	minBridgeRestartDelay = 250 * time.Millisecond
@@ -55,21 +56,20 @@ type bridgeTimeouts struct {
 	restartDelay time.Duration // defaults to minBridgeRestartDelay
 }
 
-// Bridge is a Master for the Salt master on this host. It runs bridge.py in Salt's own Python interpreter. It does not
-// need salt-api or any Salt permissions, but must run as root or as the master's user.
+// Bridge is a Master for the Salt master on this host. It runs a helper process, bridge.py, in Salt's own Python
+// interpreter. It needs neither salt-api nor Salt permissions, but must run as root or as the master's user.
 //
-// Run owns the process and the goroutines that communicate with it. The Master methods may be called at any time. They
-// wait for the first start of the process, and for a restart after an unexpected exit. If the process can't be started
-// or Run has returned, they fail immediately.
+// Run starts the process and keeps it running. The other methods may be called at any time, and wait while the process
+// is starting. They fail immediately if the process can't be started, or if Run has returned.
 type Bridge struct {
 	opts    BridgeOptions
 	returns *returnCache
 	saltLog *logForwarder
 
-	mu       sync.Mutex // guards the fields below
-	current  *bridgeProcess
-	startErr error         // why the last start failed
-	changed  chan struct{} // closed and replaced whenever current or startErr is set
+	mu       sync.Mutex     // guards the fields below
+	current  *bridgeProcess // nil while no process is ready
+	startErr error          // why there is no process; nil while one is running or starting
+	changed  chan struct{}  // closed and replaced whenever current or startErr is set
 }
 
 var _ Master = (*Bridge)(nil)
@@ -82,6 +82,7 @@ func NewBridge(opts BridgeOptions) *Bridge {
 	opts.Name = cmp.Or(opts.Name, "local")
 	opts.Config = cmp.Or(opts.Config, "/etc/salt")
 	opts.script = cmp.Or(opts.script, bridgeScript)
+
 	timeouts := &opts.timeouts
 	timeouts.start = cmp.Or(timeouts.start, bridgeStartTimeout)
 	timeouts.hung = cmp.Or(timeouts.hung, bridgeHungTimeout)
@@ -103,29 +104,35 @@ func (b *Bridge) Name() string { return b.opts.Name }
 // the process exits or is killed for hanging.
 func (b *Bridge) Run(ctx context.Context) error {
 	defer b.setUnavailable(errors.New("the bridge to salt has ended"))
+
 	delay := b.opts.timeouts.restartDelay
-	lastLogged := ""
+	lastLoggedErr := ""
 	for ctx.Err() == nil {
 		start := time.Now()
 		ready, err := b.runProcessOnce(ctx)
 		if ctx.Err() != nil {
 			break
 		}
+
 		if ready {
 			// The process had been working, so callers wait for the restart instead of failing.
-			lastLogged = ""
+			lastLoggedErr = ""
 			b.opts.Logger.Warn("bridge to salt ended, starting it again",
 				"master", b.opts.Name, "ran", time.Since(start).Round(time.Millisecond), "err", err)
+
+			// After a long run, the backoff starts over.
 			if time.Since(start) > maxBridgeRestartDelay {
 				delay = b.opts.timeouts.restartDelay
 			}
 		} else {
+			// The process can't be started. Make calls fail, and log the error only when it changes.
 			b.setUnavailable(err)
-			if lastLogged != err.Error() {
-				lastLogged = err.Error()
+			if lastLoggedErr != err.Error() {
+				lastLoggedErr = err.Error()
 				b.opts.Logger.Error("bridge to salt can't be started, retrying", "master", b.opts.Name, "err", err)
 			}
 		}
+
 		sleep.For(ctx, delay)
 		delay = min(2*delay, maxBridgeRestartDelay)
 	}
@@ -140,6 +147,7 @@ func (b *Bridge) runProcessOnce(ctx context.Context) (ready bool, err error) {
 			return false, err
 		}
 	}
+
 	p := newBridgeProcess(b, python)
 	onReady := func() { b.setProcess(p) }
 	onExit := func() { b.setProcess(nil) } // calls now wait for the restart
@@ -176,12 +184,14 @@ func (b *Bridge) waitForProcess(ctx context.Context) (*bridgeProcess, error) {
 		startErr := b.startErr
 		changed := b.changed
 		b.mu.Unlock()
+
 		switch {
 		case p != nil:
 			return p, nil
 		case startErr != nil:
 			return nil, fmt.Errorf("%w: %w", ErrUnreachable, startErr)
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -15,10 +15,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// The node and bridge.py exchange JSON objects, one per line, over the process's stdin and stdout. A response carries
+// the ID of its request, so calls can overlap. bridge.py also sends events, which belong to no request. The top of
+// bridge.py describes the whole protocol. For example:
+//
+//	node:      {"id": 1, "op": "key", "minion": "web1", "expires": 12.5}
+//	bridge.py: {"id": 1, "ok": {"pem": "..."}}
+//	bridge.py: {"event": "bus", "up": true}
+
 // bridgeCall is one request to the bridge and its response.
 type bridgeCall struct {
 	id        uint64
-	line      []byte
+	line      []byte // the encoded request
 	deadline  time.Time
 	writtenAt time.Time                   // zero until the request is written
 	onPart    func(json.RawMessage) error // receives partial responses; may be nil
@@ -27,23 +35,23 @@ type bridgeCall struct {
 	overdue   bool // checkForHang has already seen this call overdue once
 }
 
-// bridgeMessage is one line of the bridge's output: an event, a response or a partial response.
+// bridgeMessage is one line of output from bridge.py: an event, a response or a partial response.
 type bridgeMessage struct {
-	Event    string          `json:"event"`
-	Protocol int             `json:"protocol"`
-	Salt     string          `json:"salt"`
-	Up       bool            `json:"up"`
-	ID       uint64          `json:"id"`
-	OK       json.RawMessage `json:"ok"`
-	Part     json.RawMessage `json:"part"`
-	Error    string          `json:"error"`
-	Class    string          `json:"class"`
-	JID      string          `json:"jid"`
-	rawMinionReturn
+	Event           string          `json:"event"`    // "hello", "fatal", "bus" or "return"; empty in a response
+	Protocol        int             `json:"protocol"` // protocol version, in a "hello" event
+	Salt            string          `json:"salt"`     // Salt's version, in a "hello" event
+	Up              bool            `json:"up"`       // whether the event bus is connected, in a "bus" event
+	ID              uint64          `json:"id"`       // ID of the request that a response belongs to
+	OK              json.RawMessage `json:"ok"`       // result of a successful request
+	Part            json.RawMessage `json:"part"`     // one part of a large result, sent before the final response
+	Error           string          `json:"error"`    // error message of a failed request or a "fatal" event
+	Class           string          `json:"class"`    // kind of error; see bridgeErrorClasses
+	JID             string          `json:"jid"`      // Salt job ID, in a "return" event
+	rawMinionReturn                 // a minion's result, in a "return" event
 }
 
-// call sends a request and waits for the response. ctx must have a deadline, after which the bridge also drops the
-// request.
+// call sends a request to bridge.py and waits for the response. ctx must have a deadline. The optional onPart callback
+// receives each partial response.
 func (p *bridgeProcess) call(
 	ctx context.Context, op string, fields map[string]any, onPart func(json.RawMessage) error,
 ) (bridgeMessage, error) {
@@ -61,6 +69,7 @@ func (p *bridgeProcess) call(
 	}
 	fields["op"] = op
 	fields["expires"] = expiresSinceBoot
+
 	if err := p.enqueue(call, fields); err != nil {
 		return bridgeMessage{}, err
 	}
@@ -69,12 +78,16 @@ func (p *bridgeProcess) call(
 		return call.response, nil
 	case <-ctx.Done():
 	}
+
+	// ctx ended before the response arrived.
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if call.writtenAt.IsZero() { // removing the call ensures that it is never written
 		delete(p.pending, call.id)
 		return bridgeMessage{}, fmt.Errorf("%w: the bridge is not reading requests: %w", ErrUnreachable, ctx.Err())
 	}
+
+	// The request was sent and may still take effect. It stays pending, so that checkForHang can see it.
 	call.onPart = nil
 	return bridgeMessage{Error: "no answer in time", Class: errorClassTimeout}, nil
 }
@@ -97,6 +110,7 @@ func (p *bridgeProcess) enqueue(call *bridgeCall, fields map[string]any) error {
 		return fmt.Errorf("%w: %w", ErrUnreachable, p.exitErr)
 	default:
 	}
+
 	p.lastID++
 	call.id = p.lastID
 	fields["id"] = p.lastID
@@ -106,6 +120,7 @@ func (p *bridgeProcess) enqueue(call *bridgeCall, fields map[string]any) error {
 	}
 	line = append(line, '\n')
 	call.line = line
+
 	select {
 	case p.queue <- call:
 		p.pending[call.id] = call
@@ -154,6 +169,7 @@ func (p *bridgeProcess) readResponses(stdout io.Reader, onReady func()) {
 		if len(line.Error) > maxLogLineBytes { // the text is copied into errors and logs
 			line.Error = strings.ToValidUTF8(line.Error[:maxLogLineBytes], "") + "…"
 		}
+
 		switch {
 		case line.Event == "fatal":
 			p.kill(errors.New(line.Error))
@@ -173,22 +189,24 @@ func (p *bridgeProcess) readResponses(stdout io.Reader, onReady func()) {
 	}
 }
 
-// handleMessage handles one message from bridge.py. The message is a minion's result, a change in the connection to the
-// master's event bus, or a response (possibly partial) to a pending call.
+// handleMessage handles one message from bridge.py. It stores the content of an event, or passes a response to the call
+// that waits for it.
 func (p *bridgeProcess) handleMessage(line *bridgeMessage) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.lastLineAt = time.Now()
+
 	switch line.Event {
-	case "return":
+	case "return": // a minion's result of a job
 		p.bridge.returns.addReturn(line.JID, line.rawMinionReturn)
 		return
-	case "bus":
+	case "bus": // the connection to the master's event bus came up or went down
 		p.busUp = line.Up
 		close(p.busChanged)
 		p.busChanged = make(chan struct{})
 		return
 	}
+
 	call := p.pending[line.ID]
 	if call == nil {
 		return // the call is no longer pending

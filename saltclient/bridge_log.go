@@ -25,7 +25,7 @@ type logForwarder struct {
 	limiter *rate.Limiter
 
 	mu      sync.Mutex // guards dropped
-	dropped int
+	dropped int        // lines dropped since the last one that was logged
 }
 
 func newLogForwarder(logger *slog.Logger) *logForwarder {
@@ -40,11 +40,14 @@ func (f *logForwarder) forwardLines(r io.Reader, master string) {
 		if err != nil {
 			return
 		}
+
 		text := string(line)
 		if truncated {
 			text += "…"
 		}
 		f.logLine(master, text)
+
+		// Discard the rest of a long line.
 		for truncated && err == nil {
 			_, truncated, err = lines.ReadLine()
 		}
@@ -60,12 +63,14 @@ func (f *logForwarder) logLine(master, text string) {
 	if len(text) > maxLogLineBytes {
 		text = text[:maxLogLineBytes] + "…"
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.limiter.Allow() {
 		f.dropped++
 		return
 	}
+
 	log := f.logger.Info
 	if strings.HasPrefix(text, "ERROR") || strings.HasPrefix(text, "CRITICAL") || strings.HasPrefix(text, "WARNING") {
 		log = f.logger.Warn

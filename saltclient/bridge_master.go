@@ -12,6 +12,12 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// This file implements the Master interface for Bridge. Each method sends a request to bridge.py, a helper process that
+// calls Salt's Python libraries on this host.
+//
+// Minions' results reach the node in two ways. bridge.py forwards them from the master's event bus as they arrive.
+// Results that it missed are looked up in the job cache, where the master stores them.
+
 // A failed call has an error class. bridge.py reports most classes, but the node sets these two itself.
 const (
 	// errorClassExited marks a call that failed because bridge.py exited after the request was sent.
@@ -23,12 +29,12 @@ const (
 const (
 	// pingEventBusTimeout is how long a ping waits for bridge.py to connect to the master's event bus.
 	pingEventBusTimeout = 3 * time.Second
-	// healthEventBusTimeout is how long a health check waits for bridge.py to connect to the master's event bus. It
-	// connects about 0.2 s after it starts.
+	// healthEventBusTimeout is how long a health check waits for bridge.py to connect to the master's event bus. A new
+	// process needs about 0.2 s for that.
 	healthEventBusTimeout = 2 * time.Second
 )
 
-// bridgeErrorClasses maps the error classes that bridge.py reports to Go errors.
+// bridgeErrorClasses maps the "class" field of an error response from bridge.py to the Go error that it stands for.
 var bridgeErrorClasses = map[string]error{
 	"unreachable": ErrUnreachable,
 	"doubtful":    ErrOutcomeUnknown,
@@ -57,7 +63,7 @@ func (e TargetExpression) validate() error {
 	return nil
 }
 
-// Publish publishes p under p.ID with Salt's LocalClient.
+// Publish implements Master. It sends the Salt job p to its minions through bridge.py, with p.ID as the job ID.
 func (b *Bridge) Publish(ctx context.Context, p *Publication) ([]string, error) {
 	if err := p.Target.validate(); err != nil {
 		return nil, err
@@ -65,6 +71,7 @@ func (b *Bridge) Publish(ctx context.Context, p *Publication) ([]string, error) 
 	return b.publish(ctx, p.ID.String(), p)
 }
 
+// publish sends the Salt job p with jid as its job ID, and returns the minions that the master expects to run it.
 func (b *Bridge) publish(ctx context.Context, jid string, p *Publication) ([]string, error) {
 	fields := map[string]any{
 		"jid":    jid,
@@ -77,6 +84,7 @@ func (b *Bridge) publish(ctx context.Context, jid string, p *Publication) ([]str
 	if !p.Deadline.IsZero() {
 		fields["expires"] = p.Deadline
 	}
+
 	var resp struct{ Minions []string }
 	req := bridgeRequest{op: "publish", fields: fields, result: &resp, unknownOutcomeErr: ErrOutcomeUnknown}
 	err := b.call(ctx, req)
@@ -90,6 +98,8 @@ func (b *Bridge) Ping(ctx context.Context, ping Ping, answered func(minion strin
 	}
 	ctx, cancel := ensureDeadline(ctx)
 	defer cancel()
+
+	// Replies arrive only on the event bus, so wait until bridge.py is connected to it.
 	proc, err := b.waitForProcess(ctx)
 	if err != nil {
 		return err
@@ -99,12 +109,16 @@ func (b *Bridge) Ping(ctx context.Context, ping Ping, answered func(minion strin
 	if err := proc.waitForEventBus(busCtx); err != nil {
 		return err
 	}
+
+	// Subscribe before publishing, so that no reply is missed.
 	jid := b.returns.newPingID(time.Now())
 	wanted := stringSet(ping.Minions)
 	pending := make(map[string]bool, len(ping.Minions))
 	replies, unsubscribe := b.returns.subscribe(jid, wanted)
 	defer unsubscribe()
+
 	for _, target := range ping.splitIntoSaltTargets() {
+		// Output must be positive, or bridge.py would not forward the replies.
 		expected, err := b.publish(ctx, jid, &Publication{Target: target, Function: "test.ping", Output: 1})
 		if err != nil {
 			return err
@@ -140,8 +154,8 @@ func waitForBridgePingReplies(
 	return nil
 }
 
-// Returns returns the results received from the master's event bus. It looks up missing results in the master's job
-// cache.
+// Returns implements Master. It returns the minions' results that have arrived on the master's event bus, and looks up
+// the missing ones in the master's job cache.
 func (b *Bridge) Returns(
 	ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int,
 ) ([]Return, error) {
@@ -151,7 +165,7 @@ func (b *Bridge) Returns(
 	return b.returns.returnsForMinions(jid, minions), err
 }
 
-// fetchReturns copies the returns of the given minions from the master's job cache into b.returns.
+// fetchReturns copies the given minions' results of a Salt job from the master's job cache into the bridge's own cache.
 func (b *Bridge) fetchReturns(ctx context.Context, jid string, minions []string, outputLimit int) error {
 	if len(minions) == 0 {
 		return nil
@@ -202,22 +216,26 @@ func (b *Bridge) Key(ctx context.Context, minion string) ([]byte, error) {
 // master's sockets can be open even if it does not work.
 func (b *Bridge) Health(ctx context.Context) (Health, error) {
 	var resp struct {
-		Salt          string
-		Filtered, Bus bool
-		JobCache      bool `json:"job_cache"`
-		DataCache     bool `json:"data_cache"`
-		Keys          int
+		Salt          string // Salt's version
+		Filtered, Bus bool   // whether zmq_filtering is on, and whether the event bus is connected
+		JobCache      bool   `json:"job_cache"`
+		DataCache     bool   `json:"data_cache"`
+		Keys          int    // number of accepted keys
 	}
+
+	// A process that has just started needs a moment to connect to the event bus.
 	if proc, err := b.waitForProcess(ctx); err == nil {
 		busCtx, cancel := context.WithTimeout(ctx, healthEventBusTimeout)
 		_ = proc.waitForEventBus(busCtx) // the response includes the state of the bus
 		cancel()
 	}
+
 	start := time.Now()
 	if err := b.query(ctx, "health", map[string]any{}, &resp); err != nil {
 		return Health{}, err
 	}
 	health := Health{Version: resp.Salt, Took: time.Since(start), Filtered: resp.Filtered, Minions: resp.Keys}
+
 	var notes []string
 	if !resp.Bus {
 		notes = append(notes, "the event bus is silent: pings and returns are not received")
@@ -232,7 +250,7 @@ func (b *Bridge) Health(ctx context.Context) (Health, error) {
 	return health, nil
 }
 
-// noDataCacheNote is the health note for a master that has minion_data_cache turned off.
+// noDataCacheNote is the warning in the health result of a master whose Salt option minion_data_cache is off.
 const noDataCacheNote = "minion_data_cache is off, so grain and pillar targets match all minions, " +
 	"and most end as not started: set it to True"
 

@@ -16,13 +16,18 @@ import (
 	"time"
 )
 
+// This file manages one bridge.py process, the Python helper through which the node uses the Salt master on this host.
+// It starts the process, kills it if it hangs, and fails the pending calls when it exits. The process announces that it
+// has loaded Salt with a "hello" event. The requests and responses are handled in bridge_call.go.
+
 const (
-	// maxBridgeLineBytes limits the length of a line from the bridge. bridge.py truncates the strings in returns
+	// maxBridgeLineBytes limits the length of a line of output from bridge.py. The script truncates long job results
 	// itself.
 	maxBridgeLineBytes = 128 << 20
-	// maxQueuedRequests is how many requests may wait to be written to the bridge. The pipe buffers a few hundred more.
+	// maxQueuedRequests is how many requests may wait to be written to bridge.py. The pipe to the process buffers a few
+	// hundred more.
 	maxQueuedRequests = 1024
-	// bridgeExitTimeout is how long the bridge may take to exit after its stdin is closed, before it is killed.
+	// bridgeExitTimeout is how long bridge.py may take to exit after its stdin is closed. After that, it is killed.
 	bridgeExitTimeout = 2 * time.Second
 	// hangChecksPerTimeout is how many times the node checks for a hanging bridge.py within bridgeHungTimeout.
 	hangChecksPerTimeout = 5
@@ -32,16 +37,16 @@ const (
 // so callers don't block on a process that has stopped reading or responding.
 type bridgeProcess struct {
 	bridge *Bridge
-	python string
+	python string // path of the interpreter
 	cmd    *exec.Cmd
-	queue  chan *bridgeCall
-	exited chan struct{} // closed when the process has exited
+	queue  chan *bridgeCall // calls whose requests are waiting to be written
+	exited chan struct{}    // closed when the process has exited
 
-	mu         sync.Mutex // guards the fields below
-	lastID     uint64
-	pending    map[uint64]*bridgeCall
-	lastLineAt time.Time // when the last line was received
-	busUp      bool      // the master's event bus is connected
+	mu         sync.Mutex             // guards the fields below
+	lastID     uint64                 // ID of the newest call
+	pending    map[uint64]*bridgeCall // calls without a response, by ID
+	lastLineAt time.Time              // when the last line was received
+	busUp      bool                   // the master's event bus is connected
 	// busChanged is closed and replaced whenever busUp is set.
 	busChanged chan struct{}
 	exitErr    error // why the process exited or was killed
@@ -58,16 +63,21 @@ func newBridgeProcess(bridge *Bridge, python string) *bridgeProcess {
 	}
 }
 
-// runProcess starts the process and blocks until it exits, whether by itself, because ctx is done or because it hung.
-// The process accepts requests between the calls to onReady and onExit.
+// runProcess starts the process and blocks until it has exited. It stops the process when ctx is done, and kills it if
+// it hangs.
+//
+// It calls onReady once the process accepts requests, and onExit after the process has exited. Neither is called if the
+// process never becomes ready.
 func (p *bridgeProcess) runProcess(ctx context.Context, onReady, onExit func()) (wasReady bool, err error) {
 	// Pdeathsig kills the process when the thread that started it exits, so keep this goroutine on that thread.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+
 	stdin, stdout, stderr, err := p.start()
 	if err != nil {
 		return false, err
 	}
+
 	hello := make(chan struct{})
 	stderrDone := make(chan struct{})
 	stdoutDone := make(chan struct{})
@@ -86,6 +96,8 @@ func (p *bridgeProcess) runProcess(ctx context.Context, onReady, onExit func()) 
 			onReady()
 		})
 	})
+
+	// Wait for the process to end. Its output must be read to the end before cmd.Wait closes the pipes.
 	<-stdoutDone
 	p.kill(nil) // a process that has closed its stdout is useless
 	<-stderrDone
@@ -106,6 +118,8 @@ func (p *bridgeProcess) start() (stdin io.WriteCloser, stdout, stderr io.Reader,
 		return nil, nil, nil, err
 	}
 	defer scriptReader.Close()
+
+	// Python reads the script from file descriptor 3, which is the first of ExtraFiles.
 	p.cmd = exec.Command(p.python, "/dev/fd/3", p.bridge.opts.Config)
 	p.cmd.Env = bridgeEnvironment(os.Environ())
 	p.cmd.Dir = "/"
@@ -122,6 +136,7 @@ func (p *bridgeProcess) start() (stdin io.WriteCloser, stdout, stderr io.Reader,
 		scriptWriter.Close()
 		return nil, nil, nil, fmt.Errorf("start bridge to salt with %s: %w", p.python, err)
 	}
+
 	// The script fits into the pipe's buffer, so this write does not block.
 	_, err = io.WriteString(scriptWriter, p.bridge.opts.script)
 	scriptWriter.Close()
@@ -131,9 +146,8 @@ func (p *bridgeProcess) start() (stdin io.WriteCloser, stdout, stderr io.Reader,
 	return inPipe, outPipe, errPipe, nil
 }
 
-// bridgeEnvironment derives the environment for Salt's Python from the node's environment. It removes the node's own
-// settings, and forces a UTF-8 locale. It also removes the SUDO_ variables, because Salt would otherwise check the
-// permissions of the user who ran sudo.
+// bridgeEnvironment returns the environment for Salt's Python: the node's environment with a UTF-8 locale, and without
+// the variables that Salt must not see.
 func bridgeEnvironment(nodeEnv []string) []string {
 	env := slices.DeleteFunc(slices.Clone(nodeEnv), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
@@ -147,12 +161,15 @@ func bridgeEnvironment(nodeEnv []string) []string {
 	return append(env, "LANG=C.UTF-8", "PYTHONUNBUFFERED=1", "PYTHONWARNINGS=ignore")
 }
 
-// supervise stops the process when ctx is done, and kills it if it does not start in time or hangs.
+// supervise stops the process when ctx is done. It kills the process if it hangs, or if it does not start in time. The
+// hello channel must be closed once the process has started.
 func (p *bridgeProcess) supervise(ctx context.Context, stdin io.Closer, hello chan struct{}) {
 	startTimer := time.NewTimer(p.bridge.opts.timeouts.start)
 	defer startTimer.Stop()
 	ticker := time.NewTicker(p.bridge.opts.timeouts.hung / hangChecksPerTimeout)
 	defer ticker.Stop()
+
+	// A closed channel is always ready, so the loop sets hello and done to nil after handling them.
 	done := ctx.Done()
 	var exitTimeout <-chan time.Time
 	for {
@@ -166,6 +183,8 @@ func (p *bridgeProcess) supervise(ctx context.Context, stdin io.Closer, hello ch
 			p.kill(fmt.Errorf("salt did not load within %s", p.bridge.opts.timeouts.start))
 		case <-done:
 			done = nil
+
+			// bridge.py exits when its stdin is closed.
 			_ = stdin.Close()
 			exitTimeout = time.After(bridgeExitTimeout)
 		case <-exitTimeout:
@@ -180,9 +199,6 @@ func (p *bridgeProcess) supervise(ctx context.Context, stdin io.Closer, hello ch
 
 // checkForHang returns an error if bridge.py seems to hang. The sign of a hang is a call that is still unanswered long
 // after its deadline.
-//
-// The same call must be overdue in two checks. One is not enough: this node may just have woken from a suspension, with
-// the response still unread in the pipe.
 func (p *bridgeProcess) checkForHang(now time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -192,10 +208,15 @@ func (p *bridgeProcess) checkForHang(now time.Time) error {
 		if call.writtenAt.IsZero() || pastDeadline < timeouts.hung {
 			continue
 		}
+
+		// A process that still sends other messages gets more time.
 		silent := p.lastLineAt.Before(call.writtenAt)
 		if !silent && pastDeadline < timeouts.stuck {
 			continue
 		}
+
+		// The call must be overdue in two checks. This node may just have woken from a suspension, with the response
+		// still unread in the pipe.
 		if call.overdue {
 			return fmt.Errorf("stuck: no answer %s after a call's deadline", pastDeadline.Round(time.Millisecond))
 		}
@@ -204,7 +225,8 @@ func (p *bridgeProcess) checkForHang(now time.Time) error {
 	return nil
 }
 
-// kill kills the process group immediately. Only the first reason is recorded.
+// kill kills bridge.py and its child processes immediately. It records reason as the cause of the exit, unless a cause
+// is already recorded.
 func (p *bridgeProcess) kill(reason error) {
 	p.mu.Lock()
 	p.exitErr = cmp.Or(p.exitErr, reason)
@@ -212,7 +234,7 @@ func (p *bridgeProcess) kill(reason error) {
 	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
 }
 
-// markExited fails all pending calls and closes p.exited. The process must have exited.
+// markExited fails all pending calls and closes the p.exited channel. Call it only after the process has exited.
 func (p *bridgeProcess) markExited(reason error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -220,7 +242,7 @@ func (p *bridgeProcess) markExited(reason error) {
 	for id, call := range p.pending {
 		call.response = bridgeMessage{Error: "the bridge ended: " + p.exitErr.Error(), Class: errorClassExited}
 		if call.writtenAt.IsZero() {
-			call.response.Class = "unreachable"
+			call.response.Class = "unreachable" // the request was never sent, so it had no effect
 		}
 		delete(p.pending, id)
 		close(call.done)

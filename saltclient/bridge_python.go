@@ -40,7 +40,8 @@ func FindPython(ctx context.Context) (string, error) {
 // pythonCandidate is the path of an interpreter, with a description of how it was found.
 type pythonCandidate struct{ path, source string }
 
-// pythonCandidates returns the interpreters that may have Salt installed, most likely first.
+// pythonCandidates returns the interpreters that may have Salt installed, most likely first. searchPath is a list of
+// directories in the format of the PATH variable.
 func pythonCandidates(searchPath string) []pythonCandidate {
 	var candidates []pythonCandidate
 	seen := make(map[string]bool)
@@ -50,6 +51,8 @@ func pythonCandidates(searchPath string) []pythonCandidate {
 			candidates = append(candidates, pythonCandidate{python, source})
 		}
 	}
+
+	// Find Salt's programs, and derive the interpreter from each one.
 	dirs := append(filepath.SplitList(searchPath), "/usr/bin", "/usr/local/bin", saltOnedirPath)
 	for _, program := range []string{"salt-master", "salt-call"} {
 		for _, dir := range dirs {
@@ -127,6 +130,8 @@ func checkSaltImport(ctx context.Context, python string) error {
 	if err == nil {
 		return nil
 	}
+
+	// The last line of a Python traceback names the error.
 	lines := strings.Split(strings.TrimSpace(string(out)), "\n")
 	return fmt.Errorf("%w: %s", err, lines[len(lines)-1])
 }

@@ -11,14 +11,20 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A "return" is Salt's term for a minion's result of a job. bridge.py forwards returns from the master's event bus, and
+// a returnCache keeps them until callers ask for them.
+//
+// A return that was missed or evicted must be looked up in the master's own store of results, its job cache. Such
+// lookups can be slow, so the returnCache also limits how often they happen for each job.
+
 const (
-	// maxCachedJobs and maxCachedReturnBytes limit the size of a returnCache. Evicted returns are looked up again in
-	// the master's job cache.
-	maxCachedJobs        = 4096
+	// maxCachedJobs limits the number of Salt jobs whose results a returnCache holds.
+	maxCachedJobs = 4096
+	// maxCachedReturnBytes limits the total size of the results in a returnCache.
 	maxCachedReturnBytes = 64 << 20
-	// minLookupInterval and maxLookupInterval bound the time between two job cache lookups for one job ID. The slower a
-	// lookup is, the longer the interval.
+	// minLookupInterval is the shortest time between two lookups of one Salt job in the master's job cache.
 	minLookupInterval = 5 * time.Second
+	// maxLookupInterval is the longest enforced wait between two lookups of one Salt job in the master's job cache.
 	maxLookupInterval = 20 * time.Second
 	// lookupDelayFactor spaces out slow job cache lookups. Each second that a lookup takes delays the next lookup by
 	// this many seconds.
@@ -82,13 +88,13 @@ type returnCache struct {
 
 	mu        sync.Mutex // guards the fields below
 	jobs      map[string]*jobReturns
-	order     []string // keys of jobs, oldest first
-	bytes     int
-	listeners map[string]func(minion string)
-	pingCount int
+	order     []string                       // keys of jobs, oldest first
+	bytes     int                            // total size of the cached results
+	listeners map[string]func(minion string) // callbacks of subscribers, by job ID
+	pingCount int                            // number of ping IDs generated so far
 }
 
-// jobReturns holds the cached returns of one job.
+// jobReturns holds the cached results of one Salt job.
 type jobReturns struct {
 	minions    map[string]Return
 	nextLookup time.Time // earliest time of the next job cache lookup
@@ -137,9 +143,8 @@ func (c *returnCache) evict() {
 	}
 }
 
-// addReturn caches a minion's result for a job. Only the first result from each minion is kept, because minions resend
-// results that were not acknowledged. If the job has a subscriber (see subscribe), addReturn notifies it instead and
-// caches nothing.
+// addReturn caches a minion's result of a job. If a caller has subscribed to the job, addReturn notifies that caller
+// instead and caches nothing.
 func (c *returnCache) addReturn(jid string, raw rawMinionReturn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -147,6 +152,8 @@ func (c *returnCache) addReturn(jid string, raw rawMinionReturn) {
 		listener(raw.Minion)
 		return
 	}
+
+	// Keep only the first result from each minion. Minions resend results that were not acknowledged.
 	job := c.getOrAddJob(jid)
 	if _, ok := job.minions[raw.Minion]; ok {
 		return
@@ -157,10 +164,8 @@ func (c *returnCache) addReturn(jid string, raw rawMinionReturn) {
 	c.evict()
 }
 
-// takeMinionsDueForLookup returns the minions whose results are still missing from c. The caller must then fetch those
-// results from the Salt master's job cache.
-//
-// Lookups are rate-limited per job. If it is too early for another lookup, the result is nil.
+// takeMinionsDueForLookup returns the minions whose results of a job are not cached yet. The caller must then look up
+// those results in the Salt master's job cache. It returns nil if the job's previous lookup was too recent.
 func (c *returnCache) takeMinionsDueForLookup(jid string, minions []string, now time.Time) (missing []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -168,6 +173,7 @@ func (c *returnCache) takeMinionsDueForLookup(jid string, minions []string, now 
 	if now.Before(job.nextLookup) {
 		return nil
 	}
+
 	for _, minion := range minions {
 		if _, ok := job.minions[minion]; !ok {
 			missing = append(missing, minion)
@@ -179,15 +185,16 @@ func (c *returnCache) takeMinionsDueForLookup(jid string, minions []string, now 
 	return missing
 }
 
-// recordJobCacheLookupFailure allows an immediate retry of a failed lookup in the master's job cache.
+// recordJobCacheLookupFailure records that a lookup in the master's job cache failed, so that the next lookup of that
+// job is allowed at once.
 func (c *returnCache) recordJobCacheLookupFailure(jid string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.getOrAddJob(jid).nextLookup = time.Time{}
 }
 
-// recordJobCacheLookupSuccess spaces out the queries to the master's job cache for one job. The longer this lookup
-// took, the later the next one is allowed.
+// recordJobCacheLookupSuccess records how long a lookup in the master's job cache took. A slow lookup postpones the
+// next lookup of that job.
 func (c *returnCache) recordJobCacheLookupSuccess(jid string, elapsed time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -201,7 +208,7 @@ func (c *returnCache) recordJobCacheLookupSuccess(jid string, elapsed time.Durat
 // totalSize returns the combined length of r's output and minion ID, in bytes.
 func (r *Return) totalSize() int { return r.outputSize() + len(r.Minion) }
 
-// returnsForMinions returns the cached returns of the given minions, sorted by minion.
+// returnsForMinions returns the given minions' cached results of a job, sorted by minion.
 func (c *returnCache) returnsForMinions(jid string, minions []string) []Return {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -216,7 +223,7 @@ func (c *returnCache) returnsForMinions(jid string, minions []string) []Return {
 }
 
 // newPingID returns a new Salt job ID for a ping. The ID is a timestamp with a suffix, as with Salt's unique_jid
-// option. Launch IDs have no suffix, so it can't collide with one.
+// option. The suffix keeps it from colliding with launch IDs, which are plain timestamps.
 func (c *returnCache) newPingID(now time.Time) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -224,8 +231,8 @@ func (c *returnCache) newPingID(now time.Time) string {
 	return fmt.Sprintf("%s_%d.%d", saltpeter.LaunchIDAt(now), os.Getpid(), c.pingCount)
 }
 
-// subscribe returns a channel that receives a minion's ID when its result for the job arrives, and a function that
-// unsubscribes. Only the given minions are reported, each at most once. Their results are not cached.
+// subscribe returns a channel that receives the ID of each given minion once, when its result of the job arrives. It
+// also returns a function that ends the subscription. Until then, the job's results are not cached.
 func (c *returnCache) subscribe(jid string, minions map[string]bool) (<-chan string, func()) {
 	replies := make(chan string, len(minions))
 	seen := make(map[string]bool, len(minions))

@@ -8,25 +8,25 @@ import (
 // wrapperCheckTimeout is how long a minion lets "sp_wrapper check" run. The check waits up to 6 s for a gateway.
 const wrapperCheckTimeout = 12 * time.Second
 
-// The scripts that start the wrapper exit with ExitMissing if the wrapper is not at its path, and with ExitUnusable if
-// it can't be executed.
 const (
-	ExitMissing  = 127
+	// ExitMissing is the exit code of the wrapper's start script if the wrapper is not at its path.
+	ExitMissing = 127
+	// ExitUnusable is the exit code of the wrapper's start script if the wrapper exists but can't be executed.
 	ExitUnusable = 126
 )
 
 // WrapperCheck holds the parameters of "sp_wrapper check", which tests the wrapper on a minion.
 type WrapperCheck struct {
-	Wrapper  string // path of the wrapper on the machine
-	Cluster  string // cluster UUID
-	Identity string // the active wrapper_identity
-	Pin      string
-	URLs     []string
+	Wrapper  string         // path of the wrapper on the machine
+	Cluster  string         // cluster UUID
+	Identity string         // value of the wrapper_identity setting
+	Pin      string         // fingerprint of the CA that the wrapper trusts
+	URLs     []string       // gateways that the wrapper dials
 	Env      map[string]any // environment variables for the check; the values are strings
 }
 
-// Publication returns the publication that runs the check. The caller must set its ID and target. As with a launch, the
-// command is the same for all minions and contains no secret.
+// Publication returns the Salt job that runs the check on minions. The caller must set the job's ID and Target fields.
+// The command is the same for all minions, and contains no secret.
 func (c *WrapperCheck) Publication() (Publication, error) {
 	payload := launchPayload{cluster: c.Cluster, pin: c.Pin, urls: c.URLs, wrapperPath: c.Wrapper, identity: c.Identity}
 	if err := payload.validateSharedFields(); err != nil {

@@ -10,15 +10,19 @@ import (
 	"golang.org/x/time/rate"
 )
 
+// A masterConnection wraps one Master, and is the way to publish, ping or query through it. Each of these calls first
+// waits for the master's load limits (see connection_limits.go). Its outcome then updates the master's health (see
+// connection_health.go), which decides which masters are tried first.
+
 // masterConnection tracks the state of one master and enforces its Limits.
 type masterConnection struct {
 	publishSlots chan struct{} // semaphore for publishes
-	// querySlots is the semaphore for all other requests. It is separate so that the key lookups of a thousand wrappers
-	// don't delay a launch.
+	// querySlots is the semaphore for queries. It is separate so that the key lookups of a thousand wrappers don't
+	// delay a launch.
 	querySlots     chan struct{}
-	publishLimiter *rate.Limiter
-	byteLimiter    *rate.Limiter
-	keys           keyCache // used only if the master is a bulkKeyReader
+	publishLimiter *rate.Limiter // limits publishes per second
+	byteLimiter    *rate.Limiter // limits the bytes per second that the master sends to minions
+	keys           keyCache      // used only if the master is a bulkKeyReader
 
 	lastMatches targetMatchCache
 	matchGroup  singleflight.Group // deduplicates concurrent matches of one expression
@@ -30,13 +34,13 @@ type masterConnection struct {
 
 	mu            sync.Mutex // guards the fields below
 	master        Master
-	isOnlyMaster  bool
+	isOnlyMaster  bool          // there is no other master to switch to
 	failing       chan struct{} // closed while the master is failing
-	health        Health
-	failureCount  int // consecutive failures
-	err           error
-	stateSince    time.Time
-	loggedFailing bool // the last log message reported the master as failing
+	health        Health        // result of the last successful health check
+	failureCount  int           // consecutive failures
+	err           error         // the last failure; nil while the master works
+	stateSince    time.Time     // when the master last started or stopped failing
+	loggedFailing bool          // the last log message reported the master as failing
 	fingerprints  keyFingerprintCache
 	reachability  minionReachability
 	contacted     bool // a success or a failure has been recorded
@@ -79,6 +83,7 @@ func queryMaster[T any](
 		return result, err
 	}
 	defer func() { <-c.querySlots }()
+
 	err = c.callAndTrackHealth(ctx, timeout, publishedBytes, func(ctx context.Context) (err error) {
 		result, err = query(ctx, c.getMaster())
 		return err
@@ -86,17 +91,17 @@ func queryMaster[T any](
 	return result, err
 }
 
-// publishDeadlineMargin is the time reserved for the master to respond to a publish. A Salt job is not sent if its
-// deadline is closer than this. A healthy master needs less.
+// publishDeadlineMargin is the time reserved for the master to respond to a publish. A healthy master needs less. A
+// Salt job is not sent if less time than this is left before its deadline.
 const publishDeadlineMargin = 100 * time.Millisecond
 
-// grainsTargetPublishTimeout is the timeout for publishing a Salt job that selects minions by grains or pillar. This is
-// slow, because the master scans the data of all minions. The value still leaves time to try another master in the same
-// launch attempt.
+// grainsTargetPublishTimeout is the timeout for publishing a Salt job that selects minions by grains or pillar. Such a
+// publish is slow, because the master scans the data of all minions. The timeout still leaves a launch time to try
+// another master.
 const grainsTargetPublishTimeout = 15 * time.Second
 
-// publish publishes a Salt job through this master, after waiting for the load limits to allow it. It sends nothing if
-// too little time is then left before the job's deadline.
+// publish sends a Salt job through this master once the load limits allow it, and returns the minions that the master
+// expects to run the job. It sends nothing if the job's deadline is too close by then.
 func (c *masterConnection) publish(ctx context.Context, p *Publication) (minions []string, err error) {
 	size := p.size()
 
@@ -111,6 +116,7 @@ func (c *masterConnection) publish(ctx context.Context, p *Publication) (minions
 		return nil, err
 	}
 	defer func() { <-c.publishSlots }()
+
 	timeout := masterCallTimeout
 	if p.Target.dependsOnMinionData() {
 		timeout = grainsTargetPublishTimeout
@@ -122,9 +128,8 @@ func (c *masterConnection) publish(ctx context.Context, p *Publication) (minions
 	return minions, err
 }
 
-// ping pings minions until they reply or the timeout passes. Pings don't count toward the limit on concurrent
-// publishes. A ping to a machine that is down waits for a long time, so a few such pings would otherwise block every
-// launch.
+// ping pings minions through this master, and calls answered for each one that replies. It returns when all have
+// replied or the timeout has passed.
 func (c *masterConnection) ping(
 	ctx context.Context, timeout time.Duration, ping Ping, answered func(machine string),
 ) error {
@@ -141,6 +146,7 @@ func (c *masterConnection) ping(
 	if err := c.waitForLoadLimits(ctx, noSlots, broadcastSize); err != nil {
 		return err
 	}
+
 	onReply := func(machine string) {
 		c.recordMinionReply()
 		answered(machine)

@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// A master is either working or failing. It starts failing when a call or a health check fails through its own fault.
+// It works again after a successful publish or health check. Failing masters are still used, but are tried last.
+
 // MasterState is the status of a master as shown to operators.
 type MasterState struct {
 	Name     string
@@ -18,9 +21,10 @@ type MasterState struct {
 	NewKey   bool      // the master's own key has changed since a minion last replied
 	Since    time.Time // when the master last started or stopped failing
 	Waiting  int       // number of calls that are waiting because of Limits
-	InFlight int
+	InFlight int       // number of publishes and queries in progress
 }
 
+// state returns the master's current status.
 func (c *masterConnection) state() MasterState {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -98,6 +102,7 @@ func (c *masterConnection) recordHealthCheck(health Health, err error) {
 	c.health = health
 }
 
+// recordSuccess marks the master as working.
 func (c *masterConnection) recordSuccess() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -130,8 +135,8 @@ func (c *masterConnection) isWorking() bool {
 	return c.failureCount == 0
 }
 
-// updateLastLoggedHealth stores whether the master is failing, and reports whether the stored value changed. This lets
-// the caller log each change of health only once.
+// updateLastLoggedHealth reports whether the master has started or stopped failing since the previous call. This lets
+// the caller log each change only once.
 func (c *masterConnection) updateLastLoggedHealth(failing bool) (changed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

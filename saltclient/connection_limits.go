@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// The load on each master is limited in two ways. Rate limiters bound the publishes per second, and the bytes that the
+// master broadcasts to its minions. Semaphores bound the calls in progress: each call holds a "slot" until it ends.
+
 // Limits restricts the load on each master. A zero field selects the default.
 type Limits struct {
 	// Publishes is the maximum number of publishes per second. The default of 200 is twice the capacity of a master
@@ -28,8 +31,9 @@ func (limits Limits) withDefaults() Limits {
 	}
 }
 
-// waitForLoadLimits blocks until the connection's load limits allow another call, and records the wait for metrics. Its
-// error wraps ErrUnreachable.
+// waitForLoadLimits blocks until the master's load limits allow another call, and takes a slot in the given semaphore
+// unless that is nil. broadcastSize is how many bytes the call makes the master send to minions. The error wraps
+// ErrUnreachable.
 func (c *masterConnection) waitForLoadLimits(ctx context.Context, slots chan struct{}, broadcastSize int) error {
 	start := time.Now()
 	c.waitingCalls.Add(1)
@@ -42,21 +46,26 @@ func (c *masterConnection) waitForLoadLimits(ctx context.Context, slots chan str
 	return nil
 }
 
-// acquireCallQuota blocks until the master's load limits allow another call. It waits for the rate limiters if
-// broadcastSize is positive. It then takes a slot in the semaphore, unless the semaphore is nil.
+// acquireCallQuota waits for the master's rate limiters, and then takes a slot in the semaphore. A query skips the rate
+// limiters by passing a broadcastSize of 0. A nil semaphore is skipped too.
 func (c *masterConnection) acquireCallQuota(
 	ctx context.Context, semaphore chan struct{}, broadcastSize int,
 ) error {
-	var failing <-chan struct{} // nil for queries, which are served from files even if the master is down
+	// A publish stops waiting for a slot if the master starts failing. A query keeps waiting, because queries are
+	// served from files even if the master is down.
+	var failing <-chan struct{}
 	if broadcastSize > 0 {
 		failing = c.masterFailedChan()
 		if err := c.publishLimiter.Wait(ctx); err != nil {
 			return err
 		}
+
+		// WaitN rejects a request that is larger than the limiter's burst.
 		if err := c.byteLimiter.WaitN(ctx, min(broadcastSize, c.byteLimiter.Burst())); err != nil {
 			return err
 		}
 	}
+
 	if semaphore == nil {
 		return nil
 	}
@@ -70,7 +79,7 @@ func (c *masterConnection) acquireCallQuota(
 	}
 }
 
-// errMasterFailed is returned when a master starts failing while a publish is waiting for a slot.
+// errMasterFailed is returned when a master starts failing while a publish is waiting for its turn.
 var errMasterFailed = errors.New("the master started failing while the request was queued")
 
 // masterFailedChan returns a channel that is closed when the master starts failing, so that waiting callers can switch
@@ -85,10 +94,11 @@ func (c *masterConnection) masterFailedChan() <-chan struct{} {
 }
 
 // estimateBroadcastBytes estimates the total number of bytes that the master sends to minions when it publishes p.
-// Normally, all of its minions receive p, even those that don't match the target. If the target is a list and Salt's
-// zmq_filtering option is on, only the listed minions do.
 func (c *masterConnection) estimateBroadcastBytes(p *Publication) int {
 	health := c.state().Health
+
+	// Normally, all minions receive p, even those that don't match the target. If the target is a list and Salt's
+	// zmq_filtering option is on, only the listed minions do.
 	receivers := health.Minions
 	if health.Filtered && p.Target.Type == "list" {
 		receivers = len(p.Target.Text)
@@ -96,7 +106,7 @@ func (c *masterConnection) estimateBroadcastBytes(p *Publication) int {
 	return p.size() * max(1, receivers)
 }
 
-// size estimates the size of p on the master's publish bus, in bytes.
+// size estimates the size of the message that carries p from the master to one minion, in bytes.
 func (p *Publication) size() int {
 	const (
 		envelopeBytes     = 256 // the job ID, the function name and Salt's own fields

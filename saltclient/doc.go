@@ -1,6 +1,7 @@
 // Package saltclient delivers launches to Salt minions through one or more Salt masters. It resolves target
 // expressions, publishes jobs under Saltpeter's own IDs, pings minions, and reads their keys and returns. A return is
-// Salt's term for a minion's result of a job.
+// Salt's term for a minion's result of a job. A launch is the message that starts a job's wrapper, sp_wrapper, on
+// machines.
 //
 // A [Master] is a connection to one Salt master. [Bridge] reaches the master on this host through Salt's own Python,
 // [API] uses salt-api, and [RemoteMaster] uses the master of another node. [Masters] combines them into the scheduler's

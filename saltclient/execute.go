@@ -10,9 +10,12 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// This file runs jobs without the wrapper. Publishing then executes the command, so each machine is published to once,
-// through one master. Another master is tried only if the first one certainly published nothing. The minion's return is
-// the only source of information about the result.
+// This file runs jobs without the wrapper. Salt then executes the job's command itself, so publishing twice could run
+// the command twice. Each machine therefore gets the job through only one master. Another master is tried only if the
+// first one certainly published nothing.
+//
+// Without a wrapper, the node learns about the command only through Salt: it fetches the minion's result (see
+// execute_results.go), and calls Salt's saltutil functions to find or stop the command.
 
 // Execute runs a job's command on the launch's machines without the wrapper, at most once on each. It publishes nothing
 // after the deadline.
@@ -26,6 +29,7 @@ func (m *Masters) Execute(
 	if len(conns) == 0 {
 		return launch.Machines, errNoMaster
 	}
+
 	p := wrapperlessPublication(launch, job, deadline)
 	splitIntoLists := func(machines []string) (out []recipientGroup) {
 		for list := range slices.Chunk(machines, maxMachinesPerListTarget) {
@@ -43,9 +47,9 @@ func (m *Masters) Execute(
 }
 
 // runCommandWithoutWrapper sends the Salt job p to the given machines through one master. It returns the machines that
-// certainly did not receive the job.
+// certainly did not receive the job. keyCheckTimeout limits the preceding query for the machines that the master knows.
 func (m *Masters) runCommandWithoutWrapper(
-	ctx context.Context, c *masterConnection, p Publication, timeout time.Duration, machines []string,
+	ctx context.Context, c *masterConnection, p Publication, keyCheckTimeout time.Duration, machines []string,
 ) (unreached []string, err error) {
 	// Ask the master first which machines it has keys for, and publish only to those. The publish response also lists
 	// recipients, but a machine that is missing from that list may still have received the job.
@@ -54,10 +58,11 @@ func (m *Masters) runCommandWithoutWrapper(
 	resolve := func(ctx context.Context, master Master) (MatchResult, error) {
 		return master.Resolve(ctx, TargetExpression{Type: "list", Text: machines})
 	}
-	known, err := queryMaster(queryCtx, c, min(masterCallTimeout, timeout), resolve)
+	known, err := queryMaster(queryCtx, c, min(masterCallTimeout, keyCheckTimeout), resolve)
 	if err != nil {
 		return machines, err
 	}
+
 	unreached = slices.DeleteFunc(slices.Clone(machines), func(id string) bool {
 		return slices.Contains(known.Minions, id)
 	})
@@ -67,6 +72,7 @@ func (m *Masters) runCommandWithoutWrapper(
 	if len(accepted) == 0 {
 		return unreached, nil
 	}
+
 	p.Target = p.Target.saltTargetForMinions(accepted)
 	_, err = c.publish(ctx, &p)
 	switch {
@@ -75,7 +81,7 @@ func (m *Masters) runCommandWithoutWrapper(
 		return unreached, nil
 	case isDefinitelyNotPublished(err):
 		return machines, err
-	default:
+	default: // the job may have been published, so the accepted machines must not be retried
 		return unreached, err
 	}
 }
@@ -89,8 +95,7 @@ func isDefinitelyNotPublished(err error) bool {
 }
 
 // wrapperlessPublication returns the Salt job that runs a job's command directly, without the wrapper. The Salt job
-// contains the command, so anyone who can see Salt's jobs can read it. A launch with the wrapper does not expose the
-// command in this way.
+// contains the command, so anyone who can see Salt's jobs can read it.
 func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time) Publication {
 	command := shellCommandLine(job.Shell, job.Command)
 	kwargs := map[string]any{
@@ -109,6 +114,9 @@ func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadli
 	if job.Timeout > 0 {
 		kwargs["timeout"] = int((job.Timeout + time.Second - 1) / time.Second) // in seconds, rounded up
 	}
+
+	// The master's copy of a minion's grains and pillar may be stale. So wrap the command in a template that runs it
+	// only if the minion's own data matches the target.
 	target := jobTargetExpression(job)
 	if terms := target.termsCheckableByMinion(); terms != nil {
 		kwargs["template"] = "jinja"
@@ -117,7 +125,8 @@ func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadli
 			kwargs["cwd"] = jinjaVerbatim(job.Cwd)
 		}
 	}
-	// The Python Saltpeter used cmd.run, but that returns 0 for a command that was killed at its timeout.
+
+	// Use cmd.run_all, because cmd.run returns exit code 0 for a command that was killed at its timeout.
 	return Publication{
 		ID:       launch.ID,
 		Target:   target,
@@ -128,15 +137,17 @@ func wrapperlessPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadli
 	}
 }
 
-// wrapperlessCommandEnv returns the environment of a command that runs without the wrapper. It omits the job's env
-// setting, as the older Python version of Saltpeter does, but includes the default values of job parameters.
+// wrapperlessCommandEnv returns the environment of a command that runs without the wrapper.
 func wrapperlessCommandEnv(launch *saltpeter.Launch, job *saltpeter.Job) map[string]string {
+	// The job's env setting is not passed on, as in the older Python version of Saltpeter. The exception is the entries
+	// that hold the default values of job parameters.
 	env := make(map[string]string)
 	for name := range job.Parameters {
 		if value, ok := job.Env[name]; ok {
 			env[name] = value
 		}
 	}
+
 	maps.Copy(env, launch.Variables)
 	env["SP_JOB_NAME"], env["SP_JOB_INSTANCE_NAME"] = launch.Job, launch.RunID
 	return env
@@ -172,8 +183,8 @@ func (m *Masters) Running(
 // Stop signals a launch's command and its child processes on the given machines. It sends SIGKILL if hard is true, and
 // SIGTERM otherwise. Minions send no result for a stopped command.
 //
-// A SIGKILL after a SIGTERM has no effect, even if the command survived. Salt finds the command through the minion's
-// job process, and the SIGTERM has already ended that process.
+// Once SIGTERM has been sent, a later SIGKILL has no effect, even if the command survived. SIGTERM also ends the
+// minion's process for the job, and Salt needs that process to find the command.
 func (m *Masters) Stop(ctx context.Context, launch *saltpeter.Launch, machines []string, hard bool) error {
 	function := "saltutil.term_job"
 	if hard {
@@ -183,11 +194,12 @@ func (m *Masters) Stop(ctx context.Context, launch *saltpeter.Launch, machines [
 	return err
 }
 
-// errNoQueryID is returned when minions can't be queried because Options.QuestionID is nil.
+// errNoQueryID is returned when minions can't be queried, because no function to generate job IDs (Options.QuestionID)
+// is set.
 var errNoQueryID = errors.New("querying minions is not configured")
 
-// callSaltutilForLaunch calls a saltutil function on the given machines, with a launch's job ID as its argument. The
-// call itself is published under a new job ID.
+// callSaltutilForLaunch calls a function such as saltutil.find_job on the given machines, and passes it the launch's
+// Salt job ID. It returns the replies by machine.
 func (m *Masters) callSaltutilForLaunch(
 	ctx context.Context, function string, launchID saltpeter.LaunchID, machines []string,
 ) (map[string]Reply, error) {

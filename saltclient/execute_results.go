@@ -9,18 +9,21 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// This file fetches the results of commands that Salt ran directly, without the wrapper. It replaces Salt's less
+// helpful error messages with ones that name the cause.
+
 // slowMasterResultsWait is how long [Masters.Returned] waits for the other masters after the first one has responded.
 const slowMasterResultsWait = 500 * time.Millisecond
 
-// maxRejectionTextBytes limits how much of a Salt error is stored in the replicated state. The target's output contains
-// the full text.
+// maxRejectionTextBytes limits how much of a Salt error is stored in the replicated state. The full text is stored as
+// the machine's output.
 const maxRejectionTextBytes = 200
 
-// trimmedValue is the placeholder that Salt puts in an event when a string is too long. The original string is lost.
-// Even the master's job cache lacks it, because the result is already trimmed on the minion.
+// trimmedValue is the placeholder that Salt sends instead of a string that is too long. The minion discards the
+// original string, so not even the master's job cache has it.
 const trimmedValue = "VALUE_TRIMMED"
 
-// trimmedOutputText is stored in place of an output that Salt has replaced with trimmedValue.
+// trimmedOutputText is shown instead of a command's output if Salt has discarded the output for being too long.
 const trimmedOutputText = "Salt discarded the output because it exceeds max_event_size (1 MiB by default): " +
 	"print less, or raise that setting on the minion and the master"
 
@@ -33,6 +36,7 @@ func (m *Masters) Returned(
 	if len(conns) == 0 {
 		return nil, errNoMaster
 	}
+
 	byMinion := make(map[string]Return)
 	var errs []error
 	fetch := func(ctx context.Context, master Master) ([]Return, error) {
@@ -51,6 +55,7 @@ func (m *Masters) Returned(
 	if len(errs) == len(conns) {
 		return nil, errors.Join(errs...)
 	}
+
 	var out []saltpeter.WrapperlessResult
 	for _, machine := range launch.Machines {
 		if r, ok := byMinion[machine]; ok {
@@ -60,8 +65,8 @@ func (m *Masters) Returned(
 	return out, nil
 }
 
-// toWrapperlessResult converts a minion's result to a saltpeter.WrapperlessResult. It is for commands that Salt ran
-// directly, without the wrapper. The shell argument is the job's shell, for use in error messages.
+// toWrapperlessResult converts a minion's result of a command that Salt ran directly, without the wrapper. shell is the
+// job's shell, which error messages mention.
 func (r Return) toWrapperlessResult(shell string) saltpeter.WrapperlessResult {
 	if r.TimedOut {
 		r.Stdout = shortenTimeoutMessage(r.Stdout)
@@ -76,9 +81,12 @@ func (r Return) toWrapperlessResult(shell string) saltpeter.WrapperlessResult {
 		Output:   []byte(r.Stdout + r.Stderr),
 		LeftOut:  r.LeftOut,
 	}
+
 	if r.isTargetMismatch() {
 		return saltpeter.WrapperlessResult{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.errorText()}
 	}
+
+	// r.Refused holds Salt's error message if Salt could not run the command at all.
 	if shell != "" {
 		r.Refused = shortenShellStartError(shell, r.Refused)
 	}

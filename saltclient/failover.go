@@ -6,6 +6,10 @@ import (
 	"sync"
 )
 
+// A master may be down, or may not know a machine. So a Salt job is sent in up to one attempt per master. In each
+// attempt, every machine that is still unreached is assigned to its next master. A machine starts with its preferred
+// master, if earlier launches have shown which master it listens to.
+
 // recipientGroup is a group of machines that one Salt job is meant to reach, with the Salt target that selects them.
 type recipientGroup struct {
 	target   TargetExpression

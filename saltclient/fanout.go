@@ -27,9 +27,9 @@ func queryAllMasters[T any](
 	return fanOutToConnections(ctx, connections, gracePeriod, call)
 }
 
-// fanOutToConnections runs a callback for all connections concurrently, and returns the results in order of arrival.
-// After the first success, the remaining calls are canceled when the grace period ends. Unlike queryAllMasters, it
-// applies no load limits or per-call timeouts.
+// fanOutToConnections runs call for all connections concurrently, and returns the results in order of arrival. Once one
+// call has succeeded, the others are canceled after the grace period. Unlike queryAllMasters, it applies no load limits
+// or timeouts to the calls.
 func fanOutToConnections[T any](
 	ctx context.Context, connections []*masterConnection, grace time.Duration,
 	call func(context.Context, *masterConnection) (T, error),
@@ -40,16 +40,20 @@ func fanOutToConnections[T any](
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel(nil)
+
 	for _, c := range connections {
 		wg.Go(func() {
 			reply := masterReply[T]{conn: c}
 			reply.value, reply.err = call(ctx, c)
 			if reply.err != nil && errors.Is(context.Cause(ctx), lateErr) {
+				// Report why the call was canceled, instead of just "context canceled".
 				reply.err = fmt.Errorf("%s: %w", c.getMaster().Name(), lateErr)
 			}
 			replies <- reply
 		})
 	}
+
+	// Collect all replies. The first success starts the grace period.
 	out := make([]masterReply[T], len(connections))
 	var timer *time.Timer
 	for i := range out { // every call returns once ctx is done

@@ -9,6 +9,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// This file holds the queries that show what each master knows and allows. They serve diagnostics, so they report the
+// answer of every master separately.
+
 // MinionMatch is a machine that matches a target expression.
 type MinionMatch struct {
 	Machine string
@@ -18,8 +21,9 @@ type MinionMatch struct {
 }
 
 // MatchMinions returns the machines that an expression matches, sorted by name, each with the masters that know it. It
-// contacts no minion. The errors of individual masters are returned in masterErrs. The call as a whole fails only if no
-// master responded or ctx is done.
+// contacts no minion.
+//
+// masterErrs holds the errors of the masters that failed. err is set only if no master responded or ctx is done.
 func (m *Masters) MatchMinions(
 	ctx context.Context, e TargetExpression,
 ) (matches []MinionMatch, masterErrs []error, err error) {
@@ -27,6 +31,7 @@ func (m *Masters) MatchMinions(
 	if len(conns) == 0 {
 		return nil, nil, errNoMaster
 	}
+
 	replies, failures, err := resolveOnMasters(ctx, conns, slowMasterMatchWait, e, (*masterConnection).resolveTarget)
 	switch {
 	case err != nil:
@@ -37,6 +42,8 @@ func (m *Masters) MatchMinions(
 	for _, failure := range failures {
 		masterErrs = append(masterErrs, failure.err)
 	}
+
+	// A list target can name machines whose keys no master has accepted. They are included, without any masters.
 	mastersByMachine := map[string][]string{}
 	for _, reply := range replies {
 		for _, id := range reply.value.Missing {
@@ -55,11 +62,13 @@ func (m *Masters) MatchMinions(
 }
 
 // DiagnoseMasters checks the health of every master and returns their states. It also tries the queries that launches
-// need, because a healthy master may still deny them. If checkKeys is true, it tries to read a minion key too, because
-// verifying a wrapper's identity requires that.
+// need, because a healthy master may still deny them. If checkKeys is true, that includes reading a minion's key, which
+// is needed to verify a wrapper's identity.
 func (m *Masters) DiagnoseMasters(ctx context.Context, checkKeys bool) []MasterState {
 	m.checkHealth(ctx)
 	states := m.States()
+
+	// The queries name a minion that does not exist, because only their errors matter.
 	checkPermissions := func(ctx context.Context, master Master) (struct{}, error) {
 		_, err := master.Resolve(ctx, noMinionTarget)
 		if err == nil {
@@ -71,6 +80,8 @@ func (m *Masters) DiagnoseMasters(ctx context.Context, checkKeys bool) []MasterS
 		}
 		return struct{}{}, err
 	}
+
+	// Show a failed query as the master's error, unless the master already has one.
 	for _, reply := range queryAllMasters(ctx, m.allConnections(), masterCallTimeout, checkPermissions) {
 		i := slices.IndexFunc(states, func(s MasterState) bool { return s.Name == reply.conn.getMaster().Name() })
 		if reply.err != nil && i >= 0 && states[i].Err == nil {

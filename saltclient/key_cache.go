@@ -12,11 +12,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
+// A node verifies a connecting wrapper with its minion's public key, which it reads from a master. Through salt-api,
+// even reading one key is slow, and many wrappers connect at once. So callers share their requests in batches, and the
+// keys are cached. One batch runs at a time, while the next one collects minion IDs.
+
 const (
 	// keyBatchDelay is how long minion IDs are collected before their keys are requested together.
 	keyBatchDelay = 50 * time.Millisecond
-	// maxKeysRequestedByName is the most minion keys that one request lists by name. Salt compares every name with
-	// every key that it has, so above this number it is cheaper to fetch all keys.
+	// maxKeysRequestedByName is the largest number of minions that one request for keys names. For more minions, it is
+	// cheaper to fetch all keys, because Salt compares each name with every key that it has.
 	maxKeysRequestedByName = 100
 	// keyReadTimeout is the timeout of a key request. Salt 3008 needs 12 s for 10,000 keys.
 	keyReadTimeout = time.Minute
@@ -37,21 +41,21 @@ type bulkKeyReader interface {
 type keyCache struct {
 	read func(ctx context.Context, minions []string) (map[string][]byte, error)
 
-	mu            sync.Mutex // guards the fields below
-	current, next *keyFetchBatch
-	running       bool
+	mu            sync.Mutex     // guards the fields below
+	current, next *keyFetchBatch // the batch in progress, and the one that is collecting minions; each may be nil
+	running       bool           // a goroutine is fetching the batches
 	denied        *keyFetchBatch // the last denied request; its result is reused until retryAt
 	retryAt       time.Time
-	cached        map[string]cachedKey
+	cached        map[string]cachedKey // by minion ID
 }
 
-// keyFetchBatch is one request for minion keys that several callers share. Its result fields are valid once its done
-// channel is closed.
+// keyFetchBatch is one request for minion keys that several callers share.
 type keyFetchBatch struct {
 	minions map[string]bool // nil means all minions
-	done    chan struct{}
-	keys    map[string][]byte
-	err     error
+
+	done chan struct{} // closed once the fields below are set
+	keys map[string][]byte
+	err  error
 }
 
 // includes reports whether the batch requests the minion's key.
@@ -64,8 +68,8 @@ type cachedKey struct {
 	expires time.Time
 }
 
-// lookup returns the cached public key of a minion, or nil. The key may be out of date. It is good enough to accept a
-// machine, but fetch the current key before rejecting one.
+// lookup returns the cached public key of a minion, or nil. The key may be out of date. Callers may accept a machine
+// with it, but must fetch the current key before they reject one.
 func (k *keyCache) lookup(minion string) []byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -83,6 +87,7 @@ func (k *keyCache) fetch(ctx context.Context, minion string) ([]byte, error) {
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: wait for keys: %w", ErrUnreachable, ctx.Err())
 	}
+
 	key, accepted := req.keys[minion]
 	if req.err == nil && !accepted {
 		return nil, fmt.Errorf("%w for %q", ErrNoKey, minion)
@@ -90,19 +95,21 @@ func (k *keyCache) fetch(ctx context.Context, minion string) ([]byte, error) {
 	return key, req.err
 }
 
-// joinOrCreateBatch returns the batched request that will fetch the minion's key. It schedules a new batch if
-// necessary.
+// joinOrCreateBatch returns the batch that will fetch the minion's key, and creates one if necessary. For a while after
+// Salt has denied a batch, it returns that failed batch instead.
 func (k *keyCache) joinOrCreateBatch(ctx context.Context, minion string) *keyFetchBatch {
-	// A batch that is already running may miss a very recent key change. That is acceptable: callers retry after a
-	// timeout, and check a machine's key twice before they reject the machine.
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if time.Now().Before(k.retryAt) {
 		return k.denied
 	}
+
+	// A batch that is already running may miss a very recent key change. That is acceptable: callers retry after a
+	// timeout, and check a machine's key twice before they reject the machine.
 	if k.current != nil && k.current.includes(minion) {
 		return k.current
 	}
+
 	if k.next == nil {
 		k.next = &keyFetchBatch{minions: make(map[string]bool), done: make(chan struct{})}
 	}
@@ -150,11 +157,14 @@ func (k *keyCache) finishBatch(req *keyFetchBatch, start time.Time) (morePending
 	defer k.mu.Unlock()
 	k.current = nil
 	k.running = k.next != nil
-	// Back off, because every denied call exposes the login on the master's event bus.
+
+	// Back off, because every denied call exposes the login token on the master's event bus.
 	if errors.Is(req.err, ErrDenied) {
 		k.denied = req
 		k.retryAt = time.Now().Add(deniedRetryDelay)
 	}
+
+	// Rebuild the cache. An old key stays only if it has not expired, and this batch brought no newer answer for it.
 	cached := make(map[string]cachedKey, len(k.cached)+len(req.keys))
 	for minion, old := range k.cached {
 		refreshed := req.includes(minion) && req.err == nil
@@ -166,6 +176,7 @@ func (k *keyCache) finishBatch(req *keyFetchBatch, start time.Time) (morePending
 		cached[minion] = cachedKey{key: key, expires: start.Add(keyCacheTTL)}
 	}
 	k.cached = cached
+
 	close(req.done)
 	return k.running
 }

@@ -9,12 +9,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
+// Operators replace and delete minion keys on the masters while wrappers are connected. To notice that, the node polls
+// each master for a fingerprint of every accepted key. The fingerprints also reveal a renamed minion, whose key appears
+// under two IDs. The exported names call fingerprints "marks".
+
 // fingerprintPollInterval is how often the masters are polled for changes to their accepted keys.
 const fingerprintPollInterval = 2 * time.Second
 
 // KeyFingerprints holds a fingerprint of each key that a master has accepted, so that changes can be detected.
 type KeyFingerprints struct {
-	// State identifies this set of keys. The caller passes it to the next KeyMarks call.
+	// State is an opaque string that identifies this set of keys. The caller passes it to the next KeyMarks call, so
+	// that an unchanged set need not be sent again.
 	State string `json:"state" cbor:"1,keyasint"`
 	// Marks maps minion IDs to fingerprints. Equal keys have equal fingerprints. The map is nil if the keys have not
 	// changed from the state that the caller passed.
@@ -46,8 +51,8 @@ func (m *Masters) watchKeys(ctx context.Context) {
 	}
 }
 
-// refreshFingerprints fetches the master's key fingerprints. On error it keeps the previous ones, and does not mark the
-// master as failing.
+// refreshFingerprints fetches and stores the fingerprints of the keys that the master has accepted. If that fails, it
+// keeps the previous fingerprints, and does not mark the master as failing.
 func (c *masterConnection) refreshFingerprints(ctx context.Context) {
 	fingerprinter, ok := c.getMaster().(keyFingerprinter)
 	if !ok {
@@ -121,8 +126,8 @@ func (m *Masters) KeyFingerprint(machine string) string {
 	return strings.Join(fingerprints, " ")
 }
 
-// MachinesWithSameKey returns the other machines that have the same accepted key as machine, sorted. This happens when
-// a minion is renamed, because it keeps its key.
+// MachinesWithSameKey returns the other machines that have the same accepted key as machine, sorted. Two machines share
+// a key after a minion has been renamed, because the minion keeps its key.
 func (m *Masters) MachinesWithSameKey(machine string) (others []string) {
 	for _, c := range m.allConnections() {
 		c.mu.Lock()
@@ -139,8 +144,7 @@ func (m *Masters) MachinesWithSameKey(machine string) (others []string) {
 }
 
 // KeyMarks returns the fingerprints of the minion keys that the master has accepted. knownState is the State field of
-// an earlier result. If the keys have not changed since that result, the fingerprints may be omitted. It implements
-// keyFingerprinter.
+// an earlier result. The fingerprints may be omitted if the keys have not changed since then.
 func (b *Bridge) KeyMarks(ctx context.Context, knownState string) (result KeyFingerprints, err error) {
 	err = b.query(ctx, "marks", map[string]any{"known": knownState}, &result)
 	return result, err
@@ -162,10 +166,11 @@ const keyListInterval = time.Minute
 // deniedKeyListDelay is the extra wait before the accepted keys are listed again after salt-api has denied the request.
 const deniedKeyListDelay = time.Hour
 
-// KeyMarks lists the minions whose keys the master has accepted. It uses each minion's ID as the key's fingerprint,
-// because reading the keys through salt-api is expensive. The result therefore shows added and deleted keys, but not
-// replaced ones. It implements keyFingerprinter.
+// KeyMarks lists the minions whose keys the master has accepted. Reading the keys through salt-api is expensive, so
+// each minion's ID serves as its key's fingerprint. The result therefore shows added and deleted keys, but not replaced
+// ones.
 func (a *API) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error) {
+	// Between two listings, report that nothing has changed.
 	a.mu.Lock()
 	tooSoon := time.Since(a.keysListedAt) < keyListInterval
 	if !tooSoon {
@@ -175,9 +180,10 @@ func (a *API) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints,
 	if tooSoon {
 		return KeyFingerprints{State: knownState}, nil
 	}
+
 	var keys struct{ Minions []string }
 	if err := a.callSaltWheelFunction(ctx, "key.list_all", map[string]any{}, a.opts.Limit, &keys); err != nil {
-		// Back off, because every denied call exposes the login on the master's event bus.
+		// Back off, because every denied call exposes the login token on the master's event bus.
 		if errors.Is(err, ErrDenied) {
 			a.mu.Lock()
 			defer a.mu.Unlock()
@@ -185,6 +191,7 @@ func (a *API) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints,
 		}
 		return KeyFingerprints{}, err
 	}
+
 	result := KeyFingerprints{State: "listed", Marks: make(map[string]string, len(keys.Minions))}
 	for _, id := range keys.Minions {
 		result.Marks[id] = id

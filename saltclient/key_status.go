@@ -7,11 +7,15 @@ import (
 	"sync"
 )
 
+// This file finds out why a master does not treat a minion normally, for example because the minion's key is still
+// waiting to be accepted. Each kind of Master answers that question in its Standings method, and Masters.KeyStatuses
+// combines the answers.
+
 // KeyStatus describes problems with a minion's key or cached data on one master. The zero value means that there are
 // none.
 type KeyStatus struct {
-	Pending  bool `json:"pending" cbor:"1,keyasint,omitempty"` // a key is waiting to be accepted
-	Rejected bool `json:"rejected" cbor:"2,keyasint,omitempty"`
+	Pending  bool `json:"pending" cbor:"1,keyasint,omitempty"`  // a key is waiting to be accepted
+	Rejected bool `json:"rejected" cbor:"2,keyasint,omitempty"` // an operator has rejected the key
 	// Denied is true if a minion with this ID presented a key that differs from the master's copy.
 	Denied bool `json:"denied" cbor:"3,keyasint,omitempty"`
 	// Blank is true if the minion is accepted but the master has no cached grains or pillar for it. The minion then
@@ -26,11 +30,11 @@ type keyStatusReader interface {
 }
 
 // KeyStatuses returns the problems with the machines' keys or cached data, indexed by machine and then by master name.
-// It is meant for diagnostics. Masters that don't support the query, fail or time out are left out of the result, and
-// their health is not affected.
+// It is meant for diagnostics. A master that can't answer is left out of the result, but is not marked as failing.
 func (m *Masters) KeyStatuses(ctx context.Context, machines []string) map[string]map[string]KeyStatus {
 	ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
 	defer cancel()
+
 	var mu sync.Mutex // guards out
 	out := make(map[string]map[string]KeyStatus)
 	m.forEachConnection(func(c *masterConnection) {
@@ -44,6 +48,7 @@ func (m *Masters) KeyStatuses(ctx context.Context, machines []string) map[string
 			m.opts.Logger.Debug("failed to read the status of minions", "master", master.Name(), "err", err)
 			return
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
 		for machine, status := range statuses {
@@ -71,10 +76,10 @@ func (r *RemoteMaster) Standings(ctx context.Context, minions []string) (map[str
 }
 
 // Standings returns the problems with the given minions' keys or cached data. Minions without problems are omitted. It
-// uses only salt-api permissions that Saltpeter needs anyway. It implements keyStatusReader.
+// uses only salt-api permissions that Saltpeter needs anyway.
 func (a *API) Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
 	var keys struct {
-		Minions  []string
+		Minions  []string // minions with an accepted key
 		Pending  []string `json:"minions_pre"`
 		Rejected []string `json:"minions_rejected"`
 		Denied   []string `json:"minions_denied"`
@@ -82,6 +87,7 @@ func (a *API) Standings(ctx context.Context, minions []string) (map[string]KeySt
 	if err := a.callSaltWheelFunction(ctx, "key.list_all", map[string]any{}, keyReadTimeout, &keys); err != nil {
 		return nil, err
 	}
+
 	wanted := stringSet(minions)
 	out := make(map[string]KeyStatus)
 	setFlag := func(ids []string, set func(*KeyStatus)) {
@@ -96,6 +102,7 @@ func (a *API) Standings(ctx context.Context, minions []string) (map[string]KeySt
 	setFlag(keys.Pending, func(status *KeyStatus) { status.Pending = true })
 	setFlag(keys.Rejected, func(status *KeyStatus) { status.Rejected = true })
 	setFlag(keys.Denied, func(status *KeyStatus) { status.Denied = true })
+
 	accepted := slices.DeleteFunc(keys.Minions, func(id string) bool { return !wanted[id] })
 	setFlag(a.minionsWithoutGrains(ctx, accepted), func(status *KeyStatus) { status.Blank = true })
 	return out, nil
@@ -110,6 +117,7 @@ func (a *API) minionsWithoutGrains(ctx context.Context, accepted []string) (ids 
 	if len(accepted) == 0 || !hasDataCache {
 		return nil
 	}
+
 	var grainsByMinion map[string]map[string]json.RawMessage
 	target := TargetExpression{Type: "list", Text: accepted}
 	fields := addTargetFields(target, addSaltRunnerFields("cache.grains", map[string]any{}))
@@ -117,6 +125,7 @@ func (a *API) minionsWithoutGrains(ctx context.Context, accepted []string) (ids 
 	if err := a.call(ctx, req); err != nil {
 		return nil
 	}
+
 	for id, grains := range grainsByMinion {
 		if len(grains) == 0 {
 			ids = append(ids, id)

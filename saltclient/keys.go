@@ -8,8 +8,12 @@ import (
 	"time"
 )
 
-// keyFallbackDelay is the preferred master's head start in [Masters.Keys]. After this delay, the other masters are
-// queried too. The delay is short, because the connecting wrapper gives up after masterCallTimeout.
+// A wrapper proves its identity with its minion's private key. This file fetches the matching public key from the
+// masters, which store it once an operator has accepted the minion. Masters can disagree or be down, so the caller gets
+// each master's key in turn, and stops at the first one that fits.
+
+// keyFallbackDelay is how long [Masters.Keys] waits for the first master before it asks the others too. The delay is
+// short, because a wrapper is waiting to connect and gives up after masterCallTimeout.
 const keyFallbackDelay = 500 * time.Millisecond
 
 // Keys returns an iterator over the public keys that the masters have accepted for a machine. Cached keys come first,
@@ -94,7 +98,8 @@ func (c *masterConnection) fetchKey(ctx context.Context, machine string) ([]byte
 	})
 }
 
-// readKeys reads the keys of machines from a master that is a bulkKeyReader, subject to the connection's limits.
+// readKeys returns the keys that this master has accepted for the given machines. It waits for the master's load limits
+// first.
 func (c *masterConnection) readKeys(ctx context.Context, machines []string) (map[string][]byte, error) {
 	return queryMaster(ctx, c, keyReadTimeout, func(ctx context.Context, m Master) (map[string][]byte, error) {
 		return readKeys(ctx, m, machines)

@@ -7,36 +7,41 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A launch starts the wrapper, sp_wrapper, on a job's machines. The wrapper then connects to a node and asks for the
+// job's command. This file builds the Salt job for a launch, which tells the wrapper only where to connect and how to
+// identify itself. The command line is built in launch_command.go, and its values are checked in launch_validate.go.
+
 // wrapperStartTimeout is how long a minion lets the wrapper's initial process run. That process checks its arguments
 // and detaches within milliseconds, so a timeout indicates a hung file system.
 const wrapperStartTimeout = 30 * time.Second
 
-// StateDirOption is the minion configuration option that sets the directory for the wrappers' state, including their
-// locks. It is meant for hosts with several minions, which would otherwise share the locks in the default directory.
+// StateDirOption names the option in a minion's configuration that sets the directory for the wrappers' state and
+// locks. It is meant for hosts with several minions, which would otherwise share the default directory.
 const StateDirOption = "sp_wrapper_state"
 
 // PublicationBuilder builds the Salt jobs (publications) that start wrappers on minions. All minions of a launch
 // receive the same job, and each minion fills in its own ID and key directory.
 type PublicationBuilder struct {
 	Cluster  string                        // cluster UUID
-	Identity func() string                 // returns the active wrapper_identity
+	Identity func() string                 // returns the current value of the wrapper_identity setting
 	URLs     func(*saltpeter.Job) []string // returns the gateways that the job's wrappers dial
-	// Secrets returns the start token of a launch and the pin of the wrapper CA.
+	// Secrets returns the token that lets a wrapper join a launch, and the pin: the fingerprint of the CA that wrappers
+	// must trust.
 	Secrets func(saltpeter.LaunchID) (token, pin string, err error)
-	// Module selects the saltpeter execution module instead of cmd.run_all to start wrappers. The module must then be
-	// installed on all minions.
+	// Module makes minions start the wrapper with Saltpeter's own Salt module instead of cmd.run_all. The module must
+	// then be installed on all minions.
 	Module bool
 }
 
 // launchPayload holds everything that a launch sends through Salt. Data sent through Salt is widely readable, so the
 // payload never contains a job's command, environment or secrets.
 type launchPayload struct {
-	id, cluster, token, pin string
-	urls                    []string
-	window                  time.Duration
-	identity                string
-	wrapperPath             string   // path on the machine
-	matchTerms              []string // compound terms that the minion's own data must match; may be nil
+	id, cluster, token, pin string        // launch ID, cluster UUID, start token, and fingerprint of the CA to trust
+	urls                    []string      // gateways that the wrapper dials
+	window                  time.Duration // how long the wrapper has to start the command
+	identity                string        // value of the wrapper_identity setting
+	wrapperPath             string        // path of the wrapper on the machine
+	matchTerms              []string      // terms such as "G@os:Debian" that the minion's data must match; may be nil
 }
 
 // Publication returns the Salt job that starts the wrappers of a launch. The window argument is how long each wrapper
@@ -48,6 +53,7 @@ func (s *PublicationBuilder) Publication(
 	if err != nil {
 		return nil, err
 	}
+
 	payload := launchPayload{
 		id:          launch.ID.String(),
 		cluster:     s.Cluster,
@@ -62,6 +68,7 @@ func (s *PublicationBuilder) Publication(
 	if err := payload.validate(); err != nil {
 		return nil, err
 	}
+
 	if s.Module {
 		return &Publication{ID: launch.ID, Function: "saltpeter.launch", Kwargs: payload.executionModuleKwargs()}, nil
 	}

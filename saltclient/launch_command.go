@@ -6,30 +6,42 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Each minion renders these Jinja templates with its own configuration.
+// This file builds the command line with which a minion starts the wrapper. All minions receive the same Jinja
+// template, and each one fills in its own settings. The result looks like this:
+//
+//	/bin/sh -c SCRIPT /path/to/sp_wrapper launch --id ID --machine web1 --cluster UUID ...
+//
+// SCRIPT checks that the wrapper exists and executes it. The wrapper's path is $0, and its arguments are "$@".
+
 const (
-	machineTemplate   = `{{ opts['id'] | string | quote }}`
-	keyPathTemplate   = `{{ (opts['pki_dir'] ~ '/minion.pem') | quote }}`
+	// machineTemplate is a Jinja template that each minion renders as its own ID.
+	machineTemplate = `{{ opts['id'] | string | quote }}`
+	// keyPathTemplate is a Jinja template that each minion renders as the path of its private key.
+	keyPathTemplate = `{{ (opts['pki_dir'] ~ '/minion.pem') | quote }}`
+	// stateFlagTemplate is a Jinja template that a minion renders as " --state DIR" if its configuration sets
+	// StateDirOption, and as nothing otherwise.
 	stateFlagTemplate = `{{ (' --state ' ~ opts['` + StateDirOption + `'] | string | quote) ` +
 		`if opts.get('` + StateDirOption + `') else '' }}`
 )
 
-// These messages accompany ExitUnusable when the start script, rather than the operating system, rejects the wrapper's
-// path.
 const (
-	MsgIsDirectory   = "is a directory"
+	// MsgIsDirectory is part of the start script's error message if the wrapper's path is a directory. The script then
+	// exits with ExitUnusable.
+	MsgIsDirectory = "is a directory"
+	// MsgNotExecutable is part of the start script's error message if the wrapper is not an executable file. The script
+	// then exits with ExitUnusable.
 	MsgNotExecutable = "has no mode that lets it be executed"
 )
 
-// wrapperStartScript is a shell script that finds and executes the wrapper. It looks at the path in $0, and at its
-// alternative from saltpeter.WrapperSearchPaths.
+// wrapperStartScript is a shell script that executes the wrapper at the path in $0. If $0 is one of the wrapper's two
+// standard paths, the script also tries the other one.
 //
 // If there is no executable wrapper, the script prints the cause and the fix. This avoids Salt's own error, which in
 // some versions leaks the minion's whole environment into the job cache.
 const wrapperStartScript = `w=$0; ` + findWrapperScript + `exec "$w" "$@"`
 
-// findWrapperScript is a shell fragment that sets $w to an executable wrapper, or exits with an error message. $w must
-// initially equal $0.
+// findWrapperScript is a shell fragment that sets $w to the path of an executable wrapper, or exits with an error
+// message. Before it runs, both $0 and $w must hold the configured path.
 const findWrapperScript = `u() { [ -f "$w" ] && [ -x "$w" ]; }; ` +
 	// The function u tests whether $w is usable. If it isn't, try the other standard path of the wrapper.
 	`u || case $w in ` +
@@ -42,9 +54,10 @@ const findWrapperScript = `u() { [ -f "$w" ] && [ -x "$w" ]; }; ` +
 	`echo "$w ` + MsgNotExecutable + `: $s" >&2; exit 126; }; `
 
 // commandTemplate returns the command that starts the wrapper, as a Jinja template. Each minion fills in its own
-// settings, such as its ID, and then splits the command into arguments. A quoted value stays one argument, because
-// every supported Salt version quotes with Python's shlex.quote and splits with shlex.split.
+// settings, such as its ID.
 func (p *launchPayload) commandTemplate() string {
+	// The minion splits the rendered command into arguments. A quoted value stays one argument, because every supported
+	// Salt version quotes with Python's shlex.quote and splits with shlex.split.
 	start := p.wrapperShellCommand(wrapperStartScript,
 		"launch",
 		"--id", p.id,
@@ -59,13 +72,14 @@ func (p *launchPayload) commandTemplate() string {
 	if p.matchTerms == nil {
 		return start
 	}
+
+	// The job's target uses grains or pillar, so start the wrapper only if the minion's own data matches.
 	reportMismatch := "/bin/sh -c " + shellQuote(unmatchedScript)
 	return jinjaIfMinionMatches(p.matchTerms, start, reportMismatch)
 }
 
-// wrapperShellCommand returns a command line that starts the wrapper by running the given shell script with args. It
-// appends the minion's key path if the wrapper_identity setting is "salt-key". It also appends the minion's state
-// directory, if it has one.
+// wrapperShellCommand returns a command line that runs a shell script with the wrapper's path and args. It adds the
+// flags for the minion's key and state directory where they apply.
 func (p *launchPayload) wrapperShellCommand(script string, args ...string) string {
 	if p.identity == saltpeter.IdentitySaltKey {
 		args = append(args, "--key", keyPathTemplate)

@@ -62,8 +62,7 @@ func (m *Masters) forEachReturn(
 	}
 }
 
-// errorText returns the minion's error message as one line. If the message suggests a command such as "salt MINION
-// ...", the placeholder MINION is replaced with the minion's ID.
+// errorText returns the minion's error message as one line.
 func (r *Return) errorText() string {
 	if r.IsWindowsShellMissing() {
 		return windowsHint

@@ -8,29 +8,32 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// With Salt's multi-master failover, several masters have a minion's key, but the minion listens to only one of them.
+// Salt does not report which one. So the node learns it from retries: if a wrapper connects after its launch was
+// repeated through another master, that master becomes the machine's preferred master.
+
 const (
 	// maxTrackedLaunches is how many launches a launchHistory remembers.
 	maxTrackedLaunches = 4096
-	// maxTrackedMachines limits the size of each per-machine map in a launchHistory.
+	// maxTrackedMachines limits how many machines a launchHistory remembers. A map that reaches this size is cleared.
 	maxTrackedMachines = 100_000
 )
 
-// launchHistory records which masters published each launch, and learns from this which master reaches each machine.
-// With Salt's multi-master failover, several masters have a minion's key, but the minion listens to only one of them.
-// Salt does not report which one.
+// launchHistory remembers which masters published recent launches, and which master reaches each machine. It also
+// remembers when machines last connected or missed a ping.
 type launchHistory struct {
 	mu               sync.Mutex // guards the fields below
 	launches         map[saltpeter.LaunchID]*launchRecord
 	order            []saltpeter.LaunchID // keys of launches, oldest first
 	preferredMasters map[string]string    // machine → name of the master that it listens to
 	lastSeen         map[string]time.Time // machine → when a wrapper last connected from it
-	missedPing       map[string]time.Time // machine → when it missed a ping; cleared when a wrapper connects
+	missedPing       map[string]time.Time // machine → when it missed a ping; cleared when it responds again
 }
 
 // launchRecord records how one launch was published.
 type launchRecord struct {
 	masters    []string             // masters that published the launch
-	bundles    []saltpeter.LaunchID // IDs of the bundles that included the launch
+	bundles    []saltpeter.LaunchID // IDs of the Salt jobs that carried the launch together with others
 	retriedVia map[string]string    // machine → master that was tried after another one
 }
 
@@ -43,8 +46,8 @@ func newLaunchHistory() launchHistory {
 	}
 }
 
-// mastersAndBundleIDs returns the Salt masters that sent a launch to its minions. One Salt job can carry several
-// launches, so it also returns the IDs of any such shared jobs.
+// mastersAndBundleIDs returns the names of the masters that published a launch. It also returns the IDs of the bundles
+// that included the launch. A bundle is a Salt job that carries several launches.
 func (h *launchHistory) mastersAndBundleIDs(id saltpeter.LaunchID) (masters []string, bundles []saltpeter.LaunchID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -62,6 +65,8 @@ func (h *launchHistory) recordPublish(id saltpeter.LaunchID, master string, mach
 	if !slices.Contains(record.masters, master) {
 		record.masters = append(record.masters, master)
 	}
+
+	// Once a second master is involved, remember through which master each machine was tried last.
 	if len(record.masters) < 2 {
 		return
 	}
@@ -86,6 +91,7 @@ func (h *launchHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchRecord {
 	if record := h.launches[id]; record != nil {
 		return record
 	}
+
 	h.order = append(h.order, id)
 	if len(h.order) > maxTrackedLaunches {
 		delete(h.launches, h.order[0])
@@ -97,9 +103,6 @@ func (h *launchHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchRecord {
 }
 
 // recordWrapperConnected records that a launch's wrapper connected from the given machine.
-//
-// It also learns from retries. If the launch was first sent through master A and then through master B, future launches
-// for the machine prefer B.
 func (h *launchHistory) recordWrapperConnected(id saltpeter.LaunchID, machine string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -111,6 +114,8 @@ func (h *launchHistory) recordWrapperConnected(id saltpeter.LaunchID, machine st
 	}
 	h.lastSeen[machine] = time.Now()
 	delete(h.missedPing, machine)
+
+	// If the launch was repeated through another master, prefer that master for the machine from now on.
 	record := h.launches[id]
 	if record == nil || record.retriedVia[machine] == "" {
 		return
@@ -139,7 +144,8 @@ func (h *launchHistory) recordPing(pinged, answered []string) {
 	}
 }
 
-// missedPingSince reports whether the machine missed a ping after the cutoff time. Only the most recent ping counts.
+// missedPingSince reports whether the machine failed to answer its most recent ping, and that was after the cutoff
+// time.
 func (h *launchHistory) missedPingSince(machine string, cutoff time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

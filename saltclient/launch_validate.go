@@ -12,6 +12,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// The values of a launch are written into a Jinja template, which a minion renders and then splits into arguments. This
+// file rejects values that either step could alter or interpret.
+
 const (
 	// maxGateways is the largest number of gateway URLs that a wrapper accepts.
 	maxGateways = 64
@@ -19,7 +22,7 @@ const (
 	maxWrapperPathBytes = 4096
 )
 
-// errInvalidLaunch is wrapped by every error about an invalid launch payload.
+// errInvalidLaunch is wrapped by every error about a launch value that can't be sent through Salt.
 var errInvalidLaunch = errors.New("can't be launched through salt")
 
 // validate rejects values that would be altered on the way through Salt, or that no wrapper accepts.
@@ -37,8 +40,8 @@ func (p *launchPayload) validate() error {
 	return p.validateSharedFields()
 }
 
-// validateSharedFields validates the fields that every wrapper command line needs, whether it is for a launch, a
-// standby wrapper or a check.
+// validateSharedFields validates the fields that every wrapper command line needs: the cluster's UUID, the fingerprint
+// of the CA, the gateways and the wrapper's path.
 func (p *launchPayload) validateSharedFields() error {
 	clusterErr := validateNoSpecialChars("cluster", p.cluster)
 	pinErr := validateNoSpecialChars("pin", p.pin)

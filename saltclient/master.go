@@ -10,26 +10,32 @@ import (
 )
 
 // Master is a connection to one Salt master. Its methods are safe for concurrent use, and return when their context is
-// done. Their errors wrap one of this package's error classes, such as ErrUnreachable, and include Salt's message.
+// done. Their errors wrap one of this package's sentinel errors, such as ErrUnreachable, and include Salt's message.
 type Master interface {
 	// Name identifies the master in messages and metric labels, for example "salt01" or "https://10.0.0.5:8000".
 	Name() string
+
 	// Resolve returns the minions that e matches according to the master's caches. It contacts no minion, so the result
 	// includes minions that are down. An empty result without an error means that nothing matches.
 	Resolve(ctx context.Context, e TargetExpression) (MatchResult, error)
+
 	// Publish sends a job under p.ID, and returns the minions that the master expects to run it. Publishing the same ID
 	// again does not run the job again, as long as the minion remembers the ID.
 	Publish(ctx context.Context, p *Publication) (minions []string, err error)
+
 	// Ping sends test.ping and invokes the callback for each minion that replies. It returns when all have replied or
 	// at ctx's deadline. Reaching the deadline is not an error.
 	Ping(ctx context.Context, p Ping, answered func(minion string)) error
-	// Returns fetches the results that the given minions have sent so far for a publication, sorted by minion.
-	// outputLimit has the same meaning as [Publication.Output]. An error may come with partial results.
+
+	// Returns fetches the results that the given minions have sent so far for a Salt job, sorted by minion. The master
+	// may truncate each string in a result to outputLimit bytes. An error may come with partial results.
 	Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int) ([]Return, error)
+
 	// Key returns the public key that the master has accepted for a minion, as a PEM "PUBLIC KEY" block. It returns
 	// ErrNoKey if there is none.
 	Key(ctx context.Context, minion string) ([]byte, error)
-	// Health checks that the master itself responds, not just the bridge or salt-api in front of it.
+
+	// Health checks that the Salt master itself responds. It is not enough that salt-api or a helper process does.
 	Health(ctx context.Context) (Health, error)
 }
 
@@ -44,8 +50,8 @@ type TargetExpression struct {
 	Text []string
 }
 
-// isSentToMinionsUnexpanded reports whether the master sends e to minions as it is written. That is false for a list or
-// a range, which the master expands to all matching minion IDs.
+// isSentToMinionsUnexpanded reports whether the master forwards e to minions as a short expression. That is not the
+// case for a list or a range, for which the master sends the IDs of all matching minions.
 func (e TargetExpression) isSentToMinionsUnexpanded() bool {
 	return e.Type != "" && e.Type != "list" && e.Type != "range"
 }
@@ -55,7 +61,7 @@ func jobTargetExpression(job *saltpeter.Job) TargetExpression {
 	return TargetExpression{Type: job.TargetType, Text: job.Targets}
 }
 
-// MatchResult is the result of resolving an TargetExpression.
+// MatchResult holds the minions that a TargetExpression matches on one master.
 type MatchResult struct {
 	Minions []string // sorted
 	Missing []string // IDs in a list target that have no accepted key; sorted
@@ -64,13 +70,14 @@ type MatchResult struct {
 // Ping is a request to check which minions are up.
 type Ping struct {
 	Minions []string
-	// By is an expression that the minions must also match with their own data. It is ignored if its Type is empty.
+	// By is a filter: a minion replies only if its own data also matches this expression. The filter is ignored if its
+	// Type is empty.
 	By TargetExpression
-	// Most is true if the listed minions are most of those that the expression matches. The ping may then be sent to
-	// the expression instead of the list.
+	// Most is true if Minions contains most of the minions that match By. The ping may then target By instead of
+	// listing every minion.
 	Most bool
-	// Quiet ends the ping once no further reply has arrived for this long. Zero means no such limit. It is used by
-	// masters that deliver all replies in one response.
+	// Quiet is an idle timeout: the ping ends once no further reply has arrived for this long. Zero means no limit.
+	// Only masters that deliver all replies in one response use it.
 	Quiet time.Duration
 }
 
@@ -92,8 +99,8 @@ type Publication struct {
 	Target   TargetExpression
 	Function string         // for example "cmd.run_all"
 	Kwargs   map[string]any // arguments of Function: strings, booleans, numbers, and lists and maps of these
-	// Output is how many bytes of each string in a return the caller needs. A master may truncate the rest. Zero means
-	// that the caller will not read the returns.
+	// Output is how many bytes of each string in a minion's result the caller needs. A master may truncate the rest.
+	// Zero means that the caller will not read the results.
 	Output int
 	// Deadline is the latest time to start publishing. A request that is delayed beyond it fails with ErrUnreachable.
 	// Zero means no deadline. It is used for publications that execute a job's command directly.
@@ -102,7 +109,7 @@ type Publication struct {
 	payload *launchPayload // set for launches that can be bundled with others
 }
 
-// Return is a minion's result for a publication. Its field names are part of the protocol between nodes.
+// Return is a minion's result of a Salt job. Its field names are part of the protocol between nodes.
 type Return struct {
 	Minion  string
 	Code    int    // Salt's retcode, or the exit code if the function ran a command
@@ -128,15 +135,15 @@ type Health struct {
 	Notes    string // warnings for the operator, such as a buggy Salt version or a missing permission
 }
 
-// These are the error classes that Master methods return.
+// Errors from Master methods wrap one of these errors, called their class. The class tells the caller whether to retry.
 var (
 	// ErrUnreachable means that the request did not reach the master, so nothing was published. Try another master.
 	ErrUnreachable = errors.New("salt master can't be reached")
 	// ErrOutcomeUnknown means that the job may or may not have been published. Retry a launch under the same ID, on
 	// this master or another.
 	ErrOutcomeUnknown = errors.New("salt gave no clear answer")
-	// ErrDenied means that Salt rejected the login, that a permission is missing, or that the salt-api client is
-	// disabled. Another master may allow the request.
+	// ErrDenied means that Salt rejected the login, that a permission is missing, or that salt-api has this kind of
+	// request disabled. Another master may allow the request.
 	ErrDenied = errors.New("denied by Salt")
 	// ErrExpression means that the target expression is invalid or needs something that the master lacks. Examples are
 	// an unknown nodegroup, a malformed compound expression and a range without a range server. Every master with the

@@ -16,17 +16,18 @@ import (
 )
 
 const (
-	// maxMachinesPerListTarget is the most machines that one Salt list target names. More machines are reached with
-	// several lists under one job ID, or with the job's original expression.
+	// maxMachinesPerListTarget is the largest number of machines that one publish lists by name. More machines are
+	// reached with several publishes under one job ID, or with the job's own target expression.
 	maxMachinesPerListTarget = 200
-	// masterCallTimeout is how long to wait for one master before trying another. A healthy master responds within 50
-	// ms.
+	// masterCallTimeout is how long to wait for one master before trying another. A healthy master needs at most 50 ms
+	// to respond.
 	masterCallTimeout = 5 * time.Second
-	// slowMasterMatchWait is how long to wait for the other masters after the first one has matched an expression.
+	// slowMasterMatchWait is how long to wait for the other masters after the first one has answered a query, such as
+	// which minions match a target.
 	slowMasterMatchWait = 2 * time.Second
-	// uncachedMasterMatchWait is how long to wait for a slow master to match a target expression for the first time. It
-	// is longer than slowMasterMatchWait, because there is no cached result to fall back on. Giving up would drop the
-	// machines that only this master knows.
+	// uncachedMasterMatchWait is how long to wait for a slow master that has never said which minions match a target.
+	// The wait is longer than usual, because there is no earlier answer to fall back on. Giving up drops the machines
+	// that only this master knows.
 	uncachedMasterMatchWait = 4 * time.Second
 	// healthCheckInterval is how often each master's health is checked.
 	healthCheckInterval = 10 * time.Second
@@ -37,16 +38,16 @@ type Options struct {
 	// Masters returns the available masters in order of preference. They are identified by name. The function is called
 	// often, so it must be fast.
 	Masters func() []Master
-	// Publication builds the publication that starts the wrappers of a launch, which have the given time window to
-	// start the command. The function need not set the target or the ID.
+	// Publication builds the Salt job that starts the wrappers of a launch. window is how long each wrapper has to
+	// start the command. The function need not set the Salt job's Target or ID.
 	Publication func(launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) (*Publication, error)
-	// Waiting builds the publication that starts standby wrappers for a job. The wrappers spread their connections over
-	// the given duration. Only [Masters.Summon] needs it.
+	// Waiting builds the Salt job that starts standby wrappers, which connect before a job is due. The wrappers connect
+	// at different times within spread. Only [Masters.Summon] needs it.
 	Waiting func(job *saltpeter.Job, spread time.Duration) (*Publication, error)
-	// Together reports whether concurrent launches may be bundled into one publication. If it is nil, they may not.
+	// Together reports whether concurrent launches may be combined into one Salt job. If it is nil, they may not.
 	Together func() bool
-	// QuestionID returns a job ID that no launch will ever use. It is needed for jobs that run without the wrapper, for
-	// bundles and for standby wrappers.
+	// QuestionID returns a Salt job ID that no launch will ever use. It is needed to query minions, to combine launches
+	// into one Salt job, and to start standby wrappers.
 	QuestionID func(machines []string) saltpeter.LaunchID
 	// Leads reports whether this node is the leader. Only the leader probes whether minions reply through each master.
 	// If Leads is nil, Run never probes.
@@ -86,10 +87,12 @@ func (m *Masters) Run(ctx context.Context) error {
 		}
 		defer registerer.Unregister(metrics)
 	}
+
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { m.watchKeys(ctx) })
 	wg.Go(func() { m.runMinionProbeLoop(ctx) })
+
 	ticker := time.NewTicker(healthCheckInterval)
 	defer ticker.Stop()
 	for {
@@ -141,6 +144,7 @@ func (m *Masters) allConnections() []*masterConnection {
 	masters := m.opts.Masters()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	current := make(map[string]*masterConnection, len(masters))
 	conns := make([]*masterConnection, 0, len(masters))
 	for _, master := range masters {
@@ -190,6 +194,7 @@ func (m *Masters) Resolve(
 	if err != nil {
 		return nil, err
 	}
+
 	machines := slices.Clone(found.all)
 	neededCount := job.NumberOfTargets
 	if len(subset) > 0 {
@@ -197,6 +202,7 @@ func (m *Masters) Resolve(
 		machines = slices.DeleteFunc(machines, func(id string) bool { return !inSubset[id] })
 		neededCount = needAllMachines
 	}
+
 	var up map[string]bool
 	if needUp && len(machines) > 0 {
 		up, err = m.findUpMachines(ctx, machines, jobTargetExpression(&job), found, neededCount)
@@ -204,6 +210,7 @@ func (m *Masters) Resolve(
 			return nil, err
 		}
 	}
+
 	resolved := make([]saltpeter.ResolvedMachine, len(machines))
 	for i, id := range machines {
 		resolved[i] = saltpeter.ResolvedMachine{Machine: id, Up: up[id]}

@@ -12,18 +12,24 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// Before a run starts, the node asks the masters which minions match the job's target expression. Masters can know
+// different minions, so the result is the union of their answers.
+//
+// A slow or failing master must neither hold up the run nor make its machines disappear. So the node waits only briefly
+// after the first answer, and uses each missing master's last answer to the same expression.
+
 // matchTimeout is how long a master may take to match an expression. To match grains or pillar, the master must scan
 // the data of all its minions.
 const matchTimeout = 20 * time.Second
 
-// mergedTargetMatch holds the minions that an expression matches on all masters. It is shared between callers, and must
-// not be modified.
+// mergedTargetMatch combines the minions that an expression matches on each master. It is shared between callers, and
+// must not be modified.
 type mergedTargetMatch struct {
 	all    []string                       // union of all matches, sorted
 	byConn map[*masterConnection][]string // matches of each master
 }
 
-// minionsOnWorkingMasters returns the set of minions that are matched by a master that is currently working.
+// minionsOnWorkingMasters returns the set of matching minions that at least one working master knows.
 func (m mergedTargetMatch) minionsOnWorkingMasters() map[string]bool {
 	known := make(map[string]bool, len(m.all))
 	for c, ids := range m.byConn {
@@ -110,7 +116,8 @@ func errorForEmptyMatch(failures []masterReply[MatchResult]) error {
 	return saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err)
 }
 
-// resolveOnMasters resolves e on all connections concurrently, and separates the successful replies from the failures.
+// resolveOnMasters calls resolve for all connections concurrently, and separates the successful replies from the
+// failures. After the first success, it waits no longer than grace for the others.
 func resolveOnMasters(
 	ctx context.Context, connections []*masterConnection, grace time.Duration, e TargetExpression,
 	resolve func(*masterConnection, context.Context, TargetExpression) (MatchResult, error),
@@ -188,11 +195,12 @@ func selectMastersForMatch(
 	return toQuery, skipped, grace
 }
 
-// lastMatchedMinions returns a master's cached result for a target expression. key is the expression's cache key. If
-// there is no result, it returns nil, and logs a warning the first time.
+// lastMatchedMinions returns the minions that a master last matched for the expression with the given cache key. It
+// returns nil if the master has never answered for that expression.
 func (m *Masters) lastMatchedMinions(c *masterConnection, key string) []string {
 	last, cached := c.lastMatches.lookup(key)
 	if !cached {
+		// The nil entry ensures that the warning is logged only once.
 		c.lastMatches.store(key, nil)
 		m.opts.Logger.Warn(
 			"salt master never answered a target match: machines that only it knows are missing from runs",

@@ -5,17 +5,18 @@ import (
 	"sync"
 )
 
-// maxMatchCacheSize is the size at which a targetMatchCache starts a new generation and drops the previous one.
+// maxMatchCacheSize is how many expressions and minion IDs a targetMatchCache collects before it drops older entries.
 const maxMatchCacheSize = 200_000
 
 // targetMatchCache holds the minions that one master most recently matched for each target expression. To bound its
-// size, it keeps two generations of entries and drops the older one when the newer one is full.
+// size, it keeps two maps. When the current map is full, it replaces the previous one, whose entries are dropped.
 type targetMatchCache struct {
 	mu                sync.Mutex          // guards the fields below
 	current, previous map[string][]string // a nil slice means that the master was queried but never responded
 	size              int                 // number of expressions and minion IDs in current
 }
 
+// store caches the minion IDs under an expression's key. Nil IDs record that the master did not respond.
 func (c *targetMatchCache) store(key string, ids []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -24,6 +25,7 @@ func (c *targetMatchCache) store(key string, ids []string) {
 		c.current = make(map[string][]string)
 		c.size = 0
 	}
+
 	old, exists := c.current[key]
 	if !exists {
 		c.size++

@@ -9,7 +9,7 @@ import (
 // metricsCollector exports the metrics of the current masters. The "master" label is a node name or an endpoint URL.
 type metricsCollector struct{ masters *Masters }
 
-// metricDescs describes the metrics of each master. They count only this node's requests, for any kind of connection.
+// metricDescs describes the metrics that are exported for each master. They count only this node's requests.
 var metricDescs = struct{ working, publishes, bytes, queries, inFlight, waiting, waited *prometheus.Desc }{
 	working: newMetricDesc("master_working", "1 if the last contact with the master succeeded, 0 if it failed.",
 		"master"),
@@ -54,6 +54,7 @@ func (c *masterConnection) collectMetrics(ch chan<- prometheus.Metric) {
 		working = 0
 	}
 	c.mu.Unlock()
+
 	emit := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(desc, kind, value, append([]string{name}, labels...)...)
 	}

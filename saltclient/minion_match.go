@@ -9,24 +9,29 @@ import (
 	"unicode"
 )
 
-// A master matches grains and pillar against its cache of minion data, and that cache may be stale. A minion without
-// cached data also counts as matched. That happens if the cache was deleted or disabled, or if the minion has only ever
-// used another master. So each minion checks the expression against its own data before it starts anything.
+// A master matches grains and pillar against its cached copy of each minion's data, which may be stale. It also counts
+// a minion as matched if it has no copy: the cache may be disabled or deleted, or the minion may only ever have used
+// another master. So each minion checks the expression against its own data before it starts anything.
 //
 // The check is part of the command rather than the target. In the target, it would make the master scan the data of all
 // its minions again for every launch, which takes seconds with thousands of minions.
+//
+// The check uses Salt's compound syntax, a list of terms such as "G@os:Debian" (a grain), "N@web" (a nodegroup, which
+// is a named target in the master's configuration), "L@a,b" (a list of IDs), "and" and "or".
 
-// A minion whose own data does not match the target prints unmatchedText and exits with unmatchedCode.
 const (
-	unmatchedCode   = 125
+	// unmatchedCode is the exit code with which a minion reports that its own data does not match the target.
+	unmatchedCode = 125
+	// unmatchedPrefix starts the message with which a minion reports that its own data does not match the target.
 	unmatchedPrefix = "its own data does not match the targets"
-	unmatchedText   = unmatchedPrefix +
+	// unmatchedText is the full message that a minion prints if its own data does not match the target.
+	unmatchedText = unmatchedPrefix +
 		", what a Salt master remembers of it is old or missing: salt MINION saltutil.refresh_pillar"
 )
 
 // isTargetMismatch reports whether the minion declined the job because its own grains or pillar don't match the target.
-// It recognizes this response from both the shell script (unmatchedScript) and Saltpeter's Salt execution module.
 func (r *Return) isTargetMismatch() bool {
+	// unmatchedScript prints the message. Saltpeter's own Salt module reports it as an error instead.
 	fromScript := r.Code == unmatchedCode && strings.TrimSpace(r.Stdout) == unmatchedText
 	return fromScript || strings.Contains(r.Refused, unmatchedPrefix)
 }
@@ -34,9 +39,8 @@ func (r *Return) isTargetMismatch() bool {
 // unmatchedScript runs instead of the real command on a minion whose own data does not match the target.
 var unmatchedScript = fmt.Sprintf(`echo "%s"; exit %d`, unmatchedText, unmatchedCode)
 
-// minionDataMatchTerms converts e to the terms of a Salt compound expression, such as "G@os:Debian". It converts
-// only expressions that can depend on minion data, such as grains or pillar. It returns nil for expressions that match
-// by minion ID, such as globs and lists.
+// minionDataMatchTerms converts e to the terms of a Salt compound expression, such as "G@os:Debian". It returns nil if
+// e matches only by minion ID, as globs and lists do, and not by data such as grains or pillar.
 func (e TargetExpression) minionDataMatchTerms() []string {
 	switch e.Type {
 	case "compound":
@@ -51,8 +55,9 @@ func (e TargetExpression) minionDataMatchTerms() []string {
 // dependsOnMinionData reports whether e can match minions by data such as grains or pillar, and not only by their IDs.
 func (e TargetExpression) dependsOnMinionData() bool { return e.minionDataMatchTerms() != nil }
 
-// termsCheckableByMinion returns the Salt compound terms of e that a minion can check against its own grains and
-// pillar. It returns nil if e uses a nodegroup, because minions don't know the master's nodegroups.
+// termsCheckableByMinion returns e as terms that a minion can check against its own grains and pillar, such as
+// "G@os:Debian". It returns nil if there is nothing to check. It also returns nil if e uses a nodegroup, because only
+// the master knows its nodegroups.
 func (e TargetExpression) termsCheckableByMinion() []string {
 	terms := e.minionDataMatchTerms()
 	if hasNodegroup(terms) {
@@ -74,7 +79,8 @@ func jinjaIfMinionMatches(terms []string, ifMatch, ifMismatch string) string {
 // jinjaVerbatim returns a Jinja template that renders exactly as text, even if text contains Jinja syntax.
 func jinjaVerbatim(text string) string { return "{{ " + jinjaString(text) + " }}" }
 
-// jinjaMatchCondition returns a Jinja condition that is true if the rendering minion matches the compound terms.
+// jinjaMatchCondition returns a Jinja condition that is true on a minion whose own data matches the given terms, such
+// as "G@os:Debian".
 func jinjaMatchCondition(terms []string) string {
 	literals := make([]string, len(terms))
 	for i, term := range terms {
@@ -86,12 +92,11 @@ func jinjaMatchCondition(terms []string) string {
 // jinjaString quotes text as a Jinja string literal. Jinja understands Go's escape sequences.
 func jinjaString(text string) string { return strconv.QuoteToASCII(text) }
 
-// saltTargetForMinions returns the Salt target for sending a launch to the given minions. The master must already have
-// matched the minions against e. The target is normally a plain list. If e uses a nodegroup, it is a compound
-// expression that intersects the list with e.
+// saltTargetForMinions returns the Salt target for sending a launch to the given minions, which the master has already
+// matched against e. The target is normally a plain list of the minions.
 func (e TargetExpression) saltTargetForMinions(minions []string) TargetExpression {
-	// Each minion must recheck e against its own grains and pillar. The published command normally does that. It can't
-	// check a nodegroup, because Salt resolves nodegroups only in targets.
+	// Each minion must recheck e against its own grains and pillar. The published command normally does that. But Salt
+	// evaluates nodegroups only in targets, so an expression with a nodegroup must be part of the target.
 	if !hasNodegroup(e.minionDataMatchTerms()) {
 		return TargetExpression{Type: "list", Text: minions}
 	}
@@ -120,9 +125,10 @@ func (e TargetExpression) intersectWithMinions(minions []string) TargetExpressio
 	return TargetExpression{Type: "compound", Text: words}
 }
 
-// compoundTermsForMinionIDs returns compound terms that match exactly the given minion IDs. It uses a list term where
-// possible, and a regular expression for IDs that contain whitespace or commas or that look like operators.
+// compoundTermsForMinionIDs returns the terms of a Salt compound expression that matches exactly the given minion IDs.
 func compoundTermsForMinionIDs(ids []string) (terms []string) {
+	// IDs go into a list term ("L@") where possible. The others, such as IDs with spaces or commas, go into a regular
+	// expression ("E@").
 	var plain, patterns []string
 	for _, id := range ids {
 		if fitsInListTerm(id) {
@@ -131,6 +137,7 @@ func compoundTermsForMinionIDs(ids []string) (terms []string) {
 			patterns = append(patterns, minionIDPattern(id))
 		}
 	}
+
 	if len(plain) > 0 {
 		terms = append(terms, "L@"+strings.Join(plain, ","))
 	}

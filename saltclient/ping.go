@@ -9,24 +9,27 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
+// A ping finds out which machines are up. A minion may listen to only one of several masters, so a ping has two stages.
+// First, each machine is pinged through one master: the one that is known to reach it, or else the first that works.
+// Machines that stay silent are then pinged through all masters.
+
 const (
 	// pingFallbackDelay is the wait before an unanswered ping is repeated through all masters. The first attempt uses
-	// only each machine's preferred master.
+	// only one master per machine.
 	pingFallbackDelay = 2 * time.Second
 	// pingIdleTimeout is the longest wait for the next reply when a run pings its machines. After that, the remaining
 	// machines count as down. Even a minion on a busy host replies faster.
 	pingIdleTimeout = 5 * time.Second
-	// pingTimeout is the longest time that a run waits for ping replies. It does not include the time to match the
-	// target.
+	// pingTimeout is the longest total time that a run waits for its machines to reply to a ping. It starts after the
+	// masters have said which machines match the job's target.
 	pingTimeout = 15 * time.Second
 )
 
 // needAllMachines is the value of a job's NumberOfTargets if the job runs on all matching machines.
 const needAllMachines = 0
 
-// Ping returns the machines that reply to a ping. It pings each machine through its preferred master first, and through
-// all masters if there is no reply within pingFallbackDelay. It returns when all machines have replied or at ctx's
-// deadline. An error means that no master could send the ping.
+// Ping pings machines, and returns those that reply. It returns when all machines have replied, or at ctx's deadline.
+// An error means that no master could send the ping.
 func (m *Masters) Ping(ctx context.Context, machines []string) ([]string, error) {
 	return m.pingAndRecordMissedReplies(ctx, machines, pingOptions{})
 }

@@ -8,15 +8,16 @@ import (
 	"time"
 )
 
-// pingCollector collects the replies to one ping, which may use several masters.
+// pingCollector collects the replies to one ping, which may use several masters. It ends the ping once all machines
+// have replied, or once the idle timeout has passed since the last reply.
 type pingCollector struct {
 	pingOptions
 	total  int                // number of machines that are pinged
 	cancel context.CancelFunc // ends the ping on all masters
 
-	mu        sync.Mutex // guards the fields below
-	up        map[string]bool
-	idleTimer *time.Timer // calls cancel after idleTimeout; nil until the first reply
+	mu        sync.Mutex      // guards the fields below
+	up        map[string]bool // machines that have replied
+	idleTimer *time.Timer     // calls cancel after idleTimeout; nil until the first reply
 	// sent is true once a master has completed the ping or delivered a reply.
 	sent bool
 	errs []error
@@ -28,9 +29,11 @@ func (p *pingCollector) pingViaMaster(ctx context.Context, c *masterConnection, 
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = time.Until(deadline)
 	}
+
 	isMajority := 2*len(machines) > p.total
 	ping := Ping{Minions: machines, By: p.filter, Most: isMajority, Quiet: p.idleTimeout}
 	err := c.ping(ctx, timeout, ping, p.handleReply)
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
@@ -60,6 +63,8 @@ func (p *pingCollector) recordReply(machine string) (isFirst bool) {
 		p.cancel()
 		return true
 	}
+
+	// Start or restart the idle timer.
 	if p.idleTimeout == 0 {
 		return true
 	}
@@ -81,12 +86,14 @@ func (p *pingCollector) resetIdleTimer() {
 	}
 }
 
+// unanswered returns the machines that have not replied yet.
 func (p *pingCollector) unanswered(machines []string) []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return p.up[m] })
 }
 
+// respondingMachines stops the idle timer, and returns the machines that replied. It fails if no master sent the ping.
 func (p *pingCollector) respondingMachines(machines []string) ([]string, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -100,7 +107,7 @@ func (p *pingCollector) respondingMachines(machines []string) ([]string, error) 
 }
 
 // collectPingReplies pings through a single master and returns the minions that replied. It returns when all have
-// replied, when no further reply has arrived within the [Ping.Quiet] duration, or when ctx is done.
+// replied, when the idle timeout [Ping.Quiet] has passed, or when ctx is done.
 func collectPingReplies(ctx context.Context, m Master, ping Ping) ([]string, error) {
 	pingCtx, cancel := context.WithCancel(ctx)
 	defer cancel()

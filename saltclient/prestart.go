@@ -10,15 +10,23 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// StandbyPublication returns the Salt job that starts standby wrappers, which connect ahead of time and wait for
-// launches. Each wrapper first waits for up to the spread duration. The caller must set the ID and Target fields of the
-// result.
+// Starting a wrapper through Salt takes time. A standby wrapper avoids that delay: it is started before a job is due,
+// connects to a node, and waits there for launches. This file starts standby wrappers, and implements
+// scheduler.Prestarter.
 //
-// Unlike a launch, the Salt job contains no token, because a standby wrapper authenticates only with the machine's key.
+// A launch that goes to a standby wrapper bypasses the minion, which would normally check the job's target against its
+// own grains and pillar. Judge makes that check separately.
+
+// StandbyPublication returns the Salt job that starts standby wrappers, which connect ahead of time and wait for
+// launches. The wrappers connect at different times within spread. The caller must set the ID and Target fields of the
+// result.
 func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.Duration) (*Publication, error) {
 	if identity := s.Identity(); identity != saltpeter.IdentitySaltKey {
 		return nil, fmt.Errorf("%w: wrapper_identity %s does not support standby wrappers", errInvalidLaunch, identity)
 	}
+
+	// A standby wrapper authenticates only with the machine's key, so it needs no token. The launch ID is arbitrary,
+	// because only the CA's fingerprint (the pin) is used.
 	_, pin, err := s.Secrets(saltpeter.LaunchIDAt(time.Now()))
 	if err != nil {
 		return nil, err
@@ -33,6 +41,7 @@ func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.
 	if err := payload.validateSharedFields(); err != nil {
 		return nil, err
 	}
+
 	if s.Module {
 		return &Publication{Function: "saltpeter.wait", Kwargs: map[string]any{
 			"cluster": payload.cluster,
@@ -44,6 +53,7 @@ func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.
 			"limit":   int(wrapperStartTimeout / time.Second),
 		}}, nil
 	}
+
 	words := []string{
 		"/bin/sh -c", shellQuote(wrapperStartScript), shellQuote(payload.wrapperPath), "wait",
 		"--machine", machineTemplate,
@@ -61,9 +71,8 @@ func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.
 	}, nil
 }
 
-// Place returns a key for sharing standby (pre-started) wrappers: jobs with the same key use the same wrappers. The key
-// is the path of the job's wrapper binary, or "" if the job can't use standby wrappers. It implements
-// scheduler.Prestarter.
+// Place returns the path of the job's wrapper binary. Jobs with the same path share their standby (pre-started)
+// wrappers. It returns "" if the job can't use standby wrappers. It implements scheduler.Prestarter.
 func (m *Masters) Place(job *saltpeter.Job) string {
 	target := jobTargetExpression(job)
 	if target.dependsOnMinionData() {
@@ -89,8 +98,8 @@ func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []stri
 	return m.ping(ctx, machines, pingOptions{filter: jobTargetExpression(job), idleTimeout: pingIdleTimeout})
 }
 
-// Summon starts standby wrappers, which wait for future launches, on the given machines. So that they don't all connect
-// at once, each waits for up to the spread duration. It implements scheduler.Prestarter.
+// Summon starts standby wrappers, which wait for future launches, on the given machines. The wrappers connect at
+// different times within spread, so that they don't all arrive at once. It implements scheduler.Prestarter.
 func (m *Masters) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
 	p, err := m.opts.Waiting(job, spread)
 	if err != nil {
@@ -98,7 +107,9 @@ func (m *Masters) Summon(ctx context.Context, job *saltpeter.Job, machines []str
 	}
 	p.ID = m.opts.QuestionID(machines)
 	err = m.publishToAllMachines(ctx, p, &saltpeter.Launch{ID: p.ID, Machines: machines}, job)
-	if _, ok := errors.AsType[unknownMinionsError](err); ok { // the launch itself will report these machines
+
+	// Ignore machines that Salt doesn't know. The job's launch will report them later.
+	if _, ok := errors.AsType[unknownMinionsError](err); ok {
 		return nil
 	}
 	return err

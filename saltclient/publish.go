@@ -9,9 +9,15 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Publish starts the wrappers of a launch on its machines, using the launch ID as the job ID. Each machine is reached
-// through one master that knows it. If that master fails, Publish tries the next one. A repeated call for the same
-// launch prefers the masters that have not published it yet.
+// Publishing a launch sends a Salt job that starts the wrapper on the launch's machines. A master answers a publish
+// with the minions that it expects to run the job. Machines that are missing from that answer count as unreached, and
+// are tried through the next master (see failover.go). Publishing twice is safe, because only one wrapper per machine
+// gets permission to run the command.
+
+// Publish starts the wrappers of a launch on its machines. window is how long each wrapper has to start the command.
+//
+// If one master fails or does not know a machine, Publish tries the next one. A repeated call for the same launch
+// prefers the masters that have not published it yet.
 func (m *Masters) Publish(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
 ) error {
@@ -23,7 +29,7 @@ func (m *Masters) Publish(
 	return m.publishToAllMachines(ctx, p, launch, job)
 }
 
-// publishToAllMachines sends a publication to all machines of a launch.
+// publishToAllMachines sends the Salt job p to all machines of a launch, through as many masters as necessary.
 func (m *Masters) publishToAllMachines(
 	ctx context.Context, p *Publication, launch *saltpeter.Launch, job *saltpeter.Job,
 ) error {
@@ -31,6 +37,7 @@ func (m *Masters) publishToAllMachines(
 	if len(conns) == 0 {
 		return errNoMaster
 	}
+
 	split := func(machines []string) []recipientGroup { return splitIntoRecipientGroups(launch, job, machines) }
 	send := func(c *masterConnection, _ int, group recipientGroup) ([]string, error) {
 		return m.publishToGroup(ctx, c, *p, group)
@@ -54,9 +61,8 @@ func (m *Masters) publishToAllMachines(
 	return nil
 }
 
-// newUnreachedError returns an error that makes the scheduler publish to the given machines again. It is for machines
-// that no working master knows. Each machine's reason is a summary of errs. The result is nil if the list of machines
-// is empty.
+// newUnreachedError returns an error that makes the scheduler publish to the given machines again, or nil if there are
+// no machines. errs holds the errors of the masters that failed to reach them.
 func newUnreachedError(machines []string, errs []error) error {
 	if len(machines) == 0 {
 		return nil
@@ -69,8 +75,8 @@ func newUnreachedError(machines []string, errs []error) error {
 	return reasons
 }
 
-// connectionsUntriedFirst returns the master connections in order of preference, except that masters that have already
-// published the launch come last.
+// connectionsUntriedFirst returns all connections in the order in which to try them for a launch. Masters that have
+// already published the launch come last.
 func (m *Masters) connectionsUntriedFirst(id saltpeter.LaunchID) []*masterConnection {
 	conns := m.connectionsHealthyFirst()
 	used, _ := m.history.mastersAndBundleIDs(id)
@@ -121,6 +127,7 @@ func (m *Masters) publishToGroup(
 	if err != nil {
 		return group.machines, err
 	}
+
 	known := stringSet(expected)
 	var reached, missing []string
 	for _, id := range group.machines {
@@ -139,6 +146,6 @@ func (m *Masters) WrapperConnected(id saltpeter.LaunchID, machine string) {
 	m.history.recordWrapperConnected(id, machine)
 }
 
-// Certain always returns false, which means that a successful Publish does not guarantee that all wrappers have
-// started. A minion misses the launch if it is down or listens to another master.
+// Certain reports whether a successful Publish guarantees that all wrappers have started. With Salt it never does,
+// because a minion misses the launch if it is down or listens to another master.
 func (m *Masters) Certain() bool { return false }

@@ -11,10 +11,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// QueryMinions polls the masters for results at an interval that doubles from the minimum to the maximum. It backs off
-// because every poll through salt-api starts a process on the master.
+// This file runs a short Salt job on minions, such as a check of the wrapper, and waits for their replies. It is not
+// known which master a minion listens to, so the job is published through all masters, and all of them are polled for
+// results. That is safe, because a minion runs a job only once, however often it receives the job's ID.
+
 const (
+	// minReturnPollInterval is the wait before QueryMinions first polls a master for results. The wait doubles after
+	// each poll, because every poll through salt-api starts a process on the master.
 	minReturnPollInterval = 250 * time.Millisecond
+	// maxReturnPollInterval is the longest wait between two polls of a master for results.
 	maxReturnPollInterval = 2 * time.Second
 )
 
@@ -31,11 +36,8 @@ type Reply struct {
 	After time.Duration // time from the request until a poll found the return
 }
 
-// QueryMinions publishes the Salt job p to the given machines, and returns their replies by machine once all have
-// replied or ctx is done. An error means that p could not be published to some of the machines.
-//
-// It publishes through every master, because machines may listen to different ones. That is safe because a minion runs
-// a duplicate job only once.
+// QueryMinions runs the Salt job p on the given machines. It returns their replies by machine, once all have replied or
+// ctx is done. An error means that p could not be published to some of the machines.
 func (m *Masters) QueryMinions(ctx context.Context, p Publication, machines []string) (map[string]Reply, error) {
 	p.Output = maxMinionReplyBytes
 	lists := slices.Collect(slices.Chunk(machines, maxMachinesPerListTarget))
@@ -49,6 +51,7 @@ func (m *Masters) QueryMinions(ctx context.Context, p Publication, machines []st
 	}
 	collector.ctx, collector.cancel = context.WithCancel(ctx)
 	defer collector.cancel()
+
 	m.forEachConnection(collector.publishAndPollMaster)
 	if slices.Contains(collector.published, false) {
 		return nil, errors.Join(append(collector.errs, errNoMasterAccepted)...)
@@ -56,8 +59,8 @@ func (m *Masters) QueryMinions(ctx context.Context, p Publication, machines []st
 	return collector.replies, nil
 }
 
-// minionReturnCollector publishes a query through several masters and collects the returns for one call to
-// QueryMinions.
+// minionReturnCollector holds the state of one call to QueryMinions. One goroutine per master publishes the Salt job
+// and adds the minions' results.
 type minionReturnCollector struct {
 	ctx         context.Context //nolint:containedctx // scoped to one call; canceled once all machines have returned
 	cancel      context.CancelFunc
@@ -72,8 +75,8 @@ type minionReturnCollector struct {
 	errs      []error
 }
 
-// publishAndPollMaster publishes the query to all machines through one master, and then polls that master for results
-// until the collector's context is done.
+// publishAndPollMaster publishes the Salt job to all machines through one master, and then polls that master for
+// results. It returns once all machines have replied or the query is canceled.
 func (rc *minionReturnCollector) publishAndPollMaster(c *masterConnection) {
 	var wg sync.WaitGroup
 	var accepted atomic.Bool
@@ -89,6 +92,7 @@ func (rc *minionReturnCollector) publishAndPollMaster(c *masterConnection) {
 	if !accepted.Load() {
 		return
 	}
+
 	interval := minReturnPollInterval
 	for sleep.For(rc.ctx, interval) {
 		interval = min(2*interval, maxReturnPollInterval)
@@ -99,12 +103,13 @@ func (rc *minionReturnCollector) publishAndPollMaster(c *masterConnection) {
 	}
 }
 
-// publishToMachineList publishes the query to the machines in rc.lists[index] through one master. It returns true if
-// the publish succeeded or its outcome is unknown.
+// publishToMachineList publishes the Salt job to one of the collector's lists of machines, through one master. It
+// reports whether the master may have accepted the job.
 func (rc *minionReturnCollector) publishToMachineList(c *masterConnection, index int) (accepted bool) {
 	p := rc.publication
 	p.Target = TargetExpression{Type: "list", Text: rc.lists[index]}
 	_, err := c.publish(rc.ctx, &p)
+
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
 	if err != nil {

@@ -10,20 +10,24 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
+// A master can pass every health check although no minion accepts its jobs, for example after the master's own key has
+// changed. To detect this, the leader probes each master: it pings a random sample of minions through it. One reply is
+// enough. A master whose probes keep getting no reply is reported as silent.
+
 const (
 	// probeDueCheckInterval is how often the leader checks whether a probe is due. A probe pings a sample of minions to
 	// verify that they still accept jobs from a master.
 	probeDueCheckInterval = 3 * time.Second
-	// probeDelayAfterReply is the idle time before a master is tested with a ping to its minions. Any reply from a
-	// minion restarts the delay.
+	// probeDelayAfterReply is how long no minion may have replied through a master before the leader pings some minions
+	// to test that master.
 	probeDelayAfterReply = time.Minute
-	// silentMasterProbeInterval is the time between test pings while none of a master's minions reply.
+	// silentMasterProbeInterval is the time between test pings through a master that no longer reaches any minion.
 	silentMasterProbeInterval = 30 * time.Second
-	// probeSampleSize is how many minions are pinged to test a master. After a test without replies, the sample grows
+	// probeSampleSize is how many minions are pinged to test a master. If none of them replies, the next test pings up
 	// to maxMachinesPerListTarget minions.
 	probeSampleSize = 5
-	// maxFailedProbes is the number of consecutive probes without a reply after which a master counts as silent. After
-	// a master starts, its minions need a few seconds to reconnect.
+	// maxFailedProbes is how many test pings in a row must go unanswered before a master is reported as reaching no
+	// minion. One is not enough, because minions need a few seconds to reconnect after a master starts.
 	maxFailedProbes = 3
 )
 
@@ -43,6 +47,7 @@ func (r *minionReachability) allMinionsUnreachable() bool {
 	return r.failedProbes >= maxFailedProbes
 }
 
+// probeDue reports whether it is time to test the master by pinging some of its minions.
 func (r *minionReachability) probeDue() bool {
 	switch {
 	case r.allMinionsUnreachable():
@@ -53,8 +58,8 @@ func (r *minionReachability) probeDue() bool {
 	return time.Since(r.lastReply) >= probeDelayAfterReply
 }
 
-// runMinionProbeLoop probes the minions of each master when a probe is due and this node is the leader. It returns when
-// ctx is done.
+// runMinionProbeLoop regularly tests whether each master still reaches its minions, until ctx is done. It is idle while
+// this node is not the leader.
 func (m *Masters) runMinionProbeLoop(ctx context.Context) {
 	for sleep.For(ctx, probeDueCheckInterval) {
 		if m.opts.Leads == nil || !m.opts.Leads() {
@@ -72,10 +77,10 @@ func (m *Masters) runMinionProbeLoop(ctx context.Context) {
 }
 
 // ProbeMinions tests whether each master can reach any minion right now, and returns the masters' states. It is meant
-// for diagnostics, so one unanswered ping is enough to set MasterState.Silent. Background monitoring normally requires
-// several.
+// for diagnostics, so it sets MasterState.Silent after just one unanswered ping.
 func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 	m.forEachConnection(func(c *masterConnection) { c.probeMinions(ctx) })
+
 	conns := m.allConnections()
 	states := make([]MasterState, len(conns))
 	for i, c := range conns {
@@ -102,6 +107,7 @@ func (c *masterConnection) probeMinions(ctx context.Context) {
 	if !shouldProbe || len(minions) == 0 {
 		return
 	}
+
 	rand.Shuffle(len(minions), func(i, j int) { minions[i], minions[j] = minions[j], minions[i] })
 	sample := minions[:min(sampleSize, len(minions))]
 
@@ -109,6 +115,7 @@ func (c *masterConnection) probeMinions(ctx context.Context) {
 	pingCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	err := c.ping(pingCtx, masterCallTimeout, Ping{Minions: sample}, func(string) { cancel() })
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	sentButUnanswered := pingCtx.Err() == nil && err == nil
@@ -118,7 +125,8 @@ func (c *masterConnection) probeMinions(ctx context.Context) {
 	}
 }
 
-// recordMinionReply records that a minion replied through this master, which resets the probe state.
+// recordMinionReply records that a minion replied through this master. That proves that the master reaches its minions,
+// so earlier unanswered test pings are forgotten.
 func (c *masterConnection) recordMinionReply() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

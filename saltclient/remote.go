@@ -8,6 +8,10 @@ import (
 	"time"
 )
 
+// Not every node runs on a host with a Salt master. A node can use another node's master instead: it sends each call as
+// a request over the cluster connection, and the other node executes it. This file is the sending side. The messages
+// are defined in remote_protocol.go, and the receiving side is in remote_server.go.
+
 // RemoteMaster is a Master that forwards calls to another node's master over the cluster connection.
 type RemoteMaster struct {
 	Node string // name of the other node
@@ -38,20 +42,24 @@ func (r *RemoteMaster) Publish(ctx context.Context, p *Publication) ([]string, e
 	if term == 0 {
 		return nil, fmt.Errorf("%w: this node is no longer the leader", ErrUnreachable)
 	}
+
 	req := &remoteRequest{Kind: kindPublish, Term: term, Publish: p}
 	if !p.Deadline.IsZero() {
+		// The wall clocks of two nodes may differ by seconds. So read the other node's monotonic clock, and express the
+		// deadline on that clock.
 		resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindClock})
 		if err != nil { // whatever the error is, nothing was published yet
 			return nil, fmt.Errorf("%w: ask for its clock: %s", ErrUnreachable, err.Error())
 		}
 		req.Deadline = resp.Clock + time.Until(p.Deadline)
 	}
+
 	resp, err := r.roundTrip(ctx, req)
 	return resp.Minions, err
 }
 
-// remotePingIdleTimeout applies to pings that are forwarded to another node. If no new reply arrives for this long,
-// that node returns the replies it has.
+// remotePingIdleTimeout is how long another node waits for one more ping reply before it returns the replies that it
+// has.
 const remotePingIdleTimeout = time.Second
 
 // Ping implements Master. It asks the other node to ping the minions, and calls answered for each one that replied.
@@ -84,6 +92,7 @@ func (r *RemoteMaster) Ping(ctx context.Context, p Ping, answered func(string)) 
 	return r.pingOnce(ctx, p, answered)
 }
 
+// pingOnce sends one ping request to the other node, and calls answered for each minion in the response.
 func (r *RemoteMaster) pingOnce(ctx context.Context, p Ping, answered func(string)) error {
 	resp, err := r.roundTrip(ctx, &remoteRequest{
 		Kind: kindPing, Minions: p.Minions, Target: p.By, Most: p.Most, Quiet: p.Quiet,
@@ -91,7 +100,7 @@ func (r *RemoteMaster) pingOnce(ctx context.Context, p Ping, answered func(strin
 	for _, m := range resp.Minions {
 		answered(m)
 	}
-	return err // an unresponsive node does not mean that the machines are down
+	return err // unlike in a local ping, a timeout is an error: it says nothing about the minions
 }
 
 // Key implements Master.
@@ -119,6 +128,7 @@ func (r *RemoteMaster) roundTrip(ctx context.Context, req *remoteRequest) (remot
 	if err != nil {
 		return remoteResponse{}, fmt.Errorf("encode request: %w", err)
 	}
+
 	data, err = r.Ask(ctx, data)
 	switch {
 	case err != nil && ctx.Err() != nil:
@@ -128,6 +138,7 @@ func (r *RemoteMaster) roundTrip(ctx context.Context, req *remoteRequest) (remot
 	case err != nil:
 		return remoteResponse{}, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
+
 	var resp remoteResponse
 	if err := cborDecoder.Unmarshal(data, &resp); err != nil {
 		return remoteResponse{}, fmt.Errorf("%w: decode answer: %w", ErrOutcomeUnknown, err)

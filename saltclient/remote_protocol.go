@@ -11,6 +11,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// This file defines the messages with which one node uses the Salt master of another node. They are encoded as CBOR.
+// The two nodes may run different versions, so existing field numbers, request kinds and error classes must not change.
+
 // remoteRequestKind identifies the operation of a remoteRequest. The values are sent between nodes, so only append new
 // ones.
 type remoteRequestKind byte
@@ -22,7 +25,7 @@ const (
 	kindReturns
 	kindKey
 	kindHealth
-	kindClock
+	kindClock // reads the receiver's monotonic clock, to express a deadline on it
 	kindKeyStatuses
 	kindFingerprints
 )
@@ -32,15 +35,15 @@ type remoteRequest struct {
 	Kind remoteRequestKind `cbor:"1,keyasint"`
 	// Timeout is how long the sender waits. Zero means no limit.
 	Timeout time.Duration      `cbor:"2,keyasint,omitempty"`
-	Term    uint64             `cbor:"3,keyasint,omitempty"`
+	Term    uint64             `cbor:"3,keyasint,omitempty"` // the sender's Raft term, for a publish
 	Target  TargetExpression   `cbor:"4,keyasint,omitzero"`
 	Publish *Publication       `cbor:"5,keyasint,omitempty"`
 	Minions []string           `cbor:"6,keyasint,omitempty"`
 	ID      saltpeter.LaunchID `cbor:"7,keyasint,omitempty"`
-	Output  int                `cbor:"8,keyasint,omitempty"`
-	// Offset is how many bytes of the first return's output were already sent.
+	Output  int                `cbor:"8,keyasint,omitempty"` // output limit for the minions' results, in bytes
+	// Offset is how many bytes of the first minion's output the sender has already received in earlier responses.
 	Offset int `cbor:"9,keyasint,omitempty"`
-	// Deadline is the publication's deadline, measured from the receiver's clockOrigin.
+	// Deadline is the latest time to publish, as an offset on the receiver's monotonic clock (see clockOrigin).
 	Deadline time.Duration `cbor:"10,keyasint,omitempty"`
 	// Most and Quiet carry [Ping.Most] and [Ping.Quiet].
 	Most  bool          `cbor:"11,keyasint,omitempty"`
@@ -65,7 +68,8 @@ type remoteResponse struct {
 	Fingerprints *KeyFingerprints     `cbor:"11,keyasint,omitempty"`
 }
 
-// wireErrorClasses lists the error classes that are sent between nodes by index, so only append new ones.
+// wireErrorClasses lists the errors that a response from another node can wrap. A response identifies its error by the
+// position in this list, so only append new ones.
 var wireErrorClasses = []error{ErrOutcomeUnknown, ErrUnreachable, ErrDenied, ErrExpression, ErrNoKey}
 
 // encodeError stores err in the response. An error that wraps none of wireErrorClasses is sent as ErrOutcomeUnknown.
@@ -90,7 +94,8 @@ func (resp *remoteResponse) decodeError() error {
 	return &remoteError{class: class, text: resp.Error}
 }
 
-// remoteError is an error reported by another node. It unwraps to its error class.
+// remoteError is an error reported by another node. It wraps the same sentinel error as the original, such as
+// ErrDenied.
 type remoteError struct {
 	class error
 	text  string

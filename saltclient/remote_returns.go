@@ -7,9 +7,13 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// The results of a Salt job can be too large for one message between nodes, so they are sent in pages. Results are
+// sorted by minion, and a page may end in the middle of a minion's output. The request for the next page names the
+// remaining minions, and says how many bytes of the first one's output have already arrived.
+
 const (
-	// returnsPageBytes is how many bytes of minion results go into one response between nodes. A frame of the cluster
-	// connection holds twice as much.
+	// returnsPageBytes is how many bytes of minion results go into one response between nodes. It is half of the size
+	// limit for a message on the cluster connection.
 	returnsPageBytes = 512 << 10
 	// returnOverheadBytes is the maximum size of an encoded minion result, not counting its strings.
 	returnOverheadBytes = 128
@@ -95,8 +99,7 @@ func (r Return) sliceOutput(offset, maxBytes int) Return {
 	return r
 }
 
-// appendOutput joins two pages of one minion's result. It returns a copy of r in which each output string has the
-// corresponding string of the next page appended.
+// appendOutput joins two parts of one minion's result. It returns a copy of r with the output of next appended.
 func (r Return) appendOutput(next *Return) Return {
 	for i, field := range r.outputFields() {
 		*field += *next.outputFields()[i]

@@ -6,13 +6,14 @@ import (
 	"time"
 )
 
-// clockOrigin is the zero point of this node's monotonic clock. Other nodes express the deadlines that they send here
-// as offsets from this point. Wall-clock times would be too imprecise, because nodes may disagree by seconds.
+// This file executes the requests of other nodes on this node's Salt master. The other nodes send them through a
+// RemoteMaster.
+
+// clockOrigin is the zero point of this node's monotonic clock. Other nodes send their deadlines to this node as
+// offsets from it, because the wall clocks of two nodes may differ by seconds.
 var clockOrigin = time.Now()
 
-// maxClockSkew is the largest expected difference between the wall clocks of two nodes. It is the tolerance for
-// checking a request's deadline by the wall clock. That check is needed because the monotonic clock stops while a host
-// is suspended.
+// maxClockSkew is the largest expected difference between the wall clocks of two nodes.
 const maxClockSkew = 5 * time.Second
 
 // ServeRemote executes another node's request on the given Salt master and returns the encoded response. It rejects a
@@ -27,6 +28,7 @@ func ServeRemote(ctx context.Context, master Master, newestTerm uint64, payload 
 		ctx, cancel = context.WithTimeout(ctx, req.Timeout)
 		defer cancel()
 	}
+
 	resp := new(remoteResponse)
 	if err := req.execute(ctx, master, newestTerm, resp); err != nil {
 		resp.encodeError(err)
@@ -52,7 +54,8 @@ func (req *remoteRequest) execute(
 	case kindReturns:
 		var returns []Return
 		returns, err = master.Returns(ctx, req.ID, req.Minions, req.Output)
-		// The partly sent return is no longer cached, so the offset does not apply.
+		// The offset refers to the first requested minion. It does not apply if that minion's result is no longer
+		// available.
 		if len(returns) > 0 && returns[0].Minion != req.Minions[0] {
 			req.Offset = 0
 		}

@@ -10,11 +10,15 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// pwshCommandPrefix starts PowerShell 7 with the options that Salt uses for Windows PowerShell. Without -OutputFormat,
-// an encoded command prints its errors as XML.
+// A job that runs without the wrapper is executed by Salt's function cmd.run_all, in the job's shell: /bin/sh, cmd,
+// Windows PowerShell or PowerShell 7 (pwsh). This file builds the arguments that each shell needs, and shortens the
+// errors that Salt reports for them.
+
+// pwshCommandPrefix starts PowerShell 7 with the options that Salt uses for Windows PowerShell. It includes
+// -OutputFormat, because an encoded command would otherwise print its errors as XML.
 const pwshCommandPrefix = "pwsh -NonInteractive -NoProfile -ExecutionPolicy Bypass -OutputFormat Text -EncodedCommand "
 
-// windowsHint replaces Salt's error when a Windows minion is asked for /bin/sh.
+// windowsHint is shown instead of Salt's error when a job tries to use /bin/sh on a Windows minion.
 const windowsHint = "this machine runs Windows: set shell to cmd, powershell or pwsh in the job"
 
 // shellKwargs returns the keyword arguments that make Salt's cmd.run_all use the given shell. Build the command itself
@@ -36,7 +40,7 @@ func shellKwargs(shell string) map[string]any {
 	}
 }
 
-// shellCommandLine returns the "cmd" argument with which cmd.run_all runs script in a job's shell.
+// shellCommandLine returns the command line that makes Salt's cmd.run_all run script in the given shell.
 func shellCommandLine(shell, script string) string {
 	switch shell {
 	case saltpeter.ShellCmd:
@@ -50,7 +54,7 @@ func shellCommandLine(shell, script string) string {
 	}
 }
 
-// encodePowerShellScript returns script as -EncodedCommand expects it: UTF-16LE in base64.
+// encodePowerShellScript encodes script for PowerShell's -EncodedCommand option: as UTF-16LE, and then as base64.
 func encodePowerShellScript(script string) string {
 	var encoded []byte
 	for _, unit := range utf16.Encode([]rune(script)) {
@@ -59,9 +63,8 @@ func encodePowerShellScript(script string) string {
 	return base64.StdEncoding.EncodeToString(encoded)
 }
 
-// targetMismatchCommandLine returns a command line for the given shell that reports "this minion does not match the
-// target". A minion runs it instead of the job's command if its grains or pillar don't match. Pass the result to Salt's
-// cmd.run_all as "cmd".
+// targetMismatchCommandLine returns a command line, in the given shell's syntax, that reports "this minion does not
+// match the target". A minion runs it instead of the job's command if its grains or pillar don't match.
 func targetMismatchCommandLine(shell string) string {
 	switch shell {
 	case saltpeter.ShellCmd:
@@ -74,8 +77,8 @@ func targetMismatchCommandLine(shell string) string {
 	}
 }
 
-// IsWindowsShellMissing reports whether a Windows minion refused a command because it lacks the requested shell. On
-// other systems, Salt words this error differently.
+// IsWindowsShellMissing reports whether a Windows minion could not run a command because it lacks the requested shell.
+// It does not detect a missing shell on other systems, where Salt's error message is different.
 func (r *Return) IsWindowsShellMissing() bool {
 	return strings.Contains(r.Refused, "shell binary not found")
 }

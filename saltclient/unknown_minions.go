@@ -8,9 +8,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// unknownMinionsError reports that a publish succeeded, but some machines will never start a wrapper. The run need not
-// wait for those machines. The map holds each machine's reason: no master has its key, or the minion was renamed. It
-// implements scheduler.UnknownMachinesError.
+// A publish can succeed although some machines will never start a wrapper: no master has accepted their keys, or their
+// minions were renamed. This file detects both cases, so that the run need not wait for those machines.
+
+// unknownMinionsError lists machines that will never start a wrapper, although the publish succeeded. It maps each
+// machine to the reason. It implements scheduler.UnknownMachinesError.
 type unknownMinionsError map[string]string
 
 func (e unknownMinionsError) Error() string {
@@ -46,16 +48,14 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 	return renamed
 }
 
-// checkMissingKeys checks that each machine has an accepted key on some master. A missing key explains why a publish
-// did not reach a machine.
-//
-// It returns an unknownMinionsError that lists the machines without a key. If any master fails to answer, the check is
-// inconclusive and returns nil.
+// checkMissingKeys returns an unknownMinionsError that lists the machines whose keys no master has accepted. It returns
+// nil if there are no such machines, or if any master fails to answer.
 func (m *Masters) checkMissingKeys(ctx context.Context, machines []string) error {
 	matches, masterErrs, err := m.MatchMinions(ctx, TargetExpression{Type: "list", Text: machines})
 	if err != nil || len(masterErrs) > 0 {
 		return nil //nolint:nilerr // a master that did not respond may have the keys
 	}
+
 	unknown := make(unknownMinionsError)
 	for _, match := range matches {
 		if len(match.Masters) == 0 {

@@ -8,6 +8,12 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
+// This file parses Salt's compound target expressions. They consist of words that are separated by spaces:
+//
+//	G@os:Debian and ( web* or L@db1,db2 ) and not N@staging
+//
+// A word that is not an operator is a term. Its prefix names a target type, and a term without a prefix is a glob.
+
 // matchFunc reports whether the minion with the given ID matches.
 type matchFunc func(id string) bool
 
@@ -38,6 +44,7 @@ func (p *compoundParser) parseAnd() (matchFunc, error) {
 	})
 }
 
+// parseBinary parses one or more operands that are separated by operator, and combines them with join.
 func (p *compoundParser) parseBinary(
 	operator string, parseOperand func() (matchFunc, error), join func(a, b matchFunc) matchFunc,
 ) (matchFunc, error) {
@@ -51,6 +58,7 @@ func (p *compoundParser) parseBinary(
 	return match, err
 }
 
+// parseUnary parses a negation, an expression in parentheses, or a single term.
 func (p *compoundParser) parseUnary() (matchFunc, error) {
 	switch {
 	case p.consume("not"):

@@ -16,6 +16,10 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
+// This file holds the contract tests: checks that every implementation of saltclient.Master must pass. They run against
+// the fake master and against real Salt, which keeps the fake realistic. Each check gets a Subject, which describes the
+// master under test and its minions.
+
 // Subject is a master under test, with a description of its minions and configuration.
 type Subject struct {
 	Master  saltclient.Master
@@ -48,8 +52,8 @@ type SubjectFault struct {
 	Begin, End func(t *testing.T)
 }
 
-// Setup creates the Subject (a master and its minions) for one contract test, and calls check with it. A Setup for a
-// fake master creates a new master on each call, inside a synctest bubble. A Setup for real Salt reuses one master.
+// Setup creates the master and minions for one contract test, and calls check with them. It may reuse a real Salt
+// master between tests, or create a new fake one inside a testing/synctest bubble.
 type Setup func(t *testing.T, check func(t *testing.T, s *Subject))
 
 // RunContract tests the behavior that all users of a saltclient.Master rely on.
@@ -99,6 +103,8 @@ func checkResolve(t *testing.T, s *Subject) {
 			t.Errorf("%v: not sorted: %q", m.Expression, got.Minions)
 		}
 	}
+
+	// IDs in a list that the master doesn't know are reported as missing, in sorted order.
 	got, err := s.Master.Resolve(s.timeoutContext(t), listExpr("zz-nobody", s.Up[0], "aa-nobody"))
 	if err != nil || !slices.Equal(got.Minions, s.Up[:1]) ||
 		!slices.Equal(got.Missing, []string{"aa-nobody", "zz-nobody"}) {
@@ -185,10 +191,13 @@ func checkExpiredDeadline(t *testing.T, s *Subject) {
 	if !errors.Is(err, saltclient.ErrUnreachable) {
 		t.Errorf("Publish after the deadline = %v, want ErrUnreachable", err)
 	}
+
 	// If the expired job had been published, it would run before this one.
 	s.mustPublish(t, later, listExpr(s.Up[0]), s.Up[0])
 	s.waitForExecutions(t, later, s.Up[0])
-	s.waitForExecutions(t, id)
+	s.waitForExecutions(t, id) // no minion has run it
+
+	// The same job ID still works with a deadline in the future.
 	p = s.countedPublication(id, listExpr(s.Up[0]))
 	p.Deadline = time.Now().Add(s.Timeout)
 	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
@@ -205,6 +214,8 @@ func checkJobReturns(t *testing.T, s *Subject) {
 	if s.FailingJob == nil {
 		return
 	}
+
+	// A result carries the command's exit code and both output streams.
 	id := nextLaunchID()
 	fun, kwargs := s.FailingJob()
 	p := &saltclient.Publication{ID: id, Target: listExpr(s.Up...), Function: fun, Kwargs: kwargs, Output: outputLimit}
@@ -216,10 +227,14 @@ func checkJobReturns(t *testing.T, s *Subject) {
 			t.Errorf("got %+v, want %+v", r, want)
 		}
 	}
+
+	// Only the requested minions' results are returned.
 	got, err = s.Master.Returns(s.timeoutContext(t), id, s.Up[1:2], outputLimit)
 	if err != nil || len(got) != 1 || got[0].Minion != s.Up[1] {
 		t.Errorf("Returns of one minion = %+v, %v, want only that minion's", got, err)
 	}
+
+	// With a limit of 2 bytes, the master may truncate the output, but must count the bytes that it leaves out.
 	id = nextLaunchID()
 	p = &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: 2}
 	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
@@ -261,8 +276,8 @@ func checkPing(t *testing.T, s *Subject) {
 	}
 }
 
-// checkPingWithFilter checks that only the matching minions reply to a ping that has a filter expression (the field
-// Ping.By). It covers only filters that depend on minion data, such as grains.
+// checkPingWithFilter checks that a ping with a filter, such as a grain expression, is answered only by the minions
+// that match the filter.
 func checkPingWithFilter(t *testing.T, s *Subject) {
 	for _, m := range s.Matches {
 		// A pcre depends only on IDs, and the ping would wait for a matching minion that is down.
@@ -306,6 +321,8 @@ func checkMinionKeyLookup(t *testing.T, s *Subject) {
 		}
 		seen[string(key)] = m
 	}
+
+	// Unknown IDs have no key. That includes IDs that would find another minion's key if used as a path or a glob.
 	for _, m := range []string{
 		"nobody", "", ".", "..", "../minions/" + s.Up[0], "./" + s.Up[0], s.Up[0] + "\x00", s.Up[0] + "/", "*",
 	} {
@@ -339,6 +356,7 @@ func checkConcurrentCalls(t *testing.T, s *Subject) {
 			if err == nil && !slices.Equal(got, []string{m}) {
 				err = fmt.Errorf("published to %q, not to %q", got, m)
 			}
+
 			matched, resolveErr := s.Master.Resolve(s.timeoutContext(t), globForMinion(m))
 			if resolveErr == nil && !slices.Equal(matched.Minions, []string{m}) {
 				resolveErr = fmt.Errorf("resolved to %q, not to %q", matched.Minions, m)
@@ -347,6 +365,7 @@ func checkConcurrentCalls(t *testing.T, s *Subject) {
 		})
 	}
 	wg.Wait()
+
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
@@ -396,8 +415,8 @@ func checkCanceledContext(t *testing.T, s *Subject) {
 	s.waitForExecutions(t, id)
 }
 
-// checkFaultRecovery checks that calls to a broken master fail in time, and that the master publishes again after it
-// recovers. Calls that are served from the master's files may still succeed during the fault.
+// checkFaultRecovery checks that calls to a broken master return in time, and that the master publishes again after it
+// recovers.
 func checkFaultRecovery(t *testing.T, s *Subject) {
 	timeout := s.Timeout / 4
 	for _, fault := range s.Faults {
@@ -408,6 +427,8 @@ func checkFaultRecovery(t *testing.T, s *Subject) {
 			err := call(ctx)
 			elapsed := time.Since(start)
 			cancel()
+
+			// The other calls may succeed during the fault, because they can be served from the master's files.
 			needsMaster := name == "publish" || name == "health"
 			reportsFault := errors.Is(err, saltclient.ErrUnreachable) || errors.Is(err, saltclient.ErrOutcomeUnknown)
 			if needsMaster && !reportsFault {
@@ -417,9 +438,11 @@ func checkFaultRecovery(t *testing.T, s *Subject) {
 				t.Errorf("%s: %s took %s, want at most 2s past the timeout", fault.Name, name, elapsed)
 			}
 		}
+
 		fault.End(t)
 		s.waitForRecovery(t, fault.Name)
-		// A Master may publish through several Salt clients, each with its own state.
+
+		// Publish several times, because a Master may use several Salt clients, and each must have recovered.
 		for range 10 {
 			s.mustPublish(t, nextLaunchID(), listExpr(s.Up[0]), s.Up[0])
 		}

@@ -13,10 +13,10 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// lastID is the last ID that nextLaunchID returned. Like launch IDs, these IDs are based on the clock and strictly
-// increasing.
+// lastID is the last ID that nextLaunchID returned.
 var lastID atomic.Int64
 
+// nextLaunchID returns a new ID that is based on the clock, and is greater than all earlier ones.
 func nextLaunchID() saltpeter.LaunchID {
 	for {
 		last := lastID.Load()
@@ -74,7 +74,8 @@ func (s *Subject) mustPublish(t *testing.T, id saltpeter.LaunchID, e saltclient.
 	}
 }
 
-// waitForReturns waits until exactly the given minions have returned, and returns their results by minion.
+// waitForReturns waits until exactly the given minions have sent a result of the job, and returns the results by
+// minion.
 func (s *Subject) waitForReturns(t *testing.T, id saltpeter.LaunchID, minions ...string) map[string]saltclient.Return {
 	t.Helper()
 	ctx := s.timeoutContext(t)

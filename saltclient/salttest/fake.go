@@ -27,7 +27,8 @@ type FakeMaster struct {
 
 var _ saltclient.Master = (*FakeMaster)(nil)
 
-// NewMaster returns a new fake master. All minions are connected to it, unless their Masters field excludes it.
+// NewMaster returns a new fake master. Every minion is connected to it, unless the minion's Masters field lists only
+// other masters.
 func (f *Fleet) NewMaster(name string) *FakeMaster {
 	return &FakeMaster{
 		name:   name,
@@ -45,7 +46,7 @@ func (m *FakeMaster) SetHealth(h saltclient.Health) {
 	m.health = h
 }
 
-// CallCount returns how many times op was called. The operations are listed at Fault.Ops.
+// CallCount returns how many times an operation, such as "publish", was called. Fault.Ops lists the operations.
 func (m *FakeMaster) CallCount(op string) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -94,7 +95,8 @@ func (m *FakeMaster) Publish(ctx context.Context, p *saltclient.Publication) ([]
 	return publish()
 }
 
-// Ping calls answered for each minion that replies, in the order of their delays.
+// Ping calls answered for each minion that replies, after that minion's configured delay. If an accepted minion does
+// not reply, Ping blocks until ctx is done.
 func (m *FakeMaster) Ping(ctx context.Context, ping saltclient.Ping, answered func(minion string)) error {
 	if err := m.applyFault(ctx, "ping"); err != nil {
 		return err
@@ -120,13 +122,14 @@ type pingReply struct {
 	delay  time.Duration
 }
 
-// pingReplies returns the replies that a ping gets, in order of arrival. It also reports whether every pinged minion
-// with an accepted key replies.
+// pingReplies returns the replies that a ping gets, in order of arrival. complete is false if a minion that the master
+// waits for does not reply.
 func (m *FakeMaster) pingReplies(ping saltclient.Ping) (replies []pingReply, complete bool) {
 	m.mu.Lock()
 	m.pingCount++
 	jid := fmt.Sprintf("ping %s %d", m.name, m.pingCount)
 	m.mu.Unlock()
+
 	m.fleet.mu.Lock()
 	defer m.fleet.mu.Unlock()
 	complete = true
@@ -134,6 +137,7 @@ func (m *FakeMaster) pingReplies(ping saltclient.Ping) (replies []pingReply, com
 		if !slices.Contains(m.fleet.acceptedIDs(), id) {
 			continue // a master does not wait for a minion without an accepted key
 		}
+
 		minion := m.fleet.reachableMinion(id, m.name)
 		hasFilter := ping.By.Type != ""
 		if minion == nil || (hasFilter && !m.fleet.matchesMinionLocalData(id, ping.By)) {
@@ -154,6 +158,7 @@ func (m *FakeMaster) pingReplies(ping saltclient.Ping) (replies []pingReply, com
 	return replies, complete
 }
 
+// sleepUntil waits until the given time. It returns false if ctx ends first.
 func sleepUntil(ctx context.Context, at time.Time) bool {
 	if !time.Now().Before(at) {
 		return ctx.Err() == nil
@@ -223,8 +228,8 @@ func (m *FakeMaster) Health(ctx context.Context) (saltclient.Health, error) {
 	return h, nil
 }
 
-// Standings returns the KeyStatus configured for each of the given minions, and omits minions without problems. If this
-// master has no cached data for a minion (see Minion.UncachedOn), the status has its Blank field set.
+// Standings returns the KeyStatus configured for each of the given minions, and omits minions without problems. It sets
+// KeyStatus.Blank for a minion whose grains and pillar this master has not cached.
 func (m *FakeMaster) Standings(ctx context.Context, minions []string) (map[string]saltclient.KeyStatus, error) {
 	if err := m.applyFault(ctx, "standings"); err != nil {
 		return nil, err

@@ -21,7 +21,8 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// maxRecentJobs is how many job IDs a minion remembers (minion_jid_queue_hwm). The minion runs an older job again.
+// maxRecentJobs is how many job IDs a minion remembers, like Salt's option minion_jid_queue_hwm. A job that is
+// published again runs again if the minion has forgotten its ID.
 const maxRecentJobs = 100
 
 // Minion configures the behavior of one simulated minion.
@@ -47,14 +48,15 @@ type Minion struct {
 type Fleet struct {
 	mu         sync.Mutex // guards the fields below
 	minions    map[string]*Minion
-	groups     map[string][]string
+	groups     map[string][]string // minion IDs by nodegroup
 	execute    func(minion string, p *saltclient.Publication) saltclient.Return
-	executions map[saltpeter.LaunchID]map[string]int
-	// returns is indexed by master name. A return goes to the master that published the job first.
+	executions map[saltpeter.LaunchID]map[string]int // how often each minion has run each job
+	// returns holds the minions' results, by master name and job ID. A minion sends its result to the first master from
+	// which it received the job.
 	returns map[string]map[saltpeter.LaunchID][]scheduledReturn
 }
 
-// scheduledReturn is a return and the time when it reaches the master.
+// scheduledReturn is a minion's result of a job, with the time when it reaches the master.
 type scheduledReturn struct {
 	arrivesAt time.Time
 	saltclient.Return
@@ -107,14 +109,14 @@ func (f *Fleet) Restart(id string) { f.UpdateMinion(id, func(m *Minion) { m.rece
 // SetKey replaces a minion's accepted key with the PEM-encoded key.
 func (f *Fleet) SetKey(id string, key []byte) { f.UpdateMinion(id, func(m *Minion) { m.key = key }) }
 
-// SetNodegroup defines a nodegroup.
+// SetNodegroup defines a nodegroup, which is a named set of minions that targets can refer to.
 func (f *Fleet) SetNodegroup(name string, ids ...string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.groups[name] = slices.Clone(ids)
 }
 
-// OnExecute sets the function that runs a job on a minion and produces its return. The function is called once per
+// OnExecute sets the function that simulates a job on a minion and produces its result. The function is called once per
 // execution, and must not call the fleet's methods.
 func (f *Fleet) OnExecute(execute func(minion string, p *saltclient.Publication) saltclient.Return) {
 	f.mu.Lock()
@@ -176,6 +178,7 @@ func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclie
 		if isNewJob := m.receiveJob(p.ID.String()); !isNewJob {
 			continue
 		}
+
 		if f.executions[p.ID] == nil {
 			f.executions[p.ID] = make(map[string]int)
 		}
@@ -185,6 +188,8 @@ func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclie
 			ret = f.execute(id, p)
 		}
 		ret.Minion = id
+
+		// Send the result to the master.
 		if m.Silent {
 			continue
 		}

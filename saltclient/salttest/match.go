@@ -10,6 +10,10 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
+// The fake evaluates target expressions in the same two places as real Salt. A master matches them against its cached
+// copy of the minions' grains and pillar. Each minion then matches them against its own data. The two disagree if the
+// master has no copy (see Minion.UncachedOn).
+
 // match returns the minions that e matches according to this master. m.fleet.mu must be held.
 func (m *FakeMaster) match(e saltclient.TargetExpression) (saltclient.MatchResult, error) {
 	var out saltclient.MatchResult
@@ -18,12 +22,14 @@ func (m *FakeMaster) match(e saltclient.TargetExpression) (saltclient.MatchResul
 	if err != nil {
 		return out, err
 	}
+
 	known := fleet.acceptedIDs()
 	for _, id := range known {
 		if matches(id) {
 			out.Minions = append(out.Minions, id)
 		}
 	}
+
 	if e.Type == "list" {
 		for _, id := range e.Text {
 			if !slices.Contains(known, id) {
@@ -51,6 +57,7 @@ func (f *Fleet) compileMatcher(e saltclient.TargetExpression, master string) (ma
 		}
 		return parser.parse()
 	}
+
 	if len(e.Text) != 1 {
 		return nil, fmt.Errorf("%w: %d texts", saltclient.ErrExpression, len(e.Text))
 	}
@@ -78,6 +85,8 @@ func (f *Fleet) compileMatcher(e saltclient.TargetExpression, master string) (ma
 			if e.Type == "pillar" {
 				data = minion.Pillar
 			}
+
+			// As in Salt 3007, a minion matches if the master has no cached data for it.
 			return data[key] == value || slices.Contains(minion.UncachedOn, master)
 		}, nil
 	}
@@ -98,7 +107,8 @@ func (f *Fleet) matchesMinionLocalData(id string, e saltclient.TargetExpression)
 	return err == nil && matches(id)
 }
 
-// guardedCommandPattern matches a command template that runs only on minions whose own data matches the target.
+// guardedCommandPattern recognizes a command template that runs only on minions whose own data matches the target. It
+// captures the terms to match, and the message and exit code of a minion that does not match.
 var guardedCommandPattern = regexp.MustCompile(
 	`^{% if salt\['match\.compound'\]\(\[(.*?)\]\) %}.*{% else %}.*echo "(.*)"; exit (\d+)'?{% endif %}$`)
 
