@@ -140,6 +140,9 @@ func summarizeRunOfJob(r *saltpeter.Run, job *saltpeter.Job, usualDuration time.
 	return summary
 }
 
+// unknownUsualDuration is passed as a job's usual duration if that is not known or not needed.
+const unknownUsualDuration time.Duration = 0
+
 // basicRunSummary returns the parts of a run's summary that can be computed from the run alone. usualDuration is how
 // long the job normally takes, or 0 if unknown.
 func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSummary {

@@ -265,12 +265,12 @@ func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFa
 	}
 
 	ranker := machineRanker{
-		view: s.View, budget: maxRankingWork, counts: countsAgainstMachine, cache: s.service.failedMachines,
+		view: s.View, budget: maxRankingWork, shouldCount: countsAgainstMachine, cache: s.service.failedMachines,
 	}
 
 	// By default, a machine also counts as failed if its run was stopped before the command started there.
 	if !s.IgnoreLeftOut {
-		ranker.counts = func(t *saltpeter.Target) bool { return !t.WasRequestedButUnmatched() }
+		ranker.shouldCount = func(t *saltpeter.Target) bool { return !t.WasRequestedButUnmatched() }
 	}
 	if s.RankingTimeout > 0 {
 		ranker.deadline = time.Now().Add(s.RankingTimeout)

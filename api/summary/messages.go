@@ -80,7 +80,6 @@ func (s *Summarizer) groupLastOutputLines(
 	lastLines := &lastOutputLineReader{
 		ctx: ctx, service: s.service, view: s.View, deadline: deadline.Add(maxSearchOvertime),
 	}
-	letOtherSearchesRun := func() { s.service.searchLimiter.yieldWorkerSlotWhile(func() {}) }
 
 	// Walk the history in batches, newest run first. The next batch begins below the run number in before, which
 	// becomes 0 at the end of the history.
@@ -94,11 +93,11 @@ func (s *Summarizer) groupLastOutputLines(
 				return false
 			}
 			isFirstRun = false
-			letOtherSearchesRun()
+			s.service.searchLimiter.letOtherSearchesRun()
 			err = cmp.Or(ctx.Err(), groups.addLastLines(lastLines, &search.RunQuery, r))
 			return err == nil
 		})
-		letOtherSearchesRun()
+		s.service.searchLimiter.letOtherSearchesRun()
 
 		err = cmp.Or(ctx.Err(), err)
 		if err != nil || before == 0 || time.Now().After(deadline) {

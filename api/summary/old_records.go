@@ -27,7 +27,8 @@ func maintenanceWindowOfEvent(e *saltpeter.Event) (w saltpeter.Window, ok bool) 
 	if e.Window != nil {
 		return *e.Window, true
 	}
-	// The text has the form `pause of job "backup" by mira (a reason)`.
+
+	// An old event has only a text, such as `pause of job "backup" by mira (a reason)`.
 	kind, rest, _ := strings.Cut(e.Text, " of ")
 	scope, rest, _ := strings.Cut(rest, " ")
 	w.Pause = kind == "pause"
@@ -36,8 +37,12 @@ func maintenanceWindowOfEvent(e *saltpeter.Event) (w saltpeter.Window, ok bool) 
 		w.Name, _ = strconv.Unquote(quoted) // QuotedPrefix has validated the syntax
 		rest = rest[len(quoted):]
 	}
+
+	// The remaining text is `by mira (a reason)`.
 	rest = strings.TrimPrefix(strings.TrimSpace(rest), "by "+e.Actor)
-	w.Reason = strings.TrimSuffix(strings.TrimPrefix(strings.TrimSpace(rest), "("), ")")
+	rest = strings.TrimPrefix(strings.TrimSpace(rest), "(")
+	w.Reason = strings.TrimSuffix(rest, ")")
+
 	w.Scope, ok = saltpeter.ParseScope(scope)
 	return w, ok
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -26,10 +25,11 @@ const (
 )
 
 // Overview returns the overview of a group's jobs, or of all jobs if group is empty. Failures that began after
-// newFailureCutoff count as new. The zero time means 24 hours ago.
+// newFailureCutoff are reported as new. A zero newFailureCutoff means 24 hours ago.
 func (s *Summarizer) Overview(ctx context.Context, group string, newFailureCutoff time.Time) (api.Overview, error) {
+	recentSince := s.Now.Add(-recentPeriod)
 	if newFailureCutoff.IsZero() {
-		newFailureCutoff = s.Now.Add(-recentPeriod)
+		newFailureCutoff = recentSince
 	}
 	out := api.Overview{
 		Failing: []api.JobSummary{}, Recovered: []api.JobSummary{}, Next: []api.Planned{}, Maintenance: []api.Window{},
@@ -39,100 +39,56 @@ func (s *Summarizer) Overview(ctx context.Context, group string, newFailureCutof
 		return out, err
 	}
 	out.Jobs = len(jobs)
-	var failed, recovered []*jobWithHistory
-	for _, j := range jobs {
-		switch {
-		case isFailing(&j.JobStatus):
-			failed = append(failed, j)
-		case s.recentlyRecovered(j):
-			recovered = append(recovered, j)
-		}
-	}
-	byEnd := func(a, b *jobWithHistory) int { return cmp.Compare(b.LastEnd.EndedMillis, a.LastEnd.EndedMillis) }
-	slices.SortStableFunc(failed, byEnd)
-	slices.SortStableFunc(recovered, byEnd)
-	out.Failures = len(failed)
+
+	failing, recovered := s.findFailingAndRecoveredJobs(jobs)
+	out.Failures = len(failing)
 	lastLines := s.newLastOutputLineReader(ctx)
-	out.Triage = s.triageFailingJobs(failed, newFailureCutoff, lastLines)
-	for _, j := range failed[:min(len(failed), maxFailing)] {
+	out.Triage = s.triageFailingJobs(failing, newFailureCutoff, lastLines)
+	for _, j := range failing[:min(len(failing), maxFailing)] {
 		out.Failing = append(out.Failing, s.summarizeJob(j, lastLines))
 	}
+	var noLastLines *lastOutputLineReader // a recovered job has no failure message to read
 	for _, j := range recovered[:min(len(recovered), maxRecovered)] {
-		out.Recovered = append(out.Recovered, s.summarizeJob(j, nil))
+		out.Recovered = append(out.Recovered, s.summarizeJob(j, noLastLines))
 	}
+
 	out.Next, out.FrequentLeftOut = s.nextStarts(jobs)
 	for i := range out.Next {
 		s.setMaintenanceMachineCount(&out.Next[i])
 	}
-	since := s.Now.Add(-recentPeriod)
-	out.Skipped = s.summarizeSkippedStarts(jobs, s.countSkippedRuns(group, since), since, farFuture)
+
+	skippedRuns := s.countSkippedRuns(group, recentSince)
+	out.Skipped = s.summarizeSkippedStarts(jobs, skippedRuns, recentSince, farFuture)
 	out.Running, out.RunningCount = s.unfinishedRuns(jobs, group)
 	out.Retrying, out.RetryingCount = s.summarizePendingRetries(group)
+
 	for _, w := range s.View.Windows() {
-		if window := WindowOf(&w, s.Now); window.Active && !window.Pause {
+		window := WindowOf(&w, s.Now)
+		if window.Active && !window.Pause {
 			out.Maintenance = append(out.Maintenance, window)
 		}
 	}
+
 	out.Minutes, err = s.countStartsPerMinute(ctx, jobs, group)
 	return out, err
 }
 
-// jobWithHistory is a job's status together with data derived from its history.
-type jobWithHistory struct {
-	saltpeter.JobStatus
-	history      *index.Job
-	nextStart    api.Time
-	machineCount int // number of machines in the last full run
-	// nextMachineCount is machineCount, or 0 if the targets were edited since that run.
-	nextMachineCount int
-	// sortKey orders jobs by group and then by name. It joins the two with a newline, which no name can contain.
-	sortKey string
-}
+// findFailingAndRecoveredJobs returns the jobs that are failing, and those that recently recovered from a failure. Both
+// lists begin with the job that failed or recovered last.
+func (s *Summarizer) findFailingAndRecoveredJobs(jobs []*jobWithHistory) (failing, recovered []*jobWithHistory) {
+	for _, j := range jobs {
+		switch {
+		case isFailing(&j.JobStatus):
+			failing = append(failing, j)
+		case s.recentlyRecovered(j):
+			recovered = append(recovered, j)
+		}
+	}
 
-// sortedJobLists holds all jobs in two sort orders.
-type sortedJobLists struct{ byName, byGroup []*jobWithHistory }
-
-// jobsInGroup returns the jobs of group, or all jobs if group is empty, sorted by name. The caller may modify the
-// slice.
-func (s *Summarizer) jobsInGroup(ctx context.Context, group string) ([]*jobWithHistory, error) {
-	all, err := s.allJobs(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(slices.Clone(all.byName), func(j *jobWithHistory) bool {
-		return group != "" && j.Job.Group != group
-	}), nil
-}
-
-// allJobs returns all jobs. The lists are built on first use and shared between callers.
-func (s *Summarizer) allJobs(ctx context.Context) (*sortedJobLists, error) {
-	s.jobListsMu.Lock()
-	defer s.jobListsMu.Unlock()
-	if s.jobLists != nil {
-		return s.jobLists, nil
-	}
-	jobs := []*jobWithHistory{}
-	names := []string{}
-	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		info := &jobWithHistory{JobStatus: j, sortKey: j.Job.Group + "\n" + j.Job.Name}
-		info.machineCount, info.nextMachineCount = s.lastAndNextMachineCount(&j)
-		jobs = append(jobs, info)
-		names = append(names, j.Job.Name)
-		return true
-	})
-	histories, err := s.service.index.Jobs(ctx, names, s.View.Index())
-	if err != nil {
-		return nil, err
-	}
-	for i, j := range jobs {
-		j.history = histories[i]
-		j.nextStart = s.nextStartOf(&j.JobStatus, j.history.Usual)
-	}
-	sorted := slices.SortedFunc(slices.Values(jobs), func(a, b *jobWithHistory) int {
-		return strings.Compare(a.sortKey, b.sortKey)
-	})
-	s.jobLists = &sortedJobLists{jobs, sorted}
-	return s.jobLists, nil
+	newestFirst := func(a, b *jobWithHistory) int { return cmp.Compare(b.LastEnd.EndedMillis, a.LastEnd.EndedMillis) }
+	slices.SortStableFunc(failing, newestFirst)
+	slices.SortStableFunc(recovered, newestFirst)
+	return failing, recovered
 }
 
 // recentlyRecovered reports whether the job's last run succeeded, but the job failed in the last 24 hours.
@@ -141,7 +97,10 @@ func (s *Summarizer) recentlyRecovered(j *jobWithHistory) bool {
 		return false
 	}
 	r, ok := s.View.Run(j.LastFail)
-	return ok && index.IsJobFailure(r) && !r.TriedAgain() && r.EndedMillis >= s.Now.Add(-recentPeriod).UnixMilli()
+	if !ok || !index.IsJobFailure(r) || r.TriedAgain() {
+		return false
+	}
+	return r.EndedMillis >= s.Now.Add(-recentPeriod).UnixMilli()
 }
 
 // nextStarts returns the earliest upcoming starts of the given jobs. The scheduled starts of jobs that are due every
@@ -153,11 +112,11 @@ func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, fre
 		for i := range min(len(planned), maxNextListed) {
 			next = append(next, s.upcomingPlannedStart(j, &planned[i]))
 		}
+
 		if j.nextStart == 0 {
 			continue
 		}
-		following, isDueAgain := cronexpr.CompileCached(&j.Job.Schedule).NextUnix(int64(j.nextStart) / 1000)
-		if isDueAgain && following-int64(j.nextStart)/1000 < int64(minListedInterval/time.Second) {
+		if j.isDueAgainSoon() {
 			frequentCount++
 			continue
 		}
@@ -167,6 +126,13 @@ func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, fre
 	}
 	slices.SortStableFunc(next, func(a, b api.Planned) int { return cmp.Compare(a.At, b.At) })
 	return next[:min(len(next), maxNextListed)], frequentCount
+}
+
+// isDueAgainSoon reports whether the job is due again less than minListedInterval after its next start.
+func (j *jobWithHistory) isDueAgainSoon() bool {
+	nextUnix := int64(j.nextStart) / 1000
+	followingUnix, isDueAgain := cronexpr.CompileCached(&j.Job.Schedule).NextUnix(nextUnix)
+	return isDueAgain && followingUnix-nextUnix < int64(minListedInterval/time.Second)
 }
 
 // unfinishedRuns returns up to maxRunning unfinished runs of a job group, and the total number of such runs. An empty

@@ -53,7 +53,7 @@ type failingJobCounts struct{ known, failing int }
 
 func (s *Summarizer) countFailingJobs() map[string]failingJobCounts {
 	groups := map[string]failingJobCounts{}
-	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
+	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
 		counts := groups[j.Job.Group]
 		if isFailing(&j) {
 			if j.Known != nil {
@@ -73,7 +73,9 @@ func clusterName(v View) string {
 	if name := v.Settings().ClusterName; name != "" {
 		return name
 	}
-	return v.ClusterID()[:min(8, len(v.ClusterID()))]
+	const shortIDLength = 8
+	id := v.ClusterID()
+	return id[:min(len(id), shortIDLength)]
 }
 
 // faultTolerance returns the number of Raft voters, and how many more of them can fail before quorum is lost and jobs
@@ -88,5 +90,6 @@ func faultTolerance(members []api.Member) (voters, canLose int) {
 			}
 		}
 	}
-	return voters, max(alive-voters/2-1, 0)
+	quorum := voters/2 + 1
+	return voters, max(alive-quorum, 0)
 }

@@ -25,7 +25,9 @@ func (s *Summarizer) runsAwaitingRetry() (runs []*saltpeter.Run) {
 	if !ok {
 		return nil
 	}
-	nums, _ := view.Retries(math.MaxInt64, maxRetriesRead)
+
+	const endOfTime = math.MaxInt64 // every retry is due by then
+	nums, _ := view.Retries(endOfTime, maxRetriesRead)
 	for _, num := range nums {
 		if r, ok := s.View.Run(num); ok && hasScheduledRetry(r) {
 			runs = append(runs, r)
@@ -44,7 +46,7 @@ func (s *Summarizer) summarizePendingRetries(group string) (runs []api.RunSummar
 		}
 		count++
 		if count <= maxRetriesListed {
-			run := summarizeRunOfJob(r, j.Job, 0)
+			run := summarizeRunOfJob(r, j.Job, unknownUsualDuration)
 			run.Retry = retryStatusOf(s.View, r)
 			runs = append(runs, run)
 		}
@@ -52,18 +54,23 @@ func (s *Summarizer) summarizePendingRetries(group string) (runs []api.RunSummar
 	return runs, count
 }
 
-// loadPendingRetries adds each retry in the forecast period to its job in f.jobs. It omits a retry if the job's next
-// scheduled run comes first, because that run replaces it.
+// loadPendingRetries adds each retry that is due during the forecast to the planned starts of its job.
 func (f *runForecaster) loadPendingRetries() {
 	s := f.summarizer
 	for _, r := range s.runsAwaitingRetry() {
 		job := f.jobs[r.Job]
-		at := max(r.Attempt.RetryMillis, s.Now.UnixMilli())
-		if job == nil || at < f.begin || at >= f.to || (job.nextStart != 0 && int64(job.nextStart) < at) {
+		at := max(r.Attempt.RetryMillis, s.Now.UnixMilli()) // an overdue retry is about to start
+		if job == nil || at < f.lookbackFrom || at >= f.to {
 			continue
 		}
-		job.plannedStarts = append(job.plannedStarts, predictedRun{
-			job: job, at: at, end: at, retryOf: r, skipReason: skipReasonAt(s.windows.forJob(r.Job, job.Job.Group), at),
-		})
+
+		// If the job's next scheduled run comes first, it replaces the retry.
+		if job.nextStart != 0 && int64(job.nextStart) < at {
+			continue
+		}
+
+		windows := s.windows.forJob(r.Job, job.Job.Group)
+		retry := predictedRun{job: job, at: at, end: at, retryOf: r, skipReason: skipReasonAt(windows, at)}
+		job.plannedStarts = append(job.plannedStarts, retry)
 	}
 }

@@ -10,10 +10,11 @@ import (
 // Removed jobs are not in f.jobs, so their starts are returned instead. isSelected reports whether a job matches the
 // plan's filter.
 func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool) (ofRemovedJobs []*predictedRun) {
-	for _, p := range f.summarizer.View.PlannedStarts("") {
+	const ofAllJobs = ""
+	for _, p := range f.summarizer.View.PlannedStarts(ofAllJobs) {
 		// A start that is already due is about to happen.
 		at := max(p.Request.At*1000, f.summarizer.Now.UnixMilli())
-		if at < f.begin || at >= f.to {
+		if at < f.lookbackFrom || at >= f.to {
 			continue
 		}
 		start := predictedRun{job: f.jobs[p.Request.Job], at: at, end: at, planned: &p}
@@ -50,21 +51,25 @@ func (s *predictedRun) machineSubset(view View) []string {
 	return s.planned.Request.Machines
 }
 
-// addRemainingPlannedStarts completes job.starts with two kinds of planned starts, which predictJobStarts omits:
-//   - starts that are limited to some machines
-//   - all planned starts of a very frequent job
+// addRemainingPlannedStarts adds to job.starts the planned starts and retries that predictJobStarts omits:
+//   - those that are limited to some machines
+//   - all of them, if the job starts too often for its other starts to be listed
 func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
+	s := f.summarizer
 	for _, start := range job.plannedStarts {
-		if !job.frequent && !start.isOnMachineSubset() {
+		isAlreadyPredicted := !job.frequent && !start.isOnMachineSubset()
+		if isAlreadyPredicted {
 			continue
 		}
-		if s := f.summarizer; len(s.windows.machineWindows) > 0 {
+
+		if len(s.windows.machineWindows) > 0 {
 			start.runsNowhere = s.allMachinesInMaintenance(job.Job.Name, start.machineSubset(s.View), start.at)
 		}
 		if start.willRunOnAnyMachine() {
 			start.end += job.history.Expected.Milliseconds()
 		}
 		job.starts = append(job.starts, start)
+
 		if start.at < f.from {
 			continue
 		}

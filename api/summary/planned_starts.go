@@ -26,9 +26,19 @@ func (s *Summarizer) PlannedStart(id string) (api.PlannedManualStart, error) {
 			WithHint("see GET /api/v1/planned-starts; skipped and canceled starts are kept for 24 hours")
 	}
 	return api.PlannedManualStart{
-		ID: r.ID, Job: r.Job, Group: r.Group, State: api.StartStarted, At: unixSecondsToAPITime(r.PlannedFor),
-		Planned: api.Time(r.PlannedMillis), Actor: r.Actor, Origin: r.Origin, Note: r.Note, Subset: r.Machines,
-		Parameters: r.Parameters, Parent: r.Parent, Run: new(RunOf(r)),
+		ID:         r.ID,
+		Job:        r.Job,
+		Group:      r.Group,
+		State:      api.StartStarted,
+		At:         unixSecondsToAPITime(r.PlannedFor),
+		Planned:    api.Time(r.PlannedMillis),
+		Actor:      r.Actor,
+		Origin:     r.Origin,
+		Note:       r.Note,
+		Subset:     r.Machines,
+		Parameters: r.Parameters,
+		Parent:     r.Parent,
+		Run:        new(RunOf(r)),
 	}, nil
 }
 
@@ -44,9 +54,20 @@ func (s *Summarizer) PlannedStarts(job string) (list []api.PlannedManualStart) {
 func (s *Summarizer) plannedStartToAPI(p *saltpeter.PlannedStart) api.PlannedManualStart {
 	req := &p.Request
 	out := api.PlannedManualStart{
-		ID: p.ID, Job: req.Job, Group: p.Group, State: p.State, At: unixSecondsToAPITime(req.At),
-		Planned: api.Time(p.PlannedMillis), Actor: p.Actor, Origin: p.Origin, Note: req.Note, Subset: req.Machines,
-		Parameters: req.Parameters, Parent: req.Parent, Ended: api.Time(p.EndedMillis), Text: p.Text,
+		ID:         p.ID,
+		Job:        req.Job,
+		Group:      p.Group,
+		State:      p.State,
+		At:         unixSecondsToAPITime(req.At),
+		Planned:    api.Time(p.PlannedMillis),
+		Actor:      p.Actor,
+		Origin:     p.Origin,
+		Note:       req.Note,
+		Subset:     req.Machines,
+		Parameters: req.Parameters,
+		Parent:     req.Parent,
+		Ended:      api.Time(p.EndedMillis),
+		Text:       p.Text,
 	}
 	if j, ok := s.View.Job(req.Job); ok {
 		out.Group = j.Job.Group
@@ -89,21 +110,27 @@ func (s *Summarizer) predictPlannedStartSkip(req *saltpeter.StartRequest) (reaso
 	if problem := jobparams.Check(j.Job, req.Parameters); problem != nil {
 		return saltpeter.SkipChanged, problem.Message
 	}
+
+	// Pauses don't prevent manual starts, but maintenance windows do.
 	for _, w := range s.windows.forJob(req.Job, j.Job.Group) {
-		if w.Pause || !w.ActiveAt(req.At*1000) {
-			continue
+		if !w.Pause && w.ActiveAt(req.At*1000) {
+			return saltpeter.SkipMaintenance, describeBlockingWindow(w)
 		}
-		subject := w.Scope.String() + " " + w.Name
-		if w.Scope == saltpeter.ScopeAll {
-			subject = "everything"
-		}
-		cause = subject + " is in maintenance then"
-		if w.Reason != "" {
-			cause += " (" + w.Reason + ")"
-		}
-		return saltpeter.SkipMaintenance, cause
 	}
 	return 0, ""
+}
+
+// describeBlockingWindow explains to users that the maintenance window w will prevent a planned start.
+func describeBlockingWindow(w *saltpeter.Window) string {
+	subject := w.Scope.String() + " " + w.Name
+	if w.Scope == saltpeter.ScopeAll {
+		subject = "everything"
+	}
+	text := subject + " is in maintenance then"
+	if w.Reason != "" {
+		text += " (" + w.Reason + ")"
+	}
+	return text
 }
 
 // describeMachinesInMaintenance returns a warning for the planned start req. The warning lists the requested machines

@@ -1,7 +1,6 @@
 package summary
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/syscollective/saltpeter"
@@ -53,25 +52,28 @@ func SplitNames(text string) (names []string) {
 // runReadCost is the cost of reading one run, relative to reading the result of one machine.
 const runReadCost = 64
 
-// Walk calls yield for each matching run with a number below beforeNum, newest first. A beforeNum of 0 starts at the
-// newest run. If the query names exactly one machine, yield also gets that machine's target. Otherwise the target is
-// nil.
+// Walk calls yield for each run that matches the query, newest first. If the query names exactly one machine, yield
+// also gets that machine's state in the run. Otherwise its second argument is nil.
 //
-// The walk stops when yield returns false, or after reading about budget runs. A budget of 0 means no limit.
+// The walk begins below the run number beforeNum, or at the newest run if beforeNum is 0. It stops when yield returns
+// false, or after reading about budget runs. A budget of 0 means no limit.
 //
-// To continue, call Walk again with next as beforeNum. If yield returned false, the new walk begins with that same run.
-// next is 0 at the end of the history.
+// To continue, call Walk again with next as beforeNum. If yield returned false for a run, the new walk begins with that
+// run. next is 0 at the end of the history.
 func (q *RunQuery) Walk(
 	v View, beforeNum uint64, budget int, yield func(*saltpeter.Run, *saltpeter.Target) bool,
 ) (next uint64) {
 	m := q.newMatcher(v)
 	m.filter.Before = beforeNum
 	v.FindRuns(m.filter, func(r *saltpeter.Run, t *saltpeter.Target) bool {
-		outOfBudget := budget > 0 && m.work >= budget*runReadCost
-		if outOfBudget || (m.matchesRemainingConditions(r, t) && !yield(r, t)) {
+		stop := budget > 0 && m.work >= budget*runReadCost
+		if !stop && m.matchesRemainingConditions(r, t) {
+			stop = !yield(r, t)
+		}
+		if stop {
 			next = r.Num + 1
 		}
-		return next == 0
+		return !stop
 	})
 	return next
 }
@@ -87,11 +89,19 @@ func (q *RunQuery) MatchesMachine(machine string, state saltpeter.TargetState) b
 	return (q.Outcome == nil || q.Outcome(state)) && matchesAnyPattern(q.Machines, machine)
 }
 
-// newestRunBeforeNumber returns the newest run that matches the filter and has a number below beforeNum, or nil. A
-// beforeNum of 0 means no upper bound. The filter's own Before field is ignored.
+// findNewestRun returns the newest run that matches f, or nil if there is none. It ignores f.Before.
+func findNewestRun(v View, f saltpeter.RunFilter) *saltpeter.Run {
+	return newestRunBeforeNumber(v, f, fromNewestRun)
+}
+
+// newestRunBeforeNumber returns the newest run that matches f and has a number below beforeNum, or nil if there is
+// none. beforeNum replaces f.Before, and 0 means no limit.
 func newestRunBeforeNumber(v View, f saltpeter.RunFilter, beforeNum uint64) (found *saltpeter.Run) {
 	f.Before = beforeNum
-	v.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool { found = r; return false })
+	v.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		found = r
+		return false
+	})
 	return found
 }
 
@@ -105,65 +115,13 @@ func matchesAnyPattern(patterns []string, name string) bool {
 	return len(patterns) == 0
 }
 
-// runMatcher tests runs against a [RunQuery] in one snapshot of the replicated state.
-type runMatcher struct {
-	*RunQuery
-	view   View
-	filter saltpeter.RunFilter // the part of the query that the view evaluates
-	work   int                 // cost so far, in machine results read
-}
-
-// matchesOnlyUnsuccessfulResults reports whether the query's Outcome filter accepts only unsuccessful results. Such a
-// query can skip the runs that succeeded on all machines.
-func (q *RunQuery) matchesOnlyUnsuccessfulResults() bool {
-	if q.Outcome == nil {
-		return false
-	}
-	return !slices.ContainsFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool {
-		isNeutralOrOK := s == saltpeter.OK || !s.Final() || s.IsSkipped()
-		return q.Outcome(s) && isNeutralOrOK
-	})
-}
-
-func (q *RunQuery) newMatcher(v View) *runMatcher {
-	m := &runMatcher{RunQuery: q, view: v, filter: q.base}
-	m.filter.SinceMillis = q.SinceMillis
-	m.filter.UntilMillis = q.UntilMillis
-	m.filter.ActiveSinceMillis = q.ActiveSinceMillis
-	m.filter.State = q.State
-	if q.Unsuccessful {
-		m.filter.State = func(state saltpeter.RunState) bool {
-			return state.Final() && state != saltpeter.RunOK && (q.State == nil || q.State(state))
-		}
-	}
-	m.filter.Group = q.Group
-	m.filter.Causes = q.Causes
-	m.filter.Person = q.Person
-	m.filter.Machine = q.singleMachine()
-	m.filter.NotAllOK = q.matchesOnlyUnsuccessfulResults()
-	if (!saltpeter.IsPattern(q.Job) && !strings.Contains(q.Job, ",")) || hasOrHadJob(v, q.Job) {
-		m.filter.Job = q.Job
-		return m
-	}
-	// Appending q.Job keeps the list from being empty, which would match every job.
-	patterns := append(SplitNames(q.Job), q.Job)
-	cache := map[string]bool{}
-	m.filter.Jobs = func(name string) bool {
-		matches, ok := cache[name]
-		if !ok {
-			matches = matchesAnyPattern(patterns, name)
-			cache[name] = matches
-		}
-		return matches
-	}
-	return m
-}
-
 // indexedFilter returns the part of the query that is cheap to evaluate, such as the job and the period. A View can
 // look up the matching runs directly, without a scan.
 func (q *RunQuery) indexedFilter(v View) saltpeter.RunFilter {
 	return saltpeter.RunFilter{
-		Job: q.newMatcher(v).filter.Job, SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis,
+		Job:           q.newMatcher(v).filter.Job,
+		SinceMillis:   q.SinceMillis,
+		UntilMillis:   q.UntilMillis,
 		OutputDropped: q.base.OutputDropped,
 	}
 }
@@ -174,60 +132,4 @@ func (q *RunQuery) singleMachine() string {
 		return q.Machines[0]
 	}
 	return ""
-}
-
-func hasOrHadJob(v View, name string) bool {
-	_, found := v.Job(name)
-	v.RunsOfJob(name, 0, func(*saltpeter.Run) bool { found = true; return false })
-	return found
-}
-
-// matchesRemainingConditions finishes matching r, a run that has already passed m.filter. It checks the rest of the
-// query, such as Machines and Outcome.
-//
-// t is optional. If the query names a single machine, passing that machine's target saves a lookup.
-func (m *runMatcher) matchesRemainingConditions(r *saltpeter.Run, t *saltpeter.Target) bool {
-	// If t is set, the view had to read the run's other machines to find it.
-	m.work += runReadCost + boolToInt(t != nil)*r.Counts.Total()/8
-	switch {
-	case m.selects != nil && !m.selects(r):
-		return false
-	case m.Unsuccessful && (!r.Class().IsUnsuccessful() || awaitsRetry(m.view, r)):
-		return false
-	case m.LastAttempts && m.wasRetriedInPeriod(r):
-		return false
-	case m.Outcome != nil && !hasMachineInState(r, m.Outcome):
-		return false
-	case t != nil:
-		return m.MatchesMachine(t.Machine, t.State)
-	case len(m.Machines) == 0:
-		return true
-	}
-	found := false
-	m.view.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
-		m.work += len(m.Machines)
-		found = m.MatchesMachine(machine, state)
-		return !found
-	})
-	return found
-}
-
-func (m *runMatcher) wasRetriedInPeriod(r *saltpeter.Run) bool {
-	if r.Attempt == nil || r.Attempt.Next == "" {
-		return false
-	}
-	if m.UntilMillis == 0 {
-		return true
-	}
-	retry, ok := m.view.RunByID(r.Attempt.Next)
-	return ok && retry.ClaimedMillis < m.UntilMillis
-}
-
-func hasMachineInState(r *saltpeter.Run, wanted func(saltpeter.TargetState) bool) bool {
-	for state, n := range r.Counts {
-		if n > 0 && wanted(saltpeter.TargetState(state)) {
-			return true
-		}
-	}
-	return false
 }

@@ -39,7 +39,7 @@ func IsRemovedJob(v View, name string) (removed bool) {
 	if _, isActive := v.Job(name); isActive {
 		return false
 	}
-	v.RunsOfJob(name, 0, func(r *saltpeter.Run) bool {
+	v.RunsOfJob(name, fromNewestRun, func(r *saltpeter.Run) bool {
 		removed = r.Cause != saltpeter.CauseExec
 		return false
 	})
@@ -58,8 +58,10 @@ func newPlaceholderJob(name, group string) *jobWithHistory {
 // the period. An empty group means all groups.
 func (s *Summarizer) removedJobsWithStartsBetween(group string, from, to time.Time) (jobs []*jobWithHistory) {
 	for _, j := range RemovedJobs(s.View) {
-		isListedAsExec := j.Name == saltpeter.ExecJob // see placeholderJobForExecRuns
-		if isListedAsExec || (group != "" && j.Group != group) {
+		if j.Name == saltpeter.ExecJob {
+			continue // placeholderJobForExecRuns already represents the runs with this job name
+		}
+		if group != allGroups && j.Group != group {
 			continue
 		}
 		job := newPlaceholderJob(j.Name, j.Group)
@@ -67,7 +69,7 @@ func (s *Summarizer) removedJobsWithStartsBetween(group string, from, to time.Ti
 			job.Skipped += skip.Count
 		}
 		filter := saltpeter.RunFilter{Job: j.Name, SinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1}
-		if job.Skipped > 0 || newestRunBeforeNumber(s.View, filter, 0) != nil {
+		if job.Skipped > 0 || findNewestRun(s.View, filter) != nil {
 			jobs = append(jobs, job)
 		}
 	}
@@ -79,5 +81,6 @@ func (s *Summarizer) RecentStartsOfRemovedJob(ctx context.Context, name string) 
 	if !IsRemovedJob(s.View, name) {
 		return nil
 	}
-	return s.jobStartHistory(newPlaceholderJob(name, ""), s.newLastOutputLineReader(ctx))
+	const unknownGroup = ""
+	return s.jobStartHistory(newPlaceholderJob(name, unknownGroup), s.newLastOutputLineReader(ctx))
 }

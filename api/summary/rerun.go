@@ -18,7 +18,8 @@ import (
 
 // SelectFailingMachines returns the machines on which a job is failing, and the run whose parameters a rerun would use.
 func SelectFailingMachines(v View, job string) (failing api.FailingMachines, err error) {
-	if failing.Run, failing.Machines, err = FindFailingMachines(v, job); err != nil {
+	failing.Run, failing.Machines, err = FindFailingMachines(v, job)
+	if err != nil {
 		return api.FailingMachines{}, err
 	}
 	if last, ok := v.RunByID(failing.Run); ok {
@@ -56,12 +57,14 @@ func limitToNumberOfTargets(v View, last *saltpeter.Run, machines []string) []st
 // findParameterConflict checks whether a rerun on the given machines can reuse last.Parameters. If a machine's latest
 // failure may have had different parameters, it returns a message that names the machine. Otherwise it returns "".
 func findParameterConflict(v View, last *saltpeter.Run, machines []string) string {
-	if status, _ := v.Job(last.Job); len(last.Parameters) == 0 && status.Job != nil && len(status.Job.Parameters) == 0 {
+	status, _ := v.Job(last.Job)
+	jobHasNoParameters := status.Job != nil && len(status.Job.Parameters) == 0
+	if jobHasNoParameters && len(last.Parameters) == 0 {
 		return ""
 	}
-	latest := findLatestResults(v, last.Job, machines, 0, func(state saltpeter.TargetState) bool {
-		return state.Final() && !state.IsSkipped()
-	})
+
+	hasResult := func(state saltpeter.TargetState) bool { return state.Final() && !state.IsSkipped() }
+	latest := findLatestResults(v, last.Job, machines, beforeFirstRun, hasResult)
 	for _, machine := range machines {
 		result, ok := latest[machine]
 		if !ok {
@@ -77,27 +80,39 @@ func findParameterConflict(v View, last *saltpeter.Run, machines []string) strin
 // CheckRerun helps a user decide whether to repeat r. It looks at the machines on which r failed or was killed, and
 // reports what has changed since. It returns nil if r is unfinished or has no machines to rerun.
 func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
-	if !r.State.Final() || int(r.Counts[saltpeter.OK])+r.Counts.Skipped() == r.Counts.Total() {
+	allOKOrSkipped := int(r.Counts[saltpeter.OK])+r.Counts.Skipped() == r.Counts.Total()
+	if !r.State.Final() || allOKOrSkipped {
 		return nil
 	}
 	machines := FailedMachinesOfRun(s.View, r)
 	if len(machines) == 0 {
 		return nil
 	}
+
 	check := &api.RerunCheck{
 		Machines:      len(machines),
 		InMaintenance: s.MachinesInMaintenanceAt(r.Job, machines, api.TimeOf(s.Now)),
 	}
 	if job, ok := s.View.Job(r.Job); ok {
+		isActiveMaintenance := func(w *saltpeter.Window) bool { return !w.Pause && w.ActiveAt(s.Now.UnixMilli()) }
 		check.JobFailing = isFailing(&job)
-		check.JobInMaintenance = slices.ContainsFunc(s.windows.forJob(r.Job, job.Job.Group),
-			func(w *saltpeter.Window) bool { return !w.Pause && w.ActiveAt(s.Now.UnixMilli()) })
+		check.JobInMaintenance = slices.ContainsFunc(s.windows.forJob(r.Job, job.Job.Group), isActiveMaintenance)
 		check.TargetsChanged = !s.targetsUnchangedSince(r, &job)
 	}
-	latest := findLatestResults(s.View, r.Job, machines, r.Num, func(state saltpeter.TargetState) bool {
+	s.addNewerResults(check, r, machines)
+	return check
+}
+
+// addNewerResults adds a warning to check if, since the run r, the job has succeeded on one of the given machines or
+// has run there with other parameters.
+func (s *Summarizer) addNewerResults(check *api.RerunCheck, r *saltpeter.Run, machines []string) {
+	mayHaveRun := func(state saltpeter.TargetState) bool {
 		return !state.IsSkipped() && state != saltpeter.NotStarted && state != saltpeter.Unreachable
-	})
-	var success, changed *latestMachineResult
+	}
+	latest := findLatestResults(s.View, r.Job, machines, r.Num, mayHaveRun)
+
+	// Keep the first result of each kind, as an example for the warning.
+	var success, withOtherParameters *latestMachineResult
 	for _, machine := range machines {
 		result, ok := latest[machine]
 		if !ok {
@@ -108,20 +123,20 @@ func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
 			success = cmp.Or(success, result)
 		}
 		if !maps.Equal(result.run.Parameters, r.Parameters) {
-			changed = cmp.Or(changed, result)
+			withOtherParameters = cmp.Or(withOtherParameters, result)
 		}
 	}
-	if newer := cmp.Or(changed, success); newer != nil {
+
+	if newer := cmp.Or(withOtherParameters, success); newer != nil {
 		check.NewerRun = newer.run.ID
-		check.Warning = describeNewerResults(check, success, changed)
+		check.Warning = describeNewerResults(check, success, withOtherParameters)
 	}
-	return check
 }
 
 // describeNewerResults returns a warning that a rerun may be obsolete, such as "the job has since succeeded on web-1".
 // The warning is based on two results from newer runs: a successful one (success), and one with different parameters
 // (changed). One of the two may be nil.
-func describeNewerResults(check *api.RerunCheck, success, changed *latestMachineResult) string {
+func describeNewerResults(check *api.RerunCheck, success, withOtherParameters *latestMachineResult) string {
 	var parts []string
 	switch {
 	case check.Succeeded == 1:
@@ -132,13 +147,14 @@ func describeNewerResults(check *api.RerunCheck, success, changed *latestMachine
 		parts = append(parts,
 			fmt.Sprintf("the job has since succeeded on %d of the %d failed machines", check.Succeeded, check.Machines))
 	}
-	if changed != nil {
+
+	if other := withOtherParameters; other != nil {
 		var values []string
-		for _, name := range slices.Sorted(maps.Keys(changed.run.Parameters)) {
-			values = append(values, plain.ShellQuote(name+"="+changed.run.Parameters[name]))
+		for _, name := range slices.Sorted(maps.Keys(other.run.Parameters)) {
+			values = append(values, plain.ShellQuote(name+"="+other.run.Parameters[name]))
 		}
-		parts = append(parts, fmt.Sprintf("a newer run on %s used other parameters (%s)",
-			changed.machine, cmp.Or(strings.Join(values, " "), "the defaults")))
+		parameters := cmp.Or(strings.Join(values, " "), "the defaults")
+		parts = append(parts, fmt.Sprintf("a newer run on %s used other parameters (%s)", other.machine, parameters))
 	}
 	return strings.Join(parts, ", and ")
 }
@@ -149,6 +165,9 @@ type latestMachineResult struct {
 	state   saltpeter.TargetState
 	run     *saltpeter.Run
 }
+
+// beforeFirstRun is a number that is lower than that of every run.
+const beforeFirstRun = 0
 
 // findLatestResults returns a job's newest result on each of the given machines. It skips a result if wanted rejects
 // its state. It reads only runs newer than the run number afterRun, and at most maxStreakRuns of them.
@@ -161,7 +180,7 @@ func findLatestResults(
 	}
 	latest := map[string]*latestMachineResult{}
 	runsRead := 0
-	v.RunsOfJob(job, 0, func(r *saltpeter.Run) bool {
+	v.RunsOfJob(job, fromNewestRun, func(r *saltpeter.Run) bool {
 		if r.Num <= afterRun {
 			return false
 		}

@@ -2,27 +2,24 @@ package summary
 
 import (
 	"context"
-	"errors"
-	"io"
-	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
-	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // Limits on the details that are reported about a run's machines.
 const (
-	maxGroupNames    = 200
+	// maxGroupNames limits how many names a response lists for one group of machines.
+	maxGroupNames = 200
+	// sameGroupTimeout is how long [Summarizer.MachinesInSameGroup] may read output.
 	sameGroupTimeout = 5 * time.Second
-	// maxRunningToCompare limits the grouping of running machines by output. If more machines are running, their output
-	// is not compared.
+	// maxRunningToCompare is the largest number of running machines that a run's details group by their output. If more
+	// machines are running, their output is not compared.
 	maxRunningToCompare = 50
-	runSearchTimeout    = 250 * time.Millisecond
-	// searchChunkBytes is the amount of output that is searched at a time.
-	searchChunkBytes = 64 << 10
+	// runSearchTimeout is how long a request for a run's details may search the output of the run's machines.
+	runSearchTimeout = 250 * time.Millisecond
 )
 
 // Run returns a run with its machines grouped by result. If query is not empty, the groups include only machines whose
@@ -37,7 +34,7 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 		out.Job = true
 		out.Rerun = s.CheckRerun(r)
 		if !j.Job.MayOverlap() {
-			out.Active = max(j.Active-boolToInt(!r.State.Final() || r.Backs > 0), 0)
+			out.Active = countOtherActiveRuns(&j, r)
 		}
 	}
 	if def, ok := s.View.Definition(r.Digest); ok {
@@ -72,6 +69,16 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	return out, nil
 }
 
+// countOtherActiveRuns returns how many runs of the job j, apart from r, a new run would overlap with.
+func countOtherActiveRuns(j *saltpeter.JobStatus, r *saltpeter.Run) int {
+	// A finished run is still active while it has machines that were assumed lost but have reconnected (Backs).
+	isActive := !r.State.Final() || r.Backs > 0
+	if isActive {
+		return max(j.Active-1, 0)
+	}
+	return j.Active
+}
+
 // MachinesInSameGroup returns the machines of a run that ended like the given machine, with the same result and output.
 // The given machine must have failed or been killed. See [Summarizer.Run] for how machines are grouped, and how query
 // filters them.
@@ -87,13 +94,15 @@ func (s *Summarizer) MachinesInSameGroup(ctx context.Context, id, machine, query
 	if !targetFailed(&reference) && reference.State != saltpeter.Killed {
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "run %s did not fail on %s", r.ID, machine)
 	}
+
+	deadline := time.Now().Add(sameGroupTimeout)
 	grouper := machineGrouper{
-		lastLines:     &lastOutputLineReader{ctx, s.service, s.View, time.Now().Add(sameGroupTimeout)},
+		lastLines:     &lastOutputLineReader{ctx: ctx, service: s.service, view: s.View, deadline: deadline},
 		outputDropped: r.OutputDropped,
 		groups:        map[machineGroupKey]*machineGroup{},
 	}
-	s.View.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-		if t.State == reference.State && grouper.matchesQuery(&t, query, grouper.lastLines.deadline) {
+	s.View.TargetsOf(r.Num, fromFirstTarget, func(t saltpeter.Target) bool {
+		if t.State == reference.State && grouper.matchesQuery(&t, query, deadline) {
 			grouper.addTarget(&t)
 		}
 		return true
@@ -110,49 +119,7 @@ func (s *Summarizer) MachinesInSameGroup(ctx context.Context, id, machine, query
 	return names, nil
 }
 
-func boolToInt(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
-}
-
 func targetFailed(t *saltpeter.Target) bool { return index.IsFailure(t.State) }
-
-// outputContains searches one machine's output for the given text. The second result is false if the output could not
-// be read before the deadline.
-func (l *lastOutputLineReader) outputContains(t *saltpeter.Target, text string, deadline time.Time) (found, ok bool) {
-	if t.Stored == 0 {
-		return false, true
-	}
-	if time.Now().After(deadline) {
-		return false, false
-	}
-	ctx, cancel := context.WithDeadline(l.ctx, deadline)
-	defer cancel()
-	out, err := l.service.Node.Output(ctx, t.Ref)
-	if err != nil {
-		return false, false
-	}
-	buf := make([]byte, searchChunkBytes+len(text))
-	var escapes plain.EscapeScanner
-	carried := 0
-	for off := int64(0); ; {
-		n, err := out.ReadAt(buf[carried:], off)
-		visible := escapes.AppendWithoutEscapes(buf[:carried], buf[carried:carried+n])
-		if strings.Contains(string(visible), text) {
-			return true, true
-		}
-		if errors.Is(err, io.EOF) || n == 0 {
-			return false, true
-		}
-		if err != nil || time.Now().After(deadline) {
-			return false, false
-		}
-		off += int64(n)
-		carried = copy(buf, visible[max(len(visible)-len(text)+1, 0):]) // the text may span two chunks
-	}
-}
 
 // Target returns the state of one machine in the run with the given ID.
 func (s *Summarizer) Target(run, machine string) (saltpeter.Target, error) {

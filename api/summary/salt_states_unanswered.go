@@ -17,48 +17,57 @@ const signalExitCodeBase = 128
 // addMissingStateReports adds an error entry to c for each machine that failed before reporting its Salt states. For
 // example, the machine may have rebooted while applying them.
 //
-// It checks only the runs already searched, up to the position in end. The caller must have acquired the searchLimiter.
+// It checks only the runs whose output was already searched. end tells how far back that search got. The caller must
+// have acquired the searchLimiter.
 func (s *Summarizer) addMissingStateReports(ctx context.Context, c *saltStateCollector, end api.SearchEnd) error {
+	oldestSearched := end.Before
 	addRun := func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-		if r.Num < end.Before {
+		if r.Num < oldestSearched {
 			return false
 		}
 		if r.Counts.NotAllOK() {
-			c.addMissingStateReportsOfRun(s.View, r, r.OutputDropped || end.Unreadable > 0)
+			mayLackOutput := r.OutputDropped || end.Unreadable > 0
+			c.addMissingStateReportsOfRun(s.View, r, mayLackOutput)
 		}
 		return true
 	}
-	for before := c.search.Before; ctx.Err() == nil; {
+
+	before := c.search.Before
+	for ctx.Err() == nil {
 		before = c.search.walkOneBatch(s.View, before, addRun)
-		if before <= end.Before {
+		if before <= oldestSearched {
 			return nil
 		}
-		s.service.searchLimiter.yieldWorkerSlotWhile(func() {})
+		s.service.searchLimiter.letOtherSearchesRun()
 	}
 	return ctx.Err()
 }
 
-// addMissingStateReportsOfRun adds an error entry for each machine in r that started, but failed before reporting its
-// Salt states.
-//
-// The states are read from the run's output. Set mayLackOutput if that output may be deleted or unreadable. A missing
-// report then proves nothing, so commands that exited by themselves get no entry.
+// addMissingStateReportsOfRun adds an error entry for each machine in r that started the command, but failed before
+// reporting its Salt states. mayLackOutput must be true if the run's output may have been deleted or be unreadable.
 func (c *saltStateCollector) addMissingStateReportsOfRun(v View, r *saltpeter.Run, mayLackOutput bool) {
 	var states runSaltStates
-	answered := cmp.Or(c.answeredByRun[r.Num], new(bitSet))
-	addTarget := func(t saltpeter.Target) bool {
+	addError := func(t *saltpeter.Target) {
+		// Presumed means that the machine went silent after it got permission to start.
 		mayHaveStarted := t.StartedMillis != 0 || t.Presumed
-		exitedNormally := t.State == saltpeter.Failed && t.Code < signalExitCodeBase
-		mayHaveAnswered := mayLackOutput && exitedNormally
+
+		// A command that exited by itself may have reported its states in output that is now missing.
+		exitedByItself := t.State == saltpeter.Failed && t.Code < signalExitCodeBase
+		mayHaveAnswered := mayLackOutput && exitedByItself
+
 		if mayHaveStarted && !mayHaveAnswered {
-			c.addState(&states, t.Machine,
-				saltstate.SummaryLine{Outcome: saltstate.Error, Cause: describeMissingSaltResponse(&t)})
+			line := saltstate.SummaryLine{Outcome: saltstate.Error, Cause: describeMissingSaltResponse(t)}
+			c.addState(&states, t.Machine, line)
 		}
-		return false
 	}
-	v.Outcomes(r.Num, func(index uint32, machine string, state saltpeter.TargetState) bool {
-		if isUnsuccessfulEnd(state) && !answered.has(int(index)) && c.search.MatchesMachine(machine, state) {
-			v.TargetsOf(r.Num, index, addTarget)
+
+	answered := cmp.Or(c.answeredByRun[r.Num], new(bitSet))
+	v.Outcomes(r.Num, func(position uint32, machine string, state saltpeter.TargetState) bool {
+		if isUnsuccessfulEnd(state) && !answered.has(int(position)) && c.search.MatchesMachine(machine, state) {
+			v.TargetsOf(r.Num, position, func(t saltpeter.Target) bool {
+				addError(&t)
+				return false // read only this machine
+			})
 		}
 		return true
 	})

@@ -3,9 +3,8 @@ package summary
 import (
 	"cmp"
 	"context"
-	"math/big"
-	"math/bits"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -68,12 +67,14 @@ func (s *Summarizer) StreamSearch(
 	if err != nil {
 		return api.SearchEnd{}, err
 	}
+
+	maxLines := min(search.Lines, MaxFoundLines)
 	scanner := runOutputScanner[runSearchMatches]{
-		limit: search.Limit, includesReasons: true,
+		limit:           search.Limit,
+		includesReasons: true,
 		onLine: func(m *runSearchMatches, r *saltpeter.Run, t *saltpeter.Target, line *grep.MatchedLine) bool {
-			return m.add(line, min(search.Lines, MaxFoundLines), func() api.FoundLine {
-				return newMatchingLine(r, t, line, pattern)
-			})
+			format := func() api.FoundLine { return newMatchingLine(r, t, line, pattern) }
+			return m.add(line, maxLines, format)
 		},
 		onRun:     func(r *saltpeter.Run, m *runSearchMatches) bool { return yield(m.toAPI(r), r.Num) },
 		keepAlive: func(before uint64) bool { return yield(nil, before) },
@@ -86,7 +87,8 @@ func (s *Summarizer) StreamSearch(
 func newMatchingLine(
 	r *saltpeter.Run, t *saltpeter.Target, line *grep.MatchedLine, pattern *grep.Pattern,
 ) api.FoundLine {
-	return newFoundLine(r, t, outputStartMillis(r, t)+line.AtMillis, pattern.Excerpt(line.Text, maxLineBytes))
+	printedMillis := outputStartMillis(r, t) + line.AtMillis
+	return newFoundLine(r, t, printedMillis, pattern.Excerpt(line.Text, maxLineBytes))
 }
 
 // outputStartMillis returns the base time for the relative timestamps in t's output, in Unix milliseconds. Normally
@@ -119,45 +121,38 @@ type matchedLineWithSortKey struct {
 	*api.FoundLine
 }
 
-// add counts a matching line, and reports whether the number of stored lines grew. Only the run's first maxLines
-// matches are stored, ordered by machine and position. format is called to build a line for storage.
-func (m *runSearchMatches) add(line *grep.MatchedLine, maxLines int, format func() api.FoundLine) bool {
+// add counts a matching line. If the line is among the run's first maxLines matches, add also stores it, in the form
+// that format returns. It reports whether the number of stored lines grew.
+func (m *runSearchMatches) add(line *grep.MatchedLine, maxLines int, format func() api.FoundLine) (grew bool) {
 	m.count++
 	m.machines.add(int(line.Ref.Target))
+
+	// Lines arrive in any order, so find this line's place among the stored ones.
 	order := [3]uint64{uint64(line.Ref.Target), line.Order[0], line.Order[1]}
-	pos, _ := slices.BinarySearchFunc(m.firstLines, order, func(k matchedLineWithSortKey, order [3]uint64) int {
-		return cmp.Or(slices.Compare(k.order[:], order[:]), -1)
+	pos := sort.Search(len(m.firstLines), func(i int) bool {
+		return slices.Compare(m.firstLines[i].order[:], order[:]) > 0
 	})
 	if pos >= maxLines {
 		return false
 	}
-	previousLen := len(m.firstLines)
-	m.firstLines = slices.Insert(m.firstLines[:min(previousLen, maxLines-1)], pos,
-		matchedLineWithSortKey{order, new(format())})
-	return previousLen < maxLines
+
+	isFull := len(m.firstLines) >= maxLines
+	if isFull {
+		m.firstLines = m.firstLines[:maxLines-1] // drop the last line to make room
+	}
+	m.firstLines = slices.Insert(m.firstLines, pos, matchedLineWithSortKey{order, new(format())})
+	return !isFull
 }
 
 func (m *runSearchMatches) toAPI(r *saltpeter.Run) *api.FoundRun {
 	out := &api.FoundRun{
-		Run: RunOf(r), Matches: m.count, Machines: min(m.machines.size(), r.Counts.Total()),
-		Lines: make([]api.FoundLine, len(m.firstLines)),
+		Run:      RunOf(r),
+		Matches:  m.count,
+		Machines: min(m.machines.size(), r.Counts.Total()),
+		Lines:    make([]api.FoundLine, len(m.firstLines)),
 	}
 	for i, k := range m.firstLines {
 		out.Lines[i] = *k.FoundLine
 	}
 	return out
-}
-
-// bitSet is a set of small non-negative integers.
-type bitSet struct{ bits big.Int }
-
-func (s *bitSet) add(n int)            { s.bits.SetBit(&s.bits, n, 1) }
-func (s *bitSet) has(n int) bool       { return s.bits.Bit(n) == 1 }
-func (s *bitSet) addAll(other *bitSet) { s.bits.Or(&s.bits, &other.bits) }
-
-func (s *bitSet) size() (n int) {
-	for _, word := range s.bits.Bits() {
-		n += bits.OnesCount(uint(word))
-	}
-	return n
 }

@@ -15,17 +15,18 @@ import (
 // each batch.
 const reasonBatchRuns = 100
 
-// searchReasonsAndEmitRuns completes the search of all runs numbered above completedAbove, and passes them to onRun. It
-// reports whether the scan should continue.
-//
-// The output of these runs has already been scanned. Their failure reasons are stored outside the output, so they are
-// searched here.
+// searchReasonsAndEmitRuns is called once the output of all runs numbered above completedAbove has been scanned. It
+// searches the failure reasons of these runs, if that was requested, and then passes the runs to s.onRun. It reports
+// whether the scan should continue.
 func (s *runOutputScanner[T]) searchReasonsAndEmitRuns(completedAbove uint64) bool {
 	if !s.includesReasons {
 		return s.emitCompletedRuns(completedAbove)
 	}
+
+	// Work in batches, from newer to older runs, so that the first matches are delivered early.
 	for {
-		searchedAbove := s.searchFailureReasons(max(completedAbove, s.floor-1))
+		stopAt := max(completedAbove, s.lowestInScan-1)
+		searchedAbove := s.searchFailureReasons(stopAt)
 		if !s.emitCompletedRuns(max(searchedAbove, completedAbove)) {
 			return false
 		}
@@ -35,18 +36,19 @@ func (s *runOutputScanner[T]) searchReasonsAndEmitRuns(completedAbove uint64) bo
 	}
 }
 
-// searchFailureReasons searches the failure reasons of the next batch of unsuccessful runs. A failure reason is a text
-// stored with a result, outside the command's output.
-//
-// The search goes from newer to older runs, and stops before the run numbered limit. On return, all runs numbered above
-// searchedAbove are done.
-func (s *runOutputScanner[T]) searchFailureReasons(limit uint64) (searchedAbove uint64) {
-	withFailures, withoutMachines := s.matcher.filter, s.matcher.filter
+// searchFailureReasons searches the recorded failure reasons, such as a timeout, of the next batch of unsuccessful
+// runs. It reads only runs numbered above stopAt. On return, all runs numbered above searchedAbove have been searched.
+func (s *runOutputScanner[T]) searchFailureReasons(stopAt uint64) (searchedAbove uint64) {
+	// Two kinds of runs have failure reasons: those in which a machine failed, and those that reached no machine.
+	withFailures := s.matcher.filter
 	withFailures.NotAllOK = true
+	withoutMachines := s.matcher.filter
 	withoutMachines.State = func(state saltpeter.RunState) bool {
 		return state == saltpeter.RunLaunchFailed || state == saltpeter.RunNoTargets
 	}
-	searchedAbove = limit
+
+	// Collect the runs of both kinds. The batch ends as soon as it has reasonBatchRuns runs of one kind.
+	searchedAbove = stopAt
 	runs := map[uint64]*saltpeter.Run{}
 	for _, filter := range []saltpeter.RunFilter{withFailures, withoutMachines} {
 		filter.Before = s.completedFrom
@@ -61,6 +63,8 @@ func (s *runOutputScanner[T]) searchFailureReasons(limit uint64) (searchedAbove 
 			return found < reasonBatchRuns
 		})
 	}
+
+	// The second filter may have shortened the batch. The older runs are then left for the next batch.
 	for num, r := range runs {
 		if num > searchedAbove {
 			s.searchFailureReasonsOfRun(r)
@@ -69,27 +73,37 @@ func (s *runOutputScanner[T]) searchFailureReasons(limit uint64) (searchedAbove 
 	return searchedAbove
 }
 
+// searchFailureReasonsOfRun searches the failure reason of each failed or killed machine in r. If r has no machines, it
+// searches the reason that the run itself records.
 func (s *runOutputScanner[T]) searchFailureReasonsOfRun(r *saltpeter.Run) {
-	search := func(t *saltpeter.Target, reason string) {
-		line := grep.MatchedLine{Ref: t.Ref, Order: [2]uint64{math.MaxUint64}, Text: []byte(reason)}
-		if reason == "" || !s.Match(line.Text) {
-			return
-		}
-		if entry := s.getOrAddPendingRun(r.Num); entry != nil {
-			line.AtMillis = max(t.EndedMillis-outputStartMillis(r, t), 0)
-			s.addLine(entry, t, &line)
-		}
+	if r.Counts.Total() == 0 {
+		// getOrAddPendingRun will check whether the query accepts a run without machines.
+		noMachine := &saltpeter.Target{State: saltpeter.NotStarted}
+		s.searchFailureReason(r, noMachine, r.Text)
 	}
-	if r.Counts.Total() == 0 { // the query decides in getOrAddPendingRun whether it accepts a run without machines
-		search(&saltpeter.Target{State: saltpeter.NotStarted}, r.Text)
-	}
+
 	s.matcher.view.Outcomes(r.Num, func(position uint32, machine string, state saltpeter.TargetState) bool {
-		if (index.IsFailure(state) || state == saltpeter.Killed) && s.matcher.MatchesMachine(machine, state) {
+		isUnsuccessful := index.IsFailure(state) || state == saltpeter.Killed
+		if isUnsuccessful && s.matcher.MatchesMachine(machine, state) {
 			s.matcher.view.TargetsOf(r.Num, position, func(t saltpeter.Target) bool {
-				search(&t, t.Text)
-				return false
+				s.searchFailureReason(r, &t, t.Text)
+				return false // read only this machine
 			})
 		}
 		return true
 	})
+}
+
+// searchFailureReason checks whether reason matches the search. If so, it adds reason to the matches of r, as if it
+// were the last line of t's output.
+func (s *runOutputScanner[T]) searchFailureReason(r *saltpeter.Run, t *saltpeter.Target, reason string) {
+	afterAllOutput := [2]uint64{math.MaxUint64}
+	line := grep.MatchedLine{Ref: t.Ref, Order: afterAllOutput, Text: []byte(reason)}
+	if reason == "" || !s.Match(line.Text) {
+		return
+	}
+	if entry := s.getOrAddPendingRun(r.Num); entry != nil {
+		line.AtMillis = max(t.EndedMillis-outputStartMillis(r, t), 0)
+		s.addLine(entry, t, &line)
+	}
 }

@@ -3,7 +3,6 @@ package summary
 import (
 	"context"
 	"errors"
-	"runtime"
 	"time"
 
 	"github.com/tidwall/btree"
@@ -13,67 +12,18 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-// Limits on searches.
 const (
-	// maxConcurrentSearches is the number of searches that a node runs at the same time.
-	maxConcurrentSearches = 4
-	// searchAdmitTimeout is how long a new search waits for another one to finish.
-	searchAdmitTimeout = 2 * time.Second
-	// maxSearchOvertime is the extra time that a search gets, beyond its budget, to finish its first run.
+	// maxSearchOvertime is how far a search may exceed its time limit in order to finish at least one run.
 	maxSearchOvertime = 10 * time.Second
-	// maxBufferedItems limits the runs and lines that a search keeps in memory.
+	// maxBufferedItems limits how many runs and lines, taken together, a search keeps in memory.
 	maxBufferedItems = 20_000
 	// bytesPerTurn is the amount of output that a search reads before it lets other searches run.
 	bytesPerTurn = 256 << 10
-	// maxExtraPendingRuns limits the surplus runs in a search's buffer. A search that still needs n runs may buffer
-	// n+maxExtraPendingRuns. deferOldestRunToNextScan also uses this number, to decide when to halve the scan's range.
+	// maxExtraPendingRuns limits how many more runs a search may keep in memory than it still needs for its result.
 	maxExtraPendingRuns = 256
+	// deferralsPerHalving is how often a scan drops runs to free memory before it halves its range of runs.
+	deferralsPerHalving = 256
 )
-
-// searchLimiter keeps output searches from slowing down the node. It admits at most maxConcurrentSearches at a time.
-// The admitted searches take turns on the worker slots, of which there is one per two CPU cores.
-type searchLimiter struct{ admitted, workers chan struct{} }
-
-func newSearchLimiter() searchLimiter {
-	return searchLimiter{
-		make(chan struct{}, maxConcurrentSearches), make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),
-	}
-}
-
-// acquire blocks until the search is admitted and holds a worker slot. If it returns nil, the caller must call release.
-func (l searchLimiter) acquire(ctx context.Context) error {
-	select {
-	case l.admitted <- struct{}{}:
-		l.workers <- struct{}{}
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(searchAdmitTimeout):
-		return saltpeter.Errorf(saltpeter.CodeTooMany, "this node is busy with %d other searches",
-			maxConcurrentSearches).
-			WithHint("try again, or ask another node")
-	}
-}
-
-func (l searchLimiter) release() { <-l.workers; <-l.admitted }
-
-// yieldWorkerSlotWhile gives up the caller's worker slot while f runs, so that other searches can work.
-func (l searchLimiter) yieldWorkerSlotWhile(f func()) {
-	<-l.workers
-	defer func() { l.workers <- struct{}{} }()
-	f()
-}
-
-// newSearchProgress describes how far back a search has read. Runs numbered below beforeNum are still unread.
-// oldestInScope is the last run that the search has to read.
-func newSearchProgress(v View, beforeNum uint64, oldestInScope *saltpeter.Run) api.SearchEnd {
-	if beforeNum <= oldestInScope.Num {
-		return api.SearchEnd{Complete: true}
-	}
-	return api.SearchEnd{
-		Before: beforeNum, Reached: api.Time(newestRunBeforeNumber(v, saltpeter.RunFilter{}, beforeNum).ClaimedMillis),
-	}
-}
 
 // runOutputScanner turns the unordered matching lines of an output search into one result per run, emitted newest run
 // first. T is the type of that result. If too many lines are buffered, the oldest runs are left for a later scan.
@@ -98,7 +48,7 @@ type runOutputScanner[T any] struct {
 	// Runs with numbers of at least completedFrom are completed. initialCompletedFrom is its value when the search
 	// began.
 	initialCompletedFrom, completedFrom uint64
-	floor                               uint64 // runs with lower numbers are deferred to the next scan
+	lowestInScan                        uint64 // runs with lower numbers are deferred to the next scan
 	pending                             btree.Map[uint64, *partiallyScannedRun[T]]
 	rejected                            map[uint64]bool  // runs that don't match the query
 	target                              saltpeter.Target // the target of the previous line
@@ -138,11 +88,11 @@ func (s *runOutputScanner[T]) scan(
 	s.completedFrom = newest.Num + 1
 	unreadable := 0
 	for s.completedFrom > oldest.Num && !s.stopped {
-		s.floor = oldest.Num
+		s.lowestInScan = oldest.Num
 		s.deferrals = 0
 		damaged, err := summarizer.service.Node.Scan(scanCtx, &grep.ScanRequest{
 			Matcher:    s,
-			MinRun:     s.floor,
+			MinRun:     s.lowestInScan,
 			MaxRun:     s.completedFrom - 1,
 			WantsRun:   s.wantsRun,
 			OnMatch:    s.handleLine,
@@ -156,7 +106,8 @@ func (s *runOutputScanner[T]) scan(
 	end := newSearchProgress(summarizer.View, s.completedFrom, oldest)
 	end.Unreadable = unreadable
 	end.Complete = end.Complete && unreadable == 0
-	end.Missing = summarizer.countMissingOutput(ctx, search, end.Before, func() { s.keepAlive(s.completedFrom) })
+	keepAlive := func() { s.keepAlive(s.completedFrom) }
+	end.Missing = summarizer.countMissingOutput(ctx, search, end.Before, keepAlive)
 	return end, nil
 }
 
@@ -176,7 +127,11 @@ func (s *runOutputScanner[T]) May(lines []byte) bool {
 
 // updateStoppedFlag sets s.stopped if the search is out of time or keepAlive returns false.
 func (s *runOutputScanner[T]) updateStoppedFlag() {
-	s.stopped = s.stopped || s.isOutOfTime() || !s.keepAlive(s.completedFrom)
+	if s.stopped || s.isOutOfTime() {
+		s.stopped = true
+		return
+	}
+	s.stopped = !s.keepAlive(s.completedFrom)
 }
 
 // isOutOfTime reports whether the search has passed its deadline. Until the search has finished its first run, the
@@ -186,13 +141,17 @@ func (s *runOutputScanner[T]) isOutOfTime() bool {
 		return false
 	}
 	overtime := time.Since(s.deadline)
-	if s.completedFrom < s.initialCompletedFrom {
+	hasCompletedARun := s.completedFrom < s.initialCompletedFrom
+	if hasCompletedARun {
 		return overtime > 0
 	}
 	return overtime > maxSearchOvertime
 }
 
-func (s *runOutputScanner[T]) wantsRun(run uint64) bool { return run >= s.floor && !s.rejected[run] }
+// wantsRun reports whether the current scan still needs the output of the run with the given number.
+func (s *runOutputScanner[T]) wantsRun(run uint64) bool {
+	return run >= s.lowestInScan && !s.rejected[run]
+}
 
 func (s *runOutputScanner[T]) handleLine(line grep.MatchedLine) {
 	entry := s.getOrAddPendingRun(line.Ref.Run)
@@ -217,10 +176,12 @@ func (s *runOutputScanner[T]) handleLine(line grep.MatchedLine) {
 }
 
 func (s *runOutputScanner[T]) addLine(entry *partiallyScannedRun[T], t *saltpeter.Target, line *grep.MatchedLine) {
-	grew := boolToInt(s.onLine(&entry.result, entry.run, t, line))
+	grew := s.onLine(&entry.result, entry.run, t, line)
 	entry.hasMatch = true
-	entry.buffered += grew
-	s.buffered += grew
+	if grew {
+		entry.buffered++
+		s.buffered++
+	}
 }
 
 // isOverBufferLimit reports whether the scanner holds too much in memory. That is so if it buffers more than
@@ -229,14 +190,18 @@ func (s *runOutputScanner[T]) isOverBufferLimit() bool {
 	if s.buffered > maxBufferedItems {
 		return true
 	}
-	return s.limit > 0 && s.pending.Len() > s.limit-s.emittedRuns+maxExtraPendingRuns
+	runsStillNeeded := s.limit - s.emittedRuns
+	return s.limit > 0 && s.pending.Len() > runsStillNeeded+maxExtraPendingRuns
 }
 
 // getOrAddPendingRun returns the buffer for a run's matching lines, and creates it if needed. It returns nil if the run
 // does not match the query, or is left for a later scan.
 func (s *runOutputScanner[T]) getOrAddPendingRun(num uint64) *partiallyScannedRun[T] {
-	if entry, ok := s.pending.Get(num); ok || !s.wantsRun(num) {
+	if entry, ok := s.pending.Get(num); ok {
 		return entry
+	}
+	if !s.wantsRun(num) {
+		return nil
 	}
 	run, ok := s.matcher.view.Run(num)
 	if !ok || !s.matcher.filter.Passes(run) || !s.matcher.matchesRemainingConditions(run, nil) {
@@ -249,45 +214,67 @@ func (s *runOutputScanner[T]) getOrAddPendingRun(num uint64) *partiallyScannedRu
 	return entry
 }
 
-// deferOldestRunToNextScan frees memory by dropping the oldest buffered run. The next scan reads that run again.
-//
-// Dropping runs one by one can be slow: if a file stores 100,000 small runs, oldest first, each would be buffered and
-// then dropped. So after every maxExtraPendingRuns calls, the older half of the remaining runs is deferred at once.
+// deferOldestRunToNextScan frees memory by dropping the oldest buffered run, and sometimes more. The next scan reads
+// the dropped runs again.
 func (s *runOutputScanner[T]) deferOldestRunToNextScan() {
 	oldest, _, _ := s.pending.Min()
-	s.floor = oldest + 1
+	s.lowestInScan = oldest + 1
+
+	// Dropping runs one by one can be slow. If a file stores 100,000 small runs, oldest first, each would be buffered
+	// and then dropped. So from time to time, give up the older half of the remaining runs at once.
 	s.deferrals++
-	if s.deferrals%maxExtraPendingRuns == 0 {
-		s.floor += (s.completedFrom - 1 - s.floor) / 2
+	if s.deferrals%deferralsPerHalving == 0 {
+		highestInScan := s.completedFrom - 1
+		s.lowestInScan += (highestInScan - s.lowestInScan) / 2
 	}
-	for num, entry, ok := s.pending.Min(); ok && num < s.floor; num, entry, ok = s.pending.Min() {
+
+	for {
+		num, entry, ok := s.pending.Min()
+		if !ok || num >= s.lowestInScan {
+			return
+		}
 		s.pending.Delete(num)
 		s.buffered -= entry.buffered
 	}
 }
 
-// emitCompletedRuns passes the fully scanned runs to the onRun callback, and reports whether the scan should continue.
-// A run is fully scanned if its number is greater than completedAbove.
+// emitCompletedRuns passes the buffered runs numbered above completedAbove to s.onRun, newest first. These runs must
+// have been searched completely. It reports whether the current scan should continue.
 func (s *runOutputScanner[T]) emitCompletedRuns(completedAbove uint64) bool {
 	clear(s.rejected)
+
+	// The callbacks may block, so let other searches work meanwhile.
 	s.limiter.yieldWorkerSlotWhile(func() {
 		for !s.stopped {
 			num, entry, ok := s.pending.Max()
 			if !ok || num <= completedAbove {
 				break
 			}
-			s.pending.Delete(num)
-			s.buffered -= entry.buffered
-			s.completedFrom = num
-			if entry.hasMatch {
-				s.emittedRuns++
-				s.stopped = !s.onRun(entry.run, &entry.result) || s.emittedRuns == s.limit
-			}
+			s.emitRun(num, entry)
 		}
-		if !s.stopped {
-			s.completedFrom = min(s.completedFrom, max(completedAbove+1, s.floor))
-			s.updateStoppedFlag()
+		if s.stopped {
+			return
 		}
+
+		// The runs without matching lines are completed too, except those that were left for the next scan.
+		lowestCompleted := max(completedAbove+1, s.lowestInScan)
+		s.completedFrom = min(s.completedFrom, lowestCompleted)
+		s.updateStoppedFlag()
 	})
-	return !s.stopped && s.completedFrom > s.floor
+	return !s.stopped && s.completedFrom > s.lowestInScan
+}
+
+// emitRun removes a completed run from the buffer, and passes it to s.onRun if it has a match. It stops the search if
+// no more runs are wanted.
+func (s *runOutputScanner[T]) emitRun(num uint64, entry *partiallyScannedRun[T]) {
+	s.pending.Delete(num)
+	s.buffered -= entry.buffered
+	s.completedFrom = num
+	if !entry.hasMatch {
+		return
+	}
+
+	s.emittedRuns++
+	wantsMore := s.onRun(entry.run, &entry.result)
+	s.stopped = !wantsMore || s.emittedRuns == s.limit
 }

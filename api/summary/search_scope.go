@@ -1,7 +1,6 @@
 package summary
 
 import (
-	"cmp"
 	"context"
 	"sort"
 	"time"
@@ -56,10 +55,11 @@ func (s *Search) oldestAndNewestRun(v View) (oldest, newest *saltpeter.Run) {
 	if newest == nil {
 		return nil, nil
 	}
-	lowest := sort.Search(int(newest.Num), func(n int) bool {
-		return newestRunBeforeNumber(v, filter, uint64(n)+1) != nil
-	})
-	return newestRunBeforeNumber(v, filter, uint64(lowest)+1), newest
+
+	// A View iterates only from newer to older runs, so find the oldest by binary search.
+	newestUpTo := func(num int) *saltpeter.Run { return newestRunBeforeNumber(v, filter, uint64(num)+1) }
+	oldestNum := sort.Search(int(newest.Num), func(num int) bool { return newestUpTo(num) != nil })
+	return newestUpTo(oldestNum), newest
 }
 
 // reportHistoryStart adds a warning to end if the search reaches back further than the stored history. It then sets
@@ -68,12 +68,16 @@ func (s *Search) oldestAndNewestRun(v View) (oldest, newest *saltpeter.Run) {
 // Some jobs keep a shorter history than the rest. end.ShorterJobs counts how many of them lack part of the searched
 // period.
 func (s *Search) reportHistoryStart(v View, end *api.SearchEnd) {
-	from, shorter := historyStart(v, &s.RunQuery)
+	from, laterStartByJob := historyStart(v, &s.RunQuery)
 	if int64(from) > s.SinceMillis {
 		end.HistoryFrom = from
 	}
-	for _, jobFrom := range shorter {
-		end.ShorterJobs += boolToInt(int64(jobFrom) > s.SinceMillis)
+
+	// Some jobs keep a shorter history than the rest. Count those that lack a part of the searched period.
+	for _, jobFrom := range laterStartByJob {
+		if int64(jobFrom) > s.SinceMillis {
+			end.ShorterJobs++
+		}
 	}
 }
 
@@ -85,11 +89,17 @@ func (s *Search) reportHistoryStart(v View, end *api.SearchEnd) {
 func (s *Summarizer) countMissingOutput(
 	ctx context.Context, search *Search, lowestNum uint64, keepAlive func(),
 ) api.MissingOutput {
+	timeout := missingCountTimeout
+	if search.Budget != 0 {
+		timeout = min(timeout, search.Budget)
+	}
+	deadline := time.Now().Add(timeout)
+
 	var missing api.MissingOutput
-	deadline := time.Now().Add(min(cmp.Or(search.Budget, missingCountTimeout), missingCountTimeout))
 	q := search.RunQuery
 	q.base.OutputDropped = true
-	for before := search.Before; ; {
+	before := search.Before
+	for {
 		before = q.walkOneBatch(s.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 			if r.Num < lowestNum {
 				return false
@@ -116,4 +126,14 @@ func countRunWithMissingOutput(missing *api.MissingOutput, r *saltpeter.Run) {
 	} else {
 		missing.Deleted++
 	}
+}
+
+// newSearchProgress returns a report of how far back a search has read. The runs numbered below beforeNum are still
+// unread. oldestInScope is the oldest run that the search has to read.
+func newSearchProgress(v View, beforeNum uint64, oldestInScope *saltpeter.Run) api.SearchEnd {
+	if beforeNum <= oldestInScope.Num {
+		return api.SearchEnd{Complete: true}
+	}
+	newestUnread := newestRunBeforeNumber(v, saltpeter.RunFilter{}, beforeNum)
+	return api.SearchEnd{Before: beforeNum, Reached: api.Time(newestUnread.ClaimedMillis)}
 }

@@ -1,7 +1,6 @@
 package summary
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -31,7 +30,9 @@ func (b *skippedRunCounts) add(r *saltpeter.Run) {
 	}
 	at := r.ClaimedMillis / 1000
 	skip := b.byJobAndText[r.Job][r.Text]
-	skip.First = min(cmp.Or(skip.First, at), at)
+	if skip.First == 0 || at < skip.First {
+		skip.First = at
+	}
 	skip.Last = max(skip.Last, at)
 	skip.Count++
 	b.byJobAndText[r.Job][r.Text] = skip
@@ -46,7 +47,8 @@ func (b *skippedRunCounts) summarize(jobs []*jobWithHistory) (summaries []api.Sk
 			if groupByText[text] == nil {
 				groupByText[text] = newSkippedStartGroup(stateSkipped, j)
 			}
-			groupByText[text].add(j, &skip, 0)
+			const sinceAlways = 0
+			groupByText[text].add(j, &skip, sinceAlways)
 		}
 	}
 	for _, text := range slices.Sorted(maps.Keys(groupByText)) {
@@ -76,7 +78,9 @@ func (s *Summarizer) countSkippedRuns(group string, since time.Time) *skippedRun
 		reads[r.Job]++
 		if r.Class() == saltpeter.ClassSkipped {
 			blocked.add(r)
-			blocked.isIncomplete = blocked.isIncomplete || reads[r.Job] == maxEmptyRunsPerJob
+			if reads[r.Job] == maxEmptyRunsPerJob {
+				blocked.isIncomplete = true
+			}
 		}
 		return true
 	})

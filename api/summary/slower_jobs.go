@@ -49,7 +49,7 @@ func (s *Summarizer) findSlowerJobs(allJobs []*jobWithHistory) map[string]jobSlo
 	}
 	slices.SortFunc(expired, func(a, b string) int { return current[a].checkedAt.Compare(current[b].checkedAt) })
 	for _, name := range expired[:min(len(expired), maxTrendsPerList)] {
-		current[name] = jobSlowdownCheck{s.jobDurationTrend(name).SlowerThan, s.Now}
+		current[name] = jobSlowdownCheck{slowerThan: s.jobDurationTrend(name).SlowerThan, checkedAt: s.Now}
 	}
 	cache.byJob = current
 	return current

@@ -9,80 +9,6 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-const maxRevisionsListed = 20
-
-// Config returns the active configuration, its recent revisions, and the problems in this node's files.
-func (s *Summarizer) Config(ctx context.Context) api.ConfigDetail {
-	node := s.service.Node.Status(ctx)
-	out := api.ConfigDetail{ConfigInfo: configInfo(s.View, &node), Texts: []string{}, History: []api.Revision{}}
-	for _, p := range node.Problems {
-		out.Texts = append(out.Texts, s.service.Show(p))
-	}
-	for _, r := range slices.Backward(s.View.History()) {
-		if len(out.History) < maxRevisionsListed {
-			out.History = append(out.History, RevisionOf(&r))
-		}
-	}
-	return out
-}
-
-func (s *Summarizer) feedReaderStatuses() []api.Reader {
-	out := []api.Reader{}
-	_, next := s.service.Node.Events().Bounds()
-	for _, r := range s.View.Readers() {
-		// Skip channels and heartbeats, because their event backlog means nothing to users. [Summarizer.Notifications]
-		// reports their status.
-		if saltpeter.IsChannelReader(r.Name) || r.Name == saltpeter.ReaderHeartbeat {
-			continue
-		}
-		reader := api.Reader{
-			Name:    r.Name,
-			Next:    r.Next,
-			Moved:   api.Time(r.Millis),
-			Refused: r.Refused,
-			Refusal: r.Refusal,
-			Dropped: r.Dropped,
-			Problem: r.Problem,
-			Since:   api.Time(r.Since),
-		}
-		if next > r.Next {
-			reader.Behind = next - r.Next
-			err := s.service.Node.Events().Events(r.Next, func(e saltpeter.Event) bool {
-				reader.Oldest = api.Time(e.Millis)
-				return false
-			})
-			if err != nil {
-				s.service.Log.Debug("failed to read the oldest undelivered event", "reader", r.Name, "err", err)
-			}
-		}
-		out = append(out, reader)
-	}
-	return append(out, sinksAwaitingClusterUpgrade(s.View)...)
-}
-
-// sinksAwaitingClusterUpgrade returns the status of the configured Elasticsearch and OpenSearch servers that receive no
-// events yet. Saltpeter's first release can't track which events were delivered. Delivery therefore begins only after
-// every node has been upgraded.
-func sinksAwaitingClusterUpgrade(v View) (out []api.Reader) {
-	settings := v.Settings()
-	for _, server := range [...]struct{ name, address string }{
-		{saltpeter.ReaderElasticsearch, settings.Elasticsearch}, {saltpeter.ReaderOpensearch, settings.Opensearch},
-	} {
-		if server.address != "" &&
-			!slices.ContainsFunc(v.Readers(), func(r saltpeter.FeedReader) bool { return r.Name == server.name }) {
-			out = append(out, api.Reader{Name: server.name, Problem: "every node has to be upgraded first"})
-		}
-	}
-	return out
-}
-
-func shadowModeStatus(settings *saltpeter.Settings) *api.Shadow {
-	if !settings.Shadow {
-		return nil
-	}
-	return &api.Shadow{TakenOver: append([]string{}, settings.TakenOver...)}
-}
-
 // Status returns the status of the node, its cluster and the replicated state. The caller must fill in the Salt masters
 // and the certificate.
 func (s *Summarizer) Status(ctx context.Context) api.Status {
@@ -139,9 +65,33 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 			status.Jobs.Paused++
 		}
 	}
-	v.Unfinished(func(*saltpeter.Run) bool { status.Runs.Unfinished++; return true })
-	v.Runs(0, func(r *saltpeter.Run) bool { status.Runs.Last = runToAPIOrNil(r); return false })
+
+	for range v.Unfinished {
+		status.Runs.Unfinished++
+	}
+	v.Runs(fromNewestRun, func(r *saltpeter.Run) bool {
+		status.Runs.Last = runToAPIOrNil(r)
+		return false
+	})
 	return status
+}
+
+// maxRevisionsListed limits how many recent revisions of the configuration [Summarizer.Config] lists.
+const maxRevisionsListed = 20
+
+// Config returns the active configuration, its recent revisions, and the problems in this node's files.
+func (s *Summarizer) Config(ctx context.Context) api.ConfigDetail {
+	node := s.service.Node.Status(ctx)
+	out := api.ConfigDetail{ConfigInfo: configInfo(s.View, &node), Texts: []string{}, History: []api.Revision{}}
+	for _, p := range node.Problems {
+		out.Texts = append(out.Texts, s.service.Show(p))
+	}
+	for _, r := range slices.Backward(s.View.History()) {
+		if len(out.History) < maxRevisionsListed {
+			out.History = append(out.History, RevisionOf(&r))
+		}
+	}
+	return out
 }
 
 func configInfo(v View, node *NodeStatus) api.ConfigInfo {
@@ -160,12 +110,21 @@ func configInfo(v View, node *NodeStatus) api.ConfigInfo {
 // CountConfigErrors returns the number of errors in the node's configuration files.
 func (s *NodeStatus) CountConfigErrors() (count int) {
 	for _, p := range s.Problems {
-		count += boolToInt(isErrorLevel(p))
+		if isErrorLevel(p) {
+			count++
+		}
 	}
 	return count
 }
 
 func isErrorLevel(p saltpeter.Problem) bool { return p.Level == "error" }
+
+func shadowModeStatus(settings *saltpeter.Settings) *api.Shadow {
+	if !settings.Shadow {
+		return nil
+	}
+	return &api.Shadow{TakenOver: append([]string{}, settings.TakenOver...)}
+}
 
 func timeOrNull(t time.Time) api.Time {
 	if t.IsZero() {

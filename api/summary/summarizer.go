@@ -10,7 +10,6 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/internal/cache"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
 // Config holds the dependencies of a [Service]. Node, Now and Log are required.
@@ -40,6 +39,9 @@ type Service struct {
 	actionEvents   userActionEventCache
 }
 
+// allowStale makes [Node.Read] return the node's local copy of the state, without waiting for the leader.
+const allowStale = true
+
 // New returns a Service for cfg. It starts no goroutines.
 func New(cfg Config) *Service {
 	if cfg.Show == nil {
@@ -51,7 +53,7 @@ func New(cfg Config) *Service {
 		searchLimiter:  newSearchLimiter(),
 		failedMachines: cache.New[runResultsCacheKey, []string](maxCachedRuns),
 		index: index.New(cfg.Touched, func(ctx context.Context) (index.View, error) {
-			return cfg.Node.Read(ctx, true)
+			return cfg.Node.Read(ctx, allowStale)
 		}),
 	}
 }
@@ -103,51 +105,4 @@ func (s *Service) SummarizerFor(v View) *Summarizer {
 	summarizer.failingByGroup = sync.OnceValue(summarizer.countFailingJobs)
 	summarizer.directFollowers = sync.OnceValue(summarizer.indexDependentJobs)
 	return summarizer
-}
-
-// isFailing reports whether a job has a failure that no later success has cleared. The failure may be on one machine,
-// or of the job as a whole. Every list and count of failing jobs uses it.
-func isFailing(j *saltpeter.JobStatus) bool {
-	if j.LastEnd == nil {
-		return false
-	}
-	// A run on named machines that left no failure behind has failed only on names that the job doesn't match.
-	last := j.LastEnd
-	failedOnWrongNames := last.Counts[saltpeter.NotStarted] > 0 && len(last.Machines) > 0 && len(j.FailsOn) == 0
-	return (index.IsJobFailure(last) && !failedOnWrongNames) || len(failingMachineNames(j)) > 0
-}
-
-// NextStartTimes returns the time of each job's next start, or 0 for a job without one. Use it when the full job
-// summaries are not needed.
-func (s *Summarizer) NextStartTimes(ctx context.Context, jobs []*saltpeter.JobStatus) ([]api.Time, error) {
-	names := make([]string, len(jobs))
-	for i, j := range jobs {
-		names[i] = j.Job.Name
-	}
-	histories, err := s.service.index.Jobs(ctx, names, s.View.Index())
-	if err != nil {
-		return nil, err
-	}
-	next := make([]api.Time, len(jobs))
-	for i, j := range jobs {
-		next[i] = s.nextStartOf(j, histories[i].Usual)
-	}
-	return next, nil
-}
-
-// nextStartOf returns the job's next start that is not expected to be skipped, or 0 if there is none. It accounts for
-// maintenance windows and pauses, and assumes that an unfinished run takes the usual duration.
-func (s *Summarizer) nextStartOf(j *saltpeter.JobStatus, usual time.Duration) api.Time {
-	after := s.Now.Unix()
-	r := j.LastRun
-	hasUnfinishedFullRun := r != nil && !r.State.Final() && len(r.Machines) == 0
-	if hasUnfinishedFullRun && j.Active > 0 && !j.Job.MayOverlap() && usual > 0 {
-		after = max(after, (index.RunStartMillis(r)+usual.Milliseconds())/1000)
-	}
-	next, due := nextStartOutsideMaintenance(cronexpr.CompileCached(&j.Job.Schedule),
-		s.windows.forJob(j.Job.Name, j.Job.Group), after)
-	if !due {
-		return 0
-	}
-	return unixSecondsToAPITime(next)
 }

@@ -2,44 +2,59 @@ package summary
 
 import "github.com/syscollective/saltpeter"
 
-// findSuspectMachines maps each failing job to the machine that is probably at fault. Jobs without a suspect are
-// omitted.
-//
-// A suspect must be the job's only failing machine. One of these must also be true:
-//   - The machine doesn't respond.
-//   - The job succeeds on other machines.
-//   - Several jobs fail with the same message, all of them on this machine.
+// findSuspectMachines maps each failing job to the machine that is probably at fault. It omits the jobs for which no
+// single machine stands out.
 func (s *Summarizer) findSuspectMachines(jobs []*failingJobAnalysis) map[*failingJobAnalysis]string {
-	type messageOnMachine struct{ key, machine string }
-	jobsWithMessage := map[string]int{}
-	jobsWithMessageOnMachine := map[messageOnMachine]int{}
-	for _, job := range jobs {
-		m := job.failureMessageOnMachine("")
-		if m == nil {
-			continue
-		}
-		jobsWithMessage[m.Key]++
-		if !m.SeveralMachines {
-			jobsWithMessageOnMachine[messageOnMachine{m.Key, m.Machine}]++
-		}
-	}
-	hasLocalMessage := func(job *failingJobAnalysis) bool {
-		m := job.failureMessageOnMachine("")
-		return m != nil && jobsWithMessage[m.Key] > 1 &&
-			jobsWithMessage[m.Key] == jobsWithMessageOnMachine[messageOnMachine{m.Key, m.Machine}]
-	}
+	messages := countMainMessages(jobs)
 	suspects := map[*failingJobAnalysis]string{}
 	for _, job := range jobs {
+		// A suspect must be the job's only failing machine.
 		if len(job.failures) != 1 {
 			continue
 		}
 		f := job.failures[0]
-		isSilent := f.state == saltpeter.Unreachable.String() || f.state == saltpeter.Lost.String()
-		if isSilent || s.succeedsOnSomeMachine(&job.JobStatus) || hasLocalMessage(job) {
+
+		// There must also be a sign that the problem lies with the machine, rather than with the job.
+		isUnresponsive := f.state == saltpeter.Unreachable.String() || f.state == saltpeter.Lost.String()
+		if isUnresponsive || s.succeedsOnSomeMachine(&job.JobStatus) || messages.isSharedOnOneMachine(job) {
 			suspects[job] = f.machine
 		}
 	}
 	return suspects
+}
+
+// mainMessageCounts counts failing jobs by their most frequent failure message. Similar messages have the same key.
+type mainMessageCounts struct {
+	total        map[string]int           // all jobs with the message
+	onOneMachine map[messageOnMachine]int // the jobs that have the message on this machine only
+}
+
+type messageOnMachine struct{ key, machine string }
+
+func countMainMessages(jobs []*failingJobAnalysis) mainMessageCounts {
+	counts := mainMessageCounts{total: map[string]int{}, onOneMachine: map[messageOnMachine]int{}}
+	for _, job := range jobs {
+		m := job.failureMessageOnMachine(anyMachine)
+		if m == nil {
+			continue
+		}
+		counts.total[m.Key]++
+		if !m.SeveralMachines {
+			counts.onOneMachine[messageOnMachine{m.Key, m.Machine}]++
+		}
+	}
+	return counts
+}
+
+// isSharedOnOneMachine reports whether other jobs fail with the same message as job, and all of them have that message
+// only on the same machine.
+func (c mainMessageCounts) isSharedOnOneMachine(job *failingJobAnalysis) bool {
+	m := job.failureMessageOnMachine(anyMachine)
+	if m == nil {
+		return false
+	}
+	total := c.total[m.Key]
+	return total > 1 && total == c.onOneMachine[messageOnMachine{m.Key, m.Machine}]
 }
 
 // succeedsOnSomeMachine reports whether the job recently succeeded on at least one machine. It checks the last finished

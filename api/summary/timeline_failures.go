@@ -4,75 +4,65 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
-// maxCauseReads limits how many machines' failure messages are read to find a run's most frequent cause of failure.
-const maxCauseReads = 300
+// timelineFailureEvents turns the failed runs of the jobs in lanes into timeline events. Runs with the same job and
+// cause of failure share one event.
+func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelineJobHistory) []api.TimelineEvent {
+	runs := s.readFailureCauses(ctx, lanes)
+	unifyEquivalentCauses(runs)
 
-// mainFailureCause is the most frequent cause among the failures of a run. It is not modified once it is built.
-type mainFailureCause struct {
-	*failure.Cause
-	others     int  // number of other causes
-	isComplete bool // all failed machines were read
-	isTimedOut bool // the deadline passed while the machines were read
-}
-
-// mainCauseOf returns the most frequent cause of failure among the machines of the failed run r. If the reader's
-// deadline has passed, the result covers only the machines read so far, and its message may be empty.
-func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainFailureCause {
-	key := runResultsCacheKeyOf(r)
-	if cause, ok := l.service.tails.mainCauses.Get(key); ok {
-		return cause
+	type seriesKey struct {
+		job    string
+		kind   failure.Kind
+		unread bool
 	}
-	var tally failure.CauseCounter
-	reads, isReadable := 0, true
-	isFailure := func(state saltpeter.TargetState) bool { return index.IsFailureInRun(r, state) }
-	findTargetsInState(l.view, r.Num, isFailure, func(t saltpeter.Target) bool {
-		if failure.WasCanceledBeforeStart(&t) {
-			return true
+	byKey := map[seriesKey]*sameCauseFailures{}
+	var ordered []*sameCauseFailures
+	for _, r := range runs {
+		// Runs that were not read in time are grouped by their job and state only.
+		if r.cause.isTimedOut {
+			r.cause = placeholderFailureCause(r.run)
 		}
-		_, isReadable = l.outputTailOf(&t)
-		if isReadable || reads == 0 {
-			tally.Add(t.Machine, t.State.String(), t.Code, l.messageOf(&t))
+		key := seriesKey{job: r.run.Job, kind: r.cause.Kind, unread: r.cause.isTimedOut}
+		if byKey[key] == nil {
+			byKey[key] = &sameCauseFailures{}
+			ordered = append(ordered, byKey[key])
 		}
-		reads++
-		return isReadable && reads < maxCauseReads
-	})
-	if reads == 0 {
-		tally.Add("", r.State.String(), 0, sanitizeLine(r.Text))
+		byKey[key].addOlderRun(r.run, r.cause)
 	}
-	causes := tally.Causes()
-	cause := mainFailureCause{
-		Cause: causes[0], others: len(causes) - 1, isComplete: isReadable && reads < maxCauseReads,
-		isTimedOut: !isReadable && !time.Now().Before(l.deadline),
+
+	events := make([]api.TimelineEvent, len(ordered))
+	for i, series := range ordered {
+		events[i] = series.event
 	}
-	if isReadable {
-		l.service.tails.mainCauses.Add(key, cause)
-	}
-	return cause
+	return events
 }
 
-// mainCauseWithinDeadline returns the most frequent cause of failure in r. After the reader's deadline, it returns a
-// placeholder for large runs that are not cached. Merely listing the failed machines of a large run takes about a
-// millisecond.
-func (l *lastOutputLineReader) mainCauseWithinDeadline(r *saltpeter.Run) mainFailureCause {
-	_, isCached := l.service.tails.mainCauses.Get(runResultsCacheKeyOf(r))
-	if !isCached && r.Counts.Total() >= minCachedRunSize && time.Now().After(l.deadline) {
-		return placeholderFailureCause(r)
-	}
-	return l.mainCauseOf(r)
-}
+// readFailureCauses returns up to maxFailureReads failed runs of the jobs in lanes, each with its main cause of
+// failure. The runs of each job are listed newest first.
+func (s *Summarizer) readFailureCauses(ctx context.Context, lanes []*timelineJobHistory) (runs []runWithCause) {
+	lastLines := s.newLastOutputLineReader(ctx)
 
-// placeholderFailureCause returns a placeholder cause for the failed run r. It is used when there was no time to read
-// r's failure messages.
-func placeholderFailureCause(r *saltpeter.Run) mainFailureCause {
-	return mainFailureCause{Cause: failure.NewCause("", r.State.String(), 0, ""), isTimedOut: true}
+	// Time is limited, so read one run of each job per round. This keeps one constantly failing job from hiding the
+	// rest.
+	remaining := slices.Clone(lanes)
+	for round := 0; len(remaining) > 0 && len(runs) < maxFailureReads; round++ {
+		isExhausted := func(lane *timelineJobHistory) bool { return len(lane.failedRuns) <= round }
+		remaining = slices.DeleteFunc(remaining, isExhausted)
+		for _, lane := range remaining {
+			if len(runs) == maxFailureReads {
+				break
+			}
+			r, _ := s.View.Run(lane.failedRuns[round])
+			runs = append(runs, runWithCause{run: r, cause: lastLines.mainCauseWithinDeadline(r)})
+		}
+	}
+	return runs
 }
 
 // runWithCause is a failed run and its main cause.
@@ -103,65 +93,32 @@ type sameCauseFailures struct {
 	cause failure.Cause
 }
 
-// timelineFailureEvents turns failed runs into timeline events. Runs with the same job and cause of failure share one
-// event.
-//
-// Time is limited, so it visits the jobs round-robin, newest run first. This keeps one constantly failing job from
-// hiding the rest. Runs still unread at the deadline share one event per job.
-func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelineJobHistory) []api.TimelineEvent {
-	type seriesKey struct {
-		job    string
-		kind   failure.Kind
-		unread bool
-	}
-	lastLines := s.newLastOutputLineReader(ctx)
-	var runs []runWithCause
-	lanes = slices.Clone(lanes)
-	for round := 0; len(lanes) > 0 && len(runs) < maxFailureReads; round++ {
-		lanes = slices.DeleteFunc(lanes, func(lane *timelineJobHistory) bool { return len(lane.failedRuns) <= round })
-		for _, lane := range lanes[:min(len(lanes), maxFailureReads-len(runs))] {
-			r, _ := s.View.Run(lane.failedRuns[round])
-			runs = append(runs, runWithCause{r, lastLines.mainCauseWithinDeadline(r)})
-		}
-	}
-	unifyEquivalentCauses(runs)
-	byKey := map[seriesKey]*sameCauseFailures{}
-	var ordered []*sameCauseFailures
-	for _, r := range runs {
-		if r.cause.isTimedOut {
-			r.cause = placeholderFailureCause(r.run)
-		}
-		key := seriesKey{r.run.Job, r.cause.Kind, r.cause.isTimedOut}
-		if byKey[key] == nil {
-			byKey[key] = &sameCauseFailures{}
-			ordered = append(ordered, byKey[key])
-		}
-		byKey[key].addOlderRun(r.run, r.cause)
-	}
-	events := make([]api.TimelineEvent, len(ordered))
-	for i, series := range ordered {
-		events[i] = series.event
-	}
-	return events
-}
-
+// addOlderRun adds the failed run r to the event. r must be older than the runs added so far.
 func (s *sameCauseFailures) addOlderRun(r *saltpeter.Run, cause mainFailureCause) {
-	e := &s.event
-	at := cmp.Or(unixSecondsToAPITime(r.Tick), api.Time(r.ClaimedMillis))
-	if e.N == 0 {
-		*e = api.TimelineEvent{
-			State: cause.State, Last: at, Jobs: []string{r.Job}, JobCount: 1, Run: r.ID, Failed: true,
-			Unread: cause.isTimedOut,
+	event := &s.event
+	at := cmp.Or(unixSecondsToAPITime(r.Tick), api.Time(r.ClaimedMillis)) // Tick is the scheduled time, if any
+	if event.N == 0 {
+		*event = api.TimelineEvent{
+			State:    cause.State,
+			Last:     at,
+			Jobs:     []string{r.Job},
+			JobCount: 1,
+			Run:      r.ID,
+			Failed:   true,
+			Unread:   cause.isTimedOut,
 		}
 	}
-	e.N++
-	e.First = at
-	e.OtherMessages = max(e.OtherMessages, cause.others)
+	event.N++
+	event.First = at
+	event.OtherMessages = max(event.OtherMessages, cause.others)
 	s.cause.Merge(cause.Cause)
-	e.Line = s.cause.Text()
-	isCountTrue := e.N == 1 && cause.isComplete
-	if isCountTrue || !s.cause.SeveralMachines {
-		e.Line = joinMachineAndMessage(s.cause.DescribeMachines(), e.Line)
+
+	// Begin the message with the machine's name if there is only one machine, or with the number of machines if that
+	// number is exact. It is exact only for a single run that was read completely.
+	event.Line = s.cause.Text()
+	isMachineCountExact := event.N == 1 && cause.isComplete
+	if isMachineCountExact || !s.cause.SeveralMachines {
+		event.Line = joinMachineAndMessage(s.cause.DescribeMachines(), event.Line)
 	}
 }
 
@@ -170,27 +127,4 @@ func joinMachineAndMessage(machine, message string) string {
 		return machine + message
 	}
 	return machine + ": " + message
-}
-
-func causeOfFirstFailure(f *api.FirstFailure) *failure.Cause {
-	return failure.NewCause(f.Machine, f.State, f.Code, f.Line)
-}
-
-// SameFailure reports whether two runs failed with the same state and exit code, and with similar messages.
-func SameFailure(a, b *api.FirstFailure) bool {
-	return a != nil && b != nil && causeOfFirstFailure(a).Kind == causeOfFirstFailure(b).Kind
-}
-
-// CommonFailure merges failures into a single description. They must all be alike, as [SameFailure] defines it. The
-// result names a machine only if they all happened on that machine.
-func CommonFailure(failures []*api.FirstFailure) *api.FirstFailure {
-	var cause failure.Cause
-	for _, f := range failures {
-		cause.Merge(causeOfFirstFailure(f))
-	}
-	common := &api.FirstFailure{State: cause.State, Code: cause.Code, Line: cause.Text()}
-	if !cause.SeveralMachines {
-		common.Machine = cause.Machine
-	}
-	return common
 }

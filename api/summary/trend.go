@@ -32,43 +32,55 @@ const weeksPerMonth = 4
 func (s *Summarizer) jobDurationTrend(job string) *api.Trend {
 	out := &api.Trend{}
 	filter := saltpeter.RunFilter{Job: job, State: isRunOK}
-	last := newestRunBeforeNumber(s.View, filter, 0)
-	if last == nil {
+	lastOK := findNewestRun(s.View, filter)
+	if lastOK == nil {
 		return out
 	}
-	currentSamples := s.sampleDurations(filter, last)
-	out.LastOK = new(basicRunSummary(last, 0))
-	if j, ok := s.View.Job(job); ok {
-		out.LastOKPartial = isRunOnMachineSubset(last) && last.EndedMillis > j.LastSuccessMillis
-	}
+
+	currentSamples := s.sampleDurations(filter, lastOK)
 	out.NowMillis = median(currentSamples)
-	for weeks := 1; weeks <= weeksPerMonth; weeks++ {
-		filter.UntilMillis = s.Now.Add(-time.Duration(weeks) * week).UnixMilli()
-		last = newestRunBeforeNumber(s.View, filter, last.Num+1)
-		if last == nil {
+	out.LastOK = new(basicRunSummary(lastOK, unknownUsualDuration))
+	if j, ok := s.View.Job(job); ok {
+		out.LastOKPartial = isRunOnMachineSubset(lastOK) && lastOK.EndedMillis > j.LastSuccessMillis
+	}
+
+	// Compare with each of the past weeks. If the job was faster in several of them, report the earliest.
+	pastRun := lastOK
+	for weeksAgo := 1; weeksAgo <= weeksPerMonth; weeksAgo++ {
+		filter.UntilMillis = s.Now.Add(-time.Duration(weeksAgo) * week).UnixMilli()
+		pastRun = newestRunBeforeNumber(s.View, filter, pastRun.Num+1)
+		if pastRun == nil {
 			break
 		}
-		if last.ClaimedMillis < filter.UntilMillis-week.Milliseconds() {
-			continue // the run is too old to represent that time
+		if pastRun.ClaimedMillis < filter.UntilMillis-week.Milliseconds() {
+			continue // the run is too old to represent that week
 		}
-		pastSamples := s.sampleDurations(filter, last)
+
+		pastSamples := s.sampleDurations(filter, pastRun)
 		pastMillis := median(pastSamples)
 		period := "month"
-		switch weeks {
+		switch weeksAgo {
 		case 1:
 			out.WeekAgoMillis = pastMillis
 			period = "week"
 		case weeksPerMonth:
 			out.MonthAgoMillis = pastMillis
 		}
-		enoughSamples := min(len(currentSamples), len(pastSamples)) >= minSamples
-		if enoughSamples && 2*out.NowMillis >= 3*pastMillis && out.NowMillis-pastMillis >= minSlowdown.Milliseconds() {
+
+		hasEnoughSamples := len(currentSamples) >= minSamples && len(pastSamples) >= minSamples
+		if hasEnoughSamples && isClearlySlower(out.NowMillis, pastMillis) {
 			out.SlowerThan = period
-			out.FasterWeeksAgo = weeks
+			out.FasterWeeksAgo = weeksAgo
 			out.FasterMillis = pastMillis
 		}
 	}
 	return out
+}
+
+// isClearlySlower reports whether a job's duration has grown by at least 50%, and by at least minSlowdown.
+func isClearlySlower(nowMillis, pastMillis int64) bool {
+	increase := nowMillis - pastMillis
+	return 2*increase >= pastMillis && increase >= minSlowdown.Milliseconds()
 }
 
 func isRunOK(state saltpeter.RunState) bool { return state == saltpeter.RunOK }
@@ -85,7 +97,8 @@ func (s *Summarizer) sampleDurations(f saltpeter.RunFilter, r *saltpeter.Run) (s
 			break
 		}
 		if len(r.Machines) == 0 { // a run on only some of the job's machines may be much shorter
-			samples = append(samples, max(r.EndedMillis-index.RunStartMillis(r), 1))
+			duration := r.EndedMillis - index.RunStartMillis(r)
+			samples = append(samples, max(duration, 1)) // 0 would mean an unknown duration
 		}
 		if len(samples) >= consecutiveSamples {
 			f.UntilMillis = r.ClaimedMillis - time.Hour.Milliseconds()

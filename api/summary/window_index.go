@@ -46,9 +46,11 @@ func (x *maintenanceWindowIndex) forJob(job, group string) (found []*saltpeter.W
 	if len(x.exact) == 0 && len(x.patterns) == 0 {
 		return nil
 	}
-	for _, key := range []maintenanceWindowKey{
-		{saltpeter.ScopeAll, ""}, {saltpeter.ScopeGroup, group}, {saltpeter.ScopeJob, job},
-	} {
+
+	keys := []maintenanceWindowKey{
+		{scope: saltpeter.ScopeAll}, {saltpeter.ScopeGroup, group}, {saltpeter.ScopeJob, job},
+	}
+	for _, key := range keys {
 		found = append(found, x.exact[key]...)
 	}
 	for _, w := range x.patterns {
@@ -59,16 +61,17 @@ func (x *maintenanceWindowIndex) forJob(job, group string) (found []*saltpeter.W
 	return found
 }
 
-// activeForJob returns the maintenance window and the pause that block a job now. Each is nil if there is none. If
-// several apply, it returns the one that ends last.
+// activeForJob returns the maintenance window and the pause that block a job now. Each result is nil if there is none.
+// Of several maintenance windows, or several pauses, it returns the one that ends last.
 func (x *maintenanceWindowIndex) activeForJob(job, group string) (maintenance, pause *saltpeter.Window) {
 	for _, w := range x.forJob(job, group) {
-		current := &maintenance
-		if w.Pause {
-			current = &pause
+		if !w.ActiveAt(x.nowMillis) {
+			continue
 		}
-		if w.ActiveAt(x.nowMillis) && (*current == nil || endsLater(w, *current)) {
-			*current = w
+		if w.Pause {
+			pause = laterEnding(pause, w)
+		} else {
+			maintenance = laterEnding(maintenance, w)
 		}
 	}
 	return maintenance, pause
@@ -82,7 +85,8 @@ func (x *maintenanceWindowIndex) activeForMachine(machine string) *saltpeter.Win
 // forMachineAt returns a maintenance window that covers machine at a future time, given in Unix milliseconds. It
 // returns nil if there is none.
 func (x *maintenanceWindowIndex) forMachineAt(machine string, millis int64) *saltpeter.Window {
-	for _, w := range slices.Concat(x.exact[maintenanceWindowKey{saltpeter.ScopeMachine, machine}], x.patterns) {
+	key := maintenanceWindowKey{saltpeter.ScopeMachine, machine}
+	for _, w := range slices.Concat(x.exact[key], x.patterns) {
 		if w.CoversMachine(machine) && w.ActiveAt(millis) {
 			return w
 		}
@@ -93,27 +97,77 @@ func (x *maintenanceWindowIndex) forMachineAt(machine string, millis int64) *sal
 // farFuture is a timestamp that is later than any start.
 const farFuture = int64(1) << 62
 
-// endsLater reports whether a ends after b. A window without an end is later than any window that has one.
-func endsLater(a, b *saltpeter.Window) bool {
-	return b.End() != 0 && (a.End() == 0 || a.End() > b.End())
+// laterEnding returns the window that ends later, or current if they end together. A window without an end counts as
+// the latest. current may be nil.
+func laterEnding(current, candidate *saltpeter.Window) *saltpeter.Window {
+	switch {
+	case current == nil:
+		return candidate
+	case current.End() == 0:
+		return current
+	case candidate.End() == 0 || candidate.End() > current.End():
+		return candidate
+	default:
+		return current
+	}
 }
 
 // nextStartOutsideMaintenance returns the first scheduled time after afterUnix that no maintenance window or pause
-// covers. Times are in Unix seconds. It returns false if there is none.
+// covers. Times are in Unix seconds. due is false if there is no such time.
 func nextStartOutsideMaintenance(
 	schedule *cronexpr.Schedule, windows []*saltpeter.Window, afterUnix int64,
-) (int64, bool) {
-	at, due := schedule.NextUnix(afterUnix)
-	for i := 0; due && i < len(windows); i++ {
-		w := windows[i]
-		if !w.ActiveAt(at * 1000) {
-			continue
+) (atUnix int64, due bool) {
+	atUnix, due = schedule.NextUnix(afterUnix)
+	for due {
+		w := findWindowActiveAt(windows, atUnix*1000)
+		if w == nil {
+			break
 		}
 		if w.End() == 0 {
-			return 0, false
+			return 0, false // the window never ends
 		}
-		at, due = schedule.NextUnix((w.End()+999)/1000 - 1) // a tick exactly at the end of a window is not blocked
-		i = -1                                              // start over, because another window may cover the new tick
+
+		// Continue at the end of the window. A start exactly at its end is not blocked.
+		endUnix := (w.End() + 999) / 1000 // rounded up
+		atUnix, due = schedule.NextUnix(endUnix - 1)
 	}
-	return at, due
+	return atUnix, due
+}
+
+// firstTimeOutsideMaintenance returns the first time in [startMillis, endMillis) that no maintenance window or pause
+// covers, or 0 if there is none.
+func firstTimeOutsideMaintenance(windows []*saltpeter.Window, startMillis, endMillis int64) int64 {
+	at := startMillis
+	for at != 0 && at < endMillis {
+		w := findWindowActiveAt(windows, at)
+		if w == nil {
+			return at
+		}
+		at = w.End() // 0 if the window never ends
+	}
+	return 0
+}
+
+// skipReasonAt returns whether a pause or a maintenance window blocks a start at the given time, as a skip reason. It
+// returns 0 if none of the windows is active then.
+func skipReasonAt(windows []*saltpeter.Window, atMillis int64) saltpeter.SkipReason {
+	w := findWindowActiveAt(windows, atMillis)
+	switch {
+	case w == nil:
+		return 0
+	case w.Pause:
+		return saltpeter.SkipPaused
+	default:
+		return saltpeter.SkipMaintenance
+	}
+}
+
+// findWindowActiveAt returns the first of the windows that is active at the given time, or nil if none is.
+func findWindowActiveAt(windows []*saltpeter.Window, atMillis int64) *saltpeter.Window {
+	for _, w := range windows {
+		if w.ActiveAt(atMillis) {
+			return w
+		}
+	}
+	return nil
 }

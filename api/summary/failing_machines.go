@@ -1,0 +1,112 @@
+package summary
+
+import (
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/index"
+)
+
+// isFailing reports whether a job has a failure that no later success has cleared. The job may have failed on some
+// machines, or as a whole. Every list and count of failing jobs uses this definition.
+func isFailing(j *saltpeter.JobStatus) bool {
+	last := j.LastEnd
+	if last == nil {
+		return false
+	}
+
+	// A user can limit a run to a list of machines. If such a run failed, but the job is failing on no machine, then
+	// the list had names that are not among the job's machines. That is no failure of the job.
+	hasMachineList := len(last.Machines) > 0
+	failedOnWrongNames := hasMachineList && last.Counts[saltpeter.NotStarted] > 0 && len(j.FailsOn) == 0
+	if index.IsJobFailure(last) && !failedOnWrongNames {
+		return true
+	}
+	return len(failingMachineNames(j)) > 0
+}
+
+// FindFailingMachines returns the ID of a job's last failed run, and the machines on which the job is still failing. An
+// empty list means that the job failed as a whole.
+func FindFailingMachines(v View, job string) (run string, machines []string, err error) {
+	j, err := FindJob(v, job)
+	switch {
+	case err != nil:
+		return "", nil, err
+	case !isFailing(&j):
+		return "", nil, saltpeter.Errorf(saltpeter.CodeConflict, "job %q is not failing", job)
+	case hasCompleteFailingMachineList(&j):
+		return j.LastEnd.ID, j.FailsOn, nil
+	case hasFailedAsWhole(&j):
+		return j.LastEnd.ID, nil, nil
+	}
+	machines = append(FailedMachinesOfRun(v, j.LastEnd), j.FailsOn...)
+	slices.Sort(machines)
+	return j.LastEnd.ID, slices.Compact(machines), nil
+}
+
+// maxFailsOnLen is the largest number of machines that [saltpeter.JobStatus.FailsOn] lists. A list of this length may
+// have been truncated.
+const maxFailsOnLen = 200
+
+// hasCompleteFailingMachineList reports whether j.FailsOn names every machine on which the job is failing. The result
+// is false if the list is empty or truncated, or if the job failed as a whole.
+func hasCompleteFailingMachineList(j *saltpeter.JobStatus) bool {
+	return len(j.FailsOn) > 0 && len(j.FailsOn) < maxFailsOnLen && !hasFailedAsWhole(j)
+}
+
+// hasFailedAsWhole reports whether the job has an unresolved failure that belongs to no machine, such as a failure to
+// launch it. j.FailsOn marks such a failure with an empty name.
+func hasFailedAsWhole(j *saltpeter.JobStatus) bool {
+	return slices.Contains(j.FailsOn, "")
+}
+
+// stillFailsOn reports whether the job is still failing on machine. If the job's list of failing machines is
+// incomplete, it assumes so. Call it only for machines that failed in the job's last failed run.
+func (j *jobWithHistory) stillFailsOn(machine string) bool {
+	return !hasCompleteFailingMachineList(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
+}
+
+// findOlderOpenFailures returns the unresolved failures left over from the job's earlier runs: the latest one for
+// each machine. It omits machines that also failed in the last run (j.LastEnd). It searches only recent runs.
+func (j *jobWithHistory) findOlderOpenFailures(v View) (failures []*latestMachineResult) {
+	if !hasCompleteFailingMachineList(&j.JobStatus) {
+		return nil
+	}
+	machines := machinesFailingFromOtherRuns(v, &j.JobStatus, j.LastEnd.Num)
+	if len(machines) == 0 {
+		return nil
+	}
+	latest := findLatestResults(v, j.Job.Name, machines, beforeFirstRun, index.IsFailure)
+	for _, machine := range machines {
+		if result, ok := latest[machine]; ok {
+			failures = append(failures, result)
+		}
+	}
+	return failures
+}
+
+// countNotStartedMachines counts the machines on which the job is failing because its command never started. Only each
+// machine's latest failure counts. It reads several recent runs, because the last one may have covered only some
+// machines.
+func (s *Summarizer) countNotStartedMachines(j *jobWithHistory) (count int) {
+	runs := s.recentFinishedRuns(j)
+	if !slices.ContainsFunc(runs, func(r *saltpeter.Run) bool { return r.Counts[saltpeter.NotStarted] > 0 }) {
+		return 0
+	}
+	pending := make(map[string]bool, len(j.FailsOn))
+	for _, machine := range j.FailsOn {
+		pending[machine] = true
+	}
+	for _, r := range runs {
+		s.View.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
+			if index.IsFailure(state) && pending[machine] {
+				delete(pending, machine)
+				if state == saltpeter.NotStarted {
+					count++
+				}
+			}
+			return len(pending) > 0
+		})
+	}
+	return count
+}

@@ -1,0 +1,72 @@
+package summary
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/index"
+)
+
+// jobWithHistory is a job's status together with data derived from its history.
+type jobWithHistory struct {
+	saltpeter.JobStatus
+	history      *index.Job
+	nextStart    api.Time
+	machineCount int // number of machines in the last full run
+	// nextMachineCount is machineCount, or 0 if the targets were edited since that run.
+	nextMachineCount int
+	// sortKey orders jobs by group and then by name. It joins the two with a newline, which no name can contain.
+	sortKey string
+}
+
+// sortedJobLists holds all jobs in two sort orders.
+type sortedJobLists struct{ byName, byGroup []*jobWithHistory }
+
+// allGroups is the job group argument that selects the jobs of every group.
+const allGroups = ""
+
+// jobsInGroup returns the jobs of group, or all jobs if group is empty, sorted by name. The caller may modify the
+// slice.
+func (s *Summarizer) jobsInGroup(ctx context.Context, group string) ([]*jobWithHistory, error) {
+	all, err := s.allJobs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Clone(all.byName), func(j *jobWithHistory) bool {
+		return group != allGroups && j.Job.Group != group
+	}), nil
+}
+
+// allJobs returns all jobs. The lists are built on first use and shared between callers.
+func (s *Summarizer) allJobs(ctx context.Context) (*sortedJobLists, error) {
+	s.jobListsMu.Lock()
+	defer s.jobListsMu.Unlock()
+	if s.jobLists != nil {
+		return s.jobLists, nil
+	}
+	jobs := []*jobWithHistory{}
+	names := []string{}
+	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
+		info := &jobWithHistory{JobStatus: j, sortKey: j.Job.Group + "\n" + j.Job.Name}
+		info.machineCount, info.nextMachineCount = s.lastAndNextMachineCount(&j)
+		jobs = append(jobs, info)
+		names = append(names, j.Job.Name)
+		return true
+	})
+	histories, err := s.service.index.Jobs(ctx, names, s.View.Index())
+	if err != nil {
+		return nil, err
+	}
+	for i, j := range jobs {
+		j.history = histories[i]
+		j.nextStart = s.nextStartOf(&j.JobStatus, j.history.Usual)
+	}
+	byGroup := slices.SortedFunc(slices.Values(jobs), func(a, b *jobWithHistory) int {
+		return strings.Compare(a.sortKey, b.sortKey)
+	})
+	s.jobLists = &sortedJobLists{byName: jobs, byGroup: byGroup}
+	return s.jobLists, nil
+}

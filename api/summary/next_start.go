@@ -1,0 +1,55 @@
+package summary
+
+import (
+	"context"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
+)
+
+// NextStartTimes returns the time of each job's next start, or 0 for a job without one. Use it when the full job
+// summaries are not needed.
+func (s *Summarizer) NextStartTimes(ctx context.Context, jobs []*saltpeter.JobStatus) ([]api.Time, error) {
+	names := make([]string, len(jobs))
+	for i, j := range jobs {
+		names[i] = j.Job.Name
+	}
+	histories, err := s.service.index.Jobs(ctx, names, s.View.Index())
+	if err != nil {
+		return nil, err
+	}
+	next := make([]api.Time, len(jobs))
+	for i, j := range jobs {
+		next[i] = s.nextStartOf(j, histories[i].Usual)
+	}
+	return next, nil
+}
+
+// nextStartOf returns the job's next scheduled start that is not expected to be skipped, or 0 if there is none. usual
+// is how long the job normally takes, or 0 if that is unknown.
+func (s *Summarizer) nextStartOf(j *saltpeter.JobStatus, usual time.Duration) api.Time {
+	// A run in progress blocks the next starts until its expected end.
+	afterUnix := s.Now.Unix()
+	isBusy := isUnfinishedRunOnAllMachines(j.LastRun) && j.Active > 0
+	if isBusy && !j.Job.MayOverlap() && usual > 0 {
+		expectedEndMillis := index.RunStartMillis(j.LastRun) + usual.Milliseconds()
+		afterUnix = max(afterUnix, expectedEndMillis/1000)
+	}
+
+	schedule := cronexpr.CompileCached(&j.Job.Schedule)
+	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
+	next, due := nextStartOutsideMaintenance(schedule, windows, afterUnix)
+	if !due {
+		return 0
+	}
+	return unixSecondsToAPITime(next)
+}
+
+// isUnfinishedRunOnAllMachines reports whether r is still in progress, and is not limited to a list of machines. It
+// returns false if r is nil.
+func isUnfinishedRunOnAllMachines(r *saltpeter.Run) bool {
+	return r != nil && !r.State.Final() && len(r.Machines) == 0
+}

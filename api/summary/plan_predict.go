@@ -1,0 +1,275 @@
+package summary
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
+)
+
+// predictJobStarts predicts a job's starts in the forecast period, and stores them in job. If other jobs trigger this
+// job, it predicts their starts first. Repeated calls for the same job do nothing.
+func (f *runForecaster) predictJobStarts(job *jobForecast) {
+	if job.visited {
+		return
+	}
+	job.visited = true
+	if f.startCount >= maxPlanStarts {
+		f.truncated = true
+		return
+	}
+
+	schedule := cronexpr.CompileCached(&job.Job.Schedule)
+	windows := f.summarizer.windows.forJob(job.Job.Name, job.Job.Group)
+	ticks := f.scheduledTimesOf(schedule)
+	if len(ticks) > f.maxListedTicks {
+		f.predictFrequentJobStart(job, schedule, ticks, windows)
+		return
+	}
+
+	starts := f.predictDependentJobStarts(job, windows)
+	if job.frequent { // only frequent jobs trigger this one
+		return
+	}
+	starts = append(starts, f.predictBlockedDependentStarts(job)...)
+	starts = f.appendIndependentStarts(starts, job, ticks)
+
+	// The stable sort keeps a scheduled start before a planned start of the same second.
+	slices.SortStableFunc(starts, func(a, b predictedRun) int { return cmp.Compare(a.at, b.at) })
+	f.simulateStarts(job, starts, windows)
+	job.starts = starts
+	f.startCount += len(starts)
+}
+
+// scheduledTimesOf returns the times at which a schedule is due during the forecast, in Unix milliseconds. The list
+// stops growing once it is longer than f.maxListedTicks. All jobs with the same schedule share the list.
+func (f *runForecaster) scheduledTimesOf(schedule *cronexpr.Schedule) []int64 {
+	ticks, cached := f.ticks[schedule]
+	if cached {
+		return ticks
+	}
+
+	atUnix, due := schedule.NextUnix(f.lookbackFrom / 1000)
+	for due && atUnix*1000 < f.to && len(ticks) <= f.maxListedTicks {
+		ticks = append(ticks, atUnix*1000)
+		atUnix, due = schedule.NextUnix(atUnix)
+	}
+	f.ticks[schedule] = ticks
+	return ticks
+}
+
+// appendIndependentStarts appends the starts of job that no other job triggers: the run in progress, the scheduled
+// starts (ticks), and the starts that users planned. It omits those that are limited to some machines.
+func (f *runForecaster) appendIndependentStarts(starts []predictedRun, job *jobForecast, ticks []int64) []predictedRun {
+	starts = slices.Grow(starts, len(ticks))
+	if isUnfinishedRunOnAllMachines(job.LastRun) {
+		justBeforeNow := f.summarizer.Now.UnixMilli() - 1
+		startedAt := min(index.RunStartMillis(job.LastRun), justBeforeNow)
+		starts = append(starts, predictedRun{at: startedAt, running: true})
+	}
+	for _, at := range ticks {
+		starts = append(starts, predictedRun{at: at})
+	}
+	for _, start := range job.plannedStarts {
+		if !start.isOnMachineSubset() {
+			starts = append(starts, start)
+		}
+	}
+	return starts
+}
+
+// simulateStarts decides for each of a job's starts whether it will be skipped, and when its run will end. The starts
+// must be sorted by time. windows holds the job's maintenance windows and pauses.
+func (f *runForecaster) simulateStarts(job *jobForecast, starts []predictedRun, windows []*saltpeter.Window) {
+	duration := job.history.Expected.Milliseconds()
+	var busyUntil int64 // when the job's previous run ends
+	for i := range starts {
+		start := &starts[i]
+		start.job = job
+		start.end = start.at
+
+		// A start that a user planned has already been checked, by loadPlannedStarts.
+		if !start.running && start.planned == nil {
+			job.skipIfPausedOrInMaintenance(start, windows)
+		}
+		if start.skipReason == 0 && start.at < busyUntil {
+			f.applyOverlapPolicy(start, busyUntil)
+		}
+
+		willStart := start.skipReason == 0 && !start.running
+		var noSubset []string
+		if willStart && f.summarizer.allMachinesInMaintenance(job.Job.Name, noSubset, start.at) {
+			start.runsNowhere = true
+			start.end = start.at
+			job.addMaintenanceBlockedStart(start.at)
+		}
+
+		if start.willRunOnAnyMachine() {
+			start.end += duration
+			if start.running {
+				// An unfinished run may be overdue, but it can't end before now.
+				start.end = max(start.end, f.summarizer.Now.UnixMilli()+1)
+			}
+			busyUntil = start.end
+		}
+
+		if start.at >= f.from {
+			job.recordStartInPeriod(start)
+		}
+	}
+}
+
+// applyOverlapPolicy handles a start that is due while the job's previous run is still going. That run ends at
+// busyUntil. Depending on the job's settings, the start is skipped, waits, or runs anyway.
+func (f *runForecaster) applyOverlapPolicy(start *predictedRun, busyUntil int64) {
+	job := start.job
+	start.collides = true
+	if start.at >= f.from && job.firstOverrun == 0 {
+		job.firstOverrun = start.at
+	}
+
+	switch overlapPolicy(job.Job) {
+	case "skip":
+		start.skipReason = saltpeter.SkipOverlap
+	case saltpeter.QueueWait:
+		start.end = busyUntil // the caller adds the run's own duration
+	}
+}
+
+// overlapPolicy returns the name of the policy that applies if j is due while it is still running.
+func overlapPolicy(j *saltpeter.Job) string {
+	if j.AllowOverlap {
+		return "allow"
+	}
+	return cmp.Or(j.Overlap, j.Queue, "skip")
+}
+
+// recordStartInPeriod notes that the job is due in the period, and remembers the times of its first starts. It must be
+// called for the starts in order of time.
+func (j *jobForecast) recordStartInPeriod(start *predictedRun) {
+	j.isDue = true
+	if j.firstStart == 0 && start.skipReason == 0 {
+		j.firstStart = start.at
+	}
+	if j.firstTrigger == 0 && start.willRunOnAnyMachine() {
+		j.firstTrigger = start.at
+	}
+}
+
+// predictFrequentJobStart predicts only the first start of a job that starts too often to be listed. It also checks
+// whether a run would still be going when the next is due.
+func (f *runForecaster) predictFrequentJobStart(
+	j *jobForecast, schedule *cronexpr.Schedule, ticks []int64, windows []*saltpeter.Window,
+) {
+	j.frequent = true
+
+	// Find the first scheduled time in the period. NextUnix excludes its argument, so begin just before the period.
+	afterMillis := max(f.from-1, f.lookbackFrom)
+	firstDueUnix, due := schedule.NextUnix(afterMillis / 1000)
+	j.isDue = due && firstDueUnix*1000 < f.to
+	if !j.isDue {
+		return
+	}
+
+	// Find the first start that no maintenance window or pause of the job prevents.
+	firstStartUnix, due := nextStartOutsideMaintenance(schedule, windows, firstDueUnix-1)
+	if !due || firstStartUnix*1000 >= f.to {
+		j.skipIfPausedOrInMaintenance(&predictedRun{at: firstDueUnix * 1000}, windows)
+		return
+	}
+	j.firstStart = firstStartUnix * 1000
+
+	// Find the first start at which some machine is outside maintenance. This sets j.firstTrigger.
+	f.predictFirstRunnableStart(j, func(millis int64) int64 {
+		if next, isDue := nextStartOutsideMaintenance(schedule, windows, (millis-1)/1000); isDue {
+			return next * 1000
+		}
+		return 0
+	})
+	if j.firstTrigger == 0 {
+		return
+	}
+
+	// The job overruns if it takes longer than the gap between two scheduled times.
+	for i := 1; i < len(ticks); i++ {
+		if gap := ticks[i] - ticks[i-1]; gap < j.history.Expected.Milliseconds() {
+			j.firstOverrun = j.firstTrigger + gap
+			return
+		}
+	}
+}
+
+// predictDependentJobStarts predicts the starts of j that other jobs (its predecessors) trigger. If these starts are
+// too many to list, it sets j.frequent and returns nil.
+func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*saltpeter.Window) (starts []predictedRun) {
+	var infrequent []*jobForecast // the predecessors whose starts are predicted one by one
+	var frequentDoneAt int64      // when all other predecessors have run once
+	for _, name := range j.Job.Predecessors() {
+		predecessor := f.jobs[name]
+		if predecessor == nil {
+			return nil
+		}
+		f.predictJobStarts(predecessor)
+		switch {
+		case !predecessor.frequent:
+			infrequent = append(infrequent, predecessor)
+		case predecessor.firstTrigger == 0:
+			return nil // the predecessor won't run, so it won't trigger j
+		default:
+			firstEnd := predecessor.firstTrigger + predecessor.history.Expected.Milliseconds()
+			frequentDoneAt = max(frequentDoneAt, firstEnd)
+		}
+	}
+
+	// If all predecessors are frequent, then so is j.
+	if len(infrequent) == 0 {
+		if frequentDoneAt != 0 && frequentDoneAt < f.to {
+			f.predictFrequentDependentStart(j, frequentDoneAt, windows)
+		}
+		return nil
+	}
+
+	// Otherwise j starts each time that all infrequent predecessors have finished another run.
+	after := f.summarizer.Now.UnixMilli()
+	for len(starts) <= f.maxListedTicks {
+		next, ok := f.nextTriggeredStart(infrequent, after)
+		if !ok {
+			break
+		}
+		starts = append(starts, next)
+		after = next.at
+	}
+	return starts
+}
+
+// predictFrequentDependentStart predicts only the first start of a job that other jobs trigger too often to be listed.
+// firstDue is when they first trigger it, in Unix milliseconds.
+func (f *runForecaster) predictFrequentDependentStart(j *jobForecast, firstDue int64, windows []*saltpeter.Window) {
+	j.frequent = true
+	j.isDue = true
+	j.firstStart = firstTimeOutsideMaintenance(windows, firstDue, f.to)
+	if j.firstStart == 0 {
+		j.skipIfPausedOrInMaintenance(&predictedRun{at: firstDue}, windows)
+	}
+	f.predictFirstRunnableStart(j, func(at int64) int64 {
+		return firstTimeOutsideMaintenance(windows, at, f.to)
+	})
+}
+
+// nextTriggeredStart predicts the next start of a job that waits for the given predecessors. The job starts once each
+// of them has finished a run later than after, in Unix milliseconds. ok is false if that doesn't happen in the period.
+func (f *runForecaster) nextTriggeredStart(predecessors []*jobForecast, after int64) (next predictedRun, ok bool) {
+	isNewRun := func(s predictedRun) bool { return s.willRunOnAnyMachine() && s.end > after }
+	for _, predecessor := range predecessors {
+		i := slices.IndexFunc(predecessor.starts, isNewRun)
+		if i < 0 || predecessor.starts[i].end >= f.to {
+			return predictedRun{}, false
+		}
+		if end := predecessor.starts[i].end; end > next.at {
+			next = predictedRun{at: end, triggeredBy: predecessor}
+		}
+	}
+	return next, true
+}

@@ -1,0 +1,154 @@
+package summary
+
+import (
+	"cmp"
+
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
+)
+
+// addToPlanTotals counts the job in the plan's totals. A job that starts too often to be listed by hour is also added
+// to the plan's list of frequent jobs.
+func (j *jobForecast) addToPlanTotals(out *api.Plan) {
+	if !j.selected || !j.isDue {
+		return
+	}
+
+	allStartsSkipped := j.firstStart == 0 && !j.hasRemainingPlannedStart
+	if allStartsSkipped {
+		// A job that skips a start because it is still running does not count as blocked.
+		if j.firstOverrun == 0 {
+			out.Blocked++
+		}
+		return
+	}
+	out.Jobs++
+
+	if !j.frequent || j.firstStart == 0 {
+		return
+	}
+	out.FrequentCount++
+	if out.FrequentCount <= maxFrequentJobs {
+		schedule := cronexpr.CompileCached(&j.Job.Schedule)
+		_, hasFutureTicks := schedule.NextUnix(j.firstStart/1000 - 1)
+		out.Frequent = append(out.Frequent, api.FrequentJob{
+			Planned:     j.toAPIUpcomingStart(j.firstStart),
+			Words:       describeTriggers(j.Job, schedule.Description(), hasFutureTicks),
+			UsualMillis: j.history.Expected.Milliseconds(),
+		})
+	}
+}
+
+// groupByHour divides the forecast period into hours, and lists the selected jobs' starts in each. The hours are
+// counted from originMillis, a Unix time. Those that are already over are omitted.
+func (f *runForecaster) groupByHour(originMillis int64, starts []*predictedRun) []api.PlanHour {
+	pastHours := (f.from - originMillis) / hourMillis
+	firstHourMillis := originMillis + pastHours*hourMillis
+	hourCount := (f.to - firstHourMillis + hourMillis - 1) / hourMillis // rounded up
+	hours := make([]api.PlanHour, hourCount)
+	for i := range hours {
+		hours[i] = api.PlanHour{
+			From:    api.Time(firstHourMillis + int64(i)*hourMillis),
+			Earlier: []api.PlannedStart{},
+			Listed:  []api.PlannedStart{},
+		}
+	}
+
+	startsByHour := make([][]*predictedRun, len(hours))
+	for _, start := range starts {
+		if !start.job.selected {
+			continue
+		}
+		if start.at < f.from {
+			f.addContinuingRun(hours, start)
+			continue
+		}
+
+		i := int((start.at - firstHourMillis) / hourMillis)
+		startsByHour[i] = append(startsByHour[i], start)
+		if start.skipReason == 0 {
+			hours[i].Starts++
+		} else {
+			hours[i].Skipped++
+		}
+		f.addContinuingRun(hours[i+1:], start)
+	}
+
+	f.listStarts(hours, startsByHour)
+	return hours
+}
+
+// addContinuingRun adds run to each of the given hours at whose beginning it will still be running.
+func (f *runForecaster) addContinuingRun(laterHours []api.PlanHour, run *predictedRun) {
+	for i := range laterHours {
+		hour := &laterHours[i]
+		if run.end <= int64(hour.From) {
+			return
+		}
+		hour.Still++
+		if hour.Still <= maxPlanEarlier {
+			hour.Earlier = append(hour.Earlier, run.toAPI(f.summarizer))
+		}
+	}
+}
+
+// listStarts lists the starts of each hour, up to maxPlanListed in total. It takes one start from each hour in turn, so
+// that a busy hour can't use up the limit and hide the others.
+func (f *runForecaster) listStarts(hours []api.PlanHour, startsByHour [][]*predictedRun) {
+	remaining := maxPlanListed
+	for round := 0; round < maxPlanListed && remaining > 0; round++ {
+		for i, starts := range startsByHour {
+			if round < len(starts) && remaining > 0 {
+				hours[i].Listed = append(hours[i].Listed, starts[round].toAPI(f.summarizer))
+				remaining--
+			}
+		}
+	}
+}
+
+// addMaintenanceWindowsToPlan lists the maintenance windows that overlap the forecast period. It omits pauses.
+func (f *runForecaster) addMaintenanceWindowsToPlan(out *api.Plan) {
+	for _, w := range f.summarizer.View.Windows() {
+		if w.Pause || w.FromMillis >= f.to {
+			continue
+		}
+		neverEnds := w.End() == 0
+		reachesPeriod := neverEnds || w.End() > max(f.from, w.FromMillis)
+		if reachesPeriod && len(out.Maintenance) < maxPlanWindows {
+			out.Maintenance = append(out.Maintenance, WindowOf(&w, f.summarizer.Now))
+		}
+	}
+}
+
+func (j *jobForecast) toAPIUpcomingStart(at int64) api.Planned {
+	return api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: api.Time(at), Machines: j.nextMachineCount}
+}
+
+func (s *predictedRun) toAPI(summarizer *Summarizer) api.PlannedStart {
+	out := api.PlannedStart{
+		Planned:     s.job.toAPIUpcomingStart(s.at),
+		UsualMillis: s.job.history.Expected.Milliseconds(),
+		Collides:    s.collides,
+	}
+	if s.planned != nil {
+		out.Planned = summarizer.upcomingPlannedStart(s.job.jobWithHistory, s.planned)
+	}
+	if s.runsNowhere && s.skipReason == 0 {
+		out.UsualMillis = 0
+	}
+	if s.triggeredBy != nil {
+		out.After = s.triggeredBy.Job.Name
+	}
+	if s.skipReason != 0 {
+		out.Skipped = s.skipReason.String()
+	}
+	if s.blockedBy != nil {
+		out.BlockedBy = s.blockedBy.Job.Name
+		out.BlockedByMachines = s.runsNowhere
+	}
+	if s.retryOf != nil {
+		out.RetryOf = s.retryOf.ID
+		out.Machines = cmp.Or(failedMachineCount(s.retryOf), len(s.retryOf.Machines), out.Machines)
+	}
+	return out
+}

@@ -1,0 +1,146 @@
+package summary
+
+import (
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// runMatcher tests runs against a [RunQuery] in one snapshot of the replicated state.
+type runMatcher struct {
+	*RunQuery
+	view   View
+	filter saltpeter.RunFilter // the part of the query that the view evaluates
+	work   int                 // cost so far, in machine results read
+}
+
+// newMatcher returns a matcher that tests the runs in v against the query.
+func (q *RunQuery) newMatcher(v View) *runMatcher {
+	m := &runMatcher{RunQuery: q, view: v, filter: q.base}
+	m.filter.SinceMillis = q.SinceMillis
+	m.filter.UntilMillis = q.UntilMillis
+	m.filter.ActiveSinceMillis = q.ActiveSinceMillis
+	m.filter.Group = q.Group
+	m.filter.Causes = q.Causes
+	m.filter.Person = q.Person
+	m.filter.Machine = q.singleMachine()
+	m.filter.NotAllOK = q.matchesOnlyUnsuccessfulResults()
+
+	m.filter.State = q.State
+	if q.Unsuccessful {
+		m.filter.State = func(state saltpeter.RunState) bool {
+			isUnsuccessful := state.Final() && state != saltpeter.RunOK
+			return isUnsuccessful && (q.State == nil || q.State(state))
+		}
+	}
+
+	// The name of a job may itself look like a list or a pattern. It then selects only that job.
+	isPlainName := !saltpeter.IsPattern(q.Job) && !strings.Contains(q.Job, ",")
+	if isPlainName || hasOrHadJob(v, q.Job) {
+		m.filter.Job = q.Job
+	} else {
+		m.filter.Jobs = newJobListPredicate(q.Job)
+	}
+	return m
+}
+
+// matchesOnlyUnsuccessfulResults reports whether the query's Outcome filter accepts only unsuccessful results. Such a
+// query can skip the runs that succeeded on all machines.
+func (q *RunQuery) matchesOnlyUnsuccessfulResults() bool {
+	if q.Outcome == nil {
+		return false
+	}
+	for _, state := range saltpeter.TargetStates() {
+		isNeutralOrOK := state == saltpeter.OK || !state.Final() || state.IsSkipped()
+		if q.Outcome(state) && isNeutralOrOK {
+			return false
+		}
+	}
+	return true
+}
+
+// hasOrHadJob reports whether a job with this name is configured, or has runs in the history.
+func hasOrHadJob(v View, name string) bool {
+	_, found := v.Job(name)
+	v.RunsOfJob(name, fromNewestRun, func(*saltpeter.Run) bool {
+		found = true
+		return false
+	})
+	return found
+}
+
+// newJobListPredicate returns a function that reports whether a job is in list, which holds names and patterns
+// separated by commas. The function caches its answers.
+func newJobListPredicate(list string) func(job string) bool {
+	// A list such as "," has no names. Appending it keeps patterns from being empty, which would match every job.
+	patterns := append(SplitNames(list), list)
+	answers := map[string]bool{}
+	return func(job string) bool {
+		matches, ok := answers[job]
+		if !ok {
+			matches = matchesAnyPattern(patterns, job)
+			answers[job] = matches
+		}
+		return matches
+	}
+}
+
+// matchesRemainingConditions reports whether r meets the conditions of the query that m.filter doesn't cover, such as
+// Machines and Outcome. The caller must check m.filter first.
+//
+// t may be nil. If the query names a single machine, passing that machine's state in r saves a lookup.
+func (m *runMatcher) matchesRemainingConditions(r *saltpeter.Run, t *saltpeter.Target) bool {
+	m.work += runReadCost
+	if t != nil {
+		// To find t, the view had to pass over the run's other machines.
+		const machinesPassedPerWorkUnit = 8
+		m.work += r.Counts.Total() / machinesPassedPerWorkUnit
+	}
+
+	switch {
+	case m.selects != nil && !m.selects(r):
+		return false
+	case m.Unsuccessful && (!r.Class().IsUnsuccessful() || awaitsRetry(m.view, r)):
+		return false
+	case m.LastAttempts && m.wasRetriedInPeriod(r):
+		return false
+	case m.Outcome != nil && !hasMachineInState(r, m.Outcome):
+		return false
+	case t != nil:
+		return m.MatchesMachine(t.Machine, t.State)
+	case len(m.Machines) == 0:
+		return true
+	default:
+		return m.hasMatchingMachine(r)
+	}
+}
+
+// hasMatchingMachine reports whether one of r's machines matches both the Machines and the Outcome of the query.
+func (m *runMatcher) hasMatchingMachine(r *saltpeter.Run) (found bool) {
+	m.view.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
+		m.work += len(m.Machines)
+		found = m.MatchesMachine(machine, state)
+		return !found
+	})
+	return found
+}
+
+func (m *runMatcher) wasRetriedInPeriod(r *saltpeter.Run) bool {
+	if r.Attempt == nil || r.Attempt.Next == "" {
+		return false
+	}
+	if m.UntilMillis == 0 {
+		return true
+	}
+	retry, ok := m.view.RunByID(r.Attempt.Next)
+	return ok && retry.ClaimedMillis < m.UntilMillis
+}
+
+func hasMachineInState(r *saltpeter.Run, wanted func(saltpeter.TargetState) bool) bool {
+	for state, n := range r.Counts {
+		if n > 0 && wanted(saltpeter.TargetState(state)) {
+			return true
+		}
+	}
+	return false
+}

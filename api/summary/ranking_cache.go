@@ -1,0 +1,92 @@
+package summary
+
+import (
+	"context"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/cache"
+	"github.com/syscollective/saltpeter/internal/sleep"
+)
+
+// failedMachineCache caches the names of the failed machines for each large run. Without it, every request for the
+// machine list would read a week of results from disk.
+type failedMachineCache = cache.Map[runResultsCacheKey, []string]
+
+// Limits on a failedMachineCache.
+const (
+	maxCachedRuns     = 8192 // a week of four jobs that run every five minutes
+	minCachedRunSize  = 500  // machines in the run
+	maxCachedFailures = 500  // for each run
+)
+
+const (
+	prefetchInterval = 20 * time.Second
+	// prefetchOverlap is the overlap between the periods of two consecutive prefetches. It lets the second prefetch
+	// pick up runs that were still unfinished during the first.
+	prefetchOverlap = 15 * time.Minute
+)
+
+// prefetchFailedMachinesLoop fills the failedMachineCache until ctx ends. Without it, the first request for the list of
+// machines would have to read a week of results.
+func (s *Service) prefetchFailedMachinesLoop(ctx context.Context) {
+	var prefetched saltpeter.Run // the newest run at the previous prefetch
+	for sleep.UntilNextPoll(ctx, prefetchInterval) {
+		view, err := s.Node.Read(ctx, allowStale)
+		if err != nil {
+			continue // readers get the error from their own calls
+		}
+
+		newest := findNewestRun(view, saltpeter.RunFilter{})
+		if newest == nil {
+			continue
+		}
+		if newest.Num == prefetched.Num && prefetched.State.Final() {
+			continue // there are no new runs
+		}
+
+		weekAgo := s.Now().Add(-week).UnixMilli()
+		resumeAt := prefetched.ClaimedMillis - prefetchOverlap.Milliseconds()
+		s.prefetchFailedMachines(view, max(weekAgo, resumeAt))
+		prefetched = *newest
+	}
+}
+
+// prefetchFailedMachines warms the failedMachineCache with the runs since sinceMillis, newest first. It has the same
+// work budget as the machine ranking, which uses the cache.
+func (s *Service) prefetchFailedMachines(view View, sinceMillis int64) {
+	budget := maxRankingWork
+	q := RunQuery{SinceMillis: sinceMillis, Outcome: index.IsFailure}
+	q.Walk(view, fromNewestRun, budget/workPerRun, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		if isCacheableRun(r) {
+			loadFailedMachines(s.failedMachines, view, r)
+		}
+		budget -= workPerRun + r.Counts.Total()
+		return budget > 0
+	})
+}
+
+// isCacheableRun reports whether the names of r's failed machines belong in a failedMachineCache.
+func isCacheableRun(r *saltpeter.Run) bool {
+	// The results of an unfinished run still change. For a machine that never started the command, a ranking needs more
+	// than the name.
+	if !r.State.Final() || r.Counts[saltpeter.NotStarted] > 0 {
+		return false
+	}
+
+	// A small run is cheap to read, and a long list of names would take too much memory.
+	unsuccessful := r.Counts.Total() - int(r.Counts[saltpeter.OK])
+	return r.Counts.Total() >= minCachedRunSize && unsuccessful <= maxCachedFailures
+}
+
+// loadFailedMachines returns the machines on which r failed. It reads and caches them if they are not in c.
+func loadFailedMachines(c *failedMachineCache, view View, r *saltpeter.Run) []string {
+	key := runResultsCacheKeyOf(r)
+	if names, ok := c.Get(key); ok {
+		return names
+	}
+	var names []string
+	view.FindOutcomes(r.Num, index.IsFailure, func(machine string) { names = append(names, machine) })
+	return c.Add(key, names)
+}

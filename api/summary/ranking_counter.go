@@ -1,0 +1,139 @@
+package summary
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+)
+
+// failureCounter counts failures by machine and job. Runs must be added newest first.
+type failureCounter struct {
+	byMachine         map[string]*machineFailureCounts
+	jobIDs            map[string]int32 // assigns a number to each job name
+	runs              []failedRunRef
+	currentJob        int32 // number of the current run's job
+	currentIsIsolated bool  // true if the failures in the current run are isolated
+}
+
+type failedRunRef struct {
+	id, job string
+	claimed api.Time
+}
+
+type machineFailureCounts struct {
+	name             string
+	jobs             []jobFailureCounts // sorted by job number
+	failed, isolated int
+	newestRun        int32 // index into failureCounter.runs
+	score            float64
+}
+
+type jobFailureCounts struct{ job, failed, isolated, newestRun int32 }
+
+// beginRun makes r the current run. The following calls to addFailure belong to it.
+func (c *failureCounter) beginRun(r *saltpeter.Run) {
+	job, known := c.jobIDs[r.Job]
+	if !known {
+		job = int32(len(c.jobIDs))
+		c.jobIDs[r.Job] = job
+	}
+	c.currentJob = job
+	c.currentIsIsolated = hasIsolatedFailures(r)
+	c.runs = append(c.runs, failedRunRef{id: r.ID, job: r.Job, claimed: api.Time(r.ClaimedMillis)})
+}
+
+// hasIsolatedFailures reports whether a machine that failed in r is an exception: the run succeeded on at least 90% of
+// its other machines. Skipped machines don't count.
+func hasIsolatedFailures(r *saltpeter.Run) bool {
+	others := r.Counts.Total() - r.Counts.Skipped() - 1
+	succeeded := int(r.Counts[saltpeter.OK])
+	return others > 0 && 10*succeeded >= 9*others
+}
+
+// addFailure counts a failure of machine in the current run.
+func (c *failureCounter) addFailure(machine string) {
+	// Runs arrive newest first, so the run that creates an entry is that entry's newest run.
+	currentRun := int32(len(c.runs) - 1)
+	m := c.byMachine[machine]
+	if m == nil {
+		m = &machineFailureCounts{name: machine, newestRun: currentRun}
+		c.byMachine[machine] = m
+	}
+
+	compareJob := func(j jobFailureCounts, job int32) int { return cmp.Compare(j.job, job) }
+	i, found := slices.BinarySearchFunc(m.jobs, c.currentJob, compareJob)
+	if !found {
+		m.jobs = slices.Insert(m.jobs, i, jobFailureCounts{job: c.currentJob, newestRun: currentRun})
+	}
+
+	m.jobs[i].failed++
+	if c.currentIsIsolated {
+		m.jobs[i].isolated++
+	}
+}
+
+// worstMachines returns up to limit machines, worst first. Call it only once, after all failures were added.
+func (c *failureCounter) worstMachines(limit int) []api.RankedMachine {
+	all := make([]*machineFailureCounts, 0, len(c.byMachine))
+	for _, m := range c.byMachine {
+		for _, j := range m.jobs {
+			m.failed += int(j.failed)
+			m.isolated += int(j.isolated)
+			// With the square root, several failing jobs outweigh one job that runs often.
+			m.score += math.Sqrt(float64(j.isolated))
+		}
+		all = append(all, m)
+	}
+
+	slices.SortFunc(all, func(a, b *machineFailureCounts) int {
+		if order := cmp.Or(cmp.Compare(b.score, a.score), cmp.Compare(b.failed, a.failed)); order != 0 {
+			return order
+		}
+		return cmp.Compare(a.name, b.name)
+	})
+
+	out := make([]api.RankedMachine, min(len(all), limit))
+	for i := range out {
+		out[i] = c.newRankedMachine(i+1, all[i])
+	}
+	return out
+}
+
+// newRankedMachine returns the entry for m in a ranking. The entry lists the machine's worst jobs first.
+func (c *failureCounter) newRankedMachine(rank int, m *machineFailureCounts) api.RankedMachine {
+	entry := api.RankedMachine{
+		Rank:         rank,
+		Machine:      m.name,
+		FailureCount: c.newFailureCount(m.failed, m.isolated, m.newestRun),
+		JobCount:     len(m.jobs),
+	}
+
+	slices.SortFunc(m.jobs, func(a, b jobFailureCounts) int {
+		return cmp.Or(
+			cmp.Compare(b.isolated, a.isolated),
+			cmp.Compare(b.failed, a.failed),
+			cmp.Compare(a.newestRun, b.newestRun),
+		)
+	})
+	for _, j := range m.jobs {
+		if j.isolated > 0 {
+			entry.AloneJobCount++
+		}
+		if len(entry.Jobs) < maxRankedJobs {
+			entry.Jobs = append(entry.Jobs, api.JobFailures{
+				Job:          c.runs[j.newestRun].job,
+				FailureCount: c.newFailureCount(int(j.failed), int(j.isolated), j.newestRun),
+			})
+		}
+	}
+	return entry
+}
+
+func (c *failureCounter) newFailureCount(failed, isolated int, newestRun int32) api.FailureCount {
+	return api.FailureCount{
+		Failed: failed, Alone: isolated, LastRun: c.runs[newestRun].id, Last: c.runs[newestRun].claimed,
+	}
+}

@@ -1,0 +1,185 @@
+package summary
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/failure"
+	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/saltstate"
+)
+
+// maxSaltStates limits the distinct states in one run, and in one response.
+const maxSaltStates = 10_000
+
+// saltStateCollector merges the state lines of many runs. Runs must be added newest first.
+type saltStateCollector struct {
+	search    *SaltStateSearch
+	machines  nameInterner
+	byKey     map[saltStateKey]*saltStateAggregate
+	uncounted int
+	truncated bool
+	// answeredByRun maps a run's number to the indexes of its unsuccessful machines that printed a state line.
+	answeredByRun map[uint64]*bitSet
+}
+
+// saltStateKey identifies a Salt state together with its result, such as "changed" or "failed". If the result is an
+// error, id holds the error message with its numbers removed, instead of a state ID.
+type saltStateKey struct{ result, function, id string }
+
+// runSaltStates holds the states that one run's output mentions.
+type runSaltStates map[saltStateKey]*saltStateAggregate
+
+// saltStateAggregate is an [api.SaltState] whose machines are still being collected.
+type saltStateAggregate struct {
+	api.SaltState
+	machines bitSet
+	// firstMachine is the machine that Cause was taken from.
+	firstMachine string
+}
+
+// markSeveralCauses records that the Salt state failed with different causes. The API shows only one of the causes, so
+// it then also names the machine that reported this cause.
+func (a *saltStateAggregate) markSeveralCauses() {
+	a.CauseMachine = a.firstMachine
+}
+
+// addLine parses one line of r's output as a Salt state result, and adds it to states. It reports whether that created
+// a new entry.
+func (c *saltStateCollector) addLine(
+	states *runSaltStates, r *saltpeter.Run, t *saltpeter.Target, output *grep.MatchedLine,
+) bool {
+	c.truncated = c.truncated || t.LeftOut > 0
+	line, ok := saltstate.ParseSummaryLine(string(output.Text))
+	if !ok {
+		return false
+	}
+	if t.State != saltpeter.OK {
+		if c.answeredByRun[r.Num] == nil {
+			c.answeredByRun[r.Num] = new(bitSet)
+		}
+		c.answeredByRun[r.Num].add(int(t.Ref.Target))
+	}
+	return c.addState(states, t.Machine, line)
+}
+
+// addState adds one machine's result for a Salt state to states, which holds the results of one run. It reports whether
+// that created a new entry in states.
+func (c *saltStateCollector) addState(states *runSaltStates, machine string, line saltstate.SummaryLine) bool {
+	result := strings.ReplaceAll(string(line.Outcome), " ", "-") // the API spells "would change" with a hyphen
+	key := saltStateKey{result: result, function: line.Function, id: line.ID}
+	if !c.matchesSearch(key) {
+		return false
+	}
+	if line.Outcome == saltstate.Error {
+		var message failure.ParsedLine
+		message.Parse(line.Cause, machine)
+		key.id = string(message.Key)
+	}
+	total, known := (*states)[key]
+	if !known {
+		if len(*states) == maxSaltStates {
+			c.uncounted++
+			return false
+		}
+		if *states == nil {
+			*states = runSaltStates{}
+		}
+		total = &saltStateAggregate{
+			SaltState:    api.SaltState{Result: key.result, Function: line.Function, ID: line.ID, Cause: line.Cause},
+			firstMachine: machine,
+		}
+		(*states)[key] = total
+	}
+
+	if line.Cause != total.Cause {
+		total.markSeveralCauses()
+	}
+	total.machines.add(c.machines.idFor(machine))
+	return !known
+}
+
+func (c *saltStateCollector) matchesSearch(key saltStateKey) bool {
+	if len(c.search.Results) > 0 && !slices.Contains(c.search.Results, key.result) {
+		return false
+	}
+	if c.search.Text == "" {
+		return true
+	}
+	return strings.Contains(strings.ToLower(key.function+" "+key.id), strings.ToLower(c.search.Text))
+}
+
+// addRun merges the Salt state results of the run r into the totals of all runs.
+func (c *saltStateCollector) addRun(r *saltpeter.Run, states *runSaltStates) {
+	for key, inRun := range *states {
+		total, known := c.byKey[key]
+		if !known {
+			if len(c.byKey) == maxSaltStates {
+				c.uncounted += inRun.machines.size()
+				continue
+			}
+
+			// Runs arrive newest first, so r is the newest run with this result.
+			total = inRun
+			total.Last = api.Time(r.ClaimedMillis)
+			total.LastRun = r.ID
+			c.byKey[key] = total
+		}
+
+		causesDifferInRun := inRun.CauseMachine != ""
+		if causesDifferInRun || inRun.Cause != total.Cause {
+			total.markSeveralCauses()
+		}
+		total.machines.addAll(&inRun.machines)
+		total.First = api.Time(r.ClaimedMillis)
+		total.Runs++
+		if !slices.Contains(total.Jobs, r.Job) {
+			total.Jobs = append(total.Jobs, r.Job)
+		}
+	}
+}
+
+func (c *saltStateCollector) toAPI(end api.SearchEnd) api.SaltStates {
+	var totals []*saltStateAggregate
+	for _, total := range c.byKey {
+		total.MachineCount = total.machines.size()
+		totals = append(totals, total)
+	}
+	slices.SortFunc(totals, compareSaltStates)
+	out := api.SaltStates{
+		Items: []api.SaltState{}, Total: len(totals), Uncounted: c.uncounted, Truncated: c.truncated, SearchEnd: end,
+	}
+
+	limit := cmp.Or(c.search.Limit, maxSaltStates)
+	allMachines := slices.Sorted(maps.Keys(c.machines))
+	for _, total := range totals[:min(len(totals), limit)] {
+		// List the first of the state's machines, in order of name.
+		listedCount := min(total.MachineCount, maxGroupNames)
+		for _, name := range allMachines {
+			if len(total.Machines) == listedCount {
+				break
+			}
+			if total.machines.has(c.machines[name]) {
+				total.Machines = append(total.Machines, name)
+			}
+		}
+		slices.Sort(total.Jobs)
+		out.Items = append(out.Items, total.SaltState)
+	}
+	return out
+}
+
+func compareSaltStates(a, b *saltStateAggregate) int {
+	severity := api.SaltStateResults()
+	return cmp.Or(
+		cmp.Compare(slices.Index(severity, a.Result), slices.Index(severity, b.Result)),
+		cmp.Compare(b.MachineCount, a.MachineCount),
+		cmp.Compare(a.ID, b.ID),
+		cmp.Compare(a.Function, b.Function),
+		cmp.Compare(a.Cause, b.Cause),
+	)
+}

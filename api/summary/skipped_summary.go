@@ -1,0 +1,158 @@
+package summary
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+)
+
+// Limits on the summaries of skipped starts.
+const (
+	maxSkipJobNames  = 20 // jobs named in one summary
+	maxSkipSummaries = 100
+)
+
+// summarizeSkippedStarts summarizes why the given jobs skipped starts in a period, newest first. It also includes
+// skippedRuns, the runs that were created but then started on no machine.
+func (s *Summarizer) summarizeSkippedStarts(
+	jobs []*jobWithHistory, skippedRuns *skippedRunCounts, periodStart time.Time, periodEndUnix int64,
+) []api.SkipSummary {
+	groups := s.groupSkippedStarts(jobs, periodStart.Unix(), periodEndUnix)
+	slices.SortStableFunc(groups, func(a, b *skippedStartGroup) int { return cmp.Compare(b.Last, a.Last) })
+	groups = mergeRepeatedSkipGroups(groups)
+	groups = groups[:min(len(groups), maxSkipSummaries)]
+
+	out := make([]api.SkipSummary, len(groups))
+	for i, group := range groups {
+		s.addSkipCause(group)
+		out[i] = group.SkipSummary
+	}
+
+	out = append(out, skippedRuns.summarize(jobs)...)
+	slices.SortStableFunc(out, func(a, b api.SkipSummary) int { return cmp.Compare(b.Last, a.Last) })
+	return out[:min(len(out), maxSkipSummaries)]
+}
+
+// groupSkippedStarts groups the starts that the given jobs skipped in a period by their cause.
+func (s *Summarizer) groupSkippedStarts(jobs []*jobWithHistory, fromUnix, toUnix int64) (groups []*skippedStartGroup) {
+	groupByKey := map[skipGroupKey]*skippedStartGroup{}
+	for _, j := range jobs {
+		if j.Skipped == 0 {
+			continue
+		}
+		for _, skip := range s.skippedStartsBetween(j.Job.Name, fromUnix, toUnix) {
+			key := skipGroupKeyOf(j.Job.Name, &skip)
+			group := groupByKey[key]
+			if group == nil {
+				group = newSkippedStartGroup(skip.Reason.String(), j)
+				groupByKey[key] = group
+				groups = append(groups, group)
+			}
+			group.add(j, &skip, fromUnix)
+		}
+	}
+	return groups
+}
+
+// skipGroupKey identifies a common cause of skipped starts, such as one maintenance window, or one minute in
+// which several jobs missed a start.
+type skipGroupKey struct {
+	reason saltpeter.SkipReason
+	detail string
+	job    string
+	minute int64
+}
+
+func skipGroupKeyOf(job string, skip *saltpeter.Skip) skipGroupKey {
+	key := skipGroupKey{reason: skip.Reason, detail: skip.Detail}
+	switch skip.Reason {
+	case saltpeter.SkipMissed:
+		key.minute = skip.First / 60
+	case saltpeter.SkipOverlap:
+		key.job = job
+		key.detail = "" // the detail names the blocking run, so it differs between skips
+	}
+	return key
+}
+
+// mergeRepeatedSkipGroups merges groups of skipped starts that have the same jobs and reason. The newest group absorbs
+// the older ones. Groups caused by maintenance windows or pauses stay separate, because each may be due to a different
+// user.
+func mergeRepeatedSkipGroups(newestFirst []*skippedStartGroup) []*skippedStartGroup {
+	newestByKey := map[string]*skippedStartGroup{}
+	return slices.DeleteFunc(newestFirst, func(group *skippedStartGroup) bool {
+		if group.Reason == saltpeter.SkipMaintenance.String() || group.Reason == saltpeter.SkipPaused.String() {
+			return false
+		}
+		key := fmt.Sprintf("%s %d %q", group.Reason, group.JobCount, group.Jobs)
+		newest, isRepeat := newestByKey[key]
+		if !isRepeat {
+			newestByKey[key] = group
+			return false
+		}
+		newest.First = min(newest.First, group.First)
+		newest.Starts += group.Starts
+		return true
+	})
+}
+
+// addSkipCause looks up the run, maintenance window or pause that caused a group of skipped starts, and attaches it to
+// the group. It does nothing if the cause is no longer stored.
+func (s *Summarizer) addSkipCause(group *skippedStartGroup) {
+	switch group.Reason {
+	case saltpeter.SkipOverlap.String():
+		if r, ok := s.View.RunByID(group.Detail); ok {
+			group.Run = new(basicRunSummary(r, unknownUsualDuration))
+		}
+	case saltpeter.SkipMaintenance.String(), saltpeter.SkipPaused.String():
+		pause := group.Reason == saltpeter.SkipPaused.String()
+		for _, w := range s.View.Windows() {
+			if w.Pause != pause || !w.CoversJob(group.lastJob.Name, group.lastJob.Group) {
+				continue
+			}
+			if w.ActiveAt(int64(group.Last)) {
+				group.Window = new(WindowOf(&w, s.Now))
+				return
+			}
+		}
+	}
+}
+
+// skippedStartGroup collects skipped starts with a common cause into an [api.SkipSummary].
+type skippedStartGroup struct {
+	api.SkipSummary
+	lastJob *saltpeter.Job // the job that was added last
+}
+
+func newSkippedStartGroup(reason string, first *jobWithHistory) *skippedStartGroup {
+	return &skippedStartGroup{SkipSummary: api.SkipSummary{
+		Reason: reason,
+		Group:  first.Job.Group,
+		First:  api.Time(farFuture), // add lowers it
+		Jobs:   []string{},
+	}}
+}
+
+func (g *skippedStartGroup) add(j *jobWithHistory, skip *saltpeter.Skip, since int64) {
+	first, count := countSkippedStartsSince(skip, since)
+	if unixSecondsToAPITime(skip.Last) > g.Last {
+		g.Detail = skip.Detail
+	}
+	g.First = min(g.First, unixSecondsToAPITime(first))
+	g.Last = max(g.Last, unixSecondsToAPITime(skip.Last))
+	g.Starts += int(count)
+	if g.lastJob != j.Job {
+		g.lastJob = j.Job
+		if g.JobCount < maxSkipJobNames {
+			g.Jobs = append(g.Jobs, j.Job.Name)
+		}
+		g.JobCount++
+	}
+	if g.Group != j.Job.Group {
+		g.Group = ""
+	}
+}

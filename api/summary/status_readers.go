@@ -1,0 +1,74 @@
+package summary
+
+import (
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+)
+
+// feedReaderStatuses reports how far the cluster's events have been delivered to each destination, such as an
+// Elasticsearch server. These destinations are called feed readers.
+func (s *Summarizer) feedReaderStatuses() []api.Reader {
+	out := []api.Reader{}
+	_, feedEnd := s.service.Node.Events().Bounds()
+	for _, r := range s.View.Readers() {
+		// Skip notification channels and heartbeats, because their event backlog means nothing to users.
+		// [Summarizer.Notifications] reports their status.
+		if saltpeter.IsChannelReader(r.Name) || r.Name == saltpeter.ReaderHeartbeat {
+			continue
+		}
+
+		reader := api.Reader{
+			Name:    r.Name,
+			Next:    r.Next,
+			Moved:   api.Time(r.Millis),
+			Refused: r.Refused,
+			Refusal: r.Refusal,
+			Dropped: r.Dropped,
+			Problem: r.Problem,
+			Since:   api.Time(r.Since),
+		}
+		if r.Next < feedEnd {
+			reader.Behind = feedEnd - r.Next
+			reader.Oldest = s.oldestUndeliveredEventTime(&r)
+		}
+		out = append(out, reader)
+	}
+	return append(out, sinksAwaitingClusterUpgrade(s.View)...)
+}
+
+// oldestUndeliveredEventTime returns the time of the next event that r will receive, or 0 if it can't be read.
+func (s *Summarizer) oldestUndeliveredEventTime(r *saltpeter.FeedReader) (oldest api.Time) {
+	err := s.service.Node.Events().Events(r.Next, func(e saltpeter.Event) bool {
+		oldest = api.Time(e.Millis)
+		return false
+	})
+	if err != nil {
+		s.service.Log.Debug("failed to read the oldest undelivered event", "reader", r.Name, "err", err)
+	}
+	return oldest
+}
+
+// sinksAwaitingClusterUpgrade returns a status for each configured Elasticsearch or OpenSearch server that receives no
+// events yet, because some nodes have not been upgraded.
+func sinksAwaitingClusterUpgrade(v View) (out []api.Reader) {
+	settings := v.Settings()
+	servers := []struct{ name, address string }{
+		{saltpeter.ReaderElasticsearch, settings.Elasticsearch},
+		{saltpeter.ReaderOpensearch, settings.Opensearch},
+	}
+	for _, server := range servers {
+		if server.address == "" {
+			continue
+		}
+
+		// Saltpeter's first release can't track which events were delivered. So a server gets its feed reader only
+		// after every node has been upgraded.
+		deliversToServer := func(r saltpeter.FeedReader) bool { return r.Name == server.name }
+		if !slices.ContainsFunc(v.Readers(), deliversToServer) {
+			out = append(out, api.Reader{Name: server.name, Problem: "every node has to be upgraded first"})
+		}
+	}
+	return out
+}

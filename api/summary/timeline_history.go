@@ -1,0 +1,153 @@
+package summary
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/index"
+)
+
+// timelineJobHistory accumulates one job's runs and skips for a timeline.
+type timelineJobHistory struct {
+	*jobWithHistory
+	runCount     int
+	killedCount  int
+	runningCount int
+	failedRuns   []uint64                                                  // run numbers
+	spans        struct{ ok, failed, killed, skipped, running []api.Span } // newest first
+	skips        []saltpeter.Skip
+	// lastProblem is the time of the last failed or killed run or skipped start, in Unix milliseconds, or 0.
+	lastProblem int64
+}
+
+// collectTimelineHistories gathers each job's runs and skipped starts in a period, for a timeline. It also fills
+// skippedRuns with the runs that were created but then started on no machine.
+//
+// cutAt is 0 unless the period has too many runs. In that case, the successful runs before cutAt are omitted.
+func (s *Summarizer) collectTimelineHistories(
+	ctx context.Context, jobs []*jobWithHistory, skippedRuns *skippedRunCounts, from, to time.Time,
+) (lanes []*timelineJobHistory, cutAt api.Time) {
+	lanes = make([]*timelineJobHistory, len(jobs))
+	byName := make(map[string]*timelineJobHistory, len(jobs))
+	for i, j := range jobs {
+		lanes[i] = &timelineJobHistory{jobWithHistory: j}
+		byName[j.Job.Name] = lanes[i]
+	}
+
+	// addRun adds a run to the history of its job, and reports whether to continue.
+	mergeDistance := timelineSpanMergeThreshold(from, to)
+	addRun := func(r *saltpeter.Run) bool {
+		lane := byName[r.Job]
+		if lane == nil {
+			return true
+		}
+		class := r.Class()
+		if class == saltpeter.ClassSkipped {
+			skippedRuns.add(r)
+		}
+		span := api.Span{
+			From: max(api.Time(index.RunStartMillis(r)), api.TimeOf(from)),
+			To:   cmp.Or(api.Time(r.EndedMillis), api.TimeOf(s.Now)), // an unfinished run is drawn up to now
+			N:    1,
+		}
+		lane.addOlderRun(r, class, span, mergeDistance)
+		return ctx.Err() == nil
+	}
+
+	filter := saltpeter.RunFilter{
+		SinceMillis: from.UnixMilli(),
+		UntilMillis: to.UnixMilli() + 1,
+		Jobs:        func(name string) bool { return byName[name] != nil },
+	}
+	cutAt = walkTimelineRuns(s.View, filter, addRun)
+
+	// Add the runs that began before the period and are still going.
+	unfinished := slices.Collect(s.View.Unfinished)
+	for _, r := range slices.Backward(unfinished) {
+		if r.ClaimedMillis < from.UnixMilli() && from.Before(s.Now) {
+			addRun(r)
+		}
+	}
+
+	// Add the skipped starts.
+	for _, lane := range lanes {
+		if lane.Skipped > 0 {
+			lane.skips = s.skippedStartsBetween(lane.Job.Name, from.Unix(), to.Unix())
+		}
+		for _, skip := range lane.skips {
+			lane.lastProblem = max(lane.lastProblem, skip.Last*1000)
+		}
+	}
+	return lanes, cutAt
+}
+
+// walkTimelineRuns calls yield for the runs that match filter, newest first, until yield returns false. After
+// maxTimelineRuns runs, it skips the successful ones. cutAt is the time from which it did so, or 0 if it skipped none.
+func walkTimelineRuns(v View, filter saltpeter.RunFilter, yield func(*saltpeter.Run) bool) (cutAt api.Time) {
+	runsRead := 0
+	v.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		runsRead++
+		if runsRead > maxTimelineRuns {
+			cutAt = api.Time(r.ClaimedMillis)
+			filter.Before = r.Num + 1 // the second walk continues with r
+			return false
+		}
+		return yield(r)
+	})
+
+	if cutAt != 0 {
+		filter.State = func(state saltpeter.RunState) bool { return state != saltpeter.RunOK }
+		v.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
+	}
+	return cutAt
+}
+
+// addOlderRun counts r, and adds its time span to the spans of its class. r must be older than the runs added so far.
+func (h *timelineJobHistory) addOlderRun(
+	r *saltpeter.Run, class saltpeter.RunClass, span api.Span, mergeDistance api.Time,
+) {
+	if !class.DidNotRun() {
+		h.runCount++
+	}
+
+	var spans *[]api.Span
+	switch class {
+	case saltpeter.ClassEmptyCatchUp:
+		return // a late run for machines that were still unavailable is neither counted nor drawn
+	case saltpeter.ClassOK:
+		spans = &h.spans.ok
+	case saltpeter.ClassUnfinished:
+		spans = &h.spans.running
+		h.runningCount++
+	case saltpeter.ClassSkipped:
+		spans = &h.spans.skipped
+		h.lastProblem = max(h.lastProblem, r.ClaimedMillis)
+	case saltpeter.ClassFailed:
+		spans = &h.spans.failed
+		h.failedRuns = append(h.failedRuns, r.Num)
+		h.lastProblem = max(h.lastProblem, r.ClaimedMillis)
+	case saltpeter.ClassKilled:
+		spans = &h.spans.killed
+		h.killedCount++
+		h.lastProblem = max(h.lastProblem, r.ClaimedMillis)
+	}
+	*spans = appendOrMergeOlderSpan(*spans, span, mergeDistance)
+}
+
+// appendOrMergeOlderSpan appends the time span s to a list that is sorted newest first. If s overlaps the last spans of
+// the list, or is closer to them than mergeDistance, it is merged with them.
+func appendOrMergeOlderSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []api.Span {
+	for len(spans) > 0 {
+		last := spans[len(spans)-1]
+		if gap := last.From - s.To; gap >= mergeDistance {
+			break
+		}
+		s = api.Span{From: min(s.From, last.From), To: max(s.To, last.To), N: s.N + last.N}
+		spans = spans[:len(spans)-1]
+	}
+	return append(spans, s)
+}

@@ -1,0 +1,142 @@
+package summary
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
+)
+
+// buildJobTimeline returns one job's row in a timeline. The row shows the job's runs, skipped starts, upcoming starts,
+// maintenance windows and pauses.
+func (s *Summarizer) buildJobTimeline(job *timelineJobHistory, from, to time.Time) api.Lane {
+	out := api.Lane{
+		Job:     job.Job.Name,
+		Group:   job.Job.Group,
+		OK:      job.spans.ok,
+		Failed:  job.spans.failed,
+		Killed:  job.spans.killed,
+		Running: job.spans.running,
+		Skipped: job.skippedSpans(from, to),
+		Planned: s.upcomingTimelineSpans(job.jobWithHistory, from, to),
+		Off:     s.maintenanceSpans(job.Job, api.TimeOf(from), api.TimeOf(to)),
+	}
+
+	// The runs were collected newest first, but the API lists them oldest first.
+	for _, spans := range [][]api.Span{out.OK, out.Failed, out.Killed, out.Running} {
+		slices.Reverse(spans)
+	}
+
+	// Encode empty lists as [] rather than null.
+	for _, list := range []*[]api.Span{&out.OK, &out.Failed, &out.Skipped, &out.Running, &out.Planned, &out.Off} {
+		if *list == nil {
+			*list = []api.Span{}
+		}
+	}
+	return out
+}
+
+// skippedSpans returns the spans of the job's skipped starts and skipped runs in the period, oldest first.
+func (h *timelineJobHistory) skippedSpans(from, to time.Time) (spans []api.Span) {
+	mergeDistance := timelineSpanMergeThreshold(from, to)
+	for _, skip := range h.skips {
+		// Each skip record is a series of starts. If they are too close together to tell apart, draw one span.
+		firstUnix, count := countSkippedStartsSince(&skip, from.Unix())
+		series := api.Span{From: unixSecondsToAPITime(firstUnix), To: unixSecondsToAPITime(skip.Last), N: int(count)}
+		areFarApart := count > 1 && (series.To-series.From)/api.Time(count-1) > mergeDistance
+		if !areFarApart {
+			spans = appendOrMergeSpan(spans, series, mergeDistance)
+			continue
+		}
+
+		// Otherwise draw each start that falls within the period. These are the last count starts of the series.
+		for i := skip.Count - count; i < skip.Count; i++ {
+			at := unixSecondsToAPITime(estimateSkippedStartTime(&skip, i))
+			spans = appendOrMergeSpan(spans, newPointSpan(at), mergeDistance)
+		}
+	}
+
+	spans = append(spans, h.spans.skipped...)
+	sortSpansOldestFirst(spans)
+	return spans
+}
+
+// upcomingTimelineSpans returns the spans of the job's upcoming starts in the period, oldest first. It covers the
+// scheduled starts and those that users planned.
+func (s *Summarizer) upcomingTimelineSpans(j *jobWithHistory, from, to time.Time) (spans []api.Span) {
+	schedule := cronexpr.CompileCached(&j.Job.Schedule)
+	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
+	mergeDistance := timelineSpanMergeThreshold(from, to)
+	atUnix := s.firstStartBetween(j, from, to)
+	due := atUnix != 0
+	for due && atUnix <= to.Unix() {
+		spans = appendOrMergeSpan(spans, newPointSpan(unixSecondsToAPITime(atUnix)), mergeDistance)
+		atUnix, due = nextStartOutsideMaintenance(schedule, windows, atUnix)
+	}
+
+	for _, at := range s.plannedTimesBetween(j.Job.Name, api.TimeOf(from), api.TimeOf(to)) {
+		spans = append(spans, newPointSpan(at))
+	}
+	sortSpansOldestFirst(spans)
+	return spans
+}
+
+// firstStartBetween returns the job's first upcoming scheduled start in the period, in Unix seconds. It ignores starts
+// that will be skipped, and returns 0 if there is no other.
+func (s *Summarizer) firstStartBetween(j *jobWithHistory, from, to time.Time) int64 {
+	if j.nextStart == 0 || j.nextStart > api.TimeOf(to) {
+		return 0
+	}
+
+	schedule := cronexpr.CompileCached(&j.Job.Schedule)
+	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
+	earliestUnix := max(int64(j.nextStart)/1000, from.Unix())
+	atUnix, due := nextStartOutsideMaintenance(schedule, windows, earliestUnix-1)
+	if !due || atUnix > to.Unix() {
+		return 0
+	}
+	return atUnix
+}
+
+// maintenanceSpans returns the parts of the period in which a maintenance window or pause covers the job.
+func (s *Summarizer) maintenanceSpans(job *saltpeter.Job, from, to api.Time) (spans []api.Span) {
+	for _, w := range s.View.Windows() {
+		begin := api.Time(w.FromMillis)
+		end := cmp.Or(api.Time(w.End()), to) // End is 0 if the window never ends
+		if w.CoversJob(job.Name, job.Group) && begin < to && end > from {
+			spans = append(spans, api.Span{From: max(begin, from), To: min(end, to), N: 1})
+		}
+	}
+	return spans
+}
+
+// timelineSpanMergeThreshold returns the smallest gap that a timeline of the given period can show. Spans that are
+// closer together are drawn as one.
+func timelineSpanMergeThreshold(from, to time.Time) api.Time {
+	return api.Time(to.Sub(from).Milliseconds() / timelineResolution)
+}
+
+// appendOrMergeSpan adds a time span to a list that is sorted oldest first. If the gap after the last span is smaller
+// than mergeDistance, it extends the last span instead of appending.
+func appendOrMergeSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []api.Span {
+	if len(spans) == 0 {
+		return append(spans, s)
+	}
+	last := &spans[len(spans)-1]
+	if gap := s.From - last.To; gap >= mergeDistance {
+		return append(spans, s)
+	}
+	last.To = max(last.To, s.To)
+	last.N += s.N
+	return spans
+}
+
+// newPointSpan returns a span without a duration, which stands for one start at the given time.
+func newPointSpan(at api.Time) api.Span { return api.Span{From: at, To: at, N: 1} }
+
+func sortSpansOldestFirst(spans []api.Span) {
+	slices.SortStableFunc(spans, func(a, b api.Span) int { return cmp.Compare(a.From, b.From) })
+}

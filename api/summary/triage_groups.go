@@ -1,0 +1,193 @@
+package summary
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/failure"
+)
+
+const (
+	// maxJobMessages limits how many different failure messages are listed for one failing job.
+	maxJobMessages = 3
+	// maxMachinesToBlame is the largest number of failing machines for which a job's failure may still be blamed on one
+	// of them.
+	maxMachinesToBlame = 3
+)
+
+// groupByCause groups failing jobs by their probable cause, largest group first. Each job is in exactly one group.
+func (s *Summarizer) groupByCause(candidates []*failingJobAnalysis) []api.Trouble {
+	out := []api.Trouble{}
+
+	// First group the jobs whose failures point to the same machine.
+	suspects := s.findSuspectMachines(candidates)
+	suspectOf := func(job *failingJobAnalysis) string { return suspects[job] }
+	for _, jobs := range groupBySharedKey(candidates, suspectOf) {
+		machine := suspectOf(jobs[0])
+		jobs = extendMachineGroup(jobs, machine, candidates)
+		out = append(out, s.summarizeFailureGroup("machine", machine, jobs))
+	}
+
+	// Then group the jobs that fail with the same message.
+	unifyEquivalentMessages(candidates)
+	for _, jobs := range groupBySharedKey(candidates, mainMessageKey) {
+		out = append(out, s.summarizeFailureGroup("message", anyMachine, jobs))
+	}
+
+	// Each remaining job forms a group of its own.
+	for _, job := range candidates {
+		if !job.grouped {
+			out = append(out, s.summarizeFailureGroup("job", anyMachine, []*failingJobAnalysis{job}))
+		}
+	}
+
+	slices.SortStableFunc(out, func(a, b api.Trouble) int {
+		return cmp.Or(cmp.Compare(len(b.Jobs), len(a.Jobs)), cmp.Compare(b.Jobs[0].Machines, a.Jobs[0].Machines))
+	})
+	return out
+}
+
+// groupBySharedKey returns the groups of two or more jobs that have the same key, and marks those jobs as grouped. It
+// ignores empty keys and jobs that are already grouped.
+func groupBySharedKey(
+	candidates []*failingJobAnalysis, keyOf func(*failingJobAnalysis) string,
+) (groups [][]*failingJobAnalysis) {
+	indexByKey := map[string]int{}
+	for _, job := range candidates {
+		key := keyOf(job)
+		if job.grouped || key == "" {
+			continue
+		}
+		if _, ok := indexByKey[key]; !ok {
+			indexByKey[key] = len(groups)
+			groups = append(groups, nil)
+		}
+		groups[indexByKey[key]] = append(groups[indexByKey[key]], job)
+	}
+	groups = slices.DeleteFunc(groups, func(jobs []*failingJobAnalysis) bool { return len(jobs) < 2 })
+	for _, job := range slices.Concat(groups...) {
+		job.grouped = true
+	}
+	return groups
+}
+
+// extendMachineGroup adds more jobs to a group whose failures are blamed on machine. A candidate joins if it has the
+// group's most common message on that machine, even if it also fails on a few other machines.
+func extendMachineGroup(
+	group []*failingJobAnalysis, machine string, candidates []*failingJobAnalysis,
+) []*failingJobAnalysis {
+	common, _ := mostCommonFailureMessage(group, machine)
+	for _, job := range candidates {
+		m := job.failureMessageOnMachine(machine)
+		hasSameMessage := m != nil && common != nil && m.Key == common.Key
+		if hasSameMessage && !job.grouped && len(job.failures) <= maxMachinesToBlame {
+			job.grouped = true
+			group = append(group, job)
+		}
+	}
+	return group
+}
+
+// unifyEquivalentMessages makes equivalent failure messages compare equal across jobs. Without it, "cannot reach db1"
+// would count as a different message when db1 itself prints it. It looks only at the most frequent message of each
+// ungrouped job. See [failure.UnifyEquivalentCauses].
+func unifyEquivalentMessages(jobs []*failingJobAnalysis) {
+	jobs = slices.DeleteFunc(slices.Clone(jobs), func(job *failingJobAnalysis) bool {
+		return job.grouped || len(job.messages) == 0
+	})
+	causes := make([]*failure.Cause, len(jobs))
+	for i, job := range jobs {
+		causes[i] = job.messages[0]
+	}
+	failure.UnifyEquivalentCauses(causes)
+	for i, job := range jobs {
+		job.messages[0] = causes[i]
+	}
+}
+
+// mainMessageKey returns a key for the job's most frequent failure, or "" if that failure has no message. Failures have
+// the same key if they have the same state and exit code, and similar messages.
+func mainMessageKey(job *failingJobAnalysis) string {
+	if m := job.failureMessageOnMachine(anyMachine); m != nil {
+		return fmt.Sprint(m.Kind)
+	}
+	return ""
+}
+
+// mostCommonFailureMessage looks at how the jobs failed on the given machine. It returns the most common message, and
+// the number of jobs with that message. If machine is empty, it uses each job's most frequent message across all
+// machines.
+func mostCommonFailureMessage(jobs []*failingJobAnalysis, machine string) (common *failure.Cause, maxCount int) {
+	counts := map[string]int{}
+	merged := map[string]*failure.Cause{}
+	for _, job := range jobs {
+		m := job.failureMessageOnMachine(machine)
+		if m == nil {
+			continue
+		}
+		if merged[m.Key] == nil {
+			merged[m.Key] = &failure.Cause{}
+		}
+		merged[m.Key].Merge(m)
+		counts[m.Key]++
+		if counts[m.Key] > maxCount {
+			common = merged[m.Key]
+			maxCount = counts[m.Key]
+		}
+	}
+	return common, maxCount
+}
+
+func (s *Summarizer) summarizeFailureGroup(kind, machine string, jobs []*failingJobAnalysis) api.Trouble {
+	problem := api.Trouble{Kind: kind, Machine: machine, Since: api.Time(jobs[0].sinceMillis)}
+	if message, jobsWithMessage := mostCommonFailureMessage(jobs, machine); message != nil {
+		problem.Line = message.Text()
+		problem.Similar = !message.AllLinesEqual()
+		problem.Saying = jobsWithMessage
+	}
+
+	// Only stays true if the jobs fail on no other machine.
+	problem.Only = machine != anyMachine
+	for _, job := range jobs {
+		failing := s.summarizeFailingJob(job)
+		problem.Since = min(problem.Since, failing.Since)
+		problem.Only = problem.Only && failing.Machines == 1
+		problem.Jobs = append(problem.Jobs, failing)
+	}
+	return problem
+}
+
+func (s *Summarizer) summarizeFailingJob(job *failingJobAnalysis) api.FailingJob {
+	var noLastLines *lastOutputLineReader // the messages come from the analysis instead
+	jobSummary := s.summarizeJob(job.jobWithHistory, noLastLines)
+	out := api.FailingJob{
+		Name:     jobSummary.Name,
+		Group:    jobSummary.Group,
+		Since:    api.Time(job.sinceMillis),
+		InARow:   jobSummary.InARow,
+		Last:     jobSummary.Last,
+		Machines: jobSummary.Last.Failed,
+		Recent:   jobSummary.Recent,
+		Known:    jobSummary.Known,
+		Messages: []api.MachineLine{},
+	}
+	out.NotStarted = jobSummary.Last.NotStarted
+	out.FailsElsewhere = len(machinesFailingFromOtherRuns(s.View, &job.JobStatus, job.LastEnd.Num)) > 0
+	if hasCompleteFailingMachineList(&job.JobStatus) {
+		out.Machines = len(job.FailsOn)
+		out.NotStarted = s.countNotStartedMachines(job.jobWithHistory)
+	}
+	for _, m := range job.messages {
+		out.Read += m.Count()
+	}
+	for _, m := range slices.Concat(job.messages, job.canceled) {
+		if len(out.Messages) < maxJobMessages {
+			out.Messages = append(out.Messages, api.MachineLine{
+				Line: m.Text(), State: m.State, Machine: m.Machine, Count: m.Count(), Run: job.otherRuns[m.Machine],
+			})
+		}
+	}
+	return out
+}
