@@ -7,6 +7,10 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
+// A job keeps failing on a machine until it succeeds there. Runs can cover different machines, so the last failed run
+// (JobStatus.LastEnd) doesn't show all of its failures. JobStatus.FailsOn lists the machines on which the job is still
+// failing, but that list may be truncated. The functions in this file combine the two.
+
 // isFailing reports whether a job has a failure that no later success has cleared. The job may have failed on some
 // machines, or as a whole. Every list and count of failing jobs uses this definition.
 func isFailing(j *saltpeter.JobStatus) bool {
@@ -39,6 +43,8 @@ func FindFailingMachines(v View, job string) (run string, machines []string, err
 	case hasFailedAsWhole(&j):
 		return j.LastEnd.ID, nil, nil
 	}
+
+	// FailsOn is empty or may be truncated, so add the machines that failed in the last failed run.
 	machines = append(FailedMachinesOfRun(v, j.LastEnd), j.FailsOn...)
 	slices.Sort(machines)
 	return j.LastEnd.ID, slices.Compact(machines), nil
@@ -60,14 +66,14 @@ func hasFailedAsWhole(j *saltpeter.JobStatus) bool {
 	return slices.Contains(j.FailsOn, "")
 }
 
-// stillFailsOn reports whether the job is still failing on machine. If the job's list of failing machines is
-// incomplete, it assumes so. Call it only for machines that failed in the job's last failed run.
+// stillFailsOn reports whether the job is still failing on a machine that failed in the job's last failed run. If that
+// can't be determined, it returns true.
 func (j *jobWithHistory) stillFailsOn(machine string) bool {
 	return !hasCompleteFailingMachineList(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
 }
 
-// findOlderOpenFailures returns the unresolved failures left over from the job's earlier runs: the latest one for
-// each machine. It omits machines that also failed in the last run (j.LastEnd). It searches only recent runs.
+// findOlderOpenFailures looks for machines on which the job is still failing, but which did not fail in its last failed
+// run. It returns the latest failure of each such machine, as far as the job's recent runs contain it.
 func (j *jobWithHistory) findOlderOpenFailures(v View) (failures []*latestMachineResult) {
 	if !hasCompleteFailingMachineList(&j.JobStatus) {
 		return nil
@@ -85,14 +91,15 @@ func (j *jobWithHistory) findOlderOpenFailures(v View) (failures []*latestMachin
 	return failures
 }
 
-// countNotStartedMachines counts the machines on which the job is failing because its command never started. Only each
-// machine's latest failure counts. It reads several recent runs, because the last one may have covered only some
-// machines.
+// countNotStartedMachines counts the job's failing machines whose latest failure is that the command never started.
 func (s *Summarizer) countNotStartedMachines(j *jobWithHistory) (count int) {
+	// Read several runs, because the last one may have covered only some of the machines.
 	runs := s.recentFinishedRuns(j)
 	if !slices.ContainsFunc(runs, func(r *saltpeter.Run) bool { return r.Counts[saltpeter.NotStarted] > 0 }) {
 		return 0
 	}
+
+	// The runs are sorted newest first, so the first failure found for a machine is its latest.
 	pending := make(map[string]bool, len(j.FailsOn))
 	for _, machine := range j.FailsOn {
 		pending[machine] = true

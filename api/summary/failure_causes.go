@@ -9,15 +9,18 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
-// maxCauseReads limits how many machines' failure messages are read to find a run's most frequent cause of failure.
+// A run can fail on many machines, and for different reasons. Failures have the same cause if they have the same state
+// and exit code, and similar messages. The main cause of a run is the one that affects the most machines.
+
+// maxCauseReads limits how many failed machines are examined to find a run's most frequent cause of failure.
 const maxCauseReads = 300
 
 // mainFailureCause is the most frequent cause among the failures of a run. It is not modified once it is built.
 type mainFailureCause struct {
 	*failure.Cause
-	others     int  // number of other causes
-	isComplete bool // all failed machines were read
-	isTimedOut bool // the deadline passed while the machines were read
+	others     int  // the number of other causes in the run
+	isComplete bool // true if all failed machines were read
+	isTimedOut bool // true if the deadline passed while the machines were read
 }
 
 // mainCauseOf returns the most frequent cause of failure among the machines of the failed run r. If time runs out, the
@@ -67,10 +70,10 @@ func addFailureOfWholeRun(tally *failure.CauseCounter, r *saltpeter.Run) {
 	tally.Add(noMachine, r.State.String(), noExitCode, sanitizeLine(r.Text))
 }
 
-// mainCauseWithinDeadline returns the most frequent cause of failure in r. After the reader's deadline, it returns a
-// placeholder for large runs that are not cached. Merely listing the failed machines of a large run takes about a
-// millisecond.
+// mainCauseWithinDeadline returns the most frequent cause of failure in r. If the deadline has passed and finding the
+// cause would be slow, it returns a placeholder instead.
 func (l *lastOutputLineReader) mainCauseWithinDeadline(r *saltpeter.Run) mainFailureCause {
+	// Merely listing the failed machines of a large run takes about a millisecond.
 	_, isCached := l.service.tails.mainCauses.Get(runResultsCacheKeyOf(r))
 	if !isCached && r.Counts.Total() >= minCachedRunSize && time.Now().After(l.deadline) {
 		return placeholderFailureCause(r)

@@ -13,10 +13,12 @@ import (
 // jobWithHistory is a job's status together with data derived from its history.
 type jobWithHistory struct {
 	saltpeter.JobStatus
-	history      *index.Job
-	nextStart    api.Time
-	machineCount int // number of machines in the last full run
-	// nextMachineCount is machineCount, or 0 if the targets were edited since that run.
+	history   *index.Job
+	nextStart api.Time // the next scheduled start that is not expected to be skipped, or 0
+	// machineCount is the number of machines in the last run that covered all of the job's machines.
+	machineCount int
+	// nextMachineCount is the number of machines expected in the next run. It equals machineCount, or 0 if the job's
+	// targets were edited since that count.
 	nextMachineCount int
 	// sortKey orders jobs by group and then by name. It joins the two with a newline, which no name can contain.
 	sortKey string
@@ -47,6 +49,7 @@ func (s *Summarizer) allJobs(ctx context.Context) (*sortedJobLists, error) {
 	if s.jobLists != nil {
 		return s.jobLists, nil
 	}
+
 	jobs := []*jobWithHistory{}
 	names := []string{}
 	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
@@ -56,6 +59,7 @@ func (s *Summarizer) allJobs(ctx context.Context) (*sortedJobLists, error) {
 		names = append(names, j.Job.Name)
 		return true
 	})
+
 	histories, err := s.service.index.Jobs(ctx, names, s.View.Index())
 	if err != nil {
 		return nil, err
@@ -64,6 +68,7 @@ func (s *Summarizer) allJobs(ctx context.Context) (*sortedJobLists, error) {
 		j.history = histories[i]
 		j.nextStart = s.nextStartOf(&j.JobStatus, j.history.Usual)
 	}
+
 	byGroup := slices.SortedFunc(slices.Values(jobs), func(a, b *jobWithHistory) int {
 		return strings.Compare(a.sortKey, b.sortKey)
 	})

@@ -7,11 +7,13 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Runs and events from before the cluster's upgrade to fsm.Rules5 hold some facts only as text for users. The functions
-// in this file recover those facts. No other code may parse such a text.
+// Older versions of Saltpeter (before fsm.Rules5) stored some facts about runs and events only in a text for users.
+// Newer records have fields for these facts. The functions in this file accept both kinds of record, and parse the text
+// if the field is missing. No other code may parse such a text.
 
 // runEndReason returns why r ended, or 0 if no reason is known.
 func runEndReason(r *saltpeter.Run) saltpeter.EndReason {
+	// The text of an old run ends with the name of the setting whose time limit the run missed.
 	if r.EndReason == 0 && strings.HasSuffix(r.Text, "(start_within)") {
 		return saltpeter.ReasonTooLate
 	}

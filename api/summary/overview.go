@@ -14,11 +14,16 @@ import (
 
 // Limits on the lists in an overview.
 const (
-	maxFailing    = 100
-	maxRecovered  = 20
-	maxRunning    = 50
+	// maxFailing limits how many failing jobs an overview lists.
+	maxFailing = 100
+	// maxRecovered limits how many recently recovered jobs an overview lists.
+	maxRecovered = 20
+	// maxRunning limits how many unfinished runs an overview lists.
+	maxRunning = 50
+	// maxNextListed limits how many upcoming starts an overview lists.
 	maxNextListed = 10
-	recentPeriod  = 24 * time.Hour
+	// recentPeriod is how far an overview looks back for failures and skipped starts.
+	recentPeriod = 24 * time.Hour
 	// minListedInterval keeps frequent jobs out of the list of next starts. A job is omitted if its scheduled times are
 	// closer together than this.
 	minListedInterval = 10 * time.Minute
@@ -103,16 +108,18 @@ func (s *Summarizer) recentlyRecovered(j *jobWithHistory) bool {
 	return r.EndedMillis >= s.Now.Add(-recentPeriod).UnixMilli()
 }
 
-// nextStarts returns the earliest upcoming starts of the given jobs. The scheduled starts of jobs that are due every
-// few minutes are omitted, and those jobs are counted in frequentCount.
+// nextStarts returns the earliest upcoming starts of the given jobs. It omits the scheduled starts of jobs that are due
+// every few minutes. frequentCount is the number of such jobs.
 func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, frequentCount int) {
 	next = []api.Planned{}
 	for _, j := range jobs {
+		// Add the starts that users planned.
 		planned := s.expectedPlannedStarts(j.Job.Name)
 		for i := range min(len(planned), maxNextListed) {
 			next = append(next, s.upcomingPlannedStart(j, &planned[i]))
 		}
 
+		// Add the next scheduled start.
 		if j.nextStart == 0 {
 			continue
 		}
@@ -124,6 +131,7 @@ func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, fre
 			Job: j.Job.Name, Group: j.Job.Group, At: j.nextStart, Machines: j.nextMachineCount,
 		})
 	}
+
 	slices.SortStableFunc(next, func(a, b api.Planned) int { return cmp.Compare(a.At, b.At) })
 	return next[:min(len(next), maxNextListed)], frequentCount
 }
@@ -136,12 +144,13 @@ func (j *jobWithHistory) isDueAgainSoon() bool {
 }
 
 // unfinishedRuns returns up to maxRunning unfinished runs of a job group, and the total number of such runs. An empty
-// group name means all jobs.
+// group name means all jobs. jobs lists the group's jobs, and supplies their usual durations.
 func (s *Summarizer) unfinishedRuns(jobs []*jobWithHistory, group string) (runs []api.RunSummary, count int) {
 	usual := make(map[string]time.Duration, len(jobs))
 	for _, j := range jobs {
 		usual[j.Job.Name] = j.history.Usual
 	}
+
 	runs = []api.RunSummary{}
 	for r := range s.View.Unfinished {
 		if group != "" && r.Group != group {

@@ -26,15 +26,20 @@ func (s *Summarizer) PageHeaderStatus(ctx context.Context, group string) api.Fra
 	if s.View.Settings().Auth == "none" {
 		frame.Banner = api.Banner
 	}
+
+	// Report how long the node has been out of touch with a leader.
 	if s.Stale {
-		frame.AgeMillis = max(contact.Age.Milliseconds(), 1)
+		frame.AgeMillis = max(contact.Age.Milliseconds(), 1) // 0 would mean that the data is current
 	}
 	if status.Leader == "" && contact.Known {
 		frame.LeaderLost = api.TimeOf(s.Now.Add(-contact.Age))
 	}
+
 	frame.ConfigProblems = status.CountConfigErrors()
 	frame.ChannelsDown = len(failingChannels(s.View))
 	frame.Voters, frame.CanLose = faultTolerance(status.Members)
+
+	// List all job groups, but count the failing jobs of the selected group only.
 	frame.Groups = []string{}
 	for name, counts := range s.failingByGroup() {
 		frame.Groups = append(frame.Groups, name)
@@ -47,10 +52,11 @@ func (s *Summarizer) PageHeaderStatus(ctx context.Context, group string) api.Fra
 	return frame
 }
 
-// failingJobCounts counts the failing jobs of a job group. Failures that a user acknowledged as known are counted
-// separately from the rest.
+// failingJobCounts counts the failing jobs of a job group. A job counts as known if a user has acknowledged its
+// failure, and as failing otherwise.
 type failingJobCounts struct{ known, failing int }
 
+// countFailingJobs counts the failing jobs in each job group. Groups without failures are included.
 func (s *Summarizer) countFailingJobs() map[string]failingJobCounts {
 	groups := map[string]failingJobCounts{}
 	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
@@ -78,14 +84,14 @@ func clusterName(v View) string {
 	return id[:min(len(id), shortIDLength)]
 }
 
-// faultTolerance returns the number of Raft voters, and how many more of them can fail before quorum is lost and jobs
-// stop starting. It relies on gossip to know which voters are alive.
+// faultTolerance returns the number of Raft voters, and how many more of them can fail before the cluster loses its
+// quorum. Without a quorum, no jobs start.
 func faultTolerance(members []api.Member) (voters, canLose int) {
 	alive := 0
 	for _, m := range members {
 		if m.Voter {
 			voters++
-			if m.Seen != "gone" {
+			if m.Seen != "gone" { // Seen is the member's state according to gossip
 				alive++
 			}
 		}

@@ -9,13 +9,16 @@ import (
 
 // Limits on pending retries.
 const (
-	maxRetriesRead   = 10_000
-	maxRetriesListed = 10 // in an overview
+	// maxRetriesRead limits how many pending retries one request reads.
+	maxRetriesRead = 10_000
+	// maxRetriesListed limits how many pending retries an overview lists.
+	maxRetriesListed = 10
 )
 
-// pendingRetriesView is an optional extension of [View] for pending retries.
+// pendingRetriesView is an optional extension of [View] that lists the failed runs that are waiting to be retried.
 type pendingRetriesView interface {
-	// Retries returns up to limit runs whose retry is due at nowMillis, earliest first, and when the next one is due.
+	// Retries returns the numbers of up to limit runs whose retry is due by nowMillis, earliest first. It also returns
+	// when the next retry is due.
 	Retries(nowMillis int64, limit int) (due []uint64, next int64)
 }
 

@@ -11,18 +11,31 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
+// A plan is a forecast of the runs in a period. It assumes that every run succeeds and takes as long as it has lately.
+//
+// A job starts at its scheduled times (ticks), when other jobs (its predecessors) finish, when a user has planned a
+// start, and when a retry is due. The forecast predicts each of these starts, except for "frequent" jobs, which have
+// too many to list. For those, it predicts only the first.
+
 // Limits on a plan.
 const (
+	// maxPlanRange is the longest period that a forecast can cover.
 	maxPlanRange = 48 * time.Hour
 	// planLookback makes a forecast begin this long before the requested period. Runs that start earlier may still be
 	// running during the period.
-	planLookback    = 12 * time.Hour
-	maxPlanStarts   = 100_000 // starts that are examined
-	maxPlanListed   = 1500
-	maxPlanEarlier  = 10
+	planLookback = 12 * time.Hour
+	// maxPlanStarts limits how many starts a forecast predicts. Once it is reached, the remaining jobs are omitted.
+	maxPlanStarts = 100_000
+	// maxPlanListed limits how many starts a forecast lists, in all of its hours together.
+	maxPlanListed = 1500
+	// maxPlanEarlier limits how many runs a forecast lists as still running at the beginning of each hour.
+	maxPlanEarlier = 10
+	// maxFrequentJobs limits how many jobs a forecast names as starting too often to list each start.
 	maxFrequentJobs = 200
-	maxPlanWindows  = 50
-	hourMillis      = int64(time.Hour / time.Millisecond)
+	// maxPlanWindows limits how many maintenance windows a forecast lists.
+	maxPlanWindows = 50
+
+	hourMillis = int64(time.Hour / time.Millisecond)
 )
 
 // jobForecast is a job together with its predicted starts in a plan. Its times are in Unix milliseconds.
@@ -195,8 +208,8 @@ func (f *runForecaster) mergeStartsInPeriod(jobs []jobForecast, extraStarts []*p
 	return starts
 }
 
-// checkPeriodLength returns an error if the period is empty or longer than maxLength. The error's hint uses
-// maxLengthText.
+// checkPeriodLength returns an error if the period is empty or longer than maxLength. maxLengthText spells out
+// maxLength for the user, such as "48 hours".
 func checkPeriodLength(from, to time.Time, maxLength time.Duration, maxLengthText string) error {
 	if to.After(from) && to.Sub(from) <= maxLength {
 		return nil

@@ -6,9 +6,12 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
-// loadPlannedStarts loads the planned manual starts in the forecast period, and attaches each to its job in f.jobs.
-// Removed jobs are not in f.jobs, so their starts are returned instead. isSelected reports whether a job matches the
-// plan's filter.
+// A user can plan a manual start of a job for a later time. This file adds these planned starts to the forecast of
+// upcoming runs. The forecast treats pending retries like planned starts.
+
+// loadPlannedStarts finds the manual starts that users planned for the forecast period, and attaches each to its job in
+// f.jobs. It returns the starts whose job has since been removed. isSelected reports whether a job matches the plan's
+// filter.
 func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool) (ofRemovedJobs []*predictedRun) {
 	const ofAllJobs = ""
 	for _, p := range f.summarizer.View.PlannedStarts(ofAllJobs) {
@@ -17,12 +20,15 @@ func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool)
 		if at < f.lookbackFrom || at >= f.to {
 			continue
 		}
+
 		start := predictedRun{job: f.jobs[p.Request.Job], at: at, end: at, planned: &p}
 		start.skipReason, _ = f.summarizer.predictPlannedStartSkip(&p.Request)
 		if start.job != nil {
 			start.job.plannedStarts = append(start.job.plannedStarts, start)
 			continue
 		}
+
+		// The job was removed, so the start needs a placeholder for it.
 		removed := &jobWithHistory{
 			JobStatus: saltpeter.JobStatus{Job: &saltpeter.Job{Name: p.Request.Job, Group: p.Group}},
 			history:   &index.Job{},
@@ -36,9 +42,10 @@ func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool)
 }
 
 // isOnMachineSubset reports whether s is limited to some of its job's machines. That is true of retries, and of planned
-// starts with a machine list. The forecast only lists these starts. It does not predict their overlaps, conflicts or
-// dependent starts, which vary with the machines involved.
+// starts with a machine list.
 func (s *predictedRun) isOnMachineSubset() bool {
+	// The forecast only lists such starts. It does not predict their overlaps or conflicts, or the jobs that they
+	// trigger, because all of that depends on the machines involved.
 	return s.retryOf != nil || (s.planned != nil && len(s.planned.Request.Machines) > 0)
 }
 

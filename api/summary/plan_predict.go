@@ -9,6 +9,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
+// This file predicts the starts of one job for a plan. It collects the job's starts from all sources, sorts them by
+// time, and then goes through them to see which will be skipped and when the others will end.
+//
+// A tick is a scheduled time. A predecessor is a job whose success triggers this job. A frequent job has too many
+// starts to list, so only its first start is predicted. Times are in Unix milliseconds, except that names ending in
+// "Unix" hold seconds. A time of 0 means "never".
+
 // predictJobStarts predicts a job's starts in the forecast period, and stores them in job. If other jobs trigger this
 // job, it predicts their starts first. Repeated calls for the same job do nothing.
 func (f *runForecaster) predictJobStarts(job *jobForecast) {
@@ -138,7 +145,8 @@ func (f *runForecaster) applyOverlapPolicy(start *predictedRun, busyUntil int64)
 	}
 }
 
-// overlapPolicy returns the name of the policy that applies if j is due while it is still running.
+// overlapPolicy returns the name of the policy, such as "allow" or "skip", that applies if j is due while it is still
+// running.
 func overlapPolicy(j *saltpeter.Job) string {
 	if j.AllowOverlap {
 		return "allow"
@@ -158,8 +166,8 @@ func (j *jobForecast) recordStartInPeriod(start *predictedRun) {
 	}
 }
 
-// predictFrequentJobStart predicts only the first start of a job that starts too often to be listed. It also checks
-// whether a run would still be going when the next is due.
+// predictFrequentJobStart predicts the first start of a job that is scheduled too often to list every start. It also
+// checks whether the job's runs will overlap. The results are stored in j.
 func (f *runForecaster) predictFrequentJobStart(
 	j *jobForecast, schedule *cronexpr.Schedule, ticks []int64, windows []*saltpeter.Window,
 ) {

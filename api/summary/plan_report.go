@@ -7,6 +7,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
+// This file turns the predicted runs of a forecast into an [api.Plan]: its totals, its hours and its maintenance
+// windows.
+
 // addToPlanTotals counts the job in the plan's totals. A job that starts too often to be listed by hour is also added
 // to the plan's list of frequent jobs.
 func (j *jobForecast) addToPlanTotals(out *api.Plan) {
@@ -120,6 +123,7 @@ func (f *runForecaster) addMaintenanceWindowsToPlan(out *api.Plan) {
 	}
 }
 
+// toAPIUpcomingStart describes a start of the job at the given time, in Unix milliseconds.
 func (j *jobForecast) toAPIUpcomingStart(at int64) api.Planned {
 	return api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: api.Time(at), Machines: j.nextMachineCount}
 }
@@ -130,11 +134,12 @@ func (s *predictedRun) toAPI(summarizer *Summarizer) api.PlannedStart {
 		UsualMillis: s.job.history.Expected.Milliseconds(),
 		Collides:    s.collides,
 	}
+
 	if s.planned != nil {
 		out.Planned = summarizer.upcomingPlannedStart(s.job.jobWithHistory, s.planned)
 	}
 	if s.runsNowhere && s.skipReason == 0 {
-		out.UsualMillis = 0
+		out.UsualMillis = 0 // the run will end at once
 	}
 	if s.triggeredBy != nil {
 		out.After = s.triggeredBy.Job.Name
@@ -148,6 +153,7 @@ func (s *predictedRun) toAPI(summarizer *Summarizer) api.PlannedStart {
 	}
 	if s.retryOf != nil {
 		out.RetryOf = s.retryOf.ID
+		// A retry runs on the machines that failed. If none did, it runs on the same machines as before.
 		out.Machines = cmp.Or(failedMachineCount(s.retryOf), len(s.retryOf.Machines), out.Machines)
 	}
 	return out

@@ -12,7 +12,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// maxWarningMachines limits the machines that a warning about a planned start names.
+// A planned start is a manual start of a job that a user has requested for a later time. It is pending until it is
+// canceled, is skipped, or becomes a run. The run keeps the ID of the planned start.
+
+// maxWarningMachines limits how many machines are named in a warning about a planned start.
 const maxWarningMachines = 5
 
 // PlannedStart returns the planned start with the given ID, even if it was skipped or canceled or has become a run.
@@ -20,6 +23,8 @@ func (s *Summarizer) PlannedStart(id string) (api.PlannedManualStart, error) {
 	if p, ok := s.View.PlannedStart(id); ok {
 		return s.plannedStartToAPI(&p), nil
 	}
+
+	// The start may have become a run.
 	r, ok := s.View.RunByID(id)
 	if !ok || r.PlannedMillis == 0 {
 		return api.PlannedManualStart{}, saltpeter.Errorf(saltpeter.CodeNotFound, "planned start %q not found", id).
@@ -51,6 +56,7 @@ func (s *Summarizer) PlannedStarts(job string) (list []api.PlannedManualStart) {
 	return list
 }
 
+// plannedStartToAPI converts p to its API form. If p is pending, the result warns of anything that may get in its way.
 func (s *Summarizer) plannedStartToAPI(p *saltpeter.PlannedStart) api.PlannedManualStart {
 	req := &p.Request
 	out := api.PlannedManualStart{
@@ -72,6 +78,7 @@ func (s *Summarizer) plannedStartToAPI(p *saltpeter.PlannedStart) api.PlannedMan
 	if j, ok := s.View.Job(req.Job); ok {
 		out.Group = j.Job.Group
 	}
+
 	if !out.IsPending() {
 		return out
 	}
@@ -95,13 +102,14 @@ func (s *Summarizer) collidesWithSchedule(req *saltpeter.StartRequest) bool {
 	if !ok || j.Job.AllowOverlap {
 		return false
 	}
+
 	windows := s.windows.forJob(req.Job, j.Job.Group)
 	next, due := nextStartOutsideMaintenance(cronexpr.CompileCached(&j.Job.Schedule), windows, req.At-1)
 	return due && next == req.At
 }
 
-// predictPlannedStartSkip returns why a planned start will be skipped if nothing changes, as a code and as text for
-// users. The code is 0 if the start is expected to run. Pauses are ignored, because they don't prevent manual starts.
+// predictPlannedStartSkip predicts whether the planned start req will be skipped. If so, it returns the reason, and an
+// explanation for users. reason is 0 if the start is expected to run.
 func (s *Summarizer) predictPlannedStartSkip(req *saltpeter.StartRequest) (reason saltpeter.SkipReason, cause string) {
 	j, ok := s.View.Job(req.Job)
 	if !ok {
@@ -142,6 +150,7 @@ func (s *Summarizer) describeMachinesInMaintenance(req *saltpeter.StartRequest) 
 	if len(covered) == 0 {
 		return ""
 	}
+
 	names := strings.Join(covered[:min(len(covered), maxWarningMachines)], ", ")
 	if len(covered) > maxWarningMachines {
 		names += fmt.Sprintf(" and %d more", len(covered)-maxWarningMachines)
@@ -149,7 +158,8 @@ func (s *Summarizer) describeMachinesInMaintenance(req *saltpeter.StartRequest) 
 	return units.FormatCount(len(covered), "machine") + " will be skipped because of maintenance: " + names
 }
 
-// expectedPlannedStarts returns the job's pending starts that are not expected to be skipped, earliest first.
+// expectedPlannedStarts returns the manual starts that users have planned for the job, earliest first. It omits those
+// that are expected to be skipped.
 func (s *Summarizer) expectedPlannedStarts(job string) []saltpeter.PlannedStart {
 	return slices.DeleteFunc(s.View.PlannedStarts(job), func(p saltpeter.PlannedStart) bool {
 		reason, _ := s.predictPlannedStartSkip(&p.Request)
@@ -157,7 +167,8 @@ func (s *Summarizer) expectedPlannedStarts(job string) []saltpeter.PlannedStart 
 	})
 }
 
-// NextPlannedStart returns the time of the job's first planned start that is not expected to be skipped, or 0.
+// NextPlannedStart returns the time of the next manual start that a user has planned for the job, or 0 if there is
+// none. It ignores starts that are expected to be skipped.
 func (s *Summarizer) NextPlannedStart(job string) api.Time {
 	if expected := s.expectedPlannedStarts(job); len(expected) > 0 {
 		return unixSecondsToAPITime(expected[0].Request.At)
@@ -167,7 +178,7 @@ func (s *Summarizer) NextPlannedStart(job string) api.Time {
 
 // AddPendingStarts adds these details about future starts to job:
 //   - the planned manual starts
-//   - the machines that missed a scheduled run and may still catch up
+//   - the machines that missed a scheduled run and may still run the job late
 //   - the upcoming starts that will skip machines because of maintenance
 func (s *Summarizer) AddPendingStarts(job *api.Job) {
 	job.NextPlanned = s.NextPlannedStart(job.Name)

@@ -6,16 +6,16 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// RunQuery selects runs from the history. Run lists, searches and the web pages all use it. A zero field matches every
-// run.
+// RunQuery selects runs from the history. Run lists, searches and the web pages all use it. A field with its zero value
+// matches every run.
 type RunQuery struct {
-	// SinceMillis and UntilMillis select the runs that were claimed in [SinceMillis, UntilMillis), in Unix
+	// SinceMillis and UntilMillis select the runs that were created (claimed) in [SinceMillis, UntilMillis), in Unix
 	// milliseconds.
 	SinceMillis, UntilMillis int64
 	// ActiveSinceMillis selects the runs that had not ended before this time, whenever they began. A run that waits for
 	// a retry has not ended.
 	ActiveSinceMillis int64
-	// LastAttempts omits the runs whose retry was claimed before UntilMillis.
+	// LastAttempts omits the runs that were retried. If UntilMillis is set, only retries before that time count.
 	LastAttempts bool
 	// Job is the name of a job. If no current or past job has that name, it is treated as a comma-separated list of
 	// names and patterns.
@@ -26,15 +26,15 @@ type RunQuery struct {
 	Unsuccessful bool
 	// Machines lists names and patterns. At least one of the run's machines must match.
 	Machines []string
-	// Outcome selects runs with a machine whose state satisfies it. If Machines is set, it must be one of those
-	// machines.
+	// Outcome selects the runs in which it returns true for the state of at least one machine. If Machines is set, only
+	// those machines count.
 	Outcome func(saltpeter.TargetState) bool
-	Causes  []string
-	Person  string // the user who started or killed the run
+	Causes  []string // what started the run, such as its schedule or a user; see [saltpeter.Run.Cause]
+	Person  string   // the user who started or killed the run
 
-	// base holds the conditions that only this package sets, such as Killed. newMatcher adds the fields above to it.
+	// base holds further conditions that only this package sets, such as a lowest run number.
 	base saltpeter.RunFilter
-	// selects, if not nil, is a further condition that only this package sets.
+	// selects, if not nil, must also accept the run. Only this package sets it.
 	selects func(*saltpeter.Run) bool
 }
 
@@ -49,7 +49,7 @@ func SplitNames(text string) (names []string) {
 	return names
 }
 
-// runReadCost is the cost of reading one run, relative to reading the result of one machine.
+// runReadCost is the work needed to read one run. One unit of work is reading the result of one machine.
 const runReadCost = 64
 
 // Walk calls yield for each run that matches the query, newest first. If the query names exactly one machine, yield
@@ -115,8 +115,8 @@ func matchesAnyPattern(patterns []string, name string) bool {
 	return len(patterns) == 0
 }
 
-// indexedFilter returns the part of the query that is cheap to evaluate, such as the job and the period. A View can
-// look up the matching runs directly, without a scan.
+// indexedFilter returns the conditions of the query that are cheap to evaluate, such as the job and the period. A View
+// can look up the runs that meet them directly, without reading all others.
 func (q *RunQuery) indexedFilter(v View) saltpeter.RunFilter {
 	return saltpeter.RunFilter{
 		Job:           q.newMatcher(v).filter.Job,

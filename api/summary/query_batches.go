@@ -6,7 +6,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// runsPerWalkStep is the number of runs that are filtered between two checks of the deadline.
+// runsPerWalkStep is the size of one batch in a walk through the run history. The walk checks its deadline between
+// batches.
 const runsPerWalkStep = 20_000
 
 // walkWithDeadline is like [RunQuery.Walk], but is limited by a deadline instead of a budget. It reads the history in
@@ -47,8 +48,8 @@ func (q RunQuery) walkWithDeadline(
 	}
 }
 
-// walkOneBatch examines about runsPerWalkStep runs, and calls yield for those that match. It thus returns quickly even
-// if matches are rare. See [RunQuery.Walk] for how to continue with the next batch.
+// walkOneBatch is like [RunQuery.Walk], but stops after examining one batch of about runsPerWalkStep runs. It therefore
+// returns quickly even if few runs match.
 func (q RunQuery) walkOneBatch(
 	v View, before uint64, yield func(*saltpeter.Run, *saltpeter.Target) bool,
 ) (next uint64) {

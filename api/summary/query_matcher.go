@@ -6,12 +6,16 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A [RunQuery] is evaluated in two steps. A View first finds the runs that pass a [saltpeter.RunFilter], which can
+// express most of the query. A runMatcher then checks the remaining conditions, and counts the work done, so that a
+// long walk through the history can stop in time.
+
 // runMatcher tests runs against a [RunQuery] in one snapshot of the replicated state.
 type runMatcher struct {
 	*RunQuery
 	view   View
 	filter saltpeter.RunFilter // the part of the query that the view evaluates
-	work   int                 // cost so far, in machine results read
+	work   int                 // the work done so far; reading one machine's result counts as 1
 }
 
 // newMatcher returns a matcher that tests the runs in v against the query.
@@ -125,6 +129,7 @@ func (m *runMatcher) hasMatchingMachine(r *saltpeter.Run) (found bool) {
 	return found
 }
 
+// wasRetriedInPeriod reports whether r was retried before the end of the query's period.
 func (m *runMatcher) wasRetriedInPeriod(r *saltpeter.Run) bool {
 	if r.Attempt == nil || r.Attempt.Next == "" {
 		return false
@@ -136,6 +141,7 @@ func (m *runMatcher) wasRetriedInPeriod(r *saltpeter.Run) bool {
 	return ok && retry.ClaimedMillis < m.UntilMillis
 }
 
+// hasMachineInState reports whether wanted returns true for the state of at least one machine in r.
 func hasMachineInState(r *saltpeter.Run, wanted func(saltpeter.TargetState) bool) bool {
 	for state, n := range r.Counts {
 		if n > 0 && wanted(saltpeter.TargetState(state)) {

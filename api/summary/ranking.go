@@ -9,6 +9,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
+// A ranking finds the machines that are most likely to be broken. If a run fails everywhere, the job is probably at
+// fault. So the ranking is based on isolated failures, where a run failed on one machine but succeeded on nearly all
+// others.
+
 // A ranking estimates the work that it does, and stops at a limit. One unit of work is the time needed to read the
 // result of one machine, without its details.
 const (
@@ -28,21 +32,24 @@ const maxRankedJobs = 10
 // RankMachines ranks machines by their failures in the runs that match q. It returns up to limit machines, worst first.
 // It reads only the results of failed machines.
 //
-// The score is based on isolated failures, where a run failed on this machine but succeeded on nearly all others. A job
-// with n isolated failures adds sqrt(n) to the machine's score. Several failing jobs thus outweigh one job that runs
-// often.
+// The score is based on isolated failures, where a run failed on this machine but succeeded on nearly all others. Each
+// job with n isolated failures adds sqrt(n) to the machine's score.
 func RankMachines(v View, q RunQuery, limit int) api.MachineRanking {
 	return machineRanker{view: v, budget: maxRankingWork, shouldCount: countsAgainstMachine}.rank(q, limit)
 }
 
 // machineRanker ranks machines by their failures, within limits on work and time.
 type machineRanker struct {
-	view        View
-	budget      int                          // the work after which the ranking is cut off
-	shouldCount func(*saltpeter.Target) bool // decides about failures in runs whose command didn't start everywhere
-	cache       *failedMachineCache          // may be nil; must be nil if the query selects outcomes
-	// After the deadline, the ranking is cut off at the first large run that is not in the cache. It must be zero,
-	// which means no deadline, if cache is nil.
+	view View
+	// budget is the amount of work after which the ranking stops reading older runs.
+	budget int
+	// shouldCount reports whether a failure counts against its machine. It can exclude only machines that never started
+	// the command, because the ranking usually skips this check for runs without such machines.
+	shouldCount func(*saltpeter.Target) bool
+	// cache is optional. It must be nil if the query has an Outcome condition, because it holds all kinds of failures.
+	cache *failedMachineCache
+	// deadline is the time after which the ranking stops at the first large run that is not in the cache. The zero time
+	// means no deadline. A deadline requires a cache.
 	deadline time.Time
 }
 
@@ -105,12 +112,13 @@ func countsAgainstMachine(t *saltpeter.Target) bool {
 	return !failure.WasCanceledBeforeStart(t) && !t.WasRequestedButUnmatched()
 }
 
-// findFailedMachines calls yield for each failed machine in r. wanted selects the states that count as failed. m.counts
-// can exclude failures that are not the machine's fault.
+// findFailedMachines calls yield for each machine whose failure in r counts for the ranking. wanted reports whether a
+// state is a failure.
 func (m machineRanker) findFailedMachines(
 	r *saltpeter.Run, wanted func(saltpeter.TargetState) bool, yield func(machine string),
 ) {
 	if r.Counts[saltpeter.NotStarted] > 0 {
+		// A machine that never started the command may not be at fault. Deciding that takes the result's details.
 		findTargetsInState(m.view, r.Num, wanted, func(t saltpeter.Target) bool {
 			if m.shouldCount(&t) {
 				yield(t.Machine)
@@ -119,6 +127,8 @@ func (m machineRanker) findFailedMachines(
 		})
 		return
 	}
+
+	// In other runs, the names are enough.
 	if m.cache == nil || !isCacheableRun(r) {
 		m.view.FindOutcomes(r.Num, wanted, yield)
 		return
@@ -128,8 +138,8 @@ func (m machineRanker) findFailedMachines(
 	}
 }
 
-// isOutOfTimeFor reports whether the ranking must stop at r for lack of time. After the deadline, the ranking
-// stops at the first large run that is missing from the cache.
+// isOutOfTimeFor reports whether there is no time left to read r. That is the case if the deadline has passed, and r is
+// a large run that is missing from the cache.
 func (m machineRanker) isOutOfTimeFor(r *saltpeter.Run) bool {
 	if m.deadline.IsZero() || !isCacheableRun(r) {
 		return false

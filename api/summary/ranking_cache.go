@@ -16,15 +16,20 @@ type failedMachineCache = cache.Map[runResultsCacheKey, []string]
 
 // Limits on a failedMachineCache.
 const (
-	maxCachedRuns     = 8192 // a week of four jobs that run every five minutes
-	minCachedRunSize  = 500  // machines in the run
-	maxCachedFailures = 500  // for each run
+	// maxCachedRuns limits how many runs a failedMachineCache holds. It is enough for a week of four jobs that run
+	// every five minutes.
+	maxCachedRuns = 8192
+	// minCachedRunSize is the number of machines from which a run counts as large. Only large runs are worth caching.
+	minCachedRunSize = 500
+	// maxCachedFailures is the largest number of unsuccessful machines that a run in a failedMachineCache may have.
+	maxCachedFailures = 500
 )
 
 const (
+	// prefetchInterval is how often new runs are read into the failedMachineCache.
 	prefetchInterval = 20 * time.Second
-	// prefetchOverlap is the overlap between the periods of two consecutive prefetches. It lets the second prefetch
-	// pick up runs that were still unfinished during the first.
+	// prefetchOverlap is how far a prefetch reaches back into the period that the previous one covered. This picks up
+	// the runs that were still unfinished then.
 	prefetchOverlap = 15 * time.Minute
 )
 
@@ -35,7 +40,7 @@ func (s *Service) prefetchFailedMachinesLoop(ctx context.Context) {
 	for sleep.UntilNextPoll(ctx, prefetchInterval) {
 		view, err := s.Node.Read(ctx, allowStale)
 		if err != nil {
-			continue // readers get the error from their own calls
+			continue // requests will get the same error, and report it
 		}
 
 		newest := findNewestRun(view, saltpeter.RunFilter{})
@@ -53,8 +58,8 @@ func (s *Service) prefetchFailedMachinesLoop(ctx context.Context) {
 	}
 }
 
-// prefetchFailedMachines warms the failedMachineCache with the runs since sinceMillis, newest first. It has the same
-// work budget as the machine ranking, which uses the cache.
+// prefetchFailedMachines reads the large runs since sinceMillis into the failedMachineCache, newest first. It stops
+// after as much work as one ranking of machines may do.
 func (s *Service) prefetchFailedMachines(view View, sinceMillis int64) {
 	budget := maxRankingWork
 	q := RunQuery{SinceMillis: sinceMillis, Outcome: index.IsFailure}
@@ -80,7 +85,8 @@ func isCacheableRun(r *saltpeter.Run) bool {
 	return r.Counts.Total() >= minCachedRunSize && unsuccessful <= maxCachedFailures
 }
 
-// loadFailedMachines returns the machines on which r failed. It reads and caches them if they are not in c.
+// loadFailedMachines returns the machines on which r failed. It takes them from the cache c, or else reads them from
+// view and adds them to c.
 func loadFailedMachines(c *failedMachineCache, view View, r *saltpeter.Run) []string {
 	key := runResultsCacheKeyOf(r)
 	if names, ok := c.Get(key); ok {

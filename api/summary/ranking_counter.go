@@ -9,31 +9,40 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// failureCounter counts failures by machine and job. Runs must be added newest first.
+// This file counts the failures for a ranking of machines. A failure is isolated if the run succeeded on nearly all
+// other machines. Isolated failures point to a problem with the machine, so they determine its score. The API calls
+// them "alone".
+
+// failureCounter counts failures by machine and job. For each run, newest first, call beginRun and then addFailure for
+// each failed machine.
 type failureCounter struct {
 	byMachine         map[string]*machineFailureCounts
 	jobIDs            map[string]int32 // assigns a number to each job name
-	runs              []failedRunRef
-	currentJob        int32 // number of the current run's job
-	currentIsIsolated bool  // true if the failures in the current run are isolated
+	runs              []failedRunRef   // the runs added so far; the last one is the current run
+	currentJob        int32            // number of the current run's job
+	currentIsIsolated bool             // true if the failures in the current run are isolated
 }
 
+// failedRunRef identifies a failed run. claimed is when the run was created.
 type failedRunRef struct {
 	id, job string
 	claimed api.Time
 }
 
+// machineFailureCounts counts the failures of one machine.
 type machineFailureCounts struct {
 	name             string
-	jobs             []jobFailureCounts // sorted by job number
-	failed, isolated int
-	newestRun        int32 // index into failureCounter.runs
-	score            float64
+	jobs             []jobFailureCounts // sorted by job number while failures are added
+	failed, isolated int                // totals over all jobs, computed by worstMachines
+	newestRun        int32              // index into failureCounter.runs
+	score            float64            // computed by worstMachines; higher is worse
 }
 
+// jobFailureCounts counts the failures of one job on one machine. job is a number from failureCounter.jobIDs, and
+// newestRun is an index into failureCounter.runs.
 type jobFailureCounts struct{ job, failed, isolated, newestRun int32 }
 
-// beginRun makes r the current run. The following calls to addFailure belong to it.
+// beginRun makes r the current run. Later calls to addFailure count failures in r.
 func (c *failureCounter) beginRun(r *saltpeter.Run) {
 	job, known := c.jobIDs[r.Job]
 	if !known {

@@ -41,12 +41,13 @@ func IsRemovedJob(v View, name string) (removed bool) {
 	}
 	v.RunsOfJob(name, fromNewestRun, func(r *saltpeter.Run) bool {
 		removed = r.Cause != saltpeter.CauseExec
-		return false
+		return false // the newest run decides
 	})
 	return removed
 }
 
-// newPlaceholderJob returns a job without a schedule, which represents runs that belong to no active job.
+// newPlaceholderJob returns a job without a schedule. It stands in for the job of runs that belong to no configured
+// job, such as those of a removed job.
 func newPlaceholderJob(name, group string) *jobWithHistory {
 	return &jobWithHistory{
 		JobStatus: saltpeter.JobStatus{Job: &saltpeter.Job{Name: name, Group: group, OneOff: true}},
@@ -54,8 +55,8 @@ func newPlaceholderJob(name, group string) *jobWithHistory {
 	}
 }
 
-// removedJobsWithStartsBetween returns a pseudo-job for each removed job of group that has a run or a skipped start in
-// the period. An empty group means all groups.
+// removedJobsWithStartsBetween returns a placeholder for each removed job that has a run or a skipped start in the
+// period. If group is not empty, it considers only the jobs of that group.
 func (s *Summarizer) removedJobsWithStartsBetween(group string, from, to time.Time) (jobs []*jobWithHistory) {
 	for _, j := range RemovedJobs(s.View) {
 		if j.Name == saltpeter.ExecJob {
@@ -68,6 +69,7 @@ func (s *Summarizer) removedJobsWithStartsBetween(group string, from, to time.Ti
 		for _, skip := range s.skippedStartsBetween(j.Name, from.Unix(), to.Unix()) {
 			job.Skipped += skip.Count
 		}
+
 		filter := saltpeter.RunFilter{Job: j.Name, SinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1}
 		if job.Skipped > 0 || findNewestRun(s.View, filter) != nil {
 			jobs = append(jobs, job)

@@ -13,8 +13,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// A rerun reuses the parameters of an earlier run. The checks in this file find the cases in which that could install
-// a version on a machine for which nobody had chosen it.
+// A rerun starts a job again on the machines where it failed, with the parameters of the failed run. That can do harm.
+// For example, a deployment with the parameter version=1.2 would downgrade a machine that has since received 1.3. The
+// checks in this file find such cases, so that the user can be warned.
 
 // SelectFailingMachines returns the machines on which a job is failing, and the run whose parameters a rerun would use.
 func SelectFailingMachines(v View, job string) (failing api.FailingMachines, err error) {
@@ -29,33 +30,34 @@ func SelectFailingMachines(v View, job string) (failing api.FailingMachines, err
 	return failing, nil
 }
 
-// limitToNumberOfTargets trims the machine list for a rerun to the job's number_of_targets setting. With that setting,
-// each run picks different machines. Over time, the job can thus fail on more machines than one run may use.
-//
-// Machines that failed in the last run are kept first. If a user gave that run a longer machine list, its length
-// becomes the limit.
+// limitToNumberOfTargets shortens the machine list for a rerun, if the job's number_of_targets setting limits how many
+// machines one run may use. It prefers the machines that failed in last, the job's last failed run.
 func limitToNumberOfTargets(v View, last *saltpeter.Run, machines []string) []string {
 	status, ok := v.Job(last.Job)
 	if !ok || status.Job.NumberOfTargets == 0 {
 		return machines
 	}
+
+	// With number_of_targets, each run picks different machines. Over time, the job can fail on more machines than one
+	// run may use. But if a user gave the last run a longer machine list, allow that many again.
 	limit := max(status.Job.NumberOfTargets, len(last.Machines))
 	if len(machines) <= limit {
 		return machines
 	}
-	var newest, older []string
+
+	var failedInLast, failedEarlier []string
 	for _, machine := range machines {
 		if t, ok := v.FindTarget(last.Num, machine); ok && targetFailed(&t) {
-			newest = append(newest, machine)
+			failedInLast = append(failedInLast, machine)
 		} else {
-			older = append(older, machine)
+			failedEarlier = append(failedEarlier, machine)
 		}
 	}
-	return append(newest, older...)[:limit]
+	return append(failedInLast, failedEarlier...)[:limit]
 }
 
-// findParameterConflict checks whether a rerun on the given machines can reuse last.Parameters. If a machine's latest
-// failure may have had different parameters, it returns a message that names the machine. Otherwise it returns "".
+// findParameterConflict checks whether the given machines all failed with the same parameters as the run last, so that
+// a rerun can reuse them. If so, it returns "". Otherwise it returns a message that names one machine.
 func findParameterConflict(v View, last *saltpeter.Run, machines []string) string {
 	status, _ := v.Job(last.Job)
 	jobHasNoParameters := status.Job != nil && len(status.Job.Parameters) == 0
@@ -134,8 +136,7 @@ func (s *Summarizer) addNewerResults(check *api.RerunCheck, r *saltpeter.Run, ma
 }
 
 // describeNewerResults returns a warning that a rerun may be obsolete, such as "the job has since succeeded on web-1".
-// The warning is based on two results from newer runs: a successful one (success), and one with different parameters
-// (changed). One of the two may be nil.
+// success and withOtherParameters are examples of such results in newer runs. Each is nil if there is none.
 func describeNewerResults(check *api.RerunCheck, success, withOtherParameters *latestMachineResult) string {
 	var parts []string
 	switch {
@@ -169,8 +170,8 @@ type latestMachineResult struct {
 // beforeFirstRun is a number that is lower than that of every run.
 const beforeFirstRun = 0
 
-// findLatestResults returns a job's newest result on each of the given machines. It skips a result if wanted rejects
-// its state. It reads only runs newer than the run number afterRun, and at most maxStreakRuns of them.
+// findLatestResults returns a job's newest result on each of the given machines, among the results for whose state
+// wanted returns true. It reads only runs numbered above afterRun, and at most maxStreakRuns of them.
 func findLatestResults(
 	v View, job string, machines []string, afterRun uint64, wanted func(saltpeter.TargetState) bool,
 ) map[string]*latestMachineResult {
@@ -178,6 +179,7 @@ func findLatestResults(
 	for _, machine := range machines {
 		pending[machine] = true
 	}
+
 	latest := map[string]*latestMachineResult{}
 	runsRead := 0
 	v.RunsOfJob(job, fromNewestRun, func(r *saltpeter.Run) bool {

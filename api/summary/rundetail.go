@@ -29,32 +29,38 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	if err != nil {
 		return api.RunDetail{}, err
 	}
+
 	out := api.RunDetail{Run: s.FullRun(r), WaitsFor: s.View.WaitsFor(r.Num), BlockingRun: blockingRunID(s.View, r)}
 	if j, ok := s.View.Job(r.Job); ok {
-		out.Job = true
+		out.Job = true // the run's job still exists
 		out.Rerun = s.CheckRerun(r)
 		if !j.Job.MayOverlap() {
 			out.Active = countOtherActiveRuns(&j, r)
 		}
 	}
+
+	// Show the settings that the run started with, even if the job has changed since.
 	if def, ok := s.View.Definition(r.Digest); ok {
 		out.Command = def.Command
 		out.Timeout = def.Timeout.Milliseconds()
 		out.KillGrace = def.KillGrace.Milliseconds()
 		out.OutputLimit = def.OutputLimit
 	}
+
 	history, err := s.service.index.Job(ctx, r.Job, s.View.Index())
 	if err != nil {
 		return out, err
 	}
-	if r.Cause != saltpeter.CauseExec { // every exec run has a different command
+	if r.Cause != saltpeter.CauseExec { // one-off commands differ, so they have no usual duration
 		out.UsualMillis = history.Usual.Milliseconds()
 	}
+
 	attempts := s.retryChainOf(r)
 	addRetryChain(&out, attempts, history.Usual)
 	for i, attempt := range attempts {
 		out.Attempts[i].Retry = retryStatusOf(s.View, attempt)
 	}
+
 	grouper := machineGrouper{
 		lastLines:      s.newLastOutputLineReader(ctx),
 		nowMillis:      s.Now.UnixMilli(),
@@ -79,9 +85,9 @@ func countOtherActiveRuns(j *saltpeter.JobStatus, r *saltpeter.Run) int {
 	return j.Active
 }
 
-// MachinesInSameGroup returns the machines of a run that ended like the given machine, with the same result and output.
-// The given machine must have failed or been killed. See [Summarizer.Run] for how machines are grouped, and how query
-// filters them.
+// MachinesInSameGroup returns the machines of a run that ended with the same result and output as the given machine.
+// That machine must have failed or been killed. If query is not empty, only machines whose name or output contains it
+// are included.
 func (s *Summarizer) MachinesInSameGroup(ctx context.Context, id, machine, query string) ([]string, error) {
 	r, err := FindRun(s.View, id)
 	if err != nil {
@@ -108,6 +114,8 @@ func (s *Summarizer) MachinesInSameGroup(ctx context.Context, id, machine, query
 		return true
 	})
 	names := grouper.machinesGroupedWith(machine)
+
+	// Without all of the output, the grouping can't be trusted.
 	if r.OutputDropped {
 		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "the output of run %s is no longer stored", r.ID).
 			WithHint("start it on all machines that failed")
@@ -139,8 +147,8 @@ func (s *Summarizer) Output(ctx context.Context, run, machine string) (Output, e
 	return s.service.Node.Output(ctx, t.Ref)
 }
 
-// FullRun converts a run to its API form. Unlike [RunOf], it includes the run's catch-up status and, for a one-off
-// command, the request that started it.
+// FullRun converts a run to its API form. It includes more than [RunOf] does: the machines that missed the run and may
+// still run it late, and, for a one-off command, the request that started it.
 func (s *Summarizer) FullRun(r *saltpeter.Run) api.Run {
 	out := runToAPIWithJobChanges(s.View, r)
 	out.CatchUpStatus = s.catchUpStatusOfRun(r)

@@ -7,8 +7,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// ListRuns returns up to limit runs that match q, newest first. Unlike [Summarizer.Runs], it limits the number of runs
-// read, not the time spent. beforeNum, budget and the second result work as in [RunQuery.Walk].
+// ListRuns returns up to limit runs that match q, newest first. It begins below the run number beforeNum, and reads
+// about budget runs at most. To continue, pass next as beforeNum. See [RunQuery.Walk] for details.
 func ListRuns(v View, q *RunQuery, beforeNum uint64, limit, budget int) (runs []api.Run, next uint64) {
 	page := newRunPage(v, limit)
 	next = q.Walk(v, beforeNum, budget, page.add)
@@ -40,8 +40,8 @@ func newRunPage(v View, limit int) *runPage {
 	return &runPage{view: v, runs: []api.Run{}, limit: limit}
 }
 
-// add appends a run to the page, or returns false if the page is full. If t is not nil, the entry includes that
-// machine's result.
+// add appends the run r to the page, or returns false if the page is full. t is optional. It is the result of one
+// machine in r, which the entry then includes.
 func (p *runPage) add(r *saltpeter.Run, t *saltpeter.Target) bool {
 	if len(p.runs) == p.limit {
 		return false

@@ -10,6 +10,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/script"
 )
 
+// A Salt state is one item of a machine's desired configuration, such as a file or a package. A job that applies states
+// prints one line for each state that was not already correct:
+//
+//	changed file.managed nginx-conf
+//
+// This file searches the stored output for such lines, and reports on which machines each state changed or failed.
+
 // SaltStateSearch selects the Salt states for [Summarizer.SaltStates].
 type SaltStateSearch struct {
 	// Search selects the runs and machines. Its Text, if any, must be part of a state's function or ID,
@@ -30,6 +37,7 @@ func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (ap
 		byKey:         map[saltStateKey]*saltStateAggregate{},
 		answeredByRun: map[uint64]*bitSet{},
 	}
+
 	appliesStates := s.newSaltStateRunPredicate()
 	search.selects = appliesStates
 	if search.Run != "" {
@@ -60,14 +68,16 @@ func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (ap
 		}
 		return end, s.addMissingStateReports(ctx, &collector, end)
 	})
+
+	// HistoryFrom warns that older runs are missing. Drop the warning if there never were any.
 	if end.HistoryFrom != 0 && !historyMayBeTrimmed(s.View, &search.RunQuery) {
 		end.HistoryFrom = 0
 	}
 	return collector.toAPI(end), err
 }
 
-// historyMayBeTrimmed reports whether runs in the query's period may have been deleted from the history. A short
-// history alone does not imply deletion, because the job or the cluster may simply be new.
+// historyMayBeTrimmed reports whether runs in the query's period may have been deleted from the history. It tells this
+// apart from a history that is short because the job or the cluster is new.
 func historyMayBeTrimmed(v View, q *RunQuery) bool {
 	if job, ok := v.Job(q.Job); ok && job.Trimmed {
 		return true
@@ -98,6 +108,7 @@ func (s *Summarizer) newSaltStateRunPredicate() func(*saltpeter.Run) bool {
 		if ok {
 			return appliesStates
 		}
+
 		if def, ok := s.View.Definition(r.Digest); ok && def.Function != "" {
 			words, _ := script.SplitWords(def.Function) // the configuration has validated it
 			appliesStates = saltstate.CallArgs(words).AppliesStates()

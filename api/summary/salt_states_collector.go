@@ -13,25 +13,30 @@ import (
 	"github.com/syscollective/saltpeter/internal/saltstate"
 )
 
-// maxSaltStates limits the distinct states in one run, and in one response.
+// A job that applies Salt states prints a line for each state that changed or failed, such as
+// "changed file.managed nginx-conf". This file groups these lines by state and result, in two steps. addLine adds each
+// line to the results of its run. Once a run has been read completely, addRun merges its results into the totals.
+
+// maxSaltStates limits how many different Salt states are collected for one run, and for one response.
 const maxSaltStates = 10_000
 
-// saltStateCollector merges the state lines of many runs. Runs must be added newest first.
+// saltStateCollector collects the results of Salt states from the output of many runs. Runs must be added newest first.
 type saltStateCollector struct {
 	search    *SaltStateSearch
-	machines  nameInterner
-	byKey     map[saltStateKey]*saltStateAggregate
-	uncounted int
-	truncated bool
-	// answeredByRun maps a run's number to the indexes of its unsuccessful machines that printed a state line.
+	machines  nameInterner                         // assigns each machine a number, for use in bit sets
+	byKey     map[saltStateKey]*saltStateAggregate // the totals of all runs
+	uncounted int                                  // the number of results dropped because of maxSaltStates
+	truncated bool                                 // true if the output limit cut off some machine's output
+	// answeredByRun records which unsuccessful machines reported their states anyway. It maps a run's number to the
+	// positions of these machines in the run.
 	answeredByRun map[uint64]*bitSet
 }
 
-// saltStateKey identifies a Salt state together with its result, such as "changed" or "failed". If the result is an
-// error, id holds the error message with its numbers removed, instead of a state ID.
+// saltStateKey identifies a Salt state together with its result, such as "changed" or "failed". The result "error"
+// belongs to no single state. In that case, id holds the error message with its numbers removed.
 type saltStateKey struct{ result, function, id string }
 
-// runSaltStates holds the states that one run's output mentions.
+// runSaltStates holds the results of the Salt states that one run's output mentions.
 type runSaltStates map[saltStateKey]*saltStateAggregate
 
 // saltStateAggregate is an [api.SaltState] whose machines are still being collected.
@@ -48,8 +53,8 @@ func (a *saltStateAggregate) markSeveralCauses() {
 	a.CauseMachine = a.firstMachine
 }
 
-// addLine parses one line of r's output as a Salt state result, and adds it to states. It reports whether that created
-// a new entry.
+// addLine parses one line that the machine t printed in the run r. If the line is the result of a Salt state, addLine
+// adds it to states. It reports whether that created a new entry.
 func (c *saltStateCollector) addLine(
 	states *runSaltStates, r *saltpeter.Run, t *saltpeter.Target, output *grep.MatchedLine,
 ) bool {
@@ -58,6 +63,7 @@ func (c *saltStateCollector) addLine(
 	if !ok {
 		return false
 	}
+
 	if t.State != saltpeter.OK {
 		if c.answeredByRun[r.Num] == nil {
 			c.answeredByRun[r.Num] = new(bitSet)
@@ -75,11 +81,14 @@ func (c *saltStateCollector) addState(states *runSaltStates, machine string, lin
 	if !c.matchesSearch(key) {
 		return false
 	}
+
+	// An error has no state ID, so group errors by their message.
 	if line.Outcome == saltstate.Error {
 		var message failure.ParsedLine
 		message.Parse(line.Cause, machine)
 		key.id = string(message.Key)
 	}
+
 	total, known := (*states)[key]
 	if !known {
 		if len(*states) == maxSaltStates {
@@ -103,6 +112,7 @@ func (c *saltStateCollector) addState(states *runSaltStates, machine string, lin
 	return !known
 }
 
+// matchesSearch reports whether a Salt state has one of the results and the text that the search asks for.
 func (c *saltStateCollector) matchesSearch(key saltStateKey) bool {
 	if len(c.search.Results) > 0 && !slices.Contains(c.search.Results, key.result) {
 		return false
@@ -173,6 +183,7 @@ func (c *saltStateCollector) toAPI(end api.SearchEnd) api.SaltStates {
 	return out
 }
 
+// compareSaltStates orders Salt states by the severity of their result, and then by how many machines they affect.
 func compareSaltStates(a, b *saltStateAggregate) int {
 	severity := api.SaltStateResults()
 	return cmp.Or(

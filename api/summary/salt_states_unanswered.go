@@ -10,8 +10,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/saltstate"
 )
 
-// signalExitCodeBase is the offset of exit codes that stand for signals. A command killed by signal N exits with 128+N.
-// A reboot is recorded as SIGKILL.
+// A job that applies Salt states prints their results only when Salt has answered. If the command dies before that, its
+// output has no results, and the machine would look as if all its states were correct. This file finds such machines,
+// and reports an error for each.
+
+// signalExitCodeBase marks the exit codes of commands that were ended by a signal: signal N is recorded as 128+N. A
+// command that was interrupted by a reboot is recorded as ended by SIGKILL.
 const signalExitCodeBase = 128
 
 // addMissingStateReports adds an error entry to c for each machine that failed before reporting its Salt states. For

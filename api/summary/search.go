@@ -26,8 +26,8 @@ type Search struct {
 	Before uint64
 	Limit  int // maximum number of runs or messages, or 0 for no limit
 	Lines  int // lines to return for each run, at most MaxFoundLines
-	// Budget is the time after which the search stops at the next point from which it can be resumed. Zero means no
-	// limit.
+	// Budget limits how long the search takes. Once it is used up, the search stops as soon as it can be resumed later.
+	// Zero means no limit.
 	Budget time.Duration
 }
 
@@ -56,10 +56,9 @@ func (s *Summarizer) Search(ctx context.Context, search Search) (api.Found, erro
 }
 
 // StreamSearch is like [Summarizer.Search], but passes each matching run to yield as soon as it is found, newest first.
-// It stops when yield returns false.
+// It stops when yield returns false. To resume after a run, set [Search.Before] to yield's second argument.
 //
-// The second argument of yield is the [Search.Before] value that resumes the search after that run. As a keep-alive,
-// yield is also called frequently with a nil run.
+// yield is also called frequently with a nil run, so that the caller can keep its connection alive.
 func (s *Summarizer) StreamSearch(
 	ctx context.Context, search Search, yield func(r *api.FoundRun, before uint64) bool,
 ) (api.SearchEnd, error) {
@@ -91,8 +90,8 @@ func newMatchingLine(
 	return newFoundLine(r, t, printedMillis, pattern.Excerpt(line.Text, maxLineBytes))
 }
 
-// outputStartMillis returns the base time for the relative timestamps in t's output, in Unix milliseconds. Normally
-// this is when the command started. If that is unknown, it is the time of the last recorded launch step.
+// outputStartMillis returns when the command started on the machine t, in Unix milliseconds. The timestamps in t's
+// output are relative to this time. If it is unknown, the time of the last known step before the start is used instead.
 func outputStartMillis(r *saltpeter.Run, t *saltpeter.Target) int64 {
 	return cmp.Or(t.StartedMillis, t.GrantedMillis, t.LaunchedMillis, r.ClaimedMillis)
 }
@@ -111,11 +110,13 @@ func newFoundLine(r *saltpeter.Run, t *saltpeter.Target, millis int64, text stri
 
 // runSearchMatches collects the matching lines of one run.
 type runSearchMatches struct {
-	count      int
-	machines   bitSet
-	firstLines []matchedLineWithSortKey // sorted by order
+	count      int                      // the number of matching lines, including those that are not stored
+	machines   bitSet                   // the machines with a match, by their position in the run
+	firstLines []matchedLineWithSortKey // the first matching lines, in order
 }
 
+// matchedLineWithSortKey is a matching line with its place in a run's output. Lines are ordered by machine, and then by
+// their position in that machine's output.
 type matchedLineWithSortKey struct {
 	order [3]uint64
 	*api.FoundLine

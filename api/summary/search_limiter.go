@@ -16,8 +16,9 @@ const (
 	searchAdmitTimeout = 2 * time.Second
 )
 
-// searchLimiter keeps output searches from slowing down the node. It admits at most maxConcurrentSearches at a time.
-// The admitted searches take turns on the worker slots, of which there is one per two CPU cores.
+// searchLimiter keeps output searches from slowing down the node. It admits at most maxConcurrentSearches at a time. An
+// admitted search must also hold a worker slot while it works. There is one slot for every two CPU cores, so searches
+// may have to take turns.
 type searchLimiter struct{ admitted, workers chan struct{} }
 
 func newSearchLimiter() searchLimiter {

@@ -8,11 +8,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-// Pages and spctl show the recorded reason for a failure, such as a timeout, where they would show a line of output. So
-// a search covers those reasons too.
+// Some failures have a recorded reason, such as a timeout, that is stored outside the command's output. The web pages
+// and spctl show this reason like a line of output, so users expect a search to find it. This file adds the matching
+// reasons to the results of an output search, just before each run is delivered.
 
-// reasonBatchRuns is the batch size, in runs, for searching the recorded failure reasons. Matches are delivered after
-// each batch.
+// reasonBatchRuns is how many runs a search checks for matching failure reasons before it delivers the matches so far.
 const reasonBatchRuns = 100
 
 // searchReasonsAndEmitRuns is called once the output of all runs numbered above completedAbove has been scanned. It

@@ -12,6 +12,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
+// A node scans its stored output in whatever order it is stored, but a search must deliver whole runs, newest first. So
+// the scanner buffers the matching lines of each run, which is then "pending". From time to time, the node reports that
+// it has read all runs above some number. These runs are "completed", and the scanner emits them.
+//
+// If the buffer grows too large, the scanner drops the oldest pending runs. It reads them again in a further scan, once
+// the newer runs have been emitted.
+
 const (
 	// maxSearchOvertime is how far a search may exceed its time limit in order to finish at least one run.
 	maxSearchOvertime = 10 * time.Second
@@ -25,19 +32,24 @@ const (
 	deferralsPerHalving = 256
 )
 
-// runOutputScanner turns the unordered matching lines of an output search into one result per run, emitted newest run
-// first. T is the type of that result. If too many lines are buffered, the oldest runs are left for a later scan.
+// runOutputScanner searches the stored output of runs. It combines the matching lines of each run into one result of
+// type T, and emits these results newest run first.
 type runOutputScanner[T any] struct {
+	// The caller sets the fields in this first block.
+
 	// limit is the maximum number of runs to emit, or 0 for no limit.
 	limit int
-	// includesReasons makes the scanner treat the recorded reasons for failures as lines of output.
+	// includesReasons makes the scanner also search the recorded reasons for failures, as if they were lines of output.
 	includesReasons bool
 	// onLine adds a matching line to a run's result, and reports whether the result grew.
 	onLine func(result *T, r *saltpeter.Run, t *saltpeter.Target, l *grep.MatchedLine) (grew bool)
 	// onRun receives a completed run, and reports whether to continue.
 	onRun func(r *saltpeter.Run, result *T) bool
-	// keepAlive is called whenever the scan yields its worker slot, and reports whether to continue.
+	// keepAlive is called whenever the scanner pauses for other searches, and reports whether to continue. The runs
+	// numbered below before are still to be emitted.
 	keepAlive func(before uint64) bool
+
+	// The remaining fields hold the state of a search in progress.
 
 	grep.LineMatcher
 	limiter  searchLimiter
@@ -45,52 +57,60 @@ type runOutputScanner[T any] struct {
 	deadline time.Time // zero if there is no time limit
 	cancel   context.CancelCauseFunc
 
-	// Runs with numbers of at least completedFrom are completed. initialCompletedFrom is its value when the search
-	// began.
+	// completedFrom tracks the search's progress: it is done with this run number and all higher ones.
+	// initialCompletedFrom is the value at the beginning of the search.
 	initialCompletedFrom, completedFrom uint64
-	lowestInScan                        uint64 // runs with lower numbers are deferred to the next scan
-	pending                             btree.Map[uint64, *partiallyScannedRun[T]]
-	rejected                            map[uint64]bool  // runs that don't match the query
-	target                              saltpeter.Target // the target of the previous line
-	targetMatches                       bool
-	buffered                            int // pending runs plus the lines or messages stored for them
-	deferrals                           int // calls to deferOldestRunToNextScan in the current scan
-	emittedRuns                         int
-	turnBytes                           int // bytes read since the worker slot was last yielded
-	stopped                             bool
+	// lowestInScan is the lowest run number that the current scan covers. Older runs are left for the next scan.
+	lowestInScan uint64
+
+	pending  btree.Map[uint64, *partiallyScannedRun[T]] // the buffered runs, by number
+	rejected map[uint64]bool                            // the runs that are known not to match the query
+
+	target        saltpeter.Target // the machine that printed the previous matching line
+	targetMatches bool             // true if that machine matches the query
+
+	buffered    int  // the number of pending runs, plus the lines or messages stored for them
+	deferrals   int  // the number of calls to deferOldestRunToNextScan in the current scan
+	emittedRuns int  // the number of runs passed to onRun
+	turnBytes   int  // the bytes read since other searches last got a turn
+	stopped     bool // true once the search has enough results or is out of time
 }
 
 // partiallyScannedRun is a run for which the scan may still find more lines.
 type partiallyScannedRun[T any] struct {
 	run      *saltpeter.Run
 	result   T
-	buffered int
+	buffered int // this run's share of runOutputScanner.buffered
 	hasMatch bool
 }
 
 // errSearchStopped cancels a scan when the search has enough results or has run out of time.
 var errSearchStopped = errors.New("the search was stopped")
 
-// scan searches the output of the runs in the given range. The caller must have acquired the searchLimiter.
+// scan searches the output of the runs in scope for the lines that pattern accepts. It returns how far back
+// it got. The caller must have acquired the searchLimiter.
 func (s *runOutputScanner[T]) scan(
-	ctx context.Context, summarizer *Summarizer, search *Search, scope searchRunRange, lines grep.LineMatcher,
+	ctx context.Context, summarizer *Summarizer, search *Search, scope searchRunRange, pattern grep.LineMatcher,
 ) (api.SearchEnd, error) {
 	oldest, newest := scope.oldest, scope.newest
 	scanCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	s.deadline = scope.deadline
 	s.cancel = cancel
-	s.LineMatcher = lines
+	s.LineMatcher = pattern
 	s.limiter = summarizer.service.searchLimiter
 	s.matcher = search.newMatcher(summarizer.View)
 	s.rejected = map[uint64]bool{}
 	s.initialCompletedFrom = newest.Num + 1
 	s.completedFrom = newest.Num + 1
+
+	// One scan is enough, unless it has to drop runs to save memory.
 	unreadable := 0
 	for s.completedFrom > oldest.Num && !s.stopped {
 		s.lowestInScan = oldest.Num
 		s.deferrals = 0
-		damaged, err := summarizer.service.Node.Scan(scanCtx, &grep.ScanRequest{
+		unreadableInScan, err := summarizer.service.Node.Scan(scanCtx, &grep.ScanRequest{
 			Matcher:    s,
 			MinRun:     s.lowestInScan,
 			MaxRun:     s.completedFrom - 1,
@@ -101,8 +121,9 @@ func (s *runOutputScanner[T]) scan(
 		if err != nil && !errors.Is(context.Cause(scanCtx), errSearchStopped) {
 			return api.SearchEnd{}, err
 		}
-		unreadable = max(unreadable, damaged)
+		unreadable = max(unreadable, unreadableInScan)
 	}
+
 	end := newSearchProgress(summarizer.View, s.completedFrom, oldest)
 	end.Unreadable = unreadable
 	end.Complete = end.Complete && unreadable == 0
@@ -111,8 +132,8 @@ func (s *runOutputScanner[T]) scan(
 	return end, nil
 }
 
-// May implements [grep.LineMatcher] by reporting whether the lines may contain a match. After every bytesPerTurn bytes,
-// it also lets other searches take a turn.
+// May reports whether a block of lines may contain a match, as [grep.LineMatcher] requires. A scan calls it for all the
+// output that it reads, so it is also the place where a search pauses to let other searches run.
 func (s *runOutputScanner[T]) May(lines []byte) bool {
 	s.turnBytes += len(lines)
 	if s.turnBytes >= bytesPerTurn {
@@ -134,8 +155,8 @@ func (s *runOutputScanner[T]) updateStoppedFlag() {
 	s.stopped = !s.keepAlive(s.completedFrom)
 }
 
-// isOutOfTime reports whether the search has passed its deadline. Until the search has finished its first run, the
-// deadline is extended by maxSearchOvertime.
+// isOutOfTime reports whether the search has passed its deadline. A search that has not completed any run yet gets up
+// to maxSearchOvertime longer, so that it makes some progress.
 func (s *runOutputScanner[T]) isOutOfTime() bool {
 	if s.deadline.IsZero() {
 		return false
@@ -153,23 +174,27 @@ func (s *runOutputScanner[T]) wantsRun(run uint64) bool {
 	return run >= s.lowestInScan && !s.rejected[run]
 }
 
+// handleLine buffers a matching line, if its run and its machine match the query.
 func (s *runOutputScanner[T]) handleLine(line grep.MatchedLine) {
 	entry := s.getOrAddPendingRun(line.Ref.Run)
 	if entry == nil {
 		return
 	}
+
+	// Consecutive lines usually come from the same machine, so look it up only when it changes.
 	if line.Ref != s.target.Ref {
 		s.target.Ref = line.Ref
 		s.targetMatches = false
 		s.matcher.view.TargetsOf(line.Ref.Run, line.Ref.Target, func(t saltpeter.Target) bool {
 			s.target = t
 			s.targetMatches = s.matcher.MatchesMachine(t.Machine, t.State)
-			return false
+			return false // read only this machine
 		})
 	}
 	if s.targetMatches {
 		s.addLine(entry, &s.target, &line)
 	}
+
 	for s.pending.Len() > 1 && s.isOverBufferLimit() {
 		s.deferOldestRunToNextScan()
 	}
@@ -184,8 +209,8 @@ func (s *runOutputScanner[T]) addLine(entry *partiallyScannedRun[T], t *saltpete
 	}
 }
 
-// isOverBufferLimit reports whether the scanner holds too much in memory. That is so if it buffers more than
-// maxBufferedItems lines and runs, or far more runs than it may still return.
+// isOverBufferLimit reports whether the scanner holds too much in memory: either too many lines and runs in total, or
+// far more runs than the search still needs.
 func (s *runOutputScanner[T]) isOverBufferLimit() bool {
 	if s.buffered > maxBufferedItems {
 		return true
@@ -203,11 +228,13 @@ func (s *runOutputScanner[T]) getOrAddPendingRun(num uint64) *partiallyScannedRu
 	if !s.wantsRun(num) {
 		return nil
 	}
+
 	run, ok := s.matcher.view.Run(num)
 	if !ok || !s.matcher.filter.Passes(run) || !s.matcher.matchesRemainingConditions(run, nil) {
 		s.rejected[num] = true
 		return nil
 	}
+
 	entry := &partiallyScannedRun[T]{run: run, buffered: 1}
 	s.pending.Set(num, entry)
 	s.buffered++

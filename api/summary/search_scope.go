@@ -9,7 +9,10 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// missingCountTimeout limits how long a search counts the runs whose output is no longer stored.
+// This file has the steps that all searches of output share. It finds the range of runs to search, and reports what the
+// search could not cover: the runs that it didn't reach, and those whose output or history is gone.
+
+// missingCountTimeout limits how long a search may spend on counting the runs whose output is no longer stored.
 const missingCountTimeout = 3 * time.Second
 
 // searchRunRange holds the range of runs that a search covers, and its deadline.
@@ -18,9 +21,8 @@ type searchRunRange struct {
 	deadline       time.Time // zero if there is no time limit
 }
 
-// runSearchWithLimiter runs a search under the node's limit on concurrent searches. It waits for a free slot, and then
-// calls searchRuns with the range of runs to search, if there are any. On the search's last page, it adds the start
-// time of the stored history to the result.
+// runSearchWithLimiter waits until the node has capacity for another search, and then calls searchRuns with the range
+// of runs to search. It skips that call if there are no runs. The result tells how far back the search got.
 func (s *Summarizer) runSearchWithLimiter(
 	ctx context.Context, search *Search, searchRuns func(searchRunRange) (api.SearchEnd, error),
 ) (api.SearchEnd, error) {
@@ -28,10 +30,12 @@ func (s *Summarizer) runSearchWithLimiter(
 	if search.Budget > 0 {
 		scope.deadline = time.Now().Add(search.Budget)
 	}
+
 	if err := s.service.searchLimiter.acquire(ctx); err != nil {
 		return api.SearchEnd{}, err
 	}
 	defer s.service.searchLimiter.release()
+
 	end := api.SearchEnd{Complete: true}
 	scope.oldest, scope.newest = search.oldestAndNewestRun(s.View)
 	if scope.newest != nil {
@@ -40,16 +44,18 @@ func (s *Summarizer) runSearchWithLimiter(
 			return api.SearchEnd{}, err
 		}
 	}
+
+	// Only the last page reports where the history begins.
 	if end.Before == 0 {
 		search.reportHistoryStart(s.View, &end)
 	}
 	return end, nil
 }
 
-// oldestAndNewestRun returns the oldest and the newest run that match the search's job and period, or nil for both if
-// none does. It finds the oldest by binary search. It ignores the search's other filters, because with them each step
-// could read the whole history.
+// oldestAndNewestRun returns the oldest and the newest run that match the search's job and period. Both are nil if no
+// run does.
 func (s *Search) oldestAndNewestRun(v View) (oldest, newest *saltpeter.Run) {
+	// Ignore the search's other conditions. With them, each lookup could read the whole history.
 	filter := s.indexedFilter(v)
 	newest = newestRunBeforeNumber(v, filter, s.Before)
 	if newest == nil {
@@ -62,11 +68,8 @@ func (s *Search) oldestAndNewestRun(v View) (oldest, newest *saltpeter.Run) {
 	return newestUpTo(oldestNum), newest
 }
 
-// reportHistoryStart adds a warning to end if the search reaches back further than the stored history. It then sets
-// end.HistoryFrom to the start of the history.
-//
-// Some jobs keep a shorter history than the rest. end.ShorterJobs counts how many of them lack part of the searched
-// period.
+// reportHistoryStart records in end whether the searched period begins before the stored history does. It sets
+// end.HistoryFrom and end.ShorterJobs.
 func (s *Search) reportHistoryStart(v View, end *api.SearchEnd) {
 	from, laterStartByJob := historyStart(v, &s.RunQuery)
 	if int64(from) > s.SinceMillis {
@@ -81,11 +84,9 @@ func (s *Search) reportHistoryStart(v View, end *api.SearchEnd) {
 	}
 }
 
-// countMissingOutput counts the runs that could not be searched because their output is no longer stored. It goes back
-// as far as the run numbered lowestNum.
-//
-// The caller must have acquired the searchLimiter. After each batch of runs, other searches get a turn and keepAlive is
-// called.
+// countMissingOutput counts the runs that could not be searched because their output is no longer stored. It ignores
+// runs numbered below lowestNum, and calls keepAlive from time to time. The caller must have acquired the
+// searchLimiter.
 func (s *Summarizer) countMissingOutput(
 	ctx context.Context, search *Search, lowestNum uint64, keepAlive func(),
 ) api.MissingOutput {
@@ -110,9 +111,10 @@ func (s *Summarizer) countMissingOutput(
 		if before <= lowestNum {
 			return missing
 		}
+
 		s.service.searchLimiter.yieldWorkerSlotWhile(keepAlive)
 		if ctx.Err() != nil || time.Now().After(deadline) {
-			missing.AtLeast = true
+			missing.AtLeast = true // the counts are incomplete
 			return missing
 		}
 	}

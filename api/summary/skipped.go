@@ -8,10 +8,15 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// recentSkippedStarts returns a job's recent skipped starts. since and minCount are passed to [View.LastSkips]. Skips
-// from shadow mode are omitted: in that mode another scheduler starts the jobs, so nothing was really missed.
-func (s *Summarizer) recentSkippedStarts(job string, since int64, minCount int) []saltpeter.Skip {
-	all := s.View.LastSkips(job, since, minCount)
+// A scheduled start can be skipped, for example because the job is paused or still running. The history doesn't store
+// each skipped start. One [saltpeter.Skip] record stands for a series of consecutive starts that were skipped for the
+// same reason. It has only their count, and the times of the first and the last.
+
+// recentSkippedStarts returns a job's records of skipped starts, oldest first. It reads the records that end at or
+// after sinceUnix, but at least the last minCount. It omits starts that were left to another scheduler (shadow mode),
+// because those were not really missed.
+func (s *Summarizer) recentSkippedStarts(job string, sinceUnix int64, minCount int) []saltpeter.Skip {
+	all := s.View.LastSkips(job, sinceUnix, minCount)
 	if !slices.ContainsFunc(all, isShadowModeSkip) {
 		return all
 	}

@@ -9,41 +9,45 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// maxEmptyRunsPerJob limits how many empty runs the overview reads per job. An empty run is one that had no machine to
-// run on. The limit is enough for one run per minute for a whole day.
+// Most skipped starts never become a run. But sometimes a run is created first, and then turns out to have no machine
+// available, for example because all of them are busy. Users see such a skipped run as a skipped start. This file
+// counts these runs, so that they can be listed with the other skipped starts.
+
+// maxEmptyRunsPerJob limits how many runs without any machine the overview reads for each job. It is enough for one run
+// per minute for a whole day.
 const maxEmptyRunsPerJob = 1500
 
-// skippedRunCounts counts runs that were created but then skipped, for example because all their machines were busy
-// ([saltpeter.ClassSkipped]). Users see them as skipped starts. The runs are grouped by Run.Text, the only record of
-// the reason.
+// skippedRunCounts counts the runs that were created but then started on no machine, for example because all their
+// machines were busy. It counts them by job and by Run.Text, which is the only record of the reason.
 type skippedRunCounts struct {
 	byJobAndText map[string]map[string]saltpeter.Skip
-	isIncomplete bool // some older runs were not read
+	isIncomplete bool // true if some older runs were not read
 }
 
-func (b *skippedRunCounts) add(r *saltpeter.Run) {
-	if b.byJobAndText == nil {
-		b.byJobAndText = map[string]map[string]saltpeter.Skip{}
+func (c *skippedRunCounts) add(r *saltpeter.Run) {
+	if c.byJobAndText == nil {
+		c.byJobAndText = map[string]map[string]saltpeter.Skip{}
 	}
-	if b.byJobAndText[r.Job] == nil {
-		b.byJobAndText[r.Job] = map[string]saltpeter.Skip{}
+	if c.byJobAndText[r.Job] == nil {
+		c.byJobAndText[r.Job] = map[string]saltpeter.Skip{}
 	}
-	at := r.ClaimedMillis / 1000
-	skip := b.byJobAndText[r.Job][r.Text]
-	if skip.First == 0 || at < skip.First {
-		skip.First = at
+
+	atUnix := r.ClaimedMillis / 1000
+	skip := c.byJobAndText[r.Job][r.Text]
+	if skip.First == 0 || atUnix < skip.First {
+		skip.First = atUnix
 	}
-	skip.Last = max(skip.Last, at)
+	skip.Last = max(skip.Last, atUnix)
 	skip.Count++
-	b.byJobAndText[r.Job][r.Text] = skip
+	c.byJobAndText[r.Job][r.Text] = skip
 }
 
 // summarize groups the skipped runs of the given jobs by reason (Run.Text). It returns one summary per reason, in
 // alphabetical order.
-func (b *skippedRunCounts) summarize(jobs []*jobWithHistory) (summaries []api.SkipSummary) {
+func (c *skippedRunCounts) summarize(jobs []*jobWithHistory) (summaries []api.SkipSummary) {
 	groupByText := map[string]*skippedStartGroup{}
 	for _, j := range jobs {
-		for text, skip := range b.byJobAndText[j.Job.Name] {
+		for text, skip := range c.byJobAndText[j.Job.Name] {
 			if groupByText[text] == nil {
 				groupByText[text] = newSkippedStartGroup(stateSkipped, j)
 			}
@@ -51,13 +55,14 @@ func (b *skippedRunCounts) summarize(jobs []*jobWithHistory) (summaries []api.Sk
 			groupByText[text].add(j, &skip, sinceAlways)
 		}
 	}
+
 	for _, text := range slices.Sorted(maps.Keys(groupByText)) {
 		summary := groupByText[text].SkipSummary
 		summary.Detail = "ran nowhere"
 		if text != "" {
 			summary.Detail += ": " + sanitizeLine(text)
 		}
-		summary.AtLeast = b.isIncomplete
+		summary.AtLeast = c.isIncomplete
 		summaries = append(summaries, summary)
 	}
 	return summaries
@@ -66,7 +71,7 @@ func (b *skippedRunCounts) summarize(jobs []*jobWithHistory) (summaries []api.Sk
 // countSkippedRuns counts the runs of a job group that were skipped since the given time. An empty group means all
 // jobs.
 func (s *Summarizer) countSkippedRuns(group string, since time.Time) *skippedRunCounts {
-	blocked := &skippedRunCounts{}
+	counts := &skippedRunCounts{}
 	reads := map[string]int{}
 	filter := saltpeter.RunFilter{
 		Group:       group,
@@ -77,12 +82,12 @@ func (s *Summarizer) countSkippedRuns(group string, since time.Time) *skippedRun
 	s.View.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		reads[r.Job]++
 		if r.Class() == saltpeter.ClassSkipped {
-			blocked.add(r)
+			counts.add(r)
 			if reads[r.Job] == maxEmptyRunsPerJob {
-				blocked.isIncomplete = true
+				counts.isIncomplete = true
 			}
 		}
 		return true
 	})
-	return blocked
+	return counts
 }

@@ -10,9 +10,14 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// One cause, such as a maintenance window, can make many jobs skip many starts. This file groups the skipped starts by
+// their cause, so that the overview and the timeline can show one line for each cause.
+
 // Limits on the summaries of skipped starts.
 const (
-	maxSkipJobNames  = 20 // jobs named in one summary
+	// maxSkipJobNames limits how many jobs one summary of skipped starts names.
+	maxSkipJobNames = 20
+	// maxSkipSummaries limits how many summaries of skipped starts one response has.
 	maxSkipSummaries = 100
 )
 
@@ -58,13 +63,13 @@ func (s *Summarizer) groupSkippedStarts(jobs []*jobWithHistory, fromUnix, toUnix
 	return groups
 }
 
-// skipGroupKey identifies a common cause of skipped starts, such as one maintenance window, or one minute in
-// which several jobs missed a start.
+// skipGroupKey identifies a common cause of skipped starts, such as one maintenance window. Skipped starts with the
+// same key are summarized together.
 type skipGroupKey struct {
 	reason saltpeter.SkipReason
 	detail string
-	job    string
-	minute int64
+	job    string // set only for overlaps, because each job is blocked by its own runs
+	minute int64  // set only for missed starts; those in the same minute probably share a cause
 }
 
 func skipGroupKeyOf(job string, skip *saltpeter.Skip) skipGroupKey {
@@ -79,15 +84,15 @@ func skipGroupKeyOf(job string, skip *saltpeter.Skip) skipGroupKey {
 	return key
 }
 
-// mergeRepeatedSkipGroups merges groups of skipped starts that have the same jobs and reason. The newest group absorbs
-// the older ones. Groups caused by maintenance windows or pauses stay separate, because each may be due to a different
-// user.
+// mergeRepeatedSkipGroups merges groups of skipped starts that have the same jobs and reason into the newest of them.
 func mergeRepeatedSkipGroups(newestFirst []*skippedStartGroup) []*skippedStartGroup {
 	newestByKey := map[string]*skippedStartGroup{}
 	return slices.DeleteFunc(newestFirst, func(group *skippedStartGroup) bool {
+		// Maintenance windows and pauses stay separate, because different users may have set them.
 		if group.Reason == saltpeter.SkipMaintenance.String() || group.Reason == saltpeter.SkipPaused.String() {
 			return false
 		}
+
 		key := fmt.Sprintf("%s %d %q", group.Reason, group.JobCount, group.Jobs)
 		newest, isRepeat := newestByKey[key]
 		if !isRepeat {
@@ -137,14 +142,17 @@ func newSkippedStartGroup(reason string, first *jobWithHistory) *skippedStartGro
 	}}
 }
 
-func (g *skippedStartGroup) add(j *jobWithHistory, skip *saltpeter.Skip, since int64) {
-	first, count := countSkippedStartsSince(skip, since)
+// add adds a series of skipped starts of the job j to the group. It ignores the starts before sinceUnix. All series of
+// one job must be added before those of the next.
+func (g *skippedStartGroup) add(j *jobWithHistory, skip *saltpeter.Skip, sinceUnix int64) {
+	first, count := countSkippedStartsSince(skip, sinceUnix)
 	if unixSecondsToAPITime(skip.Last) > g.Last {
-		g.Detail = skip.Detail
+		g.Detail = skip.Detail // show the detail of the newest skip
 	}
 	g.First = min(g.First, unixSecondsToAPITime(first))
 	g.Last = max(g.Last, unixSecondsToAPITime(skip.Last))
 	g.Starts += int(count)
+
 	if g.lastJob != j.Job {
 		g.lastJob = j.Job
 		if g.JobCount < maxSkipJobNames {
@@ -153,6 +161,6 @@ func (g *skippedStartGroup) add(j *jobWithHistory, skip *saltpeter.Skip, since i
 		g.JobCount++
 	}
 	if g.Group != j.Job.Group {
-		g.Group = ""
+		g.Group = "" // the jobs belong to different job groups
 	}
 }

@@ -8,21 +8,27 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
+// Job lists mark the jobs that have become slower. Checking one job reads up to a few hundred runs, which is too much
+// to do for every job in every request. So the results are cached, and each request refreshes only some of them.
+
 // Limits on the work that job lists do for trends. A trend reads up to a few hundred runs.
 const (
+	// slowdownLifetime is how long the result of checking a job for a slowdown stays valid.
 	slowdownLifetime = 5 * time.Minute
-	maxTrendsPerList = 500 // the remaining jobs are checked by the next requests
+	// maxTrendsPerList limits how many jobs one request checks for a slowdown. Later requests check the rest.
+	maxTrendsPerList = 500
 )
 
 // jobSlowdownCache remembers which jobs have become slower.
 type jobSlowdownCache struct {
 	mu    sync.Mutex // guards the fields below
-	epoch uint64
+	epoch uint64     // the [View.Epoch] that byJob belongs to; it changes when the cluster is restored
 	byJob map[string]jobSlowdownCheck
 }
 
+// jobSlowdownCheck is the result of checking whether a job has become slower.
 type jobSlowdownCheck struct {
-	slowerThan string // as in [api.Trend]
+	slowerThan string // "week" or "month" if the job is slower than it was that long ago, otherwise ""
 	checkedAt  time.Time
 }
 
@@ -35,6 +41,8 @@ func (s *Summarizer) findSlowerJobs(allJobs []*jobWithHistory) map[string]jobSlo
 		cache.byJob = nil
 		cache.epoch = s.View.Epoch()
 	}
+
+	// Build a new map, because earlier callers may still be reading the old one.
 	current := make(map[string]jobSlowdownCheck, len(cache.byJob))
 	var expired []string
 	for _, j := range allJobs {
@@ -47,6 +55,8 @@ func (s *Summarizer) findSlowerJobs(allJobs []*jobWithHistory) map[string]jobSlo
 			expired = append(expired, name)
 		}
 	}
+
+	// Refresh the oldest results first.
 	slices.SortFunc(expired, func(a, b string) int { return current[a].checkedAt.Compare(current[b].checkedAt) })
 	for _, name := range expired[:min(len(expired), maxTrendsPerList)] {
 		current[name] = jobSlowdownCheck{slowerThan: s.jobDurationTrend(name).SlowerThan, checkedAt: s.Now}
@@ -55,6 +65,7 @@ func (s *Summarizer) findSlowerJobs(allJobs []*jobWithHistory) map[string]jobSlo
 	return current
 }
 
+// qualifiesForSlowdownCheck reports whether r succeeded, and took long enough that its job may have become slower.
 func qualifiesForSlowdownCheck(r index.RecentRun) bool {
 	return isRunOK(r.State) && r.Took >= minSlowdown.Milliseconds()
 }

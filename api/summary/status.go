@@ -9,13 +9,15 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Status returns the status of the node, its cluster and the replicated state. The caller must fill in the Salt masters
-// and the certificate.
+// Status returns the status of the node, its cluster and the replicated state. It leaves the fields about the Salt
+// masters and the TLS certificate empty, for the caller to fill in.
 func (s *Summarizer) Status(ctx context.Context) api.Status {
 	v := s.View
 	now := s.Now
 	settings := s.View.Settings()
 	node := s.service.Node.Status(ctx)
+
+	// Members and Faults are appended to empty slices, so that they are encoded as [] rather than null.
 	status := api.Status{
 		Node: api.NodeInfo{
 			Name:    node.Name,
@@ -46,12 +48,15 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 		Faults:      append(append([]string{}, node.Faults...), node.ClusterFaults...),
 		Shadow:      shadowModeStatus(settings),
 	}
-	if node.Forming == "" {
+
+	if node.Forming == "" { // the node is a working member of the cluster
 		status.Launcher = api.Launcher{Kind: settings.Launcher, Problem: node.Launcher}
 	}
 	if settings.Auth == "none" {
 		status.Banner = api.Banner
 	}
+
+	// List the active maintenance windows, and count the paused jobs.
 	for _, w := range v.Windows() {
 		window := WindowOf(&w, now)
 		if !window.Active {
@@ -119,6 +124,8 @@ func (s *NodeStatus) CountConfigErrors() (count int) {
 
 func isErrorLevel(p saltpeter.Problem) bool { return p.Level == "error" }
 
+// shadowModeStatus returns nil unless the cluster is in shadow mode. In that mode, another scheduler starts the jobs,
+// except for those that Saltpeter has taken over.
 func shadowModeStatus(settings *saltpeter.Settings) *api.Shadow {
 	if !settings.Shadow {
 		return nil
@@ -126,6 +133,7 @@ func shadowModeStatus(settings *saltpeter.Settings) *api.Shadow {
 	return &api.Shadow{TakenOver: append([]string{}, settings.TakenOver...)}
 }
 
+// timeOrNull converts t to an API time. The zero time becomes 0, which is encoded as null.
 func timeOrNull(t time.Time) api.Time {
 	if t.IsZero() {
 		return 0

@@ -58,8 +58,8 @@ func New(cfg Config) *Service {
 	}
 }
 
-// RefreshIndex keeps the cached job and machine summaries up to date until ctx is done. It requires the change tracker
-// in [Config.Touched].
+// RefreshIndex keeps the cached job and machine summaries up to date until ctx is done. [Config.Touched] must not be
+// nil.
 func (s *Service) RefreshIndex(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -78,11 +78,12 @@ type Summarizer struct {
 	View    View
 	Now     time.Time
 	Stale   bool // true if no leader has confirmed that the view is current
-	// IgnoreLeftOut makes Machines and Machine count no failure for a machine that a stopped run left out. The pages
-	// set it, because they show which machines are at fault. The API counts every result that is a failure.
+	// IgnoreLeftOut affects how [Summarizer.Machines] and [Summarizer.Machine] count failures. If it is set, a machine
+	// does not count as failed when its run was stopped before the command started there. The web pages set it, because
+	// they show which machines are at fault. The API doesn't.
 	IgnoreLeftOut bool
-	// RankingTimeout limits how long Machines and Machine read large runs from disk, as they must soon after a node has
-	// started. They then count only the newer failures. Zero means no limit.
+	// RankingTimeout limits how long the same two methods read large runs from disk. This matters soon after a node has
+	// started, while its caches are empty. If time runs out, only the newer failures are counted. Zero means no limit.
 	RankingTimeout time.Duration
 
 	windows         *maintenanceWindowIndex
@@ -95,7 +96,7 @@ type Summarizer struct {
 	rankingsMu sync.Mutex                              // guards rankings
 	rankings   map[string]*weeklyMachineFailureRanking // keyed by group; each is built on first use
 
-	maintenanceCounts sync.Map // from maintenanceCountCacheKey to the result of MachinesInMaintenanceAt
+	maintenanceCounts sync.Map // caches the results of MachinesInMaintenanceAt, by maintenanceCountCacheKey
 }
 
 // SummarizerFor returns a Summarizer for the view v at the current time.

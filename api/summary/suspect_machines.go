@@ -2,6 +2,9 @@ package summary
 
 import "github.com/syscollective/saltpeter"
 
+// When several jobs begin to fail, one broken machine is often the cause. This file finds the machine to suspect for
+// each failing job, so that the overview can group the jobs with the same suspect.
+
 // findSuspectMachines maps each failing job to the machine that is probably at fault. It omits the jobs for which no
 // single machine stands out.
 func (s *Summarizer) findSuspectMachines(jobs []*failingJobAnalysis) map[*failingJobAnalysis]string {
@@ -57,12 +60,13 @@ func (c mainMessageCounts) isSharedOnOneMachine(job *failingJobAnalysis) bool {
 	return total > 1 && total == c.onOneMachine[messageOnMachine{m.Key, m.Machine}]
 }
 
-// succeedsOnSomeMachine reports whether the job recently succeeded on at least one machine. It checks the last finished
-// run. That run may have been limited to a few machines, so it also checks the last run on all machines.
+// succeedsOnSomeMachine reports whether the job recently succeeded on at least one machine.
 func (s *Summarizer) succeedsOnSomeMachine(j *saltpeter.JobStatus) bool {
 	if j.LastEnd.Counts[saltpeter.OK] > 0 {
 		return true
 	}
+
+	// The last finished run may have been limited to a few machines, so also check the last run on all of them.
 	full := s.lastRunOnAllMachines(j)
 	return full != nil && full.Counts.Total() > 1 && full.Counts[saltpeter.OK] > 0
 }

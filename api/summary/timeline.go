@@ -11,17 +11,25 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// A timeline is a chart of what jobs did in a period. Each job with a problem gets a row, called a lane, in which its
+// runs and skipped starts are drawn as spans of time. A problem is a failed or killed run, or a skipped start. The
+// timeline also has a list of events, which groups similar failures and skipped starts.
+
 // Limits on a timeline.
 const (
-	maxLanes          = 60
+	// maxLanes limits how many jobs get a row in a timeline.
+	maxLanes = 60
+	// maxTimelineEvents limits how many groups of failures and skipped starts a timeline lists.
 	maxTimelineEvents = 200
 	// maxTimelineRuns limits how many runs a timeline reads. Beyond the limit, it reads only unsuccessful runs.
 	maxTimelineRuns = 100_000
-	// maxFailureReads limits the failed runs whose messages are read.
+	// maxFailureReads limits the number of failed runs for which a timeline reads the failure messages.
 	maxFailureReads = 2000
-	// timelineResolution is the number of steps in a period. Spans that are less than one step apart are merged.
+	// timelineResolution is the number of steps into which a timeline divides its period. Runs that are less than one
+	// step apart are drawn as one.
 	timelineResolution = 500
-	maxTimelineRange   = 36 * 24 * time.Hour
+	// maxTimelineRange is the longest period that a timeline can cover.
+	maxTimelineRange = 36 * 24 * time.Hour
 )
 
 // Timeline summarizes the past and planned starts in a period, for the jobs that match the filter.

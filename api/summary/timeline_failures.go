@@ -10,6 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
+// A timeline lists failures as events. If a job failed 200 times with the same message, that is one event. This file
+// finds the main cause of each failed run, and groups each job's runs by that cause.
+
 // timelineFailureEvents turns the failed runs of the jobs in lanes into timeline events. Runs with the same job and
 // cause of failure share one event.
 func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelineJobHistory) []api.TimelineEvent {
@@ -65,15 +68,16 @@ func (s *Summarizer) readFailureCauses(ctx context.Context, lanes []*timelineJob
 	return runs
 }
 
-// runWithCause is a failed run and its main cause.
+// runWithCause is a failed run together with the most frequent cause of failure among its machines.
 type runWithCause struct {
 	run   *saltpeter.Run
 	cause mainFailureCause
 }
 
-// unifyEquivalentCauses makes equivalent causes of failure compare equal across the runs of each job. Without it,
-// "cannot reach db1" would count as a different cause when db1 itself prints it. See [failure.UnifyEquivalentCauses].
+// unifyEquivalentCauses adjusts the causes of the given runs, so that equivalent causes within one job compare equal.
 func unifyEquivalentCauses(runs []runWithCause) {
+	// Messages are compared with the machine's own name masked. So "cannot reach db1" looks different when db1 itself
+	// prints it. failure.UnifyEquivalentCauses corrects that.
 	causesByJob := map[string][]*failure.Cause{}
 	for _, r := range runs {
 		causesByJob[r.run.Job] = append(causesByJob[r.run.Job], r.cause.Cause)
@@ -81,13 +85,15 @@ func unifyEquivalentCauses(runs []runWithCause) {
 	for _, causes := range causesByJob {
 		failure.UnifyEquivalentCauses(causes)
 	}
+
+	// Copy the causes back. Each job's list is in the same order as its runs.
 	for i, r := range runs {
 		runs[i].cause.Cause = causesByJob[r.run.Job][0]
 		causesByJob[r.run.Job] = causesByJob[r.run.Job][1:]
 	}
 }
 
-// sameCauseFailures holds the failed runs of a job that have the same main cause.
+// sameCauseFailures merges the runs of one job that failed with the same cause into a timeline event.
 type sameCauseFailures struct {
 	event api.TimelineEvent
 	cause failure.Cause

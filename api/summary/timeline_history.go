@@ -11,16 +11,23 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
+// This file reads the history for a timeline, a chart with one row (lane) per job. A month can have millions of runs,
+// so they are read in one pass, newest first, and are not kept in memory. Each run is counted and reduced to a span of
+// time. Spans that are too close together to be drawn separately are merged at once.
+
 // timelineJobHistory accumulates one job's runs and skips for a timeline.
 type timelineJobHistory struct {
 	*jobWithHistory
-	runCount     int
+	runCount     int // excludes the runs that skipped all their machines
 	killedCount  int
 	runningCount int
-	failedRuns   []uint64                                                  // run numbers
-	spans        struct{ ok, failed, killed, skipped, running []api.Span } // newest first
-	skips        []saltpeter.Skip
-	// lastProblem is the time of the last failed or killed run or skipped start, in Unix milliseconds, or 0.
+	// failedRuns lists the numbers of the failed runs, newest first.
+	failedRuns []uint64
+	// spans holds the time spans of the runs, by result. Each list is sorted newest first.
+	spans struct{ ok, failed, killed, skipped, running []api.Span }
+	skips []saltpeter.Skip
+	// lastProblem is when the job last had a failed run, a killed run or a skipped start, in Unix milliseconds. It is 0
+	// if there was none.
 	lastProblem int64
 }
 

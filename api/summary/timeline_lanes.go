@@ -10,6 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
+// This file builds one job's row (lane) in a timeline chart. A row consists of spans. Each span is a range of time that
+// stands for one run or start, or for several that are too close together to be drawn separately.
+
 // buildJobTimeline returns one job's row in a timeline. The row shows the job's runs, skipped starts, upcoming starts,
 // maintenance windows and pauses.
 func (s *Summarizer) buildJobTimeline(job *timelineJobHistory, from, to time.Time) api.Lane {

@@ -9,19 +9,23 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
-// A job's usual duration at a given time is the median of a sample of successful runs before that time. The sample is
-// built going back in time:
+// A trend compares a job's usual duration now with its usual duration in past weeks. The usual duration at a given time
+// is the median of a sample of successful runs before that time. The sample is built going back in time:
 //
 //   - The first minSamples runs are taken regardless of their age.
 //   - Further runs from the same week are taken until there are consecutiveSamples.
 //   - After that, one run per hour is taken until the sample covers a day.
+
 const (
-	minSamples         = 3
+	// minSamples is the smallest sample of runs from which a trend may conclude that a job has become slower.
+	minSamples = 3
+	// consecutiveSamples is how many consecutive runs a sample takes before it continues with one run per hour.
 	consecutiveSamples = 5
-	maxSampleReads     = 100 // runs that are read for one median
+	// maxSampleReads limits how many runs are read to build one sample of durations.
+	maxSampleReads = 100
 )
 
-// minSlowdown is the smallest increase in duration that counts as slower. The job must also take at least 50% longer.
+// minSlowdown is how much longer a job must take, at least, before it is reported as slower.
 const minSlowdown = 5 * time.Second
 
 // weeksPerMonth is how many weeks a duration trend looks back. A job's current duration is compared with its duration
@@ -85,8 +89,8 @@ func isClearlySlower(nowMillis, pastMillis int64) bool {
 
 func isRunOK(state saltpeter.RunState) bool { return state == saltpeter.RunOK }
 
-// sampleDurations returns the durations, in milliseconds, of a sample of runs: r and earlier runs that match f. It
-// leaves out runs that were limited to some machines, because those may be much shorter.
+// sampleDurations returns the durations of a sample of runs, in milliseconds. The sample begins with r, and continues
+// with earlier runs that match f.
 func (s *Summarizer) sampleDurations(f saltpeter.RunFilter, r *saltpeter.Run) (samples []int64) {
 	newest := r.ClaimedMillis
 	for reads := 0; r != nil && reads < maxSampleReads; reads++ {
@@ -96,12 +100,14 @@ func (s *Summarizer) sampleDurations(f saltpeter.RunFilter, r *saltpeter.Run) (s
 		if coversWeek || coversDay {
 			break
 		}
-		if len(r.Machines) == 0 { // a run on only some of the job's machines may be much shorter
+
+		if len(r.Machines) == 0 { // omit runs that were limited to some machines, because they may be much shorter
 			duration := r.EndedMillis - index.RunStartMillis(r)
 			samples = append(samples, max(duration, 1)) // 0 would mean an unknown duration
 		}
+
 		if len(samples) >= consecutiveSamples {
-			f.UntilMillis = r.ClaimedMillis - time.Hour.Milliseconds()
+			f.UntilMillis = r.ClaimedMillis - time.Hour.Milliseconds() // skip back by an hour
 		}
 		r = newestRunBeforeNumber(s.View, f, r.Num)
 	}

@@ -11,6 +11,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
+// Triage sorts the failing jobs for the overview, so that users see first what has just broken. A failure is new if it
+// began after a cutoff time, or has spread to many more machines since then. Old failures are only listed. For new
+// ones, triage reads the failure messages and groups the jobs by their probable cause.
+//
+// For a failing job, the field LastEnd is its newest failed run.
+
 // Limits on a triage.
 const (
 	// maxNewJobs limits how many jobs with a new failure are analyzed and grouped by cause.
@@ -21,16 +27,20 @@ const (
 	maxTriageReadsPerJob = 1000
 )
 
-// failingJobAnalysis describes a failing job: since when it fails, on which machines, and with which messages.
+// failingJobAnalysis describes a failing job: when it began to fail, on which machines, and with which messages.
 type failingJobAnalysis struct {
 	*jobWithHistory
-	sinceMillis int64           // when the failure began
-	newMachines map[string]bool // newly failing machines; set only if the job already failed on others
+	sinceMillis int64 // when the failure began
+	// newMachines is set only if the job was already failing on some machines. It holds the machines to which the
+	// failure has spread.
+	newMachines map[string]bool
 	failures    []machineFailure
-	messages    []*failure.Cause // most frequent first
-	canceled    []*failure.Cause // why machines never started; it is no cause of the failure
-	grouped     bool             // true once the job is assigned to a problem
-	// otherRuns maps each machine whose message was not read from LastEnd to the ID of the run that has it.
+	messages    []*failure.Cause // the different failure messages, most frequent first
+	// canceled tells why the command was canceled on some machines before it started. These messages describe a
+	// consequence of the failure, not its cause.
+	canceled []*failure.Cause
+	grouped  bool // true once groupByCause has put the job in a group
+	// otherRuns has the machines whose failure comes from an earlier run than LastEnd. It maps each to that run's ID.
 	otherRuns map[string]string
 }
 
@@ -50,7 +60,7 @@ func (s *Summarizer) triageFailingJobs(
 	var newFailures []*failingJobAnalysis
 	var old, known []*jobWithHistory
 	for _, j := range failingJobs {
-		if j.JobStatus.Known != nil {
+		if j.JobStatus.Known != nil { // a user has acknowledged the failure
 			known = append(known, j)
 		} else if job := s.detectNewFailure(j, since.UnixMilli()); job != nil {
 			newFailures = append(newFailures, job)
@@ -58,6 +68,8 @@ func (s *Summarizer) triageFailingJobs(
 			old = append(old, j)
 		}
 	}
+
+	// Acknowledged failures count as old, and are listed last.
 	old = append(old, known...)
 	out.NewJobs = len(newFailures)
 	out.OldJobs = len(old)
@@ -65,8 +77,10 @@ func (s *Summarizer) triageFailingJobs(
 	for _, j := range old[:min(len(old), maxFailing)] {
 		out.Old = append(out.Old, s.summarizeFailingJob(&failingJobAnalysis{jobWithHistory: j}))
 	}
+
+	// Read the messages of the new failures. Begin with the small runs, so that one run on thousands of machines can't
+	// use up all the time.
 	newFailures = newFailures[:min(len(newFailures), maxNewJobs)]
-	// Read small runs first, so that one run on thousands of machines can't use up all the time.
 	slices.SortStableFunc(newFailures, func(a, b *failingJobAnalysis) int {
 		return cmp.Compare(failedMachineCount(a.LastEnd), failedMachineCount(b.LastEnd))
 	})
@@ -74,6 +88,7 @@ func (s *Summarizer) triageFailingJobs(
 		maxMachines := min(maxTriageReadsPerJob, maxTriageReads/len(newFailures))
 		job.readFailureMessages(lastLines, maxMachines)
 	}
+
 	slices.SortFunc(newFailures, func(a, b *failingJobAnalysis) int {
 		return cmp.Or(cmp.Compare(b.sinceMillis, a.sinceMillis), cmp.Compare(a.Job.Name, b.Job.Name))
 	})
@@ -82,7 +97,7 @@ func (s *Summarizer) triageFailingJobs(
 }
 
 // detectNewFailure checks whether the failure of j is new: it began after cutoffMillis, a Unix time, or has spread to
-// many more machines since then. If so, it returns the beginning of an analysis. Otherwise it returns nil.
+// many more machines since then. If so, it returns an analysis that has no messages yet. Otherwise it returns nil.
 func (s *Summarizer) detectNewFailure(j *jobWithHistory, cutoffMillis int64) *failingJobAnalysis {
 	streakStart := s.failureStreakStart(j, cutoffMillis)
 	if streakStart >= cutoffMillis {
@@ -128,7 +143,7 @@ func (s *Summarizer) failureStreakStart(j *jobWithHistory, cutoffMillis int64) i
 	// Walk back through the job's runs until one was a success. JobStatus.Failures can't replace this walk, because a
 	// restore from a backup resets that counter.
 	streakStart := j.LastEnd.EndedMillis
-	fixedMachines := 0 // the machines of the successful runs between the current run and the next failed one
+	fixedMachines := 0 // how many machines succeeded in the runs visited since the last failed one
 	runsRead := 0
 	foundSuccess := false
 	s.View.RunsOfJob(j.Job.Name, j.LastEnd.Num, func(r *saltpeter.Run) bool {
@@ -164,8 +179,9 @@ func (s *Summarizer) failureStreakStart(j *jobWithHistory, cutoffMillis int64) i
 // readFailureMessages reads the messages of up to maxMachines machines on which the job is failing, and stores them in
 // job. Each message comes from the run in which the machine last failed.
 func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineReader, maxMachines int) {
-	// addTarget records the failure of one machine, and reports whether to continue.
 	var messages, cancellations failure.CauseCounter
+
+	// addTarget records the failure of one machine, and reports whether to continue.
 	addTarget := func(t saltpeter.Target) bool {
 		isOldFailure := job.newMachines != nil && !job.newMachines[t.Machine]
 		if !targetFailed(&t) || !job.stillFailsOn(t.Machine) || isOldFailure {
@@ -208,7 +224,7 @@ func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineRead
 const anyMachine = ""
 
 // failureMessageOnMachine returns the message with which the job failed on the named machine, or nil if there is none.
-// For an empty name, it returns the job's most frequent message.
+// For anyMachine, it returns the job's most frequent message.
 func (job *failingJobAnalysis) failureMessageOnMachine(machine string) (m *failure.Cause) {
 	isOnMachine := func(f machineFailure) bool { return f.machine == machine }
 	if i := slices.IndexFunc(job.failures, isOnMachine); i >= 0 {
@@ -217,7 +233,7 @@ func (job *failingJobAnalysis) failureMessageOnMachine(machine string) (m *failu
 	} else if machine == anyMachine && len(job.messages) > 0 {
 		m = job.messages[0]
 	}
-	if m == nil || m.Key == "" {
+	if m == nil || m.Key == "" { // the key is empty if the failure had no message
 		return nil
 	}
 	return m

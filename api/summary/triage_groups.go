@@ -9,6 +9,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
+// Many jobs can begin to fail for one reason, such as a broken machine or an unreachable database. This file groups the
+// newly failing jobs by their probable cause, so that the overview shows each problem ([api.Trouble]) once.
+
 const (
 	// maxJobMessages limits how many different failure messages are listed for one failing job.
 	maxJobMessages = 3
@@ -66,6 +69,7 @@ func groupBySharedKey(
 		}
 		groups[indexByKey[key]] = append(groups[indexByKey[key]], job)
 	}
+
 	groups = slices.DeleteFunc(groups, func(jobs []*failingJobAnalysis) bool { return len(jobs) < 2 })
 	for _, job := range slices.Concat(groups...) {
 		job.grouped = true
@@ -90,13 +94,15 @@ func extendMachineGroup(
 	return group
 }
 
-// unifyEquivalentMessages makes equivalent failure messages compare equal across jobs. Without it, "cannot reach db1"
-// would count as a different message when db1 itself prints it. It looks only at the most frequent message of each
-// ungrouped job. See [failure.UnifyEquivalentCauses].
+// unifyEquivalentMessages adjusts the most frequent failure message of each job that is not in a group yet, so that
+// equivalent messages compare equal.
 func unifyEquivalentMessages(jobs []*failingJobAnalysis) {
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(job *failingJobAnalysis) bool {
 		return job.grouped || len(job.messages) == 0
 	})
+
+	// Messages are compared with the machine's own name masked. So "cannot reach db1" looks different when db1 itself
+	// prints it. failure.UnifyEquivalentCauses corrects that.
 	causes := make([]*failure.Cause, len(jobs))
 	for i, job := range jobs {
 		causes[i] = job.messages[0]
@@ -116,9 +122,8 @@ func mainMessageKey(job *failingJobAnalysis) string {
 	return ""
 }
 
-// mostCommonFailureMessage looks at how the jobs failed on the given machine. It returns the most common message, and
-// the number of jobs with that message. If machine is empty, it uses each job's most frequent message across all
-// machines.
+// mostCommonFailureMessage returns the message with which the most jobs failed on the given machine, and the number of
+// these jobs. For anyMachine, it considers each job's most frequent message instead.
 func mostCommonFailureMessage(jobs []*failingJobAnalysis, machine string) (common *failure.Cause, maxCount int) {
 	counts := map[string]int{}
 	merged := map[string]*failure.Cause{}
@@ -140,6 +145,8 @@ func mostCommonFailureMessage(jobs []*failingJobAnalysis, machine string) (commo
 	return common, maxCount
 }
 
+// summarizeFailureGroup converts a group of failing jobs to its API form. kind tells what the jobs have in common; see
+// [api.Trouble.Kind]. machine is the machine that is blamed, or anyMachine if none is.
 func (s *Summarizer) summarizeFailureGroup(kind, machine string, jobs []*failingJobAnalysis) api.Trouble {
 	problem := api.Trouble{Kind: kind, Machine: machine, Since: api.Time(jobs[0].sinceMillis)}
 	if message, jobsWithMessage := mostCommonFailureMessage(jobs, machine); message != nil {
@@ -175,10 +182,13 @@ func (s *Summarizer) summarizeFailingJob(job *failingJobAnalysis) api.FailingJob
 	}
 	out.NotStarted = jobSummary.Last.NotStarted
 	out.FailsElsewhere = len(machinesFailingFromOtherRuns(s.View, &job.JobStatus, job.LastEnd.Num)) > 0
+
+	// The counts so far cover only the last failed run. Use the job's list of failing machines if it is complete.
 	if hasCompleteFailingMachineList(&job.JobStatus) {
 		out.Machines = len(job.FailsOn)
 		out.NotStarted = s.countNotStartedMachines(job.jobWithHistory)
 	}
+
 	for _, m := range job.messages {
 		out.Read += m.Count()
 	}

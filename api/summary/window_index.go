@@ -8,11 +8,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// maintenanceWindowIndex indexes the active and planned maintenance windows and pauses by scope and name.
+// A window is a period in which starts are skipped. A maintenance window covers a job, a group of jobs, a machine or
+// everything; that is its scope. A pause is stored as a window too. A window's End is 0 if it has no end yet.
+
+// maintenanceWindowIndex finds the maintenance windows and pauses that cover a job or a machine. It holds only those
+// that are active now or will be later.
 type maintenanceWindowIndex struct {
 	nowMillis int64
-	exact     map[maintenanceWindowKey][]*saltpeter.Window
-	patterns  []*saltpeter.Window // windows whose names contain wildcards
+	exact     map[maintenanceWindowKey][]*saltpeter.Window // windows whose names contain no wildcards
+	patterns  []*saltpeter.Window                          // windows whose names contain wildcards
 
 	machineWindows []*saltpeter.Window // all windows for machines, with or without wildcards
 }
@@ -41,7 +45,7 @@ func newMaintenanceWindowIndex(v View, now time.Time) *maintenanceWindowIndex {
 	return x
 }
 
-// forJob returns the active and planned windows that cover a job, in no particular order.
+// forJob returns the current and future maintenance windows and pauses that cover a job, in no particular order.
 func (x *maintenanceWindowIndex) forJob(job, group string) (found []*saltpeter.Window) {
 	if len(x.exact) == 0 && len(x.patterns) == 0 {
 		return nil
@@ -94,7 +98,7 @@ func (x *maintenanceWindowIndex) forMachineAt(machine string, millis int64) *sal
 	return nil
 }
 
-// farFuture is a timestamp that is later than any start.
+// farFuture is a timestamp that is later than any real one, whether it is read as seconds or as milliseconds.
 const farFuture = int64(1) << 62
 
 // laterEnding returns the window that ends later, or current if they end together. A window without an end counts as
