@@ -105,8 +105,10 @@ func Parse(text []byte) ([]Key, error) {
 func parseKey(text string) (Key, bool) {
 	raw, err := hex.DecodeString(text)
 	if err != nil {
-		text = strings.NewReplacer("-", "+", "_", "/").Replace(strings.TrimRight(text, "="))
-		raw, err = base64.RawStdEncoding.DecodeString(text)
+		// Convert any variant of base64 to the standard alphabet without padding.
+		unpadded := strings.TrimRight(text, "=")
+		standard := strings.NewReplacer("-", "+", "_", "/").Replace(unpadded)
+		raw, err = base64.RawStdEncoding.DecodeString(standard)
 	}
 	if err != nil || len(raw) != Size {
 		return Key{}, false
@@ -147,8 +149,13 @@ func Load(path string) (*Keyring, error) {
 		return nil, fmt.Errorf("load keys: %s: %w", path, err)
 	}
 	keyring, err := NewKeyring(keys...)
-	if err != nil || info.Mode().Perm()&0o007 == 0 {
-		return keyring, err
+	if err != nil {
+		return nil, err
+	}
+
+	accessibleToAll := info.Mode().Perm()&0o007 != 0
+	if !accessibleToAll {
+		return keyring, nil
 	}
 	// Change the mode only after parsing succeeded, because path could have named an unrelated file.
 	if err := os.Chmod(path, 0o600); err != nil {

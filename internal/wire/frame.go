@@ -5,6 +5,9 @@ import (
 	"fmt"
 )
 
+// maxFrameRun is the largest valid value of Frame.Run.
+const maxFrameRun = 1 << 16
+
 // FrameKind is the type of a binary frame.
 type FrameKind byte
 
@@ -64,7 +67,7 @@ func ParseFrame(b []byte) (Frame, error) {
 	default:
 		return Frame{}, fmt.Errorf("%w: frame kind %d", ErrMalformed, b[0])
 	}
-	if r.malformed || run > 1<<16 || f.Seq == 0 || len(f.Data) > MaxOutput {
+	if r.malformed || run > maxFrameRun || f.Seq == 0 || len(f.Data) > MaxOutput {
 		return Frame{}, fmt.Errorf("%w: frame of kind %d", ErrMalformed, b[0])
 	}
 	f.Run = int(run)
