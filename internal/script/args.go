@@ -4,8 +4,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-
-	"mvdan.cc/sh/v3/syntax"
 )
 
 // harmlessPrograms lists programs that only print, inspect or filter data. They rarely fail, and little is lost if they
@@ -26,48 +24,50 @@ type prefixCommandSyntax struct {
 	positionalArgs   int    // number of positional arguments before the other program's name
 }
 
+// prefixCommands lists the programs that run another program, with the syntax of their own arguments.
 var prefixCommands = map[string]prefixCommandSyntax{
-	"nice":        {"n", 0},
-	"ionice":      {"cnpPu", 0},
-	"timeout":     {"ks", 1},
-	"sudo":        {"ughpCrtTDR", 0},
-	"doas":        {"uC", 0},
-	"env":         {"uCS", 0},
-	"flock":       {"wE", 1},
+	"nice":        {optionsWithValue: "n"},
+	"ionice":      {optionsWithValue: "cnpPu"},
+	"timeout":     {optionsWithValue: "ks", positionalArgs: 1},
+	"sudo":        {optionsWithValue: "ughpCrtTDR"},
+	"doas":        {optionsWithValue: "uC"},
+	"env":         {optionsWithValue: "uCS"},
+	"flock":       {optionsWithValue: "wE", positionalArgs: 1},
 	"setsid":      {},
 	"nohup":       {},
 	"chronic":     {},
-	"stdbuf":      {"ioe", 0},
-	"exec":        {"a", 0},
+	"stdbuf":      {optionsWithValue: "ioe"},
+	"exec":        {optionsWithValue: "a"},
 	"command":     {},
-	"runuser":     {"ugGs", 0},
-	"chrt":        {"TPD", 1},
-	"taskset":     {"", 1},
-	"xargs":       {"aEdIiLlnPs", 0},
-	"time":        {"fo", 0},
+	"runuser":     {optionsWithValue: "ugGs"},
+	"chrt":        {optionsWithValue: "TPD", positionalArgs: 1},
+	"taskset":     {positionalArgs: 1},
+	"xargs":       {optionsWithValue: "aEdIiLlnPs"},
+	"time":        {optionsWithValue: "fo"},
 	"eval":        {},
-	"systemd-cat": {"tp", 0},
+	"systemd-cat": {optionsWithValue: "tp"},
 }
 
-var sshCommand = prefixCommandSyntax{"BbcDEeFIiJLlmOopQRSWw", 1}
+// sshCommand describes the arguments that ssh takes before the remote command: options and a host name.
+var sshCommand = prefixCommandSyntax{optionsWithValue: "BbcDEeFIiJLlmOopQRSWw", positionalArgs: 1}
 
-// extractInnerCommand skips the arguments of a prefix command such as sudo or nice. It returns the command that
-// follows.
+// extractInnerCommand takes the arguments of a program such as sudo or nice, and returns the command that the program
+// runs. It returns nil if there is none.
 func (c prefixCommandSyntax) extractInnerCommand(args []string) []string {
-	for remaining := c.positionalArgs; len(args) > 0; args = args[1:] {
-		arg := args[0]
+	positionalLeft := c.positionalArgs
+	for i := 0; i < len(args); i++ {
+		arg := args[i]
 		takesValue := len(arg) == 2 && arg[0] == '-' && strings.Contains(c.optionsWithValue, arg[1:])
-		if takesValue && len(args) > 1 {
-			args = args[1:]
-			continue
+		switch {
+		case takesValue:
+			i++ // skip the option's value too
+		case strings.HasPrefix(arg, "-") || strings.Contains(arg, "="):
+			// Skip any other option, or an assignment as in "env NAME=value".
+		case positionalLeft > 0:
+			positionalLeft--
+		default:
+			return args[i:]
 		}
-		if strings.HasPrefix(arg, "-") || strings.Contains(arg, "=") {
-			continue
-		}
-		if remaining <= 0 {
-			return args
-		}
-		remaining--
 	}
 	return nil
 }
@@ -89,26 +89,35 @@ func stripPrefixCommands(args []string) []string {
 // shells lists the programs that run a script passed with -c.
 var shells = []string{"sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser", "flock"}
 
-// nestedShellScript extracts SCRIPT from a command such as "bash -c SCRIPT" or "ssh HOST SCRIPT". The caller checks the
-// script for pipelines that hide a failure. ok is false if there is nothing to check:
-//   - The command has no script.
-//   - The shell is started with pipefail.
-//   - The script is passed to ssh and has no pipe.
-func nestedShellScript(args []string) (script string, ok bool) {
-	if command := stripPrefixCommands(args); len(command) > 0 && command[0] == "ssh" {
-		script = strings.Join(sshCommand.extractInnerCommand(command[1:]), " ")
-		return script, strings.Contains(script, "|")
-	} else if len(command) > 0 && slices.Contains(harmlessPrograms, command[0]) {
-		return "", false
+// nestedShellScript extracts SCRIPT from a command such as "bash -c SCRIPT" or "ssh HOST SCRIPT". shouldCheck reports
+// whether there is a script that needs to be checked for hidden failures.
+func nestedShellScript(args []string) (script string, shouldCheck bool) {
+	command := stripPrefixCommands(args)
+	if len(command) > 0 {
+		program := command[0]
+		if program == "ssh" {
+			// A remote command can hide a failure only if it has a pipe.
+			script = strings.Join(sshCommand.extractInnerCommand(command[1:]), " ")
+			return script, strings.Contains(script, "|")
+		}
+		if slices.Contains(harmlessPrograms, program) {
+			return "", false // for example, "echo sh -c …" runs no shell
+		}
 	}
+
+	// Search the original arguments, because flock and runuser are both prefix commands and shells.
 	shellIndex := slices.IndexFunc(args, func(arg string) bool { return slices.Contains(shells, path.Base(arg)) })
 	if shellIndex < 0 {
 		return "", false
 	}
-	for i, arg := range args[shellIndex:] {
+	shellArgs := args[shellIndex:]
+	for i, arg := range shellArgs {
+		// The option -c may end a group of options, as in "bash -ec SCRIPT".
 		takesScript := arg == "--command" || (isShortOption(arg) && strings.HasSuffix(arg, "c"))
-		if takesScript && shellIndex+i+1 < len(args) {
-			return args[shellIndex+i+1], !slices.Contains(args[shellIndex:shellIndex+i], "pipefail")
+		if takesScript && i+1 < len(shellArgs) {
+			// A shell that is started with pipefail doesn't hide failures.
+			usesPipefail := slices.Contains(shellArgs[:i], "pipefail")
+			return shellArgs[i+1], !usesPipefail
 		}
 	}
 	return "", false
@@ -116,50 +125,4 @@ func nestedShellScript(args []string) (script string, ok bool) {
 
 func isShortOption(arg string) bool {
 	return strings.HasPrefix(arg, "-") && !strings.HasPrefix(arg, "--")
-}
-
-func callArgs(call *syntax.CallExpr) []string {
-	out := make([]string, len(call.Args))
-	for i, w := range call.Args {
-		out[i] = wordText(w)
-	}
-	return out
-}
-
-// wordText returns a shell word with its quotes removed. Variables are written as $NAME, and any other expansion as an
-// underscore.
-func wordText(w *syntax.Word) string {
-	var b strings.Builder
-	var add func(parts []syntax.WordPart, quoted bool)
-	add = func(parts []syntax.WordPart, quoted bool) {
-		for _, p := range parts {
-			switch p := p.(type) {
-			case *syntax.Lit:
-				writeUnescaped(&b, p.Value, quoted)
-			case *syntax.SglQuoted:
-				b.WriteString(p.Value)
-			case *syntax.DblQuoted:
-				add(p.Parts, true)
-			case *syntax.ParamExp:
-				if p.Param != nil {
-					b.WriteString("$" + p.Param.Value)
-				}
-			default:
-				b.WriteByte('_')
-			}
-		}
-	}
-	add(w.Parts, false)
-	return b.String()
-}
-
-// writeUnescaped writes lit to b without the backslashes that the shell would remove.
-func writeUnescaped(b *strings.Builder, lit string, quoted bool) {
-	for i := 0; i < len(lit); i++ {
-		isEscape := lit[i] == '\\' && i+1 < len(lit)
-		if isEscape && (!quoted || strings.IndexByte("\\\"$`", lit[i+1]) >= 0) {
-			i++
-		}
-		b.WriteByte(lit[i])
-	}
 }

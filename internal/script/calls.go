@@ -33,11 +33,12 @@ func SplitWords(text string) ([]string, error) {
 		return nil, ErrNotSimple
 	}
 	stmt := file.Stmts[0]
-	call, ok := stmt.Cmd.(*syntax.CallExpr)
-	if !ok || stmt.Negated || stmt.Background || len(stmt.Redirs)+len(call.Assigns) > 0 {
+	call, isCall := stmt.Cmd.(*syntax.CallExpr)
+	if !isCall || stmt.Negated || stmt.Background || len(stmt.Redirs) > 0 || len(call.Assigns) > 0 {
 		return nil, ErrNotSimple
 	}
-	if len(stmt.Comments)+len(file.Last) > 0 {
+	trailingComments := file.Last
+	if len(stmt.Comments) > 0 || len(trailingComments) > 0 {
 		return nil, ErrComment
 	}
 	return callArgs(call), nil
@@ -63,10 +64,13 @@ func FindCalls(command, program string) (calls [][]string) {
 	}
 	for _, stmt := range parseScript(command) {
 		syntax.Walk(stmt, func(node syntax.Node) bool {
-			if call, ok := node.(*syntax.CallExpr); ok {
-				if args := stripPrefixCommands(callArgs(call)); len(args) > 0 && path.Base(args[0]) == program {
-					calls = append(calls, args[1:])
-				}
+			call, ok := node.(*syntax.CallExpr)
+			if !ok {
+				return true
+			}
+			args := stripPrefixCommands(callArgs(call))
+			if len(args) > 0 && path.Base(args[0]) == program {
+				calls = append(calls, args[1:])
 			}
 			return true
 		})

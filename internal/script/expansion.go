@@ -19,46 +19,60 @@ var (
 	variablePattern       = regexp.MustCompile(`\$(?:(\w+)|\{(\w+)[^}]*\})`)
 	variableInPathPattern = regexp.MustCompile(`(?:^|:)(?:\$[A-Za-z_]\w*|\$\{\w+\})/`)
 	homeDirPattern        = regexp.MustCompile(`(?:^|:)(~|%h)(?:/|:|$)`)
-	commandSubstPattern   = regexp.MustCompile(
-		"^\\$\\([^()]+\\)$|^`[^`]+`$|\\$\\(" + commonCommandExpr + "[^()]*\\)|`" + commonCommandExpr + "[^`]*`")
+	commandSubstPattern   = regexp.MustCompile(strings.Join([]string{
+		`^\$\([^()]+\)$`,                        // the whole value is $(…)
+		"^`[^`]+`$",                             // the whole value is `…`
+		`\$\(` + commonCommandExpr + `[^()]*\)`, // the value contains, for example, $(date …)
+		"`" + commonCommandExpr + "[^`]*`",      // the value contains, for example, `date …`
+	}, "|"))
 	// pathListPattern matches a list of directories, as in PATH. Such a value is safe to show.
 	pathListPattern = regexp.MustCompile(
 		`^(?:(?:~|%h|\$\{?(?:HOME|PATH|USER|LOGNAME|PWD|TMPDIR)\}?)?(?:/[\w.+-]+)*/?(?::|$))+$`)
 )
 
-// FindUnexpandedShellSyntax looks for shell syntax, such as $HOME or ~, in an environment variable's value. The value
-// is passed on literally, so shell syntax is probably a mistake. Only clear cases are reported, because a password may
-// also contain a $. isDefined reports whether the job defines a variable.
+// FindUnexpandedShellSyntax looks for shell syntax, such as $HOME or ~, in an environment variable's value. Such syntax
+// is probably a mistake, because no shell expands the value. isDefined reports whether the job defines a variable.
 //
-// The result found describes the syntax. The result fix is an export statement to put before the job's command, where a
-// shell will expand it. Both are empty if the value looks fine.
+// It returns a description of the syntax, and a suggested fix: an export statement to put before the job's command.
+// Both are empty if the value looks fine.
 func FindUnexpandedShellSyntax(name, value string, isDefined func(name string) bool) (found, fix string) {
-	for _, m := range variablePattern.FindAllStringSubmatch(value, -1) {
-		referenced := cmp.Or(m[1], m[2])
-		if found == "" && isKnownVariable(referenced, isDefined) {
-			found = "$" + referenced
-		}
-	}
-	if m := homeDirPattern.FindStringSubmatch(value); found == "" && m != nil {
-		found = m[1]
-	}
+	found = describeShellSyntax(name, value, isDefined)
 	if found == "" {
-		switch {
-		case variableInPathPattern.MatchString(value) && !IsSecretName(name):
-			found = "a variable"
-		case commandSubstPattern.MatchString(value):
-			found = "a command"
-		default:
-			return "", ""
-		}
+		return "", ""
 	}
-	shown := "…"
+
+	// The value may be a secret, so the fix shows it only if it is a list of directories.
+	shownValue := "…"
 	if pathListPattern.MatchString(value) {
-		shown = homeDirPattern.ReplaceAllStringFunc(value, func(m string) string {
-			return strings.NewReplacer("~", "$HOME", "%h", "$HOME").Replace(m)
+		// A shell would not expand ~ or %h between double quotes, so write $HOME instead.
+		shownValue = homeDirPattern.ReplaceAllStringFunc(value, func(match string) string {
+			return strings.NewReplacer("~", "$HOME", "%h", "$HOME").Replace(match)
 		})
 	}
-	return found, "export " + name + `="` + shown + `"; …`
+	return found, "export " + name + `="` + shownValue + `"; …`
+}
+
+// describeShellSyntax describes the shell syntax in a variable's value, or returns "" if it finds none. It reports only
+// clear cases, because a password may also contain a $.
+func describeShellSyntax(name, value string, isDefined func(name string) bool) string {
+	for _, match := range variablePattern.FindAllStringSubmatch(value, -1) {
+		referenced := cmp.Or(match[1], match[2]) // from $NAME or from ${NAME}
+		if isKnownVariable(referenced, isDefined) {
+			return "$" + referenced
+		}
+	}
+	if match := homeDirPattern.FindStringSubmatch(value); match != nil {
+		return match[1]
+	}
+
+	// The remaining cases don't quote the value, which may be a secret.
+	if variableInPathPattern.MatchString(value) && !IsSecretName(name) {
+		return "a variable"
+	}
+	if commandSubstPattern.MatchString(value) {
+		return "a command"
+	}
+	return ""
 }
 
 // isKnownVariable reports whether the named environment variable is defined by the job, has Saltpeter's SP_ prefix, or

@@ -27,17 +27,21 @@ func (h HiddenFailure) SuggestedCommand() string {
 	return "bash -o pipefail -c '…'"
 }
 
-// FindHiddenFailure returns the first pipeline in command that hides an important failure. For example,
-// "pg_dump | gzip" succeeds even if pg_dump fails. It ignores harmless programs such as echo or grep. It also ignores
-// pipelines inside arguments, as in kill $(…).
-func FindHiddenFailure(command string) (HiddenFailure, bool) {
+// FindHiddenFailure returns the first pipeline in command that hides an important failure. For example, "pg_dump |
+// gzip" succeeds even if pg_dump fails.
+//
+// Failures of harmless programs, such as echo or grep, are ignored. So are pipelines inside arguments, as in kill $(…).
+func FindHiddenFailure(command string) (failure HiddenFailure, found bool) {
 	if !strings.Contains(command, "|") {
 		return HiddenFailure{}, false
 	}
-	var finder hiddenFailureFinder
-	if stmts := parseScript(command); !handlesPipeFailures(stmts) {
-		finder.visitStmts(stmts, false)
+	stmts := parseScript(command)
+	if handlesPipeFailures(stmts) {
+		return HiddenFailure{}, false
 	}
+
+	var finder hiddenFailureFinder
+	finder.visitStmts(stmts, noLaterCommands)
 	return finder.found, finder.found.Program != ""
 }
 
@@ -65,7 +69,9 @@ func handlesPipeFailures(stmts []*syntax.Stmt) (handles bool) {
 					handles = true
 				}
 			case *syntax.ParamExp:
-				handles = handles || (n.Param != nil && n.Param.Value == "PIPESTATUS")
+				if n.Param != nil && n.Param.Value == "PIPESTATUS" {
+					handles = true
+				}
 			}
 			return !handles
 		})
@@ -74,12 +80,21 @@ func handlesPipeFailures(stmts []*syntax.Stmt) (handles bool) {
 }
 
 // hiddenFailureFinder walks a script until it finds a pipeline that hides a failure.
-type hiddenFailureFinder struct{ found HiddenFailure }
+type hiddenFailureFinder struct {
+	found HiddenFailure // its Program is empty until a failure is found
+}
+
+// These constants name the values of the hasLaterCommands argument of hiddenFailureFinder's methods.
+const (
+	withLaterCommands = true
+	noLaterCommands   = false
+)
 
 // visitStmts searches a sequence of statements. hasLaterCommands is true if more commands run after the sequence.
 func (f *hiddenFailureFinder) visitStmts(stmts []*syntax.Stmt, hasLaterCommands bool) {
 	for i, stmt := range stmts {
-		f.visitStmt(stmt, hasLaterCommands || i < len(stmts)-1)
+		isLast := i == len(stmts)-1
+		f.visitStmt(stmt, hasLaterCommands || !isLast)
 	}
 }
 
@@ -89,13 +104,12 @@ func (f *hiddenFailureFinder) visitStmt(stmt *syntax.Stmt, hasLaterCommands bool
 	}
 	switch cmd := stmt.Cmd.(type) {
 	case *syntax.BinaryCmd:
-		f.visitPipeOrAndOrList(cmd, hasLaterCommands)
+		f.visitBinaryCmd(cmd, hasLaterCommands)
 	case *syntax.CallExpr:
 		if len(cmd.Args) == 0 {
 			f.visitAssignment(cmd, hasLaterCommands)
-		} else if inner, ok := nestedShellScript(callArgs(cmd)); ok {
-			f.found, _ = FindHiddenFailure(inner)
-			f.found.HasLaterCommands = f.found.HasLaterCommands || hasLaterCommands
+		} else {
+			f.visitNestedScript(cmd, hasLaterCommands)
 		}
 	case *syntax.Subshell:
 		f.visitStmts(cmd.Stmts, hasLaterCommands)
@@ -106,15 +120,15 @@ func (f *hiddenFailureFinder) visitStmt(stmt *syntax.Stmt, hasLaterCommands bool
 	case *syntax.TimeClause:
 		f.visitStmt(cmd.Stmt, hasLaterCommands)
 	case *syntax.IfClause:
-		for c := cmd; c != nil; c = c.Else {
-			f.visitStmts(c.Cond, false)
-			f.visitStmts(c.Then, hasLaterCommands)
+		for branch := cmd; branch != nil; branch = branch.Else {
+			f.visitStmts(branch.Cond, noLaterCommands) // the shell tests a condition's exit code directly
+			f.visitStmts(branch.Then, hasLaterCommands)
 		}
 	case *syntax.WhileClause:
-		f.visitStmts(cmd.Cond, false)
-		f.visitStmts(cmd.Do, true)
+		f.visitStmts(cmd.Cond, noLaterCommands)
+		f.visitStmts(cmd.Do, withLaterCommands) // another iteration may follow
 	case *syntax.ForClause:
-		f.visitStmts(cmd.Do, true)
+		f.visitStmts(cmd.Do, withLaterCommands)
 	case *syntax.CaseClause:
 		for _, item := range cmd.Items {
 			f.visitStmts(item.Stmts, hasLaterCommands)
@@ -134,19 +148,35 @@ func (f *hiddenFailureFinder) visitAssignment(call *syntax.CallExpr, hasLaterCom
 	})
 }
 
-func (f *hiddenFailureFinder) visitPipeOrAndOrList(cmd *syntax.BinaryCmd, hasLaterCommands bool) {
+// visitNestedScript searches the script that a call such as "bash -c SCRIPT" runs, if there is one.
+func (f *hiddenFailureFinder) visitNestedScript(call *syntax.CallExpr, hasLaterCommands bool) {
+	script, shouldCheck := nestedShellScript(callArgs(call))
+	if !shouldCheck {
+		return
+	}
+	f.found, _ = FindHiddenFailure(script)
+	if hasLaterCommands {
+		f.found.HasLaterCommands = true
+	}
+}
+
+// visitBinaryCmd searches two commands that are joined by a pipe, && or ||.
+func (f *hiddenFailureFinder) visitBinaryCmd(cmd *syntax.BinaryCmd, hasLaterCommands bool) {
+	left, right := cmd.X, cmd.Y
 	isPipe := cmd.Op == syntax.Pipe || cmd.Op == syntax.PipeAll
-	// With "|| true", the script ignores a failure on purpose.
-	ignoresFailure := cmd.Op == syntax.OrStmt && isCallTo(cmd.Y, "true", ":")
-	if isPipe && !mayStopReadingEarly(cmd.Y) {
-		f.found = HiddenFailure{firstCriticalProgram(cmd.X), hasLaterCommands}
+	switch {
+	case isPipe && !mayStopReadingEarly(right):
+		// The pipe hides any failure on its left side.
+		f.found = HiddenFailure{Program: firstCriticalProgram(left), HasLaterCommands: hasLaterCommands}
 		if f.found.Program != "" {
 			return
 		}
-	} else if !ignoresFailure {
-		f.visitStmt(cmd.X, hasLaterCommands)
+	case cmd.Op == syntax.OrStmt && isCallTo(right, "true", ":"):
+		// With "|| true", the script ignores a failure of the left side on purpose.
+	default:
+		f.visitStmt(left, hasLaterCommands)
 	}
-	f.visitStmt(cmd.Y, hasLaterCommands)
+	f.visitStmt(right, hasLaterCommands)
 }
 
 // mayStopReadingEarly reports whether the last command of a pipeline may exit before reading all its input, as head
@@ -163,9 +193,13 @@ func mayStopReadingEarly(last *syntax.Stmt) bool {
 	if args[0] == "head" {
 		return true
 	}
-	return strings.HasSuffix(args[0], "grep") && slices.ContainsFunc(args[1:], func(arg string) bool {
+
+	// grep exits at the first match with -q, and after a given number of matches with -m.
+	isGrep := strings.HasSuffix(args[0], "grep")
+	isEarlyExitOption := func(arg string) bool {
 		return arg == "--quiet" || (isShortOption(arg) && strings.ContainsAny(arg, "qm"))
-	})
+	}
+	return isGrep && slices.ContainsFunc(args[1:], isEarlyExitOption)
 }
 
 // firstCriticalProgram returns the first program in pipelineStage whose failure would matter, or "" if there is
@@ -186,12 +220,8 @@ func firstCriticalProgram(pipelineStage *syntax.Stmt) (name string) {
 			}
 		case *syntax.CallExpr:
 			args := callArgs(n)
-			if inner, ok := nestedShellScript(args); ok {
-				for _, stmt := range parseScript(inner) {
-					if name == "" {
-						name = firstCriticalProgram(stmt)
-					}
-				}
+			if script, shouldCheck := nestedShellScript(args); shouldCheck {
+				name = firstCriticalProgramInScript(script)
 				return false
 			}
 			args = stripPrefixCommands(args)
@@ -202,6 +232,15 @@ func firstCriticalProgram(pipelineStage *syntax.Stmt) (name string) {
 		return name == ""
 	})
 	return name
+}
+
+func firstCriticalProgramInScript(script string) string {
+	for _, stmt := range parseScript(script) {
+		if name := firstCriticalProgram(stmt); name != "" {
+			return name
+		}
+	}
+	return ""
 }
 
 // isCallTo reports whether stmt is a call to one of the named commands.

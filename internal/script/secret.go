@@ -4,8 +4,14 @@ import "regexp"
 
 var (
 	secretNamePattern = regexp.MustCompile(`(?i)pass|pwd|secret|token|key`)
-	secretPattern     = regexp.MustCompile(
-		`(?i)(?:passw|secret|token|key.file)[\w-]*['"]?\s*[:=]\s*\S|[^\s/:]+:[^\s@]+@`)
+	secretPattern     = regexp.MustCompile(`(?i)` + secretAssignmentExpr + `|` + urlCredentialsExpr)
+)
+
+const (
+	// secretAssignmentExpr matches text such as password=x or "token": "x".
+	secretAssignmentExpr = `(?:passw|secret|token|key.file)[\w-]*['"]?\s*[:=]\s*\S`
+	// urlCredentialsExpr matches the "user:password@" part of a URL.
+	urlCredentialsExpr = `[^\s/:]+:[^\s@]+@`
 )
 
 // IsSecretName reports whether a variable's name suggests that its value is a secret.
