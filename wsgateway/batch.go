@@ -66,61 +66,15 @@ func newUpdateBatcher(
 	leader Leader, limits Limits, log *slog.Logger, metrics *metrics, releaseBudget func(int64),
 ) *updateBatcher {
 	return &updateBatcher{
-		leader: leader, limits: limits, log: log, metrics: metrics, releaseBudget: releaseBudget,
-		collecting: make(chan struct{}, 1), wake: make(chan struct{}, 1), batchFull: make(chan struct{}, 1),
+		leader:        leader,
+		limits:        limits,
+		log:           log,
+		metrics:       metrics,
+		releaseBudget: releaseBudget,
+		collecting:    make(chan struct{}, 1),
+		wake:          make(chan struct{}, 1),
+		batchFull:     make(chan struct{}, 1),
 	}
-}
-
-// enqueue appends a target that has pending updates to the queue. The caller must hold the session's mu, and
-// target.queued must be false.
-func (b *updateBatcher) enqueue(target *sessionTargetState) {
-	target.queued = true
-	b.mu.Lock()
-	b.queue.PushBack(target)
-	b.mu.Unlock()
-	sleep.NotifyNonBlocking(b.wake)
-}
-
-// countQueuedUpdate adds a newly accepted update of the given size to the totals of uncommitted updates.
-func (b *updateBatcher) countQueuedUpdate(size int64) {
-	b.queuedUpdates.Add(1)
-	b.queuedBytes.Add(size)
-}
-
-// releaseUpdateQuota frees the quota of updates that were committed or dropped. It lowers the batcher's totals, and
-// returns the bytes to the memory budget that all sessions share.
-func (b *updateBatcher) releaseUpdateQuota(updates int, size int64) {
-	b.queuedUpdates.Add(int64(-updates))
-	b.queuedBytes.Add(-size)
-	b.releaseBudget(size)
-}
-
-// adjustPendingBatchSize changes the count and total size of the updates that are ready for the next batch. Pass
-// negative values when updates leave the queue. It wakes the sender once there are enough for a full batch.
-func (b *updateBatcher) adjustPendingBatchSize(updates int, size int64) {
-	totalUpdates := b.readyUpdates.Add(int64(updates))
-	totalBytes := b.readyBytes.Add(size)
-	if totalUpdates >= int64(b.limits.BatchUpdates) || totalBytes >= b.limits.BatchBytes {
-		sleep.NotifyNonBlocking(b.batchFull)
-	}
-}
-
-func (b *updateBatcher) dequeue() *sessionTargetState {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.queue.Len() == 0 {
-		return nil
-	}
-	target, _ := b.queue.Remove(b.queue.Front()).(*sessionTargetState)
-	return target
-}
-
-// requeueFront puts a dequeued target back at the front of the queue.
-func (b *updateBatcher) requeueFront(target *sessionTargetState) {
-	b.mu.Lock()
-	b.queue.PushFront(target)
-	b.mu.Unlock()
-	sleep.NotifyNonBlocking(b.wake)
 }
 
 // reportBatch holds the contents of one Report call. reports[i] belongs to targets[i].
@@ -148,7 +102,8 @@ func (b *updateBatcher) run(ctx context.Context) {
 		if ctx.Err() == nil {
 			b.log.Debug("report not accepted", "updates", batch.updates, "err", err)
 		}
-		if !sleep.For(ctx, backoff/2+rand.N(backoff/2)) {
+		jitteredDelay := backoff/2 + rand.N(backoff/2)
+		if !sleep.For(ctx, jitteredDelay) {
 			return
 		}
 		backoff = min(2*backoff, maxReportBackoff)
@@ -206,8 +161,7 @@ func (b *updateBatcher) fillBatch() *reportBatch {
 		if target == nil {
 			return batch
 		}
-		report, size, fits := b.takeTargetUpdates(target, b.limits.BatchUpdates-batch.updates,
-			b.limits.BatchBytes-batch.bytes, len(batch.reports) == 0)
+		report, size, fits := b.takeTargetUpdates(target, batch)
 		if !fits {
 			b.requeueFront(target)
 			return batch
@@ -224,39 +178,44 @@ func (b *updateBatcher) fillBatch() *reportBatch {
 	return batch
 }
 
-// takeTargetUpdates builds a report from as many of the target's pending updates as the limits allow, and marks those
-// updates as in flight. The last result is false if there is no room for even one update. The first update of a batch
-// is always taken, whatever its size.
+// takeTargetUpdates builds a report from as many of the target's pending updates as fit in batch, and marks those
+// updates as in flight. It does not modify batch. fits is false if there is no room for even one update.
 func (b *updateBatcher) takeTargetUpdates(
-	target *sessionTargetState, maxUpdates int, maxBytes int64, firstInBatch bool,
+	target *sessionTargetState, batch *reportBatch,
 ) (report saltpeter.Report, size int64, fits bool) {
 	target.session.mu.Lock()
 	defer target.session.mu.Unlock()
 	if len(target.pending) == 0 {
+		// The updates were dropped while the target was in the queue.
 		target.queued = false
-		return report, 0, true
+		return saltpeter.Report{}, 0, true
 	}
-	maxUpdates = min(maxUpdates, maxUpdatesPerTarget)
-	maxBytes = min(maxBytes, maxBytesPerTarget)
+
+	// Count the updates that fit.
+	maxUpdates := min(b.limits.BatchUpdates-batch.updates, maxUpdatesPerTarget)
+	maxBytes := min(b.limits.BatchBytes-batch.bytes, maxBytesPerTarget)
 	size = reportOverhead
-	n := 0
-	pendingCount := len(target.pending)
-	pendingBytes := target.pendingBytes
-	for ; n < len(target.pending) && n < maxUpdates; n++ {
-		nextSize := updateSize(&target.pending[n])
-		if size+nextSize > maxBytes && (n > 0 || !firstInBatch) {
+	count := 0
+	for count < len(target.pending) && count < maxUpdates {
+		nextSize := updateSize(&target.pending[count])
+		// The first update of a batch is always taken, or an oversized update would never be sent.
+		isFirstInBatch := count == 0 && len(batch.reports) == 0
+		if size+nextSize > maxBytes && !isFirstInBatch {
 			break
 		}
 		size += nextSize
+		count++
 	}
-	if n == 0 {
-		return report, 0, false
+	if count == 0 {
+		return saltpeter.Report{}, 0, false
 	}
-	// Updates that stay pending are not ready again until this Report call returns.
-	b.adjustPendingBatchSize(-pendingCount, -pendingBytes)
+
+	// None of the target's updates is ready until this Report call returns, not even those that stay pending.
+	b.adjustPendingBatchSize(-len(target.pending), -target.pendingBytes)
+
 	target.pendingBytes -= size - reportOverhead
-	target.inFlight = target.pending[:n:n]
-	target.pending = target.pending[n:]
+	target.inFlight = target.pending[:count:count] // no spare capacity, because requeueInFlight appends to it
+	target.pending = target.pending[count:]
 	if len(target.pending) == 0 {
 		target.pending = nil
 	}
@@ -299,4 +258,56 @@ func (b *updateBatcher) reportToLeader(
 		}
 	}
 	return responses, nil
+}
+
+// enqueue appends a target that has pending updates to the queue. The caller must hold the session's mu, and
+// target.queued must be false.
+func (b *updateBatcher) enqueue(target *sessionTargetState) {
+	target.queued = true
+	b.mu.Lock()
+	b.queue.PushBack(target)
+	b.mu.Unlock()
+	sleep.NotifyNonBlocking(b.wake)
+}
+
+func (b *updateBatcher) dequeue() *sessionTargetState {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.queue.Len() == 0 {
+		return nil
+	}
+	target, _ := b.queue.Remove(b.queue.Front()).(*sessionTargetState)
+	return target
+}
+
+// requeueFront puts a dequeued target back at the front of the queue.
+func (b *updateBatcher) requeueFront(target *sessionTargetState) {
+	b.mu.Lock()
+	b.queue.PushFront(target)
+	b.mu.Unlock()
+	sleep.NotifyNonBlocking(b.wake)
+}
+
+// countQueuedUpdate adds a newly accepted update of the given size to the totals of uncommitted updates.
+func (b *updateBatcher) countQueuedUpdate(size int64) {
+	b.queuedUpdates.Add(1)
+	b.queuedBytes.Add(size)
+}
+
+// releaseUpdateQuota frees the quota of updates that were committed or dropped. It lowers the batcher's totals, and
+// returns the bytes to the memory budget that all sessions share.
+func (b *updateBatcher) releaseUpdateQuota(updates int, size int64) {
+	b.queuedUpdates.Add(int64(-updates))
+	b.queuedBytes.Add(-size)
+	b.releaseBudget(size)
+}
+
+// adjustPendingBatchSize changes the count and total size of the updates that are ready for the next batch. Pass
+// negative values when updates leave the queue. It wakes the sender once there are enough for a full batch.
+func (b *updateBatcher) adjustPendingBatchSize(updates int, size int64) {
+	totalUpdates := b.readyUpdates.Add(int64(updates))
+	totalBytes := b.readyBytes.Add(size)
+	if totalUpdates >= int64(b.limits.BatchUpdates) || totalBytes >= b.limits.BatchBytes {
+		sleep.NotifyNonBlocking(b.batchFull)
+	}
 }

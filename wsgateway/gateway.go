@@ -1,6 +1,7 @@
 package wsgateway
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -124,34 +125,38 @@ func (g *Gateway) serveSessions(ctx context.Context, ln net.Listener) error {
 	srv := g.newHTTPServer()
 	serveErr := make(chan error, 1)
 	go func() { serveErr <- srv.Serve(g.wrapListener(ln)) }()
+
 	var readers sync.WaitGroup
 	readCtx := context.WithoutCancel(ctx)
-	var err error
-	acceptLoopEnded := false
+	var listenerErr error
 	for accepting := true; accepting; {
 		select {
 		case s := <-g.newSessions:
 			g.registerSession(s)
 			readers.Go(func() { s.run(ctx, readCtx) })
-		case err = <-serveErr:
-			err = fmt.Errorf("serve wrappers: %w", err)
-			accepting, acceptLoopEnded = false, true
+		case err := <-serveErr:
+			listenerErr = fmt.Errorf("serve wrappers: %w", err)
+			accepting = false
 		case <-ctx.Done():
 			accepting = false
 		}
 	}
+
+	// Stop the HTTP server, and wait for it unless it has already failed.
 	g.stop()
 	_ = srv.Close() // an error from closing the listener doesn't matter during shutdown
-	if !acceptLoopEnded {
-		if acceptErr := <-serveErr; !errors.Is(acceptErr, http.ErrServerClosed) {
-			g.log.Debug("accept loop ended", "err", acceptErr)
+	if listenerErr == nil {
+		if err := <-serveErr; !errors.Is(err, http.ErrServerClosed) {
+			g.log.Debug("accept loop ended", "err", err)
 		}
 	}
+
+	// Wait for the HTTP handlers, and then end the sessions.
 	g.handshakeWG.Wait()
 	g.legacyWG.Wait()
 	g.closeAllSessions(errShuttingDown)
 	readers.Wait()
-	return err
+	return listenerErr
 }
 
 // DisconnectWrappers closes all sessions. Every wrapper must then reconnect, and prove again that it may report on its
@@ -174,20 +179,6 @@ func (g *Gateway) SetURLs(urls []string) {
 	g.urls.Store(&list)
 }
 
-// Kill forwards a committed kill request to the wrapper that runs the given target, if that wrapper is connected to
-// this node. A wrapper that is still waiting for its permission to start (the grant) receives the kill request with the
-// grant.
-//
-// grace is the time between TERM and KILL, or 0 to use the value from the grant.
-func (g *Gateway) Kill(ref saltpeter.TargetRef, grace time.Duration) {
-	g.mu.Lock()
-	targets := slices.Clone(g.targets[ref])
-	g.mu.Unlock()
-	for _, target := range targets {
-		target.session.forwardKill(target, grace)
-	}
-}
-
 // Stats is a snapshot of a gateway's load.
 type Stats struct {
 	Sessions      int   // WebSocket connections
@@ -202,8 +193,13 @@ func (g *Gateway) Stats() Stats {
 	g.mu.Lock()
 	targets := len(g.targets)
 	g.mu.Unlock()
-	return Stats{Sessions: int(g.numSessions.Load()), Handshakes: int(g.numHandshakes.Load()), Targets: targets,
-		QueuedUpdates: int(g.batcher.queuedUpdates.Load()), QueuedBytes: g.batcher.queuedBytes.Load()}
+	return Stats{
+		Sessions:      int(g.numSessions.Load()),
+		Handshakes:    int(g.numHandshakes.Load()),
+		Targets:       targets,
+		QueuedUpdates: int(g.batcher.queuedUpdates.Load()),
+		QueuedBytes:   g.batcher.queuedBytes.Load(),
+	}
 }
 
 // registerSession records s so that closeAllSessions can close it. It must be called before the session's reader
@@ -246,10 +242,14 @@ func (g *Gateway) reserveMachineSessionSlot(machine string) bool {
 func (g *Gateway) registerTarget(target *sessionTargetState) (others []*sessionTargetState) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	others = slices.DeleteFunc(slices.Clone(g.targets[target.ref]),
-		func(other *sessionTargetState) bool { return other == target })
-	if len(others) == len(g.targets[target.ref]) {
-		g.targets[target.ref] = append(g.targets[target.ref], target)
+	registered := g.targets[target.ref]
+	for _, other := range registered {
+		if other != target {
+			others = append(others, other)
+		}
+	}
+	if !slices.Contains(registered, target) {
+		g.targets[target.ref] = append(registered, target)
 	}
 	return others
 }
@@ -262,8 +262,8 @@ func (g *Gateway) unregisterTarget(target *sessionTargetState) {
 
 // unregisterTargetLocked removes target from g.targets. The caller must hold g.mu.
 func (g *Gateway) unregisterTargetLocked(target *sessionTargetState) {
-	g.targets[target.ref] = slices.DeleteFunc(g.targets[target.ref],
-		func(other *sessionTargetState) bool { return other == target })
+	isTarget := func(other *sessionTargetState) bool { return other == target }
+	g.targets[target.ref] = slices.DeleteFunc(g.targets[target.ref], isTarget)
 	if len(g.targets[target.ref]) == 0 {
 		delete(g.targets, target.ref)
 	}
@@ -290,3 +290,6 @@ func (g *Gateway) millisSinceLeaderContact() *int64 {
 	}
 	return &ms
 }
+
+// newReadBuffer returns a buffer for Gateway.readBuffers. It starts small because most messages are small.
+func newReadBuffer() any { return bytes.NewBuffer(make([]byte, 0, 2<<10)) }

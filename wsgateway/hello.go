@@ -10,6 +10,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
+// noOrdinal takes the place of a run's number in a response that is not about a particular run.
+const noOrdinal = 0
+
+// keyingMaterialBytes is how many bytes the gateway and the wrapper each export from their TLS connection.
+const keyingMaterialBytes = 32
+
 // handleHello handles a wrapper's opening message. It verifies the launch's start token and the machine's identity, and
 // then asks the leader for the runs of the launch.
 //
@@ -25,20 +31,25 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 	if s.wrapper != nil && !s.wrapper.matches(wrapper) {
 		return newProtocolViolation("hello changed")
 	}
-	if err := s.verifyToken(ctx, wrapper.info.Launch, msg.Token); err != nil {
-		if errors.Is(err, ErrTokenUnchecked) {
-			return s.sendRetry(0, "the token can't be checked here yet")
-		}
+
+	err = s.verifyToken(ctx, wrapper.info.Launch, msg.Token)
+	if errors.Is(err, ErrTokenUnchecked) {
+		return s.sendRetry(noOrdinal, "the token can't be checked here yet")
+	}
+	if err != nil {
 		s.gateway.logRateLimited(slog.LevelInfo, msg.Machine, "start token refused",
 			"launch", msg.Launch, "machine", msg.Machine, "err", err)
 		return s.rejectHello("token refused")
 	}
-	transcript := func(exporter []byte) []byte {
-		return wire.HandshakeTranscript(s.gateway.cfg.Cluster, msg.Launch, msg.Machine, msg.Nonce,
-			s.challenge[:], exporter)
-	}
-	if ok, err := s.verifyIdentity(ctx, msg, transcript); err != nil || !ok {
+
+	exporter, err := s.tlsKeyingMaterial()
+	if err != nil {
 		return err
+	}
+	cluster := s.gateway.cfg.Cluster
+	transcript := wire.HandshakeTranscript(cluster, msg.Launch, msg.Machine, msg.Nonce, s.challenge[:], exporter)
+	if err := s.verifyIdentity(ctx, msg, transcript); err != nil {
+		return s.rejectIdentity(msg, err)
 	}
 	if s.wrapper == nil {
 		if !s.gateway.reserveMachineSessionSlot(wrapper.info.Machine) {
@@ -75,8 +86,7 @@ func parseHello(msg *wire.Message) (*wrapperIdentity, error) {
 // parseWrapperInfo extracts the fields that hello and resume messages share. It returns nil if they are invalid.
 func parseWrapperInfo(msg *wire.Message) *saltpeter.WrapperInfo {
 	launch, err := saltpeter.ParseLaunchID(msg.Launch)
-	if err != nil || msg.Machine == "" ||
-		max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.Build)) > maxNameLen {
+	if err != nil || !hasValidNames(msg) {
 		return nil
 	}
 	return &saltpeter.WrapperInfo{
@@ -84,34 +94,33 @@ func parseWrapperInfo(msg *wire.Message) *saltpeter.WrapperInfo {
 	}
 }
 
-// verifyIdentity checks the machine's proof of identity.
-//
-// A result of (false, nil) means that the wrapper has already been rejected or told to try another node. The wrapper
-// can retry only on a new connection. This limits each connection to one failed key lookup.
-func (s *session) verifyIdentity(
-	ctx context.Context, msg *wire.Message, transcript func(exporter []byte) []byte,
-) (ok bool, err error) {
-	exporter, err := s.tlsKeyingMaterial()
-	if err != nil {
-		return false, newProtocolViolation("connection can't be bound to a proof")
-	}
+// hasValidNames reports whether msg names a machine, and none of the names that describe the wrapper is too long.
+func hasValidNames(msg *wire.Message) bool {
+	longest := max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.Build))
+	return msg.Machine != "" && longest <= maxNameLen
+}
+
+// verifyIdentity checks that the proof in msg is the machine's signature of transcript.
+func (s *session) verifyIdentity(ctx context.Context, msg *wire.Message, transcript []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
-	err = s.gateway.cfg.Identity.Verify(ctx, msg.Machine, msg.Proof, transcript(exporter))
-	switch {
-	case err == nil:
-		return true, nil
-	case errors.Is(err, ErrIdentityRefused):
+	return s.gateway.cfg.Identity.Verify(ctx, msg.Machine, msg.Proof, transcript)
+}
+
+// rejectIdentity responds to a wrapper whose proof of identity could not be verified. The wrapper can retry only on a
+// new connection, which limits each connection to one failed key lookup.
+func (s *session) rejectIdentity(msg *wire.Message, verifyErr error) error {
+	if errors.Is(verifyErr, ErrIdentityRefused) {
 		s.gateway.logRateLimited(slog.LevelWarn, msg.Machine, "machine's proof refused",
-			"machine", msg.Machine, "launch", msg.Launch, "err", err)
-		return false, s.rejectHello("identity refused")
+			"machine", msg.Machine, "launch", msg.Launch, "err", verifyErr)
+		return s.rejectHello("identity refused")
 	}
+
+	// Another node may be able to get the machine's key, so this rejection is not final.
 	s.gateway.logRateLimited(slog.LevelWarn, msg.Machine, "can't get the machine's key",
-		"machine", msg.Machine, "err", err)
+		"machine", msg.Machine, "err", verifyErr)
 	s.helloRejected = true
-	return false, s.send(&wire.Message{
-		Type: wire.TypeRefused, Text: "identity can't be checked here: try another node",
-	})
+	return s.send(&wire.Message{Type: wire.TypeRefused, Text: "identity can't be checked here: try another node"})
 }
 
 // tlsKeyingMaterial returns the exported keying material that binds an identity proof to this TLS connection, or nil
@@ -122,7 +131,11 @@ func (s *session) tlsKeyingMaterial() ([]byte, error) {
 		return nil, nil
 	}
 	state := tlsConn.ConnectionState()
-	return state.ExportKeyingMaterial(wire.ExporterLabel, nil, 32)
+	material, err := state.ExportKeyingMaterial(wire.ExporterLabel, nil, keyingMaterialBytes)
+	if err != nil {
+		return nil, newProtocolViolation("connection can't be bound to a proof")
+	}
+	return material, nil
 }
 
 // fetchAndSendAssignedRuns asks the leader which job runs the wrapper was launched for, and sends the list to the
@@ -136,7 +149,7 @@ func (s *session) fetchAndSendAssignedRuns(ctx context.Context) error {
 		return s.rejectHello("no such launch")
 	case err != nil:
 		s.gateway.log.Debug("no leader response to hello", "launch", s.wrapper.info.Launch.String(), "err", err)
-		return s.sendRetry(0, "no answer from the leader")
+		return s.sendRetry(noOrdinal, "no answer from the leader")
 	case len(runs) > s.gateway.limits.Runs:
 		return newProtocolViolation("too many runs in one launch")
 	}

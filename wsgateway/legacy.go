@@ -33,7 +33,8 @@ type legacyWrapperHandler struct {
 
 func newLegacyWrapperHandler() *legacyWrapperHandler {
 	return &legacyWrapperHandler{
-		connSlots: make(chan struct{}, maxLegacyConns), readSlots: make(chan struct{}, maxLegacyReads),
+		connSlots: make(chan struct{}, maxLegacyConns),
+		readSlots: make(chan struct{}, maxLegacyReads),
 	}
 }
 
@@ -72,17 +73,20 @@ func (h *legacyWrapperHandler) serve(ctx context.Context, w http.ResponseWriter,
 		if resp == nil {
 			continue
 		}
-		text, err := json.Marshal(resp)
-		if err != nil {
-			return
-		}
-		writeCtx, cancel := context.WithTimeout(ctx, legacyIdleTimeout)
-		err = ws.Write(writeCtx, websocket.MessageText, text)
-		cancel()
-		if err != nil {
+		if err := writeLegacyResponse(ctx, ws, resp); err != nil {
 			return
 		}
 	}
+}
+
+func writeLegacyResponse(ctx context.Context, ws *websocket.Conn, resp map[string]any) error {
+	text, err := json.Marshal(resp)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, legacyIdleTimeout)
+	defer cancel()
+	return ws.Write(ctx, websocket.MessageText, text)
 }
 
 // readMessage reads one message and returns the response to send, or nil if the message needs none.

@@ -212,7 +212,7 @@ func TestPingsAreRateLimited(t *testing.T) {
 	})
 }
 
-func TestAppendAckOrResendRequestMatchesEncode(t *testing.T) {
+func TestAckOrExpectMatchesEncode(t *testing.T) {
 	for _, m := range []wire.Message{
 		{Type: wire.TypeAck},
 		{Type: wire.TypeAck, Run: 3, Next: 1 << 60, Started: true, Ended: true},
@@ -223,8 +223,8 @@ func TestAppendAckOrResendRequestMatchesEncode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := appendAckOrResendRequest(nil, m.Type, m.Run, m.Next, m.Started,
-			m.Ended); string(got) != string(want) {
+		msg := ackOrExpect{kind: m.Type, run: m.Run, next: m.Next, started: m.Started, ended: m.Ended}
+		if got := msg.encode(); string(got) != string(want) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

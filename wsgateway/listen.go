@@ -1,7 +1,6 @@
 package wsgateway
 
 import (
-	"bytes"
 	"context"
 	"log/slog"
 	"net"
@@ -23,8 +22,13 @@ func (g *Gateway) newHTTPServer() *http.Server {
 	var protocols http.Protocols
 	protocols.SetHTTP1(true)
 	return &http.Server{
-		Handler: http.HandlerFunc(g.handleUpgrade), MaxHeaderBytes: maxHeaderBytes, Protocols: &protocols,
-		ReadTimeout: g.limits.Handshake, WriteTimeout: g.limits.Handshake,
+		Handler:        http.HandlerFunc(g.handleUpgrade),
+		MaxHeaderBytes: maxHeaderBytes,
+		Protocols:      &protocols,
+		// net/http applies these timeouts separately to the TLS handshake, the request and the response. It clears them
+		// when the connection is upgraded.
+		ReadTimeout:  g.limits.Handshake,
+		WriteTimeout: g.limits.Handshake,
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return context.WithValue(ctx, connContextKey{}, c)
 		},
@@ -39,7 +43,7 @@ func (g *Gateway) wrapListener(ln net.Listener) net.Listener {
 	if g.cfg.TLS == nil {
 		return limited
 	}
-	return &optionalTLSListener{limited, g.cfg.TLS}
+	return &optionalTLSListener{Listener: limited, tlsConfig: g.cfg.TLS}
 }
 
 // handshakeLimitListener accepts a connection only while the number of handshakes in progress is below the limit. When
@@ -104,7 +108,9 @@ func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
-	if g.numSessions.Add(1) > int64(g.limits.Sessions) {
+
+	numSessions := g.numSessions.Add(1)
+	if numSessions > int64(g.limits.Sessions) {
 		g.numSessions.Add(-1)
 		g.metrics.rejectedConns.Inc()
 		w.Header().Set("Retry-After", "1")
@@ -136,6 +142,3 @@ func (g *Gateway) serveLegacyWrapper(w http.ResponseWriter, r *http.Request) {
 	defer g.legacyWG.Done()
 	g.legacy.serve(g.stopping, w, r, g.releaseHandshakeSlot)
 }
-
-// newReadBuffer returns a buffer for Gateway.readBuffers. It starts small because most messages are small.
-func newReadBuffer() any { return bytes.NewBuffer(make([]byte, 0, 2<<10)) }

@@ -29,19 +29,20 @@ func newMetrics() *metrics {
 	counter := func(name, help string) prometheus.Counter {
 		return auto.NewCounter(prometheus.CounterOpts{Name: "saltpeter_wsgateway_" + name, Help: help})
 	}
+	counterWithLabel := func(name, label, help string) *prometheus.CounterVec {
+		opts := prometheus.CounterOpts{Name: "saltpeter_wsgateway_" + name, Help: help}
+		return auto.NewCounterVec(opts, []string{label})
+	}
+
 	return &metrics{
 		registry: registry,
 		sessions: auto.NewGauge(prometheus.GaugeOpts{
 			Name: "saltpeter_wsgateway_sessions", Help: "Wrapper sessions on this node.",
 		}),
-		rejectedConns: counter("turned_away_total", "Connections refused because the node has too many sessions."),
-		closedSessions: auto.NewCounterVec(prometheus.CounterOpts{
-			Name: "saltpeter_wsgateway_closed_total", Help: "Sessions closed, by WebSocket status.",
-		}, []string{"status"}),
-		requests: auto.NewCounterVec(prometheus.CounterOpts{
-			Name: "saltpeter_wsgateway_asks_total",
-			Help: "Hellos, start claims and resumes that were answered, by answer.",
-		}, []string{"answer"}),
+		rejectedConns:  counter("turned_away_total", "Connections refused because the node has too many sessions."),
+		closedSessions: counterWithLabel("closed_total", "status", "Sessions closed, by WebSocket status."),
+		requests: counterWithLabel("asks_total", "answer",
+			"Hellos, start claims and resumes that were answered, by answer."),
 		backpressureWaits: counter("held_back_total",
 			"Times that reading from a session paused because it or the node had too many queued updates."),
 		rateLimitWaits:   counter("slowed_total", "Times that a session was rate limited."),

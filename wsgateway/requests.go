@@ -1,12 +1,10 @@
 package wsgateway
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -32,19 +30,19 @@ const (
 	// minRetryDelay is the shortest time that a wrapper waits before it repeats a request. Random jitter of up to the
 	// same amount is added, so that a fleet does not retry all at once.
 	minRetryDelay = 300 * time.Millisecond
-	// requestCost is the extra rate-limit charge for a message that needs an answer from the leader (see Limits.Rate).
-	// These messages are expensive, because each causes a high-priority Raft entry or a barrier. The value is low
-	// enough that all requests of the largest launch fit in Limits.Burst.
-	requestCost = 50
 )
+
+var errGrantWithoutSpec = errors.New("grant without a spec")
 
 // handleMessage dispatches a control message to the handler for its type.
 func (s *session) handleMessage(ctx context.Context, msg *wire.Message) error {
 	var handler func(context.Context, *wire.Message) error
 	switch msg.Type {
 	case wire.TypeBeat:
-		if err := s.standby.recheckKeyIfDue(ctx); err != nil {
-			return err
+		if s.standby != nil {
+			if err := s.standby.recheckKeyIfDue(ctx); err != nil {
+				return err
+			}
 		}
 		return s.handleHeartbeat(msg)
 	case wire.TypeStarted, wire.TypeResult, wire.TypeDeclined, wire.TypeRemark, wire.TypeSoftTimeout:
@@ -62,59 +60,16 @@ func (s *session) handleMessage(ctx context.Context, msg *wire.Message) error {
 	default:
 		return newProtocolViolation("unexpected message")
 	}
-	if err := s.throttle(s.standby.rateLimitCost(msg)); err != nil {
+
+	// Only requests get this far. They are charged to the rate limit on top of the cost of their size.
+	cost := float64(requestCost)
+	if s.standby != nil {
+		cost = s.standby.rateLimitCost(msg)
+	}
+	if err := s.throttle(cost); err != nil {
 		return err
 	}
 	return handler(ctx, msg)
-}
-
-// findOrAddTarget returns the session's state for a target, creating it if necessary. Messages on this session refer to
-// the target by a small number, its ordinal. It is an error to reuse an ordinal for another target, or to give one
-// target two ordinals.
-func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*sessionTargetState, error) {
-	s.mu.Lock()
-	pruned := s.pruneObsoleteTargets(ordinal, ref)
-	s.mu.Unlock()
-	for _, target := range pruned {
-		s.gateway.unregisterTarget(target)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	tooManyRuns := ordinal >= s.gateway.limits.Runs
-	if s.standby != nil {
-		// A standby session may have twice its limit, because some of its targets may already be finished.
-		tooManyRuns = len(s.targets) >= 2*s.gateway.limits.Waiting
-	}
-	if tooManyRuns {
-		return nil, newProtocolViolation("too many runs on one session")
-	}
-	for _, target := range s.targets {
-		if (target.ordinal == ordinal) != (target.ref == ref) {
-			return nil, newProtocolViolation("run number is already in use")
-		}
-	}
-	index, found := s.targetIndexByOrdinal(ordinal)
-	if !found {
-		s.targets = slices.Insert(s.targets, index, &sessionTargetState{session: s, ordinal: ordinal, ref: ref})
-	}
-	return s.targets[index], nil
-}
-
-// targetIndexByOrdinal looks up a target by its number on this session (its ordinal). It returns the index in
-// s.targets where the target is or would be inserted, and whether the target is there.
-func (s *session) targetIndexByOrdinal(ordinal int) (index int, found bool) {
-	return slices.BinarySearchFunc(s.targets, ordinal, func(target *sessionTargetState, ordinal int) int {
-		return cmp.Compare(target.ordinal, ordinal)
-	})
-}
-
-// targetByOrdinal returns the target that has the given number on this session, or nil. The reader goroutine can
-// call it without s.mu, because no other goroutine modifies s.targets.
-func (s *session) targetByOrdinal(ordinal int) *sessionTargetState {
-	if index, found := s.targetIndexByOrdinal(ordinal); found {
-		return s.targets[index]
-	}
-	return nil
 }
 
 // handleStartRequest validates a wrapper's request for permission to start a command, and forwards it to the leader.
@@ -130,8 +85,12 @@ func (s *session) handleStartRequest(ctx context.Context, msg *wire.Message) err
 	if msg.Ask == 0 {
 		return newMalformedMessageError("start without a number")
 	}
-	// Attach before calling the leader, so that a kill that arrives in the meantime finds the target.
+
+	// Register the target before calling the leader, because a kill may arrive in the meantime and must find it.
 	s.gateway.registerTarget(target)
+	if s.standby == nil {
+		return s.requestStartGrant(ctx, target, wrapper, msg)
+	}
 	return s.standby.runRequestAsync(ctx, func(ctx context.Context) error {
 		return s.requestStartGrant(ctx, target, wrapper, msg)
 	})
@@ -142,12 +101,15 @@ func (s *session) handleStartRequest(ctx context.Context, msg *wire.Message) err
 func (s *session) requestStartGrant(
 	ctx context.Context, target *sessionTargetState, wrapper *wrapperIdentity, msg *wire.Message,
 ) error {
-	allowed, err := s.standby.isKeyStillAccepted(ctx)
-	if err != nil {
-		return err
-	}
-	if !allowed {
-		return s.sendFinalRunRejection(target, "the machine's key is not accepted any more")
+	// A standby wrapper may have connected long ago, and its machine's key may have been revoked since.
+	if s.standby != nil {
+		accepted, err := s.standby.isKeyStillAccepted(ctx)
+		if err != nil {
+			return err
+		}
+		if !accepted {
+			return s.sendFinalRunRejection(target, "the machine's key is not accepted any more")
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
@@ -182,29 +144,10 @@ func (s *session) requestStartGrant(
 		return s.sendFinalRunRejection(target, resp.Refusal)
 	}
 	s.gateway.metrics.requests.WithLabelValues("granted").Inc()
-	return s.recordAndSendStartGrant(target, wrapper.nonce, msg.Ask, &saltpeter.ResumeResponse{
-		State: saltpeter.Granted, Spec: resp.Spec, Kill: resp.Kill,
-	})
+	// A new grant is handled like a resume of a target whose command has not started yet.
+	granted := &saltpeter.ResumeResponse{State: saltpeter.Granted, Spec: resp.Spec, Kill: resp.Kill}
+	return s.recordAndSendStartGrant(target, wrapper.nonce, msg.Ask, granted)
 }
-
-// wrapperIdentityFor returns the identity that the wrapper uses for the given target, or nil if there is none. Requests
-// to the leader include this identity.
-//
-// Most wrappers have a single identity, from their opening (hello) message. A standby wrapper has one per target, and
-// so does a wrapper that resumed a run.
-func (s *session) wrapperIdentityFor(target *sessionTargetState) *wrapperIdentity {
-	switch {
-	case target == nil:
-		return nil
-	case target.requester != nil && (s.standby != nil || target.holdsGrant):
-		return target.requester
-	case s.runsSent:
-		return s.wrapper
-	}
-	return nil
-}
-
-var errGrantWithoutSpec = errors.New("grant without a spec")
 
 // handleResume responds to a wrapper that has reconnected and wants to continue a run. The message contains the
 // wrapper's secret, which proves that this wrapper got permission to start. No hello message is needed first.
@@ -229,30 +172,40 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 		}
 		return s.sendRetry(msg.Run, "no answer from the leader")
 	}
-	if !resp.Unknown && resp.Winner {
-		s.gateway.metrics.requests.WithLabelValues("resumed").Inc()
-		s.markAuthenticated()
-		if info := parseWrapperInfo(msg); info != nil {
-			target.requester = &wrapperIdentity{info: *info, nonce: nonce}
-		}
-		return s.recordAndSendStartGrant(target, nonce, msg.Ask, &resp)
+
+	isGrantHolder := !resp.Unknown && resp.Winner
+	if !isGrantHolder {
+		return s.respondToFailedResume(target, &resp)
 	}
+
+	s.gateway.metrics.requests.WithLabelValues("resumed").Inc()
+	s.markAuthenticated()
+	if info := parseWrapperInfo(msg); info != nil {
+		target.requester = &wrapperIdentity{info: *info, nonce: nonce}
+	}
+	return s.recordAndSendStartGrant(target, nonce, msg.Ask, &resp)
+}
+
+// respondToFailedResume responds to a wrapper that tried to resume a target without having permission to run it.
+func (s *session) respondToFailedResume(target *sessionTargetState, resp *saltpeter.ResumeResponse) error {
 	s.failedResumes++
 	if s.failedResumes > s.gateway.limits.Runs {
 		return newProtocolViolation("too many failed resume requests")
 	}
+
+	state := resp.State.String()
 	switch {
 	case resp.Unknown:
-		return s.send(&wire.Message{Type: wire.TypeResumed, Run: msg.Run, State: wire.StateUnknown})
+		return s.send(&wire.Message{Type: wire.TypeResumed, Run: target.ordinal, State: wire.StateUnknown})
 	case resp.Done:
-		// The replicated state forgets the grant holder at the final update, but the wrapper still resumes if it missed
-		// the last ack.
-		return s.send(&wire.Message{Type: wire.TypeResumed, Run: msg.Run, State: resp.State.String(), Done: true})
+		// The wrapper may have run the command and missed the last ack. It isn't recognized, because the replicated
+		// state forgets the grant holder once the final update is committed.
+		return s.send(&wire.Message{Type: wire.TypeResumed, Run: target.ordinal, State: state, Done: true})
 	case resp.State == saltpeter.Waiting || resp.State == saltpeter.Launched:
-		return s.send(&wire.Message{Type: wire.TypeResumed, Run: msg.Run, State: resp.State.String()})
+		// No wrapper has the grant yet, so this wrapper may still request it.
+		return s.send(&wire.Message{Type: wire.TypeResumed, Run: target.ordinal, State: state})
 	}
-	return s.sendFinalRunRejection(target,
-		"another wrapper holds this target, or it can no longer start: "+resp.State.String())
+	return s.sendFinalRunRejection(target, "another wrapper holds this target, or it can no longer start: "+state)
 }
 
 // recordAndSendStartGrant records that this session's wrapper has permission (the grant) to run the target's command.
@@ -267,15 +220,18 @@ func (s *session) recordAndSendStartGrant(
 	// Record the grant and queue the response under one lock, so that a kill message can't overtake the response.
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	wasReady := target.queued && target.inFlight == nil
-	size := target.pendingBytes
+
+	// Recording the grant may drop the pending updates. If so, subtract them from the totals that include them.
+	countedAsReady := target.queued && target.inFlight == nil
+	pendingBytes := target.pendingBytes
 	dropped := target.setAuthorizedWrapper(nonce, resp.Next)
-	if wasReady && len(dropped) > 0 {
-		s.gateway.batcher.adjustPendingBatchSize(-len(dropped), -size)
+	if countedAsReady && len(dropped) > 0 {
+		s.gateway.batcher.adjustPendingBatchSize(-len(dropped), -pendingBytes)
 	}
 	s.releaseUpdateQuota(dropped)
 	kill := resp.Kill || target.killCommitted
-	if resp.State == saltpeter.Granted && resp.Spec != nil {
+	notStartedYet := resp.State == saltpeter.Granted && resp.Spec != nil
+	if notStartedYet {
 		target.killSent = kill
 		return s.sendLocked(&wire.Message{
 			Type:  wire.TypeGrant,

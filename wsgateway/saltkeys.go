@@ -74,40 +74,51 @@ func (k *SaltKeyVerifier) verifyWithAcceptedKeys(
 ) error {
 	var rejected, unavailable []error
 	for keyPEM, err := range k.read(ctx, machine) {
-		if err != nil {
+		if err == nil {
+			err = verifySignature(keyPEM, transcript, signature)
+		} else {
 			err = fmt.Errorf("%w: %w", ErrIdentityUnavailable, err)
-		} else if err = verifySignature(keyPEM, transcript, signature); err == nil {
+		}
+		switch {
+		case err == nil:
 			k.storeKeyInCache(machine, keyPEM)
 			return nil
-		}
-		if errors.Is(err, ErrIdentityRefused) {
+		case errors.Is(err, ErrIdentityRefused):
 			rejected = append(rejected, err)
-		} else {
+		default:
 			unavailable = append(unavailable, err)
 		}
 	}
-	switch {
-	case len(unavailable) > 0: // an unavailable key might have matched
-		err := errors.Join(unavailable...)
-		cached := k.lookupCachedKey(machine)
-		mayUseCache := len(rejected) == 0 && cached != nil && !errors.Is(err, ErrNoKey)
-		if mayUseCache && verifySignature(cached, transcript, signature) == nil {
-			return nil
+
+	// No key matched. The proof is rejected only if every key could be read, because an unavailable key might match.
+	if len(unavailable) == 0 {
+		if len(rejected) > 0 {
+			return rejected[0]
 		}
-		return err
-	case len(rejected) > 0:
-		return rejected[0]
+		return fmt.Errorf("%w: no master has accepted a key", ErrIdentityUnavailable)
 	}
-	return fmt.Errorf("%w: no master has accepted a key", ErrIdentityUnavailable)
+
+	// Fall back to the key that last matched, unless the masters say that the machine has another key or none.
+	err := errors.Join(unavailable...)
+	cachedPEM := k.lookupCachedKey(machine)
+	cacheIsOutdated := len(rejected) > 0 || errors.Is(err, ErrNoKey)
+	if cachedPEM == nil || cacheIsOutdated {
+		return err
+	}
+	if verifySignature(cachedPEM, transcript, signature) == nil {
+		return nil
+	}
+	return err
 }
 
 func (k *SaltKeyVerifier) storeKeyInCache(machine string, keyPEM []byte) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if _, known := k.cache[machine]; !known && len(k.cache) >= maxCachedKeys {
+	_, isCached := k.cache[machine]
+	if !isCached && len(k.cache) >= maxCachedKeys {
 		clear(k.cache)
 	}
-	k.cache[machine] = cachedKey{keyPEM, time.Now()}
+	k.cache[machine] = cachedKey{pem: keyPEM, verifiedAt: time.Now()}
 }
 
 func (k *SaltKeyVerifier) lookupCachedKey(machine string) []byte {

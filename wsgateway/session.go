@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"net"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -71,83 +70,22 @@ func (w *wrapperIdentity) matches(other *wrapperIdentity) bool {
 	return w.info.Launch == other.info.Launch && w.info.Machine == other.info.Machine && w.nonce == other.nonce
 }
 
-// closeError is the reason for closing a session. Handlers return it as an error, and the writer sends it to the peer
-// in the close frame.
-type closeError struct {
-	code     websocket.StatusCode
-	reason   string // a constant of at most 123 bytes
-	connLost bool   // the connection is unusable, so nothing more is sent
-}
-
-func (e *closeError) Error() string { return e.reason }
-
-var (
-	errShuttingDown = &closeError{
-		code:   websocket.StatusGoingAway,
-		reason: "this node is stopping: try another node",
-	}
-	errStateReset = &closeError{
-		code:   websocket.StatusGoingAway,
-		reason: "the cluster state was replaced: reconnect",
-	}
-	errPeerClosed = &closeError{
-		code:     websocket.StatusNormalClosure,
-		reason:   "closed by the peer",
-		connLost: true,
-	}
-	errPeerNotReading = &closeError{
-		code:     websocket.StatusPolicyViolation,
-		reason:   "messages are not read",
-		connLost: true,
-	}
-	errIdleTimeout = &closeError{
-		code:   websocket.StatusPolicyViolation,
-		reason: "silent for too long",
-	}
-	errBackpressureTimeout = &closeError{
-		code:   websocket.StatusTryAgainLater,
-		reason: "updates are queued for too long: try another node",
-	}
-	errSuperseded = &closeError{
-		code:   websocket.StatusNormalClosure,
-		reason: "a newer session has taken over",
-	}
-	errTooManySessions = &closeError{
-		code:   websocket.StatusTryAgainLater,
-		reason: "too many sessions of this machine",
-	}
-)
-
-// newProtocolViolation returns an error that closes the session for violating the protocol. reason must be a constant.
-func newProtocolViolation(reason string) *closeError {
-	return &closeError{code: websocket.StatusPolicyViolation, reason: reason}
-}
-
-func newMalformedMessageError(reason string) *closeError {
-	return &closeError{code: websocket.StatusInvalidFramePayloadData, reason: reason}
-}
-
 func newSession(g *Gateway, conn net.Conn) *session {
 	return &session{gateway: g, conn: conn, done: make(chan struct{}), updatesReleased: make(chan struct{}, 1)}
 }
 
-// run reads and handles messages until the session ends. Requests to the leader use ctx.
-//
-// Reads use readCtx, which is never canceled, because a cancelable context has a cost for every message. A read is
-// interrupted by a deadline or by closing the connection instead.
+// run is the session's reader goroutine. It handles messages until the session ends, and then cleans up. Requests to
+// the leader use ctx. Reads use readCtx, which is never canceled.
 func (s *session) run(ctx, readCtx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	err := s.sendChallenge()
-	for err == nil {
-		if err = s.waitUntilReadyToRead(); err == nil {
-			err = s.readMessage(ctx, readCtx)
-		}
-	}
+
+	err := s.readLoop(ctx, readCtx)
 	closeErr, ok := errors.AsType[*closeError](err)
 	if !ok {
 		closeErr = s.classifyReadError(err)
 	}
+
 	s.shutdown(closeErr)
 	if s.standby != nil {
 		cancel() // abort the standby wrapper's outstanding requests
@@ -156,15 +94,19 @@ func (s *session) run(ctx, readCtx context.Context) {
 	s.unregister()
 }
 
-// classifyReadError returns the close reason that corresponds to a read error.
-func (s *session) classifyReadError(err error) *closeError {
-	switch {
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return errIdleTimeout
-	case errors.Is(err, websocket.ErrMessageTooBig):
-		return &closeError{code: websocket.StatusMessageTooBig, reason: "message too big"}
+// readLoop sends the challenge, and then handles the peer's messages. It returns the error that ends the session.
+func (s *session) readLoop(ctx, readCtx context.Context) error {
+	if err := s.sendChallenge(); err != nil {
+		return err
 	}
-	return errPeerClosed
+	for {
+		if err := s.waitUntilReadyToRead(); err != nil {
+			return err
+		}
+		if err := s.readMessage(ctx, readCtx); err != nil {
+			return err
+		}
+	}
 }
 
 // unregister removes the session and its targets from the gateway. Updates that are still pending get one more attempt
@@ -282,8 +224,12 @@ func (s *session) readMessage(ctx, readCtx context.Context) error {
 	if _, err = buf.ReadFrom(r); err != nil {
 		return err
 	}
-	s.standby.recordMessageArrival()
-	if err := s.throttle(1 + float64(buf.Len())/1024); err != nil {
+
+	if s.standby != nil {
+		s.standby.recordMessageArrival()
+	}
+	cost := 1 + float64(buf.Len())/1024 // one unit per message, plus one per KiB
+	if err := s.throttle(cost); err != nil {
 		return err
 	}
 	if kind == websocket.MessageBinary {
@@ -294,51 +240,4 @@ func (s *session) readMessage(ctx, readCtx context.Context) error {
 		return newMalformedMessageError("message is not understood")
 	}
 	return s.handleMessage(ctx, msg)
-}
-
-// throttle charges the given cost to the session's rate limit, and sleeps if the limit is exceeded. The peer
-// experiences the sleep as backpressure.
-func (s *session) throttle(cost float64) error {
-	wait := s.limiter.reserve(time.Now(), cost, s.gateway.limits.Rate, s.gateway.limits.Burst)
-	if wait <= 0 {
-		return nil
-	}
-	s.gateway.metrics.rateLimitWaits.Inc()
-	select {
-	case <-time.After(wait):
-		return nil
-	case <-s.done:
-		return errPeerClosed
-	}
-}
-
-// shouldAnswerPing reports whether to respond to a WebSocket ping. Pings above the rate limit are ignored, so that a
-// peer that does not read cannot force the gateway to write. Wrappers themselves send heartbeat messages instead of
-// pings.
-//
-// The WebSocket library calls this method on the goroutine that is reading.
-func (s *session) shouldAnswerPing(context.Context, []byte) bool {
-	select {
-	case <-s.done:
-		// During the closing handshake the writer goroutine reads, and it must not touch the reader's limiter.
-		return false
-	default:
-		return s.limiter.reserve(time.Now(), 1, s.gateway.limits.Rate, s.gateway.limits.Burst) <= 0
-	}
-}
-
-// tokenBucket is a rate limiter whose balance may become negative.
-type tokenBucket struct {
-	tokens    float64
-	updatedAt time.Time
-}
-
-// reserve subtracts cost from the bucket's balance, and returns the time until the balance is no longer negative.
-func (b *tokenBucket) reserve(now time.Time, cost, rate, burst float64) time.Duration {
-	b.tokens = min(burst, b.tokens+now.Sub(b.updatedAt).Seconds()*rate) - cost
-	b.updatedAt = now
-	if b.tokens >= 0 {
-		return 0
-	}
-	return time.Duration(-b.tokens / rate * float64(time.Second))
 }

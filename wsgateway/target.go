@@ -81,34 +81,48 @@ func hasSequenceNumber(kind saltpeter.UpdateKind) bool {
 // nextSeqAfterUpdate returns the sequence number that follows update.
 func nextSeqAfterUpdate(update *saltpeter.Update) uint64 { return update.Seq + max(update.Covers, 1) }
 
-// acceptUpdateIfInSequence reports whether an update should be forwarded to the leader, and if so advances the expected
-// sequence number. For a duplicate update, it may schedule another acknowledgment. For a gap in the sequence, it
-// schedules a request to resend.
-func (t *sessionTargetState) acceptUpdateIfInSequence(update *saltpeter.Update) (accept bool) {
-	switch {
-	case t.superseded:
-		return false
-	case t.finished:
-		t.ackDue = true
-		return false
-	case !hasSequenceNumber(update.Kind): // a wrapper sends each unnumbered kind once per connection
-		accept = !t.seenKinds[update.Kind]
-		t.seenKinds[update.Kind] = true
-		t.ackDue = t.ackDue || !accept
-		return accept
-	case update.Seq == t.nextSeq && !t.isOutputPaused():
-		t.nextSeq = nextSeqAfterUpdate(update)
-		t.hasGap = false
-		return true
-	case nextSeqAfterUpdate(update) <= t.nextSeq:
-		// The update is a duplicate. Acknowledge it again if it is committed. Otherwise the ack follows the commit.
-		t.ackDue = t.ackDue || nextSeqAfterUpdate(update) <= t.committedNext
+// acceptUpdateIfInSequence reports whether an update should be forwarded to the leader. An accepted update is recorded,
+// so that a duplicate of it is not accepted. Other updates may make an ack or a resend request due.
+func (t *sessionTargetState) acceptUpdateIfInSequence(update *saltpeter.Update) bool {
+	if t.superseded {
 		return false
 	}
-	// The update leaves a gap, or is a skip that starts below nextSeq and extends past it. Send expect only once,
-	// because the frames already in transit will be out of order too. handleHeartbeat repeats the expect.
-	t.expectDue = t.expectDue || !t.hasGap
-	t.hasGap = true
+	if t.finished {
+		t.ackDue = true // the wrapper may have missed the last ack
+		return false
+	}
+
+	// A wrapper sends each unnumbered kind once per connection, so a second one is a duplicate.
+	if !hasSequenceNumber(update.Kind) {
+		if t.seenKinds[update.Kind] {
+			t.ackDue = true
+			return false
+		}
+		t.seenKinds[update.Kind] = true
+		return true
+	}
+
+	seqAfterUpdate := nextSeqAfterUpdate(update)
+	if update.Seq == t.nextSeq && !t.isOutputPaused() {
+		t.nextSeq = seqAfterUpdate
+		t.hasGap = false
+		return true
+	}
+	if seqAfterUpdate <= t.nextSeq {
+		// The update is a duplicate. Acknowledge it again if it is committed. Otherwise the ack follows the commit.
+		if seqAfterUpdate <= t.committedNext {
+			t.ackDue = true
+		}
+		return false
+	}
+
+	// The update leaves a gap, arrived during a pause, or is a skip that only partly overlaps the accepted updates.
+	// Request a resend only once, because the frames already in transit will be out of order too. handleHeartbeat
+	// repeats the request.
+	if !t.hasGap {
+		t.expectDue = true
+		t.hasGap = true
+	}
 	return false
 }
 
@@ -151,9 +165,10 @@ func (t *sessionTargetState) applyReportResponse(resp *saltpeter.ReportResponse)
 	t.started = resp.Started
 	t.ended = resp.Done
 	t.ackDue = true
-	t.finished = t.finished || resp.Done
+
 	switch {
 	case resp.Done:
+		t.finished = true
 		dropped = t.dropPendingUpdates()
 	case resp.Next < sentNext || resp.Later:
 		// The leader accepted only some of the updates, so the pending ones would leave a gap. If the leader deferred

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
-	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/sleep"
@@ -16,9 +14,8 @@ import (
 // Upper bounds on the numbers that a wrapper sends. They prevent overflow, and keep out exit codes that the replicated
 // state cannot store.
 const (
-	maxExitCode          = 255
-	maxSignal            = 127
-	maxHeartbeatInterval = 15 * time.Minute // the largest valid value of the heartbeat setting
+	maxExitCode = 255
+	maxSignal   = 127
 )
 
 // handleOutputFrame handles a binary frame, which is either a chunk of output or a range of skipped output.
@@ -42,8 +39,9 @@ func (s *session) handleOutputFrame(ctx context.Context, data []byte) error {
 
 // handleJSONUpdate handles an update that arrives as a JSON control message.
 func (s *session) handleJSONUpdate(ctx context.Context, msg *wire.Message) error {
-	if len(msg.Text) > maxTextLen || msg.Seq > saltpeter.MaxSeq || msg.Code < 0 || msg.Code > maxExitCode ||
-		msg.Signal < 0 || msg.Signal > maxSignal {
+	validCode := msg.Code >= 0 && msg.Code <= maxExitCode
+	validSignal := msg.Signal >= 0 && msg.Signal <= maxSignal
+	if !validCode || !validSignal || len(msg.Text) > maxTextLen || msg.Seq > saltpeter.MaxSeq {
 		return newMalformedMessageError("a number or text is out of its range")
 	}
 	update := saltpeter.Update{AtMillis: msg.AtMillis, Text: msg.Text}
@@ -90,10 +88,11 @@ var endCauses = map[string]saltpeter.EndCause{
 // copied, so its Data may point into the read buffer.
 func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpeter.Update) error {
 	target := s.targetByOrdinal(ordinal)
-	if target == nil && s.standby.hasUsedTargetOrdinal(ordinal) {
-		return nil
-	}
 	if target == nil {
+		// A standby session removes its obsolete targets. Ignore a late update for one of them.
+		if s.standby != nil && ordinal < s.standby.nextOrdinal {
+			return nil
+		}
 		return newProtocolViolation("update for a run that was not granted or resumed on this connection")
 	}
 	size := updateSize(update)
@@ -200,7 +199,8 @@ func (s *session) onReportResponse(target *sessionTargetState, resp *saltpeter.R
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.releaseUpdateQuota(target.inFlight)
-	s.releaseUpdateQuota(target.applyReportResponse(resp))
+	dropped := target.applyReportResponse(resp)
+	s.releaseUpdateQuota(dropped)
 	if resp.Refused != "" {
 		s.rejectUpdates(target, resp.Refused)
 	} else if resp.Kill && !target.killSent && !target.finished {
@@ -245,75 +245,4 @@ func (s *session) releaseUpdateQuota(updates []saltpeter.Update) {
 	s.unackedBytes -= size
 	s.gateway.batcher.releaseUpdateQuota(len(updates), size)
 	sleep.NotifyNonBlocking(s.updatesReleased)
-}
-
-// releaseTargetToNewerSession detaches a target from this session after the wrapper has reconnected on a newer session.
-// If this was the session's last target with permission to run, the session is closed.
-//
-// The nonce identifies the reconnected wrapper. The target is detached only if its permission to run belongs to that
-// wrapper.
-func (s *session) releaseTargetToNewerSession(target *sessionTargetState, nonce saltpeter.Nonce) {
-	s.mu.Lock()
-	if !target.holdsGrant || target.nonce != nonce {
-		s.mu.Unlock()
-		return
-	}
-	target.holdsGrant = false
-	target.superseded = true
-	holdsOtherGrants := slices.ContainsFunc(s.targets, func(other *sessionTargetState) bool { return other.holdsGrant })
-	s.mu.Unlock()
-	s.gateway.unregisterTarget(target)
-	if !holdsOtherGrants {
-		s.shutdown(errSuperseded)
-	}
-}
-
-// forwardKill passes a committed kill request to the target's wrapper. If the wrapper is still waiting for permission
-// to start, the request is saved and sent with the permission.
-func (s *session) forwardKill(target *sessionTargetState, grace time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	target.killCommitted = true
-	target.killGrace = grace
-	if target.holdsGrant && !target.finished {
-		s.shutdownOnError(s.sendKillLocked(target))
-	}
-}
-
-// sendKillLocked queues a kill message for target. The caller must hold s.mu.
-func (s *session) sendKillLocked(target *sessionTargetState) error {
-	target.killSent = true
-	return s.sendLocked(&wire.Message{
-		Type: wire.TypeKill, Run: target.ordinal, GraceMS: target.killGrace.Milliseconds(),
-	})
-}
-
-// handleHeartbeat schedules the response to a wrapper's heartbeat. The response includes the time since this node's
-// last contact with the leader.
-//
-// It also forwards the heartbeat to the leader, for each target that this wrapper has permission to run. Other targets
-// are left out, because a different wrapper may be running them, and this heartbeat says nothing about that wrapper.
-func (s *session) handleHeartbeat(msg *wire.Message) error {
-	interval := time.Duration(min(max(msg.AfterMS, 0), maxHeartbeatInterval.Milliseconds())) * time.Millisecond
-	if interval != s.heartbeatInterval {
-		s.heartbeatInterval = interval
-		s.deadlineSetAt = time.Time{}
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.lastBeat, s.beatDue = msg.N, true
-	if urls := *s.gateway.urls.Load(); s.authenticated && urls != s.urls {
-		s.urls, s.urlsDue = urls, true
-	}
-	for _, target := range s.targets {
-		if !target.holdsGrant || target.finished {
-			continue
-		}
-		s.gateway.heartbeats.add(target.ref)
-		if target.hasGap && !target.isOutputPaused() {
-			target.expectDue = true
-		}
-	}
-	s.ensureWriterRunning()
-	return nil
 }

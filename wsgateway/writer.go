@@ -86,10 +86,14 @@ func (s *session) writeLoop() {
 			return
 		}
 		s.mu.Unlock()
-		if err := s.writeAll(messages, closeErr); err != nil {
-			closeErr = errPeerNotReading
-			// Record the reason first. Otherwise the reader would see the closed connection and blame the peer.
-			s.shutdown(closeErr)
+
+		connLost := closeErr != nil && closeErr.connLost
+		if len(messages) > 0 && !connLost {
+			if err := s.writeAll(messages); err != nil {
+				closeErr = errPeerNotReading
+				// Record the reason first. Otherwise the reader would see the closed connection and blame the peer.
+				s.shutdown(closeErr)
+			}
 		}
 		if closeErr != nil {
 			s.closeWithReason(closeErr)
@@ -98,10 +102,7 @@ func (s *session) writeLoop() {
 	}
 }
 
-func (s *session) writeAll(messages [][]byte, closeErr *closeError) error {
-	if len(messages) == 0 || (closeErr != nil && closeErr.connLost) {
-		return nil
-	}
+func (s *session) writeAll(messages [][]byte) error {
 	if err := s.conn.SetWriteDeadline(time.Now().Add(s.gateway.limits.Write)); err != nil {
 		return err
 	}
@@ -116,30 +117,34 @@ func (s *session) writeAll(messages [][]byte, closeErr *closeError) error {
 
 // takeOutgoingMessages removes and returns the messages that are ready to be written. If the session is closing, it
 // also returns the reason. The caller must hold s.mu.
-//
-// The messages are in this order:
-//   - the queued messages
-//   - each run's latest resend request and acknowledgment (acknowledgments are cumulative)
-//   - the response to the latest heartbeat
 func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 	messages := s.outbox
 	s.outbox = nil
 	if s.closeErr != nil && s.closeErr.connLost {
 		return messages, s.closeErr
 	}
+
+	// Add each target's latest resend request and ack. One ack is enough, because acks are cumulative.
 	for _, target := range s.targets {
 		if target.expectDue {
 			target.expectDue = false
-			expect := appendAckOrResendRequest(nil, wire.TypeExpect, target.ordinal, target.nextSeq, false, false)
-			messages = append(messages, expect)
+			expect := ackOrExpect{kind: wire.TypeExpect, run: target.ordinal, next: target.nextSeq}
+			messages = append(messages, expect.encode())
 		}
 		if target.ackDue {
 			target.ackDue = false
-			ack := appendAckOrResendRequest(nil, wire.TypeAck, target.ordinal, target.committedNext, target.started,
-				target.ended)
-			messages = append(messages, ack)
+			ack := ackOrExpect{
+				kind:    wire.TypeAck,
+				run:     target.ordinal,
+				next:    target.committedNext,
+				started: target.started,
+				ended:   target.ended,
+			}
+			messages = append(messages, ack.encode())
 		}
 	}
+
+	// Add the response to the latest heartbeat.
 	if s.beatDue {
 		msg := &wire.Message{
 			Type:      wire.TypeBeat,
@@ -150,7 +155,8 @@ func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 		if s.urlsDue {
 			msg.URLs = s.urls
 		}
-		s.beatDue, s.urlsDue = false, false
+		s.beatDue = false
+		s.urlsDue = false
 		if data, err := wire.Encode(msg); err == nil {
 			messages = append(messages, data)
 		}
@@ -158,35 +164,47 @@ func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 	return messages, s.closeErr
 }
 
-// appendAckOrResendRequest encodes an acknowledgment ("ack") or a resend request ("expect") and appends it to dst. It
-// produces the same bytes as wire.Encode, but bypasses encoding/json because these messages are most of what a gateway
-// sends.
-func appendAckOrResendRequest(dst []byte, kind wire.Type, run int, next uint64, started, ended bool) []byte {
-	dst = append(dst, `{"type":"`...)
-	dst = append(dst, kind...)
-	dst = append(dst, '"')
-	if run != 0 {
-		dst = append(dst, `,"run":`...)
-		dst = strconv.AppendInt(dst, int64(run), 10)
+// ackOrExpect is an acknowledgment ("ack") or a resend request ("expect"). These messages are most of what a gateway
+// sends, so they have their own encoder, which is faster than encoding/json.
+type ackOrExpect struct {
+	kind    wire.Type
+	run     int
+	next    uint64
+	started bool
+	ended   bool
+}
+
+// encode returns the same JSON as wire.Encode, such as {"type":"ack","run":3,"next":17,"started":true}.
+func (m *ackOrExpect) encode() []byte {
+	var data []byte
+	data = append(data, `{"type":"`...)
+	data = append(data, m.kind...)
+	data = append(data, '"')
+	if m.run != 0 {
+		data = append(data, `,"run":`...)
+		data = strconv.AppendInt(data, int64(m.run), 10)
 	}
-	if next != 0 {
-		dst = append(dst, `,"next":`...)
-		dst = strconv.AppendUint(dst, next, 10)
+	if m.next != 0 {
+		data = append(data, `,"next":`...)
+		data = strconv.AppendUint(data, m.next, 10)
 	}
-	if started {
-		dst = append(dst, `,"started":true`...)
+	if m.started {
+		data = append(data, `,"started":true`...)
 	}
-	if ended {
-		dst = append(dst, `,"ended":true`...)
+	if m.ended {
+		data = append(data, `,"ended":true`...)
 	}
-	return append(dst, '}')
+	return append(data, '}')
 }
 
 // closeWithReason closes the connection. If the connection still works, it first sends the reason in a close frame.
 func (s *session) closeWithReason(closeErr *closeError) {
-	if !closeErr.connLost && s.conn.SetDeadline(time.Now().Add(s.gateway.limits.Close)) == nil {
-		// The error can be ignored, because closeNow closes the connection even if the peer doesn't respond.
-		_ = s.ws.Close(closeErr.code, closeErr.reason)
+	if !closeErr.connLost {
+		deadline := time.Now().Add(s.gateway.limits.Close)
+		if err := s.conn.SetDeadline(deadline); err == nil {
+			// The error can be ignored, because closeNow closes the connection even if the peer doesn't respond.
+			_ = s.ws.Close(closeErr.code, closeErr.reason)
+		}
 	}
 	s.gateway.metrics.countClosedSession(closeErr.code)
 	s.closeNow()

@@ -1,0 +1,43 @@
+package wsgateway
+
+import (
+	"slices"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/wire"
+)
+
+// Kill forwards a committed kill request to the wrapper that runs the given target, if that wrapper is connected to
+// this node. A wrapper that is still waiting for its permission to start (the grant) receives the kill request with the
+// grant.
+//
+// grace is the time between TERM and KILL, or 0 to use the value from the grant.
+func (g *Gateway) Kill(ref saltpeter.TargetRef, grace time.Duration) {
+	g.mu.Lock()
+	targets := slices.Clone(g.targets[ref])
+	g.mu.Unlock()
+	for _, target := range targets {
+		target.session.forwardKill(target, grace)
+	}
+}
+
+// forwardKill passes a committed kill request to the target's wrapper. If the wrapper is still waiting for permission
+// to start, the request is saved and sent with the permission.
+func (s *session) forwardKill(target *sessionTargetState, grace time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	target.killCommitted = true
+	target.killGrace = grace
+	if target.holdsGrant && !target.finished {
+		s.shutdownOnError(s.sendKillLocked(target))
+	}
+}
+
+// sendKillLocked queues a kill message for target. The caller must hold s.mu.
+func (s *session) sendKillLocked(target *sessionTargetState) error {
+	target.killSent = true
+	return s.sendLocked(&wire.Message{
+		Type: wire.TypeKill, Run: target.ordinal, GraceMS: target.killGrace.Milliseconds(),
+	})
+}
