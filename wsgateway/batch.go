@@ -16,19 +16,24 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// maxConcurrentReports is the number of Report calls that may be in flight. With two, one batch can commit while the
-// next is being collected.
+// Thousands of wrappers send updates: the start, output and result of their commands. Committing each update on its own
+// would be too slow, so this file sends them to the leader in batches, with one Leader.Report call for each batch.
+//
+// Updates are grouped by target (one machine's part in a run). An update is pending until it joins a batch, and is then
+// in flight until the call returns. A pending update is ready if its target has no updates in flight.
+
+// maxConcurrentReports is how many batches of updates may be on their way to the leader at once. With two, one batch
+// can commit while the next is being collected.
 const maxConcurrentReports = 2
 
-// Limits on how much of a Report call a single target may use, so that a target with a lot of output cannot crowd out
-// the others.
+// These limits apply to one target's share of a batch, so that a command with a lot of output cannot crowd out others.
 const (
 	maxUpdatesPerTarget = 64
 	maxBytesPerTarget   = wire.MaxOutput + 4<<10
 )
 
-// Bounds of the backoff after a failed Report call. The maximum is short because a new leader is elected within a
-// second or two, and two callers that retry every 200 ms are a negligible load.
+// These constants bound the delay before a failed batch is sent again. The maximum is short, because a new leader is
+// elected within a second or two, and the retries are a negligible load.
 const (
 	minReportBackoff = 10 * time.Millisecond
 	maxReportBackoff = 200 * time.Millisecond
@@ -36,9 +41,8 @@ const (
 
 var errResponseMismatch = errors.New("responses don't match the reports")
 
-// updateBatcher combines the updates of all sessions into batches, and sends each batch to the leader in one Report
-// call. It keeps a queue of the targets that have updates to send. A target is never in the queue and in a call at the
-// same time, nor in two calls at once.
+// updateBatcher combines the updates of all sessions into batches, and sends each batch to the leader in
+// one Report call.
 type updateBatcher struct {
 	leader        Leader
 	limits        Limits
@@ -58,8 +62,10 @@ type updateBatcher struct {
 	// batchFull (capacity 1) signals that there are enough updates for a full batch, which ends the wait for more.
 	batchFull chan struct{}
 
-	mu    sync.Mutex // guards queue
-	queue list.List  // holds *sessionTargetState values
+	mu sync.Mutex // guards queue
+	// queue holds the targets (*sessionTargetState) that have updates to send. A target is never in the queue and in a
+	// batch at the same time, nor in two batches at once.
+	queue list.List
 }
 
 func newUpdateBatcher(
@@ -77,7 +83,7 @@ func newUpdateBatcher(
 	}
 }
 
-// reportBatch holds the contents of one Report call. reports[i] belongs to targets[i].
+// reportBatch is a batch of updates that is sent to the leader in one call. reports[i] holds the updates of targets[i].
 type reportBatch struct {
 	targets []*sessionTargetState
 	reports []saltpeter.Report
@@ -85,8 +91,8 @@ type reportBatch struct {
 	bytes   int64
 }
 
-// run collects batches and sends them to the leader until ctx is canceled, backing off after failures. Serve runs it in
-// maxConcurrentReports goroutines.
+// run collects batches and sends them to the leader until ctx is canceled. It pauses after a failure. Several
+// goroutines call run concurrently.
 func (b *updateBatcher) run(ctx context.Context) {
 	backoff := minReportBackoff
 	for {
@@ -99,6 +105,7 @@ func (b *updateBatcher) run(ctx context.Context) {
 			backoff = minReportBackoff
 			continue
 		}
+
 		if ctx.Err() == nil {
 			b.log.Debug("report not accepted", "updates", batch.updates, "err", err)
 		}
@@ -110,15 +117,17 @@ func (b *updateBatcher) run(ctx context.Context) {
 	}
 }
 
-// nextBatch waits for an update, waits briefly for more, and returns as many as fit in one Report call. It returns
-// false if ctx is canceled.
+// nextBatch blocks until there are updates to send, and returns as many as fit in one batch. It returns false if
+// ctx is canceled.
 func (b *updateBatcher) nextBatch(ctx context.Context) (*reportBatch, bool) {
+	// Only one goroutine collects a batch at a time.
 	select {
 	case b.collecting <- struct{}{}:
 	case <-ctx.Done():
 		return nil, false
 	}
 	defer func() { <-b.collecting }()
+
 	for {
 		select {
 		case <-b.wake:
@@ -141,6 +150,7 @@ func (b *updateBatcher) waitForMoreUpdates(ctx context.Context) bool {
 	case <-b.batchFull: // discard a stale signal from an earlier batch
 	default:
 	}
+
 	if b.readyUpdates.Load() >= int64(b.limits.BatchUpdates) || b.readyBytes.Load() >= b.limits.BatchBytes {
 		return true
 	}
@@ -169,6 +179,7 @@ func (b *updateBatcher) fillBatch() *reportBatch {
 		if len(report.Updates) == 0 {
 			continue
 		}
+
 		batch.targets = append(batch.targets, target)
 		batch.reports = append(batch.reports, report)
 		batch.updates += len(report.Updates)
@@ -211,7 +222,7 @@ func (b *updateBatcher) takeTargetUpdates(
 	}
 
 	// None of the target's updates is ready until this Report call returns, not even those that stay pending.
-	b.adjustPendingBatchSize(-len(target.pending), -target.pendingBytes)
+	b.adjustReadyTotals(-len(target.pending), -target.pendingBytes)
 
 	target.pendingBytes -= size - reportOverhead
 	target.inFlight = target.pending[:count:count] // no spare capacity, because requeueInFlight appends to it
@@ -222,7 +233,7 @@ func (b *updateBatcher) takeTargetUpdates(
 	return saltpeter.Report{Ref: target.ref, Nonce: target.nonce, Updates: target.inFlight}, size, true
 }
 
-// sendBatch reports a batch to the leader and passes each response, or the failure, to the target's session.
+// sendBatch sends a batch to the leader, and passes the outcome for each target to that target's session.
 func (b *updateBatcher) sendBatch(ctx context.Context, batch *reportBatch) error {
 	start := time.Now()
 	responses, err := b.reportToLeader(ctx, batch.reports)
@@ -239,7 +250,7 @@ func (b *updateBatcher) sendBatch(ctx context.Context, batch *reportBatch) error
 	return nil
 }
 
-// reportToLeader makes one Report call and checks that the responses match the reports.
+// reportToLeader sends reports to the leader, and checks that it gets one matching response for each.
 func (b *updateBatcher) reportToLeader(
 	ctx context.Context, reports []saltpeter.Report,
 ) ([]saltpeter.ReportResponse, error) {
@@ -260,8 +271,8 @@ func (b *updateBatcher) reportToLeader(
 	return responses, nil
 }
 
-// enqueue appends a target that has pending updates to the queue. The caller must hold the session's mu, and
-// target.queued must be false.
+// enqueue appends a target that has pending updates to the queue. The target must not be queued already. The caller
+// must hold target.session.mu.
 func (b *updateBatcher) enqueue(target *sessionTargetState) {
 	target.queued = true
 	b.mu.Lock()
@@ -288,23 +299,23 @@ func (b *updateBatcher) requeueFront(target *sessionTargetState) {
 	sleep.NotifyNonBlocking(b.wake)
 }
 
-// countQueuedUpdate adds a newly accepted update of the given size to the totals of uncommitted updates.
+// countQueuedUpdate counts a new update of the given size as not yet committed.
 func (b *updateBatcher) countQueuedUpdate(size int64) {
 	b.queuedUpdates.Add(1)
 	b.queuedBytes.Add(size)
 }
 
-// releaseUpdateQuota frees the quota of updates that were committed or dropped. It lowers the batcher's totals, and
-// returns the bytes to the memory budget that all sessions share.
+// releaseUpdateQuota stops counting updates that were committed or dropped. It returns their size to the memory budget
+// that all sessions share.
 func (b *updateBatcher) releaseUpdateQuota(updates int, size int64) {
 	b.queuedUpdates.Add(int64(-updates))
 	b.queuedBytes.Add(-size)
 	b.releaseBudget(size)
 }
 
-// adjustPendingBatchSize changes the count and total size of the updates that are ready for the next batch. Pass
-// negative values when updates leave the queue. It wakes the sender once there are enough for a full batch.
-func (b *updateBatcher) adjustPendingBatchSize(updates int, size int64) {
+// adjustReadyTotals adds to the count and total size of the updates that are ready for the next batch. Pass negative
+// values to subtract. If a full batch is ready, it wakes the goroutine that is waiting for more updates.
+func (b *updateBatcher) adjustReadyTotals(updates int, size int64) {
 	totalUpdates := b.readyUpdates.Add(int64(updates))
 	totalBytes := b.readyBytes.Add(size)
 	if totalUpdates >= int64(b.limits.BatchUpdates) || totalBytes >= b.limits.BatchBytes {

@@ -7,16 +7,17 @@ import (
 	"github.com/coder/websocket"
 )
 
-// closeError is the reason for closing a session. Handlers return it as an error, and the writer sends it to the peer
-// in the close frame.
+// closeError is the reason for closing a session. A message handler returns it as an error to end the session. The peer
+// receives the code and reason in the WebSocket close frame.
 type closeError struct {
 	code     websocket.StatusCode
-	reason   string // a constant of at most 123 bytes
+	reason   string // a constant; a close frame has room for at most 123 bytes
 	connLost bool   // the connection is unusable, so nothing more is sent
 }
 
 func (e *closeError) Error() string { return e.reason }
 
+// These are the reasons for closing a session other than a bad message.
 var (
 	errShuttingDown = &closeError{
 		code:   websocket.StatusGoingAway,
@@ -54,7 +55,8 @@ var (
 	}
 )
 
-// newProtocolViolation returns an error that closes the session for violating the protocol. reason must be a constant.
+// newProtocolViolation returns an error that closes the session because the peer violated the protocol. reason is sent
+// to the peer, and must be a short constant string.
 func newProtocolViolation(reason string) *closeError {
 	return &closeError{code: websocket.StatusPolicyViolation, reason: reason}
 }

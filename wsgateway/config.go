@@ -16,22 +16,22 @@ import (
 
 // Leader is the gateway's interface to the cluster's leader, which may be this node or another.
 type Leader interface {
-	// Hello returns the runs of a launch that are meant for a machine. An error with code not-found is definitive: the
-	// leader found no such launch, even after waiting for its state to be current (a barrier). Any other error means
-	// that there was no response.
+	// Hello returns the runs that a wrapper was launched for. An error with saltpeter.CodeNotFound means that the
+	// launch definitely does not exist. Any other error means that the leader did not respond.
 	Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error)
-	// Start requests a grant. An error means that there was no response; the request may still have been committed.
+	// Start asks for permission (a grant) to start a command. An error means that the leader did not respond. The
+	// request may still have been committed.
 	Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error)
-	// Resume returns the state of a target to a wrapper that presents its secret. The leader first waits for its state
-	// to be current (a barrier).
+	// Resume returns the state of a target to a wrapper that has reconnected. The leader first makes sure that its own
+	// state is up to date.
 	Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error)
-	// Report commits updates and returns one response per report, in the same order. An error means that the updates
-	// may or may not have been committed, so the gateway sends them again. A problem with a single report is described
-	// in its response and never fails the whole call.
+	// Report commits the wrappers' updates, and returns one response per report, in the same order. A problem with a
+	// single report appears in its response and never fails the whole call. After an error, the updates may or may not
+	// have been committed, so the gateway sends them again.
 	Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error)
-	// Lock records in the replicated state that another run holds the job's lock on the machine.
+	// Lock records that a command could not start, because another run holds the job's lock on the machine.
 	Lock(ctx context.Context, refusal saltpeter.LockRefusal) error
-	// Heard notifies the leader of the targets whose heartbeats have arrived since the previous call.
+	// Heard tells the leader which targets have sent a heartbeat since the previous call.
 	Heard(ctx context.Context, refs []saltpeter.TargetRef) error
 }
 
@@ -39,20 +39,23 @@ type Leader interface {
 // the node never had contact.
 type LeaderContactFunc func() (age time.Duration, known bool)
 
-// TokenVerifier checks start tokens, the credentials that the cluster issues to the wrappers of a launch. Verify
-// returns nil if the token is valid for the launch. If it cannot decide yet, it returns an error that wraps
+// TokenVerifier checks start tokens. A wrapper presents such a token to show that the cluster launched it.
+//
+// Verify returns nil if the token is valid for the launch. If it cannot decide yet, it returns an error that wraps
 // ErrTokenUnchecked. Any other error is a final rejection.
 type TokenVerifier interface {
 	Verify(ctx context.Context, launch saltpeter.LaunchID, token string) error
 }
 
-// ErrTokenUnchecked means that this node cannot check a token yet, because its copy of the replicated state may be out
-// of date.
+// ErrTokenUnchecked means that this node cannot check a wrapper's start token yet, because its copy of the replicated
+// state may be out of date.
 var ErrTokenUnchecked = errors.New("start token can't be checked")
 
-// IdentityVerifier checks a machine's proof, which is a signature over a wire.HandshakeTranscript. Verify returns nil,
-// or an error that wraps ErrIdentityRefused or ErrIdentityUnavailable. Any other error is treated like
-// ErrIdentityUnavailable.
+// IdentityVerifier checks a machine's proof of identity, which is its signature of the connection's handshake (see
+// wire.HandshakeTranscript).
+//
+// Verify returns nil if the proof is valid, and an error that wraps ErrIdentityRefused if it is invalid. Any other
+// error means that the proof could not be checked, and should wrap ErrIdentityUnavailable.
 type IdentityVerifier interface {
 	Verify(ctx context.Context, machine string, proof *wire.IdentityProof, transcript []byte) error
 }
@@ -64,8 +67,8 @@ var (
 	ErrIdentityRefused = errors.New("identity refused")
 	// ErrIdentityUnavailable means that this node cannot get the machine's key. Another node may be able to.
 	ErrIdentityUnavailable = errors.New("identity unavailable")
-	// ErrNoKey means that none of the Salt masters queried by this node has accepted a key for the machine. It is one
-	// cause of ErrIdentityUnavailable.
+	// ErrNoKey means that the machine has no accepted key on any Salt master that this node asked. It is a special case
+	// of ErrIdentityUnavailable.
 	ErrNoKey = errors.New("no accepted key")
 )
 
@@ -78,7 +81,7 @@ var (
 // Config configures a Gateway. Leader, Contact, Tokens and Identity are required.
 type Config struct {
 	Cluster string // the cluster's UUID, which machines sign as part of their proof
-	Node    string // this node's name, sent in the challenge
+	Node    string // this node's name, sent to each wrapper that connects
 
 	TLS *tls.Config // nil disables TLS, for tests
 
@@ -86,8 +89,8 @@ type Config struct {
 	Contact  LeaderContactFunc
 	Tokens   TokenVerifier
 	Identity IdentityVerifier
-	// KeyMark returns a fingerprint that changes when the machine's accepted key changes. It must not query a Salt
-	// master. KeyMark is nil if no fingerprints are available.
+	// KeyMark returns a fingerprint of the key that Salt has accepted for a machine, so that the gateway can notice
+	// when the key changes. It must not query a Salt master. KeyMark is nil if no fingerprints are available.
 	KeyMark func(machine string) string
 	// Waiters tracks the standby wrappers on this node. If it is nil, standby wrappers are rejected.
 	Waiters StandbyRegistry
@@ -97,40 +100,41 @@ type Config struct {
 	Registerer prometheus.Registerer // nil disables metrics
 }
 
-// Limits bounds the resources that wrappers can use, including broken or hostile ones. Zero fields get the default
-// values in withDefaults.
+// Limits bounds the resources that wrappers can use, even if they are broken or hostile. A field that is zero gets a
+// default value.
 type Limits struct {
 	Sessions   int // maximum number of WebSocket connections
-	Handshakes int // maximum number of connections not yet upgraded; more wait in the kernel's backlog
+	Handshakes int // maximum number of connections not yet upgraded to WebSocket; more wait to be accepted
 	PerMachine int // maximum number of sessions that identified as the same machine
 	Runs       int // maximum number of runs on one session
 	Waiting    int // maximum number of concurrent runs on a standby wrapper's session
 
-	// Handshake is the timeout for each of the TLS handshake, the upgrade request and its response.
+	// Handshake is the timeout for each step of opening a connection: the TLS handshake, the WebSocket upgrade request
+	// and its response.
 	Handshake time.Duration
-	// Hello is the time that a peer has after the challenge to authenticate with a valid hello or resume. The time
-	// starts over when a resume gets no response from the leader.
+	// Hello is how long a newly connected peer has to authenticate. The time starts over if the peer asks to resume a
+	// run and the leader does not respond.
 	Hello time.Duration
-	// Idle is how long a session may stay silent before it is closed. A session always gets at least three heartbeat
-	// intervals. Idle also limits how long backpressure may block a session.
+	// Idle is how long a session may stay silent before it is closed. It is raised to three heartbeat intervals if that
+	// is longer. Idle also limits how long a session may wait for room to queue its updates.
 	Idle time.Duration
 	// Write is the timeout for one write.
 	Write time.Duration
 	// Close is the timeout for the WebSocket closing handshake.
 	Close time.Duration
-	// Ask is the timeout for the Leader's Hello, Start, Resume, Lock and Heard calls.
+	// Ask is the timeout for any call to the Leader except Report, and for verifying a token or a machine's identity.
 	Ask time.Duration
 	// Report is the timeout for one Leader.Report call.
 	Report time.Duration
 
-	// Rate (units per second) and Burst (units) limit the messages of each session. A message costs one unit plus one
-	// per KiB, and an additional requestCost if it causes a request to the leader.
+	// Rate and Burst limit how fast a session may send messages. Rate is in units per second, and Burst is in units. A
+	// message costs one unit, plus one per KiB. A request to the leader costs requestCost more.
 	Rate, Burst float64
 
 	// SessionUpdates limits the unacknowledged updates of one session. The gateway stops reading from a session that
 	// has more.
 	SessionUpdates int
-	// SessionBytes is like SessionUpdates, but in bytes. Wrappers keep their send window below both limits.
+	// SessionBytes is like SessionUpdates, but in bytes. A correct wrapper stays below both limits.
 	SessionBytes int64
 	// QueuedBytes limits the total size of the unacknowledged updates of all sessions.
 	QueuedBytes int64
@@ -141,11 +145,11 @@ type Limits struct {
 	BatchUpdates int
 	// BatchBytes limits the size of one Report call.
 	BatchBytes int64
-	// BatchLinger is how long the first update of a Report call waits for more updates.
+	// BatchLinger is how long the gateway waits for more updates before it sends a batch that is not full.
 	BatchLinger time.Duration
 	// HeardEvery is how long heartbeats are collected before they are forwarded to the leader.
 	HeardEvery time.Duration
-	// ProveEvery is the interval at which the key of a standby wrapper's machine is verified again.
+	// ProveEvery is how often the gateway checks that a standby wrapper's machine still has an accepted key.
 	ProveEvery time.Duration
 }
 

@@ -13,9 +13,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// FileKeyVerifier verifies proofs of kind wire.ProofFileKey against Ed25519 public keys in a local directory. Each
-// machine has one PEM file ("PUBLIC KEY", PKIX), named by wire.KeyFileName. FileKeyVerifier is for the machines that
-// this host simulates.
+// This file has the identity verifiers that don't use Salt keys. Two of them are for simulated machines, which run
+// their commands on a node's own host instead of on a Salt minion.
+
+// FileKeyVerifier verifies the identity of the machines that this host simulates. It reads their Ed25519 public keys
+// from a local directory. Each machine has one PEM file in PKIX format, named by wire.KeyFileName.
 type FileKeyVerifier struct{ dir string }
 
 // NewFileKeyVerifier returns an IdentityVerifier that uses the keys in dir. The files are read on demand.
@@ -68,16 +70,16 @@ func (TrustAllVerifier) Verify(context.Context, string, *wire.IdentityProof, []b
 	return nil
 }
 
-// LocalMachineKeys verifies the identity of simulated machines on any node's host. It checks proofs of kind
-// wire.ProofFileKey against two sources of keys, in order:
-//   - The Derived function computes keys, and works on every node.
-//   - The Made field reads key files. Older versions of Saltpeter generated these files on this host.
+// LocalMachineKeys verifies the identity of simulated machines, which run on a node's own host. It first tries the keys
+// that every node can derive, and then the key files on this host.
 type LocalMachineKeys struct {
+	// Derived computes a machine's public keys. It gives the same result on every node.
 	Derived func(machine string) []ed25519.PublicKey
-	Made    FileKeyVerifier
+	// Made verifies with the key files that older versions of Saltpeter generated on this host.
+	Made FileKeyVerifier
 }
 
-// Verify checks the machine's signature.
+// Verify checks the machine's signature against the derived keys, and then against its key file.
 func (k LocalMachineKeys) Verify(
 	ctx context.Context, machine string, proof *wire.IdentityProof, transcript []byte,
 ) error {

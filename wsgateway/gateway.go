@@ -22,7 +22,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/ratelimit"
 )
 
-// The rate limit for log messages about one misbehaving machine.
+// These constants limit the rate of log messages about one misbehaving machine.
 const (
 	machineLogInterval = 10 * time.Second
 	machineLogBurst    = 20
@@ -37,7 +37,7 @@ type Gateway struct {
 
 	batcher    *updateBatcher
 	heartbeats *heartbeatForwarder
-	// writers tracks the writer goroutines. No writer starts after its session has ended.
+	// writers tracks the goroutines that write to sessions. No writer starts after its session has ended.
 	writers sync.WaitGroup
 	legacy  *legacyWrapperHandler
 	// queueBudget limits the total size of the unacknowledged updates of all sessions.
@@ -45,22 +45,25 @@ type Gateway struct {
 	// readBuffers holds *bytes.Buffer values for reading messages.
 	readBuffers sync.Pool
 
-	urls           atomic.Pointer[string] // comma-separated gateway URLs of all nodes, for wrappers
-	logLimiter     *ratelimit.LogLimiter  // limits log messages about misbehaving wrappers
-	served         atomic.Bool
-	newSessions    chan *session // passes upgraded sessions to Serve, which starts their readers
-	numSessions    atomic.Int64  // sessions that are upgraded and not yet closed
-	handshakeWG    sync.WaitGroup
-	legacyWG       sync.WaitGroup  // tracks the handlers for wrappers of the Python Saltpeter
-	numHandshakes  atomic.Int64    // connections that are not upgraded yet
-	handshakeSlots chan struct{}   // one slot per connection not yet upgraded, and one for Accept
+	urls        atomic.Pointer[string] // comma-separated gateway URLs of all nodes, for wrappers
+	logLimiter  *ratelimit.LogLimiter  // limits log messages about misbehaving wrappers
+	served      atomic.Bool
+	newSessions chan *session // passes upgraded sessions to Serve, which starts their readers
+	numSessions atomic.Int64  // sessions that are upgraded and not yet closed
+
+	handshakeWG    sync.WaitGroup  // tracks the connections that are not upgraded to WebSocket yet
+	legacyWG       sync.WaitGroup  // tracks the handlers for wrappers of the old Python version
+	numHandshakes  atomic.Int64    // the number of connections in handshakeWG
+	handshakeSlots chan struct{}   // limits those connections; a waiting Accept call also takes a slot
 	stopping       context.Context // canceled when Serve stops accepting connections
 	stop           context.CancelFunc
 
-	mu                 sync.Mutex
-	sessions           map[*session]struct{}
-	targets            map[saltpeter.TargetRef][]*sessionTargetState // targets that requested or hold a grant
-	sessionsPerMachine map[string]int                                // sessions that identified as each machine
+	mu       sync.Mutex // guards the fields below
+	sessions map[*session]struct{}
+	// targets holds the state of each target whose wrapper has asked for permission to start, or has resumed. A target
+	// can have several entries, one for each session that refers to it.
+	targets            map[saltpeter.TargetRef][]*sessionTargetState
+	sessionsPerMachine map[string]int // the number of sessions, by machine name
 }
 
 // New returns a Gateway. It starts no goroutines and holds no resources until Serve is called.
@@ -99,12 +102,14 @@ func (g *Gateway) Serve(ctx context.Context, ln net.Listener) error {
 	if g.served.Swap(true) {
 		return fmt.Errorf("serve wrappers: %w", errAlreadyServed)
 	}
+
 	if reg := g.cfg.Registerer; reg != nil {
 		if err := reg.Register(g.metrics.registry); err != nil {
 			return fmt.Errorf("register metrics: %w", err)
 		}
 		defer reg.Unregister(g.metrics.registry)
 	}
+
 	// The background workers must outlive the sessions, which still send their last messages after ctx is canceled.
 	workerCtx, stopWorkers := context.WithCancel(context.WithoutCancel(ctx))
 	var workers sync.WaitGroup
@@ -112,6 +117,7 @@ func (g *Gateway) Serve(ctx context.Context, ln net.Listener) error {
 	for range maxConcurrentReports {
 		workers.Go(func() { g.batcher.run(workerCtx) })
 	}
+
 	err := g.serveSessions(ctx, ln)
 	stopWorkers()
 	workers.Wait()
@@ -119,14 +125,17 @@ func (g *Gateway) Serve(ctx context.Context, ln net.Listener) error {
 	return err
 }
 
-// serveSessions accepts connections and starts a reader for each session, until ctx is canceled or the listener fails.
-// It returns after the last session has ended.
+// serveSessions accepts connections and starts a goroutine for each session. It stops when ctx is canceled or the
+// listener fails, and returns after the last session has ended.
 func (g *Gateway) serveSessions(ctx context.Context, ln net.Listener) error {
 	srv := g.newHTTPServer()
 	serveErr := make(chan error, 1)
 	go func() { serveErr <- srv.Serve(g.wrapListener(ln)) }()
 
 	var readers sync.WaitGroup
+
+	// Reads use a context that is never canceled, because a cancelable one has a cost for every message. A deadline or
+	// a closed connection interrupts a read instead.
 	readCtx := context.WithoutCancel(ctx)
 	var listenerErr error
 	for accepting := true; accepting; {
@@ -159,8 +168,8 @@ func (g *Gateway) serveSessions(ctx context.Context, ln net.Listener) error {
 	return listenerErr
 }
 
-// DisconnectWrappers closes all sessions. Every wrapper must then reconnect, and prove again that it may report on its
-// runs. Call it when the wrappers' state may be obsolete, such as after a restore of the cluster.
+// DisconnectWrappers closes all sessions. Every wrapper must then reconnect and authenticate again. Call it when the
+// cluster's state has been replaced, such as after a restore from a backup.
 func (g *Gateway) DisconnectWrappers() { g.closeAllSessions(errStateReset) }
 
 func (g *Gateway) closeAllSessions(reason *closeError) {
@@ -172,8 +181,8 @@ func (g *Gateway) closeAllSessions(reason *closeError) {
 	}
 }
 
-// SetURLs sets the current gateway URLs of all nodes. Wrappers receive the URLs in heartbeat responses, so they can
-// still reach the cluster after all the nodes that they were launched with are gone.
+// SetURLs sets the current gateway URLs of all nodes. The gateway passes them on to its wrappers, so that a
+// long-running wrapper can still reach the cluster after its original nodes are gone.
 func (g *Gateway) SetURLs(urls []string) {
 	list := strings.Join(urls, ",")
 	g.urls.Store(&list)
@@ -182,10 +191,10 @@ func (g *Gateway) SetURLs(urls []string) {
 // Stats is a snapshot of a gateway's load.
 type Stats struct {
 	Sessions      int   // WebSocket connections
-	Handshakes    int   // connections that are not upgraded yet
-	Targets       int   // targets that requested or hold a grant on this node
+	Handshakes    int   // connections that are not upgraded to WebSocket yet
+	Targets       int   // targets whose wrappers have asked this node for permission to start, or have resumed here
 	QueuedUpdates int   // updates that are not committed yet, including those in flight
-	QueuedBytes   int64 // size of those updates, measured as for Limits.BatchBytes
+	QueuedBytes   int64 // total size of the updates that are not committed yet
 }
 
 // Stats returns the gateway's current load.
@@ -202,8 +211,7 @@ func (g *Gateway) Stats() Stats {
 	}
 }
 
-// registerSession records s so that closeAllSessions can close it. It must be called before the session's reader
-// starts.
+// registerSession records s so that closeAllSessions can close it. It must be called before s.run.
 func (g *Gateway) registerSession(s *session) {
 	g.mu.Lock()
 	g.sessions[s] = struct{}{}
@@ -237,8 +245,8 @@ func (g *Gateway) reserveMachineSessionSlot(machine string) bool {
 	return true
 }
 
-// registerTarget records a session's state for a target, so that Kill can find it. It returns the states that other
-// sessions have registered for the same target.
+// registerTarget makes a session's target known to the gateway, so that Kill can find it. If other sessions have
+// registered the same target, it returns their entries.
 func (g *Gateway) registerTarget(target *sessionTargetState) (others []*sessionTargetState) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

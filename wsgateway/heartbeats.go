@@ -13,27 +13,28 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
+// A wrapper sends a heartbeat every few seconds. The gateway's response says when this node last had contact with the
+// leader, so that the wrapper can leave a node that is cut off. The gateway also passes the heartbeat on to the leader,
+// which would otherwise assume that the wrapper's commands are lost.
+
 // maxHeartbeatInterval caps the heartbeat interval that a wrapper announces, which prevents overflow. It is the largest
 // valid value of the heartbeat setting.
 const maxHeartbeatInterval = 15 * time.Minute
 
-// maxHeartbeatsPerCall limits how many heartbeats are forwarded in one Leader.Heard call. 4,096 of them are about 64
-// KiB.
+// maxHeartbeatsPerCall limits how many heartbeats are forwarded to the leader in one call. A full call is about 64 KiB.
 const maxHeartbeatsPerCall = 4096
 
-// handleHeartbeat schedules the response to a wrapper's heartbeat. The response includes the time since this node's
-// last contact with the leader.
-//
-// It also forwards the heartbeat to the leader, for each target that this wrapper has permission to run. Other targets
-// are left out, because a different wrapper may be running them, and this heartbeat says nothing about that wrapper.
+// handleHeartbeat responds to a wrapper's heartbeat, and tells the leader that the wrapper's targets are alive.
 func (s *session) handleHeartbeat(msg *wire.Message) error {
 	// The heartbeat announces the time until the next one, and the session's idle timeout depends on that interval.
 	intervalMS := min(msg.AfterMS, maxHeartbeatInterval.Milliseconds())
 	interval := time.Duration(max(intervalMS, 0)) * time.Millisecond
 	if interval != s.heartbeatInterval {
 		s.heartbeatInterval = interval
-		s.deadlineSetAt = time.Time{}
+		s.deadlineSetAt = time.Time{} // makes waitUntilReadyToRead set a new deadline
 	}
+
+	// Schedule the response. It includes the gateways' URLs if they have changed.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lastBeat = msg.N
@@ -43,11 +44,16 @@ func (s *session) handleHeartbeat(msg *wire.Message) error {
 		s.urls = urls
 		s.urlsDue = true
 	}
+
 	for _, target := range s.targets {
+		// Skip targets that this wrapper isn't running. Another wrapper may be running them, and this heartbeat says
+		// nothing about that wrapper.
 		if !target.holdsGrant || target.finished {
 			continue
 		}
 		s.gateway.heartbeats.add(target.ref)
+
+		// If updates are still missing, repeat the request to resend them.
 		if target.hasGap && !target.isOutputPaused() {
 			target.expectDue = true
 		}
@@ -56,9 +62,7 @@ func (s *session) handleHeartbeat(msg *wire.Message) error {
 	return nil
 }
 
-// heartbeatForwarder collects heartbeats and forwards them to the leader in batches. A batch that the leader does not
-// accept is dropped, because a late heartbeat would overstate how recently its target was alive. The next heartbeat
-// arrives within seconds anyway.
+// heartbeatForwarder collects heartbeats and forwards them to the leader in batches.
 type heartbeatForwarder struct {
 	leader Leader
 	limits Limits
@@ -66,7 +70,7 @@ type heartbeatForwarder struct {
 	added  chan struct{} // signals a new heartbeat, so that an idle node needs no timer
 
 	mu   sync.Mutex
-	refs map[saltpeter.TargetRef]struct{}
+	refs map[saltpeter.TargetRef]struct{} // the targets that have sent a heartbeat since the last flush
 }
 
 func newHeartbeatForwarder(leader Leader, limits Limits, log *slog.Logger) *heartbeatForwarder {
@@ -102,11 +106,14 @@ func (h *heartbeatForwarder) run(ctx context.Context) {
 	}
 }
 
+// flush sends the collected heartbeats to the leader. They are not sent again after a failure, because a late heartbeat
+// would make its target seem more recently alive than it was. New heartbeats arrive within seconds anyway.
 func (h *heartbeatForwarder) flush(ctx context.Context) error {
 	h.mu.Lock()
 	refs := slices.Collect(maps.Keys(h.refs))
 	clear(h.refs)
 	h.mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(ctx, h.limits.Ask)
 	defer cancel()
 	for chunk := range slices.Chunk(refs, maxHeartbeatsPerCall) {

@@ -10,16 +10,18 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
+// A newly launched wrapper opens its session with a "hello" message, which carries two credentials. The start token
+// shows that the cluster launched the wrapper. The proof is a signature that shows which machine the wrapper runs on.
+// If both are valid, the gateway responds with the list of runs that the wrapper should start.
+
 // noOrdinal takes the place of a run's number in a response that is not about a particular run.
 const noOrdinal = 0
 
 // keyingMaterialBytes is how many bytes the gateway and the wrapper each export from their TLS connection.
 const keyingMaterialBytes = 32
 
-// handleHello handles a wrapper's opening message. It verifies the launch's start token and the machine's identity, and
-// then asks the leader for the runs of the launch.
-//
-// A wrapper that was told to retry may repeat the message, but must not change the launch, machine or nonce in it.
+// handleHello handles a wrapper's opening message. It verifies the wrapper's start token and its machine's identity,
+// and then sends the wrapper its runs.
 func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 	if s.runsSent || s.helloRejected || s.standby != nil {
 		return newProtocolViolation("second hello")
@@ -28,6 +30,8 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 	if err != nil {
 		return err
 	}
+
+	// A wrapper that was told to retry sends the message again, but must not change its identity.
 	if s.wrapper != nil && !s.wrapper.matches(wrapper) {
 		return newProtocolViolation("hello changed")
 	}
@@ -51,6 +55,8 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 	if err := s.verifyIdentity(ctx, msg, transcript); err != nil {
 		return s.rejectIdentity(msg, err)
 	}
+
+	// Count the session only once, even if the message is repeated.
 	if s.wrapper == nil {
 		if !s.gateway.reserveMachineSessionSlot(wrapper.info.Machine) {
 			return errTooManySessions
@@ -123,8 +129,8 @@ func (s *session) rejectIdentity(msg *wire.Message, verifyErr error) error {
 	return s.send(&wire.Message{Type: wire.TypeRefused, Text: "identity can't be checked here: try another node"})
 }
 
-// tlsKeyingMaterial returns the exported keying material that binds an identity proof to this TLS connection, or nil
-// without TLS.
+// tlsKeyingMaterial returns bytes that are unique to this TLS connection, or nil without TLS. The machine signs them,
+// so its proof of identity is valid only on this connection.
 func (s *session) tlsKeyingMaterial() ([]byte, error) {
 	tlsConn, ok := s.conn.(*tls.Conn)
 	if !ok {
@@ -138,8 +144,7 @@ func (s *session) tlsKeyingMaterial() ([]byte, error) {
 	return material, nil
 }
 
-// fetchAndSendAssignedRuns asks the leader which job runs the wrapper was launched for, and sends the list to the
-// wrapper.
+// fetchAndSendAssignedRuns asks the leader which runs the wrapper was launched for, and sends the list to the wrapper.
 func (s *session) fetchAndSendAssignedRuns(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
@@ -153,6 +158,8 @@ func (s *session) fetchAndSendAssignedRuns(ctx context.Context) error {
 	case len(runs) > s.gateway.limits.Runs:
 		return newProtocolViolation("too many runs in one launch")
 	}
+
+	// Later messages refer to each run by its index in this list.
 	s.runsSent = true
 	for i := range runs {
 		if _, err := s.findOrAddTarget(i, runs[i].Ref); err != nil {
@@ -182,8 +189,8 @@ func toRunAssignments(runs []saltpeter.LaunchedRun) []wire.RunAssignment {
 	return entries
 }
 
-// rejectHello sends a final rejection of a wrapper's opening (hello) message. The connection stays open, because the
-// wrapper can still resume an earlier run without a hello. The limits for unauthenticated peers continue to apply.
+// rejectHello sends a final rejection of the wrapper's opening (hello) message. The connection stays open, because the
+// wrapper may still resume an earlier run. The limits for unauthenticated peers continue to apply.
 func (s *session) rejectHello(text string) error {
 	s.gateway.metrics.requests.WithLabelValues("turned down").Inc()
 	s.helloRejected = true

@@ -8,11 +8,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// Kill forwards a committed kill request to the wrapper that runs the given target, if that wrapper is connected to
-// this node. A wrapper that is still waiting for its permission to start (the grant) receives the kill request with the
-// grant.
+// Kill tells the wrapper of the given target to kill its command, if that wrapper is connected to this node. The kill
+// request must already be committed. A wrapper that is still waiting for permission to start gets the request together
+// with the permission.
 //
-// grace is the time between TERM and KILL, or 0 to use the value from the grant.
+// grace is the time between SIGTERM and SIGKILL, or 0 to use the job's setting.
 func (g *Gateway) Kill(ref saltpeter.TargetRef, grace time.Duration) {
 	g.mu.Lock()
 	targets := slices.Clone(g.targets[ref])

@@ -10,22 +10,26 @@ import (
 	"github.com/coder/websocket"
 )
 
-// Limits for wrappers of the Python Saltpeter. Nothing that they send is stored.
+// Saltpeter was once written in Python. After a migration, commands that the Python version started may still be
+// running, and their (legacy) wrappers connect to this port without TLS. This file lets those wrappers finish.
+//
+// Their messages are acknowledged and discarded. Without acknowledgments, a command with a lot of output would block
+// while holding the job's lock.
+
 const (
-	maxLegacyConns        = 5000            // concurrent connections
-	maxLegacyReads        = 16              // messages being read concurrently
-	maxLegacyMessageBytes = 4 << 20         // 500 KB of output is several times larger as JSON
-	legacyIdleTimeout     = 2 * time.Minute // these wrappers send a heartbeat every 5 s
+	// maxLegacyConns limits how many wrappers of the old Python version may be connected at once.
+	maxLegacyConns = 5000
+	// maxLegacyReads limits how many messages from legacy wrappers are read into memory at once.
+	maxLegacyReads = 16
+	// maxLegacyMessageBytes limits the size of a legacy wrapper's message. A message can carry 500 KB of output, which
+	// is several times larger as JSON.
+	maxLegacyMessageBytes = 4 << 20
+	// legacyIdleTimeout is how long a legacy wrapper may be silent. Such a wrapper sends a heartbeat every 5 seconds.
+	legacyIdleTimeout = 2 * time.Minute
 )
 
-// legacyWrapperHandler serves wrappers that the old Python version of Saltpeter started before the migration. They
-// connect without TLS.
-//
-// The handler acknowledges their messages and discards them. Without acknowledgments, a command with a lot of output
-// would block while holding the job's lock.
-//
-// When a command completes, the handler replies that the job is unknown. That reply makes the wrapper write the output
-// to its own log and release the lock.
+// legacyWrapperHandler serves wrappers that the old Python version of Saltpeter started. It acknowledges their messages
+// so that their commands can finish, but stores nothing.
 type legacyWrapperHandler struct {
 	connSlots chan struct{}
 	readSlots chan struct{}
@@ -38,7 +42,8 @@ func newLegacyWrapperHandler() *legacyWrapperHandler {
 	}
 }
 
-// legacyMessage is a message from the Python Saltpeter's wrapper, reduced to the fields that are needed to respond.
+// legacyMessage is a message from a wrapper of the old Python version. It has only the fields that are
+// needed to respond.
 type legacyMessage struct {
 	Type string          `json:"type"`
 	Seq  json.RawMessage `json:"seq"`
@@ -55,6 +60,7 @@ func (h *legacyWrapperHandler) serve(ctx context.Context, w http.ResponseWriter,
 		http.Error(w, "too many connections from Python Saltpeter wrappers", http.StatusServiceUnavailable)
 		return
 	}
+
 	// The origin check is skipped because this handler neither reveals nor changes anything.
 	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{
 		InsecureSkipVerify: true, CompressionMode: websocket.CompressionDisabled,
@@ -65,6 +71,7 @@ func (h *legacyWrapperHandler) serve(ctx context.Context, w http.ResponseWriter,
 	onUpgrade()
 	defer ws.CloseNow()
 	ws.SetReadLimit(maxLegacyMessageBytes)
+
 	for {
 		resp, err := h.readMessage(ctx, ws)
 		if err != nil {
@@ -97,6 +104,8 @@ func (h *legacyWrapperHandler) readMessage(ctx context.Context, ws *websocket.Co
 	if err != nil {
 		return nil, err
 	}
+
+	// A message has begun to arrive. Wait for a free slot before reading it into memory.
 	select {
 	case h.readSlots <- struct{}{}:
 		defer func() { <-h.readSlots }()
@@ -107,13 +116,15 @@ func (h *legacyWrapperHandler) readMessage(ctx context.Context, ws *websocket.Co
 	if err != nil {
 		return nil, err
 	}
+
 	var m legacyMessage
 	if json.Unmarshal(text, &m) != nil {
-		return nil, nil
+		return nil, nil // ignore a message that is not understood
 	}
 	return m.buildResponse(), nil
 }
 
+// buildResponse returns the response to m, or nil if m needs none.
 func (m *legacyMessage) buildResponse() map[string]any {
 	switch m.Type {
 	case "connect", "start":
@@ -121,12 +132,14 @@ func (m *legacyMessage) buildResponse() map[string]any {
 	case "output":
 		return map[string]any{"type": "ack", "ack_type": "output", "seq": m.Seq}
 	case "sync_request":
+		// The wrapper asks how much of its output has arrived. Pretend that all of it has.
 		last := int64(0)
 		if m.Next != nil {
 			last = max(*m.Next-1, 0) // -1 would make the wrapper discard its output
 		}
 		return map[string]any{"type": "sync_response", "last_seq": last}
 	case "complete":
+		// Say that the job is unknown. The wrapper then writes the output to its own log and releases the job's lock.
 		return map[string]any{
 			"type":    "error",
 			"code":    "JOB_NOT_FOUND",

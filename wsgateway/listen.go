@@ -11,13 +11,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
+// This file turns incoming connections into WebSocket sessions. A connection counts as a handshake from when it is
+// accepted until it is upgraded to WebSocket or closed. Each handshake holds one of a limited number of slots, so that
+// a whole fleet can reconnect at once without exhausting the node's memory.
+
 // maxHeaderBytes limits the size of the upgrade request. A wrapper sends only a few hundred bytes.
 const maxHeaderBytes = 8 << 10
 
+// connContextKey is the context key under which an HTTP request's net.Conn is stored.
 type connContextKey struct{}
 
-// newHTTPServer returns the server that upgrades connections to WebSockets. net/http applies its timeouts separately to
-// the TLS handshake, the request and the response, and clears them when the connection is upgraded.
+// newHTTPServer returns the server that upgrades connections to WebSocket.
 func (g *Gateway) newHTTPServer() *http.Server {
 	var protocols http.Protocols
 	protocols.SetHTTP1(true)
@@ -37,7 +41,8 @@ func (g *Gateway) newHTTPServer() *http.Server {
 	}
 }
 
-// wrapListener adds the limit on concurrent handshakes to ln, and TLS if it is configured.
+// wrapListener returns a listener that limits the number of concurrent handshakes on ln. It also adds TLS if that
+// is configured.
 func (g *Gateway) wrapListener(ln net.Listener) net.Listener {
 	limited := &handshakeLimitListener{Listener: ln, slots: g.handshakeSlots, stopping: g.stopping.Done()}
 	if g.cfg.TLS == nil {
@@ -67,9 +72,8 @@ func (l *handshakeLimitListener) Accept() (net.Conn, error) {
 	return c, err
 }
 
-// countHandshakes is the HTTP server's ConnState hook. It counts a connection as a handshake in progress from when it
-// opens until it closes. After a WebSocket upgrade, the HTTP handler must end the count itself, with
-// releaseHandshakeSlot.
+// countHandshakes is the HTTP server's ConnState hook. It counts the connections that are open but not yet
+// upgraded to WebSocket.
 func (g *Gateway) countHandshakes(_ net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
@@ -78,6 +82,7 @@ func (g *Gateway) countHandshakes(_ net.Conn, state http.ConnState) {
 		g.handshakeWG.Add(1)
 		g.numHandshakes.Add(1)
 	case http.StateClosed:
+		// An upgraded connection never reaches this state. Its HTTP handler releases the slot instead.
 		g.releaseHandshakeSlot()
 	}
 }
@@ -90,15 +95,17 @@ func (g *Gateway) releaseHandshakeSlot() {
 	g.handshakeWG.Done()
 }
 
-// handleUpgrade upgrades a request to a WebSocket session and passes the session to Serve. It returns without waiting
-// for the session to end.
+// handleUpgrade upgrades an HTTP request to a WebSocket session, and hands the session to Serve. It does not wait for
+// the session to end.
 func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 	// Close the connection after any response other than an upgrade, to free its handshake slot for a wrapper.
 	w.Header().Set("Connection", "close")
+
 	conn, _ := r.Context().Value(connContextKey{}).(net.Conn) // set by newHTTPServer for every connection
 	if sniffed, ok := conn.(*optionalTLSConn); ok {
 		tlsConn := sniffed.tlsConn.Load()
 		if tlsConn == nil {
+			// Only wrappers of the old Python version connect without TLS.
 			g.serveLegacyWrapper(w, r)
 			return
 		}
@@ -117,6 +124,7 @@ func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "too many sessions: try another node", http.StatusServiceUnavailable)
 		return
 	}
+
 	s := newSession(g, conn)
 	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{
 		CompressionMode: websocket.CompressionDisabled, OnPingReceived: s.shouldAnswerPing,
@@ -126,6 +134,7 @@ func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer g.releaseHandshakeSlot()
+
 	s.ws = ws
 	g.metrics.sessions.Inc()
 	select {
@@ -135,7 +144,8 @@ func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveLegacyWrapper serves a wrapper of the Python Saltpeter until the wrapper disconnects or the gateway stops.
+// serveLegacyWrapper serves a wrapper of Saltpeter's old Python version until the wrapper disconnects or the
+// gateway stops.
 func (g *Gateway) serveLegacyWrapper(w http.ResponseWriter, r *http.Request) {
 	// This must happen before releaseHandshakeSlot, because Serve waits for handshakeWG first and then for legacyWG.
 	g.legacyWG.Add(1)

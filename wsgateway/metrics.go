@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// metrics holds the Prometheus metrics of one gateway. They are updated even if they are not registered.
+// metrics holds the Prometheus metrics of one gateway. They are always updated, even if Config.Registerer is nil.
 type metrics struct {
 	registry          *prometheus.Registry // registered with Config.Registerer as a single collector
 	sessions          prometheus.Gauge

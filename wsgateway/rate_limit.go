@@ -5,13 +5,16 @@ import (
 	"time"
 )
 
-// requestCost is the extra charge to a session's rate limit for a message that needs a response from the leader. Such a
-// message is expensive, because the leader writes a Raft entry for it. The value is low enough that all requests of the
-// largest launch fit in Limits.Burst.
+// Each session has its own rate limit, so that one wrapper can't monopolize the node or the leader. Every message has a
+// cost in the units of Limits.Rate. When a session exceeds the limit, the gateway pauses before it handles the message.
+
+// requestCost is what a request to the leader costs against a session's rate limit, on top of the cost of its size. A
+// request is expensive, because it can make the leader commit a high-priority Raft entry. The value is low enough that
+// a wrapper can ask to start all its runs within Limits.Burst.
 const requestCost = 50
 
-// throttle charges the given cost to the session's rate limit, and sleeps if the limit is exceeded. The peer
-// experiences the sleep as backpressure.
+// throttle charges cost to the session's rate limit, and sleeps if the limit is exceeded. No messages are read during
+// the sleep, which slows the peer down.
 func (s *session) throttle(cost float64) error {
 	wait := s.limiter.reserve(time.Now(), cost, s.gateway.limits.Rate, s.gateway.limits.Burst)
 	if wait <= 0 {
@@ -26,35 +29,37 @@ func (s *session) throttle(cost float64) error {
 	}
 }
 
-// shouldAnswerPing reports whether to respond to a WebSocket ping. Pings above the rate limit are ignored, so that a
-// peer that does not read cannot force the gateway to write. Wrappers themselves send heartbeat messages instead of
-// pings.
-//
-// The WebSocket library calls this method on the goroutine that is reading.
+// shouldAnswerPing reports whether to respond to a WebSocket ping. The WebSocket library calls it on whichever
+// goroutine is reading from the connection.
 func (s *session) shouldAnswerPing(context.Context, []byte) bool {
 	select {
 	case <-s.done:
 		// During the closing handshake the writer goroutine reads, and it must not touch the reader's limiter.
 		return false
 	default:
+		// Ignore pings above the rate limit, or a peer that does not read could force the gateway to keep writing. This
+		// doesn't affect wrappers, which send heartbeat messages instead of pings.
 		const pingCost = 1
 		wait := s.limiter.reserve(time.Now(), pingCost, s.gateway.limits.Rate, s.gateway.limits.Burst)
 		return wait <= 0
 	}
 }
 
-// tokenBucket is a rate limiter whose balance may become negative.
+// tokenBucket is a rate limiter. A caller may take more tokens than the bucket holds, and must then wait until the
+// bucket has refilled to zero.
 type tokenBucket struct {
 	tokens    float64
 	updatedAt time.Time
 }
 
-// reserve subtracts cost from the bucket's balance, and returns the time until the balance is no longer negative.
+// reserve takes cost tokens from the bucket, and returns how long the caller must wait. The bucket refills by rate
+// tokens per second, and holds at most burst tokens.
 func (b *tokenBucket) reserve(now time.Time, cost, rate, burst float64) time.Duration {
 	elapsed := now.Sub(b.updatedAt).Seconds()
 	refilled := min(burst, b.tokens+elapsed*rate)
 	b.tokens = refilled - cost
 	b.updatedAt = now
+
 	if b.tokens >= 0 {
 		return 0
 	}

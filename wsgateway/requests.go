@@ -11,24 +11,27 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// This file handles the requests that a gateway forwards to the leader: hello, start, resume and locked.
+// This file handles the requests that a gateway forwards to the leader. They concern a target (one machine's part in a
+// run) and its grant (the permission to start the command, which only one wrapper gets):
+//   - "start" asks for the grant.
+//   - "resume" continues a target after the wrapper has reconnected.
+//   - "locked" reports that another run holds the job's lock.
 //
-// The session's reader goroutine makes these calls itself. A wrapper has nothing else to send until it gets the
-// response, the grant is in the outbox before the first update is read, and the requests of one session stay in order.
-// Standby wrappers are the exception: their start requests run concurrently (see standbyWrapperSession.runRequestAsync)
-// and may complete in any order. Each request times out after Limits.Ask, so the heartbeats queued behind it are still
-// answered in time.
+// The session's reader goroutine waits for the leader's response. This keeps requests in order, and queues a grant
+// before the first update is read. The wait is at most Limits.Ask, so heartbeats are still answered in time. Only a
+// standby wrapper, which serves many launches, has its start requests handled concurrently.
 
-// Limits on the fields of a wrapper's requests, and the pacing of those requests. Lengths are in bytes.
+// These constants limit the lengths of the fields in a wrapper's messages, in bytes.
 const (
-	// maxNameLen applies to the machine name, boot ID, host name and wrapper version.
+	// maxNameLen limits the length of the machine name, boot ID, host name and version that a wrapper sends.
 	maxNameLen   = 256
 	maxTokenLen  = 1024
 	maxTextLen   = 4 << 10
 	minSecretLen = 16
 	maxSecretLen = 64
-	// minRetryDelay is the shortest time that a wrapper waits before it repeats a request. Random jitter of up to the
-	// same amount is added, so that a fleet does not retry all at once.
+
+	// minRetryDelay is the shortest time that a wrapper waits before it repeats a request. The actual delay is random
+	// and up to twice as long, so that a fleet does not retry all at once.
 	minRetryDelay = 300 * time.Millisecond
 )
 
@@ -82,6 +85,8 @@ func (s *session) handleStartRequest(ctx context.Context, msg *wire.Message) err
 	if target == nil || wrapper == nil {
 		return newProtocolViolation("start without hello")
 	}
+
+	// Ask is the number of this request, starting at 1.
 	if msg.Ask == 0 {
 		return newMalformedMessageError("start without a number")
 	}
@@ -111,6 +116,7 @@ func (s *session) requestStartGrant(
 			return s.sendFinalRunRejection(target, "the machine's key is not accepted any more")
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
 	resp, err := s.gateway.cfg.Leader.Start(ctx, saltpeter.GrantRequest{
@@ -124,25 +130,29 @@ func (s *session) requestStartGrant(
 			"run", target.ref.Run, "target", target.ref.Target, "err", err)
 		return s.sendRetry(msg.Run, "no answer from the leader")
 	}
+
 	if resp.After > 0 {
+		// The job staggers its starts across machines, and it is not this machine's turn yet.
 		return s.send(&wire.Message{
 			Type:    wire.TypeRetry,
 			Run:     msg.Run,
 			Text:    "the job spreads its starts",
-			AfterMS: resp.After.Milliseconds() + 1,
+			AfterMS: resp.After.Milliseconds() + 1, // round up
 		})
 	}
+
 	if !resp.Granted {
 		s.mu.Lock()
 		alreadyStarted := target.seenKinds[saltpeter.UpdateStarted]
 		s.mu.Unlock()
-		// Don't reject a command that started under the grant of another request while this one was in flight.
+		// Another request may have got the grant while this one was in flight. Don't reject its running command.
 		if alreadyStarted {
 			return nil
 		}
 		s.gateway.metrics.requests.WithLabelValues("refused").Inc()
 		return s.sendFinalRunRejection(target, resp.Refusal)
 	}
+
 	s.gateway.metrics.requests.WithLabelValues("granted").Inc()
 	// A new grant is handled like a resume of a target whose command has not started yet.
 	granted := &saltpeter.ResumeResponse{State: saltpeter.Granted, Spec: resp.Spec, Kill: resp.Kill}
@@ -150,7 +160,7 @@ func (s *session) requestStartGrant(
 }
 
 // handleResume responds to a wrapper that has reconnected and wants to continue a run. The message contains the
-// wrapper's secret, which proves that this wrapper got permission to start. No hello message is needed first.
+// wrapper's secret, which proves that this wrapper got permission to start the command.
 func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	if msg.RunNum == 0 || len(msg.Secret) < minSecretLen || len(msg.Secret) > maxSecretLen {
 		return newMalformedMessageError("resume without run or secret")
@@ -159,6 +169,8 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	if err != nil {
 		return err
 	}
+
+	// The leader identifies a wrapper by its nonce, which is the hash of its secret.
 	nonce := saltpeter.Nonce(sha256.Sum256(msg.Secret))
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
@@ -166,7 +178,7 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	if err != nil {
 		s.gateway.log.Debug("no leader response to resume",
 			"run", target.ref.Run, "target", target.ref.Target, "err", err)
-		// The peer may be the grant holder, so allow it enough time to repeat the request.
+		// The peer may be a legitimate wrapper, so allow it enough time to repeat the request.
 		if err := s.resetAuthDeadline(); err != nil {
 			return err
 		}
@@ -208,15 +220,16 @@ func (s *session) respondToFailedResume(target *sessionTargetState, resp *saltpe
 	return s.sendFinalRunRejection(target, "another wrapper holds this target, or it can no longer start: "+state)
 }
 
-// recordAndSendStartGrant records that this session's wrapper has permission (the grant) to run the target's command.
-// It then notifies the wrapper. Before the command has started, it sends a "grant" message. After the start, it sends
-// the sequence number of the next expected update.
+// recordAndSendStartGrant records that this session's wrapper has permission (the grant) to run the target's command,
+// and tells the wrapper so.
 func (s *session) recordAndSendStartGrant(
 	target *sessionTargetState, nonce saltpeter.Nonce, requestNum uint32, resp *saltpeter.ResumeResponse,
 ) error {
+	// If the wrapper has reconnected, its older sessions give up the target.
 	for _, other := range s.gateway.registerTarget(target) {
 		other.session.releaseTargetToNewerSession(other, nonce)
 	}
+
 	// Record the grant and queue the response under one lock, so that a kill message can't overtake the response.
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -226,9 +239,11 @@ func (s *session) recordAndSendStartGrant(
 	pendingBytes := target.pendingBytes
 	dropped := target.setAuthorizedWrapper(nonce, resp.Next)
 	if countedAsReady && len(dropped) > 0 {
-		s.gateway.batcher.adjustPendingBatchSize(-len(dropped), -pendingBytes)
+		s.gateway.batcher.adjustReadyTotals(-len(dropped), -pendingBytes)
 	}
 	s.releaseUpdateQuota(dropped)
+
+	// If the command has not started, send the grant.
 	kill := resp.Kill || target.killCommitted
 	notStartedYet := resp.State == saltpeter.Granted && resp.Spec != nil
 	if notStartedYet {
@@ -243,6 +258,8 @@ func (s *session) recordAndSendStartGrant(
 			Next:  target.nextSeq,
 		})
 	}
+
+	// Otherwise tell the wrapper which update to continue with.
 	resumed := &wire.Message{
 		Type: wire.TypeResumed, Run: target.ordinal, State: resp.State.String(), Next: target.nextSeq,
 	}
@@ -255,20 +272,23 @@ func (s *session) recordAndSendStartGrant(
 	return nil
 }
 
-// handleJobLockConflict forwards a wrapper's report that another run holds the job's lock. The machine must already
-// have proved its identity.
+// handleJobLockConflict handles a wrapper's report that it can't start a command, because another run holds the job's
+// lock. It forwards the report to the leader.
 func (s *session) handleJobLockConflict(ctx context.Context, msg *wire.Message) error {
 	target, err := s.targetForMessage(msg)
 	if err != nil {
 		return err
 	}
 	wrapper := s.wrapperIdentityFor(target)
+
+	// The wrapper must have proved its machine's identity, and must not have the grant yet.
 	if !s.runsSent || target == nil || wrapper == nil || target.holdsGrant {
 		return newProtocolViolation("locked without hello, or after a grant")
 	}
 	if len(msg.Text) > maxTextLen {
 		return newMalformedMessageError("text is too long")
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
 	err = s.gateway.cfg.Leader.Lock(ctx, saltpeter.LockRefusal{Sight: wrapper.info, Ref: target.ref, Text: msg.Text})
@@ -280,7 +300,7 @@ func (s *session) handleJobLockConflict(ctx context.Context, msg *wire.Message) 
 	return s.send(&wire.Message{Type: wire.TypeAck, Run: msg.Run, Ended: true})
 }
 
-// sendRetry asks the wrapper to repeat its request after a short random delay, on this node or another.
+// sendRetry asks the wrapper to repeat its request after a short random delay. The wrapper may use any node.
 func (s *session) sendRetry(ordinal int, text string) error {
 	delay := minRetryDelay + rand.N(minRetryDelay)
 	return s.send(&wire.Message{Type: wire.TypeRetry, Run: ordinal, Text: text, AfterMS: delay.Milliseconds()})

@@ -14,30 +14,36 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
+// A machine proves its identity by signing its connection's handshake (the transcript) with its Salt key. This file
+// checks the signature against the public keys that the Salt masters have accepted for the machine.
+//
+// There are two kinds of failure. ErrIdentityRefused is final: the signature or the key is bad. ErrIdentityUnavailable
+// means that this node could not get the key, so the wrapper should try another node.
+
 const (
 	maxKeyPEMBytes = 64 << 10
-	maxKeyBits     = 16384 // larger keys would only waste CPU time
+	// maxKeyBits is the size of the largest RSA key that is accepted. Larger keys would only waste CPU time.
+	maxKeyBits = 16384
 )
 
-// SaltKeySource returns an iterator over the PEM public keys that Salt masters have accepted for a minion. Keys are
-// read only as the caller consumes them. The iterator may yield cached keys first, but must then also yield the keys
-// that are accepted now.
+// SaltKeySource returns an iterator over the public keys, in PEM format, that the Salt masters have accepted for a
+// machine. Keys are fetched only as needed. Cached keys may come first, but the current keys must follow.
 //
-// The iterator yields an error if a master does not respond, or if no master has accepted a key. Such an error is not
-// final, because another node may be able to get the key.
+// The iterator yields an error if a master does not respond, or if no master has accepted a key.
 type SaltKeySource func(ctx context.Context, machine string) iter.Seq2[[]byte, error]
 
 const (
-	// keyCacheTTL is how long a machine's last verified key may be used as a fallback while no Salt master responds.
+	// keyCacheTTL is how long the gateway remembers the key that last verified a machine's signature. The remembered
+	// key is used only while no Salt master responds.
 	keyCacheTTL   = time.Hour
 	maxCachedKeys = 50_000
 )
 
-// SaltKeyVerifier verifies proofs of kind wire.ProofSaltKey against the keys that Salt masters have accepted. One
-// matching key is enough. A proof is rejected only if all keys could be read and none matches.
+// SaltKeyVerifier verifies a machine's signature against the keys that the Salt masters have accepted for it. One
+// matching key is enough.
 //
-// While no master responds, SaltKeyVerifier uses the key that matched the machine's last valid proof. This lets standby
-// wrappers connect and start jobs during an outage of the masters.
+// While no master responds, it uses the key that matched last time. Wrappers can therefore connect and start jobs
+// during an outage of the masters.
 type SaltKeyVerifier struct {
 	read SaltKeySource
 
@@ -55,7 +61,7 @@ func NewSaltKeyVerifier(read SaltKeySource) *SaltKeyVerifier {
 	return &SaltKeyVerifier{read: read, cache: make(map[string]cachedKey)}
 }
 
-// Verify implements IdentityVerifier.
+// Verify returns nil if proof is a signature of transcript by one of the machine's accepted Salt keys.
 func (k *SaltKeyVerifier) Verify(
 	ctx context.Context, machine string, proof *wire.IdentityProof, transcript []byte,
 ) error {
@@ -144,7 +150,7 @@ func verifySignature(keyPEM, transcript, signature []byte) error {
 
 var errInvalidSaltKey = errors.New("not a public key in PEM")
 
-// parseSaltKey parses a PEM public key in either format that Salt versions write, PKIX or PKCS #1.
+// parseSaltKey parses a public key in PEM format. Depending on its version, Salt writes the key as PKIX or as PKCS #1.
 func parseSaltKey(keyPEM []byte) (*rsa.PublicKey, error) {
 	if len(keyPEM) > maxKeyPEMBytes {
 		return nil, fmt.Errorf("%w: %w: %d bytes", ErrIdentityUnavailable, errInvalidSaltKey, len(keyPEM))
@@ -153,6 +159,7 @@ func parseSaltKey(keyPEM []byte) (*rsa.PublicKey, error) {
 	if block == nil {
 		return nil, fmt.Errorf("%w: %w", ErrIdentityUnavailable, errInvalidSaltKey)
 	}
+
 	var parsed any
 	var err error
 	switch block.Type {
@@ -166,6 +173,7 @@ func parseSaltKey(keyPEM []byte) (*rsa.PublicKey, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w: %w", ErrIdentityUnavailable, errInvalidSaltKey, err)
 	}
+
 	key, ok := parsed.(*rsa.PublicKey)
 	if !ok {
 		return nil, fmt.Errorf("%w: the accepted key is a %T (allowed: RSA)", ErrIdentityRefused, parsed)

@@ -16,53 +16,58 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// maxUnauthenticatedBytes limits the size of a message until the peer has authenticated. A hello with token and proof
+// A session begins with a challenge from the gateway: random bytes that the wrapper signs to prove its machine's
+// identity. Until the wrapper has authenticated, it has a short deadline and may send only small messages.
+//
+// One goroutine, the reader, then reads and handles the wrapper's messages. It stops reading while too many of the
+// wrapper's updates (such as output) are waiting to be committed. A separate goroutine writes; see writer.go.
+
+// maxUnauthenticatedBytes limits the size of a message until the peer has authenticated. A wrapper's first message
 // is about 2 KiB.
 const maxUnauthenticatedBytes = 16 << 10
 
-// session is one wrapper's connection. Fields declared before mu belong to the reader goroutine, and fields declared
-// after it are guarded by mu. At most one writer goroutine runs at a time (see writer.go).
+// session is one wrapper's connection. The fields before mu belong to the goroutine that reads from the connection. mu
+// guards the fields that follow it.
 type session struct {
 	gateway *Gateway
 	ws      *websocket.Conn
-	// conn is the connection under ws. It is used to set deadlines, because a context per message would double the cost
-	// of the WebSocket library.
+	// conn is the network connection under ws. The session sets deadlines on it directly, because a context with a
+	// timeout would double the cost of each message.
 	conn net.Conn
 
 	challenge     [32]byte
-	wrapper       *wrapperIdentity       // nil until a hello has been verified
-	runsSent      bool                   // the gateway has responded to hello or wait with a runs message
-	helloRejected bool                   // no further hello is accepted on this connection
-	standby       *standbyWrapperSession // nil unless the peer is a standby wrapper
-	// authenticated is true once the peer has proved its identity or resumed as a grant holder. From then on, the read
-	// timeout counts from its last message.
+	wrapper       *wrapperIdentity       // nil until the wrapper's "hello" message has been verified
+	runsSent      bool                   // the gateway has accepted the opening message and responded with "runs"
+	helloRejected bool                   // the opening message was rejected, and may not be repeated
+	standby       *standbyWrapperSession // nil unless the peer is a standby wrapper, which waits for launches
+	// authenticated is true once the peer has proved its machine's identity, or has resumed a run with the right
+	// secret. From then on, the read timeout counts from its last message.
 	authenticated     bool
-	deadlineSetAt     time.Time
-	heartbeatInterval time.Duration // as announced by the peer
-	limiter           tokenBucket
-	failedResumes     int // resumes without the grant holder's secret
+	deadlineSetAt     time.Time     // when the read deadline was last extended
+	heartbeatInterval time.Duration // the time between the peer's heartbeats, as it announced
+	limiter           tokenBucket   // limits the rate of the peer's messages
+	failedResumes     int           // the number of resume requests that didn't have the right secret
 
 	done            chan struct{} // closed by shutdown
 	updatesReleased chan struct{} // capacity 1; signals that updates were committed or dropped
 
 	mu             sync.Mutex
-	targets        []*sessionTargetState // sorted by ordinal
-	outbox         [][]byte
-	lastBeat       uint64
-	beatDue        bool
-	urls           string // the gateway URLs that the peer has, or gets with the next heartbeat response
-	urlsDue        bool
-	writing        bool // a writer goroutine is running or about to start
-	closeErr       *closeError
-	unackedUpdates int
-	unackedBytes   int64
+	targets        []*sessionTargetState // the wrapper's runs, sorted by their number on this session
+	outbox         [][]byte              // encoded messages that are waiting to be written
+	lastBeat       uint64                // the number of the peer's latest heartbeat
+	beatDue        bool                  // the latest heartbeat still needs a response
+	urls           string                // the gateway URLs that the peer has, or is about to get
+	urlsDue        bool                  // the next heartbeat response must include urls
+	writing        bool                  // a writer goroutine is running or about to start
+	closeErr       *closeError           // why the session is closing, or nil if it isn't
+	unackedUpdates int                   // the number of updates that are waiting to be committed
+	unackedBytes   int64                 // the total size of those updates
 }
 
-// wrapperIdentity describes a wrapper in requests to the leader. The nonce field is the hash of the wrapper's secret,
-// and identifies the wrapper when it asks to start a command.
+// wrapperIdentity identifies a wrapper in requests to the leader.
 type wrapperIdentity struct {
 	info  saltpeter.WrapperInfo
-	nonce saltpeter.Nonce
+	nonce saltpeter.Nonce // the hash of a secret that only this wrapper knows
 }
 
 // matches reports whether other has the same launch, machine and nonce.
@@ -109,8 +114,8 @@ func (s *session) readLoop(ctx, readCtx context.Context) error {
 	}
 }
 
-// unregister removes the session and its targets from the gateway. Updates that are still pending get one more attempt
-// to reach the leader, and are dropped if that fails.
+// unregister removes the session and its targets from the gateway. Their pending updates get one more attempt to reach
+// the leader, and are dropped if that fails.
 func (s *session) unregister() {
 	s.mu.Lock()
 	targets := slices.Clone(s.targets)
@@ -133,8 +138,7 @@ func (s *session) verifiedMachineName() string {
 }
 
 // sendChallenge sends the connection's first message, which holds the random bytes that the wrapper must sign. It also
-// sets the session's initial limits on message size and rate. The peer must then authenticate within the timeout
-// Limits.Hello.
+// applies the limits for a peer that has not authenticated yet.
 func (s *session) sendChallenge() error {
 	s.ws.SetReadLimit(maxUnauthenticatedBytes)
 	_, _ = rand.Read(s.challenge[:]) // never fails
@@ -153,7 +157,7 @@ func (s *session) sendChallenge() error {
 	})
 }
 
-// resetAuthDeadline restarts the time that the peer has to authenticate. It does nothing if the peer is already
+// resetAuthDeadline gives the peer the full time to authenticate, starting now. It does nothing if the peer is already
 // authenticated.
 func (s *session) resetAuthDeadline() error {
 	if s.authenticated {
@@ -171,13 +175,15 @@ func (s *session) markAuthenticated() {
 	s.ws.SetReadLimit(wire.MaxBytesToGateway)
 }
 
-// waitUntilReadyToRead blocks while the session has too many uncommitted updates, and then extends the read deadline.
+// waitUntilReadyToRead blocks while too many of the session's updates are waiting to be committed. It then extends the
+// read deadline.
 func (s *session) waitUntilReadyToRead() error {
 	if s.hasTooManyUnackedUpdates() {
 		if err := s.waitForFewerUnackedUpdates(); err != nil {
 			return err
 		}
 	}
+
 	now := time.Now()
 	idleTimeout := max(s.gateway.limits.Idle, 3*s.heartbeatInterval)
 	// Setting a deadline costs a timer operation, so do it only after a quarter of the timeout has passed.
@@ -232,6 +238,7 @@ func (s *session) readMessage(ctx, readCtx context.Context) error {
 	if err := s.throttle(cost); err != nil {
 		return err
 	}
+
 	if kind == websocket.MessageBinary {
 		return s.handleOutputFrame(ctx, buf.Bytes())
 	}

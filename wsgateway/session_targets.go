@@ -9,9 +9,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// findOrAddTarget returns the session's state for a target, creating it if necessary. Messages on this session refer to
-// the target by a small number, its ordinal. It is an error to reuse an ordinal for another target, or to give one
-// target two ordinals.
+// This file maintains a session's list of targets. A target is one machine's part in a run. Messages refer to it by its
+// ordinal, a small number that is valid only on this session.
+//
+// An ordinary wrapper serves one launch, and gets all its targets at the start. A standby wrapper stays connected for
+// many launches, so its session keeps adding targets and removing obsolete ones.
+
+// findOrAddTarget returns the session's state for the target ref, and creates the state if necessary. ordinal is the
+// number by which messages on this session refer to the target.
 func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*sessionTargetState, error) {
 	s.mu.Lock()
 	pruned := s.pruneObsoleteTargets(ordinal, ref)
@@ -19,6 +24,7 @@ func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*sessio
 	for _, target := range pruned {
 		s.gateway.unregisterTarget(target)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	tooManyRuns := ordinal >= s.gateway.limits.Runs
@@ -29,6 +35,7 @@ func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*sessio
 	if tooManyRuns {
 		return nil, newProtocolViolation("too many runs on one session")
 	}
+
 	for _, target := range s.targets {
 		// An ordinal must not be reused for another target, and a target must not have two ordinals.
 		sameOrdinal := target.ordinal == ordinal
@@ -37,6 +44,7 @@ func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*sessio
 			return nil, newProtocolViolation("run number is already in use")
 		}
 	}
+
 	index, found := s.targetIndexByOrdinal(ordinal)
 	if !found {
 		s.targets = slices.Insert(s.targets, index, &sessionTargetState{session: s, ordinal: ordinal, ref: ref})
@@ -44,21 +52,18 @@ func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*sessio
 	return s.targets[index], nil
 }
 
-// pruneObsoleteTargets removes and returns the obsolete targets of a standby wrapper's session. Call it with s.mu held,
-// before adding a new target. The arguments are the new target's session number and reference.
-//
-// These targets are obsolete:
-//   - finished targets
-//   - targets that were rejected long ago
-//   - an older entry for the new target, unless that entry has permission to run
+// pruneObsoleteTargets removes and returns the targets that a standby wrapper's session no longer needs. ordinal and
+// ref identify the target that is about to be added. The caller must hold s.mu.
 func (s *session) pruneObsoleteTargets(ordinal int, ref saltpeter.TargetRef) (pruned []*sessionTargetState) {
 	if s.standby == nil {
 		return nil
 	}
+
+	// Filter s.targets in place.
 	kept := s.targets[:0]
 	for _, target := range s.targets {
 		finished := target.finished && !target.ackDue && !target.queued && len(target.pending) == 0
-		// The run was sent to the wrapper again after the wrapper had given up on it.
+		// The wrapper gave up on this target before it got permission to start, and has now received it again.
 		relaunched := target.ref == ref && target.ordinal < ordinal && !target.holdsGrant
 		rejectedLongAgo := !target.rejectedAt.IsZero() && time.Since(target.rejectedAt) > rejectedRunTTL
 		if finished || relaunched || rejectedLongAgo {
@@ -72,8 +77,8 @@ func (s *session) pruneObsoleteTargets(ordinal int, ref saltpeter.TargetRef) (pr
 	return pruned
 }
 
-// targetByOrdinal returns the target that has the given number on this session, or nil. The reader goroutine can
-// call it without s.mu, because no other goroutine modifies s.targets.
+// targetByOrdinal returns the target that has the given number on this session, or nil. The session's reader goroutine
+// may call it without holding s.mu, because no other goroutine modifies s.targets.
 func (s *session) targetByOrdinal(ordinal int) *sessionTargetState {
 	if index, found := s.targetIndexByOrdinal(ordinal); found {
 		return s.targets[index]
@@ -81,23 +86,23 @@ func (s *session) targetByOrdinal(ordinal int) *sessionTargetState {
 	return nil
 }
 
-// targetIndexByOrdinal looks up a target by its number on this session (its ordinal). It returns the index in
-// s.targets where the target is or would be inserted, and whether the target is there.
+// targetIndexByOrdinal searches s.targets for the target with the given number. It returns the target's index, or the
+// index at which to insert it if it is not found.
 func (s *session) targetIndexByOrdinal(ordinal int) (index int, found bool) {
 	return slices.BinarySearchFunc(s.targets, ordinal, func(target *sessionTargetState, ordinal int) int {
 		return cmp.Compare(target.ordinal, ordinal)
 	})
 }
 
-// targetForMessage returns the target that a "start" or "locked" message refers to, or nil if there is none.
-//
-// An ordinary wrapper refers to a known target by its number on this session. A standby (pre-started) wrapper
-// identifies the target in full. If that target is new, it is added to the session.
+// targetForMessage returns the target that a "start" or "locked" message refers to, or nil if there is none. A standby
+// wrapper's message may refer to a new target, which is then added to the session.
 func (s *session) targetForMessage(msg *wire.Message) (*sessionTargetState, error) {
 	standby := s.standby
 	if standby == nil || msg.RunNum == 0 {
 		return s.targetByOrdinal(msg.Run), nil
 	}
+
+	// A standby wrapper describes the target in full, because the session may not know it yet.
 	launch, err := saltpeter.ParseLaunchID(msg.Launch)
 	if err != nil || len(msg.Nonce) != len(saltpeter.Nonce{}) || len(msg.Text) > maxTextLen {
 		return nil, newMalformedMessageError("ask message has no valid launch or nonce")
@@ -125,28 +130,24 @@ func (s *session) targetForMessage(msg *wire.Message) (*sessionTargetState, erro
 	return target, nil
 }
 
-// wrapperIdentityFor returns the identity that the wrapper uses for the given target, or nil if there is none. Requests
-// to the leader include this identity.
-//
-// Most wrappers have a single identity, from their opening (hello) message. A standby wrapper has one per target, and
-// so does a wrapper that resumed a run.
+// wrapperIdentityFor returns the identity with which the wrapper makes requests about the given target, or nil
+// if it has none.
 func (s *session) wrapperIdentityFor(target *sessionTargetState) *wrapperIdentity {
 	switch {
 	case target == nil:
 		return nil
 	case target.requester != nil && (s.standby != nil || target.holdsGrant):
+		// A standby wrapper has one identity per target, and so does a wrapper that has resumed a run.
 		return target.requester
 	case s.runsSent:
+		// Other wrappers have a single identity, from their "hello" message.
 		return s.wrapper
 	}
 	return nil
 }
 
-// releaseTargetToNewerSession detaches a target from this session after the wrapper has reconnected on a newer session.
-// If this was the session's last target with permission to run, the session is closed.
-//
-// The nonce identifies the reconnected wrapper. The target is detached only if its permission to run belongs to that
-// wrapper.
+// releaseTargetToNewerSession gives up a target because its wrapper has reconnected on a newer session. nonce
+// identifies that wrapper. If a different wrapper has permission to run the target, nothing changes.
 func (s *session) releaseTargetToNewerSession(target *sessionTargetState, nonce saltpeter.Nonce) {
 	s.mu.Lock()
 	if !target.holdsGrant || target.nonce != nonce {
@@ -157,8 +158,9 @@ func (s *session) releaseTargetToNewerSession(target *sessionTargetState, nonce 
 	target.superseded = true
 	holdsOtherGrants := slices.ContainsFunc(s.targets, func(other *sessionTargetState) bool { return other.holdsGrant })
 	s.mu.Unlock()
+
 	s.gateway.unregisterTarget(target)
 	if !holdsOtherGrants {
-		s.shutdown(errSuperseded)
+		s.shutdown(errSuperseded) // this session has nothing left to report
 	}
 }

@@ -10,7 +10,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// StandbyRegistry tracks the standby wrappers that are connected to this node.
+// A standby wrapper is started before there is anything to run, so that jobs on its machine start without delay. It
+// authenticates with a "wait" message, and stays connected. The gateway then sends it each launch (a list of runs to
+// start). The wrapper must still ask for permission to start each command.
+
+// StandbyRegistry tracks the standby wrappers that are connected to this node. A standby wrapper is started in advance,
+// and waits for jobs to run.
 type StandbyRegistry interface {
 	// Wanted reports whether standby wrappers are enabled.
 	Wanted() bool
@@ -18,11 +23,12 @@ type StandbyRegistry interface {
 	Stay() bool
 	// Came is called when a standby wrapper has proved its identity and is ready for launches.
 	Came(w StandbyWrapper)
-	// Gone is called when a standby wrapper stops accepting launches. It always follows the call to Came for w.
+	// Gone is called when a standby wrapper stops accepting launches. It is called only after Came was called for
+	// the same wrapper.
 	Gone(w StandbyWrapper)
 }
 
-// StandbyWrapper is a connected standby wrapper, which waits for launches.
+// StandbyWrapper is a wrapper that was started in advance, and is now connected and waiting for jobs to run.
 type StandbyWrapper interface {
 	// Sight returns the information that the wrapper sent about itself.
 	Sight() saltpeter.StandbyInfo
@@ -32,35 +38,42 @@ type StandbyWrapper interface {
 }
 
 const (
+	// maxPlaceLen limits the length of wire.Message.Place, in bytes.
 	maxPlaceLen = 4096
-	// maxStandbySilence is how long a standby wrapper may be silent and still receive launches. After that, its machine
-	// may have stopped.
+	// maxStandbySilence is how long a standby wrapper may be silent and still receive launches. A longer silence
+	// suggests that its machine is down.
 	maxStandbySilence = 10 * time.Second
 	// maxStandbyRequests limits the concurrent requests of one standby wrapper.
 	maxStandbyRequests = 256
-	// rejectedRunTTL is how long a session remembers a rejected run. During this time, the wrapper can still report the
-	// command as not started.
+	// rejectedRunTTL is how long a session remembers a run that the wrapper was not allowed to start. During this time,
+	// the wrapper can still report that it did not start the command.
 	rejectedRunTTL = time.Minute
 )
 
-// standbyWrapperSession is the additional state of a session with a standby wrapper. It is nil for a session that
-// serves a single launch.
+// standbyWrapperSession holds the extra state of a session with a standby wrapper, which stays connected and serves
+// many launches.
 type standbyWrapperSession struct {
-	session    *session
-	info       saltpeter.StandbyInfo
+	session *session
+	info    saltpeter.StandbyInfo
+	// proof is the machine's signature of transcript. Both are kept so that the machine's key can be checked again.
 	proof      *wire.IdentityProof
 	transcript []byte
 
-	nextOrdinal     int           // all lower ordinals have been used; owned by the reader
-	keyCheckedAt    time.Time     // start of the last periodic key check; owned by the reader
-	checkingKey     atomic.Bool   // a periodic key check is in progress
-	keyCheckFailed  atomic.Bool   // the last key check failed, so the next one is due sooner
-	keyRevoked      atomic.Bool   // the key is no longer accepted, so no commands may start
-	keyFingerprint  atomic.Value  // string; the key's fingerprint at the last successful check
+	// nextOrdinal is one more than the highest number that the wrapper has given a run. Only the session's reader
+	// goroutine uses it.
+	nextOrdinal int
+
+	// These fields track whether Salt still accepts the machine's key; see standby_key.go.
+	keyCheckedAt   time.Time    // when the last periodic check began; used only by the reader goroutine
+	checkingKey    atomic.Bool  // a periodic key check is in progress
+	keyCheckFailed atomic.Bool  // the last key check failed, so the next one is due sooner
+	keyRevoked     atomic.Bool  // the key is no longer accepted, so no commands may start
+	keyFingerprint atomic.Value // holds the key's fingerprint (a string) at the last successful check
+
 	lastSeen        atomic.Int64  // time of the last message, in nanoseconds since startedAt
 	startedAt       time.Time     // when the wait message arrived
-	acceptsLaunches bool          // the wrapper is registered with Config.Waiters; owned by the reader
-	unrequestedRuns atomic.Int32  // runs sent to the wrapper for which it has not requested a grant yet
+	acceptsLaunches bool          // the wrapper is registered with Config.Waiters; used only by the reader goroutine
+	unrequestedRuns atomic.Int32  // the number of runs that the wrapper has received but not yet asked to start
 	requestSlots    chan struct{} // one slot per request in flight
 	requests        sync.WaitGroup
 }
@@ -156,14 +169,15 @@ func parseStandbyInfo(msg *wire.Message) (*saltpeter.StandbyInfo, error) {
 	}, nil
 }
 
-// Sight implements StandbyWrapper.
+// Sight returns the information that the wrapper sent about itself.
 func (sb *standbyWrapperSession) Sight() saltpeter.StandbyInfo { return sb.info }
 
-// Launch implements StandbyWrapper.
+// Launch sends the runs of a launch to the wrapper. It returns false if they were not sent.
 func (sb *standbyWrapperSession) Launch(id saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool {
 	if sb.keyRevoked.Load() || sb.timeSinceLastMessage() > maxStandbySilence {
 		return false
 	}
+
 	s := sb.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -176,14 +190,14 @@ func (sb *standbyWrapperSession) Launch(id saltpeter.LaunchID, runs []saltpeter.
 	if s.isClosing() || activeRuns > s.gateway.limits.Waiting {
 		return false
 	}
+
 	sb.unrequestedRuns.Add(int32(len(runs)))
 	err := s.sendLocked(&wire.Message{Type: wire.TypeLaunch, Launch: id.String(), Runs: toRunAssignments(runs)})
 	s.shutdownOnError(err)
 	return err == nil
 }
 
-// stopAcceptingLaunches unregisters the standby wrapper, so that it is sent no more launches. The gateway confirms the
-// stop to the wrapper only after this call, so no launch can arrive after the confirmation.
+// stopAcceptingLaunches unregisters the standby wrapper, so that it is sent no more launches.
 func (sb *standbyWrapperSession) stopAcceptingLaunches() {
 	if sb.acceptsLaunches {
 		sb.acceptsLaunches = false
@@ -191,7 +205,8 @@ func (sb *standbyWrapperSession) stopAcceptingLaunches() {
 	}
 }
 
-// stop unregisters the wrapper and waits for its outstanding requests. The caller must cancel their context first.
+// stop unregisters the wrapper and waits for its requests to finish. The caller must first cancel the context of
+// those requests.
 func (sb *standbyWrapperSession) stop() {
 	sb.stopAcceptingLaunches()
 	sb.requests.Wait()
@@ -217,14 +232,15 @@ func (sb *standbyWrapperSession) rateLimitCost(msg *wire.Message) float64 {
 	return requestCost
 }
 
-// runRequestAsync runs a request to the leader in a new goroutine, so that a standby wrapper can have several in
-// progress. With a nil receiver (an ordinary wrapper), it runs the request synchronously and returns its error.
+// runRequestAsync calls doRequest in a new goroutine, so that a standby wrapper can have several requests in progress.
+// It blocks while there are too many. If doRequest returns a *closeError, the session is closed.
 func (sb *standbyWrapperSession) runRequestAsync(ctx context.Context, doRequest func(context.Context) error) error {
 	select {
 	case sb.requestSlots <- struct{}{}:
 	case <-sb.session.done:
 		return errPeerClosed
 	}
+
 	sb.requests.Go(func() {
 		defer func() { <-sb.requestSlots }()
 		if err := doRequest(ctx); err != nil {

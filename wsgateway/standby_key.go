@@ -7,11 +7,15 @@ import (
 	"time"
 )
 
+// A standby wrapper proves its machine's identity once, and may then stay connected for a long time. If an operator
+// removes the machine's key from Salt, the wrapper must stop starting commands. The gateway therefore verifies the
+// original proof again: periodically, and before a start if the key's fingerprint has changed.
+
 // keyRetryDelay is the time until a machine's key is checked again after a failed check.
 const keyRetryDelay = time.Minute
 
-// recheckKeyIfDue periodically checks in the background that the machine's key is still accepted, so that a machine
-// with a revoked key gets no more launches. sb may be nil.
+// recheckKeyIfDue starts a background check that the machine's key is still accepted, if it is time for one. A machine
+// whose key has been revoked gets no more launches.
 func (sb *standbyWrapperSession) recheckKeyIfDue(ctx context.Context) error {
 	if !sb.acceptsLaunches || sb.checkingKey.Load() {
 		return nil
@@ -30,8 +34,8 @@ func (sb *standbyWrapperSession) recheckKeyIfDue(ctx context.Context) error {
 	})
 }
 
-// isKeyStillAccepted reports whether the machine's key is still accepted. A standby wrapper may start commands only
-// with an accepted key. A positive result is reused until the key's fingerprint changes. A nil receiver returns true.
+// isKeyStillAccepted reports whether Salt still accepts the machine's key. If not, the standby wrapper must not start
+// any more commands.
 func (sb *standbyWrapperSession) isKeyStillAccepted(ctx context.Context) (bool, error) {
 	// The last successful check stays valid until the key's fingerprint changes.
 	if !sb.keyRevoked.Load() && sb.keyFingerprint.Load() == sb.currentKeyFingerprint() {
@@ -41,15 +45,15 @@ func (sb *standbyWrapperSession) isKeyStillAccepted(ctx context.Context) (bool, 
 	return !sb.keyRevoked.Load(), err
 }
 
-// recheckKey verifies the wrapper's identity proof against the machine's current key. If the key is no longer accepted,
-// the wrapper may start no more commands. If in addition no command is running, recheckKey returns an error that closes
-// the session.
+// recheckKey checks that Salt still accepts the key with which the wrapper proved its identity, and records the result.
+// It returns an error only if the session must be closed.
 func (sb *standbyWrapperSession) recheckKey(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, sb.session.gateway.limits.Ask)
 	defer cancel()
 	fingerprint := sb.currentKeyFingerprint()
 	err := sb.session.gateway.cfg.Identity.Verify(ctx, sb.info.Machine, sb.proof, sb.transcript)
 	sb.keyCheckFailed.Store(err != nil)
+
 	switch {
 	case err == nil:
 		sb.keyFingerprint.Store(fingerprint)
@@ -60,11 +64,13 @@ func (sb *standbyWrapperSession) recheckKey(ctx context.Context) error {
 			sb.session.gateway.log.Warn("machine's key is not accepted any more",
 				"machine", sb.info.Machine, "err", err)
 		}
+
+		// Keep the session open until its running commands have reported their results.
 		if !sb.session.hasRunningCommand() {
 			return newProtocolViolation("the machine's key is not accepted any more")
 		}
 	}
-	// An unreachable master does not mean that the key was revoked.
+	// Any other error, such as an unreachable master, does not mean that the key was revoked.
 	return nil
 }
 
@@ -76,8 +82,8 @@ func (sb *standbyWrapperSession) currentKeyFingerprint() string {
 	return sb.session.gateway.cfg.KeyMark(sb.info.Machine)
 }
 
-// hasRunningCommand reports whether the session's wrapper may still be running a command: it has permission to start
-// one, and no final result has been committed.
+// hasRunningCommand reports whether the session's wrapper may still be running a command. That is the case from when it
+// gets permission to start until the command's result is committed.
 func (s *session) hasRunningCommand() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,9 +7,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
+// A wrapper reports on its command in updates, which must reach the cluster in order and exactly once. Output and the
+// result have consecutive sequence numbers. Other updates, such as "started", are unnumbered.
+//
+// An accepted update is first pending, then in flight to the leader, and finally committed. The gateway then sends an
+// ack. If an update is missing, the gateway sends a resend request (an "expect" message).
+
 // sessionTargetState is a session's state for one target (one machine's part in a job run). It holds the wrapper's
-// uncommitted updates and tracks how many have been committed. The session's mutex guards all fields declared after
-// ref.
+// updates until they are committed. session.mu guards all fields declared after ref.
 type sessionTargetState struct {
 	session *session
 	ordinal int // the run's number on this session; see wire.Message.Run
@@ -19,42 +24,43 @@ type sessionTargetState struct {
 	// resumed the run.
 	requester *wrapperIdentity
 
-	nonce        saltpeter.Nonce
-	holdsGrant   bool // the wrapper received the grant or resumed on this session
-	superseded   bool // the grant holder has a newer session on this node, or the leader rejected its updates
-	sessionEnded bool
-	finished     bool // the final update is in the replicated state
+	nonce        saltpeter.Nonce // identifies the wrapper to the leader
+	holdsGrant   bool            // the wrapper got permission to start (the grant), or resumed the run, on this session
+	superseded   bool            // updates are ignored: the wrapper has a newer session, or the leader rejected them
+	sessionEnded bool            // the wrapper has disconnected
+	finished     bool            // the final update is in the replicated state
 
 	// nextSeq is the sequence number that the next numbered update must have.
 	nextSeq uint64
-	// pending holds the updates that wait for a Report call, in order.
+	// pending holds the updates that are waiting to be sent to the leader, in order.
 	pending      []saltpeter.Update
 	pendingBytes int64
-	// inFlight holds the updates in the current Report call. They precede all pending updates.
+	// inFlight holds the updates that are being sent to the leader. They precede all pending updates.
 	inFlight []saltpeter.Update
-	// queued is true while the target is in the batcher's queue or in a Report call.
+	// queued is true while the target is in the batcher's queue or has updates in flight.
 	queued bool
 	// seenKinds records which kinds of unnumbered update have arrived on this session.
 	seenKinds [saltpeter.UpdateSoftTimeout + 1]bool
-	// hasGap is true while the wrapper has yet to resend its updates starting at nextSeq.
+	// hasGap is true while the gateway is waiting for the wrapper to resend its updates, starting at nextSeq.
 	hasGap bool
-	// pausedUntil is the time until which numbered updates are dropped, because the leader deferred them.
+	// pausedUntil is set when the leader can't take more output for now. Numbered updates are dropped until then.
 	pausedUntil time.Time
-	expectDue   bool
+	expectDue   bool // the writer must send a resend request
 
-	committedNext  uint64 // the next sequence number that the replicated state expects
-	started, ended bool   // copied from the leader's latest response
-	ackDue         bool
+	// These fields make up the next ack. They come from the leader's latest response.
+	committedNext  uint64 // all updates numbered below this one are committed
+	started, ended bool   // whether the command's start and its end are committed
+	ackDue         bool   // the writer must send an ack
 
 	rejectedAt time.Time // when the wrapper's grant request was rejected, or zero if it was not
 
-	killCommitted bool
-	killSent      bool
-	killGrace     time.Duration
+	killCommitted bool          // the cluster has decided to kill the command
+	killSent      bool          // the kill request has been queued for the wrapper
+	killGrace     time.Duration // the time between SIGTERM and SIGKILL, or 0 to use the job's setting
 }
 
-// deferredOutputDelay is the pause after the leader answers a target's updates with "send later". During the pause, the
-// gateway does not forward the target's output or result, even if the wrapper resends them.
+// deferredOutputDelay is how long the gateway stops forwarding a target's output and result, after the leader has said
+// that it can't take them for now.
 const deferredOutputDelay = time.Second
 
 func (t *sessionTargetState) isOutputPaused() bool {
@@ -64,7 +70,7 @@ func (t *sessionTargetState) isOutputPaused() bool {
 // maxUpdateSize is the largest value that updateSize can return.
 const maxUpdateSize = wire.MaxOutput + maxTextLen + updateOverhead
 
-// The bytes that each update and each report add to a log entry for numbers and keys, on top of their data.
+// These constants estimate how many bytes an update and a report need in a Raft log entry, apart from their data.
 const (
 	updateOverhead = 24
 	reportOverhead = 64
@@ -78,7 +84,8 @@ func hasSequenceNumber(kind saltpeter.UpdateKind) bool {
 	return kind == saltpeter.UpdateOutput || kind == saltpeter.UpdateSkip || kind == saltpeter.UpdateResult
 }
 
-// nextSeqAfterUpdate returns the sequence number that follows update.
+// nextSeqAfterUpdate returns the sequence number that follows update. Most updates use one number, but an update that
+// reports skipped output can cover several.
 func nextSeqAfterUpdate(update *saltpeter.Update) uint64 { return update.Seq + max(update.Covers, 1) }
 
 // acceptUpdateIfInSequence reports whether an update should be forwarded to the leader. An accepted update is recorded,
@@ -127,14 +134,16 @@ func (t *sessionTargetState) acceptUpdateIfInSequence(update *saltpeter.Update) 
 }
 
 // setAuthorizedWrapper records that the wrapper with the given nonce has permission to run the target. expectedSeq is
-// the next sequence number that the cluster expects. The wrapper will resend all updates from that number on, so the
-// pending updates are dropped and returned.
+// the sequence number that the cluster expects next, or 0 for a new permission.
+//
+// It drops and returns the pending updates, because the wrapper will resend them.
 func (t *sessionTargetState) setAuthorizedWrapper(
 	nonce saltpeter.Nonce, expectedSeq uint64,
 ) (dropped []saltpeter.Update) {
 	if t.holdsGrant && t.nonce == nonce && expectedSeq == 0 {
 		return nil // a repeated grant on the session that already holds it
 	}
+
 	dropped = t.dropPendingUpdates()
 	t.nonce = nonce
 	t.holdsGrant = true
@@ -146,21 +155,23 @@ func (t *sessionTargetState) setAuthorizedWrapper(
 	return dropped
 }
 
-// applyReportResponse updates the target with the leader's response to a Report call. The response can make pending
-// updates useless, for example if the target has ended or the wrapper must resend. Those updates are dropped and
-// returned.
+// applyReportResponse records the leader's response to the updates that were in flight. It drops and returns any
+// pending updates that are now useless, for example because the target has ended.
 func (t *sessionTargetState) applyReportResponse(resp *saltpeter.ReportResponse) (dropped []saltpeter.Update) {
-	var sentNext uint64
+	// nextAfterSent is the sequence number that the leader expects next if it accepted everything that was sent.
+	var nextAfterSent uint64
 	for i := range t.inFlight {
 		if hasSequenceNumber(t.inFlight[i].Kind) {
-			sentNext = nextSeqAfterUpdate(&t.inFlight[i])
+			nextAfterSent = nextSeqAfterUpdate(&t.inFlight[i])
 		}
 	}
 	t.inFlight = nil
+
 	if resp.Refused != "" {
 		t.holdsGrant = false
 		return t.dropPendingUpdates()
 	}
+
 	t.committedNext = resp.Next
 	t.started = resp.Started
 	t.ended = resp.Done
@@ -170,9 +181,9 @@ func (t *sessionTargetState) applyReportResponse(resp *saltpeter.ReportResponse)
 	case resp.Done:
 		t.finished = true
 		dropped = t.dropPendingUpdates()
-	case resp.Next < sentNext || resp.Later:
-		// The leader accepted only some of the updates, so the pending ones would leave a gap. If the leader deferred
-		// the rest, expect is not sent until the next heartbeat.
+	case resp.Next < nextAfterSent || resp.Later:
+		// The leader accepted only some of the updates, so the pending ones would leave a gap. The wrapper must resend.
+		// If the leader said "later", the resend request waits for the first heartbeat after a pause.
 		dropped = t.dropSequencedUpdates()
 		t.nextSeq = resp.Next
 		t.hasGap = true
@@ -181,13 +192,13 @@ func (t *sessionTargetState) applyReportResponse(resp *saltpeter.ReportResponse)
 			t.pausedUntil = time.Now().Add(deferredOutputDelay)
 		}
 	case resp.Next > t.nextSeq:
-		t.nextSeq = resp.Next // another session of this grant holder got further
+		t.nextSeq = resp.Next // the wrapper has delivered more updates through another session
 	}
 	return dropped
 }
 
-// dropSequencedUpdates drops and returns the pending updates that have a sequence number, because the wrapper can be
-// asked to resend those. Unnumbered updates stay pending.
+// dropSequencedUpdates drops and returns the pending updates that have a sequence number. The wrapper can be asked to
+// resend those. Unnumbered updates stay pending.
 func (t *sessionTargetState) dropSequencedUpdates() (dropped []saltpeter.Update) {
 	for _, update := range t.dropPendingUpdates() {
 		if hasSequenceNumber(update.Kind) {
@@ -206,7 +217,8 @@ func (t *sessionTargetState) dropPendingUpdates() []saltpeter.Update {
 	return dropped
 }
 
-// requeueInFlight moves the updates of a failed Report call back to the front of the pending updates.
+// requeueInFlight moves the updates that were in flight back to the front of the pending updates. It is called when
+// sending them to the leader has failed.
 func (t *sessionTargetState) requeueInFlight() {
 	for i := range t.inFlight {
 		t.pendingBytes += updateSize(&t.inFlight[i])

@@ -10,6 +10,9 @@ import (
 	"sync/atomic"
 )
 
+// Current wrappers connect with TLS. Wrappers of Saltpeter's old Python version use the same port without it. This file
+// tells the two apart by the first byte that the client sends.
+
 // tlsHandshakeByte is the first byte that a client sends on a TLS connection.
 const tlsHandshakeByte = 0x16
 
@@ -27,19 +30,19 @@ func (l *optionalTLSListener) Accept() (net.Conn, error) {
 	return &optionalTLSConn{Conn: c, tlsConfig: l.tlsConfig}, nil
 }
 
-// optionalTLSConn is a connection that detects from its first byte whether the client uses TLS. It waits for that byte
-// in the first Read or Write rather than in Accept, so a silent client does not block other clients.
+// optionalTLSConn is a connection that detects from its first byte whether the client uses TLS. The detection happens
+// in the first Read or Write. Doing it in Accept would let a silent client block all others.
 type optionalTLSConn struct {
 	net.Conn  // the raw connection
 	tlsConfig *tls.Config
 	sniffOnce sync.Once
 	sniffErr  error
-	inner     net.Conn // used for reads and writes once the first byte has arrived
-	tlsConn   atomic.Pointer[tls.Conn]
+	inner     net.Conn                 // used for reads and writes once the first byte has arrived
+	tlsConn   atomic.Pointer[tls.Conn] // nil unless the client is known to use TLS
 }
 
-// detectTLS reads the first byte, and sets c.inner to a TLS or plaintext connection accordingly. Later calls return the
-// result of the first call.
+// detectTLS reads the connection's first byte, and sets up TLS if the client has begun a TLS handshake. Later calls
+// return the result of the first call.
 func (c *optionalTLSConn) detectTLS() error {
 	c.sniffOnce.Do(func() {
 		first := make([]byte, 1)

@@ -11,8 +11,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// Upper bounds on the numbers that a wrapper sends. They prevent overflow, and keep out exit codes that the replicated
-// state cannot store.
+// A wrapper reports on its command in updates, such as the start, a chunk of output or the result. This file validates
+// each update and adds it to the pending updates of its target (one machine's part in a run). The batcher sends them to
+// the leader. Once the leader has committed them, the wrapper gets an acknowledgment.
+//
+// Until then, an update counts against two memory quotas: one for its session, and one that all sessions share.
+
+// These are the largest exit code and signal number that a wrapper may report. The replicated state cannot
+// store larger ones.
 const (
 	maxExitCode = 255
 	maxSignal   = 127
@@ -44,6 +50,7 @@ func (s *session) handleJSONUpdate(ctx context.Context, msg *wire.Message) error
 	if !validCode || !validSignal || len(msg.Text) > maxTextLen || msg.Seq > saltpeter.MaxSeq {
 		return newMalformedMessageError("a number or text is out of its range")
 	}
+
 	update := saltpeter.Update{AtMillis: msg.AtMillis, Text: msg.Text}
 	switch msg.Type {
 	case wire.TypeStarted:
@@ -77,6 +84,7 @@ func (s *session) handleJSONUpdate(ctx context.Context, msg *wire.Message) error
 	return s.handleUpdate(ctx, msg.Run, &update)
 }
 
+// endCauses maps the values of wire.Message.Cause to their form in the replicated state.
 var endCauses = map[string]saltpeter.EndCause{
 	"":                saltpeter.EndExit,
 	wire.CauseExit:    saltpeter.EndExit,
@@ -84,8 +92,8 @@ var endCauses = map[string]saltpeter.EndCause{
 	wire.CauseKill:    saltpeter.EndKill,
 }
 
-// handleUpdate validates a progress update from a wrapper, and queues it to be reported to the leader. The update is
-// copied, so its Data may point into the read buffer.
+// handleUpdate validates a progress update from a wrapper, and queues it for the leader. ordinal is the run's number on
+// this session. update.Data is copied, so the caller may reuse its buffer.
 func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpeter.Update) error {
 	target := s.targetByOrdinal(ordinal)
 	if target == nil {
@@ -95,10 +103,13 @@ func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpet
 		}
 		return newProtocolViolation("update for a run that was not granted or resumed on this connection")
 	}
+
+	// Reserve memory before taking the lock, because the reservation may block.
 	size := updateSize(update)
 	if err := s.reserveQueueBytes(ctx, size); err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.authorizeUpdate(target, update) {
@@ -116,16 +127,17 @@ func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpet
 	return nil
 }
 
-// authorizeUpdate reports whether this session may send an update for the target. The caller must hold s.mu.
-//
-// Most updates require the permission to start the target's command. The exception is a "declined" update, which says
-// that the command never started.
+// authorizeUpdate reports whether this session may send the update for the target. The caller must hold s.mu.
 func (s *session) authorizeUpdate(target *sessionTargetState, update *saltpeter.Update) bool {
+	// A wrapper needs permission to start the command (the grant). Updates for a superseded target are allowed too,
+	// because they may have been in transit. They are dropped later.
 	if target.holdsGrant || target.superseded {
 		return true
 	}
-	// A wrapper may get permission on one connection, and then be rejected after it reconnects. Its "declined" update
-	// makes the outcome "not started" (254) instead of "lost" (253).
+
+	// Without the grant, a wrapper may only report that it did not start the command. It may have got the grant on an
+	// earlier connection, and been rejected after reconnecting. Its report then changes the outcome from "lost" (253)
+	// to "not started" (254).
 	if update.Kind != saltpeter.UpdateDeclined || !s.runsSent {
 		return false
 	}
@@ -133,8 +145,9 @@ func (s *session) authorizeUpdate(target *sessionTargetState, update *saltpeter.
 	if wrapper == nil {
 		return false
 	}
-	// The nonce identifies the wrapper, and the machine has signed it. The replicated state accepts the update only if
-	// the permission was issued for this nonce.
+
+	// The replicated state accepts the update only if the grant was issued for this nonce. The nonce identifies the
+	// wrapper, and the machine has signed it.
 	target.nonce = wrapper.nonce
 	return true
 }
@@ -147,16 +160,18 @@ func (s *session) queueUpdate(target *sessionTargetState, update *saltpeter.Upda
 	s.unackedUpdates++
 	s.unackedBytes += size
 	s.gateway.batcher.countQueuedUpdate(size)
+
 	switch {
 	case !target.queued:
 		s.enqueueTargetForBatching(target)
 	case target.inFlight == nil:
-		s.gateway.batcher.adjustPendingBatchSize(1, size)
+		// The target is already waiting for a batch, and the new update can go into the same one.
+		s.gateway.batcher.adjustReadyTotals(1, size)
 	}
 }
 
-// reserveQueueBytes reserves room for an update in the memory budget that all sessions share, and blocks while the
-// budget is exhausted. This bounds the node's memory use when there is no leader.
+// reserveQueueBytes reserves room for an update in the memory budget that all sessions share. It blocks while the
+// budget is used up, for example when there is no leader to commit updates.
 func (s *session) reserveQueueBytes(ctx context.Context, size int64) error {
 	if s.gateway.queueBudget.TryAcquire(size) {
 		return nil
@@ -173,14 +188,14 @@ func (s *session) reserveQueueBytes(ctx context.Context, size int64) error {
 	return nil
 }
 
-// enqueueTargetForBatching passes a target with pending updates to the batcher. The caller must hold s.mu.
+// enqueueTargetForBatching schedules the target's pending updates to be sent to the leader. The caller must hold s.mu.
 func (s *session) enqueueTargetForBatching(target *sessionTargetState) {
-	s.gateway.batcher.adjustPendingBatchSize(len(target.pending), target.pendingBytes)
+	s.gateway.batcher.adjustReadyTotals(len(target.pending), target.pendingBytes)
 	s.gateway.batcher.enqueue(target)
 }
 
-// requeueAfterFailedReport requeues the target's in-flight updates after a failed Report call, because the call may not
-// have committed them.
+// requeueAfterFailedReport schedules the target's updates to be sent again, because sending them to the
+// leader has failed.
 func (s *session) requeueAfterFailedReport(target *sessionTargetState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -194,19 +209,22 @@ func (s *session) requeueAfterFailedReport(target *sessionTargetState) {
 	s.enqueueTargetForBatching(target)
 }
 
-// onReportResponse handles the leader's response for a target after its Report call was committed.
+// onReportResponse handles the leader's response to the updates that were sent for a target.
 func (s *session) onReportResponse(target *sessionTargetState, resp *saltpeter.ReportResponse) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.releaseUpdateQuota(target.inFlight)
 	dropped := target.applyReportResponse(resp)
 	s.releaseUpdateQuota(dropped)
+
 	if resp.Refused != "" {
 		s.rejectUpdates(target, resp.Refused)
 	} else if resp.Kill && !target.killSent && !target.finished {
 		target.killCommitted = true
 		s.shutdownOnError(s.sendKillLocked(target))
 	}
+
 	if len(target.pending) > 0 {
 		s.enqueueTargetForBatching(target)
 	} else {
@@ -229,10 +247,10 @@ func (s *session) rejectUpdates(target *sessionTargetState, reason string) {
 	s.shutdownOnError(s.sendLocked(&wire.Message{Type: wire.TypeRefused, Run: target.ordinal, Text: reason}))
 }
 
-// releaseUpdateQuota frees the session and gateway quota of updates that were committed or dropped. The caller must
-// hold s.mu.
+// releaseUpdateQuota stops counting updates against the memory limits of the session and the gateway. Call it when the
+// updates are committed or dropped. The caller must hold s.mu.
 //
-// The size of the next batch is tracked separately. The caller must first correct it with adjustPendingBatchSize.
+// If the updates were counted as ready for the next batch, the caller must first call adjustReadyTotals.
 func (s *session) releaseUpdateQuota(updates []saltpeter.Update) {
 	if len(updates) == 0 {
 		return

@@ -11,7 +11,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// send encodes msg and appends it to the outbox.
+// This file writes messages to a wrapper. Callers never write directly. They put a message in the session's outbox, or
+// set a flag such as ackDue, and a writer goroutine does the rest. The goroutine exits when nothing is left to write.
+//
+// Each session has its own writer, because a peer that does not read blocks its writer until the deadline.
+
+// send queues msg to be written to the wrapper. It does not wait for the write.
 func (s *session) send(msg *wire.Message) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -39,9 +44,8 @@ func (s *session) sendLocked(msg *wire.Message) error {
 // isClosing reports whether shutdown has been called. The caller must hold s.mu.
 func (s *session) isClosing() bool { return s.closeErr != nil }
 
-// ensureWriterRunning starts the session's writer goroutine unless it is already running. Each session has its own
-// writer, because a peer that does not read blocks the writer until the deadline, and must not block other sessions.
-// The caller must hold s.mu.
+// ensureWriterRunning starts the goroutine that writes the session's messages, unless it is already running. The caller
+// must hold s.mu.
 func (s *session) ensureWriterRunning() {
 	if !s.writing {
 		s.writing = true
@@ -67,15 +71,15 @@ func (s *session) shutdownLocked(closeErr *closeError) {
 	s.ensureWriterRunning()
 }
 
-// shutdownOnError shuts the session down if err is a *closeError, such as an error from sendLocked. The caller must
-// hold s.mu.
+// shutdownOnError shuts the session down if err is a *closeError, and otherwise does nothing. The caller
+// must hold s.mu.
 func (s *session) shutdownOnError(err error) {
 	if closeErr, ok := errors.AsType[*closeError](err); ok {
 		s.shutdownLocked(closeErr)
 	}
 }
 
-// writeLoop writes messages until the outbox is empty or the session is closed.
+// writeLoop writes messages until none are left. If the session is shutting down, it then closes the connection.
 func (s *session) writeLoop() {
 	for {
 		s.mu.Lock()
@@ -210,7 +214,7 @@ func (s *session) closeWithReason(closeErr *closeError) {
 	s.closeNow()
 }
 
-// closeNow closes the connection without a closing handshake and decrements the session counts.
+// closeNow closes the connection without a WebSocket closing handshake, and stops counting the session as open.
 func (s *session) closeNow() {
 	_ = s.ws.CloseNow()
 	s.gateway.numSessions.Add(-1)

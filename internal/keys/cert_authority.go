@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// Each leaf certificate identifies its owner with a URI of the form saltpeter://ROLE/ID.
 const (
+	// uriScheme is the scheme of the URI that identifies a certificate's owner. The URI's form is saltpeter://ROLE/ID.
 	uriScheme = "saltpeter"
 	// roleServer marks a certificate that a node presents to other nodes.
 	roleServer = "server"
@@ -23,14 +23,15 @@ const (
 	roleGateway = "gateway"
 )
 
-// The validity period of all certificates. This package ignores it, but it covers any plausible clock in case other
-// software checks it.
+// All certificates are valid from notBefore to notAfter. This package ignores the dates, but other software may check
+// them, so they cover any plausible clock.
 var (
 	notBefore = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 	notAfter  = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 )
 
-// certAuthority is a CA whose private key and certificate are derived deterministically from a cluster key.
+// certAuthority is a certificate authority (CA) that is derived from a cluster key. All nodes derive the same private
+// key and certificate.
 type certAuthority struct {
 	key  ed25519.PrivateKey
 	cert *x509.Certificate
@@ -50,6 +51,7 @@ func newCertAuthority(seed []byte, name string) (certAuthority, error) {
 		MaxPathLenZero:        true,
 		KeyUsage:              x509.KeyUsageCertSign,
 	}
+
 	der, err := x509.CreateCertificate(nil, template, template, key.Public(), key)
 	if err != nil {
 		return certAuthority{}, fmt.Errorf("sign certificate of %q: %w", name, err)
@@ -61,8 +63,7 @@ func newCertAuthority(seed []byte, name string) (certAuthority, error) {
 	return certAuthority{key: key, cert: cert}, nil
 }
 
-// issueTLSCert issues a leaf certificate for the given role ("server" or "gateway") and id. The chain includes the CA's
-// certificate, because some clients know only the hash of the CA's key (a Pin).
+// issueTLSCert issues a TLS certificate that identifies its owner by role ("server" or "gateway") and id.
 func (a certAuthority) issueTLSCert(role, id string, dnsNames []string) (tls.Certificate, error) {
 	chain, key, err := a.issueLeafCert(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: id},
@@ -80,8 +81,8 @@ func (a certAuthority) issueTLSCert(role, id string, dnsNames []string) (tls.Cer
 	return tls.Certificate{Certificate: chain, PrivateKey: key, Leaf: leaf}, nil
 }
 
-// issueLeafCert generates a private key and signs a leaf certificate for it. It returns the certificate chain and the
-// key.
+// issueLeafCert generates a private key and signs a leaf certificate for it. It returns the certificate
+// chain and the key.
 func (a certAuthority) issueLeafCert(template *x509.Certificate) ([][]byte, ed25519.PrivateKey, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -92,6 +93,7 @@ func (a certAuthority) issueLeafCert(template *x509.Certificate) ([][]byte, ed25
 	if err != nil {
 		return nil, nil, fmt.Errorf("generate serial number: %w", err)
 	}
+
 	template.SerialNumber = serial
 	template.NotBefore = notBefore
 	template.NotAfter = notAfter
@@ -101,10 +103,12 @@ func (a certAuthority) issueLeafCert(template *x509.Certificate) ([][]byte, ed25
 	if err != nil {
 		return nil, nil, fmt.Errorf("sign certificate: %w", err)
 	}
+
+	// The chain includes the CA's certificate, because wrappers know only the hash of the CA's key (a Pin).
 	return [][]byte{leaf, a.cert.Raw}, private, nil
 }
 
-// spkiHash returns the SHA-256 of the CA's public key in its SubjectPublicKeyInfo encoding.
+// spkiHash returns the SHA-256 of the CA's public key, encoded as an X.509 SubjectPublicKeyInfo (SPKI).
 func (a certAuthority) spkiHash() [sha256.Size]byte {
 	return sha256.Sum256(a.cert.RawSubjectPublicKeyInfo)
 }

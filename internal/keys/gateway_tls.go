@@ -8,11 +8,15 @@ import (
 	"strings"
 )
 
+// This file sets up TLS between wrappers and gateways. A wrapper does not have the cluster key, so it can't derive the
+// certificate authority (CA). It is started with a hash of the CA's public key instead, called the pin. The gateway
+// sends the CA's certificate along with its own, and the wrapper checks it against the pin.
+
 // wrapperServerNameSuffix ends the TLS server name that a wrapper sends when it dials a gateway.
 const wrapperServerNameSuffix = ".wrappers.saltpeter"
 
-// Pin identifies the CA that a client trusts to sign gateway certificates. It is the SHA-256 of the CA's public key
-// (SPKI).
+// Pin identifies the certificate authority that a wrapper trusts to sign gateway certificates. It is the SHA-256 of the
+// authority's public key.
 type Pin [sha256.Size]byte
 
 // String returns the pin as 64 hex digits, the form in which it is passed to a wrapper.
@@ -30,22 +34,21 @@ func ParsePin(s string) (Pin, error) {
 	return p, nil
 }
 
-// ServerName returns the TLS server name (SNI) that a client sends to select a gateway certificate from the pinned CA.
-// It consists of 40 hex digits derived from the pin, and a suffix that does not exist in DNS.
+// ServerName returns the TLS server name (SNI) that a wrapper sends. The gateway uses the name to pick the certificate
+// that matches the pin. The name consists of 40 hex digits and a suffix that does not exist in DNS.
 func (p Pin) ServerName() string {
 	sum := sha256.Sum256(append([]byte("saltpeter sni v1 "), p[:]...))
 	return hex.EncodeToString(sum[:20]) + wrapperServerNameSuffix
 }
 
-// GatewayServerTLS issues the gateway's certificates, and returns the TLS configuration for the port that wrappers
-// dial. The configuration presents the certificate that matches the client's server name (see Pin.ServerName), or the
-// newest key's certificate if none matches.
+// GatewayServerTLS returns the TLS configuration for the port that wrappers dial. It issues one gateway certificate for
+// each cluster key.
 func (r *Keyring) GatewayServerTLS() (*tls.Config, error) {
-	certs := make(map[string]*tls.Certificate, len(r.sets))
+	certs := make(map[string]*tls.Certificate, len(r.secrets))
 	var newest *tls.Certificate
-	for _, ks := range r.sets {
-		name := Pin(ks.gatewayCA.spkiHash()).ServerName()
-		cert, err := ks.gatewayCA.issueTLSCert(roleGateway, "gateway", []string{name})
+	for _, derived := range r.secrets {
+		name := Pin(derived.gatewayCA.spkiHash()).ServerName()
+		cert, err := derived.gatewayCA.issueTLSCert(roleGateway, "gateway", []string{name})
 		if err != nil {
 			return nil, fmt.Errorf("mint gateway certificate: %w", err)
 		}
@@ -54,11 +57,13 @@ func (r *Keyring) GatewayServerTLS() (*tls.Config, error) {
 			newest = &cert
 		}
 	}
+
 	return &tls.Config{
 		MinVersion:       tls.VersionTLS13,
 		CurvePreferences: wrapperKeyExchanges(),
 		NextProtos:       []string{"http/1.1"}, // WebSocket connections are upgraded from HTTP/1.1
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			// The wrapper's server name says which CA it trusts (see Pin.ServerName).
 			if cert, ok := certs[strings.ToLower(hello.ServerName)]; ok {
 				return cert, nil
 			}
@@ -67,8 +72,8 @@ func (r *Keyring) GatewayServerTLS() (*tls.Config, error) {
 	}, nil
 }
 
-// PinnedClientTLS returns the TLS configuration that a wrapper uses to dial a gateway. It accepts only a gateway
-// certificate signed by the CA that matches pin, regardless of host name and dates.
+// PinnedClientTLS returns the TLS configuration that a wrapper uses to dial a gateway. The gateway's certificate must
+// be signed by the CA whose public key has the hash pin. Host names and dates are not checked.
 func PinnedClientTLS(pin Pin) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
@@ -80,10 +85,13 @@ func PinnedClientTLS(pin Pin) *tls.Config {
 	}
 }
 
+// verifyPinnedGatewayCert checks that the peer has a gateway certificate signed by the CA that pin identifies.
 func verifyPinnedGatewayCert(cs tls.ConnectionState, pin Pin) error {
 	if len(cs.PeerCertificates) < 2 {
 		return fmt.Errorf("%w: the authority's certificate was not sent", ErrPeer)
 	}
+
+	// The gateway sends its own certificate first, and then the CA's.
 	leaf := cs.PeerCertificates[0]
 	for _, ca := range cs.PeerCertificates[1:] {
 		if sha256.Sum256(ca.RawSubjectPublicKeyInfo) != pin {
@@ -98,7 +106,7 @@ func verifyPinnedGatewayCert(cs tls.ConnectionState, pin Pin) error {
 	return fmt.Errorf("%w: no authority has the pin %s", ErrPeer, pin)
 }
 
-// wrapperKeyExchanges returns the TLS key exchanges for wrapper connections. It omits the ML-KEM hybrid, which makes a
-// handshake 50% more expensive (see BenchmarkWrapperHandshake). The cost matters because thousands of wrappers connect
-// at once after a failover, and each handshake delays a start.
+// wrapperKeyExchanges returns the TLS key exchanges for wrapper connections. It omits post-quantum ML-KEM, which makes
+// a handshake 50% more expensive (see BenchmarkWrapperHandshake). That would delay jobs after a failover, when
+// thousands of wrappers connect at once.
 func wrapperKeyExchanges() []tls.CurveID { return []tls.CurveID{tls.X25519, tls.CurveP256} }

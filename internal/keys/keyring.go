@@ -5,36 +5,38 @@ import (
 	"fmt"
 )
 
-// Keyring holds the secrets and CAs derived from each of a cluster's keys, newest first. It is safe for concurrent use.
+// Keyring holds the secrets and certificate authorities that are derived from a cluster's keys. A cluster has several
+// keys while an old key is being replaced. A Keyring is safe for concurrent use.
 type Keyring struct {
-	sets []derivedSecrets
+	// secrets has one entry for each cluster key, newest first.
+	secrets []derivedSecrets
 	// Exposed reports whether Load found the key file accessible to all users, and restricted it to its owner.
 	Exposed bool
 }
 
 // derivedSecrets holds the secrets and CAs derived from one cluster key.
 type derivedSecrets struct {
-	id            string
-	nodeCA        certAuthority
-	gatewayCA     certAuthority
-	tokenKey      []byte
-	gossipKey     []byte
-	machineSecret []byte // derives the keys of simulated machines
+	id            string        // identifies the cluster key
+	nodeCA        certAuthority // signs the certificates that nodes present to each other
+	gatewayCA     certAuthority // signs the certificates that nodes present to wrappers
+	tokenKey      []byte        // signs start tokens
+	gossipKey     []byte        // encrypts gossip between nodes
+	machineSecret []byte        // derives the keys of simulated machines
 }
 
-// NewKeyring returns a Keyring for keys, which must be ordered newest first. The error wraps ErrKeyFile if there are no
-// keys, too many, or duplicates.
+// NewKeyring returns a Keyring for keys, which must be ordered newest first. If the list is empty, is too long or has
+// duplicates, the error wraps ErrKeyFile.
 func NewKeyring(keys ...Key) (*Keyring, error) {
 	if err := validateKeys(keys); err != nil {
 		return nil, err
 	}
 	r := &Keyring{}
 	for _, k := range keys {
-		ks, err := deriveSecrets(k)
+		derived, err := deriveSecrets(k)
 		if err != nil {
 			return nil, fmt.Errorf("derive from %v: %w", k, err)
 		}
-		r.sets = append(r.sets, ks)
+		r.secrets = append(r.secrets, derived)
 	}
 	return r, nil
 }
@@ -46,7 +48,9 @@ func deriveSecrets(k Key) (derivedSecrets, error) {
 		errs = append(errs, err)
 		return out
 	}
-	ks := derivedSecrets{
+
+	// Never change the labels: every node must derive the same secrets, whatever its version.
+	derived := derivedSecrets{
 		id:            k.id(),
 		tokenKey:      secret("saltpeter start token v1"),
 		gossipKey:     secret("saltpeter gossip v1"),
@@ -55,30 +59,32 @@ func deriveSecrets(k Key) (derivedSecrets, error) {
 	nodeSeed := secret("saltpeter node ca v1")
 	gatewaySeed := secret("saltpeter wrapper ca v1")
 	if err := errors.Join(errs...); err != nil {
-		return ks, err
+		return derived, err
 	}
+
 	var err error
-	if ks.nodeCA, err = newCertAuthority(nodeSeed, "saltpeter nodes "+ks.id); err != nil {
-		return ks, err
+	if derived.nodeCA, err = newCertAuthority(nodeSeed, "saltpeter nodes "+derived.id); err != nil {
+		return derived, err
 	}
-	ks.gatewayCA, err = newCertAuthority(gatewaySeed, "saltpeter wrappers "+ks.id)
-	return ks, err
+	derived.gatewayCA, err = newCertAuthority(gatewaySeed, "saltpeter wrappers "+derived.id)
+	return derived, err
 }
 
-// GossipKeys returns the 32-byte keys that encrypt gossip, newest first.
+// GossipKeys returns the 32-byte keys that encrypt the gossip messages between nodes, newest first.
 func (r *Keyring) GossipKeys() [][]byte {
 	var keys [][]byte
-	for _, ks := range r.sets {
-		keys = append(keys, append([]byte(nil), ks.gossipKey...))
+	for _, derived := range r.secrets {
+		keys = append(keys, append([]byte(nil), derived.gossipKey...))
 	}
 	return keys
 }
 
 // NewestID returns the ID of the newest key, which this node signs with. The ID has 16 hex digits and does not reveal
 // the key.
-func (r *Keyring) NewestID() string { return r.sets[0].id }
+func (r *Keyring) NewestID() string { return r.secrets[0].id }
 
-// HasKey reports whether the keyring has the key with the given ID. An empty ID selects the newest key.
+// HasKey reports whether the keyring has the key with the given ID. It returns true for an empty ID, which stands for
+// the newest key.
 func (r *Keyring) HasKey(id string) bool {
 	_, ok := r.findSecrets(id)
 	return ok
@@ -86,27 +92,29 @@ func (r *Keyring) HasKey(id string) bool {
 
 // findSecrets returns the secrets derived from the cluster key with the given ID. An empty ID selects the newest key.
 func (r *Keyring) findSecrets(id string) (derivedSecrets, bool) {
-	for _, ks := range r.sets {
-		if ks.id == id || id == "" {
-			return ks, true
+	for _, derived := range r.secrets {
+		if derived.id == id || id == "" {
+			return derived, true
 		}
 	}
 	return derivedSecrets{}, false
 }
 
-// LaunchCredentials returns what a wrapper needs for a launch: a start token, and the pin with which to verify the
-// gateway's certificate. Both derive from the cluster key keyID, or from the newest key if keyID is empty. ok is false
-// if the keyring does not have that key.
+// LaunchCredentials returns the two credentials that a new wrapper needs. The token lets the wrapper ask to start its
+// command, and the pin lets it verify the gateway's certificate.
+//
+// Both are derived from the cluster key keyID, or from the newest key if keyID is empty. ok is false if the keyring
+// does not have that key.
 func (r *Keyring) LaunchCredentials(
 	keyID string, epoch uint64, cluster, launch string,
 ) (token string, pin Pin, ok bool) {
-	ks, ok := r.findSecrets(keyID)
+	derived, ok := r.findSecrets(keyID)
 	if !ok {
 		return "", Pin{}, false
 	}
-	return ks.startToken(epoch, cluster, launch), Pin(ks.gatewayCA.spkiHash()), true
+	return derived.startToken(epoch, cluster, launch), Pin(derived.gatewayCA.spkiHash()), true
 }
 
-// GatewayCAPin returns the hash of the gateway CA's public key, for the newest cluster key. Wrappers receive the hash
-// when they are launched, and use it to verify the gateway.
-func (r *Keyring) GatewayCAPin() Pin { return Pin(r.sets[0].gatewayCA.spkiHash()) }
+// GatewayCAPin returns the hash that wrappers use to verify a gateway's certificate. It is derived from the
+// newest cluster key.
+func (r *Keyring) GatewayCAPin() Pin { return Pin(r.secrets[0].gatewayCA.spkiHash()) }

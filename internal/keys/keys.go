@@ -1,8 +1,13 @@
 // Package keys derives all of a cluster's secrets and certificates from one 32-byte [Key].
 //
-// HKDF with distinct labels derives the CA for nodes, a separate CA for the gateway that wrappers dial, the key that
-// signs start tokens, the gossip key, and the keys of simulated machines. A [Keyring] holds them. Nothing derived is
-// stored. Every node with the key computes byte-identical CAs, and issues its own leaf certificates at startup.
+// A [Keyring] holds the following, each derived with HKDF and a label of its own:
+//   - the certificate authority (CA) for connections between nodes
+//   - a separate CA for the gateway that wrappers dial
+//   - the key that signs start tokens
+//   - the key that encrypts gossip
+//   - the keys of simulated machines
+//
+// None of these is stored. Every node computes identical CAs, and issues its own leaf certificates at startup.
 //
 // A key file lists one or more keys, newest first. A node signs and gossips with the first key, and accepts all of
 // them. To rotate keys, add the new key on every node, and then remove the old one.
@@ -34,18 +39,18 @@ import (
 // Size is the length of a key in bytes.
 const Size = 32
 
-// maxKeys limits the number of keys in a key file. Rotation needs only two.
+// maxKeys limits the number of keys in a key file. Replacing the cluster key needs only two: the old and the new.
 const maxKeys = 8
 
 // Sentinel errors. Test for them with errors.Is.
 var (
-	// ErrKeyFile is wrapped by the errors of Load and Parse if a file does not contain a valid list of keys.
+	// ErrKeyFile means that a file does not contain a valid list of keys. Load and Parse return errors that wrap it.
 	ErrKeyFile = errors.New("unusable key file")
-	// ErrExposed is wrapped by Load's error if the key file is accessible to all users and its mode can't be changed.
+	// ErrExposed means that the key file is accessible to all users, and that Load could not change its mode.
 	ErrExposed = errors.New("key file is readable by others")
 )
 
-// Key is one cluster key.
+// Key is a cluster key: the shared secret from which all nodes derive their other keys and certificates.
 type Key [Size]byte
 
 // Generate returns a new random key.
@@ -101,7 +106,8 @@ func Parse(text []byte) ([]Key, error) {
 	return keys, validateKeys(keys)
 }
 
-// parseKey parses a key in hex, or in standard or URL-safe base64 with or without padding, as other tools may write it.
+// parseKey parses a key in hex or base64. It accepts all common variants of base64, because other tools may
+// write the key.
 func parseKey(text string) (Key, bool) {
 	raw, err := hex.DecodeString(text)
 	if err != nil {
@@ -133,8 +139,8 @@ func validateKeys(keys []Key) error {
 
 // Load reads a key file. If the file is missing, the error wraps fs.ErrNotExist.
 //
-// If the file is accessible to all users, Load changes its mode to 0600 and sets Keyring.Exposed. If that fails, for
-// example because another user owns the file, the error wraps ErrExposed.
+// If the file is accessible to all users, Load changes its mode to 0600 and sets Keyring.Exposed. If the mode can't be
+// changed, the error wraps ErrExposed.
 func Load(path string) (*Keyring, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -168,13 +174,14 @@ func Load(path string) (*Keyring, error) {
 	return keyring, nil
 }
 
-// LoadOrCreate reads the key file at path. If there is none, it creates one with a new key and mode 0600, as the first
-// node of a cluster does. It never overwrites an existing file.
+// LoadOrCreate reads the key file at path. If the file does not exist, LoadOrCreate creates it with a new key and mode
+// 0600. It never overwrites an existing file.
 func LoadOrCreate(path string) (*Keyring, error) {
 	keyring, err := Load(path)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return keyring, err
 	}
+
 	key := Generate()
 	// Write atomically, because a file truncated by a crash would lock the node out of its cluster.
 	if err := fileutil.CreateAtomic(path, []byte(key.Hex()+"\n")); err != nil {

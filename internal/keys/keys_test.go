@@ -30,15 +30,15 @@ func mustKeyring(t *testing.T, keys ...Key) *Keyring {
 // connecting to each other.
 func TestDerivedValuesMatchGolden(t *testing.T) {
 	r := mustKeyring(t, testKey(1))
-	ks := r.sets[0]
-	node, gateway := ks.nodeCA.spkiHash(), ks.gatewayCA.spkiHash()
+	derived := r.secrets[0]
+	node, gateway := derived.nodeCA.spkiHash(), derived.gatewayCA.spkiHash()
 	got := map[string]string{
-		"id":     ks.id,
+		"id":     derived.id,
 		"node":   hex.EncodeToString(node[:]),
 		"pin":    Pin(gateway).String(),
 		"sni":    Pin(gateway).ServerName(),
 		"token":  r.StartToken(1, "c", "20260101000000000000"),
-		"gossip": hex.EncodeToString(ks.gossipKey),
+		"gossip": hex.EncodeToString(derived.gossipKey),
 	}
 	for name, want := range golden {
 		if got[name] != want {
@@ -49,11 +49,11 @@ func TestDerivedValuesMatchGolden(t *testing.T) {
 
 func TestAuthoritiesAreDeterministic(t *testing.T) {
 	a, b := mustKeyring(t, testKey(1)), mustKeyring(t, testKey(1))
-	if !bytes.Equal(a.sets[0].nodeCA.cert.Raw, b.sets[0].nodeCA.cert.Raw) ||
-		!bytes.Equal(a.sets[0].gatewayCA.cert.Raw, b.sets[0].gatewayCA.cert.Raw) {
+	if !bytes.Equal(a.secrets[0].nodeCA.cert.Raw, b.secrets[0].nodeCA.cert.Raw) ||
+		!bytes.Equal(a.secrets[0].gatewayCA.cert.Raw, b.secrets[0].gatewayCA.cert.Raw) {
 		t.Fatal("the same key produced different CA certificates")
 	}
-	if a.sets[0].nodeCA.spkiHash() == a.sets[0].gatewayCA.spkiHash() {
+	if a.secrets[0].nodeCA.spkiHash() == a.secrets[0].gatewayCA.spkiHash() {
 		t.Fatal("nodes and wrappers share an authority")
 	}
 }

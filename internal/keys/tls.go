@@ -9,18 +9,21 @@ import (
 	"strings"
 )
 
+// This file sets up TLS between nodes. While the cluster key is being replaced, two nodes may have different lists of
+// keys. A node therefore has one certificate for each key, and presents one that its peer can verify. The client lists
+// its key IDs in the TLS server name, and the server lists its certificate authorities (CAs) in the handshake.
+
 // nodeServerNameSuffix ends the TLS server name that one node sends when it dials another.
 const nodeServerNameSuffix = ".nodes.saltpeter"
 
-// ErrPeer means that this side rejected the peer's certificate. The TLS handshake error wraps it.
+// ErrPeer means that the peer's certificate was rejected. The error of the failed TLS handshake wraps it.
 var ErrPeer = errors.New("certificate refused")
 
-// ErrOtherKey means that a peer's certificate does not derive from any key in this keyring. It wraps ErrPeer.
+// ErrOtherKey means that a peer's certificate was not issued under any of this node's cluster keys. It wraps ErrPeer.
 var ErrOtherKey = fmt.Errorf("%w: not issued under any key in this node's key file", ErrPeer)
 
-// NodeTLS provides a node's configuration for mutual TLS with other nodes. Each node presents a certificate that
-// contains its node ID and the role "server". A peer is accepted if its certificate has that role and comes from the
-// cluster's node CA. The caller must still check that the peer is a cluster member.
+// NodeTLS provides a node's configuration for mutual TLS with other nodes. It accepts any peer that has a node
+// certificate issued under one of the cluster's keys. The caller must still check that the peer is a cluster member.
 type NodeTLS struct {
 	keyring *Keyring
 	certs   []tls.Certificate // one per key, in the keyring's order
@@ -32,8 +35,8 @@ func (r *Keyring) NodeTLS(nodeID string) (*NodeTLS, error) {
 		return nil, fmt.Errorf("mint node certificate: id %q is empty or has one of / ? # %%", nodeID)
 	}
 	n := &NodeTLS{keyring: r}
-	for _, ks := range r.sets {
-		cert, err := ks.nodeCA.issueTLSCert(roleServer, nodeID, nil)
+	for _, derived := range r.secrets {
+		cert, err := derived.nodeCA.issueTLSCert(roleServer, nodeID, nil)
 		if err != nil {
 			return nil, fmt.Errorf("mint node certificate: %w", err)
 		}
@@ -85,24 +88,23 @@ func (n *NodeTLS) Client(wantID string) *tls.Config {
 // PeerID returns the node ID of the peer on a connection whose handshake is complete.
 func (n *NodeTLS) PeerID(cs tls.ConnectionState) (string, error) { return n.keyring.verifyPeer(cs) }
 
-// certForServerName picks this node's certificate for a client, which lists the IDs of its cluster keys in serverName.
-// It uses the newest key that both sides have, or this node's newest key if they share none.
+// certForServerName picks the certificate that this node presents to a client. serverName lists the IDs of the client's
+// cluster keys. The certificate is for the newest shared key, or for this node's newest key if none is shared.
 func (n *NodeTLS) certForServerName(serverName string) *tls.Certificate {
 	clientKeyIDs := strings.Split(strings.TrimSuffix(serverName, nodeServerNameSuffix), ".")
-	for i, ks := range n.keyring.sets {
-		if slices.Contains(clientKeyIDs, ks.id) {
+	for i, derived := range n.keyring.secrets {
+		if slices.Contains(clientKeyIDs, derived.id) {
 			return &n.certs[i]
 		}
 	}
 	return &n.certs[0]
 }
 
-// certForCAs picks this node's client certificate. The node has one certificate for each cluster key, and subjects
-// lists the CAs that the server accepts. It returns the newest accepted certificate, and falls back to the newest
-// overall.
+// certForCAs picks the certificate that this node presents to a server. subjects names the CAs that the server accepts.
+// The result is the newest certificate from one of those CAs, or simply the newest if there is none.
 func (n *NodeTLS) certForCAs(subjects [][]byte) *tls.Certificate {
-	for i, ks := range n.keyring.sets {
-		isOurCA := func(subject []byte) bool { return string(subject) == string(ks.nodeCA.cert.RawSubject) }
+	for i, derived := range n.keyring.secrets {
+		isOurCA := func(subject []byte) bool { return string(subject) == string(derived.nodeCA.cert.RawSubject) }
 		if slices.ContainsFunc(subjects, isOurCA) {
 			return &n.certs[i]
 		}
@@ -110,32 +112,33 @@ func (n *NodeTLS) certForCAs(subjects [][]byte) *tls.Certificate {
 	return &n.certs[0]
 }
 
-// nodeServerName returns the TLS server name that a dialing node sends. It lists the IDs of the node's keys, so that
-// two nodes can find a common key during a rotation.
+// nodeServerName returns the TLS server name that this node sends when it dials another. The name lists the IDs of this
+// node's cluster keys, so that the other node can pick a key that both have.
 func (r *Keyring) nodeServerName() string {
 	var ids []string
-	for _, ks := range r.sets {
-		ids = append(ids, ks.id)
+	for _, derived := range r.secrets {
+		ids = append(ids, derived.id)
 	}
 	return strings.Join(ids, ".") + nodeServerNameSuffix
 }
 
 func (r *Keyring) nodeCAPool() *x509.CertPool {
 	pool := x509.NewCertPool()
-	for _, ks := range r.sets {
-		pool.AddCert(ks.nodeCA.cert)
+	for _, derived := range r.secrets {
+		pool.AddCert(derived.nodeCA.cert)
 	}
 	return pool
 }
 
-// verifyPeer verifies the peer's certificate against the node CAs of all keys, and returns the peer's node ID.
+// verifyPeer checks that the peer has a node certificate issued under one of the keyring's keys. It returns the
+// peer's node ID.
 func (r *Keyring) verifyPeer(cs tls.ConnectionState) (string, error) {
 	if len(cs.PeerCertificates) == 0 {
 		return "", fmt.Errorf("%w: none was sent", ErrPeer)
 	}
 	leaf := cs.PeerCertificates[0]
-	for _, ks := range r.sets {
-		if leaf.CheckSignatureFrom(ks.nodeCA.cert) == nil {
+	for _, derived := range r.secrets {
+		if leaf.CheckSignatureFrom(derived.nodeCA.cert) == nil {
 			return idFromCert(leaf, roleServer)
 		}
 	}

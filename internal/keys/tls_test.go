@@ -86,7 +86,7 @@ func TestNodeHandshakeRejectsInvalidCertificates(t *testing.T) {
 	r := mustKeyring(t, testKey(1))
 	a, b := mustNodeTLS(t, r, "a"), mustNodeTLS(t, r, "b")
 	otherKeyNode := mustNodeTLS(t, mustKeyring(t, testKey(2)), "b")
-	ks := r.sets[0]
+	derived := r.secrets[0]
 	clientWithCert := func(a certAuthority, role string) *tls.Config {
 		cert, err := a.issueTLSCert(role, "b", nil)
 		if err != nil {
@@ -102,14 +102,14 @@ func TestNodeHandshakeRejectsInvalidCertificates(t *testing.T) {
 	}
 	authorityItself := b.Client("a")
 	authorityItself.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		return &tls.Certificate{Certificate: [][]byte{ks.nodeCA.cert.Raw}, PrivateKey: ks.nodeCA.key}, nil
+		return &tls.Certificate{Certificate: [][]byte{derived.nodeCA.cert.Raw}, PrivateKey: derived.nodeCA.key}, nil
 	}
 	tests := map[string]*tls.Config{
 		"another key":              otherKeyNode.Client("a"),
 		"no certificate":           noCert,
-		"a gateway's certificate":  clientWithCert(ks.gatewayCA, roleGateway),
-		"server role, wrapper CA":  clientWithCert(ks.gatewayCA, roleServer),
-		"node CA, another role":    clientWithCert(ks.nodeCA, "agent"),
+		"a gateway's certificate":  clientWithCert(derived.gatewayCA, roleGateway),
+		"server role, wrapper CA":  clientWithCert(derived.gatewayCA, roleServer),
+		"node CA, another role":    clientWithCert(derived.nodeCA, "agent"),
 		"the authority itself":     authorityItself,
 		"the client wants another": b.Client("c"),
 	}
@@ -196,15 +196,15 @@ func TestPinnedClientRejectsForgedChains(t *testing.T) {
 	forge := func(chain [][]byte, cert tls.Certificate) *tls.Config {
 		return &tls.Config{Certificates: []tls.Certificate{{Certificate: chain, PrivateKey: cert.PrivateKey}}}
 	}
-	foreign, err := theirs.sets[0].gatewayCA.issueTLSCert(roleGateway, "gateway", nil)
+	foreign, err := theirs.secrets[0].gatewayCA.issueTLSCert(roleGateway, "gateway", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	agent, err := mine.sets[0].gatewayCA.issueTLSCert("agent", "x", nil)
+	agent, err := mine.secrets[0].gatewayCA.issueTLSCert("agent", "x", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ca := mine.sets[0].gatewayCA.cert
+	ca := mine.secrets[0].gatewayCA.cert
 	if sha256.Sum256(ca.RawSubjectPublicKeyInfo) != mine.GatewayCAPin() {
 		t.Fatal("the pin is not the hash of the CA's public key")
 	}
@@ -212,7 +212,7 @@ func TestPinnedClientRejectsForgedChains(t *testing.T) {
 		"foreign leaf":    forge([][]byte{foreign.Certificate[0], ca.Raw}, foreign),
 		"another role":    forge([][]byte{agent.Certificate[0], ca.Raw}, agent),
 		"leaf alone":      forge([][]byte{agent.Certificate[0]}, agent),
-		"authority first": forge([][]byte{ca.Raw, ca.Raw}, tls.Certificate{PrivateKey: mine.sets[0].gatewayCA.key}),
+		"authority first": forge([][]byte{ca.Raw, ca.Raw}, tls.Certificate{PrivateKey: mine.secrets[0].gatewayCA.key}),
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, _, _, clientErr := runHandshake(t, server, PinnedClientTLS(mine.GatewayCAPin()))

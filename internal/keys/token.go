@@ -8,21 +8,24 @@ import (
 	"errors"
 )
 
-// ErrToken is returned by VerifyStartToken if no key in the keyring signed the token for the given epoch, cluster and
-// launch.
+// A start token shows that the cluster itself launched a wrapper. It is an HMAC of the cluster's ID, the launch's ID
+// and the epoch, so any node can verify it without storing it. A new epoch begins when the cluster is restored from a
+// backup or recovers from a lost majority, which makes all earlier tokens invalid.
+
+// ErrToken means that a start token is invalid: no key in the keyring signed it for the given epoch,
+// cluster and launch.
 var ErrToken = errors.New("start token refused")
 
 // StartToken returns the token that a wrapper presents to get permission to start its command. The token is signed with
-// the newest key, and is valid only for the given epoch, cluster and launch ID. A new epoch begins when the cluster is
-// restored, or recovered from a lost majority.
+// the newest key, and is valid only for the given epoch, cluster and launch ID.
 //
 // The token consists of 43 characters of URL-safe base64. It has no expiry time, because the launch itself expires.
 func (r *Keyring) StartToken(epoch uint64, cluster, launch string) string {
-	return r.sets[0].startToken(epoch, cluster, launch)
+	return r.secrets[0].startToken(epoch, cluster, launch)
 }
 
-func (ks derivedSecrets) startToken(epoch uint64, cluster, launch string) string {
-	return base64.RawURLEncoding.EncodeToString(ks.tokenMAC(epoch, cluster, launch))
+func (derived derivedSecrets) startToken(epoch uint64, cluster, launch string) string {
+	return base64.RawURLEncoding.EncodeToString(derived.tokenMAC(epoch, cluster, launch))
 }
 
 // VerifyStartToken checks a start token against all keys in the keyring. It returns nil or ErrToken.
@@ -35,8 +38,8 @@ func (r *Keyring) VerifyStartToken(token string, epoch uint64, cluster, launch s
 	if err != nil {
 		return ErrToken
 	}
-	for _, ks := range r.sets {
-		if hmac.Equal(got, ks.tokenMAC(epoch, cluster, launch)) {
+	for _, derived := range r.secrets {
+		if hmac.Equal(got, derived.tokenMAC(epoch, cluster, launch)) {
 			return nil
 		}
 	}
@@ -45,8 +48,8 @@ func (r *Keyring) VerifyStartToken(token string, epoch uint64, cluster, launch s
 
 // tokenMAC returns the HMAC of a start token's fields. The strings are prefixed with their lengths, so that different
 // fields never have the same encoding.
-func (ks derivedSecrets) tokenMAC(epoch uint64, cluster, launch string) []byte {
-	h := hmac.New(sha256.New, ks.tokenKey)
+func (derived derivedSecrets) tokenMAC(epoch uint64, cluster, launch string) []byte {
+	h := hmac.New(sha256.New, derived.tokenKey)
 	var fields []byte
 	fields = binary.BigEndian.AppendUint64(fields, epoch)
 	for _, s := range []string{cluster, launch} {

@@ -6,6 +6,9 @@ import (
 	"strings"
 )
 
+// This file finds out what a command really runs. The program of interest may follow a prefix command, as in "sudo -u
+// backup nice pg_dump". It may also be inside a nested script, as in "bash -c 'pg_dump | gzip'".
+
 // harmlessPrograms lists programs that only print, inspect or filter data. They rarely fail, and little is lost if they
 // do.
 var harmlessPrograms = strings.Fields(`
@@ -72,8 +75,8 @@ func (c prefixCommandSyntax) extractInnerCommand(args []string) []string {
 	return nil
 }
 
-// stripPrefixCommands returns the command that args finally runs, after removing prefixes such as sudo and nice. The
-// result is the program's base name followed by its arguments.
+// stripPrefixCommands removes prefixes such as sudo and nice from a command. For example, "sudo nice /bin/tar -c"
+// becomes "tar -c". The program's directory is removed too.
 func stripPrefixCommands(args []string) []string {
 	for len(args) > 0 {
 		name := path.Base(args[0])

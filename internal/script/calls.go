@@ -10,17 +10,21 @@ import (
 
 // [SplitWords] returns these errors for a valid script that is more than a list of words.
 var (
+	// ErrNotSimple means that a script is more than a program and its arguments. For example, it has a pipe.
 	ErrNotSimple = errors.New("is more than one simple command")
-	ErrComment   = errors.New("has a comment")
+	// ErrComment means that a script contains a shell comment.
+	ErrComment = errors.New("has a comment")
 )
 
-// SplitWords returns the words of a single POSIX shell command, without their quotes. Variables are written as $NAME.
-// It returns [ErrNotSimple] if text has several commands, a pipe, a redirection or an assignment, and
-// [ErrComment] if it has a comment.
+// SplitWords splits a single POSIX shell command into words, and removes their quotes. Variables are written as $NAME.
+//
+// It returns [ErrNotSimple] if text has several commands, a pipe, a redirection or an assignment. It returns
+// [ErrComment] if text has a comment.
 func SplitWords(text string) ([]string, error) {
 	if len(text) > maxCommandLen {
 		return nil, errors.New("is too long")
 	}
+
 	parser := syntax.NewParser(syntax.Variant(syntax.LangPOSIX), syntax.KeepComments(true))
 	file, err := parser.Parse(strings.NewReader(text), "")
 	if parseErr, ok := errors.AsType[syntax.ParseError](err); ok {
@@ -29,6 +33,7 @@ func SplitWords(text string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if len(file.Stmts) != 1 {
 		return nil, ErrNotSimple
 	}
@@ -57,7 +62,7 @@ func SingleQuotedTexts(command string) (texts []string) {
 	return texts
 }
 
-// FindCalls returns the arguments of each call of program in a shell command.
+// FindCalls finds every place where a shell command runs program, and returns the arguments of each call.
 func FindCalls(command, program string) (calls [][]string) {
 	if !strings.Contains(command, program) {
 		return nil

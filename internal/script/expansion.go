@@ -7,25 +7,31 @@ import (
 	"strings"
 )
 
-// wellKnownVariables lists common environment variables. After a $, these names are almost certainly a variable
-// reference rather than part of a password.
+// wellKnownVariables lists common environment variables. A value that contains $HOME, for example, almost certainly
+// refers to the variable and is not a password with a $ in it.
 var wellKnownVariables = strings.Fields(
 	`HOME PATH USER LOGNAME SHELL PWD HOSTNAME TMPDIR LANG LD_LIBRARY_PATH PYTHONPATH MANPATH JAVA_HOME`)
 
+// commonCommandExpr matches the names of commands whose output is often assigned to a variable.
 const commonCommandExpr = `(?:date|hostname|uname|id|whoami|pwd|nproc|cat|` +
 	`dirname|basename|realpath|mktemp|which|getconf)\b`
 
 var (
-	variablePattern       = regexp.MustCompile(`\$(?:(\w+)|\{(\w+)[^}]*\})`)
+	// variablePattern matches $NAME and ${NAME…}. The name is in group 1 or group 2, respectively.
+	variablePattern = regexp.MustCompile(`\$(?:(\w+)|\{(\w+)[^}]*\})`)
+	// variableInPathPattern matches a path that starts with a variable, such as $APP/bin or /bin:${APP}/bin.
 	variableInPathPattern = regexp.MustCompile(`(?:^|:)(?:\$[A-Za-z_]\w*|\$\{\w+\})/`)
-	homeDirPattern        = regexp.MustCompile(`(?:^|:)(~|%h)(?:/|:|$)`)
-	commandSubstPattern   = regexp.MustCompile(strings.Join([]string{
+	// homeDirPattern matches ~ or systemd's %h at the start of a path. Both stand for the home directory.
+	homeDirPattern = regexp.MustCompile(`(?:^|:)(~|%h)(?:/|:|$)`)
+	// commandSubstPattern matches a command substitution.
+	commandSubstPattern = regexp.MustCompile(strings.Join([]string{
 		`^\$\([^()]+\)$`,                        // the whole value is $(…)
 		"^`[^`]+`$",                             // the whole value is `…`
 		`\$\(` + commonCommandExpr + `[^()]*\)`, // the value contains, for example, $(date …)
 		"`" + commonCommandExpr + "[^`]*`",      // the value contains, for example, `date …`
 	}, "|"))
-	// pathListPattern matches a list of directories, as in PATH. Such a value is safe to show.
+	// pathListPattern matches a colon-separated list of directories, such as ~/bin:/usr/bin:$PATH. Such a value is not
+	// a secret, so messages may show it.
 	pathListPattern = regexp.MustCompile(
 		`^(?:(?:~|%h|\$\{?(?:HOME|PATH|USER|LOGNAME|PWD|TMPDIR)\}?)?(?:/[\w.+-]+)*/?(?::|$))+$`)
 )

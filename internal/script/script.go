@@ -9,7 +9,12 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// maxCommandLen is the maximum length in bytes of a command that is analyzed. It bounds the parser's recursion depth.
+// A pipeline's exit code is that of its last program, so a failure earlier in the pipeline goes unnoticed. This file
+// walks a script's syntax tree to find such a pipeline. The usual fix is bash's pipefail option. If more commands
+// follow the pipeline, the script also needs the -e option to stop at the failure.
+
+// maxCommandLen is the length in bytes of the longest command that is analyzed. The limit keeps the parser from
+// recursing too deeply.
 const maxCommandLen = 32 << 10
 
 // HiddenFailure describes a pipeline that succeeds even if one of its programs fails.
@@ -18,8 +23,7 @@ type HiddenFailure struct {
 	HasLaterCommands bool   // more commands follow, so the pipeline does not determine the script's exit code
 }
 
-// SuggestedCommand returns the way to run the script so that the failure is no longer hidden, such as "bash -o pipefail
-// -c '…'".
+// SuggestedCommand returns a command line that runs the script without hiding the failure.
 func (h HiddenFailure) SuggestedCommand() string {
 	if h.HasLaterCommands {
 		return "bash -e -o pipefail -c '…'"
@@ -136,15 +140,15 @@ func (f *hiddenFailureFinder) visitStmt(stmt *syntax.Stmt, hasLaterCommands bool
 	}
 }
 
-// visitAssignment searches the command substitutions in a variable assignment for hidden failures. For example,
-// x=$(dump | gzip) has only the exit code of gzip.
+// visitAssignment searches a variable assignment for hidden failures. For example, x=$(dump | gzip) succeeds even
+// if dump fails.
 func (f *hiddenFailureFinder) visitAssignment(call *syntax.CallExpr, hasLaterCommands bool) {
 	syntax.Walk(call, func(n syntax.Node) bool {
-		inner, ok := n.(*syntax.CmdSubst)
-		if ok {
-			f.visitStmts(inner.Stmts, hasLaterCommands)
+		subst, isSubst := n.(*syntax.CmdSubst)
+		if isSubst {
+			f.visitStmts(subst.Stmts, hasLaterCommands)
 		}
-		return !ok
+		return !isSubst // visitStmts has already searched inside a substitution
 	})
 }
 
@@ -179,8 +183,8 @@ func (f *hiddenFailureFinder) visitBinaryCmd(cmd *syntax.BinaryCmd, hasLaterComm
 	f.visitStmt(right, hasLaterCommands)
 }
 
-// mayStopReadingEarly reports whether the last command of a pipeline may exit before reading all its input, as head
-// does. The preceding command is then killed, but has not really failed.
+// mayStopReadingEarly reports whether the last command of a pipeline may exit before it has read all its input, as head
+// does. The command that writes to it is then killed by SIGPIPE, which is not a real failure.
 func mayStopReadingEarly(last *syntax.Stmt) bool {
 	call, ok := last.Cmd.(*syntax.CallExpr)
 	if !ok {
@@ -211,9 +215,9 @@ func firstCriticalProgram(pipelineStage *syntax.Stmt) (name string) {
 		}
 		switch n := n.(type) {
 		case *syntax.CmdSubst, *syntax.ProcSubst, *syntax.FuncDecl:
-			return false
+			return false // commands inside these don't set the stage's exit code
 		case *syntax.BinaryCmd:
-			// The right side handles a failure of the left side.
+			// In "a || b", b handles a failure of a, so only b matters. That isn't so if b just fails too.
 			if n.Op == syntax.OrStmt && !isCallTo(n.Y, "exit", "return", "false") {
 				name = firstCriticalProgram(n.Y)
 				return false

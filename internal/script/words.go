@@ -6,6 +6,7 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
+// callArgs returns the text of a call's words, starting with the program's name.
 func callArgs(call *syntax.CallExpr) []string {
 	out := make([]string, len(call.Args))
 	for i, w := range call.Args {
@@ -18,12 +19,12 @@ func callArgs(call *syntax.CallExpr) []string {
 // underscore.
 func wordText(w *syntax.Word) string {
 	var b strings.Builder
-	var add func(parts []syntax.WordPart, quoted bool)
-	add = func(parts []syntax.WordPart, quoted bool) {
+	var add func(parts []syntax.WordPart, inDoubleQuotes bool)
+	add = func(parts []syntax.WordPart, inDoubleQuotes bool) {
 		for _, p := range parts {
 			switch p := p.(type) {
 			case *syntax.Lit:
-				writeUnescaped(&b, p.Value, quoted)
+				writeUnescaped(&b, p.Value, inDoubleQuotes)
 			case *syntax.SglQuoted:
 				b.WriteString(p.Value)
 			case *syntax.DblQuoted:

@@ -2,20 +2,28 @@ package wire
 
 // The values of DialCheckResult.Result, which describe the outcome when "sp_wrapper check" dials a gateway.
 const (
-	DialOK           = "ok"            // the gateway sent a challenge
-	DialUnknownHost  = "unknown-host"  // the host name does not resolve
-	DialRefused      = "refused"       // nothing is listening at the address
-	DialTimeout      = "timeout"       // no response: a firewall, a hung node or a wrong address
-	DialPinMismatch  = "pin-mismatch"  // the certificate is from another cluster, or another key of this cluster
-	DialOtherCluster = "other-cluster" // the gateway has the right key but belongs to another cluster
-	DialFailed       = "failed"        // any other failure; see DialCheckResult.Detail
+	// DialOK means that the gateway accepted the connection and sent its first message.
+	DialOK = "ok"
+	// DialUnknownHost means that the gateway's host name does not resolve.
+	DialUnknownHost = "unknown-host"
+	// DialRefused means that nothing is listening at the gateway's address.
+	DialRefused = "refused"
+	// DialTimeout means that the gateway did not respond. The cause may be a firewall, a hung node or a wrong address.
+	DialTimeout = "timeout"
+	// DialPinMismatch means that the gateway's certificate is not the expected one. It belongs to another cluster, or
+	// to another key of this cluster.
+	DialPinMismatch = "pin-mismatch"
+	// DialOtherCluster means that the gateway has the right key but belongs to another cluster.
+	DialOtherCluster = "other-cluster"
+	// DialFailed means that the dial failed for any other reason. DialCheckResult.Detail says why.
+	DialFailed = "failed"
 )
 
 // LogDirEnv is the environment variable that passes the job log directory to "sp_wrapper check". It is not a flag
 // because older wrappers would reject an unknown flag, whereas they ignore the variable.
 const LogDirEnv = "SP_WRAPPER_LOGS"
 
-// CheckReport is the report that "sp_wrapper check --json" prints about its machine, as one JSON object on one line.
+// CheckReport says whether wrappers can work on a machine. "sp_wrapper check --json" prints it as one line of JSON.
 type CheckReport struct {
 	Version  string            `json:"version"`           // the wrapper's version
 	Program  string            `json:"program,omitempty"` // path of the wrapper binary
@@ -34,8 +42,8 @@ type KeyCheckResult struct {
 	Error  string      `json:"error,omitempty"`  // why the key can't be used
 }
 
-// DirCheckResult is the result of checking a directory that wrappers write to: either the state directory (journal,
-// spool and locks) or the job log directory.
+// DirCheckResult is the result of checking a directory that wrappers write to: their state directory or the
+// directory for job logs.
 type DirCheckResult struct {
 	Path  string `json:"path"`
 	Error string `json:"error,omitempty"`
@@ -46,7 +54,7 @@ type DialCheckResult struct {
 	URL    string `json:"url"`
 	Result string `json:"result"`
 	Detail string `json:"detail,omitempty"`
-	Millis int64  `json:"ms"` // time until the challenge arrived or the dial failed
+	Millis int64  `json:"ms"` // time until the gateway's first message arrived or the dial failed
 }
 
 // OK reports whether a wrapper could work on the machine. Its key and state directory must be usable, and if any

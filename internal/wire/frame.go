@@ -5,6 +5,12 @@ import (
 	"fmt"
 )
 
+// A binary frame has one of these layouts. Kind is one byte, Data fills the rest of the frame, and all other fields are
+// unsigned varints.
+//
+//	output: Kind Run Seq AtMillis Data
+//	skip:   Kind Run Seq AtMillis Covers Skipped
+
 // maxFrameRun is the largest valid value of Frame.Run.
 const maxFrameRun = 1 << 16
 
@@ -13,18 +19,17 @@ type FrameKind byte
 
 // The kinds of binary frames. The values are part of the protocol, so add new ones but never change them.
 const (
-	FrameOutput FrameKind = 1 // Data holds output
-	FrameSkip   FrameKind = 2 // reports omitted output; see Frame.Covers and Frame.Skipped
+	// FrameOutput marks a frame that carries a chunk of the command's output in Frame.Data.
+	FrameOutput FrameKind = 1
+	// FrameSkip marks a frame that stands in for omitted output. Frame.Skipped says how many bytes were omitted.
+	FrameSkip FrameKind = 2
 )
 
-// Frame is a numbered chunk of output, or a range of omitted output (a skip frame). A frame is never renumbered or
-// split differently: after a reconnect, the wrapper sends exactly the same frame again.
-//
-// The encoding starts with Kind (1 byte), followed by Run, Seq and AtMillis as unsigned varints. An output frame ends
-// with Data. A skip frame ends with Covers and Skipped, also as varints.
+// Frame is a binary message that carries a numbered chunk of a command's output, or reports that some output was
+// omitted. After a reconnect, the wrapper resends a frame with exactly the same number and content.
 type Frame struct {
 	Kind     FrameKind
-	Run      int    // the run's ordinal; see Message.Run
+	Run      int    // the run's number on this connection; see Message.Run
 	Seq      uint64 // sequence number, starting at 1
 	AtMillis uint64 // time since the command started
 	Data     []byte
@@ -50,6 +55,7 @@ func ParseFrame(b []byte) (Frame, error) {
 	if len(b) == 0 {
 		return Frame{}, fmt.Errorf("%w: empty frame", ErrMalformed)
 	}
+
 	f := Frame{Kind: FrameKind(b[0])}
 	r := uvarintReader{rest: b[1:]}
 	run := r.next()
@@ -67,6 +73,7 @@ func ParseFrame(b []byte) (Frame, error) {
 	default:
 		return Frame{}, fmt.Errorf("%w: frame kind %d", ErrMalformed, b[0])
 	}
+
 	if r.malformed || run > maxFrameRun || f.Seq == 0 || len(f.Data) > MaxOutput {
 		return Frame{}, fmt.Errorf("%w: frame of kind %d", ErrMalformed, b[0])
 	}
@@ -74,6 +81,8 @@ func ParseFrame(b []byte) (Frame, error) {
 	return f, nil
 }
 
+// uvarintReader reads consecutive unsigned varints. If one is invalid, it sets malformed, so the caller needs to check
+// for errors only once.
 type uvarintReader struct {
 	rest      []byte
 	malformed bool

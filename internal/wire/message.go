@@ -2,8 +2,22 @@
 // over TLS. Control messages ([Message]) are JSON in text frames, and output ([Frame]) is sent in binary frames. A
 // machine authenticates with an [IdentityProof].
 //
-// This package is the authority on names and formats, and PROTOCOL.md explains the design. The package starts no
-// goroutines and opens no connections.
+// A wrapper runs a job's command on one machine. It first needs a grant: the permission to start, which only one
+// wrapper gets. A typical connection carries these messages:
+//
+//	gateway: challenge        random bytes to sign
+//	wrapper: hello            the machine's name and signature
+//	gateway: runs             the runs that the wrapper was launched for
+//	wrapper: start            the request for a grant
+//	gateway: grant            the command to run
+//	wrapper: started, output frames, result
+//	gateway: ack              those updates are committed
+//
+// A standby wrapper connects before there is anything to run. It sends wait instead of hello, and receives its runs
+// later in launch messages.
+//
+// This package defines the names and formats, and PROTOCOL.md explains the design. The package starts no goroutines and
+// opens no connections.
 package wire
 
 import (
@@ -15,21 +29,25 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Version is the protocol version. A gateway lists the versions that it supports in its challenge.
+// Version is the version of the protocol between wrappers and gateways. A gateway lists the versions that it supports
+// in its first message.
 const Version = 1
 
 // Path is the URL path at which a gateway accepts wrappers.
 const Path = "/v1/wrapper"
 
-// Size limits for one message, in bytes. The limit for messages to the wrapper is larger because a grant contains the
-// command and its environment.
+// Size limits, in bytes.
 const (
+	// MaxBytesToGateway is the size of the largest message that a wrapper may send.
 	MaxBytesToGateway = 128 << 10
+	// MaxBytesToWrapper is the size of the largest message that a gateway may send. It must have room for a command and
+	// its environment.
 	MaxBytesToWrapper = 1 << 20
-	MaxOutput         = 64 << 10 // data in one binary frame
+	// MaxOutput is the most output that one binary frame may carry, in bytes.
+	MaxOutput = 64 << 10
 )
 
-// ErrMalformed is wrapped by every decoding error.
+// ErrMalformed means that a message could not be decoded. Every decoding error wraps it.
 var ErrMalformed = errors.New("malformed message")
 
 // Type is the type of a control message.
@@ -37,65 +55,94 @@ type Type string
 
 // Messages that the gateway sends.
 const (
-	TypeChallenge Type = "challenge" // the first message on every connection
-	TypeRuns      Type = "runs"      // response to hello or wait
-	TypeGrant     Type = "grant"     // response to start, or to resume if the target is still in state granted
-	TypeRefused   Type = "refused"   // rejects a request or an update
-	TypeResumed   Type = "resumed"   // response to resume
-	TypeAck       Type = "ack"       // all updates numbered below Message.Next are committed
-	TypeExpect    Type = "expect"    // an update is missing; resend starting at Message.Next
-	TypeKill      Type = "kill"
-	TypeBeat      Type = "beat"   // a heartbeat, or the response to one
-	TypeRetry     Type = "retry"  // repeat the request after after_ms, on any node (no leader, or busy)
-	TypeLaunch    Type = "launch" // lists runs for which a standby wrapper may request grants
+	// TypeChallenge is the first message on every connection. It carries random bytes that the wrapper signs to prove
+	// its machine's identity.
+	TypeChallenge Type = "challenge"
+	// TypeRuns is the response to a "hello" or "wait" message. After a "hello", it lists the wrapper's runs.
+	TypeRuns Type = "runs"
+	// TypeGrant gives the wrapper permission to start a command. It is the response to "start". It is sent again if the
+	// wrapper resumes a run whose command has not started yet.
+	TypeGrant Type = "grant"
+	// TypeRefused rejects a wrapper's request or update.
+	TypeRefused Type = "refused"
+	// TypeResumed is the response to a "resume" message. It tells the wrapper the state of its run.
+	TypeResumed Type = "resumed"
+	// TypeAck confirms that all updates numbered below Message.Next are committed.
+	TypeAck Type = "ack"
+	// TypeExpect reports that an update is missing. The wrapper must resend its updates, starting at Message.Next.
+	TypeExpect Type = "expect"
+	// TypeKill tells the wrapper to kill a command.
+	TypeKill Type = "kill"
+	// TypeBeat is a wrapper's heartbeat, or the gateway's response to it.
+	TypeBeat Type = "beat"
+	// TypeRetry tells the wrapper to repeat its request after Message.AfterMS, for example because the cluster has no
+	// leader. The wrapper may use any node.
+	TypeRetry Type = "retry"
+	// TypeLaunch sends new runs to a standby wrapper, which is already connected and waiting for work. The wrapper must
+	// still ask for permission to start each one.
+	TypeLaunch Type = "launch"
 )
 
 // Messages that the wrapper sends, in addition to TypeBeat.
 const (
-	TypeHello       Type = "hello"
-	TypeWait        Type = "wait" // registers a standby wrapper, or unregisters it (Message.Done)
-	TypeStart       Type = "start"
-	TypeStarted     Type = "started"
-	TypeResult      Type = "result"
-	TypeDeclined    Type = "declined"
-	TypeLocked      Type = "locked" // another run holds the job's lock on this machine
-	TypeResume      Type = "resume"
-	TypeRemark      Type = "remark"
+	// TypeHello is a newly launched wrapper's first message. It proves the machine's identity.
+	TypeHello Type = "hello"
+	// TypeWait announces a standby wrapper, which stays connected and waits for work. With Message.Done set, it
+	// announces that the wrapper takes no more work.
+	TypeWait Type = "wait"
+	// TypeStart asks for permission to start a command.
+	TypeStart Type = "start"
+	// TypeStarted reports that a command has started.
+	TypeStarted Type = "started"
+	// TypeResult reports how a command ended.
+	TypeResult Type = "result"
+	// TypeDeclined reports that the wrapper did not start a command, and never will.
+	TypeDeclined Type = "declined"
+	// TypeLocked reports that a command can't start, because another run holds the job's lock on this machine.
+	TypeLocked Type = "locked"
+	// TypeResume asks to continue a run after the wrapper has reconnected.
+	TypeResume Type = "resume"
+	// TypeRemark carries a note for users about a run, such as a warning.
+	TypeRemark Type = "remark"
+	// TypeSoftTimeout reports that a command has run for longer than the job's soft_timeout.
 	TypeSoftTimeout Type = "soft-timeout"
 )
 
-// StateUnknown tells a resuming wrapper that its run does not exist. It is a value of Message.State. The leader gives
-// this response only after confirming that its own state is up to date.
+// StateUnknown is the value of Message.State that tells a reconnected wrapper that its run does not exist. The leader
+// says so only after confirming that its own state is up to date.
 const StateUnknown = "unknown"
 
 // The values of Message.Cause, which is the reason why a command ended. A declined message has CauseKill or no cause.
 const (
-	CauseExit    = "exit" // the command exited, or got a signal that the wrapper did not send
+	// CauseExit means that the command exited by itself, or died of a signal that the wrapper did not send.
+	CauseExit = "exit"
+	// CauseTimeout means that the wrapper stopped the command because it timed out.
 	CauseTimeout = "timeout"
-	CauseKill    = "kill"
+	// CauseKill means that the wrapper stopped the command, or did not start it, because of a kill request.
+	CauseKill = "kill"
 )
 
-// Message is the union of all control messages. Type determines which fields are used. Absent fields are zero.
+// Message is a JSON control message between a wrapper and a gateway. It has the fields of all message types, and Type
+// determines which ones are used. The others are zero.
 type Message struct {
 	Type Type `json:"type"`
 
-	// Run is the number that identifies a run on this session, called its ordinal. Every message about a run includes
-	// it. Ordinals start at 0 and follow the order of the runs in the response to a hello message. A wrapper that
-	// resumes its runs chooses the ordinals itself.
+	// Run is a small number (an ordinal) that says which run a message is about. It is valid only on this connection.
+	// Normally it is the run's index in the "runs" message. A standby or resuming wrapper chooses the numbers itself.
 	Run int `json:"run,omitempty"`
 
-	// Fields of challenge.
+	// These fields belong to a "challenge" message.
 	Versions  []int       `json:"versions,omitempty"`
 	Cluster   string      `json:"cluster,omitempty"` // the cluster's UUID
 	Node      string      `json:"node,omitempty"`
 	Challenge Base64Bytes `json:"challenge,omitempty"` // 32 random bytes
 	Waits     bool        `json:"waits,omitempty"`     // the gateway accepts standby wrappers
 
-	// LeaderAge, in challenge and beat, is the number of milliseconds since the node last had contact with the leader,
-	// or -1 if it never had any.
+	// LeaderAge is the number of milliseconds since the node last had contact with the leader, or -1 if it never had
+	// any. The gateway sets it in "challenge" and "beat" messages.
 	LeaderAge *int64 `json:"leader_age_ms,omitempty"`
 
-	// Fields of hello.
+	// These fields belong to a "hello" message. A "wait" message also uses those that describe the machine.
 	Version int            `json:"version,omitempty"` // protocol version
 	Launch  string         `json:"launch,omitempty"`
 	Machine string         `json:"machine,omitempty"`
@@ -106,66 +153,72 @@ type Message struct {
 	Token   string         `json:"token,omitempty"`
 	Proof   *IdentityProof `json:"proof,omitempty"`
 
-	// Place, in wait, selects the launches that a standby wrapper accepts. Its value is chosen by the launcher. A wait
-	// message also has the fields of hello that describe the machine.
+	// Place is set in a "wait" message. It is a key chosen by the launcher, usually the wrapper's path. The standby
+	// wrapper receives only the jobs that have the same key.
 	Place string `json:"place,omitempty"`
-	// SinceMS, in wait, is the machine's CLOCK_BOOTTIME when the wrapper started, in milliseconds.
+	// SinceMS is set in a "wait" message. It is the wrapper's start time, in milliseconds since the machine booted
+	// (CLOCK_BOOTTIME).
 	SinceMS int64 `json:"since_ms,omitempty"`
 
-	// Runs, in the runs and launch messages, lists the runs of a launch on this machine.
+	// Runs lists the runs that the wrapper should start. It is set in "runs" and "launch" messages.
 	Runs []RunAssignment `json:"runs,omitempty"`
 
-	// Fields of start and grant. Ask numbers the wrapper's start requests, and a grant repeats the number of the
-	// request that it responds to.
-	Ask  uint32                 `json:"ask,omitempty"`
+	// Ask numbers the wrapper's "start" requests. A "grant" message repeats the number of the request that it answers.
+	Ask uint32 `json:"ask,omitempty"`
+	// Spec describes the command to run. It is set in a "grant" message.
 	Spec *saltpeter.CommandSpec `json:"spec,omitempty"`
-	Kill bool                   `json:"kill,omitempty"`
+	// Kill is set in a "grant" message if the run has already been killed. The wrapper must not start the command.
+	Kill bool `json:"kill,omitempty"`
 
-	// Text is a human-readable explanation in refused, declined, locked, remark and retry.
+	// Text is a human-readable explanation in "refused", "declined", "locked", "remark" and "retry" messages.
 	Text string `json:"text,omitempty"`
-	// Final, in refused, means that repeating the request will not help.
+	// Final is set in a "refused" message if repeating the request will not help.
 	Final bool `json:"final,omitempty"`
-	// AfterMS is a delay in milliseconds. In retry, it is the time until the wrapper should repeat its request. In a
-	// wrapper's beat, it is the time until the next beat.
+	// AfterMS is a delay in milliseconds. In a "retry" message, it is the time until the wrapper should repeat its
+	// request. In a wrapper's heartbeat, it is the time until the next heartbeat.
 	AfterMS int64 `json:"after_ms,omitempty"`
 
-	// Fields of resume. RunNum and Target identify the target. A standby wrapper also sets them in the messages that it
-	// sends before a grant.
+	// Secret is set in a "resume" message. It proves that this wrapper got permission to start, because its hash is the
+	// Nonce that the wrapper sent earlier.
 	Secret Base64Bytes `json:"secret,omitempty"`
-	RunNum uint64      `json:"run_num,omitempty"`
-	Target uint32      `json:"target,omitempty"`
-	// State, in resumed, is the name of the target's state, or StateUnknown.
+	// RunNum and Target identify a run and one of its machines across the whole cluster. They are set in a "resume"
+	// message, and in the messages that a standby wrapper sends before it has permission to start.
+	RunNum uint64 `json:"run_num,omitempty"`
+	Target uint32 `json:"target,omitempty"`
+	// State is set in a "resumed" message. It is the name of the target's state, or StateUnknown.
 	State string `json:"state,omitempty"`
-	// Done, in resumed, means that the grant holder's final update is committed. In wait, it means that the wrapper
-	// accepts no more launches.
+	// Done has two meanings. In a "resumed" message, it says that the command's final update is committed. In a "wait"
+	// message, it says that the wrapper accepts no more launches.
 	Done bool `json:"done,omitempty"`
 
-	// Fields of ack, expect and resumed. Next is the sequence number that is expected next.
+	// Next is the sequence number of the next update that the cluster expects. It is set in "ack", "expect" and
+	// "resumed" messages.
 	Next    uint64 `json:"next,omitempty"`
-	Started bool   `json:"started,omitempty"` // in ack: the started message is committed
-	Ended   bool   `json:"ended,omitempty"`   // in ack: the final update is committed
+	Started bool   `json:"started,omitempty"` // set in an "ack" once the command's start is committed
+	Ended   bool   `json:"ended,omitempty"`   // set in an "ack" once the final update is committed
 
-	// Fields of started and result.
+	// These fields describe a command's start or end, in "started", "result" and "declined" messages.
 	PID      int    `json:"pid,omitempty"`
 	Seq      uint64 `json:"seq,omitempty"`
 	AtMillis uint64 `json:"at_ms,omitempty"`
 	Code     int    `json:"code,omitempty"`
 	Signal   int    `json:"signal,omitempty"`
 	Cause    string `json:"cause,omitempty"`
-	// Unmatched, in declined, means that this machine name is not a separate target, because the same machine runs the
-	// command under another name.
+	// Unmatched is set in a "declined" message if the machine is already running the command under another name. This
+	// name then doesn't count as a separate target.
 	Unmatched bool `json:"unmatched,omitempty"`
 
-	// N, in beat, numbers the wrapper's heartbeats. The response repeats it.
+	// N numbers the wrapper's heartbeats. The gateway's response repeats the number.
 	N uint64 `json:"n,omitempty"`
-	// Stay, in a heartbeat response, asks a standby wrapper to keep running even without launches, because no
-	// replacement could be started.
+	// Stay is set in a heartbeat response. It asks an idle standby wrapper to keep running, because no replacement
+	// could be started.
 	Stay bool `json:"stay,omitempty"`
-	// URLs, in a heartbeat response, lists the current gateways in the format of the --urls flag. It is set only if the
-	// list has not yet been sent on this connection.
+	// URLs lists the current gateways, in the format of the --urls flag. It is set in a heartbeat response if the list
+	// has not yet been sent on this connection.
 	URLs string `json:"urls,omitempty"`
 
-	// GraceMS, in kill, is the time between TERM and KILL in milliseconds, or 0 to use the value from the grant.
+	// GraceMS is set in a "kill" message. It is the time between SIGTERM and SIGKILL in milliseconds, or 0 to use the
+	// job's setting.
 	GraceMS int64 `json:"grace_ms,omitempty"`
 }
 
@@ -180,12 +233,12 @@ type RunAssignment struct {
 	State         string `json:"state"`
 	HeartbeatMS   int64  `json:"heartbeat_ms"`
 	StartWindowMS int64  `json:"start_window_ms"`
-	// AfterMS is how long the wrapper waits before it takes the job's lock and requests the grant. StartWindowMS
-	// includes this delay.
+	// AfterMS is how long the wrapper waits before it takes the job's lock and asks for permission to start.
+	// StartWindowMS includes this delay.
 	AfterMS int64 `json:"after_ms,omitempty"`
 }
 
-// Base64Bytes is a byte slice that is encoded as standard base64 with padding.
+// Base64Bytes is a byte slice that appears in JSON as standard base64 with padding.
 type Base64Bytes []byte
 
 // MarshalText encodes b as base64.

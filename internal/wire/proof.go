@@ -10,12 +10,16 @@ import (
 	"net/url"
 )
 
+// A machine proves its identity by signing a transcript: a record of the connection's handshake that both sides can
+// compute (see HandshakeTranscript). A Salt minion signs with its Salt key. A simulated machine, which runs on a node's
+// own host, signs with a key from a file.
+
 // The values of IdentityProof.Kind. The node's settings determine which kind it accepts; the wrapper cannot choose.
 const (
-	// ProofFileKey is an Ed25519 signature made with the key file of a simulated machine.
+	// ProofFileKey marks an Ed25519 signature. It is made with the key file of a machine that a node simulates.
 	ProofFileKey = "ed25519-file"
-	// ProofSaltKey is an RSA-PSS signature made with the minion's own Salt key. It uses SHA-256, and a PSS salt as long
-	// as the hash.
+	// ProofSaltKey marks an RSA-PSS signature made with the minion's own Salt key. The hash is SHA-256, and the PSS
+	// salt has the same length as the hash.
 	ProofSaltKey = "salt-rsa-pss-sha256"
 )
 
@@ -23,11 +27,11 @@ const (
 // the result cannot point outside its directory.
 func KeyFileName(machine string) string { return url.PathEscape(machine) + ".pub.pem" }
 
-// MinSaltKeyBits is the size of the smallest RSA key that is accepted for a proof.
+// MinSaltKeyBits is the size of the smallest RSA key with which a machine may prove its identity.
 const MinSaltKeyBits = 2048
 
-// IdentityProof is a machine's proof of identity: its signature over the handshake data that HandshakeTranscript
-// returns. The Key field is only a debugging aid and is never used for verification.
+// IdentityProof is a machine's proof of identity: its signature of the connection's handshake (see
+// HandshakeTranscript). The Key field is only a debugging aid and is never used for verification.
 type IdentityProof struct {
 	Kind      string      `json:"kind"`
 	Key       Base64Bytes `json:"key,omitempty"`
@@ -43,11 +47,10 @@ func SignWithFileKey(key ed25519.PrivateKey, transcript []byte) *IdentityProof {
 	}
 }
 
-// SignWithSaltKey signs the handshake transcript with a minion's Salt key, using RSA-PSS.
-//
-// The signature can't be confused with one from Salt's own protocol, which uses PKCS #1 v1.5. A label in the transcript
-// also sets it apart from anything else that the key signs.
+// SignWithSaltKey proves a minion's identity by signing the handshake transcript with its Salt key.
 func SignWithSaltKey(key *rsa.PrivateKey, transcript []byte) (*IdentityProof, error) {
+	// Salt's own protocol signs with the same key. The signatures can't be confused, because Salt uses PKCS #1 v1.5
+	// rather than PSS, and because the transcript starts with a label of its own.
 	digest := sha256.Sum256(transcript)
 	signature, err := rsa.SignPSS(rand.Reader, key, crypto.SHA256, digest[:], pssOptions())
 	if err != nil {

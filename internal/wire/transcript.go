@@ -2,34 +2,34 @@ package wire
 
 import "encoding/binary"
 
-// Every transcript starts with one of these labels, so that its signature is not valid for anything else that the same
-// key signs.
+// A transcript is the data that a machine signs to prove its identity. It starts with one of these labels, so that the
+// signature can't be used for any other purpose.
 const (
 	helloLabel = "saltpeter wrapper hello v1"
 	waitLabel  = "saltpeter wrapper wait v1"
 )
 
-// ExporterLabel is the label of the TLS exporter (RFC 5705) that binds a proof to its connection. Both sides export 32
-// bytes.
+// ExporterLabel is the label with which the wrapper and the gateway each derive 32 bytes from their TLS connection (RFC
+// 5705). The machine signs those bytes, so its signature is valid only on that connection.
 const ExporterLabel = "EXPORTER-saltpeter-wrapper-v1"
 
-// HandshakeTranscript returns the bytes that a machine signs to prove its identity in its hello message. They consist
-// of a fixed label and all arguments. Each part is prefixed with its length, so different inputs never produce the same
-// bytes.
+// HandshakeTranscript returns the bytes that a machine signs to prove its identity in its hello message.
 //
-// exporter is keying material exported from the TLS connection, which ties the signature to that connection.
+// exporter holds bytes derived from the TLS connection (see ExporterLabel). They tie the signature to that connection.
 func HandshakeTranscript(cluster, launch, machine string, nonce, challenge, exporter []byte) []byte {
 	return joinWithLengths(
 		[]byte(helloLabel), []byte(cluster), []byte(launch), []byte(machine), nonce, challenge, exporter,
 	)
 }
 
-// StandbyTranscript returns the bytes that a standby wrapper signs to prove its machine's identity. A standby wrapper
-// connects ahead of any launch, so the launch ID and nonce of HandshakeTranscript are omitted.
+// StandbyTranscript is like HandshakeTranscript, but for a standby wrapper. Such a wrapper connects before there is
+// anything to run, so it has no launch ID or nonce to sign.
 func StandbyTranscript(cluster, machine string, challenge, exporter []byte) []byte {
 	return joinWithLengths([]byte(waitLabel), []byte(cluster), []byte(machine), challenge, exporter)
 }
 
+// joinWithLengths concatenates parts. It prefixes each part with its length, so that different inputs never produce
+// the same bytes.
 func joinWithLengths(parts ...[]byte) []byte {
 	var out []byte
 	for _, part := range parts {
