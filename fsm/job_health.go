@@ -8,39 +8,6 @@ import (
 
 // This file derives a job's status and alert from its open failures, which open_failures.go maintains.
 
-// isFailingOrAwaitingRetry reports whether j is failing, or has a run with a scheduled retry.
-func (s *state) isFailingOrAwaitingRetry(j *job) bool {
-	return j.FailureStreak > 0 || len(s.runsAwaitingRetry(j.Name)) > 0
-}
-
-// hasUnresolvedFullRunFailure reports whether j has yet to recover from a failure of its newest full run. The job has
-// recovered once a later run succeeds and triggers the dependent jobs. Before the Rules5 upgrade, the result is always
-// false.
-func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
-	// Checking j.FailureStreak would not be enough: it misses a failure that a manual run has taken over.
-	if !s.rulesActive(CodeRules5) {
-		return false
-	}
-	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]) {
-		r, _ := s.runs.Get(num)
-		if r.Followed || s.isFullRunOfJob(r) {
-			// An ok retry has started no jobs if a catch-up run had failed (see hasFailedSiblingCatchUp).
-			mayAwaitCatchUp := r.State == saltpeter.RunOK && r.retryNumber() > 0 && j.CatchUp != nil
-			return !r.Followed && (runFailed(r) || mayAwaitCatchUp)
-		}
-	}
-	return false
-}
-
-// hasRecovered reports whether the finished run r makes j healthy. For that, r must have succeeded at least in part,
-// and all failures that counted against j must be resolved.
-func (a *applier) hasRecovered(j *job, r *run) bool {
-	tally := r.CumulativeCounts()
-	// A partly failed run counts too, because other runs may have cleared its failures.
-	succeeded := r.State == saltpeter.RunOK || (r.State == saltpeter.RunFailed && tally[saltpeter.OK] > 0)
-	return succeeded && !a.changingEpoch && !r.TriedAgain() && !a.s.hasConfirmedFailure(j.Name, 0)
-}
-
 // updateJobHealth updates j's status, failure streak and alert from the outcome of the run r, and starts dependent
 // jobs. It is used once the cluster has upgraded to Rules3.
 //
@@ -95,4 +62,37 @@ func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, r
 	if recovered || (wholeJobSucceeded && !s.hasFailedSiblingCatchUp(r)) {
 		a.triggerOnSuccessJobs(r)
 	}
+}
+
+// hasRecovered reports whether the finished run r makes j healthy. For that, r must have succeeded at least in part,
+// and all failures that counted against j must be resolved.
+func (a *applier) hasRecovered(j *job, r *run) bool {
+	tally := r.CumulativeCounts()
+	// A partly failed run counts too, because other runs may have cleared its failures.
+	succeeded := r.State == saltpeter.RunOK || (r.State == saltpeter.RunFailed && tally[saltpeter.OK] > 0)
+	return succeeded && !a.changingEpoch && !r.TriedAgain() && !a.s.hasConfirmedFailure(j.Name, 0)
+}
+
+// isFailingOrAwaitingRetry reports whether j is failing, or has a run with a scheduled retry.
+func (s *state) isFailingOrAwaitingRetry(j *job) bool {
+	return j.FailureStreak > 0 || len(s.runsAwaitingRetry(j.Name)) > 0
+}
+
+// hasUnresolvedFullRunFailure reports whether j has yet to recover from a failure of its newest full run. The job has
+// recovered once a later run succeeds and triggers the dependent jobs. Before the Rules5 upgrade, the result is always
+// false.
+func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
+	// Checking j.FailureStreak would not be enough: it misses a failure that a manual run has taken over.
+	if !s.rulesActive(CodeRules5) {
+		return false
+	}
+	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]) {
+		r, _ := s.runs.Get(num)
+		if r.Followed || s.isFullRunOfJob(r) {
+			// An ok retry has started no jobs if a catch-up run had failed (see hasFailedSiblingCatchUp).
+			mayAwaitCatchUp := r.State == saltpeter.RunOK && r.retryNumber() > 0 && j.CatchUp != nil
+			return !r.Followed && (runFailed(r) || mayAwaitCatchUp)
+		}
+	}
+	return false
 }

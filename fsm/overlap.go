@@ -2,110 +2,11 @@ package fsm
 
 import (
 	"cmp"
-	"fmt"
-	"math"
 	"slices"
 	"unique"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/tidwall/btree"
 )
-
-// jobRunKey identifies a run in an index that is sorted by job name, then by run number.
-type jobRunKey struct {
-	job string
-	num uint64
-}
-
-func newJobRunIndex() *btree.BTreeG[jobRunKey] {
-	less := func(a, b jobRunKey) bool { return a.job < b.job || (a.job == b.job && a.num < b.num) }
-	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
-}
-
-// trackActiveRun adds r to activeRuns or removes it, depending on whether r is active.
-func (s *state) trackActiveRun(r *run) {
-	if r.isActive() {
-		s.activeRuns.Set(jobRunKey{r.Job, r.Num})
-	} else {
-		s.activeRuns.Delete(jobRunKey{r.Job, r.Num})
-	}
-}
-
-// eachActiveRun calls yield for each active run of job, oldest first.
-func (s *state) eachActiveRun(job string, yield func(*run) bool) {
-	s.activeRuns.Ascend(jobRunKey{job: job}, func(key jobRunKey) bool {
-		r, ok := s.runs.Get(key.num)
-		return key.job == job && ok && yield(r)
-	})
-}
-
-// machinesBusyWithOtherRuns returns the machines on which other runs of r's job are in progress, each mapped to that
-// run's ID. It visits only active runs, so its cost does not depend on the size of the history.
-func (s *state) machinesBusyWithOtherRuns(r *run) map[unique.Handle[string]]string {
-	busy := make(map[unique.Handle[string]]string)
-	s.eachActiveRun(r.Job, func(other *run) bool {
-		if other.Num != r.Num {
-			other.eachBusyMachine(func(machine unique.Handle[string]) bool {
-				busy[machine] = other.ID
-				return true
-			})
-		}
-		// An older run without targets will reach its named machines first.
-		if s.rulesActive(CodeRules3) && other.State == saltpeter.RunClaimed && other.Num < r.Num {
-			for _, name := range other.Machines {
-				busy[unique.Make(name)] = other.ID
-			}
-		}
-		return true
-	})
-	return busy
-}
-
-// busyMachines returns the machines on which any run of job is in progress, each mapped to that run's ID.
-func (s *state) busyMachines(job string) map[unique.Handle[string]]string {
-	return s.machinesBusyWithOtherRuns(&run{Run: saltpeter.Run{Num: math.MaxUint64, Job: job}})
-}
-
-// eachBusyMachine calls yield for each machine on which the run's command is running or has yet to start.
-func (r *run) eachBusyMachine(yield func(unique.Handle[string]) bool) {
-	remaining := r.Counts.Unfinished() + r.Backs
-	for i := uint32(0); i < r.numTargets() && remaining > 0; i++ {
-		if t := r.targetAt(i); t.isInProgress() {
-			remaining--
-			if !yield(t.machine) {
-				return
-			}
-		}
-	}
-}
-
-// silentLaunchMillis is how long a machine may take to respond to a launch. If it stays silent for longer, the job's
-// next run may start on the other machines.
-const silentLaunchMillis = 5000
-
-// blocksNewRunsOfJob reports whether the active run r blocks a new run of its job entirely. Normally it does.
-//
-// In two cases, the new run may start, and skips only the busy machines:
-//
-//   - r covers only some of the job's machines, as a retry does.
-//   - r has finished on some machines. All the rest have left their launch unanswered for silentLaunchMillis.
-func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
-	counts := &r.Counts
-	picksMachines := s.definitionByDigest(r.Digest).job.NumberOfTargets > 0
-	switch {
-	case len(r.Machines) > 0 && (!picksMachines || !s.isRequestedAsFullRun(r)):
-		return false
-	case counts[saltpeter.Launched] == 0, counts.Unfinished() > int(counts[saltpeter.Launched]), r.Backs > 0,
-		counts[saltpeter.OK]+counts[saltpeter.Failed]+counts[saltpeter.TimedOut] == 0:
-		return true
-	default:
-		launched := r.Batches[len(r.Batches)-1].Millis
-		if r.Splay == nil {
-			launched += s.definitionByDigest(r.Digest).job.Splay.Milliseconds()
-		}
-		return millis < launched+silentLaunchMillis
-	}
-}
 
 // overlapBlocker identifies the active run that keeps its job from starting again. runID is empty if there is none.
 type overlapBlocker struct {
@@ -119,38 +20,6 @@ func (b overlapBlocker) String() string {
 		return b.runID
 	}
 	return b.runID + " on " + b.machine
-}
-
-// newOverlapSkip returns the record of a run that is skipped because the run in blocker is still active. The caller
-// must fill in the scheduled times.
-func (s *state) newOverlapSkip(blocker overlapBlocker) saltpeter.Skip {
-	skip := saltpeter.Skip{Reason: saltpeter.SkipOverlap, Detail: blocker.String()}
-	if s.rulesActive(CodeRules5) {
-		skip.BlockingRun = blocker.runID
-	}
-	return skip
-}
-
-// overlapScopeOfRequest returns the machines on which a manual start conflicts with other runs of its job. An empty
-// list means all machines.
-//
-// Normally these are the requested machines. Since the Rules5 upgrade, a rerun on number_of_targets machines conflicts
-// everywhere. Otherwise it could do the job's work a second time, while another run does it on other machines.
-func (s *state) overlapScopeOfRequest(def *saltpeter.Job, req *saltpeter.StartRequest) []string {
-	if s.rulesActive(CodeRules5) && req.Parent != "" && meetsNumberOfTargets(def, len(req.Machines)) {
-		return nil
-	}
-	return req.Machines
-}
-
-// overlapScope returns the machines on which r conflicts with earlier runs of its job. An empty list means all
-// machines.
-func (s *state) overlapScope(r *run) []string {
-	if r.Cause != saltpeter.CauseRerun {
-		return r.Machines
-	}
-	req := saltpeter.StartRequest{Parent: r.Parent, Machines: r.Machines}
-	return s.overlapScopeOfRequest(s.definitionByDigest(r.Digest).job, &req)
 }
 
 // findOverlapBlocker returns the active run that keeps j from starting, or the zero value if j may start. An empty
@@ -199,15 +68,32 @@ func (s *state) findOverlapBlocker(
 	return first
 }
 
-// soleBusyMachineName returns the machine's name if the run is in progress on exactly one machine, or else "".
-func (r *run) soleBusyMachineName() (name string) {
-	if r.Counts.Unfinished()+r.Backs == 1 {
-		r.eachBusyMachine(func(machine unique.Handle[string]) bool {
-			name = machine.Value()
-			return false
-		})
+// silentLaunchMillis is how long a machine may take to respond to a launch. If it stays silent for longer, the job's
+// next run may start on the other machines.
+const silentLaunchMillis = 5000
+
+// blocksNewRunsOfJob reports whether the active run r blocks a new run of its job entirely. Normally it does.
+//
+// In two cases, the new run may start, and skips only the busy machines:
+//
+//   - r covers only some of the job's machines, as a retry does.
+//   - r has finished on some machines. All the rest have left their launch unanswered for silentLaunchMillis.
+func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
+	counts := &r.Counts
+	picksMachines := s.definitionByDigest(r.Digest).job.NumberOfTargets > 0
+	switch {
+	case len(r.Machines) > 0 && (!picksMachines || !s.isRequestedAsFullRun(r)):
+		return false
+	case counts[saltpeter.Launched] == 0, counts.Unfinished() > int(counts[saltpeter.Launched]), r.Backs > 0,
+		counts[saltpeter.OK]+counts[saltpeter.Failed]+counts[saltpeter.TimedOut] == 0:
+		return true
+	default:
+		launched := r.Batches[len(r.Batches)-1].Millis
+		if r.Splay == nil {
+			launched += s.definitionByDigest(r.Digest).job.Splay.Milliseconds()
+		}
+		return millis < launched+silentLaunchMillis
 	}
-	return name
 }
 
 // predictMatchedMachines returns the machines that j will probably match, or nil if that can't be predicted. If the job
@@ -233,31 +119,34 @@ func (s *state) predictMatchedMachines(j *job, def *saltpeter.Job) (names []stri
 	return names
 }
 
-// countsForFailureLimit returns the two numbers that are checked against the job's stop_after_failures setting: how
-// many of r's machines count as failed, and how many machines take part in r.
-func (r *run) countsForFailureLimit(def *saltpeter.Job) (failed, total int) {
-	counts := &r.Counts
-	failed = counts.Counted() - int(counts[saltpeter.OK]) - r.DownAtStart
-	total = counts.Total() - counts.Skipped()
-	unreachable := int(counts[saltpeter.Unreachable])
-	if def.Unreachable.CompareRatio(unreachable, total) <= 0 || r.Cause == saltpeter.CauseCatchUp {
-		failed -= unreachable - r.DownAtStart
+// overlapScope returns the machines on which r conflicts with earlier runs of its job. An empty list means all
+// machines.
+func (s *state) overlapScope(r *run) []string {
+	if r.Cause != saltpeter.CauseRerun {
+		return r.Machines
 	}
-	return failed, total
+	req := saltpeter.StartRequest{Parent: r.Parent, Machines: r.Machines}
+	return s.overlapScopeOfRequest(s.definitionByDigest(r.Digest).job, &req)
 }
 
-// enforceStopAfterFailures ends all waiting targets of r if the run has reached the job's stop_after_failures limit.
-func (a *applier) enforceStopAfterFailures(r *run) {
-	def := a.s.definitionByDigest(r.Digest).job
-	failed, total := r.countsForFailureLimit(def)
-	if !def.StopAfter.Reached(failed, total) {
-		return
+// overlapScopeOfRequest returns the machines on which a manual start conflicts with other runs of its job. An empty
+// list means all machines.
+//
+// Normally these are the requested machines. Since the Rules5 upgrade, a rerun on number_of_targets machines conflicts
+// everywhere. Otherwise it could do the job's work a second time, while another run does it on other machines.
+func (s *state) overlapScopeOfRequest(def *saltpeter.Job, req *saltpeter.StartRequest) []string {
+	if s.rulesActive(CodeRules5) && req.Parent != "" && meetsNumberOfTargets(def, len(req.Machines)) {
+		return nil
 	}
-	reason := fmt.Sprintf("the run has stopped after failures on %d of %d machines (stop_after_failures: %s)",
-		failed, total, def.StopAfter)
-	for ; r.launchCursor < r.numTargets(); r.launchCursor++ {
-		if r.targetAt(r.launchCursor).State == saltpeter.Waiting {
-			a.endTarget(r, r.launchCursor, notStartedResult(saltpeter.ReasonCanceled, reason))
-		}
+	return req.Machines
+}
+
+// newOverlapSkip returns the record of a run that is skipped because the run in blocker is still active. The caller
+// must fill in the scheduled times.
+func (s *state) newOverlapSkip(blocker overlapBlocker) saltpeter.Skip {
+	skip := saltpeter.Skip{Reason: saltpeter.SkipOverlap, Detail: blocker.String()}
+	if s.rulesActive(CodeRules5) {
+		skip.BlockingRun = blocker.runID
 	}
+	return skip
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/jobparams"
-	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // If a job sets Queue, a new run waits for the job's earlier runs to end, or kills them, instead of being skipped. A
@@ -162,44 +161,6 @@ func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 	}
 }
 
-// startDeadline returns the latest time at which r's machines may start, in Unix milliseconds. The deadline is the
-// scheduled time plus the job's start_within setting. A retry uses the scheduled time of its first attempt. The result
-// is 0 if start_within is not set.
-func (s *state) startDeadline(r *run) int64 {
-	within := s.definitionForStartDeadline(r).StartWithin
-	if within <= 0 {
-		return 0
-	}
-	return s.scheduledMillis(r) + within.Milliseconds()
-}
-
-// definitionForStartDeadline returns the job definition that supplies r's start_within setting. Normally that is the
-// run's own definition. Since the Rules5 upgrade, a queued run uses the job's current definition.
-func (s *state) definitionForStartDeadline(r *run) *saltpeter.Job {
-	if j, ok := s.jobs.Get(r.Job); ok && j.Active && s.rulesActive(CodeRules5) && s.blockingRun(r) != nil {
-		return s.definitionByDigest(j.Digest).job
-	}
-	return s.definitionByDigest(r.Digest).job
-}
-
-// numBatchesBegun returns how many of the run's batches have begun. A batch counts even if its machines are still
-// waiting out their splay (start delay).
-func (r *run) numBatchesBegun() int64 {
-	if r.Splay == nil {
-		return int64(len(r.Batches))
-	}
-	size := int64(max(r.BatchSize, 1))
-	return max((int64(r.Splay.BatchEnd)+size-1)/size, 1)
-}
-
-func (s *state) describeMissedStartDeadline(r *run) string {
-	within := units.FormatDuration(s.definitionForStartDeadline(r).StartWithin)
-	if s.rulesActive(CodeRules5) && r.dueSecond() != 0 && r.ClaimedMillis >= s.startDeadline(r) {
-		return fmt.Sprintf("no leader was ready to start it within %s (start_within)", within)
-	}
-	return fmt.Sprintf("its turn did not come within %s (start_within)", within)
-}
-
 // Held returns the run that a queued run is waiting for, or nil if the run is not waiting. num is the queued run's
 // number.
 func (v *View) Held(num uint64) *saltpeter.Run {
@@ -211,42 +172,4 @@ func (v *View) Held(num uint64) *saltpeter.Run {
 		return &blocker.Run
 	}
 	return nil
-}
-
-// StartBy returns the latest time, in Unix milliseconds, at which a run's machines may start, and the text to record
-// for machines that miss it. It returns 0 if there is no deadline.
-func (v *View) StartBy(num uint64) (millis int64, reason string) {
-	r, ok := v.s.runs.Get(num)
-	if !ok || r.State.Final() {
-		return 0, ""
-	}
-	millis = v.s.startDeadlineWithSplay(r)
-	if millis == 0 {
-		return 0, ""
-	}
-	return millis, v.s.describeMissedStartDeadline(r)
-}
-
-// startDeadlineWithSplay returns r's start_within deadline plus an allowance for splay, the job's maximum start delay.
-// Every batch begun so far adds one splay. It returns 0 if there is no deadline.
-func (s *state) startDeadlineWithSplay(r *run) int64 {
-	millis := s.startDeadline(r)
-	if millis == 0 {
-		return 0
-	}
-	return millis + r.numBatchesBegun()*s.definitionByDigest(r.Digest).job.Splay.Milliseconds()
-}
-
-// launchGraceMillis extends the start_within deadline, so that a last-moment launch has time to reach its machine.
-const launchGraceMillis = 5000
-
-// reasonTooLateToStart returns why it is too late for a machine of r to start, for example after an outage. It returns
-// "" if there is still time, or if the cluster has not upgraded to Rules5.
-func (s *state) reasonTooLateToStart(r *run, millis int64) string {
-	limit := s.startDeadlineWithSplay(r)
-	if !s.rulesActive(CodeRules5) || limit == 0 || millis <= limit+launchGraceMillis {
-		return ""
-	}
-	within := units.FormatDuration(s.definitionForStartDeadline(r).StartWithin)
-	return fmt.Sprintf("the machine did not reach a leader within %s (start_within)", within)
 }

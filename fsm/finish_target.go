@@ -1,0 +1,129 @@
+package fsm
+
+import "github.com/syscollective/saltpeter"
+
+// targetResult is a result that is about to be recorded for a target.
+type targetResult struct {
+	state   saltpeter.TargetState
+	code    int // the command's exit code; used only if state is Failed
+	signal  int
+	text    string
+	reason  saltpeter.EndReason
+	assumed bool
+	final   bool // the grant holder will send no further updates
+}
+
+// notStartedResult returns the result of a target on which the command will not be started.
+func notStartedResult(reason saltpeter.EndReason, text string) targetResult {
+	return targetResult{state: saltpeter.NotStarted, reason: reason, text: text}
+}
+
+// endTarget records the result of target i, if the transition is allowed. It does not finish the run: the caller must
+// call finishRunIfDone after its last call to endTarget.
+func (a *applier) endTarget(r *run, i uint32, result targetResult) {
+	from := r.targetAt(i).State
+	if !from.CanBecome(result.state) {
+		return
+	}
+	t := a.setTargetState(r, i, result.state)
+	t.EndedMillis = a.env.Millis
+	if result.text != "" { // otherwise keep the wrapper's earlier note
+		t.Text = result.text
+	}
+	a.setExitCodeAndResultFlags(r, t, result)
+	a.s.updateFailuresFromTarget(r, t)
+	a.emitEventIfTargetEnded(r, i)
+}
+
+// replaceAssumedResult replaces the result that the leader assumed for target i with the actual result, which
+// arrived late. It emits a second result event and recomputes the run's outcome. The end time does not change.
+func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
+	from := r.targetAt(i).State
+	t := a.setTargetState(r, i, result.state)
+	r.assumedCount--
+	a.s.updateAssumedResultIndex(r)
+	t.Text = result.text
+	a.setExitCodeAndResultFlags(r, t, result)
+	t.Flags |= flagReplaced
+	a.setReconnected(r, t, false)
+	if t.State == saltpeter.OK {
+		a.s.clearMachineFailure(r.Job, t.machine.Value(), r.Num)
+	}
+	a.emitMachineResultEvent(r, i, true)
+	a.emitLateOutputEvent(r, i)
+	if r.State.Final() {
+		a.recomputeOutcome(r)
+	}
+	a.propagateLateResultToRetries(r, i, from)
+}
+
+// setTargetState changes the state of target i, and updates the run's counts and resource usage. The caller must have
+// checked that the transition is allowed.
+func (a *applier) setTargetState(r *run, i uint32, to saltpeter.TargetState) *target {
+	t := r.mutableTarget(i)
+	from, heldSlots := t.State, t.holdsResourceSlots()
+	r.Counts[from]--
+	r.Counts[to]++
+	t.State = to
+	if to == saltpeter.Granted {
+		a.s.removeCatchUpMachine(r.Job, t.machine.Value())
+	}
+	a.updateResourceUsage(r, t, from, heldSlots)
+	a.markRunChanged(r.Num)
+	return t
+}
+
+func (a *applier) setExitCodeAndResultFlags(r *run, t *target, result targetResult) {
+	t.Code = int32(result.state.Code())
+	if result.state == saltpeter.Failed {
+		t.Code = int32(result.code)
+	}
+	t.Signal = uint8(result.signal)
+	a.s.setTargetEndReason(t, result.reason)
+	t.Flags &^= flagAssumed
+	// Keep flagKilling, because the grant holder may still reconnect.
+	if result.assumed {
+		t.Flags |= flagAssumed
+		r.assumedCount++
+		a.s.updateAssumedResultIndex(r)
+	} else {
+		t.Flags &^= flagKilling
+	}
+	if result.final {
+		t.Flags |= flagDone
+		t.nonce = nil
+	}
+}
+
+// setReconnected sets whether t is reconnected, meaning that its machine was lost but is back and still running the
+// command. The flag is cleared when the result arrives or the machine falls silent again. While the flag is set, the
+// run counts as active.
+func (a *applier) setReconnected(r *run, t *target, reconnected bool) {
+	if t.hasFlag(flagReconnected) == reconnected {
+		return
+	}
+	heldSlots := t.holdsResourceSlots()
+	t.Flags ^= flagReconnected
+	j := a.s.mutableJob(r.Job)
+	wasActive := r.isActive()
+	if reconnected {
+		r.Backs++
+		a.s.reconnectedRuns.Set(r.Num, struct{}{})
+	} else {
+		r.Backs--
+		if r.Backs == 0 {
+			a.s.reconnectedRuns.Delete(r.Num)
+		}
+	}
+	a.s.trackActiveRun(r)
+	if j != nil {
+		j.ActiveRuns += boolToInt(r.isActive()) - boolToInt(wasActive)
+	}
+	a.updateResourceUsage(r, t, t.State, heldSlots)
+	a.markRunChanged(r.Num)
+	if wasActive && !r.isActive() {
+		a.releaseQueuedRuns(r)
+	} else if !reconnected {
+		a.wakeQueuedRuns(r)
+	}
+}

@@ -1,0 +1,166 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// CancelPlannedStart is the command that cancels a planned start. Canceling it again changes nothing.
+type CancelPlannedStart struct {
+	ID string `cbor:"1,keyasint" since:"42,spctl start --at"`
+}
+
+// Code implements [Command].
+func (*CancelPlannedStart) Code() Code { return CodeCancelPlannedStart }
+
+func (c *CancelPlannedStart) apply(a *applier) any {
+	p, ok := a.s.planned.byID.Get(c.ID)
+	if !ok {
+		return newRefusal(saltpeter.CodeNotFound, "there is no planned start %s", c.ID)
+	}
+	if refusal := a.checkGroupAccess("job "+p.Request.Job, a.s.currentGroupOf(p)); refusal != nil {
+		return refusal
+	}
+	switch p.State {
+	case saltpeter.StartSkipped:
+		return newRefusal(saltpeter.CodeConflict, "the planned start %s was already skipped: %s", p.ID, p.Text)
+	case saltpeter.StartPlanned:
+		user := sanitizeEventText(cmp.Or(a.env.Actor, "somebody"))
+		event := a.dropPlannedStart(p, saltpeter.StartCanceled, "canceled by "+user)
+		event.Name = user
+		a.emitEvent(event)
+	}
+	return Done{}
+}
+
+// cancelStartsPlannedByToken cancels the pending starts that were planned by the API token with the given name. It is
+// called when that token is revoked.
+func (a *applier) cancelStartsPlannedByToken(name string) {
+	for _, p := range a.s.planned.allPending() {
+		if p.Actor == name {
+			a.dropPlannedStartAndNotify(p, saltpeter.StartCanceled, "the token "+name+" was revoked")
+		}
+	}
+}
+
+// cancelPlannedStartsAfterRestore cancels all pending planned starts after a restore or recovery. The state may be out
+// of date, so a start that looks pending may already have run or been canceled.
+//
+// Users are notified only about future starts. Overdue starts have probably run.
+func (a *applier) cancelPlannedStartsAfterRestore() {
+	const reason = "the cluster was restored or recovered"
+	for _, p := range a.s.planned.allPending() {
+		if p.dueMillis() > a.env.Millis {
+			a.dropPlannedStartAndNotify(p, saltpeter.StartCanceled, reason)
+		} else {
+			a.emitEvent(a.dropPlannedStart(p, saltpeter.StartCanceled, reason+", so it may have run"))
+		}
+	}
+}
+
+// carryOverPlannedStarts copies the planned starts from old, the state that a restore replaces, into the restored state
+// s. The pending ones can then be canceled with a notification, instead of vanishing silently.
+func (s *state) carryOverPlannedStarts(old *state) {
+	for _, p := range slices.All(old.planned.byID.Values()) {
+		if replaced, ok := s.planned.byID.Get(p.ID); ok {
+			s.resetIdempotencyKeyExpiry(replaced, p.PlannedMillis)
+		}
+		s.planned.put(p)
+	}
+}
+
+// dropPlannedStart ends the pending start p without a run. It returns the event that the caller must emit.
+func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) saltpeter.Event {
+	ended := *p
+	ended.State = state
+	ended.Text = sanitizeEventText(reason)
+	ended.EndedMillis = a.env.Millis
+	a.s.planned.put(&ended)
+	a.s.resetIdempotencyKeyExpiry(p, a.env.Millis)
+	return saltpeter.Event{
+		Type: saltpeter.EventStartDropped, Job: p.Request.Job, Group: a.s.currentGroupOf(p), Run: p.ID, Actor: p.Actor,
+		Since: p.dueMillis(), State: state, Text: reason,
+	}
+}
+
+// dropPlannedStartAndNotify ends the pending start p without a run, and notifies the job's channels.
+func (a *applier) dropPlannedStartAndNotify(p *plannedStart, state, reason string) {
+	a.emitPlannedStartDropped(a.dropPlannedStart(p, state, reason), p.Notify)
+}
+
+// notifyIfPlannedRunSkippedMachines notifies the job's channels if the finished run r comes from a planned start, and
+// skipped some or all of its machines. The skip would otherwise go unnoticed: the run starts unattended, and no later
+// run makes up for it.
+func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
+	if r.PlannedMillis == 0 || r.KilledBy != "" {
+		return
+	}
+	reason := r.Text
+	if r.State != saltpeter.RunNoTargets {
+		reason = r.describeSkippedMachines()
+	}
+	def := a.s.definitionByDigest(r.Digest).job
+	pickedOthers := len(r.Machines) == 0 && def.NumberOfTargets > 0 && r.Counts.Counted() >= def.NumberOfTargets
+	if reason == "" || pickedOthers {
+		return
+	}
+	a.emitPlannedStartDropped(saltpeter.Event{
+		Type: saltpeter.EventStartDropped, Job: r.Job, Group: r.Group, Run: r.ID, Actor: r.Actor,
+		Since: a.s.scheduledMillis(r), State: saltpeter.StartSkipped, Text: reason, Counted: r.Counts.Counted(),
+	}, def.Notify)
+}
+
+// describeSkippedMachines returns a text for users about the machines that r skipped, or "" if there are none. The text
+// gives their number and one example. It covers machines that were busy or under maintenance, and machines that the
+// user named but the job doesn't match.
+func (r *run) describeSkippedMachines() string {
+	var first string
+	count := 0
+	for i := range r.numTargets() {
+		t := r.targetAt(i)
+		state := t.State
+		if t.endReason() == saltpeter.ReasonNotMatched {
+			state = saltpeter.Unmatched
+		}
+		if !state.IsSkipped() || (state == saltpeter.Unmatched && len(r.Machines) == 0) {
+			continue
+		}
+		if count == 0 {
+			first = fmt.Sprintf("%s (%s)", t.machine.Value(), state)
+		}
+		count++
+	}
+	switch count {
+	case 0:
+		return ""
+	case 1:
+		return fmt.Sprintf("only on %s; the other machines are in run %s", first, r.ID)
+	}
+	return fmt.Sprintf("only on %d of %d machines, such as %s; the others are in run %s",
+		count, r.numTargets(), first, r.ID)
+}
+
+// emitPlannedStartDropped emits an event about a planned start that did not run, on some or all of its machines. The
+// event goes to the job's current notification channels. If the job was removed, it goes to channelsIfRemoved instead.
+func (a *applier) emitPlannedStartDropped(event saltpeter.Event, channelsIfRemoved []string) {
+	event.Channels = channelsIfRemoved
+	if j, ok := a.s.jobs.Get(event.Job); ok && j.Active {
+		event.Channels = a.s.definitionByDigest(j.Digest).job.Notify
+	}
+	if len(event.Channels) == 0 {
+		a.emitEvent(event)
+		return
+	}
+	a.emitAlertEvent(event)
+}
+
+// currentGroupOf returns the group that p's job is in now, or was in last.
+func (s *state) currentGroupOf(p *plannedStart) string {
+	if j, ok := s.jobs.Get(p.Request.Job); ok {
+		return j.Group
+	}
+	return p.Group
+}
