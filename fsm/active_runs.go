@@ -40,9 +40,19 @@ func (s *state) eachActiveRun(job string, yield func(*run) bool) {
 	})
 }
 
+// countActiveRunsExcept returns the number of j's active runs, not counting ignoredRun. ignoredRun may be nil.
+func (j *job) countActiveRunsExcept(ignoredRun *run) int {
+	if ignoredRun != nil && ignoredRun.isActive() {
+		return j.ActiveRuns - 1
+	}
+	return j.ActiveRuns
+}
+
 // busyMachines returns the machines on which any run of job is in progress, each mapped to that run's ID.
 func (s *state) busyMachines(job string) map[unique.Handle[string]]string {
-	return s.machinesBusyWithOtherRuns(&run{Run: saltpeter.Run{Num: math.MaxUint64, Job: job}})
+	// Ask on behalf of an imaginary run that is newer than all real ones.
+	futureRun := &run{Run: saltpeter.Run{Num: math.MaxUint64, Job: job}}
+	return s.machinesBusyWithOtherRuns(futureRun)
 }
 
 // machinesBusyWithOtherRuns returns the machines on which other runs of r's job are in progress, each mapped to that

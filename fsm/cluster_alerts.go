@@ -23,46 +23,56 @@ func (c *SetAlerts) apply(a *applier) any {
 	if len(c.Alerts) > maxClusterAlerts {
 		return newRefusal(saltpeter.CodeTooLarge, "%d alerts are too many", len(c.Alerts))
 	}
-	indexOf := func(list []saltpeter.Alert, alert *saltpeter.Alert) int {
-		return slices.IndexFunc(list, func(b saltpeter.Alert) bool {
-			return b.Kind == alert.Kind && b.Name == alert.Name
-		})
-	}
-	emit := func(eventType saltpeter.EventType, alert *saltpeter.Alert) {
-		a.emitAlertEvent(saltpeter.Event{
-			Type:     eventType,
-			State:    string(alert.Kind),
-			Name:     alert.Name,
-			Text:     alert.Text,
-			Channels: alert.Channels,
-			Since:    alert.Millis,
-		})
-	}
+
+	// Keep the open alerts that are still listed, and end the others.
 	var open []saltpeter.Alert
 	for i := range a.s.ClusterAlerts {
-		if old := &a.s.ClusterAlerts[i]; indexOf(c.Alerts, old) >= 0 {
+		old := &a.s.ClusterAlerts[i]
+		if containsAlert(c.Alerts, old) {
 			open = append(open, *old)
 		} else {
-			emit(saltpeter.EventAlertEnded, old)
+			a.emitClusterAlertEvent(saltpeter.EventAlertEnded, old)
 		}
 	}
+
+	// Raise the listed alerts that are not open yet, unless there is no channel to notify.
 	channels := a.s.revision.Settings.Notify
-	for i := range c.Alerts {
+	for _, listed := range c.Alerts {
 		alert := saltpeter.Alert{
-			Kind:     saltpeter.AlertKind(sanitizeEventText(string(c.Alerts[i].Kind))),
-			Name:     sanitizeEventText(c.Alerts[i].Name),
-			Text:     sanitizeEventText(c.Alerts[i].Text),
+			Kind:     saltpeter.AlertKind(sanitizeEventText(string(listed.Kind))),
+			Name:     sanitizeEventText(listed.Name),
+			Text:     sanitizeEventText(listed.Text),
 			Millis:   a.env.Millis,
 			Channels: channels,
 		}
-		if indexOf(open, &alert) < 0 && len(channels) > 0 {
+		if !containsAlert(open, &alert) && len(channels) > 0 {
 			open = append(open, alert)
-			emit(saltpeter.EventAlertRaised, &alert)
+			a.emitClusterAlertEvent(saltpeter.EventAlertRaised, &alert)
 		}
 	}
+
+	// Sort by kind, then by name.
 	slices.SortFunc(open, func(x, y saltpeter.Alert) int {
 		return strings.Compare(string(x.Kind)+"\x00"+x.Name, string(y.Kind)+"\x00"+y.Name)
 	})
 	a.s.ClusterAlerts = open
 	return Done{}
+}
+
+// containsAlert reports whether list has an alert with the same kind and name as alert.
+func containsAlert(list []saltpeter.Alert, alert *saltpeter.Alert) bool {
+	return slices.ContainsFunc(list, func(other saltpeter.Alert) bool {
+		return other.Kind == alert.Kind && other.Name == alert.Name
+	})
+}
+
+func (a *applier) emitClusterAlertEvent(eventType saltpeter.EventType, alert *saltpeter.Alert) {
+	a.emitAlertEvent(saltpeter.Event{
+		Type:     eventType,
+		State:    string(alert.Kind),
+		Name:     alert.Name,
+		Text:     alert.Text,
+		Channels: alert.Channels,
+		Since:    alert.Millis,
+	})
 }

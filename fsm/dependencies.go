@@ -11,12 +11,17 @@ import (
 // dependent job starts in the same apply that ends the other job's run, so a change of leader between the two can't
 // lose the start.
 
-// dependentJobIndex maps the name of a job to the active jobs that start after it succeeds or fails.
-type dependentJobIndex struct{ onSuccess, onFailure map[string][]string }
+// dependentJobIndex finds the jobs that depend on a given job.
+type dependentJobIndex struct {
+	// onSuccess maps a job's name to the names of the jobs that start after it succeeds.
+	onSuccess map[string][]string
+	// onFailure maps a job's name to the names of the jobs that start after it fails.
+	onFailure map[string][]string
+}
 
 // buildDependentJobIndex indexes the dependencies of the jobs in the active revision.
 func (s *state) buildDependentJobIndex() dependentJobIndex {
-	index := dependentJobIndex{make(map[string][]string), make(map[string][]string)}
+	index := dependentJobIndex{onSuccess: make(map[string][]string), onFailure: make(map[string][]string)}
 	for _, jd := range s.revision.Jobs {
 		def := s.definitionByDigest(jd.Digest)
 		if def == nil {
@@ -32,24 +37,30 @@ func (s *state) buildDependentJobIndex() dependentJobIndex {
 	return index
 }
 
-// triggerOnSuccessJobs starts the jobs that are configured to run when r's job succeeds. It does so at most once per
-// run.
-//
-// The caller decides whether r counts as a success. For example, a partial run counts if it fixed the job's remaining
-// failures. Before the Rules3 upgrade, r must also be a successful run of the whole job.
+// triggerOnSuccessJobs starts the jobs that are configured to run after r's job succeeds. It does so at most once per
+// run. The caller decides whether r counts as a success.
 func (a *applier) triggerOnSuccessJobs(r *run) {
-	names := a.s.dependents.onSuccess[r.Job]
-	wholeJob := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
-	succeeded := len(names) > 0 && r.State == saltpeter.RunOK && wholeJob && !r.TriedAgain()
-	if !succeeded && !a.s.rulesActive(CodeRules3) {
-		return
+	dependents := a.s.dependents.onSuccess[r.Job]
+
+	// Clusters that haven't activated Rules3 also require that r succeeded on the whole job. They don't accept a run
+	// that only fixed the job's remaining failures.
+	if !a.s.rulesActive(CodeRules3) {
+		wholeJob := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
+		succeeded := r.State == saltpeter.RunOK && wholeJob && !r.TriedAgain()
+		if !succeeded || len(dependents) == 0 {
+			return
+		}
 	}
+
+	// r.Followed records that r has already triggered its dependent jobs.
 	if r.Followed || a.changingEpoch {
 		return
 	}
 	r.Followed = true
-	for _, name := range names {
-		if j := a.s.mutableJob(name); a.s.recordDependencySuccess(j, r.Job) {
+
+	for _, name := range dependents {
+		j := a.s.mutableJob(name)
+		if ready := a.s.recordDependencySuccess(j, r.Job); ready {
 			a.startDependentJob(j, r.ID)
 		}
 	}
@@ -111,15 +122,18 @@ func (a *applier) triggerOnFailureJobs(job, runID string) {
 	}
 }
 
-// startDependentJob starts j because a job that it depends on has succeeded or failed. parentID is the ID of the
-// triggering run. If j can't start now, a skip is recorded.
+// startDependentJob starts j because one of its dependencies has succeeded or failed. parentID is the ID of the
+// dependency's run. If j can't start now, the start is recorded as skipped.
 func (a *applier) startDependentJob(j *job, parentID string) {
 	def := a.s.definitionByDigest(j.Digest).job
-	if skip := a.checkJobCanStart(j, def, nil, nil); skip.Reason != 0 {
+	var allMachines []string // an empty list stands for all machines that the job matches
+	var noIgnoredRun *run
+	if skip := a.checkJobCanStart(j, def, allMachines, noIgnoredRun); skip.Reason != 0 {
 		skip.Detail += "; due after " + cmp.Or(parentID, "a missed start")
 		a.recordUnscheduledSkip(j, skip, a.env.Tick())
 		return
 	}
+
 	next := a.newRun(j, def, a.env.Tick())
 	next.Parent = parentID
 	next.Cause = saltpeter.CauseAfter

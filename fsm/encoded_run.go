@@ -9,29 +9,54 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// encodedRun is the compact (packed) encoding of a finished run, about 60 bytes long. Common fields are stored as
-// varints. All other fields follow as CBOR, so adding a field to a run needs no change here.
+// encodedRun is a finished run in compact form, about 60 bytes long. In a runBlock, it is also called a row.
 //
 // Snapshots contain this encoding, so changing it requires a new rules version (see rules.go).
 type encodedRun struct {
-	symbols     [6]uint64 // symbol numbers of the job, group, actor, origin, cause and digest
+	// symbols holds the run's shared strings, such as its job's name, as indexes into a string table.
+	symbols     [runSymbolCount]uint64
 	targetCount int
-	fields      []byte
-	targets     []byte // packed targets; empty if they are in runBlock.largeTargets
+	// fields holds the encoding of the run's other fields.
+	fields []byte
+	// targets holds the encoded targets. It is empty for a large run, whose targets are in runBlock.largeTargets.
+	targets []byte
 }
+
+// These constants are the indexes of encodedRun.symbols. Each one names the field of the run that is stored there.
+const (
+	symbolJob = iota
+	symbolGroup
+	symbolActor
+	symbolOrigin
+	symbolCause
+	symbolDigest
+	runSymbolCount
+)
 
 // emptyRunCBOR is the CBOR encoding of a run with no fields set.
 var emptyRunCBOR = must(cborEncoder.Marshal(&run{}))
 
-// appendEncodedRun appends the compact encoding of r (see encodedRun) to b, without r's targets.
+// appendEncodedRun appends the compact encoding of r to b, without r's targets. It adds r's shared strings to table.
 func appendEncodedRun(b []byte, r *run, table *stringTable) []byte {
 	row := encodedRun{targetCount: int(r.numTargets())}
-	for i, text := range [...]string{r.Job, r.Group, r.Actor, r.Origin, r.Cause, string(r.Digest[:])} {
+	sharedStrings := [runSymbolCount]string{
+		symbolJob:    r.Job,
+		symbolGroup:  r.Group,
+		symbolActor:  r.Actor,
+		symbolOrigin: r.Origin,
+		symbolCause:  r.Cause,
+		symbolDigest: string(r.Digest[:]),
+	}
+	for i, text := range sharedStrings {
 		row.symbols[i] = table.internText(text)
 	}
+
+	// Encode the common fields. The codec clears each field that it encodes, so give it a copy of r.
 	c := runFieldCodec{buf: make([]byte, 0, 96), writing: true}
 	rest := *r
 	c.readOrWriteRun(&rest)
+
+	// Also clear the fields that are stored elsewhere, or not at all.
 	rest.Job = ""
 	rest.Group = ""
 	rest.Actor = ""
@@ -43,11 +68,15 @@ func appendEncodedRun(b []byte, r *run, table *stringTable) []byte {
 	rest.pages = nil
 	rest.packed = nil
 	rest.launchCursor = 0
+
+	// Append any remaining fields as CBOR.
 	if !reflect.ValueOf(&rest).Elem().IsZero() {
-		if extra := must(cborEncoder.Marshal(&rest)); !bytes.Equal(extra, emptyRunCBOR) {
+		extra := must(cborEncoder.Marshal(&rest))
+		if !bytes.Equal(extra, emptyRunCBOR) {
 			c.buf = append(c.buf, extra...)
 		}
 	}
+
 	row.fields = c.buf
 	return row.appendTo(b)
 }
@@ -58,24 +87,30 @@ func (row *encodedRun) decodeInto(r *run, symbols []hashedSymbol) error {
 		return errMalformedPacked
 	}
 	text := func(i int) string { return symbols[row.symbols[i]].text.Value() }
+
+	// Decode the common fields. The codec needs the job's name to rebuild the run's ID.
 	c := runFieldCodec{buf: row.fields}
-	r.Job = text(0)
+	r.Job = text(symbolJob)
 	c.readOrWriteRun(r)
 	if c.malformed {
 		return errMalformedPacked
 	}
-	if id := r.ID; len(c.buf) > 0 {
+
+	// Any remaining bytes hold the other fields as CBOR.
+	if len(c.buf) > 0 {
+		id := r.ID
 		if err := snapshotDecoder.Unmarshal(c.buf, r); err != nil {
 			return err
 		}
 		r.ID = id // restore the ID, which the CBOR always overwrites with an empty one
 	}
-	r.Job = text(0)
-	r.Group = text(1)
-	r.Actor = text(2)
-	r.Origin = text(3)
-	r.Cause = text(4)
-	copy(r.Digest[:], text(5))
+
+	r.Job = text(symbolJob)
+	r.Group = text(symbolGroup)
+	r.Actor = text(symbolActor)
+	r.Origin = text(symbolOrigin)
+	r.Cause = text(symbolCause)
+	copy(r.Digest[:], text(symbolDigest))
 	return nil
 }
 
@@ -83,8 +118,10 @@ func (row *encodedRun) appendTo(b []byte) []byte {
 	for _, n := range row.symbols {
 		b = binary.AppendUvarint(b, n)
 	}
-	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(row.targetCount)), uint64(len(row.fields)))
-	return append(append(b, row.fields...), row.targets...)
+	b = binary.AppendUvarint(b, uint64(row.targetCount))
+	b = binary.AppendUvarint(b, uint64(len(row.fields)))
+	b = append(b, row.fields...)
+	return append(b, row.targets...)
 }
 
 // parse splits the encoded row b into its parts, which alias b. It reports whether b is well formed.

@@ -63,26 +63,31 @@ type targetColumns struct {
 // appendEncodedTargets appends the compact encoding of r's targets to b. The run must have at least one target.
 func appendEncodedTargets(b []byte, r *run, table *stringTable) []byte {
 	n := int(r.numTargets())
-	if r.packed != nil {
+	if r.packed != nil { // the targets are already encoded
 		return appendTargetsWithNewSymbols(b, r.packed.bytes(), n, r.packed.symbols, table)
 	}
-	cells := make([]uint64, n*(columnCount+1)) // column by column, with the hosts last
+
+	// Each distinct text is stored once. textNumber numbers the texts from 1, and returns 0 for the empty text.
 	var texts []string
-	numbers := make(map[string]uint64)
+	textNumbers := make(map[string]uint64)
 	textNumber := func(text string) uint64 {
-		if text != "" && numbers[text] == 0 {
+		if text != "" && textNumbers[text] == 0 {
 			texts = append(texts, text)
-			numbers[text] = uint64(len(texts))
+			textNumbers[text] = uint64(len(texts))
 		}
-		return numbers[text]
+		return textNumbers[text]
 	}
-	mask := uint64(0)
+
+	// Convert each target into a row of numbers. cells holds all numbers column by column, with the hosts last.
+	const colHost = columnCount
+	cells := make([]uint64, n*(columnCount+1))
+	var nonzeroColumns uint64 // one bit per column
 	for i := range n {
 		t := r.targetAt(uint32(i))
 		previous := r.batchBaseTime(t.Batch)
 		row := [columnCount + 1]uint64{
 			colState:     uint64(t.State),
-			colBatch:     uint64(t.Batch + 1),
+			colBatch:     uint64(t.Batch + 1), // Batch is -1 if the target was never launched
 			colGranted:   encodeTimeDelta(&previous, t.GrantedMillis),
 			colStarted:   encodeTimeDelta(&previous, t.StartedMillis),
 			colEnded:     encodeTimeDelta(&previous, t.EndedMillis),
@@ -93,38 +98,49 @@ func appendEncodedTargets(b []byte, r *run, table *stringTable) []byte {
 			colSignal:    uint64(t.Signal),
 			colTruncated: t.TruncatedBytes,
 			colText:      textNumber(t.Text),
-			columnCount:  table.intern(internedSymbol{t.machine, t.host}),
+			colHost:      table.intern(internedSymbol{t.machine, t.host}),
 		}
 		if t.nonce != nil {
 			row[colNonce] = textNumber(string(t.nonce[:]))
 		}
 		for col, v := range row {
 			cells[col*n+i] = v
-			mask |= min(v, 1) << col
+			if v != 0 {
+				nonzeroColumns |= 1 << col
+			}
 		}
 	}
-	b = binary.AppendUvarint(column.AppendFixedWidth(b, cells[columnCount*n:]), mask&^(1<<columnCount))
+
+	// Write the hosts, the mask, the columns that the mask lists, and the texts.
+	b = column.AppendFixedWidth(b, cells[colHost*n:])
+	mask := nonzeroColumns &^ (1 << colHost)
+	b = binary.AppendUvarint(b, mask)
 	for col := range columnCount {
-		if mask>>col&1 != 0 {
-			b = column.Append(b, cells[col*n:][:n])
+		if mask&(1<<col) != 0 {
+			b = column.Append(b, cells[col*n:(col+1)*n])
 		}
 	}
 	for _, text := range texts {
-		b = append(binary.AppendUvarint(b, uint64(len(text))), text...)
+		b = binary.AppendUvarint(b, uint64(len(text)))
+		b = append(b, text...)
 	}
 	return b
 }
 
-// appendTargetsWithNewSymbols appends the n encoded targets in packed to b, for use with another string table. Encoded
-// targets refer to their hosts by index. Each index into oldSymbols is replaced by the same host's index in newTable.
-func appendTargetsWithNewSymbols(b, packed []byte, n int, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
-	var col column.Column
-	var buf [16]uint64
-	tail, _ := col.Read(packed, n)
+// appendTargetsWithNewSymbols appends a copy of n encoded targets to b. Encoded targets name their machines by index
+// into a string table. The original uses the table oldSymbols, and the copy uses newTable.
+func appendTargetsWithNewSymbols(b, encoded []byte, n int, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
+	// Only the first column, the hosts, refers to the string table.
+	var hostColumn column.Column
+	otherColumns, _ := hostColumn.Read(encoded, n)
+
+	var buf [16]uint64 // saves an allocation for small runs
 	hosts := append(buf[:0], make([]uint64, n)...)
-	col.CopyTo(hosts, 0)
+	hostColumn.CopyTo(hosts, 0)
 	newTable.remapSymbolNumbers(hosts, oldSymbols)
-	return append(column.AppendFixedWidth(b, hosts), tail...)
+
+	b = column.AppendFixedWidth(b, hosts)
+	return append(b, otherColumns...)
 }
 
 func (p *encodedTargets) bytes() []byte {
@@ -151,7 +167,10 @@ func encodeTimeDelta(previous *int64, millis int64) uint64 {
 	}
 	distance := millis - *previous
 	*previous = millis
-	return uint64(distance + int64(boolToInt(distance >= 0)))
+	if distance >= 0 {
+		distance++ // 0 is reserved for "never"
+	}
+	return uint64(distance)
 }
 
 // decodeTimeDelta decodes a time that was stored as an offset from *previous, and sets *previous to the result. The
@@ -160,7 +179,11 @@ func decodeTimeDelta(previous *int64, v uint64) int64 {
 	if v == 0 {
 		return 0
 	}
-	*previous += int64(v) - int64(boolToInt(int64(v) > 0))
+	distance := int64(v)
+	if distance > 0 {
+		distance-- // encodeTimeDelta added 1
+	}
+	*previous += distance
 	return *previous
 }
 
@@ -181,7 +204,7 @@ func (c *targetColumns) parse(b []byte, n int) error {
 	c.tail = b
 	b = b[size:]
 	for col := range columnCount {
-		if mask>>col&1 == 0 {
+		if mask&(1<<col) == 0 {
 			continue
 		}
 		b, ok = c.cols[col].Read(b, n)
@@ -194,8 +217,9 @@ func (c *targetColumns) parse(b []byte, n int) error {
 		if size <= 0 || length > uint64(len(b)-size) {
 			return errMalformedPacked
 		}
-		c.texts = append(c.texts, b[size:][:length])
-		b = b[size:][length:]
+		b = b[size:]
+		c.texts = append(c.texts, b[:length])
+		b = b[length:]
 	}
 	return nil
 }
@@ -311,7 +335,9 @@ func (r *run) decodeTargetsInPlace() {
 			batch.Targets = append(batch.Targets, uint32(i))
 		}
 	}
-	r.packed, r.Counts = nil, saltpeter.Counts{}
+
+	r.packed = nil
+	r.Counts = saltpeter.Counts{} // addTargetPage counts the targets again
 	for part := range slices.Chunk(targets, pageSize) {
 		r.addTargetPage(part)
 	}
@@ -325,19 +351,28 @@ func (r *run) validateEncodedTargets(packed []byte, symbolCount int) error {
 	if err := c.parse(packed, n); err != nil {
 		return err
 	}
-	texts := uint64(len(c.texts) + 1)
-	if !c.hosts.AllBelow(n, uint64(symbolCount)) ||
-		!c.cols[colBatch].AllBelow(n, uint64(len(r.Batches)+1)) ||
-		!c.cols[colText].AllBelow(n, texts) ||
-		!c.cols[colNonce].AllBelow(n, texts) ||
-		!c.cols[colState].AllBelow(n, uint64(len(r.Counts))) {
+
+	// Check the indexes. Batches and texts are numbered from 1.
+	batchLimit := uint64(len(r.Batches) + 1)
+	textLimit := uint64(len(c.texts) + 1)
+	inRange := c.hosts.AllBelow(n, uint64(symbolCount)) &&
+		c.cols[colBatch].AllBelow(n, batchLimit) &&
+		c.cols[colText].AllBelow(n, textLimit) &&
+		c.cols[colNonce].AllBelow(n, textLimit) &&
+		c.cols[colState].AllBelow(n, uint64(len(r.Counts)))
+	if !inRange {
 		return errMalformedPacked
 	}
+
+	// Compute the totals from the targets, and compare them with the run's.
 	var counts saltpeter.Counts
-	assumed, stored := 0, uint64(0)
+	var assumed int
+	var stored uint64
 	c.cols[colState].CountValues(n, func(state uint64, count int) { counts[state] += uint32(count) })
 	c.cols[colFlags].CountValues(n, func(flags uint64, count int) {
-		assumed += count * boolToInt(targetFlags(flags)&flagAssumed != 0)
+		if targetFlags(flags)&flagAssumed != 0 {
+			assumed += count
+		}
 	})
 	c.cols[colStored].CountValues(n, func(bytes uint64, count int) { stored += bytes * uint64(count) })
 	if counts != r.Counts || assumed != r.assumedCount || stored != r.storedBytes {

@@ -16,11 +16,15 @@ const (
 // endReasonShift is the position of the end reason in a target's flags. The reason takes the high byte.
 const endReasonShift = 8
 
-// setTargetEndReason records why t ended, and replaces any earlier reason. It does nothing before the Rules5 upgrade.
+// setTargetEndReason records why t ended, and replaces any earlier reason.
 func (s *state) setTargetEndReason(t *target, reason saltpeter.EndReason) {
-	if s.rulesActive(CodeRules5) {
-		t.Flags = t.Flags&(1<<endReasonShift-1) | targetFlags(reason)<<endReasonShift
+	// Clusters that haven't activated Rules5 record no reason.
+	if !s.rulesActive(CodeRules5) {
+		return
 	}
+	const lowByte = 1<<endReasonShift - 1
+	t.Flags &= lowByte // clear the earlier reason
+	t.Flags |= targetFlags(reason) << endReasonShift
 }
 
 // setRunEndReason records why r ends before it has any targets. It stores both the reason code and the text for users.

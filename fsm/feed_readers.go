@@ -72,15 +72,18 @@ func (a *applier) syncSearchReaders(old, current *saltpeter.Settings) {
 	if !a.s.rulesActive(CodeRules1) {
 		return
 	}
-	for _, server := range [...]struct{ name, old, current string }{
+
+	servers := [...]struct{ readerName, oldURL, currentURL string }{
 		{saltpeter.ReaderElasticsearch, old.Elasticsearch, current.Elasticsearch},
 		{saltpeter.ReaderOpensearch, old.Opensearch, current.Opensearch},
-	} {
+	}
+	for _, server := range servers {
 		switch {
-		case server.current == "":
-			a.s.removeFeedReader(server.name)
-		case server.old == "":
-			a.s.addFeedReader(server.name, a.env.Millis)
+		case server.currentURL == "":
+			a.s.removeFeedReader(server.readerName)
+		case server.oldURL == "":
+			// The new reader starts at the next event, so earlier events never reach the server.
+			a.s.addFeedReader(server.readerName, a.env.Millis)
 		}
 	}
 }
@@ -88,8 +91,8 @@ func (a *applier) syncSearchReaders(old, current *saltpeter.Settings) {
 // addFeedReader adds a change feed reader that starts at the next event, unless the reader already exists.
 func (s *state) addFeedReader(name string, millis int64) {
 	if i, exists := s.findFeedReader(name); !exists {
-		s.Readers = slices.Insert(slices.Clone(s.Readers), i,
-			saltpeter.FeedReader{Name: name, Next: s.FeedNext, Millis: millis})
+		reader := saltpeter.FeedReader{Name: name, Next: s.FeedNext, Millis: millis}
+		s.Readers = slices.Insert(slices.Clone(s.Readers), i, reader)
 	}
 }
 

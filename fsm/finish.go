@@ -24,45 +24,19 @@ func (a *applier) finishRunIfDone(r *run) {
 // queued runs.
 func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	s := a.s
-	// Drop the machine index. Lookups in finished runs are rare, and the maps for a million targets would take 31 MiB.
-	r.State = state
-	r.draft = nil
-	r.byMachine = nil
-	r.Splay, r.ReplaceAttempt = nil, ""
-	r.EndedMillis = a.env.Millis
-	s.unfinished.Delete(r.Num)
-	s.trackActiveRun(r)
-	s.runs.indexFinishedRun(r)
-	s.updateAssumedResultIndex(r)
-	s.updateFleetResourceQueues(r)
-	if r.numTargets() > 0 {
-		a.wakePerMachineResourceQueues(r, "")
-	} else {
-		s.emptyRuns++
-	}
+	a.markRunFinished(r, state)
 	defer a.releaseQueuedRuns(r)
+
 	j := s.mutableJob(r.Job)
 	recovered := false
 	if j != nil {
-		if !r.isActive() {
-			j.ActiveRuns--
-		}
-		if !s.rulesActive(CodeRules3) {
-			j.StatusRun = r.Num
-		}
-		s.updateFailuresFromRun(r)
-		j.recordLatestOutcome(r)
-		a.scheduleRetry(j, r)
-		a.recordNoRetryReason(j, r)
-		a.updateCatchUpMachines(j, r)
-		if r.awaitsRetry() && s.isFullRunOfJob(r) {
-			s.forgetDependencySuccess(j.Name)
-		}
+		a.updateJobAfterRun(j, r)
 		if a.hasRecovered(j, r) {
 			// A run on only some machines counts as a recovery only if there was a failure to recover from.
 			recovered = s.isFullRunOfJob(r) || s.isFailingOrAwaitingRetry(j) || s.hasUnresolvedFullRunFailure(j)
 		}
 	}
+
 	if state == saltpeter.RunNoTargets {
 		r.Text = cmp.Or(r.Text, s.describeWhyNoMachineRan(r))
 		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventNoTargets, Text: r.Text})
@@ -70,25 +44,87 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	a.markRunChanged(r.Num)
 	a.emitRunOutputEvent(r)
 	a.notifyIfPlannedRunSkippedMachines(r)
-	tally := r.CumulativeCounts()
-	event := saltpeter.Event{Type: saltpeter.EventRunFinished, State: state.String(), Text: r.Text,
-		Code: boolToInt(state != saltpeter.RunOK), OK: int(tally[saltpeter.OK]), Counted: tally.Counted() - r.Ignored}
+	event := newRunFinishedEvent(r, state)
+
+	// Clusters that haven't activated Rules3 don't track failures per machine, and judge the job by this run alone.
+	if !s.rulesActive(CodeRules3) || j == nil {
+		a.emitRunEvent(r, event)
+		a.clearKnownFailureIfOK(r)
+		const alreadyFailed = false
+		a.updateJobAlertLegacy(r, alreadyFailed)
+		a.triggerOnSuccessJobs(r)
+		return
+	}
+
+	event.Success = "no"
+	if recovered {
+		event.Success = "yes"
+	}
+	a.emitRunEvent(r, event)
+	a.updateJobHealth(j, r, outcomeChange{justFinished: true, recovered: recovered})
+}
+
+// markRunFinished sets r's final state and end time, and updates the indexes and resource queues that refer to r.
+func (a *applier) markRunFinished(r *run, state saltpeter.RunState) {
+	r.State = state
+	r.EndedMillis = a.env.Millis
+
+	// Drop the data that only an unfinished run needs.
+	r.draft = nil
+	r.Splay = nil
+	r.ReplaceAttempt = ""
+	r.byMachine = nil // lookups in finished runs are rare, and these maps take 31 MiB per million targets
+
+	s := a.s
+	s.unfinished.Delete(r.Num)
+	s.trackActiveRun(r)
+	s.runs.indexFinishedRun(r)
+	s.updateAssumedResultIndex(r)
+	s.updateFleetResourceQueues(r)
+	if r.numTargets() > 0 {
+		const allMachines = ""
+		a.wakePerMachineResourceQueues(r, allMachines)
+	} else {
+		s.emptyRuns++
+	}
+}
+
+// updateJobAfterRun records the outcome of the finished run r in its job j. It also plans the runs that must follow r:
+// a retry of failed machines, and later runs on machines that were unreachable.
+func (a *applier) updateJobAfterRun(j *job, r *run) {
+	s := a.s
+	if !r.isActive() {
+		j.ActiveRuns--
+	}
+	// Clusters that haven't activated Rules3 show the run that finished last as the job's status.
+	if !s.rulesActive(CodeRules3) {
+		j.StatusRun = r.Num
+	}
+	s.updateFailuresFromRun(r)
+	j.recordLatestOutcome(r)
+
+	a.scheduleRetry(j, r)
+	a.recordNoRetryReason(j, r)
+	a.updateCatchUpMachines(j, r)
+	if r.awaitsRetry() && s.isFullRunOfJob(r) {
+		s.forgetDependencySuccess(j.Name)
+	}
+}
+
+func newRunFinishedEvent(r *run, state saltpeter.RunState) saltpeter.Event {
+	counts := r.CumulativeCounts()
+	event := saltpeter.Event{
+		Type:    saltpeter.EventRunFinished,
+		State:   state.String(),
+		Text:    r.Text,
+		Code:    boolToInt(state != saltpeter.RunOK),
+		OK:      int(counts[saltpeter.OK]),
+		Counted: counts.Counted() - r.Ignored,
+	}
 	if r.awaitsRetry() {
 		event.RetryMillis = r.Attempt.RetryMillis
 	}
-	if s.rulesActive(CodeRules3) && j != nil {
-		event.Success = "no"
-		if recovered {
-			event.Success = "yes"
-		}
-		a.emitRunEvent(r, event)
-		a.updateJobHealth(j, r, true, false, recovered)
-		return
-	}
-	a.emitRunEvent(r, event)
-	a.clearKnownFailureIfOK(r)
-	a.updateJobAlertLegacy(r, false)
-	a.triggerOnSuccessJobs(r)
+	return event
 }
 
 func (s *state) describeWhyNoMachineRan(r *run) string {
@@ -116,43 +152,53 @@ func (s *state) describeWhyNoMachineRan(r *run) string {
 	}
 }
 
-// recomputeOutcome updates the outcome of a finished run after a late result or a late kill.
+// recomputeOutcome updates the outcome of the finished run r, after a result or a kill request has arrived late.
 func (a *applier) recomputeOutcome(r *run) {
+	// Clusters that haven't activated Rules3 don't track failures per machine, and judge the job by this run alone.
+	tracksFailures := a.s.rulesActive(CodeRules3)
 	alreadyFailed := runFailed(r)
-	if a.s.rulesActive(CodeRules3) {
+	if tracksFailures {
 		alreadyFailed = a.s.hasConfirmedFailure(r.Job, r.Num)
 	}
+
 	r.State = a.decideFinalRunState(r)
 	j := a.s.mutableJob(r.Job)
 	if j != nil {
 		j.recordLatestOutcome(r)
 	}
 	a.s.updateFailuresFromRun(r)
+
 	wasFailing := j != nil && a.s.isFailingOrAwaitingRetry(j)
 	if r.State == saltpeter.RunOK && r.awaitsRetry() {
 		a.cancelRetry(r, a.s.wordingForClusterVersion(lateSuccessText))
 	}
-	if a.s.rulesActive(CodeRules3) && j != nil {
-		a.updateJobHealth(j, r, false, alreadyFailed, wasFailing && a.hasRecovered(j, r))
+
+	if !tracksFailures || j == nil {
+		a.clearKnownFailureIfOK(r)
+		a.updateJobAlertLegacy(r, alreadyFailed)
+		if j != nil && j.isNewestRun(r) { // otherwise a newer run decides
+			a.triggerOnSuccessJobs(r)
+		}
 		return
 	}
-	a.clearKnownFailureIfOK(r)
-	a.updateJobAlertLegacy(r, alreadyFailed)
-	if j != nil && j.Runs[len(j.Runs)-1] == r.Num { // otherwise a newer run decides
-		a.triggerOnSuccessJobs(r)
-	}
+
+	recovered := wasFailing && a.hasRecovered(j, r)
+	a.updateJobHealth(j, r, outcomeChange{alreadyFailed: alreadyFailed, recovered: recovered})
 }
+
+// isNewestRun reports whether r is the last run that j has created. j must have at least one run.
+func (j *job) isNewestRun(r *run) bool { return j.Runs[len(j.Runs)-1] == r.Num }
 
 // recordLatestOutcome records r as the job's newest success or newest failure, unless the job has a newer one.
 // Retention deletes those two runs last.
 func (j *job) recordLatestOutcome(r *run) {
-	switch {
-	case r.State == saltpeter.RunOK:
+	// A late result can change r's outcome, so r may have been recorded as the opposite before.
+	if r.State == saltpeter.RunOK {
 		j.LastOK = max(j.LastOK, r.Num)
 		if j.LastFail == r.Num {
 			j.LastFail = 0
 		}
-	default:
+	} else {
 		j.LastFail = max(j.LastFail, r.Num)
 		if j.LastOK == r.Num {
 			j.LastOK = 0

@@ -35,33 +35,39 @@ func (a *applier) endTarget(r *run, i uint32, result targetResult) {
 	a.emitEventIfTargetEnded(r, i)
 }
 
-// replaceAssumedResult replaces the result that the leader assumed for target i with the actual result, which
-// arrived late. It emits a second result event and recomputes the run's outcome. The end time does not change.
+// replaceAssumedResult records a late result for target i, in place of the result that the leader had assumed. It emits
+// a second result event and recomputes the run's outcome. The target's end time does not change.
 func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
-	from := r.targetAt(i).State
+	assumedState := r.targetAt(i).State
 	t := a.setTargetState(r, i, result.state)
 	r.assumedCount--
 	a.s.updateAssumedResultIndex(r)
 	t.Text = result.text
 	a.setExitCodeAndResultFlags(r, t, result)
 	t.Flags |= flagReplaced
-	a.setReconnected(r, t, false)
+	const reconnected = false // the command is no longer running
+	a.setReconnected(r, t, reconnected)
 	if t.State == saltpeter.OK {
 		a.s.clearMachineFailure(r.Job, t.machine.Value(), r.Num)
 	}
-	a.emitMachineResultEvent(r, i, true)
+
+	const replacesAssumed = true
+	a.emitMachineResultEvent(r, i, replacesAssumed)
 	a.emitLateOutputEvent(r, i)
+
 	if r.State.Final() {
 		a.recomputeOutcome(r)
 	}
-	a.propagateLateResultToRetries(r, i, from)
+	a.propagateLateResultToRetries(r, i, assumedState)
 }
 
 // setTargetState changes the state of target i, and updates the run's counts and resource usage. The caller must have
 // checked that the transition is allowed.
 func (a *applier) setTargetState(r *run, i uint32, to saltpeter.TargetState) *target {
 	t := r.mutableTarget(i)
-	from, heldSlots := t.State, t.holdsResourceSlots()
+	from := t.State
+	heldSlots := t.holdsResourceSlots()
+
 	r.Counts[from]--
 	r.Counts[to]++
 	t.State = to
@@ -95,33 +101,43 @@ func (a *applier) setExitCodeAndResultFlags(r *run, t *target, result targetResu
 	}
 }
 
-// setReconnected sets whether t is reconnected, meaning that its machine was lost but is back and still running the
-// command. The flag is cleared when the result arrives or the machine falls silent again. While the flag is set, the
-// run counts as active.
+// setReconnected sets or clears t's reconnected flag. The flag means that t's machine was assumed lost, but is back and
+// still running the command. While any of its targets has the flag, a run counts as active.
 func (a *applier) setReconnected(r *run, t *target, reconnected bool) {
 	if t.hasFlag(flagReconnected) == reconnected {
 		return
 	}
 	heldSlots := t.holdsResourceSlots()
-	t.Flags ^= flagReconnected
 	j := a.s.mutableJob(r.Job)
 	wasActive := r.isActive()
+
+	// r.Backs counts the run's reconnected targets.
 	if reconnected {
+		t.Flags |= flagReconnected
 		r.Backs++
 		a.s.reconnectedRuns.Set(r.Num, struct{}{})
-	} else {
+	} else { // the result has arrived, or the machine has fallen silent again
+		t.Flags &^= flagReconnected
 		r.Backs--
 		if r.Backs == 0 {
 			a.s.reconnectedRuns.Delete(r.Num)
 		}
 	}
+
+	becameActive := !wasActive && r.isActive()
+	becameInactive := wasActive && !r.isActive()
 	a.s.trackActiveRun(r)
-	if j != nil {
-		j.ActiveRuns += boolToInt(r.isActive()) - boolToInt(wasActive)
+	if j != nil && becameActive {
+		j.ActiveRuns++
+	}
+	if j != nil && becameInactive {
+		j.ActiveRuns--
 	}
 	a.updateResourceUsage(r, t, t.State, heldSlots)
 	a.markRunChanged(r.Num)
-	if wasActive && !r.isActive() {
+
+	// Queued runs may have been waiting for the whole run, or for this machine.
+	if becameInactive {
 		a.releaseQueuedRuns(r)
 	} else if !reconnected {
 		a.wakeQueuedRuns(r)

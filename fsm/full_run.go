@@ -2,22 +2,23 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
-// isFullRunOfJob reports whether r is a full run of its job, as opposed to a run on a few named machines. A full run is
-// one of these:
-//
-//   - a run on all matching machines
-//   - a retry of such a run
-//   - a run on at least number_of_targets machines
+// isFullRunOfJob reports whether r does all of its job's work, unlike a run on a few named machines.
 func (s *state) isFullRunOfJob(r *run) bool {
-	if len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole) {
+	onAllMachines := len(r.Machines) == 0
+	firstAttemptOnAllMachines := r.Attempt != nil && r.Attempt.Whole
+	if onAllMachines || firstAttemptOnAllMachines {
 		return true
 	}
-	machines := len(r.Machines)
+
+	// A job with number_of_targets needs only that many machines, so a run on enough named machines is a full run too.
+	machineCount := len(r.Machines)
+	// Clusters that haven't activated Rules5 count all named machines, even skipped ones.
 	if s.rulesActive(CodeRules5) {
 		// Count only the machines that can run the command. There are none until r has its targets.
-		machines = min(r.Selected, r.Counts.Total()-r.Counts.Skipped())
+		notSkipped := r.Counts.Total() - r.Counts.Skipped()
+		machineCount = min(r.Selected, notSkipped)
 	}
-	return meetsNumberOfTargets(s.definitionByDigest(r.Digest).job, machines)
+	return meetsNumberOfTargets(s.definitionByDigest(r.Digest).job, machineCount)
 }
 
 // isRequestedAsFullRun reports whether r will be a full run of its job, provided that its machines are available.

@@ -23,8 +23,8 @@ func (a *applier) checkGroupAccess(subject, group string) *Refusal {
 
 func (a *applier) newForbiddenRefusal(format string, args ...any) *Refusal {
 	refusal := newRefusal(saltpeter.CodeForbidden, format, args...)
-	refusal.Message = cmp.Or(a.env.Actor, "the caller") + " may act on jobs of " + formatGroups(a.env.Groups) +
-		" only, and " + refusal.Message
+	actor := cmp.Or(a.env.Actor, "the caller")
+	refusal.Message = actor + " may act on jobs of " + formatGroups(a.env.Groups) + " only, and " + refusal.Message
 	return refusal.withHint("ask somebody with the role operator for all groups, or an admin for another token")
 }
 

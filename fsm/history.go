@@ -69,9 +69,12 @@ func (a endTimeIndexKey) less(b endTimeIndexKey) bool {
 	return !a.unpacked && b.unpacked
 }
 
-func (r *run) endTimeIndexKey() endTimeIndexKey { return endTimeIndexKey{r.EndedMillis, r.Num, true} }
+func (r *run) endTimeIndexKey() endTimeIndexKey {
+	return endTimeIndexKey{millis: r.EndedMillis, num: r.Num, unpacked: true}
+}
+
 func (b *runBlock) endTimeIndexKey() endTimeIndexKey {
-	return endTimeIndexKey{b.minEndedMillis, b.first, false}
+	return endTimeIndexKey{millis: b.minEndedMillis, num: b.first, unpacked: false}
 }
 
 func newRunHistory(p runPackingConfig) runHistory {
@@ -133,16 +136,22 @@ func (h *runHistory) has(num uint64) bool {
 	return ok
 }
 
-// findByLaunch returns the run that contains the given launch, for reading only, or nil.
+// findByLaunch returns the run that made the launch with the given ID, or nil. The caller must not modify the run.
 func (h *runHistory) findByLaunch(id saltpeter.LaunchID) (found *run) {
 	if num, ok := h.byLaunch.Get(int64(id)); ok {
 		found, _ = h.unpacked.Get(num)
 		return found
 	}
-	// Scanning the blocks is rare: it happens for wrappers of runs that ended long ago.
+
+	// Packed runs are not in byLaunch, so search the blocks. This is rare: only the wrapper of a run that ended long
+	// ago asks for such a launch.
+	isWantedLaunch := func(batch saltpeter.RunBatch) bool { return batch.Launch == id }
 	h.blocks.Reverse(func(_ uint64, b *runBlock) bool {
-		return !b.launches.overlaps(int64(id), int64(id)) || b.eachRunReverse(nil, func(r *run) bool {
-			if slices.ContainsFunc(r.Batches, func(batch saltpeter.RunBatch) bool { return batch.Launch == id }) {
+		if !b.launches.overlaps(int64(id), int64(id)) {
+			return true
+		}
+		return b.eachRunReverse(anyRow, func(r *run) bool {
+			if slices.ContainsFunc(r.Batches, isWantedLaunch) {
 				found = r
 			}
 			return found == nil
@@ -190,9 +199,12 @@ func (h *runHistory) getMutableRun(num, gen uint64) *run {
 	if isUnpacked && r.gen == gen {
 		return r
 	}
+
+	// A view may share a run from an earlier generation, so copy the run.
 	if isUnpacked {
 		c := *r
-		c.gen, c.pages = gen, slices.Clone(r.pages)
+		c.gen = gen
+		c.pages = slices.Clone(r.pages)
 		h.unpacked.Set(num, &c)
 		if r.packed != nil {
 			h.addToPackingBacklog(r) // the caller may unpack its targets
@@ -234,18 +246,23 @@ func (h *runHistory) removeInMemoryRun(r *run) {
 	}
 }
 
-// replaceBlock stores newBlock in place of oldBlock, which may be nil. If newBlock has no runs left, the
-// block is deleted instead.
+// replaceBlock stores newBlock in place of oldBlock, which may be nil. If newBlock has no runs left, the block is
+// deleted instead.
 func (h *runHistory) replaceBlock(oldBlock, newBlock *runBlock) {
-	if oldBlock != nil && (newBlock.liveRows == 0 || oldBlock.endTimeIndexKey() != newBlock.endTimeIndexKey()) {
-		h.byEnd.Delete(oldBlock.endTimeIndexKey())
-	}
 	if newBlock.liveRows == 0 {
+		if oldBlock != nil {
+			h.byEnd.Delete(oldBlock.endTimeIndexKey())
+		}
 		h.blocks.Delete(newBlock.first)
 		return
 	}
+
 	h.blocks.Set(newBlock.first, newBlock)
-	if oldBlock == nil || oldBlock.endTimeIndexKey() != newBlock.endTimeIndexKey() {
+	switch {
+	case oldBlock == nil:
+		h.byEnd.Set(newBlock.endTimeIndexKey())
+	case oldBlock.endTimeIndexKey() != newBlock.endTimeIndexKey():
+		h.byEnd.Delete(oldBlock.endTimeIndexKey())
 		h.byEnd.Set(newBlock.endTimeIndexKey())
 	}
 }

@@ -20,7 +20,9 @@ const (
 
 func runIDBucketAndEntry(id string, num uint64) (bucket uint16, entry uint64) {
 	hash := hashString(id)
-	return uint16(hash % runIDBuckets), hash&^runNumberMask | num&runNumberMask
+	hashBits := hash &^ runNumberMask
+	numberBits := num & runNumberMask
+	return uint16(hash % runIDBuckets), hashBits | numberBits
 }
 
 func (x runIDIndex) add(r *run) {
@@ -43,14 +45,21 @@ func (x runIDIndex) remove(r *run) {
 	x.Set(bucket, slices.Concat(old[:i], old[i+1:]))
 }
 
-// findByID returns the run with the given ID, for reading only, or nil.
+// findByID returns the run with the given ID, or nil. The caller must not modify the run.
 func (h *runHistory) findByID(id string) *run {
-	bucket, hash := runIDBucketAndEntry(id, 0)
+	bucket, hashBits := runIDBucketAndEntry(id, 0) // with run number 0, the entry holds only the hash
 	entries, _ := h.byID.Get(bucket)
 	for _, entry := range entries {
-		// Try each possible value of the run number's high bits. There is only one until 65,536 restores have happened.
-		for high := uint64(0); entry&^runNumberMask == hash && high <= h.highestNum>>runNumberBits; high++ {
-			if r, ok := h.Get(high<<runNumberBits | entry&runNumberMask); ok && r.ID == id {
+		if entry&^runNumberMask != hashBits {
+			continue
+		}
+
+		// The entry lacks the high bits of the run number, so try each possible value. In practice they are 0: run
+		// numbers jump after each restore, but it takes 65,536 restores to exceed 48 bits.
+		low := entry & runNumberMask
+		for high := uint64(0); high <= h.highestNum>>runNumberBits; high++ {
+			r, ok := h.Get(high<<runNumberBits | low)
+			if ok && r.ID == id {
 				return r
 			}
 		}

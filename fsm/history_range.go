@@ -7,44 +7,55 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// HistoryFrom returns when the named job's history of runs and skips begins, in Unix milliseconds. An empty name means
-// all jobs. It returns 0 if there are no runs.
-//
-// A job's last success and last failure are kept longer than other runs, so a gap may follow them. In that case, the
-// history begins after the gap.
+// HistoryFrom returns the time, in Unix milliseconds, since which the history of the named job has no gaps. An empty
+// name means all jobs. It returns 0 if there are no runs.
 func (v *View) HistoryFrom(name string) int64 {
 	s := v.s
-	var oldest, completeSince, from int64
-	var previous uint64
+	nothingDeleted := uint64(s.runs.Len()) == s.LastRun
+
+	// The oldest run is not always the answer. Retention keeps some runs longer than others, such as a job's last
+	// success, so a gap may follow them. visit therefore goes through the runs, oldest first, until it finds an
+	// ordinary one. The history begins after the last gap before that run.
+	var oldestMillis, afterGapMillis, fromMillis int64
+	var previousNum uint64
 	visit := func(r *run) bool {
-		oldest = cmp.Or(oldest, r.ClaimedMillis)
-		if previous == 0 || s.mayHaveHistoryGap(previous, r.Num) {
-			completeSince = r.ClaimedMillis
+		if oldestMillis == 0 {
+			oldestMillis = r.ClaimedMillis
 		}
-		previous = r.Num
-		// If Len equals LastRun, no run has ever been deleted.
-		if uint64(s.runs.Len()) == s.LastRun || (r.State.Final() && !s.hasRetentionPriority(r)) {
-			from = completeSince
+		if previousNum == 0 || s.mayHaveHistoryGap(previousNum, r.Num) {
+			afterGapMillis = r.ClaimedMillis
 		}
-		return from == 0
+		previousNum = r.Num
+
+		isOrdinary := r.State.Final() && !s.hasRetentionPriority(r)
+		if nothingDeleted || isOrdinary {
+			fromMillis = afterGapMillis
+		}
+		return fromMillis == 0
 	}
+
 	j, ok := s.jobs.Get(name)
 	if !ok {
 		s.runs.Scan(visit)
-		return cmp.Or(from, oldest)
+		return cmp.Or(fromMillis, oldestMillis)
 	}
+
 	for _, num := range j.Runs {
-		if r, ok := s.runs.Get(num); ok && !visit(r) {
+		r, ok := s.runs.Get(num)
+		if ok && !visit(r) {
 			break
 		}
 	}
-	if from == 0 {
-		from = v.HistoryFrom("")
+	if fromMillis == 0 { // the job has no ordinary run, so use the history of all jobs
+		fromMillis = v.HistoryFrom("")
 	}
+
+	// The history also includes skipped starts. If their list is full, older ones may have been deleted.
 	if s.isSkipHistoryFull(j) {
-		from = max(from, j.skips[0].First*1000)
+		oldestSkipMillis := j.skips[0].First * 1000
+		fromMillis = max(fromMillis, oldestSkipMillis)
 	}
-	return from
+	return fromMillis
 }
 
 // mayHaveHistoryGap reports whether the history may have a gap between the run numbers first and last. To bound its
@@ -93,7 +104,11 @@ func (v *View) LastSkips(name string, sinceTick int64, minCount int) []saltpeter
 	if j.lastSkip.Last < sinceTick && minCount == 0 {
 		return nil
 	}
-	from := max(0, len(j.skips)-max(minCount-1, 0))
+
+	// j.lastSkip is the newest entry, and j.skips holds the older ones. Take minCount entries, and then go further back
+	// while the entries are recent enough.
+	minOlderEntries := max(minCount-1, 0)
+	from := max(len(j.skips)-minOlderEntries, 0)
 	for from > 0 && j.skips[from-1].Last >= sinceTick {
 		from--
 	}

@@ -7,25 +7,35 @@ import (
 	"github.com/tidwall/btree"
 )
 
+// anyBlock is the filter that accepts every block of runs.
+func anyBlock(*runBlock) bool { return true }
+
+// anyRow is the filter that accepts every run in a block.
+func anyRow(encodedRunRef) bool { return true }
+
 // Scan calls yield for every run, oldest first. The runs are for reading only, and the history must not change during
 // the scan.
 func (h *runHistory) Scan(yield func(*run) bool) {
 	h.scanWithoutDecoding(yield, func(b *runBlock, i int, row *encodedRun) bool { return yield(b.decodeRun(i, row)) })
 }
 
-// scanWithoutDecoding visits every run, oldest first. In-memory runs go to yieldUnpacked. Runs in compact blocks go to
-// yieldRow, still encoded.
+// scanWithoutDecoding visits every run, oldest first. It calls yieldUnpacked for each run in memory. It calls yieldRow
+// for each run on disk, and leaves that run encoded.
 func (h *runHistory) scanWithoutDecoding(
 	yieldUnpacked func(*run) bool, yieldRow func(*runBlock, int, *encodedRun) bool,
 ) {
 	unpacked := h.unpacked.Iter()
-	hasNext, proceed := unpacked.First(), true
+	hasNext := unpacked.First()
+	proceed := true // false once a callback has stopped the scan
 	yieldUnpackedBefore := func(num uint64) bool {
-		for ; hasNext && proceed && unpacked.Key() < num; hasNext = unpacked.Next() {
+		for hasNext && proceed && unpacked.Key() < num {
 			proceed = yieldUnpacked(unpacked.Value())
+			hasNext = unpacked.Next()
 		}
 		return proceed
 	}
+
+	// Before each packed run, yield the unpacked runs that are older.
 	h.blocks.Scan(func(_ uint64, b *runBlock) bool {
 		return b.eachEncodedRun(func(i int, row *encodedRun) bool {
 			proceed = yieldUnpackedBefore(b.runNumber(i)) && yieldRow(b, i, row)
@@ -42,42 +52,50 @@ func (h *runHistory) scanWithoutDecoding(
 func (h *runHistory) scanBackward(
 	maxNum uint64, wantsBlock func(*runBlock) bool, wantsRow func(encodedRunRef) bool, yield func(*run) bool,
 ) {
-	h.scanBackwardFiltered(maxNum, wantsBlock, wantsRow, func(*runBlock, int, *encodedRun) bool { return true }, yield)
+	anyEncodedRun := func(*runBlock, int, *encodedRun) bool { return true }
+	h.scanBackwardFiltered(maxNum, wantsBlock, wantsRow, anyEncodedRun, yield)
 }
 
-// scanBackwardFiltered calls yield for each run with Num <= from, newest first. yield must not modify the runs.
-//
-// A run in a compact block is decoded and visited only if it passes three filters: wantsBlock, wantsRow and mayPass.
-// In-memory runs are not filtered.
+// scanBackwardFiltered is like scanBackward, with a third filter for the runs on disk. wantsEncodedRun sees a run after
+// it is read, and can reject it before it is decoded.
 func (h *runHistory) scanBackwardFiltered(
-	from uint64, wantsBlock func(*runBlock) bool, wantsRow func(encodedRunRef) bool,
-	mayPass func(*runBlock, int, *encodedRun) bool,
+	maxNum uint64,
+	wantsBlock func(*runBlock) bool,
+	wantsRow func(encodedRunRef) bool,
+	wantsEncodedRun func(*runBlock, int, *encodedRun) bool,
 	yield func(*run) bool,
 ) {
+	// Move the iterator to the newest unpacked run whose number is at most maxNum.
 	unpacked := h.unpacked.Iter()
-	var hasNext bool
-	switch {
-	case !unpacked.Seek(from):
+	hasNext := unpacked.Seek(maxNum)
+	if !hasNext {
 		hasNext = unpacked.Last()
-	case unpacked.Key() > from:
+	} else if unpacked.Key() > maxNum {
 		hasNext = unpacked.Prev()
-	default:
-		hasNext = true
 	}
-	proceed := true
+
+	proceed := true // false once yield has stopped the scan
 	yieldUnpackedDownTo := func(num uint64) bool {
-		for ; hasNext && proceed && unpacked.Key() >= num; hasNext = unpacked.Prev() {
+		for hasNext && proceed && unpacked.Key() >= num {
 			proceed = yield(unpacked.Value())
+			hasNext = unpacked.Prev()
 		}
 		return proceed
 	}
-	h.blocks.Descend(from, func(_ uint64, b *runBlock) bool {
-		if !yieldUnpackedDownTo(b.first+h.runsPerBlock) || !wantsBlock(b) {
-			return proceed
+
+	// Before each block and each packed run, yield the unpacked runs that are newer.
+	h.blocks.Descend(maxNum, func(_ uint64, b *runBlock) bool {
+		if !yieldUnpackedDownTo(b.first + h.runsPerBlock) {
+			return false
 		}
-		wanted := func(ref encodedRunRef) bool { return b.first+uint64(ref.numOffset) <= from && wantsRow(ref) }
-		return b.eachEncodedRunReverse(wanted, func(i int, row *encodedRun) bool {
-			if mayPass(b, i, row) {
+		if !wantsBlock(b) {
+			return true
+		}
+		wantsRowInRange := func(ref encodedRunRef) bool {
+			return b.first+uint64(ref.numOffset) <= maxNum && wantsRow(ref)
+		}
+		return b.eachEncodedRunReverse(wantsRowInRange, func(i int, row *encodedRun) bool {
+			if wantsEncodedRun(b, i, row) {
 				proceed = yieldUnpackedDownTo(b.runNumber(i)) && yield(b.decodeRun(i, row))
 			}
 			return proceed
@@ -87,8 +105,10 @@ func (h *runHistory) scanBackwardFiltered(
 }
 
 // scanByEndTime calls yield for each finished run in order of end time. If onlyWithOutput is true, it skips runs
-// without output. The runs are for reading only.
+// without output. yield must not modify the runs.
 func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
+	// The index byEnd has only one key per block, at the block's earliest end time. The block's other runs may have
+	// ended much later. So runs first go into a sorted queue, and leave it once the scan has passed their end time.
 	less := func(a, b *run) bool { return a.endTimeIndexKey().less(b.endTimeIndexKey()) }
 	queue := btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 	enqueue := func(r *run) bool {
@@ -97,19 +117,25 @@ func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
 		}
 		return true
 	}
-	proceed := true
-	flush := func(until *endTimeIndexKey) {
+
+	proceed := true // false once yield has stopped the scan
+	yieldQueuedBefore := func(limit *endTimeIndexKey) {
 		for proceed {
 			r, ok := queue.Min()
-			if !ok || (until != nil && !r.endTimeIndexKey().less(*until)) {
+			if !ok {
+				return
+			}
+			if limit != nil && !r.endTimeIndexKey().less(*limit) {
 				return
 			}
 			queue.PopMin()
 			proceed = yield(r)
 		}
 	}
+
+	wantsRow := func(ref encodedRunRef) bool { return !onlyWithOutput || ref.flags&rowHasOutput != 0 }
 	h.byEnd.Scan(func(key endTimeIndexKey) bool {
-		flush(&key)
+		yieldQueuedBefore(&key)
 		if !proceed {
 			return false
 		}
@@ -118,44 +144,44 @@ func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
 			return enqueue(r)
 		}
 		b, _ := h.blocks.Get(key.num)
-		return b.eachRunReverse(func(ref encodedRunRef) bool {
-			return !onlyWithOutput || ref.flags&rowHasOutput != 0
-		}, enqueue)
+		return b.eachRunReverse(wantsRow, enqueue)
 	})
-	flush(nil)
+	yieldQueuedBefore(nil) // no limit: yield all remaining runs
 }
 
-// scanListedRunsBackward calls yield for the runs listed in nums, newest first. nums must be sorted, and yield must not
-// modify the runs. wantsBlock and wantsRow filter the runs in compact blocks. In-memory runs are not filtered.
+// scanListedRunsBackward is like scanBackward, but visits only the runs whose numbers are in nums. nums must be sorted.
 func (h *runHistory) scanListedRunsBackward(
 	nums []uint64, wantsBlock func(*runBlock) bool, wantsRow func(encodedRunRef) bool, yield func(*run) bool,
 ) {
-	var b *runBlock
-	wanted := false
+	var b *runBlock // the block whose range includes the current run number, or nil
+	blockWanted := false
 	for pos := len(nums) - 1; pos >= 0; pos-- {
 		num := nums[pos]
 		if b == nil || b.first != h.firstRunNumberOfBlock(num) {
 			b, _ = h.blocks.Get(h.firstRunNumberOfBlock(num))
-			wanted = b != nil && wantsBlock(b)
-			// The block is full, so none of its runs is unpacked and all of them can be skipped.
-			if b != nil && !wanted && b.liveRows == int(h.runsPerBlock) {
-				from := max(0, pos-b.liveRows)
-				skipped, _ := slices.BinarySearch(nums[from:pos], b.first)
-				pos = from + skipped
+			blockWanted = b != nil && wantsBlock(b)
+
+			// If an unwanted block is full, no run in its range is unpacked. Skip the whole range at once.
+			if b != nil && !blockWanted && b.liveRows == int(h.runsPerBlock) {
+				searchFrom := max(0, pos-b.liveRows)
+				offset, _ := slices.BinarySearch(nums[searchFrom:pos], b.first)
+				pos = searchFrom + offset // the oldest listed run in the block
 				continue
 			}
 		}
-		i, packed := 0, false
+
 		if b != nil {
-			i, packed = b.findEncodedRun(num)
+			if i, packed := b.findEncodedRun(num); packed {
+				wanted := blockWanted && wantsRow(b.rows[i])
+				if wanted && !yield(b.readRun(i)) {
+					return
+				}
+				continue
+			}
 		}
-		if packed && wanted && wantsRow(b.rows[i]) && !yield(b.readRun(i)) {
-			return
-		}
-		if packed {
-			continue
-		}
-		if r, ok := h.unpacked.Get(num); ok && !yield(r) {
+
+		r, ok := h.unpacked.Get(num)
+		if ok && !yield(r) {
 			return
 		}
 	}
@@ -164,9 +190,13 @@ func (h *runHistory) scanListedRunsBackward(
 // eachRunInTickRange calls yield, newest first, for each run in nums whose scheduled time (tick) is between minTick and
 // maxTick, inclusive.
 func (h *runHistory) eachRunInTickRange(nums []uint64, minTick, maxTick int64, yield func(*run) bool) {
+	// Runs that were not scheduled have the tick 0, which b.ticks leaves out.
 	wantsBlock := func(b *runBlock) bool { return b.ticks.overlaps(minTick, maxTick) || minTick <= 0 }
-	h.scanListedRunsBackward(nums, wantsBlock, func(encodedRunRef) bool { return true }, func(r *run) bool {
-		return r.Tick < minTick || r.Tick > maxTick || yield(r)
+	h.scanListedRunsBackward(nums, wantsBlock, anyRow, func(r *run) bool {
+		if r.Tick < minTick || r.Tick > maxTick {
+			return true
+		}
+		return yield(r)
 	})
 }
 

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"slices"
 	"unique"
 
@@ -10,13 +9,17 @@ import (
 )
 
 // FindRuns calls yield for each run that passes the filter, newest first. If the filter names a machine, yield also
-// receives that machine's target. Most runs that don't pass are skipped without being read.
+// receives the run's target for that machine.
 func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
-	// If Before is 0, the subtraction wraps around to the highest number.
-	from := filter.Before - 1
+	maxNum := filter.Before - 1 // if Before is 0, this wraps around to the highest number
+	lastMillis := int64(maxMillis)
+	if filter.UntilMillis != 0 {
+		lastMillis = filter.UntilMillis - 1
+	}
 	machine := unique.Make(filter.Machine)
-	hash := hashString(filter.Machine)
-	lastMillis := cmp.Or(filter.UntilMillis, maxMillis+1) - 1
+	machineHash := hashString(filter.Machine)
+
+	// First, reject whole blocks by their summary.
 	wantsBlock := func(b *runBlock) bool {
 		if b.first+v.s.runs.runsPerBlock <= filter.Lowest || !b.claimed.overlaps(filter.SinceMillis, lastMillis) {
 			return false
@@ -24,24 +27,31 @@ func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *
 		if b.maxActiveUntilMillis < filter.ActiveSinceMillis {
 			return false
 		}
-		return filter.Machine == "" || b.machines.mayContain(hash)
+		return filter.Machine == "" || b.machines.mayContain(machineHash)
 	}
-	flags := uint8(rowNotAllOK*boolToInt(filter.NotAllOK) |
-		rowKilled*boolToInt(filter.Killed) |
-		rowOutputDropped*boolToInt(filter.OutputDropped))
+
+	// Second, reject runs by their state and flags, which the block keeps in memory.
+	requiredFlags := requiredRowFlags(&filter)
 	wantsRow := func(ref encodedRunRef) bool {
-		return ref.flags&flags == flags && (filter.State == nil || filter.State(ref.state()))
+		hasFlags := ref.flags&requiredFlags == requiredFlags
+		return hasFlags && (filter.State == nil || filter.State(ref.state()))
 	}
-	mayPass := func(b *runBlock, i int, row *encodedRun) bool {
+
+	// Third, reject runs that were read from disk but are not decoded yet.
+	wantsEncodedRun := func(b *runBlock, i int, row *encodedRun) bool {
 		text := func(field int) string { return b.symbols[row.symbols[field]].text.Value() }
 		if filter.Machine != "" && !row.mayContainMachine(machine, b.symbols) {
 			return false
 		}
-		if !filter.PassesJob(text(0), text(1)) || !filter.PassesCause(text(4)) {
+		if !filter.PassesJob(text(symbolJob), text(symbolGroup)) || !filter.PassesCause(text(symbolCause)) {
 			return false
 		}
-		return filter.Person == "" || text(2) == filter.Person || b.rows[i].flags&rowKilled != 0
+		// Person also matches the user who killed a run. That name is only known after decoding.
+		wasKilled := b.rows[i].flags&rowKilled != 0
+		return filter.Person == "" || text(symbolActor) == filter.Person || wasKilled
 	}
+
+	// Finally, check the remaining runs against the whole filter.
 	visit := func(r *run) bool {
 		if !filter.Passes(&r.Run) {
 			return true
@@ -49,19 +59,45 @@ func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *
 		if filter.Machine == "" {
 			return yield(&r.Run, nil)
 		}
-		i, ok := r.findMachineHandle(machine)
-		return !ok || yield(&r.Run, new(r.exportTarget(i)))
+		i, isTarget := r.findMachineHandle(machine)
+		if !isTarget {
+			return true
+		}
+		return yield(&r.Run, new(r.exportTarget(i)))
 	}
+
 	if filter.Job == "" {
-		v.s.runs.scanBackwardFiltered(from, wantsBlock, wantsRow, mayPass, visit)
+		v.s.runs.scanBackwardFiltered(maxNum, wantsBlock, wantsRow, wantsEncodedRun, visit)
 		return
 	}
 	if j, ok := v.s.jobs.Get(filter.Job); ok {
-		end, found := slices.BinarySearch(j.Runs, from)
-		nums := j.Runs[:end+boolToInt(found)]
-		begin, _ := slices.BinarySearch(nums, filter.Lowest)
-		v.s.runs.scanListedRunsBackward(nums[begin:], wantsBlock, wantsRow, visit)
+		nums := runNumbersBetween(j.Runs, filter.Lowest, maxNum)
+		v.s.runs.scanListedRunsBackward(nums, wantsBlock, wantsRow, visit)
 	}
+}
+
+// requiredRowFlags returns the bits that a run must have in encodedRunRef.flags to pass the filter.
+func requiredRowFlags(filter *saltpeter.RunFilter) (flags uint8) {
+	if filter.NotAllOK {
+		flags |= rowNotAllOK
+	}
+	if filter.Killed {
+		flags |= rowKilled
+	}
+	if filter.OutputDropped {
+		flags |= rowOutputDropped
+	}
+	return flags
+}
+
+// runNumbersBetween returns the part of the sorted list nums that is between minNum and maxNum, inclusive.
+func runNumbersBetween(nums []uint64, minNum, maxNum uint64) []uint64 {
+	end, found := slices.BinarySearch(nums, maxNum)
+	if found {
+		end++
+	}
+	begin, _ := slices.BinarySearch(nums[:end], minNum)
+	return nums[begin:end]
 }
 
 // mayContainMachine reports whether the encoded run may have a target for the given machine. It always returns true for
@@ -87,10 +123,14 @@ func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) b
 	if !ok {
 		return
 	}
-	var stateMask uint64
+
+	var stateMask uint64 // one bit per wanted state
 	for state := range r.Counts {
-		stateMask |= uint64(boolToInt(wantsState(saltpeter.TargetState(state)))) << state
+		if wantsState(saltpeter.TargetState(state)) {
+			stateMask |= 1 << state
+		}
 	}
+
 	if r.packed != nil {
 		c := r.packed.columns()
 		c.cols[colState].FindValues(r.packed.count, stateMask, func(i int) {
@@ -99,7 +139,8 @@ func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) b
 		return
 	}
 	for i := range r.numTargets() {
-		if t := r.targetAt(i); stateMask>>t.State&1 != 0 {
+		t := r.targetAt(i)
+		if stateMask&(1<<t.State) != 0 {
 			yield(t.machine.Value())
 		}
 	}
@@ -114,7 +155,8 @@ func (v *View) Outcomes(num uint64, yield func(target uint32, machine string, st
 	}
 	if r.packed == nil {
 		for i := range r.numTargets() {
-			if t := r.targetAt(i); !yield(i, t.machine.Value(), t.State) {
+			t := r.targetAt(i)
+			if !yield(i, t.machine.Value(), t.State) {
 				break
 			}
 		}
@@ -125,7 +167,8 @@ func (v *View) Outcomes(num uint64, yield func(target uint32, machine string, st
 	r.packed.eachColumnChunk(&c.hosts, func(first int, hosts []uint64) bool {
 		c.cols[colState].CopyTo(states[:len(hosts)], first)
 		for i, host := range hosts {
-			if !yield(uint32(first+i), r.packed.symbols[host].text.Value(), saltpeter.TargetState(states[i])) {
+			machine := r.packed.symbols[host].text.Value()
+			if !yield(uint32(first+i), machine, saltpeter.TargetState(states[i])) {
 				return false
 			}
 		}

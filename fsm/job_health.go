@@ -8,69 +8,111 @@ import (
 
 // This file derives a job's status and alert from its open failures, which open_failures.go maintains.
 
-// updateJobHealth updates j's status, failure streak and alert from the outcome of the run r, and starts dependent
-// jobs. It is used once the cluster has upgraded to Rules3.
-//
-//   - justFinished is true if r has just finished, and false if r's outcome or retry changed later.
-//   - alreadyFailed is true if r was a failure before this change.
-//   - recovered is true if r makes the job healthy.
-func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, recovered bool) {
+// outcomeChange describes how the outcome of a run has just changed.
+type outcomeChange struct {
+	// justFinished is true if the run has just finished. It is false if the run finished earlier, and has now received
+	// a late result or a kill, or has lost its retry.
+	justFinished bool
+	// alreadyFailed is true if the run counted as a failure before this change.
+	alreadyFailed bool
+	// recovered is true if the run makes its job healthy.
+	recovered bool
+}
+
+// updateJobHealth updates j's status, alert and statistics from the outcome of the run r. It also starts the jobs that
+// depend on j's success or failure.
+func (a *applier) updateJobHealth(j *job, r *run, change outcomeChange) {
 	s := a.s
-	statusRun, _ := s.runs.Get(j.StatusRun)
 	event := saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Text: r.Text}
 	isLastAttempt := !r.TriedAgain() // if a retry follows, the retry decides
 	switch {
-	case recovered:
-		j.StatusRun = r.Num
-		if r.State != saltpeter.RunOK && j.LastOK != 0 {
-			j.StatusRun = j.LastOK
-		}
-		j.FailureStreak = 0
-		a.clearKnownFailure(j, "")
-		if j.Active {
-			a.updateAlertAfterSuccess(j, r, event)
-		}
-		a.cancelJobRetries(j.Name, nothingToRetryText)
-	case isLastAttempt && s.hasConfirmedFailure(j.Name, 0):
-		if newest := s.newestFailedRun(j.Name); newest != 0 {
-			j.StatusRun = newest
-		}
-		if j.Active && s.hasConfirmedFailure(j.Name, r.Num) {
-			a.recordFailureAndAlert(j, r, alreadyFailed, event)
-			a.triggerOnFailureJobsOnce(r)
-		}
+	case change.recovered:
+		a.markJobHealthy(j, r, event)
+	case isLastAttempt && s.hasConfirmedFailure(j.Name, anyRun):
+		a.markJobFailing(j, r, change, event)
 	case isLastAttempt:
-		// The job has no confirmed failure, but r is not a recovery either.
-		isNewWholeRun := justFinished && s.isFullRunOfJob(r)
-		improvesStatus := statusRun == nil || (r.State == saltpeter.RunOK && statusRun.State != saltpeter.RunOK)
-		if isNewWholeRun || improvesStatus {
-			j.StatusRun = r.Num
-		}
-		canEndAlert := j.Alert == nil || (j.Alert.Kind == saltpeter.AlertLate && s.inSameRetryChain(r, j.Alert.Run))
-		// A success on only some machines can still raise or end an alert about lateness.
-		if j.Active && canEndAlert && r.State == saltpeter.RunOK {
-			a.updateAlertAfterSuccess(j, r, event)
-		}
+		a.updateStatusWithoutRecovery(j, r, change, event)
 	}
-	if newer, ok := s.runs.Get(j.LastOK); ok && s.rulesActive(CodeRules5) && newer.Num > r.Num && newer.Followed {
-		recovered = false // the newer run has cleared r's failures and started the dependent jobs
+
+	// A newer successful run may already have cleared r's failures and started the dependent jobs (Followed). Then r
+	// must not start them again. Clusters that haven't activated Rules5 don't check this.
+	lastOK, ok := s.runs.Get(j.LastOK)
+	superseded := ok && lastOK.Num > r.Num && lastOK.Followed
+	if superseded && s.rulesActive(CodeRules5) {
+		change.recovered = false
 	}
-	a.updateJobStats(j, r, justFinished, recovered)
-	isDecisive := justFinished || j.Runs[len(j.Runs)-1] == r.Num
-	// A success of the whole job starts the dependent jobs even if other failures are open by now.
-	wholeJobSucceeded := isDecisive && r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && !r.TriedAgain()
-	if recovered || (wholeJobSucceeded && !s.hasFailedSiblingCatchUp(r)) {
+	a.updateJobStats(j, r, change)
+
+	// A successful full run starts the dependent jobs even if other failures are open by now. After a late change, that
+	// holds only for the job's newest run.
+	isCurrent := change.justFinished || j.isNewestRun(r)
+	fullRunSucceeded := isCurrent && r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && !r.TriedAgain()
+	if change.recovered || (fullRunSucceeded && !s.hasFailedSiblingCatchUp(r)) {
 		a.triggerOnSuccessJobs(r)
 	}
 }
 
-// hasRecovered reports whether the finished run r makes j healthy. For that, r must have succeeded at least in part,
-// and all failures that counted against j must be resolved.
+// markJobHealthy records that j has no failures left after the run r. It updates j's alert and cancels j's retries.
+func (a *applier) markJobHealthy(j *job, r *run, event saltpeter.Event) {
+	j.StatusRun = r.Num
+	// r may have failed on machines that other runs have fixed since. Show the last success then.
+	if r.State != saltpeter.RunOK && j.LastOK != 0 {
+		j.StatusRun = j.LastOK
+	}
+
+	j.FailureStreak = 0
+	const noActor = ""
+	a.clearKnownFailure(j, noActor)
+	if j.Active {
+		a.updateAlertAfterSuccess(j, r, event)
+	}
+	a.cancelJobRetries(j.Name, nothingToRetryText)
+}
+
+// markJobFailing shows j's newest failed run as its status. If the run r caused one of the failures, it also raises an
+// alert and starts the jobs that depend on j's failure.
+func (a *applier) markJobFailing(j *job, r *run, change outcomeChange, event saltpeter.Event) {
+	if newest := a.s.newestFailedRun(j.Name); newest != 0 {
+		j.StatusRun = newest
+	}
+	if j.Active && a.s.hasConfirmedFailure(j.Name, r.Num) {
+		a.recordFailureAndAlert(j, r, change.alreadyFailed, event)
+		a.triggerOnFailureJobsOnce(r)
+	}
+}
+
+// updateStatusWithoutRecovery updates j's status after a run r that is neither a failure nor a recovery. An example is
+// a successful run on a few machines of a healthy job.
+func (a *applier) updateStatusWithoutRecovery(j *job, r *run, change outcomeChange, event saltpeter.Event) {
+	s := a.s
+	succeeded := r.State == saltpeter.RunOK
+
+	statusRun, _ := s.runs.Get(j.StatusRun)
+	isNewFullRun := change.justFinished && s.isFullRunOfJob(r)
+	improvesStatus := statusRun == nil || (succeeded && statusRun.State != saltpeter.RunOK)
+	if isNewFullRun || improvesStatus {
+		j.StatusRun = r.Num
+	}
+
+	// A success on only some machines can still raise or end an alert about its own lateness.
+	mayChangeAlert := j.Alert == nil || (j.Alert.Kind == saltpeter.AlertLate && s.inSameRetryChain(r, j.Alert.Run))
+	if j.Active && succeeded && mayChangeAlert {
+		a.updateAlertAfterSuccess(j, r, event)
+	}
+}
+
+// hasRecovered reports whether the finished run r makes j healthy. r must have succeeded at least in part, and j must
+// have no unresolved failures.
 func (a *applier) hasRecovered(j *job, r *run) bool {
-	tally := r.CumulativeCounts()
+	if a.changingEpoch || r.TriedAgain() {
+		return false
+	}
+
 	// A partly failed run counts too, because other runs may have cleared its failures.
-	succeeded := r.State == saltpeter.RunOK || (r.State == saltpeter.RunFailed && tally[saltpeter.OK] > 0)
-	return succeeded && !a.changingEpoch && !r.TriedAgain() && !a.s.hasConfirmedFailure(j.Name, 0)
+	counts := r.CumulativeCounts()
+	partlySucceeded := r.State == saltpeter.RunFailed && counts[saltpeter.OK] > 0
+	succeeded := r.State == saltpeter.RunOK || partlySucceeded
+	return succeeded && !a.s.hasConfirmedFailure(j.Name, anyRun)
 }
 
 // isFailingOrAwaitingRetry reports whether j is failing, or has a run with a scheduled retry.
@@ -78,21 +120,29 @@ func (s *state) isFailingOrAwaitingRetry(j *job) bool {
 	return j.FailureStreak > 0 || len(s.runsAwaitingRetry(j.Name)) > 0
 }
 
-// hasUnresolvedFullRunFailure reports whether j has yet to recover from a failure of its newest full run. The job has
-// recovered once a later run succeeds and triggers the dependent jobs. Before the Rules5 upgrade, the result is always
-// false.
+// hasUnresolvedFullRunFailure reports whether j's newest run on all of its machines has failed, and j has not recovered
+// since.
 func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
-	// Checking j.FailureStreak would not be enough: it misses a failure that a manual run has taken over.
+	// Clusters that haven't activated Rules5 rely on j.FailureStreak, which misses a failure that a manual run has
+	// taken over.
 	if !s.rulesActive(CodeRules5) {
 		return false
 	}
-	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]) {
+
+	for _, num := range slices.Backward(j.recentRunNumbers()) {
 		r, _ := s.runs.Get(num)
-		if r.Followed || s.isFullRunOfJob(r) {
-			// An ok retry has started no jobs if a catch-up run had failed (see hasFailedSiblingCatchUp).
+		if r.Followed {
+			return false // r has started the dependent jobs, so the job has recovered
+		}
+		if s.isFullRunOfJob(r) {
+			// A successful retry may have left out a machine that failed in a catch-up run (a later run for machines
+			// that were unreachable). The job is then still failing; see hasFailedSiblingCatchUp.
 			mayAwaitCatchUp := r.State == saltpeter.RunOK && r.retryNumber() > 0 && j.CatchUp != nil
-			return !r.Followed && (runFailed(r) || mayAwaitCatchUp)
+			return runFailed(r) || mayAwaitCatchUp
 		}
 	}
 	return false
 }
+
+// recentRunNumbers returns the numbers of j's last maxLookBackRuns runs, oldest first.
+func (j *job) recentRunNumbers() []uint64 { return j.Runs[max(0, len(j.Runs)-maxLookBackRuns):] }

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/syscollective/saltpeter"
@@ -10,22 +9,29 @@ import (
 // This file maintains job.LastSuccessMillis and job.LastDurationMillis. They are stored with the job, so that they
 // outlive the runs that retention deletes, and so that reading them needs no search of the history.
 
-// updateJobStats updates the time of j's last success and the duration of its last run, from the finished run r. It
-// does nothing until the cluster has upgraded to Rules5.
-//
-// justFinished is false if r finished earlier and has changed since. recovered is true if r makes the job healthy.
-func (a *applier) updateJobStats(j *job, r *run, justFinished, recovered bool) {
-	// A run that is ended by a restore or recovery has an arbitrary end time.
-	if !a.s.rulesActive(CodeRules5) || a.changingEpoch {
+// updateJobStats uses the finished run r to update two values of j: the time of its last success, and the duration of
+// its last run.
+func (a *applier) updateJobStats(j *job, r *run, change outcomeChange) {
+	// Clusters that haven't activated Rules5 don't store these values.
+	if !a.s.rulesActive(CodeRules5) {
 		return
 	}
-	if justFinished {
-		j.LastDurationMillis = cmp.Or(a.s.fullRunDurationMillis(r), j.LastDurationMillis)
+	// A run that is ended by a restore or recovery has an arbitrary end time.
+	if a.changingEpoch {
+		return
 	}
-	// A late result must not replace a newer success. A run that has just finished always does, so that a time from a
-	// clock that was ahead does not stay.
-	isNewest := justFinished || r.EndedMillis > j.LastSuccessMillis
-	recovered = recovered && r.Counts[saltpeter.Overlapping] == 0
+
+	if change.justFinished {
+		if duration := a.s.fullRunDurationMillis(r); duration != 0 {
+			j.LastDurationMillis = duration
+		}
+	}
+
+	// A late result must not replace a newer success. But a run that has just finished always replaces the stored time,
+	// because that time may come from a clock that was ahead.
+	isNewest := change.justFinished || r.EndedMillis > j.LastSuccessMillis
+	skippedBusyMachine := r.Counts[saltpeter.Overlapping] > 0
+	recovered := change.recovered && !skippedBusyMachine
 	succeeded := a.s.succeededAsFullRun(r) && !a.s.hasFailedSiblingCatchUp(r)
 	if isNewest && (recovered || succeeded) {
 		j.LastSuccessMillis = r.EndedMillis
@@ -39,23 +45,30 @@ func (s *state) succeededAsFullRun(r *run) bool {
 }
 
 // fullRunDurationMillis returns the time from r's first launch to its end, in milliseconds and at least 1. It returns 0
-// if that time says nothing about how long the job takes, because:
-//
-//   - r is unfinished or was killed
-//   - r ran on only some of the job's machines, or lost a machine
-//   - none of r's commands ran to its end or to its timeout
+// if r is no measure of how long its job takes, for example because r was killed.
 func (s *state) fullRunDurationMillis(r *run) int64 {
 	if r.State != saltpeter.RunOK && r.State != saltpeter.RunFailed {
 		return 0
 	}
-	commandEnded := r.Counts[saltpeter.OK]+r.Counts[saltpeter.Failed]+r.Counts[saltpeter.TimedOut] > 0
-	tally := r.CumulativeCounts()
-	isPartialRetry := tally.Counted() > r.Counts.Counted()
+
+	// At least one command must have run to its end or to its timeout.
+	if !r.hasEndedCommand() {
+		return 0
+	}
+
+	// The run must have covered all of the job's machines.
+	allAttempts := r.CumulativeCounts()
+	isPartialRetry := allAttempts.Counted() > r.Counts.Counted()
 	leftOutMachines := r.Counts[saltpeter.Overlapping]+r.Counts[saltpeter.Lost] > 0 || s.wasStoppedEarly(r)
-	if !commandEnded || isPartialRetry || !s.isFullRunOfJob(r) || leftOutMachines {
+	if isPartialRetry || leftOutMachines || !s.isFullRunOfJob(r) {
 		return 0
 	}
 	return max(r.EndedMillis-r.StartedMillis, 1)
+}
+
+// hasEndedCommand reports whether the command has succeeded, failed or timed out on at least one of the run's machines.
+func (r *run) hasEndedCommand() bool {
+	return r.Counts[saltpeter.OK]+r.Counts[saltpeter.Failed]+r.Counts[saltpeter.TimedOut] > 0
 }
 
 // rebuildJobStats computes each job's last success and last duration from its recent runs. It is called when the
@@ -69,22 +82,25 @@ func (s *state) rebuildJobStats() {
 	}
 }
 
-// findLastSuccessAndDuration searches j's recent runs for the time of its last success, and for the duration of its
-// last full run. It returns 0 for a value that it can't find.
+// findLastSuccessAndDuration searches j's recent runs for two values: when j last succeeded, and how long it last took
+// on all of its machines. A value that can't be found is 0.
 func (s *state) findLastSuccessAndDuration(j *job) (successMillis, durationMillis int64) {
-	recent := j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]
 	// The last successful run is a candidate however old it is.
-	for _, num := range slices.Backward(slices.Concat([]uint64{j.LastOK}, recent)) {
+	candidates := slices.Concat([]uint64{j.LastOK}, j.recentRunNumbers())
+	for _, num := range slices.Backward(candidates) {
 		r, ok := s.runs.Get(num)
 		if !ok {
 			continue
 		}
-		// A run on only some machines has Followed set if the job recovered with it.
+
+		// If a run on only some machines has started the dependent jobs (Followed), then the job recovered with it.
 		recovered := r.Followed && !s.isFullRunOfJob(r)
-		if recovered || s.succeededAsFullRun(r) {
-			successMillis = cmp.Or(successMillis, r.EndedMillis)
+		if successMillis == 0 && (recovered || s.succeededAsFullRun(r)) {
+			successMillis = r.EndedMillis
 		}
-		durationMillis = cmp.Or(durationMillis, s.fullRunDurationMillis(r))
+		if durationMillis == 0 {
+			durationMillis = s.fullRunDurationMillis(r)
+		}
 		if successMillis != 0 && durationMillis != 0 {
 			break
 		}

@@ -10,6 +10,10 @@ import (
 // Some alerts depend on things that only the leader can observe: that a run is late, and the health of the cluster. The
 // leader proposes what it observes, and the state machine decides whether users are notified.
 
+// stillRunningAlertText is the text of a lateness alert about a run that is still running or awaits a retry. It is
+// empty, unlike the text of an alert about a run that has finished late.
+const stillRunningAlertText = ""
+
 // MarkLate is the command that raises alerts for runs that have missed their job's finish_within deadline.
 type MarkLate struct {
 	Runs []uint64 `cbor:"1,keyasint" since:"34,finish_within"`
@@ -20,8 +24,9 @@ func (c *MarkLate) apply(a *applier) any {
 		return refusal
 	}
 	for _, num := range c.Runs {
-		if r, ok := a.s.runs.Get(num); ok && a.s.needsLateAlert(r, a.env.Millis) {
-			a.raiseLateAlert(a.s.mutableJob(r.Job), r, "")
+		r, ok := a.s.runs.Get(num)
+		if ok && a.s.needsLateAlert(r, a.env.Millis) {
+			a.raiseLateAlert(a.s.mutableJob(r.Job), r, stillRunningAlertText)
 		}
 	}
 	return Done{}
@@ -30,26 +35,26 @@ func (c *MarkLate) apply(a *applier) any {
 // scheduledMillis returns when r was due to start. For a retry, that is when the first attempt was due.
 func (s *state) scheduledMillis(r *run) int64 {
 	if r.Attempt != nil {
-		r = cmp.Or(s.runs.findByID(r.Attempt.First), r)
+		if first := s.runs.findByID(r.Attempt.First); first != nil {
+			r = first
+		}
 	}
+	// A run without a due time, such as a manual run, was due when it was created.
 	return cmp.Or(r.dueSecond()*1000, r.ClaimedMillis)
 }
 
 // dueSecond returns the Unix time for which r was scheduled or planned, or 0 if it was neither.
 func (r *run) dueSecond() int64 { return cmp.Or(r.Tick, r.PlannedFor) }
 
-// needsLateAlert reports whether r needs a lateness alert at nowMillis. Three things must hold:
-//
-//   - r has missed its finish_within deadline
-//   - r is still running or awaits a retry
-//   - nothing suppresses the alert
+// needsLateAlert reports whether r needs a lateness alert at nowMillis, because it has missed its finish_within
+// deadline and is still running or awaits a retry.
 func (s *state) needsLateAlert(r *run, nowMillis int64) bool {
 	j, ok := s.jobs.Get(r.Job)
-	pending := !r.State.Final() || r.awaitsRetry()
-	if !ok || !j.Active || !pending || s.latenessMillis(j, r, nowMillis) < 0 {
+	if !ok || !j.Active {
 		return false
 	}
-	return s.shouldRaiseLateAlert(j, r, nowMillis)
+	pending := !r.State.Final() || r.awaitsRetry()
+	return pending && s.latenessMillis(j, r, nowMillis) >= 0 && s.shouldRaiseLateAlert(j, r, nowMillis)
 }
 
 // shouldRaiseLateAlert reports whether j may raise an alert at nowMillis about its late run r. A lateness alert about
@@ -72,18 +77,22 @@ func (s *state) latenessMillis(j *job, r *run, unixMillis int64) int64 {
 // lateAlertIntervalMillis is the minimum time between lateness alerts for a job that is late run after run.
 const lateAlertIntervalMillis = 3600 * 1000
 
-// withoutStaleLateAlert returns a copy of j without its stale lateness alert, so that r can get a new alert. An alert
-// about an earlier run becomes stale after lateAlertIntervalMillis.
-//
-// If there is no stale alert, it returns j itself. Before the Rules3 upgrade, alerts never become stale.
-func (s *state) withoutStaleLateAlert(j *job, r *run, millis int64) *job {
+// withoutStaleLateAlert returns a copy of j without its alert, if that alert is a stale lateness alert. Otherwise it
+// returns j itself. Removing a stale alert lets the late run r raise a new one.
+func (s *state) withoutStaleLateAlert(j *job, r *run, nowMillis int64) *job {
+	// In clusters that haven't activated Rules3, alerts never become stale.
 	alert := j.Alert
 	if !s.rulesActive(CodeRules3) || alert == nil || alert.Kind != saltpeter.AlertLate {
 		return j
 	}
-	if s.inSameRetryChain(r, alert.Run) || millis < alert.Millis+lateAlertIntervalMillis {
+
+	// An alert is stale if it is about another run, and was raised at least lateAlertIntervalMillis ago.
+	isAboutThisRun := s.inSameRetryChain(r, alert.Run)
+	isRecent := nowMillis < alert.Millis+lateAlertIntervalMillis
+	if isAboutThisRun || isRecent {
 		return j
 	}
+
 	c := *j
 	c.Alert = nil
 	return &c
@@ -101,28 +110,33 @@ func (s *state) inSameRetryChain(r *run, otherID string) bool {
 	return other != nil && other.Attempt != nil && other.Attempt.First == r.Attempt.First
 }
 
-// updateAlertAfterSuccess updates j's alert after the run r has succeeded. Normally it ends the alert.
-//
-// Since the Rules3 upgrade, special rules apply if r finished late:
-//
-//   - A lateness alert that was raised during r ends.
-//   - An older lateness alert stays open until a run finishes on time.
-//   - r may get a new lateness alert. The leader only checks periodically, so it can miss a run that is barely late.
+// updateAlertAfterSuccess ends j's alert after the run r has succeeded. If r finished late, j may keep or get a
+// lateness alert instead.
 func (a *applier) updateAlertAfterSuccess(j *job, r *run, event saltpeter.Event) {
 	lateness := a.s.latenessMillis(j, r, r.EndedMillis)
-	alert := j.Alert
-	if alert != nil && alert.Kind != saltpeter.AlertLate {
+	if j.Alert != nil && j.Alert.Kind != saltpeter.AlertLate {
 		a.endAlert(j, event)
-		alert = nil
 	}
-	switch {
-	case lateness < 0, !a.s.rulesActive(CodeRules3):
+
+	// A run that is on time also ends a lateness alert. In clusters that haven't activated Rules3, every success does.
+	if lateness < 0 || !a.s.rulesActive(CodeRules3) {
 		a.endAlert(j, event)
-	case alert != nil && a.s.inSameRetryChain(r, alert.Run) && alert.Text == "":
-		event.Text = "finished " + formatLateness(lateness) + " late"
+		return
+	}
+
+	// r was late. An alert that was raised while r was running ends now, but an alert about an earlier run stays open.
+	lateText := "finished " + formatLateness(lateness) + " late"
+	raisedDuringRun := j.Alert != nil && a.s.inSameRetryChain(r, j.Alert.Run) && j.Alert.Text == stillRunningAlertText
+	if raisedDuringRun {
+		event.Text = lateText
 		a.endAlert(j, event)
-	case r.EndedMillis == a.env.Millis && a.s.shouldRaiseLateAlert(j, r, a.env.Millis):
-		a.raiseLateAlert(j, r, "finished "+formatLateness(lateness)+" late")
+		return
+	}
+
+	// The leader only checks periodically, so it can miss a run that is barely late. Raise the alert now.
+	justFinished := r.EndedMillis == a.env.Millis
+	if justFinished && a.s.shouldRaiseLateAlert(j, r, a.env.Millis) {
+		a.raiseLateAlert(j, r, lateText)
 	}
 }
 
@@ -142,14 +156,18 @@ func formatLateness(millis int64) string {
 func (a *applier) raiseLateAlert(j *job, r *run, text string) {
 	j.Alert = a.s.withoutStaleLateAlert(j, r, a.env.Millis).Alert
 	a.raiseAlert(j, saltpeter.AlertLate, saltpeter.Event{
-		Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Code: int(a.s.scheduledMillis(r) / 1000), Text: text,
+		Run:  r.ID,
+		Ref:  saltpeter.TargetRef{Run: r.Num},
+		Code: int(a.s.scheduledMillis(r) / 1000), // in this kind of alert, Code holds the run's due time
+		Text: text,
 	})
 }
 
 // LateRuns returns the runs that need a lateness alert at nowMillis. It stops searching once it has found limit runs.
 func (v *View) LateRuns(nowMillis int64, limit int) (runs []uint64) {
 	collect := func(num uint64) bool {
-		if r, ok := v.s.runs.Get(num); ok && v.s.needsLateAlert(r, nowMillis) {
+		r, ok := v.s.runs.Get(num)
+		if ok && v.s.needsLateAlert(r, nowMillis) {
 			runs = append(runs, num)
 		}
 		return len(runs) < limit

@@ -27,17 +27,29 @@ type HistoryLimits struct {
 // HistoryLimits returns the limits that currently apply.
 func (v *View) HistoryLimits() HistoryLimits { return v.s.limits }
 
-// updateHistoryLimits recomputes the active history limits from the settings. If a limit was lowered recently, its
-// previous value applies until the deletion delay is over.
+// updateHistoryLimits recomputes the history limits from the settings.
 func (s *state) updateHistoryLimits() {
-	s.activeLimits = s.retentionLimitsOf(s.revision.Settings).fieldwiseMax(s.DelayedLimits.Limits)
-	s.limits = HistoryLimits{s.activeLimits.AgeMillis, s.activeLimits.Runs, s.activeLimits.Targets, math.MaxInt}
+	// A lowered limit takes effect only after a delay. Until then, DelayedLimits holds its previous value.
+	configured := s.retentionLimitsOf(s.revision.Settings)
+	s.activeLimits = configured.fieldwiseMax(s.DelayedLimits.Limits)
+	s.limits = HistoryLimits{
+		AgeMillis: s.activeLimits.AgeMillis,
+		Runs:      s.activeLimits.Runs,
+		Targets:   s.activeLimits.Targets,
+		AllRuns:   math.MaxInt,
+	}
+
+	// Clusters that haven't activated Rules4 don't limit the total number of runs.
 	if !s.rulesActive(CodeRules4) {
 		return
 	}
-	// Also limit the number of runs. A run takes far more space than a target, so a history_targets value that was
-	// chosen for large runs must not allow the same number of single-machine runs.
-	s.limits.AllRuns = max(2_000_000, s.limits.Targets/25)
+	// A run takes far more space than a target. A history_targets value that was chosen for large runs must therefore
+	// not allow the same number of single-machine runs.
+	const (
+		minAllRunsLimit = 2_000_000
+		targetsPerRun   = 25
+	)
+	s.limits.AllRuns = max(minAllRunsLimit, s.limits.Targets/targetsPerRun)
 }
 
 // maxInMemoryTargets returns the limit on the total number of targets in runs that must stay in memory.
@@ -59,18 +71,22 @@ func MaxStoredOutput(job *saltpeter.Job) uint64 { return 3 * uint64(job.OutputLi
 // correct wrapper stays below it, because each chunk has at least one byte and truncation adds only a few chunks.
 func maxStoredChunks(job *saltpeter.Job) uint64 { return 2*uint64(job.OutputLimit) + 1000 }
 
-// checkWindowLimit rejects new maintenance windows and pauses that would exceed maxOpenWindows. A window that replaces
-// an existing one does not count.
-func (a *applier) checkWindowLimit(list ...saltpeter.Window) *Refusal {
+// checkWindowLimit rejects new maintenance windows and pauses if their total number would exceed maxOpenWindows.
+func (a *applier) checkWindowLimit(windows ...saltpeter.Window) *Refusal {
+	// Clusters that haven't activated Rules1 have no limit.
 	if !a.s.rulesActive(CodeRules1) {
 		return nil
 	}
-	added, existing := 0, 0
-	for i := range list {
-		w := &list[i]
+	// Windows from the configuration files and windows that have ended don't count.
+	countsForLimit := func(w *saltpeter.Window) bool { return !w.File && isActiveOrPlanned(w, a.env.Millis) }
+
+	// A window that replaces an existing one adds nothing.
+	added := 0
+	for i := range windows {
+		w := &windows[i]
 		isReplaced := func(old *saltpeter.Window) bool {
 			sameStart := !w.Planned || old.FromMillis == w.FromMillis
-			return !old.File && old.Pause == w.Pause && isActiveOrPlanned(old, a.env.Millis) && sameStart
+			return countsForLimit(old) && old.Pause == w.Pause && sameStart
 		}
 		if !slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), isReplaced) {
 			added++
@@ -79,43 +95,48 @@ func (a *applier) checkWindowLimit(list ...saltpeter.Window) *Refusal {
 	if added == 0 {
 		return nil
 	}
+
+	existing := 0
 	for _, w := range a.s.windows.list {
-		existing += boolToInt(!w.File && isActiveOrPlanned(w, a.env.Millis))
+		if countsForLimit(w) {
+			existing++
+		}
 	}
 	if existing+added <= maxOpenWindows {
 		return nil
 	}
-	return newRefusal(saltpeter.CodeTooMany, "%d maintenances and pauses are on or planned (limit %d)",
-		existing, maxOpenWindows).
-		withHint("end some: spctl maintenance off; one for a group, or a pattern such as web-*, covers many")
+	refusal := newRefusal(saltpeter.CodeTooMany,
+		"%d maintenances and pauses are on or planned (limit %d)", existing, maxOpenWindows)
+	return refusal.withHint("end some: spctl maintenance off; one for a group, or a pattern such as web-*, covers many")
 }
 
-// checkManualRunLimits rejects a manual run if one of these has reached its limit:
-//
-//   - the number of the job's active runs
-//   - the number of stored idempotency keys
-//   - the total number of machine names in runs that have no targets yet
+// checkManualRunLimits rejects a manual run of j if the run would exceed one of the state's limits.
 func (a *applier) checkManualRunLimits(j *job, req *saltpeter.StartRequest) *Refusal {
 	s := a.s
-	limit := s.activeRunLimit(j)
-	switch {
-	case !s.rulesActive(CodeRules1):
-		return nil
-	case j.ActiveRuns >= limit:
-		return newRefusal(saltpeter.CodeTooMany,
-			"not started: %d runs of the job are unfinished (limit %d)", j.ActiveRuns, limit).
-			withHint("see: %s; a timeout ends commands that hang", s.formatCommandHint("runs", j.Name))
-	case s.startKeys.Len() >= maxIdempotencyKeys:
-		return newRefusal(saltpeter.CodeTooMany, "the limit of %d manual runs per day is reached",
-			s.startKeys.Len()).
-			withHint("give the job a schedule, or start one run for many machines")
-	case s.namedMachines+len(req.Machines) > s.maxInMemoryTargets():
-		return newRefusal(saltpeter.CodeTooMany,
-			"runs without resolved targets already list %d machines (limit %d)",
-			s.namedMachines, s.maxInMemoryTargets()).withHint("find out why they have none: spctl runs; spctl doctor")
-	default:
+	// Clusters that haven't activated Rules1 have no limits.
+	if !s.rulesActive(CodeRules1) {
 		return nil
 	}
+
+	if limit := s.activeRunLimit(j); j.ActiveRuns >= limit {
+		refusal := newRefusal(saltpeter.CodeTooMany,
+			"not started: %d runs of the job are unfinished (limit %d)", j.ActiveRuns, limit)
+		return refusal.withHint("see: %s; a timeout ends commands that hang", s.formatCommandHint("runs", j.Name))
+	}
+
+	// Each manual run stores an idempotency key for a day.
+	if keyCount := s.startKeys.Len(); keyCount >= maxIdempotencyKeys {
+		refusal := newRefusal(saltpeter.CodeTooMany, "the limit of %d manual runs per day is reached", keyCount)
+		return refusal.withHint("give the job a schedule, or start one run for many machines")
+	}
+
+	// s.namedMachines counts the machine names in all runs that have no targets yet.
+	if limit := s.maxInMemoryTargets(); s.namedMachines+len(req.Machines) > limit {
+		refusal := newRefusal(saltpeter.CodeTooMany,
+			"runs without resolved targets already list %d machines (limit %d)", s.namedMachines, limit)
+		return refusal.withHint("find out why they have none: spctl runs; spctl doctor")
+	}
+	return nil
 }
 
 // activeRunLimit returns how many active runs j may have. A job with more machines gets a lower limit, so that its runs
@@ -123,8 +144,11 @@ func (a *applier) checkManualRunLimits(j *job, req *saltpeter.StartRequest) *Ref
 func (s *state) activeRunLimit(j *job) int {
 	// Assume that every run has as many machines as the run shown as the job's status.
 	machines := 1
-	if last, ok := s.runs.Get(j.StatusRun); ok {
-		machines = max(int(last.numTargets()), 1)
+	if statusRun, ok := s.runs.Get(j.StatusRun); ok {
+		machines = max(int(statusRun.numTargets()), 1)
 	}
-	return min(max(s.maxInMemoryTargets()/machines, minActiveRunsLimit), maxActiveRunsLimit)
+
+	runsThatFit := s.maxInMemoryTargets() / machines
+	limit := max(runsThatFit, minActiveRunsLimit)
+	return min(limit, maxActiveRunsLimit)
 }

@@ -18,7 +18,10 @@ func (v *View) EndsRestarted() bool { return v.s.rulesActive(CodeRules3) }
 func (v *View) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
 	v.s.assumedRuns.Ascend(timeKey[uint64]{millis: after + 1}, func(key timeKey[uint64]) bool {
 		r, ok := v.Run(key.id)
-		return !ok || yield(r)
+		if !ok {
+			return true
+		}
+		return yield(r)
 	})
 }
 
@@ -32,18 +35,29 @@ func (s *state) updateAssumedResultIndex(r *run) {
 	}
 }
 
-// canEndTargetAfterReboot reports whether t may be ended because its machine rebooted. All of these must hold:
-//
-//   - t's wrapper reported a boot ID when it got permission to start.
-//   - Only one host has used t's machine ID.
-//   - t is not left over from before a restore of the cluster.
+// canEndTargetAfterReboot reports whether a reboot of t's machine proves that t's command is no longer running.
 func (s *state) canEndTargetAfterReboot(t *target) bool {
-	assumedLost := t.State == saltpeter.Lost && t.hasFlag(flagAssumed) && t.endReason() != saltpeter.ReasonRestored
-	mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || assumedLost
-	if !s.rulesActive(CodeRules3) || !mayBeRunning || t.hasFlag(flagReconnected) || t.hasFlag(flagTwoHosts) {
+	// Clusters that haven't activated Rules3 ignore reboots.
+	if !s.rulesActive(CodeRules3) {
 		return false
 	}
-	return t.nonce != nil && !t.nonce.IsWrapperless() && t.host.Value().bootID != ""
+
+	// The command may be running if it was allowed to start, or if its machine was assumed lost. Targets that are left
+	// over from before a restore of the cluster don't qualify.
+	assumedLost := t.State == saltpeter.Lost && t.hasFlag(flagAssumed) && t.endReason() != saltpeter.ReasonRestored
+	mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || assumedLost
+	if !mayBeRunning {
+		return false
+	}
+
+	// A new boot ID proves nothing if the wrapper has reconnected, or if two hosts have used the same machine name.
+	if t.hasFlag(flagReconnected) || t.hasFlag(flagTwoHosts) {
+		return false
+	}
+
+	// There must be a boot ID to compare with. A wrapper reports it when it asks for permission to start.
+	hasWrapper := t.nonce != nil && !t.nonce.IsWrapperless()
+	return hasWrapper && t.host.Value().bootID != ""
 }
 
 // endRebootedTarget ends target i because its machine rebooted. If the leader had already assumed a result for the
@@ -63,16 +77,26 @@ func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
 		a.endTarget(r, i, result)
 		return
 	}
+
+	// The target has already ended with an assumed result.
 	a.replaceAssumedResult(r, i, result)
 	if r.State == saltpeter.RunFailed && !r.TriedAgain() {
-		if r.Attempt != nil {
-			attempt := *r.Attempt
-			attempt.Dropped = ""
-			r.Attempt = &attempt
-		}
-		if j := a.s.mutableJob(r.Job); j != nil {
-			a.scheduleRetry(j, r)
-			a.recordNoRetryReason(j, r)
-		}
+		a.reconsiderRetry(r)
+	}
+}
+
+// reconsiderRetry decides again whether to retry the failed run r. A retry may have become safe, because a command that
+// might have been running is now known to have ended.
+func (a *applier) reconsiderRetry(r *run) {
+	// Forget why the run was not retried. Modify a copy, because views share r.Attempt.
+	if r.Attempt != nil {
+		attempt := *r.Attempt
+		attempt.Dropped = ""
+		r.Attempt = &attempt
+	}
+
+	if j := a.s.mutableJob(r.Job); j != nil {
+		a.scheduleRetry(j, r)
+		a.recordNoRetryReason(j, r)
 	}
 }

@@ -51,7 +51,11 @@ func (a *applier) emitLateOutputEvent(r *run, i uint32) {
 		return
 	}
 	a.emitOutputEvent(r, saltpeter.Event{
-		Channels: channels, Ref: saltpeter.TargetRef{Target: i}, Machine: t.machine.Value(), OK: 1, Again: true,
+		Channels: channels,
+		Ref:      saltpeter.TargetRef{Target: i},
+		Machine:  t.machine.Value(),
+		OK:       1,
+		Again:    true, // the result replaces an assumed one
 	})
 }
 
@@ -70,11 +74,16 @@ func (s *state) outputChannels(r *run) []string {
 	if j, ok := s.jobs.Get(r.Job); ok && j.Active {
 		digest = j.Digest
 	}
+
 	// A removed job may name channels that were removed or redefined too.
-	return slices.DeleteFunc(slices.Clone(s.definitionByDigest(digest).job.NotifyOutput), func(name string) bool {
-		return !slices.ContainsFunc(s.revision.Settings.Channels, func(c saltpeter.Channel) bool {
-			return c.Name == name && c.Kind != saltpeter.ChannelAlertmanager
-		})
+	names := slices.Clone(s.definitionByDigest(digest).job.NotifyOutput)
+	return slices.DeleteFunc(names, func(name string) bool { return !s.channelAcceptsOutput(name) })
+}
+
+// channelAcceptsOutput reports whether the named notification channel exists and can receive a run's output.
+func (s *state) channelAcceptsOutput(name string) bool {
+	return slices.ContainsFunc(s.revision.Settings.Channels, func(c saltpeter.Channel) bool {
+		return c.Name == name && c.Kind != saltpeter.ChannelAlertmanager
 	})
 }
 
@@ -96,13 +105,18 @@ func (a *applier) emitOutputEvent(r *run, e saltpeter.Event) {
 // trimRecentOutputEvents makes room for one more output event in the list of recent notifications.
 func (s *state) trimRecentOutputEvents() {
 	var kept []saltpeter.Event // a new list, because views share the old one
-	count := 1
+
+	// Go from newest to oldest. Start counting at 1, for the event that is about to be added.
+	outputCount := 1
 	for _, e := range slices.Backward(s.AlertEvents) {
 		if e.Type == saltpeter.EventOutput {
-			if count >= maxPendingOutputEvents || (count >= maxRecentOutputEvents && !s.isOutputPending(&e)) {
+			if outputCount >= maxPendingOutputEvents {
 				continue
 			}
-			count++
+			if outputCount >= maxRecentOutputEvents && !s.isOutputPending(&e) {
+				continue
+			}
+			outputCount++
 		}
 		kept = append(kept, e)
 	}

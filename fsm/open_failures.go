@@ -47,6 +47,12 @@ type openFailure struct {
 	ConfirmedRun uint64
 }
 
+// noMachine is the machine name in the failure of a job that could not be started at all.
+const noMachine = ""
+
+// anyRun is the run number that makes hasConfirmedFailure consider the failures of all runs.
+const anyRun = 0
+
 func newOpenFailures() *btree.BTreeG[openFailure] {
 	less := func(a, b openFailure) bool { return a.Job < b.Job || (a.Job == b.Job && a.Machine < b.Machine) }
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
@@ -71,17 +77,20 @@ func (s *state) eachOpenFailure(job string, yield func(openFailure) bool) {
 // not 0, only that run's failures are considered.
 func (s *state) hasConfirmedFailure(job string, runNum uint64) (found bool) {
 	s.eachOpenFailure(job, func(failure openFailure) bool {
-		found = failure.ConfirmedRun != 0 && (runNum == 0 || failure.ConfirmedRun == runNum)
+		isConfirmed := failure.ConfirmedRun != 0
+		found = isConfirmed && (runNum == anyRun || failure.ConfirmedRun == runNum)
 		return !found
 	})
 	return found
 }
 
-// isFailure reports whether the target has ended with a failure. It returns false for a machine that a user requested
-// by mistake, and that the job does not match.
+// isFailure reports whether the target has ended with a failure.
 func (t *target) isFailure() bool {
-	return t.State.Final() && t.State != saltpeter.OK && !t.State.IsSkipped() &&
-		t.endReason() != saltpeter.ReasonNotMatched
+	if !t.State.Final() || t.State == saltpeter.OK || t.State.IsSkipped() {
+		return false
+	}
+	// If a user requested a machine that the job does not match, that is no failure of the job.
+	return t.endReason() != saltpeter.ReasonNotMatched
 }
 
 // updateFailuresFromTarget records or clears the job's failure on t's machine, according to t's result.
@@ -120,32 +129,40 @@ func (s *state) clearMachineFailure(job, machine string, okRun uint64) {
 	}
 }
 
-// updateFailuresFromRun updates the job's unresolved per-machine failures after r has finished. If r succeeded as a run
-// of the whole job, the failures are cleared. If r failed, its failures start to count against the job's health.
+// updateFailuresFromRun updates the job's unresolved failures after r has finished. If r succeeded on the whole job,
+// the failures are cleared. If r failed, its failures start to count against the job's health.
 func (s *state) updateFailuresFromRun(r *run) {
+	// Clusters that haven't activated Rules3 don't track failures.
 	if !s.rulesActive(CodeRules3) {
 		return
 	}
-	wholeJob := s.isFullRunOfJob(r)
-	if r.State == saltpeter.RunOK && wholeJob {
+
+	isFullRun := s.isFullRunOfJob(r)
+	switch {
+	case r.State == saltpeter.RunOK && isFullRun:
 		s.clearFailuresAfterFullRun(r)
-		return
-	}
-	if r.numTargets() > 0 {
+	case r.numTargets() == 0:
+		s.recordFailuresOfRunWithoutTargets(r)
+	default:
 		s.countFailuresAgainstHealth(r)
-		if r.State == saltpeter.RunFailed && wholeJob {
-			s.clearMachineFailure(r.Job, "", r.Num) // the job did start, so its failures are now tracked per machine
+		if r.State == saltpeter.RunFailed && isFullRun {
+			// The job did start this time, so from now on only the failures of its machines matter.
+			s.clearMachineFailure(r.Job, noMachine, r.Num)
 			s.clearReplacedMachineFailures(r)
 		}
-		return
 	}
-	// The run never got any targets. If it is a retry, the failures that it was meant to fix are already open.
+}
+
+// recordFailuresOfRunWithoutTargets records the failures of a run that ended before it got any targets.
+func (s *state) recordFailuresOfRunWithoutTargets(r *run) {
+	// A retry adds nothing: the failures that it was meant to fix are already open.
 	if !runFailed(r) || r.retryNumber() > 0 {
 		return
 	}
+
 	switch {
 	case len(r.Machines) == 0:
-		s.recordLaunchFailure(r, "")
+		s.recordLaunchFailure(r, noMachine)
 	case r.State == saltpeter.RunLaunchFailed:
 		for _, machine := range r.Machines {
 			s.recordLaunchFailure(r, machine)
@@ -153,45 +170,54 @@ func (s *state) updateFailuresFromRun(r *run) {
 	}
 }
 
-// recordLaunchFailure records a failure of the job on a machine where r could not be launched. If a newer run has
-// already failed on the machine, the newer failure is kept. This protection requires the Rules5 upgrade.
+// recordLaunchFailure records a failure of the job on a machine where r could not be launched.
 func (s *state) recordLaunchFailure(r *run, machine string) {
 	failure := openFailure{Job: r.Job, Machine: machine, LastRun: r.Num, ConfirmedRun: r.Num}
-	if existing, ok := s.openFailures.Get(failure); ok && s.rulesActive(CodeRules5) {
+
+	// Keep the failure of a newer run on the machine. Clusters that haven't activated Rules5 overwrite it.
+	existing, isOpen := s.openFailures.Get(failure)
+	if isOpen && s.rulesActive(CodeRules5) {
 		failure.LastRun = max(failure.LastRun, existing.LastRun)
 		failure.ConfirmedRun = max(failure.ConfirmedRun, existing.ConfirmedRun)
 	}
 	s.openFailures.Set(failure)
 }
 
-// clearFailuresAfterFullRun clears the job's per-machine failures after the full run r has succeeded. A failure is kept
-// if another run is responsible for the machine:
-//
-//   - r skipped the machine, because it was busy.
-//   - r is a retry, and the failure belongs to a catch-up run.
+// clearFailuresAfterFullRun clears the job's failures after r has succeeded on the whole job. It keeps the failures on
+// machines for which another run is responsible.
 func (s *state) clearFailuresAfterFullRun(r *run) {
 	failures := s.openFailuresOf(r.Job)
 	if len(failures) == 0 {
 		return
 	}
+
+	// Find the machines that r skipped because another run was busy there.
 	busy := make(map[string]bool)
-	for i := uint32(0); i < r.numTargets() && len(busy) < int(r.Counts[saltpeter.Overlapping]); i++ {
+	busyCount := int(r.Counts[saltpeter.Overlapping])
+	for i := uint32(0); i < r.numTargets() && len(busy) < busyCount; i++ {
 		if t := r.targetAt(i); t.State == saltpeter.Overlapping {
 			busy[t.machine.Value()] = true
 		}
 	}
+
 	for _, failure := range failures {
-		if !busy[failure.Machine] && !s.failedInSiblingCatchUp(failure, r) {
-			s.clearMachineFailure(failure.Job, failure.Machine, r.Num)
+		// A retry also leaves out a machine that was unreachable at first, and then failed in a catch-up run.
+		if busy[failure.Machine] || s.failedInSiblingCatchUp(failure, r) {
+			continue
 		}
+		s.clearMachineFailure(failure.Job, failure.Machine, r.Num)
 	}
 }
 
 // countFailuresAgainstHealth makes r's per-machine failures count against the job's health, if r as a whole failed.
 // Unreachable machines are exempt if the job tolerates them.
 func (s *state) countFailuresAgainstHealth(r *run) {
-	for i := uint32(0); i < r.numTargets() && runFailed(r); i++ {
+	if !runFailed(r) {
+		return
+	}
+	for i := range r.numTargets() {
 		t := r.targetAt(i)
+		// r.Ignored counts the unreachable machines that the job tolerates.
 		tolerated := t.State == saltpeter.Unreachable && r.Ignored > 0
 		if !t.isFailure() || tolerated {
 			continue
@@ -230,8 +256,10 @@ func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
 	}
 	busy := s.busyMachines(r.Job)
 	for _, failure := range s.openFailuresOf(r.Job) {
-		if newer := s.runs.runNumByID(busy[unique.Make(failure.Machine)]); failure.LastRun == r.Num && newer > r.Num {
-			failure.LastRun = newer
+		busyRunID := busy[unique.Make(failure.Machine)]
+		busyRunNum := s.runs.runNumByID(busyRunID)
+		if failure.LastRun == r.Num && busyRunNum > r.Num {
+			failure.LastRun = busyRunNum
 			s.openFailures.Set(failure)
 		}
 	}
@@ -258,13 +286,15 @@ func (s *state) retriesFailureOn(r *run, machine string) bool {
 	return failure.LastRun == r.Num && failure.ConfirmedRun != 0
 }
 
-// ownsUnresolvedFailure reports whether r owns an unresolved failure on t's machine. The owner is the newest run that
-// failed on the machine, until a retry or a newer run takes over.
-//
-// Before the Rules3 upgrade, it always returns true.
+// ownsUnresolvedFailure reports whether r is responsible for an unresolved failure on t's machine. Responsibility lies
+// with the newest run that failed on the machine, until a retry or a newer run takes over.
 func (s *state) ownsUnresolvedFailure(r *run, t *target) bool {
+	// Clusters that haven't activated Rules3 don't track failures, so each run stays responsible for its own.
+	if !s.rulesActive(CodeRules3) {
+		return true
+	}
 	failure, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
-	return !s.rulesActive(CodeRules3) || (isOpen && failure.LastRun == r.Num)
+	return isOpen && failure.LastRun == r.Num
 }
 
 // effectiveTargetState returns the state of target t in the finished run r, taking later runs into account. If t failed
@@ -280,13 +310,17 @@ func (s *state) effectiveTargetState(r *run, t *target) saltpeter.TargetState {
 // newestFailedRun returns the number of the newest run whose failure still counts against the job's health, or 0. It
 // ignores deleted, unfinished and retried runs.
 func (s *state) newestFailedRun(job string) (newest uint64) {
-	lastChecked := uint64(0)
+	var lastChecked uint64 // many failures come from the same run, so avoid reading it again
 	s.eachOpenFailure(job, func(failure openFailure) bool {
-		if failure.ConfirmedRun > newest && failure.ConfirmedRun != lastChecked {
-			lastChecked = failure.ConfirmedRun
-			if r, ok := s.runs.Get(failure.ConfirmedRun); ok && r.State.Final() && !r.TriedAgain() {
-				newest = failure.ConfirmedRun
-			}
+		num := failure.ConfirmedRun
+		if num <= newest || num == lastChecked {
+			return true
+		}
+		lastChecked = num
+
+		r, ok := s.runs.Get(num)
+		if ok && r.State.Final() && !r.TriedAgain() {
+			newest = num
 		}
 		return true
 	})
@@ -305,7 +339,7 @@ func (s *state) deleteOpenFailures(job string) {
 func (s *state) recordMissedStart(job string) {
 	// A run only clears failures up to its own number, so use up a new number.
 	s.LastRun++
-	s.openFailures.Set(openFailure{Job: job, LastRun: s.LastRun, ConfirmedRun: s.LastRun})
+	s.openFailures.Set(openFailure{Job: job, Machine: noMachine, LastRun: s.LastRun, ConfirmedRun: s.LastRun})
 }
 
 // maxFailingMachines is the maximum number of machines that failingMachines returns.

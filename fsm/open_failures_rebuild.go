@@ -7,36 +7,46 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// rebuildOpenFailures computes each job's unresolved failures by replaying the job's recent runs. It is called when the
-// cluster upgrades to Rules3, which introduces failure tracking.
+// rebuildOpenFailures computes each job's unresolved failures by replaying the job's recent runs.
 func (s *state) rebuildOpenFailures() {
 	s.openFailures = newOpenFailures()
+
+	// Collect the names first, because mutableJob modifies s.jobs.
 	var names []string
 	s.jobs.Scan(func(name string, _ *job) bool {
 		names = append(names, name)
 		return true
 	})
 	for _, name := range names {
-		j := s.mutableJob(name)
-		if last := (&View{s}).runShownAsJobStatus(j); last != nil {
-			j.StatusRun = last.Num
+		s.rebuildFailuresOfJob(s.mutableJob(name))
+	}
+}
+
+func (s *state) rebuildFailuresOfJob(j *job) {
+	view := &View{s}
+	if shown := view.runShownAsJobStatus(j); shown != nil {
+		j.StatusRun = shown.Num
+	}
+
+	firstNum := s.firstRunForFailureRebuild(j)
+	for _, num := range j.Runs {
+		if num < firstNum {
+			continue
 		}
-		from := s.firstRunForFailureRebuild(j)
-		for _, num := range j.Runs {
-			if num < from {
-				continue
-			}
-			if r, ok := s.runs.Get(num); ok {
-				s.rebuildFailuresFromRun(r)
-			}
+		if r, ok := s.runs.Get(num); ok {
+			s.rebuildFailuresFromRun(r)
 		}
-		if j.Alert != nil && j.Alert.Kind == saltpeter.AlertMissed {
-			s.recordMissedStart(name)
-		}
-		if newest := s.newestFailedRun(name); newest != 0 {
-			j.StatusRun = newest
-			j.FailureStreak = max(j.FailureStreak, 1)
-		}
+	}
+
+	// A missed start has no run to replay, but its alert shows that it happened.
+	if j.Alert != nil && j.Alert.Kind == saltpeter.AlertMissed {
+		s.recordMissedStart(j.Name)
+	}
+
+	// If failures remain, the job's status must show them.
+	if newest := s.newestFailedRun(j.Name); newest != 0 {
+		j.StatusRun = newest
+		j.FailureStreak = max(j.FailureStreak, 1)
 	}
 }
 

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"slices"
 	"unique"
 
@@ -22,28 +21,28 @@ func (b overlapBlocker) String() string {
 	return b.runID + " on " + b.machine
 }
 
-// findOverlapBlocker returns the active run that keeps j from starting, or the zero value if j may start. An empty
-// machine list means all machines that the job matches. ignoredRun, which may be nil, never blocks.
+// findOverlapBlocker returns the active run that keeps j from starting on the given machines, or the zero value if j
+// may start. An empty list means all machines that the job matches. ignoredRun, which may be nil, never blocks.
 func (s *state) findOverlapBlocker(
 	j *job, def *saltpeter.Job, machines []string, ignoredRun *run, millis int64,
 ) overlapBlocker {
-	active := j.ActiveRuns
-	if ignoredRun != nil {
-		active -= boolToInt(ignoredRun.isActive())
-	}
-	if active == 0 || def.MayOverlap() {
+	if j.countActiveRunsExcept(ignoredRun) == 0 || def.MayOverlap() {
 		return overlapBlocker{}
 	}
+	// In clusters that haven't activated Rules3, any active run blocks the job.
 	if !s.rulesActive(CodeRules3) {
 		return overlapBlocker{runID: s.newestActiveRunID(j)}
 	}
+
+	// Look for a single run that blocks the whole start.
+	onAllMachines := len(machines) == 0
 	var blocker *run
 	s.eachActiveRun(j.Name, func(r *run) bool {
 		if r == ignoredRun {
 			return true
 		}
-		machinesUnknown := r.State == saltpeter.RunClaimed && len(r.Machines) == 0
-		if machinesUnknown || (len(machines) == 0 && s.blocksNewRunsOfJob(r, millis)) {
+		machinesUnknown := r.State == saltpeter.RunClaimed && len(r.Machines) == 0 // r may match any machine
+		if machinesUnknown || (onAllMachines && s.blocksNewRunsOfJob(r, millis)) {
 			blocker = r
 		}
 		return blocker == nil
@@ -51,62 +50,79 @@ func (s *state) findOverlapBlocker(
 	if blocker != nil {
 		return overlapBlocker{runID: blocker.ID, machine: blocker.soleBusyMachineName()}
 	}
-	// see endSupersededRetries
-	supersedesRetries := len(machines) == 0 && ignoredRun == nil && s.rulesActive(CodeRules5)
-	if len(machines) == 0 {
+
+	// Otherwise the new run may start if at least one of its machines is free.
+	if onAllMachines {
 		machines = s.predictMatchedMachines(j, def)
 	}
+	// A new run on all machines cancels retries that have yet to start (see endSupersededRetries), so their machines
+	// count as free. Clusters that haven't activated Rules5 don't cancel them.
+	supersedesRetries := onAllMachines && ignoredRun == nil && s.rulesActive(CodeRules5)
 	busy := s.busyMachines(j.Name)
-	var first overlapBlocker
+	var firstBlocker overlapBlocker
 	for _, name := range machines {
-		id := busy[unique.Make(name)]
-		if id == "" || (supersedesRetries && s.runs.findByID(id).isRetryWaitingToStartOn(name)) {
+		runID := busy[unique.Make(name)]
+		isFree := runID == "" || (supersedesRetries && s.runs.findByID(runID).isRetryWaitingToStartOn(name))
+		if isFree {
 			return overlapBlocker{}
 		}
-		first = cmp.Or(first, overlapBlocker{runID: id, machine: name})
+		if firstBlocker.runID == "" {
+			firstBlocker = overlapBlocker{runID: runID, machine: name}
+		}
 	}
-	return first
+	return firstBlocker
 }
 
 // silentLaunchMillis is how long a machine may take to respond to a launch. If it stays silent for longer, the job's
 // next run may start on the other machines.
 const silentLaunchMillis = 5000
 
-// blocksNewRunsOfJob reports whether the active run r blocks a new run of its job entirely. Normally it does.
-//
-// In two cases, the new run may start, and skips only the busy machines:
-//
-//   - r covers only some of the job's machines, as a retry does.
-//   - r has finished on some machines. All the rest have left their launch unanswered for silentLaunchMillis.
+// blocksNewRunsOfJob reports whether the active run r keeps its job from starting on any machine. If it doesn't, a new
+// run can start, and skips only the machines on which r is busy.
 func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
-	counts := &r.Counts
-	picksMachines := s.definitionByDigest(r.Digest).job.NumberOfTargets > 0
-	switch {
-	case len(r.Machines) > 0 && (!picksMachines || !s.isRequestedAsFullRun(r)):
-		return false
-	case counts[saltpeter.Launched] == 0, counts.Unfinished() > int(counts[saltpeter.Launched]), r.Backs > 0,
-		counts[saltpeter.OK]+counts[saltpeter.Failed]+counts[saltpeter.TimedOut] == 0:
-		return true
-	default:
-		launched := r.Batches[len(r.Batches)-1].Millis
-		if r.Splay == nil {
-			launched += s.definitionByDigest(r.Digest).job.Splay.Milliseconds()
+	def := s.definitionByDigest(r.Digest).job
+
+	// A run on named machines, such as a retry, does not block. The exception is a run on enough machines to meet the
+	// job's number_of_targets, because that run does the job's whole work.
+	if len(r.Machines) > 0 {
+		doesWholeJob := def.NumberOfTargets > 0 && s.isRequestedAsFullRun(r)
+		if !doesWholeJob {
+			return false
 		}
-		return millis < launched+silentLaunchMillis
 	}
+
+	// Any other run blocks, unless it has finished on some machines and all the rest have not answered their launch.
+	silent := int(r.Counts[saltpeter.Launched])
+	othersInProgress := r.Counts.Unfinished() > silent || r.Backs > 0 // Backs counts lost machines that came back
+	if silent == 0 || othersInProgress || !r.hasEndedCommand() {
+		return true
+	}
+
+	// Give the silent machines some time to answer. If the leader has not delayed their launch, they first wait for the
+	// job's start delay (splay).
+	answerDueMillis := r.Batches[len(r.Batches)-1].Millis + silentLaunchMillis
+	if r.Splay == nil {
+		answerDueMillis += def.Splay.Milliseconds()
+	}
+	return millis < answerDueMillis
 }
 
-// predictMatchedMachines returns the machines that j will probably match, or nil if that can't be predicted. If the job
-// lists its machines by name, the result is that list. Otherwise the machines are taken from the newest full run with
-// the same job definition.
+// predictMatchedMachines returns the machines that j will probably match, or nil if they can't be predicted.
 func (s *state) predictMatchedMachines(j *job, def *saltpeter.Job) (names []string) {
+	// The job may simply list its machines by name.
 	isLiteralGlob := def.TargetType == "glob" && !slices.ContainsFunc(def.Targets, saltpeter.IsPattern)
 	if def.TargetType == "list" || isLiteralGlob {
 		return def.Targets
 	}
-	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]) {
+	if def.NumberOfTargets > 0 {
+		return nil // each run may pick different machines
+	}
+
+	// Take the machines of the newest run that used the same definition and ran on all matching machines.
+	for _, num := range slices.Backward(j.recentRunNumbers()) {
 		r, ok := s.runs.Get(num)
-		if !ok || len(r.Machines) > 0 || r.numTargets() == 0 || r.Digest != j.Digest || def.NumberOfTargets > 0 {
+		isComparable := ok && r.Digest == j.Digest && len(r.Machines) == 0 && r.numTargets() > 0
+		if !isComparable {
 			continue
 		}
 		for i := range r.numTargets() {
@@ -129,13 +145,13 @@ func (s *state) overlapScope(r *run) []string {
 	return s.overlapScopeOfRequest(s.definitionByDigest(r.Digest).job, &req)
 }
 
-// overlapScopeOfRequest returns the machines on which a manual start conflicts with other runs of its job. An empty
-// list means all machines.
-//
-// Normally these are the requested machines. Since the Rules5 upgrade, a rerun on number_of_targets machines conflicts
-// everywhere. Otherwise it could do the job's work a second time, while another run does it on other machines.
+// overlapScopeOfRequest returns the machines on which a manual start conflicts with other runs of its job. These are
+// normally the requested machines. An empty list means all machines.
 func (s *state) overlapScopeOfRequest(def *saltpeter.Job, req *saltpeter.StartRequest) []string {
-	if s.rulesActive(CodeRules5) && req.Parent != "" && meetsNumberOfTargets(def, len(req.Machines)) {
+	// A rerun on number_of_targets machines does the job's whole work. It conflicts on all machines, or else it could
+	// repeat the work that another run is doing elsewhere. Clusters that haven't activated Rules5 allow that.
+	isRerun := req.Parent != ""
+	if s.rulesActive(CodeRules5) && isRerun && meetsNumberOfTargets(def, len(req.Machines)) {
 		return nil
 	}
 	return req.Machines

@@ -49,36 +49,47 @@ func (c *PackOutput) apply(a *applier) any {
 	return Done{}
 }
 
+// storeOutputPackPart writes one part of a run's compacted output to the output store. It ignores a part that is
+// outdated, invalid or out of order.
 func (a *applier) storeOutputPackPart(part *OutputPackPart) {
-	s, draft := a.s, &a.s.PackDraft
+	s := a.s
 	r, ok := s.runs.Get(part.Run)
 	if !ok || !r.isFullyFinished() || !r.hasOutputToPack() {
 		return
 	}
-	if r.OutputKey != part.Key || r.outputSize() != part.Takes {
-		return // the output has changed since it was packed
+	outputSize := part.Takes
+	if r.OutputKey != part.Key || r.outputSize() != outputSize {
+		return // the output has changed since the pack was built
 	}
 	if len(part.Data) > outlog.PartBytes || part.Part >= outlog.LastPart-1 {
-		return
+		return // the part is too large, or the pack has too many parts
 	}
+
+	// Only one pack is uploaded at a time. The first part starts a new upload, and each later part must continue it.
+	upload := &s.PackDraft
 	if part.Part == 0 {
 		a.discardPartialOutputPack()
-		*draft = partialOutputPack{Key: r.outputStoreKey(), OutputSize: part.Takes}
+		*upload = partialOutputPack{Key: r.outputStoreKey(), OutputSize: outputSize}
 	}
-	if draft.Key != r.outputStoreKey() || draft.OutputSize != part.Takes || draft.NextPart != part.Part {
+	continuesUpload := upload.Key == r.outputStoreKey() && upload.OutputSize == outputSize &&
+		upload.NextPart == part.Part
+	if !continuesUpload {
 		return
 	}
-	key := outlog.PackKey(draft.Key)
+
+	// Store the part as one frame. Frames are numbered from 1, and the last one has a special number.
+	key := outlog.PackKey(upload.Key)
 	frame := outlog.Frame{Seq: uint64(part.Part) + 1, Kind: outlog.Data, Data: part.Data}
 	if part.Last {
 		frame.Seq = outlog.LastPart
 	}
 	a.effects.appendOutput(key, frame)
-	draft.NextPart++
-	draft.Bytes += uint64(outlog.FrameOverhead(key, &frame) + len(frame.Data))
+	upload.NextPart++
+	upload.Bytes += uint64(outlog.FrameOverhead(key, &frame) + len(frame.Data))
+
 	if part.Last {
-		s.setPackedOutputSize(s.mutableRun(part.Run), r.storedBytes, draft.Bytes)
-		*draft = partialOutputPack{}
+		s.setPackedOutputSize(s.mutableRun(part.Run), r.storedBytes, upload.Bytes)
+		*upload = partialOutputPack{}
 	}
 }
 
@@ -105,26 +116,27 @@ func (r *run) hasOutputToPack() bool {
 	return r.numTargets() > 1 && r.storedBytes > 0 && r.PackedBytes == 0 && !r.OutputDropped
 }
 
-// RunsToPack returns the runs whose output is waiting to be compacted, oldest first. Active runs are included, because
-// they may need compacting later.
+// RunsToPack returns the numbers of the runs whose output is waiting to be compacted, oldest first. It includes active
+// runs, because they may need compacting later.
 //
-// It scans the run numbers in [minNum, beforeNum) backward, and stops after limit runs. A beforeNum of 0 starts at the
-// newest run. next is the beforeNum for the following call, or 0 if the scan is complete.
+// One call examines up to limit runs. It goes backward from just before beforeNum, and stops at minNum. Pass 0 as
+// beforeNum to start at the newest run, and pass the result next to continue. next is 0 when the scan is complete.
 func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, next uint64) {
-	v.s.runs.scanBackward(beforeNum-1, func(*runBlock) bool { return true }, func(encodedRunRef) bool { return true },
-		func(r *run) bool {
-			if r.Num < minNum {
-				return false
-			}
-			if r.hasOutputToPack() || !r.isFullyFinished() {
-				nums = append(nums, r.Num)
-			}
-			limit--
-			if limit == 0 {
-				next = r.Num
-			}
-			return limit > 0
-		})
+	maxNum := beforeNum - 1 // if beforeNum is 0, this wraps around to the highest number
+	remaining := limit
+	v.s.runs.scanBackward(maxNum, anyBlock, anyRow, func(r *run) bool {
+		if r.Num < minNum {
+			return false
+		}
+		if r.hasOutputToPack() || !r.isFullyFinished() {
+			nums = append(nums, r.Num)
+		}
+		remaining--
+		if remaining == 0 {
+			next = r.Num
+		}
+		return remaining > 0
+	})
 	slices.Reverse(nums)
 	return nums, next
 }
@@ -140,15 +152,19 @@ func (v *View) NextRunNumber() uint64 { return v.s.LastRun + 1 }
 func (st *Store) BuildOutputPackParts(num uint64) (parts []OutputPackPart, wait bool, err error) {
 	// Read the run before its output, so that any output that arrives in between invalidates the parts.
 	r, ok := st.View().s.runs.Get(num)
-	if !ok || !r.isFullyFinished() || !r.hasOutputToPack() {
-		return nil, ok && !r.isFullyFinished(), nil
+	switch {
+	case !ok:
+		return nil, false, nil
+	case !r.isFullyFinished():
+		return nil, true, nil // the caller should try again later
+	case !r.hasOutputToPack():
+		return nil, false, nil
 	}
+
 	pack, err := st.Output().BuildPack(r.outputStoreKey())
 	for data := range slices.Chunk(pack, outlog.PartBytes) {
-		parts = append(
-			parts,
-			OutputPackPart{Run: num, Key: r.OutputKey, Takes: r.outputSize(), Part: len(parts), Data: data},
-		)
+		part := OutputPackPart{Run: num, Key: r.OutputKey, Takes: r.outputSize(), Part: len(parts), Data: data}
+		parts = append(parts, part)
 	}
 	if len(parts) > 0 {
 		parts[len(parts)-1].Last = true

@@ -18,7 +18,9 @@ type plannedStartSet struct {
 
 func newPlannedStartSet() plannedStartSet {
 	return plannedStartSet{
-		byID: new(btree.Map[string, *plannedStart]), pending: newTimeIndex[string](), ended: newTimeIndex[string](),
+		byID:    new(btree.Map[string, *plannedStart]),
+		pending: newTimeIndex[string](),
+		ended:   newTimeIndex[string](),
 	}
 }
 

@@ -41,22 +41,36 @@ func (a *applier) planStart(j *job, def *saltpeter.Job, req *saltpeter.StartRequ
 	if refusal := a.checkPlannedStart(req); refusal != nil {
 		return refusal
 	}
+
 	p := &plannedStart{
 		PlannedStart: saltpeter.PlannedStart{
-			ID: a.s.unusedRunID(j.Name, req.At), State: saltpeter.StartPlanned, Request: *req, Group: j.Group,
-			Actor: a.env.Actor, Origin: a.env.Origin, PlannedMillis: a.env.Millis,
+			ID:            a.s.unusedRunID(j.Name, req.At),
+			State:         saltpeter.StartPlanned,
+			Request:       *req,
+			Group:         j.Group,
+			Actor:         a.env.Actor,
+			Origin:        a.env.Origin,
+			PlannedMillis: a.env.Millis,
 		},
 		AllowedGroups: a.env.Groups,
 		Notify:        def.Notify,
 	}
 	a.s.planned.put(p)
-	// The key is dated in the future, so that it does not expire while the start is pending.
+
 	a.s.addIdempotencyRecord(idempotencyRecord{
-		Key: req.Key, RunID: p.ID, RequestDigest: requestDigest(req, saltpeter.Digest{}), Millis: maxMillis,
+		Key:           req.Key,
+		RunID:         p.ID,
+		RequestDigest: requestDigest(req, saltpeter.Digest{}),
+		Millis:        maxMillis, // far in the future, so that the key does not expire while the start is pending
 	})
 	a.emitEvent(saltpeter.Event{
-		Type: saltpeter.EventStartPlanned, Job: j.Name, Group: j.Group, Run: p.ID, Actor: p.Actor,
-		Since: p.dueMillis(), Text: req.Note,
+		Type:  saltpeter.EventStartPlanned,
+		Job:   j.Name,
+		Group: j.Group,
+		Run:   p.ID,
+		Actor: p.Actor,
+		Since: p.dueMillis(),
+		Text:  req.Note,
 	})
 	return RunStarted{RunID: p.ID}
 }
@@ -72,12 +86,14 @@ func (a *applier) checkPlannedStart(req *saltpeter.StartRequest) *Refusal {
 	case req.At > now+maxPlanAheadSeconds:
 		return newRefusal(saltpeter.CodeInvalid, "not planned: %s is more than a year ahead", units.FormatUTC(req.At))
 	case len(planned.pendingOfJob(req.Job)) >= maxPlannedStartsPerJob:
-		return newRefusal(saltpeter.CodeTooMany, "not planned: the job already has %d planned starts",
-			maxPlannedStartsPerJob).
-			withHint("give the job a schedule, or cancel some: %s", a.s.formatCommandHint("jobs show", req.Job))
+		refusal := newRefusal(saltpeter.CodeTooMany,
+			"not planned: the job already has %d planned starts", maxPlannedStartsPerJob)
+		showCommand := a.s.formatCommandHint("jobs show", req.Job)
+		return refusal.withHint("give the job a schedule, or cancel some: %s", showCommand)
 	case planned.byID.Len() >= maxPlannedStarts:
-		return newRefusal(saltpeter.CodeTooMany, "not planned: the limit of %d planned starts is reached",
-			maxPlannedStarts).withHint("canceled and skipped starts count for 24 hours")
+		refusal := newRefusal(saltpeter.CodeTooMany,
+			"not planned: the limit of %d planned starts is reached", maxPlannedStarts)
+		return refusal.withHint("canceled and skipped starts count for 24 hours")
 	case planned.machines+len(req.Machines) > a.s.maxInMemoryTargets():
 		return newRefusal(saltpeter.CodeTooMany, "not planned: planned starts already list %d machines (limit %d)",
 			planned.machines, a.s.maxInMemoryTargets())
@@ -132,20 +148,30 @@ func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) saltpeter.Ski
 	if problem := jobparams.Check(def, p.Request.Parameters); problem != nil {
 		return jobChanged(parametersChangedFormat, problem.Message)
 	}
-	if late := a.env.Millis - p.dueMillis(); late > max(def.MisfireGrace.Milliseconds(), onTimeMillis) {
-		detail := fmt.Sprintf("no leader was ready until %s later (misfire_grace)", formatLateness(late))
+
+	lateMillis := a.env.Millis - p.dueMillis()
+	graceMillis := max(def.MisfireGrace.Milliseconds(), onTimeMillis)
+	if lateMillis > graceMillis {
+		detail := fmt.Sprintf("no leader was ready until %s later (misfire_grace)", formatLateness(lateMillis))
 		return saltpeter.Skip{Reason: saltpeter.SkipMissed, Detail: detail}
 	}
+
+	// As with any manual start, maintenance prevents it, but a pause of the job does not.
 	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
 		return !w.Pause && windowBlocksScheduledRun(w, p.Request.At, a.env.Millis)
 	})
 	if w != nil {
 		return newSkipForWindow(w)
 	}
-	if a.s.isInShadowMode(j.Group) { // SkipShadow would claim that the other scheduler makes this start
+
+	// In shadow mode, another scheduler starts the group's jobs. That scheduler won't make this start, so the usual
+	// reason, SkipShadow, would be wrong.
+	if a.s.isInShadowMode(j.Group) {
 		return jobChanged("group %s is now in shadow mode", j.Group)
 	}
-	return a.checkShadowModeAndOverlap(j, def, a.s.overlapScopeOfRequest(def, &p.Request), nil)
+
+	var noIgnoredRun *run
+	return a.checkShadowModeAndOverlap(j, def, a.s.overlapScopeOfRequest(def, &p.Request), noIgnoredRun)
 }
 
 // runPlannedStart replaces p with a run that has the same ID.
@@ -163,11 +189,14 @@ func (a *applier) runPlannedStart(j *job, p *plannedStart) {
 
 func (a *applier) skipPlannedStart(j *job, p *plannedStart, skip saltpeter.Skip) {
 	a.dropPlannedStartAndNotify(p, saltpeter.StartSkipped, skip.Detail)
+
 	skip.Detail += fmt.Sprintf("; %s was planned by %s for %s", p.ID, p.Actor, units.FormatUTC(p.Request.At))
 	skip.PlannedStart = p.ID
-	// The job's skips must stay in order, and a tick may have been skipped since p was due.
-	due := min(max(p.Request.At, j.lastSkip.Last), a.env.Tick())
-	a.recordUnscheduledSkip(j, skip, due)
+
+	// The job's skips must stay in order of time, and the job may have skipped a scheduled run since p was due.
+	skipSecond := max(p.Request.At, j.lastSkip.Last)
+	skipSecond = min(skipSecond, a.env.Tick()) // never in the future
+	a.recordUnscheduledSkip(j, skip, skipSecond)
 }
 
 // resetIdempotencyKeyExpiry makes the idempotency key of the planned start p expire one day after millis.

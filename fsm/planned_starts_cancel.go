@@ -56,7 +56,9 @@ func (a *applier) cancelPlannedStartsAfterRestore() {
 		if p.dueMillis() > a.env.Millis {
 			a.dropPlannedStartAndNotify(p, saltpeter.StartCanceled, reason)
 		} else {
-			a.emitEvent(a.dropPlannedStart(p, saltpeter.StartCanceled, reason+", so it may have run"))
+			// An overdue start has probably run, so record the event without notifying anyone.
+			event := a.dropPlannedStart(p, saltpeter.StartCanceled, reason+", so it may have run")
+			a.emitEvent(event)
 		}
 	}
 }
@@ -80,37 +82,56 @@ func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) saltpe
 	ended.EndedMillis = a.env.Millis
 	a.s.planned.put(&ended)
 	a.s.resetIdempotencyKeyExpiry(p, a.env.Millis)
+
 	return saltpeter.Event{
-		Type: saltpeter.EventStartDropped, Job: p.Request.Job, Group: a.s.currentGroupOf(p), Run: p.ID, Actor: p.Actor,
-		Since: p.dueMillis(), State: state, Text: reason,
+		Type:  saltpeter.EventStartDropped,
+		Job:   p.Request.Job,
+		Group: a.s.currentGroupOf(p),
+		Run:   p.ID,
+		Actor: p.Actor,
+		Since: p.dueMillis(),
+		State: state,
+		Text:  reason,
 	}
 }
 
 // dropPlannedStartAndNotify ends the pending start p without a run, and notifies the job's channels.
 func (a *applier) dropPlannedStartAndNotify(p *plannedStart, state, reason string) {
-	a.emitPlannedStartDropped(a.dropPlannedStart(p, state, reason), p.Notify)
+	event := a.dropPlannedStart(p, state, reason)
+	a.emitPlannedStartDropped(event, p.Notify)
 }
 
-// notifyIfPlannedRunSkippedMachines notifies the job's channels if the finished run r comes from a planned start, and
-// skipped some or all of its machines. The skip would otherwise go unnoticed: the run starts unattended, and no later
-// run makes up for it.
+// notifyIfPlannedRunSkippedMachines notifies users if the finished run r was planned in advance and has skipped
+// machines. Otherwise nobody would notice: the run starts unattended, and no later run makes up for it.
 func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
-	if r.PlannedMillis == 0 || r.KilledBy != "" {
+	wasPlanned := r.PlannedMillis != 0
+	if !wasPlanned || r.KilledBy != "" {
 		return
 	}
-	reason := r.Text
+
+	reason := r.Text // explains why no machine ran
 	if r.State != saltpeter.RunNoTargets {
 		reason = r.describeSkippedMachines()
 	}
+	// A job with number_of_targets may have found enough other machines.
 	def := a.s.definitionByDigest(r.Digest).job
-	pickedOthers := len(r.Machines) == 0 && def.NumberOfTargets > 0 && r.Counts.Counted() >= def.NumberOfTargets
+	pickedOthers := len(r.Machines) == 0 && meetsNumberOfTargets(def, r.Counts.Counted())
 	if reason == "" || pickedOthers {
 		return
 	}
-	a.emitPlannedStartDropped(saltpeter.Event{
-		Type: saltpeter.EventStartDropped, Job: r.Job, Group: r.Group, Run: r.ID, Actor: r.Actor,
-		Since: a.s.scheduledMillis(r), State: saltpeter.StartSkipped, Text: reason, Counted: r.Counts.Counted(),
-	}, def.Notify)
+
+	event := saltpeter.Event{
+		Type:    saltpeter.EventStartDropped,
+		Job:     r.Job,
+		Group:   r.Group,
+		Run:     r.ID,
+		Actor:   r.Actor,
+		Since:   a.s.scheduledMillis(r),
+		State:   saltpeter.StartSkipped,
+		Text:    reason,
+		Counted: r.Counts.Counted(),
+	}
+	a.emitPlannedStartDropped(event, def.Notify)
 }
 
 // describeSkippedMachines returns a text for users about the machines that r skipped, or "" if there are none. The text
@@ -125,7 +146,11 @@ func (r *run) describeSkippedMachines() string {
 		if t.endReason() == saltpeter.ReasonNotMatched {
 			state = saltpeter.Unmatched
 		}
-		if !state.IsSkipped() || (state == saltpeter.Unmatched && len(r.Machines) == 0) {
+		if !state.IsSkipped() {
+			continue
+		}
+		// A machine that the job doesn't match is only worth reporting if the user named it.
+		if state == saltpeter.Unmatched && len(r.Machines) == 0 {
 			continue
 		}
 		if count == 0 {

@@ -28,27 +28,43 @@ func (s *state) canQueue(j *job, def *saltpeter.Job) bool {
 
 // blockingRun returns the oldest run that the queued run r is waiting for, or nil if r is not waiting.
 func (s *state) blockingRun(r *run) (blocker *run) {
-	if r.State != saltpeter.RunClaimed || s.definitionByDigest(r.Digest).job.Queue == "" {
+	if !s.mayWaitInQueue(r) {
 		return nil
 	}
-	if r.retryNumber() > 0 && s.rulesActive(CodeRules5) {
-		// A retry skips busy machines instead of waiting. If it waited, it would undo the newer run's work there.
-		return nil
-	}
-	s.eachActiveRun(r.Job, func(other *run) bool {
-		if other.Num < r.Num && other.mayRunOnAny(s.overlapScope(r)) {
-			if !s.replacesOnlyOnSharedMachines(r) || other.blocksReplacementOn(s.overlapScope(r)) {
-				blocker = other
-			}
+
+	s.eachActiveRun(r.Job, func(earlier *run) bool {
+		if earlier.Num >= r.Num {
+			return false
 		}
-		return blocker == nil && other.Num < r.Num
+		machines := s.overlapScope(r)
+		if !earlier.mayRunOnAny(machines) {
+			return true
+		}
+		// With "overlap: replace", r kills the earlier commands, and waits only until they have ended.
+		if s.replacesOnlyOnSharedMachines(r) && !earlier.blocksReplacementOn(machines) {
+			return true
+		}
+		blocker = earlier
+		return false
 	})
 	return blocker
 }
 
+// mayWaitInQueue reports whether r has yet to start, and would wait if an earlier run of its job were in the way.
+func (s *state) mayWaitInQueue(r *run) bool {
+	if r.State != saltpeter.RunClaimed || s.definitionByDigest(r.Digest).job.Queue == "" {
+		return false
+	}
+	// A retry skips busy machines instead of waiting. If it waited, it would undo the newer run's work there. In
+	// clusters that haven't activated Rules5, retries wait too.
+	skipsBusyMachines := r.retryNumber() > 0 && s.rulesActive(CodeRules5)
+	return !skipsBusyMachines
+}
+
 // mayRunOnAny reports whether r may be running on one of the given machines. An empty list means all machines.
 func (r *run) mayRunOnAny(machines []string) bool {
-	if len(machines) == 0 || (len(r.Machines) == 0 && r.numTargets() == 0) {
+	machinesUnknown := len(r.Machines) == 0 && r.numTargets() == 0 // r may yet match any machine
+	if len(machines) == 0 || machinesUnknown {
 		return true
 	}
 	return slices.ContainsFunc(machines, func(name string) bool {
@@ -57,20 +73,19 @@ func (r *run) mayRunOnAny(machines []string) bool {
 	})
 }
 
-// releaseQueuedRuns unblocks the queued runs that were waiting only for endedRun.
+// releaseQueuedRuns lets queued runs start if endedRun was the last run that they were waiting for.
 func (a *applier) releaseQueuedRuns(endedRun *run) {
 	a.wakeQueuedRuns(endedRun)
+
 	var released []uint64
 	a.s.eachActiveRun(endedRun.Job, func(other *run) bool {
-		neverWaits := other.retryNumber() != 0 && a.s.rulesActive(CodeRules5) // see blockingRun
-		queued := other.State == saltpeter.RunClaimed && a.s.definitionByDigest(other.Digest).job.Queue != "" &&
-			!a.s.replacesOnlyOnSharedMachines(other) && !neverWaits
-		if other.Num > endedRun.Num && queued && endedRun.mayRunOnAny(a.s.overlapScope(other)) &&
-			a.s.blockingRun(other) == nil {
+		if a.s.wasWaitingOnlyFor(other, endedRun) {
 			released = append(released, other.Num)
 		}
 		return true
 	})
+
+	// The job may have changed while the runs were waiting.
 	j := a.s.mutableJob(endedRun.Job)
 	if j == nil || a.changingEpoch {
 		return
@@ -78,6 +93,18 @@ func (a *applier) releaseQueuedRuns(endedRun *run) {
 	for _, num := range released {
 		a.refreshQueuedRunDefinition(j, a.s.mutableRun(num))
 	}
+}
+
+// wasWaitingOnlyFor reports whether r was queued behind endedRun, and now has no other run to wait for.
+func (s *state) wasWaitingOnlyFor(r, endedRun *run) bool {
+	if r.Num <= endedRun.Num || !s.mayWaitInQueue(r) {
+		return false
+	}
+	// A run with "overlap: replace" continues in killCommandsBeingReplaced instead.
+	if s.replacesOnlyOnSharedMachines(r) {
+		return false
+	}
+	return endedRun.mayRunOnAny(s.overlapScope(r)) && s.blockingRun(r) == nil
 }
 
 // wakeQueuedRuns marks the runs that may be waiting for r as changed, so that the leader checks them again.
@@ -147,7 +174,10 @@ func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 	}
 	isManual := r.Cause == saltpeter.CauseManual || r.Cause == saltpeter.CauseRerun
 	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
-		return isWindowActive(w, a.env.Millis) && !(isManual && w.Pause)
+		if isManual && w.Pause {
+			return false // pausing the job does not cancel a manual run
+		}
+		return isWindowActive(w, a.env.Millis)
 	})
 	switch {
 	case w != nil:

@@ -307,7 +307,7 @@ func (a *applier) cancelRetry(r *run, reason string) {
 	a.markRunChanged(r.Num)
 	a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRetryDropped, State: r.State.String(), Text: reason})
 	if j := a.s.mutableJob(r.Job); j != nil && a.s.rulesActive(CodeRules3) {
-		a.updateJobHealth(j, r, false, false, false)
+		a.updateJobHealth(j, r, outcomeChange{})
 		return
 	}
 	a.updateJobAlertLegacy(r, false)

@@ -8,23 +8,35 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// runFieldCodec encodes or decodes the common fields of a run. Each method works in both directions, so one list of
-// fields serves both.
+// runFieldCodec encodes or decodes the common fields of a run. Each method works in both directions, so the encoder and
+// the decoder share one list of fields.
 //
-// Encoding a field also sets it to zero. This leaves only the uncommon fields, which the caller encodes as CBOR.
+// Encoding a field also sets it to zero. The caller can then see which fields remain, and encodes those as CBOR.
 type runFieldCodec struct {
-	buf                []byte
-	writing, malformed bool
+	// buf holds the bytes written so far, or the bytes that have yet to be read.
+	buf []byte
+	// writing is true for encoding, and false for decoding.
+	writing bool
+	// malformed is set when decoding finds invalid input.
+	malformed bool
 }
 
+// usualCreationDelaySeconds is how long after its scheduled time a run is usually created, at most. The codec stores a
+// scheduled time as an offset from a base this long before the creation, because only positive offsets are short.
+const usualCreationDelaySeconds = 60
+
+// readOrWriteRun encodes or decodes all common fields of r. r.Job must be set in both cases.
 func (c *runFieldCodec) readOrWriteRun(r *run) {
-	claimed := readOrWriteNumber(c, &r.ClaimedMillis)
-	c.readOrWriteRunID(&r.ID, r.Job, claimed/1000)
+	// The run's creation time comes first, because the other times are stored as offsets from it.
+	createdMillis := readOrWriteNumber(c, &r.ClaimedMillis)
+	baseSecond := createdMillis/1000 - usualCreationDelaySeconds
+	c.readOrWriteRunID(&r.ID, r.Job, baseSecond)
 	c.readOrWriteString(&r.Key)
 	c.readOrWriteString(&r.Parent)
-	c.readOrWriteTime(&r.Tick, claimed/1000-60) // the tick is usually shortly before the claim
-	c.readOrWriteTime(&r.StartedMillis, claimed)
-	c.readOrWriteTime(&r.EndedMillis, claimed)
+	c.readOrWriteTime(&r.Tick, baseSecond)
+	c.readOrWriteTime(&r.StartedMillis, createdMillis)
+	c.readOrWriteTime(&r.EndedMillis, createdMillis)
+
 	readOrWriteNumber(c, &r.State)
 	for _, n := range [...]*int64{&r.HeartbeatMillis, &r.LostAfterMillis} {
 		readOrWriteNumber(c, n)
@@ -35,15 +47,18 @@ func (c *runFieldCodec) readOrWriteRun(r *run) {
 	for _, n := range [...]*int{&r.BatchSize, &r.Selected, &r.DownAtStart, &r.assumedCount} {
 		readOrWriteNumber(c, n)
 	}
+
+	// PackedBytes is stored only if it is not 0, and the flag hasPack says whether it is there. Encoding clears the
+	// flag, so the encoder has to check the field itself.
 	hasPack := r.PackedBytes > 0
 	c.readOrWriteFlags(&r.AllSelected, &r.Followed, &r.OnFailureStarted, &r.OutputDropped, &hasPack,
 		&r.OutputNotRestored)
-	// hasPack is set when reading, and PackedBytes when writing.
 	if hasPack || r.PackedBytes > 0 {
 		readOrWriteNumber(c, &r.PackedBytes)
 	}
+
 	c.readOrWriteCounts(&r.Counts)
-	c.readOrWriteBatches(&r.Batches, claimed)
+	c.readOrWriteBatches(&r.Batches, createdMillis)
 }
 
 // readOrWriteNumber encodes or decodes *field as a varint, and returns its value. Encoding sets *field to zero.
@@ -60,8 +75,11 @@ func readOrWriteNumber[T ~uint8 | ~uint32 | ~int | ~int64 | ~uint64](c *runField
 		return *field
 	}
 	v, size := binary.Uvarint(c.buf)
-	c.buf = c.buf[max(size, 0):]
-	c.malformed = c.malformed || size <= 0
+	if size > 0 {
+		c.buf = c.buf[size:]
+	} else {
+		c.malformed = true
+	}
 	*field = T(v)
 	return T(v)
 }
@@ -87,40 +105,57 @@ func (c *runFieldCodec) readOrWriteString(field *string) {
 	*field = string(c.readOrWriteBytes([]byte(*field)))
 }
 
-// readOrWriteTime encodes or decodes a time as an offset from base.
-func (c *runFieldCodec) readOrWriteTime(field *int64, base int64) {
-	previous := base
-	v := encodeTimeDelta(&previous, *field)
-	readOrWriteNumber(c, &v)
-	*field = decodeTimeDelta(&base, v)
+// readOrWriteTime encodes or decodes the time in *field as an offset from base, and returns the time.
+func (c *runFieldCodec) readOrWriteTime(field *int64, base int64) int64 {
+	if c.writing {
+		value := *field
+		offset := encodeTimeDelta(&base, value)
+		readOrWriteNumber(c, &offset)
+		*field = 0
+		return value
+	}
+
+	var offset uint64
+	readOrWriteNumber(c, &offset)
+	*field = decodeTimeDelta(&base, offset)
+	return *field
 }
 
-// readOrWriteRunID encodes or decodes a run ID. A typical ID is the job's name plus a Unix time close to claimedSecond,
-// so only the time is stored. Any other ID is stored as a string.
-func (c *runFieldCodec) readOrWriteRunID(field *string, job string, claimedSecond int64) {
-	var second int64
-	if id := *field; c.writing {
-		second, _ = strconv.ParseInt(id[strings.LastIndexByte(id, '_')+1:], 10, 64)
-		if formatRunID(job, second) != id {
-			second = 0
-		}
+// readOrWriteRunID encodes or decodes a run ID. A typical ID is the job's name plus a Unix time, as in
+// "backup_1700000000". For such an ID, only the time is stored, as an offset from baseSecond.
+func (c *runFieldCodec) readOrWriteRunID(field *string, job string, baseSecond int64) {
+	var idSecond int64
+	if c.writing {
+		idSecond = unixTimeOfRunID(*field, job)
 	}
-	wroteSecond := second != 0
-	c.readOrWriteTime(&second, claimedSecond-60)
+	idSecond = c.readOrWriteTime(&idSecond, baseSecond)
+
 	switch {
-	case second != 0:
-		*field = formatRunID(job, second)
-	case wroteSecond:
+	case idSecond == 0: // the ID is not typical, so it follows as a string
+		c.readOrWriteString(field)
+	case c.writing:
 		*field = ""
 	default:
-		c.readOrWriteString(field)
+		*field = formatRunID(job, idSecond)
 	}
+}
+
+// unixTimeOfRunID returns the Unix time in a run ID of the form JOB_TIME, or 0 if id has any other form.
+func unixTimeOfRunID(id, job string) int64 {
+	suffix := id[strings.LastIndexByte(id, '_')+1:]
+	second, _ := strconv.ParseInt(suffix, 10, 64)
+	if formatRunID(job, second) != id {
+		return 0
+	}
+	return second
 }
 
 func (c *runFieldCodec) readOrWriteFlags(fields ...*bool) {
 	var bits uint64
 	for i, field := range fields {
-		bits |= uint64(boolToInt(*field)) << i
+		if *field {
+			bits |= 1 << i
+		}
 	}
 	readOrWriteNumber(c, &bits)
 	for i, field := range fields {
@@ -128,35 +163,43 @@ func (c *runFieldCodec) readOrWriteFlags(fields ...*bool) {
 	}
 }
 
+// readOrWriteCounts encodes or decodes how many targets are in each state. It stores a bit mask of the states that
+// occur, followed by the counts of those states.
 func (c *runFieldCodec) readOrWriteCounts(counts *saltpeter.Counts) {
-	var states uint64
+	var stateMask uint64
 	for state, n := range counts {
-		states |= uint64(min(n, 1)) << state
+		if n > 0 {
+			stateMask |= 1 << state
+		}
 	}
-	mask := readOrWriteNumber(c, &states)
+	stateMask = readOrWriteNumber(c, &stateMask)
+
 	for state := range counts {
-		if mask>>state&1 != 0 {
+		if stateMask&(1<<state) != 0 {
 			readOrWriteNumber(c, &counts[state])
 		}
 	}
 }
 
-func (c *runFieldCodec) readOrWriteBatches(field *[]saltpeter.RunBatch, claimed int64) {
-	list, n := *field, uint64(len(*field))
-	count := readOrWriteNumber(c, &n)
+// readOrWriteBatches encodes or decodes the number of a run's batches, and then the time and launch ID of each.
+func (c *runFieldCodec) readOrWriteBatches(field *[]saltpeter.RunBatch, createdMillis int64) {
+	batches := *field
+	count := uint64(len(batches))
+	count = readOrWriteNumber(c, &count)
 	*field = nil
+
 	for i := uint64(0); i < count && !c.malformed; i++ {
 		var b saltpeter.RunBatch
 		if c.writing {
-			b = list[i]
+			b = batches[i]
 		}
-		millis := b.Millis
-		c.readOrWriteTime(&b.Millis, claimed)
+		batchMillis := c.readOrWriteTime(&b.Millis, createdMillis)
+
+		// A launch ID is a time in microseconds, close to the batch's time.
 		launch := int64(b.Launch)
-		// millis is 0 when reading, and b.Millis is 0 when writing.
-		c.readOrWriteTime(&launch, (millis+b.Millis)*1000)
-		b.Launch = saltpeter.LaunchID(launch)
+		c.readOrWriteTime(&launch, batchMillis*1000)
 		if !c.writing {
+			b.Launch = saltpeter.LaunchID(launch)
 			*field = append(*field, b)
 		}
 	}

@@ -21,28 +21,27 @@ func (a *applier) checkJobCanStart(j *job, def *saltpeter.Job, machines []string
 	return a.checkShadowModeAndOverlap(j, def, machines, ignoredRun)
 }
 
-// checkShadowModeAndOverlap checks whether shadow mode or an active run keeps j from starting on the given machines. It
-// returns a Skip with the reason, or the zero Skip if j can start. It does not check for maintenance or pauses.
+// checkShadowModeAndOverlap is like checkJobCanStart, but ignores maintenance windows and pauses. It checks only that
+// j's group is not left to another scheduler (shadow mode), and that no active run of j is in the way.
 func (a *applier) checkShadowModeAndOverlap(
 	j *job, def *saltpeter.Job, machines []string, ignoredRun *run,
 ) saltpeter.Skip {
 	if a.s.isInShadowMode(j.Group) {
 		return saltpeter.Skip{Reason: saltpeter.SkipShadow, Detail: "another scheduler starts the jobs of this group"}
 	}
+
 	blocker := a.s.findOverlapBlocker(j, def, machines, ignoredRun, a.env.Millis)
-	active := j.ActiveRuns
 	if blocker.runID != "" && ignoredRun == nil && a.s.canQueue(j, def) {
-		return saltpeter.Skip{}
+		return saltpeter.Skip{} // the new run will wait in the queue instead of being skipped
 	}
-	if ignoredRun != nil {
-		active -= boolToInt(ignoredRun.isActive())
-	}
-	if blocker.runID == "" && active >= a.s.activeRunLimit(j) {
+	// Even if its runs may overlap, a job can only have a limited number of them.
+	if blocker.runID == "" && j.countActiveRunsExcept(ignoredRun) >= a.s.activeRunLimit(j) {
 		blocker.runID = a.s.newestActiveRunID(j)
 	}
 	if blocker.runID == "" {
 		return saltpeter.Skip{}
 	}
+
 	skip := a.s.newOverlapSkip(blocker)
 	skip.Detail = fmt.Sprintf(a.s.wordingForClusterVersion(runActiveFormat), blocker)
 	return skip

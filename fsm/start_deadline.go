@@ -32,10 +32,13 @@ func (s *state) startDeadline(r *run) int64 {
 	return s.scheduledMillis(r) + within.Milliseconds()
 }
 
-// definitionForStartDeadline returns the job definition that supplies r's start_within setting. Normally that is the
-// run's own definition. Since the Rules5 upgrade, a queued run uses the job's current definition.
+// definitionForStartDeadline returns the job definition that supplies r's start_within setting. That is the job's
+// current definition while r is queued, and otherwise r's own definition.
 func (s *state) definitionForStartDeadline(r *run) *saltpeter.Job {
-	if j, ok := s.jobs.Get(r.Job); ok && j.Active && s.rulesActive(CodeRules5) && s.blockingRun(r) != nil {
+	j, ok := s.jobs.Get(r.Job)
+	isConfigured := ok && j.Active
+	// Clusters that haven't activated Rules5 always use the run's own definition.
+	if isConfigured && s.rulesActive(CodeRules5) && s.blockingRun(r) != nil {
 		return s.definitionByDigest(j.Digest).job
 	}
 	return s.definitionByDigest(r.Digest).job
@@ -48,7 +51,9 @@ func (s *state) startDeadlineWithSplay(r *run) int64 {
 	if millis == 0 {
 		return 0
 	}
-	return millis + r.numBatchesBegun()*s.definitionByDigest(r.Digest).job.Splay.Milliseconds()
+	// Each batch of machines waits for the splay anew.
+	splayMillis := s.definitionByDigest(r.Digest).job.Splay.Milliseconds()
+	return millis + r.numBatchesBegun()*splayMillis
 }
 
 // numBatchesBegun returns how many of the run's batches have begun. A batch counts even if its machines are still
@@ -57,13 +62,20 @@ func (r *run) numBatchesBegun() int64 {
 	if r.Splay == nil {
 		return int64(len(r.Batches))
 	}
+
+	// The leader launches each machine after its own delay, so one batch has many entries in r.Batches. Count the
+	// batches from the target index at which the current one ends.
 	size := int64(max(r.BatchSize, 1))
-	return max((int64(r.Splay.BatchEnd)+size-1)/size, 1)
+	batches := (int64(r.Splay.BatchEnd) + size - 1) / size // rounded up
+	return max(batches, 1)
 }
 
 func (s *state) describeMissedStartDeadline(r *run) string {
 	within := units.FormatDuration(s.definitionForStartDeadline(r).StartWithin)
-	if s.rulesActive(CodeRules5) && r.dueSecond() != 0 && r.ClaimedMillis >= s.startDeadline(r) {
+
+	// Clusters that haven't activated Rules5 have no separate text for a run that was created after its deadline.
+	createdTooLate := r.dueSecond() != 0 && r.ClaimedMillis >= s.startDeadline(r)
+	if createdTooLate && s.rulesActive(CodeRules5) {
 		return fmt.Sprintf("no leader was ready to start it within %s (start_within)", within)
 	}
 	return fmt.Sprintf("its turn did not come within %s (start_within)", within)
@@ -73,10 +85,15 @@ func (s *state) describeMissedStartDeadline(r *run) string {
 const launchGraceMillis = 5000
 
 // reasonTooLateToStart returns why it is too late for a machine of r to start, for example after an outage. It returns
-// "" if there is still time, or if the cluster has not upgraded to Rules5.
-func (s *state) reasonTooLateToStart(r *run, millis int64) string {
-	limit := s.startDeadlineWithSplay(r)
-	if !s.rulesActive(CodeRules5) || limit == 0 || millis <= limit+launchGraceMillis {
+// "" if there is still time.
+func (s *state) reasonTooLateToStart(r *run, nowMillis int64) string {
+	// Clusters that haven't activated Rules5 let a launched machine start at any time.
+	if !s.rulesActive(CodeRules5) {
+		return ""
+	}
+
+	deadline := s.startDeadlineWithSplay(r)
+	if deadline == 0 || nowMillis <= deadline+launchGraceMillis {
 		return ""
 	}
 	within := units.FormatDuration(s.definitionForStartDeadline(r).StartWithin)

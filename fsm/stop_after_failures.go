@@ -22,15 +22,21 @@ func (a *applier) enforceStopAfterFailures(r *run) {
 	}
 }
 
-// countsForFailureLimit returns the two numbers that are checked against the job's stop_after_failures setting: how
-// many of r's machines count as failed, and how many machines take part in r.
+// countsForFailureLimit returns how many of r's machines count as failed, and how many take part in r. The job's
+// stop_after_failures setting is checked against these two numbers.
 func (r *run) countsForFailureLimit(def *saltpeter.Job) (failed, total int) {
 	counts := &r.Counts
-	failed = counts.Counted() - int(counts[saltpeter.OK]) - r.DownAtStart
 	total = counts.Total() - counts.Skipped()
+	notOK := counts.Counted() - int(counts[saltpeter.OK])
+
+	// No unreachable machine counts if the job tolerates that many. The same holds for a catch-up run, which only runs
+	// on machines that were unreachable before.
 	unreachable := int(counts[saltpeter.Unreachable])
-	if def.Unreachable.CompareRatio(unreachable, total) <= 0 || r.Cause == saltpeter.CauseCatchUp {
-		failed -= unreachable - r.DownAtStart
+	tolerated := def.Unreachable.CompareRatio(unreachable, total) <= 0
+	if tolerated || r.Cause == saltpeter.CauseCatchUp {
+		return notOK - unreachable, total
 	}
-	return failed, total
+
+	// Otherwise leave out only the machines that were known to be down before the first launch.
+	return notOK - r.DownAtStart, total
 }

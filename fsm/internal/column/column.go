@@ -9,6 +9,7 @@ package column
 
 import (
 	"encoding/binary"
+	"math"
 	"math/bits"
 	"slices"
 	"sort"
@@ -81,28 +82,34 @@ func AppendFixedWidth(b []byte, values []uint64) []byte {
 	return encodingWithoutOutliers(values).appendValues(b, values)
 }
 
-// chooseEncoding returns the base and bit width that encode values most compactly. It tries two bases: the smallest
-// value, and the smallest nonzero value. The second helps because zero often means "none" and lies far below the other
-// values.
+// chooseEncoding returns the base and bit width that encode values most compactly.
 func chooseEncoding(values []uint64) (best fixedWidthList) {
+	// Try two bases: the smallest value, and the smallest nonzero value. The second helps because zero often means
+	// "none", and lies far below the other values.
 	minValue := values[0]
 	minNonzeroLess1 := values[0] - 1
 	for _, v := range values {
 		minValue = min(minValue, v)
-		minNonzeroLess1 = min(minNonzeroLess1, v-1)
+		minNonzeroLess1 = min(minNonzeroLess1, v-1) // 0-1 wraps around to the largest number, so zeros are ignored
 	}
-	bestCost := -1
-	for _, base := range slices.Compact([]uint64{minValue, minNonzeroLess1 + 1}) {
+	bases := slices.Compact([]uint64{minValue, minNonzeroLess1 + 1})
+
+	bestCost := math.MaxInt
+	for _, base := range bases {
+		// Count how many values need each width, from 0 to 64 bits.
 		var countByWidth [65]int
 		for _, v := range values {
 			countByWidth[bits.Len64(v-base)]++
 		}
+
+		// Try ever larger widths until all values fit. Each value that doesn't fit is an outlier.
 		outlierCount := len(values)
 		for width := uint(0); width <= 64 && outlierCount > 0; width++ {
 			outlierCount -= countByWidth[width]
-			cost := len(values)*int(roundUpToSupportedWidth(width)) + outlierCount*outlierCostBits
-			if bestCost < 0 || cost < bestCost {
-				best = fixedWidthList{base: base, width: roundUpToSupportedWidth(width)}
+			storedWidth := roundUpToSupportedWidth(width)
+			cost := len(values)*int(storedWidth) + outlierCount*outlierCostBits
+			if cost < bestCost {
+				best = fixedWidthList{base: base, width: storedWidth}
 				bestCost = cost
 			}
 		}
@@ -113,7 +120,8 @@ func chooseEncoding(values []uint64) (best fixedWidthList) {
 // encodingWithoutOutliers returns the base and the smallest supported width that fit all values.
 func encodingWithoutOutliers(values []uint64) fixedWidthList {
 	base := slices.Min(values)
-	return fixedWidthList{base: base, width: roundUpToSupportedWidth(uint(bits.Len64(slices.Max(values) - base)))}
+	width := uint(bits.Len64(slices.Max(values) - base))
+	return fixedWidthList{base: base, width: roundUpToSupportedWidth(width)}
 }
 
 func roundUpToSupportedWidth(width uint) uint {
@@ -127,7 +135,8 @@ func (l fixedWidthList) fits(v uint64) bool { return (v-l.base)>>l.width == 0 }
 
 // appendValues appends the width, the base and the bit-packed values to b. It writes zeros for values that do not fit.
 func (l fixedWidthList) appendValues(b []byte, values []uint64) []byte {
-	b = binary.AppendUvarint(append(b, byte(l.width)), l.base)
+	b = append(b, byte(l.width))
+	b = binary.AppendUvarint(b, l.base)
 	if l.width == 0 {
 		return b
 	}
@@ -171,8 +180,11 @@ func (c *Column) Read(b []byte, n int) (rest []byte, ok bool) {
 	if !ok {
 		return nil, false
 	}
+	// The positions must be within the column, and in increasing order.
 	for k := range o.count {
-		if position := o.positions.at(k); position >= uint64(n) || (k > 0 && position <= o.positions.at(k-1)) {
+		position := o.positions.at(k)
+		outOfOrder := k > 0 && position <= o.positions.at(k-1)
+		if position >= uint64(n) || outOfOrder {
 			return nil, false
 		}
 	}
@@ -210,13 +222,15 @@ func (l *fixedWidthList) at(i int) uint64 {
 		copy(padded[:], window)
 		window = padded[:]
 	}
-	return l.base + binary.LittleEndian.Uint64(window)>>(bit%8)&(1<<l.width-1)
+	word := binary.LittleEndian.Uint64(window) >> (bit % 8)
+	return l.base + word&(1<<l.width-1)
 }
 
 // At returns the number at position i.
 func (c *Column) At(i int) uint64 {
 	if o := c.outliers; o != nil {
-		if k := o.firstAtOrAfter(i); k < o.count && o.positions.at(k) == uint64(i) {
+		k := o.firstAtOrAfter(i)
+		if k < o.count && o.positions.at(k) == uint64(i) {
 			return o.values.at(k)
 		}
 	}
@@ -226,22 +240,38 @@ func (c *Column) At(i int) uint64 {
 // CopyTo copies numbers from the column into dst, beginning at position start. It is several times faster than calling
 // At for each.
 func (c *Column) CopyTo(dst []uint64, start int) {
-	i := 0
 	base := c.base
 	width := c.width
 	data := c.data
 	mask := uint64(1)<<width - 1
-	for bit := uint(start) * width; i < len(dst) && int(bit/8)+8 <= len(data); i, bit = i+1, bit+width {
-		dst[i] = base + binary.LittleEndian.Uint64(data[bit/8:])>>(bit%8)&mask
+
+	// Read the numbers directly, as long as eight bytes remain to load.
+	i := 0
+	bit := uint(start) * width
+	for ; i < len(dst) && int(bit/8)+8 <= len(data); i++ {
+		word := binary.LittleEndian.Uint64(data[bit/8:]) >> (bit % 8)
+		dst[i] = base + word&mask
+		bit += width
 	}
+	// Read the last few numbers with at, which handles the end of the data.
 	for ; i < len(dst); i++ {
 		dst[i] = c.at(start + i)
 	}
+
+	// Fill in the outliers.
 	if o := c.outliers; o != nil {
-		for k := o.firstAtOrAfter(start); k < o.count && o.positions.at(k) < uint64(start+len(dst)); k++ {
+		end := uint64(start + len(dst))
+		for k := o.firstAtOrAfter(start); k < o.count && o.positions.at(k) < end; k++ {
 			dst[int(o.positions.at(k))-start] = o.values.at(k)
 		}
 	}
+}
+
+func (c *Column) outlierCount() int {
+	if c.outliers == nil {
+		return 0
+	}
+	return c.outliers.count
 }
 
 // CountValues counts how often each value occurs in the column, and passes the counts to yield in no particular order.
@@ -249,16 +279,17 @@ func (c *Column) CopyTo(dst []uint64, start int) {
 //
 // A value's count may come in one call or be split across several, so the caller must add up the counts.
 func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
+	// With a width of 0, all numbers except the outliers equal the base.
 	if c.width == 0 {
-		for k := 0; c.outliers != nil && k < c.outliers.count; k++ {
+		for k := range c.outlierCount() {
 			yield(c.outliers.values.at(k), 1)
-			n--
 		}
-		if n > 0 {
-			yield(c.base, n)
+		if baseCount := n - c.outlierCount(); baseCount > 0 {
+			yield(c.base, baseCount)
 		}
 		return
 	}
+
 	var buf [256]uint64
 	for from := 0; from < n; from += len(buf) {
 		batch := buf[:min(len(buf), n-from)]
@@ -274,32 +305,43 @@ func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
 //
 // If only outliers can match, the other numbers are not read.
 func (c *Column) FindValues(n int, valueMask uint64, yield func(position int)) {
-	if c.width == 0 && valueMask>>c.base&1 == 0 {
-		for k := 0; c.outliers != nil && k < c.outliers.count; k++ {
-			if valueMask>>c.outliers.values.at(k)&1 != 0 {
+	isWanted := func(v uint64) bool { return (valueMask>>v)&1 != 0 }
+
+	// With a width of 0, all numbers except the outliers equal the base. If the base is not wanted, skip them all.
+	if c.width == 0 && !isWanted(c.base) {
+		for k := range c.outlierCount() {
+			if isWanted(c.outliers.values.at(k)) {
 				yield(int(c.outliers.positions.at(k)))
 			}
 		}
 		return
 	}
+
 	var buf [256]uint64
 	for from := 0; from < n; from += len(buf) {
 		batch := buf[:min(len(buf), n-from)]
 		c.CopyTo(batch, from)
 		for i, v := range batch {
-			if valueMask>>v&1 != 0 {
+			if isWanted(v) {
 				yield(from + i)
 			}
 		}
 	}
 }
 
-// AllBelow reports whether all numbers in the column are less than limit. n is the length of the column. Usually the
-// column's base and bit width decide this, and no numbers are read.
+// AllBelow reports whether all numbers in the column are less than limit. n is the length of the column.
 func (c *Column) AllBelow(n int, limit uint64) bool {
-	below := true
-	if c.outliers != nil || c.base >= limit || c.width > maxPackedWidth || limit-c.base < 1<<c.width {
-		c.CountValues(n, func(v uint64, _ int) { below = below && v < limit })
+	// Usually even the largest number that the base and the width allow is below the limit, and nothing has to be read.
+	rangeIsBelow := c.base < limit && c.width <= maxPackedWidth && 1<<c.width <= limit-c.base
+	if rangeIsBelow && c.outliers == nil {
+		return true
 	}
-	return below
+
+	allBelow := true
+	c.CountValues(n, func(v uint64, _ int) {
+		if v >= limit {
+			allBelow = false
+		}
+	})
+	return allBelow
 }
