@@ -8,9 +8,13 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// isActive reports whether the run is unfinished, or has a lost machine that came back and still runs the command. Only
-// active runs count in overlap checks.
-func (r *run) isActive() bool { return !r.State.Final() || r.Backs > 0 }
+// A run is active while its command may still run on some machine. Only active runs can keep their job from starting
+// again. The state has an index of them, activeRuns, so that finding them does not depend on the size of the history.
+
+// isActive reports whether the run is unfinished, or has a lost machine that came back and still runs the command.
+func (r *run) isActive() bool {
+	return !r.State.Final() || r.Backs > 0 // Backs counts the lost machines that came back
+}
 
 // jobRunKey identifies a run in an index that is sorted by job name, then by run number.
 type jobRunKey struct {
@@ -23,7 +27,7 @@ func newJobRunIndex() *btree.BTreeG[jobRunKey] {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// trackActiveRun adds r to activeRuns or removes it, depending on whether r is active.
+// trackActiveRun adds r to the index of active runs if r is active, and otherwise removes it from the index.
 func (s *state) trackActiveRun(r *run) {
 	if r.isActive() {
 		s.activeRuns.Set(jobRunKey{r.Job, r.Num})
@@ -48,15 +52,15 @@ func (j *job) countActiveRunsExcept(ignoredRun *run) int {
 	return j.ActiveRuns
 }
 
-// busyMachines returns the machines on which any run of job is in progress, each mapped to that run's ID.
+// busyMachines returns a map from each machine on which the job is in progress to the ID of the run there.
 func (s *state) busyMachines(job string) map[unique.Handle[string]]string {
 	// Ask on behalf of an imaginary run that is newer than all real ones.
 	futureRun := &run{Run: saltpeter.Run{Num: math.MaxUint64, Job: job}}
 	return s.machinesBusyWithOtherRuns(futureRun)
 }
 
-// machinesBusyWithOtherRuns returns the machines on which other runs of r's job are in progress, each mapped to that
-// run's ID. It visits only active runs, so its cost does not depend on the size of the history.
+// machinesBusyWithOtherRuns returns a map from machine to run ID. It lists the machines on which r's job is in progress
+// in a run other than r.
 func (s *state) machinesBusyWithOtherRuns(r *run) map[unique.Handle[string]]string {
 	busy := make(map[unique.Handle[string]]string)
 	s.eachActiveRun(r.Job, func(other *run) bool {
@@ -66,7 +70,9 @@ func (s *state) machinesBusyWithOtherRuns(r *run) map[unique.Handle[string]]stri
 				return true
 			})
 		}
-		// An older run without targets will reach its named machines first.
+
+		// An older run that has yet to launch will reach the machines that it names before r does. Clusters that
+		// haven't activated Rules3 ignore such a run.
 		if s.rulesActive(CodeRules3) && other.State == saltpeter.RunClaimed && other.Num < r.Num {
 			for _, name := range other.Machines {
 				busy[unique.Make(name)] = other.ID
@@ -90,7 +96,8 @@ func (r *run) eachBusyMachine(yield func(unique.Handle[string]) bool) {
 	}
 }
 
-// soleBusyMachineName returns the machine's name if the run is in progress on exactly one machine, or else "".
+// soleBusyMachineName returns the name of the only machine on which the run is in progress. It returns "" if there are
+// several such machines, or none.
 func (r *run) soleBusyMachineName() (name string) {
 	if r.Counts.Unfinished()+r.Backs == 1 {
 		r.eachBusyMachine(func(machine unique.Handle[string]) bool {

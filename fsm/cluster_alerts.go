@@ -7,11 +7,14 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A cluster alert is about the health of the cluster itself, not about a job. Only the leader can observe that health.
+// It proposes the full list of current problems, and the state machine notifies users of the changes.
+
 // maxClusterAlerts is the maximum number of cluster alerts that can be open at the same time.
 const maxClusterAlerts = 100
 
-// SetAlerts replaces the set of open cluster alerts. Alerts that are not in the list are ended. New alerts get their
-// time and channels when the command is applied.
+// SetAlerts is the command that replaces the open alerts about the cluster's health. It raises the listed alerts that
+// are new, and ends the open alerts that are not listed. The state machine fills in each alert's time and channels.
 type SetAlerts struct {
 	Alerts []saltpeter.Alert `cbor:"1,keyasint" since:"34,notify"`
 }

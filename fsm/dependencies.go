@@ -7,9 +7,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// A job can depend on other jobs (after, after_failure): it starts when their runs succeed, or when a run fails. The
-// dependent job starts in the same apply that ends the other job's run, so a change of leader between the two can't
-// lose the start.
+// A job can depend on other jobs. With the setting "after", it starts when they succeed. With "after_failure", it
+// starts when another job fails. The log entry that ends the other job's run also creates the dependent job's run, so a
+// change of leader can't lose the start.
 
 // dependentJobIndex finds the jobs that depend on a given job.
 type dependentJobIndex struct {
@@ -19,7 +19,7 @@ type dependentJobIndex struct {
 	onFailure map[string][]string
 }
 
-// buildDependentJobIndex indexes the dependencies of the jobs in the active revision.
+// buildDependentJobIndex indexes the dependencies of the jobs in the active configuration.
 func (s *state) buildDependentJobIndex() dependentJobIndex {
 	index := dependentJobIndex{onSuccess: make(map[string][]string), onFailure: make(map[string][]string)}
 	for _, jd := range s.revision.Jobs {
@@ -66,13 +66,15 @@ func (a *applier) triggerOnSuccessJobs(r *run) {
 	}
 }
 
-// recordDependencySuccess records that a job that j depends on has succeeded. It reports whether all of j's
+// recordDependencySuccess records that the named dependency of j has succeeded. It reports whether all of j's
 // dependencies have now succeeded, so that j can start.
 func (s *state) recordDependencySuccess(j *job, dependency string) bool {
 	required := s.definitionByDigest(j.Digest).job.AfterAll
 	if len(required) == 0 {
 		return true
 	}
+
+	// Add the dependency to the list of successes, and drop the names that j no longer requires.
 	succeeded := append(slices.Clip(j.SucceededDeps), dependency)
 	j.SucceededDeps = nil
 	for _, name := range required {
@@ -83,7 +85,9 @@ func (s *state) recordDependencySuccess(j *job, dependency string) bool {
 	if len(j.SucceededDeps) < len(required) {
 		return false
 	}
-	// Since Rules5, registerNewRun clears the list instead, so that a skipped start keeps it.
+
+	// registerNewRun clears the list when j really starts, so a skipped start keeps it. Clusters that haven't activated
+	// Rules5 clear it here.
 	if !s.rulesActive(CodeRules5) {
 		j.SucceededDeps = nil
 	}
@@ -91,8 +95,9 @@ func (s *state) recordDependencySuccess(j *job, dependency string) bool {
 }
 
 // forgetDependencySuccess discards a job's earlier success after the job has failed. Jobs that wait for several
-// dependencies then wait for this one again. It does nothing until the cluster has upgraded to Rules5.
+// dependencies then wait for this one again.
 func (s *state) forgetDependencySuccess(job string) {
+	// Clusters that haven't activated Rules5 keep the success.
 	if !s.rulesActive(CodeRules5) {
 		return
 	}
@@ -113,8 +118,8 @@ func (a *applier) triggerOnFailureJobsOnce(r *run) {
 	}
 }
 
-// triggerOnFailureJobs starts the jobs that depend on the failure of job. runID is the failed run, or empty if the job
-// missed its start.
+// triggerOnFailureJobs starts the jobs that are configured to run after the named job fails. runID is the ID of the
+// failed run, or "" if the job failed by missing its start.
 func (a *applier) triggerOnFailureJobs(job, runID string) {
 	a.s.forgetDependencySuccess(job)
 	for _, name := range a.s.dependents.onFailure[job] {
@@ -142,11 +147,10 @@ func (a *applier) startDependentJob(j *job, parentID string) {
 	a.registerNewRun(j, next)
 }
 
-// inheritTriggeringRun makes a retry or rerun, r, use the same SP_AFTER value as the original run. If job A started job
-// B, SP_AFTER holds the ID of A's run.
-//
-// original may be nil. Nothing is copied before the Rules5 upgrade.
+// inheritTriggeringRun makes the retry or rerun r remember which run triggered the original run. Commands see that
+// run's ID in the environment variable SP_AFTER. original may be nil.
 func (s *state) inheritTriggeringRun(r, original *run) {
+	// Clusters that haven't activated Rules5 copy nothing.
 	if s.rulesActive(CodeRules5) && original != nil && original.Job == r.Job {
 		r.After = original.TriggeringRunID()
 	}

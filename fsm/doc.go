@@ -1,8 +1,21 @@
-// Package fsm implements the replicated state machine. It holds the configuration, runs with their targets and results,
-// output, maintenance windows, alerts and tokens, and it deletes old history.
+// Package fsm implements the replicated state machine. The state holds the configuration, the runs of jobs with their
+// results and output, maintenance windows, alerts and tokens. The state machine also deletes old history.
 //
 // [Store] implements raft's FSM interface. Every change is a [Command], and readers use a [View]. The package starts no
 // goroutines.
+//
+// # Terms
+//
+//   - A tick is a time at which a job is scheduled. It leads to either a run or a skip.
+//   - A job's high-water mark is the newest tick that has led to a run or a skip.
+//   - A target is one machine within a run. A program on that machine, the wrapper, runs the job's command.
+//   - A grant is the permission to start a target's command. A wrapper asks for it with a unique value, its nonce. The
+//     one wrapper that gets it is the grant holder.
+//   - A result is assumed if the command may have run, but its machine did not report how it ended. Any other result is
+//     confirmed.
+//   - A target is reconnected if it has an assumed result, and its grant holder has since reported that the command is
+//     still running.
+//   - A run is active if it is unfinished or has a reconnected target. Only active runs can block their job's next run.
 //
 // # Determinism
 //
@@ -21,19 +34,11 @@
 //   - A confirmed result never changes. An assumed result is replaced at most once, by the grant holder's own report.
 //   - A target's numbered updates are accepted only in order, without gaps.
 //
-// Each node packs finished runs at its own pace (see history.go). Packing affects no result and no snapshot.
+// Each node moves finished runs from memory to disk at its own pace (see history.go). This affects no result and no
+// snapshot.
 //
 // # Concurrency
 //
 // Raft's goroutine is the only writer. A View is an immutable copy of the state that takes O(1) to create. Anything
 // that a view shares is copied before it is modified (copy-on-write, tracked by generation numbers).
-//
-// # Terms
-//
-//   - A job's high-water mark is its newest tick that has been decided, as either a run or a skip.
-//   - A target's grant holder is the one wrapper that was allowed to start its command.
-//   - A result is assumed if the command may have run, but its machine did not report how it ended.
-//   - A target is reconnected if it has an assumed result, and its grant holder has since reported that the command is
-//     still running.
-//   - A run is active if it is unfinished or has a reconnected target. Only active runs count for overlap.
 package fsm

@@ -9,6 +9,14 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// The history can hold millions of finished runs, so they are stored in a compact encoding. It has these parts:
+//
+//  1. Strings that many runs share, such as the job's name. Each is stored as an index into a string table (a symbol).
+//  2. The number of targets, and the length of the next two parts.
+//  3. The fields that most runs have, as varints (see runFieldCodec).
+//  4. Any other fields, as CBOR. A new field of a run therefore needs no change here.
+//  5. The targets (see encoded_targets.go).
+
 // encodedRun is a finished run in compact form, about 60 bytes long. In a runBlock, it is also called a row.
 //
 // Snapshots contain this encoding, so changing it requires a new rules version (see rules.go).
@@ -124,7 +132,8 @@ func (row *encodedRun) appendTo(b []byte) []byte {
 	return append(b, row.targets...)
 }
 
-// parse splits the encoded row b into its parts, which alias b. It reports whether b is well formed.
+// parse splits the bytes of an encoded run into the fields of row, and reports whether they are well formed. row keeps
+// referring to b.
 func (row *encodedRun) parse(b []byte) (ok bool) {
 	c := runFieldCodec{buf: b}
 	for i := range row.symbols {
@@ -136,13 +145,15 @@ func (row *encodedRun) parse(b []byte) (ok bool) {
 	return !c.malformed
 }
 
-// appendWithRemappedSymbols appends the encoded run to b. The run's references to shared strings are converted from
-// indexes into oldSymbols to indexes into newTable.
+// appendWithRemappedSymbols appends a copy of the encoded run to b. An encoded run refers to shared strings by index
+// into a string table. The original uses the table oldSymbols, and the copy uses newTable.
 func (row encodedRun) appendWithRemappedSymbols(b []byte, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
+	// row is a copy, so it can be modified. Append it without its targets, which have symbols of their own.
 	targets := row.targets
 	newTable.remapSymbolNumbers(row.symbols[:], oldSymbols)
 	row.targets = nil
 	b = row.appendTo(b)
+
 	if len(targets) == 0 {
 		return b
 	}

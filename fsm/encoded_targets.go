@@ -13,15 +13,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
-// The targets of an inactive run are packed into columns, which takes about 4 bytes per target instead of 104. The
-// encoding consists of:
+// A target is one machine's part in a run. The targets of a finished run are stored by column: first the states of all
+// targets, then all their batches, and so on. The values in a column are similar, so a target takes about 4 bytes
+// instead of 104. The encoding has these parts:
 //
-//   - the column of hosts
-//   - a bit mask of the other columns that are not all zero
-//   - those columns, in the order of these constants
-//   - the texts and nonces that colText and colNonce refer to
-//
-// Snapshots contain this encoding, so a new column must be added at the end and requires new rules.
+//  1. The column of hosts. Each value is the index of a machine in a shared string table (a symbol).
+//  2. A bit mask that lists the other columns. A column is left out if all of its values are zero.
+//  3. The listed columns.
+//  4. The texts and nonces that colText and colNonce refer to by number.
+
+// These constants number the columns of a run's encoded targets, in the order in which they are stored. Snapshots
+// contain the encoding, so a new column must be added at the end, and requires a new rules version (see rules.go).
 const (
 	colState = iota
 	colBatch
@@ -39,22 +41,26 @@ const (
 	columnCount
 )
 
-// encodedTargets is the immutable, compact (packed) encoding of a run's targets.
+// encodedTargets holds a run's targets in a compact encoding. It is immutable.
 type encodedTargets struct {
-	count   int
+	count int
+	// symbols is the string table that holds the targets' machine names.
 	symbols []hashedSymbol
-	inline  []byte             // for a small run: the bytes within its row
-	spilled *spill.StoredBytes // for a large run: the bytes in the spill file
-	// largeCache holds the columns of a large run until the next garbage collection. Readers fetch one target at a
-	// time, and should not read the disk for each one.
+	// inline holds the encoded bytes of a small run. It is nil for a large run.
+	inline []byte
+	// spilled refers to the encoded bytes of a large run, which are on disk. It is nil for a small run.
+	spilled *spill.StoredBytes
+	// largeCache holds the parsed columns of a large run until the next garbage collection. Callers fetch one target at
+	// a time, and should not read the disk for each one.
 	largeCache atomic.Pointer[weak.Pointer[targetColumns]]
-	smallCache atomic.Pointer[targetColumns] // columns of a small run, kept as long as this struct
+	// smallCache holds the parsed columns of a small run, from their first use on.
+	smallCache atomic.Pointer[targetColumns]
 }
 
 // targetColumns is the parsed form of a run's encoded targets, with one column per field.
 type targetColumns struct {
 	hosts column.Column
-	mask  uint64
+	mask  uint64 // has one bit for each column in cols that is not all zero
 	tail  []byte // the encoded bytes after the hosts column
 	cols  [columnCount]column.Column
 	texts [][]byte
@@ -150,8 +156,8 @@ func (p *encodedTargets) bytes() []byte {
 	return p.inline
 }
 
-// batchBaseTime returns the reference time of a batch, in Unix milliseconds. The compact encoding stores the times of
-// the batch's targets as offsets from it.
+// batchBaseTime returns the launch time of one of r's batches, in Unix milliseconds. A negative batch means none, and
+// gives r's creation time. The times of encoded targets are stored as offsets from this time.
 func (r *run) batchBaseTime(batch int32) int64 {
 	if batch < 0 {
 		return r.ClaimedMillis
@@ -203,6 +209,7 @@ func (c *targetColumns) parse(b []byte, n int) error {
 	c.mask = mask
 	c.tail = b
 	b = b[size:]
+
 	for col := range columnCount {
 		if mask&(1<<col) == 0 {
 			continue
@@ -212,6 +219,8 @@ func (c *targetColumns) parse(b []byte, n int) error {
 			return errMalformedPacked
 		}
 	}
+
+	// The rest is the texts, each with its length in front.
 	for len(b) > 0 {
 		length, size := binary.Uvarint(b)
 		if size <= 0 || length > uint64(len(b)-size) {
@@ -224,18 +233,20 @@ func (c *targetColumns) parse(b []byte, n int) error {
 	return nil
 }
 
-// columns returns the parsed columns, from a cache if possible. Parsing can't fail, because this process wrote the
-// bytes or validated them when it loaded a snapshot.
+// columns returns the parsed columns, from a cache if possible.
 func (p *encodedTargets) columns() *targetColumns {
 	if c := p.smallCache.Load(); c != nil {
 		return c
 	}
+
+	// Parsing can't fail, because this process wrote the bytes, or validated them when it loaded a snapshot.
 	if p.spilled == nil {
 		p.smallCache.Store(must(parseColumns(p.inline, p.count)))
 		return p.smallCache.Load()
 	}
-	if last := p.largeCache.Load(); last != nil {
-		if c := last.Value(); c != nil {
+
+	if cached := p.largeCache.Load(); cached != nil {
+		if c := cached.Value(); c != nil {
 			return c
 		}
 	}
@@ -244,12 +255,13 @@ func (p *encodedTargets) columns() *targetColumns {
 	return c
 }
 
-// decodeTargetAt decodes target i from the run's column-encoded targets.
+// decodeTargetAt decodes the run's target i from the columns c.
 func (r *run) decodeTargetAt(c *targetColumns, i int) target {
 	var v [columnCount]uint64
 	for col := range columnCount {
 		v[col] = c.cols[col].At(i)
 	}
+
 	host := r.packed.symbols[c.hosts.At(i)]
 	t := target{machine: host.text, host: host.host, targetStatus: targetStatus{
 		State:          saltpeter.TargetState(v[colState]),
@@ -261,10 +273,14 @@ func (r *run) decodeTargetAt(c *targetColumns, i int) target {
 		StoredBytes:    v[colStored],
 		TruncatedBytes: v[colTruncated],
 	}}
+
+	// Each time is stored as an offset from the one before.
 	previous := r.batchBaseTime(t.Batch)
 	t.GrantedMillis = decodeTimeDelta(&previous, v[colGranted])
 	t.StartedMillis = decodeTimeDelta(&previous, v[colStarted])
 	t.EndedMillis = decodeTimeDelta(&previous, v[colEnded])
+
+	// Texts and nonces are numbered from 1, and 0 means none.
 	if v[colText] > 0 {
 		t.Text = string(c.texts[v[colText]-1])
 	}
@@ -296,6 +312,7 @@ func (p *encodedTargets) findMachine(machine unique.Handle[string]) (index uint3
 		// Parse only the hosts column, because a search visits thousands of small runs.
 		col.Read(p.inline, p.count)
 	}
+
 	p.eachColumnChunk(&col, func(first int, hosts []uint64) bool {
 		for i, host := range hosts {
 			if p.symbols[host].text == machine {
@@ -308,23 +325,26 @@ func (p *encodedTargets) findMachine(machine unique.Handle[string]) (index uint3
 	return index, found
 }
 
-// setEncodedTargets replaces the run's targets with their compact encoding p. It also clears each batch's list of
-// targets, which can be derived from p.
+// setEncodedTargets replaces the run's targets with their compact encoding p.
 func (r *run) setEncodedTargets(p *encodedTargets) {
 	r.packed = p
 	r.pages = nil
+
+	// Each batch's list of targets can be derived from p, so drop it.
 	r.Batches = slices.Clone(r.Batches)
 	for i := range r.Batches {
 		r.Batches[i].Targets = nil
 	}
 }
 
-// decodeTargetsInPlace decodes the run's compactly encoded targets, so that they can be modified. The run must not be
-// shared with a view.
+// decodeTargetsInPlace replaces the run's encoded targets with ordinary structs, so that they can be modified. No View
+// may share the run.
 func (r *run) decodeTargetsInPlace() {
 	if r.packed == nil {
 		return
 	}
+
+	// Decode each target, and add it to its batch's list of targets.
 	c := r.packed.columns()
 	targets := make([]target, r.packed.count)
 	r.Batches = slices.Clone(r.Batches)

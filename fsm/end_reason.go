@@ -6,14 +6,18 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// The texts of targets that ended with ReasonRestored and ReasonNotMatched. They must not change, because records from
-// before the Rules5 upgrade are recognized by them.
+// An end reason is a code that says why a run or a target ended, for example because it was too late to start. Programs
+// use the code, while users read a text that is stored next to it.
+
+// These are the texts of targets that ended with ReasonRestored and ReasonNotMatched. They must not change: older
+// targets have no stored end reason, so the reason is inferred from the text.
 const (
 	restoredText   = "restored"
 	notMatchedText = "not matched by the job's targets"
 )
 
-// endReasonShift is the position of the end reason in a target's flags. The reason takes the high byte.
+// endReasonShift is the bit position at which a target's flags hold the reason why the target ended. The reason
+// occupies the high byte.
 const endReasonShift = 8
 
 // setTargetEndReason records why t ended, and replaces any earlier reason.
@@ -27,10 +31,10 @@ func (s *state) setTargetEndReason(t *target, reason saltpeter.EndReason) {
 	t.Flags |= targetFlags(reason) << endReasonShift
 }
 
-// setRunEndReason records why r ends before it has any targets. It stores both the reason code and the text for users.
-// Until the cluster has upgraded to Rules5, it stores only the text.
+// setRunEndReason records why r ends without ever getting targets. It stores a reason code, and a text for users.
 func (s *state) setRunEndReason(r *run, reason saltpeter.EndReason, text string) {
 	r.Text = text
+	// Clusters that haven't activated Rules5 store only the text.
 	if s.rulesActive(CodeRules5) {
 		r.EndReason = reason
 	}
@@ -44,7 +48,8 @@ func (t *target) endReason() saltpeter.EndReason {
 	return t.endReasonBeforeRules5()
 }
 
-// endReasonBeforeRules5 infers the end reason of a target that ended before reasons were recorded.
+// endReasonBeforeRules5 infers why a target ended from its text and state. It is for targets from older versions, which
+// stored no reason.
 func (t *target) endReasonBeforeRules5() saltpeter.EndReason {
 	switch {
 	case t.Text == restoredText:
@@ -53,7 +58,7 @@ func (t *target) endReasonBeforeRules5() saltpeter.EndReason {
 		return saltpeter.ReasonNotMatched
 	case t.State != saltpeter.NotStarted:
 		return 0
-	case t.hasFlag(flagDone):
+	case t.hasFlag(flagDone): // the wrapper itself reported that it did not start the command
 		return saltpeter.ReasonDeclined
 	case strings.HasSuffix(t.Text, "(start_within)"):
 		return saltpeter.ReasonTooLate

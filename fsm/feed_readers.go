@@ -7,6 +7,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// The change feed is the cluster's numbered list of events. A reader delivers those events to one destination, such as
+// a notification channel or a search server. The state stores each reader's position in the feed, so that a new leader
+// continues where the old one stopped. Views share the list of readers, so every change is made to a copy.
+
 // Limits on the change feed readers that the state tracks.
 const (
 	maxFeedReaders     = 256
@@ -14,8 +18,8 @@ const (
 	maxReaderTextBytes = 1 << 10
 )
 
-// MoveReader is the command that records how far a reader has read the change feed. A position before the stored one is
-// ignored, so the command is safe to repeat. If Reader.Next is 0, the reader is removed.
+// MoveReader is the command that records how far a reader has read the change feed. The position never moves backward,
+// so the command is safe to repeat. If Reader.Next is 0, the reader is removed.
 type MoveReader struct {
 	Reader saltpeter.FeedReader `cbor:"1,keyasint"`
 }
@@ -27,15 +31,18 @@ func (c *MoveReader) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
+
 	reader := c.Reader
 	if reader.Name == "" || len(reader.Name) > maxReaderNameBytes {
 		return newRefusal(saltpeter.CodeInvalid, "a reader needs a name of up to %d bytes", maxReaderNameBytes)
 	}
+	// Truncate the reader's error messages.
 	for _, text := range []*string{&reader.Problem, &reader.Refusal} {
 		if len(*text) > maxReaderTextBytes {
 			*text = strings.ToValidUTF8((*text)[:maxReaderTextBytes], "")
 		}
 	}
+
 	i, exists := a.s.findFeedReader(reader.Name)
 	switch {
 	case reader.Next == 0:
@@ -44,16 +51,16 @@ func (c *MoveReader) apply(a *applier) any {
 		return newRefusal(saltpeter.CodeConflict, "the limit of %d event readers is reached", maxFeedReaders)
 	case !exists:
 		a.s.Readers = slices.Insert(slices.Clone(a.s.Readers), i, reader)
-	case a.s.Readers[i].Next <= reader.Next:
+	case a.s.Readers[i].Next <= reader.Next: // never move backward
 		a.s.Readers = slices.Clone(a.s.Readers)
 		a.s.Readers[i] = reader
 	}
 	return Done{}
 }
 
-// findFeedReader returns the index of the named change feed reader in the sorted list, or the index at which it would
-// be inserted.
-func (s *state) findFeedReader(name string) (int, bool) {
+// findFeedReader returns the index of the named reader in the sorted list s.Readers. If there is no such reader, it
+// returns the index at which to insert it.
+func (s *state) findFeedReader(name string) (index int, exists bool) {
 	return slices.BinarySearchFunc(s.Readers, name, func(r saltpeter.FeedReader, name string) int {
 		return strings.Compare(r.Name, name)
 	})
@@ -65,10 +72,10 @@ func (s *state) removeFeedReader(name string) {
 	}
 }
 
-// syncSearchReaders keeps one change feed reader for each search server (Elasticsearch or OpenSearch) in the settings.
-// It adds a reader when a server is configured, and removes the reader when the server is removed. A new reader starts
-// at the next event, so earlier events are not indexed.
+// syncSearchReaders adds and removes change feed readers after the settings have changed. Each configured search server
+// (Elasticsearch or OpenSearch) has one reader.
 func (a *applier) syncSearchReaders(old, current *saltpeter.Settings) {
+	// Clusters that haven't activated Rules1 leave the readers as they are.
 	if !a.s.rulesActive(CodeRules1) {
 		return
 	}
@@ -96,5 +103,5 @@ func (s *state) addFeedReader(name string, millis int64) {
 	}
 }
 
-// Readers returns the change feed readers with their cursors, sorted by name. The caller must not modify the slice.
+// Readers returns the change feed readers with their positions, sorted by name. The caller must not modify the slice.
 func (v *View) Readers() []saltpeter.FeedReader { return v.s.Readers }

@@ -6,8 +6,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// finishRunIfDone finishes r if all of its targets have ended. Otherwise it wakes any batches and queued runs that can
-// now proceed. It must be called after ending targets of r.
+// A run finishes when all of its targets have ended. That decides the run's outcome, and sets off everything that
+// follows from it: retries, alerts, dependent jobs and queued runs. A machine that was assumed lost can still report
+// its result afterwards, and the outcome is then computed again.
+
+// finishRunIfDone finishes r if all of its targets have ended. Call it after ending any of r's targets.
 func (a *applier) finishRunIfDone(r *run) {
 	if r.State != saltpeter.RunRunning {
 		return
@@ -16,6 +19,8 @@ func (a *applier) finishRunIfDone(r *run) {
 		a.finishRun(r, a.decideFinalRunState(r))
 		return
 	}
+
+	// The run continues, but its next batch or a queued run may have been waiting for the targets that ended.
 	a.releaseTargetsPastSplayDelay(r)
 	a.wakeQueuedRuns(r)
 }
@@ -127,9 +132,11 @@ func newRunFinishedEvent(r *run, state saltpeter.RunState) saltpeter.Event {
 	return event
 }
 
+// describeWhyNoMachineRan returns a text for users that explains why r ran its command on no machine.
 func (s *state) describeWhyNoMachineRan(r *run) string {
 	allUnmatched := r.Counts[saltpeter.Unmatched] == r.numTargets()
 	pickedMachines := r.Selected > 0 && s.targetLimit(r, s.definitionByDigest(r.Digest).job) > 0
+
 	switch {
 	case r.numTargets() == 0:
 		return "no machine matched"
@@ -189,8 +196,8 @@ func (a *applier) recomputeOutcome(r *run) {
 // isNewestRun reports whether r is the last run that j has created. j must have at least one run.
 func (j *job) isNewestRun(r *run) bool { return j.Runs[len(j.Runs)-1] == r.Num }
 
-// recordLatestOutcome records r as the job's newest success or newest failure, unless the job has a newer one.
-// Retention deletes those two runs last.
+// recordLatestOutcome records r as the job's newest success or newest failure, unless the job has a newer one. When old
+// history is deleted, those two runs go last.
 func (j *job) recordLatestOutcome(r *run) {
 	// A late result can change r's outcome, so r may have been recorded as the opposite before.
 	if r.State == saltpeter.RunOK {

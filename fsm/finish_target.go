@@ -2,15 +2,22 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
+// A target is one machine's part in a run. It normally ends when the machine reports its result. If the machine falls
+// silent, the leader ends the target with an assumed result instead. The machine may come back later, and its actual
+// result then replaces the assumed one.
+
 // targetResult is a result that is about to be recorded for a target.
 type targetResult struct {
-	state   saltpeter.TargetState
-	code    int // the command's exit code; used only if state is Failed
-	signal  int
-	text    string
-	reason  saltpeter.EndReason
+	state saltpeter.TargetState
+	// code is the command's exit code. It is used only if state is Failed.
+	code   int
+	signal int
+	text   string
+	reason saltpeter.EndReason
+	// assumed is true if the leader inferred the result, because the machine reported none.
 	assumed bool
-	final   bool // the grant holder will send no further updates
+	// final is true if the machine's wrapper will send no further updates.
+	final bool
 }
 
 // notStartedResult returns the result of a target on which the command will not be started.
@@ -18,13 +25,14 @@ func notStartedResult(reason saltpeter.EndReason, text string) targetResult {
 	return targetResult{state: saltpeter.NotStarted, reason: reason, text: text}
 }
 
-// endTarget records the result of target i, if the transition is allowed. It does not finish the run: the caller must
-// call finishRunIfDone after its last call to endTarget.
+// endTarget records the result of target i, unless the target's current state does not allow that result. It does not
+// finish the run: the caller must call finishRunIfDone after its last call to endTarget.
 func (a *applier) endTarget(r *run, i uint32, result targetResult) {
 	from := r.targetAt(i).State
 	if !from.CanBecome(result.state) {
 		return
 	}
+
 	t := a.setTargetState(r, i, result.state)
 	t.EndedMillis = a.env.Millis
 	if result.text != "" { // otherwise keep the wrapper's earlier note
@@ -61,8 +69,8 @@ func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
 	a.propagateLateResultToRetries(r, i, assumedState)
 }
 
-// setTargetState changes the state of target i, and updates the run's counts and resource usage. The caller must have
-// checked that the transition is allowed.
+// setTargetState changes the state of target i, and returns the target. It also updates the run's counts and resource
+// usage. The caller must have checked that the change is allowed.
 func (a *applier) setTargetState(r *run, i uint32, to saltpeter.TargetState) *target {
 	t := r.mutableTarget(i)
 	from := t.State
@@ -71,6 +79,8 @@ func (a *applier) setTargetState(r *run, i uint32, to saltpeter.TargetState) *ta
 	r.Counts[from]--
 	r.Counts[to]++
 	t.State = to
+
+	// A machine that may start the command no longer has to make up for a run that it missed.
 	if to == saltpeter.Granted {
 		a.s.removeCatchUpMachine(r.Job, t.machine.Value())
 	}
@@ -86,9 +96,10 @@ func (a *applier) setExitCodeAndResultFlags(r *run, t *target, result targetResu
 	}
 	t.Signal = uint8(result.signal)
 	a.s.setTargetEndReason(t, result.reason)
+
 	t.Flags &^= flagAssumed
-	// Keep flagKilling, because the grant holder may still reconnect.
 	if result.assumed {
+		// A pending kill (flagKilling) stays, because the machine may still come back with the command running.
 		t.Flags |= flagAssumed
 		r.assumedCount++
 		a.s.updateAssumedResultIndex(r)

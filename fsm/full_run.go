@@ -21,12 +21,12 @@ func (s *state) isFullRunOfJob(r *run) bool {
 	return meetsNumberOfTargets(s.definitionByDigest(r.Digest).job, machineCount)
 }
 
-// isRequestedAsFullRun reports whether r will be a full run of its job, provided that its machines are available.
+// isRequestedAsFullRun reports whether r will do all of its job's work, provided that its machines are available.
 func (s *state) isRequestedAsFullRun(r *run) bool {
 	return s.isFullRunOfJob(r) || meetsNumberOfTargets(s.definitionByDigest(r.Digest).job, len(r.Machines))
 }
 
-// meetsNumberOfTargets reports whether the job sets number_of_targets, and needs no more than this many machines.
-func meetsNumberOfTargets(def *saltpeter.Job, machines int) bool {
-	return def.NumberOfTargets > 0 && machines >= def.NumberOfTargets
+// meetsNumberOfTargets reports whether the job sets number_of_targets, and machineCount is at least that number.
+func meetsNumberOfTargets(def *saltpeter.Job, machineCount int) bool {
+	return def.NumberOfTargets > 0 && machineCount >= def.NumberOfTargets
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// A user or token can be limited to the jobs of certain groups. The state machine enforces this, rather than the API,
-// so that no code path can bypass it. It also means that a job that has just moved is checked against its current
-// group.
+// A user or token can be limited to the jobs of certain groups. Each command lists those groups in Envelope.Groups, and
+// an empty list means all groups. The state machine enforces the limit, rather than the API, for two reasons: no code
+// path can bypass the check, and a job that has just moved is checked against its new group.
 
-// checkGroupAccess rejects the command if its actor may not act on group. subject names the affected object in the
-// error message.
+// checkGroupAccess rejects the command if the requester may not act on group. subject names the affected object in the
+// error message, for example "job backup".
 func (a *applier) checkGroupAccess(subject, group string) *Refusal {
 	if len(a.env.Groups) == 0 || slices.Contains(a.env.Groups, group) {
 		return nil
@@ -44,8 +44,8 @@ func (a *applier) checkWindowAccess(w *saltpeter.Window) *Refusal {
 	return a.checkScopeAccess(w.Scope, w.Name)
 }
 
-// checkScopeAccess rejects a maintenance window or pause if it could affect jobs outside the requester's permitted
-// groups. It is rejected even if no such job exists yet, because one may be added later.
+// checkScopeAccess rejects a scope, such as a machine or a group, if it could include jobs outside the requester's
+// permitted groups. The scope is rejected even if no such job exists yet, because one may be added later.
 func (a *applier) checkScopeAccess(scope saltpeter.Scope, name string) *Refusal {
 	if len(a.env.Groups) == 0 {
 		return nil

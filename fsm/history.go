@@ -8,55 +8,72 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// runHistory holds all runs, in one of two forms. A run that is likely to change is unpacked: an ordinary struct in
-// memory. Later it is packed: compactly encoded in a runBlock. A late result or a kill unpacks it again.
+// The history keeps each run in one of two forms. A run that is likely to change is unpacked: an ordinary struct in
+// memory. Some time after it finishes, a sweep packs it: the run is encoded compactly, and stored on disk in a block
+// with its neighbors (see history_sweep.go). A late result or a kill unpacks the run again.
 //
 // Each node packs at its own pace, so no command result, event or snapshot may depend on whether a run is packed.
 // TestRandomSimulations checks this with replicas that pack immediately, late and never.
+
+// runHistory holds all runs, either in memory (unpacked) or in compact blocks on disk (packed).
 //
 // Reading a packed run returns a copy, so all changes must go through state.mutableRun.
 type runHistory struct {
 	runPackingConfig
-	count      int
-	unpacked   *btree.Map[uint64, *run]
-	blocks     *btree.Map[uint64, *runBlock] // keyed by runBlock.first
-	byID       runIDIndex
-	byEnd      *btree.BTreeG[endTimeIndexKey] // unpacked finished runs and blocks, by end time
-	byLaunch   *btree.Map[int64, uint64]      // launch ID to run number, for unpacked runs only
+	count int
+	// unpacked holds the runs that are in memory, by run number.
+	unpacked *btree.Map[uint64, *run]
+	// blocks holds the blocks of packed runs, by the first run number of their range.
+	blocks *btree.Map[uint64, *runBlock]
+	byID   runIDIndex
+	// byEnd sorts the blocks and the finished in-memory runs by end time.
+	byEnd *btree.BTreeG[endTimeIndexKey]
+	// byLaunch maps the launch IDs of in-memory runs to their run numbers.
+	byLaunch   *btree.Map[int64, uint64]
 	highestNum uint64
 
-	// Only the writer uses the remaining fields.
-	symbols        *stringTable
-	pendingWeight  int    // weight of the runs that finished or were unpacked since the last sweep began
-	pendingInEntry int    // number of runs that finished or were unpacked in the current entry
-	sweepCursor    uint64 // run number at which the sweep continues; 0 if no sweep is in progress
+	// The remaining fields are for packing. Views don't use them.
+
+	// symbols is the table of strings that newly packed runs share.
+	symbols *stringTable
+	// pendingWeight is the memory cost of the runs that finished or were unpacked since the last sweep began.
+	pendingWeight int
+	// pendingInEntry counts the runs that finished or were unpacked in the current log entry.
+	pendingInEntry int
+	// sweepCursor is the run number at which the sweep continues, or 0 if no sweep is in progress.
+	sweepCursor uint64
 }
 
-// runPackingConfig controls when and how finished runs are packed into compact blocks. Only tests use values other than
-// defaultRunPackingConfig.
+// runPackingConfig controls when and how finished runs are moved from memory into blocks on disk. Only tests use values
+// other than defaultRunPackingConfig.
 type runPackingConfig struct {
-	spillFile       *spill.File
-	runsPerBlock    uint64 // range of run numbers that one block covers; at most 128
-	minLargeTargets uint32 // a run with this many targets stores them outside its row
-	sweepThreshold  int    // weight that triggers a sweep; see unpackedRunWeight
-	eager           bool   // also pack the runs that are read most often
+	// spillFile is the temporary file that stores the blocks.
+	spillFile *spill.File
+	// runsPerBlock is how many consecutive run numbers one block covers. It is at most 128.
+	runsPerBlock uint64
+	// minLargeTargets is the number of targets from which a run's targets are stored separately from the run.
+	minLargeTargets uint32
+	// sweepThreshold is the memory cost of finished runs at which packing begins (see unpackedRunWeight).
+	sweepThreshold int
+	// eager makes the history pack all finished runs at once, even those that are read often.
+	eager bool
 }
 
-// unpackedRunWeight is the estimated cost of keeping a run in memory. One run costs as much as this many targets.
+// unpackedRunWeight is the estimated memory cost of a run without its targets. Each target costs 1.
 const unpackedRunWeight = 128
 
-// defaultRunPackingConfig returns the configuration for production. Runs are packed into compact blocks once about 500
-// small runs have finished, or 16 runs with 4,000 machines each.
+// defaultRunPackingConfig returns the configuration for production. With it, runs are moved to disk after about 500
+// small runs have finished, or after 16 runs with 4,000 machines each.
 func defaultRunPackingConfig(file *spill.File) runPackingConfig {
 	return runPackingConfig{spillFile: file, runsPerBlock: 128, minLargeTargets: 16, sweepThreshold: 64 << 10}
 }
 
-// endTimeIndexKey is an index key that sorts finished runs by end time. A key can also stand for a whole block of runs.
-// A block sorts just before its earliest run.
+// endTimeIndexKey sorts finished runs by end time. A key stands either for one run in memory, or for a whole block of
+// runs on disk. A block sorts just before the earliest of its runs.
 type endTimeIndexKey struct {
-	millis   int64
-	num      uint64
-	unpacked bool
+	millis   int64  // the run's end time, or the earliest end time in the block
+	num      uint64 // the run's number, or the first run number of the block's range
+	unpacked bool   // true for a run, false for a block
 }
 
 func (a endTimeIndexKey) less(b endTimeIndexKey) bool {
@@ -115,7 +132,7 @@ func (h *runHistory) findEncodedRun(num uint64) (b *runBlock, i int, ok bool) {
 	return b, i, ok
 }
 
-// Get returns the run with the given number, for reading only.
+// Get returns the run with the given number. The caller must not modify the run.
 func (h *runHistory) Get(num uint64) (*run, bool) {
 	if r, ok := h.unpacked.Get(num); ok {
 		return r, true
@@ -178,22 +195,21 @@ func (h *runHistory) addInMemoryRun(r *run) {
 	}
 }
 
-// indexFinishedRun adds a finished in-memory run to the index that sorts runs by end time. It also adds the run to the
-// backlog of runs that wait to be packed into compact blocks.
+// indexFinishedRun adds the finished run r to the index by end time, and to the backlog of runs to move to disk.
 func (h *runHistory) indexFinishedRun(r *run) {
 	h.byEnd.Set(r.endTimeIndexKey())
 	h.addToPackingBacklog(r)
 }
 
-// addToPackingBacklog adds the memory cost of the finished run r to the backlog of runs that wait to be packed. When
-// the backlog is large enough, the runs are packed into compact blocks.
+// addToPackingBacklog counts the finished run r as waiting to be moved to disk. Runs are moved once their total memory
+// cost is high enough.
 func (h *runHistory) addToPackingBacklog(r *run) {
 	h.pendingWeight += unpackedRunWeight + int(r.numTargets())
 	h.pendingInEntry++
 }
 
-// getMutableRun returns run number num for modification, or nil if it doesn't exist. It copies or decodes the run if
-// necessary. gen is the state's current copy-on-write generation.
+// getMutableRun returns the run with the given number for modification, or nil if it doesn't exist. gen is the state's
+// current copy-on-write generation.
 func (h *runHistory) getMutableRun(num, gen uint64) *run {
 	r, isUnpacked := h.unpacked.Get(num)
 	if isUnpacked && r.gen == gen {
@@ -207,10 +223,12 @@ func (h *runHistory) getMutableRun(num, gen uint64) *run {
 		c.pages = slices.Clone(r.pages)
 		h.unpacked.Set(num, &c)
 		if r.packed != nil {
-			h.addToPackingBacklog(r) // the caller may unpack its targets
+			h.addToPackingBacklog(r) // r's targets are encoded, and the caller may decode them again
 		}
 		return &c
 	}
+
+	// Unpack the run: move it from its block into memory.
 	b, i, ok := h.findEncodedRun(num)
 	if !ok {
 		return nil
@@ -231,7 +249,7 @@ func (h *runHistory) remove(r *run) {
 	case !packed:
 		h.removeInMemoryRun(r)
 	case b.liveRows > 1 && b.liveRows <= len(b.rows)/8:
-		// Rebuild the block, so that a few remaining rows don't keep all of its memory alive.
+		// Only a few runs remain. Rebuild the block from them alone, to free the space of the removed ones.
 		h.replaceBlock(b, h.buildRunBlock(b.first, b.withoutRunAt(i), nil))
 	default:
 		h.replaceBlock(b, b.withoutRunAt(i))

@@ -6,10 +6,16 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// runIDIndex finds runs by ID, using eight bytes per run.
+// A map from run IDs to runs would need too much memory for millions of runs. The index here stores no IDs. It is a
+// hash table in which 14 bits of an ID's hash select a bucket, and the bucket holds one uint64 entry per run:
 //
-// It is a hash table whose bucket is selected by 14 bits of the ID's hash. Each entry holds 16 more bits of the hash,
-// and the low 48 bits of the run number. Buckets are never modified in place.
+//	high 16 bits: more bits of the hash
+//	low 48 bits:  the low bits of the run number
+//
+// Different IDs can match the same entry, so a lookup reads each candidate run and compares its ID.
+
+// runIDIndex is a hash table that finds runs by ID, using eight bytes per run. It maps a bucket number to the bucket's
+// entries. Views share the buckets, so a bucket is never modified in place.
 type runIDIndex struct{ *btree.Map[uint16, []uint64] }
 
 const (

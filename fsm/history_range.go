@@ -58,14 +58,14 @@ func (v *View) HistoryFrom(name string) int64 {
 	return fromMillis
 }
 
-// mayHaveHistoryGap reports whether the history may have a gap between the run numbers first and last. To bound its
-// cost, it gives up after maxLookBackRuns runs and returns true.
+// mayHaveHistoryGap reports whether runs may have been deleted between the run numbers first and last. It
+// also returns true if there are too many runs in between to check.
 func (s *state) mayHaveHistoryGap(first, last uint64) bool {
 	num := first
 	for range maxLookBackRuns {
 		num++
 		if !s.runs.has(num) {
-			num += epochRunNumberGap // the numbers continue there after a restore
+			num += epochRunNumberGap // run numbers jump by this much after a restore, which is not a gap
 		}
 		if num == last {
 			return false
@@ -74,16 +74,17 @@ func (s *state) mayHaveHistoryGap(first, last uint64) bool {
 			return true
 		}
 	}
-	return true
+	return true // give up, to limit the cost
 }
 
-// hasRetentionPriority reports whether r is among the runs that retention deletes last: an active job's newest success
-// and newest failure. Once the cluster has upgraded to Rules3, the run shown as the job's status also qualifies.
+// hasRetentionPriority reports whether r is among the last runs to go when old history is deleted. For each configured
+// job, these are the newest success, the newest failure, and the run that is shown as the job's status.
 func (s *state) hasRetentionPriority(r *run) bool {
 	j, ok := s.jobs.Get(r.Job)
 	if !ok || !j.Active {
 		return false
 	}
+	// Clusters that haven't activated Rules3 give no priority to the status run.
 	isStatusRun := j.StatusRun == r.Num && s.rulesActive(CodeRules3)
 	return j.LastOK == r.Num || j.LastFail == r.Num || isStatusRun
 }
@@ -94,8 +95,8 @@ func (s *state) isSkipHistoryFull(j *job) bool {
 	return len(j.skips)+2 >= s.maxSkipHistoryEntries()
 }
 
-// LastSkips returns the recent entries of the job's history of skipped runs, oldest first. It includes every entry that
-// ended at or after sinceTick, and at least the newest minCount entries.
+// LastSkips returns the end of the job's history of skipped runs, oldest first. It returns all entries that ended at or
+// after the Unix time sinceTick. If there are fewer than minCount of those, it adds older ones.
 func (v *View) LastSkips(name string, sinceTick int64, minCount int) []saltpeter.Skip {
 	j, ok := v.s.jobs.Get(name)
 	if !ok || j.lastSkip.Count == 0 {

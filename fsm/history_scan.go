@@ -7,14 +7,21 @@ import (
 	"github.com/tidwall/btree"
 )
 
+// The history keeps some runs in memory (unpacked), and the others in blocks on disk (packed). A scan merges both kinds
+// into one sequence. Reading packed runs is slow, so most scans take filters that reject them without a read:
+//
+//   - wantsBlock sees the summary of a block, and can reject all of its runs.
+//   - wantsRow sees the state and flags of one run (a row) in a block.
+//
+// The filters only save work. They don't apply to runs in memory, so yield must still check each run.
+
 // anyBlock is the filter that accepts every block of runs.
 func anyBlock(*runBlock) bool { return true }
 
 // anyRow is the filter that accepts every run in a block.
 func anyRow(encodedRunRef) bool { return true }
 
-// Scan calls yield for every run, oldest first. The runs are for reading only, and the history must not change during
-// the scan.
+// Scan calls yield for every run, oldest first. yield must not modify the runs or the history.
 func (h *runHistory) Scan(yield func(*run) bool) {
 	h.scanWithoutDecoding(yield, func(b *runBlock, i int, row *encodedRun) bool { return yield(b.decodeRun(i, row)) })
 }
@@ -47,8 +54,7 @@ func (h *runHistory) scanWithoutDecoding(
 
 // scanBackward calls yield for the runs with numbers up to maxNum, newest first. yield must not modify them.
 //
-// wantsBlock and wantsRow filter only the runs that are stored in compact blocks. In-memory runs are always passed to
-// yield.
+// A run on disk is skipped if wantsBlock or wantsRow rejects it. Runs in memory are never skipped.
 func (h *runHistory) scanBackward(
 	maxNum uint64, wantsBlock func(*runBlock) bool, wantsRow func(encodedRunRef) bool, yield func(*run) bool,
 ) {
@@ -187,8 +193,8 @@ func (h *runHistory) scanListedRunsBackward(
 	}
 }
 
-// eachRunInTickRange calls yield, newest first, for each run in nums whose scheduled time (tick) is between minTick and
-// maxTick, inclusive.
+// eachRunInTickRange calls yield for each listed run whose scheduled time (tick) is between minTick and maxTick,
+// inclusive. nums is a sorted list of run numbers, and the runs are visited newest first.
 func (h *runHistory) eachRunInTickRange(nums []uint64, minTick, maxTick int64, yield func(*run) bool) {
 	// Runs that were not scheduled have the tick 0, which b.ticks leaves out.
 	wantsBlock := func(b *runBlock) bool { return b.ticks.overlaps(minTick, maxTick) || minTick <= 0 }

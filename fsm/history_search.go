@@ -8,6 +8,9 @@ import (
 	"github.com/syscollective/saltpeter/fsm/internal/column"
 )
 
+// Most finished runs are stored on disk in blocks, with each run encoded as a row and its targets encoded as columns.
+// The searches in this file read and decode as little of that as they can.
+
 // FindRuns calls yield for each run that passes the filter, newest first. If the filter names a machine, yield also
 // receives the run's target for that machine.
 func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
@@ -100,12 +103,15 @@ func runNumbersBetween(nums []uint64, minNum, maxNum uint64) []uint64 {
 	return nums[begin:end]
 }
 
-// mayContainMachine reports whether the encoded run may have a target for the given machine. It always returns true for
-// a run with many targets, because those are stored separately.
+// mayContainMachine reports whether the encoded run may have a target for the given machine. The answer is exact for a
+// run with few targets, and always true for a run with many.
 func (row *encodedRun) mayContainMachine(machine unique.Handle[string], symbols []hashedSymbol) bool {
+	// The targets of a large run are stored separately, and are not worth reading here.
 	if len(row.targets) == 0 {
 		return row.targetCount > 0
 	}
+
+	// The encoded targets begin with the column of machine names.
 	var hosts column.Column
 	hosts.Read(row.targets, row.targetCount)
 	for i := range row.targetCount {
@@ -116,8 +122,8 @@ func (row *encodedRun) mayContainMachine(machine unique.Handle[string], symbols 
 	return false
 }
 
-// FindOutcomes finds the targets of run number num whose state is accepted by wantsState, and calls yield with each
-// one's machine name. If only a few targets match, the others are not read.
+// FindOutcomes calls yield with the name of each machine whose state in run number num satisfies wantsState. It is fast
+// if only a few machines match.
 func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) bool, yield func(machine string)) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
@@ -131,6 +137,7 @@ func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) b
 		}
 	}
 
+	// If the targets are encoded, search their column of states instead of decoding them.
 	if r.packed != nil {
 		c := r.packed.columns()
 		c.cols[colState].FindValues(r.packed.count, stateMask, func(i int) {
@@ -162,6 +169,8 @@ func (v *View) Outcomes(num uint64, yield func(target uint32, machine string, st
 		}
 		return
 	}
+
+	// The targets are encoded. Read only the columns of hosts and states, one chunk at a time.
 	c := r.packed.columns()
 	states := make([]uint64, min(r.packed.count, pageSize))
 	r.packed.eachColumnChunk(&c.hosts, func(first int, hosts []uint64) bool {

@@ -1,14 +1,16 @@
 package fsm
 
-// maxSymbols limits the size of the string table that packed runs share. Each job raises the limit by two.
-//
-// When the table is full, a new table is started. The old table is freed once its runs are deleted. This keeps the
-// names of short-lived machines from piling up.
+// To save memory, finished runs are packed: encoded compactly and stored on disk, in blocks of neighboring run numbers.
+// A sweep is one pass over the runs in memory that packs those that are ready. It starts once enough runs have
+// finished. It then advances by a few blocks after each log entry, so that no single entry takes long.
+
+// maxSymbols is the base limit on the size of a string table. The runs on disk share such a table for strings like
+// machine names. When it is full, a new table is started.
 const maxSymbols = 128 << 10
 
-// These constants estimate how much work each step of a sweep takes. They use the same unit as unpackedRunWeight.
+// These constants estimate the relative cost of the steps that move finished runs to disk.
 const (
-	// workToVisitRun is the work of checking whether a run can be packed.
+	// workToVisitRun is the work of checking whether a run can be moved to disk.
 	workToVisitRun = unpackedRunWeight / 8
 	// workToPackRun is the work of writing a run into a block.
 	workToPackRun = unpackedRunWeight
@@ -16,8 +18,8 @@ const (
 	workToMoveTarget = 8
 )
 
-// isFullyFinished reports whether the run is finished and unlikely to change again. A finished run does change if a
-// machine that was declared lost has reconnected and is still running the command.
+// isFullyFinished reports whether the run is finished, and no lost machine has come back with the command still
+// running. Such a run is unlikely to change again.
 func (r *run) isFullyFinished() bool { return r.State.Final() && r.Backs == 0 }
 
 // packSomeFinishedRuns moves some finished runs from memory to disk. It is called after each log entry, and its work is
@@ -40,11 +42,11 @@ func (s *state) packSomeFinishedRuns() {
 	}
 }
 
-// isSweepDue reports whether enough runs have finished to start a new pass that moves them to disk.
+// isSweepDue reports whether enough runs have finished to start moving them to disk.
 func (h *runHistory) isSweepDue() bool {
 	threshold := h.sweepThreshold
 	if !h.eager {
-		// A sweep visits all unpacked runs, including those that stay unpacked. The more there are, the rarer it is.
+		// A sweep visits all runs in memory, even those that must stay there. So if there are many, sweep less often.
 		threshold += h.unpacked.Len() * workToVisitRun
 	}
 	return h.pendingWeight >= threshold
@@ -103,7 +105,7 @@ func (s *state) packNextRunBlock() (work int) {
 	return work + runsInBlock*workToPackRun
 }
 
-// nextRunsToSweep returns the next in-memory runs from h.sweepCursor on. They all belong in the same block.
+// nextRunsToSweep returns the next in-memory runs, starting at h.sweepCursor. All of them belong in one block.
 func (h *runHistory) nextRunsToSweep() (runs []*run) {
 	h.unpacked.Ascend(h.sweepCursor, func(num uint64, r *run) bool {
 		if len(runs) > 0 && h.firstRunNumberOfBlock(num) != h.firstRunNumberOfBlock(runs[0].Num) {
@@ -115,27 +117,27 @@ func (h *runHistory) nextRunsToSweep() (runs []*run) {
 	return runs
 }
 
-// shouldMoveTargetsToDisk reports whether r's targets still need to be written to disk separately, because there are
-// too many to encode with the run.
+// shouldMoveTargetsToDisk reports whether r is a large run whose targets are still in memory. The targets of a large
+// run are written to disk separately from the run.
 func (h *runHistory) shouldMoveTargetsToDisk(r *run) bool {
 	alreadyOnDisk := r.packed != nil && r.packed.spilled != nil
 	return r.numTargets() >= h.minLargeTargets && !alreadyOnDisk
 }
 
-// withTargetsMovedToDisk writes r's targets to the spill file on disk, and returns a copy of r that refers to them
-// there.
+// withTargetsMovedToDisk writes r's targets to disk, and returns a copy of r that reads them from there.
 func (h *runHistory) withTargetsMovedToDisk(r *run) *run {
 	c := *r
 	data := appendEncodedTargets(nil, r, h.symbols)
 	c.setEncodedTargets(&encodedTargets{
 		count: int(r.numTargets()), symbols: h.symbols.list, spilled: h.spillFile.Put(data),
 	})
-	c.gen = 0 // makes the next getMutableRun count its weight again
+	// With an old generation, the next getMutableRun copies the run and adds it to the packing backlog again.
+	c.gen = 0
 	return &c
 }
 
-// packRunsIntoBlock encodes runs into the block that starts at run number firstNum. It returns the new number of runs
-// in that block.
+// packRunsIntoBlock adds runs to the block that starts at run number firstNum, and creates that block if necessary. It
+// returns how many runs the block now holds.
 func (h *runHistory) packRunsIntoBlock(firstNum uint64, runs []*run) int {
 	old, _ := h.blocks.Get(firstNum)
 	b := h.buildRunBlock(firstNum, old, runs)

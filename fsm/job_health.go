@@ -6,7 +6,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// This file derives a job's status and alert from its open failures, which open_failures.go maintains.
+// A job is failing while it has a confirmed failure: a machine that failed in a failed run, and has not succeeded since
+// (see open_failures.go). The job recovers when the last such failure is cleared. This file turns that into the job's
+// status, which is the run that job listings show, and into its alert. It also starts the dependent jobs.
+//
+// A full run is a run that does all of its job's work, unlike a run on a few named machines.
 
 // outcomeChange describes how the outcome of a run has just changed.
 type outcomeChange struct {
@@ -120,7 +124,7 @@ func (s *state) isFailingOrAwaitingRetry(j *job) bool {
 	return j.FailureStreak > 0 || len(s.runsAwaitingRetry(j.Name)) > 0
 }
 
-// hasUnresolvedFullRunFailure reports whether j's newest run on all of its machines has failed, and j has not recovered
+// hasUnresolvedFullRunFailure reports whether j failed the last time that it ran as a whole, and has not recovered
 // since.
 func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
 	// Clusters that haven't activated Rules5 rely on j.FailureStreak, which misses a failure that a manual run has

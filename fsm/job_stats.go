@@ -6,8 +6,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// This file maintains job.LastSuccessMillis and job.LastDurationMillis. They are stored with the job, so that they
-// outlive the runs that retention deletes, and so that reading them needs no search of the history.
+// Each job stores when it last succeeded, and how long its last run took. The values remain after old runs are deleted,
+// and reading them needs no search of the history. They mostly come from full runs: runs that do all of the job's work,
+// unlike runs on a few named machines.
 
 // updateJobStats uses the finished run r to update two values of j: the time of its last success, and the duration of
 // its last run.
@@ -38,9 +39,9 @@ func (a *applier) updateJobStats(j *job, r *run, change outcomeChange) {
 	}
 }
 
-// succeededAsFullRun reports whether r succeeded and covered the whole job (see isFullRunOfJob). It returns false if r
-// skipped a busy machine, because an earlier run may be stuck on that machine.
+// succeededAsFullRun reports whether r succeeded and did all of its job's work.
 func (s *state) succeededAsFullRun(r *run) bool {
+	// r must not have skipped a busy machine (Overlapping), because an earlier run may be stuck on that machine.
 	return r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && r.CumulativeCounts()[saltpeter.Overlapping] == 0
 }
 
@@ -71,8 +72,8 @@ func (r *run) hasEndedCommand() bool {
 	return r.Counts[saltpeter.OK]+r.Counts[saltpeter.Failed]+r.Counts[saltpeter.TimedOut] > 0
 }
 
-// rebuildJobStats computes each job's last success and last duration from its recent runs. It is called when the
-// cluster upgrades to Rules5, which introduces them, and when it restores an older backup.
+// rebuildJobStats computes each job's last success and last duration from its recent runs. It is needed when the state
+// comes from an older version that did not store them, after an upgrade or a restore.
 func (s *state) rebuildJobStats() {
 	for _, name := range slices.All(s.jobs.Keys()) {
 		j := s.mutableJob(name)

@@ -7,8 +7,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Some alerts depend on things that only the leader can observe: that a run is late, and the health of the cluster. The
-// leader proposes what it observes, and the state machine decides whether users are notified.
+// A run is late if it has not finished within its job's finish_within setting, counted from when it was due. The state
+// machine has no clock, so the leader polls LateRuns and proposes MarkLate for those runs. The state machine then
+// checks each run again, and raises a lateness alert. A job has at most one open alert.
 
 // stillRunningAlertText is the text of a lateness alert about a run that is still running or awaits a retry. It is
 // empty, unlike the text of an alert about a run that has finished late.
@@ -43,7 +44,8 @@ func (s *state) scheduledMillis(r *run) int64 {
 	return cmp.Or(r.dueSecond()*1000, r.ClaimedMillis)
 }
 
-// dueSecond returns the Unix time for which r was scheduled or planned, or 0 if it was neither.
+// dueSecond returns the Unix time at which r was due, either by its job's schedule or because a user planned it for
+// that time. It returns 0 for any other run.
 func (r *run) dueSecond() int64 { return cmp.Or(r.Tick, r.PlannedFor) }
 
 // needsLateAlert reports whether r needs a lateness alert at nowMillis, because it has missed its finish_within
@@ -57,8 +59,8 @@ func (s *state) needsLateAlert(r *run, nowMillis int64) bool {
 	return pending && s.latenessMillis(j, r, nowMillis) >= 0 && s.shouldRaiseLateAlert(j, r, nowMillis)
 }
 
-// shouldRaiseLateAlert reports whether j may raise an alert at nowMillis about its late run r. A lateness alert about
-// an earlier run suppresses the new alert, but only for lateAlertIntervalMillis.
+// shouldRaiseLateAlert reports whether j may raise an alert about its late run r at nowMillis. For example, it may not
+// if it recently raised one about an earlier late run.
 func (s *state) shouldRaiseLateAlert(j *job, r *run, nowMillis int64) bool {
 	def := s.definitionByDigest(j.Digest).job
 	return s.shouldRaiseAlert(s.withoutStaleLateAlert(j, r, nowMillis), def, saltpeter.AlertLate, anyTime, nowMillis)
@@ -98,7 +100,7 @@ func (s *state) withoutStaleLateAlert(j *job, r *run, nowMillis int64) *job {
 	return &c
 }
 
-// inSameRetryChain reports whether r and the run otherID are the same run, or attempts of the same original run.
+// inSameRetryChain reports whether r and the run with ID otherID are the same run, or attempts of the same first run.
 func (s *state) inSameRetryChain(r *run, otherID string) bool {
 	if r.ID == otherID {
 		return true
@@ -172,6 +174,8 @@ func (v *View) LateRuns(nowMillis int64, limit int) (runs []uint64) {
 		}
 		return len(runs) < limit
 	}
+
+	// Check the unfinished runs, and then the runs that await a retry.
 	v.s.unfinished.Scan(func(num uint64, _ struct{}) bool { return collect(num) })
 	if len(runs) < limit {
 		v.s.retriesByTime.Scan(func(key timeKey[uint64]) bool { return collect(key.id) })

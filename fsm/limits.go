@@ -8,19 +8,26 @@ import (
 )
 
 // Everything that users and clients can add to the state has a limit, set above what any fleet needs (see
-// docs/limits.md). The history has its own limits; see Retain.
+// docs/limits.md). A request that would exceed a limit is rejected. The history of runs has limits too, but there the
+// oldest runs are deleted instead (see Retain).
+
 const (
-	maxOpenWindows     = 20_000  // active or planned windows and pauses, excluding those from files
-	maxIdempotencyKeys = 500_000 // idempotency keys, which are kept for a day
-	maxActiveRunsLimit = 10_000  // most active runs that one job may have
-	minActiveRunsLimit = 100     // active runs that a job may always have, however large they are
+	// maxOpenWindows limits the maintenance windows and pauses that are active or planned. Those from the configuration
+	// files don't count.
+	maxOpenWindows = 20_000
+	// maxIdempotencyKeys limits the stored idempotency keys of manual runs. Each key is kept for a day.
+	maxIdempotencyKeys = 500_000
+	// maxActiveRunsLimit is the most active runs that one job may have.
+	maxActiveRunsLimit = 10_000
+	// minActiveRunsLimit is the number of active runs that a job may always have, however many machines it runs on.
+	minActiveRunsLimit = 100
 )
 
 // HistoryLimits specifies how much history is kept.
 type HistoryLimits struct {
-	AgeMillis int64 // history_age
-	Runs      int   // history_runs, per job
-	Targets   int   // history_targets
+	AgeMillis int64 // maximum age of a run (the history_age setting)
+	Runs      int   // maximum number of runs per job (the history_runs setting)
+	Targets   int   // maximum number of targets across all runs (the history_targets setting)
 	AllRuns   int   // maximum number of runs across all jobs
 }
 
@@ -52,23 +59,22 @@ func (s *state) updateHistoryLimits() {
 	s.limits.AllRuns = max(minAllRunsLimit, s.limits.Targets/targetsPerRun)
 }
 
-// maxInMemoryTargets returns the limit on the total number of targets in runs that must stay in memory.
-//
-// The limit is the history_targets setting. Since the Rules4 upgrade, it is capped at a million, so that it does not
-// grow with a long history.
+// maxInMemoryTargets returns the limit on the total number of targets in runs that must stay in memory. It is the
+// history_targets setting, but at most a million.
 func (s *state) maxInMemoryTargets() int {
+	// The cap keeps a long history from raising the limit. Clusters that haven't activated Rules4 have no cap.
 	if s.rulesActive(CodeRules4) {
 		return min(s.limits.Targets, 1_000_000)
 	}
 	return s.limits.Targets
 }
 
-// MaxStoredOutput returns how many bytes of output are stored at most for one machine in one run of job. That is 3
-// times the job's output_limit. A correct wrapper never reaches it, because it sends at most 1.5 times output_limit.
+// MaxStoredOutput returns the maximum number of output bytes that are stored for one machine in one run of job. It only
+// guards against faulty wrappers: a correct one sends at most 1.5 times the job's output_limit.
 func MaxStoredOutput(job *saltpeter.Job) uint64 { return 3 * uint64(job.OutputLimit) }
 
-// maxStoredChunks returns the maximum number of output chunks that are stored for one machine in one run of job. A
-// correct wrapper stays below it, because each chunk has at least one byte and truncation adds only a few chunks.
+// maxStoredChunks returns the maximum number of output chunks that are stored for one machine in one run of job. It
+// only guards against faulty wrappers. A correct one sends no empty chunks, and only a few extra when it truncates.
 func maxStoredChunks(job *saltpeter.Job) uint64 { return 2*uint64(job.OutputLimit) + 1000 }
 
 // checkWindowLimit rejects new maintenance windows and pauses if their total number would exceed maxOpenWindows.

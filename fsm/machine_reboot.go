@@ -2,19 +2,20 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
-// If a machine reboots after its wrapper got the grant, the command is certainly no longer running. The leader detects
-// this from the machine's new boot ID and from how long the wrapper has been silent (see package scheduler). The result
-// is then confirmed rather than assumed, so the job can be retried.
+// When a machine falls silent, the leader can only assume a result, because the command may still be running. But if
+// the machine has rebooted since the command started, the command has certainly ended. The leader detects a reboot from
+// the machine's new boot ID and from how long the machine has been silent (see package scheduler). The target then gets
+// a definite failure, so the job can be retried safely.
 
 // rebootExitCode is the exit code that is recorded for a command that a reboot interrupted.
 const rebootExitCode = 137
 
-// EndsRestarted reports whether the leader may use EndTargets to end targets whose machines have rebooted. That is
-// allowed once the cluster has upgraded to Rules3.
+// EndsRestarted reports whether the leader may use EndTargets to end the targets of machines that have rebooted. It is
+// false until all nodes support that.
 func (v *View) EndsRestarted() bool { return v.s.rulesActive(CodeRules3) }
 
-// Doubtful calls yield, oldest first, for each run with a result that was only assumed, because the machine never
-// reported it. It visits only runs that ended after the given time, in Unix milliseconds.
+// Doubtful calls yield for each finished run in which a machine never reported its result, so that the leader had to
+// assume one. It visits the runs that ended later than after, in Unix milliseconds, oldest first.
 func (v *View) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
 	v.s.assumedRuns.Ascend(timeKey[uint64]{millis: after + 1}, func(key timeKey[uint64]) bool {
 		r, ok := v.Run(key.id)
@@ -25,8 +26,8 @@ func (v *View) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
 	})
 }
 
-// updateAssumedResultIndex updates r's entry in the assumedRuns index. A run belongs there if it is finished, but one
-// of its results is only assumed because the machine never reported it.
+// updateAssumedResultIndex adds r to the index s.assumedRuns, or removes it. The index lists the finished runs in which
+// a machine never reported its result.
 func (s *state) updateAssumedResultIndex(r *run) {
 	if r.State.Final() && r.assumedCount > 0 {
 		s.assumedRuns.Set(r.endTimeKey())
@@ -69,6 +70,8 @@ func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
 		result.state = saltpeter.Killed
 	}
 	t.Flags |= flagRebooted
+
+	// The machine had permission to start but never reported the start. Treat the command as started.
 	if t.State == saltpeter.Granted {
 		t = a.setTargetState(r, i, saltpeter.Started)
 		t.StartedMillis = t.GrantedMillis

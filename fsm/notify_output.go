@@ -6,25 +6,33 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// The output of each successful target is announced by exactly one event (see saltpeter.EventOutput). A retry is a run
-// of its own, with its own event. The events don't list machines: a successful target never changes again, so a reader
-// of the change feed finds the same targets whenever it reads the event.
+// A job can send the output of its successful machines to notification channels (notify_output). The state machine only
+// emits an output event, and a reader of the change feed then fetches and sends the output.
+//
+// Exactly one event covers each successful machine: the event of its run, or an event of its own if its result arrives
+// late. A retry is a separate run, with its own event. A run's event need not list the machines. A success never
+// changes again, so the reader finds the same machines whenever it reads the event.
 
-// These limit the output events in the list of recent notifications, so that a frequent job does not push the alerts
-// out of that list. Events that wait for delivery have the higher limit, so that users can still see them.
 const (
-	maxRecentOutputEvents  = 20
+	// maxRecentOutputEvents limits the output events in the list of recent notifications. Without it, a frequent job
+	// would push the alerts out of that list.
+	maxRecentOutputEvents = 20
+	// maxPendingOutputEvents is the higher limit for output events that have yet to be delivered. It lets users still
+	// see those events in the list of recent notifications.
 	maxPendingOutputEvents = 80
 )
 
-// emitRunOutputEvent emits the event that sends the output of r's successful machines to the job's output channels. It
-// is called when r finishes, even if r failed. Late results get their own events.
+// emitRunOutputEvent emits an event that asks the job's channels to deliver the output of r's successful machines. It
+// is called when r finishes, even if r failed.
 func (a *applier) emitRunOutputEvent(r *run) {
 	// Emit nothing during a restore or recovery: the run may already have finished in the state that was lost.
 	channels := a.s.outputChannels(r)
 	if len(channels) == 0 || a.changingEpoch {
 		return
 	}
+
+	// The event counts the successful machines, and refers to the first one. A late result (flagReplaced) already has
+	// an event of its own.
 	e := saltpeter.Event{Channels: channels}
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
@@ -41,9 +49,8 @@ func (a *applier) emitRunOutputEvent(r *run) {
 	}
 }
 
-// emitLateOutputEvent emits the event that sends the output of target i to the job's output channels, if the target
-// succeeded. It is called when the target's actual result arrives late, and replaces the result that the leader had
-// assumed.
+// emitLateOutputEvent emits an event that asks the job's channels to deliver the output of target i, if the target
+// succeeded. It is called when the result of a lost machine arrives after all.
 func (a *applier) emitLateOutputEvent(r *run, i uint32) {
 	t := r.targetAt(i)
 	channels := a.s.outputChannels(r)
@@ -67,9 +74,11 @@ func (t *target) succeededWithOutput() bool {
 // outputChannels returns the notification channels that receive the output of r. They come from the job's current
 // definition. If the job was removed, they come from the definition that r started with.
 func (s *state) outputChannels(r *run) []string {
+	// Clusters that haven't activated Rules5 send no output.
 	if !s.rulesActive(CodeRules5) {
 		return nil
 	}
+
 	digest := r.Digest
 	if j, ok := s.jobs.Get(r.Job); ok && j.Active {
 		digest = j.Digest
@@ -93,6 +102,7 @@ func (a *applier) emitOutputEvent(r *run, e saltpeter.Event) {
 	for _, channel := range e.Channels {
 		a.s.addFeedReader(saltpeter.OutputReaderOfChannel(channel), a.env.Millis)
 	}
+
 	e.Type = saltpeter.EventOutput
 	e.Job = r.Job
 	e.Group = r.Group
@@ -124,7 +134,7 @@ func (s *state) trimRecentOutputEvents() {
 	s.AlertEvents = kept
 }
 
-// isOutputPending reports whether a channel has yet to receive the output event e.
+// isOutputPending reports whether any of the channels of the output event e has yet to receive it.
 func (s *state) isOutputPending(e *saltpeter.Event) bool {
 	return slices.ContainsFunc(e.Channels, func(channel string) bool {
 		i, found := s.findFeedReader(saltpeter.OutputReaderOfChannel(channel))

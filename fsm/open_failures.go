@@ -11,8 +11,7 @@ import (
 // run may cover only some machines. If a job fails on web-1 and web-2, and a rerun succeeds on web-1, the job is still
 // failing on web-2.
 //
-// So, since Rules3, the state keeps one openFailure for each job and machine that has failed. It goes through these
-// steps:
+// So the state keeps one openFailure for each job and machine that has failed. It goes through these steps:
 //
 //   - It is opened as soon as the target fails (updateFailuresFromTarget). At this point it does not count yet, because
 //     the run is unfinished and the job may tolerate the failure.
@@ -23,8 +22,6 @@ import (
 //   - It is cleared when the same run or a newer one succeeds on that machine (clearMachineFailure), or succeeds for
 //     the whole job (clearFailuresAfterFullRun). The success of an older run never clears a newer failure.
 //   - With number_of_targets, it is also cleared when a retry has used another machine (clearReplacedMachineFailures).
-//
-// A job that could not be started at all has an open failure with an empty machine name.
 //
 // A job is failing while it has a confirmed open failure, and recovers when the last one is cleared. The open failures
 // determine when alerts are raised and ended, which machines are retried, whether heartbeat_url is called, and when
@@ -38,12 +35,11 @@ type openFailure struct {
 	_       struct{} `cbor:",toarray"`
 	Job     string   `cbor:"-"`
 	Machine string
-	// LastRun is the newest run that failed on this machine, or that took over responsibility for the failure (see
-	// reassignFailuresToRetry and reassignFailuresToNewerRuns). That run may be unfinished, or the job may tolerate the
-	// failure.
+	// LastRun is the number of the run that is responsible for the failure. That is the newest run that failed on this
+	// machine, until a retry or a newer run takes over. The run may be unfinished, or the job may tolerate the failure.
 	LastRun uint64
-	// ConfirmedRun is the newest finished run whose failure counts against the job, or the retry that took it over. If
-	// it is 0, the failure does not count.
+	// ConfirmedRun is the number of the newest finished run whose failure here counts against the job's health. A retry
+	// of that run takes its place. ConfirmedRun is 0 if the failure does not count.
 	ConfirmedRun uint64
 }
 
@@ -73,8 +69,8 @@ func (s *state) eachOpenFailure(job string, yield func(openFailure) bool) {
 	})
 }
 
-// hasConfirmedFailure reports whether the job has an unresolved failure that counts against its health. If runNum is
-// not 0, only that run's failures are considered.
+// hasConfirmedFailure reports whether the job has an unresolved failure that counts against its health. The failure
+// must come from run number runNum, unless runNum is anyRun.
 func (s *state) hasConfirmedFailure(job string, runNum uint64) (found bool) {
 	s.eachOpenFailure(job, func(failure openFailure) bool {
 		isConfirmed := failure.ConfirmedRun != 0
@@ -98,6 +94,7 @@ func (t *target) isFailure() bool {
 // It is called as soon as t has a result, even if r is unfinished. That way, another run that succeeds on the machine
 // in the meantime can clear the failure.
 func (s *state) updateFailuresFromTarget(r *run, t *target) {
+	// Clusters that haven't activated Rules3 don't track failures.
 	if !s.rulesActive(CodeRules3) {
 		return
 	}
@@ -124,6 +121,7 @@ func (s *state) clearMachineFailure(job, machine string, okRun uint64) {
 	case failure.LastRun <= okRun:
 		s.openFailures.Delete(failure)
 	case failure.ConfirmedRun <= okRun:
+		// A later run is responsible for the machine, so the failure stays open. But it no longer counts.
 		failure.ConfirmedRun = 0
 		s.openFailures.Set(failure)
 	}
@@ -209,8 +207,8 @@ func (s *state) clearFailuresAfterFullRun(r *run) {
 	}
 }
 
-// countFailuresAgainstHealth makes r's per-machine failures count against the job's health, if r as a whole failed.
-// Unreachable machines are exempt if the job tolerates them.
+// countFailuresAgainstHealth makes the failures on r's machines count against the job's health, if r as a whole failed.
+// It leaves out unreachable machines that the job tolerates.
 func (s *state) countFailuresAgainstHealth(r *run) {
 	if !runFailed(r) {
 		return
@@ -233,6 +231,7 @@ func (s *state) countFailuresAgainstHealth(r *run) {
 // reassignFailuresToRetry makes the retry responsible for the unresolved per-machine failures of failedRun.
 func (s *state) reassignFailuresToRetry(failedRun, retry *run) {
 	for _, failure := range s.openFailuresOf(failedRun.Job) {
+		// Clusters that haven't activated Rules5 leave a failure unchanged once a newer run is responsible for it.
 		if failure.LastRun != failedRun.Num && !s.rulesActive(CodeRules5) {
 			continue
 		}
@@ -251,9 +250,11 @@ func (s *state) reassignFailuresToRetry(failedRun, retry *run) {
 // For example, r failed on web-1, and a newer run is now in progress on web-1. The retry then skips web-1. The newer
 // run either succeeds and clears the failure, or gets a retry of its own.
 func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
+	// Clusters that haven't activated Rules5 don't hand failures over.
 	if !s.rulesActive(CodeRules5) || def.AllowOverlap {
 		return
 	}
+
 	busy := s.busyMachines(r.Job)
 	for _, failure := range s.openFailuresOf(r.Job) {
 		busyRunID := busy[unique.Make(failure.Machine)]
@@ -266,11 +267,10 @@ func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
 }
 
 // stateForSkippedTarget returns the state to record for a machine that r must skip. Normally that is skipState, which
-// does not count as a failure.
-//
-// A retry must not clear a failure merely by skipping the failed machine or its substitute. Since the Rules5 upgrade,
-// these machines get NotStarted, which counts as a failure.
+// does not count as a failure. If r is a retry that needs the machine, it is NotStarted, which does count.
 func (s *state) stateForSkippedTarget(r *run, machine string, skipState saltpeter.TargetState) saltpeter.TargetState {
+	// A retry must not clear a failure merely by skipping the failed machine, or a machine that was to replace it.
+	// Clusters that haven't activated Rules5 allow that.
 	if s.rulesActive(CodeRules5) && (r.replacesFailedMachines() || s.retriesFailureOn(r, machine)) {
 		return saltpeter.NotStarted
 	}
@@ -298,9 +298,10 @@ func (s *state) ownsUnresolvedFailure(r *run, t *target) bool {
 }
 
 // effectiveTargetState returns the state of target t in the finished run r, taking later runs into account. If t failed
-// and another run has fixed the failure, the result is OK. Before the Rules3 upgrade, the result is always t.State.
+// and another run has fixed the failure, the result is OK.
 func (s *state) effectiveTargetState(r *run, t *target) saltpeter.TargetState {
 	_, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
+	// Clusters that haven't activated Rules3 don't track failures, so they can't tell that one was fixed.
 	if s.rulesActive(CodeRules3) && t.isFailure() && !isOpen {
 		return saltpeter.OK
 	}
@@ -327,7 +328,7 @@ func (s *state) newestFailedRun(job string) (newest uint64) {
 	return newest
 }
 
-// deleteOpenFailures deletes all unresolved per-machine failures of a job that is being deleted.
+// deleteOpenFailures deletes all unresolved failures of a job that is being deleted.
 func (s *state) deleteOpenFailures(job string) {
 	for _, failure := range s.openFailuresOf(job) {
 		s.openFailures.Delete(failure)
@@ -337,7 +338,8 @@ func (s *state) deleteOpenFailures(job string) {
 // recordMissedStart records a failure for a job that was due but could not be started. Only a run created after this
 // call can clear the failure.
 func (s *state) recordMissedStart(job string) {
-	// A run only clears failures up to its own number, so use up a new number.
+	// A run only clears failures up to its own run number. Reserve a new number, which is above that of every existing
+	// run.
 	s.LastRun++
 	s.openFailures.Set(openFailure{Job: job, Machine: noMachine, LastRun: s.LastRun, ConfirmedRun: s.LastRun})
 }

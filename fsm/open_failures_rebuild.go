@@ -7,6 +7,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// The state tracks the machines on which each job has failed and not succeeded since (see open_failures.go). That
+// tracking began with Rules3. When a cluster activates those rules, it has runs but no recorded failures, so this file
+// derives the failures from the runs.
+
 // rebuildOpenFailures computes each job's unresolved failures by replaying the job's recent runs.
 func (s *state) rebuildOpenFailures() {
 	s.openFailures = newOpenFailures()
@@ -50,12 +54,9 @@ func (s *state) rebuildFailuresOfJob(j *job) {
 	}
 }
 
-// firstRunForFailureRebuild returns the run number at which to start replaying j's history, to rebuild its unresolved
-// failures. It picks the older of these two runs:
-//
-//   - the first attempt of the job's latest success or final failure
-//   - the job's oldest active run
+// firstRunForFailureRebuild returns the number of the oldest run that must be replayed to find j's unresolved failures.
 func (s *state) firstRunForFailureRebuild(j *job) (from uint64) {
+	// Find the job's latest success or final failure, and start at its first attempt.
 	for _, num := range slices.Backward(j.Runs) {
 		r, ok := s.runs.Get(num)
 		if !ok || !r.State.Final() || r.TriedAgain() {
@@ -70,6 +71,8 @@ func (s *state) firstRunForFailureRebuild(j *job) (from uint64) {
 		}
 		break
 	}
+
+	// Start earlier if the job has an older run that is still active. The first entry is its oldest active run.
 	s.activeRuns.Ascend(jobRunKey{job: j.Name}, func(key jobRunKey) bool {
 		if key.job == j.Name {
 			from = min(from, key.num)
@@ -79,14 +82,15 @@ func (s *state) firstRunForFailureRebuild(j *job) (from uint64) {
 	return from
 }
 
-// rebuildFailuresFromRun updates the job's unresolved per-machine failures from the results of r. The Rules3 upgrade
-// introduces failure tracking, and uses this function to process the runs that already exist.
+// rebuildFailuresFromRun updates the job's unresolved failures as if r had just run.
 func (s *state) rebuildFailuresFromRun(r *run) {
+	// A retry first takes over the failures of the previous attempt.
 	if r.Attempt != nil && r.Attempt.Number > 0 {
 		if previous := s.runs.findByID(r.Parent); previous != nil {
 			s.reassignFailuresToRetry(previous, r)
 		}
 	}
+
 	for i := range r.numTargets() {
 		s.updateFailuresFromTarget(r, r.targetAt(i))
 	}

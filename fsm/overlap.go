@@ -7,7 +7,12 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// overlapBlocker identifies the active run that keeps its job from starting again. runID is empty if there is none.
+// Unless a job allows overlap, it must not run twice on a machine at the same time. This file decides whether the job's
+// active runs block a new start. A run on all machines usually blocks the whole job. A run on a few named machines,
+// such as a retry, only makes those machines busy: the new run starts, and skips them.
+
+// overlapBlocker identifies the active run that keeps its job from starting again. The zero value means that no run
+// does.
 type overlapBlocker struct {
 	runID   string
 	machine string // a machine on which that run is busy, if known
@@ -73,8 +78,8 @@ func (s *state) findOverlapBlocker(
 	return firstBlocker
 }
 
-// silentLaunchMillis is how long a machine may take to respond to a launch. If it stays silent for longer, the job's
-// next run may start on the other machines.
+// silentLaunchMillis is how long a machine may take to respond to a launch. After that time, the silent machine no
+// longer keeps the job's next run from starting on the other machines.
 const silentLaunchMillis = 5000
 
 // blocksNewRunsOfJob reports whether the active run r keeps its job from starting on any machine. If it doesn't, a new
@@ -157,10 +162,11 @@ func (s *state) overlapScopeOfRequest(def *saltpeter.Job, req *saltpeter.StartRe
 	return req.Machines
 }
 
-// newOverlapSkip returns the record of a run that is skipped because the run in blocker is still active. The caller
-// must fill in the scheduled times.
+// newOverlapSkip returns the record of a start that is skipped because an earlier run is still active. The caller must
+// fill in the scheduled times.
 func (s *state) newOverlapSkip(blocker overlapBlocker) saltpeter.Skip {
 	skip := saltpeter.Skip{Reason: saltpeter.SkipOverlap, Detail: blocker.String()}
+	// Clusters that haven't activated Rules5 name the blocking run only in the text.
 	if s.rulesActive(CodeRules5) {
 		skip.BlockingRun = blocker.runID
 	}

@@ -6,24 +6,28 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// PackOutput is the command that compacts the output of finished runs. It replaces a run's per-machine output with a
-// single pack (see outlog.Store.BuildPack).
+// While a run is active, each machine's output is stored separately. After the run has finished, the leader compacts
+// the output of all machines into one smaller piece, called a pack (see outlog.Store.BuildPack).
 //
-// The command carries the finished pack, because some nodes may lack the output needed to build it. A run is packed
-// only once. Late output from a lost machine is stored separately.
+// The leader finds such runs with RunsToPack, builds each pack with BuildOutputPackParts, and sends it to all nodes in
+// PackOutput commands. The nodes can't build the pack themselves, because some may lack part of the output. A run is
+// packed only once, so late output from a lost machine is stored separately.
+
+// PackOutput is the command that compacts the output of finished runs. It replaces the separate output of a run's
+// machines with a single pack, which the command carries in parts.
 type PackOutput struct {
 	Parts []OutputPackPart `cbor:"1,keyasint" since:"40,packed output"`
 }
 
-// OutputPackPart is one piece of a run's compacted output (a pack). The pieces must arrive in order. The first piece of
-// a new pack discards any pack that is still incomplete.
+// OutputPackPart is one part of a run's compacted output (a pack). The parts must arrive in order. The first part of a
+// new pack discards any pack that is still incomplete.
 type OutputPackPart struct {
 	Run uint64 `cbor:"1,keyasint"`
-	// Key is the run's output key, and Takes its output size, at the time when the pack was made. The part is ignored
-	// if either has changed since.
-	Key   uint64 `cbor:"2,keyasint,omitempty"`
+	// Key is the run's output key when the pack was built. The part is ignored if the key has changed since.
+	Key uint64 `cbor:"2,keyasint,omitempty"`
+	// Takes is the size of the run's output when the pack was built. The part is ignored if the size has changed since.
 	Takes uint64 `cbor:"3,keyasint"`
-	Part  int    `cbor:"4,keyasint,omitempty"` // zero-based
+	Part  int    `cbor:"4,keyasint,omitempty"` // index of this part, from 0
 	Last  bool   `cbor:"5,keyasint,omitempty"`
 	Data  []byte `cbor:"6,keyasint"`
 }
@@ -31,7 +35,7 @@ type OutputPackPart struct {
 // partialOutputPack tracks the upload of a run's compacted output (a pack) until its last part arrives.
 type partialOutputPack struct {
 	Key        uint64 `cbor:"1,keyasint"` // output key under which the parts are stored
-	OutputSize uint64 `cbor:"2,keyasint"` // copied from OutputPackPart.Takes
+	OutputSize uint64 `cbor:"2,keyasint"` // size of the run's output before it was compacted
 	NextPart   int    `cbor:"3,keyasint"`
 	Bytes      uint64 `cbor:"4,keyasint"` // space that the stored parts occupy
 }
@@ -93,7 +97,7 @@ func (a *applier) storeOutputPackPart(part *OutputPackPart) {
 	}
 }
 
-// discardPartialOutputPack deletes the stored parts of an unfinished pack.
+// discardPartialOutputPack abandons an unfinished upload of compacted output, and deletes the parts stored so far.
 func (a *applier) discardPartialOutputPack() {
 	if draft := a.s.PackDraft; draft.NextPart > 0 {
 		a.effects.dropKey(outlog.PackKey(draft.Key))
@@ -101,17 +105,16 @@ func (a *applier) discardPartialOutputPack() {
 	a.s.PackDraft = partialOutputPack{}
 }
 
-// setPackedOutputSize records the sizes of r's output after it was compacted into a pack, and updates the output
-// totals.
-func (s *state) setPackedOutputSize(r *run, packedBytes, overhead uint64) {
+// setPackedOutputSize records that packedBytes of r's output were compacted into a pack of packSize bytes. It also
+// updates the total output sizes.
+func (s *state) setPackedOutputSize(r *run, packedBytes, packSize uint64) {
 	oldSize := r.outputSize()
 	r.PackedBytes = packedBytes
-	r.OutputOverhead = overhead
+	r.OutputOverhead = packSize
 	s.updateOutputTotals(r, oldSize)
 }
 
-// hasOutputToPack reports whether r has per-machine output that can be merged into one pack after the run has fully
-// finished.
+// hasOutputToPack reports whether r has several machines, and stored output that has not been compacted yet.
 func (r *run) hasOutputToPack() bool {
 	return r.numTargets() > 1 && r.storedBytes > 0 && r.PackedBytes == 0 && !r.OutputDropped
 }
@@ -144,11 +147,11 @@ func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, n
 // NextRunNumber returns the lowest number that a future run can get.
 func (v *View) NextRunNumber() uint64 { return v.s.LastRun + 1 }
 
-// BuildOutputPackParts compacts a run's output into a pack, and returns the pack's parts for a PackOutput command.
-// Errors come from outlog.Store.Frames.
+// BuildOutputPackParts compacts the output of run number num, and returns the result in parts for PackOutput commands.
+// It returns no parts if compacting would save nothing. If the run is still active, wait is true, and the caller should
+// try again later.
 //
-// It returns no parts if packing would save nothing. If the run is still active, it returns no parts and sets wait to
-// true.
+// For the possible errors, see outlog.Store.Frames.
 func (st *Store) BuildOutputPackParts(num uint64) (parts []OutputPackPart, wait bool, err error) {
 	// Read the run before its output, so that any output that arrives in between invalidates the parts.
 	r, ok := st.View().s.runs.Get(num)
@@ -156,7 +159,7 @@ func (st *Store) BuildOutputPackParts(num uint64) (parts []OutputPackPart, wait 
 	case !ok:
 		return nil, false, nil
 	case !r.isFullyFinished():
-		return nil, true, nil // the caller should try again later
+		return nil, true, nil // wait for the run
 	case !r.hasOutputToPack():
 		return nil, false, nil
 	}

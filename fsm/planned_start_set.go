@@ -8,12 +8,19 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// plannedStartSet holds the planned starts and their indexes.
+// A planned start is a manual start that was requested for a later time. It is pending until it is due. If it becomes a
+// run, it is removed. If it is skipped or canceled instead, it has ended, and is kept for a day so that users can see
+// what happened.
+
+// plannedStartSet holds the manual starts that were requested for a later time.
 type plannedStartSet struct {
-	byID     *btree.Map[string, *plannedStart]
-	pending  *btree.BTreeG[timeKey[string]] // by due time
-	ended    *btree.BTreeG[timeKey[string]] // by end time
-	machines int                            // number of machines that the requests name
+	byID *btree.Map[string, *plannedStart]
+	// pending holds the IDs of the starts that have yet to happen, sorted by due time.
+	pending *btree.BTreeG[timeKey[string]]
+	// ended holds the IDs of the starts that were skipped or canceled, sorted by end time.
+	ended *btree.BTreeG[timeKey[string]]
+	// machines is the total number of machine names in all requests.
+	machines int
 }
 
 func newPlannedStartSet() plannedStartSet {
@@ -60,6 +67,7 @@ func (set *plannedStartSet) allPending() (list []*plannedStart) {
 
 // pendingOfJob returns the job's pending starts, earliest first.
 func (set *plannedStartSet) pendingOfJob(job string) (list []*plannedStart) {
+	// A start's ID begins with this prefix. So may the IDs of other jobs, such as "backup_db" for the job "backup".
 	prefix := job + "_"
 	set.byID.Ascend(prefix, func(id string, p *plannedStart) bool {
 		if p.Request.Job == job && p.isPending() {
@@ -71,7 +79,7 @@ func (set *plannedStartSet) pendingOfJob(job string) (list []*plannedStart) {
 	return list
 }
 
-// pruneEnded deletes the starts that ended more than a day before millis.
+// pruneEnded deletes the starts that were skipped or canceled more than a day before millis.
 func (set *plannedStartSet) pruneEnded(millis int64) {
 	for range maxDropsPerRound {
 		oldest, ok := set.ended.Min()

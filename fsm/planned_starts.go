@@ -10,23 +10,26 @@ import (
 )
 
 // A manual start can be requested for a later time (saltpeter.StartRequest.At). The state keeps the request and
-// reserves a run ID for it, and the leader proposes StartPlanned when it is due. The run is created only then. An
-// earlier run would block the job's scheduled starts, and its low number would make it older than the runs before it.
+// reserves a run ID for it. When this planned start is due, the leader proposes StartPlanned.
+//
+// The run is created only then. If it were created at once, it would block the job's scheduled starts while it waits.
+// It would also get a lower run number than the runs that start before it, and so count as older.
 
 const (
 	maxPlannedStartsPerJob = 100
-	// maxPlannedStarts limits the planned starts of all jobs, including those that are kept after they ended.
+	// maxPlannedStarts limits the planned starts of all jobs together. Skipped and canceled starts count too, for the
+	// day that they are kept.
 	maxPlannedStarts    = 10_000
 	maxPlanAheadSeconds = 366 * 24 * 3600
-	// onTimeMillis is the minimum grace period for a late planned start. It applies if the job's misfire_grace is
-	// shorter.
+	// onTimeMillis is how late a planned start may be and still run, even if the job's misfire_grace is shorter.
 	onTimeMillis = 2000
 )
 
-// plannedStart is a saltpeter.PlannedStart with its internal fields. It is never modified in place.
+// plannedStart is a manual start that was requested for a later time. It adds internal fields to
+// saltpeter.PlannedStart. It is never modified in place.
 type plannedStart struct {
 	saltpeter.PlannedStart
-	// AllowedGroups is the Envelope.Groups of the request.
+	// AllowedGroups lists the groups in which the requester may start jobs. An empty list means all groups.
 	AllowedGroups []string `cbor:"20,keyasint,omitempty"`
 	// Notify lists the job's channels at the time of the request. They are used if the job is removed.
 	Notify []string `cbor:"21,keyasint,omitempty"`
@@ -115,7 +118,10 @@ func (c *StartPlanned) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
+
+	// Repair maintenance windows that were canceled while a clock was ahead. They could otherwise block these starts.
 	a.s.clampFutureWindowCancellations(a.env.Tick() * 1000)
+
 	for _, id := range c.IDs {
 		p, ok := a.s.planned.byID.Get(id)
 		if !ok || !p.isPending() || p.dueMillis() > a.env.Millis {
@@ -131,13 +137,14 @@ func (c *StartPlanned) apply(a *applier) any {
 	return Done{}
 }
 
-// checkPlannedStartCanRun checks whether the planned start p of job j, which is now due, can run. If it can't, the
-// returned Skip says why. If it can, the Skip's Reason is 0. As with any manual start, pausing the job does not prevent
-// it.
+// checkPlannedStartCanRun checks whether the planned start p, which is now due, can run. It returns a Skip with the
+// reason why not, or the zero Skip if p can run.
 func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) saltpeter.Skip {
 	jobChanged := func(format string, args ...any) saltpeter.Skip {
 		return saltpeter.Skip{Reason: saltpeter.SkipChanged, Detail: fmt.Sprintf(format, args...)}
 	}
+
+	// The job may have changed since the start was planned.
 	if !j.Active {
 		return jobChanged("%s", jobRemovedText.current)
 	}
@@ -174,7 +181,7 @@ func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) saltpeter.Ski
 	return a.checkShadowModeAndOverlap(j, def, a.s.overlapScopeOfRequest(def, &p.Request), noIgnoredRun)
 }
 
-// runPlannedStart replaces p with a run that has the same ID.
+// runPlannedStart replaces the planned start p with a run that has the same ID.
 func (a *applier) runPlannedStart(j *job, p *plannedStart) {
 	r := a.newManualRun(j, a.s.definitionByDigest(j.Digest).job, &p.Request, saltpeter.CauseManual)
 	r.ID = p.ID
@@ -182,6 +189,7 @@ func (a *applier) runPlannedStart(j *job, p *plannedStart) {
 	r.Origin = p.Origin
 	r.PlannedFor = p.Request.At
 	r.PlannedMillis = p.PlannedMillis
+
 	a.s.planned.remove(p.ID)
 	a.s.resetIdempotencyKeyExpiry(p, a.env.Millis)
 	a.registerNewRun(j, r)
@@ -210,8 +218,8 @@ func (s *state) resetIdempotencyKeyExpiry(p *plannedStart, millis int64) {
 	s.addIdempotencyRecord(record)
 }
 
-// PlannedStart returns the planned start with the given ID. It also finds one that was skipped or canceled within the
-// last day, but not one that has become a run.
+// PlannedStart returns the planned start with the given ID. A start that was skipped or canceled can still be found for
+// a day. A start that has become a run can't be found.
 func (v *View) PlannedStart(id string) (saltpeter.PlannedStart, bool) {
 	p, ok := v.s.planned.byID.Get(id)
 	if !ok {
@@ -220,7 +228,8 @@ func (v *View) PlannedStart(id string) (saltpeter.PlannedStart, bool) {
 	return p.PlannedStart, true
 }
 
-// PlannedStarts returns the job's pending starts, earliest first. An empty job means all jobs, including removed ones.
+// PlannedStarts returns the job's pending starts, earliest first. If job is "", it returns those of all jobs, including
+// jobs that were removed.
 func (v *View) PlannedStarts(job string) []saltpeter.PlannedStart {
 	var pending []*plannedStart
 	if job == "" {

@@ -8,7 +8,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// CancelPlannedStart is the command that cancels a planned start. Canceling it again changes nothing.
+// A planned start is a manual start that was requested for a later time (see planned_starts.go). This file handles the
+// starts that are dropped, which means that they end without a run: they are canceled, or skipped when due. Nobody is
+// watching at that time, so the job's channels are notified, unless a user canceled the start.
+
+// CancelPlannedStart is the command that cancels a planned start. It does nothing if the start is already canceled.
 type CancelPlannedStart struct {
 	ID string `cbor:"1,keyasint" since:"42,spctl start --at"`
 }
@@ -24,6 +28,7 @@ func (c *CancelPlannedStart) apply(a *applier) any {
 	if refusal := a.checkGroupAccess("job "+p.Request.Job, a.s.currentGroupOf(p)); refusal != nil {
 		return refusal
 	}
+
 	switch p.State {
 	case saltpeter.StartSkipped:
 		return newRefusal(saltpeter.CodeConflict, "the planned start %s was already skipped: %s", p.ID, p.Text)
@@ -48,8 +53,6 @@ func (a *applier) cancelStartsPlannedByToken(name string) {
 
 // cancelPlannedStartsAfterRestore cancels all pending planned starts after a restore or recovery. The state may be out
 // of date, so a start that looks pending may already have run or been canceled.
-//
-// Users are notified only about future starts. Overdue starts have probably run.
 func (a *applier) cancelPlannedStartsAfterRestore() {
 	const reason = "the cluster was restored or recovered"
 	for _, p := range a.s.planned.allPending() {
@@ -63,8 +66,8 @@ func (a *applier) cancelPlannedStartsAfterRestore() {
 	}
 }
 
-// carryOverPlannedStarts copies the planned starts from old, the state that a restore replaces, into the restored state
-// s. The pending ones can then be canceled with a notification, instead of vanishing silently.
+// carryOverPlannedStarts copies the planned starts from the state before a restore, old, into the restored state s.
+// Pending starts can then be canceled with a notification, instead of vanishing silently.
 func (s *state) carryOverPlannedStarts(old *state) {
 	for _, p := range slices.All(old.planned.byID.Values()) {
 		if replaced, ok := s.planned.byID.Get(p.ID); ok {
@@ -74,7 +77,8 @@ func (s *state) carryOverPlannedStarts(old *state) {
 	}
 }
 
-// dropPlannedStart ends the pending start p without a run. It returns the event that the caller must emit.
+// dropPlannedStart ends the pending start p without a run, in the state StartSkipped or StartCanceled. It returns an
+// event that the caller must emit.
 func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) saltpeter.Event {
 	ended := *p
 	ended.State = state
@@ -134,11 +138,10 @@ func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
 	a.emitPlannedStartDropped(event, def.Notify)
 }
 
-// describeSkippedMachines returns a text for users about the machines that r skipped, or "" if there are none. The text
-// gives their number and one example. It covers machines that were busy or under maintenance, and machines that the
-// user named but the job doesn't match.
+// describeSkippedMachines tells users how many machines r has skipped, and names one of them. It returns "" if r has
+// skipped none.
 func (r *run) describeSkippedMachines() string {
-	var first string
+	var example string
 	count := 0
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
@@ -154,18 +157,19 @@ func (r *run) describeSkippedMachines() string {
 			continue
 		}
 		if count == 0 {
-			first = fmt.Sprintf("%s (%s)", t.machine.Value(), state)
+			example = fmt.Sprintf("%s (%s)", t.machine.Value(), state)
 		}
 		count++
 	}
+
 	switch count {
 	case 0:
 		return ""
 	case 1:
-		return fmt.Sprintf("only on %s; the other machines are in run %s", first, r.ID)
+		return fmt.Sprintf("only on %s; the other machines are in run %s", example, r.ID)
 	}
 	return fmt.Sprintf("only on %d of %d machines, such as %s; the others are in run %s",
-		count, r.numTargets(), first, r.ID)
+		count, r.numTargets(), example, r.ID)
 }
 
 // emitPlannedStartDropped emits an event about a planned start that did not run, on some or all of its machines. The
@@ -182,7 +186,8 @@ func (a *applier) emitPlannedStartDropped(event saltpeter.Event, channelsIfRemov
 	a.emitAlertEvent(event)
 }
 
-// currentGroupOf returns the group that p's job is in now, or was in last.
+// currentGroupOf returns the current group of p's job. If the job no longer exists, it returns the group that the job
+// had when p was planned.
 func (s *state) currentGroupOf(p *plannedStart) string {
 	if j, ok := s.jobs.Get(p.Request.Job); ok {
 		return j.Group

@@ -8,9 +8,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/jobparams"
 )
 
-// If a job sets Queue, a new run waits for the job's earlier runs to end, or kills them, instead of being skipped. A
-// queued run is an ordinary run in state RunClaimed: it has a scheduled time and can be killed. The run that it waits
-// for is not stored, but derived from the active runs. Each job has at most one queued run.
+// Normally a start is skipped while an earlier run of the job is active. With "overlap: wait" or "overlap: replace"
+// (Job.Queue), the new run is queued instead. It waits for the earlier runs to end, and with "replace" it kills them.
+//
+// A queued run is an ordinary run that stays in its first state, RunClaimed: it has a scheduled time and can be killed.
+// The run that it waits for is not stored, but derived from the active runs. Each job has at most one queued run.
 
 // canQueue reports whether a new run of j may wait for the job's active runs instead of being skipped. The job must be
 // configured to queue, and must not have a queued run already.
@@ -107,7 +109,7 @@ func (s *state) wasWaitingOnlyFor(r, endedRun *run) bool {
 	return endedRun.mayRunOnAny(s.overlapScope(r)) && s.blockingRun(r) == nil
 }
 
-// wakeQueuedRuns marks the runs that may be waiting for r as changed, so that the leader checks them again.
+// wakeQueuedRuns makes the leader check again the runs that may be waiting for r.
 func (a *applier) wakeQueuedRuns(r *run) {
 	if a.s.definitionByDigest(r.Digest).job.AllowOverlap && !a.s.jobUsesQueue(r.Job) {
 		return // with allow_overlap there may be thousands of active runs, and none is queued
@@ -120,14 +122,14 @@ func (a *applier) wakeQueuedRuns(r *run) {
 	})
 }
 
-// jobUsesQueue reports whether the job is active and configured to queue its runs.
+// jobUsesQueue reports whether the job is in the current configuration, and queues its runs.
 func (s *state) jobUsesQueue(job string) bool {
 	j, ok := s.jobs.Get(job)
 	return ok && j.Active && s.definitionByDigest(j.Digest).job.Queue != ""
 }
 
-// refreshQueuedRunDefinition switches the queued run r to its job's current definition, and reports whether r can still
-// start. If r can't, it is ended.
+// refreshQueuedRunDefinition switches the queued run r to its job's current definition, and returns true. If r can no
+// longer start, it ends r and returns false.
 func (a *applier) refreshQueuedRunDefinition(j *job, r *run) bool {
 	a.markRunChanged(r.Num)
 	if reason := a.waitingRunCancelReason(j, r); reason != "" {
@@ -139,19 +141,21 @@ func (a *applier) refreshQueuedRunDefinition(j *job, r *run) bool {
 		a.finishRun(r, saltpeter.RunLaunchFailed)
 		return false
 	}
+
 	if r.Digest != j.Digest {
 		a.s.addDefinitionRef(r.Digest, -1)
 		a.s.addDefinitionRef(j.Digest, +1)
 		r.Digest = j.Digest
 		r.Group = j.Group
-		r.draft = nil
+		r.draft = nil // any machines collected so far were matched by the old definition
 	}
 	return true
 }
 
 // describeParameterMismatch returns why r's parameters are invalid for the job's current definition, or "" if they are
-// valid. Until the cluster has upgraded to Rules5, it always returns "".
+// valid.
 func (s *state) describeParameterMismatch(j *job, r *run) string {
+	// Clusters that haven't activated Rules5 don't check the parameters again.
 	if !s.rulesActive(CodeRules5) || r.Digest == j.Digest {
 		return ""
 	}
@@ -162,16 +166,16 @@ func (s *state) describeParameterMismatch(j *job, r *run) string {
 	return fmt.Sprintf(parametersChangedFormat, problem.Message)
 }
 
-// parametersChangedFormat is the message for a run whose parameters are no longer valid. The detail may quote a long
-// value, so it is truncated.
+// parametersChangedFormat is the message for a run whose parameters are no longer valid. Its argument is truncated,
+// because it may quote a long value.
 const parametersChangedFormat = "the job's parameters have changed: %.300s"
 
-// waitingRunCancelReason returns why the waiting run r should no longer start, or "" if it still should. Pausing the
-// job does not cancel a manual run.
+// waitingRunCancelReason returns why the waiting run r should no longer start, or "" if it still should.
 func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 	if !j.Active {
 		return a.s.wordingForClusterVersion(jobRemovedText)
 	}
+
 	isManual := r.Cause == saltpeter.CauseManual || r.Cause == saltpeter.CauseRerun
 	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
 		if isManual && w.Pause {
@@ -179,6 +183,7 @@ func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 		}
 		return isWindowActive(w, a.env.Millis)
 	})
+
 	switch {
 	case w != nil:
 		return describeWindow(w)
@@ -191,8 +196,7 @@ func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 	}
 }
 
-// Held returns the run that a queued run is waiting for, or nil if the run is not waiting. num is the queued run's
-// number.
+// Held returns the run for which the queued run with number num is waiting, or nil if it is not waiting.
 func (v *View) Held(num uint64) *saltpeter.Run {
 	r, ok := v.s.runs.Get(num)
 	if !ok {

@@ -21,8 +21,8 @@ type runFieldCodec struct {
 	malformed bool
 }
 
-// usualCreationDelaySeconds is how long after its scheduled time a run is usually created, at most. The codec stores a
-// scheduled time as an offset from a base this long before the creation, because only positive offsets are short.
+// usualCreationDelaySeconds is the longest usual delay between a run's scheduled time and its creation. A scheduled
+// time is stored as an offset from the creation time minus this delay. That keeps the offset positive, and so short.
 const usualCreationDelaySeconds = 60
 
 // readOrWriteRun encodes or decodes all common fields of r. r.Job must be set in both cases.
@@ -69,6 +69,7 @@ func readOrWriteNumber[T ~uint8 | ~uint32 | ~int | ~int64 | ~uint64](c *runField
 		*field = 0
 		return v
 	}
+
 	if len(c.buf) > 0 && c.buf[0] < 0x80 { // fast path: most values fit in one byte
 		*field = T(c.buf[0])
 		c.buf = c.buf[1:]
@@ -84,8 +85,8 @@ func readOrWriteNumber[T ~uint8 | ~uint32 | ~int | ~int64 | ~uint64](c *runField
 	return T(v)
 }
 
-// readOrWriteBytes encodes b with a length prefix, or decodes and returns such a value. The returned slice aliases the
-// codec's buffer.
+// readOrWriteBytes encodes or decodes a byte string with a length prefix. Encoding writes b and returns nil. Decoding
+// ignores b, and returns a slice of the codec's buffer.
 func (c *runFieldCodec) readOrWriteBytes(b []byte) []byte {
 	n := uint64(len(b))
 	readOrWriteNumber(c, &n)
@@ -93,6 +94,7 @@ func (c *runFieldCodec) readOrWriteBytes(b []byte) []byte {
 		c.buf = append(c.buf, b...)
 		return nil
 	}
+
 	if n > uint64(len(c.buf)) {
 		c.malformed = true
 		return nil
@@ -150,6 +152,7 @@ func unixTimeOfRunID(id, job string) int64 {
 	return second
 }
 
+// readOrWriteFlags encodes or decodes several booleans as the bits of one number.
 func (c *runFieldCodec) readOrWriteFlags(fields ...*bool) {
 	var bits uint64
 	for i, field := range fields {
@@ -158,6 +161,8 @@ func (c *runFieldCodec) readOrWriteFlags(fields ...*bool) {
 		}
 	}
 	readOrWriteNumber(c, &bits)
+
+	// After encoding, bits is 0, so this loop clears the fields. After decoding, it fills them in.
 	for i, field := range fields {
 		*field = bits>>i&1 != 0
 	}

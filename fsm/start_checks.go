@@ -6,11 +6,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// checkJobCanStart checks whether j can start right now on the given machines. If it can't, the returned Skip says why.
-// If it can, the Skip's Reason is 0.
+// checkJobCanStart checks whether j can start right now on the given machines. It returns a Skip with the reason why
+// not, or the zero Skip if j can start.
 //
-// An empty machine list means all machines that the job matches. ignoredRun, which may be nil, is left out of the
-// overlap check.
+// An empty list means all machines that the job matches. If ignoredRun is not nil, that run does not block the start.
 func (a *applier) checkJobCanStart(j *job, def *saltpeter.Job, machines []string, ignoredRun *run) saltpeter.Skip {
 	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
 		return isWindowActive(w, a.env.Millis)

@@ -7,8 +7,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// StartBy returns the latest time, in Unix milliseconds, at which a run's machines may start, and the text to record
-// for machines that miss it. It returns 0 if there is no deadline.
+// A run can be held up, for example by a queue or an outage. A job's start_within setting limits how long after the
+// scheduled time its machines may still start. A job can also set a splay, which delays each machine on purpose to
+// spread the load. The deadline is extended by that delay.
+
+// StartBy returns the latest time at which a run's machines may start, in Unix milliseconds, or 0 if there is no
+// deadline. reason is the text to record for machines that miss the deadline.
 func (v *View) StartBy(num uint64) (millis int64, reason string) {
 	r, ok := v.s.runs.Get(num)
 	if !ok || r.State.Final() {
@@ -21,9 +25,8 @@ func (v *View) StartBy(num uint64) (millis int64, reason string) {
 	return millis, v.s.describeMissedStartDeadline(r)
 }
 
-// startDeadline returns the latest time at which r's machines may start, in Unix milliseconds. The deadline is the
-// scheduled time plus the job's start_within setting. A retry uses the scheduled time of its first attempt. The result
-// is 0 if start_within is not set.
+// startDeadline returns the latest time at which r's machines may start, in Unix milliseconds, or 0 if the job does not
+// set start_within. For a retry, the time counts from when the first attempt was due.
 func (s *state) startDeadline(r *run) int64 {
 	within := s.definitionForStartDeadline(r).StartWithin
 	if within <= 0 {
@@ -44,8 +47,8 @@ func (s *state) definitionForStartDeadline(r *run) *saltpeter.Job {
 	return s.definitionByDigest(r.Digest).job
 }
 
-// startDeadlineWithSplay returns r's start_within deadline plus an allowance for splay, the job's maximum start delay.
-// Every batch begun so far adds one splay. It returns 0 if there is no deadline.
+// startDeadlineWithSplay is like startDeadline, but adds the time by which the job delays its machines on purpose (its
+// splay). It returns 0 if there is no deadline.
 func (s *state) startDeadlineWithSplay(r *run) int64 {
 	millis := s.startDeadline(r)
 	if millis == 0 {
@@ -56,14 +59,14 @@ func (s *state) startDeadlineWithSplay(r *run) int64 {
 	return millis + r.numBatchesBegun()*splayMillis
 }
 
-// numBatchesBegun returns how many of the run's batches have begun. A batch counts even if its machines are still
-// waiting out their splay (start delay).
+// numBatchesBegun returns how many of the run's batches have begun. A batch has begun even if all of its machines are
+// still waiting for their start delay (splay) to pass.
 func (r *run) numBatchesBegun() int64 {
 	if r.Splay == nil {
 		return int64(len(r.Batches))
 	}
 
-	// The leader launches each machine after its own delay, so one batch has many entries in r.Batches. Count the
+	// The leader launches each machine after its own delay, so one batch can have many entries in r.Batches. Count the
 	// batches from the target index at which the current one ends.
 	size := int64(max(r.BatchSize, 1))
 	batches := (int64(r.Splay.BatchEnd) + size - 1) / size // rounded up

@@ -6,6 +6,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A job that runs in batches can set stop_after_failures. Once that many machines have failed, the run launches no more
+// machines. Commands that are already running continue.
+
 // enforceStopAfterFailures ends all waiting targets of r if the run has reached the job's stop_after_failures limit.
 func (a *applier) enforceStopAfterFailures(r *run) {
 	def := a.s.definitionByDigest(r.Digest).job
@@ -13,8 +16,10 @@ func (a *applier) enforceStopAfterFailures(r *run) {
 	if !def.StopAfter.Reached(failed, total) {
 		return
 	}
+
 	reason := fmt.Sprintf("the run has stopped after failures on %d of %d machines (stop_after_failures: %s)",
 		failed, total, def.StopAfter)
+	// No target before launchCursor is waiting.
 	for ; r.launchCursor < r.numTargets(); r.launchCursor++ {
 		if r.targetAt(r.launchCursor).State == saltpeter.Waiting {
 			a.endTarget(r, r.launchCursor, notStartedResult(saltpeter.ReasonCanceled, reason))

@@ -4,6 +4,14 @@
 // fixed-width difference from that base. The few numbers that do not fit, called outliers, are stored separately with
 // their positions. One failure among 4,000 equal results therefore costs three bytes.
 //
+// For example, the list 100, 101, 103, 9999, 102 could be stored as:
+//
+//	width 2 bits, base 100, differences 0 1 3 0 2
+//	1 outlier, positions [3], values [9999]
+//
+// The outliers' positions and values are stored like the main list, each with a width and a base. A list with only one
+// number is stored as a plain varint.
+//
 // Snapshots contain columns, so the same numbers must always produce the same bytes. The package starts no goroutines.
 package column
 
@@ -16,12 +24,12 @@ import (
 )
 
 const (
-	// maxPackedWidth is the largest width in bits that one eight-byte load can read at any bit offset. Wider numbers
-	// are stored in 64 bits.
+	// maxPackedWidth is the most bits that a number may have and still be stored without padding. Wider numbers are
+	// padded to 64 bits. This way, a single eight-byte load can read any number, even one that starts within a byte.
 	maxPackedWidth = 56
 	// outliersFlag is set in a column's width byte if the column has outliers.
 	outliersFlag = 0x80
-	// outlierCostBits is the approximate number of bits that one outlier occupies.
+	// outlierCostBits estimates how many bits it takes to store a number separately, as an outlier.
 	outlierCostBits = 40
 )
 
@@ -31,18 +39,21 @@ type Column struct {
 	outliers *outlierList
 }
 
-// outlierList holds the numbers that do not fit in a column's width, sorted by position.
+// outlierList holds the outliers of a column: the numbers that do not fit in the column's bit width. They are sorted by
+// their position in the column.
 type outlierList struct {
 	count             int
 	positions, values fixedWidthList
 }
 
-// firstAtOrAfter returns the index of the first outlier at or after position, or o.count if there is none.
+// firstAtOrAfter returns the index in o of the first outlier at or after the given column position, or o.count if there
+// is none.
 func (o *outlierList) firstAtOrAfter(position int) int {
 	return sort.Search(o.count, func(k int) bool { return o.positions.at(k) >= uint64(position) })
 }
 
-// fixedWidthList is a list of numbers, each stored in width bits as its difference from base.
+// fixedWidthList is a list of numbers that all take the same number of bits, width. Each number is stored as its
+// difference from base.
 type fixedWidthList struct {
 	base  uint64
 	width uint
@@ -54,6 +65,7 @@ func Append(b []byte, values []uint64) []byte {
 	if len(values) == 1 {
 		return binary.AppendUvarint(b, values[0])
 	}
+
 	list := chooseEncoding(values)
 	var positions, outliers []uint64
 	for i, v := range values {
@@ -62,19 +74,21 @@ func Append(b []byte, values []uint64) []byte {
 			outliers = append(outliers, v)
 		}
 	}
+
 	headerPos := len(b)
 	b = list.appendValues(b, values)
 	if len(outliers) == 0 {
 		return b
 	}
+
 	b[headerPos] |= outliersFlag
 	b = binary.AppendUvarint(b, uint64(len(outliers)))
 	b = encodingWithoutOutliers(positions).appendValues(b, positions)
 	return encodingWithoutOutliers(outliers).appendValues(b, outliers)
 }
 
-// AppendFixedWidth is like Append, but stores all values with the same bit width. It skips the search for outliers, and
-// so takes a third of the time. Use it for values without outliers.
+// AppendFixedWidth is like Append, but uses a bit width that fits every value. It is three times as fast, because it
+// does not look for values to store separately. Use it when all values are close together.
 func AppendFixedWidth(b []byte, values []uint64) []byte {
 	if len(values) == 1 {
 		return Append(b, values)
@@ -133,13 +147,16 @@ func roundUpToSupportedWidth(width uint) uint {
 
 func (l fixedWidthList) fits(v uint64) bool { return (v-l.base)>>l.width == 0 }
 
-// appendValues appends the width, the base and the bit-packed values to b. It writes zeros for values that do not fit.
+// appendValues appends l's width and base to b, followed by the values in l.width bits each. It writes zeros for values
+// that do not fit.
 func (l fixedWidthList) appendValues(b []byte, values []uint64) []byte {
 	b = append(b, byte(l.width))
 	b = binary.AppendUvarint(b, l.base)
 	if l.width == 0 {
 		return b
 	}
+
+	// Collect the bits in pending, and append each byte as soon as it is complete.
 	var pending uint64
 	var pendingBits uint
 	for _, v := range values {
@@ -159,18 +176,21 @@ func (l fixedWidthList) appendValues(b []byte, values []uint64) []byte {
 	return b
 }
 
-// Read parses a column of n numbers from the start of b and returns the rest of b. The column retains b. ok is false if
-// the encoding is invalid.
+// Read parses a column of n numbers from the start of b, and returns the rest of b. ok is false if the encoding is
+// invalid. The column keeps referring to b, so b must not be modified afterwards.
 func (c *Column) Read(b []byte, n int) (rest []byte, ok bool) {
 	*c = Column{}
 	if n == 1 {
 		c.base, rest, ok = readUvarint(b)
 		return rest, ok
 	}
+
 	rest, ok = c.read(b, n)
 	if !ok || b[0]&outliersFlag == 0 {
 		return rest, ok
 	}
+
+	// Read the outliers: their count, their positions and their values.
 	count, rest, ok := readUvarint(rest)
 	if !ok || count > uint64(n) {
 		return nil, false
@@ -192,6 +212,7 @@ func (c *Column) Read(b []byte, n int) (rest []byte, ok bool) {
 	return o.values.read(rest, o.count)
 }
 
+// read parses a list of n numbers from the start of b, and returns the rest of b.
 func (l *fixedWidthList) read(b []byte, n int) (rest []byte, ok bool) {
 	if len(b) == 0 {
 		return nil, false
@@ -215,6 +236,8 @@ func (l *fixedWidthList) at(i int) uint64 {
 	if l.width == 0 {
 		return l.base
 	}
+
+	// Load the eight bytes in which the number starts. Then shift and mask away the bits of its neighbors.
 	bit := uint(i) * l.width
 	window := l.data[bit/8:]
 	if len(window) < 8 {
@@ -274,10 +297,8 @@ func (c *Column) outlierCount() int {
 	return c.outliers.count
 }
 
-// CountValues counts how often each value occurs in the column, and passes the counts to yield in no particular order.
-// n is the length of the column.
-//
-// A value's count may come in one call or be split across several, so the caller must add up the counts.
+// CountValues calls yield with each value in the column and a count, in no particular order. n is the length of the
+// column. The same value may be passed several times. The sum of its counts is how often it occurs.
 func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
 	// With a width of 0, all numbers except the outliers equal the base.
 	if c.width == 0 {
@@ -300,10 +321,8 @@ func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
 	}
 }
 
-// FindValues calls yield with the position of each number that is in a given set, in order. The set is a bit mask: bit
-// v of valueMask selects the value v. n is the length of the column.
-//
-// If only outliers can match, the other numbers are not read.
+// FindValues calls yield with the position of each wanted number, in order. The number v is wanted if bit v of
+// valueMask is set. n is the length of the column.
 func (c *Column) FindValues(n int, valueMask uint64, yield func(position int)) {
 	isWanted := func(v uint64) bool { return (valueMask>>v)&1 != 0 }
 
