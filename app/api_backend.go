@@ -35,7 +35,8 @@ func (b apiBackend) Read(ctx context.Context, allowStale bool) (summary.View, er
 	}
 	view := b.state.View()
 	validFiles := b.files.LatestValid()
-	if b.membership.Standing != member.Waiting || validFiles == nil {
+	isWaitingToJoin := b.membership.Standing == member.Waiting
+	if !isWaitingToJoin || validFiles == nil {
 		return view, nil
 	}
 	settings := *view.Settings()
@@ -110,7 +111,9 @@ func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm
 	if err != nil {
 		return nil, err
 	}
-	view, err := b.Read(ctx, false)
+
+	const allowStale = false
+	view, err := b.Read(ctx, allowStale)
 	if err != nil {
 		return nil, saltpeter.Errorf(saltpeter.CodeTimeout,
 			"run %s is claimed, but this node can't show it: %w", result.RunID, err).
@@ -136,8 +139,13 @@ func (b apiBackend) checkLauncherAvailable(ctx context.Context, req *saltpeter.S
 	}
 	view := b.state.View()
 	_, known := view.Job(req.Job)
-	isUnknownJob := !known && req.Job != saltpeter.ExecJob // the state machine has a better error for that
-	if isUnknownJob || view.HasIdempotencyKey(req.Key) || b.launcherFor(view.Settings()) != nil {
+	if !known && req.Job != saltpeter.ExecJob {
+		return nil // the state machine rejects an unknown job with a better error
+	}
+	if view.HasIdempotencyKey(req.Key) {
+		return nil // this is a retry, and the caller gets the run that the first attempt created
+	}
+	if b.launcherFor(view.Settings()) != nil {
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeConflict, "not started: %s", salt.NoMaster).WithHint(salt.NoMasterHint)
@@ -148,9 +156,12 @@ func (b apiBackend) checkLauncherAvailable(ctx context.Context, req *saltpeter.S
 // A retry after a leader change can be rejected because the first attempt has already killed the run. Kill treats that
 // as success, and returns the result of the first attempt.
 func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64, machines []string) (int, error) {
-	result, retried, err := commit.ProposeViaLeaderWithRetryFlag[fsm.KillResult](ctx, b.peers, actor,
-		&fsm.Kill{Run: run, Machines: machines})
-	if retried && saltpeter.CodeOf(err) == saltpeter.CodeConflict && b.peers.Barrier(ctx) == nil {
+	cmd := &fsm.Kill{Run: run, Machines: machines}
+	result, retried, err := commit.ProposeViaLeaderWithRetryFlag[fsm.KillResult](ctx, b.peers, actor, cmd)
+
+	// A retry after a leader change is rejected if the first attempt has already killed the run. That is a success.
+	wasRetryRejected := retried && saltpeter.CodeOf(err) == saltpeter.CodeConflict
+	if wasRetryRejected && b.peers.Barrier(ctx) == nil {
 		if count, wasKilled := countKilledTargets(b.state.View(), run, machines); wasKilled {
 			return count, nil
 		}
@@ -158,20 +169,23 @@ func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64,
 	return result.Ended + result.Pending, err
 }
 
-// countKilledTargets counts the machines on which a run was killed. A non-empty machines list acts as a filter.
-//
-// wasKilled is true if count is above 0. Without a filter, it is also true if the run itself was killed.
+// countKilledTargets counts the run's killed targets on the given machines, or on all machines if the list is empty.
+// wasKilled reports whether a kill took effect, which is possible even with a count of 0.
 func countKilledTargets(view *fsm.View, run uint64, machines []string) (count int, wasKilled bool) {
+	allMachines := len(machines) == 0
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
-		if t.State == saltpeter.Killed && (len(machines) == 0 || slices.Contains(machines, t.Machine)) {
+		isSelected := allMachines || slices.Contains(machines, t.Machine)
+		if isSelected && t.State == saltpeter.Killed {
 			count++
 		}
 		return true
 	})
-	r, ok := view.Run(run)
-	// A run can be killed before it has any targets, or after its end to cancel a retry or catching up.
-	wholeRunKilled := ok && len(machines) == 0 && (r.State == saltpeter.RunKilled || r.KilledBy != "")
-	return count, count > 0 || wholeRunKilled
+
+	// A whole run can be killed before it has any targets. It can also be killed after its end, to cancel a retry or a
+	// later start on the machines that were down.
+	r, found := view.Run(run)
+	runWasKilled := found && (r.State == saltpeter.RunKilled || r.KilledBy != "")
+	return count, count > 0 || (allMachines && runWasKilled)
 }
 
 func (b apiBackend) SetWindow(
@@ -191,8 +205,8 @@ func (b apiBackend) SetWindows(
 func (b apiBackend) LiftWindow(
 	ctx context.Context, actor saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
 ) (int, error) {
-	result, err := commit.ProposeViaLeader[fsm.LiftWindowResult](ctx, b.peers, actor,
-		&fsm.LiftWindow{Scope: scope, Name: name, Pause: pause})
+	cmd := &fsm.LiftWindow{Scope: scope, Name: name, Pause: pause}
+	result, err := commit.ProposeViaLeader[fsm.LiftWindowResult](ctx, b.peers, actor, cmd)
 	return result.Count, err
 }
 
@@ -224,8 +238,8 @@ func (b apiBackend) RevokeToken(
 func (b apiBackend) RevokeTokenKeepingStarts(
 	ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
 ) (saltpeter.Token, error) {
-	result, err := commit.ProposeViaLeader[fsm.TokenResult](ctx, b.peers, actor,
-		&fsm.RevokeToken{Hash: hash, KeepStarts: true})
+	cmd := &fsm.RevokeToken{Hash: hash, KeepStarts: true}
+	result, err := commit.ProposeViaLeader[fsm.TokenResult](ctx, b.peers, actor, cmd)
 	return result.Token, err
 }
 
@@ -255,7 +269,9 @@ func (b apiBackend) Events() summary.Feed { return output.NewFeed(b.state, b.cha
 // Contact returns the leader's name and the time since this node last had contact with a leader.
 func (b apiBackend) Contact() summary.LeaderContact {
 	contact := summary.LeaderContact{
-		Name: b.roster.Name, Leader: b.roster.NameOf(b.node.LeaderID()), Working: b.membership.Problem() == "",
+		Name:    b.roster.Name,
+		Leader:  b.roster.NameOf(b.node.LeaderID()),
+		Working: b.membership.Problem() == "",
 	}
 	contact.Age, contact.Known = b.node.LeaderContact()
 	if contact.Known {
@@ -274,8 +290,8 @@ func (b apiBackend) Status(context.Context) summary.NodeStatus { return b.status
 // Reload makes the leader read its configuration files, no matter which node receives the request. If this node is not
 // the leader, the result also reports whether its own files are invalid or differ from the active configuration.
 func (b apiBackend) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (api.FilesRead, error) {
-	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles,
-		files.ReloadRequest{Actor: actor, Force: force})
+	req := files.ReloadRequest{Actor: actor, Force: force}
+	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles, req)
 	if err != nil || result.Node == b.roster.Name {
 		return result, err
 	}
@@ -289,7 +305,7 @@ func (b apiBackend) Reload(ctx context.Context, actor saltpeter.Actor, force boo
 	case diff != nil:
 		result.Here = &api.OwnFiles{Node: b.roster.Name, Valid: true, ConfigChanges: *diff}
 	case b.files.LatestValid() == nil && !b.state.View().Revision().Pushed:
-		result.Here = &api.OwnFiles{Node: b.roster.Name}
+		result.Here = &api.OwnFiles{Node: b.roster.Name, Valid: false}
 	}
 	return result, nil
 }
@@ -304,13 +320,15 @@ func (b apiBackend) PushConfig(ctx context.Context, actor saltpeter.Actor, p api
 func (b apiBackend) UseFiles(
 	ctx context.Context, actor saltpeter.Actor, baseRevision uint64, dryRun bool,
 ) (api.FilesRead, error) {
-	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles,
-		files.ReloadRequest{Actor: actor, Source: true, DryRun: dryRun, From: baseRevision})
+	req := files.ReloadRequest{Actor: actor, Source: true, DryRun: dryRun, From: baseRevision}
+	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles, req)
 	if err != nil {
 		return result, err
 	}
 	for _, m := range b.status().Members {
-		if m.ConfigDigest != "" && m.ConfigDigest != result.Digest && m.Name != result.Node {
+		hasOtherFiles := m.ConfigDigest != "" && m.ConfigDigest != result.Digest
+		isLeader := m.Name == result.Node
+		if hasOtherFiles && !isLeader {
 			result.Others = append(result.Others, m.Name)
 		}
 	}

@@ -133,8 +133,10 @@ func New(opts Options) (*App, error) {
 	if opts.OwnsProcess {
 		gctune.SetMinGrowth()
 	}
-	a.registry.MustRegister(collectors.NewGoCollector(),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	a.registry.MustRegister(
+		collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	)
 	if err := a.open(); err != nil {
 		return nil, errors.Join(err, a.Close())
 	}
@@ -194,15 +196,14 @@ func (a *App) Run(ctx context.Context) error {
 // catchUpThenTrackConfig keeps comparing the configuration files with the active configuration until ctx is done.
 // Before it begins, it waits for this node to catch up with the Raft log, and then sets a.caughtUp.
 func (a *App) catchUpThenTrackConfig(ctx context.Context) error {
-	for {
-		if a.waitForBarrier(ctx) == nil {
-			a.caughtUp.Store(true)
-			return a.files.TrackActive(ctx, func() *saltpeter.Revision { return a.state.View().Revision() })
-		}
-		if !sleep.For(ctx, 50*time.Millisecond) {
+	const retryDelay = 50 * time.Millisecond
+	for a.waitForBarrier(ctx) != nil {
+		if !sleep.For(ctx, retryDelay) {
 			return nil
 		}
 	}
+	a.caughtUp.Store(true)
+	return a.files.TrackActive(ctx, func() *saltpeter.Revision { return a.state.View().Revision() })
 }
 
 // waitForBarrier waits until this node has applied all log entries that were acknowledged before the call. If there is
@@ -227,10 +228,11 @@ func (a *App) waitForStateMachineHalt(ctx context.Context) error {
 func (a *App) Close() error {
 	var errs []error
 	for _, ln := range append(a.listeners.api, a.listeners.socket, a.listeners.wrapper) {
-		if ln != nil {
-			if err := ln.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
-				errs = append(errs, err)
-			}
+		if ln == nil {
+			continue
+		}
+		if err := ln.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
+			errs = append(errs, err)
 		}
 	}
 	if a.gossip != nil {

@@ -13,7 +13,8 @@ func (a *App) recordStateChange(change fsm.Change) {
 	if change.Empty {
 		a.changedRuns.Advance(change.Index)
 	} else {
-		a.changedRuns.Record(change.Index, change.Runs, change.Whole || change.Epoch)
+		anyRunMayHaveChanged := change.Whole || change.Epoch // after a snapshot, a restore or a recovery
+		a.changedRuns.Record(change.Index, change.Runs, anyRunMayHaveChanged)
 	}
 	a.changes.Record(change)
 }
@@ -24,12 +25,14 @@ func (a *App) notifyComponents(change fsm.Change) {
 		a.log.Warn("a new epoch began", "component", "fsm", "index", a.state.AppliedIndex())
 		a.gateway.DisconnectWrappers()
 	}
-	if change.Plan {
+
+	jobsOrSettingsChanged := change.Plan
+	if jobsOrSettingsChanged {
 		a.files.NotifyApplied()
 		a.updateLogLevel()
 	}
-	if len(change.Runs) > 0 || change.Plan {
-		a.scheduler.NotifyStateChanged(change.Runs, change.Plan)
+	if len(change.Runs) > 0 || jobsOrSettingsChanged {
+		a.scheduler.NotifyStateChanged(change.Runs, jobsOrSettingsChanged)
 	}
 	if len(change.Kills) > 0 {
 		a.sendKillsToWrappers(change.Kills)

@@ -12,7 +12,8 @@ import (
 
 // newPeerHandlers returns the table that maps each kind of request between nodes to its handler.
 func (a *App) newPeerHandlers() peer.Handlers {
-	return peer.NewHandlers(map[peer.LeaderKind]peer.LeaderHandler{
+	pusher := files.Pusher{Files: a.files, Peers: a.peers, State: a.state}
+	onLeader := map[peer.LeaderKind]peer.LeaderHandler{
 		peer.Hello:              peer.NewLeaderHandler(a.ingest.Hello),
 		peer.Start:              peer.NewLeaderHandler(a.ingest.Start),
 		peer.Resume:             peer.NewLeaderHandler(a.ingest.Resume),
@@ -23,12 +24,11 @@ func (a *App) newPeerHandlers() peer.Handlers {
 		peer.RemoveMember:       peer.NewLeaderHandler(a.admitter.Remove),
 		peer.TransferLeadership: peer.NewLeaderHandler(a.admitter.TransferLeadership),
 		peer.DiagnoseMinion:     peer.NewLeaderHandler(a.doctor.DiagnoseMachines),
-		peer.ReloadFiles: peer.NewLeaderHandler(files.Pusher{
-			Files: a.files, Peers: a.peers, State: a.state,
-		}.Reload),
-		peer.UpdateStandbys: peer.NewLeaderHandler(a.clusterStandbys.HandleUpdate),
-		peer.FinishPush:     peer.NewLeaderHandler(commit.NewFinishPushHandler(a.scheduler)),
-	}, map[peer.Kind]peer.Handler{
+		peer.ReloadFiles:        peer.NewLeaderHandler(pusher.Reload),
+		peer.UpdateStandbys:     peer.NewLeaderHandler(a.clusterStandbys.HandleUpdate),
+		peer.FinishPush:         peer.NewLeaderHandler(commit.NewFinishPushHandler(a.scheduler)),
+	}
+	onEveryNode := map[peer.Kind]peer.Handler{
 		peer.Segment:         a.segments.HandleSegment,
 		peer.Output:          a.outputs.HandleOutput,
 		peer.Status:          peer.NewNodeHandler(a.healthReports.Status),
@@ -41,7 +41,8 @@ func (a *App) newPeerHandlers() peer.Handlers {
 		peer.SaltMasters: peer.NewNodeHandler(func(struct{}) ([]api.SaltMaster, error) {
 			return a.salt.Status(), nil
 		}),
-	})
+	}
+	return peer.NewHandlers(onLeader, onEveryNode)
 }
 
 // handleLeaderRequest handles a request that was sent to this node because it is the leader.

@@ -46,7 +46,9 @@ func (a *App) serveAsLeader(ctx context.Context, term uint64) error {
 	previousEpoch := a.state.View().Epoch()
 	for {
 		epoch := a.state.View().Epoch()
-		if err := a.runLeaderComponents(ctx, leadership, epoch != previousEpoch); !errors.Is(err, errNewEpoch) {
+		wasRestored := epoch != previousEpoch
+		err := a.runLeaderComponents(ctx, leadership, wasRestored)
+		if !errors.Is(err, errNewEpoch) {
 			return err
 		}
 		previousEpoch = epoch
@@ -82,8 +84,9 @@ var errNewEpoch = errors.New("a new epoch began")
 // so that the configuration files override the restored configuration.
 func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leadership, wasRestored bool) error {
 	newEpoch := a.changes.NextEpoch()
-	if err := errors.Join(leadership.UpgradeToNewestRules(ctx),
-		a.launchKeys.RecordNewestKey(ctx, leadership)); err != nil {
+	upgradeErr := leadership.UpgradeToNewestRules(ctx)
+	keyErr := a.launchKeys.RecordNewestKey(ctx, leadership)
+	if err := errors.Join(upgradeErr, keyErr); err != nil {
 		return ignoreLeadershipLoss(ctx, err)
 	}
 	filesCluster := files.ClusterLeadership{
@@ -168,7 +171,8 @@ func ignoreLeadershipLoss(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
-	if ctx.Err() != nil || errors.Is(err, cluster.ErrNotLeader) || saltpeter.CodeOf(err) == saltpeter.CodeNoLeader {
+	lostLeadership := errors.Is(err, cluster.ErrNotLeader) || saltpeter.CodeOf(err) == saltpeter.CodeNoLeader
+	if lostLeadership || ctx.Err() != nil {
 		<-ctx.Done() // the cluster cancels ctx when it notices the loss
 		return nil   //nolint:nilerr // losing leadership is not a failure
 	}

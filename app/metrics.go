@@ -85,48 +85,66 @@ func (c stateMetricsCollector) Describe(descs chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c stateMetricsCollector) Collect(out chan<- prometheus.Metric) {
-	emit := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
-		out <- prometheus.MustNewConstMetric(desc, kind, value, labels...)
-	}
 	view := c.state.View()
-	tracksSuccesses := view.RulesActive(fsm.CodeRules5)
+	tracksSuccesses := view.RulesActive(fsm.CodeRules5) // older clusters don't record a job's last success
 	view.Jobs("", func(status saltpeter.JobStatus) bool {
-		emit(jobSkippedTicksDesc, prometheus.CounterValue, float64(status.Skipped), status.Job.Name)
-		if end := status.LastEnd; end != nil {
-			ok := 0.0
-			if end.State == saltpeter.RunOK {
-				ok = 1
-			}
-			emit(jobLastRunOKDesc, prometheus.GaugeValue, ok, status.Job.Name)
-			emit(jobLastRunEndDesc, prometheus.GaugeValue, float64(end.EndedMillis)/1000, status.Job.Name)
-		}
-		if tracksSuccesses && (status.LastSuccessMillis != 0 || hasFailedOrSkipped(&status)) {
-			emit(jobLastSuccessDesc, prometheus.GaugeValue, float64(status.LastSuccessMillis)/1000, status.Job.Name)
-		}
-		if status.LastDurationMillis != 0 {
-			emit(jobLastDurationDesc, prometheus.GaugeValue, float64(status.LastDurationMillis)/1000, status.Job.Name)
-		}
+		collectJobMetrics(out, &status, tracksSuccesses)
 		return true
 	})
+
 	schedules := member.SummarizeSchedules(c.state.View(), c.wallClock())
-	emit(missedTicksDesc, prometheus.GaugeValue, float64(schedules.Missed))
-	emit(unfinishedRunsDesc, prometheus.GaugeValue, float64(schedules.Running))
-	if _, claims, p99, isLeader := c.claimStats.Stats(); isLeader && claims > 0 {
-		emit(firingLagDesc, prometheus.GaugeValue, float64(p99)/1000)
+	out <- newGauge(missedTicksDesc, float64(schedules.Missed))
+	out <- newGauge(unfinishedRunsDesc, float64(schedules.Running))
+
+	_, claims, p99LagMillis, isLeader := c.claimStats.Stats()
+	if isLeader && claims > 0 {
+		out <- newGauge(firingLagDesc, millisToSeconds(p99LagMillis))
 	}
+
+	c.collectDeliveryMetrics(out)
+	out <- newGauge(configErrorsDesc, float64(countConfigErrors(c.problems())))
+}
+
+// collectJobMetrics sends the metrics of one job to out.
+func collectJobMetrics(out chan<- prometheus.Metric, status *saltpeter.JobStatus, tracksSuccesses bool) {
+	job := status.Job.Name
+	out <- newCounter(jobSkippedTicksDesc, float64(status.Skipped), job)
+
+	if end := status.LastEnd; end != nil {
+		ok := 0.0
+		if end.State == saltpeter.RunOK {
+			ok = 1
+		}
+		out <- newGauge(jobLastRunOKDesc, ok, job)
+		out <- newGauge(jobLastRunEndDesc, millisToSeconds(end.EndedMillis), job)
+	}
+
+	// A job that has never succeeded exports a time of 0, so that alerts fire. But it exports nothing while it is still
+	// waiting for its first start.
+	hasOutcome := status.LastSuccessMillis != 0 || hasFailedOrSkipped(status)
+	if tracksSuccesses && hasOutcome {
+		out <- newGauge(jobLastSuccessDesc, millisToSeconds(status.LastSuccessMillis), job)
+	}
+
+	if status.LastDurationMillis != 0 {
+		out <- newGauge(jobLastDurationDesc, millisToSeconds(status.LastDurationMillis), job)
+	}
+}
+
+// collectDeliveryMetrics sends the metrics about the delivery of events to notification channels and search servers.
+func (c stateMetricsCollector) collectDeliveryMetrics(out chan<- prometheus.Metric) {
 	readers := c.state.View().Readers()
 	for channel, working := range channelHealthGauges(readers) {
-		emit(channelWorkingDesc, prometheus.GaugeValue, working, channel)
+		out <- newGauge(channelWorkingDesc, working, channel)
 	}
 	for _, reader := range readers {
 		if saltpeter.IsChannelReader(reader.Name) || reader.Name == saltpeter.ReaderHeartbeat {
-			continue
+			continue // not a search server
 		}
-		emit(readerLagDesc, prometheus.GaugeValue, c.feedReaderLag(reader.Next).Seconds(), reader.Name)
-		emit(readerRejectedDesc, prometheus.CounterValue, float64(reader.Refused), reader.Name)
-		emit(readerDroppedDesc, prometheus.CounterValue, float64(reader.Dropped), reader.Name)
+		out <- newGauge(readerLagDesc, c.feedReaderLag(reader.Next).Seconds(), reader.Name)
+		out <- newCounter(readerRejectedDesc, float64(reader.Refused), reader.Name)
+		out <- newCounter(readerDroppedDesc, float64(reader.Dropped), reader.Name)
 	}
-	emit(configErrorsDesc, prometheus.GaugeValue, float64(countConfigErrors(c.problems())))
 }
 
 // channelHealthGauges returns a gauge value for each notification channel, by name. The value is 0 if a feed reader
@@ -168,3 +186,13 @@ func (c stateMetricsCollector) feedReaderLag(nextEventNum uint64) (age time.Dura
 	}
 	return age
 }
+
+func newGauge(desc *prometheus.Desc, value float64, labels ...string) prometheus.Metric {
+	return prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...)
+}
+
+func newCounter(desc *prometheus.Desc, value float64, labels ...string) prometheus.Metric {
+	return prometheus.MustNewConstMetric(desc, prometheus.CounterValue, value, labels...)
+}
+
+func millisToSeconds(millis int64) float64 { return float64(millis) / 1000 }

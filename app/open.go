@@ -42,8 +42,9 @@ func (a *App) open() error {
 	}
 	startup := a.newStartupProgressServer()
 	defer startup.stop()
-	a.files = files.Open(&a.opts.Node, a.membership.IsStandalone(), a.log.With("component", "config"),
-		func(percent int) { startup.percentRead.Store(int32(percent)) })
+
+	onProgress := func(percent int) { startup.percentRead.Store(int32(percent)) }
+	a.files = files.Open(&a.opts.Node, a.membership.IsStandalone(), a.log.With("component", "config"), onProgress)
 	a.listenAddrs = config.ListenAddresses(a.opts.Node, a.files.StartSettings())
 	startup.switchAddresses(a.listenAddrs, a.files.StartSettings())
 	if err := a.listenAddrs.Check(a.membership.IsStandalone()); err != nil {
@@ -130,14 +131,7 @@ func (a *App) createStateMachine() {
 		Feed:    logOpts,
 	}
 	if hooks.FS == nil {
-		var err error
-		if fsmOpts.Shelf, err = spill.Open(filepath.Join(nodeCfg.DataDir, "history.tmp")); err != nil {
-			a.log.Warn("the history stays in memory: can't create a file in the data directory", "error", err)
-		} else {
-			// Loading the history must not fill the disk. Otherwise the node would exit again before it could restore
-			// its disk reserve.
-			fsmOpts.Shelf.FreeSpace = a.diskGuard.Available
-		}
+		fsmOpts.Shelf = a.openHistoryFile()
 	}
 	a.registry.MustRegister(newHistoryFileGauge(fsmOpts.Shelf))
 	if hooks.Machine != nil {
@@ -146,7 +140,22 @@ func (a *App) createStateMachine() {
 	a.state = fsm.New(fsmOpts)
 	a.compactor = output.NewCompactor(a.state, a.diskGuard.LowOnSpace)
 	a.roster = commit.NodeDirectory{ID: a.membership.NodeID, Name: nodeCfg.Name, State: a.state}
-	a.registry.MustRegister(stateMetricsCollector{a.state, a.files.Problems, &a.claimStats, a.wallClock})
+	a.registry.MustRegister(stateMetricsCollector{
+		state: a.state, problems: a.files.Problems, claimStats: &a.claimStats, wallClock: a.wallClock,
+	})
+}
+
+// openHistoryFile opens the temporary file that keeps the run history out of memory. It returns nil if that fails.
+func (a *App) openHistoryFile() *spill.File {
+	file, err := spill.Open(filepath.Join(a.opts.Node.DataDir, "history.tmp"))
+	if err != nil {
+		a.log.Warn("the history stays in memory: can't create a file in the data directory", "error", err)
+		return nil
+	}
+	// Loading the history must not fill the disk. Otherwise the node would exit again before it could restore its disk
+	// reserve.
+	file.FreeSpace = a.diskGuard.Available
+	return file
 }
 
 // openCluster opens the node's Raft storage, its port for other nodes, and gossip.
@@ -234,11 +243,19 @@ func (a *App) createPeerComponents() error {
 	if err != nil {
 		return err
 	}
-	a.announcer = &member.Announcer{Roster: a.roster, Peers: a.peers, Log: a.log, Facts: func() member.NodeInfo {
-		return member.NodeInfo{
-			Gateway: a.gateways.Own, Files: a.files.Digest(), Over: a.files.BaseDigest(), Salt: localMaster != nil,
-		}
-	}}
+	a.announcer = &member.Announcer{
+		Roster: a.roster,
+		Peers:  a.peers,
+		Log:    a.log,
+		Facts: func() member.NodeInfo {
+			return member.NodeInfo{
+				Gateway: a.gateways.Own,
+				Files:   a.files.Digest(),
+				Over:    a.files.BaseDigest(),
+				Salt:    localMaster != nil,
+			}
+		},
+	}
 	a.salt = salt.New(salt.Options{
 		Node:      nodeCfg,
 		ClusterID: a.membership.ClusterID,
@@ -274,24 +291,35 @@ func (a *App) createLeaderComponents() {
 		proposer = hooks.Proposer(a.node)
 	}
 	a.committer = &commit.Committer{
-		Roster: a.roster, Members: a.node, Proposer: proposer, Wall: a.wallClock, Claimed: a.claimStats.Record,
+		Roster:   a.roster,
+		Members:  a.node,
+		Proposer: proposer,
+		Wall:     a.wallClock,
+		Claimed:  a.claimStats.Record,
 	}
 	a.voters = health.Voters{Reports: a.healthReports, Roster: a.roster}
 	a.clocks = &health.ClockSkewMonitor{Voters: a.voters, Log: a.log}
 	a.registry.MustRegister(health.Metrics{Disk: a.diskGuard, Clocks: a.clocks})
-	a.clusterStandbys = &waiting.LeaderRegistry{Ask: a.fetchStandbyWrappers, Log: a.log.With("component", "waiting"),
+	a.clusterStandbys = &waiting.LeaderRegistry{
+		Ask: a.fetchStandbyWrappers,
+		Log: a.log.With("component", "waiting"),
 		HandAt: func(ctx context.Context, node string, dispatch waiting.Dispatch) ([]uint32, error) {
 			return peer.Ask[[]uint32](ctx, a.peers, node, peer.DispatchLaunch, dispatch)
 		},
 		Came: func(machines []string) { a.scheduler.StandbysConnected(machines) },
-		Stay: func() bool { return a.salt.Problem() != "" }}
+		Stay: func() bool { return a.salt.Problem() != "" },
+	}
 	var waiters scheduler.StandbyWrappers = a.clusterStandbys
 	if hooks.Waiters != nil {
 		waiters = hooks.Waiters(waiters)
 	}
 	a.scheduler = scheduler.New(scheduler.Options{
 		State:    func(term uint64) scheduler.ReplicatedState { return a.committer.Leadership(term) },
-		Launcher: a.launcherFor, Waiters: waiters, Clocks: a.clocks, Wall: a.wallClock, Logger: a.log,
+		Launcher: a.launcherFor,
+		Waiters:  waiters,
+		Clocks:   a.clocks,
+		Wall:     a.wallClock,
+		Logger:   a.log,
 	})
 	a.ingest = ingest.NewLeader(ingest.Options{
 		State:     a.state,
@@ -301,8 +329,15 @@ func (a *App) createLeaderComponents() {
 		Launched:  a.notifyWrapperConnected,
 		DiskShort: a.diskGuard.NearlyFull,
 	})
-	a.admitter = &member.Admitter{Membership: a.membership, Committer: a.committer, Roster: a.roster, Node: a.node,
-		KeepCopies: a.segments.CheckRemoval, Wall: a.wallClock, Log: a.log}
+	a.admitter = &member.Admitter{
+		Membership: a.membership,
+		Committer:  a.committer,
+		Roster:     a.roster,
+		Node:       a.node,
+		KeepCopies: a.segments.CheckRemoval,
+		Wall:       a.wallClock,
+		Log:        a.log,
+	}
 }
 
 // createAPIComponents creates the components that serve user requests.
@@ -317,8 +352,8 @@ func (a *App) createAPIComponents() {
 		Masters:    a.salt.Masters,
 		Wall:       a.wallClock,
 		Log:        a.log,
+		Retention:  a.retentionWarnings,
 	}
-	a.members.Retention = a.retentionWarnings
 	a.doctor = &doctor.Doctor{
 		ClusterID: a.membership.ClusterID,
 		State:     a.state,
@@ -330,7 +365,7 @@ func (a *App) createAPIComponents() {
 		Lookup:    a.lookupHost,
 		Wall:      a.wallClock,
 		Log:       a.log,
-		Leader:    func() (string, bool) { return a.node.LeaderID(), a.leaderTerm.Load() != 0 },
+		Leader:    func() (id string, self bool) { return a.node.LeaderID(), a.leaderTerm.Load() != 0 },
 		Nodes: func(ctx context.Context) api.Cluster {
 			status, _ := a.members.Inspect(ctx)
 			return status
@@ -356,21 +391,6 @@ func (a *App) createAPIComponents() {
 		return *a.state.View().Settings()
 	}
 	a.handlers = a.newPeerHandlers()
-}
-
-// openPorts opens the API and wrapper ports.
-func (a *App) openPorts() (err error) {
-	if err := a.openAPI(); err != nil {
-		return err
-	}
-	if a.membership.IsServing() {
-		if a.listeners.wrapper, err = a.listenTCP("wrapper", a.listenAddrs.Wrapper); err != nil {
-			return fmt.Errorf("open wrapper port: %w", err)
-		}
-		localOnly := a.membership.IsStandalone() && a.files.StartSettings().Launcher == saltpeter.LauncherLocal
-		a.gateways.Own = ingest.GatewayURL(&a.opts.Node, a.listeners.wrapper, localOnly)
-	}
-	return a.openGateway()
 }
 
 // makePathsAbsolute makes each non-empty path absolute, in place. The paths then stay valid for processes with another

@@ -22,18 +22,25 @@ type historyPruner struct {
 
 // deleteExpiredHistory proposes retention commands until there is nothing left to delete.
 func (r *historyPruner) deleteExpiredHistory(ctx context.Context) error {
-	a, next := r.app, r.planRetentionCommand(ctx)
+	a := r.app
+	cmd := r.planRetentionCommand(ctx)
 	defer r.logNewWarnings()
+
+	// Each command deletes a limited amount, so it may take several rounds.
 	for {
 		view := a.state.View()
-		next.Round = view.NextRetentionNumber()
-		isFeedTooLarge := next.Feed != 0 && a.state.Feed().Usage().Total > next.Feed
-		if !view.RetentionDue(a.wallClock().UnixMilli(), &next) && !isFeedTooLarge {
+		cmd.Round = view.NextRetentionNumber()
+		isFeedTooLarge := cmd.Feed != 0 && a.state.Feed().Usage().Total > cmd.Feed
+		isDue := view.RetentionDue(a.wallClock().UnixMilli(), &cmd) || isFeedTooLarge
+		if !isDue {
 			return nil
 		}
-		result, err := r.leadership.Propose(ctx, cluster.Low, &next)
-		if err != nil || !result.(fsm.Retained).More {
+		result, err := r.leadership.Propose(ctx, cluster.Low, &cmd)
+		if err != nil {
 			return err
+		}
+		if !result.(fsm.Retained).More {
+			return nil
 		}
 	}
 }
@@ -42,38 +49,47 @@ func (r *historyPruner) deleteExpiredHistory(ctx context.Context) error {
 // disks.
 func (r *historyPruner) planRetentionCommand(ctx context.Context) fsm.Retain {
 	a := r.app
-	next := fsm.Retain{Doubt: len(a.clockFaults()) > 0}
+	isClockSuspect := len(a.clockFaults()) > 0
+	cmd := fsm.Retain{Doubt: isClockSuspect} // history does not age while the clock may be wrong
 	if !a.state.View().RulesActive(fsm.CodeRules3) {
-		return next
+		return cmd // older clusters don't support limits that depend on the disks
 	}
+
 	hosts := make(map[string]health.HostReport)
 	for id, host := range a.healthReports.QueryHostReports(ctx, a.node.Members()) {
 		hosts[a.roster.NameOf(id)] = host
 	}
+
+	// Limit the stored output. A setting that was lowered recently is not in effect yet, so use the limits that are.
 	view := a.state.View()
-	disks := retention.OutputLimitCalculator{
+	settings := *view.Settings()
+	settings.OutputTotal, settings.FeedTotal = view.OutputAndFeedLimits()
+	calculator := retention.OutputLimitCalculator{
 		Hosts:         hosts,
-		Settings:      *view.Settings(),
+		Settings:      settings,
 		CanRaiseTotal: view.OutputLimitFollowsDiskSize(),
 		StoredBytes:   view.OutputBytes(),
 		Now:           a.wallClock(),
-		ClockSuspect:  next.Doubt,
+		ClockSuspect:  isClockSuspect,
 	}
-	disks.Settings.OutputTotal, disks.Settings.FeedTotal = view.OutputAndFeedLimits()
-	r.diskLimit = disks.NextOutputLimit(r.diskLimit)
-	next.Output = r.diskLimit.Bytes
-	_, next.Feed, _ = health.StorageLimits(hosts, &disks.Settings, false)
-	if view.RulesActive(fsm.CodeRules5) {
-		next.Disk = r.diskLimit
+	r.diskLimit = calculator.NextOutputLimit(r.diskLimit)
+	cmd.Output = r.diskLimit.Bytes
+	if view.RulesActive(fsm.CodeRules5) { // older clusters don't record how the limit was determined
+		cmd.Disk = r.diskLimit
 	}
-	return next
+
+	// Limit the change feed, which is the log of events.
+	const mayRaiseOutput = false
+	_, cmd.Feed, _ = health.StorageLimits(hosts, &settings, mayRaiseOutput)
+	return cmd
 }
 
 // logNewWarnings logs each retention warning once, when it first appears.
 func (r *historyPruner) logNewWarnings() {
 	warnings := r.app.retentionWarnings()
 	for _, w := range warnings {
-		if !slices.ContainsFunc(r.loggedWarnings, func(old saltpeter.Alert) bool { return old.Name == w.Name }) {
+		wasLogged := slices.ContainsFunc(r.loggedWarnings, func(old saltpeter.Alert) bool { return old.Name == w.Name })
+		if !wasLogged {
 			r.app.log.Warn("history is being deleted early", "why", w.Text)
 		}
 	}

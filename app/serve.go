@@ -38,7 +38,9 @@ func Serve(ctx context.Context, opts Options) error {
 	}
 	opts.heldPorts = new(listenSocketCache)
 	defer opts.heldPorts.releaseAll()
-	defer context.AfterFunc(ctx, opts.heldPorts.releaseAll)()
+	// Release the sockets as soon as the shutdown begins, so that new clients don't wait in vain.
+	stopWatchingCtx := context.AfterFunc(ctx, opts.heldPorts.releaseAll)
+	defer stopWatchingCtx()
 	for {
 		notifier.setNode(nil)
 		a, err := New(opts)
@@ -63,20 +65,25 @@ func (a *App) runAndClose(ctx context.Context) error {
 	go func() {
 		err := a.Run(ctx)
 		closeErr := a.Close()
-		if errors.Is(err, ErrRestart) && (closeErr != nil || ctx.Err() != nil) {
+		canRestart := closeErr == nil && ctx.Err() == nil
+		if errors.Is(err, ErrRestart) && !canRestart {
 			err = nil
 		}
 		done <- errors.Join(err, closeErr)
 	}()
+
+	var raftErr error
 	select {
 	case err := <-done:
 		return err
-	case err := <-a.raftFailed:
-		select {
-		case err := <-done:
-			return err
-		case <-time.After(shutdownTimeout):
-			return fmt.Errorf("%w; parts of the node had not stopped after %v", err, shutdownTimeout)
-		}
+	case raftErr = <-a.raftFailed:
+	}
+
+	// Raft has failed, possibly because the disk hangs. Don't wait forever for the other components.
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(shutdownTimeout):
+		return fmt.Errorf("%w; parts of the node had not stopped after %v", raftErr, shutdownTimeout)
 	}
 }

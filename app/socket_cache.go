@@ -39,7 +39,9 @@ func (h *listenSocketCache) listen(
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if port := h.ports[addr]; port != nil {
-		port.inUse = port.inUse || markInUse
+		if markInUse {
+			port.inUse = true
+		}
 		return net.FileListener(port.file)
 	}
 	ln, err := open()
@@ -65,26 +67,6 @@ func (h *listenSocketCache) listen(
 	}
 	h.ports[addr] = port
 	return ln, nil
-}
-
-// duplicateSocket returns a second descriptor for a listener's socket.
-//
-// The listener's File method is unsafe for this purpose. With a file from that method, net.FileListener briefly makes
-// the socket blocking. An Accept at that moment would make Close hang until a client connects.
-func duplicateSocket(ln syscall.Conn) (*os.File, error) {
-	raw, err := ln.SyscallConn()
-	if err != nil {
-		return nil, err
-	}
-	var duplicate int
-	var dupErr error
-	err = raw.Control(func(fd uintptr) {
-		duplicate, dupErr = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0)
-	})
-	if err := errors.Join(err, dupErr); err != nil {
-		return nil, err
-	}
-	return os.NewFile(uintptr(duplicate), "listener"), nil
 }
 
 // closeUnused closes the sockets that the node has not reused since its restart. It then clears the inUse flag of the
@@ -133,4 +115,24 @@ func (p *cachedListenSocket) close() {
 		os.Remove(p.socketPath)
 	}
 	p.file.Close()
+}
+
+// duplicateSocket returns a second descriptor for a listener's socket.
+//
+// The listener's File method is unsafe for this purpose. With a file from that method, net.FileListener briefly makes
+// the socket blocking. An Accept at that moment would make Close hang until a client connects.
+func duplicateSocket(ln syscall.Conn) (*os.File, error) {
+	raw, err := ln.SyscallConn()
+	if err != nil {
+		return nil, err
+	}
+	var duplicate int
+	var dupErr error
+	err = raw.Control(func(fd uintptr) {
+		duplicate, dupErr = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0)
+	})
+	if err := errors.Join(err, dupErr); err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(duplicate), "listener"), nil
 }

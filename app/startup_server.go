@@ -52,7 +52,8 @@ func (a *App) newStartupProgressServer() *startupProgressServer {
 // start begins serving in the background on the given listen addresses, once startupResponseDelay has passed.
 func (s *startupProgressServer) start(listen config.ListenerAddresses, settings *saltpeter.Settings) {
 	ctx, cancel := context.WithCancel(context.Background())
-	s.listenAddrs, s.cancel = listen, cancel
+	s.listenAddrs = listen
+	s.cancel = cancel
 	if s.ports == nil {
 		return
 	}
@@ -60,10 +61,12 @@ func (s *startupProgressServer) start(listen config.ListenerAddresses, settings 
 		Log: s.log, TLS: apiTLSFiles(settings), ProblemPage: ui.ProblemPage(s.log),
 	})
 	serve := func(addr string, origin server.Origin, open func() (net.Listener, error)) {
-		// Errors are ignored here. The node reports them later if it needs the address.
-		if ln, err := s.ports.listen(addr, false, open); err == nil {
-			s.wg.Go(func() { _ = srv.Serve(ctx, ln, origin) })
+		const markInUse = false // the socket stays open only if the real API server takes it over
+		ln, err := s.ports.listen(addr, markInUse, open)
+		if err != nil {
+			return // the node reports the error later, if it needs the address
 		}
+		s.wg.Go(func() { _ = srv.Serve(ctx, ln, origin) })
 	}
 	s.wg.Go(func() {
 		if !sleep.For(ctx, startupResponseDelay) {

@@ -9,6 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/app/member"
+	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 	"github.com/syscollective/saltpeter/internal/zones"
@@ -31,10 +32,35 @@ func (a *App) status() summary.NodeStatus {
 	}
 	status.UnmergedProblems = a.files.UnmergedProblems()
 	status.Leader = a.roster.Lookup(raftStatus.LeaderID).Name
+	status.Members = a.describeMembers(&raftStatus)
+
+	// Explain why the node is not ready, if it isn't.
+	membershipProblem := a.membership.Problem()
+	status.Forming = membershipProblem
+	if membershipProblem != "" {
+		status.Unready = append(status.Unready, membershipProblem)
+	} else if !a.caughtUp.Load() {
+		status.Unready = append(status.Unready, "it may be missing changes committed before it started")
+	}
+
+	if store := a.state.Feed(); store != nil {
+		bounds := store.Bounds()
+		status.Feed = api.FeedInfo{First: bounds.First, Next: bounds.Next, Dropped: bounds.Dropped}
+	}
+	status.Faults = a.faults()
+	status.ClusterFaults = a.membership.Faults()
+	for _, w := range a.retentionWarnings() {
+		status.Retention = append(status.Retention, w.Text)
+	}
+	return status
+}
+
+// describeMembers returns what this node knows about each member of the cluster, sorted by name.
+func (a *App) describeMembers(raftStatus *cluster.Status) (members []api.Member) {
 	gossipPeers := member.GossipPeersByID(a.gossip)
 	for _, m := range raftStatus.Members {
 		record := a.roster.Lookup(m.ID)
-		status.Members = append(status.Members, api.Member{
+		members = append(members, api.Member{
 			Name:         record.Name,
 			ID:           m.ID,
 			Address:      m.Addr,
@@ -45,23 +71,8 @@ func (a *App) status() summary.NodeStatus {
 			Seen:         gossipPeers[m.ID].State,
 		})
 	}
-	slices.SortFunc(status.Members, func(x, y api.Member) int { return strings.Compare(x.Name, y.Name) })
-	status.Forming = a.membership.Problem()
-	if status.Forming != "" {
-		status.Unready = append(status.Unready, status.Forming)
-	}
-	if status.Forming == "" && !a.caughtUp.Load() {
-		status.Unready = append(status.Unready, "it may be missing changes committed before it started")
-	}
-	if store := a.state.Feed(); store != nil {
-		bounds := store.Bounds()
-		status.Feed = api.FeedInfo{First: bounds.First, Next: bounds.Next, Dropped: bounds.Dropped}
-	}
-	status.Faults, status.ClusterFaults = a.faults(), a.membership.Faults()
-	for _, w := range a.retentionWarnings() {
-		status.Retention = append(status.Retention, w.Text)
-	}
-	return status
+	slices.SortFunc(members, func(x, y api.Member) int { return strings.Compare(x.Name, y.Name) })
+	return members
 }
 
 // faults returns a description of each problem that this node currently has.
@@ -89,13 +100,17 @@ func (a *App) clockFaults() (faults []string) {
 
 // leaderStats returns the statistics that only the leader has, or nil if this node is not the leader.
 func (a *App) leaderStats() *health.LeaderStats {
-	leadDuration, claims, p99, isLeader := a.claimStats.Stats()
+	leadDuration, claims, p99LagMillis, isLeader := a.claimStats.Stats()
 	if !isLeader {
 		return nil
 	}
-	st := a.scheduler.Status()
+	schedulerStatus := a.scheduler.Status()
 	return &health.LeaderStats{
-		Millis: leadDuration.Milliseconds(), Next: st.NextTick, NextJob: st.NextJob, Claims: claims, Lag: p99,
+		Millis:  leadDuration.Milliseconds(),
+		Next:    schedulerStatus.NextTick,
+		NextJob: schedulerStatus.NextJob,
+		Claims:  claims,
+		Lag:     p99LagMillis,
 	}
 }
 
@@ -126,7 +141,9 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 	if a.gateway != nil {
 		report.Wrappers = a.gateway.Stats().Sessions
 	}
-	report.Leads, report.Zones = a.leaderStats(), zones.Version()
+
+	report.Leads = a.leaderStats()
+	report.Zones = zones.Version()
 	if a.api != nil { // nil while the node is still being opened
 		if cert := a.api.Certificate(); cert != nil {
 			report.Certificate = cert.Problem

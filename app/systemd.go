@@ -20,7 +20,13 @@ const (
 	progressTimeout = 10 * time.Second
 	// openTimeout is how long a node may take to open, which includes loading all of its stored data.
 	openTimeout = 5 * time.Minute
+	// pingsPerWatchdogTimeout is how often, at least, a healthy node pings systemd's watchdog within its timeout.
+	pingsPerWatchdogTimeout = 3
 )
+
+// unsetEnvironment is an argument for package daemon. It is false because later calls need systemd's environment
+// variables too.
+const unsetEnvironment = false
 
 // systemdNotifier reports the node's status to systemd, if systemd started this process. It pings systemd's watchdog
 // only while the node makes progress, so that systemd stops a stuck node even if the node's own checks miss the
@@ -36,14 +42,16 @@ type systemdNotifier struct {
 func (n *systemdNotifier) setNode(a *App) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.node, n.since = a, time.Now()
+	n.node = a
+	n.since = time.Now()
 }
 
 // run sends status updates and watchdog pings until ctx is done, and then reports that the node is stopping.
 func (n *systemdNotifier) run(ctx context.Context) {
 	interval := statusInterval
-	if watchdogTimeout, err := daemon.SdWatchdogEnabled(false); err == nil && watchdogTimeout > 0 {
-		interval = min(interval, watchdogTimeout/3)
+	watchdogTimeout, err := daemon.SdWatchdogEnabled(unsetEnvironment)
+	if err == nil && watchdogTimeout > 0 {
+		interval = min(interval, watchdogTimeout/pingsPerWatchdogTimeout)
 	}
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
@@ -86,7 +94,11 @@ func (n *systemdNotifier) checkNodeHealth() (healthy bool, description string) {
 	default:
 		description = "following " + a.roster.NameOf(status.LeaderID)
 	}
-	return time.Since(since) < progressTimeout || isLeaderActiveOrUnknown(&status), description
+
+	// A leader shows progress by committing entries, and a follower by hearing from its leader. A node without a leader
+	// counts as healthy, because this process is not at fault.
+	hasJustOpened := time.Since(since) < progressTimeout
+	return hasJustOpened || isLeaderActiveOrUnknown(&status), description
 }
 
 // isLeaderActiveOrUnknown reports whether the leader was active within progressTimeout. It is also true if no leader is
@@ -98,5 +110,5 @@ func isLeaderActiveOrUnknown(status *cluster.Status) bool {
 // notifySystemd sends a one-line message to systemd. It does nothing if the process does not run under systemd.
 func notifySystemd(message string) {
 	// There is no useful way to handle an error here.
-	_, _ = daemon.SdNotify(false, strings.ReplaceAll(message, "\n", " "))
+	_, _ = daemon.SdNotify(unsetEnvironment, strings.ReplaceAll(message, "\n", " "))
 }

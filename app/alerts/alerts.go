@@ -8,6 +8,7 @@
 package alerts
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -73,7 +74,8 @@ func (w *Watcher) Lead(ctx context.Context, proposer commit.TermProposer) error 
 		if len(active) == 0 && len(view.Settings().Notify) == 0 {
 			continue
 		}
-		if next := w.desiredClusterAlerts(ctx, view, active); !slices.EqualFunc(next, active, sameAlert) {
+		next := w.desiredClusterAlerts(ctx, view, active)
+		if !slices.EqualFunc(next, active, sameAlert) {
 			_, _ = proposer.Propose(ctx, cluster.Low, &fsm.SetAlerts{Alerts: next})
 		}
 	}
@@ -85,52 +87,65 @@ func sameAlert(a, b saltpeter.Alert) bool { return a.Kind == b.Kind && a.Name ==
 // activeClusterAlerts returns the active alerts that concern the cluster rather than a job.
 func activeClusterAlerts(view *fsm.View) (alerts []saltpeter.Alert) {
 	view.Alerts(func(a saltpeter.JobAlert) bool {
-		if a.Job == "" {
-			alerts = append(alerts, a.Alert)
+		if a.Job != "" {
+			return false // the cluster's alerts come first, so there are no more
 		}
-		return a.Job == ""
+		alerts = append(alerts, a.Alert)
+		return true
 	})
 	return alerts
 }
 
-// desiredClusterAlerts returns the cluster alerts that should be active now, in the replicated state's sort order.
-//
-// To avoid flapping, an alert is raised or cleared only after debounceDelay. There are two exceptions. Alerts about
-// maintenance windows are raised and cleared at once, and alerts about deleting history are raised at once.
+// desiredClusterAlerts returns the cluster alerts that should be active now, sorted by kind and name. To avoid
+// flapping, most alerts are raised or cleared only after debounceDelay.
 func (w *Watcher) desiredClusterAlerts(
 	ctx context.Context, view *fsm.View, active []saltpeter.Alert,
 ) []saltpeter.Alert {
-	var detected []saltpeter.Alert
-	if len(view.Settings().Notify) > 0 {
-		detected = append(w.detectProblems(ctx), forgottenMaintenanceAlerts(view, w.Wall())...)
+	if len(view.Settings().Notify) == 0 {
+		// Nobody is to be notified, so clear all alerts at once.
+		w.pendingSince = map[alertKey]time.Time{}
+		return nil
 	}
+	detected := append(w.detectProblems(ctx), forgottenMaintenanceAlerts(view, w.Wall())...)
+
+	// debounce notes that an alert is waiting to be raised or cleared, and reports whether it has waited long enough.
 	now := time.Now()
 	pending := map[alertKey]time.Time{}
-	isStable := func(a saltpeter.Alert) bool {
-		k := alertKey{a.Kind, a.Name}
-		since, known := w.pendingSince[k]
+	debounce := func(a saltpeter.Alert) (isDue bool) {
+		key := alertKey{a.Kind, a.Name}
+		since, known := w.pendingSince[key]
 		if !known {
 			since = now
 		}
-		pending[k] = since
+		pending[key] = since
+		// Alerts about maintenance windows don't wait.
 		return a.Kind == saltpeter.AlertMaintenance || now.Sub(since) >= debounceDelay
 	}
+
+	// Keep or raise the alerts for the current problems.
 	var next []saltpeter.Alert
 	for _, a := range detected {
 		// A history alert announces a deadline, so a leader change must not delay it by another minute.
 		hasDeadline := a.Kind == saltpeter.AlertHistory
-		if containsAlert(active, a) || hasDeadline || isStable(a) {
+		if containsAlert(active, a) || hasDeadline || debounce(a) {
 			next = append(next, a)
 		}
 	}
+
+	// Keep the alerts whose problems have disappeared only recently.
 	for _, a := range active {
-		if !containsAlert(detected, a) && len(view.Settings().Notify) > 0 && !isStable(a) {
+		if containsAlert(detected, a) {
+			continue
+		}
+		if mayClear := debounce(a); !mayClear {
 			next = append(next, a)
 		}
 	}
 	w.pendingSince = pending
+
+	// The replicated state stores the alerts in this order.
 	slices.SortFunc(next, func(x, y saltpeter.Alert) int {
-		return strings.Compare(string(x.Kind)+"\x00"+x.Name, string(y.Kind)+"\x00"+y.Name)
+		return cmp.Or(cmp.Compare(x.Kind, y.Kind), cmp.Compare(x.Name, y.Name))
 	})
 	return next
 }
@@ -145,12 +160,12 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert)
 	status, hosts := w.Cluster(ctx)
 	var configErrors, certProblems []string
 	for i := range status.Members {
-		if problem := hosts[status.Members[i].ID].Certificate; problem != "" {
-			certProblems = append(certProblems, status.Members[i].Name+" ("+problem+")")
+		m := &status.Members[i]
+		if problem := hosts[m.ID].Certificate; problem != "" {
+			certProblems = append(certProblems, m.Name+" ("+problem+")")
 		}
-		if n := hosts[status.Members[i].ID].Errors; n > 0 {
-			configErrors = append(configErrors,
-				fmt.Sprintf("%s (%s)", status.Members[i].Name, units.FormatCount(n, "error")))
+		if n := hosts[m.ID].Errors; n > 0 {
+			configErrors = append(configErrors, fmt.Sprintf("%s (%s)", m.Name, units.FormatCount(n, "error")))
 		}
 	}
 	if len(configErrors) > 0 {
@@ -212,9 +227,14 @@ func forgottenMaintenanceAlerts(view *fsm.View, now time.Time) (alerts []saltpet
 	for _, window := range view.Windows() {
 		isMeantToLast := window.Pause || (window.File && window.Scope == saltpeter.ScopeMachine)
 		isRecent := now.Sub(time.UnixMilli(window.FromMillis)) < forgottenWindowAge
-		if isMeantToLast || window.End() != 0 || isRecent || len(alerts) == maxWindowAlerts {
+		hasEnd := window.End() != 0
+		if isMeantToLast || hasEnd || isRecent {
 			continue
 		}
+		if len(alerts) == maxWindowAlerts {
+			break
+		}
+
 		name := window.Scope.String()
 		if window.Name != "" {
 			name += " " + window.Name

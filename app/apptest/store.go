@@ -33,7 +33,9 @@ func NewStore(t testing.TB, changed func(fsm.Change)) *Store {
 
 // NewStoreWithOptions is like NewStore, but takes custom options. The store's files are always kept in memory.
 func NewStoreWithOptions(t testing.TB, opts fsm.Options) *Store {
-	opts.FS, opts.Dir = outlog.NewCrashFS(1), "/d"
+	const seed = 1
+	opts.FS = outlog.NewCrashFS(seed)
+	opts.Dir = "/d"
 	s := &Store{t: t, Store: fsm.New(opts)}
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
@@ -60,11 +62,12 @@ func (s *Store) apply(cmd fsm.Command) any {
 		s.t.Fatal(err)
 	}
 	s.index++
-	result, ok := s.Apply(&raft.Log{Index: s.index, Term: 1, Data: entry.AppendCommand(nil, b)}).([]any)
-	if !ok || len(result) != 1 {
+	logEntry := &raft.Log{Index: s.index, Term: 1, Data: entry.AppendCommand(nil, b)}
+	results, ok := s.Apply(logEntry).([]any) // one result for each command in the entry
+	if !ok || len(results) != 1 {
 		s.t.Fatalf("%T: %v", cmd, s.Err())
 	}
-	return result[0]
+	return results[0]
 }
 
 // Propose decodes and applies a command. Like a real cluster, it rejects a command that is too large for a log entry.
@@ -127,7 +130,8 @@ func (s *Store) StartGrantedRun(job string) saltpeter.TargetRef {
 	s.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
 	launch := s.MustApply(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
 	ref := saltpeter.TargetRef{Run: 1}
-	s.MustApply(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1,
-		Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m", BootID: "b"}}})
+	wrapper := saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m", BootID: "b"}
+	request := saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: wrapper}
+	s.MustApply(&fsm.StartTarget{Ask: request})
 	return ref
 }

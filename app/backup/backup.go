@@ -120,16 +120,18 @@ func (b *Backups) Restore(
 		_ = file.Close()
 		_ = os.Remove(file.Name())
 	}()
-	var preview fsm.BackupPreview
+
+	// Receive and validate the backup, and work out what restoring it would do.
 	settings := *b.State.View().Settings()
 	if b.FileSettings != nil {
 		settings = b.FileSettings()
 	}
-	spool := &incomingBackupFile{File: file, freeSpace: b.OwnRoom}
-	about, totals, err := receiveBackup(r, spool, func(stateParts [][]byte) (err error) {
+	var preview fsm.BackupPreview
+	previewState := func(stateParts [][]byte) (err error) {
 		preview, err = fsm.PreviewBackup(stateParts, settings, b.Wall().UnixMilli())
 		return err
-	})
+	}
+	about, totals, err := receiveBackup(r, &incomingBackupFile{File: file, freeSpace: b.OwnRoom}, previewState)
 	if err != nil {
 		return api.Restored{}, err
 	}
@@ -151,15 +153,17 @@ func (b *Backups) Restore(
 		Deletes:    api.Deletion(preview.Deletes),
 		Pushed:     preview.Pushed,
 	}
-	newestCode := preview.Used
+
+	// Check that this cluster can take the backup.
 	if about.Cluster != view.ClusterID() && !opts.Foreign {
 		return result, saltpeter.Errorf(saltpeter.CodeConflict, "the backup is from cluster %s, this is cluster %s",
 			about.Cluster, view.ClusterID()).
 			WithHint("use --foreign if this cluster replaces one that was lost")
 	}
 	// A member that does not support the backup's commands would halt when it applies the restore.
-	err = commit.CheckMembersSupport(b.Node.Members(), view.Nodes(), b.Roster.ID, newestCode,
-		commit.CommandName(newestCode))
+	newestCode := preview.Used
+	newestCommand := commit.CommandName(newestCode)
+	err = commit.CheckMembersSupport(b.Node.Members(), view.Nodes(), b.Roster.ID, newestCode, newestCommand)
 	if err != nil {
 		return result, err
 	}
@@ -169,9 +173,9 @@ func (b *Backups) Restore(
 	if opts.DryRun {
 		return result, nil
 	}
-	restored, err := b.commitRestore(ctx, actor, file, epoch, fsm.Restore{
-		ID: uuid.New(), Parts: totals.Parts, Foreign: opts.Foreign,
-	})
+
+	restoreCmd := fsm.Restore{ID: uuid.New(), Parts: totals.Parts, Foreign: opts.Foreign}
+	restored, err := b.commitRestore(ctx, actor, file, epoch, restoreCmd)
 	if err != nil {
 		return result, err
 	}
@@ -199,24 +203,29 @@ func receiveBackup(
 	if err == nil {
 		err = checkState(stateParts)
 	}
-	if err == nil {
-		return about, totals, nil
+	if err != nil {
+		return about, totals, explainReceiveError(err, about.Program)
 	}
+	return about, totals, nil
+}
+
+// explainReceiveError turns an error from receiving a backup into one for the user. savedByVersion is the version of
+// Saltpeter that saved the backup.
+func explainReceiveError(err error, savedByVersion string) error {
 	switch {
 	case errors.Is(err, errDiskFull):
-		err = saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).
+		return saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).
 			WithHint("make room on this node, or ask another; nothing was changed")
 	case errors.Is(err, backupfile.ErrNewerFormat), errors.Is(err, fsm.ErrNewer):
-		err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
-			WithHint("it was saved by version %s, this is %s: upgrade first", about.Program, buildinfo.Version())
+		return saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
+			WithHint("it was saved by version %s, this is %s: upgrade first", savedByVersion, buildinfo.Version())
 	case errors.Is(err, backupfile.ErrNotBackup), errors.Is(err, backupfile.ErrDamaged),
 		errors.Is(err, fsm.ErrSnapshot):
-		err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
+		return saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
 			WithHint("nothing was changed; check the file with: spctl snapshot inspect FILE")
 	default:
-		err = fmt.Errorf("receive the backup: %w", err)
+		return fmt.Errorf("receive the backup: %w", err)
 	}
-	return about, totals, err
 }
 
 // commitRestore replaces the replicated state with a validated backup. It first commits the backup to the Raft log in
@@ -250,13 +259,17 @@ func (b *Backups) commitRestore(
 func (b *Backups) waitForMembersToApply(ctx context.Context, index uint64) int {
 	deadline := time.Now().Add(applyTimeout)
 	for {
-		appliedByNode, done := b.Applied(ctx), 0
+		appliedByNode := b.Applied(ctx)
+		done := 0
 		for _, applied := range appliedByNode {
 			if applied >= index {
 				done++
 			}
 		}
-		if done == len(appliedByNode) || time.Now().After(deadline) || !sleep.For(ctx, applyPollInterval) {
+		if done == len(appliedByNode) || time.Now().After(deadline) {
+			return done
+		}
+		if !sleep.For(ctx, applyPollInterval) {
 			return done
 		}
 	}

@@ -55,8 +55,8 @@ func (b *Backups) checkDiskSpace(ctx context.Context, file *os.File) error {
 	var shortages []string
 	for _, id := range slices.Sorted(maps.Keys(freeByNode)) {
 		if freeByNode[id] < need {
-			shortages = append(shortages,
-				fmt.Sprintf("%s has %s", b.Roster.NameOf(id), units.FormatSize(int64(freeByNode[id]))))
+			free := units.FormatSize(int64(freeByNode[id]))
+			shortages = append(shortages, fmt.Sprintf("%s has %s", b.Roster.NameOf(id), free))
 		}
 	}
 	if len(shortages) == 0 {

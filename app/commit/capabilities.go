@@ -60,16 +60,18 @@ func (p VersionInfo) ToNodeRecord(id, name string) fsm.NodeRecord {
 	}
 }
 
-// CheckVersion returns the reason why a node with the given version can't become a member, or "" if it can. The version
-// must support every command that the cluster has used, or the node would halt while applying the Raft log.
+// CheckVersion returns the reason why a node with the given version can't become a member, or "" if it can.
 func (c *Committer) CheckVersion(p VersionInfo) (reason string) {
-	if used := c.view().HighestUsedCode(); !p.Knows.Supports(used) {
-		return fmt.Sprintf(
-			"its program (version %s) is older than what this cluster uses: it supports command codes up to %d, "+
-				"but the log contains code %d; upgrade it to version %s or newer",
-			cmp.Or(p.Version, "unknown"), max(p.Knows.Commands, int(fsm.BaseCode)), used, buildinfo.Version())
+	// The node would halt at the first command in the Raft log that it does not support.
+	highestUsed := c.view().HighestUsedCode()
+	if p.Knows.Supports(highestUsed) {
+		return ""
 	}
-	return ""
+	highestSupported := max(p.Knows.Commands, int(fsm.BaseCode))
+	return fmt.Sprintf(
+		"its program (version %s) is older than what this cluster uses: it supports command codes up to %d, "+
+			"but the log contains code %d; upgrade it to version %s or newer",
+		cmp.Or(p.Version, "unknown"), highestSupported, highestUsed, buildinfo.Version())
 }
 
 // proposeIfAllMembersSupport commits a command of a type that this cluster has never used. It fails unless all members
@@ -95,9 +97,10 @@ func (c *Committer) proposeIfAllMembersSupport(
 func (c *Committer) ProposeWithMembers(
 	ctx context.Context, members []cluster.Member, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {
-	if cmd.Code() > c.view().HighestUsedCode() {
-		if err := CheckMembersSupport(members, c.view().Nodes(), c.Roster.ID, cmd.Code(),
-			CommandName(cmd.Code())); err != nil {
+	isFirstUse := cmd.Code() > c.view().HighestUsedCode()
+	if isFirstUse {
+		err := CheckMembersSupport(members, c.view().Nodes(), c.Roster.ID, cmd.Code(), CommandName(cmd.Code()))
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -136,7 +139,9 @@ func newTooOldError(node, version, feature string) error {
 // CommandName returns the name of the command type with the given code, as listed in fsm's codes.golden. For an unknown
 // code it returns "command" and the number.
 func CommandName(code fsm.Code) string {
-	c, err := fsm.DecodeBody(code, []byte{0xa0})
+	// Decode a command without any fields, only to learn its Go type.
+	const emptyCBORMap = 0xa0
+	c, err := fsm.DecodeBody(code, []byte{emptyCBORMap})
 	if err != nil {
 		return fmt.Sprintf("command %d", code)
 	}

@@ -48,7 +48,9 @@ func (c *Committer) Propose(
 	if err := c.upgradeFSMRulesIfNeeded(ctx, env, cmd); err != nil {
 		return nil, err
 	}
-	if cmd.Code() > fsm.BaseCode && cmd.Code() > c.view().HighestUsedCode() {
+	// Every version supports the commands up to fsm.BaseCode. A newer command needs a check before its first use.
+	needsSupportCheck := cmd.Code() > fsm.BaseCode && cmd.Code() > c.view().HighestUsedCode()
+	if needsSupportCheck {
 		return c.proposeIfAllMembersSupport(ctx, prio, env, cmd)
 	}
 	return c.proposeWithRetry(ctx, prio, env, cmd)
@@ -73,13 +75,18 @@ func (c *Committer) proposeWithRetry(
 			}
 			return res.Value, nil
 		}
-		if unknown := errors.Is(err, cluster.ErrUnknown); !unknown || ctx.Err() != nil {
-			if retried && !unknown {
-				err = fmt.Errorf("%w after the first try: %w", cluster.ErrUnknown, err)
-			}
-			return nil, fmt.Errorf("propose command %d: %w", cmd.Code(), err)
+
+		isOutcomeUnknown := errors.Is(err, cluster.ErrUnknown)
+		if isOutcomeUnknown && ctx.Err() == nil {
+			// Proposing the same bytes again is safe, because every command is idempotent.
+			sleep.For(ctx, retryDelay)
+			continue
 		}
-		sleep.For(ctx, retryDelay)
+		if retried && !isOutcomeUnknown {
+			// This attempt has failed, but an earlier one may still be committed.
+			err = fmt.Errorf("%w after the first try: %w", cluster.ErrUnknown, err)
+		}
+		return nil, fmt.Errorf("propose command %d: %w", cmd.Code(), err)
 	}
 }
 

@@ -51,26 +51,23 @@ func (l *Leadership) View() scheduler.View { return l.committer.view() }
 
 // Claim commits the scheduler's claims, and returns their results in the same order. A claim decides whether a job runs
 // at one scheduled time.
-//
-// A long list is split into several log entries. These are normally proposed concurrently, so that the first runs to
-// start don't delay the remaining claims.
-//
-// A claim also settles all earlier scheduled times of its job. So if a job has several claims, the entries are proposed
-// in order.
 func (l *Leadership) Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error) {
-	// The 80 bytes cover the digest, the ticks and CBOR's overhead.
-	parts := Split(claims, func(c saltpeter.Claim) int { return len(c.Job) + 80 })
+	parts := Split(claims, estimateClaimSize)
 	results := make([][]saltpeter.ClaimResult, len(parts))
 	proposePart := func(ctx context.Context, i int) error {
 		result, err := l.Propose(ctx, cluster.High, &fsm.ClaimRuns{Claims: parts[i]})
-		if err == nil {
-			results[i] = result.(fsm.ClaimRunsResult).Results
-			if onClaimed := l.committer.Claimed; onClaimed != nil {
-				onClaimed(l.committer.Wall().UnixMilli(), parts[i], results[i])
-			}
+		if err != nil {
+			return err
 		}
-		return err
+		results[i] = result.(fsm.ClaimRunsResult).Results
+		if onClaimed := l.committer.Claimed; onClaimed != nil {
+			onClaimed(l.committer.Wall().UnixMilli(), parts[i], results[i])
+		}
+		return nil
 	}
+
+	// A claim also settles all earlier scheduled times of its job. So if a job has several claims, the parts must be
+	// committed in order.
 	if !hasDistinctJobs(claims) {
 		for i := range parts {
 			if err := proposePart(ctx, i); err != nil {
@@ -79,6 +76,8 @@ func (l *Leadership) Claim(ctx context.Context, claims []saltpeter.Claim) ([]sal
 		}
 		return slices.Concat(results...), nil
 	}
+
+	// Otherwise propose the parts concurrently, so that the first runs to start don't delay the remaining claims.
 	g, ctx := errgroup.WithContext(ctx)
 	for i := range parts {
 		g.Go(func() error { return proposePart(ctx, i) })
@@ -102,7 +101,7 @@ func hasDistinctJobs(claims []saltpeter.Claim) bool {
 
 // Retry commits a new attempt for each of the given runs.
 func (l *Leadership) Retry(ctx context.Context, runs []uint64) error {
-	for _, part := range Split(runs, func(uint64) int { return 9 }) {
+	for _, part := range Split(runs, estimateUint64Size) {
 		if _, err := l.Propose(ctx, cluster.High, &fsm.RetryRuns{Runs: part}); err != nil {
 			return err
 		}
@@ -124,15 +123,15 @@ func (l *Leadership) StartPlanned(ctx context.Context, ids []string) error {
 // CatchUp commits a catch-up run of the job, on as many of the machines as fit into one log entry. There must be at
 // least one machine.
 func (l *Leadership) CatchUp(ctx context.Context, job string, machines []string) error {
-	_, err := l.Propose(ctx, cluster.Normal, &fsm.CatchUp{Job: job, Machines: Split(machines, estimateStringSize)[0]})
+	firstPart := Split(machines, estimateStringSize)[0]
+	_, err := l.Propose(ctx, cluster.Normal, &fsm.CatchUp{Job: job, Machines: firstPart})
 	return err
 }
 
-func estimateStringSize(s string) int { return len(s) + 3 }
-
 // SetTargets commits the machines of a run, in several parts if necessary.
 func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error {
-	_, err := l.proposeTargets(ctx, run, machines, false)
+	const launchFirstBatch = false
+	_, err := l.proposeTargets(ctx, run, machines, launchFirstBatch)
 	return err
 }
 
@@ -141,20 +140,21 @@ func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []salt
 func (l *Leadership) SetTargetsAndLaunch(
 	ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine,
 ) (*saltpeter.Launch, error) {
-	result, err := l.proposeTargets(ctx, run, machines, l.committer.view().RulesActive(fsm.CodeRules5))
+	launchFirstBatch := l.committer.view().RulesActive(fsm.CodeRules5) // older clusters need a separate command
+	result, err := l.proposeTargets(ctx, run, machines, launchFirstBatch)
 	launched, _ := result.(fsm.BatchLaunched)
 	return launched.Launch, err
 }
 
 // proposeTargets commits the machines in parts that fit into a log entry, and returns the result of the last part.
 func (l *Leadership) proposeTargets(
-	ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine, launch bool,
+	ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine, launchFirstBatch bool,
 ) (result any, err error) {
 	attempt := uuid.New()
-	parts := Split(machines, func(m saltpeter.ResolvedMachine) int { return len(m.Machine) + 8 })
+	parts := Split(machines, estimateMachineSize)
 	for i, part := range parts {
 		cmd := &fsm.SetTargets{Run: run, Attempt: attempt, Part: i, Last: i == len(parts)-1}
-		cmd.Launch = launch && cmd.Last
+		cmd.Launch = launchFirstBatch && cmd.Last
 		for k, m := range part {
 			cmd.Machines = append(cmd.Machines, m.Machine)
 			if !m.Up {
@@ -200,14 +200,6 @@ func (l *Leadership) Report(ctx context.Context, reports []saltpeter.Report) err
 	return nil
 }
 
-func estimateReportSize(report saltpeter.Report) int {
-	n := 80
-	for i := range report.Updates {
-		n += 80 + len(report.Updates[i].Data) + len(report.Updates[i].Text)
-	}
-	return n
-}
-
 // EndTargets commits the final states that the leader has chosen for some targets of a run. It replaces the state
 // Unmatched with NotStarted while any member is too old to support Unmatched.
 func (l *Leadership) EndTargets(ctx context.Context, run uint64, ends []saltpeter.TargetEnd) error {
@@ -219,7 +211,7 @@ func (l *Leadership) EndTargets(ctx context.Context, run uint64, ends []saltpete
 			}
 		}
 	}
-	for _, part := range Split(ends, func(e saltpeter.TargetEnd) int { return len(e.Text) + 24 }) {
+	for _, part := range Split(ends, estimateTargetEndSize) {
 		if _, err := l.Propose(ctx, cluster.Normal, &fsm.EndTargets{Run: run, Ends: part}); err != nil {
 			return err
 		}

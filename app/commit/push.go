@@ -30,7 +30,8 @@ func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.
 	if err != nil {
 		return err
 	}
-	parts, err := splitRevision(rev, digests, false)
+	const omitGroupAndJobWindows = false
+	parts, err := splitRevision(rev, digests, omitGroupAndJobWindows)
 	if err != nil {
 		return err
 	}
@@ -71,7 +72,8 @@ func (l *Leadership) finishPush(ctx context.Context, req *FinishPushRequest, now
 		return errors.New("the push is missing its last part")
 	}
 	env := l.committer.actorEnvelope(req.By)
-	env.Term, env.Millis = l.term, now.UnixMilli()
+	env.Term = l.term
+	env.Millis = now.UnixMilli()
 	_, err := l.committer.Propose(ctx, cluster.Normal, env, req.Part)
 	return err
 }

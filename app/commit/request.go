@@ -80,8 +80,11 @@ func (c *Committer) HandleRequest(ctx context.Context, req ProposeRequest) (any,
 	if cmd == nil {
 		return nil, newTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(req.unknownCode))
 	}
-	// requestFSMRulesUpgrade asked for rules that are already active.
-	if code := cmd.Code(); code == fsm.RulesCommandForFeature(code).Code() && c.view().RulesActive(code) {
+
+	// A request to upgrade the rules (see requestFSMRulesUpgrade) needs no log entry if those rules are already active.
+	code := cmd.Code()
+	isRulesUpgrade := code == fsm.RulesCommandForFeature(code).Code()
+	if isRulesUpgrade && c.view().RulesActive(code) {
 		return fsm.Done{}, nil
 	}
 	return c.Propose(ctx, cluster.High, c.actorEnvelope(req.actor), cmd)

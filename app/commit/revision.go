@@ -44,7 +44,10 @@ func (l *Leadership) applyRevision(ctx context.Context, rev *Revision, now time.
 	if err != nil {
 		return err
 	}
-	parts, err := splitRevision(rev, digests, !l.committer.view().RulesActive(fsm.CodeRules1))
+
+	// Clusters that haven't activated Rules1 don't support maintenance windows for groups and jobs.
+	omitGroupAndJobWindows := !l.committer.view().RulesActive(fsm.CodeRules1)
+	parts, err := splitRevision(rev, digests, omitGroupAndJobWindows)
 	if err != nil {
 		return err
 	}
@@ -56,36 +59,37 @@ func (l *Leadership) applyRevision(ctx context.Context, rev *Revision, now time.
 	return nil
 }
 
-// configRevisionEntry is one item of a configuration revision, such as a job or a maintenance entry. It holds the
-// item's encoded size and a function that adds the item to a command.
-type configRevisionEntry struct {
-	size int
-	add  func(*fsm.ApplyConfig)
+// revisionItem is a piece of a configuration revision that is never split, such as one job.
+type revisionItem struct {
+	size  int                    // estimated size in bytes, when encoded
+	addTo func(*fsm.ApplyConfig) // adds the item to a command
 }
 
-// splitRevision splits a configuration revision into commands that each fit into a log entry, usually just one. If
-// hasOldMembers is true, it leaves out the maintenance windows for groups and jobs, which old versions don't support.
-func splitRevision(rev *Revision, digests []saltpeter.JobDigest, hasOldMembers bool) ([]*fsm.ApplyConfig, error) {
+// splitRevision splits a configuration revision into commands that each fit into a log entry. Usually one is enough.
+func splitRevision(
+	rev *Revision, digests []saltpeter.JobDigest, omitGroupAndJobWindows bool,
+) ([]*fsm.ApplyConfig, error) {
 	settings, err := json.Marshal(rev.Files.Settings)
 	if err != nil {
 		return nil, fmt.Errorf("encode settings: %w", err)
 	}
-	var items []configRevisionEntry
-	for _, job := range digests {
-		items = append(items, configRevisionEntry{
-			len(job.Name) + 40, func(c *fsm.ApplyConfig) { c.Jobs = append(c.Jobs, job) },
-		})
-	}
 	maintenance := rev.Files.Maintenance
-	if hasOldMembers {
+	if omitGroupAndJobWindows {
 		maintenance.Groups = nil
 		maintenance.Jobs = nil
 	}
-	for _, m := range maintenanceEntries(maintenance) {
-		items = append(items,
-			configRevisionEntry{m.encodedSize(), func(c *fsm.ApplyConfig) { m.addTo(&c.Maintenance) }})
+
+	// List the jobs, the maintenance windows, and then one item for everything else, which marks the last command.
+	var items []revisionItem
+	for _, job := range digests {
+		addJob := func(c *fsm.ApplyConfig) { c.Jobs = append(c.Jobs, job) }
+		items = append(items, revisionItem{size: estimateJobDigestSize(job), addTo: addJob})
 	}
-	items = append(items, configRevisionEntry{len(settings), func(c *fsm.ApplyConfig) {
+	for _, entry := range maintenanceEntries(maintenance) {
+		addWindow := func(c *fsm.ApplyConfig) { entry.addTo(&c.Maintenance) }
+		items = append(items, revisionItem{size: estimateMaintenanceSize(entry), addTo: addWindow})
+	}
+	addRest := func(c *fsm.ApplyConfig) {
 		c.Last = true
 		c.FilesDigest = rev.Files.Digest
 		c.Settings = settings
@@ -93,12 +97,15 @@ func splitRevision(rev *Revision, digests []saltpeter.JobDigest, hasOldMembers b
 		c.From = rev.From
 		c.Pushed = rev.Pushed
 		c.By = rev.By
-	}})
+	}
+	items = append(items, revisionItem{size: len(settings), addTo: addRest})
+
+	// Distribute the items over as many commands as they need.
 	var parts []*fsm.ApplyConfig
-	for i, group := range Split(items, func(p configRevisionEntry) int { return p.size }) {
+	for i, group := range Split(items, func(item revisionItem) int { return item.size }) {
 		part := &fsm.ApplyConfig{ID: rev.ID, Part: i}
-		for _, p := range group {
-			p.add(part)
+		for _, item := range group {
+			item.addTo(part)
 		}
 		parts = append(parts, part)
 	}
@@ -139,7 +146,7 @@ func prepareDefinitions(
 			newDefinitions = append(newDefinitions, enc)
 		}
 	}
-	for _, part := range Split(newDefinitions, func(b []byte) int { return len(b) + 8 }) {
+	for _, part := range Split(newDefinitions, estimateDefinitionSize) {
 		missing = append(missing, &fsm.PutDefinitions{Encoded: part})
 	}
 	return digests, missing, nil

@@ -18,14 +18,15 @@ import (
 // that is set in the given value. If a member is too old for that, the error names the member and the feature.
 func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelope, value any) error {
 	newest, feature := since.NewestFieldInUse(value)
-	if fsm.Code(newest) <= c.view().HighestUsedCode() {
+	needed := fsm.Code(newest)
+	if needed <= c.view().HighestUsedCode() {
 		return nil
 	}
-	if err := CheckMembersSupport(c.Members.Members(), c.view().Nodes(), c.Roster.ID, fsm.Code(newest),
-		feature); err != nil {
+	// The proposal checks the members too, but its error would name the upgrade command instead of the feature.
+	if err := CheckMembersSupport(c.Members.Members(), c.view().Nodes(), c.Roster.ID, needed, feature); err != nil {
 		return err
 	}
-	_, err := c.proposeIfAllMembersSupport(ctx, cluster.Normal, env, fsm.RulesCommandForFeature(fsm.Code(newest)))
+	_, err := c.proposeIfAllMembersSupport(ctx, cluster.Normal, env, fsm.RulesCommandForFeature(needed))
 	return err
 }
 
@@ -61,15 +62,19 @@ func (l *Leadership) UpgradeToNewestRules(ctx context.Context) error {
 		if view.RulesActive(rules.Code()) {
 			return nil
 		}
-		if !fsm.LocalCapabilities().Supports(rules.Code()) ||
-			CheckMembersSupport(members, view.Nodes(), l.committer.Roster.ID, rules.Code(), "") != nil {
-			// Not an error: these rules are activated after the older member is upgraded.
+		if !fsm.LocalCapabilities().Supports(rules.Code()) {
 			continue
 		}
-		// ErrTooOld means that an older member joined, or a member was downgraded, since the check above.
-		if _, err := l.Propose(ctx, cluster.Normal, rules); !errors.Is(err, ErrTooOld) {
-			return err
+		const featureName = "" // the error is not shown
+		if CheckMembersSupport(members, view.Nodes(), l.committer.Roster.ID, rules.Code(), featureName) != nil {
+			continue // a later call activates these rules, once the older member has been upgraded
 		}
+
+		_, err := l.Propose(ctx, cluster.Normal, rules)
+		if errors.Is(err, ErrTooOld) {
+			continue // an older member joined, or a member was downgraded, since the check above
+		}
+		return err
 	}
 	return nil
 }

@@ -1,5 +1,7 @@
 package commit
 
+import "github.com/syscollective/saltpeter"
+
 // maxPartBytes limits the variable-size content of one command. A log entry holds 256 KiB.
 const maxPartBytes = 200 << 10
 
@@ -9,15 +11,36 @@ func Split[T any](list []T, size func(T) int) [][]T {
 	var parts [][]T
 	start, partSize := 0, 0
 	for i, v := range list {
-		if n := size(v); i > start && partSize+n > maxPartBytes {
+		elementSize := size(v)
+		if i > start && partSize+elementSize > maxPartBytes {
 			parts = append(parts, list[start:i])
-			start, partSize = i, n
-		} else {
-			partSize += n
+			start = i
+			partSize = 0
 		}
+		partSize += elementSize
 	}
 	if start < len(list) {
 		parts = append(parts, list[start:])
 	}
 	return parts
+}
+
+// The following functions are size functions for Split. Each estimates how many bytes an element takes in a command.
+// The numbers allow for the element's fixed-size fields and for the overhead of the CBOR encoding.
+
+func estimateUint64Size(uint64) int                       { return 9 }
+func estimateStringSize(s string) int                     { return len(s) + 3 }
+func estimateDefinitionSize(encoded []byte) int           { return len(encoded) + 8 }
+func estimateJobDigestSize(job saltpeter.JobDigest) int   { return len(job.Name) + 40 }
+func estimateClaimSize(c saltpeter.Claim) int             { return len(c.Job) + 80 }
+func estimateMachineSize(m saltpeter.ResolvedMachine) int { return len(m.Machine) + 8 }
+func estimateTargetEndSize(e saltpeter.TargetEnd) int     { return len(e.Text) + 24 }
+func estimateMaintenanceSize(e maintenanceEntry) int      { return len(e.name) + 4 }
+
+func estimateReportSize(report saltpeter.Report) int {
+	n := 80
+	for i := range report.Updates {
+		n += 80 + len(report.Updates[i].Data) + len(report.Updates[i].Text)
+	}
+	return n
 }

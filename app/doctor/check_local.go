@@ -8,7 +8,6 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/salt"
-	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -23,43 +22,26 @@ type localWrapperSelfCheck struct {
 	err           error
 }
 
-// runLocalSelfChecks runs the given wrapper self-checks in batches, and stores each result in its slice element.
-func (d *Doctor) runLocalSelfChecks(ctx context.Context, selfChecks []localWrapperSelfCheck, urls []string) {
-	ctx, cancel := context.WithTimeout(ctx, selfCheckTimeout)
-	defer cancel()
-	for batch := range slices.Chunk(selfChecks, maxLocalSelfChecks) {
-		var wg sync.WaitGroup
-		for i := range batch {
-			c := &batch[i]
-			wg.Go(func() {
-				var pin string
-				_, pin, c.err = d.Secrets(saltpeter.LaunchIDAt(d.Wall()))
-				if c.err == nil {
-					c.out, c.err = d.Salt.CheckLocalWrapper(ctx, c.path, c.machine, urls, pin)
-				}
-			})
-		}
-		wg.Wait()
-	}
-}
-
 // checkLocalWrappers checks that each of the given paths holds a working wrapper binary on this host. It runs on
 // followers too, because every node needs these binaries to simulate machines once it is the leader.
 func (d *Doctor) checkLocalWrappers(ctx context.Context, f *findings, paths, urls []string) {
 	var selfChecks []localWrapperSelfCheck
-	for _, path := range paths[:min(len(paths), maxLocalSelfChecks)] {
-		selfChecks = append(selfChecks, localWrapperSelfCheck{
-			path: path, machine: salt.LocalMachines(d.State.View().Settings())[0],
-		})
+	if len(paths) > maxLocalSelfChecks {
+		paths = paths[:maxLocalSelfChecks]
+	}
+	for _, path := range paths {
+		firstMachine := salt.LocalMachines(d.State.View().Settings())[0]
+		selfChecks = append(selfChecks, localWrapperSelfCheck{path: path, machine: firstMachine})
 	}
 	d.runLocalSelfChecks(ctx, selfChecks, urls)
 	for i := range selfChecks {
 		c := &selfChecks[i]
 		if c.err != nil {
-			f.Add(api.LevelFail, "wrapper", "", "", "%v", c.err)
+			f.addProblem(api.LevelFail, "wrapper", noHint, "%v", c.err)
 			continue
 		}
-		d.newSimulatedMachineChecker(f, c, "").checkWrapperVersion(new(wire.CheckReport))
+		const machine = "" // the finding is about the binary, not about one machine
+		d.newSimulatedMachineChecker(f, c, machine).checkWrapperVersion()
 	}
 }
 
@@ -78,12 +60,33 @@ func (d *Doctor) checkSimulatedMachines(ctx context.Context, f *findings, machin
 	d.runLocalSelfChecks(ctx, selfChecks, urls)
 	for i := range selfChecks {
 		c := &selfChecks[i]
-		f.AddMachine(api.LevelOK, "machine", c.machine, "", "simulated on this host")
+		f.AddMachine(api.LevelOK, "machine", c.machine, noHint, "simulated on this host")
 		if c.err != nil {
-			f.AddMachine(api.LevelFail, "wrapper", c.machine, "", "%v", c.err)
+			f.AddMachine(api.LevelFail, "wrapper", c.machine, noHint, "%v", c.err)
 			continue
 		}
 		d.newSimulatedMachineChecker(f, c, c.machine).checkWrapperReport()
+	}
+}
+
+// runLocalSelfChecks runs the given wrapper self-checks in batches, and stores each result in its slice element.
+func (d *Doctor) runLocalSelfChecks(ctx context.Context, selfChecks []localWrapperSelfCheck, urls []string) {
+	ctx, cancel := context.WithTimeout(ctx, selfCheckTimeout)
+	defer cancel()
+	for batch := range slices.Chunk(selfChecks, maxLocalSelfChecks) {
+		var wg sync.WaitGroup
+		for i := range batch {
+			c := &batch[i]
+			wg.Go(func() {
+				_, certPin, err := d.Secrets(saltpeter.LaunchIDAt(d.Wall()))
+				if err != nil {
+					c.err = err
+					return
+				}
+				c.out, c.err = d.Salt.CheckLocalWrapper(ctx, c.path, c.machine, urls, certPin)
+			})
+		}
+		wg.Wait()
 	}
 }
 

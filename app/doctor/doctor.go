@@ -16,6 +16,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/app/salt"
 	"github.com/syscollective/saltpeter/fsm"
@@ -24,6 +25,9 @@ import (
 
 // diagnoseTimeout limits a whole diagnosis. It is shorter than spctl's default timeout.
 const diagnoseTimeout = 27 * time.Second
+
+// maxServerHosts is the maximum number of distinct saltpeter_server_host values that are checked.
+const maxServerHosts = 8
 
 // Doctor diagnoses the Salt masters, machines and wrappers of a cluster. All fields are required.
 type Doctor struct {
@@ -52,11 +56,13 @@ type Doctor struct {
 func (d *Doctor) Diagnose(ctx context.Context, machines []string) (api.Health, error) {
 	ctx, cancel := context.WithTimeout(ctx, diagnoseTimeout)
 	defer cancel()
-	f, machineChecks, err := d.runChecks(ctx, true, machines)
+	const includeCluster = true
+	f, machineChecks, err := d.runChecks(ctx, includeCluster, machines)
 	if err != nil {
 		return api.Health{}, err
 	}
-	return append(f.Findings, machineChecks...).Health(), nil
+	f.Findings = append(f.Findings, machineChecks...)
+	return f.Health(), nil
 }
 
 // runChecks checks the given machines. If includeCluster is true, it runs the cluster-wide checks at the same time, and
@@ -81,7 +87,8 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 	settings := d.State.View().Settings()
 	usesSalt := settings.Launcher == saltpeter.LauncherSalt
 	if usesSalt {
-		states := d.Salt.Client.DiagnoseMasters(ctx, settings.WrapperIdentity != saltpeter.IdentityToken)
+		usesKeyAuth := settings.WrapperIdentity != saltpeter.IdentityToken
+		states := d.Salt.Client.DiagnoseMasters(ctx, usesKeyAuth)
 		// Only the leader knows through which masters the minions respond.
 		for _, m := range d.Salt.Masters(ctx) {
 			if i := slices.IndexFunc(states, func(s saltclient.MasterState) bool { return s.Name == m.Name }); i >= 0 {
@@ -105,27 +112,31 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 // wrapperPathsAndGatewayURLs returns the paths of the wrapper binaries that jobs use, the most common first. It also
 // returns all gateway URLs that those wrappers dial.
 func (d *Doctor) wrapperPathsAndGatewayURLs() (paths, urls []string) {
+	// Count the jobs that use each path. Jobs with the same ServerHost dial the same URLs, so keep one job for each.
 	jobsByPath := map[string]int{}
-	sampleJobs := []*saltpeter.Job{}
+	var sampleJobs []*saltpeter.Job
 	d.State.View().Jobs("", func(status saltpeter.JobStatus) bool {
-		if j := status.Job; j.UseWrapper && j.Start != saltpeter.StartDirect {
-			jobsByPath[j.WrapperPath]++
-			sameHost := func(other *saltpeter.Job) bool { return other.ServerHost == j.ServerHost }
-			if len(sampleJobs) < maxServerHosts && !slices.ContainsFunc(sampleJobs, sameHost) {
-				sampleJobs = append(sampleJobs, j)
-			}
+		j := status.Job
+		if !j.UseWrapper || j.Start == saltpeter.StartDirect {
+			return true
+		}
+		jobsByPath[j.WrapperPath]++
+		sameHost := func(other *saltpeter.Job) bool { return other.ServerHost == j.ServerHost }
+		if len(sampleJobs) < maxServerHosts && !slices.ContainsFunc(sampleJobs, sameHost) {
+			sampleJobs = append(sampleJobs, j)
 		}
 		return true
 	})
 	if len(jobsByPath) == 0 {
+		// No job uses a wrapper, so check the defaults.
 		jobsByPath[saltpeter.WrapperPath] = 1
-	}
-	paths = slices.SortedFunc(maps.Keys(jobsByPath), func(a, b string) int {
-		return cmp.Or(jobsByPath[b]-jobsByPath[a], cmp.Compare(a, b))
-	})
-	if len(sampleJobs) == 0 {
 		sampleJobs = append(sampleJobs, new(saltpeter.Job))
 	}
+
+	paths = slices.SortedFunc(maps.Keys(jobsByPath), func(a, b string) int {
+		mostUsedFirst := cmp.Compare(jobsByPath[b], jobsByPath[a])
+		return cmp.Or(mostUsedFirst, cmp.Compare(a, b))
+	})
 	for _, j := range sampleJobs {
 		for _, u := range d.URLs(j) {
 			if !slices.Contains(urls, u) {
@@ -136,5 +147,22 @@ func (d *Doctor) wrapperPathsAndGatewayURLs() (paths, urls []string) {
 	return paths, urls
 }
 
-// maxServerHosts is the maximum number of distinct saltpeter_server_host values that are checked.
-const maxServerHosts = 8
+// findings collects the check results of one diagnosis.
+type findings struct{ health.Findings }
+
+const (
+	// noHint is the hint of a finding that offers no advice.
+	noHint = ""
+	// allNodes is the node name of a finding that is not about a single node.
+	allNodes = ""
+)
+
+// addOK adds a finding that the cluster passed the named check.
+func (f *findings) addOK(check, format string, args ...any) {
+	f.Add(api.LevelOK, check, allNodes, noHint, format, args...)
+}
+
+// addProblem adds a warning or failure for the cluster. hint says how to fix the problem that format describes.
+func (f *findings) addProblem(level, check, hint, format string, args ...any) {
+	f.Add(level, check, allNodes, hint, format, args...)
+}

@@ -20,28 +20,36 @@ const maxMachinesPerDiagnosis = 500
 func (d *Doctor) DiagnoseFleet(ctx context.Context, afterName string) (api.Diagnosis, error) {
 	ctx, cancel := context.WithTimeout(ctx, diagnoseTimeout)
 	defer cancel()
+
+	// If the machines can't be listed, the first batch goes on, because its cluster-wide checks may find the cause.
+	isFirstBatch := afterName == ""
 	fleet, listErr := d.listMachines(ctx)
-	if listErr != nil && afterName != "" {
-		return api.Diagnosis{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "can't list the machines: %s",
-			health.OneLine(listErr)).WithHint("see: spctl doctor")
+	if listErr != nil && !isFirstBatch {
+		return api.Diagnosis{}, saltpeter.Errorf(saltpeter.CodeUnavailable,
+			"can't list the machines: %s", health.OneLine(listErr)).
+			WithHint("see: spctl doctor")
 	}
+
 	start, found := slices.BinarySearch(fleet, afterName)
 	if found {
 		start++
 	}
-	batch := fleet[start:min(start+maxMachinesPerDiagnosis, len(fleet))]
-	f, machineChecks, checkErr := d.runChecks(ctx, afterName == "", batch)
+	end := min(start+maxMachinesPerDiagnosis, len(fleet))
+	batch := fleet[start:end]
+
+	f, machineChecks, checkErr := d.runChecks(ctx, isFirstBatch, batch)
 	if checkErr != nil {
 		return api.Diagnosis{}, checkErr
 	}
-	if listErr != nil && f.Health().Healthy {
-		f.Add(api.LevelFail, "machines", "", "see the findings for the masters", "can't list the machines: %s",
-			health.OneLine(listErr))
+	if listErr != nil && f.Health().Healthy { // no other finding explains the error
+		f.addProblem(api.LevelFail, "machines", "see the findings for the masters",
+			"can't list the machines: %s", health.OneLine(listErr))
 	}
-	problems := slices.DeleteFunc(append(f.Findings, machineChecks...),
-		func(check api.Check) bool { return check.Level == api.LevelOK })
+
+	f.Findings = append(f.Findings, machineChecks...)
+	problems := slices.DeleteFunc(f.Findings, func(check api.Check) bool { return check.Level == api.LevelOK })
 	out := api.Diagnosis{Health: problems.Health(), Machines: len(batch), Total: len(fleet)}
-	if start+len(batch) < len(fleet) {
+	if end < len(fleet) {
 		out.Next = batch[len(batch)-1]
 	}
 	return out, nil

@@ -15,11 +15,13 @@ import (
 // diagnoseOnLeader asks the leader to check the machines, because only the leader sends commands through all Salt
 // masters. If no leader is known, this node checks the machines through the masters that it can reach.
 func (d *Doctor) diagnoseOnLeader(ctx context.Context, machines []string) ([]api.Check, error) {
-	if id, self := d.Leader(); self || id == "" {
+	leaderID, isLeader := d.Leader()
+	if isLeader || leaderID == "" {
 		return d.DiagnoseMachines(ctx, machines)
 	}
 	checks, err := peer.AskLeader[[]api.Check](ctx, d.Peers, peer.DiagnoseMinion, machines)
-	return checks, peer.ToUserError(err, false)
+	const wasRetried = false
+	return checks, peer.ToUserError(err, wasRetried)
 }
 
 // DiagnoseMachines checks the given machines from this node, in steps. It pings only the machines that have an accepted
@@ -41,17 +43,26 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 	wg.Go(func() { keyStatus = d.Salt.Client.KeyStatuses(ctx, machines) })
 	up, pingErr := d.pingMachines(ctx, accepted)
 	wg.Wait()
-	requestedAt, path := d.Wall(), ""
+	requestedAt := d.Wall()
+
+	// If no machine responded, a master may be at fault.
 	var masters []saltclient.MasterState
-	if len(up) == 0 && len(accepted) > 0 && pingErr == nil {
-		masters = d.Salt.Client.ProbeMinions(ctx) // no machine responded, which may be a master's fault
+	noneResponded := len(accepted) > 0 && len(up) == 0 && pingErr == nil
+	if noneResponded {
+		masters = d.Salt.Client.ProbeMinions(ctx)
 	}
+
+	// Ask the wrappers on the responding machines to check themselves.
 	wrapperPaths, _ := d.wrapperPathsAndGatewayURLs()
+	var checkedPath string
 	var replies map[string]saltclient.Reply
 	var selfCheckErr error
 	if len(up) > 0 {
-		path, replies, selfCheckErr = d.requestSelfChecks(ctx, settings, up)
+		checkedPath, replies, selfCheckErr = d.requestSelfChecks(ctx, settings, up)
 	}
+
+	// Turn the collected information into findings.
+	usesKeyAuth := settings.WrapperIdentity != saltpeter.IdentityToken
 	for _, id := range machines {
 		m := &machineInfo{
 			ID:           id,
@@ -67,29 +78,29 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 			m.Reply = &reply
 		}
 		if !m.Up {
-			m.SameKey, m.SilentMaster = d.Salt.Client.MachinesWithSameKey(id), findMasterWithSilentMinions(keys[id],
-				masters)
+			m.SameKey = d.Salt.Client.MachinesWithSameKey(id)
+			m.SilentMaster = findMasterWithSilentMinions(keys[id], masters)
 		}
-		f.checkMachine(m, path, requestedAt, settings.WrapperIdentity != saltpeter.IdentityToken)
+		f.checkMachine(m, checkedPath, requestedAt, usesKeyAuth)
 	}
 	return f.Findings, nil
 }
 
-// findMasterWithSilentMinions looks for a Salt master to blame for an unresponsive machine. A master is silent if none
-// of its minions respond. If all of the machine's working masters are silent, the result is one of them. Otherwise it
-// is nil.
-//
-// keys identifies the machine's masters. It maps each master's name to the machine's accepted key.
+// findMasterWithSilentMinions returns a Salt master that may be the reason why a machine does not respond, because none
+// of that master's minions do. It returns nil if there is no such master.
 func findMasterWithSilentMinions(
-	keys map[string][]byte, masters []saltclient.MasterState,
+	acceptedKeyByMaster map[string][]byte, masters []saltclient.MasterState,
 ) (silent *saltclient.MasterState) {
 	for i := range masters {
-		if s := &masters[i]; len(keys[s.Name]) > 0 && s.Err == nil {
-			if !s.Silent {
-				return nil
-			}
-			silent = s
+		master := &masters[i]
+		acceptsMachine := len(acceptedKeyByMaster[master.Name]) > 0
+		if !acceptsMachine || master.Err != nil {
+			continue
 		}
+		if !master.Silent {
+			return nil // the machine could have responded through this master
+		}
+		silent = master
 	}
 	return silent
 }
@@ -108,9 +119,9 @@ func (d *Doctor) pingMachines(ctx context.Context, machines []string) ([]string,
 // replies by machine.
 func (d *Doctor) requestSelfChecks(
 	ctx context.Context, settings *saltpeter.Settings, machines []string,
-) (string, map[string]saltclient.Reply, error) {
+) (path string, replies map[string]saltclient.Reply, err error) {
 	paths, urls := d.wrapperPathsAndGatewayURLs()
-	path := paths[0]
+	path = paths[0] // the one that the most jobs use
 	_, pin, err := d.Secrets(saltpeter.LaunchIDAt(d.Wall()))
 	if err != nil {
 		return path, nil, err
@@ -128,7 +139,7 @@ func (d *Doctor) requestSelfChecks(
 	publication.ID = d.Salt.NewQueryID(machines)
 	ctx, cancel := context.WithTimeout(ctx, selfCheckTimeout)
 	defer cancel()
-	replies, err := d.Salt.Client.QueryMinions(ctx, publication, machines)
+	replies, err = d.Salt.Client.QueryMinions(ctx, publication, machines)
 	if err != nil && ctx.Err() == nil {
 		d.Log.Info("no master accepted the request", "err", err)
 	}
@@ -139,11 +150,14 @@ func (d *Doctor) requestSelfChecks(
 func (d *Doctor) mostUsedLogDir() (dir string) {
 	jobsByDir := map[string]int{}
 	d.State.View().Jobs("", func(status saltpeter.JobStatus) bool {
-		if j := status.Job; j.UseWrapper && !slices.Contains([]string{"", "off", "none", "quiet"}, j.WrapperLogLevel) {
-			jobsByDir[j.WrapperLogDir]++
-			if jobsByDir[j.WrapperLogDir] > jobsByDir[dir] {
-				dir = j.WrapperLogDir
-			}
+		j := status.Job
+		isLogOff := slices.Contains([]string{"", "off", "none", "quiet"}, j.WrapperLogLevel)
+		if !j.UseWrapper || isLogOff {
+			return true
+		}
+		jobsByDir[j.WrapperLogDir]++
+		if jobsByDir[j.WrapperLogDir] > jobsByDir[dir] {
+			dir = j.WrapperLogDir
 		}
 		return true
 	})

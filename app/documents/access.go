@@ -23,8 +23,12 @@ func newSearchServer(target searchServerConfig) (search.Server, error) {
 	if err != nil {
 		return search.Server{}, err
 	}
-	return search.Server{Addresses: strings.Split(target.addresses, ","), Index: target.index, Client: client,
-		Authorize: func(r *http.Request) error { return addCredentials(r, &target.access, "ApiKey") }}, nil
+	return search.Server{
+		Addresses: strings.Split(target.addresses, ","),
+		Index:     target.index,
+		Client:    client,
+		Authorize: func(r *http.Request) error { return addCredentials(r, &target.access, "ApiKey") },
+	}, nil
 }
 
 // newHTTPClient returns a client that uses the TLS settings in access and the proxy from the node's environment. It
@@ -66,8 +70,12 @@ func checkProxyResponse(_ context.Context, proxyURL *url.URL, _ *http.Request, r
 func addCredentials(r *http.Request, access *saltpeter.SearchAccess, scheme string) error {
 	switch {
 	case access.APIKeyFile != "" || access.APIKeyEnv != "":
-		secretName := map[string]string{"ApiKey": "api_key", "Bearer": "token"}[scheme]
-		key, err := secret.Read(secretName, access.APIKeyFile, access.APIKeyEnv)
+		// Search servers call the setting api_key, and notification channels call it token.
+		settingPrefix := "api_key"
+		if scheme == "Bearer" {
+			settingPrefix = "token"
+		}
+		key, err := secret.Read(settingPrefix, access.APIKeyFile, access.APIKeyEnv)
 		if err != nil {
 			return err
 		}

@@ -23,10 +23,10 @@ const testMessageTimeout = 20 * time.Second
 func TestChannelOnAllNodes(
 	ctx context.Context, peers *peer.Client, nameOf func(id string) string, channel string,
 ) []api.ChannelTest {
-	results := peer.AskAllWithin(ctx, testMessageTimeout, peers.Members(),
-		func(ctx context.Context, m cluster.Member) (api.ChannelTest, bool) {
-			return api.ChannelTest{Node: nameOf(m.ID), Problem: requestTestMessage(ctx, peers, m, channel)}, true
-		})
+	testOnMember := func(ctx context.Context, m cluster.Member) (result api.ChannelTest, keep bool) {
+		return api.ChannelTest{Node: nameOf(m.ID), Problem: requestTestMessage(ctx, peers, m, channel)}, true
+	}
+	results := peer.AskAllWithin(ctx, testMessageTimeout, peers.Members(), testOnMember)
 	return slices.SortedFunc(maps.Values(results), func(a, b api.ChannelTest) int {
 		return strings.Compare(a.Node, b.Node)
 	})

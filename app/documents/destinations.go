@@ -34,9 +34,12 @@ var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConf
 // destinationOfFeedReader returns the configured destination for a feed reader's events, or nil if there is none.
 func (w *EventForwarder) destinationOfFeedReader(name string) destinationConfig {
 	settings := w.State.View().Settings()
-	if name == saltpeter.ReaderHeartbeat &&
-		!slices.ContainsFunc(w.State.View().Readers(), func(r saltpeter.FeedReader) bool { return r.Name == name }) {
-		return nil // no job has a heartbeat_url
+	if name == saltpeter.ReaderHeartbeat {
+		// The state machine keeps a cursor for this reader only while some job has a heartbeat_url.
+		hasName := func(r saltpeter.FeedReader) bool { return r.Name == name }
+		if !slices.ContainsFunc(w.State.View().Readers(), hasName) {
+			return nil
+		}
 	}
 	if configOf := builtinDestinations[name]; configOf != nil {
 		return configOf(settings)
@@ -54,7 +57,8 @@ func (w *EventForwarder) readerNames() []string {
 		names = append(names, saltpeter.ReaderOfChannel(view.Settings().Channels[i].Name))
 	}
 	for _, r := range view.Readers() {
-		if r.Name == saltpeter.OutputReaderOfChannel(saltpeter.ChannelOfReader(r.Name)) {
+		channel := saltpeter.ChannelOfReader(r.Name)
+		if r.Name == saltpeter.OutputReaderOfChannel(channel) {
 			names = append(names, r.Name)
 		}
 	}

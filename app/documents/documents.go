@@ -95,8 +95,10 @@ func (w *EventForwarder) deliverEventsToDestination(
 
 // waitForDestinationChange blocks until the named feed reader's destination differs from dest, or until ctx ends.
 func (w *EventForwarder) waitForDestinationChange(ctx context.Context, name string, dest destinationConfig) {
-	for w.destinationOfFeedReader(name) == dest &&
-		sleep.UntilNextPoll(ctx, settingsPollInterval) { //nolint:revive // the loop only waits
+	for w.destinationOfFeedReader(name) == dest {
+		if !sleep.UntilNextPoll(ctx, settingsPollInterval) {
+			return
+		}
 	}
 }
 
@@ -120,7 +122,9 @@ func (c feedCursorStore) Begin() uint64 { return c.state.View().NextEventSeq() }
 
 func (c feedCursorStore) Move(ctx context.Context, r saltpeter.FeedReader) error {
 	if !c.state.View().RulesActive(fsm.CodeRules3) {
-		r.RefusedMillis, r.NotTold = 0, ""
+		// Older clusters don't record when and which events were rejected.
+		r.RefusedMillis = 0
+		r.NotTold = ""
 	}
 	_, err := c.term.Propose(ctx, cluster.Low, &fsm.MoveReader{Reader: r})
 	return err
@@ -129,23 +133,28 @@ func (c feedCursorStore) Move(ctx context.Context, r saltpeter.FeedReader) error
 // runHistoryForIndexing implements search.RunHistory for the runs that are still in the replicated state.
 type runHistoryForIndexing struct{ state *fsm.Store }
 
+// Took returns what started the event's run, and how long the event's target or run took. The duration is negative if
+// it is unknown.
 func (h runHistoryForIndexing) Took(e *saltpeter.Event) (cause string, elapsed time.Duration) {
-	v := h.state.View()
-	r, ok := v.RunByID(e.Run)
+	const unknownDuration = -1
+	view := h.state.View()
+	run, ok := view.RunByID(e.Run)
 	if !ok {
-		return "", -1
+		return "", unknownDuration
 	}
-	startMillis := int64(0)
+
+	var startMillis int64
 	switch e.Type {
 	case saltpeter.EventMachineResult:
-		if t, ok := v.FindTarget(r.Num, e.Machine); ok {
+		if t, ok := view.FindTarget(run.Num, e.Machine); ok {
 			startMillis = t.StartedMillis
 		}
 	case saltpeter.EventRunFinished:
-		startMillis = r.ClaimedMillis
+		startMillis = run.ClaimedMillis
 	}
 	if startMillis == 0 {
-		return r.Cause, -1
+		return run.Cause, unknownDuration
 	}
-	return r.Cause, max(time.Duration(e.Millis-startMillis)*time.Millisecond, 0)
+	elapsed = time.Duration(e.Millis-startMillis) * time.Millisecond
+	return run.Cause, max(elapsed, 0)
 }

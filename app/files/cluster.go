@@ -32,24 +32,27 @@ func (c ClusterLeadership) Known(digest string) bool {
 	return c.Roster.State.View().HasAppliedConfigDigest(digest)
 }
 
-// Have reports whether all or most members have configuration files with the given digest. It implements [Leadership].
-//
-// activeDigest identifies the active configuration. The result's Came field is true if the files are newer: they
-// reached another member while that configuration was active. Old members don't report when files arrive, so Came is
-// always true until all members support fsm.CodeRules2.
+// Have implements [Leadership]. It reports how widely the configuration files with the given digest have spread among
+// the members. activeDigest identifies the files of the active configuration.
 func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFiles {
-	members, count := c.Members(), 0
-	out := MembersWithSameFiles{Came: !c.Roster.State.View().RulesActive(fsm.CodeRules2)}
+	members := c.Members()
+	// Clusters that haven't activated Rules2 don't record when files arrive. Assume that the files are newer.
+	areNewer := !c.Roster.State.View().RulesActive(fsm.CodeRules2)
+	count := 0
 	for _, m := range members {
 		record := c.Roster.Lookup(m.ID)
-		if m.Self || record.Files == digest {
+		switch {
+		case m.Self:
 			count++
-			out.Came = out.Came || (!m.Self && record.FilesOver == activeDigest)
+		case record.Files == digest:
+			count++
+			// FilesOver identifies the configuration that was active when the member received its files.
+			if record.FilesOver == activeDigest {
+				areNewer = true
+			}
 		}
 	}
-	out.All = count == len(members)
-	out.Most = 2*count > len(members)
-	return out
+	return MembersWithSameFiles{All: count == len(members), Most: 2*count > len(members), Came: areNewer}
 }
 
 // Announce records in the replicated state that this node has configuration files with the given digest. It implements
@@ -85,8 +88,9 @@ func (c ClusterLeadership) Activate(
 	for _, j := range files.Jobs {
 		schedules[j.Name] = j.Schedule
 	}
-	return c.Scheduler.ApplyConfigBeforeLead(ctx, c.Term(), rev, func(job string) (saltpeter.Schedule, bool) {
-		schedule, exists := schedules[job]
+	newSchedule := func(job string) (schedule saltpeter.Schedule, exists bool) {
+		schedule, exists = schedules[job]
 		return schedule, exists
-	})
+	}
+	return c.Scheduler.ApplyConfigBeforeLead(ctx, c.Term(), rev, newSchedule)
 }

@@ -22,32 +22,8 @@ const (
 	maintenanceSection = "saltpeter_maintenance"
 )
 
-func computeConfigDigests(
-	jobs []saltpeter.JobDigest, settings saltpeter.Settings, maintenance saltpeter.FileMaintenance,
-) (configDigests, error) {
-	out := make(configDigests, len(jobs)+2)
-	for _, j := range jobs {
-		out[j.Name] = hex.EncodeToString(j.Digest[:8])
-	}
-	// Encode and decode the settings, to get the form in which they are read from the replicated state.
-	text, err := json.Marshal(settings)
-	if err != nil {
-		return nil, fmt.Errorf("encode settings: %w", err)
-	}
-	decoded := saltpeter.DefaultSettings()
-	if err := json.Unmarshal(text, &decoded); err != nil {
-		return nil, fmt.Errorf("encode settings: %w", err)
-	}
-	for section, value := range map[string]any{settingsSection: decoded, maintenanceSection: maintenance} {
-		text, err := json.Marshal(value)
-		if err != nil {
-			return nil, fmt.Errorf("encode settings: %w", err)
-		}
-		sum := sha256.Sum256(text)
-		out[section] = hex.EncodeToString(sum[:8])
-	}
-	return out, nil
-}
+// shortDigestBytes is how many bytes of each SHA-256 digest a configDigests map keeps.
+const shortDigestBytes = 8
 
 // revisionDigests returns the digests of the jobs, settings and maintenance windows in a configuration revision.
 func revisionDigests(r *saltpeter.Revision) (configDigests, error) {
@@ -68,11 +44,43 @@ func fileDigests(r *config.Result) (configDigests, error) {
 	return computeConfigDigests(jobs, r.Settings, r.Maintenance)
 }
 
-// diffDigests returns the changes from the configuration in oldDigests to the one in newDigests. It considers only the
-// job and section names that the include function accepts.
-func diffDigests(oldDigests, newDigests configDigests, include func(name string) bool) *api.ConfigChanges {
+func computeConfigDigests(
+	jobs []saltpeter.JobDigest, settings saltpeter.Settings, maintenance saltpeter.FileMaintenance,
+) (configDigests, error) {
+	out := make(configDigests, len(jobs)+2)
+	for _, j := range jobs {
+		out[j.Name] = hex.EncodeToString(j.Digest[:shortDigestBytes])
+	}
+	// Encode and decode the settings, to get the form in which they are read from the replicated state.
+	text, err := json.Marshal(settings)
+	if err != nil {
+		return nil, fmt.Errorf("encode settings: %w", err)
+	}
+	decoded := saltpeter.DefaultSettings()
+	if err := json.Unmarshal(text, &decoded); err != nil {
+		return nil, fmt.Errorf("encode settings: %w", err)
+	}
+	for section, value := range map[string]any{settingsSection: decoded, maintenanceSection: maintenance} {
+		text, err := json.Marshal(value)
+		if err != nil {
+			return nil, fmt.Errorf("encode settings: %w", err)
+		}
+		sum := sha256.Sum256(text)
+		out[section] = hex.EncodeToString(sum[:shortDigestBytes])
+	}
+	return out, nil
+}
+
+// diffDigests returns the changes from the configuration in oldDigests to the one in newDigests.
+func diffDigests(oldDigests, newDigests configDigests) *api.ConfigChanges {
+	return diffSelectedDigests(oldDigests, newDigests, func(string) bool { return true })
+}
+
+// diffSelectedDigests is like diffDigests, but compares only the jobs and sections for which include returns true.
+func diffSelectedDigests(oldDigests, newDigests configDigests, include func(name string) bool) *api.ConfigChanges {
 	out := &api.ConfigChanges{Added: []string{}, Changed: []string{}, Removed: []string{}}
-	union := maps.Collect(maps.All(oldDigests))
+	union := configDigests{}
+	maps.Copy(union, oldDigests)
 	maps.Copy(union, newDigests)
 	for _, name := range slices.Sorted(maps.Keys(union)) {
 		oldDigest, inActive := oldDigests[name]

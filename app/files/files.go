@@ -4,13 +4,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -59,14 +55,6 @@ type Files struct {
 	lastComparison configComparison
 }
 
-// LastStartSettings returns the settings that the node saved the last time it ran, or false if it saved none. They may
-// come from the node's own files or from a pushed configuration.
-func LastStartSettings(n *config.Node) (saltpeter.Settings, bool) {
-	settings := saltpeter.DefaultSettings()
-	text, err := os.ReadFile(filepath.Join(n.DataDir, settingsFile))
-	return settings, err == nil && json.Unmarshal(text, &settings) == nil
-}
-
 // Open reads a node's configuration files. isStandalone means that no other node connects to this one. If onProgress is
 // not nil, Open calls it with the percentage read so far.
 func Open(n *config.Node, isStandalone bool, log *slog.Logger, onProgress func(percent int)) *Files {
@@ -111,28 +99,6 @@ func (f *Files) ReloadOnRequest(ctx context.Context, requests <-chan struct{}) e
 			return nil
 		}
 	}
-}
-
-// settingsFile is the file in the data directory that stores the last good settings. They come from this node's last
-// error-free configuration files, or from a configuration that a user pushed.
-const settingsFile = "settings.json"
-
-// saveSettings writes settings to settingsFile if they have changed. The caller must hold stateMu.
-func (f *Files) saveSettings(settings *saltpeter.Settings) {
-	text, err := json.Marshal(settings)
-	f.mu.Lock()
-	unchanged := bytes.Equal(text, f.savedSettings)
-	f.mu.Unlock()
-	if err == nil && !unchanged {
-		err = fileutil.WriteAtomic(filepath.Join(f.node.DataDir, settingsFile), text)
-	}
-	if err != nil {
-		f.log.Warn("can't save the settings: a restart with errors in the files would use older ones", "err", err)
-		return
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.savedSettings = text
 }
 
 // setLatestFiles stores a newly read version of the configuration files, and wakes anything that waits for a change. It
@@ -190,121 +156,35 @@ func (f *Files) JobLocation(job string, definition saltpeter.Digest) string {
 	return ""
 }
 
-// Problems returns the problems with this node's configuration files. They don't quote the offending lines, because not
-// every user may see the files' contents. While a pushed configuration overrides the files, errors are reported as
-// warnings.
-func (f *Files) Problems() []saltpeter.Problem {
+// settingsFile is the file in the data directory that stores the last good settings. They come from this node's last
+// error-free configuration files, or from a configuration that a user pushed.
+const settingsFile = "settings.json"
+
+// LastStartSettings returns the settings that the node saved the last time it ran, or false if it saved none. They may
+// come from the node's own files or from a pushed configuration.
+func LastStartSettings(n *config.Node) (saltpeter.Settings, bool) {
+	settings := saltpeter.DefaultSettings()
+	text, err := os.ReadFile(filepath.Join(n.DataDir, settingsFile))
+	if err == nil {
+		err = json.Unmarshal(text, &settings)
+	}
+	return settings, err == nil
+}
+
+// saveSettings writes settings to settingsFile if they have changed. The caller must hold stateMu.
+func (f *Files) saveSettings(settings *saltpeter.Settings) {
+	text, err := json.Marshal(settings)
+	f.mu.Lock()
+	unchanged := bytes.Equal(text, f.savedSettings)
+	f.mu.Unlock()
+	if err == nil && !unchanged {
+		err = fileutil.WriteAtomic(filepath.Join(f.node.DataDir, settingsFile), text)
+	}
+	if err != nil {
+		f.log.Warn("can't save the settings: a restart with errors in the files would use older ones", "err", err)
+		return
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.pushed != nil {
-		return f.problemsInOverriddenFiles()
-	}
-	out := f.fileProblems()
-	if f.isFreshInstall() {
-		out = nil
-	} else if f.latest.OK() {
-		out = append(out, f.restartImpactWarnings(f.latest.Settings)...)
-	}
-	if f.latest.Counts.Jobs == 0 && (f.isFreshInstall() || f.latest.OK()) {
-		out = append(out, saltpeter.Problem{
-			File:    f.node.ConfigDir,
-			Level:   config.LevelNote,
-			Message: "contains no jobs yet",
-			Hint:    "add a file such as hello.yaml: it becomes active within seconds",
-		})
-	}
-	out = append(out, f.node.SecurityWarnings(f.latest.Settings)...)
-	if f.activateErr != nil {
-		out = append(out, f.activationProblem())
-	}
-	isLeader := f.attempted != nil
-	if !isLeader && f.latest.OK() && f.diff != nil && !f.diff.Empty() {
-		out = append(out, saltpeter.Problem{
-			File:    f.node.ConfigDir,
-			Level:   config.LevelWarning,
-			Message: "this node's files differ from the active configuration: they would " + f.diff.String(),
-			Hint:    "copy the same files to all nodes; they apply when they change on the leader",
-		})
-	}
-	return out
-}
-
-// UnmergedProblems returns every problem found in the files, or nil while a pushed configuration overrides them. The
-// problems quote the offending lines. The caller must not modify the slice.
-func (f *Files) UnmergedProblems() []saltpeter.Problem {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.pushed != nil {
-		return nil
-	}
-	return f.latest.Problems
-}
-
-// fileProblems returns the problems found in the files themselves, without their source lines.
-func (f *Files) fileProblems() []saltpeter.Problem {
-	out := config.CondenseProblems(f.latest.Problems)
-	for i := range out {
-		out[i].Source = ""
-	}
-	return out
-}
-
-// problemsInOverriddenFiles returns the configuration problems to report while a pushed configuration overrides this
-// node's files. Having no files at all is then not a problem.
-func (f *Files) problemsInOverriddenFiles() (out []saltpeter.Problem) {
-	if f.latest.Counts.Files > 0 {
-		out = f.fileProblems()
-	}
-	for i := range out {
-		if out[i].Level == config.LevelError {
-			out[i].Level = config.LevelWarning
-		}
-	}
-	return append(append(out, f.restartImpactWarnings(f.pushed.Settings)...),
-		f.node.SecurityWarnings(f.pushed.Settings)...)
-}
-
-// activationProblem explains why the leader could not activate its valid configuration files.
-func (f *Files) activationProblem() saltpeter.Problem {
-	p := saltpeter.Problem{
-		File:    f.node.ConfigDir,
-		Level:   config.LevelError,
-		Message: "not active: " + f.activateErr.Error(),
-		Hint:    "the previous configuration stays active; the node keeps trying",
-	}
-	if held, ok := errors.AsType[*activationBlockedError](f.activateErr); ok {
-		p.Level, p.Hint = held.level, held.hint
-	}
-	if errors.Is(f.activateErr, errMaintenanceNotActive) {
-		p.Level = config.LevelWarning
-		p.Message = f.activateErr.Error()
-		p.Hint = "everything else is active; the node keeps trying"
-	}
-	return p
-}
-
-// isFreshInstall reports whether this node is standalone and has never had a configuration file. Only then is an empty
-// configuration directory acceptable.
-func (f *Files) isFreshInstall() bool {
-	return f.latest.Counts.Files == 0 && f.standalone && len(f.savedSettings) == 0
-}
-
-// restartImpactWarnings warns about the effect of the given settings on this node's next restart. Two effects cause a
-// warning: the restart would fail, or the listen addresses would change.
-func (f *Files) restartImpactWarnings(settings saltpeter.Settings) []saltpeter.Problem {
-	p := saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning}
-	current := config.ListenAddresses(*f.node, f.startSettings)
-	afterRestart := config.ListenAddresses(*f.node, settings)
-	err := afterRestart.Check(f.standalone)
-	switch {
-	case err != nil:
-		p.Message = "this node could not restart with these settings: " + err.Error()
-	case current.Wrapper != afterRestart.Wrapper || !slices.Equal(current.API, afterRestart.API):
-		p.Message = fmt.Sprintf("this node listens on %s (API) and %s (wrappers); its settings say %s and %s",
-			strings.Join(current.API, " "), current.Wrapper, strings.Join(afterRestart.API, " "), afterRestart.Wrapper)
-		p.Hint = "they apply after the next restart"
-	default:
-		return nil
-	}
-	return []saltpeter.Problem{p}
+	f.savedSettings = text
 }

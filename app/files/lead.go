@@ -3,11 +3,9 @@ package files
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/scheduler"
@@ -18,14 +16,9 @@ const (
 	schedulerPollInterval = 10 * time.Millisecond
 	// heldBackRetryInterval is how often the leader retries a blocked activation of its configuration files.
 	heldBackRetryInterval = 2 * time.Second
+	// failedRetryInterval is how often the leader retries an activation that failed, for example during a commit.
+	failedRetryInterval = time.Second
 )
-
-// activationBlockedError explains why the leader refuses to activate its configuration files although they are valid.
-type activationBlockedError struct {
-	reason, hint, level string
-}
-
-func (e *activationBlockedError) Error() string { return e.reason }
 
 // Leadership is the set of cluster operations that the leader needs to activate its configuration files.
 type Leadership interface {
@@ -66,14 +59,15 @@ type configActivationReasons struct {
 	by       string // the user who made the request
 }
 
-// merge adds a user's request to the triggers, and returns the result.
-func (in configActivationReasons) merge(request configActivationReasons) configActivationReasons {
-	in.forced = in.forced || request.forced
-	in.useFiles = in.useFiles || request.useFiles
+// merge returns the reasons in r combined with those of a user's request.
+func (r configActivationReasons) merge(request configActivationReasons) configActivationReasons {
+	r.forced = r.forced || request.forced
+	r.useFiles = r.useFiles || request.useFiles
 	if request.by != "" {
-		in.by, in.from = request.by, request.from
+		r.by = request.by
+		r.from = request.from
 	}
-	return in
+	return r
 }
 
 const (
@@ -92,17 +86,20 @@ func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 		return
 	}
 	f.beginCalled = true
-	for waited := time.Duration(0); ; waited += startupAgreementTimeout / 20 {
+
+	// The activation may be blocked until the other nodes have announced that they have the same files.
+	const pollInterval = startupAgreementTimeout / 20
+	for waited := time.Duration(0); ; waited += pollInterval {
 		files, _ := f.latestFiles()
 		err := f.activateFilesIfAllowed(ctx, leader, files, configActivationReasons{})
-		if _, isHeld := errors.AsType[*activationBlockedError](err); !isHeld {
+		if !isActivationBlocked(err) {
 			// If there was another error, Lead runs into it again and reports it.
 			return
 		}
 		if leader.Active().Pushed || waited >= startupAgreementTimeout {
 			return
 		}
-		if !sleep.For(ctx, startupAgreementTimeout/20) {
+		if !sleep.For(ctx, pollInterval) {
 			return
 		}
 	}
@@ -115,38 +112,52 @@ func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) error {
 	lastDigest := f.Digest()
 	pending := configActivationReasons{forced: wasRestored}
-	f.takeActivationRequests() // discard requests left over from an earlier term
-	defer f.recordActivationAttempt(nil, nil)
+	f.takeActivationRequests()                // discard requests left over from an earlier term
+	defer f.recordActivationAttempt(nil, nil) // forget the last attempt when this node stops leading
+
 	for {
+		// Collect the reasons to activate the files. Files that are temporarily unreadable have no digest, and don't
+		// count as changed.
 		files, filesChanged := f.latestFiles()
 		pending = pending.merge(f.takeActivationRequests())
-		// Files that are temporarily unreadable don't count as changed.
 		if files.Digest != "" {
-			pending.changed = pending.changed || (lastDigest != "" && files.Digest != lastDigest)
+			if lastDigest != "" && files.Digest != lastDigest {
+				pending.changed = true
+			}
 			lastDigest = files.Digest
 		}
+
+		// Try to activate them, and publish the result.
 		err := f.activateFilesIfAllowed(ctx, leader, files, pending)
 		if err == nil {
 			err = f.applyMaintenanceWindows(ctx, leader, files, pending.changed)
 		}
-		retryDelay := time.Second
+		retryDelay := failedRetryInterval
 		if errors.Is(err, scheduler.ErrNotLeading) {
-			retryDelay = schedulerPollInterval
+			retryDelay = schedulerPollInterval // the scheduler is starting or stopping, which is not worth reporting
 		} else if ctx.Err() == nil {
 			isNewErr := f.recordActivationAttempt(files, err)
 			if isNewErr {
 				f.log.Warn("configuration not applied", "err", err)
 			}
 		}
-		_, isHeld := errors.AsType[*activationBlockedError](err)
-		if err != nil && !isHeld && !errors.Is(err, errMaintenanceNotActive) && sleep.For(ctx, retryDelay) {
+
+		// After a failure, try again for the same reasons.
+		hasFailed := err != nil && !isActivationBlocked(err) && !errors.Is(err, errMaintenanceNotActive)
+		if hasFailed && sleep.For(ctx, retryDelay) {
 			continue
 		}
-		pending.forced = pending.forced && !files.OK()
+
+		// The user's request has been handled. Only a forced activation stays pending, until the files are valid.
 		pending.useFiles = false
+		if files.OK() {
+			pending.forced = false
+		}
 		if !pending.forced {
 			pending.by = ""
 		}
+
+		// Wait for new files. If something is not active yet, also try again after a while.
 		var retry <-chan time.Time
 		if err != nil {
 			retry = time.After(heldBackRetryInterval)
@@ -158,125 +169,6 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) e
 		case <-retry:
 		}
 	}
-}
-
-// activateFilesIfAllowed makes the given files the active configuration, unless they are invalid or already active. It
-// returns an *activationBlockedError if they are not allowed to replace the active configuration.
-func (f *Files) activateFilesIfAllowed(
-	ctx context.Context, leader Leadership, files *config.Result, pending configActivationReasons,
-) error {
-	active := leader.Active()
-	compared := f.compareWithActive(active)
-	sameFiles := active.Number > 0 && files.Digest == active.FilesDigest
-	mayReplacePush := pending.useFiles && (pending.from == 0 || pending.from == active.Number)
-	if active.Pushed && !sameFiles && !mayReplacePush {
-		return newFilesIgnoredError(active, compared.diff)
-	}
-	if !files.OK() {
-		return nil
-	}
-	// Identical files are activated again only to switch back to them after a push.
-	switchingBack := active.Pushed && pending.useFiles
-	if sameFiles && !switchingBack {
-		return nil
-	}
-	// The files changed again in the meantime.
-	if compared.files != files {
-		return nil
-	}
-	if err := f.checkMayReplaceActiveConfig(leader, &compared, pending); err != nil {
-		return err
-	}
-	// Announce the files before activating them. Otherwise a later leader with older files could conclude that all
-	// nodes have the older files.
-	if err := leader.Announce(ctx, files.Digest); err != nil {
-		return err
-	}
-	if err := leader.Activate(ctx, files, active.Number, pending.by); err != nil {
-		return err
-	}
-	f.compareWithActive(leader.Active()) // persist the new base now, before this term can end
-	f.log.Info("configuration activated",
-		"jobs", len(files.Jobs), "files", len(files.Files), "digest", files.Digest[:12])
-	return nil
-}
-
-// newFilesIgnoredError returns the error for configuration files that are overridden by a pushed configuration.
-func newFilesIgnoredError(pushed *saltpeter.Revision, diff *api.ConfigChanges) error {
-	reason := "revision " + fmt.Sprint(pushed.Number) + " was pushed by " + pushed.Actor
-	if diff != nil && !diff.Empty() {
-		reason += ", and these files would " + diff.String()
-	}
-	return &activationBlockedError{
-		reason, "the files are ignored until you run: spctl config source files", config.LevelNote,
-	}
-}
-
-// checkMayReplaceActiveConfig keeps the leader from activating outdated configuration files. A new leader can have such
-// files if a user is still copying an update from node to node.
-//
-// Unless a user forces the activation, one of these conditions must hold:
-//   - The files changed during this leadership, and undo no newer changes.
-//   - Most members have the files, which were never active and undo no newer changes.
-//   - All members have the files, and at least one received them after the last activation.
-//
-// Otherwise the result is an *activationBlockedError.
-func (f *Files) checkMayReplaceActiveConfig(
-	leader Leadership, c *configComparison, pending configActivationReasons,
-) error {
-	digest := c.files.Digest
-	activeDigest := c.active.FilesDigest
-	requested := pending.forced || (pending.useFiles && c.active.Pushed)
-	if c.active.Number == 0 || requested || c.diff == nil {
-		return nil
-	}
-	if pending.changed && c.reverted.Empty() {
-		return nil
-	}
-	holders := leader.Have(digest, activeDigest)
-	if holders.All && (holders.Came || f.BaseDigest() == activeDigest) {
-		return nil
-	}
-	if holders.Most && c.reverted.Empty() && !leader.Known(digest) {
-		return nil
-	}
-	const forceHint = "; if these are the right ones: spctl config reload --force"
-	if pending.changed {
-		return &activationBlockedError{
-			reason: "these files are based on an older configuration than revision " + fmt.Sprint(c.active.Number) +
-				", and would undo later changes: " + c.reverted.String(),
-			hint:  "copy the newest files to this node" + forceHint,
-			level: config.LevelWarning,
-		}
-	}
-	return &activationBlockedError{
-		reason: "this node is now the leader, and its files differ from revision " + fmt.Sprint(c.active.Number) +
-			": they would " + c.diff.String(),
-		hint:  "they apply when they change, or when all nodes have them" + forceHint,
-		level: config.LevelWarning,
-	}
-}
-
-// errMaintenanceNotActive means that the configuration files are active except for some of their maintenance windows.
-var errMaintenanceNotActive = errors.New("some maintenance windows in the files are not active yet")
-
-// applyMaintenanceWindows activates the maintenance windows from the configuration files. Activating the configuration
-// is not enough: that step can omit some windows, and an error in any file prevents it.
-func (f *Files) applyMaintenanceWindows(
-	ctx context.Context, leader Leadership, files *config.Result, changed bool,
-) error {
-	if files.Digest == "" || leader.Active().Pushed {
-		return nil
-	}
-	// Use files with errors only if they changed on this leader, or if all members have them.
-	if !files.OK() && !changed && !leader.Have(files.Digest, "").All {
-		return nil
-	}
-	err := leader.Maintain(ctx, files.Maintenance, files.OK() || files.MaintenanceWhole)
-	if err != nil && ctx.Err() == nil {
-		return fmt.Errorf("%w: %w", errMaintenanceNotActive, err)
-	}
-	return nil
 }
 
 // requestActivation queues a user's request to activate the configuration files. [Files.Lead] processes the queue. A
@@ -302,8 +194,11 @@ func (f *Files) takeActivationRequests() configActivationReasons {
 func (f *Files) recordActivationAttempt(files *config.Result, err error) (isNewErr bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	isNewErr = err != nil && (f.activateErr == nil || f.activateErr.Error() != err.Error())
-	f.attempted, f.activateErr = files, err
+	if err != nil {
+		isNewErr = f.activateErr == nil || f.activateErr.Error() != err.Error()
+	}
+	f.attempted = files
+	f.activateErr = err
 	close(f.attemptDone)
 	f.attemptDone = make(chan struct{})
 	return isNewErr

@@ -40,14 +40,6 @@ type configComparison struct {
 	reverted *api.ConfigChanges
 }
 
-func (f *Files) loadPersistedState() {
-	text, err := os.ReadFile(filepath.Join(f.node.DataDir, stateFile))
-	if err == nil {
-		err = json.Unmarshal(text, &f.state)
-	}
-	f.stateMissing = err != nil
-}
-
 // TrackActive compares the files with the active configuration whenever either changes, until ctx ends.
 func (f *Files) TrackActive(ctx context.Context, active func() *saltpeter.Revision) error {
 	for {
@@ -81,16 +73,12 @@ func (f *Files) compareWithActive(active *saltpeter.Revision) configComparison {
 	if files.Digest == "" || active.Number == 0 {
 		return c
 	}
+
 	stateChanged := files.Digest != f.state.Files
 	if stateChanged {
-		f.state.Files = files.Digest
-		f.state.Over = active.FilesDigest
-		// Without saved state, it is unknown when the files changed. They may be older than the active ones.
-		if f.stateMissing && !f.standalone {
-			f.state.Over = ""
-		}
-		f.stateMissing = false
+		f.recordFilesChange(files, active)
 	}
+
 	activeDigests, err := revisionDigests(active)
 	var nextDigests configDigests
 	if err == nil && files.OK() {
@@ -103,10 +91,9 @@ func (f *Files) compareWithActive(active *saltpeter.Revision) configComparison {
 		f.state.Holds = activeDigests
 		stateChanged = true
 	case files.OK():
-		c.diff = diffDigests(activeDigests, nextDigests, func(string) bool { return true })
-		c.reverted = diffDigests(activeDigests, nextDigests, func(name string) bool {
-			return f.state.Holds[name] != activeDigests[name]
-		})
+		changedSinceBaseline := func(name string) bool { return f.state.Holds[name] != activeDigests[name] }
+		c.diff = diffDigests(activeDigests, nextDigests)
+		c.reverted = diffSelectedDigests(activeDigests, nextDigests, changedSinceBaseline)
 	}
 	if stateChanged {
 		f.savePersistedState()
@@ -114,12 +101,24 @@ func (f *Files) compareWithActive(active *saltpeter.Revision) configComparison {
 	f.lastComparison = c
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.baseDigest, f.diff = f.state.Over, c.diff
+	f.baseDigest = f.state.Over
+	f.diff = c.diff
 	// The files are ignored after a push.
 	if active.Pushed {
 		f.diff = nil
 	}
 	return c
+}
+
+// recordFilesChange notes which configuration was active when this node's files changed. The caller must hold stateMu.
+func (f *Files) recordFilesChange(files *config.Result, active *saltpeter.Revision) {
+	f.state.Files = files.Digest
+	f.state.Over = active.FilesDigest
+	// Without saved state, it is unknown when the files changed. They may be older than the active ones.
+	if f.stateMissing && !f.standalone {
+		f.state.Over = ""
+	}
+	f.stateMissing = false
 }
 
 // recordConfigSource records whether the active revision was pushed by a user or came from files. It also saves the
@@ -148,6 +147,14 @@ func (f *Files) recordConfigSource(files *config.Result, active *saltpeter.Revis
 	}
 }
 
+func (f *Files) loadPersistedState() {
+	text, err := os.ReadFile(filepath.Join(f.node.DataDir, stateFile))
+	if err == nil {
+		err = json.Unmarshal(text, &f.state)
+	}
+	f.stateMissing = err != nil
+}
+
 func (f *Files) savePersistedState() {
 	text, err := json.Marshal(f.state)
 	if err == nil {
@@ -171,8 +178,9 @@ func (f *Files) Refresh(ctx context.Context, active func() *saltpeter.Revision) 
 	if _, err := f.watcher.Reload(ctx); err != nil {
 		return nil, err
 	}
-	if revision := active(); !revision.Pushed {
-		return f.compareWithActive(revision).diff, nil
+	revision := active()
+	if revision.Pushed {
+		return nil, nil
 	}
-	return nil, nil
+	return f.compareWithActive(revision).diff, nil
 }

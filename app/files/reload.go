@@ -58,7 +58,8 @@ func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRea
 func (f *Files) checkNoNewerPush(reviewedRevision uint64, changes *api.ConfigChanges) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.pushed == nil || reviewedRevision == 0 || reviewedRevision == f.pushed.Number || changes == nil {
+	hasNewerPush := f.pushed != nil && reviewedRevision != 0 && reviewedRevision != f.pushed.Number
+	if !hasNewerPush || changes == nil {
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeConflict, "revision %d was pushed by %s meanwhile: the files of %s would %s",
@@ -78,6 +79,28 @@ func (f *Files) reloadAndWaitForActivation(
 	return f.waitForActivationAttempt(ctx)
 }
 
+// waitForActivationAttempt waits until [Files.Lead] has tried to activate the latest configuration files, and reports
+// whether they are active.
+func (f *Files) waitForActivationAttempt(ctx context.Context) (active bool, err error) {
+	for {
+		f.mu.Lock()
+		done := f.attempted == f.latest
+		attemptDone := f.attemptDone
+		// The files count as active even if some of their maintenance windows are not.
+		succeeded := f.activateErr == nil || errors.Is(f.activateErr, errMaintenanceNotActive)
+		active = f.latest.OK() && succeeded
+		f.mu.Unlock()
+		if done {
+			return active, nil
+		}
+		select {
+		case <-attemptDone:
+		case <-ctx.Done():
+			return false, ctx.Err()
+		}
+	}
+}
+
 // unappliedChanges returns how the configuration files differed from the active configuration in the last comparison.
 // It returns nil if the files have errors.
 func (f *Files) unappliedChanges() *api.ConfigChanges {
@@ -88,7 +111,7 @@ func (f *Files) unappliedChanges() *api.ConfigChanges {
 	case compared.files == nil || !compared.files.OK():
 		return nil
 	case compared.diff == nil:
-		return diffDigests(nil, nil, nil)
+		return &api.ConfigChanges{Added: []string{}, Changed: []string{}, Removed: []string{}} // no changes
 	default:
 		return truncateChanges(compared.diff)
 	}
@@ -96,10 +119,12 @@ func (f *Files) unappliedChanges() *api.ConfigChanges {
 
 // truncateChanges returns a copy of the changes with only as many job names as fit into a response.
 func truncateChanges(changes *api.ConfigChanges) *api.ConfigChanges {
-	size, out := 0, *changes
+	const overheadPerName = 3 // bytes that the encoding adds
+	out := *changes
+	size := 0
 	for _, names := range []*[]string{&out.Added, &out.Changed, &out.Removed} {
 		for i, name := range *names {
-			size += len(name) + 3
+			size += len(name) + overheadPerName
 			if size > maxReloadListBytes {
 				out.LeftOut += len(*names) - i
 				*names = (*names)[:i:i]
@@ -130,34 +155,15 @@ func (f *Files) problemsForReloadResponse(dryRun bool) []saltpeter.Problem {
 
 // truncateProblems keeps as many problems as fit into a response, and replaces the rest with their count.
 func (f *Files) truncateProblems(all []saltpeter.Problem) []saltpeter.Problem {
+	const overheadPerProblem = 100 // bytes for the other fields and the encoding
 	size := 0
 	for i, p := range all {
-		size += len(p.File) + len(p.Path) + len(p.Message) + len(p.Hint) + 100
-		if size > maxReloadListBytes && i > 0 {
+		size += len(p.File) + len(p.Path) + len(p.Message) + len(p.Hint) + overheadPerProblem
+		if size > maxReloadListBytes && i > 0 { // always keep the first problem
 			return append(all[:i], saltpeter.Problem{
 				File: f.node.ConfigDir, Level: config.LevelError, Message: fmt.Sprintf("%d more problems", len(all)-i),
 			})
 		}
 	}
 	return all
-}
-
-// waitForActivationAttempt waits until [Files.Lead] has tried to activate the latest configuration files, and reports
-// whether they are active.
-func (f *Files) waitForActivationAttempt(ctx context.Context) (active bool, err error) {
-	for {
-		f.mu.Lock()
-		done := f.attempted == f.latest
-		attemptDone := f.attemptDone
-		active = f.latest.OK() && (f.activateErr == nil || errors.Is(f.activateErr, errMaintenanceNotActive))
-		f.mu.Unlock()
-		if done {
-			return active, nil
-		}
-		select {
-		case <-attemptDone:
-		case <-ctx.Done():
-			return false, ctx.Err()
-		}
-	}
 }

@@ -26,16 +26,6 @@ const (
 	busyInterval     = time.Second
 )
 
-// growthPercent returns the GC target percentage for a heap with liveBytes of live data. interval is the time
-// between the last two collections.
-func growthPercent(liveBytes uint64, interval time.Duration) int {
-	growthBytes := uint64(calmGrowthBytes)
-	if interval < busyInterval {
-		growthBytes = busyGrowthBytes
-	}
-	return int(min(max(growthBytes*100/max(liveBytes, 1), minGrowthPercent), maxGrowthPercent))
-}
-
 // SetMinGrowth sets the GC target to the lowest percentage, which suits a heap of any size. It is for startup, when the
 // amount of data that the node will load is not known yet. It does nothing if GOGC is set.
 func SetMinGrowth() {
@@ -59,7 +49,7 @@ func Run(ctx context.Context) error {
 		percent := growthPercent(live[0].Value.Uint64(), time.Since(lastCollection))
 		lastCollection = time.Now()
 		// Changing the target stops the world for a few microseconds, so ignore changes of 10% or less.
-		if 10*abs(percent-current) > current {
+		if abs(percent-current) > current/10 {
 			debug.SetGCPercent(percent)
 			current = percent
 		}
@@ -78,6 +68,18 @@ func notifyOnNextGC() <-chan struct{} {
 	done := make(chan struct{})
 	runtime.AddCleanup(new([64]byte), func(done chan struct{}) { close(done) }, done)
 	return done
+}
+
+// growthPercent returns the GC target percentage for a heap with liveBytes of live data. interval is the time
+// between the last two collections.
+func growthPercent(liveBytes uint64, interval time.Duration) int {
+	growthBytes := uint64(calmGrowthBytes)
+	if interval < busyInterval {
+		growthBytes = busyGrowthBytes
+	}
+	percent := growthBytes * 100 / max(liveBytes, 1)
+	percent = max(percent, minGrowthPercent)
+	return int(min(percent, maxGrowthPercent))
 }
 
 func abs(n int) int { return max(n, -n) }

@@ -57,7 +57,8 @@ func reapOrphansOnce(previousZombies map[string]bool) map[string]bool {
 		}
 		stat := string(text)
 		p := parseProcStat(stat)
-		if p.state != "Z" || p.parent != os.Getpid() {
+		isOwnZombie := p.state == "Z" && p.parent == os.Getpid()
+		if !isOwnZombie {
 			continue
 		}
 		if p.session != ownSession || previousZombies[stat] {
@@ -79,10 +80,11 @@ func parseProcStat(stat string) (p procStat) {
 	p.pid, _ = strconv.Atoi(pidText)
 	// Skip the command name, which may contain any character.
 	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
-	if len(fields) > 3 {
-		p.state = fields[0]
-		p.parent, _ = strconv.Atoi(fields[1])
-		p.session, _ = strconv.Atoi(fields[3])
+	const stateField, parentField, sessionField = 0, 1, 3
+	if len(fields) > sessionField {
+		p.state = fields[stateField]
+		p.parent, _ = strconv.Atoi(fields[parentField])
+		p.session, _ = strconv.Atoi(fields[sessionField])
 	}
 	return p
 }

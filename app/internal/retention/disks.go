@@ -30,41 +30,50 @@ type nodeOutputLimit struct {
 	isLowOnSpace bool // the limit comes from free space, not from disk size or the settings
 }
 
-// NextOutputLimit returns the new limit on stored output. Normally this is the capacity of the node with the least
-// room.
-//
-// The stored output may already exceed that capacity. The limit is then frozen at the stored size, so the output
-// neither grows nor shrinks. A frozen limit is lowered only if most nodes stay short of space for the whole
-// history_delay.
+// NextOutputLimit returns the new limit on stored output, given the previous one. Normally the limit is the capacity of
+// the node with the least room. If more than that is already stored, the limit is lowered only after a delay, and only
+// if most nodes are short of space.
 func (d OutputLimitCalculator) NextOutputLimit(previous fsm.DiskLimit) fsm.DiskLimit {
-	ceiling := d.outputLimitForHosts(nil).bytes
-	current := min(cmp.Or(previous.Bytes, ceiling), ceiling)
+	// Start from the previous limit, but stay within what the settings allow regardless of any disk.
+	current := d.outputLimitForHosts(nil).bytes
+	if previous.Bytes != 0 {
+		current = min(current, previous.Bytes)
+	}
 	limits := d.nodeOutputLimits()
 	if len(limits) == 0 {
 		return fsm.DiskLimit{Bytes: current}
 	}
+
+	// The normal case: the stored output fits on every node.
 	lowest := limits[0]
 	retained := min(d.StoredBytes, current)
 	if lowest.bytes >= retained {
 		next := fsm.DiskLimit{Bytes: lowest.bytes}
-		if lowest.isLowOnSpace && d.StoredBytes > lowest.bytes/4*3 {
-			next.Node = lowest.node
+		isNearLimit := d.StoredBytes > lowest.bytes/4*3
+		if lowest.isLowOnSpace && isNearLimit {
+			next.Node = lowest.node // causes a warning about this node's disk
 		}
 		return next
 	}
-	if previous.Allows == 0 {
-		// The shortage is new, so freeze the output at its present size.
+
+	// It does not fit on some node. One full disk must not delete the whole cluster's output, so freeze the limit at
+	// the size that was stored when the shortage began. The output then neither grows nor shrinks.
+	isNewShortage := previous.Allows == 0
+	if isNewShortage {
 		current = retained
 	}
 	next := fsm.DiskLimit{Bytes: current, Node: lowest.node, Allows: lowest.bytes}
-	majority := limits[len(limits)/2].bytes
-	if majority >= retained {
+	medianBytes := limits[len(limits)/2].bytes
+	if medianBytes >= retained {
 		return next
 	}
-	// Lower the limit only to the highest value seen during the delay, so that a brief dip deletes nothing extra.
-	next.LowerTo = max(previous.LowerTo, majority)
+
+	// It does not fit on most nodes. Lower the limit if that lasts for the whole history_delay. Lower it only to the
+	// highest value seen during the delay, so that a brief dip deletes nothing extra.
+	next.LowerTo = max(previous.LowerTo, medianBytes)
 	next.SinceMillis = cmp.Or(previous.SinceMillis, d.Now.UnixMilli())
-	if !d.ClockSuspect && d.Now.Sub(time.UnixMilli(next.SinceMillis)) >= d.Settings.DeletionDelay() {
+	isDelayOver := d.Now.Sub(time.UnixMilli(next.SinceMillis)) >= d.Settings.DeletionDelay()
+	if isDelayOver && !d.ClockSuspect {
 		next.Bytes = min(next.LowerTo, current)
 		next.LowerTo = 0
 		next.SinceMillis = 0

@@ -42,8 +42,10 @@ func (a *HistoryDeletionWarner) Warnings(view *fsm.View) []saltpeter.Alert {
 	disk := view.DiskLimit()
 	if disk.LowerTo != 0 {
 		at := time.UnixMilli(disk.SinceMillis).Add(view.Settings().DeletionDelay())
+		retained := min(view.OutputBytes(), disk.Bytes)
+		deletion := api.Deletion{Output: max(retained-disk.LowerTo, 1)} // never announce an empty deletion
 		add("disks", "%s will be deleted at %s, because the disks of most nodes are too full; free space on %s first",
-			api.Deletion{Output: max(min(view.OutputBytes(), disk.Bytes)-disk.LowerTo, 1)}, formatTime(at), disk.Node)
+			deletion, formatTime(at), disk.Node)
 	}
 	switch {
 	case disk.Allows != 0:
@@ -67,7 +69,8 @@ func (a *HistoryDeletionWarner) estimatePendingDeletion(view *fsm.View) api.Dele
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	revision := view.Revision().Number
-	if revision != a.revision || delayEnd != a.delayEnd || time.Since(a.estimatedAt) > maxEstimateAge {
+	inputsChanged := revision != a.revision || delayEnd != a.delayEnd
+	if inputsChanged || time.Since(a.estimatedAt) > maxEstimateAge {
 		a.estimate = api.Deletion(view.EstimateDeletion(*view.Settings(), delayEnd))
 		a.revision = revision
 		a.delayEnd = delayEnd

@@ -1,0 +1,83 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter/api"
+)
+
+// checkNodeClocks checks that the members' clocks agree with the leader's. If there is no leader, it reports that
+// instead.
+func (f *findings) checkNodeClocks(status *api.Cluster) {
+	if status.Leader == "" {
+		f.addProblem(api.LevelFail, "leader", "see: spctl cluster health", "no leader is known: nothing starts")
+		return
+	}
+	countBefore := len(f.Findings)
+	for i := range status.Members {
+		if m := &status.Members[i]; m.ClockMillis != nil {
+			f.CheckClock(m.Name, time.Duration(*m.ClockMillis)*time.Millisecond)
+		}
+	}
+	if len(f.Findings) == countBefore {
+		f.addOK("clock", "the nodes' clocks agree")
+	}
+}
+
+// checkGatewayURLs checks the URLs at which wrappers are told to contact the nodes. Each must be valid and resolve to
+// an address. A loopback address is correct only if Salt is not used, so that all machines are simulated on this host.
+func (f *findings) checkGatewayURLs(
+	ctx context.Context, urls []string, usesSalt bool, lookup func(context.Context, string) ([]string, error),
+) {
+	countBefore := len(f.Findings)
+	for _, rawURL := range urls {
+		u, err := url.Parse(rawURL)
+		if err != nil {
+			f.addProblem(api.LevelFail, "gateway", "see --advertise and default_saltpeter_server_host",
+				"wrappers are sent to %q, which is not an address", rawURL)
+			continue
+		}
+		addrs := []string{u.Hostname()}
+		_, err = netip.ParseAddr(u.Hostname())
+		isHostName := err != nil
+		if isHostName {
+			if addrs, err = lookup(ctx, u.Hostname()); err != nil {
+				f.addProblem(api.LevelWarn, "gateway",
+					"write an address, or a name that machines can resolve: --advertise of that node, "+
+						"or default_saltpeter_server_host",
+					"wrappers are sent to %s, which this node can't resolve: %v", rawURL, err)
+				continue
+			}
+		}
+		if usesSalt && slices.ContainsFunc(addrs, isLoopbackOrUnspecified) {
+			f.addProblem(api.LevelWarn, "gateway",
+				"give the nodes addresses that machines can reach: --advertise, or default_saltpeter_server_host in "+
+					"saltpeter_config",
+				"wrappers are sent to %s, which other hosts can't reach", rawURL)
+		}
+	}
+	if len(f.Findings) == countBefore {
+		f.addOK("gateway", "wrappers are sent to %s", formatTruncatedList(urls))
+	}
+}
+
+// isLoopbackOrUnspecified reports whether text is an IP address that other hosts can't use to reach this one.
+func isLoopbackOrUnspecified(text string) bool {
+	addr, err := netip.ParseAddr(text)
+	return err == nil && (addr.IsLoopback() || addr.IsUnspecified())
+}
+
+// formatTruncatedList joins the first few names with commas, and adds how many were omitted.
+func formatTruncatedList(names []string) string {
+	const maxShown = 5
+	if len(names) <= maxShown {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:maxShown], ", "), len(names)-maxShown)
+}

@@ -1,0 +1,94 @@
+package documents
+
+import (
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/sinks"
+)
+
+// activeAlertEvents returns an "alert raised" event for each active alert that was sent to the notification channel. It
+// skips jobs whose failure a user has acknowledged as known.
+func (w *EventForwarder) activeAlertEvents(channel string) (records []sinks.Record) {
+	view := w.State.View()
+	view.Alerts(func(alert saltpeter.JobAlert) bool {
+		status, _ := view.Job(alert.Job)
+		isKnownFailure := status.Known != nil
+		if slices.Contains(alert.Channels, channel) && !isKnownFailure {
+			records = append(records, sinks.Record{Event: newAlertRaisedEvent(view, &alert)})
+		}
+		return true
+	})
+	return records
+}
+
+// endedAlertEvents returns the recent "alert ended" events that were sent to the notification channel.
+func (w *EventForwarder) endedAlertEvents(channel string) (records []sinks.Record) {
+	for _, e := range w.State.View().Told() {
+		if e.Type == saltpeter.EventAlertEnded && slices.Contains(e.Channels, channel) {
+			records = append(records, sinks.Record{Event: e})
+		}
+	}
+	return records
+}
+
+// newAlertRaisedEvent rebuilds the "alert raised" event of an active alert.
+func newAlertRaisedEvent(view *fsm.View, alert *saltpeter.JobAlert) saltpeter.Event {
+	event := saltpeter.Event{
+		Type:   saltpeter.EventAlertRaised,
+		Millis: alert.Millis,
+		Since:  alert.Millis,
+		State:  string(alert.Kind),
+		Job:    alert.Job,
+		Group:  alert.Group,
+		Run:    alert.Run,
+		Name:   alert.Name,
+		Text:   alert.Text,
+		// For a late or missed run, Code is the Unix time at which the run was due. The start of the alert stands in
+		// for that time if it is no longer known.
+		Code: int(alert.Millis / 1000),
+	}
+	if due := alertDueTime(view, alert); due != 0 {
+		event.Code = int(due)
+	}
+
+	run, found := view.RunByID(alert.Run)
+	if found && alert.Kind == saltpeter.AlertFailed {
+		tally := run.CumulativeCounts()
+		event.Ref.Run = run.Num
+		event.OK = int(tally[saltpeter.OK])
+		event.Counted = tally.Counted() - run.Ignored
+		event.Code = 0 // for a failure, Code would be shown as the number of failures in a row
+	}
+	return event
+}
+
+// alertDueTime returns the Unix time at which a late or missed run was due. It returns 0 for other kinds of alerts, or
+// if the time is no longer known.
+func alertDueTime(view *fsm.View, alert *saltpeter.JobAlert) int64 {
+	switch alert.Kind {
+	case saltpeter.AlertLate:
+		run, ok := view.RunByID(alert.Run)
+		if !ok {
+			return 0
+		}
+		// A retry was due when its first attempt was.
+		if run.Attempt != nil {
+			if firstAttempt, known := view.RunByID(run.Attempt.First); known {
+				run = firstAttempt
+			}
+		}
+		if run.Tick != 0 {
+			return run.Tick
+		}
+		return run.ClaimedMillis / 1000 // the run had no scheduled time
+	case saltpeter.AlertMissed:
+		for _, skip := range slices.Backward(view.Skips(alert.Job)) {
+			if skip.Reason.String() == alert.Text {
+				return skip.First
+			}
+		}
+	}
+	return 0
+}

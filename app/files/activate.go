@@ -1,0 +1,155 @@
+package files
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/config"
+)
+
+// activationBlockedError explains why the leader refuses to activate its configuration files although they are valid.
+type activationBlockedError struct {
+	reason, hint, level string
+}
+
+func (e *activationBlockedError) Error() string { return e.reason }
+
+func isActivationBlocked(err error) bool {
+	_, isBlocked := errors.AsType[*activationBlockedError](err)
+	return isBlocked
+}
+
+// loggedDigestLength is how many characters of the configuration files' digest appear in the log.
+const loggedDigestLength = 12
+
+// activateFilesIfAllowed makes the given files the active configuration, unless they are invalid or already active. It
+// returns an *activationBlockedError if they are not allowed to replace the active configuration.
+func (f *Files) activateFilesIfAllowed(
+	ctx context.Context, leader Leadership, files *config.Result, pending configActivationReasons,
+) error {
+	active := leader.Active()
+	compared := f.compareWithActive(active)
+	sameFiles := active.Number > 0 && files.Digest == active.FilesDigest
+	mayReplacePush := pending.useFiles && (pending.from == 0 || pending.from == active.Number)
+	if active.Pushed && !sameFiles && !mayReplacePush {
+		return newFilesIgnoredError(active, compared.diff)
+	}
+	if !files.OK() {
+		return nil
+	}
+	// Identical files are activated again only to switch back to them after a push.
+	switchingBack := active.Pushed && pending.useFiles
+	if sameFiles && !switchingBack {
+		return nil
+	}
+	// The files changed again in the meantime.
+	if compared.files != files {
+		return nil
+	}
+	if err := f.checkMayReplaceActiveConfig(leader, &compared, pending); err != nil {
+		return err
+	}
+	// Announce the files before activating them. Otherwise a later leader with older files could conclude that all
+	// nodes have the older files.
+	if err := leader.Announce(ctx, files.Digest); err != nil {
+		return err
+	}
+	if err := leader.Activate(ctx, files, active.Number, pending.by); err != nil {
+		return err
+	}
+	f.compareWithActive(leader.Active()) // persist the new base now, before this term can end
+	f.log.Info("configuration activated",
+		"jobs", len(files.Jobs), "files", len(files.Files), "digest", files.Digest[:loggedDigestLength])
+	return nil
+}
+
+// newFilesIgnoredError returns the error for configuration files that are overridden by a pushed configuration.
+func newFilesIgnoredError(pushed *saltpeter.Revision, diff *api.ConfigChanges) error {
+	reason := "revision " + fmt.Sprint(pushed.Number) + " was pushed by " + pushed.Actor
+	if diff != nil && !diff.Empty() {
+		reason += ", and these files would " + diff.String()
+	}
+	return &activationBlockedError{
+		reason: reason,
+		hint:   "the files are ignored until you run: spctl config source files",
+		level:  config.LevelNote,
+	}
+}
+
+// checkMayReplaceActiveConfig returns an *activationBlockedError if the leader's files may be older than the active
+// configuration. That can happen after a leader change, while a user is still copying an update from node to node.
+func (f *Files) checkMayReplaceActiveConfig(
+	leader Leadership, c *configComparison, pending configActivationReasons,
+) error {
+	digest := c.files.Digest
+	activeDigest := c.active.FilesDigest
+	isFirstConfig := c.active.Number == 0
+	requested := pending.forced || (pending.useFiles && c.active.Pushed)
+	if isFirstConfig || requested || c.diff == nil {
+		return nil
+	}
+
+	// Accept files that changed during this leadership, unless they undo newer changes.
+	undoesNothing := c.reverted.Empty()
+	if pending.changed && undoesNothing {
+		return nil
+	}
+
+	// Accept files that all members have, if at least one member received them after the last activation.
+	holders := leader.Have(digest, activeDigest)
+	arrivedLaterElsewhere := holders.Came
+	if holders.All && (arrivedLaterElsewhere || f.BaseDigest() == activeDigest) {
+		return nil
+	}
+
+	// Accept files that most members have, unless they undo newer changes or were active before.
+	if holders.Most && undoesNothing && !leader.Known(digest) {
+		return nil
+	}
+
+	const forceHint = "; if these are the right ones: spctl config reload --force"
+	if pending.changed {
+		return &activationBlockedError{
+			reason: "these files are based on an older configuration than revision " + fmt.Sprint(c.active.Number) +
+				", and would undo later changes: " + c.reverted.String(),
+			hint:  "copy the newest files to this node" + forceHint,
+			level: config.LevelWarning,
+		}
+	}
+	return &activationBlockedError{
+		reason: "this node is now the leader, and its files differ from revision " + fmt.Sprint(c.active.Number) +
+			": they would " + c.diff.String(),
+		hint:  "they apply when they change, or when all nodes have them" + forceHint,
+		level: config.LevelWarning,
+	}
+}
+
+// errMaintenanceNotActive means that the configuration files are active except for some of their maintenance windows.
+var errMaintenanceNotActive = errors.New("some maintenance windows in the files are not active yet")
+
+// applyMaintenanceWindows activates the maintenance windows from the configuration files. Activating the configuration
+// is not enough: that step can omit some windows, and an error in any file prevents it.
+func (f *Files) applyMaintenanceWindows(
+	ctx context.Context, leader Leadership, files *config.Result, changed bool,
+) error {
+	if files.Digest == "" || leader.Active().Pushed {
+		return nil
+	}
+	// Use files with errors only if they changed on this leader, or if all members have them.
+	if !files.OK() && !changed {
+		const activeDigest = "" // does not affect All
+		if !leader.Have(files.Digest, activeDigest).All {
+			return nil
+		}
+	}
+
+	isComplete := files.OK() || files.MaintenanceWhole
+	err := leader.Maintain(ctx, files.Maintenance, isComplete)
+	if err != nil && ctx.Err() == nil {
+		return fmt.Errorf("%w: %w", errMaintenanceNotActive, err)
+	}
+	return nil
+}

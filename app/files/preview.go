@@ -1,0 +1,108 @@
+package files
+
+import (
+	"encoding/json"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/fsm"
+)
+
+// previewPush returns what the files would change in the active configuration.
+func previewPush(view *fsm.View, files *config.Result) (api.ConfigPushed, error) {
+	active := view.Revision()
+	out := api.ConfigPushed{Valid: files.OK(), Revision: active.Number, Jobs: len(files.Jobs), Problems: files.Problems}
+	if !files.OK() {
+		return out, nil
+	}
+	activeDigests, err := revisionDigests(active)
+	if err != nil {
+		return out, err
+	}
+	nextDigests, err := fileDigests(files)
+	if err != nil {
+		return out, err
+	}
+	out.Changes = diffDigests(activeDigests, nextDigests)
+	out.Changes.Deletes = estimateHistoryDeletion(view, files.Settings)
+	out.Keys, err = changedConfigKeys(view, files, out.Changes)
+	return out, err
+}
+
+// estimateHistoryDeletion estimates how much stored history the settings would delete if they became active now.
+func estimateHistoryDeletion(view *fsm.View, settings saltpeter.Settings) api.Deletion {
+	deleteAt := time.Now().Add(settings.DeletionDelay()) // lowered limits take effect after a delay
+	return api.Deletion(view.EstimateDeletion(settings, deleteAt.UnixMilli()))
+}
+
+// changedConfigKeys returns which configuration keys were edited, by job name, with one more entry for the settings. If
+// a job changed only indirectly, for example through a default, its entry lists the keys whose effective values differ.
+// The values themselves are never returned, because some are secrets.
+func changedConfigKeys(view *fsm.View, files *config.Result, changes *api.ConfigChanges) (map[string][]string, error) {
+	out := map[string][]string{}
+	if changes.Settings {
+		out[settingsSection] = differingKeys(view.Settings().Written, files.Settings.Written)
+	}
+	for _, name := range changes.Changed {
+		index, found := slices.BinarySearchFunc(files.Jobs, name, func(j *saltpeter.Job, name string) int {
+			return strings.Compare(j.Name, name)
+		})
+		oldJob, known := view.Job(name)
+		if !found || !known {
+			continue
+		}
+		keys, err := changedJobKeys(oldJob.Job, files.Jobs[index])
+		if err != nil {
+			return nil, err
+		}
+		out[name] = keys
+	}
+	return out, nil
+}
+
+// changedJobKeys returns the keys that differ between two definitions of a job.
+func changedJobKeys(oldJob, newJob *saltpeter.Job) ([]string, error) {
+	// Prefer the keys that the user edited. Written holds the job as it appears in its file.
+	if keys := differingKeys(oldJob.Written, newJob.Written); len(keys) > 0 {
+		return keys, nil
+	}
+
+	// The job changed only indirectly, for example through a default. Compare the effective values.
+	before, err := oldJob.Encode()
+	if err != nil {
+		return nil, err
+	}
+	after, err := newJob.Encode()
+	if err != nil {
+		return nil, err
+	}
+	return differingKeys(before, after), nil
+}
+
+// differingKeys returns the sorted keys whose values differ between two JSON objects.
+func differingKeys(a, b []byte) []string {
+	// Compare decoded values, because one encoder escapes & and > and the other does not.
+	var before, after map[string]any
+	if json.Unmarshal(a, &before) != nil || json.Unmarshal(b, &after) != nil { // one of the two objects is absent
+		return []string{}
+	}
+	keys := []string{}
+	for key, value := range after {
+		old, existed := before[key]
+		if !existed || !reflect.DeepEqual(old, value) {
+			keys = append(keys, key)
+		}
+	}
+	for key := range before {
+		if _, exists := after[key]; !exists {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}

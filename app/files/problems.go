@@ -1,0 +1,136 @@
+package files
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/config"
+)
+
+// Problems returns the problems with this node's configuration files. They don't quote the offending lines, because not
+// every user may see the files' contents. While a pushed configuration overrides the files, errors are reported as
+// warnings.
+func (f *Files) Problems() []saltpeter.Problem {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.pushed != nil {
+		return f.problemsInOverriddenFiles()
+	}
+
+	isFreshInstall := f.isFreshInstall()
+	areValid := f.latest.OK()
+	var out []saltpeter.Problem
+	if !isFreshInstall {
+		out = f.fileProblems()
+		if areValid {
+			out = append(out, f.restartImpactWarnings(f.latest.Settings)...)
+		}
+	}
+	if f.latest.Counts.Jobs == 0 && (isFreshInstall || areValid) {
+		out = append(out, saltpeter.Problem{
+			File:    f.node.ConfigDir,
+			Level:   config.LevelNote,
+			Message: "contains no jobs yet",
+			Hint:    "add a file such as hello.yaml: it becomes active within seconds",
+		})
+	}
+	out = append(out, f.node.SecurityWarnings(f.latest.Settings)...)
+	if f.activateErr != nil {
+		out = append(out, f.activationProblem())
+	}
+	isLeader := f.attempted != nil
+	differFromActive := f.diff != nil && !f.diff.Empty()
+	if !isLeader && areValid && differFromActive {
+		out = append(out, saltpeter.Problem{
+			File:    f.node.ConfigDir,
+			Level:   config.LevelWarning,
+			Message: "this node's files differ from the active configuration: they would " + f.diff.String(),
+			Hint:    "copy the same files to all nodes; they apply when they change on the leader",
+		})
+	}
+	return out
+}
+
+// UnmergedProblems returns every problem found in the files, or nil while a pushed configuration overrides them. The
+// problems quote the offending lines. The caller must not modify the slice.
+func (f *Files) UnmergedProblems() []saltpeter.Problem {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.pushed != nil {
+		return nil
+	}
+	return f.latest.Problems
+}
+
+// fileProblems returns the problems found in the files themselves, without their source lines.
+func (f *Files) fileProblems() []saltpeter.Problem {
+	out := config.CondenseProblems(f.latest.Problems)
+	for i := range out {
+		out[i].Source = ""
+	}
+	return out
+}
+
+// problemsInOverriddenFiles returns the configuration problems to report while a pushed configuration overrides this
+// node's files. Having no files at all is then not a problem.
+func (f *Files) problemsInOverriddenFiles() (out []saltpeter.Problem) {
+	if f.latest.Counts.Files > 0 {
+		out = f.fileProblems()
+	}
+	for i := range out {
+		if out[i].Level == config.LevelError {
+			out[i].Level = config.LevelWarning
+		}
+	}
+	out = append(out, f.restartImpactWarnings(f.pushed.Settings)...)
+	return append(out, f.node.SecurityWarnings(f.pushed.Settings)...)
+}
+
+// activationProblem explains why the leader could not activate its valid configuration files.
+func (f *Files) activationProblem() saltpeter.Problem {
+	p := saltpeter.Problem{
+		File:    f.node.ConfigDir,
+		Level:   config.LevelError,
+		Message: "not active: " + f.activateErr.Error(),
+		Hint:    "the previous configuration stays active; the node keeps trying",
+	}
+	if blocked, ok := errors.AsType[*activationBlockedError](f.activateErr); ok {
+		p.Level = blocked.level
+		p.Hint = blocked.hint
+	}
+	if errors.Is(f.activateErr, errMaintenanceNotActive) {
+		p.Level = config.LevelWarning
+		p.Message = f.activateErr.Error()
+		p.Hint = "everything else is active; the node keeps trying"
+	}
+	return p
+}
+
+// isFreshInstall reports whether this node is standalone and has never had a configuration file. Only then is an empty
+// configuration directory acceptable.
+func (f *Files) isFreshInstall() bool {
+	return f.latest.Counts.Files == 0 && f.standalone && len(f.savedSettings) == 0
+}
+
+// restartImpactWarnings warns about the effect of the given settings on this node's next restart. Two effects cause a
+// warning: the restart would fail, or the listen addresses would change.
+func (f *Files) restartImpactWarnings(settings saltpeter.Settings) []saltpeter.Problem {
+	p := saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning}
+	current := config.ListenAddresses(*f.node, f.startSettings)
+	afterRestart := config.ListenAddresses(*f.node, settings)
+	err := afterRestart.Check(f.standalone)
+	switch {
+	case err != nil:
+		p.Message = "this node could not restart with these settings: " + err.Error()
+	case current.Wrapper != afterRestart.Wrapper || !slices.Equal(current.API, afterRestart.API):
+		p.Message = fmt.Sprintf("this node listens on %s (API) and %s (wrappers); its settings say %s and %s",
+			strings.Join(current.API, " "), current.Wrapper, strings.Join(afterRestart.API, " "), afterRestart.Wrapper)
+		p.Hint = "they apply after the next restart"
+	default:
+		return nil
+	}
+	return []saltpeter.Problem{p}
+}

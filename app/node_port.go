@@ -1,0 +1,107 @@
+package app
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"sync"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/app/member"
+	"github.com/syscollective/saltpeter/cluster"
+)
+
+// openNodePort opens the port for connections from other nodes and fills in the network fields of cfg. A standalone or
+// removed node has no peers, so it does not listen.
+func (a *App) openNodePort(cfg *cluster.Config) error {
+	cfg.Dial = a.opts.Seams.Dial
+	if cfg.Dial == nil {
+		cfg.Dial = a.dnsCache.Dial
+	}
+	var err error
+	if cfg.TLS, err = a.keyring.NodeTLS(cfg.ID); err != nil {
+		return fmt.Errorf("make node certificates: %w", err)
+	}
+
+	// Choose the address to listen on, if any. In a statically configured cluster, the list of peers includes it.
+	var listenAddr string
+	for _, p := range a.opts.Peers {
+		if p.ID == cfg.ID {
+			listenAddr = p.Addr
+			cfg.Advertise = p.Addr
+		}
+	}
+	mustListen := true
+	switch a.membership.Standing {
+	case member.Removed:
+		cfg.Dial = func(context.Context, string) (net.Conn, error) { return nil, member.ErrRemoved }
+	case member.Waiting, member.Clustered:
+		advertise, err := a.membership.AdvertiseAddr()
+		if err != nil {
+			return err
+		}
+		listenAddr = a.listenAddrs.Node
+		cfg.Advertise = advertise
+		cfg.Wait = !a.membership.IsFounder() // wait to be admitted, instead of starting a cluster
+	case member.Undecided:
+		// This node was standalone, and is now configured to join others. It listens if it can, so that they can learn
+		// that it is idle.
+		listenAddr = a.listenAddrs.Node
+		mustListen = false
+	case member.Standalone:
+		// A standalone node listens only if it has static peers.
+	}
+
+	if listenAddr != "" {
+		cfg.Listener, err = a.listenTCP("node", listenAddr)
+		if err != nil && mustListen {
+			return fmt.Errorf("open node port: %w", err)
+		}
+		a.nodePortOpen = err == nil
+	}
+	if cfg.Listener == nil {
+		cfg.Listener = &neverAcceptingListener{closed: make(chan struct{})}
+	}
+	return nil
+}
+
+// checkPeerPortAvailable checks that this node can open its port for traffic between nodes. Call it before a standalone
+// node restarts as a cluster member. A standalone node never opens that port, so a conflict with its other ports would
+// have gone unnoticed.
+func (a *App) checkPeerPortAvailable() error {
+	const standalone = false // check the addresses as they will be after the restart
+	if err := a.listenAddrs.Check(standalone); err != nil {
+		return err
+	}
+	if _, err := a.membership.AdvertiseAddr(); err != nil {
+		return err
+	}
+	if a.nodePortOpen {
+		return nil
+	}
+
+	ln, err := a.listenTCP("node", a.listenAddrs.Node)
+	if err != nil {
+		return saltpeter.Errorf(saltpeter.CodeConflict, "can't open the node port: %w", err).
+			WithHint("set --bind or --node-port")
+	}
+	return ln.Close()
+}
+
+// neverAcceptingListener is a net.Listener that never accepts a connection. Accept blocks until Close is called.
+type neverAcceptingListener struct {
+	closed chan struct{}
+	once   sync.Once
+}
+
+func (l *neverAcceptingListener) Accept() (net.Conn, error) {
+	<-l.closed
+	return nil, net.ErrClosed
+}
+
+func (l *neverAcceptingListener) Close() error {
+	l.once.Do(func() { close(l.closed) })
+	return nil
+}
+
+func (l *neverAcceptingListener) Addr() net.Addr { return &net.TCPAddr{} }

@@ -1,0 +1,98 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/bounded"
+)
+
+// socketGroup is the Unix group whose members have admin access through the unix socket, if the group exists.
+const socketGroup = "saltpeter"
+
+// maxGetentOutputBytes limits the output of "getent group", which lists all members of the group.
+const maxGetentOutputBytes = 1 << 20
+
+// groupLookupTimeout limits how long getent may take to query a directory service.
+const groupLookupTimeout = 10 * time.Second
+
+// listenUnixSocket listens on the unix socket at path. It replaces a stale socket from a dead process, but fails if
+// another node still accepts connections there.
+//
+// Access is limited to the current user and to the members of the given group. The group gets no access if groupID is 0
+// or if this process may not assign that group.
+func listenUnixSocket(path string, groupID int) (net.Listener, error) {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return nil, fmt.Errorf("make the socket's directory: %w", err)
+	}
+	if c, err := net.DialTimeout("unix", path, time.Second); err == nil {
+		_ = c.Close()
+		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "another node is listening on the socket %s", path).
+			WithHint("start this node with a different --socket")
+	}
+	info, err := os.Lstat(path)
+	isOtherFile := err == nil && info.Mode()&fs.ModeSocket == 0
+	if isOtherFile {
+		return nil, saltpeter.Errorf(saltpeter.CodeConflict,
+			"%s exists and is not a socket: refusing to replace it", path).
+			WithHint("give --socket an unused path")
+	}
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("remove a left-over socket: %w", err)
+	}
+	ln, err := net.Listen("unix", path)
+	if err != nil {
+		return nil, fmt.Errorf("open socket: %w", err)
+	}
+	mode := os.FileMode(0o600)
+	const keepOwner = -1
+	if groupID > 0 && os.Chown(path, keepOwner, groupID) == nil {
+		mode = 0o660
+	}
+	if err := os.Chmod(path, mode); err != nil {
+		return nil, errors.Join(err, ln.Close())
+	}
+	return ln, nil
+}
+
+// lookupGroupID returns the ID of the named Unix group, or 0 if there is no such group.
+func lookupGroupID(ctx context.Context, name string) int {
+	var gidText string
+	if g, err := user.LookupGroup(name); err == nil {
+		gidText = g.Gid
+	} else {
+		// A static binary can't query directory services such as LDAP, but the getent program can.
+		gidText = queryGetentForGroupID(ctx, name)
+	}
+	id, err := strconv.Atoi(gidText)
+	if err != nil || id < 0 {
+		return 0
+	}
+	return id
+}
+
+// queryGetentForGroupID returns the ID that the getent program prints for a group, or "" if it fails.
+func queryGetentForGroupID(ctx context.Context, name string) string {
+	ctx, cancel := context.WithTimeout(ctx, groupLookupTimeout)
+	defer cancel()
+	out, err := bounded.Output(exec.CommandContext(ctx, "getent", "group", name), maxGetentOutputBytes)
+
+	// The output looks like "saltpeter:x:998:ann,bob".
+	const gidField = 2
+	fields := strings.Split(string(out), ":")
+	if err != nil || len(fields) <= gidField {
+		return ""
+	}
+	return fields[gidField]
+}
