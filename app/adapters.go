@@ -20,16 +20,17 @@ type machineAPIBackend struct {
 
 // findLocalSaltMaster returns the Salt master on this host, or nil if there is none.
 func (a *App) findLocalSaltMaster() (salt.Master, error) {
-	if m := a.opts.Seams.Salt; m != nil {
+	if m := a.opts.Seams.Salt; m != nil { // a test hook
 		return m, nil
 	}
 	return salt.FindLocalMaster(&a.opts.Node, a.log)
 }
 
-// launcherFor returns the launcher that settings select, or nil if that launcher is not available on this node.
+// launcherFor returns the launcher that starts commands on machines under the given settings. It returns nil if that
+// launcher is not available on this node.
 func (a *App) launcherFor(settings *saltpeter.Settings) scheduler.Launcher {
 	l := a.salt.Launcher(settings)
-	if l != nil && a.opts.Seams.Launcher != nil {
+	if l != nil && a.opts.Seams.Launcher != nil { // a test hook
 		l = a.opts.Seams.Launcher(l)
 	}
 	return l
@@ -43,7 +44,7 @@ func (a *App) fetchStandbyWrappers(ctx context.Context, onUpdate func(waiting.St
 		if err == nil { // older versions don't support this request
 			onUpdate(update)
 		}
-		return struct{}{}, false
+		return struct{}{}, false // AskAll has nothing to collect, because onUpdate got the response
 	})
 }
 

@@ -22,7 +22,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
-// apiBackend adapts an App to the interface through which the API server reads and changes the cluster.
+// The API server calls the methods in this file on whichever node received the request. Reads use that node's copy of
+// the replicated state. Changes are sent to the leader as commands (see commit.ProposeViaLeader). To see the newest
+// state, a method first calls Barrier, which waits until this node has caught up with the leader.
+
+// apiBackend implements the interface that the API server uses to read and change the cluster.
 type apiBackend struct{ *App }
 
 // Read returns a view of the replicated state. The view includes all changes acknowledged before the call, unless
@@ -33,6 +37,7 @@ func (b apiBackend) Read(ctx context.Context, allowStale bool) (summary.View, er
 			return nil, err
 		}
 	}
+
 	view := b.state.View()
 	validFiles := b.files.LatestValid()
 	isWaitingToJoin := b.membership.Standing == member.Waiting
@@ -45,8 +50,8 @@ func (b apiBackend) Read(ctx context.Context, allowStale bool) (summary.View, er
 	return preJoinStateView{view, &settings}, nil
 }
 
-// preJoinStateView is the API's view of the state before this node has joined a cluster. There is no replicated state
-// yet, so the authentication settings come from the node's configuration files. These settings control who may
+// preJoinStateView is what the API sees on a node that has not joined a cluster yet. The state is still empty then, so
+// the view takes the authentication settings from the node's configuration files. Those settings control who may
 // initialize a cluster, and the new cluster inherits them.
 type preJoinStateView struct {
 	*fsm.View
@@ -59,6 +64,7 @@ func (v preJoinStateView) Settings() *saltpeter.Settings { return v.settings }
 func (b apiBackend) Start(
 	ctx context.Context, actor saltpeter.Actor, req saltpeter.StartRequest,
 ) (*saltpeter.Run, error) {
+	// The idempotency key makes it safe to retry the request, for example after a leader change.
 	req.Key = cmp.Or(req.Key, uuid.New())
 	if err := b.checkLauncherAvailable(ctx, &req); err != nil {
 		return nil, err
@@ -66,7 +72,8 @@ func (b apiBackend) Start(
 	return b.startRun(ctx, actor, &fsm.StartRun{Request: req})
 }
 
-// PlanStart plans a manual run and returns the ID that it will have. Unlike Start, it needs no Salt master now.
+// PlanStart plans a manual run for a later time, and returns the ID that the run will have. Unlike Start, it also works
+// while no Salt master is available.
 func (b apiBackend) PlanStart(ctx context.Context, actor saltpeter.Actor, req saltpeter.StartRequest) (string, error) {
 	req.Key = cmp.Or(req.Key, uuid.New())
 	result, err := commit.ProposeViaLeader[fsm.RunStarted](ctx, b.peers, actor, &fsm.StartRun{Request: req})
@@ -86,8 +93,8 @@ func (b apiBackend) CancelPlannedStart(ctx context.Context, actor saltpeter.Acto
 	return err
 }
 
-// Exec starts a run of a one-off command, which def describes. The settings for the wrapper (the program that runs the
-// command on a machine) get the same defaults as for a configured job.
+// Exec starts a one-off command that is not a configured job, and returns its run. def describes the command. Its
+// wrapper settings get the same defaults as those of a configured job.
 func (b apiBackend) Exec(
 	ctx context.Context, actor saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest,
 ) (*saltpeter.Run, error) {
@@ -125,14 +132,13 @@ func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm
 	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "run %s is no longer in the history", result.RunID)
 }
 
-// checkLauncherAvailable rejects a manual run if commands can't be started, for example because there is no Salt
-// master. The run would otherwise wait in vain. (A scheduled run is skipped instead.)
-//
-// A retried request passes if its first attempt already created the run. The caller then gets that run.
+// checkLauncherAvailable returns an error if the requested manual run could not start its commands, for example because
+// there is no Salt master. A scheduled run is skipped in that case, but a manual one would wait in vain.
 func (b apiBackend) checkLauncherAvailable(ctx context.Context, req *saltpeter.StartRequest) error {
 	if b.launcherFor(b.state.View().Settings()) != nil {
 		return nil
 	}
+
 	// A node that has just started knows neither the settings nor the Salt masters until it has caught up.
 	if err := b.peers.Barrier(ctx); err != nil {
 		return err
@@ -151,10 +157,8 @@ func (b apiBackend) checkLauncherAvailable(ctx context.Context, req *saltpeter.S
 	return saltpeter.Errorf(saltpeter.CodeConflict, "not started: %s", salt.NoMaster).WithHint(salt.NoMasterHint)
 }
 
-// Kill kills a run, or only its targets on the given machines, and returns the number of affected targets.
-//
-// A retry after a leader change can be rejected because the first attempt has already killed the run. Kill treats that
-// as success, and returns the result of the first attempt.
+// Kill kills a run on the given machines, or on all of its machines if the list is empty. It returns the number of
+// affected machines.
 func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64, machines []string) (int, error) {
 	cmd := &fsm.Kill{Run: run, Machines: machines}
 	result, retried, err := commit.ProposeViaLeaderWithRetryFlag[fsm.KillResult](ctx, b.peers, actor, cmd)
@@ -202,6 +206,7 @@ func (b apiBackend) SetWindows(
 	return result.Windows, err
 }
 
+// LiftWindow ends maintenance, or a job's pause if pause is true. It returns the number of windows that it ended.
 func (b apiBackend) LiftWindow(
 	ctx context.Context, actor saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
 ) (int, error) {
@@ -210,6 +215,7 @@ func (b apiBackend) LiftWindow(
 	return result.Count, err
 }
 
+// MarkKnown records that a user knows about a job's failure. If off is true, it removes that mark.
 func (b apiBackend) MarkKnown(ctx context.Context, actor saltpeter.Actor, job, remark string, off bool) error {
 	_, err := commit.ProposeViaLeader[fsm.Done](ctx, b.peers, actor, &fsm.MarkKnown{Job: job, Remark: remark, Off: off})
 	return err
@@ -226,11 +232,11 @@ func (b apiBackend) PutToken(ctx context.Context, actor saltpeter.Actor, t saltp
 
 // RevokeToken revokes an API token, and cancels the starts that were planned with that token.
 //
-// The revocation applies on all nodes at once, because each node catches up with the leader before accepting a token.
-// However, a node that is cut off from the leader may still accept the token for reads.
+// All nodes reject the token at once, except that a node that is cut off from the leader may still accept it for reads.
 func (b apiBackend) RevokeToken(
 	ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
 ) (saltpeter.Token, error) {
+	// There is no need to wait for the other nodes. Each one catches up with the leader before it accepts a token.
 	result, err := commit.ProposeViaLeader[fsm.TokenResult](ctx, b.peers, actor, &fsm.RevokeToken{Hash: hash})
 	return result.Token, err
 }
@@ -243,6 +249,7 @@ func (b apiBackend) RevokeTokenKeepingStarts(
 	return result.Token, err
 }
 
+// Source returns the file and line that define the job, or "" if this node's files don't contain that definition.
 func (b apiBackend) Source(job string, definition saltpeter.Digest) string {
 	return b.files.JobLocation(job, definition)
 }
@@ -287,14 +294,16 @@ func (b apiBackend) Contact() summary.LeaderContact {
 
 func (b apiBackend) Status(context.Context) summary.NodeStatus { return b.status() }
 
-// Reload makes the leader read its configuration files, no matter which node receives the request. If this node is not
-// the leader, the result also reports whether its own files are invalid or differ from the active configuration.
+// Reload makes the leader reread its configuration files. If this node is not the leader, it rereads its own files too.
+// The result then also reports whether those are invalid or differ from the active configuration.
 func (b apiBackend) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (api.FilesRead, error) {
 	req := files.ReloadRequest{Actor: actor, Force: force}
 	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles, req)
 	if err != nil || result.Node == b.roster.Name {
 		return result, err
 	}
+
+	// Another node is the leader. Compare this node's own files with the configuration that is now active.
 	if err := b.peers.Barrier(ctx); err != nil {
 		return result, err
 	}
@@ -315,8 +324,8 @@ func (b apiBackend) PushConfig(ctx context.Context, actor saltpeter.Actor, p api
 	return files.Pusher{Files: b.files, Peers: b.peers, State: b.state}.Push(ctx, actor, p)
 }
 
-// UseFiles makes the leader's configuration files the active configuration again, in place of one that a user pushed.
-// The result lists the nodes whose files differ from the leader's.
+// UseFiles replaces a configuration that a user pushed with the leader's configuration files. The result lists the
+// nodes whose files differ from the leader's.
 func (b apiBackend) UseFiles(
 	ctx context.Context, actor saltpeter.Actor, baseRevision uint64, dryRun bool,
 ) (api.FilesRead, error) {

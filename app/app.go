@@ -77,13 +77,13 @@ type App struct {
 	diskGuard     *health.DiskGuard           // keeps the data directory's disk from filling up
 	changes       *commit.StateChangeNotifier // notifies components when the replicated state changes
 	changedRuns   *index.ChangeTracker        // tracks changed runs for the API's summaries
-	segments      output.SegmentReplicator
-	outputs       output.Store
-	scanner       *output.Scanner
-	compactor     output.Compactor
-	gateways      *ingest.Gateways
-	launchKeys    *ingest.LaunchKeys
-	localStandbys *waiting.LocalRegistry // standby wrappers connected to this node's gateway
+	segments      output.SegmentReplicator    // fetches the output files that this node is missing
+	outputs       output.Store                // reads the stored output of commands
+	scanner       *output.Scanner             // searches the stored output
+	compactor     output.Compactor            // frees the space of deleted output
+	gateways      *ingest.Gateways            // the URLs at which wrappers reach the nodes
+	launchKeys    *ingest.LaunchKeys          // the keys behind the secrets that wrappers get
+	localStandbys *waiting.LocalRegistry      // standby (idle) wrappers connected to this node's gateway
 
 	// caughtUp is set once this node has applied all entries that were committed before it started.
 	caughtUp atomic.Bool
@@ -95,7 +95,7 @@ type App struct {
 	clusterStandbys *waiting.LeaderRegistry  // tracks which node each standby wrapper is connected to
 	admitter        *member.Admitter         // admits and removes members
 	clocks          *health.ClockSkewMonitor // compares the nodes' clocks
-	claimStats      health.ClaimStats        // measures the delay from tick to claim
+	claimStats      health.ClaimStats        // measures how late scheduled runs are claimed
 
 	// Components that serve API requests. Requests about machines go to salt and doctor, through machineAPIBackend.
 	apiBackend apiBackend
@@ -105,15 +105,15 @@ type App struct {
 	salt   *salt.Connections // this node's connections to machines
 	doctor *doctor.Doctor
 
-	deletionAnnouncer retention.HistoryDeletionWarner
+	deletionWarner retention.HistoryDeletionWarner
 }
 
-// listeners holds the node's network listeners: those of the API, and that of the gateway, to which wrappers on the
-// machines connect. A field is nil if the node does not listen there.
+// listeners holds the network listeners for API clients and for wrappers. A field is nil if the node does not listen
+// there.
 type listeners struct {
-	socket  net.Listener
-	api     []net.Listener
-	wrapper net.Listener
+	socket  net.Listener   // the API's unix socket
+	api     []net.Listener // the API's TCP ports
+	wrapper net.Listener   // the gateway's port, to which the wrappers on the machines connect
 }
 
 // New opens the node's data directory, cluster key, replicated state and ports. The node does not start working until
@@ -121,7 +121,7 @@ type listeners struct {
 func New(opts Options) (*App, error) {
 	a := &App{
 		opts:       opts,
-		wallClock:  opts.Seams.Wall,
+		wallClock:  opts.Seams.Wall, // nil except in tests
 		registry:   prometheus.NewRegistry(),
 		startedAt:  time.Now(),
 		raftFailed: make(chan error, 1),
@@ -137,6 +137,7 @@ func New(opts Options) (*App, error) {
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)
+
 	if err := a.open(); err != nil {
 		return nil, errors.Join(err, a.Close())
 	}
@@ -148,8 +149,9 @@ func New(opts Options) (*App, error) {
 //
 // If Run returns [ErrRestart], the caller must close the node and create a new one, as [Serve] does.
 func (a *App) Run(ctx context.Context) error {
-	// Raft outlives the other components, so that requests in flight when ctx is done still get a response.
 	g, ctx := errgroup.WithContext(ctx)
+
+	// Raft outlives the other components, so that requests in flight when ctx is done still get a response.
 	g.Go(func() error {
 		err := a.node.Run(ctx)
 		if err != nil {
@@ -157,6 +159,8 @@ func (a *App) Run(ctx context.Context) error {
 		}
 		return err
 	})
+
+	// These components run on every node, even on one that is waiting to join or has been removed.
 	g.Go(func() error { return a.waitForStateMachineHalt(ctx) })
 	g.Go(func() error { return a.changes.Deliver(ctx, a.notifyComponents) })
 	g.Go(func() error { return a.files.Run(ctx) })
@@ -167,6 +171,8 @@ func (a *App) Run(ctx context.Context) error {
 		g.Go(func() error { return gctune.Run(ctx) })
 	}
 	g.Go(func() error { return a.gossip.Run(ctx) })
+
+	// These run only on a working member of a cluster.
 	if a.membership.IsServing() {
 		g.Go(func() error { return a.catchUpThenTrackConfig(ctx) })
 		g.Go(func() error { return a.salt.Run(ctx) })
@@ -177,6 +183,8 @@ func (a *App) Run(ctx context.Context) error {
 		g.Go(func() error { return a.segments.Fetch(ctx) })
 		g.Go(func() error { return a.newJobLogSink().Run(ctx) })
 	}
+
+	// Serve wrappers and API clients.
 	if a.listeners.wrapper != nil {
 		g.Go(func() error { return a.gateway.Serve(ctx, a.listeners.wrapper) })
 	}
@@ -187,14 +195,15 @@ func (a *App) Run(ctx context.Context) error {
 	for _, ln := range a.listeners.api {
 		g.Go(func() error { return a.api.Serve(ctx, ln, server.OriginNetwork) })
 	}
+
 	if err := g.Wait(); err != nil && !errors.Is(err, context.Canceled) {
 		return err
 	}
 	return nil
 }
 
-// catchUpThenTrackConfig keeps comparing the configuration files with the active configuration until ctx is done.
-// Before it begins, it waits for this node to catch up with the Raft log, and then sets a.caughtUp.
+// catchUpThenTrackConfig waits until this node has caught up with the Raft log, and sets a.caughtUp. It then keeps
+// comparing the configuration files with the active configuration until ctx is done.
 func (a *App) catchUpThenTrackConfig(ctx context.Context) error {
 	const retryDelay = 50 * time.Millisecond
 	for a.waitForBarrier(ctx) != nil {
@@ -213,8 +222,8 @@ func (a *App) waitForBarrier(ctx context.Context) error {
 	return err
 }
 
-// waitForStateMachineHalt blocks until the state machine halts, and returns the cause so that the node stops. It
-// returns nil when ctx is done.
+// waitForStateMachineHalt blocks until the state machine halts, and returns the cause. That error makes Run stop the
+// node. It returns nil when ctx is done.
 func (a *App) waitForStateMachineHalt(ctx context.Context) error {
 	select {
 	case <-a.state.Halted():
@@ -235,6 +244,8 @@ func (a *App) Close() error {
 			errs = append(errs, err)
 		}
 	}
+
+	// A component is nil if New failed before creating it.
 	if a.gossip != nil {
 		errs = append(errs, a.gossip.Close())
 	}
@@ -275,8 +286,8 @@ func (a *App) newJobLogSink() *sinks.LogFiles {
 	})
 }
 
-// jobLogDir returns the directory for job logs. The node's own logdir setting takes precedence over the active cluster
-// settings.
+// jobLogDir returns the directory for job logs. It is this node's logdir option if the user set one, and otherwise the
+// directory in the cluster's settings.
 func (a *App) jobLogDir() string {
 	if a.opts.Node.SettingSource("logdir") != "default" {
 		return a.opts.Node.LogDir

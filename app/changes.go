@@ -7,8 +7,8 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// recordStateChange records what a log entry changed in the replicated state. Raft's apply goroutine calls it after
-// every entry.
+// recordStateChange takes note of the changes that one log entry made to the replicated state. The state machine calls
+// it after applying each entry.
 func (a *App) recordStateChange(change fsm.Change) {
 	if change.Empty {
 		a.changedRuns.Advance(change.Index)
@@ -19,8 +19,10 @@ func (a *App) recordStateChange(change fsm.Change) {
 	a.changes.Record(change)
 }
 
-// notifyComponents passes changes of the replicated state on to the components that react to them.
+// notifyComponents tells the node's components about changes to the replicated state.
 func (a *App) notifyComponents(change fsm.Change) {
+	// A new epoch means that a restore or recovery has replaced the state. What the gateway knows about its wrappers is
+	// then obsolete.
 	if change.Epoch {
 		a.log.Warn("a new epoch began", "component", "fsm", "index", a.state.AppliedIndex())
 		a.gateway.DisconnectWrappers()
@@ -39,11 +41,12 @@ func (a *App) notifyComponents(change fsm.Change) {
 	}
 }
 
-// sendKillsToWrappers sends a kill request to each target's wrapper, if that wrapper is connected to this node's
-// gateway.
+// sendKillsToWrappers asks the wrappers of the given targets to kill their commands. It reaches only the wrappers that
+// are connected to this node.
 func (a *App) sendKillsToWrappers(refs []saltpeter.TargetRef) {
 	view := a.state.View()
 	for _, ref := range refs {
+		// Use the job's own grace period, or the cluster's default if the run is no longer known.
 		grace := view.Settings().KillGrace
 		if r, ok := view.Run(ref.Run); ok {
 			if def, ok := view.Definition(r.Digest); ok {
@@ -54,10 +57,10 @@ func (a *App) sendKillsToWrappers(refs []saltpeter.TargetRef) {
 	}
 }
 
-// resendPendingKills repeats the kill request for each given target that is still waiting to be killed.
+// resendPendingKills repeats the kill request for those of the given targets that are still waiting to be killed.
 //
-// The original request can be lost in two ways. The wrapper may have been reconnecting when the kill was committed, or
-// this node may have learned of the kill only from a snapshot.
+// A wrapper misses the original request if it was reconnecting at the time, or if this node learned of the kill only
+// from a snapshot.
 func (a *App) resendPendingKills(liveTargets []saltpeter.TargetRef) {
 	view := a.state.View()
 	var kills []saltpeter.TargetRef

@@ -45,10 +45,10 @@ func (a *App) newPeerHandlers() peer.Handlers {
 	return peer.NewHandlers(onLeader, onEveryNode)
 }
 
-// handleLeaderRequest handles a request that was sent to this node because it is the leader.
+// handleLeaderRequest handles a request that a node sent to the leader.
 func (a *App) handleLeaderRequest(ctx context.Context, kind byte, req any) (any, error) {
 	if a.membership.Recovering() {
-		// The recovery is about to begin a new epoch, so responses based on the current state would be wrong.
+		// A recovery from a lost majority is about to change the state, so responses based on it would be wrong.
 		return nil, cluster.ErrNotLeader
 	}
 	return a.handlers.ServeLeader(ctx, kind, req)

@@ -16,7 +16,7 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// housekeepingInterval is how often the leader checks whether retention or compaction is due.
+// housekeepingInterval is how often the leader checks whether to delete old history or compact storage.
 const housekeepingInterval = 5 * time.Second
 
 // serveAsLeader does the leader's work for one Raft term. Package cluster calls it once the new leader has applied all
@@ -26,16 +26,19 @@ func (a *App) serveAsLeader(ctx context.Context, term uint64) error {
 		<-ctx.Done()
 		return nil
 	}
+
 	leadership := a.committer.Leadership(term)
 	a.leaderTerm.Store(term)
 	defer a.leaderTerm.Store(0)
-	// This check must come before the first claim.
+
+	// A leader with a wrong clock would start jobs at the wrong time. Check the clock before the scheduler starts.
 	if a.clocks.TransferIfSkewed(ctx) {
 		<-ctx.Done()
 		return nil
 	}
 	a.claimStats.BeginLeaderTerm()
 	defer a.claimStats.EndLeaderTerm()
+
 	initCluster := &fsm.InitCluster{ClusterID: a.membership.ClusterID}
 	if _, err := leadership.Propose(ctx, cluster.Normal, initCluster); err != nil {
 		return ignoreLeadershipLoss(ctx, err)
@@ -43,6 +46,8 @@ func (a *App) serveAsLeader(ctx context.Context, term uint64) error {
 	if err := a.finishRecovery(ctx, leadership); err != nil {
 		return ignoreLeadershipLoss(ctx, err)
 	}
+
+	// Run the leader's components. Restart them whenever a restore or recovery begins a new epoch.
 	previousEpoch := a.state.View().Epoch()
 	for {
 		epoch := a.state.View().Epoch()
@@ -55,8 +60,8 @@ func (a *App) serveAsLeader(ctx context.Context, term uint64) error {
 	}
 }
 
-// finishRecovery completes a pending recovery from quorum loss, if there is one, by starting a new epoch (generation)
-// of the replicated state. It must run before the leader's other work.
+// finishRecovery completes a pending recovery from a lost majority, if there is one. It must run before the leader's
+// other work.
 func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership) error {
 	return a.membership.FinishRecovery(a.state.View().Epoch(), func(epoch uint64) error {
 		env := leadership.Envelope()
@@ -65,7 +70,8 @@ func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership)
 		if _, err := a.committer.Propose(ctx, cluster.High, env, cmd); err != nil {
 			return err
 		}
-		// Give up the lost segments before any new output is written after them.
+		// Some output files (segments) may have existed only on the lost nodes. Give them up before any new output is
+		// written after them.
 		if err := a.segments.NewLossTracker().AbandonLost(ctx, leadership); err != nil {
 			return err
 		}
@@ -78,10 +84,10 @@ func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership)
 // components, as if it had just been elected.
 var errNewEpoch = errors.New("a new epoch began")
 
-// runLeaderComponents runs the scheduler and the other leader-only components until leadership is lost.
+// runLeaderComponents runs the scheduler and the other leader-only components until leadership is lost. It returns
+// errNewEpoch if a restore or recovery replaces the replicated state in the meantime.
 //
-// If a restore or recovery replaces the replicated state, it returns errNewEpoch. Call it again with wasRestored set,
-// so that the configuration files override the restored configuration.
+// Set wasRestored on the call after such an error. The configuration files then replace the restored configuration.
 func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leadership, wasRestored bool) error {
 	newEpoch := a.changes.NextEpoch()
 	upgradeErr := leadership.UpgradeToNewestRules(ctx)
@@ -89,6 +95,7 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 	if err := errors.Join(upgradeErr, keyErr); err != nil {
 		return ignoreLeadershipLoss(ctx, err)
 	}
+
 	filesCluster := files.ClusterLeadership{
 		Leadership: leadership,
 		Members:    a.node.Members,
@@ -96,12 +103,14 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 		Self:       a.announcer.OwnRecord,
 		Scheduler:  a.scheduler,
 	}
-	// Older versions don't know the reason that would be recorded for the skipped ticks.
+	// Before the scheduler starts, activate any files that were edited while all nodes were down. Clusters that haven't
+	// activated Rules3 omit this step, because they can't record why the edited jobs skip their missed times.
 	if a.state.View().RulesActive(fsm.CodeRules3) {
-		filesCluster.Begins = true
+		filesCluster.Begins = true // the scheduler is not running yet
 		a.files.ActivateAtStartup(ctx, filesCluster)
 		filesCluster.Begins = false
 	}
+
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return a.clusterStandbys.Lead(ctx) })
 	g.Go(func() error { return ignoreLeadershipLoss(ctx, a.scheduler.Lead(ctx, leadership.Term())) })
@@ -131,29 +140,32 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 	return g.Wait()
 }
 
-// runHousekeeping runs the leader's periodic cleanup until ctx is done. It deduplicates output, deletes expired history
-// and compacts storage. It also polls the other nodes' Raft log positions.
+// runHousekeeping does the leader's periodic work until ctx is done, such as deleting expired history and compacting
+// storage.
 func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership) error {
 	ticker := time.NewTicker(housekeepingInterval)
 	defer ticker.Stop()
 	losses := a.segments.NewLossTracker()
 	packer := output.NewPacker(a.state, a.log)
-	retainer := historyPruner{app: a, leadership: leadership, diskLimit: a.state.View().DiskLimit()}
+	pruner := historyPruner{app: a, leadership: leadership, diskLimit: a.state.View().DiskLimit()}
+
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-ticker.C:
 		}
-		a.healthReports.QueryAll(ctx, a.node.Members())
+
+		a.healthReports.QueryAll(ctx, a.node.Members()) // learn how far each node has applied the Raft log
 		err := leadership.UpgradeToNewestRules(ctx)
-		// Pack first, so that retention does not measure a run that is about to shrink.
+		// Packing stores a run's equal outputs only once. It comes before the deletion of history, which would
+		// otherwise measure a run that is about to shrink.
 		if err == nil && !a.diskGuard.NearlyFull() {
 			err = packer.Pack(ctx, leadership)
 		}
 		err = errors.Join(
 			err,
-			retainer.deleteExpiredHistory(ctx),
+			pruner.deleteExpiredHistory(ctx),
 			a.compactor.Compact(ctx, leadership),
 			a.launchKeys.RecordNewestKey(ctx, leadership),
 			a.admitter.ForgetFormerMembers(ctx, leadership.Envelope()),
@@ -165,8 +177,8 @@ func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership
 	}
 }
 
-// ignoreLeadershipLoss filters out errors caused by losing leadership. For those, it waits until ctx is done and
-// returns nil. It returns other errors unchanged.
+// ignoreLeadershipLoss returns err, unless the leader's work has merely ended: this node is no longer the leader, or
+// ctx is done. In that case it waits for ctx and returns nil.
 func ignoreLeadershipLoss(ctx context.Context, err error) error {
 	if err == nil {
 		return nil

@@ -17,8 +17,8 @@ import (
 // series.
 const jobLabel = "job_name"
 
-// These metrics describe the replicated state. Every node exports them from its own copy. The exception is the firing
-// lag (the delay from a scheduled time to its claim), which only the leader knows.
+// Most of these metrics describe the replicated state, and every node exports them from its own copy. Only the leader
+// exports the firing lag, which is the delay from a job's scheduled time until its run is recorded (claimed).
 var (
 	jobLastRunOKDesc = prometheus.NewDesc("saltpeter_job_last_run_ok",
 		"1 if the run that decides the job's status is ok, otherwise 0. Absent until a run has finished.",
@@ -147,8 +147,8 @@ func (c stateMetricsCollector) collectDeliveryMetrics(out chan<- prometheus.Metr
 	}
 }
 
-// channelHealthGauges returns a gauge value for each notification channel, by name. The value is 0 if a feed reader
-// that delivers events to the channel reports a problem, and 1 otherwise.
+// channelHealthGauges returns a gauge value for each notification channel, by name. The value is 0 if delivery to the
+// channel is failing, and 1 otherwise.
 func channelHealthGauges(readers []saltpeter.FeedReader) map[string]float64 {
 	gauges := make(map[string]float64)
 	for _, reader := range readers {
@@ -156,6 +156,7 @@ func channelHealthGauges(readers []saltpeter.FeedReader) map[string]float64 {
 			continue
 		}
 		channel := saltpeter.ChannelOfReader(reader.Name)
+		// A channel can have two readers. It works only if both do.
 		if reader.Problem != "" {
 			gauges[channel] = 0
 		} else if _, found := gauges[channel]; !found {
@@ -166,20 +167,17 @@ func channelHealthGauges(readers []saltpeter.FeedReader) map[string]float64 {
 }
 
 // hasFailedOrSkipped reports whether a job has had an unsuccessful run or a skipped start.
-//
-// This matters for the last-success metric of a job that has never succeeded. A failing job exports 0, so that alerts
-// fire. A job that is still waiting for its first start exports nothing.
 func hasFailedOrSkipped(status *saltpeter.JobStatus) bool {
 	endedBadly := status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK
 	return endedBadly || status.Failures > 0 || status.Skipped > 0
 }
 
-// feedReaderLag returns the age of the oldest event that a reader of the change feed has yet to read, or 0 if there is
-// none. The reader's position is nextEventNum.
+// feedReaderLag returns how far a reader of the change feed is behind, as the age of its next event. nextEventNum is
+// that event's sequence number. The result is 0 if the reader has read all events.
 func (c stateMetricsCollector) feedReaderLag(nextEventNum uint64) (age time.Duration) {
 	err := output.NewFeed(c.state, nil).Events(nextEventNum, func(e saltpeter.Event) bool {
 		age = max(c.wallClock().Sub(time.UnixMilli(e.Millis)), 0)
-		return false
+		return false // look only at the first event
 	})
 	if err != nil {
 		return 0

@@ -11,8 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 )
 
-// openNodePort opens the port for connections from other nodes and fills in the network fields of cfg. A standalone or
-// removed node has no peers, so it does not listen.
+// openNodePort opens the port on which other nodes connect to this one, and fills in the network fields of cfg. If no
+// other node needs to connect, cfg gets a listener that never accepts a connection.
 func (a *App) openNodePort(cfg *cluster.Config) error {
 	cfg.Dial = a.opts.Seams.Dial
 	if cfg.Dial == nil {
@@ -65,9 +65,8 @@ func (a *App) openNodePort(cfg *cluster.Config) error {
 	return nil
 }
 
-// checkPeerPortAvailable checks that this node can open its port for traffic between nodes. Call it before a standalone
-// node restarts as a cluster member. A standalone node never opens that port, so a conflict with its other ports would
-// have gone unnoticed.
+// checkPeerPortAvailable checks that this node can open the port on which other nodes connect to it. Call it before a
+// standalone node restarts as a cluster member, because a port conflict would otherwise show up only after the restart.
 func (a *App) checkPeerPortAvailable() error {
 	const standalone = false // check the addresses as they will be after the restart
 	if err := a.listenAddrs.Check(standalone); err != nil {

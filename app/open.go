@@ -34,13 +34,15 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// open creates the node's components in dependency order. If a component needs one that is created later, it gets a
-// callback that looks up the dependency at the time of use.
+// open creates the node's components in dependency order. If a component depends on one that is created later, it gets
+// a callback instead of a direct reference.
 func (a *App) open() error {
 	if err := a.openDataDir(); err != nil {
 		return err
 	}
-	startup := a.newStartupProgressServer()
+
+	// Opening can take a while. In the meantime, tell API clients that the node is starting.
+	startup := a.startProgressServer()
 	defer startup.stop()
 
 	onProgress := func(percent int) { startup.percentRead.Store(int32(percent)) }
@@ -50,6 +52,7 @@ func (a *App) open() error {
 	if err := a.listenAddrs.Check(a.membership.IsStandalone()); err != nil {
 		return err
 	}
+
 	a.createStateMachine()
 	if err := a.openCluster(); err != nil {
 		return err
@@ -74,10 +77,13 @@ func (a *App) openDataDir() error {
 	if err := os.MkdirAll(nodeCfg.DataDir, 0o700); err != nil {
 		return fmt.Errorf("make data directory: %w", err)
 	}
+
+	// Free disk space first, in case the node last exited because its disk was full.
 	a.diskGuard = health.NewDiskGuard(nodeCfg.DataDir, a.opts.Seams.Room, a.log)
 	if err := errors.Join(backup.RemoveTempFiles(nodeCfg.DataDir), a.diskGuard.ReleaseReserve()); err != nil {
 		return fmt.Errorf("tidy data directory: %w", err)
 	}
+
 	a.dnsCache = dnscache.Open(filepath.Join(nodeCfg.DataDir, "names.json"), a.lookupHost)
 	a.membership, err = member.Open(member.Options{
 		Node:      nodeCfg,
@@ -91,6 +97,7 @@ func (a *App) openDataDir() error {
 	if err != nil {
 		return err
 	}
+
 	if a.keyring, err = a.membership.LoadKeys(); err != nil {
 		return err
 	}
@@ -112,9 +119,11 @@ func (a *App) lookupHost(ctx context.Context, host string) ([]string, error) {
 // createStateMachine creates the replicated state, which stays empty until Raft fills it.
 func (a *App) createStateMachine() {
 	nodeCfg := &a.opts.Node
-	hooks := &a.opts.Seams
+	hooks := &a.opts.Seams // for tests
 	a.changes = commit.NewStateChangeNotifier()
 	a.changedRuns = index.NewChangeTracker()
+
+	// The state machine stores command output and events in files called segments.
 	segmentFS := hooks.FS
 	if segmentFS == nil {
 		segmentFS = outlog.OS()
@@ -138,6 +147,7 @@ func (a *App) createStateMachine() {
 		hooks.Machine(&fsmOpts)
 	}
 	a.state = fsm.New(fsmOpts)
+
 	a.compactor = output.NewCompactor(a.state, a.diskGuard.LowOnSpace)
 	a.roster = commit.NodeDirectory{ID: a.membership.NodeID, Name: nodeCfg.Name, State: a.state}
 	a.registry.MustRegister(stateMetricsCollector{
@@ -162,12 +172,13 @@ func (a *App) openHistoryFile() *spill.File {
 func (a *App) openCluster() (err error) {
 	nodeCfg := &a.opts.Node
 	hooks := &a.opts.Seams
-	a.opts.Timings.Slow = cmp.Or(a.opts.Timings.Slow, nodeCfg.RaftMultiplier)
+	a.opts.Timings.Slow = cmp.Or(a.opts.Timings.Slow, nodeCfg.RaftMultiplier) // multiplies Raft's timeouts
 	a.diskGuard.LimitRaftLog(&a.opts.Timings)
 	var raftFSM raft.FSM = a.state
 	if hooks.FSM != nil {
 		raftFSM = hooks.FSM(a.state)
 	}
+
 	cfg := cluster.Config{
 		ID:          a.membership.NodeID,
 		Name:        nodeCfg.Name,
@@ -190,6 +201,7 @@ func (a *App) openCluster() (err error) {
 		Vet: func(ctx context.Context, req cluster.JoinRequest) (string, error) {
 			return a.admitter.ValidateJoin(ctx, req)
 		},
+		// LogOf returns the highest log index that a member is known to have stored.
 		LogOf: func(id string) uint64 {
 			return max(a.roster.Lookup(id).Log, a.healthReports.LastApplied(id))
 		},
@@ -210,10 +222,11 @@ func (a *App) openCluster() (err error) {
 	if err := a.membership.Attach(a.node); err != nil {
 		return err
 	}
+
 	switch {
 	case hooks.Gossip != nil:
 		a.gossip = hooks.Gossip
-	case hooks.Listen != nil:
+	case hooks.Listen != nil: // a test has replaced the network
 		a.gossip = member.NoGossip{}
 	default:
 		a.gossip = a.membership.OpenGossip(a.keyring.GossipKeys(), a.listenAddrs.Gossip, a.files.Digest, a.wallClock)
@@ -226,9 +239,13 @@ func (a *App) createPeerComponents() error {
 	nodeCfg := &a.opts.Node
 	a.peers = peer.NewClient(a.node, a.membership.CheckWorking)
 	a.healthReports = health.NewNodeReportExchange(a.peers, a.node, a.wallClock)
+
+	// Stored output.
 	a.segments = output.NewSegmentReplicator(a.state, a.peers, a.roster, a.log).WithSpaceLimit(a.diskGuard.Available)
 	a.scanner = output.NewScanner(a.state)
 	a.outputs = output.NewStore(a.state, a.peers, a.changes)
+
+	// Connections to wrappers and Salt masters.
 	a.launchKeys = &ingest.LaunchKeys{
 		Keyring: a.keyring,
 		Path:    member.KeyPath(nodeCfg),
@@ -243,6 +260,7 @@ func (a *App) createPeerComponents() error {
 	if err != nil {
 		return err
 	}
+
 	a.announcer = &member.Announcer{
 		Roster: a.roster,
 		Peers:  a.peers,
@@ -256,6 +274,7 @@ func (a *App) createPeerComponents() error {
 			}
 		},
 	}
+
 	a.salt = salt.New(salt.Options{
 		Node:      nodeCfg,
 		ClusterID: a.membership.ClusterID,
@@ -272,6 +291,8 @@ func (a *App) createPeerComponents() error {
 		Log:       a.log,
 		Metrics:   a.registry,
 	})
+
+	// Standby wrappers are idle processes that wait on machines for a command. Tell reports them to the leader.
 	a.localStandbys = waiting.NewLocalRegistry(waiting.LocalRegistryOptions{
 		Node:   a.membership.NodeID,
 		Wanted: func() bool { return a.state.View().Settings().AllowsStandby() },
@@ -285,7 +306,7 @@ func (a *App) createPeerComponents() error {
 
 // createLeaderComponents creates the components that are active while this node is the leader.
 func (a *App) createLeaderComponents() {
-	hooks := &a.opts.Seams
+	hooks := &a.opts.Seams // for tests
 	var proposer Proposer = a.node
 	if hooks.Proposer != nil {
 		proposer = hooks.Proposer(a.node)
@@ -297,18 +318,23 @@ func (a *App) createLeaderComponents() {
 		Wall:     a.wallClock,
 		Claimed:  a.claimStats.Record,
 	}
+
 	a.voters = health.Voters{Reports: a.healthReports, Roster: a.roster}
 	a.clocks = &health.ClockSkewMonitor{Voters: a.voters, Log: a.log}
 	a.registry.MustRegister(health.Metrics{Disk: a.diskGuard, Clocks: a.clocks})
+
 	a.clusterStandbys = &waiting.LeaderRegistry{
 		Ask: a.fetchStandbyWrappers,
 		Log: a.log.With("component", "waiting"),
+		// HandAt delivers a launch to the standby wrappers that are connected to the given node.
 		HandAt: func(ctx context.Context, node string, dispatch waiting.Dispatch) ([]uint32, error) {
 			return peer.Ask[[]uint32](ctx, a.peers, node, peer.DispatchLaunch, dispatch)
 		},
 		Came: func(machines []string) { a.scheduler.StandbysConnected(machines) },
+		// While Salt can't start new wrappers, standby wrappers should keep running.
 		Stay: func() bool { return a.salt.Problem() != "" },
 	}
+
 	var waiters scheduler.StandbyWrappers = a.clusterStandbys
 	if hooks.Waiters != nil {
 		waiters = hooks.Waiters(waiters)
@@ -321,6 +347,7 @@ func (a *App) createLeaderComponents() {
 		Wall:     a.wallClock,
 		Logger:   a.log,
 	})
+
 	a.ingest = ingest.NewLeader(ingest.Options{
 		State:     a.state,
 		Committer: a.committer,
@@ -329,6 +356,7 @@ func (a *App) createLeaderComponents() {
 		Launched:  a.notifyWrapperConnected,
 		DiskShort: a.diskGuard.NearlyFull,
 	})
+
 	a.admitter = &member.Admitter{
 		Membership: a.membership,
 		Committer:  a.committer,
@@ -354,6 +382,7 @@ func (a *App) createAPIComponents() {
 		Log:        a.log,
 		Retention:  a.retentionWarnings,
 	}
+
 	a.doctor = &doctor.Doctor{
 		ClusterID: a.membership.ClusterID,
 		State:     a.state,
@@ -371,6 +400,7 @@ func (a *App) createAPIComponents() {
 			return status
 		},
 	}
+
 	a.backups = &backup.Backups{
 		Dir:     a.opts.Node.DataDir,
 		Serves:  a.membership.IsServing(),
@@ -390,11 +420,13 @@ func (a *App) createAPIComponents() {
 		}
 		return *a.state.View().Settings()
 	}
+
+	// This comes last, because the handlers refer to most other components.
 	a.handlers = a.newPeerHandlers()
 }
 
-// makePathsAbsolute makes each non-empty path absolute, in place. The paths then stay valid for processes with another
-// working directory.
+// makePathsAbsolute makes each non-empty path absolute, in place, so that processes with another working directory can
+// use it.
 func makePathsAbsolute(paths ...*string) error {
 	for _, p := range paths {
 		if *p == "" {

@@ -43,14 +43,14 @@ type Options struct {
 	// Seams holds the test hooks.
 	Seams Hooks
 
-	heldPorts *listenSocketCache // set by Serve
+	socketCache *listenSocketCache // keeps the API's sockets open across restarts; set by Serve
 }
 
 // Hooks lets tests replace or wrap the components of a node. No hook is set in production.
 type Hooks struct {
 	// Wall replaces this node's wall clock.
 	Wall func() time.Time
-	// FS replaces the file system that stores the segments.
+	// FS replaces the file system that stores command output and events.
 	FS outlog.FS
 	// Memory stores the Raft log in memory instead of on disk.
 	Memory *cluster.MemoryStorage
@@ -70,14 +70,14 @@ type Hooks struct {
 	// Salt replaces the Salt master that would be detected on this host.
 	Salt salt.Master
 
-	// The remaining hooks change a component's options, or wrap the component. Machine is for the state machine.
-	Machine  func(*fsm.Options)
-	FSM      func(*fsm.Store) raft.FSM
-	Cluster  func(*cluster.Config)
-	Gateway  func(*wsgateway.Config)
-	Proposer func(Proposer) Proposer
-	Launcher func(scheduler.Launcher) scheduler.Launcher
-	Waiters  func(scheduler.StandbyWrappers) scheduler.StandbyWrappers
+	// Each of the remaining hooks can change a component's options, or wrap the component.
+	Machine  func(*fsm.Options)                                        // changes the state machine's options
+	FSM      func(*fsm.Store) raft.FSM                                 // wraps the state machine as Raft sees it
+	Cluster  func(*cluster.Config)                                     // changes the Raft node's configuration
+	Gateway  func(*wsgateway.Config)                                   // changes the gateway's configuration
+	Proposer func(Proposer) Proposer                                   // wraps the leader's proposals to the Raft log
+	Launcher func(scheduler.Launcher) scheduler.Launcher               // wraps the component that starts wrappers
+	Waiters  func(scheduler.StandbyWrappers) scheduler.StandbyWrappers // wraps the leader's list of standby wrappers
 }
 
 // Proposer proposes commands to the Raft log on behalf of the leader.

@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// pageURL returns the web UI's URL for a run, or for a job if runID is empty, or for the start page if jobName is empty
-// too. It returns "" if the UI listens only on loopback and has no external URL.
+// pageURL returns the URL of a page in the web UI. It is the run's page if runID is set, the job's page if only jobName
+// is set, and otherwise the start page. It returns "" if other hosts can't reach the UI.
 func (a *App) pageURL(jobName, runID string) string {
 	base := a.uiBaseURL()
 	switch {
@@ -26,9 +26,12 @@ func (a *App) pageURL(jobName, runID string) string {
 
 // uiBaseURL returns the URL at which users can reach the web UI from other hosts, or "" if there is none.
 func (a *App) uiBaseURL() string {
+	// The settings for single sign-on (OIDC) may name the UI's external URL.
 	if oidc := a.state.View().Settings().OIDC; oidc != nil && oidc.URL != "" {
 		return strings.TrimSuffix(oidc.URL, "/")
 	}
+
+	// Otherwise use the first API address that is not a loopback address.
 	scheme := "http://"
 	if a.files.StartSettings().APITLSCert != "" {
 		scheme = "https://"
@@ -39,7 +42,7 @@ func (a *App) uiBaseURL() string {
 			continue
 		}
 		host := addr.Addr().String()
-		if addr.Addr().IsUnspecified() {
+		if addr.Addr().IsUnspecified() { // such as 0.0.0.0
 			host = cmp.Or(a.opts.Node.AdvertiseHost(), a.opts.Node.Name)
 		}
 		_, port, _ := net.SplitHostPort(listenAddr)

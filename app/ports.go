@@ -22,7 +22,7 @@ import (
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
-// openPorts opens the API and wrapper ports.
+// openPorts opens the ports for API clients and for wrappers, and creates the servers for them.
 func (a *App) openPorts() (err error) {
 	if err := a.openAPI(); err != nil {
 		return err
@@ -37,8 +37,8 @@ func (a *App) openPorts() (err error) {
 	return a.openGateway()
 }
 
-// listenTCP opens a port of the given kind, which is "node", "api" or "wrapper". The listener is nil if a test hook
-// chooses not to serve that port.
+// listenTCP opens a TCP port. kind names its purpose: "node", "api" or "wrapper". The listener is nil if a test has
+// disabled that port.
 func (a *App) listenTCP(kind, addr string) (net.Listener, error) {
 	if a.opts.Seams.Listen != nil {
 		return a.opts.Seams.Listen(kind, addr)
@@ -51,7 +51,7 @@ func (a *App) openAPI() error {
 	const markInUse = true // the socket cache must not close these sockets as unused
 	for _, addr := range a.listenAddrs.API {
 		openPort := func() (net.Listener, error) { return a.listenTCP("api", addr) }
-		ln, err := a.opts.heldPorts.listen(addr, markInUse, openPort)
+		ln, err := a.opts.socketCache.listen(addr, markInUse, openPort)
 		if err != nil {
 			return fmt.Errorf("open API port: %w", err)
 		}
@@ -63,7 +63,7 @@ func (a *App) openAPI() error {
 	groupID := lookupGroupID(context.Background(), socketGroup)
 	if a.opts.Seams.Listen == nil { // tests that replace the network get no unix socket
 		openSocket := func() (net.Listener, error) { return listenUnixSocket(a.listenAddrs.Socket, groupID) }
-		socket, err := a.opts.heldPorts.listen(a.listenAddrs.Socket, markInUse, openSocket)
+		socket, err := a.opts.socketCache.listen(a.listenAddrs.Socket, markInUse, openSocket)
 		if err != nil {
 			return err
 		}
@@ -98,10 +98,13 @@ func (a *App) createAPIServer(socketGroupID int) error {
 	if err != nil {
 		return err
 	}
+
 	if certFiles != nil {
 		a.api.Certificate() // logs any problem with the certificate at startup
 		a.registerCertificateMetrics()
 	}
+
+	// Also serve the HTTP API of the older Python version of Saltpeter.
 	pythonapi.Mount(pythonapi.Config{
 		Server:  a.api,
 		Node:    a.apiBackend,
@@ -140,6 +143,7 @@ func apiTLSFiles(settings *saltpeter.Settings) *api.TLSFiles {
 	return &api.TLSFiles{Cert: settings.APITLSCert, Key: settings.APITLSKey}
 }
 
+// openGateway creates the gateway, which is the server that the wrappers on the machines connect to.
 func (a *App) openGateway() error {
 	tls, err := a.keyring.GatewayServerTLS()
 	if err != nil {
@@ -170,6 +174,8 @@ func (a *App) newIdentityVerifier() wsgateway.IdentityVerifier {
 	if a.opts.Seams.Identity != nil {
 		return a.opts.Seams.Identity
 	}
+
+	// A machine that this host simulates proves its identity with a local key. Real machines use their Salt keys.
 	localKeys := wsgateway.LocalMachineKeys{
 		Made: wsgateway.NewFileKeyVerifier(local.KeysDir(salt.LocalStateDir(&a.opts.Node), a.membership.ClusterID)),
 		Derived: func(machine string) []ed25519.PublicKey {

@@ -12,12 +12,13 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// historyPruner proposes the commands that delete old history, during one term as leader.
+// historyPruner deletes old runs and their output, by proposing fsm.Retain commands. The leader creates one for each of
+// its terms.
 type historyPruner struct {
 	app            *App
 	leadership     *commit.Leadership
-	diskLimit      fsm.DiskLimit
-	loggedWarnings []saltpeter.Alert
+	diskLimit      fsm.DiskLimit     // the most recently computed limit on stored output
+	loggedWarnings []saltpeter.Alert // the current warnings, which have already been logged
 }
 
 // deleteExpiredHistory proposes retention commands until there is nothing left to delete.
@@ -45,8 +46,8 @@ func (r *historyPruner) deleteExpiredHistory(ctx context.Context) error {
 	}
 }
 
-// planRetentionCommand returns the next command for deleting old history, with size limits derived from the nodes'
-// disks.
+// planRetentionCommand returns a command that deletes old history. The command's size limits depend on how much room
+// the nodes have on their disks.
 func (r *historyPruner) planRetentionCommand(ctx context.Context) fsm.Retain {
 	a := r.app
 	isClockSuspect := len(a.clockFaults()) > 0
@@ -96,6 +97,7 @@ func (r *historyPruner) logNewWarnings() {
 	r.loggedWarnings = warnings
 }
 
+// retentionWarnings returns an alert for each reason why history is deleted early, such as a full disk.
 func (a *App) retentionWarnings() []saltpeter.Alert {
-	return a.deletionAnnouncer.Warnings(a.state.View())
+	return a.deletionWarner.Warnings(a.state.View())
 }

@@ -14,16 +14,16 @@ import (
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 )
 
-// ErrRestart is returned by Run when the node's membership state has changed, so that the node must be recreated. See
-// [member.ErrRestart].
+// ErrRestart is returned by Run when the node must be closed and created again, for example because it has joined or
+// left a cluster. See [member.ErrRestart].
 var ErrRestart = member.ErrRestart
 
-// shutdownTimeout is how long the components of a failed node may take to stop. A hanging disk can block some of them
-// forever, and the service manager can't restart the node until the process exits.
+// shutdownTimeout is how long Serve waits for the components of a failed node to stop. Without a limit, a hanging disk
+// could keep the process from exiting, and so from being restarted.
 const shutdownTimeout = 20 * time.Second
 
-// Serve creates a node and runs it until ctx is done or a component fails. It recreates the node whenever its
-// membership state changes, which does not affect commands that are running on machines.
+// Serve creates a node and runs it until ctx is done or a component fails. When the node's membership changes, Serve
+// closes the node and creates it again. Commands that are running on machines are not affected.
 //
 // If Serve returns an error, the process must exit, because components of the node may still be blocked.
 func Serve(ctx context.Context, opts Options) error {
@@ -36,18 +36,21 @@ func Serve(ctx context.Context, opts Options) error {
 		wg.Go(func() { notifier.run(backgroundCtx) })
 		wg.Go(func() { orphans.Reap(backgroundCtx) })
 	}
-	opts.heldPorts = new(listenSocketCache)
-	defer opts.heldPorts.releaseAll()
+
+	// Keep the API's sockets open while the node is recreated.
+	opts.socketCache = new(listenSocketCache)
+	defer opts.socketCache.releaseAll()
 	// Release the sockets as soon as the shutdown begins, so that new clients don't wait in vain.
-	stopWatchingCtx := context.AfterFunc(ctx, opts.heldPorts.releaseAll)
+	stopWatchingCtx := context.AfterFunc(ctx, opts.socketCache.releaseAll)
 	defer stopWatchingCtx()
+
 	for {
 		notifier.setNode(nil)
 		a, err := New(opts)
 		if err != nil {
 			return err
 		}
-		opts.heldPorts.closeUnused()
+		opts.socketCache.closeUnused()
 		a.log.Info("node started", "node", a.opts.Node.Name, "version", buildinfo.Version(),
 			"config", a.opts.Node.ConfigDir, "data", a.opts.Node.DataDir)
 		notifier.setNode(a)

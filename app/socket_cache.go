@@ -15,9 +15,9 @@ import (
 // listenSocketCache keeps the API's listening sockets open while the node restarts within the process. Clients that
 // connect in the meantime wait instead of being refused. A nil *listenSocketCache keeps nothing open.
 type listenSocketCache struct {
-	mu       sync.Mutex // guards the fields below
-	ports    map[string]*cachedListenSocket
-	released bool
+	mu       sync.Mutex                     // guards the fields below
+	sockets  map[string]*cachedListenSocket // by address
+	released bool                           // releaseAll has been called
 }
 
 // cachedListenSocket is a duplicate descriptor of a listening socket. It keeps the socket open after the listener is
@@ -28,100 +28,102 @@ type cachedListenSocket struct {
 	inUse      bool   // the most recently created node listens on this socket
 }
 
-// listen returns a listener for addr, reusing a kept socket if there is one. Otherwise it calls open, and keeps the new
-// socket for later reuse. Set markInUse to protect the socket from the next call of closeUnused.
-func (h *listenSocketCache) listen(
+// listen returns a listener for addr. It reuses the cached socket if there is one. Otherwise it calls open, and caches
+// the new socket. If markInUse is true, the next call of closeUnused leaves the socket open.
+func (c *listenSocketCache) listen(
 	addr string, markInUse bool, open func() (net.Listener, error),
 ) (net.Listener, error) {
-	if h == nil {
+	if c == nil {
 		return open()
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if port := h.ports[addr]; port != nil {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if cached := c.sockets[addr]; cached != nil {
 		if markInUse {
-			port.inUse = true
+			cached.inUse = true
 		}
-		return net.FileListener(port.file)
+		return net.FileListener(cached.file)
 	}
+
 	ln, err := open()
-	if err != nil || h.released {
+	if err != nil || c.released {
 		return ln, err
 	}
-	port := &cachedListenSocket{inUse: markInUse}
+
+	// Keep a second descriptor, which holds the socket open after the caller closes ln.
+	cached := &cachedListenSocket{inUse: markInUse}
 	switch l := ln.(type) {
 	case *net.TCPListener:
-		port.file, err = duplicateSocket(l)
+		cached.file, err = duplicateSocket(l)
 	case *net.UnixListener:
 		l.SetUnlinkOnClose(false)
-		port.socketPath = l.Addr().String()
-		port.file, err = duplicateSocket(l)
+		cached.socketPath = l.Addr().String()
+		cached.file, err = duplicateSocket(l)
 	default:
 		return ln, nil
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("hold %s: %w", addr, err), ln.Close())
 	}
-	if h.ports == nil {
-		h.ports = map[string]*cachedListenSocket{}
+	if c.sockets == nil {
+		c.sockets = map[string]*cachedListenSocket{}
 	}
-	h.ports[addr] = port
+	c.sockets[addr] = cached
 	return ln, nil
 }
 
-// closeUnused closes the sockets that the node has not reused since its restart. It then clears the inUse flag of the
-// remaining sockets, to prepare for the next restart.
-func (h *listenSocketCache) closeUnused() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for addr, p := range h.ports {
-		if !p.inUse {
-			p.close()
-			delete(h.ports, addr)
+// closeUnused closes the cached sockets that the node no longer listens on. Call it after each start of the node.
+func (c *listenSocketCache) closeUnused() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for addr, cached := range c.sockets {
+		if !cached.inUse {
+			cached.close()
+			delete(c.sockets, addr)
 		}
-		p.inUse = false
+		cached.inUse = false // the next node must mark the socket again
 	}
 }
 
-// closeTCPExcept closes the TCP sockets that are being kept open, except those whose address is in keptAddrs.
-func (h *listenSocketCache) closeTCPExcept(keptAddrs []string) {
-	if h == nil {
+// closeTCPExcept closes the cached TCP sockets, except those whose address is in keptAddrs.
+func (c *listenSocketCache) closeTCPExcept(keptAddrs []string) {
+	if c == nil {
 		return
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for addr, p := range h.ports {
-		if p.socketPath == "" && !slices.Contains(keptAddrs, addr) {
-			p.close()
-			delete(h.ports, addr)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for addr, cached := range c.sockets {
+		if cached.socketPath == "" && !slices.Contains(keptAddrs, addr) {
+			cached.close()
+			delete(c.sockets, addr)
 		}
 	}
 }
 
-// releaseAll closes all sockets and stops keeping new ones open. Call it when the process is about to exit, so that new
-// connections fail immediately.
-func (h *listenSocketCache) releaseAll() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.released = true
-	for _, p := range h.ports {
-		p.close()
+// releaseAll closes all cached sockets, and stops caching new ones. Call it when the process is about to exit, so that
+// new connections fail immediately.
+func (c *listenSocketCache) releaseAll() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.released = true
+	for _, cached := range c.sockets {
+		cached.close()
 	}
-	h.ports = nil
+	c.sockets = nil
 }
 
-func (p *cachedListenSocket) close() {
-	if p.socketPath != "" {
-		os.Remove(p.socketPath)
+func (cached *cachedListenSocket) close() {
+	if cached.socketPath != "" {
+		os.Remove(cached.socketPath)
 	}
-	p.file.Close()
+	cached.file.Close()
 }
 
 // duplicateSocket returns a second descriptor for a listener's socket.
-//
-// The listener's File method is unsafe for this purpose. With a file from that method, net.FileListener briefly makes
-// the socket blocking. An Accept at that moment would make Close hang until a client connects.
 func duplicateSocket(ln syscall.Conn) (*os.File, error) {
+	// Don't use the listener's File method. Passing its result to net.FileListener briefly puts the socket into
+	// blocking mode. If an Accept began at that moment, Close would hang until a client connects.
 	raw, err := ln.SyscallConn()
 	if err != nil {
 		return nil, err

@@ -109,7 +109,7 @@ func TestHeldSocketStaysNonBlocking(t *testing.T) {
 		defer ln.Close()
 
 		// Calling Fd must leave the socket non-blocking, because net.FileListener calls it too.
-		flags, err := unix.FcntlInt(held.ports[addr].file.Fd(), unix.F_GETFL, 0)
+		flags, err := unix.FcntlInt(held.sockets[addr].file.Fd(), unix.F_GETFL, 0)
 		if err != nil || flags&unix.O_NONBLOCK == 0 {
 			t.Errorf("%s: flags %#x, error %v; want O_NONBLOCK", network, flags, err)
 		}

@@ -18,27 +18,28 @@ import (
 	"github.com/syscollective/saltpeter/ui"
 )
 
-// startupResponseDelay is how long a starting node keeps API clients waiting. After that, they get an error that shows
-// the startup's progress. A node with thousands of jobs takes longer than this to start.
+// startupResponseDelay is how long API clients are kept waiting while the node starts. If the start takes longer, as it
+// does with thousands of jobs, they get an error that shows its progress.
 const startupResponseDelay = time.Second
 
 // startupProgressServer responds to API requests with "this node is starting" until the real API server is ready.
 type startupProgressServer struct {
 	percentRead atomic.Int32       // how much of the configuration has been read
-	ports       *listenSocketCache // nil disables the server
+	sockets     *listenSocketCache // nil disables the server
 	log         *slog.Logger
 	listenAddrs config.ListenerAddresses
 	cancel      context.CancelFunc
 	wg          sync.WaitGroup
 }
 
-// newStartupProgressServer starts a startupProgressServer on the addresses that the node used the last time it ran. If
-// the node has never run, the server uses only the unix socket and any explicitly configured API port.
-func (a *App) newStartupProgressServer() *startupProgressServer {
-	s := &startupProgressServer{ports: a.opts.heldPorts, log: a.log.With("component", "api")}
-	if a.opts.Seams.Listen != nil {
-		s.ports = nil
+// startProgressServer starts a startupProgressServer on the addresses that the node used the last time it ran. If the
+// node has never run, the server uses only the unix socket and any explicitly configured API port.
+func (a *App) startProgressServer() *startupProgressServer {
+	s := &startupProgressServer{sockets: a.opts.socketCache, log: a.log.With("component", "api")}
+	if a.opts.Seams.Listen != nil { // a test has replaced the network
+		s.sockets = nil
 	}
+
 	nodeCfg := &a.opts.Node
 	settings, hasRunBefore := files.LastStartSettings(nodeCfg)
 	listen := config.ListenAddresses(*nodeCfg, settings)
@@ -54,20 +55,22 @@ func (s *startupProgressServer) start(listen config.ListenerAddresses, settings 
 	ctx, cancel := context.WithCancel(context.Background())
 	s.listenAddrs = listen
 	s.cancel = cancel
-	if s.ports == nil {
+	if s.sockets == nil {
 		return
 	}
+
 	srv := server.NewStartupPlaceholder(s.nodeStartingError, server.Config{
 		Log: s.log, TLS: apiTLSFiles(settings), ProblemPage: ui.ProblemPage(s.log),
 	})
 	serve := func(addr string, origin server.Origin, open func() (net.Listener, error)) {
 		const markInUse = false // the socket stays open only if the real API server takes it over
-		ln, err := s.ports.listen(addr, markInUse, open)
+		ln, err := s.sockets.listen(addr, markInUse, open)
 		if err != nil {
 			return // the node reports the error later, if it needs the address
 		}
 		s.wg.Go(func() { _ = srv.Serve(ctx, ln, origin) })
 	}
+
 	s.wg.Go(func() {
 		if !sleep.For(ctx, startupResponseDelay) {
 			return
@@ -81,15 +84,15 @@ func (s *startupProgressServer) start(listen config.ListenerAddresses, settings 
 	})
 }
 
-// switchAddresses moves the server to the configured addresses, once the configuration files have been read. It closes
-// the old ports, because another component may need them.
+// switchAddresses moves the server to the addresses in the configuration files. Call it once those files have been
+// read.
 func (s *startupProgressServer) switchAddresses(addrs config.ListenerAddresses, settings saltpeter.Settings) {
 	s.percentRead.Store(100)
 	if slices.Equal(s.listenAddrs.API, addrs.API) {
 		return
 	}
 	s.stop()
-	s.ports.closeTCPExcept(addrs.API)
+	s.sockets.closeTCPExcept(addrs.API) // another component may need the old ports
 	s.start(addrs, &settings)
 }
 

@@ -117,26 +117,31 @@ func (a *App) leaderStats() *health.LeaderStats {
 // healthReport returns this node's health report. It is the handler for peer.Health requests.
 func (a *App) healthReport(struct{}) (health.HostReport, error) {
 	var report health.HostReport
+
+	// Disk and stored output.
 	report.DiskFree, report.DiskAll = a.diskGuard.Free()
 	report.Missing = a.segments.MissingCount()
 	if store := a.state.Output(); store != nil {
 		usage := store.Usage()
 		storedBytes := usage.Live
 		if usage.Missing > 0 {
-			storedBytes = usage.Local
+			storedBytes = usage.Local // Live is unknown until this node has fetched all output files
 		}
 		report.OutputRoom = a.diskGuard.OutputCapacity(storedBytes+usage.Retired, a.state.SnapshotSize())
 		if err := store.CompactionErr(); err != nil {
 			report.Damaged = err.Error()
 		}
 	}
+
 	report.Errors = countConfigErrors(a.files.Problems())
 	report.Faults = a.faults()
+
+	// Network.
 	linkStats := a.node.LinkStats()
-	report.Slow = linkStats.Slow
+	report.Slow = linkStats.Slow // the factor by which Raft's timeouts are extended
 	report.Elections = linkStats.Elections
 	for _, trip := range linkStats.Trips {
-		report.Trip = max(report.Trip, trip.Milliseconds())
+		report.Trip = max(report.Trip, trip.Milliseconds()) // the longest round trip to another node
 	}
 	if a.gateway != nil {
 		report.Wrappers = a.gateway.Stats().Sessions
@@ -147,7 +152,7 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 	if a.api != nil { // nil while the node is still being opened
 		if cert := a.api.Certificate(); cert != nil {
 			report.Certificate = cert.Problem
-			report.NoTLS = cert.Level == api.LevelFail
+			report.NoTLS = cert.Level == api.LevelFail // clients already reject the certificate
 		}
 	}
 	return report, nil

@@ -15,8 +15,8 @@ const (
 	// statusInterval is how often the node reports its status to systemd, unless the watchdog requires a shorter
 	// interval.
 	statusInterval = 5 * time.Second
-	// progressTimeout is how long this node keeps pinging systemd's watchdog without a sign of life from the leader.
-	// The leader may be this node itself.
+	// progressTimeout is how long the leader may show no activity before this node counts as stuck, and stops pinging
+	// systemd's watchdog. The leader may be this node itself.
 	progressTimeout = 10 * time.Second
 	// openTimeout is how long a node may take to open, which includes loading all of its stored data.
 	openTimeout = 5 * time.Minute
@@ -29,16 +29,14 @@ const (
 const unsetEnvironment = false
 
 // systemdNotifier reports the node's status to systemd, if systemd started this process. It pings systemd's watchdog
-// only while the node makes progress, so that systemd stops a stuck node even if the node's own checks miss the
-// problem.
+// only while the node makes progress. If the node gets stuck without noticing, systemd therefore stops it.
 type systemdNotifier struct {
 	mu    sync.Mutex // guards the fields below
 	node  *App       // nil while the node is being opened
 	since time.Time  // when node was last set
 }
 
-// setNode sets the node to report on. Call it with nil while a node is being created, and with the node once its ports
-// are open.
+// setNode sets the node to report on. Pass nil while a node is being created.
 func (n *systemdNotifier) setNode(a *App) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -53,6 +51,7 @@ func (n *systemdNotifier) run(ctx context.Context) {
 	if err == nil && watchdogTimeout > 0 {
 		interval = min(interval, watchdogTimeout/pingsPerWatchdogTimeout)
 	}
+
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for {
@@ -72,9 +71,7 @@ func (n *systemdNotifier) run(ctx context.Context) {
 	}
 }
 
-// checkNodeHealth reports whether the node is healthy, and describes what it is doing. A leader is healthy if it
-// commits entries, and a follower if it hears from its leader. A non-member or a node without a leader counts as
-// healthy, because this process is not at fault.
+// checkNodeHealth reports whether the node is making progress, and describes what it is doing.
 func (n *systemdNotifier) checkNodeHealth() (healthy bool, description string) {
 	n.mu.Lock()
 	a, since := n.node, n.since
@@ -82,6 +79,7 @@ func (n *systemdNotifier) checkNodeHealth() (healthy bool, description string) {
 	if a == nil {
 		return time.Since(since) < openTimeout, "opening the data directory"
 	}
+
 	status := a.node.Status()
 	problem := a.membership.Problem()
 	switch {

@@ -18,7 +18,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
-// socketGroup is the Unix group whose members have admin access through the unix socket, if the group exists.
+// socketGroup names the Unix group that has admin access to the API through the unix socket. The group need not exist.
 const socketGroup = "saltpeter"
 
 // maxGetentOutputBytes limits the output of "getent group", which lists all members of the group.
@@ -27,15 +27,16 @@ const maxGetentOutputBytes = 1 << 20
 // groupLookupTimeout limits how long getent may take to query a directory service.
 const groupLookupTimeout = 10 * time.Second
 
-// listenUnixSocket listens on the unix socket at path. It replaces a stale socket from a dead process, but fails if
-// another node still accepts connections there.
+// listenUnixSocket listens on the unix socket at path. It fails if another node is already listening there.
 //
-// Access is limited to the current user and to the members of the given group. The group gets no access if groupID is 0
-// or if this process may not assign that group.
+// Only the current user and the members of the given group may connect. The group gets no access if groupID is 0, or if
+// this process may not assign that group.
 func listenUnixSocket(path string, groupID int) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, fmt.Errorf("make the socket's directory: %w", err)
 	}
+
+	// Remove the socket that a dead process may have left behind, but never a live socket or another kind of file.
 	if c, err := net.DialTimeout("unix", path, time.Second); err == nil {
 		_ = c.Close()
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "another node is listening on the socket %s", path).
@@ -51,6 +52,7 @@ func listenUnixSocket(path string, groupID int) (net.Listener, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("remove a left-over socket: %w", err)
 	}
+
 	ln, err := net.Listen("unix", path)
 	if err != nil {
 		return nil, fmt.Errorf("open socket: %w", err)

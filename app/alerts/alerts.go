@@ -26,10 +26,12 @@ import (
 )
 
 const (
+	// checkInterval is how often the leader checks whether to raise or clear alerts.
 	checkInterval = 10 * time.Second
-	maxLateRuns   = 1000 // per check
-	// debounceDelay is how long a condition must last before its alert is raised or cleared. It keeps a restart of a
-	// node or Salt master from causing a notification.
+	// maxLateRuns is the maximum number of runs that one check marks as late.
+	maxLateRuns = 1000
+	// debounceDelay is how long a problem must last before its alert is raised, and how long it must be gone before the
+	// alert is cleared. That way, restarting a node or Salt master causes no notification.
 	debounceDelay = time.Minute
 	// forgottenWindowAge is the age at which a maintenance window without an end time is reported as forgotten.
 	forgottenWindowAge = 24 * time.Hour
@@ -44,12 +46,11 @@ type Watcher struct {
 	Cluster func(ctx context.Context) (api.Cluster, map[string]health.HostReport)
 	// Salt returns the reason why no machine can be reached, or "" if some can.
 	Salt func() string
-	Wall func() time.Time
+	Wall func() time.Time // returns the wall-clock time
 	// Retention returns the warnings about history that is deleted early.
 	Retention func() []saltpeter.Alert
 
-	// pendingSince holds the time at which each condition appeared or disappeared, for the alerts that are about to be
-	// raised or cleared.
+	// pendingSince holds the alerts that are waiting to be raised or cleared, and the time at which each began to wait.
 	pendingSince map[alertKey]time.Time
 }
 
@@ -65,14 +66,15 @@ func (w *Watcher) Lead(ctx context.Context, proposer commit.TermProposer) error 
 	for sleep.For(ctx, checkInterval) {
 		view := w.State.View()
 		if !view.RulesActive(fsm.CodeRules2) {
-			continue
+			continue // older clusters don't support alerts
 		}
 		if late := view.LateRuns(w.Wall().UnixMilli(), maxLateRuns); len(late) > 0 {
 			_, _ = proposer.Propose(ctx, cluster.Low, &fsm.MarkLate{Runs: late})
 		}
+
 		active := activeClusterAlerts(view)
 		if len(active) == 0 && len(view.Settings().Notify) == 0 {
-			continue
+			continue // there is nothing to clear, and nobody to notify
 		}
 		next := w.desiredClusterAlerts(ctx, view, active)
 		if !slices.EqualFunc(next, active, sameAlert) {
@@ -155,7 +157,8 @@ func containsAlert(alerts []saltpeter.Alert, a saltpeter.Alert) bool {
 	return slices.ContainsFunc(alerts, func(b saltpeter.Alert) bool { return sameAlert(a, b) })
 }
 
-// detectProblems returns an alert for each current problem with the nodes, the Salt connection or retention.
+// detectProblems returns an alert for each current problem with the nodes or the Salt connection, and for history that
+// is deleted early.
 func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert) {
 	status, hosts := w.Cluster(ctx)
 	var configErrors, certProblems []string
@@ -168,6 +171,7 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert)
 			configErrors = append(configErrors, fmt.Sprintf("%s (%s)", m.Name, units.FormatCount(n, "error")))
 		}
 	}
+
 	if len(configErrors) > 0 {
 		alerts = append(alerts, saltpeter.Alert{
 			Kind: saltpeter.AlertConfig,
@@ -203,8 +207,8 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert)
 	return alerts
 }
 
-// formatUnreachableMembers lists the unreachable members as a suffix for the text of the quorum alert. It returns "" if
-// there are none.
+// formatUnreachableMembers returns a text such as ": a, b do not answer", to append to an alert. It returns "" if all
+// members are reachable.
 func formatUnreachableMembers(status *api.Cluster) string {
 	var names []string
 	for i := range status.Members {
@@ -222,9 +226,10 @@ func formatUnreachableMembers(status *api.Cluster) string {
 }
 
 // forgottenMaintenanceAlerts returns an alert for each maintenance window that has been active for a day and has no end
-// time. It skips windows that are meant to last: paused jobs, and single machines listed in the configuration files.
+// time.
 func forgottenMaintenanceAlerts(view *fsm.View, now time.Time) (alerts []saltpeter.Alert) {
 	for _, window := range view.Windows() {
+		// A job's pause is meant to last. So is the maintenance of a machine that the configuration files list.
 		isMeantToLast := window.Pause || (window.File && window.Scope == saltpeter.ScopeMachine)
 		isRecent := now.Sub(time.UnixMilli(window.FromMillis)) < forgottenWindowAge
 		hasEnd := window.End() != 0

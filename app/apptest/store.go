@@ -18,11 +18,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// Store is a state machine that applies commands without a cluster. It is a commit.Proposer.
+// Store is a state machine for tests, which applies commands without a cluster. It implements commit.Proposer and
+// commit.Members.
 type Store struct {
 	*fsm.Store
 	t     testing.TB
-	index uint64
+	index uint64 // index of the last applied log entry
 }
 
 // NewStore returns a Store that is closed when the test ends. If changed is not nil, it is called with the changes of
@@ -121,9 +122,10 @@ func (s *Store) Activate(jobs ...*saltpeter.Job) {
 	s.MustApply(conf)
 }
 
-// StartGrantedRun starts a manual run of the named job on one machine, "m", and advances it until the machine's wrapper
-// has permission to start the command. That wrapper identifies itself with saltpeter.Nonce{1}. The result refers to the
-// machine's part of the run. The store must have no earlier run.
+// StartGrantedRun starts a manual run of the named job on one machine, "m", and returns the run's only target. On
+// return, a wrapper with saltpeter.Nonce{1} has been granted permission to start the command.
+//
+// The store must have no earlier run.
 func (s *Store) StartGrantedRun(job string) saltpeter.TargetRef {
 	s.t.Helper()
 	s.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: "k"}})

@@ -31,8 +31,9 @@ import (
 const (
 	// restoreTempFilePattern is the name pattern of the temporary files that hold a backup while it is being restored.
 	restoreTempFilePattern = "restore-*.tmp"
-	// applyTimeout is how long to wait for the responding members to apply a restore.
-	applyTimeout      = 10 * time.Second
+	// applyTimeout is how long Restore waits for the members to apply a restore after it has been committed.
+	applyTimeout = 10 * time.Second
+	// applyPollInterval is how often Restore asks the members whether they have applied the restore.
 	applyPollInterval = 100 * time.Millisecond
 )
 
@@ -63,8 +64,8 @@ type Backups struct {
 	FileSettings func() saltpeter.Settings
 }
 
-// RemoveTempFiles removes the temporary files that a crash during a restore left in dir. A node must call it before any
-// other use of its disk, because those files may have filled the disk.
+// RemoveTempFiles removes any temporary files that an interrupted restore left in dir. Call it at startup before
+// anything else writes to the disk, because those files may have filled it.
 func RemoveTempFiles(dir string) error {
 	names, err := filepath.Glob(filepath.Join(dir, restoreTempFilePattern))
 	for _, name := range names {
@@ -85,6 +86,7 @@ func (b *Backups) Save(ctx context.Context, w io.Writer, opts api.SaveOptions) e
 			return err
 		}
 	}
+
 	_, err := b.State.WriteBackup(w, backupfile.Metadata{
 		Term:    b.Node.Status().Term,
 		Created: b.Wall().UnixMilli(),
@@ -110,8 +112,11 @@ func (b *Backups) Restore(
 	if err := b.Peers.Barrier(ctx); err != nil {
 		return api.Restored{}, err
 	}
-	// Read the epoch before receiving the backup, which may be slow.
+
+	// Every restore or recovery begins a new epoch of the state. Note the current one now, to detect another restore
+	// that finishes while this backup is still being received.
 	epoch := b.State.View().Epoch()
+
 	file, err := os.CreateTemp(b.Dir, restoreTempFilePattern)
 	if err != nil {
 		return api.Restored{}, fmt.Errorf("create a temporary file for the backup: %w", err)
@@ -136,7 +141,8 @@ func (b *Backups) Restore(
 		return api.Restored{}, err
 	}
 	view := b.State.View()
-	// The backup has no output, so its runs get back only the output that the cluster still stores.
+	// Without output in the backup, its runs get back only the output that the cluster still stores. Output that is
+	// already gone can't be deleted, so leave it out of the estimate.
 	if !about.Output {
 		missingBytes := max(preview.Output-view.OutputBytes(), 0)
 		preview.Deletes.Output = max(preview.Deletes.Output-missingBytes, 0)
@@ -179,6 +185,7 @@ func (b *Backups) Restore(
 	if err != nil {
 		return result, err
 	}
+
 	b.Log.Warn("restored from a backup", "actor", actor.Name, "index", about.Index, "epoch", restored.Epoch)
 	result.Epoch = restored.Epoch
 	result.Index = restored.Index
@@ -188,8 +195,8 @@ func (b *Backups) Restore(
 	return result, nil
 }
 
-// receiveBackup copies a backup from r to dst and validates it. It calls checkState with the parts of the backup that
-// hold the replicated state. It commits nothing.
+// receiveBackup copies a backup from r to dst and validates it. To validate the replicated state in the backup, it
+// calls checkState with that state's parts.
 func receiveBackup(
 	r io.Reader, dst io.Writer, checkState func([][]byte) error,
 ) (backupfile.Metadata, backupfile.Totals, error) {
@@ -228,18 +235,17 @@ func explainReceiveError(err error, savedByVersion string) error {
 	}
 }
 
-// commitRestore replaces the replicated state with a validated backup. It first commits the backup to the Raft log in
-// parts, and then commits restoreCmd, which switches to it. If it is interrupted, the state stays as it was, and the
-// next restore discards the parts.
-//
-// Every restore or recovery starts a new epoch of the state. commitRestore fails if the epoch is no longer
-// expectedEpoch, because another one came first.
+// commitRestore replaces the replicated state with the validated backup in file. It fails if the state's epoch is no
+// longer expectedEpoch, which means that another restore or a recovery came first.
 func (b *Backups) commitRestore(
 	ctx context.Context, actor saltpeter.Actor, file *os.File, expectedEpoch uint64, restoreCmd fsm.Restore,
 ) (fsm.Restored, error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return fsm.Restored{}, fmt.Errorf("read the backup again: %w", err)
 	}
+
+	// Commit the backup to the Raft log in parts. They have no effect yet. If this step is interrupted, the state stays
+	// as it was, and the next restore discards the parts.
 	part := 0
 	_, _, err := backupfile.Read(file, func(kind backupfile.PartKind, body []byte) error {
 		_, err := commit.ProposeViaLeader[fsm.RestorePartResult](ctx, b.Peers, actor, &fsm.RestorePart{
@@ -251,11 +257,13 @@ func (b *Backups) commitRestore(
 	if err != nil {
 		return fsm.Restored{}, err
 	}
+
+	// This command switches to the uploaded state.
 	return commit.ProposeViaLeader[fsm.Restored](ctx, b.Peers, actor, &restoreCmd)
 }
 
-// waitForMembersToApply waits up to applyTimeout until all responding members have applied the log entry with the given
-// index. It returns the number of members that have applied the entry.
+// waitForMembersToApply waits until all reachable members have applied the log entry with the given index, but no
+// longer than applyTimeout. It returns how many members have applied the entry.
 func (b *Backups) waitForMembersToApply(ctx context.Context, index uint64) int {
 	deadline := time.Now().Add(applyTimeout)
 	for {

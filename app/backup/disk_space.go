@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// restoreSpaceFactor is the disk space that a restore needs on each node, as a multiple of the backup's size. The
-	// data is stored in the Raft log, in the output segments and in the next snapshot.
+	// restoreSpaceFactor is the disk space that a restore needs on each node, as a multiple of the backup's size. A
+	// node stores the data three times: in the Raft log, in its output files and in its next snapshot.
 	restoreSpaceFactor = 3
 	// spaceCheckIntervalBytes is how much of an incoming backup is written between two checks of the free disk space.
 	spaceCheckIntervalBytes = 4 << 20
@@ -27,8 +27,8 @@ var errDiskFull = errors.New("the disk of this node has no room for the backup")
 // disk fills up.
 type incomingBackupFile struct {
 	*os.File
-	freeSpace       func() uint64
-	bytesUntilCheck int
+	freeSpace       func() uint64 // returns how many more bytes the disk can take
+	bytesUntilCheck int           // how much may be written before freeSpace is called again
 }
 
 // Write implements io.Writer.
@@ -43,7 +43,7 @@ func (s *incomingBackupFile) Write(p []byte) (int, error) {
 	return s.File.Write(p)
 }
 
-// checkDiskSpace returns an error if a responding member has too little free space to restore the given backup file.
+// checkDiskSpace returns an error if a reachable member has too little free space to restore the given backup file.
 // Such a member would exit when its disk fills up.
 func (b *Backups) checkDiskSpace(ctx context.Context, file *os.File) error {
 	info, err := file.Stat()

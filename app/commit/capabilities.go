@@ -18,14 +18,18 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// ErrTooOld is wrapped by the error for a command that some member's version does not support yet. Callers can fall
-// back to an older command if there is one, or try again after the upgrade.
+// During a rolling upgrade, the members run different versions, and a member halts if it must apply a command that it
+// does not know. So the cluster uses a new type of command only once all members support it, and from then on admits no
+// node that doesn't. Each type of command has a code. Newer types have higher codes.
+
+// ErrTooOld means that a command can't be used yet, because some member runs a version that does not support it. Test
+// for it with errors.Is. Callers can fall back to an older command, or try again after the upgrade.
 var ErrTooOld = errors.New("a member's version is too old")
 
 // VersionInfo describes the version and capabilities of a node's binary.
 type VersionInfo struct {
 	Version string           `cbor:"1,keyasint,omitempty"`
-	Knows   fsm.Capabilities `cbor:"2,keyasint,omitzero"`
+	Knows   fsm.Capabilities `cbor:"2,keyasint,omitzero"` // the commands and formats that it supports
 }
 
 // LocalVersionInfo returns the version and capabilities of this node's binary.
@@ -33,45 +37,45 @@ func LocalVersionInfo() VersionInfo {
 	return VersionInfo{Version: buildinfo.Version(), Knows: fsm.LocalCapabilities()}
 }
 
-// EncodeVersionInfo returns LocalVersionInfo in the encoding that a joining node sends.
+// EncodeVersionInfo returns the encoded [LocalVersionInfo], which a node sends when it asks to join a cluster.
 func EncodeVersionInfo() []byte {
 	b, _ := cbor.Marshal(LocalVersionInfo()) // encoding three numbers and a string can't fail
 	return b
 }
 
 // DecodeVersionInfo decodes the version information that a joining node sent. If b is invalid, it returns the zero
-// value, which claims only the capabilities that every version has.
-func DecodeVersionInfo(b []byte) (p VersionInfo) {
-	if cbor.Unmarshal(b, &p) != nil {
+// value, which stands for the oldest version.
+func DecodeVersionInfo(b []byte) (info VersionInfo) {
+	if cbor.Unmarshal(b, &info) != nil {
 		return VersionInfo{}
 	}
-	return p
+	return info
 }
 
 // ToNodeRecord returns a node record for this version and its capabilities, with the given node ID and name.
-func (p VersionInfo) ToNodeRecord(id, name string) fsm.NodeRecord {
+func (info VersionInfo) ToNodeRecord(id, name string) fsm.NodeRecord {
 	return fsm.NodeRecord{
 		ID:       id,
 		Name:     name,
-		Version:  p.Version,
-		Commands: p.Knows.Commands,
-		Envelope: p.Knows.Envelope,
-		Snapshot: p.Knows.Snapshot,
+		Version:  info.Version,
+		Commands: info.Knows.Commands,
+		Envelope: info.Knows.Envelope,
+		Snapshot: info.Knows.Snapshot,
 	}
 }
 
 // CheckVersion returns the reason why a node with the given version can't become a member, or "" if it can.
-func (c *Committer) CheckVersion(p VersionInfo) (reason string) {
+func (c *Committer) CheckVersion(info VersionInfo) (reason string) {
 	// The node would halt at the first command in the Raft log that it does not support.
 	highestUsed := c.view().HighestUsedCode()
-	if p.Knows.Supports(highestUsed) {
+	if info.Knows.Supports(highestUsed) {
 		return ""
 	}
-	highestSupported := max(p.Knows.Commands, int(fsm.BaseCode))
+	highestSupported := max(info.Knows.Commands, int(fsm.BaseCode))
 	return fmt.Sprintf(
 		"its program (version %s) is older than what this cluster uses: it supports command codes up to %d, "+
 			"but the log contains code %d; upgrade it to version %s or newer",
-		cmp.Or(p.Version, "unknown"), highestSupported, highestUsed, buildinfo.Version())
+		cmp.Or(info.Version, "unknown"), highestSupported, highestUsed, buildinfo.Version())
 }
 
 // proposeIfAllMembersSupport commits a command of a type that this cluster has never used. It fails unless all members
@@ -92,8 +96,8 @@ func (c *Committer) proposeIfAllMembersSupport(
 	return result, err
 }
 
-// ProposeWithMembers commits cmd from inside a HoldMembers callback, where membership changes are already blocked. Pass
-// the callback's member list. Elsewhere, use [Committer.Propose].
+// ProposeWithMembers commits cmd from inside a callback of Members.HoldMembers. members is the list that the callback
+// received. Elsewhere, use [Committer.Propose].
 func (c *Committer) ProposeWithMembers(
 	ctx context.Context, members []cluster.Member, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {
@@ -107,13 +111,13 @@ func (c *Committer) ProposeWithMembers(
 	return c.proposeWithRetry(ctx, prio, env, cmd)
 }
 
-// CheckMembersSupport returns an error wrapping ErrTooOld if another member does not support the given command code.
-// The error names the feature as featureName. A member that has not published its version is assumed to support only
-// codes up to fsm.BaseCode.
+// CheckMembersSupport returns an error that wraps ErrTooOld if a member other than ownID does not support the given
+// command code. records holds the members' versions. featureName appears in the error message.
 func CheckMembersSupport(
 	members []cluster.Member, records []fsm.NodeRecord, ownID string, code fsm.Code, featureName string,
 ) error {
 	for _, m := range members {
+		// A member without a record has not published its version. Assume that it runs the oldest one.
 		record := fsm.NodeRecord{Name: m.ID}
 		if i := slices.IndexFunc(records, func(n fsm.NodeRecord) bool { return n.ID == m.ID }); i >= 0 {
 			record = records[i]
@@ -136,8 +140,8 @@ func newTooOldError(node, version, feature string) error {
 	return e
 }
 
-// CommandName returns the name of the command type with the given code, as listed in fsm's codes.golden. For an unknown
-// code it returns "command" and the number.
+// CommandName returns the name of the command type with the given code, such as "StartRun". For an unknown code, it
+// returns a text such as "command 99".
 func CommandName(code fsm.Code) string {
 	// Decode a command without any fields, only to learn its Go type.
 	const emptyCBORMap = 0xa0

@@ -8,15 +8,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// StateChangeNotifier accumulates changes of the replicated state, so that a separate goroutine can deliver them to the
-// node's components. That way the state machine never waits for a component.
+// StateChangeNotifier passes changes of the replicated state to the node's components. It collects the changes for
+// another goroutine to deliver, so the state machine never waits for a component.
 type StateChangeNotifier struct {
-	wake chan struct{}
+	wake chan struct{} // signals Deliver that there are pending changes
 
-	mu         sync.Mutex // guards the fields below
-	pending    fsm.Change
+	mu         sync.Mutex    // guards the fields below
+	pending    fsm.Change    // the changes since the last delivery
 	nextChange chan struct{} // closed on the next change
-	nextEpoch  chan struct{} // closed when the next epoch begins
+	nextEpoch  chan struct{} // closed on the next restore or recovery
 }
 
 // NewStateChangeNotifier returns a StateChangeNotifier with nothing pending.
@@ -28,19 +28,18 @@ func NewStateChangeNotifier() *StateChangeNotifier {
 	}
 }
 
-// Record adds change to the pending changes. Raft's apply goroutine calls it after every entry.
+// Record adds change to the pending changes. The state machine calls it after applying each log entry.
 func (c *StateChangeNotifier) Record(change fsm.Change) {
 	c.mu.Lock()
 	c.pending.Runs = append(c.pending.Runs, change.Runs...)
 	c.pending.Kills = append(c.pending.Kills, change.Kills...)
-	c.pending.Plan = c.pending.Plan || change.Plan
+	c.pending.Plan = c.pending.Plan || change.Plan // jobs or settings changed
 	c.pending.Epoch = c.pending.Epoch || change.Epoch
 	c.mu.Unlock()
 	sleep.NotifyNonBlocking(c.wake)
 }
 
-// takePending returns and clears the pending changes, and wakes the goroutines that wait on [StateChangeNotifier.Next].
-// After a restore or recovery, it also wakes those that wait on [StateChangeNotifier.NextEpoch].
+// takePending returns the pending changes and clears them. It also wakes the goroutines that wait for such changes.
 func (c *StateChangeNotifier) takePending() fsm.Change {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -55,8 +54,7 @@ func (c *StateChangeNotifier) takePending() fsm.Change {
 	return change
 }
 
-// NextEpoch returns a channel that is closed when a restore or recovery next starts a new epoch (generation) of the
-// replicated state.
+// NextEpoch returns a channel that is closed the next time that a restore or recovery replaces the replicated state.
 func (c *StateChangeNotifier) NextEpoch() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -70,7 +68,8 @@ func (c *StateChangeNotifier) Next() <-chan struct{} {
 	return c.nextChange
 }
 
-// Deliver calls notify with all changes until ctx is done. Changes that arrive close together are merged into one call.
+// Deliver calls notify whenever the replicated state has changed, until ctx is done. Changes that arrive close together
+// are merged into one call.
 func (c *StateChangeNotifier) Deliver(ctx context.Context, notify func(fsm.Change)) error {
 	for {
 		select {

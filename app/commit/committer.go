@@ -17,10 +17,10 @@ type Proposer interface {
 	Propose(ctx context.Context, prio cluster.Priority, cmd []byte) (cluster.ProposalResult, error)
 }
 
-// Members gives access to the cluster's member list. Its HoldMembers method keeps new members from joining while a
-// callback runs.
+// Members gives access to the cluster's member list.
 type Members interface {
 	Members() []cluster.Member
+	// HoldMembers calls f with the current members. No new member can join until f returns.
 	HoldMembers(ctx context.Context, f func(members []cluster.Member) error) error
 }
 
@@ -32,22 +32,23 @@ type Committer struct {
 	Roster   NodeDirectory
 	Members  Members
 	Proposer Proposer
-	Wall     func() time.Time
-	// Claimed, if not nil, is called after claims are committed, with the current time in Unix milliseconds.
+	Wall     func() time.Time // returns the wall-clock time
+	// Claimed is called after the scheduler's claims (its decisions to run jobs) are committed. millis is the current
+	// Unix time in milliseconds. Claimed may be nil.
 	Claimed func(millis int64, claims []saltpeter.Claim, results []saltpeter.ClaimResult)
 }
 
 func (c *Committer) view() *fsm.View { return c.Roster.State.View() }
 
-// Propose commits cmd and returns its result. If the outcome is unknown, it proposes the same bytes again until ctx is
-// done, which is safe because every command is idempotent. If the state machine rejects the command, Propose returns
-// the rejection as an error.
+// Propose commits cmd and returns its result. If the state machine rejects the command, Propose returns the rejection
+// as an error. While the outcome is unknown, it keeps retrying until ctx is done.
 func (c *Committer) Propose(
 	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {
 	if err := c.upgradeFSMRulesIfNeeded(ctx, env, cmd); err != nil {
 		return nil, err
 	}
+
 	// Every version supports the commands up to fsm.BaseCode. A newer command needs a check before its first use.
 	needsSupportCheck := cmd.Code() > fsm.BaseCode && cmd.Code() > c.view().HighestUsedCode()
 	if needsSupportCheck {
@@ -56,10 +57,10 @@ func (c *Committer) Propose(
 	return c.proposeWithRetry(ctx, prio, env, cmd)
 }
 
-// proposeWithRetry proposes a command, and retries while the outcome is unknown. The caller must have checked that all
-// members support the command.
+// proposeWithRetry proposes a command, and retries while the outcome is unknown. If it gives up and the command may
+// still be committed, the error wraps cluster.ErrUnknown.
 //
-// If a retry fails to commit, the first attempt may still succeed. The error therefore wraps cluster.ErrUnknown.
+// The caller must have checked that all members support the command.
 func (c *Committer) proposeWithRetry(
 	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {
@@ -90,14 +91,14 @@ func (c *Committer) proposeWithRetry(
 	}
 }
 
-// LeaderEnvelope returns the envelope (metadata) for a command that the leader itself issues. It includes the Raft
-// term, so the command is rejected once a later leader has committed anything.
+// LeaderEnvelope returns the envelope (metadata) for a command that the leader itself issues. The envelope includes the
+// Raft term. The state machine uses the term to reject the command once a later leader has committed anything.
 func (c *Committer) LeaderEnvelope(term uint64) fsm.Envelope {
 	return fsm.Envelope{Millis: c.Wall().UnixMilli(), Term: term, Actor: "schedule", Origin: "node " + c.Roster.Name}
 }
 
-// WrapperEnvelope returns the envelope (metadata) for a command that records a wrapper's report. It includes no Raft
-// term, because the report stays true whichever leader commits it.
+// WrapperEnvelope returns the envelope (metadata) for a command that records what a wrapper reported from a machine.
+// The envelope has no Raft term, because any leader may commit such a report.
 func (c *Committer) WrapperEnvelope() fsm.Envelope {
 	return fsm.Envelope{Millis: c.Wall().UnixMilli(), Origin: "node " + c.Roster.Name}
 }

@@ -3,9 +3,11 @@
 // term.
 //
 // A command with an unknown outcome is proposed again, byte for byte, until its context is done, so every command must
-// be idempotent. Commands that the leader issues on its own are fenced by its term. Commands from wrappers and users
-// are not. A command that is new in this version is rejected with [ErrTooOld] until all members support it, because an
-// older member would halt on it.
+// be idempotent. Commands that the leader issues on its own carry its term, and are rejected once a later leader has
+// taken over. Commands from wrappers and users carry no term.
+//
+// A command that is new in this version is rejected with [ErrTooOld] until all members support it, because an older
+// member would halt on it.
 //
 // [StateChangeNotifier] notifies the node's components of applied changes. The package starts goroutines only to
 // propose claims concurrently, and waits for them.

@@ -14,8 +14,8 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// TermProposer proposes commands within one leader term. Components that run only on the leader write through it.
-// [Leadership] implements it.
+// TermProposer proposes commands during one term of a leader. The components that run only on the leader use it to
+// change the replicated state. [Leadership] implements it.
 type TermProposer interface {
 	Propose(ctx context.Context, prio cluster.Priority, cmd fsm.Command) (any, error)
 }
@@ -99,7 +99,7 @@ func hasDistinctJobs(claims []saltpeter.Claim) bool {
 	return true
 }
 
-// Retry commits a new attempt for each of the given runs.
+// Retry starts a new attempt of each of the given failed runs.
 func (l *Leadership) Retry(ctx context.Context, runs []uint64) error {
 	for _, part := range Split(runs, estimateUint64Size) {
 		if _, err := l.Propose(ctx, cluster.High, &fsm.RetryRuns{Runs: part}); err != nil {
@@ -109,8 +109,8 @@ func (l *Leadership) Retry(ctx context.Context, runs []uint64) error {
 	return nil
 }
 
-// StartPlanned commits that the planned starts with the given IDs are due. Each of them either becomes a run or is
-// recorded as skipped.
+// StartPlanned triggers the manual runs that users planned for this time, given by their IDs. Each one either starts or
+// is recorded as skipped.
 func (l *Leadership) StartPlanned(ctx context.Context, ids []string) error {
 	for _, part := range Split(ids, estimateStringSize) {
 		if _, err := l.Propose(ctx, cluster.High, &fsm.StartPlanned{IDs: part}); err != nil {
@@ -120,23 +120,23 @@ func (l *Leadership) StartPlanned(ctx context.Context, ids []string) error {
 	return nil
 }
 
-// CatchUp commits a catch-up run of the job, on as many of the machines as fit into one log entry. There must be at
-// least one machine.
+// CatchUp runs a job on machines that were unreachable at its scheduled time. It uses only as many of the machines as
+// fit into one log entry. machines must not be empty.
 func (l *Leadership) CatchUp(ctx context.Context, job string, machines []string) error {
 	firstPart := Split(machines, estimateStringSize)[0]
 	_, err := l.Propose(ctx, cluster.Normal, &fsm.CatchUp{Job: job, Machines: firstPart})
 	return err
 }
 
-// SetTargets commits the machines of a run, in several parts if necessary.
+// SetTargets records on which machines a run is to execute. A long list takes several log entries.
 func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error {
 	const launchFirstBatch = false
 	_, err := l.proposeTargets(ctx, run, machines, launchFirstBatch)
 	return err
 }
 
-// SetTargetsAndLaunch records a run's machines and the launch of their first batch together, which saves one commit. If
-// a member is too old for that, it records only the machines and returns a nil launch.
+// SetTargetsAndLaunch does the work of SetTargets, and of LaunchBatch for the first batch, with one commit less. If a
+// member is too old for that, it only sets the targets and returns a nil launch.
 func (l *Leadership) SetTargetsAndLaunch(
 	ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine,
 ) (*saltpeter.Launch, error) {
@@ -146,11 +146,12 @@ func (l *Leadership) SetTargetsAndLaunch(
 	return launched.Launch, err
 }
 
-// proposeTargets commits the machines in parts that fit into a log entry, and returns the result of the last part.
+// proposeTargets commits a run's machines, in as many commands as needed, and returns the result of the last one. If
+// launchFirstBatch is true, the last command also records the launch of the first batch.
 func (l *Leadership) proposeTargets(
 	ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine, launchFirstBatch bool,
 ) (result any, err error) {
-	attempt := uuid.New()
+	attempt := uuid.New() // tells the state machine which parts belong together
 	parts := Split(machines, estimateMachineSize)
 	for i, part := range parts {
 		cmd := &fsm.SetTargets{Run: run, Attempt: attempt, Part: i, Last: i == len(parts)-1}
@@ -174,8 +175,7 @@ func (l *Leadership) LaunchBatch(ctx context.Context, run uint64, batch int) (*s
 	return l.proposeBatchLaunch(ctx, &fsm.LaunchBatch{Run: run, Batch: batch})
 }
 
-// ExecuteBatch records that Salt is about to run the job's command directly, without a wrapper, on one batch of
-// machines. The result tells the launcher on which machines to run it.
+// ExecuteBatch is like LaunchBatch, but for a job whose command Salt runs directly, without a wrapper.
 func (l *Leadership) ExecuteBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error) {
 	return l.proposeBatchLaunch(ctx, &fsm.ExecuteBatch{Run: run, Batch: batch})
 }
@@ -188,8 +188,8 @@ func (l *Leadership) proposeBatchLaunch(ctx context.Context, cmd fsm.Command) (*
 	return result.(fsm.BatchLaunched).Launch, nil
 }
 
-// Report commits the output and results of targets. It is not fenced by the term, because a report stays true no matter
-// which leader commits it.
+// Report commits the output and results that were reported for targets. Unlike the leader's own decisions, a report is
+// accepted even after a leader change, because it stays true.
 func (l *Leadership) Report(ctx context.Context, reports []saltpeter.Report) error {
 	for _, part := range Split(reports, estimateReportSize) {
 		_, err := l.committer.Propose(ctx, cluster.Low, l.committer.WrapperEnvelope(), &fsm.Report{Reports: part})
@@ -200,9 +200,9 @@ func (l *Leadership) Report(ctx context.Context, reports []saltpeter.Report) err
 	return nil
 }
 
-// EndTargets commits the final states that the leader has chosen for some targets of a run. It replaces the state
-// Unmatched with NotStarted while any member is too old to support Unmatched.
+// EndTargets ends some targets of a run, with final states that the leader has chosen.
 func (l *Leadership) EndTargets(ctx context.Context, run uint64, ends []saltpeter.TargetEnd) error {
+	// Clusters that haven't activated Rules2 don't know the state Unmatched.
 	if !l.committer.view().RulesActive(fsm.CodeRules2) {
 		ends = slices.Clone(ends)
 		for i := range ends {
@@ -225,8 +225,8 @@ func (l *Leadership) EndRun(ctx context.Context, run uint64, state saltpeter.Run
 	return err
 }
 
-// PullMarks rewinds the jobs' schedules to maxTick (in Unix seconds). This is needed after a clock ran ahead. Each job
-// remembers its last handled scheduled time, called its mark. Marks later than maxTick are set to maxTick.
+// PullMarks rewinds the jobs' schedules after a clock ran ahead. A job's mark is the last scheduled time that it has
+// handled. Marks after maxTick (in Unix seconds) are moved back to maxTick.
 func (l *Leadership) PullMarks(ctx context.Context, maxTick int64) error {
 	_, err := l.Propose(ctx, cluster.Normal, &fsm.PullMarks{To: maxTick})
 	return err

@@ -17,12 +17,11 @@ type maintenanceEntry struct {
 	name  string
 }
 
-// Maintain starts and ends maintenance windows to match wanted, the list from the configuration files. Pass false for
-// isComplete if the list may lack entries. Maintain then only starts windows.
+// Maintain starts and ends maintenance windows to match wanted, the list from the configuration files. If isComplete is
+// false, the list may lack entries, so Maintain ends no windows.
 //
-// Activating a configuration normally sets its windows. Maintain covers the two remaining cases:
-//   - A window for a wildcard or group had to wait until all members supported it.
-//   - An error in a file prevented the activation. The windows must still take effect.
+// Activating a configuration normally sets its windows. Maintain is for files that can't be activated because of
+// errors, and for wildcard or group windows that had to wait until all members supported them.
 func (l *Leadership) Maintain(ctx context.Context, wanted saltpeter.FileMaintenance, isComplete bool) error {
 	toStart, toEnd := diffMaintenance(l.committer.view().Windows(), wanted)
 	for _, part := range Split(toStart, estimateMaintenanceSize) {

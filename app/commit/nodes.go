@@ -2,10 +2,10 @@ package commit
 
 import "github.com/syscollective/saltpeter/fsm"
 
-// NodeDirectory looks up the records that nodes have published about themselves, in this node's copy of the replicated
-// state.
+// NodeDirectory looks up a node's name, version and capabilities by its ID. Each node publishes such a record in the
+// replicated state.
 type NodeDirectory struct {
-	ID, Name string // of this node
+	ID, Name string // this node's own ID and name
 	State    *fsm.Store
 }
 

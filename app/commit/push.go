@@ -13,18 +13,19 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// FinishPushRequest asks the leader to activate a configuration that a user pushed. The configuration is sent in parts,
-// and this request carries the last part. Like a [Revision], it can be passed to scheduler.Scheduler.Apply.
+// A user can push a configuration through any node. It may be too large for one message, so it is sent in parts. The
+// job definitions and the earlier parts are stored in the replicated state, where they survive a leader change but have
+// no effect yet. The last part goes through the leader's scheduler, and activates them all at once.
+
+// FinishPushRequest asks the leader to activate a configuration that a user pushed in parts. It carries the last part.
+// The leader passes it to scheduler.Scheduler.Apply.
 type FinishPushRequest struct {
 	By   saltpeter.Actor  `cbor:"1,keyasint"`
 	Part *fsm.ApplyConfig `cbor:"2,keyasint"`
 }
 
-// Push activates a pushed configuration atomically, through the leader. Repeating it with the same revision ID has
-// no further effect.
-//
-// To avoid one large message, the configuration is sent in parts. The job definitions and the earlier parts are staged
-// in the replicated state, where they survive a leader change. The last part activates them.
+// Push sends a configuration to the leader and activates it atomically. Repeating the call with the same revision ID
+// has no further effect.
 func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.View, rev *Revision) error {
 	digests, missing, err := prepareDefinitions(view, rev.Files.Jobs)
 	if err != nil {
@@ -37,6 +38,8 @@ func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.
 	}
 	staged := parts[:len(parts)-1]
 	last := parts[len(parts)-1]
+
+	// Enable any new features that the configuration uses, and then send it.
 	if err := requestFSMRulesUpgrade(ctx, c, actor, last, &rev.Files.Settings, rev.Files.Jobs); err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 )
 
-// ProposeRequest asks the leader to commit a command on behalf of a user or another node. The leader assigns the
+// ProposeRequest asks the leader to commit a command on behalf of a user or another node. The leader adds the command's
 // timestamp.
 type ProposeRequest struct {
 	actor       saltpeter.Actor
@@ -53,8 +53,8 @@ func (r *ProposeRequest) UnmarshalCBOR(b []byte) error {
 	return err
 }
 
-// ProposeViaLeader commits cmd through the leader, from any node, and returns the command's result. Its errors are
-// suitable for users.
+// ProposeViaLeader asks the leader to commit cmd, and returns the command's result. It works on any node. Its errors
+// can be shown to users.
 func ProposeViaLeader[Result any](
 	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
 ) (res Result, err error) {
@@ -62,9 +62,8 @@ func ProposeViaLeader[Result any](
 	return res, err
 }
 
-// ProposeViaLeaderWithRetryFlag commits cmd through the leader, and reports whether the request was retried. A retry
-// may be rejected only because the first attempt succeeded. Callers that need not detect this can use
-// [ProposeViaLeader].
+// ProposeViaLeaderWithRetryFlag is like [ProposeViaLeader], but also reports whether the request had to be sent again.
+// If so, a rejection may only mean that the first attempt already succeeded.
 func ProposeViaLeaderWithRetryFlag[Result any](
 	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
 ) (res Result, retried bool, err error) {

@@ -17,12 +17,12 @@ import (
 type Revision struct {
 	ID     string
 	Files  *config.Result
-	From   uint64 // the revision that the files are based on, or 0 if not specified
+	From   uint64 // number of the revision that the files are based on, or 0 if not specified
 	Pushed bool   // a user pushed the files
 	By     string // the user who requested the activation of a node's files, if any
 }
 
-// ApplyConfig activates a configuration at the given time. The configuration must be a *Revision or a
+// ApplyConfig activates the configuration c, with now as its activation time. c must be a *Revision or a
 // *FinishPushRequest.
 func (l *Leadership) ApplyConfig(ctx context.Context, c scheduler.PendingConfig, now time.Time) error {
 	switch c := c.(type) {
@@ -129,8 +129,8 @@ func (l *Leadership) PutDefinitions(
 	return digests, nil
 }
 
-// prepareDefinitions returns the names and digests of all jobs. It also returns commands for storing any job
-// definitions that the replicated state lacks.
+// prepareDefinitions returns the name and digest of each job. It also returns the commands that store those definitions
+// that are not in the replicated state yet.
 func prepareDefinitions(
 	view *fsm.View, jobs []*saltpeter.Job,
 ) (digests []saltpeter.JobDigest, missing []*fsm.PutDefinitions, err error) {

@@ -14,8 +14,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/since"
 )
 
-// upgradeFSMRulesIfNeeded raises the state machine's rules (its behavior version) far enough to support every field
-// that is set in the given value. If a member is too old for that, the error names the member and the feature.
+// All members must apply the Raft log in the same way, even during a rolling upgrade. The state machine's behavior
+// therefore has numbered versions, called rules, and the cluster switches to a newer one by committing a command such
+// as fsm.Rules3. A field that needs newer rules has a "since" struct tag, which gives a command code and the name of
+// the feature. The functions in this file upgrade the rules before such a field is used.
+
+// upgradeFSMRulesIfNeeded enables the state machine features that value uses. If a member is too old for one, the error
+// names the member and the feature.
 func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelope, value any) error {
 	newest, feature := since.NewestFieldInUse(value)
 	needed := fsm.Code(newest)
@@ -30,11 +35,10 @@ func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelop
 	return err
 }
 
-// requestFSMRulesUpgrade asks the leader to enable the features that the given values use. The leader does so by
-// raising the state machine's rules (its behavior version).
+// requestFSMRulesUpgrade asks the leader to enable the state machine features that the given values use.
 //
-// Call it before sending the values in a command. An old leader would silently drop the command's unknown fields,
-// whereas this request fails with an error.
+// Call it before sending the values in a command. A leader that is too old rejects this request, but would silently
+// drop the command's unknown fields.
 func requestFSMRulesUpgrade(ctx context.Context, c *peer.Client, actor saltpeter.Actor, values ...any) error {
 	newest, feature := 0, ""
 	for _, v := range values {
@@ -45,7 +49,9 @@ func requestFSMRulesUpgrade(ctx context.Context, c *peer.Client, actor saltpeter
 	if newest == 0 {
 		return nil
 	}
+
 	_, err := ProposeViaLeader[fsm.Done](ctx, c, actor, fsm.RulesCommandForFeature(fsm.Code(newest)))
+	// Tell the user which feature was refused.
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok {
 		wrapped := *e
 		wrapped.Message = feature + ": " + e.Message
@@ -54,10 +60,12 @@ func requestFSMRulesUpgrade(ctx context.Context, c *peer.Client, actor saltpeter
 	return err
 }
 
-// UpgradeToNewestRules raises the state machine's rules (its behavior version) to the newest that all members support.
+// UpgradeToNewestRules switches the state machine to the newest version of its behavior that all members support.
 func (l *Leadership) UpgradeToNewestRules(ctx context.Context) error {
 	view := l.committer.view()
 	members := l.committer.Members.Members()
+
+	// Try the versions from the newest to the oldest.
 	for _, rules := range slices.Backward(fsm.AllRules()) {
 		if view.RulesActive(rules.Code()) {
 			return nil
@@ -79,8 +87,8 @@ func (l *Leadership) UpgradeToNewestRules(ctx context.Context) error {
 	return nil
 }
 
-// UpgradeRulesForConfig raises the state machine's rules (its behavior version) far enough to support the jobs and
-// settings in the given files. If a member is too old for that, the error wraps ErrTooOld.
+// UpgradeRulesForConfig enables the state machine features that the jobs and settings in files use. If a member is too
+// old for one, the error wraps ErrTooOld.
 func (l *Leadership) UpgradeRulesForConfig(ctx context.Context, files *config.Result) error {
 	for _, j := range files.Jobs {
 		if err := l.committer.upgradeFSMRulesIfNeeded(ctx, l.Envelope(), j); err != nil {

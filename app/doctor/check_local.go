@@ -11,19 +11,23 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// maxLocalSelfChecks limits how many wrapper self-checks run concurrently on this host. It also limits how many wrapper
-// paths are tried.
+// With "launcher: local", the cluster uses no Salt. Instead, the leader simulates the machines by running their
+// wrappers on its own host. The checks in this file run those wrappers in self-check mode, in which a wrapper inspects
+// its environment, prints a report and exits.
+
+// maxLocalSelfChecks limits how many wrappers check themselves on this host at the same time. It is also the maximum
+// number of wrapper binaries that checkLocalWrappers checks.
 const maxLocalSelfChecks = 8
 
-// localWrapperSelfCheck holds the inputs and the result of one wrapper self-check for a simulated machine on this host.
+// localWrapperSelfCheck is one run of a wrapper binary on this host, in which the wrapper checks its own environment.
 type localWrapperSelfCheck struct {
-	path, machine string
-	out           []byte
+	path, machine string // the wrapper binary, and the machine that it simulates
+	out           []byte // the wrapper's report
 	err           error
 }
 
-// checkLocalWrappers checks that each of the given paths holds a working wrapper binary on this host. It runs on
-// followers too, because every node needs these binaries to simulate machines once it is the leader.
+// checkLocalWrappers checks that each of the given paths holds a working wrapper binary on this host. Followers need
+// this check too, because any of them may become the leader and run the wrappers.
 func (d *Doctor) checkLocalWrappers(ctx context.Context, f *findings, paths, urls []string) {
 	var selfChecks []localWrapperSelfCheck
 	if len(paths) > maxLocalSelfChecks {
@@ -33,6 +37,7 @@ func (d *Doctor) checkLocalWrappers(ctx context.Context, f *findings, paths, url
 		firstMachine := salt.LocalMachines(d.State.View().Settings())[0]
 		selfChecks = append(selfChecks, localWrapperSelfCheck{path: path, machine: firstMachine})
 	}
+
 	d.runLocalSelfChecks(ctx, selfChecks, urls)
 	for i := range selfChecks {
 		c := &selfChecks[i]
@@ -57,6 +62,7 @@ func (d *Doctor) checkSimulatedMachines(ctx context.Context, f *findings, machin
 		f.AddMachine(api.LevelFail, "machine", id, "add it to local_minions in saltpeter_config",
 			"not simulated on this host (launcher: local)")
 	}
+
 	d.runLocalSelfChecks(ctx, selfChecks, urls)
 	for i := range selfChecks {
 		c := &selfChecks[i]
@@ -69,7 +75,8 @@ func (d *Doctor) checkSimulatedMachines(ctx context.Context, f *findings, machin
 	}
 }
 
-// runLocalSelfChecks runs the given wrapper self-checks in batches, and stores each result in its slice element.
+// runLocalSelfChecks runs the given wrapper self-checks, a few at a time, and fills in their out and err fields. urls
+// lists the gateways that the wrappers try to reach.
 func (d *Doctor) runLocalSelfChecks(ctx context.Context, selfChecks []localWrapperSelfCheck, urls []string) {
 	ctx, cancel := context.WithTimeout(ctx, selfCheckTimeout)
 	defer cancel()
@@ -90,6 +97,7 @@ func (d *Doctor) runLocalSelfChecks(ctx context.Context, selfChecks []localWrapp
 	}
 }
 
+// newSimulatedMachineChecker returns a checker that treats the output of a local self-check as a machine's reply.
 func (d *Doctor) newSimulatedMachineChecker(f *findings, c *localWrapperSelfCheck, machine string) *machineChecker {
 	m := &machineInfo{ID: machine, Reply: &saltclient.Reply{Return: saltclient.Return{Stdout: string(c.out)}}}
 	return &machineChecker{findings: f, machine: m, wrapperPath: c.path, requestedAt: d.Wall(), simulated: true}

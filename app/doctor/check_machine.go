@@ -12,6 +12,10 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
+// The code in this file turns the information that was collected about a machine into findings. It sends no requests
+// itself. In Salt's terms, a machine is a minion, and it can be reached only through a master that has accepted its
+// key.
+
 const (
 	// pingTimeout is how long machines have to respond to a ping.
 	pingTimeout = 6 * time.Second
@@ -22,22 +26,22 @@ const (
 // machineInfo is the information that was collected about one machine.
 type machineInfo struct {
 	ID           string
-	AcceptedKeys map[string][]byte               // by master name
+	AcceptedKeys map[string][]byte               // the key that each master has accepted, by master name
 	KeyErrs      []error                         // errors from masters that could not report their keys
-	KeyStatus    map[string]saltclient.KeyStatus // by master name
+	KeyStatus    map[string]saltclient.KeyStatus // problems with the key, by master name
 	// Up is set if the machine responded to the ping.
 	Up bool
 	// SameKey lists the other machines that have the same accepted key.
 	SameKey []string
 	// SilentMaster is the machine's master if none of that master's minions respond, and otherwise nil.
 	SilentMaster *saltclient.MasterState
-	HasStandby   bool  // a standby wrapper is running on the machine
-	PingErr      error // set if the ping could not be sent
-	SelfCheckErr error // set if the wrapper's self-check could not be requested
-	Reply        *saltclient.Reply
+	HasStandby   bool              // a standby wrapper is waiting on the machine for a command
+	PingErr      error             // set if the ping could not be sent
+	SelfCheckErr error             // set if the wrapper's self-check could not be requested
+	Reply        *saltclient.Reply // the reply to the wrapper's self-check, or nil
 }
 
-// machineChecker turns the information collected about one machine into checks.
+// machineChecker turns the information collected about one machine into findings.
 type machineChecker struct {
 	findings    *findings
 	machine     *machineInfo
@@ -48,11 +52,8 @@ type machineChecker struct {
 	simulated bool
 }
 
-// checkMachine adds the findings for one machine. It checks the following in order, and stops at the first failure: a
-// Salt master has accepted the machine's key, the machine answers a ping, the wrapper can be run, and the wrapper's
-// self-check passes.
-//
-// wrapperPath is the wrapper binary that was asked for its self-check, and requestedAt is when it was asked.
+// checkMachine adds the findings for one machine. wrapperPath is the wrapper binary that was asked to check itself, and
+// requestedAt is the time of that request.
 func (f *findings) checkMachine(m *machineInfo, wrapperPath string, requestedAt time.Time, usesKeyAuth bool) {
 	c := machineChecker{
 		findings: f, machine: m, wrapperPath: wrapperPath, requestedAt: requestedAt, usesKeyAuth: usesKeyAuth,
@@ -60,12 +61,14 @@ func (f *findings) checkMachine(m *machineInfo, wrapperPath string, requestedAt 
 	if m.HasStandby {
 		c.addOK("waiting", "a wrapper is waiting there, so commands start without Salt")
 	}
+
+	// Each step needs the one before it, so stop at the first failure.
 	if c.checkKeyAccepted() && c.checkPing() && c.checkWrapperRan() {
 		c.checkWrapperReport()
 	}
 }
 
-// checkKeyAccepted adds the key check, and reports whether any master has accepted the machine's key.
+// checkKeyAccepted adds a finding about the machine's Salt key, and reports whether any master has accepted the key.
 func (c *machineChecker) checkKeyAccepted() bool {
 	m := c.machine
 	switch {
@@ -159,8 +162,8 @@ func (c *machineChecker) hasCachedGrainsAndPillar() bool {
 	return false
 }
 
-// mastersWithKeyStatus returns a comma-separated list of the masters on which the machine's key status satisfies the
-// predicate. It returns "" if there are none.
+// mastersWithKeyStatus lists the Salt masters on which the machine's key has a status that predicate accepts. It
+// returns their names separated by commas, or "" if there are none.
 func (c *machineChecker) mastersWithKeyStatus(predicate func(saltclient.KeyStatus) bool) string {
 	var masters []string
 	for master, s := range c.machine.KeyStatus {

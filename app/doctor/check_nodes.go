@@ -25,13 +25,13 @@ func (f *findings) checkNodeClocks(status *api.Cluster) {
 			f.CheckClock(m.Name, time.Duration(*m.ClockMillis)*time.Millisecond)
 		}
 	}
-	if len(f.Findings) == countBefore {
+	if len(f.Findings) == countBefore { // no problem was found
 		f.addOK("clock", "the nodes' clocks agree")
 	}
 }
 
-// checkGatewayURLs checks the URLs at which wrappers are told to contact the nodes. Each must be valid and resolve to
-// an address. A loopback address is correct only if Salt is not used, so that all machines are simulated on this host.
+// checkGatewayURLs checks the URLs at which wrappers connect to the nodes. Each URL must be valid and resolve to an
+// address. If usesSalt is true, the wrappers run on other hosts, so a loopback address is a problem too.
 func (f *findings) checkGatewayURLs(
 	ctx context.Context, urls []string, usesSalt bool, lookup func(context.Context, string) ([]string, error),
 ) {
@@ -43,6 +43,7 @@ func (f *findings) checkGatewayURLs(
 				"wrappers are sent to %q, which is not an address", rawURL)
 			continue
 		}
+
 		addrs := []string{u.Hostname()}
 		_, err = netip.ParseAddr(u.Hostname())
 		isHostName := err != nil
@@ -55,6 +56,7 @@ func (f *findings) checkGatewayURLs(
 				continue
 			}
 		}
+
 		if usesSalt && slices.ContainsFunc(addrs, isLoopbackOrUnspecified) {
 			f.addProblem(api.LevelWarn, "gateway",
 				"give the nodes addresses that machines can reach: --advertise, or default_saltpeter_server_host in "+
@@ -62,7 +64,7 @@ func (f *findings) checkGatewayURLs(
 				"wrappers are sent to %s, which other hosts can't reach", rawURL)
 		}
 	}
-	if len(f.Findings) == countBefore {
+	if len(f.Findings) == countBefore { // no problem was found
 		f.addOK("gateway", "wrappers are sent to %s", formatTruncatedList(urls))
 	}
 }
@@ -73,7 +75,7 @@ func isLoopbackOrUnspecified(text string) bool {
 	return err == nil && (addr.IsLoopback() || addr.IsUnspecified())
 }
 
-// formatTruncatedList joins the first few names with commas, and adds how many were omitted.
+// formatTruncatedList joins names with commas. It shortens a long list, as in "a, b, c, d, e and 7 more".
 func formatTruncatedList(names []string) string {
 	const maxShown = 5
 	if len(names) <= maxShown {

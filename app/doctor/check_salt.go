@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// maxUnfilteredMinions is the number of minions above which a master gets a warning if zmq_filtering is off.
+	// maxUnfilteredMinions is how many minions a Salt master may have before the doctor recommends zmq_filtering.
 	// Without that setting, every minion receives everything that the master publishes.
 	maxUnfilteredMinions = 500
 )
@@ -70,8 +70,8 @@ func masterErrorHint(err error) string {
 	return "is salt-master running there? systemctl status salt-master; see also the log of the node on that host"
 }
 
-// explainSilentMaster returns the likely reason why none of a working master's minions respond, and a hint for fixing
-// it.
+// explainSilentMaster explains why a Salt master works but none of its minions respond. It returns the likely reason,
+// and a hint for fixing the problem.
 func explainSilentMaster(s *saltclient.MasterState) (reason, hint string) {
 	hint = "delete minion_master.pub in the minions' pki_dir (/etc/salt/pki/minion), and restart salt-minion there"
 	if s.NewKey {
@@ -96,7 +96,8 @@ func (f *findings) checkMasterHealth(name string, h *saltclient.Health) {
 				"zmq_filtering (True suits many minions)",
 			"%s: version and zmq_filtering are unknown with this login", name)
 	case !h.Filtered && h.Minions > maxUnfilteredMinions:
-		f.addProblem(api.LevelWarn, "master", "set zmq_filtering: True on the master and on all minions, and restart them",
+		f.addProblem(api.LevelWarn, "master",
+			"set zmq_filtering: True on the master and on all minions, and restart them",
 			"%s sends every publish to all of its %d minions (zmq_filtering is off)", name, h.Minions)
 	}
 	// If the keys could not be counted, Notes explains that instead.
@@ -107,13 +108,14 @@ func (f *findings) checkMasterHealth(name string, h *saltclient.Health) {
 	if h.Notes != "" {
 		f.addProblem(api.LevelWarn, "master", noHint, "%s: %s", name, h.Notes)
 	}
-	if len(f.Findings) == countBefore {
+
+	if len(f.Findings) == countBefore { // no problem was found
 		f.addOK("master", "%s answers in %s: Salt %s, %d accepted keys",
 			name, h.Took.Round(time.Millisecond), h.Version, h.Minions)
 	}
 }
 
-// addLocalLauncherFinding adds a passing check that says that Salt is not used.
+// addLocalLauncherFinding notes that this host simulates the machines, so there is no Salt master to check.
 func (f *findings) addLocalLauncherFinding() {
 	f.addOK("launcher", "this host simulates the machines (launcher: local), Salt is not used")
 }

@@ -19,6 +19,10 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
+// To diagnose a machine, a node runs the machine's wrapper in self-check mode. The wrapper inspects its key and
+// directories, tries to connect to each node's gateway, and prints a report as JSON (wire.CheckReport). The code in
+// this file turns that reply into findings.
+
 const (
 	// maxMachineClockSkew is how far a machine's clock may be off without a warning. A wrong clock affects only the
 	// timestamps in the machine's own logs.
@@ -30,7 +34,7 @@ const (
 	maxExcerptBytes = 160
 )
 
-// checkWrapperRan reports whether the wrapper could be executed on the machine. If not, it adds a failed check with the
+// checkWrapperRan reports whether the wrapper could be executed on the machine. If not, it adds a failure with the
 // reason.
 func (c *machineChecker) checkWrapperRan() bool {
 	m := c.machine
@@ -130,6 +134,7 @@ func (c *machineChecker) checkIdentityKey(key *wire.KeyCheckResult) {
 			"the wrapper can't prove which machine it is: %s", key.Error)
 		return
 	}
+
 	var mismatched []string
 	for _, master := range slices.Sorted(maps.Keys(c.machine.AcceptedKeys)) {
 		if !keyMatchesDigest(c.machine.AcceptedKeys[master], key.Public) {
@@ -140,6 +145,7 @@ func (c *machineChecker) checkIdentityKey(key *wire.KeyCheckResult) {
 		c.addOK("identity", "its key is the accepted one")
 		return
 	}
+
 	level := api.LevelWarn
 	if len(mismatched) == len(c.machine.AcceptedKeys) {
 		level = api.LevelFail
@@ -163,7 +169,7 @@ func keyMatchesDigest(pemKey, digest []byte) bool {
 	return bytes.Equal(sum[:], digest)
 }
 
-// dialHints maps each way in which dialing a gateway can fail to advice for the user.
+// dialHints holds advice for the user, for each reason why a wrapper can fail to connect to a node.
 var dialHints = map[string]string{
 	wire.DialUnknownHost: "the machine can't resolve the node's name: give the node an address that it can resolve " +
 		"(--advertise, saltpeter_server_host)",
@@ -175,8 +181,7 @@ var dialHints = map[string]string{
 	wire.DialFailed:       "something other than a Saltpeter node may be listening there",
 }
 
-// checkGateways checks which nodes the machine can reach. One node is enough to start commands, but failover needs all
-// of them.
+// checkGateways adds findings about which nodes the machine can connect to.
 func (c *machineChecker) checkGateways(dialed []wire.DialCheckResult) {
 	reached := 0
 	for i := range dialed {
@@ -184,6 +189,8 @@ func (c *machineChecker) checkGateways(dialed []wire.DialCheckResult) {
 			reached++
 		}
 	}
+
+	// One reachable node is enough to start commands. The others are needed only for failover.
 	level := api.LevelFail
 	if reached > 0 {
 		level = api.LevelWarn

@@ -26,7 +26,7 @@ import (
 // diagnoseTimeout limits a whole diagnosis. It is shorter than spctl's default timeout.
 const diagnoseTimeout = 27 * time.Second
 
-// maxServerHosts is the maximum number of distinct saltpeter_server_host values that are checked.
+// maxServerHosts limits how many different values of the jobs' saltpeter_server_host setting a diagnosis checks.
 const maxServerHosts = 8
 
 // Doctor diagnoses the Salt masters, machines and wrappers of a cluster. All fields are required.
@@ -41,9 +41,10 @@ type Doctor struct {
 	Nodes func(context.Context) api.Cluster
 	// URLs returns the gateway URLs that a job's wrappers may dial.
 	URLs func(*saltpeter.Job) []string
-	// Secrets returns the token and the certificate pin for a launch.
+	// Secrets returns what a wrapper needs to connect to a node: a token, and a pin that identifies the node's
+	// certificate.
 	Secrets func(saltpeter.LaunchID) (token, pin string, err error)
-	// Waits reports whether this node knows of a standby wrapper with that path on the machine.
+	// Waits reports whether a standby wrapper with that path is waiting on the machine, as far as this node knows.
 	Waits func(machine, wrapperPath string) bool
 	// Lookup resolves a host name.
 	Lookup func(ctx context.Context, host string) ([]string, error)
@@ -65,8 +66,8 @@ func (d *Doctor) Diagnose(ctx context.Context, machines []string) (api.Health, e
 	return f.Health(), nil
 }
 
-// runChecks checks the given machines. If includeCluster is true, it runs the cluster-wide checks at the same time, and
-// returns their findings as the first result.
+// runChecks checks the given machines. If includeCluster is true, it also runs the cluster-wide checks, concurrently,
+// and returns their findings in f.
 func (d *Doctor) runChecks(
 	ctx context.Context, includeCluster bool, machines []string,
 ) (f findings, machineChecks []api.Check, err error) {
@@ -100,6 +101,7 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 	} else {
 		f.addLocalLauncherFinding()
 	}
+
 	paths, urls := d.wrapperPathsAndGatewayURLs()
 	if !usesSalt {
 		d.checkLocalWrappers(ctx, f, paths, urls)
@@ -109,8 +111,8 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 	f.checkNodeClocks(&clusterStatus)
 }
 
-// wrapperPathsAndGatewayURLs returns the paths of the wrapper binaries that jobs use, the most common first. It also
-// returns all gateway URLs that those wrappers dial.
+// wrapperPathsAndGatewayURLs returns the paths of the wrapper binaries that jobs use, the most common first. There is
+// always at least one path. It also returns the URLs at which those wrappers connect to the nodes.
 func (d *Doctor) wrapperPathsAndGatewayURLs() (paths, urls []string) {
 	// Count the jobs that use each path. Jobs with the same ServerHost dial the same URLs, so keep one job for each.
 	jobsByPath := map[string]int{}

@@ -11,8 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// maxMachinesPerDiagnosis is how many machines one DiagnoseFleet request checks. The limit is needed because the
-// wrappers on all those machines dial all nodes at the same time.
+// maxMachinesPerDiagnosis is how many machines one DiagnoseFleet request checks. It limits the load on the nodes,
+// because the wrappers on these machines all connect to every node at once.
 const maxMachinesPerDiagnosis = 500
 
 // DiagnoseFleet checks the next batch of machines, in name order, starting after afterName. It returns only the

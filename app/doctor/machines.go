@@ -24,8 +24,8 @@ func (d *Doctor) diagnoseOnLeader(ctx context.Context, machines []string) ([]api
 	return checks, peer.ToUserError(err, wasRetried)
 }
 
-// DiagnoseMachines checks the given machines from this node, in steps. It pings only the machines that have an accepted
-// key, and runs the wrapper's self-check only on those that respond to the ping.
+// DiagnoseMachines checks the given machines from this node. It examines each machine's Salt key, pings the machine,
+// and has its wrapper check itself.
 func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api.Check, error) {
 	var f findings
 	settings := d.State.View().Settings()
@@ -36,6 +36,8 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 	if !d.Salt.Client.HasMasters() {
 		return nil, nil // the cluster-wide checks report that there is no master
 	}
+
+	// Ping the machines that have an accepted key. Meanwhile, ask the masters about problems with the keys.
 	keys, keyErrs := d.Salt.Client.AcceptedKeys(ctx, machines)
 	accepted := slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return len(keys[id]) == 0 })
 	var keyStatus map[string]map[string]saltclient.KeyStatus
@@ -115,8 +117,8 @@ func (d *Doctor) pingMachines(ctx context.Context, machines []string) ([]string,
 	return d.Salt.Client.Ping(ctx, machines)
 }
 
-// requestSelfChecks runs the wrapper's self-check on the machines. It returns the wrapper path that it used and the
-// replies by machine.
+// requestSelfChecks asks the wrapper on each machine to check itself. It returns the path of the wrapper binary that it
+// ran, and the replies by machine.
 func (d *Doctor) requestSelfChecks(
 	ctx context.Context, settings *saltpeter.Settings, machines []string,
 ) (path string, replies map[string]saltclient.Reply, err error) {
@@ -126,6 +128,7 @@ func (d *Doctor) requestSelfChecks(
 	if err != nil {
 		return path, nil, err
 	}
+
 	selfCheck := saltclient.WrapperCheck{
 		Wrapper: path, Cluster: d.ClusterID, Identity: settings.WrapperIdentity, Pin: pin, URLs: urls,
 	}
@@ -137,6 +140,7 @@ func (d *Doctor) requestSelfChecks(
 		return path, nil, err
 	}
 	publication.ID = d.Salt.NewQueryID(machines)
+
 	ctx, cancel := context.WithTimeout(ctx, selfCheckTimeout)
 	defer cancel()
 	replies, err = d.Salt.Client.QueryMinions(ctx, publication, machines)

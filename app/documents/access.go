@@ -18,16 +18,16 @@ import (
 )
 
 // newSearchServer builds a search server client from its settings.
-func newSearchServer(target searchServerConfig) (search.Server, error) {
-	client, err := newHTTPClient(&target.access)
+func newSearchServer(cfg searchServerConfig) (search.Server, error) {
+	client, err := newHTTPClient(&cfg.access)
 	if err != nil {
 		return search.Server{}, err
 	}
 	return search.Server{
-		Addresses: strings.Split(target.addresses, ","),
-		Index:     target.index,
+		Addresses: strings.Split(cfg.addresses, ","),
+		Index:     cfg.index,
 		Client:    client,
-		Authorize: func(r *http.Request) error { return addCredentials(r, &target.access, "ApiKey") },
+		Authorize: func(r *http.Request) error { return addCredentials(r, &cfg.access, "ApiKey") },
 	}, nil
 }
 
@@ -65,8 +65,9 @@ func checkProxyResponse(_ context.Context, proxyURL *url.URL, _ *http.Request, r
 	return nil
 }
 
-// addCredentials authenticates an HTTP request, either with an API key under the given authorization scheme or with a
-// user name and password. Credentials in the URL itself are left to net/http.
+// addCredentials adds the API key in access to an HTTP request, or else the user name and password. scheme is the word
+// before the key in the Authorization header, either "ApiKey" or "Bearer". If access has no credentials, net/http uses
+// those in the URL, if any.
 func addCredentials(r *http.Request, access *saltpeter.SearchAccess, scheme string) error {
 	switch {
 	case access.APIKeyFile != "" || access.APIKeyEnv != "":

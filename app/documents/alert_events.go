@@ -8,8 +8,11 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
+// Alertmanager expects every alert to be sent again and again. The functions in this file get the events to repeat from
+// the replicated state, so that a new leader can continue where the previous one stopped.
+
 // activeAlertEvents returns an "alert raised" event for each active alert that was sent to the notification channel. It
-// skips jobs whose failure a user has acknowledged as known.
+// skips jobs whose failure a user has marked as known.
 func (w *EventForwarder) activeAlertEvents(channel string) (records []sinks.Record) {
 	view := w.State.View()
 	view.Alerts(func(alert saltpeter.JobAlert) bool {
@@ -25,7 +28,7 @@ func (w *EventForwarder) activeAlertEvents(channel string) (records []sinks.Reco
 
 // endedAlertEvents returns the recent "alert ended" events that were sent to the notification channel.
 func (w *EventForwarder) endedAlertEvents(channel string) (records []sinks.Record) {
-	for _, e := range w.State.View().Told() {
+	for _, e := range w.State.View().Told() { // the most recent notification events
 		if e.Type == saltpeter.EventAlertEnded && slices.Contains(e.Channels, channel) {
 			records = append(records, sinks.Record{Event: e})
 		}
@@ -84,6 +87,7 @@ func alertDueTime(view *fsm.View, alert *saltpeter.JobAlert) int64 {
 		}
 		return run.ClaimedMillis / 1000 // the run had no scheduled time
 	case saltpeter.AlertMissed:
+		// The alert's text is the reason for the skip. Find the newest skip with that reason.
 		for _, skip := range slices.Backward(view.Skips(alert.Job)) {
 			if skip.Reason.String() == alert.Text {
 				return skip.First

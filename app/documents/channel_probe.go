@@ -15,11 +15,12 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 )
 
-// testMessageTimeout limits sending a test message. It is shorter than the time that clients wait for the response.
+// testMessageTimeout is how long a node has to send a test message to a notification channel. It is shorter than the
+// time that API clients wait for the result.
 const testMessageTimeout = 20 * time.Second
 
-// TestChannelOnAllNodes asks every member to send a test message to a channel, and returns the results sorted by node
-// name.
+// TestChannelOnAllNodes asks every member to send a test message to a notification channel. It returns the results
+// sorted by node name.
 func TestChannelOnAllNodes(
 	ctx context.Context, peers *peer.Client, nameOf func(id string) string, channel string,
 ) []api.ChannelTest {
@@ -52,7 +53,8 @@ func requestTestMessage(ctx context.Context, peers *peer.Client, m cluster.Membe
 	return problem
 }
 
-// HandleChannelTest handles a peer.TestChannel request by sending a test message from this node.
+// HandleChannelTest handles a peer.TestChannel request by sending a test message from this node. The response describes
+// the failure, or is an empty string on success.
 func (w *EventForwarder) HandleChannelTest(ctx context.Context, payload []byte) ([]byte, error) {
 	var name string
 	if err := cbor.Unmarshal(payload, &name); err != nil {

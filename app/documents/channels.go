@@ -14,16 +14,15 @@ import (
 	"github.com/syscollective/saltpeter/sinks/notify"
 )
 
-// channelConfig is the configuration for delivering events to a notification channel. A channel can have two readers of
-// the change feed, each with its own channelConfig: one delivers job output (outputOnly), and the other delivers all
-// other events.
+// channelConfig is the destinationConfig of a notification channel, such as email or a webhook. Job output is delivered
+// separately from all other events, so one channel can have two channelConfigs.
 type channelConfig struct {
 	encoded    string // the saltpeter.Channel as JSON, which makes it comparable
-	outputOnly bool
+	outputOnly bool   // deliver job output, instead of all other events
 }
 
-// channelConfigForFeedReader returns the configuration of a feed reader's notification channel. It returns nil if the
-// reader belongs to no channel.
+// channelConfigForFeedReader returns the notification channel to which the named reader of the change feed delivers
+// events. It returns nil if the reader belongs to no channel.
 func channelConfigForFeedReader(settings *saltpeter.Settings, readerName string) destinationConfig {
 	for i := range settings.Channels {
 		c := &settings.Channels[i]
@@ -59,6 +58,7 @@ func (c channelConfig) open(w *EventForwarder) (sinks.Destination, error) {
 		OutputOnly: c.outputOnly,
 	}
 	if channel.Kind == saltpeter.ChannelAlertmanager {
+		// Alertmanager expects alerts to be sent repeatedly.
 		out.Active = func() []sinks.Record { return w.activeAlertEvents(channel.Name) }
 		out.Ended = func() []sinks.Record { return w.endedAlertEvents(channel.Name) }
 	}
@@ -72,6 +72,7 @@ func (w *EventForwarder) newSender(c *saltpeter.Channel) (notify.Sender, error) 
 		return nil, err
 	}
 	bearer := func(r *http.Request) error { return addCredentials(r, &c.Access, "Bearer") }
+
 	switch c.Kind {
 	case saltpeter.ChannelEmail:
 		out := &notify.Email{
@@ -85,7 +86,7 @@ func (w *EventForwarder) newSender(c *saltpeter.Channel) (notify.Sender, error) 
 			},
 			Log: w.Log,
 		}
-		if !c.Plain {
+		if !c.Plain { // use the same TLS settings as for HTTP
 			out.TLS = client.Transport.(*http.Transport).TLSClientConfig
 		}
 		return out, nil
@@ -128,6 +129,7 @@ func (w *EventForwarder) newMessageComposer() *notify.Composer {
 // replicated state.
 type runHistoryForNotifications struct{ state *fsm.Store }
 
+// Retries returns the number of attempts that came before the run.
 func (d runHistoryForNotifications) Retries(run uint64) int {
 	if r, ok := d.state.View().Run(run); ok && r.Attempt != nil {
 		return r.Attempt.Number
@@ -135,6 +137,7 @@ func (d runHistoryForNotifications) Retries(run uint64) int {
 	return 0
 }
 
+// Wrong returns the run's first failed targets, up to limit.
 func (d runHistoryForNotifications) Wrong(run uint64, limit int) (targets []saltpeter.Target) {
 	view := d.state.View()
 	r, ok := view.Run(run)

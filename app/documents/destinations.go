@@ -11,16 +11,18 @@ import (
 )
 
 // destinationConfig is the configuration of one destination for events, such as a search server or a notification
-// channel. Implementations must be comparable with ==, which is how a change of the settings is detected.
+// channel. Implementations must be comparable, because EventForwarder uses == to detect changed settings.
 type destinationConfig interface {
+	// open creates the client that delivers events to the destination.
 	open(w *EventForwarder) (sinks.Destination, error)
 	// minInterval returns the minimum time between two deliveries.
 	minInterval() time.Duration
 }
 
-// builtinDestinations has a lookup function for each built-in reader of the event feed, by reader name. Each function
-// returns the reader's configured destination, or nil. Keep it consistent with package fsm, which stores a feed
-// position for each configured reader.
+// builtinDestinations lists the destinations for events other than notification channels. The key is the name of the
+// reader that delivers the events. The function finds the destination in the settings, or returns nil if it is not set.
+//
+// Package fsm stores the position of each reader, so a new entry needs a change there too.
 var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConfig{
 	saltpeter.ReaderElasticsearch: func(s *saltpeter.Settings) destinationConfig {
 		return newSearchServerConfig(s.Elasticsearch, s.ElasticsearchIndex, s.ElasticsearchAccess)
@@ -31,7 +33,8 @@ var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConf
 	saltpeter.ReaderHeartbeat: func(*saltpeter.Settings) destinationConfig { return heartbeatURLDestination{} },
 }
 
-// destinationOfFeedReader returns the configured destination for a feed reader's events, or nil if there is none.
+// destinationOfFeedReader returns the destination to which the named reader delivers events, or nil if none is
+// configured.
 func (w *EventForwarder) destinationOfFeedReader(name string) destinationConfig {
 	settings := w.State.View().Settings()
 	if name == saltpeter.ReaderHeartbeat {
@@ -47,15 +50,16 @@ func (w *EventForwarder) destinationOfFeedReader(name string) destinationConfig 
 	return channelConfigForFeedReader(settings, name)
 }
 
-// readerNames returns the names of all readers of the change feed. The built-in readers are always included, even if
-// they are not configured. Each notification channel has one reader, and gets a second one for job output once output
-// has been sent to it.
+// readerNames returns the names of all readers of the change feed. It includes the readers in builtinDestinations even
+// if they are not configured.
 func (w *EventForwarder) readerNames() []string {
 	names := slices.Collect(maps.Keys(builtinDestinations))
 	view := w.State.View()
 	for i := range view.Settings().Channels {
 		names = append(names, saltpeter.ReaderOfChannel(view.Settings().Channels[i].Name))
 	}
+
+	// A channel gets a second reader for job output, once output has been sent to it.
 	for _, r := range view.Readers() {
 		channel := saltpeter.ChannelOfReader(r.Name)
 		if r.Name == saltpeter.OutputReaderOfChannel(channel) {
@@ -71,6 +75,7 @@ type searchServerConfig struct {
 	access           saltpeter.SearchAccess
 }
 
+// newSearchServerConfig returns the configuration of a search server, or nil if addresses is empty.
 func newSearchServerConfig(addresses, index string, access saltpeter.SearchAccess) destinationConfig {
 	if addresses == "" {
 		return nil

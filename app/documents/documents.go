@@ -1,8 +1,9 @@
 // Package documents delivers run events to the destinations in the settings: search servers, notification channels and
 // heartbeat URLs.
 //
-// While this node is the leader, [EventForwarder] runs one sinks.Reader for each configured destination. It replaces
-// the reader when the destination's settings change.
+// The state machine appends events to a log, called the change feed. While this node is the leader, [EventForwarder]
+// runs one sinks.Reader of the feed for each configured destination. It replaces the reader when the destination's
+// settings change. Each reader's position, its cursor, is replicated, so that the next leader can continue from there.
 //
 // [EventForwarder.Lead] owns all goroutines and stops them when its context ends.
 package documents
@@ -43,6 +44,9 @@ type EventForwarder struct {
 func (w *EventForwarder) Lead(ctx context.Context, term commit.TermProposer) error {
 	g, ctx := errgroup.WithContext(ctx)
 	var running sync.Map // set of the names of the running readers
+
+	// Start a reader for each destination that has none. A reader stops when its settings change, and the next round
+	// then starts a new one.
 	for {
 		for _, name := range w.readerNames() {
 			dest := w.destinationOfFeedReader(name)
@@ -76,6 +80,7 @@ func (w *EventForwarder) deliverEventsToDestination(
 		w.waitForDestinationChange(ctx, name, dest)
 		return
 	}
+
 	reader := &sinks.Reader{
 		Name:  name,
 		Feed:  w.Feed,
@@ -93,7 +98,8 @@ func (w *EventForwarder) deliverEventsToDestination(
 	}
 }
 
-// waitForDestinationChange blocks until the named feed reader's destination differs from dest, or until ctx ends.
+// waitForDestinationChange blocks until the settings give the named reader a destination other than dest, or until ctx
+// ends.
 func (w *EventForwarder) waitForDestinationChange(ctx context.Context, name string, dest destinationConfig) {
 	for w.destinationOfFeedReader(name) == dest {
 		if !sleep.UntilNextPoll(ctx, settingsPollInterval) {
@@ -102,13 +108,14 @@ func (w *EventForwarder) waitForDestinationChange(ctx context.Context, name stri
 	}
 }
 
-// feedCursorStore saves how far each reader has read the event feed, in the replicated state. It implements
-// sinks.CursorStore.
+// feedCursorStore implements sinks.CursorStore. It keeps each reader's position in the change feed (its cursor) in the
+// replicated state.
 type feedCursorStore struct {
 	state *fsm.Store
 	term  commit.TermProposer
 }
 
+// Mark returns the named reader's cursor. Its Next field is 0 if the reader has no cursor yet.
 func (c feedCursorStore) Mark(name string) saltpeter.FeedReader {
 	for _, r := range c.state.View().Readers() {
 		if r.Name == name {
@@ -118,8 +125,10 @@ func (c feedCursorStore) Mark(name string) saltpeter.FeedReader {
 	return saltpeter.FeedReader{Name: name}
 }
 
+// Begin returns the position at which a new reader starts, which is the end of the feed.
 func (c feedCursorStore) Begin() uint64 { return c.state.View().NextEventSeq() }
 
+// Move saves a reader's cursor.
 func (c feedCursorStore) Move(ctx context.Context, r saltpeter.FeedReader) error {
 	if !c.state.View().RulesActive(fsm.CodeRules3) {
 		// Older clusters don't record when and which events were rejected.

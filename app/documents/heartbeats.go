@@ -9,7 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/sinks/notify"
 )
 
-// heartbeatURLDestination is the event destination that calls each job's heartbeat_url.
+// heartbeatURLDestination is the destination that requests a job's heartbeat_url after each successful run.
 type heartbeatURLDestination struct{}
 
 func (heartbeatURLDestination) minInterval() time.Duration { return time.Second }

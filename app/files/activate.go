@@ -10,9 +10,13 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
+// The leader's configuration files don't always replace the active configuration. A new leader may have outdated files,
+// so it first compares them with the active configuration, and with the digests that the other members have announced
+// for their own files. And once a user has pushed a configuration, files are ignored until a user switches back.
+
 // activationBlockedError explains why the leader refuses to activate its configuration files although they are valid.
 type activationBlockedError struct {
-	reason, hint, level string
+	reason, hint, level string // as in a saltpeter.Problem
 }
 
 func (e *activationBlockedError) Error() string { return e.reason }
@@ -28,7 +32,7 @@ const loggedDigestLength = 12
 // activateFilesIfAllowed makes the given files the active configuration, unless they are invalid or already active. It
 // returns an *activationBlockedError if they are not allowed to replace the active configuration.
 func (f *Files) activateFilesIfAllowed(
-	ctx context.Context, leader Leadership, files *config.Result, pending configActivationReasons,
+	ctx context.Context, leader Leadership, files *config.Result, pending activationReasons,
 ) error {
 	active := leader.Active()
 	compared := f.compareWithActive(active)
@@ -37,6 +41,7 @@ func (f *Files) activateFilesIfAllowed(
 	if active.Pushed && !sameFiles && !mayReplacePush {
 		return newFilesIgnoredError(active, compared.diff)
 	}
+
 	if !files.OK() {
 		return nil
 	}
@@ -45,13 +50,13 @@ func (f *Files) activateFilesIfAllowed(
 	if sameFiles && !switchingBack {
 		return nil
 	}
-	// The files changed again in the meantime.
 	if compared.files != files {
-		return nil
+		return nil // the files have changed again, and the next attempt uses the newer ones
 	}
 	if err := f.checkMayReplaceActiveConfig(leader, &compared, pending); err != nil {
 		return err
 	}
+
 	// Announce the files before activating them. Otherwise a later leader with older files could conclude that all
 	// nodes have the older files.
 	if err := leader.Announce(ctx, files.Digest); err != nil {
@@ -60,7 +65,7 @@ func (f *Files) activateFilesIfAllowed(
 	if err := leader.Activate(ctx, files, active.Number, pending.by); err != nil {
 		return err
 	}
-	f.compareWithActive(leader.Active()) // persist the new base now, before this term can end
+	f.compareWithActive(leader.Active()) // saves that the files are active, before this term can end
 	f.log.Info("configuration activated",
 		"jobs", len(files.Jobs), "files", len(files.Files), "digest", files.Digest[:loggedDigestLength])
 	return nil
@@ -82,7 +87,7 @@ func newFilesIgnoredError(pushed *saltpeter.Revision, diff *api.ConfigChanges) e
 // checkMayReplaceActiveConfig returns an *activationBlockedError if the leader's files may be older than the active
 // configuration. That can happen after a leader change, while a user is still copying an update from node to node.
 func (f *Files) checkMayReplaceActiveConfig(
-	leader Leadership, c *configComparison, pending configActivationReasons,
+	leader Leadership, c *configComparison, pending activationReasons,
 ) error {
 	digest := c.files.Digest
 	activeDigest := c.active.FilesDigest
@@ -130,8 +135,10 @@ func (f *Files) checkMayReplaceActiveConfig(
 // errMaintenanceNotActive means that the configuration files are active except for some of their maintenance windows.
 var errMaintenanceNotActive = errors.New("some maintenance windows in the files are not active yet")
 
-// applyMaintenanceWindows activates the maintenance windows from the configuration files. Activating the configuration
-// is not enough: that step can omit some windows, and an error in any file prevents it.
+// applyMaintenanceWindows activates the maintenance windows in the configuration files, even if the files have errors.
+// changed reports whether the files have changed while this node was the leader.
+//
+// It is also needed after a successful activation, which leaves out windows that older members don't support.
 func (f *Files) applyMaintenanceWindows(
 	ctx context.Context, leader Leadership, files *config.Result, changed bool,
 ) error {

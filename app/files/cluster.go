@@ -12,12 +12,12 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// ClusterLeadership gives [Files] access to the real cluster during one leader term. It implements [Leadership].
+// ClusterLeadership implements [Leadership] for a real cluster. It is valid for one term of the leader.
 type ClusterLeadership struct {
 	*commit.Leadership
 	Members func() []cluster.Member
 	Roster  commit.NodeDirectory
-	// Self returns this node's current node record.
+	// Self returns the record that this node currently publishes about itself.
 	Self      func() fsm.NodeRecord
 	Scheduler *scheduler.Scheduler
 	// Begins is set while the scheduler has not yet started in this term.
@@ -55,8 +55,7 @@ func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFile
 	return MembersWithSameFiles{All: count == len(members), Most: 2*count > len(members), Came: areNewer}
 }
 
-// Announce records in the replicated state that this node has configuration files with the given digest. It implements
-// [Leadership].
+// Announce implements [Leadership]. It tells the cluster that this node has configuration files with the given digest.
 func (c ClusterLeadership) Announce(ctx context.Context, digest string) error {
 	self := c.Self()
 	self.Files = digest
@@ -64,19 +63,19 @@ func (c ClusterLeadership) Announce(ctx context.Context, digest string) error {
 	return err
 }
 
-// Activate makes the given files the active configuration. It implements [Leadership].
-//
-// It commits the job definitions first, and only then asks the scheduler to switch to them. That way jobs keep starting
-// on time even if there are thousands of definitions to commit, as happens when a default changes.
+// Activate implements [Leadership]. It makes the given files the active configuration.
 func (c ClusterLeadership) Activate(
 	ctx context.Context, files *config.Result, baseRevision uint64, userName string,
 ) error {
 	if err := c.UpgradeRulesForConfig(ctx, files); err != nil {
 		return err
 	}
+	// Commit the job definitions before involving the scheduler. Jobs then keep starting on time even if there are
+	// thousands of definitions to commit, as happens when a default changes.
 	if _, err := c.PutDefinitions(ctx, c.Envelope(), files.Jobs); err != nil {
 		return err
 	}
+
 	if !c.Roster.State.View().RulesActive(fsm.CodeRules2) {
 		baseRevision, userName = 0, "" // older members don't support these fields
 	}
@@ -84,6 +83,8 @@ func (c ClusterLeadership) Activate(
 	if !c.Begins {
 		return c.Scheduler.Apply(ctx, rev)
 	}
+
+	// The scheduler has not started yet. It needs the new schedules to decide which missed times to skip.
 	schedules := make(map[string]saltpeter.Schedule, len(files.Jobs))
 	for _, j := range files.Jobs {
 		schedules[j.Name] = j.Schedule

@@ -13,10 +13,11 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// configDigests maps each job's name to a short digest of its definition. The settings and the maintenance windows have
-// one entry each, under names that no job can use.
+// configDigests summarizes a configuration, so that it can be compared with another one. It maps each job's name to a
+// short digest of the job's definition. Two more entries cover the settings and the maintenance windows.
 type configDigests map[string]string
 
+// These are the keys of the two entries in configDigests that are not jobs. No job can have these names.
 const (
 	settingsSection    = "saltpeter_config"
 	maintenanceSection = "saltpeter_maintenance"
@@ -51,7 +52,9 @@ func computeConfigDigests(
 	for _, j := range jobs {
 		out[j.Name] = hex.EncodeToString(j.Digest[:shortDigestBytes])
 	}
-	// Encode and decode the settings, to get the form in which they are read from the replicated state.
+
+	// Encode and decode the settings, as the replicated state does. Equal settings then get equal digests, whichever
+	// source they come from.
 	text, err := json.Marshal(settings)
 	if err != nil {
 		return nil, fmt.Errorf("encode settings: %w", err)
@@ -60,6 +63,7 @@ func computeConfigDigests(
 	if err := json.Unmarshal(text, &decoded); err != nil {
 		return nil, fmt.Errorf("encode settings: %w", err)
 	}
+
 	for section, value := range map[string]any{settingsSection: decoded, maintenanceSection: maintenance} {
 		text, err := json.Marshal(value)
 		if err != nil {
@@ -83,8 +87,8 @@ func diffSelectedDigests(oldDigests, newDigests configDigests, include func(name
 	maps.Copy(union, oldDigests)
 	maps.Copy(union, newDigests)
 	for _, name := range slices.Sorted(maps.Keys(union)) {
-		oldDigest, inActive := oldDigests[name]
-		newDigest, inNext := newDigests[name]
+		oldDigest, inOld := oldDigests[name]
+		newDigest, inNew := newDigests[name]
 		if oldDigest == newDigest || !include(name) {
 			continue
 		}
@@ -93,9 +97,9 @@ func diffSelectedDigests(oldDigests, newDigests configDigests, include func(name
 			out.Settings = true
 		case name == maintenanceSection:
 			out.Maintenance = true
-		case !inActive:
+		case !inOld:
 			out.Added = append(out.Added, name)
-		case !inNext:
+		case !inNew:
 			out.Removed = append(out.Removed, name)
 		default:
 			out.Changed = append(out.Changed, name)

@@ -1,6 +1,6 @@
-// Package files proposes the cluster's configuration from its two sources. [Files] reads and watches a node's own
-// configuration directory, and compares it with the active configuration. [Pusher] activates files that a user pushes
-// through any node.
+// Package files activates the cluster's configuration, which comes from one of two sources. [Files] watches a node's
+// own configuration directory, and compares it with the active configuration. [Pusher] activates files that a user
+// pushes through any node.
 //
 // Files with errors never become active, and a leader's outdated files never replace a newer configuration. After a
 // push, the nodes' own files are ignored until a user switches back to them.

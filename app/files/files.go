@@ -16,6 +16,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
+// Every node has its own copy of the configuration files, but the cluster has only one active configuration. It comes
+// from the leader's files (see Lead), unless a user has pushed one through the API. While a pushed configuration is
+// active, all nodes ignore their files.
+
 // Files tracks the current contents of this node's configuration directory.
 type Files struct {
 	node          *config.Node
@@ -24,20 +28,20 @@ type Files struct {
 	watcher       *config.Watcher
 	startSettings saltpeter.Settings
 
-	mu            sync.Mutex // guards the fields from here to pushed
-	savedSettings []byte     // contents of settingsFile
-	latest        *config.Result
-	changed       chan struct{} // closed and replaced when latest changes
+	mu            sync.Mutex     // guards the fields from here to pushed
+	savedSettings []byte         // the contents of settingsFile
+	latest        *config.Result // the most recently read files
+	changed       chan struct{}  // closed and replaced when latest changes
 
-	// The next four fields track activation while this node is the leader.
-	attempted     *config.Result          // newest files that the leader has processed, successfully or not
-	activateErr   error                   // why attempted is not active; nil if active or if the files have errors
-	attemptDone   chan struct{}           // closed and replaced when attempted is updated
-	pendingIntent configActivationReasons // a user's request that Lead has not picked up yet
+	// The next four fields track the activation of the files while this node is the leader.
+	attempted      *config.Result    // newest files that the leader has processed, successfully or not
+	activateErr    error             // why attempted is not active; nil if active or if the files have errors
+	attemptDone    chan struct{}     // closed and replaced when attempted is updated
+	queuedRequests activationReasons // users' requests that Lead has not picked up yet
 
 	// baseDigest is the digest of the files that were active when this node's files last changed.
 	baseDigest string
-	// diff is how the files differ from the active configuration. It is nil if they are the same, or if they are
+	// diff is how the files differ from the active configuration. It is nil if they are the same, have errors, or are
 	// ignored after a push.
 	diff *api.ConfigChanges
 	// pushed is the active revision if a user pushed it, and otherwise nil. While it is set, the files are ignored.
@@ -45,8 +49,8 @@ type Files struct {
 
 	applied chan struct{} // signaled when a configuration becomes active; capacity 1
 
-	openedAt    time.Time
-	beginCalled bool // not locked, because calls to ActivateAtStartup never overlap
+	openedAt       time.Time
+	triedAtStartup bool // ActivateAtStartup has run; needs no lock, because its calls never overlap
 
 	// stateMu guards the fields below. It is held for a whole update of the persisted state, so that no update is lost.
 	stateMu        sync.Mutex
@@ -67,10 +71,13 @@ func Open(n *config.Node, isStandalone bool, log *slog.Logger, onProgress func(p
 		applied:     make(chan struct{}, 1),
 		openedAt:    time.Now(),
 	}
+
 	// Ignore the error: without saved settings, this counts as the node's first start.
 	f.savedSettings, _ = os.ReadFile(filepath.Join(n.DataDir, settingsFile))
 	f.loadPersistedState()
-	f.watcher = config.NewWatcher(n.ConfigDir, log, f.setLatestFiles, onProgress)
+	f.watcher = config.NewWatcher(n.ConfigDir, log, f.setLatestFiles, onProgress) // also sets f.latest
+
+	// Start with the settings in the files, unless the files have errors or a pushed configuration overrides them.
 	f.startSettings = f.latest.Settings
 	saved := saltpeter.DefaultSettings()
 	preferSaved := f.state.Pushed || !f.latest.OK()
@@ -78,6 +85,7 @@ func Open(n *config.Node, isStandalone bool, log *slog.Logger, onProgress func(p
 		// Keep the previous ports, because the wrappers of running commands reconnect to them.
 		f.startSettings = saved
 	}
+
 	for _, p := range n.SecurityWarnings(f.startSettings) {
 		log.Warn("configuration", "problem", p.String())
 	}
@@ -101,15 +109,16 @@ func (f *Files) ReloadOnRequest(ctx context.Context, requests <-chan struct{}) e
 	}
 }
 
-// setLatestFiles stores a newly read version of the configuration files, and wakes anything that waits for a change. It
-// is the file watcher's callback.
+// setLatestFiles stores newly read configuration files, and wakes the goroutines that wait for a change. The file
+// watcher calls it.
 func (f *Files) setLatestFiles(r *config.Result) {
 	f.stateMu.Lock()
 	if r.OK() && !f.state.Pushed {
 		f.saveSettings(&r.Settings)
 	}
 	f.stateMu.Unlock()
-	r.Settings = f.node.ApplySearchOverrides(r.Settings)
+
+	r.Settings = f.node.ApplySearchOverrides(r.Settings) // apply node options such as --elasticsearch
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.latest = r
@@ -141,8 +150,8 @@ func (f *Files) Digest() string {
 	return r.Digest
 }
 
-// JobLocation returns the location of a job's definition in the files. It returns "" if the files don't contain the
-// job, or contain a different definition of it.
+// JobLocation returns the file and line that define a job, such as "jobs.yaml:2". It returns "" if the files don't
+// contain the job, or define it differently.
 func (f *Files) JobLocation(job string, definition saltpeter.Digest) string {
 	r, _ := f.latestFiles()
 	for _, j := range r.Jobs {
@@ -156,12 +165,12 @@ func (f *Files) JobLocation(job string, definition saltpeter.Digest) string {
 	return ""
 }
 
-// settingsFile is the file in the data directory that stores the last good settings. They come from this node's last
-// error-free configuration files, or from a configuration that a user pushed.
+// settingsFile is the name of the file in the data directory that stores the last valid settings. The node starts with
+// them if its configuration files have errors, or if a pushed configuration overrides the files.
 const settingsFile = "settings.json"
 
-// LastStartSettings returns the settings that the node saved the last time it ran, or false if it saved none. They may
-// come from the node's own files or from a pushed configuration.
+// LastStartSettings returns the settings that the node saved the last time it ran. The second result is false if there
+// are none.
 func LastStartSettings(n *config.Node) (saltpeter.Settings, bool) {
 	settings := saltpeter.DefaultSettings()
 	text, err := os.ReadFile(filepath.Join(n.DataDir, settingsFile))

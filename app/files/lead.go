@@ -11,12 +11,20 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
+// Only the leader activates its configuration files. [Files.Lead] does so whenever they change or a user asks for it.
+// An activation is blocked if the files are valid but must not replace the active configuration, because they may be
+// outdated or because a user has pushed another configuration. The leader keeps retrying a blocked activation, since
+// the files become acceptable once enough members have them.
+
 const (
-	// schedulerPollInterval is how often a new leader retries activation while its scheduler has not started yet.
+	// schedulerPollInterval is how often a new leader tries to activate its configuration files while it waits for its
+	// scheduler to start.
 	schedulerPollInterval = 10 * time.Millisecond
-	// heldBackRetryInterval is how often the leader retries a blocked activation of its configuration files.
-	heldBackRetryInterval = 2 * time.Second
-	// failedRetryInterval is how often the leader retries an activation that failed, for example during a commit.
+	// blockedRetryInterval is how often the leader checks again whether it may activate configuration files that it has
+	// had to hold back.
+	blockedRetryInterval = 2 * time.Second
+	// failedRetryInterval is how long the leader waits after an error before it tries again to activate its
+	// configuration files.
 	failedRetryInterval = time.Second
 )
 
@@ -24,34 +32,37 @@ const (
 type Leadership interface {
 	// Active returns the active revision. Its number is 0 if no configuration is active yet.
 	Active() *saltpeter.Revision
-	// Known reports whether files with this digest were ever active.
+	// Known reports whether configuration files with this digest were ever active.
 	Known(digest string) bool
-	// Have reports how many members have announced files with this digest. The activeDigest argument is the digest of
-	// the active files.
+	// Have reports whether all or most members have configuration files with the given digest. activeDigest identifies
+	// the files of the active configuration.
 	Have(digest, activeDigest string) MembersWithSameFiles
-	// Announce records that this node has files with this digest.
+	// Announce tells the cluster that this node has configuration files with this digest.
 	Announce(ctx context.Context, digest string) error
-	// Activate makes the given files the active configuration. baseRevision is the number of the revision to replace,
-	// or 0 if there is none. userName is the user who requested the change, if any. Activate returns
-	// scheduler.ErrNotLeading if the scheduler is still starting or is about to stop.
+	// Activate makes the given files the active configuration. It returns scheduler.ErrNotLeading if the scheduler is
+	// still starting or is about to stop.
+	//
+	// baseRevision is the number of the revision to replace, or 0 if there is none. userName is the user who requested
+	// the change, if any.
 	Activate(ctx context.Context, files *config.Result, baseRevision uint64, userName string) error
-	// Maintain activates the maintenance windows in the files, independently of the rest of the configuration. If
-	// isComplete is false, m may be missing entries, so no window is ended.
+	// Maintain starts and ends maintenance windows to match m, without changing the rest of the configuration. If
+	// isComplete is false, m may lack entries, so Maintain ends no windows.
 	Maintain(ctx context.Context, m saltpeter.FileMaintenance, isComplete bool) error
 }
 
-// MembersWithSameFiles describes how many members, including the leader, have the same configuration files as the
-// leader.
+// MembersWithSameFiles describes how many members have the same configuration files as the leader. The leader itself is
+// counted too.
 type MembersWithSameFiles struct {
 	// All is set if every member has the files, and Most if a majority has them.
 	All, Most bool
-	// Came is set if another member received the files after the active configuration was activated.
+	// Came is set if the files are newer than the active configuration, because another member received them while that
+	// configuration was active.
 	Came bool
 }
 
-// configActivationReasons holds the leader's reasons to activate its configuration files, such as a file change or a
+// activationReasons holds the leader's reasons to activate its configuration files, such as a file change or a
 // forced reload.
-type configActivationReasons struct {
+type activationReasons struct {
 	changed  bool   // the files changed while this node was the leader
 	forced   bool   // a user forced the reload, or the replicated state was restored
 	useFiles bool   // a user is switching back to the files after a push
@@ -60,7 +71,7 @@ type configActivationReasons struct {
 }
 
 // merge returns the reasons in r combined with those of a user's request.
-func (r configActivationReasons) merge(request configActivationReasons) configActivationReasons {
+func (r activationReasons) merge(request activationReasons) activationReasons {
 	r.forced = r.forced || request.forced
 	r.useFiles = r.useFiles || request.useFiles
 	if request.by != "" {
@@ -71,27 +82,27 @@ func (r configActivationReasons) merge(request configActivationReasons) configAc
 }
 
 const (
-	// startupActivationPeriod is how long a node counts as just started. ActivateAtStartup activates files only during
-	// this period, to pick up edits made while all nodes were down.
+	// startupActivationPeriod is how long a node counts as just started. After this period, ActivateAtStartup does
+	// nothing.
 	startupActivationPeriod = time.Minute
-	// startupAgreementTimeout is how long ActivateAtStartup waits for other nodes to announce the same files. No job
-	// starts during that time.
+	// startupAgreementTimeout is how long ActivateAtStartup waits for other nodes to report that they have the same
+	// configuration files. No job starts during that time.
 	startupAgreementTimeout = 2 * time.Second
 )
 
-// ActivateAtStartup activates configuration files that changed while all nodes were down. It must run before the
-// scheduler catches up on missed runs, so that a job that was deleted in the meantime does not start.
+// ActivateAtStartup activates configuration files that were edited while all nodes were down. Call it before the
+// scheduler starts. Otherwise the scheduler could make up for the missed runs of a job that has been deleted.
 func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
-	if f.beginCalled || time.Since(f.openedAt) > startupActivationPeriod {
+	if f.triedAtStartup || time.Since(f.openedAt) > startupActivationPeriod {
 		return
 	}
-	f.beginCalled = true
+	f.triedAtStartup = true
 
 	// The activation may be blocked until the other nodes have announced that they have the same files.
 	const pollInterval = startupAgreementTimeout / 20
 	for waited := time.Duration(0); ; waited += pollInterval {
 		files, _ := f.latestFiles()
-		err := f.activateFilesIfAllowed(ctx, leader, files, configActivationReasons{})
+		err := f.activateFilesIfAllowed(ctx, leader, files, activationReasons{})
 		if !isActivationBlocked(err) {
 			// If there was another error, Lead runs into it again and reports it.
 			return
@@ -106,12 +117,12 @@ func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 }
 
 // Lead activates this node's configuration files whenever they change, until ctx ends. It runs only on the leader.
+// Becoming the leader does not count as a change.
 //
-// Becoming the leader does not count as a change. A forced reload or a restore (wasRestored) activates the files even
-// if they have not changed.
+// Set wasRestored if a backup has just been restored. Lead then activates the files even though they have not changed.
 func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) error {
 	lastDigest := f.Digest()
-	pending := configActivationReasons{forced: wasRestored}
+	pending := activationReasons{forced: wasRestored}
 	f.takeActivationRequests()                // discard requests left over from an earlier term
 	defer f.recordActivationAttempt(nil, nil) // forget the last attempt when this node stops leading
 
@@ -160,7 +171,7 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) e
 		// Wait for new files. If something is not active yet, also try again after a while.
 		var retry <-chan time.Time
 		if err != nil {
-			retry = time.After(heldBackRetryInterval)
+			retry = time.After(blockedRetryInterval)
 		}
 		select {
 		case <-ctx.Done():
@@ -171,21 +182,21 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) e
 	}
 }
 
-// requestActivation queues a user's request to activate the configuration files. [Files.Lead] processes the queue. A
-// request can force the activation of blocked files. Queued requests expire at the end of the leader's term.
-func (f *Files) requestActivation(request configActivationReasons) {
+// requestActivation queues a user's request to activate the configuration files, for [Files.Lead] to handle. The
+// request is dropped if the leader's term ends first.
+func (f *Files) requestActivation(request activationReasons) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.pendingIntent = f.pendingIntent.merge(request)
+	f.queuedRequests = f.queuedRequests.merge(request)
 }
 
-// takeActivationRequests returns the queued requests to activate the configuration files, merged into one, and clears
-// the queue.
-func (f *Files) takeActivationRequests() configActivationReasons {
+// takeActivationRequests empties the queue of requests to activate the configuration files. It returns them merged into
+// one.
+func (f *Files) takeActivationRequests() activationReasons {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	request := f.pendingIntent
-	f.pendingIntent = configActivationReasons{}
+	request := f.queuedRequests
+	f.queuedRequests = activationReasons{}
 	return request
 }
 

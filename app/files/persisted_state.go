@@ -13,20 +13,24 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// stateFile is the file in the data directory that stores the persistedConfigBaseline.
+// A node must be able to tell whether its configuration files are newer or older than the active configuration. So it
+// remembers a baseline: the last active configuration that matched its files. If a job in the active configuration has
+// changed since that baseline, and the files disagree with it, then the files would undo a newer change. The baseline
+// is saved to disk, because the files can be edited while the node is down.
+
+// stateFile is the name of the file in the data directory that stores the persistedConfigBaseline.
 const stateFile = "files.json"
 
 // persistedConfigBaseline remembers the last active configuration that matched this node's files. It is saved to disk
 // to survive a restart.
 type persistedConfigBaseline struct {
-	// Holds describes the configuration that this node's files are based on: the last active configuration that they
-	// matched.
+	// Holds describes the last active configuration that matched this node's files.
 	Holds configDigests `json:"holds"`
 	// Files is the digest of this node's files.
 	Files string `json:"files"`
 	// Over is the digest of the files that were active when this node's files last changed.
 	Over string `json:"over"`
-	// Pushed is set if the active configuration had been pushed when this node last checked. The node then takes its
+	// Pushed is set if the last active configuration that this node saw was pushed by a user. The node then takes its
 	// listen addresses from the pushed settings instead of its own files.
 	Pushed bool `json:"pushed,omitempty"`
 }
@@ -36,11 +40,12 @@ type configComparison struct {
 	files  *config.Result
 	active *saltpeter.Revision
 	diff   *api.ConfigChanges // nil if the files are the active ones or have errors
-	// reverted is the part of diff that would undo changes that are newer than the files' base configuration.
+	// reverted is the part of diff that would undo changes made since the files were last active.
 	reverted *api.ConfigChanges
 }
 
-// TrackActive compares the files with the active configuration whenever either changes, until ctx ends.
+// TrackActive compares this node's configuration files with the active configuration whenever either changes, until ctx
+// ends. The active function returns the active revision.
 func (f *Files) TrackActive(ctx context.Context, active func() *saltpeter.Revision) error {
 	for {
 		_, filesChanged := f.latestFiles()
@@ -59,19 +64,20 @@ func (f *Files) NotifyApplied() {
 	sleep.NotifyNonBlocking(f.applied)
 }
 
-// compareWithActive compares the latest configuration files with the active configuration. The result is cached until
-// either one changes. It also updates the baseline on disk (see persistedConfigBaseline).
+// compareWithActive compares the latest configuration files with the active configuration. It also brings the
+// persistedConfigBaseline on disk up to date.
 func (f *Files) compareWithActive(active *saltpeter.Revision) configComparison {
 	f.stateMu.Lock()
 	defer f.stateMu.Unlock()
 	files, _ := f.latestFiles()
 	if c := f.lastComparison; c.files == files && c.active == active {
-		return c
+		return c // neither has changed since the last call
 	}
+
 	c := configComparison{files: files, active: active}
 	f.recordConfigSource(files, active)
 	if files.Digest == "" || active.Number == 0 {
-		return c
+		return c // the files are unreadable, or no configuration is active yet
 	}
 
 	stateChanged := files.Digest != f.state.Files
@@ -80,24 +86,27 @@ func (f *Files) compareWithActive(active *saltpeter.Revision) configComparison {
 	}
 
 	activeDigests, err := revisionDigests(active)
-	var nextDigests configDigests
+	var newDigests configDigests
 	if err == nil && files.OK() {
-		nextDigests, err = fileDigests(files)
+		newDigests, err = fileDigests(files)
 	}
 	switch {
 	case err != nil:
 		f.log.Warn("can't compare the files with the active configuration", "err", err)
 	case files.OK() && files.Digest == active.FilesDigest:
+		// The files are the active ones, so the active configuration becomes the new baseline.
 		f.state.Holds = activeDigests
 		stateChanged = true
 	case files.OK():
 		changedSinceBaseline := func(name string) bool { return f.state.Holds[name] != activeDigests[name] }
-		c.diff = diffDigests(activeDigests, nextDigests)
-		c.reverted = diffSelectedDigests(activeDigests, nextDigests, changedSinceBaseline)
+		c.diff = diffDigests(activeDigests, newDigests)
+		c.reverted = diffSelectedDigests(activeDigests, newDigests, changedSinceBaseline)
 	}
 	if stateChanged {
 		f.savePersistedState()
 	}
+
+	// Publish the result.
 	f.lastComparison = c
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -122,7 +131,7 @@ func (f *Files) recordFilesChange(files *config.Result, active *saltpeter.Revisi
 }
 
 // recordConfigSource records whether the active revision was pushed by a user or came from files. It also saves the
-// settings for this node's next start.
+// settings that the node should use at its next start. The caller must hold stateMu.
 func (f *Files) recordConfigSource(files *config.Result, active *saltpeter.Revision) {
 	// This node has just started and has no revision yet.
 	if active.Number == 0 {
@@ -134,6 +143,7 @@ func (f *Files) recordConfigSource(files *config.Result, active *saltpeter.Revis
 		f.pushed = active
 	}
 	f.mu.Unlock()
+
 	sourceChanged := active.Pushed != f.state.Pushed
 	switch {
 	case active.Pushed:
@@ -165,7 +175,7 @@ func (f *Files) savePersistedState() {
 	}
 }
 
-// BaseDigest returns the digest of the cluster configuration that was active when this node's files last changed.
+// BaseDigest returns the digest of the configuration that was active when this node's files last changed.
 func (f *Files) BaseDigest() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -24,11 +24,11 @@ func previewPush(view *fsm.View, files *config.Result) (api.ConfigPushed, error)
 	if err != nil {
 		return out, err
 	}
-	nextDigests, err := fileDigests(files)
+	newDigests, err := fileDigests(files)
 	if err != nil {
 		return out, err
 	}
-	out.Changes = diffDigests(activeDigests, nextDigests)
+	out.Changes = diffDigests(activeDigests, newDigests)
 	out.Changes.Deletes = estimateHistoryDeletion(view, files.Settings)
 	out.Keys, err = changedConfigKeys(view, files, out.Changes)
 	return out, err
@@ -40,9 +40,8 @@ func estimateHistoryDeletion(view *fsm.View, settings saltpeter.Settings) api.De
 	return api.Deletion(view.EstimateDeletion(settings, deleteAt.UnixMilli()))
 }
 
-// changedConfigKeys returns which configuration keys were edited, by job name, with one more entry for the settings. If
-// a job changed only indirectly, for example through a default, its entry lists the keys whose effective values differ.
-// The values themselves are never returned, because some are secrets.
+// changedConfigKeys returns the changed keys of each changed job, by job name. If the settings changed, their keys are
+// listed under settingsSection. The result contains no values, because some values are secrets.
 func changedConfigKeys(view *fsm.View, files *config.Result, changes *api.ConfigChanges) (map[string][]string, error) {
 	out := map[string][]string{}
 	if changes.Settings {

@@ -10,9 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// Problems returns the problems with this node's configuration files. They don't quote the offending lines, because not
-// every user may see the files' contents. While a pushed configuration overrides the files, errors are reported as
-// warnings.
+// Problems returns the problems with this node's configuration files, in a form that all users may see. It therefore
+// quotes no lines from the files. While a pushed configuration overrides the files, their errors become warnings.
 func (f *Files) Problems() []saltpeter.Problem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -38,6 +37,8 @@ func (f *Files) Problems() []saltpeter.Problem {
 		})
 	}
 	out = append(out, f.node.SecurityWarnings(f.latest.Settings)...)
+
+	// Explain why the files are not active. The leader knows the reason, whereas a follower only sees a difference.
 	if f.activateErr != nil {
 		out = append(out, f.activationProblem())
 	}
@@ -54,8 +55,8 @@ func (f *Files) Problems() []saltpeter.Problem {
 	return out
 }
 
-// UnmergedProblems returns every problem found in the files, or nil while a pushed configuration overrides them. The
-// problems quote the offending lines. The caller must not modify the slice.
+// UnmergedProblems returns each problem in the files separately, with the offending line. It returns nil while a pushed
+// configuration overrides the files. The caller must not modify the slice.
 func (f *Files) UnmergedProblems() []saltpeter.Problem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -65,7 +66,8 @@ func (f *Files) UnmergedProblems() []saltpeter.Problem {
 	return f.latest.Problems
 }
 
-// fileProblems returns the problems found in the files themselves, without their source lines.
+// fileProblems returns the problems in the files' contents, with duplicates merged and without the offending lines. The
+// caller must hold f.mu.
 func (f *Files) fileProblems() []saltpeter.Problem {
 	out := config.CondenseProblems(f.latest.Problems)
 	for i := range out {
@@ -74,9 +76,10 @@ func (f *Files) fileProblems() []saltpeter.Problem {
 	return out
 }
 
-// problemsInOverriddenFiles returns the configuration problems to report while a pushed configuration overrides this
-// node's files. Having no files at all is then not a problem.
+// problemsInOverriddenFiles returns the problems to report while a pushed configuration overrides this node's files.
+// The caller must hold f.mu.
 func (f *Files) problemsInOverriddenFiles() (out []saltpeter.Problem) {
+	// The files are not in use. It is fine to have none, and their errors are only warnings.
 	if f.latest.Counts.Files > 0 {
 		out = f.fileProblems()
 	}
@@ -89,7 +92,7 @@ func (f *Files) problemsInOverriddenFiles() (out []saltpeter.Problem) {
 	return append(out, f.node.SecurityWarnings(f.pushed.Settings)...)
 }
 
-// activationProblem explains why the leader could not activate its valid configuration files.
+// activationProblem explains why the leader could not activate its configuration files. The caller must hold f.mu.
 func (f *Files) activationProblem() saltpeter.Problem {
 	p := saltpeter.Problem{
 		File:    f.node.ConfigDir,
@@ -110,13 +113,13 @@ func (f *Files) activationProblem() saltpeter.Problem {
 }
 
 // isFreshInstall reports whether this node is standalone and has never had a configuration file. Only then is an empty
-// configuration directory acceptable.
+// configuration directory acceptable. The caller must hold f.mu.
 func (f *Files) isFreshInstall() bool {
 	return f.latest.Counts.Files == 0 && f.standalone && len(f.savedSettings) == 0
 }
 
-// restartImpactWarnings warns about the effect of the given settings on this node's next restart. Two effects cause a
-// warning: the restart would fail, or the listen addresses would change.
+// restartImpactWarnings returns a warning if the given settings would make this node's next restart fail, or would
+// change its listen addresses.
 func (f *Files) restartImpactWarnings(settings saltpeter.Settings) []saltpeter.Problem {
 	p := saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning}
 	current := config.ListenAddresses(*f.node, f.startSettings)

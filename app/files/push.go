@@ -14,8 +14,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
-// maxPushAttempts limits the attempts to push a configuration. A push is sent in parts, and must start over if a
-// concurrent push interrupts it.
+// maxPushAttempts is how many times Push tries to send a configuration. Push must start over whenever another user's
+// push interrupts it.
 const maxPushAttempts = 5
 
 // Pusher replaces the active configuration with files that a user pushes. It works on any node.
@@ -25,8 +25,8 @@ type Pusher struct {
 	State *fsm.Store
 }
 
-// Push parses pushed configuration files and compares them with the active configuration. If the push is based on
-// the active revision, Push asks the leader to activate it.
+// Push activates configuration files that a user has sent, and returns what they change. It fails if the files have
+// errors, or if they are not based on the active revision. A dry run activates nothing.
 func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigPush) (api.ConfigPushed, error) {
 	files := p.Files.parsePushedFiles(req.Files)
 	if err := p.Peers.Barrier(ctx); err != nil {
@@ -82,8 +82,8 @@ func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigP
 	return out, nil
 }
 
-// Reload rereads the leader's configuration files by calling [Files.Reload]. For a dry run, it also estimates how much
-// history would be deleted if the files replaced the pushed configuration.
+// Reload calls [Files.Reload] on the leader. For a dry run, it adds an estimate of how much history the files' settings
+// would delete.
 func (p Pusher) Reload(ctx context.Context, req ReloadRequest) (api.FilesRead, error) {
 	out, err := p.Files.Reload(ctx, req)
 	p.Files.stateMu.Lock()
@@ -95,8 +95,7 @@ func (p Pusher) Reload(ctx context.Context, req ReloadRequest) (api.FilesRead, e
 	return out, err
 }
 
-// parsePushedFiles parses configuration files that a user pushed. The result omits the compatibility notes about
-// Saltpeter's Python version, which only an explicit check of the files shows.
+// parsePushedFiles parses configuration files that a user pushed.
 func (f *Files) parsePushedFiles(pushed []api.ConfigFile) *config.Result {
 	list := make([]config.File, len(pushed))
 	for i, file := range pushed {
@@ -105,7 +104,9 @@ func (f *Files) parsePushedFiles(pushed []api.ConfigFile) *config.Result {
 			list[i].Data = []byte(file.Text)
 		}
 	}
+
 	result := config.Parse(list)
+	// Drop the notes about differences from Saltpeter's Python version. Only an explicit check shows those.
 	result.Problems = slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool { return p.Python })
 	result.Settings = f.node.ApplySearchOverrides(result.Settings)
 	return result
@@ -122,8 +123,8 @@ func newInvalidFilesError(files *config.Result) error {
 	return e
 }
 
-// newOutdatedFilesError returns the error for a push of outdated files. The user edited baseRevision, but another
-// revision is now active. The error lists what the push would change, and which newer edits it would undo.
+// newOutdatedFilesError returns the error for pushed files that are based on baseRevision, although another revision is
+// now active. The error lists what the push would change, and which newer edits it would undo.
 func newOutdatedFilesError(view *fsm.View, baseRevision uint64, changes *api.ConfigChanges) error {
 	active := view.Revision()
 	if active.Number == 0 || baseRevision > active.Number {
@@ -131,6 +132,7 @@ func newOutdatedFilesError(view *fsm.View, baseRevision uint64, changes *api.Con
 			baseRevision, active.Number).
 			WithHint("see: spctl config history")
 	}
+
 	origin := "the files of " + active.Actor
 	if active.Pushed {
 		origin = "pushed by " + active.Actor

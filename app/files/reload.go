@@ -10,28 +10,31 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// ReloadRequest is a user's request that the leader reload its files. Older versions send only the Actor.
+// ReloadRequest asks the leader to reread its configuration files, on behalf of a user. Older versions send only the
+// Actor.
 type ReloadRequest struct {
 	saltpeter.Actor
-	Force  bool `cbor:",omitempty"` // activate the files even if they would be held back
-	Source bool `cbor:",omitempty"` // switch back to the files after a push
+	Force  bool `cbor:",omitempty"` // activate the files even if they may be outdated
+	Source bool `cbor:",omitempty"` // replace a configuration that a user pushed with the files
 	DryRun bool `cbor:",omitempty"` // with Source, only report what the files would change
 	// From is used with Source. It is the pushed revision that the user has reviewed, or 0 to replace any pushed
 	// revision.
 	From uint64 `cbor:",omitempty"`
 }
 
-// maxReloadListBytes limits the size of each list (problems and changes) in a Reload response. The response must fit
-// into one message between nodes.
+// maxReloadListBytes limits the size of the list of problems in a Reload response, and that of the list of changes. The
+// response must fit into one message between nodes.
 const maxReloadListBytes = 200 << 10
 
 // Reload rereads the leader's files immediately, and waits until they are active or their activation has failed.
 func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRead, err error) {
 	f.log.Info("configuration reload requested",
 		"actor", req.Name, "force", req.Force, "source", req.Source, "dry_run", req.DryRun)
-	// The changes can only be computed before the files are activated.
+
+	// When switching back to the files after a push, first find out what they would change. The empty request rereads
+	// the files without replacing the pushed configuration.
 	if req.Source {
-		if out.InForce, err = f.reloadAndWaitForActivation(ctx, configActivationReasons{}); err != nil {
+		if out.InForce, err = f.reloadAndWaitForActivation(ctx, activationReasons{}); err != nil {
 			return out, err
 		}
 		out.Changes = f.unappliedChanges()
@@ -39,8 +42,9 @@ func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRea
 			return out, err
 		}
 	}
+
 	if !req.DryRun {
-		request := configActivationReasons{forced: req.Force, useFiles: req.Source, from: req.From}
+		request := activationReasons{forced: req.Force, useFiles: req.Source, from: req.From}
 		if req.Force || req.Source {
 			request.by = req.Name
 		}
@@ -48,6 +52,7 @@ func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRea
 			return out, err
 		}
 	}
+
 	out.Node = f.node.Name
 	out.Digest = f.Digest()
 	out.Problems = f.truncateProblems(f.problemsForReloadResponse(req.DryRun))
@@ -70,7 +75,7 @@ func (f *Files) checkNoNewerPush(reviewedRevision uint64, changes *api.ConfigCha
 // reloadAndWaitForActivation rereads the configuration files, waits for the attempt to activate them, and reports
 // whether they are active.
 func (f *Files) reloadAndWaitForActivation(
-	ctx context.Context, request configActivationReasons,
+	ctx context.Context, request activationReasons,
 ) (active bool, err error) {
 	f.requestActivation(request)
 	if _, err := f.watcher.Reload(ctx); err != nil {
@@ -101,8 +106,8 @@ func (f *Files) waitForActivationAttempt(ctx context.Context) (active bool, err 
 	}
 }
 
-// unappliedChanges returns how the configuration files differed from the active configuration in the last comparison.
-// It returns nil if the files have errors.
+// unappliedChanges returns what the configuration files would change in the active configuration, as of the last time
+// the two were compared. It returns nil if the files have errors.
 func (f *Files) unappliedChanges() *api.ConfigChanges {
 	f.stateMu.Lock()
 	defer f.stateMu.Unlock()
@@ -136,9 +141,6 @@ func truncateChanges(changes *api.ConfigChanges) *api.ConfigChanges {
 }
 
 // problemsForReloadResponse returns the configuration problems to report after a reload.
-//
-// A pushed configuration may be overriding the files. In that case errors stay errors, whereas [Files.Problems] turns
-// them into warnings. The result then also explains why the files are ignored, except in a dry run.
 func (f *Files) problemsForReloadResponse(dryRun bool) []saltpeter.Problem {
 	f.mu.Lock()
 	pushed := f.pushed != nil
@@ -150,10 +152,13 @@ func (f *Files) problemsForReloadResponse(dryRun bool) []saltpeter.Problem {
 	if !pushed {
 		return f.Problems()
 	}
+	// A pushed configuration overrides the files, so Problems would turn their errors into warnings. But this user has
+	// asked about the files. Return the real errors and, except in a dry run, the reason why the files are ignored.
 	return out
 }
 
-// truncateProblems keeps as many problems as fit into a response, and replaces the rest with their count.
+// truncateProblems returns as many of the problems as fit into a response. If it leaves some out, it adds an entry that
+// says how many.
 func (f *Files) truncateProblems(all []saltpeter.Problem) []saltpeter.Problem {
 	const overheadPerProblem = 100 // bytes for the other fields and the encoding
 	size := 0

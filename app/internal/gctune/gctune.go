@@ -11,19 +11,24 @@ import (
 	"time"
 )
 
-// These constants limit how much the heap may grow between two garbage collections.
+// The target percentage says how much the heap may grow between two garbage collections.
 //
-// A large heap may grow by less than the default of 100%, because most of it is the long-lived replicated state. With
+// A large heap may grow by less than Go's default of 100%, because most of it is the long-lived replicated state. With
 // the default, a million targets would take twice the memory they need.
 //
-// A small heap may always grow by a fixed amount. That amount is larger while the node is busy, because it would
-// otherwise use a tenth of its CPU time for collections (see "bench cluster-runs" and "bench cluster-steady").
+// A small heap may grow by a fixed number of bytes instead. That number is larger while the node is busy. Otherwise the
+// node would use a tenth of its CPU time for collections (see "bench cluster-runs" and "bench cluster-steady").
 const (
+	// minGrowthPercent is the lowest GC target percentage. It applies to large heaps.
 	minGrowthPercent = 50
-	maxGrowthPercent = 800      // reached only by heaps of a few MiB
-	calmGrowthBytes  = 12 << 20 // allowed growth for small heaps, up to maxGrowthPercent
-	busyGrowthBytes  = 32 << 20 // the same, if the last two collections were less than busyInterval apart
-	busyInterval     = time.Second
+	// maxGrowthPercent is the highest GC target percentage. It applies only to heaps of a few MiB.
+	maxGrowthPercent = 800
+	// calmGrowthBytes is how much a small heap may grow between two collections while the node is not busy.
+	calmGrowthBytes = 12 << 20
+	// busyGrowthBytes is how much a small heap may grow between two collections while the node is busy.
+	busyGrowthBytes = 32 << 20
+	// busyInterval defines a busy node: one whose last two collections were less than this far apart.
+	busyInterval = time.Second
 )
 
 // SetMinGrowth sets the GC target to the lowest percentage, which suits a heap of any size. It is for startup, when the
@@ -40,19 +45,22 @@ func Run(ctx context.Context) error {
 	if os.Getenv("GOGC") != "" {
 		return nil
 	}
+
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-	current := 0
+	currentPercent := 0
 	var lastCollection time.Time
 	for {
 		collected := notifyOnNextGC()
 		metrics.Read(live)
 		percent := growthPercent(live[0].Value.Uint64(), time.Since(lastCollection))
 		lastCollection = time.Now()
+
 		// Changing the target stops the world for a few microseconds, so ignore changes of 10% or less.
-		if abs(percent-current) > current/10 {
+		if abs(percent-currentPercent) > currentPercent/10 {
 			debug.SetGCPercent(percent)
-			current = percent
+			currentPercent = percent
 		}
+
 		select {
 		case <-ctx.Done():
 			SetMinGrowth()
@@ -62,10 +70,10 @@ func Run(ctx context.Context) error {
 	}
 }
 
-// notifyOnNextGC returns a channel that is closed after the next garbage collection. It detects the collection through
-// the cleanup of an unreachable object.
+// notifyOnNextGC returns a channel that is closed after the next garbage collection.
 func notifyOnNextGC() <-chan struct{} {
 	done := make(chan struct{})
+	// Nothing refers to the new object, so the next collection frees it and runs the cleanup.
 	runtime.AddCleanup(new([64]byte), func(done chan struct{}) { close(done) }, done)
 	return done
 }

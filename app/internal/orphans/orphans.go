@@ -15,11 +15,12 @@ import (
 	"time"
 )
 
-// scanInterval is how often Reap scans for zombies. Code that starts a child process must call Wait within this time
-// after the child exits. Otherwise Reap may take the child for an orphan.
+// scanInterval is how often Reap looks for zombie processes. Code that starts a child process must call Wait within
+// this time after the child exits. Otherwise Reap may mistake the child for an orphan.
 const scanInterval = 10 * time.Second
 
-// Reap reaps orphaned zombies until ctx is done. It returns immediately unless this process is PID 1.
+// Reap removes the zombie processes that this process has inherited, until ctx is done. It returns immediately unless
+// this process is PID 1.
 func Reap(ctx context.Context) {
 	if os.Getpid() != 1 {
 		return
@@ -37,18 +38,15 @@ func Reap(ctx context.Context) {
 	}
 }
 
-// reapOrphansOnce reaps the zombie processes that this process has inherited. A zombie in another session is certainly
-// an orphan, so it is reaped immediately. A zombie in this process's session may be a child that other code is about to
-// wait for. It is reaped only if the previous call saw it too (previousZombies).
-//
-// The result is the set of zombies that were left, to be passed to the next call. Each is identified by the contents of
-// its /proc/PID/stat, which don't change for a zombie.
+// reapOrphansOnce reaps the zombie processes that this process has inherited. It returns the zombies that it left alone
+// because they may be this process's own children. Pass that result to the next call as previousZombies.
 func reapOrphansOnce(previousZombies map[string]bool) map[string]bool {
 	zombies := map[string]bool{}
 	ownSession := 0
 	if text, err := os.ReadFile("/proc/self/stat"); err == nil {
 		ownSession = parseProcStat(string(text)).session
 	}
+
 	files, _ := filepath.Glob("/proc/[0-9]*/stat") // Glob fails only for a malformed pattern
 	for _, file := range files {
 		text, err := os.ReadFile(file)
@@ -61,6 +59,10 @@ func reapOrphansOnce(previousZombies map[string]bool) map[string]bool {
 		if !isOwnZombie {
 			continue
 		}
+
+		// A zombie in another session is certainly an orphan. One in this session may be a child that other code is
+		// about to wait for, so reap it only if the previous call saw it too. Its stat text identifies it, because that
+		// text no longer changes.
 		if p.session != ownSession || previousZombies[stat] {
 			_, _ = syscall.Wait4(p.pid, nil, syscall.WNOHANG, nil)
 		} else {
@@ -70,11 +72,16 @@ func reapOrphansOnce(previousZombies map[string]bool) map[string]bool {
 	return zombies
 }
 
+// procStat holds some fields of a process's /proc/PID/stat file.
 type procStat struct {
 	pid, parent, session int
-	state                string
+	state                string // "Z" for a zombie
 }
 
+// parseProcStat parses the contents of a /proc/PID/stat file. They begin with the PID, the command name, the state, the
+// parent's PID, the process group and the session:
+//
+//	4242 (sp_wrapper) Z 1 4242 4242 ...
 func parseProcStat(stat string) (p procStat) {
 	pidText, _, _ := strings.Cut(stat, " ")
 	p.pid, _ = strconv.Atoi(pidText)

@@ -13,10 +13,11 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// OutputLimitCalculator holds the inputs from which the leader computes the output limit.
+// OutputLimitCalculator computes how much job output the cluster may store, given the space on the nodes' disks. Every
+// node stores a copy of all output.
 type OutputLimitCalculator struct {
-	Hosts         map[string]health.HostReport // by node name; only the nodes that responded
-	Settings      saltpeter.Settings           // with the currently active output_total and feed_total
+	Hosts         map[string]health.HostReport // the reports of the nodes that responded, by node name
+	Settings      saltpeter.Settings           // its output_total and feed_total must be the ones in effect
 	CanRaiseTotal bool                         // large disks may raise the limit above output_total
 	StoredBytes   int64                        // bytes of stored output
 	Now           time.Time
@@ -97,6 +98,7 @@ func (d OutputLimitCalculator) nodeOutputLimits() []nodeOutputLimit {
 	return limits
 }
 
+// outputLimitForHosts returns the limit that results from the settings and the disks of the given hosts.
 func (d OutputLimitCalculator) outputLimitForHosts(hosts map[string]health.HostReport) nodeOutputLimit {
 	bytes, _, lowNode := health.StorageLimits(hosts, &d.Settings, d.CanRaiseTotal)
 	return nodeOutputLimit{bytes: cmp.Or(bytes, d.Settings.OutputTotal), isLowOnSpace: lowNode != ""}

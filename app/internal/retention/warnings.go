@@ -11,34 +11,39 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// maxEstimateAge is how long a deletion estimate is cached. Computing one reads some runs of every job.
+// maxEstimateAge is how long an estimate of the history to be deleted is cached. Computing one is expensive, because it
+// reads some runs of every job.
 const maxEstimateAge = time.Minute
 
 // HistoryDeletionWarner warns that history is about to be deleted, or is already being deleted because a disk is too
 // full. The zero value is ready to use.
 type HistoryDeletionWarner struct {
-	mu          sync.Mutex // guards the fields below
-	estimate    api.Deletion
-	revision    uint64
-	delayEnd    int64
+	mu          sync.Mutex   // guards the fields below
+	estimate    api.Deletion // the cached result of estimatePendingDeletion
+	revision    uint64       // the configuration revision that estimate was computed for
+	delayEnd    int64        // the deletion time that estimate was computed for, in Unix milliseconds
 	estimatedAt time.Time
 }
 
 // Warnings returns one alert for each reason why history is deleted early, such as a lowered limit or a full disk.
-func (a *HistoryDeletionWarner) Warnings(view *fsm.View) []saltpeter.Alert {
+func (w *HistoryDeletionWarner) Warnings(view *fsm.View) []saltpeter.Alert {
 	var warnings []saltpeter.Alert
 	add := func(name, format string, args ...any) {
 		text := fmt.Sprintf(format, args...)
 		warnings = append(warnings, saltpeter.Alert{Kind: saltpeter.AlertHistory, Name: name, Text: text})
 	}
-	if deletion := a.estimatePendingDeletion(view); deletion != (api.Deletion{}) {
-		// Lowering a limit again restarts the delay. The alert's name includes the deadline, so that this raises a new
-		// alert.
+
+	// A user has lowered a limit, which takes effect after a delay.
+	if deletion := w.estimatePendingDeletion(view); deletion != (api.Deletion{}) {
+		// Lowering a limit again restarts the delay. The alert's name includes the deadline, so each restart raises a
+		// new alert.
 		at := time.UnixMilli(view.DeletionDelayEndMillis())
 		add("limits due at "+at.UTC().Format(time.RFC3339),
 			"the limits of history will delete %s after %s; to prevent it, raise them in saltpeter_config",
 			deletion, formatTime(at))
 	}
+
+	// Most disks are too full, so the leader plans to lower the output limit.
 	disk := view.DiskLimit()
 	if disk.LowerTo != 0 {
 		at := time.UnixMilli(disk.SinceMillis).Add(view.Settings().DeletionDelay())
@@ -47,6 +52,8 @@ func (a *HistoryDeletionWarner) Warnings(view *fsm.View) []saltpeter.Alert {
 		add("disks", "%s will be deleted at %s, because the disks of most nodes are too full; free space on %s first",
 			deletion, formatTime(at), disk.Node)
 	}
+
+	// One node's disk limits the output. Allows is set if more is already stored than fits on that disk.
 	switch {
 	case disk.Allows != 0:
 		add("disk", "the disk of %s allows only %s of output, but %s is stored; until it has room, "+
@@ -59,24 +66,24 @@ func (a *HistoryDeletionWarner) Warnings(view *fsm.View) []saltpeter.Alert {
 	return warnings
 }
 
-// estimatePendingDeletion estimates how much history is about to be deleted because a retention limit was lowered. A
-// lowered limit takes effect only after a delay. The estimate is zero if no such delay is in progress.
-func (a *HistoryDeletionWarner) estimatePendingDeletion(view *fsm.View) api.Deletion {
+// estimatePendingDeletion estimates how much history will be deleted when a recently lowered limit takes effect. The
+// estimate is zero if no limit is waiting to take effect.
+func (w *HistoryDeletionWarner) estimatePendingDeletion(view *fsm.View) api.Deletion {
 	delayEnd := view.DeletionDelayEndMillis()
 	if delayEnd == 0 {
 		return api.Deletion{}
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	revision := view.Revision().Number
-	inputsChanged := revision != a.revision || delayEnd != a.delayEnd
-	if inputsChanged || time.Since(a.estimatedAt) > maxEstimateAge {
-		a.estimate = api.Deletion(view.EstimateDeletion(*view.Settings(), delayEnd))
-		a.revision = revision
-		a.delayEnd = delayEnd
-		a.estimatedAt = time.Now()
+	inputsChanged := revision != w.revision || delayEnd != w.delayEnd
+	if inputsChanged || time.Since(w.estimatedAt) > maxEstimateAge {
+		w.estimate = api.Deletion(view.EstimateDeletion(*view.Settings(), delayEnd))
+		w.revision = revision
+		w.delayEnd = delayEnd
+		w.estimatedAt = time.Now()
 	}
-	return a.estimate
+	return w.estimate
 }
 
 func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }

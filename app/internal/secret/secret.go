@@ -10,12 +10,13 @@ import (
 	"strings"
 )
 
-// Read returns a secret from the environment variable envVar or, if envVar is empty, from the file at filePath. It
-// strips the file's trailing line breaks. Nothing is cached, so a secret can be changed while the node runs.
+// Read returns a secret from the environment variable envVar. If envVar is empty, it reads the file at filePath
+// instead, without its trailing line breaks. Nothing is cached, so a secret can be changed while the node runs.
 //
-// settingPrefix names the settings in error messages, such as "password" for password_file and password_env. Errors
-// include neither the path nor the variable's name, because a user may have put the secret itself there by mistake.
+// Error messages name the setting, using settingPrefix. For example, "password" gives password_file or password_env.
 func Read(settingPrefix, filePath, envVar string) (string, error) {
+	// No error may include the variable's name or the path, because a user may have put the secret itself there by
+	// mistake.
 	if envVar != "" {
 		text, ok := os.LookupEnv(envVar)
 		if !ok {
@@ -23,9 +24,10 @@ func Read(settingPrefix, filePath, envVar string) (string, error) {
 		}
 		return text, nil
 	}
+
 	b, err := os.ReadFile(filePath)
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
-		err = e.Err
+		err = e.Err // drop the path
 	}
 	if err != nil {
 		return "", fmt.Errorf("read the file in %s_file: %w", settingPrefix, err)
