@@ -6,9 +6,7 @@ import (
 	"encoding/hex"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -31,16 +29,18 @@ func (u *UI) formHandler(need server.Need, action formAction, errorPage ...pageB
 		if err := r.ParseForm(); err != nil {
 			return saltpeter.Errorf(saltpeter.CodeInvalid, "read form: %w", err)
 		}
+
 		redirectURL, err := action(r.Context(), pageReq, r)
-		// Requests with X-View come from the script, which shows the error in the open form itself.
-		if err != nil && len(errorPage) > 0 && r.Header.Get("X-View") == "" {
-			return u.renderRejectedForm(w, r, pageReq, errorPage[0], err)
-		}
 		if err != nil {
+			// The page's script needs no error page. It shows the error in the form that is already open.
+			if len(errorPage) > 0 && !isScriptRequest(r) {
+				return u.renderRejectedForm(w, r, pageReq, errorPage[0], err)
+			}
 			return err
 		}
-		// The next page may come from another node, which must already show this change.
-		setCookie(w, "seen", strconv.FormatUint(pageReq.RaftIndex(), 10), 10*time.Second)
+
+		// The next page may come from another node. The cookie tells that node which change the page must include.
+		setLastWriteRaftIndex(w, pageReq.RaftIndex())
 		http.Redirect(w, r, withGroupParam(redirectURL, r.URL.Query().Get("group")), http.StatusSeeOther)
 		return nil
 	})
@@ -53,13 +53,7 @@ type rejectedForm struct {
 }
 
 // Message returns the reason for the rejection and its hint, as sentences.
-func (r *rejectedForm) Message() string {
-	message := capitalize(r.Detail) + "."
-	if r.Hint != "" {
-		message += " " + capitalize(r.Hint) + "."
-	}
-	return message
-}
+func (r *rejectedForm) Message() string { return describeProblem(r.Problem) }
 
 // SubmittedValue returns the value of a field of the rejected form, or "" if no form was rejected.
 func (p *page) SubmittedValue(field string) string {
@@ -84,12 +78,16 @@ func (u *UI) renderRejectedForm(
 	return u.sendFullPage(w, r, p, v)
 }
 
+// startJob handles a job's Start form.
 func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
-	job, parent := r.PathValue("job"), ""
+	job := r.PathValue("job")
 	choice, machines, err := readMachineChoice(r)
 	if err != nil {
 		return "", err
 	}
+
+	// For a rerun, the machines come from an earlier run, the parent.
+	parent := ""
 	switch choice {
 	case "failed":
 		parent = r.PostFormValue("parent")
@@ -99,12 +97,13 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 		if len(machines) == 0 {
 			return "", saltpeter.Errorf(saltpeter.CodeConflict, "no machine of that run failed")
 		}
-	case "alike":
+	case "alike": // the machines that failed in the same way as the one in the field "like"
 		parent = r.PostFormValue("parent")
 		state, err := pageReq.Summarizer(ctx)
-		if err == nil {
-			machines, err = state.MachinesInSameGroup(ctx, parent, r.PostFormValue("like"), r.PostFormValue("q"))
+		if err != nil {
+			return "", err
 		}
+		machines, err = state.MachinesInSameGroup(ctx, parent, r.PostFormValue("like"), r.PostFormValue("q"))
 		if err != nil {
 			return "", err
 		}
@@ -112,10 +111,10 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 			return "", saltpeter.Errorf(saltpeter.CodeConflict, "no machine of that run matches")
 		}
 	}
-	key := idempotencyKey(pageReq, r, job)
+
 	id, err := startNowOrLater(ctx, pageReq, r, saltpeter.StartRequest{
 		Job:        job,
-		Key:        key,
+		Key:        idempotencyKey(pageReq, r, job),
 		Note:       r.PostFormValue("note"),
 		Machines:   machines,
 		Parent:     parent,
@@ -124,7 +123,7 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 	if err != nil {
 		return "", err
 	}
-	return "/ui/runs/" + pathEscape(id), nil
+	return runURL(id), nil
 }
 
 // idempotencyKey returns a key that prevents a second run when a Start form is submitted twice. The key differs for
@@ -158,7 +157,7 @@ func parseJobParameters(form url.Values) (params map[string]string) {
 func killRun(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	run := r.PathValue("run")
 	_, err := pageReq.Kill(ctx, run, r.PostForm["machine"])
-	return "/ui/runs/" + pathEscape(run), err
+	return runURL(run), err
 }
 
 func pauseJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
@@ -167,19 +166,22 @@ func pauseJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 	if err != nil {
 		return "", err
 	}
-	_, err = pageReq.SetWindow(ctx, "job", job, true, r.PostFormValue("reason"), period.Until)
-	return "/ui/jobs/" + pathEscape(job), err
+	const isPause = true
+	_, err = pageReq.SetWindow(ctx, "job", job, isPause, r.PostFormValue("reason"), period.Until)
+	return jobURL(job), err
 }
 
 func resumeJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	job := r.PathValue("job")
-	_, err := pageReq.EndWindow(ctx, "job", job, true)
-	return "/ui/jobs/" + pathEscape(job), err
+	const isPause = true
+	_, err := pageReq.EndWindow(ctx, "job", job, isPause)
+	return jobURL(job), err
 }
 
 func acknowledgeJobFailure(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	job := r.PathValue("job")
-	return "/ui/jobs/" + pathEscape(job), pageReq.MarkFailureKnown(ctx, job, r.PostFormValue("remark"))
+	err := pageReq.MarkFailureKnown(ctx, job, r.PostFormValue("remark"))
+	return jobURL(job), err
 }
 
 // readFormPeriod parses the start and end that a user entered in the form to begin maintenance or to pause a job.

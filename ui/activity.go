@@ -51,9 +51,9 @@ func buildActivityPage(_ context.Context, p *page) (string, any, error) {
 func (a *activityData) SubjectURL(action api.Action) string {
 	switch {
 	case action.Run != "":
-		return "/ui/runs/" + pathEscape(action.Run)
+		return runURL(action.Run)
 	case action.Job != "":
-		return "/ui/jobs/" + pathEscape(action.Job)
+		return jobURL(action.Job)
 	case action.Kind == api.ActionConfig:
 		return "/ui/cluster"
 	default:

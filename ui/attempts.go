@@ -16,8 +16,9 @@ type startWithRetries struct {
 // groupRetries combines each run with its retries into one entry. The input and the result are sorted newest first.
 func groupRetries(all []api.JobStart) []startWithRetries {
 	starts := make([]startWithRetries, 0, len(all))
-	indexByRunID := map[string]int{} // index into starts, for every attempt
+	indexByRunID := map[string]int{} // maps the run ID of each attempt to its entry in starts
 	for _, s := range all {
+		// If s was retried, its retry is newer and has already been seen. s joins the retry's entry.
 		if s.Retry != nil && s.Retry.Next != "" {
 			if i, ok := indexByRunID[s.Retry.Next]; ok {
 				starts[i].EarlierAttempts = slices.Insert(starts[i].EarlierAttempts, 0, s)
@@ -25,9 +26,8 @@ func groupRetries(all []api.JobStart) []startWithRetries {
 				continue
 			}
 		}
-		indexByRunID[s.ID] = len(starts)
-		if s.ID == "" {
-			delete(indexByRunID, "")
+		if s.ID != "" { // a skipped start has no run ID
+			indexByRunID[s.ID] = len(starts)
 		}
 		starts = append(starts, startWithRetries{JobStart: s})
 	}
@@ -46,16 +46,19 @@ func (r *runData) NextAttempt() *scheduledRetry {
 	if n := len(r.Detail.Attempts); n > 0 {
 		last = r.Detail.Attempts[n-1].Retry
 	}
-	if last == nil || last.At == 0 {
+	if !isRetryPending(last) {
 		return nil
 	}
-	return &scheduledRetry{last.Number + 2, last.At}
+	// The API counts attempts from 0, and the page counts them from 1.
+	lastNumber := last.Number + 1
+	return &scheduledRetry{Number: lastNumber + 1, At: last.At}
 }
 
 // HasPendingRetry reports whether a retry of this particular run is scheduled.
-func (r *runData) HasPendingRetry() bool {
-	return r.Detail.Run.Retry != nil && r.Detail.Run.Retry.At != 0
-}
+func (r *runData) HasPendingRetry() bool { return isRetryPending(r.Detail.Run.Retry) }
+
+// isRetryPending reports whether a retry of the attempt is scheduled but has not started. attempt may be nil.
+func isRetryPending(attempt *api.Attempt) bool { return attempt != nil && attempt.At != 0 }
 
 // SuccessfulRetryOf returns the ID of the retry of the given run that succeeded, or "" if there is none.
 func (p *page) SuccessfulRetryOf(runID string) string { return p.state.SuccessfulRetryOf(runID) }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"html/template"
 	"strings"
+	"time"
 
 	"github.com/syscollective/saltpeter/api"
 )
@@ -35,12 +36,14 @@ func (p svgPaths) render(classes ...string) template.HTML {
 // chartClass returns the CSS class that charts use for a start in the given state. The state "no-targets" is drawn as a
 // failure, or as a skipped start if didNotRun is true.
 func chartClass(state string, didNotRun bool) string {
-	switch class := stateClass(state); {
+	class := stateClass(state)
+	switch {
 	case class == "ok", class == "run", class == "bad":
 		return class
 	case state == "killed":
 		return "killed"
 	case state == "no-targets" && !didNotRun:
+		// A run without machines is a failure, unless the API reports that it was merely skipped.
 		return "bad"
 	default:
 		return "skip"
@@ -49,39 +52,49 @@ func chartClass(state string, didNotRun bool) string {
 
 // sparkline draws the last 20 starts of a job or machine, with the newest on the right.
 func sparkline(starts []api.Start) template.HTML {
-	if len(starts) > 20 {
-		starts = starts[len(starts)-20:]
+	const (
+		maxMarks    = 20
+		markSpacing = 4
+	)
+	if len(starts) > maxMarks {
+		starts = starts[len(starts)-maxMarks:]
 	}
 	if len(starts) == 0 {
 		return ""
 	}
+
 	paths := svgPaths{}
 	counts := map[string]int{}
+	emptySlots := maxMarks - len(starts)
 	for i, s := range starts {
-		x := 2 + 4*(20-len(starts)+i)
+		x := (emptySlots+i)*markSpacing + markSpacing/2
 		class := chartClass(s.State, s.DidNotRun)
 		counts[class]++
 		switch class {
 		case "bad", "killed":
-			paths.add(class, "M%d 10v6", x)
+			paths.add(class, "M%d 10v6", x) // below the baseline
 		case "skip":
-			paths.add(class, "M%d 8v2", x)
+			paths.add(class, "M%d 8v2", x) // on the baseline
 		default:
-			paths.add(class, "M%d 8V2", x)
+			paths.add(class, "M%d 8V2", x) // above the baseline
 		}
 	}
-	labels := []string{}
-	for _, part := range []struct{ class, label string }{
+
+	// Describe the chart for screen readers.
+	kinds := []struct{ class, label string }{
 		{"ok", "ok"}, {"bad", "failed"}, {"killed", "killed"}, {"skip", "did not start"}, {"run", "running"},
-	} {
-		if counts[part.class] > 0 {
-			labels = append(labels, fmt.Sprintf("%d %s", counts[part.class], part.label))
+	}
+	var labels []string
+	for _, kind := range kinds {
+		if counts[kind.class] > 0 {
+			labels = append(labels, fmt.Sprintf("%d %s", counts[kind.class], kind.label))
 		}
 	}
-	svg := fmt.Sprintf(`<svg class="spark" viewBox="0 0 80 18" role="img" aria-label="last %s: %s">`,
+
+	openTag := fmt.Sprintf(`<svg class="spark" viewBox="0 0 80 18" role="img" aria-label="last %s: %s">`,
 		formatCount(len(starts), "start", "starts"), strings.Join(labels, ", "))
 	marks := paths.render("ok", "bad", "killed", "skip", "run")
-	return template.HTML(svg) + marks + "</svg>" //nolint:gosec // no user input
+	return template.HTML(openTag) + marks + "</svg>" //nolint:gosec // no user input
 }
 
 // jobStartsChart is the Overview page's chart of job starts per minute, from an hour ago to an hour ahead.
@@ -96,60 +109,82 @@ type jobStartsChart struct {
 	Planned int
 }
 
-// Vertical layout of a jobStartsChart, which is 100 units high: the position of the baseline, and the longest bars
-// above and below it.
+// Vertical layout of a jobStartsChart, in SVG units.
 const (
-	chartBaseline = 76
-	chartMaxAbove = 72
-	chartMaxBelow = 22
+	chartHeight   = 100
+	chartBaseline = 76 // the baseline's distance from the top
+	chartMaxAbove = 72 // the longest bar above the baseline
+	chartMaxBelow = 22 // the longest bar below the baseline
 )
 
 func (p *page) newJobStartsChart(m api.Minutes) jobStartsChart {
-	chart := jobStartsChart{Width: len(m.OK)}
-	peak := 1
+	chart := jobStartsChart{Width: len(m.OK), Paths: drawStartsPerMinute(m)}
 	for i := range m.OK {
-		peak = max(peak, m.OK[i]+m.Failed[i], m.Planned[i])
 		chart.Started += m.OK[i] + m.Failed[i]
 		chart.Failed += m.Failed[i]
+		chart.Killed += killedInMinute(m, i)
 		chart.Skipped += m.Skipped[i]
 		chart.Planned += m.Planned[i]
 	}
-	height := func(n, minHeight, maxHeight int) float64 {
-		return float64(minHeight) + float64(n)/float64(peak)*float64(maxHeight-minHeight)
+	for _, minutes := range []time.Duration{0, 30, 60, 90, 120} {
+		at := m.From + api.Time((minutes * time.Minute).Milliseconds())
+		chart.Labels = append(chart.Labels, p.HourMinute(at))
 	}
+	return chart
+}
+
+// drawStartsPerMinute draws the bars of a jobStartsChart. Each minute is one SVG unit wide.
+func drawStartsPerMinute(m api.Minutes) template.HTML {
+	// Bars are scaled to the busiest minute. Their minimum height keeps a single start visible.
+	peak := 1
+	for i := range m.OK {
+		peak = max(peak, m.OK[i]+m.Failed[i], m.Planned[i])
+	}
+	barHeight := func(starts, minHeight, maxHeight int) float64 {
+		return float64(minHeight) + float64(starts)/float64(peak)*float64(maxHeight-minHeight)
+	}
+
 	paths := svgPaths{}
 	for i := range m.OK {
 		x := float64(i) + .5
-		killed := 0
-		if m.Killed != nil {
-			killed = m.Killed[i]
+		killed := killedInMinute(m, i)
+		ok := m.OK[i] - killed // the API's OK count includes killed runs
+
+		// Successful and planned starts rise from the baseline.
+		drawUp := func(class string, height float64) { paths.add(class, "M%.1f %dv-%.1f", x, chartBaseline, height) }
+		if ok > 0 {
+			drawUp("ok", barHeight(ok, 5, chartMaxAbove))
 		}
-		chart.Killed += killed
-		if n := m.OK[i] - killed; n > 0 {
-			paths.add("ok", "M%.1f %dv-%.1f", x, chartBaseline, height(n, 5, chartMaxAbove))
+		if m.Planned[i] > 0 {
+			height := barHeight(m.Planned[i], 5, chartMaxAbove)
+			drawUp("plan", height)
+			drawUp("hollow", height-1.2) // covers the inside of the bar, leaving an outline
 		}
-		if n := m.Planned[i]; n > 0 {
-			paths.add("plan", "M%.1f %dv-%.1f", x, chartBaseline, height(n, 5, chartMaxAbove))
-			paths.add("hollow", "M%.1f %dv-%.1f", x, chartBaseline, height(n, 5, chartMaxAbove)-1.2)
-		}
+
+		// Failed, killed and skipped starts are stacked below the baseline, down to the chart's edge at most.
 		y := chartBaseline + 2.0
-		if n := m.Failed[i]; n > 0 {
-			h := height(n, 9, chartMaxBelow)
-			paths.add("bad", "M%.1f %.1fv%.1f", x, y, h)
-			y += h
+		stackDown := func(class string, height float64) {
+			paths.add(class, "M%.1f %.1fv%.1f", x, y, height)
+			y += height
+		}
+		if m.Failed[i] > 0 {
+			stackDown("bad", barHeight(m.Failed[i], 9, chartMaxBelow))
 		}
 		if killed > 0 {
-			h := min(height(killed, 4, chartMaxBelow/2), 100-y)
-			paths.add("killed", "M%.1f %.1fv%.1f", x, y, h)
-			y += h
+			height := barHeight(killed, 4, chartMaxBelow/2)
+			stackDown("killed", min(height, chartHeight-y))
 		}
-		if n := m.Skipped[i]; n > 0 {
-			paths.add("skip", "M%.1f %.1fv%.1f", x, y, min(height(n, 4, chartMaxBelow/2), 100-y))
+		if m.Skipped[i] > 0 {
+			height := barHeight(m.Skipped[i], 4, chartMaxBelow/2)
+			stackDown("skip", min(height, chartHeight-y))
 		}
 	}
-	chart.Paths = paths.render("ok", "bad", "killed", "skip", "plan", "hollow")
-	for _, minutes := range []int{0, 30, 60, 90, 120} {
-		chart.Labels = append(chart.Labels, (m.From + api.Time(minutes*60_000)).Time().In(p.zone).Format("15:04"))
+	return paths.render("ok", "bad", "killed", "skip", "plan", "hollow")
+}
+
+func killedInMinute(m api.Minutes, minute int) int {
+	if m.Killed == nil { // the API omits the counts if no run was killed
+		return 0
 	}
-	return chart
+	return m.Killed[minute]
 }

@@ -53,7 +53,8 @@ func buildClusterPage(ctx context.Context, p *page) (string, any, error) {
 func nodesWithOtherConfig(c *api.Cluster, digest string) string {
 	var names []string
 	for i := range c.Members {
-		if m := &c.Members[i]; m.ConfigDigest != "" && m.ConfigDigest != digest {
+		m := &c.Members[i]
+		if m.ConfigDigest != "" && m.ConfigDigest != digest {
 			names = append(names, m.Name)
 		}
 	}
@@ -61,9 +62,9 @@ func nodesWithOtherConfig(c *api.Cluster, digest string) string {
 }
 
 func (p *page) clusterHeadline(c *api.Cluster) string {
-	prefix := "Healthy: "
-	if !c.Healthy {
-		prefix = ""
+	prefix := ""
+	if c.Healthy {
+		prefix = "Healthy: "
 	}
 	switch {
 	case c.Forming != "":

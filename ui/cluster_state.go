@@ -30,7 +30,8 @@ func (p *page) DownNodesText() string {
 	if len(names) == 1 {
 		return names[0] + " is down"
 	}
-	return joinNames(names, len(names), 4) + " are down"
+	const maxNames = 4
+	return joinNames(names, len(names), maxNames) + " are down"
 }
 
 // encodeClusterState returns a string that an open page uses to detect changes in the cluster's health. It encodes the

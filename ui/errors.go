@@ -33,7 +33,8 @@ func (u *UI) requirePermission(
 func (u *UI) sendError(w http.ResponseWriter, r *http.Request, err error) {
 	problem := api.NewProblem(err)
 	problem.RequestID = w.Header().Get("X-Request-Id")
-	if problem.Code == saltpeter.CodeUnauthenticated && r.Method == http.MethodGet && r.Header.Get("X-View") == "" {
+	isNavigation := r.Method == http.MethodGet && !isScriptRequest(r)
+	if problem.Code == saltpeter.CodeUnauthenticated && isNavigation {
 		http.Redirect(w, r, buildURL("/ui/login", "back", r.URL.RequestURI()), http.StatusSeeOther)
 		return
 	}
@@ -64,9 +65,19 @@ func (u *UI) sendStandalonePage(w http.ResponseWriter, r *http.Request, status i
 // request itself, for example after a failed sign-in.
 func ProblemPage(log *slog.Logger) func(http.ResponseWriter, *http.Request, api.Problem) {
 	u := &UI{log: log}
-	return func(w http.ResponseWriter, r *http.Request, p api.Problem) {
-		withSecurityHeaders(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			u.sendStandalonePage(w, r, p.Status, p.Title, "problem", p)
-		})).ServeHTTP(w, r)
+	return func(w http.ResponseWriter, r *http.Request, problem api.Problem) {
+		send := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			u.sendStandalonePage(w, r, problem.Status, problem.Title, "problem", problem)
+		})
+		withSecurityHeaders(send).ServeHTTP(w, r)
 	}
+}
+
+// describeProblem returns the detail of an API error and its hint, as sentences.
+func describeProblem(problem api.Problem) string {
+	message := capitalize(problem.Detail) + "."
+	if problem.Hint != "" {
+		message += " " + capitalize(problem.Hint) + "."
+	}
+	return message
 }

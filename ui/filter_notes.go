@@ -50,11 +50,13 @@ func (p *page) findUnknownGroup(ctx context.Context) []unknownNameNote {
 	if !p.IsUnknownGroup() {
 		return nil
 	}
-	notes := p.state.CheckFilterNames(ctx, &summary.RunQuery{Group: p.Group}, true)
+	const matchedNoRuns = true
+	notes := p.state.CheckFilterNames(ctx, &summary.RunQuery{Group: p.Group}, matchedNoRuns)
 	if notes == nil {
 		return nil
 	}
-	return queryFilters{p.r.URL.EscapedPath(), p.r.URL.Query()}.unknownNameNotes(notes.Unknown)
+	filters := queryFilters{path: p.r.URL.EscapedPath(), Values: p.r.URL.Query()}
+	return filters.unknownNameNotes(notes.Unknown)
 }
 
 // unknownNameData is the template data of the page for a job or machine that doesn't exist.
@@ -74,5 +76,5 @@ func buildUnknownNamePage(
 	}
 	p.Title = title
 	p.errorStatus = http.StatusNotFound
-	return "unknown-name", unknownNameData{[]unknownNameNote{note}, list}, nil
+	return "unknown-name", unknownNameData{Notes: []unknownNameNote{note}, List: list}, nil
 }

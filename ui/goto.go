@@ -40,53 +40,46 @@ var pageHits = []quickSearchHit{
 	{"page", "Cluster", "nodes and configuration", "/ui/cluster"},
 }
 
-// actionVerbs are the verbs that a query may start with, as in "kill backup". Only that action is then offered.
-var actionVerbs = []string{"start", "pause", "resume", "kill", "stop", "maintenance"}
-
 func buildQuickSearchPage(ctx context.Context, p *page) (string, any, error) {
-	data := &quickSearchData{Query: strings.TrimSpace(p.r.URL.Query().Get("q"))}
+	query := strings.TrimSpace(p.r.URL.Query().Get("q"))
 	p.Title = "Go to"
-	verb, rest, _ := strings.Cut(data.Query, " ")
-	verb = strings.ToLower(verb)
-	if slices.Contains(actionVerbs, verb) {
-		names, err := p.searchNamesOrSimilar(ctx, strings.TrimSpace(rest))
-		if err != nil {
-			return "", nil, err
-		}
-		if verb == "maintenance" {
-			data.Hits = p.searchHitsForMaintenance(ctx, strings.TrimSpace(rest))
-		}
-		data.Hits = append(data.Hits, p.searchHitsForActions(&names, strings.Replace(verb, "stop", "kill", 1))...)
-		if verb == "maintenance" {
-			data.Hits = append(data.Hits, p.searchHitsForUnknownMachine(&names, strings.TrimSpace(rest))...)
-		}
-	}
-	data.Hits = append(data.Hits, searchHitsForPages(data.Query)...)
-	search := p.state.SearchNames
-	if len(data.Hits) == 0 {
-		search = p.searchNamesOrSimilar
-	}
-	names, err := search(ctx, data.Query)
+
+	// Requested actions come first, as for "kill backup". Then come pages.
+	hits, err := p.searchHitsForVerb(ctx, query)
 	if err != nil {
 		return "", nil, err
 	}
-	data.Hits = append(data.Hits, p.searchHitsForNames(&names, data.Query)...)
-	if data.Query == "" {
-		return "goto", data, nil
+	hits = append(hits, searchHitsForPages(query)...)
+
+	// Find jobs, machines and runs. Allow for typing mistakes only if nothing has matched so far.
+	var names api.Names
+	if len(hits) == 0 {
+		names, err = p.searchNamesOrSimilar(ctx, query)
+	} else {
+		names, err = p.state.SearchNames(ctx, query)
 	}
-	data.Hits = append(data.Hits, p.searchHitsForPattern(ctx, data.Query)...)
-	if len(data.Hits) == 0 {
-		data.Hits = searchHitsForSimilarPages(data.Query)
+	if err != nil {
+		return "", nil, err
 	}
-	bestMatches := api.Names{
-		Jobs:     names.Jobs[:min(len(names.Jobs), 1)],
-		Machines: names.Machines[:min(len(names.Machines), 1)],
-		Runs:     names.Runs,
+	hits = append(hits, p.searchHitsForNames(&names, query)...)
+	if query == "" {
+		return "goto", &quickSearchData{Hits: hits}, nil
 	}
-	data.Hits = append(data.Hits, p.searchHitsForActions(&bestMatches, "")...)
-	text := "Runs that printed “" + abbreviateCommand(data.Query) + "”"
-	data.Hits = append(data.Hits, quickSearchHit{"search", text, "", buildURL("/ui/runs", "q", data.Query)})
-	return "goto", data, nil
+
+	hits = append(hits, p.searchHitsForPattern(ctx, query)...)
+	if len(hits) == 0 {
+		hits = searchHitsForSimilarPages(query)
+	}
+
+	// End with the actions on the best matches, and with a search of the runs' output.
+	bestMatches := api.Names{Jobs: firstN(names.Jobs, 1), Machines: firstN(names.Machines, 1), Runs: names.Runs}
+	hits = append(hits, p.searchHitsForActions(&bestMatches, anyVerb)...)
+	hits = append(hits, quickSearchHit{
+		Kind: "search",
+		Text: "Runs that printed “" + abbreviateCommand(query) + "”",
+		URL:  buildURL("/ui/runs", "q", query),
+	})
+	return "goto", &quickSearchData{Query: query, Hits: hits}, nil
 }
 
 // searchNamesOrSimilar searches for text. If that finds nothing, it returns the jobs and machines with similar names.
@@ -99,19 +92,26 @@ func (p *page) searchNamesOrSimilar(ctx context.Context, text string) (api.Names
 	return p.state.SimilarNames(ctx, text), nil
 }
 
+// searchHitsForPages returns the pages that match query, including the filtered lists of the Jobs page.
 func searchHitsForPages(query string) (hits []quickSearchHit) {
 	words := summary.ParseSearchTerms(query)
+	isShort := len(query) <= 2 // a short query is compared only with page names, or it would match too much
 	for _, hit := range pageHits {
-		if words.Match(hit.Text) || (len(query) > 2 && words.Match(hit.Text+" "+hit.Detail)) {
+		matchesDetail := !isShort && words.Match(hit.Text+" "+hit.Detail)
+		if words.Match(hit.Text) || matchesDetail {
 			hits = append(hits, hit)
 		}
 	}
-	if len(query) <= 2 || words.Match("Jobs") {
+
+	// A query for the Jobs page itself would match all of its filters.
+	if isShort || words.Match("Jobs") {
 		return hits
 	}
 	for _, filter := range jobStateFilters {
-		if text := "Jobs: " + filter.label; filter.state != "" && words.Match(text) {
-			hits = append(hits, quickSearchHit{"page", text, "", buildURL("/ui/jobs", "state", filter.state)})
+		text := "Jobs: " + filter.label
+		if filter.state != "" && words.Match(text) {
+			link := buildURL("/ui/jobs", "state", filter.state)
+			hits = append(hits, quickSearchHit{Kind: "page", Text: text, URL: link})
 		}
 	}
 	return hits
@@ -133,22 +133,30 @@ func (p *page) searchHitsForNames(names *api.Names, query string) (hits []quickS
 		if detail == "" || foundByCommand {
 			detail = abbreviateCommand(j.Command)
 		}
-		hits = append(hits, quickSearchHit{"job", j.Name, detail, "/ui/jobs/" + pathEscape(j.Name)})
+		hits = append(hits, quickSearchHit{Kind: "job", Text: j.Name, Detail: detail, URL: jobURL(j.Name)})
 	}
 	for _, m := range names.Machines {
-		hits = append(hits, quickSearchHit{"machine", m, "", buildURL("/ui/machines", "machine", m)})
+		hits = append(hits, quickSearchHit{Kind: "machine", Text: m, URL: buildURL("/ui/machines", "machine", m)})
 	}
 	for _, job := range names.RemovedJobs {
-		hits = append(hits, quickSearchHit{"job", job, "removed", "/ui/jobs/" + pathEscape(job)})
+		hits = append(hits, quickSearchHit{Kind: "job", Text: job, Detail: "removed", URL: jobURL(job)})
 	}
 	slices.SortStableFunc(hits, func(a, b quickSearchHit) int {
 		return cmp.Compare(nameMatchRank(a.Text, query), nameMatchRank(b.Text, query))
 	})
 	for _, r := range names.Runs {
-		hits = append(hits, quickSearchHit{"run", r.Job, p.describeRun(&r), "/ui/runs/" + pathEscape(r.ID)})
+		hits = append(hits, quickSearchHit{Kind: "run", Text: r.Job, Detail: p.describeRun(&r), URL: runURL(r.ID)})
 	}
 	return hits
 }
+
+// The results of nameMatchRank, from best to worst.
+const (
+	rankExact = iota
+	rankPrefix
+	rankWords
+	rankOther
+)
 
 // nameMatchRank returns how well name matches query. Lower is better. The domain may be left out: the query "db1" is an
 // exact match for "db1.example.com".
@@ -156,14 +164,39 @@ func nameMatchRank(name, query string) int {
 	name, query = strings.ToLower(name), strings.ToLower(query)
 	switch {
 	case name == query || strings.HasPrefix(name, query+"."):
-		return 0
+		return rankExact
 	case strings.HasPrefix(name, query):
-		return 1
+		return rankPrefix
 	case summary.ParseSearchTerms(query).Match(name):
-		return 2
+		return rankWords
 	default:
-		return 3
+		return rankOther
 	}
+}
+
+// searchHitsForPattern returns search hits for a pattern such as "db-*". They link to the runs on the matching
+// machines, and to the runs of the matching jobs.
+func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits []quickSearchHit) {
+	if !saltpeter.IsPattern(pattern) {
+		return nil
+	}
+	if n := countMatches(pattern, p.state.MachineNames(ctx)); n > 0 {
+		hits = append(hits, quickSearchHit{
+			Kind:   "search",
+			Text:   "Runs on " + pattern,
+			Detail: formatCount(n, "machine", "machines"),
+			URL:    buildURL("/ui/runs", "machine", pattern),
+		})
+	}
+	if n := countMatches(pattern, p.state.JobNames()); n > 0 {
+		hits = append(hits, quickSearchHit{
+			Kind:   "search",
+			Text:   "Runs of " + pattern,
+			Detail: formatCount(n, "job", "jobs"),
+			URL:    buildURL("/ui/runs", "job", pattern),
+		})
+	}
+	return hits
 }
 
 // countMatches returns how many names match pattern, or 0 if it has no wildcards.
@@ -179,72 +212,6 @@ func countMatches(pattern string, names []string) (n int) {
 	return n
 }
 
-// searchHitsForPattern returns search hits for a pattern such as "db-*". They link to the runs on the matching
-// machines, and to the runs of the matching jobs.
-func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits []quickSearchHit) {
-	if !saltpeter.IsPattern(pattern) {
-		return nil
-	}
-	if n := countMatches(pattern, p.state.MachineNames(ctx)); n > 0 {
-		hits = append(hits, quickSearchHit{
-			"search", "Runs on " + pattern, formatCount(n, "machine", "machines"),
-			buildURL("/ui/runs", "machine", pattern),
-		})
-	}
-	if n := countMatches(pattern, p.state.JobNames()); n > 0 {
-		hits = append(hits, quickSearchHit{
-			"search", "Runs of " + pattern, formatCount(n, "job", "jobs"), buildURL("/ui/runs", "job", pattern),
-		})
-	}
-	return hits
-}
-
-// searchHitsForMaintenance returns search hits that link to the form for beginning maintenance. text may be a group
-// name, a job name, or a pattern such as "db-*". Only patterns match machines here. [page.searchHitsForActions] handles
-// exact machine names.
-func (p *page) searchHitsForMaintenance(ctx context.Context, text string) (hits []quickSearchHit) {
-	add := func(scope, detail string) {
-		hits = append(hits, quickSearchHit{
-			"action", "Maintenance for " + text + " …", detail,
-			buildURL("/ui/maintenance", "scope", scope, "name", text) + "#begin",
-		})
-	}
-	if slices.Contains(p.Frame.Groups, text) && p.HasGroupPermission("maintenance", text) {
-		add("group", "the group")
-	}
-	if j, ok := p.state.View.Job(text); ok && p.HasGroupPermission("maintenance", j.Job.Group) {
-		add("job", "the job")
-	}
-	if !saltpeter.IsPattern(text) || !p.HasPermission("maintenance") || p.pageReq.Caller().Groups != nil {
-		return hits
-	}
-	for _, scope := range []struct {
-		name  string
-		names []string
-	}{{"machine", p.state.MachineNames(ctx)}, {"group", p.Frame.Groups}, {"job", p.state.JobNames()}} {
-		if n := countMatches(text, scope.names); n > 0 {
-			add(scope.name, formatCount(n, scope.name, scope.name+"s"))
-		}
-	}
-	return hits
-}
-
-// searchHitsForUnknownMachine offers to begin maintenance for a name that the search didn't find. The name may belong
-// to a new machine: the search only knows machines that have already run a job.
-func (p *page) searchHitsForUnknownMachine(found *api.Names, name string) []quickSearchHit {
-	_, isJob := p.state.View.Job(name)
-	isKnown := isJob || slices.Contains(p.Frame.Groups, name) ||
-		slices.ContainsFunc(found.Machines, func(machine string) bool { return nameMatchRank(machine, name) == 0 })
-	if isKnown || len(strings.Fields(name)) != 1 || saltpeter.IsPattern(name) {
-		return nil
-	}
-	hits := p.searchHitsForActions(&api.Names{Machines: []string{name}}, "maintenance")
-	for i := range hits {
-		hits[i].Detail = "no job has run on a machine of this name"
-	}
-	return hits
-}
-
 func (p *page) describeRun(r *api.RunSummary) string {
 	at := formatTime(r.Started.Time().In(p.zone), p.now)
 	switch r.State {
@@ -255,30 +222,4 @@ func (p *page) describeRun(r *api.RunSummary) string {
 	default:
 		return stateLabel(r.State) + ", started " + at
 	}
-}
-
-// searchHitsForActions returns a search result for each action that the user may perform on the matched jobs, runs and
-// machines. A non-empty verb, such as "kill", selects one kind of action. Each result links to a confirmation form, so
-// following the link changes nothing.
-func (p *page) searchHitsForActions(names *api.Names, verb string) (hits []quickSearchHit) {
-	add := func(action string, allowed bool, name, detail, link string) {
-		if allowed && (verb == "" || verb == action) {
-			hits = append(hits, quickSearchHit{"action", capitalize(action) + " " + name + " …", detail, link})
-		}
-	}
-	for _, r := range names.Runs {
-		allowed := r.Ended == 0 && p.HasGroupPermission("kill", r.Group)
-		add("kill", allowed, r.Job, p.describeRun(&r), "/ui/runs/"+pathEscape(r.ID)+"#kill")
-	}
-	for _, j := range names.Jobs {
-		jobURL := "/ui/jobs/" + pathEscape(j.Name)
-		add("start", p.HasGroupPermission("start", j.Group), j.Name, "", jobURL+"#start")
-		add("pause", !j.Paused && p.HasGroupPermission("maintenance", j.Group), j.Name, "", jobURL+"#pause")
-		add("resume", j.Paused && p.HasGroupPermission("maintenance", j.Group), j.Name, "", jobURL+"#resume")
-	}
-	for _, m := range names.Machines {
-		allowed := p.HasPermission("maintenance") && p.pageReq.Caller().Groups == nil
-		add("maintenance", allowed, "for "+m, "", buildURL("/ui/maintenance", "scope", "machine", "name", m)+"#begin")
-	}
-	return hits
 }

@@ -20,35 +20,46 @@ var (
 	linkAttrPattern = regexp.MustCompile(` (?:href|action|formaction)="(/ui/[^"]*)"`)
 )
 
-// addGroupToLinks adds the group parameter to all links and forms of a rendered page, except those that already have
-// one.
+// addGroupToLinks makes the links and forms of a rendered page keep the selected job group. It adds the "group"
+// parameter to each one that doesn't have it yet.
 func addGroupToLinks(page []byte, group string) []byte {
 	if group == "" {
 		return page
 	}
 	out := make([]byte, 0, len(page)+len(page)/8)
-	copied := 0
+	copied := 0 // number of bytes of page that have been copied to out
 	for _, loc := range linkTagPattern.FindAllIndex(page, -1) {
-		tag := page[loc[0]:loc[1]]
-		out = append(out, page[copied:loc[0]]...)
-		copied = loc[1]
-		if bytes.HasPrefix(tag, []byte("<form")) && !bytes.Contains(tag, []byte(` method="post"`)) {
-			// The fields of a GET form replace the query of its URL, so the group must be a field.
-			out = append(out, tag...)
-			fields, _, _ := bytes.Cut(page[copied:], []byte("</form>"))
-			if !bytes.Contains(fields, []byte(` name="group"`)) {
-				out = append(out, `<input type="hidden" name="group" value="`+html.EscapeString(group)+`">`...)
-			}
-		} else if link := linkAttrPattern.FindSubmatchIndex(tag); link != nil {
-			target := withGroupParam(html.UnescapeString(string(tag[link[2]:link[3]])), group)
-			out = append(out, tag[:link[2]]...)
-			out = append(out, html.EscapeString(target)...)
-			out = append(out, tag[link[3]:]...)
-		} else {
-			out = append(out, tag...)
+		tagStart, tagEnd := loc[0], loc[1]
+		tag := page[tagStart:tagEnd]
+		out = append(out, page[copied:tagStart]...)
+		copied = tagEnd
+
+		isGetForm := bytes.HasPrefix(tag, []byte("<form")) && !bytes.Contains(tag, []byte(` method="post"`))
+		if !isGetForm {
+			out = appendTagWithGroup(out, tag, group)
+			continue
+		}
+		// The fields of a GET form replace the query of its URL, so the group must be a field.
+		out = append(out, tag...)
+		fields, _, _ := bytes.Cut(page[tagEnd:], []byte("</form>"))
+		if !bytes.Contains(fields, []byte(` name="group"`)) {
+			out = append(out, `<input type="hidden" name="group" value="`+html.EscapeString(group)+`">`...)
 		}
 	}
 	return append(out, page[copied:]...)
+}
+
+// appendTagWithGroup appends an HTML tag to out. If the tag has the URL of a page, it adds the group to that URL.
+func appendTagWithGroup(out, tag []byte, group string) []byte {
+	match := linkAttrPattern.FindSubmatchIndex(tag)
+	if match == nil {
+		return append(out, tag...)
+	}
+	urlStart, urlEnd := match[2], match[3]
+	oldURL := html.UnescapeString(string(tag[urlStart:urlEnd]))
+	out = append(out, tag[:urlStart]...)
+	out = append(out, html.EscapeString(withGroupParam(oldURL, group))...)
+	return append(out, tag[urlEnd:]...)
 }
 
 // withGroupParam adds the "group" query parameter, which filters pages by job group, to rawURL. It does nothing if the
@@ -56,10 +67,12 @@ func addGroupToLinks(page []byte, group string) []byte {
 func withGroupParam(rawURL, group string) string {
 	page, fragment, hasFragment := strings.Cut(rawURL, "#")
 	path, query, _ := strings.Cut(page, "?")
-	if group == "" || strings.Contains("&"+query, "&group=") {
+	hasGroup := strings.Contains("&"+query, "&group=")
+	if group == "" || hasGroup {
 		return rawURL
 	}
-	rawURL = path + "?" + strings.TrimPrefix(query+"&group="+url.QueryEscape(group), "&")
+	query += "&group=" + url.QueryEscape(group)
+	rawURL = path + "?" + strings.TrimPrefix(query, "&")
 	if hasFragment {
 		rawURL += "#" + fragment
 	}

@@ -8,18 +8,25 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// runHistogram is a bar chart of search results: the number of matching runs by start time. In SVG units, each time
-// step is 10 wide and the tallest bar is 60 high.
+// Layout of a runHistogram, in SVG units.
+const (
+	histogramStepWidth    = 10
+	histogramHeight       = 60
+	histogramMinBarHeight = 3
+)
+
+// runHistogram is a bar chart of search results. It divides the searched period into equal steps, and shows how many
+// matching runs started in each.
 type runHistogram struct {
 	Width int
 	// BarWidth grows with the number of steps, so that bars have the same width on the screen in every chart.
 	BarWidth     int
 	Bars         []histogramBar
-	Labels       []string
-	Step         string
+	Labels       []string // four evenly spaced times on the axis
+	Step         string   // length of a step, such as "1 h"
 	PeakTime     api.Time // start of the step with the most runs
 	PeakCount    int
-	skippedSteps int // leading steps that were not searched
+	skippedSteps int // number of oldest steps that are left out, because the search didn't reach them
 }
 
 type histogramBar struct {
@@ -34,46 +41,62 @@ func (r *runListData) newRunHistogram(p *page, m *api.Messages) *runHistogram {
 	}
 	step := api.Time(m.ChartStepMillis)
 	h := &runHistogram{Step: formatDuration(m.ChartStepMillis), PeakCount: slices.Max(m.Chart)}
-	if m.Before != 0 {
+
+	// A search goes back in time, and may stop early. Leave out the steps that it didn't reach, unless they have runs.
+	stoppedEarly := m.Before != 0
+	if stoppedEarly {
+		unsearchedMillis := max(m.Reached-m.ChartFrom, 0)
 		firstWithRuns := slices.IndexFunc(m.Chart, func(n int) bool { return n > 0 })
-		h.skippedSteps = min(int(max(m.Reached-m.ChartFrom, 0)/step), firstWithRuns)
+		h.skippedSteps = min(int(unsearchedMillis/step), firstWithRuns)
 	}
 	from := m.ChartFrom + api.Time(h.skippedSteps)*step
 	counts := m.Chart[h.skippedSteps:]
-	h.Width = 10 * len(counts)
-	h.PeakTime = from + api.Time(slices.Index(counts, h.PeakCount))*step
+
+	h.Width = histogramStepWidth * len(counts)
 	h.BarWidth = max(len(counts)/10, 1)
+	h.PeakTime = from + api.Time(slices.Index(counts, h.PeakCount))*step
 	for i, n := range counts {
 		at := from + api.Time(i)*step
-		height := max(60*n/h.PeakCount, 3)
+		height := max(histogramHeight*n/h.PeakCount, histogramMinBarHeight)
 		if n > 0 {
 			h.Bars = append(h.Bars, histogramBar{
-				X:      10 * i,
-				Y:      60 - height,
+				X:      histogramStepWidth * i,
+				Y:      histogramHeight - height,
 				Height: height,
 				Title:  formatCount(n, "run", "runs") + ", " + p.TimeRange(at, at+step),
 				URL:    r.URLWith("since", formatTimestamp(at), "until", formatTimestamp(at+step)),
 			})
 		}
 	}
+	h.Labels = p.histogramLabels(from, api.Time(len(counts))*step)
+	return h
+}
+
+// histogramLabels returns the labels of a runHistogram's time axis.
+func (p *page) histogramLabels(from, lengthMillis api.Time) (labels []string) {
 	layout := "Mon 15:04"
-	if time.Duration(len(counts))*time.Duration(step)*time.Millisecond > 4*24*time.Hour {
+	if time.Duration(lengthMillis)*time.Millisecond > 4*24*time.Hour {
 		layout = "2 Jan"
 	}
-	for i := range 4 {
-		h.Labels = append(h.Labels, (from + api.Time(len(counts)*i)*step/3).Time().In(p.zone).Format(layout))
+	const labelCount = 4
+	for i := range api.Time(labelCount) {
+		at := from + lengthMillis*i/(labelCount-1)
+		labels = append(labels, at.Time().In(p.zone).Format(layout))
 	}
-	return h
+	return labels
 }
 
 // MessageChart draws a small chart of one message's counts, over the same period as h.
 func (h *runHistogram) MessageChart(counts []int) template.HTML {
+	const height, minBarHeight = 20, 2
 	paths := svgPaths{}
+	paths.add("base", "M0 %dH%d", height, h.Width)
 	peak := max(slices.Max(counts), 1)
-	paths.add("base", "M0 20H%d", h.Width)
 	for i, n := range counts[h.skippedSteps:] {
 		if n > 0 {
-			paths.add("bad", "M%d 20v-%d", 10*i+5, max(20*n/peak, 2))
+			x := histogramStepWidth*i + histogramStepWidth/2
+			barHeight := max(height*n/peak, minBarHeight)
+			paths.add("bad", "M%d %dv-%d", x, height, barHeight)
 		}
 	}
 	return paths.render("base", "bad")

@@ -2,7 +2,6 @@ package ui
 
 import (
 	"context"
-	"fmt"
 	"regexp"
 	"strings"
 
@@ -20,6 +19,9 @@ var jobStateFilters = []struct{ state, label string }{
 	{"skipped", "Recently skipped"},
 	{"hand", "Manual only"},
 }
+
+// maxListedJobs limits the rows of a job list. Users find the other jobs by searching.
+const maxListedJobs = 1000
 
 // jobListData is the template data of the Jobs page.
 type jobListData struct {
@@ -39,83 +41,100 @@ type jobGroup struct {
 	Maintenance *api.Window // window that covers the whole group, or nil
 }
 
-// filterLink is a link that selects one value of a filter. Count is the number of matches, or -1 to show no number.
-type filterLink struct {
-	Label, URL string
-	Count      int
-	IsCurrent  bool
-}
-
-// maxListedJobs limits the rows of a job list. Users find the other jobs by searching.
-const maxListedJobs = 1000
-
 func buildJobListPage(ctx context.Context, p *page) (string, any, error) {
 	query := p.r.URL.Query()
 	data := &jobListData{Query: query.Get("q"), State: query.Get("state")}
-	filter := summary.JobFilter{Query: data.Query, State: data.State, Group: p.Group}
-	list, err := p.state.Jobs(ctx, filter, "", p.state.View.JobCount())
+	list, err := p.allMatchingJobs(ctx, summary.JobFilter{Query: data.Query, State: data.State, Group: p.Group})
 	if err != nil {
 		return "", nil, err
 	}
+	shown := firstN(list.Jobs, maxListedJobs)
 	data.List = &list
-	data.ShownCount = min(len(list.Jobs), maxListedJobs)
-	for _, j := range list.Jobs[:data.ShownCount] {
-		if n := len(data.Groups); n == 0 || data.Groups[n-1].Name != j.Group {
-			data.Groups = append(data.Groups, jobGroup{Name: j.Group})
-		}
-		group := &data.Groups[len(data.Groups)-1]
-		group.Jobs = append(group.Jobs, j)
-		if w := j.Maintenance; w != nil && (w.Scope == "group" || w.Scope == "all") {
-			group.Maintenance = w
-		}
-	}
-	failing := list.Counts["failing"]
-	data.Headline = formatCount(list.Counts["all"], "job", "jobs") + inGroupPhrase(p.Group)
-	if data.Query != "" {
-		data.Headline += " found"
-	}
-	switch failing {
-	case 0:
-	case 1:
-		data.Headline += ", 1 is failing"
-	default:
-		data.Headline += fmt.Sprintf(", %s are failing", formatNumber(failing))
-	}
-	// The navigation omits known failures from its count. The frame's count ignores the search.
-	if p.Frame.Known > 0 && data.Query == "" {
-		data.Headline += " (" + formatNumber(p.Frame.Known) + " known)"
-	}
+	data.ShownCount = len(shown)
+	data.Groups = splitIntoGroups(shown)
+	data.Filters = data.stateFilterLinks()
+	data.Headline = p.jobListHeadline(data)
 	p.Title = data.Headline
-	for _, choice := range jobStateFilters {
-		n := list.Counts[choice.state]
-		if choice.state == "" {
-			n = list.Counts["all"]
+	return "jobs", data, nil
+}
+
+// allMatchingJobs returns all jobs that match the filter, sorted by group and name.
+func (p *page) allMatchingJobs(ctx context.Context, filter summary.JobFilter) (api.JobList, error) {
+	const noCursor = ""
+	return p.state.Jobs(ctx, filter, noCursor, p.state.View.JobCount())
+}
+
+// splitIntoGroups returns one jobGroup for each group of the jobs, which must be sorted by group.
+func splitIntoGroups(jobs []api.JobSummary) (groups []jobGroup) {
+	for _, j := range jobs {
+		if len(groups) == 0 || groups[len(groups)-1].Name != j.Group {
+			groups = append(groups, jobGroup{Name: j.Group})
 		}
-		if n > 0 || choice.state == "" || choice.state == data.State {
-			link := buildURL("/ui/jobs", "state", choice.state, "q", data.Query)
-			data.Filters = append(data.Filters, filterLink{choice.label, link, n, choice.state == data.State})
+		group := &groups[len(groups)-1]
+		group.Jobs = append(group.Jobs, j)
+
+		window := j.Maintenance
+		coversWholeGroup := window != nil && (window.Scope == "group" || window.Scope == "all")
+		if coversWholeGroup {
+			group.Maintenance = window
 		}
 	}
-	return "jobs", data, nil
+	return groups
+}
+
+// stateFilterLinks returns the links that filter the job list by state.
+func (d *jobListData) stateFilterLinks() (links []filterLink) {
+	for _, filter := range jobStateFilters {
+		isAll := filter.state == ""
+		isCurrent := filter.state == d.State
+		count := d.List.Counts[filter.state]
+		if isAll {
+			count = d.List.Counts["all"]
+		}
+		if count > 0 || isAll || isCurrent {
+			link := buildURL("/ui/jobs", "state", filter.state, "q", d.Query)
+			links = append(links, filterLink{Label: filter.label, URL: link, Count: count, IsCurrent: isCurrent})
+		}
+	}
+	return links
+}
+
+// jobListHeadline returns a headline such as "12 jobs, 3 are failing (1 known)".
+func (p *page) jobListHeadline(d *jobListData) string {
+	headline := formatCount(d.List.Counts["all"], "job", "jobs") + inGroupPhrase(p.Group)
+	if d.Query != "" {
+		headline += " found"
+	}
+	if failing := d.List.Counts["failing"]; failing > 0 {
+		headline += ", " + formatCount(failing, "is failing", "are failing")
+	}
+	// The navigation bar doesn't count failures that a user has marked as known, so explain the difference. Frame.Known
+	// ignores the search text, so it is left out during a search.
+	if p.Frame.Known > 0 && d.Query == "" {
+		headline += " (" + formatNumber(p.Frame.Known) + " known)"
+	}
+	return headline
 }
 
 // dayClausePattern finds a clause such as ", every 2 weeks" or ", except holidays" in a schedule's description.
 var dayClausePattern = regexp.MustCompile(`, (every \d|except )`)
 
-// ScheduleText returns a short description of the job's schedule. A description that includes a time of day also gets
-// the job's time zone.
+// ScheduleText describes the job's schedule in words. If the description has a time of day, it includes the job's time
+// zone.
 func (p *page) ScheduleText(j *api.JobSummary) string {
 	text := j.Words
 	if text == "" {
 		return j.Expr
 	}
-	isEveryMinute := strings.HasPrefix(text, "every minute")
-	if j.Timezone != "" && !strings.Contains(text, j.Timezone) && strings.Contains(text, ":") && !isEveryMinute {
-		end := len(text)
+	hasTimeOfDay := strings.Contains(text, ":") && !strings.HasPrefix(text, "every minute")
+	lacksZone := j.Timezone != "" && !strings.Contains(text, j.Timezone)
+	if hasTimeOfDay && lacksZone {
+		// Insert the zone before any clause about days, so that it stays next to the time.
+		insertAt := len(text)
 		if loc := dayClausePattern.FindStringIndex(text); loc != nil {
-			end = loc[0]
+			insertAt = loc[0]
 		}
-		text = text[:end] + " " + j.Timezone + text[end:]
+		text = text[:insertAt] + " " + j.Timezone + text[insertAt:]
 	}
 	return text
 }
@@ -143,38 +162,4 @@ func (p *page) LatestSuccessOnSubset(j *api.JobSummary) *api.Start {
 		return nil
 	}
 	return newest
-}
-
-// OKCount returns the number of machines that succeeded in the run.
-func (p *page) OKCount(r *api.RunSummary) int { return r.Finished - r.Failed - r.Ignored - r.Skipped }
-
-// IgnoredMachinesSuffix returns a text such as ", 2 unreachable" for a run's ignored machines, or "" if there are none.
-func (p *page) IgnoredMachinesSuffix(r *api.RunSummary) string { return unreachableSuffix(r.Ignored) }
-
-// MachinesNotRunSuffix returns a text such as ", 8 not started, 2 unreachable". Pages append it to the count of
-// successful machines. Without it, users would assume that all other machines failed.
-func (p *page) MachinesNotRunSuffix(r *api.RunSummary) string {
-	if r.NotStarted == 0 {
-		return skippedSuffix(r.Skipped) + unreachableSuffix(r.Ignored)
-	}
-	return ", " + formatNumber(r.NotStarted) + " not started" + skippedSuffix(r.Skipped) + unreachableSuffix(r.Ignored)
-}
-
-// ProgressText returns a text such as "1 of 5 done, 2 skipped" for an unfinished run.
-func (p *page) ProgressText(r *api.RunSummary) string {
-	return formatNumber(r.Finished-r.Skipped) + " of " + formatNumber(r.Machines) + " done" + skippedSuffix(r.Skipped)
-}
-
-func skippedSuffix(count int) string {
-	if count == 0 {
-		return ""
-	}
-	return ", " + formatNumber(count) + " skipped"
-}
-
-func unreachableSuffix(count int) string {
-	if count == 0 {
-		return ""
-	}
-	return ", " + formatNumber(count) + " unreachable"
 }

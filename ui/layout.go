@@ -1,15 +1,14 @@
 package ui
 
 import (
+	"html/template"
 	"net"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/zones"
 )
 
 // IsActiveNavLink reports whether a navigation link points to the section that this page belongs to. The page of a run
@@ -24,9 +23,6 @@ func (p *page) IsActiveNavLink(link string) bool {
 	}
 	return path == link || strings.HasPrefix(path, link+"/")
 }
-
-// TimeOfDay returns the current time in the user's time zone, such as "15:04:05".
-func (p *page) TimeOfDay() string { return p.now.Format("15:04:05") }
 
 // LastLeaderContact returns the time when the node last had contact with a leader. While there is no leader, the page
 // shows the state as of that time.
@@ -46,92 +42,21 @@ func (p *page) Notice() *noticeBanner {
 		if frame.LeaderLost != 0 {
 			text += ", as of " + formatTime(frame.LeaderLost.Time().In(p.zone), p.now)
 		}
-		return &noticeBanner{"bad", "No leader", text + "."}
+		return &noticeBanner{Class: "bad", Label: "No leader", Text: text + "."}
 	case frame.Banner != "":
-		return &noticeBanner{
-			"warn", "Open", "Authentication is off: anyone who can reach this port can start and kill jobs.",
-		}
+		text := "Authentication is off: anyone who can reach this port can start and kill jobs."
+		return &noticeBanner{Class: "warn", Label: "Open", Text: text}
 	case frame.Shadow != nil:
 		text := "Another scheduler starts the jobs; this cluster only records when they are due."
-		if n := len(frame.Shadow.TakenOver); n > 0 {
-			text = "Another scheduler starts the jobs, except those in " + joinNames(frame.Shadow.TakenOver, n, 8) + "."
+		if groups := frame.Shadow.TakenOver; len(groups) > 0 {
+			const maxNames = 8
+			names := joinNames(groups, len(groups), maxNames)
+			text = "Another scheduler starts the jobs, except those in " + names + "."
 		}
-		return &noticeBanner{"", "Shadow", text}
+		return &noticeBanner{Label: "Shadow", Text: text}
 	default:
 		return nil
 	}
-}
-
-// MaintenanceScopeText describes the scope of a maintenance window, such as "group db".
-func (p *page) MaintenanceScopeText(w api.Window) string {
-	if w.Scope == "all" {
-		return "everything"
-	}
-	return w.Scope + " " + w.Name
-}
-
-// TimeRange formats the period from first to last. Both ends have the same precision, and the end is omitted
-// if it reads like the beginning.
-func (p *page) TimeRange(first, last api.Time) string {
-	firstTime := first.Time().In(p.zone)
-	lastTime := last.Time().In(p.zone)
-	layout := timeLayoutForRange(firstTime, lastTime)
-	from := dayPrefix(firstTime, p.now) + firstTime.Format(layout)
-	to := dayPrefix(lastTime, p.now) + lastTime.Format(layout)
-	if from == to {
-		return from
-	}
-	if dayPrefix(firstTime, p.now) == dayPrefix(lastTime, p.now) {
-		to = lastTime.Format(layout)
-	} else if dayPrefix(lastTime, p.now) == "" {
-		to = "today " + to
-	}
-	return from + " to " + to
-}
-
-// FailedMachinesText describes how many machines of a run failed, such as "on 2 of 5 machines". The text is meant to
-// follow a word such as "failed" or "killed".
-func (p *page) FailedMachinesText(r *api.RunSummary) string {
-	if r == nil || r.Machines == 0 {
-		return ""
-	}
-	counts := r.FailureCounts()
-	switch {
-	case max(counts.Failed, counts.Killed) != r.Machines:
-		return describeFailureCounts(counts)
-	case r.Partial: // the job may have more machines
-		return "on " + formatCount(r.Machines, "machine", "machines")
-	case r.Machines == 1:
-		return "on its only machine"
-	default:
-		return "on all " + formatNumber(r.Machines) + " machines"
-	}
-}
-
-// describeFailedMachines returns the text that follows the word "failed". The count failed includes notStarted. For
-// example, (4, 3, 5) gives "on 1 of 5 machines, 3 not started". A total of 0 or 1 is not shown.
-func describeFailedMachines(failed, notStarted, total int) string {
-	return describeFailureCounts(api.FailureCounts{Total: total, Failed: failed - notStarted, NotStarted: notStarted})
-}
-
-// describeFailureCounts formats counts as a text such as "on 1 of 5 machines, 3 not started".
-func describeFailureCounts(counts api.FailureCounts) string {
-	formatShare := func(count, total int) string {
-		if total <= 1 {
-			return formatCount(count, "machine", "machines")
-		}
-		return formatNumber(count) + " of " + formatNumber(total) + " machines"
-	}
-	return counts.Text(formatShare, formatNumber[int])
-}
-
-// CommandFailureCount returns the number of a run's failed machines, without those that never started the command.
-func (*page) CommandFailureCount(r *api.RunSummary) int { return r.Failed - r.NotStarted }
-
-// lastNight returns the period from 18:00 yesterday to 08:00 today. Before 08:00, the period has not ended yet.
-func (p *page) lastNight() (from, to time.Time) {
-	y, m, d := p.now.Date()
-	return time.Date(y, m, d-1, 18, 0, 0, 0, p.zone), time.Date(y, m, d, 8, 0, 0, 0, p.zone)
 }
 
 // nodeLink is a link to the current page on another node. The browser offers it when the node that served the page
@@ -154,7 +79,8 @@ func linksToOtherNodes(r *http.Request, frame *api.Frame) (links []nodeLink) {
 		hosts[m.Name], _, _ = net.SplitHostPort(m.Address)
 	}
 	for _, m := range frame.Members {
-		if host := hosts[m.Name]; host != "" && host != hosts[frame.Node] {
+		host := hosts[m.Name]
+		if host != "" && host != hosts[frame.Node] {
 			pageURL.Host = net.JoinHostPort(host, strconv.Itoa(local.Port))
 			links = append(links, nodeLink{m.Name, pageURL.String()})
 		}
@@ -162,11 +88,22 @@ func linksToOtherNodes(r *http.Request, frame *api.Frame) (links []nodeLink) {
 	return links
 }
 
-// browserZone returns the browser's time zone, which the page's JavaScript stores in a cookie. The default is UTC.
-func browserZone(r *http.Request) *time.Location {
-	loc, err := zones.Load(cookieValue(r, "zone"))
-	if err != nil {
-		return time.UTC
-	}
-	return loc
+// htmlDocumentData is the template data for the outer HTML document. It is rendered for each user, whereas the content
+// inside it may be cached and shared.
+type htmlDocumentData struct {
+	Title        string
+	ETag         string // the view's ETag
+	Index        uint64
+	ClusterState string // see encodeClusterState
+	AssetVersion string // used in the URLs of static files
+	Who          api.Who
+	Frame        api.Frame
+	OtherNodes   []nodeLink
 }
+
+// viewPlaceholder marks where a page's content is inserted into the outer HTML document.
+const viewPlaceholder = "<!--view-->"
+
+// ViewPlaceholder returns the HTML comment that marks where the page's content is inserted. A template can't contain
+// the comment literally, because html/template strips comments.
+func (htmlDocumentData) ViewPlaceholder() template.HTML { return viewPlaceholder }

@@ -27,8 +27,10 @@ func splitLinks(text string) (segments []textOrLink) {
 		}
 		start := offset + match[0]
 		link := text[start : offset+match[1]]
-		if start > 0 && strings.IndexByte("<[|", text[start-1]) >= 0 {
-			link, _, _ = strings.Cut(link, "|") // a labeled link such as Slack's <URL|label>, or a table cell
+		// In a labeled link such as Slack's <URL|label>, and in a table cell, "|" ends the URL.
+		isLabeledOrInCell := start > 0 && strings.IndexByte("<[|", text[start-1]) >= 0
+		if isLabeledOrInCell {
+			link, _, _ = strings.Cut(link, "|")
 		}
 		link = trimLinkEnd(link)
 		offset = start + len(link)

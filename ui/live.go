@@ -83,9 +83,23 @@ func (u *UI) serveLiveStream(w http.ResponseWriter, r *http.Request, pageReq *se
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // stops proxies from buffering the stream
 	w.WriteHeader(http.StatusOK)
-	for s.bufferPendingEvents(r.Context()) && s.flush() && s.waitForEvents(r) {
-	}
+	s.run(r)
 	return nil
+}
+
+// run sends events until the stream ends, for example because the browser disconnects.
+func (s *liveStream) run(r *http.Request) {
+	for {
+		if ok := s.bufferPendingEvents(r.Context()); !ok {
+			return
+		}
+		if ok := s.flush(); !ok {
+			return
+		}
+		if ok := s.waitForEvents(r); !ok {
+			return
+		}
+	}
 }
 
 // openOutputs opens the command outputs that the browser asks to have streamed. Each "out" query parameter names one,
@@ -100,20 +114,25 @@ func (s *liveStream) openOutputs(r *http.Request) error {
 		if len(fields) != 5 {
 			return saltpeter.Errorf(saltpeter.CodeInvalid, "out has %d parts, not 5", len(fields))
 		}
-		offset, err := strconv.ParseInt(fields[3], 10, 64)
+		id, run, machine, offsetText, style := fields[0], fields[1], fields[2], fields[3], fields[4]
+		offset, err := strconv.ParseInt(offsetText, 10, 64)
 		if err != nil || offset < 0 {
-			return saltpeter.Errorf(saltpeter.CodeInvalid, "%q is not a valid offset", fields[3])
+			return saltpeter.Errorf(saltpeter.CodeInvalid, "%q is not a valid offset", offsetText)
 		}
-		out := &streamedMachineOutput{id: fields[0], offset: offset, renderer: ansiRenderer{parseTextStyle(fields[4])}}
+
 		// Skip an output that can't be opened now, for example because its node is down, so that the others still work.
 		// The browser requests it again.
 		state, err := s.pageReq.Summarizer(r.Context())
-		if err == nil {
-			out.stored, err = state.Output(r.Context(), fields[1], fields[2])
+		if err != nil {
+			continue
 		}
-		if err == nil {
-			s.outputs = append(s.outputs, out)
+		stored, err := state.Output(r.Context(), run, machine)
+		if err != nil {
+			continue
 		}
+		s.outputs = append(s.outputs, &streamedMachineOutput{
+			id: id, offset: offset, renderer: ansiRenderer{style: parseTextStyle(style)}, stored: stored,
+		})
 	}
 	return nil
 }
@@ -127,7 +146,10 @@ func (s *liveStream) bufferPendingEvents(ctx context.Context) bool {
 		s.bufferEvent("news", update)
 	}
 	for _, out := range s.outputs {
-		if !out.done && !s.bufferOutputChunk(out) {
+		if out.done {
+			continue
+		}
+		if ok := s.bufferOutputChunk(out); !ok {
 			return false
 		}
 	}
@@ -137,21 +159,29 @@ func (s *liveStream) bufferPendingEvents(ctx context.Context) bool {
 // bufferOutputChunk reads the next chunk of a machine's output and appends it to s.buf. It returns false if the read
 // fails.
 func (s *liveStream) bufferOutputChunk(out *streamedMachineOutput) bool {
-	out.changed = out.stored.More() // before reading, so that no change is missed
-	final := out.stored.Final()
-	text := make([]byte, max(min(out.stored.Size()-out.offset, maxOutputChunk), 0))
+	out.changed = out.stored.More() // subscribe before reading, so that no change is missed
+	isFinal := out.stored.Final()
+	unsent := max(out.stored.Size()-out.offset, 0)
+	text := make([]byte, min(unsent, maxOutputChunk))
 	n, err := out.stored.ReadAt(text, out.offset)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return false
 	}
 	out.hasMore = n == maxOutputChunk
-	last := final && out.offset+int64(n) >= out.stored.Size()
-	var b bytes.Buffer
-	consumed := out.renderer.renderWithGaps(&b, text[:n], out.offset, out.stored.Gaps(), last)
+	isLastChunk := isFinal && out.offset+int64(n) >= out.stored.Size()
+
+	var rendered bytes.Buffer
+	consumed := out.renderer.renderWithGaps(&rendered, text[:n], out.offset, out.stored.Gaps(), isLastChunk)
 	out.offset += int64(consumed)
-	if consumed > 0 || last {
-		out.done = last
-		s.bufferEvent("piece", outputChunk{out.id, out.offset, out.renderer.style.String(), b.String(), last})
+	if consumed > 0 || isLastChunk {
+		out.done = isLastChunk
+		s.bufferEvent("piece", outputChunk{
+			ID:    out.id,
+			Next:  out.offset,
+			Style: out.renderer.style.String(),
+			HTML:  rendered.String(),
+			Final: isLastChunk,
+		})
 	}
 	return true
 }
@@ -172,10 +202,11 @@ func (s *liveStream) flush() bool {
 		s.buf.WriteString(": still here\n\n")
 	}
 	s.lastSentAt = time.Now()
-	if err := s.rc.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+	err := s.rc.SetWriteDeadline(time.Now().Add(writeTimeout))
+	if err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return false
 	}
-	_, err := s.w.Write(s.buf.Bytes())
+	_, err = s.w.Write(s.buf.Bytes())
 	s.buf.Reset()
 	return err == nil && s.rc.Flush() == nil
 }
@@ -191,7 +222,12 @@ func (s *liveStream) waitForEvents(r *http.Request) bool {
 	}
 	poll := time.NewTimer(minUpdateInterval)
 	defer poll.Stop()
-	cases := []reflect.SelectCase{recvCase(r.Context().Done()), recvCase(s.pageReq.Stopping()), recvCase(poll.C)}
+	const browserGone, nodeStopping, pollDue = 0, 1, 2 // indexes into cases
+	cases := []reflect.SelectCase{
+		browserGone:  recvCase(r.Context().Done()),
+		nodeStopping: recvCase(s.pageReq.Stopping()),
+		pollDue:      recvCase(poll.C),
+	}
 	for _, out := range s.outputs {
 		if out.hasMore {
 			return true
@@ -201,7 +237,10 @@ func (s *liveStream) waitForEvents(r *http.Request) bool {
 		}
 	}
 	chosen, _, _ := reflect.Select(cases)
-	return chosen > 1 && !s.pageReq.TokenInvalidated()
+	if chosen == browserGone || chosen == nodeStopping {
+		return false
+	}
+	return !s.pageReq.TokenInvalidated()
 }
 
 func recvCase[T any](c <-chan T) reflect.SelectCase {

@@ -47,10 +47,13 @@ func (u *UI) signIn(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 	back := safeRedirectURL(r.PostFormValue("back"))
 	token := strings.TrimSpace(r.PostFormValue("token"))
-	err := error(saltpeter.Errorf(saltpeter.CodeUnauthenticated,
-		"that is not a token: a token begins with sp_ and has 51 characters"))
+
+	var err error
 	if api.IsSecret(token) {
 		err = u.apiServer.SignIn(w, r, token)
+	} else {
+		err = saltpeter.Errorf(saltpeter.CodeUnauthenticated,
+			"that is not a token: a token begins with sp_ and has 51 characters")
 	}
 	if err != nil {
 		problem := api.NewProblem(err)
@@ -72,10 +75,17 @@ func (u *UI) signOut(w http.ResponseWriter, r *http.Request) {
 // safeRedirectURL returns rawURL if it is a page of the UI other than the sign-in page, and the overview's URL
 // otherwise. This prevents redirects to other sites.
 func safeRedirectURL(rawURL string) string {
+	const overviewURL = "/ui/"
 	u, err := url.Parse(rawURL)
-	if err != nil || u.IsAbs() || u.Host != "" || !strings.HasPrefix(u.Path, "/ui/") ||
-		strings.HasPrefix(u.Path, "/ui/login") || strings.Contains(u.Path, "\\") {
-		return "/ui/"
+	if err != nil {
+		return overviewURL
+	}
+	// Browsers treat a backslash like a slash.
+	mayLeaveSite := u.IsAbs() || u.Host != "" || strings.Contains(u.Path, "\\")
+	isPage := strings.HasPrefix(u.Path, "/ui/")
+	isSignInPage := strings.HasPrefix(u.Path, "/ui/login")
+	if mayLeaveSite || !isPage || isSignInPage {
+		return overviewURL
 	}
 	return u.String()
 }

@@ -27,6 +27,17 @@ type machinesData struct {
 
 const maxUnfoldedMachines = 15
 
+// machineStateFilters lists the filters of the Machines page.
+var machineStateFilters = []struct{ state, label string }{
+	{"", "All"},
+	{"unreachable", "Unreachable"},
+	{"silent", "Silent"},
+	{"failed", "With failures"},
+	{"maintenance", "In maintenance"},
+	{"old", "Old wrapper"},
+}
+
+// buildMachinesPage builds the Machines page. For a POST request, it also diagnoses the selected machine.
 func buildMachinesPage(ctx context.Context, p *page) (string, any, error) {
 	query := p.r.URL.Query()
 	data := &machinesData{Query: query.Get("q"), State: query.Get("state")}
@@ -40,8 +51,9 @@ func buildMachinesPage(ctx context.Context, p *page) (string, any, error) {
 	if name := query.Get("machine"); name != "" {
 		m, err := p.state.Machine(ctx, name, p.Group)
 		if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
-			return buildUnknownNamePage(p, "No machine in the history is named "+abbreviateCommand(name), name,
-				p.state.MachineNames(ctx), filterLink{Label: "All machines", URL: "/ui/machines"}, data.MachineURL)
+			title := "No machine in the history is named " + abbreviateCommand(name)
+			listLink := filterLink{Label: "All machines", URL: "/ui/machines"}
+			return buildUnknownNamePage(p, title, name, p.state.MachineNames(ctx), listLink, data.MachineURL)
 		}
 		if err != nil {
 			return "", nil, err
@@ -61,24 +73,24 @@ func buildMachinesPage(ctx context.Context, p *page) (string, any, error) {
 	data.UnresponsiveCount = data.Counts["unreachable"] + data.Counts["silent"]
 	data.Headline = data.headline()
 	p.Title = data.Headline
-	for _, choice := range []struct{ state, label string }{
-		{"", "All"},
-		{"unreachable", "Unreachable"},
-		{"silent", "Silent"},
-		{"failed", "With failures"},
-		{"maintenance", "In maintenance"},
-		{"old", "Old wrapper"},
-	} {
-		n := data.Counts[choice.state]
-		if choice.state == "" {
-			n = data.Total
+	data.Filters = data.stateFilterLinks()
+	return "machines", data, nil
+}
+
+// stateFilterLinks returns the links that filter the machine list by state.
+func (m *machinesData) stateFilterLinks() (links []filterLink) {
+	for _, filter := range machineStateFilters {
+		isCurrent := filter.state == m.State
+		count := m.Counts[filter.state]
+		if filter.state == "" {
+			count = m.Total
 		}
-		if n > 0 || choice.state == data.State {
-			link := buildURL("/ui/machines", "state", choice.state, "q", data.Query)
-			data.Filters = append(data.Filters, filterLink{choice.label, link, n, choice.state == data.State})
+		if count > 0 || isCurrent {
+			link := buildURL("/ui/machines", "state", filter.state, "q", m.Query)
+			links = append(links, filterLink{Label: filter.label, URL: link, Count: count, IsCurrent: isCurrent})
 		}
 	}
-	return "machines", data, nil
+	return links
 }
 
 // headline summarizes how many machines respond. Machines in maintenance are counted separately, because no job runs on

@@ -29,28 +29,10 @@ func buildNotificationsPage(ctx context.Context, p *page) (string, any, error) {
 			return n.Job != "" && n.Group != p.Group
 		})
 	}
-	failing := 0
-	for i := range data.Channels {
-		if data.Channels[i].Problem != "" {
-			failing++
-		}
-	}
-	n := len(data.Channels)
-	switch {
-	case n == 0:
-		data.Headline = "Notifications are not set up"
-	case failing == 1 && n == 1:
-		data.Headline = "The only channel is failing"
-	case failing == 1:
-		data.Headline = "1 of " + formatNumber(n) + " channels is failing"
-	case failing > 1:
-		data.Headline = formatNumber(failing) + " of " + formatNumber(n) + " channels are failing"
-	case n == 1:
-		data.Headline = "The only channel reports no errors"
-	default:
-		data.Headline = "None of the " + formatNumber(n) + " channels reports errors"
-	}
+	data.Headline = notificationsHeadline(data.Channels)
 	p.Title = data.Headline
+
+	// A POST request sends a test notification to one channel.
 	if p.r.Method == http.MethodPost {
 		name := p.r.PostFormValue("channel")
 		if name == "" {
@@ -63,6 +45,30 @@ func buildNotificationsPage(ctx context.Context, p *page) (string, any, error) {
 		data.TestResult = &tested
 	}
 	return "notifications", data, nil
+}
+
+func notificationsHeadline(channels []api.Channel) string {
+	total := len(channels)
+	failing := 0
+	for i := range channels {
+		if channels[i].Problem != "" {
+			failing++
+		}
+	}
+	switch {
+	case total == 0:
+		return "Notifications are not set up"
+	case failing == 1 && total == 1:
+		return "The only channel is failing"
+	case failing == 1:
+		return "1 of " + formatNumber(total) + " channels is failing"
+	case failing > 1:
+		return formatNumber(failing) + " of " + formatNumber(total) + " channels are failing"
+	case total == 1:
+		return "The only channel reports no errors"
+	default:
+		return "None of the " + formatNumber(total) + " channels reports errors"
+	}
 }
 
 // outputJobsByChannel maps each notification channel to the names of the jobs that send their output to it. If the page
@@ -98,6 +104,7 @@ func (*page) ChannelState(c *api.Channel) string {
 
 // NotifiedChannels lists the channels that a notification was sent to.
 func (*page) NotifiedChannels(n *api.Notification) string {
+	const maxNames = 9
 	channels := n.Told()
-	return joinNames(channels, len(channels), 9)
+	return joinNames(channels, len(channels), maxNames)
 }

@@ -30,13 +30,21 @@ const (
 )
 
 func buildOverviewPage(ctx context.Context, p *page) (string, any, error) {
+	// The parameter "new" selects how recently a failure must have begun to count as new.
 	period := p.r.URL.Query().Get("new")
 	evening, morning := p.lastNight()
-	since, ok := map[string]time.Time{"": {}, "night": evening, "week": p.now.AddDate(0, 0, -7)}[period]
-	if !ok {
+	var newSince time.Time
+	switch period {
+	case "": // the zero time selects the default, the last 24 hours
+	case "night":
+		newSince = evening
+	case "week":
+		newSince = p.now.AddDate(0, 0, -7)
+	default:
 		return "", nil, invalidParamError("new", period, "night or week")
 	}
-	overview, err := p.state.Overview(ctx, p.Group, since)
+
+	overview, err := p.state.Overview(ctx, p.Group, newSince)
 	if err != nil {
 		return "", nil, err
 	}
@@ -44,41 +52,54 @@ func buildOverviewPage(ctx context.Context, p *page) (string, any, error) {
 		p.Title = "No jobs yet"
 		return "no-jobs", nil, nil
 	}
-	data := &overviewData{
-		Overview: &overview, Headline: p.overviewHeadline(&overview), UnlistedJobs: overview.Triage.NewJobs,
+	data := &overviewData{Overview: &overview, Headline: p.overviewHeadline(&overview)}
+	p.Title = data.Headline
+
+	periodLink := func(label, value string) filterLink {
+		link := buildURL("/ui/", "new", value)
+		return filterLink{Label: label, URL: link, Count: noCount, IsCurrent: value == period}
 	}
-	data.LastNightURL = buildURL("/ui/runs", "view", "messages",
-		"state", api.StateUnsuccessful, "last_attempts", "true",
-		"active_since", formatTimestamp(api.TimeOf(evening)), "until", formatTimestamp(api.TimeOf(morning)))
-	for _, choice := range []struct{ period, label string }{
-		{"", "24 hours"}, {"night", "Since " + formatTime(evening, p.now)}, {"week", "7 days"},
-	} {
-		link := buildURL("/ui/", "new", choice.period)
-		data.Filters = append(data.Filters, filterLink{choice.label, link, -1, choice.period == period})
+	data.Filters = []filterLink{
+		periodLink("24 hours", ""),
+		periodLink("Since "+formatTime(evening, p.now), "night"),
+		periodLink("7 days", "week"),
 	}
+	data.LastNightURL = buildURL("/ui/runs",
+		"view", "messages",
+		"state", api.StateUnsuccessful,
+		"last_attempts", "true",
+		"active_since", formatTimestamp(api.TimeOf(evening)),
+		"until", formatTimestamp(api.TimeOf(morning)))
+
+	data.UnlistedJobs = overview.Triage.NewJobs
 	for _, problem := range overview.Triage.Problems {
 		data.UnlistedJobs -= len(problem.Jobs)
 	}
 	data.Problems, data.FoldedProblems = splitVisibleAndCollapsed(overview.Triage.Problems, maxUnfoldedProblems)
-	// Unintended skips come first.
+
 	slices.SortStableFunc(overview.Skipped, func(a, b api.SkipSummary) int {
 		return skippedStartSortKey(&a) - skippedStartSortKey(&b)
 	})
 	data.Skips, data.FoldedSkips = splitVisibleAndCollapsed(overview.Skipped, maxUnfoldedSkips)
+
 	if len(overview.Minutes.OK) > 0 {
 		data.Chart = new(p.newJobStartsChart(overview.Minutes))
 	}
-	p.Title = data.Headline
 	if p.Frame.Leader == "" {
-		p.Title = "No leader"
-		data.Headline = "No job can start"
-		data.NoLeaderText = "There is no leader. When enough nodes are back, jobs that have just missed a start run " +
-			"at once; the others wait for their next scheduled time."
-		if lost := p.Frame.LeaderLost; lost != 0 {
-			data.Headline = "No job has started since " + formatTime(lost.Time().In(p.zone), p.now)
-		}
+		p.explainMissingLeader(data)
 	}
 	return "overview", data, nil
+}
+
+// explainMissingLeader replaces the overview's title and headline with a warning that the cluster has no leader.
+func (p *page) explainMissingLeader(data *overviewData) {
+	p.Title = "No leader"
+	data.Headline = "No job can start"
+	if lost := p.Frame.LeaderLost; lost != 0 {
+		data.Headline = "No job has started since " + formatTime(lost.Time().In(p.zone), p.now)
+	}
+	data.NoLeaderText = "There is no leader. When enough nodes are back, jobs that have just missed a start run " +
+		"at once; the others wait for their next scheduled time."
 }
 
 // splitVisibleAndCollapsed splits rows into those that are shown and those that are collapsed. It shows up to limit
@@ -142,21 +163,26 @@ func (p *page) HasPermissionOnAnyJob(action string, jobs []api.FailingJob) bool 
 func (*page) JobNames(jobs []api.FailingJob) string {
 	const maxNames = 3
 	var names []string
-	for i := range jobs[:min(len(jobs), maxNames)] {
+	for i := range firstN(jobs, maxNames) {
 		names = append(names, jobs[i].Name)
 	}
 	return joinNames(names, len(jobs), maxNames)
 }
 
-// AffectedJobsText lists the jobs that share the problem's failure message. If it can't identify all of them, it
-// returns only a count, such as "3 jobs".
+// AffectedJobsText names the jobs that fail with the problem's message. If it can't find all of their names, it returns
+// a count such as "3 jobs".
 func (p *page) AffectedJobsText(problem api.Trouble) string {
-	jobs := slices.DeleteFunc(slices.Clone(problem.Jobs), func(j api.FailingJob) bool {
-		return !slices.ContainsFunc(j.Messages, func(m api.MachineLine) bool { return m.Line == problem.Line })
-	})
+	isProblemMessage := func(m api.MachineLine) bool { return m.Line == problem.Line }
+	var jobs []api.FailingJob
+	for _, j := range problem.Jobs {
+		if slices.ContainsFunc(j.Messages, isProblemMessage) {
+			jobs = append(jobs, j)
+		}
+	}
 	// The exact comparison above can miss jobs, for example if their message contains a different number.
-	if len(jobs) != problem.Saying {
-		return formatCount(problem.Saying, "job", "jobs")
+	affectedCount := problem.Saying
+	if len(jobs) != affectedCount {
+		return formatCount(affectedCount, "job", "jobs")
 	}
 	return p.JobNames(jobs)
 }
@@ -164,12 +190,13 @@ func (p *page) AffectedJobsText(problem api.Trouble) string {
 // FailingMachinesText describes how many machines a job is still failing on, such as "on 2 of 5 machines".
 func (p *page) FailingMachinesText(j api.FailingJob) string {
 	run := *j.Last
-	isFollowUp := slices.Contains([]string{saltpeter.CauseRerun, saltpeter.CauseRetry, saltpeter.CauseCatchUp},
-		run.Cause)
+	followUpCauses := []string{saltpeter.CauseRerun, saltpeter.CauseRetry, saltpeter.CauseCatchUp}
+	isFollowUp := slices.Contains(followUpCauses, run.Cause)
 	isPartial := isFollowUp || j.FailsElsewhere || run.Machines < j.Machines
 	if j.Machines > 0 && isPartial {
 		// The last run did not include all of the job's machines, so its total would be misleading.
-		return describeFailedMachines(j.Machines, j.NotStarted, 0)
+		const noTotal = 0
+		return describeFailedMachines(j.Machines, j.NotStarted, noTotal)
 	}
 	run.Failed = j.Machines
 	run.NotStarted = j.NotStarted
@@ -180,10 +207,11 @@ func (p *page) FailingMachinesText(j api.FailingJob) string {
 // machines." It returns "" if the list covers all failed machines, or none.
 func (*page) IncompleteMessagesNote(j api.FailingJob) string {
 	failed := j.Machines - j.NotStarted
-	if j.Read == 0 || j.Read >= failed {
+	withMessage := j.Read // number of machines whose message the API has read
+	if withMessage == 0 || withMessage >= failed {
 		return ""
 	}
-	return "Messages of " + formatNumber(j.Read) + " of the " + formatNumber(failed) + " machines."
+	return "Messages of " + formatNumber(withMessage) + " of the " + formatNumber(failed) + " machines."
 }
 
 // LastFailedStart returns the most recent start that failed, or nil.

@@ -27,9 +27,9 @@ func buildRemovedJobPage(ctx context.Context, p *page, name string, findErr erro
 		data.Starts = append(data.Starts, &s)
 	}
 	if len(data.Planned)+len(data.Starts) == 0 {
-		return buildUnknownNamePage(p, "No job is named "+abbreviateCommand(name), name, p.state.JobNames(),
-			filterLink{Label: "All jobs", URL: "/ui/jobs"},
-			func(job string) string { return "/ui/jobs/" + pathEscape(job) })
+		title := "No job is named " + abbreviateCommand(name)
+		listLink := filterLink{Label: "All jobs", URL: "/ui/jobs"}
+		return buildUnknownNamePage(p, title, name, p.state.JobNames(), listLink, jobURL)
 	}
 	p.Title = name + " was removed"
 	return "removed-job", data, nil

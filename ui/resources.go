@@ -20,18 +20,20 @@ type resourcesData struct {
 }
 
 func buildResourcesPage(_ context.Context, p *page) (string, any, error) {
-	data := &resourcesData{All: p.state.View.Resources(), Headline: "No run is waiting for a resource"}
-	waiting := map[string]bool{}
+	data := &resourcesData{All: p.state.View.Resources()}
+	waiting := map[string]bool{} // a set of run IDs, because a run may wait for several resources
 	for i := range data.All {
 		for _, r := range data.All[i].Waiting {
 			waiting[r.Run] = true
 		}
 	}
-	if len(waiting) > 0 {
-		data.Headline = formatCount(len(waiting), "run is waiting for a resource", "runs are waiting for resources")
-	}
-	if len(data.All) == 0 {
+	switch {
+	case len(data.All) == 0:
 		data.Headline = "No resources"
+	case len(waiting) == 0:
+		data.Headline = "No run is waiting for a resource"
+	default:
+		data.Headline = formatCount(len(waiting), "run is waiting for a resource", "runs are waiting for resources")
 	}
 	p.Title = data.Headline
 	return "resources", data, nil
@@ -44,7 +46,7 @@ func (p *page) HasResources() bool { return len(p.state.View.Settings().Resource
 // machines.
 func (p *page) WaitText(r *api.RunSummary) template.HTML {
 	if r.BlockingRun != "" {
-		link := `<a href="/ui/runs/` + html.EscapeString(pathEscape(r.BlockingRun)) + `">its last run</a>`
+		link := `<a href="` + html.EscapeString(runURL(r.BlockingRun)) + `">its last run</a>`
 		return template.HTML("waits for the end of " + link) //nolint:gosec // escaped above
 	}
 	phrase := "waits"
@@ -85,7 +87,8 @@ func describeWaitCause(job *saltpeter.Job) string {
 		return "to start"
 	}
 	causes := slices.Clone(job.Uses)
-	if policy := cmp.Or(job.Overlap, job.Queue); policy == "wait" || policy == "replace" {
+	policy := cmp.Or(job.Overlap, job.Queue) // what happens if the job is due while it is still running
+	if policy == "wait" || policy == "replace" {
 		causes = append(causes, "its previous run")
 	}
 	if len(causes) == 0 {

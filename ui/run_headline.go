@@ -6,6 +6,112 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
+// headline summarizes the run in one sentence, such as "backup failed on db07".
+func (r *runData) headline() string {
+	subject := r.Detail.Run.Job
+	if r.IsOneOffCommand() {
+		subject = "The command"
+	}
+	return subject + " " + r.describeState() + unreachableSuffix(r.Ignored)
+}
+
+// describeState returns the part of the headline that follows the job's name.
+func (r *runData) describeState() string {
+	run := &r.Detail.Run
+	hasMachines := run.Counts["total"] > 0
+	wasCanceled := run.EndReason == saltpeter.ReasonCanceled.String()
+	waiting := run.Counts["waiting"]
+	switch {
+	case run.State == "no-targets" && (hasMachines || wasCanceled):
+		return "ran on no machine"
+	case run.State == "no-targets":
+		return "matched no machine"
+	case run.State == "launch-failed":
+		return "could not be started"
+	case r.AllUnfinishedAreWaiting() && r.Detail.BlockingRun != "":
+		return "is waiting for its previous run to end"
+	case r.AllUnfinishedAreWaiting():
+		return "is waiting for " + r.Detail.WaitsFor
+	case !hasMachines && !r.Final:
+		return "is looking for its machines"
+	case run.State == "killed":
+		return r.describeKill()
+	case r.Failed > 0 && r.Unfinished > 0:
+		return r.describeFailure() + ", " + formatCount(r.Unfinished, "is", "are") + " not finished"
+	case r.Failed > 0 || run.State == "failed":
+		return r.describeFailure()
+	case waiting > 0 && r.Unfinished > waiting:
+		return "is running on " + r.describeMachines(r.Unfinished-waiting)
+	case waiting > 0 && r.Unfinished == waiting:
+		return "is waiting to start on " + r.describeMachines(r.Unfinished)
+	case r.Unfinished > 0:
+		return "is running on " + r.describeMachines(r.Unfinished)
+	default:
+		return "succeeded on " + r.describeMachines(run.Counts["ok"]) + skippedSuffix(run.FailureCounts().Skipped)
+	}
+}
+
+// describeKill returns the end of a killed run's headline, such as "was killed by alice". If only some machines were
+// killed, it adds how many.
+func (r *runData) describeKill() string {
+	text := "was killed by " + r.Detail.Run.KilledBy
+	counts := r.Detail.Run.FailureCounts()
+	if counts.Killed > 0 && counts.Killed < counts.Total {
+		text += " " + describeFailureCounts(counts)
+	}
+	return text
+}
+
+// describeFailure returns the part of a failed run's headline that follows the job's name, such as "failed on 2 of 5
+// machines". Machines that never started the command are mentioned separately.
+func (r *runData) describeFailure() string {
+	counts := r.Detail.Run.FailureCounts()
+	failed, notStarted := counts.Failed, counts.NotStarted
+	switch {
+	case failed == 0 && notStarted == 0: // only a retry can fail without a failure of its own
+		return "failed, because a machine that failed earlier was not retried"
+	case failed == 0:
+		return "was not started on " + r.describeMachines(notStarted)
+	case r.examples.calledOff > 0:
+		return "failed on " + nameOrCountMachines(r.examples.failed, failed) + " and was stopped; " +
+			formatCount(notStarted, "machine was", "machines were") + " not started"
+	case notStarted > 0:
+		return "failed " + describeFailureCounts(counts)
+	default:
+		return "failed on " + r.describeMachines(failed) + skippedSuffix(counts.Skipped)
+	}
+}
+
+// describeMachines formats a number of machines relative to the run's total, such as "2 of 5 machines" or "all 5
+// machines". For a run's only machine, it returns the name.
+func (r *runData) describeMachines(count int) string {
+	total := r.Detail.Run.Counts["total"]
+	switch {
+	case count != total:
+		return formatNumber(count) + " of " + formatCount(total, "machine", "machines")
+	case total == 1:
+		return r.examples.first
+	case total == 2:
+		return "both machines"
+	default:
+		return "all " + formatNumber(total) + " machines"
+	}
+}
+
+// FailedMachinesText describes how many of the run's machines failed, such as "on 2 of 5 machines". The text is meant
+// to follow a word such as "failed".
+func (r *runData) FailedMachinesText() string {
+	return describeFailureCounts(r.Detail.Run.FailureCounts())
+}
+
+// nameOrCountMachines returns name if count is 1, and otherwise a text such as "3 machines".
+func nameOrCountMachines(name string, count int) string {
+	if count == 1 && name != "" {
+		return name
+	}
+	return formatCount(count, "machine", "machines")
+}
+
 // headlineMachineNames lets a run's page show a name such as "db07" instead of "1 machine". It holds one machine name
 // for each category, such as failed. The user's search does not affect which machines are chosen.
 type headlineMachineNames struct {
@@ -43,106 +149,4 @@ func findHeadlineMachineNames(
 		return true
 	})
 	return examples
-}
-
-// nameOrCountMachines returns name if count is 1, and otherwise a text such as "3 machines".
-func nameOrCountMachines(name string, count int) string {
-	if count == 1 && name != "" {
-		return name
-	}
-	return formatCount(count, "machine", "machines")
-}
-
-// headline summarizes the run in one sentence, such as "backup failed on db07".
-func (r *runData) headline() string {
-	subject := r.Detail.Run.Job
-	if r.IsOneOffCommand() {
-		subject = "The command"
-	}
-	return subject + " " + r.describeState() + unreachableSuffix(r.Ignored)
-}
-
-// describeState returns the part of the headline that follows the job's name.
-func (r *runData) describeState() string {
-	run := &r.Detail.Run
-	switch {
-	case run.State == "no-targets" && (run.Counts["total"] > 0 || run.EndReason == saltpeter.ReasonCanceled.String()):
-		return "ran on no machine"
-	case run.State == "no-targets":
-		return "matched no machine"
-	case run.State == "launch-failed":
-		return "could not be started"
-	case r.AllUnfinishedAreWaiting() && r.Detail.BlockingRun != "":
-		return "is waiting for its previous run to end"
-	case r.AllUnfinishedAreWaiting():
-		return "is waiting for " + r.Detail.WaitsFor
-	case run.Counts["total"] == 0 && !r.Final:
-		return "is looking for its machines"
-	case run.State == "killed":
-		return r.describeKill()
-	case r.Failed > 0 && r.Unfinished > 0:
-		return r.describeFailure() + ", " + formatCount(r.Unfinished, "is", "are") + " not finished"
-	case r.Failed > 0 || run.State == "failed":
-		return r.describeFailure()
-	case r.Unfinished > run.Counts["waiting"] && run.Counts["waiting"] > 0:
-		return "is running on " + r.describeMachines(r.Unfinished-run.Counts["waiting"])
-	case r.Unfinished > 0 && r.Unfinished == run.Counts["waiting"]:
-		return "is waiting to start on " + r.describeMachines(r.Unfinished)
-	case r.Unfinished > 0:
-		return "is running on " + r.describeMachines(r.Unfinished)
-	default:
-		return "succeeded on " + r.describeMachines(run.Counts["ok"]) + skippedSuffix(run.FailureCounts().Skipped)
-	}
-}
-
-// describeKill returns the end of a killed run's headline, such as "was killed by alice". If only some machines were
-// killed, it adds how many.
-func (r *runData) describeKill() string {
-	text := "was killed by " + r.Detail.Run.KilledBy
-	if counts := r.Detail.Run.FailureCounts(); counts.Killed > 0 && counts.Killed < counts.Total {
-		text += " " + describeFailureCounts(counts)
-	}
-	return text
-}
-
-// describeMachines formats a number of machines relative to the run's total, such as "2 of 5 machines" or "all 5
-// machines". For a run's only machine, it returns the name.
-func (r *runData) describeMachines(count int) string {
-	total := r.Detail.Run.Counts["total"]
-	switch {
-	case count != total:
-		return formatNumber(count) + " of " + formatCount(total, "machine", "machines")
-	case total == 1:
-		return r.examples.first
-	case total == 2:
-		return "both machines"
-	default:
-		return "all " + formatNumber(total) + " machines"
-	}
-}
-
-// describeFailure returns the part of a failed run's headline that follows the job's name, such as "failed on 2 of 5
-// machines". Machines that never started the command are mentioned separately.
-func (r *runData) describeFailure() string {
-	counts := r.Detail.Run.FailureCounts()
-	failed, notStarted := counts.Failed, counts.NotStarted
-	switch {
-	case failed == 0 && notStarted == 0: // only a retry can fail without a failure of its own
-		return "failed, because a machine that failed earlier was not retried"
-	case failed == 0:
-		return "was not started on " + r.describeMachines(notStarted)
-	case r.examples.calledOff > 0:
-		return "failed on " + nameOrCountMachines(r.examples.failed, failed) + " and was stopped; " +
-			formatCount(notStarted, "machine was", "machines were") + " not started"
-	case notStarted > 0:
-		return "failed " + describeFailureCounts(counts)
-	default:
-		return "failed on " + r.describeMachines(failed) + skippedSuffix(counts.Skipped)
-	}
-}
-
-// FailedMachinesText describes how many of the run's machines failed, such as "on 2 of 5 machines". The text is meant
-// to follow a word such as "failed".
-func (r *runData) FailedMachinesText() string {
-	return describeFailureCounts(r.Detail.Run.FailureCounts())
 }

@@ -30,10 +30,9 @@ func (p *page) listSaltStates(ctx context.Context, run string) saltStateList {
 	defer cancel()
 	search := summary.SaltStateSearch{Search: summary.Search{Limit: maxListedSaltStates}, Run: run}
 	states, err := p.state.SaltStates(ctx, search)
-	return saltStateList{
-		Items:      states.Items,
-		Incomplete: err != nil || !states.Complete || states.Truncated || states.Total > len(states.Items),
-	}
+	wasFullyRead := err == nil && states.Complete && !states.Truncated
+	hasMore := states.Total > len(states.Items)
+	return saltStateList{Items: states.Items, Incomplete: !wasFullyRead || hasMore}
 }
 
 // Class returns the CSS class for a state's result.

@@ -31,17 +31,6 @@ type selectedJob struct {
 // maxSelectedJobs limits the number of jobs in one form.
 const maxSelectedJobs = 500
 
-// normalizeSelectedJobs sorts the job names and removes duplicates. It fails if there are none, or too many.
-func normalizeSelectedJobs(names []string) ([]string, error) {
-	names = slices.Compact(slices.Sorted(slices.Values(names)))
-	if len(names) == 0 || len(names) > maxSelectedJobs {
-		jobs := formatCount(len(names), "job is", "jobs are")
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s selected", jobs).
-			WithHint("select between 1 and %d jobs", maxSelectedJobs)
-	}
-	return names, nil
-}
-
 func buildBulkActionPage(ctx context.Context, p *page) (string, any, error) {
 	query := p.r.URL.Query()
 	action := query.Get("do")
@@ -52,7 +41,7 @@ func buildBulkActionPage(ctx context.Context, p *page) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	failing, err := p.state.Jobs(ctx, summary.JobFilter{State: "failing"}, "", p.state.View.JobCount())
+	failing, err := p.allMatchingJobs(ctx, summary.JobFilter{State: "failing"})
 	if err != nil {
 		return "", nil, err
 	}
@@ -63,20 +52,9 @@ func buildBulkActionPage(ctx context.Context, p *page) (string, any, error) {
 			data.NotFailing = append(data.NotFailing, name)
 			continue
 		}
-		rerun, err := summary.SelectFailingMachines(p.state.View, name)
+		selected, err := p.newSelectedJob(failing.Jobs[i], data.IsRerun)
 		if err != nil {
 			return "", nil, err
-		}
-		selected := selectedJob{JobSummary: failing.Jobs[i], FailingOn: "on all its machines"}
-		if len(rerun.Machines) > 0 {
-			selected.FailingOn = "on " + joinNames(rerun.Machines, len(rerun.Machines), 4)
-		}
-		selected.BlockedReason = p.bulkActionBlockedReason(&selected.JobSummary, data.IsRerun)
-		if run, ok := p.state.View.RunByID(rerun.Run); ok {
-			selected.Parameters = run.Parameters
-		}
-		if data.IsRerun && selected.BlockedReason == "" && rerun.ParameterConflict != "" {
-			selected.BlockedReason = rerun.ParameterConflict + ". Start each failed run again from its own page."
 		}
 		if selected.BlockedReason == "" {
 			data.ReadyCount++
@@ -88,6 +66,28 @@ func buildBulkActionPage(ctx context.Context, p *page) (string, any, error) {
 		p.Title = "Start jobs again where they failed"
 	}
 	return "selection", data, nil
+}
+
+// newSelectedJob describes where a job is failing, and checks whether the user can rerun it or mark it as known.
+func (p *page) newSelectedJob(j api.JobSummary, isRerun bool) (selectedJob, error) {
+	rerun, err := summary.SelectFailingMachines(p.state.View, j.Name)
+	if err != nil {
+		return selectedJob{}, err
+	}
+	selected := selectedJob{JobSummary: j, FailingOn: "on all its machines"}
+	if len(rerun.Machines) > 0 {
+		const maxNames = 4
+		selected.FailingOn = "on " + joinNames(rerun.Machines, len(rerun.Machines), maxNames)
+	}
+	if run, ok := p.state.View.RunByID(rerun.Run); ok {
+		selected.Parameters = run.Parameters
+	}
+
+	selected.BlockedReason = p.bulkActionBlockedReason(&j, isRerun)
+	if isRerun && selected.BlockedReason == "" && rerun.ParameterConflict != "" {
+		selected.BlockedReason = rerun.ParameterConflict + ". Start each failed run again from its own page."
+	}
+	return selected, nil
 }
 
 // bulkActionBlockedReason explains why the user can't perform an action on the job, or returns "" if they can. isRerun
@@ -107,6 +107,17 @@ func (p *page) bulkActionBlockedReason(j *api.JobSummary, isRerun bool) string {
 	}
 }
 
+// normalizeSelectedJobs sorts the job names and removes duplicates. It fails if there are none, or too many.
+func normalizeSelectedJobs(names []string) ([]string, error) {
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	if len(names) == 0 || len(names) > maxSelectedJobs {
+		jobs := formatCount(len(names), "job is", "jobs are")
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s selected", jobs).
+			WithHint("select between 1 and %d jobs", maxSelectedJobs)
+	}
+	return names, nil
+}
+
 func rerunSelectedJobs(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	var runs []string
 	err := forEachSelectedJob(r, "started", func(job string) error {
@@ -115,7 +126,7 @@ func rerunSelectedJobs(ctx context.Context, pageReq *server.PageRequest, r *http
 		return err
 	})
 	if len(runs) == 1 {
-		return "/ui/runs/" + pathEscape(runs[0]), err
+		return runURL(runs[0]), err
 	}
 	return "/ui/", err
 }
@@ -150,6 +161,10 @@ func forEachSelectedJob(r *http.Request, pastVerb string, action func(job string
 	if len(reasons) == 0 {
 		return nil
 	}
-	return saltpeter.Errorf(lastProblem.Code, "%s %d of %s, but not %s",
-		pastVerb, len(names)-len(reasons), formatCount(len(names), "job", "jobs"), joinNames(reasons, len(reasons), 10))
+
+	const maxReasons = 10
+	succeeded := len(names) - len(reasons)
+	total := formatCount(len(names), "job", "jobs")
+	failures := joinNames(reasons, len(reasons), maxReasons)
+	return saltpeter.Errorf(lastProblem.Code, "%s %d of %s, but not %s", pastVerb, succeeded, total, failures)
 }

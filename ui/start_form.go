@@ -31,21 +31,26 @@ func (c startMachineChoices) FailedNotInMaintenanceCount() int {
 
 func (p *page) machineChoicesForStart(j *jobData) startMachineChoices {
 	choices := startMachineChoices{MachineCount: p.state.ExpectedMachines(j.Name)}
-	choices.InMaintenance = p.state.MachinesInMaintenanceAt(j.Name, nil, p.Now())
+	var allMachines []string // an empty subset selects all of the job's machines
+	choices.InMaintenance = p.state.MachinesInMaintenanceAt(j.Name, allMachines, p.Now())
+
+	// Offer the machines of the last failed run. A rejected form keeps the run that it was submitted with.
 	runID := ""
-	if p.SubmittedValue("on") == "failed" { // a rejected form keeps its run
+	if p.SubmittedValue("on") == "failed" {
 		runID = p.SubmittedValue("parent")
 	} else if j.FailedRun != nil {
 		runID = j.FailedRun.ID
 	}
-	if r, ok := p.state.View.RunByID(runID); ok {
-		choices.FailedMachines = summary.FailedMachinesOfRun(p.state.View, r)
-		choices.HasNotStarted = r.Counts[saltpeter.NotStarted] > 0
-		if len(choices.FailedMachines) > 0 {
-			choices.FailedRun = runID
-			choices.Rerun = p.state.CheckRerun(r)
-			choices.FailedInMaintenance = p.state.MachinesInMaintenanceAt(j.Name, choices.FailedMachines, p.Now())
-		}
+	r, ok := p.state.View.RunByID(runID)
+	if !ok {
+		return choices
+	}
+	choices.FailedMachines = summary.FailedMachinesOfRun(p.state.View, r)
+	choices.HasNotStarted = r.Counts[saltpeter.NotStarted] > 0
+	if len(choices.FailedMachines) > 0 {
+		choices.FailedRun = runID
+		choices.Rerun = p.state.CheckRerun(r)
+		choices.FailedInMaintenance = p.state.MachinesInMaintenanceAt(j.Name, choices.FailedMachines, p.Now())
 	}
 	return choices
 }
@@ -59,7 +64,8 @@ func (p *page) machineChoicesForStart(j *jobData) startMachineChoices {
 // It rejects a contradictory form, so that the job never starts on unintended machines.
 func readMachineChoice(r *http.Request) (choice string, names []string, err error) {
 	choice = r.PostFormValue("on")
-	names = strings.FieldsFunc(r.PostFormValue("machines"), func(r rune) bool { return r == ',' || r <= ' ' })
+	isSeparator := func(c rune) bool { return c == ',' || c <= ' ' }
+	names = strings.FieldsFunc(r.PostFormValue("machines"), isSeparator)
 	switch choice {
 	case "some":
 		if len(names) == 0 {

@@ -33,7 +33,9 @@ func parseMaintenancePeriod(fromText, endText string, now time.Time, zone *time.
 		return maintenancePeriod{}, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
 			WithHint("write a start such as 22:00, sat 22:00 or 2026-12-24 22:00, or leave it empty to begin now")
 	}
-	start, end, err := resolveStartAndEnd(first, strings.TrimSpace(endText), now, cmp.Or(first.Zone(), zone))
+
+	endZone := cmp.Or(first.Zone(), zone) // if the start names a time zone, that zone also applies to the end
+	start, end, err := resolveStartAndEnd(first, strings.TrimSpace(endText), now, endZone)
 	if err != nil {
 		return maintenancePeriod{}, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
 			WithHint("write a duration such as 2h, a time such as 06:00, tomorrow 06:00, sat 22:00 " +
@@ -66,10 +68,12 @@ func resolveStartAndEnd(
 	}
 	if length, err := units.ParseDuration(text); err == nil {
 		end = start.Add(length)
-	} else if last, err := units.ParseTimeSpec(text, now, zone); err == nil {
-		start, end = units.ResolveRange(first, last, now)
 	} else {
-		return start, end, err
+		last, err := units.ParseTimeSpec(text, now, zone)
+		if err != nil {
+			return start, end, err
+		}
+		start, end = units.ResolveRange(first, last, now)
 	}
 	switch {
 	case !end.After(now):
@@ -133,17 +137,16 @@ func (p *page) parseDate(date string) (time.Time, error) {
 // URL with a date can override it with a "zone" parameter. Forms and links add that parameter, so that a shared link
 // shows everyone the same period.
 func (p *page) DateParamTimeZone() string {
-	if query := p.r.URL.Query(); query.Get("date") != "" && query.Get("zone") != "" {
+	// Forms and links put the zone next to the date, so that a shared link shows everyone the same period.
+	query := p.r.URL.Query()
+	if query.Get("date") != "" && query.Get("zone") != "" {
 		return query.Get("zone")
 	}
 	return p.zone.String()
 }
 
-// FullTime formats t with its date and time zone, for times that the user must verify: "Sat 26 Dec 06:00 CET".
-func (p *page) FullTime(t api.Time) string {
-	at := t.Time().In(p.zone)
-	if at.Year() != p.now.Year() {
-		return at.Format("Mon 2 Jan 2006 15:04 MST")
-	}
-	return at.Format("Mon 2 Jan 15:04 MST")
+// lastNight returns the period from 18:00 yesterday to 08:00 today. Before 08:00, the period has not ended yet.
+func (p *page) lastNight() (from, to time.Time) {
+	y, m, d := p.now.Date()
+	return time.Date(y, m, d-1, 18, 0, 0, 0, p.zone), time.Date(y, m, d, 8, 0, 0, 0, p.zone)
 }

@@ -49,45 +49,73 @@ func buildTonightPage(ctx context.Context, p *page) (string, any, error) {
 	data := &upcomingRunsData{
 		Query: query.Get("q"), Date: query.Get("date"), From: query.Get("from"), To: query.Get("to"),
 	}
+
 	y, m, d := p.now.Date()
 	if p.now.Hour() < morningHour {
-		d--
+		d-- // the night began yesterday
 	}
-	nextNoon := time.Date(y, m, d+1, noonHour, 0, 0, 0, p.zone)
-	from := p.now.Add(-time.Duration(p.now.Minute()) * time.Minute).Truncate(time.Minute)
-	to := nextNoon
+	endOfTonight := time.Date(y, m, d+1, noonHour, 0, 0, 0, p.zone)
+
+	var from, to time.Time
 	var err error
 	switch {
 	case data.Date != "":
 		data.From, data.To = "", ""
-		from, err = p.parseDate(data.Date)
-		y, m, d = from.Date()
-		zone := from.Location()
-		from, to = time.Date(y, m, d, eveningHour, 0, 0, 0, zone), time.Date(y, m, d+1, noonHour, 0, 0, 0, zone)
+		from, to, err = p.parseNight(data.Date)
 	case data.From != "" || data.To != "":
 		from, to, err = p.parseFuturePeriod(data.From, data.To)
+	default:
+		// Begin with the current hour. Truncate(time.Hour) would be wrong in zones with a half-hour offset.
+		minutesIntoHour := time.Duration(p.now.Minute()) * time.Minute
+		from = p.now.Add(-minutesIntoHour).Truncate(time.Minute)
+		to = endOfTonight
 	}
 	if err != nil {
 		return "", nil, err
 	}
-	tomorrow := nextNoon.Format(time.DateOnly)
-	tomorrowURL := buildURL("/ui/tonight", "date", tomorrow, "zone", p.zone.String(), "q", data.Query)
+
+	nextNight := endOfTonight.Format(time.DateOnly)
+	tonightURL := buildURL("/ui/tonight", "q", data.Query)
+	nextNightURL := buildURL("/ui/tonight", "date", nextNight, "zone", p.zone.String(), "q", data.Query)
+	isTonight := data.Date == "" && data.From == "" && data.To == ""
 	data.Filters = []filterLink{
-		{"Tonight", buildURL("/ui/tonight", "q", data.Query), -1, data.Date+data.From+data.To == ""},
-		{"The night after", tomorrowURL, -1, data.Date == tomorrow},
+		{Label: "Tonight", URL: tonightURL, Count: noCount, IsCurrent: isTonight},
+		{Label: "The night after", URL: nextNightURL, Count: noCount, IsCurrent: data.Date == nextNight},
 	}
 	return p.buildUpcomingRunsPage(ctx, data, from, to)
 }
 
-// buildUpcomingRunsPage builds the Tonight page, which shows the job starts that are planned in the given period. It
-// stores them in the data argument, and returns the template's name and that data.
+// parseNight returns the night that begins on the given date.
+func (p *page) parseNight(date string) (from, to time.Time, err error) {
+	day, err := p.parseDate(date)
+	if err != nil {
+		return from, to, err
+	}
+	y, m, d := day.Date()
+	from = time.Date(y, m, d, eveningHour, 0, 0, 0, day.Location())
+	to = time.Date(y, m, d+1, noonHour, 0, 0, 0, day.Location())
+	return from, to, nil
+}
+
+// buildUpcomingRunsPage builds the page that shows the job starts planned in the given period. The caller sets the form
+// values and filter links in data, and this function fills in the rest.
 func (p *page) buildUpcomingRunsPage(
 	ctx context.Context, data *upcomingRunsData, from, to time.Time,
-) (_ string, _ any, err error) {
-	filter := summary.JobFilter{Query: data.Query, Group: p.Group}
-	if data.Plan, err = p.state.ForecastRuns(ctx, from, to, filter); err != nil {
+) (string, any, error) {
+	plan, err := p.state.ForecastRuns(ctx, from, to, summary.JobFilter{Query: data.Query, Group: p.Group})
+	if err != nil {
 		return "", nil, err
 	}
+	data.Plan = plan
+	data.Hours = p.upcomingHours(plan.Hours, data.Query)
+	for _, c := range plan.Collisions {
+		if c.Kind == api.CollisionMachine {
+			data.MachineCollisions = append(data.MachineCollisions, c)
+		} else {
+			data.BlockingCollisions = append(data.BlockingCollisions, c)
+		}
+	}
+
 	periodText := "before " + formatTime(to.In(p.zone), p.now)
 	if from.After(p.now) {
 		periodText = "from " + p.TimeRange(api.TimeOf(from), api.TimeOf(to))
@@ -95,54 +123,55 @@ func (p *page) buildUpcomingRunsPage(
 	switch {
 	case !to.After(p.now):
 		data.Headline = "That time has passed"
-		data.Date = from.Format(time.DateOnly)
-	case data.Jobs == 0:
+		data.Date = from.Format(time.DateOnly) // for the link to that day's timeline
+	case plan.Jobs == 0:
 		data.Headline = "No job" + inGroupPhrase(p.Group) + " starts " + periodText
-	case data.Jobs == 1:
+	case plan.Jobs == 1:
 		data.Headline = "1 job" + inGroupPhrase(p.Group) + " starts " + periodText
 	default:
-		data.Headline = formatNumber(data.Jobs) + " jobs" + inGroupPhrase(p.Group) + " start " + periodText
+		data.Headline = formatNumber(plan.Jobs) + " jobs" + inGroupPhrase(p.Group) + " start " + periodText
 	}
-	if data.Incomplete && data.Jobs > 0 {
+	if plan.Incomplete && plan.Jobs > 0 {
 		data.Headline = "At least " + data.Headline
 	}
 	p.Title = data.Headline
-	for _, c := range data.Collisions {
-		if c.Kind == api.CollisionMachine {
-			data.MachineCollisions = append(data.MachineCollisions, c)
-		} else {
-			data.BlockingCollisions = append(data.BlockingCollisions, c)
-		}
+	return "tonight", data, nil
+}
+
+// upcomingHours returns a section of the Tonight page for each hour in which jobs are due or still running.
+func (p *page) upcomingHours(planned []api.PlanHour, search string) (hours []hourOfUpcomingRuns) {
+	mostStarts := 1
+	listedStarts := 0
+	for _, h := range planned {
+		mostStarts = max(mostStarts, h.Starts)
+		listedStarts += len(h.Listed)
 	}
-	openHours := p.r.URL.Query()["hour"]
-	busiest, rows := 1, 0
-	for _, h := range data.Plan.Hours {
-		busiest = max(busiest, h.Starts)
-		rows += len(h.Listed)
-	}
-	for _, h := range data.Plan.Hours {
-		if h.Starts+h.Skipped+h.Still == 0 {
+	expandAll := listedStarts <= maxUnfoldedStarts || len(planned) == 1
+	expandedByUser := p.r.URL.Query()["hour"]
+
+	for _, h := range planned {
+		stillRunning := h.Still
+		if h.Starts+h.Skipped+stillRunning == 0 {
 			continue
 		}
 		begin := h.From.Time().In(p.zone)
+		hourURL := buildURL("/ui/tonight",
+			"from", begin.Format(time.RFC3339), "to", begin.Add(time.Hour).Format(time.RFC3339), "q", search)
 		hour := hourOfUpcomingRuns{
-			PlanHour:   h,
-			Label:      formatTime(begin, p.now),
-			BarPercent: (100*h.Starts + busiest - 1) / busiest,
-			IsOpen:     rows <= maxUnfoldedStarts || len(data.Plan.Hours) == 1,
-			URL: buildURL("/ui/tonight",
-				"from", begin.Format(time.RFC3339), "to", begin.Add(time.Hour).Format(time.RFC3339), "q", data.Query),
+			PlanHour:     h,
+			Label:        formatTime(begin, p.now),
+			URL:          hourURL,
+			BarPercent:   (100*h.Starts + mostStarts - 1) / mostStarts, // rounded up
+			HasCollision: slices.ContainsFunc(h.Listed, func(s api.PlannedStart) bool { return s.Collides }),
+			IsOpen:       expandAll,
 		}
-		if !hour.IsOpen {
+		if !expandAll {
 			hour.OpenKey = formatTimestamp(h.From)
-			hour.IsOpen = slices.Contains(openHours, hour.OpenKey)
+			hour.IsOpen = slices.Contains(expandedByUser, hour.OpenKey)
 		}
-		for _, s := range h.Listed {
-			hour.HasCollision = hour.HasCollision || s.Collides
-		}
-		data.Hours = append(data.Hours, hour)
+		hours = append(hours, hour)
 	}
-	return "tonight", data, nil
+	return hours
 }
 
 // IsPast reports whether the whole period is in the past.
@@ -154,7 +183,8 @@ func (h hourOfUpcomingRuns) HiddenStartCount() int { return h.Starts + h.Skipped
 // RunConflictText describes what will happen in a predicted conflict between runs, such as a skipped start or a wait
 // for a resource.
 func (p *page) RunConflictText(c api.Collision) string {
-	machines := joinNames(c.Machines, c.MachineCount, 1)
+	const maxNames = 1
+	machines := joinNames(c.Machines, c.MachineCount, maxNames)
 	switch c.Kind {
 	case api.CollisionOverrun:
 		consequence := map[string]string{
@@ -176,6 +206,3 @@ func (p *page) RunConflictText(c api.Collision) string {
 		return "They run at the same time on " + machines + "."
 	}
 }
-
-// HourMinute formats the time of day of t, such as "15:04".
-func (p *page) HourMinute(t api.Time) string { return t.Time().In(p.zone).Format("15:04") }

@@ -14,7 +14,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"time"
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/server"
@@ -40,31 +39,10 @@ func Pages(log *slog.Logger) func(*server.Server, server.Origin, http.Handler) h
 // routePages returns a handler that serves the UI's pages and passes all other requests to next.
 func (u *UI) routePages(next http.Handler) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("GET /{$}", http.RedirectHandler("/ui/", http.StatusFound))
-	mux.Handle("GET /ui", http.RedirectHandler("/ui/", http.StatusMovedPermanently))
-	mux.HandleFunc("GET /ui/static/{version}/{file}", serveStatic)
-	mux.HandleFunc("GET /ui/live", u.requirePermission(server.NeedRead, u.serveLiveStream))
-	mux.HandleFunc("GET /ui/group", handleGroupFilterForm)
-	mux.Handle("POST /ui/jobs/{job}/start", u.formHandler(server.NeedStart, startJob, buildJobPage))
-	// A browser sends this request when the user reloads a rejected form.
-	mux.HandleFunc("GET /ui/jobs/{job}/start", func(w http.ResponseWriter, r *http.Request) {
-		http.Redirect(w, r, "/ui/jobs/"+pathEscape(r.PathValue("job")), http.StatusSeeOther)
-	})
-	mux.Handle("POST /ui/jobs/{job}/pause", u.formHandler(server.NeedMaintenance, pauseJob))
-	mux.Handle("POST /ui/jobs/{job}/resume", u.formHandler(server.NeedMaintenance, resumeJob))
-	mux.Handle("POST /ui/jobs/{job}/known", u.formHandler(server.NeedMaintenance, acknowledgeJobFailure))
-	mux.Handle("GET /ui/failing", u.cachedPageHandler(buildBulkActionPage))
-	mux.Handle("POST /ui/failing/start", u.formHandler(server.NeedStart, rerunSelectedJobs))
-	mux.Handle("POST /ui/failing/known", u.formHandler(server.NeedMaintenance, acknowledgeSelectedFailures))
-	mux.Handle("POST /ui/runs/{run}/kill", u.formHandler(server.NeedKill, killRun))
-	mux.HandleFunc("POST /ui/machines", u.diagnosticFormHandler(buildMachinesPage))
-	mux.HandleFunc("POST /ui/notifications", u.diagnosticFormHandler(buildNotificationsPage))
-	mux.Handle("POST /ui/maintenance/begin", u.formHandler(server.NeedMaintenance, beginMaintenance))
-	mux.Handle("POST /ui/maintenance/end", u.formHandler(server.NeedMaintenance, endMaintenance))
-	mux.Handle("POST /ui/cluster/leader", u.formHandler(server.NeedCluster, transferLeadership))
-	mux.HandleFunc("POST /ui/login", u.signIn)
-	mux.HandleFunc("POST /ui/logout", u.signOut)
+
+	// Pages.
 	mux.Handle("GET /ui/{$}", u.cachedPageHandler(buildOverviewPage))
+	mux.Handle("GET /ui/failing", u.cachedPageHandler(buildBulkActionPage))
 	mux.Handle("GET /ui/jobs", u.cachedPageHandler(buildJobListPage))
 	mux.Handle("GET /ui/jobs/{job}", u.cachedPageHandler(buildJobPage))
 	mux.Handle("GET /ui/runs", u.uncachedPageHandler(buildRunListPage))
@@ -78,12 +56,44 @@ func (u *UI) routePages(next http.Handler) http.Handler {
 	mux.Handle("GET /ui/maintenance", u.cachedPageHandler(buildMaintenancePage))
 	mux.Handle("GET /ui/notifications", u.cachedPageHandler(buildNotificationsPage))
 	mux.Handle("GET /ui/cluster", u.cachedPageHandler(buildClusterPage))
-	mux.HandleFunc("GET /ui/login", u.showLogin)
 	mux.Handle("GET /ui/", u.cachedPageHandler(buildNotFoundPage))
-	// Redirect from the URLs that the Python Saltpeter used for its pages.
-	mux.HandleFunc("GET /details/{job...}", func(w http.ResponseWriter, r *http.Request) {
-		http.Redirect(w, r, "/ui/jobs/"+pathEscape(r.PathValue("job")), http.StatusFound)
+
+	// Static files and live updates.
+	mux.HandleFunc("GET /ui/static/{version}/{file}", serveStatic)
+	mux.HandleFunc("GET /ui/live", u.requirePermission(server.NeedRead, u.serveLiveStream))
+
+	// Forms.
+	mux.HandleFunc("GET /ui/group", handleGroupFilterForm)
+	mux.Handle("POST /ui/jobs/{job}/start", u.formHandler(server.NeedStart, startJob, buildJobPage))
+	mux.Handle("POST /ui/jobs/{job}/pause", u.formHandler(server.NeedMaintenance, pauseJob))
+	mux.Handle("POST /ui/jobs/{job}/resume", u.formHandler(server.NeedMaintenance, resumeJob))
+	mux.Handle("POST /ui/jobs/{job}/known", u.formHandler(server.NeedMaintenance, acknowledgeJobFailure))
+	mux.Handle("POST /ui/failing/start", u.formHandler(server.NeedStart, rerunSelectedJobs))
+	mux.Handle("POST /ui/failing/known", u.formHandler(server.NeedMaintenance, acknowledgeSelectedFailures))
+	mux.Handle("POST /ui/runs/{run}/kill", u.formHandler(server.NeedKill, killRun))
+	mux.HandleFunc("POST /ui/machines", u.diagnosticFormHandler(buildMachinesPage))
+	mux.HandleFunc("POST /ui/notifications", u.diagnosticFormHandler(buildNotificationsPage))
+	mux.Handle("POST /ui/maintenance/begin", u.formHandler(server.NeedMaintenance, beginMaintenance))
+	mux.Handle("POST /ui/maintenance/end", u.formHandler(server.NeedMaintenance, endMaintenance))
+	mux.Handle("POST /ui/cluster/leader", u.formHandler(server.NeedCluster, transferLeadership))
+
+	// Signing in and out.
+	mux.HandleFunc("GET /ui/login", u.showLogin)
+	mux.HandleFunc("POST /ui/login", u.signIn)
+	mux.HandleFunc("POST /ui/logout", u.signOut)
+
+	// Redirects.
+	mux.Handle("GET /{$}", http.RedirectHandler("/ui/", http.StatusFound))
+	mux.Handle("GET /ui", http.RedirectHandler("/ui/", http.StatusMovedPermanently))
+	// A browser sends this request when the user reloads a rejected form.
+	mux.HandleFunc("GET /ui/jobs/{job}/start", func(w http.ResponseWriter, r *http.Request) {
+		http.Redirect(w, r, jobURL(r.PathValue("job")), http.StatusSeeOther)
 	})
+	// The earlier Python version of Saltpeter had its job pages at this URL.
+	mux.HandleFunc("GET /details/{job...}", func(w http.ResponseWriter, r *http.Request) {
+		http.Redirect(w, r, jobURL(r.PathValue("job")), http.StatusFound)
+	})
+
 	pages := withSecurityHeaders(mux)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := r.URL.Path
@@ -114,6 +124,10 @@ func withSecurityHeaders(next http.Handler) http.Handler {
 	})
 }
 
+func jobURL(name string) string { return "/ui/jobs/" + pathEscape(name) }
+
+func runURL(id string) string { return "/ui/runs/" + pathEscape(id) }
+
 // pathEscape escapes name for use as one segment of a URL path.
 func pathEscape(name string) string { return api.PathEscape(name) }
 
@@ -130,6 +144,3 @@ func buildURL(path string, params ...string) string {
 	}
 	return path + "?" + query.Encode()
 }
-
-// renderTimeout limits how long it may take to render a page.
-const renderTimeout = 10 * time.Second

@@ -23,47 +23,60 @@ func formatJobYAML(name, definition string) string {
 	return strings.TrimSpace(b.String())
 }
 
-// writeYAML converts the next JSON value in d to YAML. The caller has already written the value's key.
+// writeYAML converts the next JSON value in d to YAML. The caller has already written the "key:" or "-" before it.
 func writeYAML(b *bytes.Buffer, d *json.Decoder, indent string) error {
 	token, err := d.Token()
 	if err != nil {
 		return err
 	}
-	delim, nested := token.(json.Delim)
-	if !nested {
+	delim, isNested := token.(json.Delim)
+	if !isNested {
 		b.WriteString(" " + formatYAMLScalar(token, indent) + "\n")
 		return nil
 	}
-	if !d.More() {
-		b.WriteString(map[json.Delim]string{'{': " {}\n", '[': " []\n"}[delim])
-	} else {
+
+	switch {
+	case d.More():
 		b.WriteString("\n")
+	case delim == '{':
+		b.WriteString(" {}\n")
+	case delim == '[':
+		b.WriteString(" []\n")
 	}
 	for d.More() {
 		if delim == '[' {
 			b.WriteString(indent + "-")
+			err = writeYAML(b, d, indent+"  ")
 		} else {
-			key, err := d.Token()
-			if err != nil {
-				return err
-			}
-			name, _ := key.(string)
-			b.WriteString(indent + yamlString(name) + ":")
-			if name == "heartbeat_url" { // anyone who has the URL can call it
-				var heartbeatURL any
-				if err := d.Decode(&heartbeatURL); err != nil {
-					return err
-				}
-				b.WriteString(" " + api.Masked(fmt.Sprint(heartbeatURL)) + "\n")
-				continue
-			}
+			err = writeYAMLField(b, d, indent)
 		}
-		if err := writeYAML(b, d, indent+"  "); err != nil {
+		if err != nil {
 			return err
 		}
 	}
 	_, err = d.Token() // the closing delimiter
 	return err
+}
+
+// writeYAMLField converts the next key and value of a JSON object to YAML.
+func writeYAMLField(b *bytes.Buffer, d *json.Decoder, indent string) error {
+	token, err := d.Token()
+	if err != nil {
+		return err
+	}
+	key, _ := token.(string)
+	b.WriteString(indent + yamlString(key) + ":")
+	if key != "heartbeat_url" {
+		return writeYAML(b, d, indent+"  ")
+	}
+
+	// Show only the URL's scheme and host, because anyone who knows the rest can call it.
+	var heartbeatURL any
+	if err := d.Decode(&heartbeatURL); err != nil {
+		return err
+	}
+	b.WriteString(" " + api.Masked(fmt.Sprint(heartbeatURL)) + "\n")
+	return nil
 }
 
 func formatYAMLScalar(token json.Token, indent string) string {

@@ -1,0 +1,205 @@
+package ui
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+// textStyle is the color and emphasis of a command's output at some position.
+type textStyle struct {
+	foreground, background                  int
+	bold, faint, italic, underline, inverse bool
+}
+
+// The colors of a textStyle are the 16 basic terminal colors: eight normal ones, and their bright versions.
+const (
+	defaultColor     = 0
+	firstNormalColor = 1
+	firstBrightColor = 9
+	lastColor        = 16
+)
+
+// String encodes the style for use in a URL, so that a resumed output stream continues in the same style.
+// parseTextStyle decodes it.
+func (s textStyle) String() string {
+	flags := 0
+	for i, on := range []bool{s.bold, s.faint, s.italic, s.underline, s.inverse} {
+		if on {
+			flags |= 1 << i
+		}
+	}
+	return fmt.Sprintf("%d.%d.%d", s.foreground, s.background, flags)
+}
+
+func parseTextStyle(text string) textStyle {
+	const allFlags = 1<<5 - 1 // the largest valid value of any field
+	var fields [3]int         // foreground, background, flags
+	for i, part := range strings.SplitN(text, ".", 3) {
+		v, err := strconv.Atoi(part)
+		if err != nil || v < 0 || v > allFlags {
+			return textStyle{}
+		}
+		fields[i] = v
+	}
+	hasFlag := func(bit int) bool { return fields[2]&(1<<bit) != 0 }
+	return textStyle{
+		foreground: min(fields[0], lastColor),
+		background: min(fields[1], lastColor),
+		bold:       hasFlag(0),
+		faint:      hasFlag(1),
+		italic:     hasFlag(2),
+		underline:  hasFlag(3),
+		inverse:    hasFlag(4),
+	}
+}
+
+func (s textStyle) cssClasses() string {
+	var classes []string
+	if s.foreground >= firstNormalColor {
+		classes = append(classes, "c"+strconv.Itoa(s.foreground-firstNormalColor))
+	}
+	if s.background >= firstNormalColor {
+		classes = append(classes, "g"+strconv.Itoa(s.background-firstNormalColor))
+	}
+	addIf := func(on bool, class string) {
+		if on {
+			classes = append(classes, class)
+		}
+	}
+	addIf(s.bold, "bo")
+	addIf(s.faint, "fa")
+	addIf(s.italic, "sl")
+	addIf(s.underline, "li")
+	addIf(s.inverse, "in")
+	return strings.Join(classes, " ")
+}
+
+func parseSGRCodes(text string) []int {
+	codes := []int{}
+	isSeparator := func(r rune) bool { return r == ';' || r == ':' }
+	for part := range strings.FieldsFuncSeq(strings.ReplaceAll(text, ";;", ";0;"), isSeparator) {
+		n, err := strconv.Atoi(part)
+		if err != nil || len(codes) > 32 {
+			return codes
+		}
+		codes = append(codes, n)
+	}
+	if len(codes) == 0 {
+		codes = append(codes, 0)
+	}
+	return codes
+}
+
+func (s *textStyle) applySGR(codes []int) {
+	for i := 0; i < len(codes); i++ {
+		c := codes[i]
+		switch {
+		case c == 0:
+			*s = textStyle{}
+		case c == 1:
+			s.bold = true
+		case c == 2:
+			s.faint = true
+		case c == 3:
+			s.italic = true
+		case c == 4:
+			s.underline = true
+		case c == 7:
+			s.inverse = true
+		case c == 22:
+			s.bold, s.faint = false, false
+		case c == 23:
+			s.italic = false
+		case c == 24:
+			s.underline = false
+		case c == 27:
+			s.inverse = false
+		case c >= 30 && c <= 37:
+			s.foreground = firstNormalColor + c - 30
+		case c >= 90 && c <= 97:
+			s.foreground = firstBrightColor + c - 90
+		case c == 39:
+			s.foreground = defaultColor
+		case c >= 40 && c <= 47:
+			s.background = firstNormalColor + c - 40
+		case c >= 100 && c <= 107:
+			s.background = firstBrightColor + c - 100
+		case c == 49:
+			s.background = defaultColor
+		case c == 38 || c == 48:
+			color, n := parseExtendedColor(codes[i+1:])
+			i += n
+			if c == 38 {
+				s.foreground = color
+			} else {
+				s.background = color
+			}
+		}
+	}
+}
+
+// parseExtendedColor parses the parameters of an ANSI 256-color or RGB escape sequence. It returns the nearest of the
+// 16 basic colors, and the number of parameters consumed.
+func parseExtendedColor(codes []int) (color, consumed int) {
+	const (
+		modeRGB     = 2 // followed by red, green and blue
+		modePalette = 5 // followed by an index into the 256-color palette
+	)
+	switch {
+	case len(codes) >= 2 && codes[0] == modePalette:
+		return nearestToPaletteColor(codes[1]), 2
+	case len(codes) >= 4 && codes[0] == modeRGB:
+		return nearestColor(codes[1], codes[2], codes[3]), 4
+	default:
+		return defaultColor, len(codes)
+	}
+}
+
+// nearestToPaletteColor returns the basic color that is nearest to an entry of the 256-color palette.
+func nearestToPaletteColor(index int) int {
+	// The palette has the 16 basic colors, then a cube of 6×6×6 colors, and then 24 shades of gray.
+	const (
+		firstInCube = 16
+		firstGray   = 232
+		cubeStep    = 255 / 5
+	)
+	switch {
+	case index < 0 || index > 255:
+		return defaultColor
+	case index < firstInCube:
+		return firstNormalColor + index
+	case index < firstGray:
+		n := index - firstInCube
+		red, green, blue := n/36, n/6%6, n%6
+		return nearestColor(red*cubeStep, green*cubeStep, blue*cubeStep)
+	default:
+		gray := (index-firstGray)*10 + 8
+		return nearestColor(gray, gray, gray)
+	}
+}
+
+// nearestColor returns the basic color that is nearest to an RGB color. Each channel ranges from 0 to 255.
+func nearestColor(red, green, blue int) int {
+	// The eight hues are numbered by three bits, one each for red, green and blue.
+	const black, white = 0b000, 0b111
+	brightest := max(red, green, blue)
+	if brightest < 64 {
+		return firstNormalColor + black
+	}
+	hue := black
+	for bit, channel := range []int{red, green, blue} {
+		if channel*2 > brightest {
+			hue |= 1 << bit
+		}
+	}
+
+	brightThreshold := 200
+	if hue == white {
+		brightThreshold = 230 // normal white is already a light gray
+	}
+	if brightest > brightThreshold {
+		return firstBrightColor + hue
+	}
+	return firstNormalColor + hue
+}

@@ -1,0 +1,147 @@
+package ui
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter/api"
+)
+
+const (
+	secondsPerMinute = 60
+	secondsPerHour   = 60 * secondsPerMinute
+	secondsPerDay    = 24 * secondsPerHour
+)
+
+// formatDuration formats milliseconds in at most two units: "850 ms", "26 s", "14 min 51 s", "1 h 44 min", "3 d". ui.js
+// uses the same format to keep durations counting.
+func formatDuration(millis int64) string {
+	s := millis / 1000
+	switch {
+	case millis < 1000:
+		return fmt.Sprintf("%d ms", max(millis, 0))
+	case s < secondsPerMinute:
+		return fmt.Sprintf("%d s", s)
+	case s < secondsPerHour:
+		return formatTwoUnits(s/secondsPerMinute, "min", s%secondsPerMinute, "s")
+	case s < 2*secondsPerDay:
+		return formatTwoUnits(s/secondsPerHour, "h", s%secondsPerHour/secondsPerMinute, "min")
+	default:
+		return fmt.Sprintf("%d d", s/secondsPerDay)
+	}
+}
+
+func formatTwoUnits(large int64, largeUnit string, small int64, smallUnit string) string {
+	if small == 0 {
+		return fmt.Sprintf("%d %s", large, largeUnit)
+	}
+	return fmt.Sprintf("%d %s %02d %s", large, largeUnit, small, smallUnit)
+}
+
+// formatDurationRange formats a range of durations, such as "12 to 14 min". A shared unit appears only once.
+func formatDurationRange(minMillis, maxMillis int64) string {
+	low := formatRoughMillis(minMillis)
+	high := formatRoughMillis(maxMillis)
+	if low == high {
+		return low
+	}
+	lowNumber, lowUnit, _ := strings.Cut(low, " ")
+	_, highUnit, _ := strings.Cut(high, " ")
+	if lowUnit == highUnit {
+		low = lowNumber
+	}
+	return low + " to " + high
+}
+
+// formatRoughMillis formats a duration in a single unit, such as "3 min". Durations under a second are shown as "1 s".
+func formatRoughMillis(millis int64) string {
+	return formatOneUnit(max(time.Duration(millis)*time.Millisecond, time.Second))
+}
+
+// formatOneUnit formats d in a single unit, rounding down: "26 s", "14 min", "36 h", "3 d".
+func formatOneUnit(d time.Duration) string {
+	s := int(d.Seconds())
+	switch {
+	case s < secondsPerMinute:
+		return fmt.Sprintf("%d s", s)
+	case s < secondsPerHour:
+		return fmt.Sprintf("%d min", s/secondsPerMinute)
+	case s < 2*secondsPerDay:
+		return fmt.Sprintf("%d h", s/secondsPerHour)
+	default:
+		return fmt.Sprintf("%d d", s/secondsPerDay)
+	}
+}
+
+// formatTime formats at in the shortest form that is unambiguous relative to now: "03:00", "Wed 03:00", "3 Nov 03:00",
+// "3 Nov 2025 03:00".
+func formatTime(at, now time.Time) string {
+	return dayPrefix(at, now) + at.Format(timeLayoutForRange(at, at))
+}
+
+// timeLayoutForRange chooses one time layout for both ends of a period: "15:04" or "15:04:05". Seconds are shown only
+// for scheduled times that fall between full minutes.
+func timeLayoutForRange(first, last time.Time) string {
+	// A time without a fraction of a second is most likely a scheduled time.
+	areWholeSeconds := first.Nanosecond() == 0 && last.Nanosecond() == 0
+	if areWholeSeconds && (first.Second() != 0 || last.Second() != 0) {
+		return "15:04:05"
+	}
+	return "15:04"
+}
+
+// dayPrefix returns the weekday or date of at, followed by a space. It returns "" for today.
+func dayPrefix(at, now time.Time) string {
+	y, m, d := now.Date()
+	midnight := time.Date(y, m, d, 0, 0, 0, 0, now.Location())
+	isWithinDays := func(days int) bool {
+		return !at.Before(midnight.AddDate(0, 0, -days)) && at.Before(midnight.AddDate(0, 0, days+1))
+	}
+	switch {
+	case isWithinDays(0): // today
+		return ""
+	case isWithinDays(6):
+		return at.Format("Mon ")
+	case at.Year() == y:
+		return at.Format("2 Jan ")
+	default:
+		return at.Format("2 Jan 2006 ")
+	}
+}
+
+// formatRelativeTime formats the distance from now to at: "in 17 h", "3 min ago". ui.js uses the same format.
+func formatRelativeTime(at, now time.Time) string {
+	d := at.Sub(now)
+	if d < 0 {
+		return formatOneUnit(-d) + " ago"
+	}
+	if d >= time.Hour && d < 10*time.Hour {
+		return fmt.Sprintf("in %d h %d min", int(d.Hours()), int(d.Minutes())%60)
+	}
+	return "in " + formatOneUnit(d)
+}
+
+// formatTimestamp formats t in UTC for the datetime attribute of an HTML time element.
+func formatTimestamp(t api.Time) string { return t.Time().Format("2006-01-02T15:04:05Z") }
+
+// DayOffText formats a day on which a job's schedule does not run, such as "Fri 25 Dec (holidays)". The parentheses
+// name the calendar that excludes the day.
+func (p *page) DayOffText(off api.DayOff) string {
+	day, err := time.Parse(time.DateOnly, off.Day)
+	if err != nil {
+		return off.Day
+	}
+	text := day.Format("Mon 2 Jan")
+	if day.Year() != p.now.Year() {
+		text += day.Format(" 2006")
+	}
+	reason := off.For
+	if reason == "" {
+		return text
+	}
+	if reason[0] >= '0' && reason[0] <= '9' { // the reason is just the date again
+		return text
+	}
+	return text + " (" + reason + ")"
+}

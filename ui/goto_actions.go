@@ -1,0 +1,135 @@
+package ui
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+)
+
+// actionVerbs are the verbs that a query may start with, as in "kill backup". Only that action is then offered.
+var actionVerbs = []string{"start", "pause", "resume", "kill", "stop", "maintenance"}
+
+// anyVerb makes searchHitsForActions offer every kind of action.
+const anyVerb = ""
+
+// searchHitsForVerb returns the actions that a query such as "kill backup" asks for. It returns nil if the query
+// doesn't start with one of the actionVerbs.
+func (p *page) searchHitsForVerb(ctx context.Context, query string) ([]quickSearchHit, error) {
+	verb, name, _ := strings.Cut(query, " ")
+	verb = strings.ToLower(verb)
+	name = strings.TrimSpace(name)
+	if !slices.Contains(actionVerbs, verb) {
+		return nil, nil
+	}
+	names, err := p.searchNamesOrSimilar(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+
+	switch verb {
+	case "maintenance":
+		hits := p.searchHitsForMaintenance(ctx, name)
+		hits = append(hits, p.searchHitsForActions(&names, verb)...)
+		return append(hits, p.searchHitsForUnknownMachine(&names, name)...), nil
+	case "stop":
+		return p.searchHitsForActions(&names, "kill"), nil
+	default:
+		return p.searchHitsForActions(&names, verb), nil
+	}
+}
+
+// searchHitsForActions offers the actions that the user may perform on the given jobs, runs and machines. verb selects
+// one kind of action, such as "kill", or is anyVerb. Each hit only links to a form, where the user confirms the action.
+func (p *page) searchHitsForActions(names *api.Names, verb string) (hits []quickSearchHit) {
+	offer := func(action, object, detail, link string) {
+		if verb == anyVerb || verb == action {
+			text := capitalize(action) + " " + object + " …"
+			hits = append(hits, quickSearchHit{Kind: "action", Text: text, Detail: detail, URL: link})
+		}
+	}
+	const noDetail = ""
+	for _, r := range names.Runs {
+		if r.Ended == 0 && p.HasGroupPermission("kill", r.Group) {
+			offer("kill", r.Job, p.describeRun(&r), runURL(r.ID)+"#kill")
+		}
+	}
+	for _, j := range names.Jobs {
+		if p.HasGroupPermission("start", j.Group) {
+			offer("start", j.Name, noDetail, jobURL(j.Name)+"#start")
+		}
+		if p.HasGroupPermission("maintenance", j.Group) {
+			if j.Paused {
+				offer("resume", j.Name, noDetail, jobURL(j.Name)+"#resume")
+			} else {
+				offer("pause", j.Name, noDetail, jobURL(j.Name)+"#pause")
+			}
+		}
+	}
+	for _, m := range names.Machines {
+		if p.hasPermissionOnAllGroups("maintenance") { // a machine may run the jobs of any group
+			offer("maintenance", "for "+m, noDetail, maintenanceFormURL("machine", m))
+		}
+	}
+	return hits
+}
+
+// searchHitsForMaintenance offers to begin maintenance for text, which is a group name, a job name or a pattern such as
+// "db-*". For the name of a machine, see [page.searchHitsForActions].
+func (p *page) searchHitsForMaintenance(ctx context.Context, text string) (hits []quickSearchHit) {
+	add := func(scope, detail string) {
+		hits = append(hits, quickSearchHit{
+			Kind:   "action",
+			Text:   "Maintenance for " + text + " …",
+			Detail: detail,
+			URL:    maintenanceFormURL(scope, text),
+		})
+	}
+	if slices.Contains(p.Frame.Groups, text) && p.HasGroupPermission("maintenance", text) {
+		add("group", "the group")
+	}
+	j, isJob := p.state.View.Job(text)
+	if isJob && p.HasGroupPermission("maintenance", j.Job.Group) {
+		add("job", "the job")
+	}
+
+	// A pattern may affect the jobs of any group.
+	if saltpeter.IsPattern(text) && p.hasPermissionOnAllGroups("maintenance") {
+		addIfMatching := func(scope string, names []string) {
+			if n := countMatches(text, names); n > 0 {
+				add(scope, formatCount(n, scope, scope+"s"))
+			}
+		}
+		addIfMatching("machine", p.state.MachineNames(ctx))
+		addIfMatching("group", p.Frame.Groups)
+		addIfMatching("job", p.state.JobNames())
+	}
+	return hits
+}
+
+// searchHitsForUnknownMachine offers to begin maintenance for a name that the search didn't find. The name may belong
+// to a new machine: the search only knows machines that have already run a job.
+func (p *page) searchHitsForUnknownMachine(found *api.Names, name string) []quickSearchHit {
+	_, isJob := p.state.View.Job(name)
+	isGroup := slices.Contains(p.Frame.Groups, name)
+	isMachine := slices.ContainsFunc(found.Machines, func(m string) bool { return nameMatchRank(m, name) == rankExact })
+	if isJob || isGroup || isMachine {
+		return nil
+	}
+	isOneWord := len(strings.Fields(name)) == 1
+	if !isOneWord || saltpeter.IsPattern(name) {
+		return nil
+	}
+	hits := p.searchHitsForActions(&api.Names{Machines: []string{name}}, "maintenance")
+	for i := range hits {
+		hits[i].Detail = "no job has run on a machine of this name"
+	}
+	return hits
+}
+
+// maintenanceFormURL returns the URL of the form that begins maintenance, with the scope and name filled in.
+func maintenanceFormURL(scope, name string) string {
+	return buildURL("/ui/maintenance", "scope", scope, "name", name) + "#begin"
+}

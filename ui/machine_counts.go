@@ -1,0 +1,78 @@
+package ui
+
+import "github.com/syscollective/saltpeter/api"
+
+// FailedMachinesText describes how many machines of a run failed, such as "on 2 of 5 machines". The text is meant to
+// follow a word such as "failed" or "killed".
+func (p *page) FailedMachinesText(r *api.RunSummary) string {
+	if r == nil || r.Machines == 0 {
+		return ""
+	}
+	counts := r.FailureCounts()
+	isOnAllMachines := max(counts.Failed, counts.Killed) == r.Machines
+	switch {
+	case !isOnAllMachines:
+		return describeFailureCounts(counts)
+	case r.Partial: // the job may have more machines
+		return "on " + formatCount(r.Machines, "machine", "machines")
+	case r.Machines == 1:
+		return "on its only machine"
+	default:
+		return "on all " + formatNumber(r.Machines) + " machines"
+	}
+}
+
+// describeFailedMachines returns the text that follows the word "failed". The count failed includes notStarted. For
+// example, (4, 3, 5) gives "on 1 of 5 machines, 3 not started". A total of 0 or 1 is not shown.
+func describeFailedMachines(failed, notStarted, total int) string {
+	return describeFailureCounts(api.FailureCounts{Total: total, Failed: failed - notStarted, NotStarted: notStarted})
+}
+
+// describeFailureCounts formats counts as a text such as "on 1 of 5 machines, 3 not started".
+func describeFailureCounts(counts api.FailureCounts) string {
+	formatShare := func(count, total int) string {
+		if total <= 1 {
+			return formatCount(count, "machine", "machines")
+		}
+		return formatNumber(count) + " of " + formatNumber(total) + " machines"
+	}
+	return counts.Text(formatShare, formatNumber[int])
+}
+
+// CommandFailureCount returns the number of a run's failed machines, without those that never started the command.
+func (*page) CommandFailureCount(r *api.RunSummary) int { return r.Failed - r.NotStarted }
+
+// OKCount returns the number of machines that succeeded in the run.
+func (p *page) OKCount(r *api.RunSummary) int { return r.Finished - r.Failed - r.Ignored - r.Skipped }
+
+// IgnoredMachinesSuffix returns a text such as ", 2 unreachable" for a run's ignored machines, or "" if there are none.
+func (p *page) IgnoredMachinesSuffix(r *api.RunSummary) string { return unreachableSuffix(r.Ignored) }
+
+// MachinesNotRunSuffix returns a text such as ", 8 not started, 2 unreachable". Pages append it to the count of
+// successful machines. Without it, users would assume that all other machines failed.
+func (p *page) MachinesNotRunSuffix(r *api.RunSummary) string {
+	suffix := skippedSuffix(r.Skipped) + unreachableSuffix(r.Ignored)
+	if r.NotStarted == 0 {
+		return suffix
+	}
+	return ", " + formatNumber(r.NotStarted) + " not started" + suffix
+}
+
+// ProgressText returns a text such as "1 of 5 done, 2 skipped" for an unfinished run.
+func (p *page) ProgressText(r *api.RunSummary) string {
+	return formatNumber(r.Finished-r.Skipped) + " of " + formatNumber(r.Machines) + " done" + skippedSuffix(r.Skipped)
+}
+
+func skippedSuffix(count int) string {
+	if count == 0 {
+		return ""
+	}
+	return ", " + formatNumber(count) + " skipped"
+}
+
+func unreachableSuffix(count int) string {
+	if count == 0 {
+		return ""
+	}
+	return ", " + formatNumber(count) + " unreachable"
+}

@@ -1,0 +1,65 @@
+package ui
+
+import (
+	"slices"
+
+	"github.com/syscollective/saltpeter/api/server"
+)
+
+// HasPermission reports whether the user may perform action: "start", "kill", "maintenance", "diagnose" or "cluster".
+func (p *page) HasPermission(action string) bool {
+	if p.Frame.Leader == "" && action != "diagnose" { // no change can be committed without a leader
+		return false
+	}
+	return p.pageReq.May(permissionForAction(action))
+}
+
+// HasGroupPermission reports whether the user may perform the action on the jobs of a group. A user's role may be
+// limited to certain groups.
+func (p *page) HasGroupPermission(action, group string) bool {
+	groups := p.pageReq.Caller().Groups
+	return p.HasPermission(action) && (groups == nil || slices.Contains(groups, group))
+}
+
+// hasPermissionOnAllGroups reports whether the user may perform the action and is not limited to certain groups.
+func (p *page) hasPermissionOnAllGroups(action string) bool {
+	return p.HasPermission(action) && p.pageReq.Caller().Groups == nil
+}
+
+// DenyReason explains why the user may not perform the given action.
+func (p *page) DenyReason(action string) string {
+	who := p.pageReq.Caller()
+	switch {
+	case p.Frame.Leader == "":
+		return "Not possible without a leader."
+	case p.HasPermission(action): // the role is sufficient, so the obstacle must be the user's groups
+		const maxNames = 5
+		return "You may act only on " + joinNames(who.Groups, len(who.Groups), maxNames) + "."
+	case who.Role == "":
+		return "Needs the role " + requiredRoleForAction(action) + "."
+	default:
+		return "Needs the role " + requiredRoleForAction(action) + "; you are " + who.Role + "."
+	}
+}
+
+func permissionForAction(action string) server.Need {
+	switch action {
+	case "start":
+		return server.NeedStart
+	case "kill":
+		return server.NeedKill
+	case "maintenance":
+		return server.NeedMaintenance
+	case "diagnose":
+		return server.NeedDiagnose
+	default:
+		return server.NeedCluster
+	}
+}
+
+func requiredRoleForAction(action string) string {
+	if action == "cluster" {
+		return "admin"
+	}
+	return "operator"
+}

@@ -1,0 +1,118 @@
+package ui
+
+import "github.com/syscollective/saltpeter/api"
+
+// outcomeSection lists the machines of a run that have the same kind of outcome, such as failed or ok.
+type outcomeSection struct {
+	Class, Title string
+	Groups       []api.MachineGroup
+}
+
+// The kinds of outcome by which a run's page groups the machines, in the order in which it lists them.
+const (
+	outcomeFailed = iota
+	outcomeNotStarted
+	outcomeKilled
+	outcomeRunning
+	outcomeWaiting
+	outcomeSkipped
+	outcomeOK
+	outcomeIgnored // unreachable machines that don't count as failed
+	outcomeKindCount
+)
+
+// outcomeStyles holds the label of each kind of outcome, and its CSS classes in the list of machines and in the bar.
+var outcomeStyles = [outcomeKindCount]struct{ label, sectionClass, barClass string }{
+	outcomeFailed:     {"failed", "bad", "bad"},
+	outcomeNotStarted: {"not started", "warn", "skip"},
+	outcomeKilled:     {"killed", "", "skip"},
+	outcomeRunning:    {"running", "run", "run"},
+	outcomeWaiting:    {"waiting", "wait", "plan"},
+	outcomeSkipped:    {"skipped", "wait", "skip"},
+	outcomeOK:         {"ok", "ok", "ok"},
+	outcomeIgnored:    {"unreachable", "wait", "skip"},
+}
+
+// Layout of the bar that shows each outcome's share of a run's machines, in SVG units.
+const (
+	outcomeBarWidth = 1000
+	minSegmentWidth = 3 // includes the gap
+	segmentGap      = 2
+)
+
+// groupByOutcome divides the run's machines into r.Sections, with failures first. It also draws r.OutcomeBar.
+func (r *runData) groupByOutcome() {
+	var groupsByKind [outcomeKindCount][]api.MachineGroup
+	var countByKind [outcomeKindCount]int
+	for _, g := range r.Detail.Groups {
+		kind := r.outcomeKind(g.State)
+		groupsByKind[kind] = append(groupsByKind[kind], g)
+		countByKind[kind] += g.Count
+	}
+
+	bar := svgPaths{}
+	x := 0
+	total := max(r.Detail.Run.Counts["total"], 1)
+	for kind, style := range outcomeStyles {
+		count := countByKind[kind]
+		if count == 0 {
+			continue
+		}
+		r.Sections = append(r.Sections, outcomeSection{
+			Class:  style.sectionClass,
+			Title:  formatNumber(count) + " " + style.label,
+			Groups: groupsByKind[kind],
+		})
+		width := max(count*outcomeBarWidth/total, minSegmentWidth)
+		bar.add(style.barClass, "M%d 5H%d", x, x+width-segmentGap)
+		x += width
+	}
+	r.OutcomeBar = bar.render("bad", "skip", "run", "plan", "ok")
+}
+
+// outcomeKind returns the kind of outcome of a machine in the given state, such as outcomeFailed.
+func (r *runData) outcomeKind(state string) int {
+	switch {
+	case r.isIgnored(state):
+		return outcomeIgnored
+	case state == "not-started":
+		return outcomeNotStarted
+	case stateClass(state) == "bad":
+		return outcomeFailed
+	case state == "killed":
+		return outcomeKilled
+	case state == "waiting":
+		return outcomeWaiting
+	case state == "maintenance" || state == "overlap" || state == "unmatched":
+		return outcomeSkipped
+	case state == "ok":
+		return outcomeOK
+	default:
+		return outcomeRunning
+	}
+}
+
+// countOutcomes counts the run's failed, killed, ignored and unfinished machines.
+func (r *runData) countOutcomes() {
+	counts := r.Detail.Run.Counts
+	r.Ignored = counts["ignored"]
+	for state, n := range counts {
+		isSum := state == "total" || state == "counted" // these keys are not states
+		if isSum || r.isIgnored(state) {
+			continue
+		}
+		switch {
+		case stateClass(state) == "bad":
+			r.Failed += n
+		case stateClass(state) == "run" || state == "waiting":
+			r.Unfinished += n
+		case state == "killed":
+			r.Killed = n
+		}
+	}
+}
+
+// isIgnored reports whether state is "unreachable", and the run doesn't count its unreachable machines as failed.
+func (r *runData) isIgnored(state string) bool {
+	return state == "unreachable" && r.Detail.Run.Counts["ignored"] > 0
+}

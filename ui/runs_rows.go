@@ -1,0 +1,91 @@
+package ui
+
+import (
+	"html/template"
+	"regexp"
+	"strings"
+
+	"github.com/syscollective/saltpeter/api"
+)
+
+// RunURL returns the URL of a run that a search found, with the matching machine selected.
+func (r *runListData) RunURL(f api.FoundRun) string {
+	machine := ""
+	if len(f.Lines) > 0 {
+		machine = f.Lines[0].Machine
+	} else if f.Run.Machine != nil {
+		machine = f.Run.Machine.Machine
+	}
+	return buildURL(runURL(f.Run.ID), "machine", machine)
+}
+
+// MachinesText summarizes the results of a run's machines, such as "failed on 2 of 5 machines".
+func (r *runListData) MachinesText(run api.Run) string {
+	ignored := run.Counts["ignored"]
+	counts := run.FailureCounts()
+	switch {
+	case run.Machine != nil:
+		return run.Machine.Machine + ": " + stateLabel(run.Machine.State)
+	case run.Counts["total"] == 0:
+		return ""
+	case counts.Killed > 0:
+		return "killed " + describeFailureCounts(counts) + unreachableSuffix(ignored)
+	case counts.Failed+counts.NotStarted > 0:
+		return "failed " + describeFailureCounts(counts) + unreachableSuffix(ignored)
+	case counts.Skipped > 0:
+		tookPart := counts.Total - counts.Skipped - ignored
+		share := formatNumber(tookPart) + " of " + formatCount(counts.Total, "machine", "machines")
+		return share + skippedSuffix(counts.Skipped) + unreachableSuffix(ignored)
+	default:
+		return formatCount(run.Counts["total"], "machine", "machines") + unreachableSuffix(ignored)
+	}
+}
+
+// RunDurationInList formats how long a run took, not counting the time that it waited to start. For an unfinished
+// run, it shows the time since the cluster recorded the start.
+func (p *page) RunDurationInList(r api.Run) template.HTML {
+	return p.RunDuration(&api.RunSummary{ID: r.ID, Started: r.Claimed, Ended: r.Ended})
+}
+
+// Highlight escapes line, and wraps up to five matches of the search in mark elements.
+func (r *runListData) Highlight(line string) template.HTML {
+	const maxMatches = 5
+	var b strings.Builder
+	copied := 0 // number of bytes of line that have been written to b
+	if r.highlight != nil {
+		for _, match := range r.highlight.FindAllStringIndex(line, maxMatches) {
+			start, end := match[0], match[1]
+			if start < end {
+				b.WriteString(template.HTMLEscapeString(line[copied:start]))
+				b.WriteString("<mark>" + template.HTMLEscapeString(line[start:end]) + "</mark>")
+				copied = end
+			}
+		}
+	}
+	b.WriteString(template.HTMLEscapeString(line[copied:]))
+	return template.HTML(b.String()) //nolint:gosec // escaped above
+}
+
+// placeholderPattern matches the placeholders in a message pattern such as "disk # is full on <machine>".
+var placeholderPattern = regexp.MustCompile(`#|<machine>`)
+
+// SearchPhrase returns a search term for finding other runs with the message m. It picks the message's longest fixed
+// part, such as "is full on" in "disk # is full on <machine>". It returns "" if no part is suitable.
+func (r *runListData) SearchPhrase(m api.Message) (longest string) {
+	// A message may be the recorded reason why a machine ended, such as a timeout. That text is not in the machine's
+	// output, so a search wouldn't find it.
+	example := m.Examples[0]
+	isFromOutput := r.HasAny("q") || example.State == "failed" || example.State == "ok"
+	if !isFromOutput {
+		return ""
+	}
+
+	const minLength = 4
+	for _, part := range placeholderPattern.Split(m.Pattern, -1) {
+		part = strings.TrimSpace(part)
+		if len(part) >= minLength && len(part) > len(longest) && strings.Contains(example.Line, part) {
+			longest = part
+		}
+	}
+	return longest
+}

@@ -1,0 +1,55 @@
+package ui
+
+import (
+	"embed"
+	"html/template"
+	"sync"
+
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+//go:embed pages/*.html
+var templateFS embed.FS
+
+// templates returns all page templates. They use trim markers to wrap long lines without adding whitespace to the text.
+// They are parsed on first use, so that commands that serve no pages start faster.
+var templates = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("").Funcs(templateFuncs).ParseFS(templateFS, "pages/*.html"))
+})
+
+var templateFuncs = template.FuncMap{
+	"number":        formatNumber[int],
+	"numberUint64":  formatNumber[uint64],
+	"count":         formatCount[int],
+	"countInt64":    formatCount[int64],
+	"countUint64":   formatCount[uint64],
+	"ordinal":       units.FormatOrdinal,
+	"shellQuote":    plain.ShellQuote,
+	"times":         formatRepeatCount,
+	"size":          formatAnySize,
+	"duration":      formatDuration,
+	"durationRange": formatDurationRange,
+	"seconds":       func(s float64) string { return formatDuration(int64(s * 1000)) },
+	"timestamp":     formatTimestamp,
+	"stateClass":    stateClass,
+	"stateLabel":    stateLabel,
+	"joinNames":     joinNames,
+	"capitalize":    capitalize,
+	"abbreviate":    abbreviateCommand,
+	"splitLinks":    splitLinks,
+	"sparkline":     sparkline,
+	"yaml":          formatJobYAML,
+	"exitCodeText":  api.ExitCodeText,
+	"failureText":   api.FailureText,
+	"masked":        api.Masked,
+	"limits":        formatLimits,
+	"secretSource":  secretSource,
+	"machineLimit":  formatMachineLimit,
+	"jobURL":        jobURL,
+	"runURL":        runURL,
+	"deref":         func(n *int64) int64 { return *n },
+	"pair":          func(a, b any) []any { return []any{a, b} },
+	"inc":           func(n int) int { return n + 1 },
+}

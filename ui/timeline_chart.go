@@ -1,0 +1,158 @@
+package ui
+
+import (
+	"fmt"
+	"html/template"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter/api"
+)
+
+// laneWidth is the width of a lane in SVG units.
+const laneWidth = 2880
+
+// minBandWidth is the minimum width of a band on the timeline, in SVG units. Shorter periods are drawn as a single
+// mark.
+const minBandWidth = 12
+
+// timelineLane is one job's row in the timeline.
+type timelineLane struct {
+	Job         string
+	Paths       template.HTML
+	Description string
+}
+
+// laneSeries lists the kinds of marks in a lane. Successes are above the baseline, failures and kills below it.
+var laneSeries = []struct {
+	class, label           string
+	markFormat, bandFormat string
+	spans                  func(*api.Lane) []api.Span
+}{
+	{"ok", "ok", "M%d 10V3", "M%d 6.5H%d", func(l *api.Lane) []api.Span { return l.OK }},
+	{"bad", "failed", "M%d 12V20", "M%d 16H%d", func(l *api.Lane) []api.Span { return l.Failed }},
+	{"killed", "killed", "M%d 12V20", "M%d 16H%d", func(l *api.Lane) []api.Span { return l.Killed }},
+	{"skip", "skipped", "M%d 9V13", "M%d 11H%d", func(l *api.Lane) []api.Span { return l.Skipped }},
+	{"run", "running", "M%d 10V3", "M%d 6.5H%d", func(l *api.Lane) []api.Span { return l.Running }},
+	{"plan", "planned", "M%d 10V3", "M%d 6.5H%d", func(l *api.Lane) []api.Span { return l.Planned }},
+}
+
+// timeAxis maps times to horizontal positions in the timeline. Its bounds are in Unix milliseconds.
+type timeAxis struct{ from, to int64 }
+
+// position returns the x coordinate of t in a lane. A time outside the axis is placed at the nearest end.
+func (a timeAxis) position(t api.Time) int {
+	length := a.to - a.from
+	offset := max(int64(t)-a.from, 0)
+	offset = min(offset, length)
+	return int(offset * laneWidth / length)
+}
+
+func (a timeAxis) drawLane(lane *api.Lane) timelineLane {
+	paths := svgPaths{}
+	counts := map[string]int{}
+
+	// Shade the maintenance windows and pauses.
+	const minShadeWidth = 4
+	for _, window := range lane.Off {
+		left := a.position(window.From)
+		right := laneWidth // for a window without an end
+		if window.To != 0 {
+			right = a.position(window.To)
+		}
+		right = max(right, left+minShadeWidth)
+		paths.add("band", "M%d 0H%dV22H%dz", left, right, left)
+	}
+
+	// Draw the starts. A span holds one start, or N starts that are too close together to draw separately.
+	for _, series := range laneSeries {
+		for _, s := range series.spans(lane) {
+			counts[series.class] += max(s.N, 1)
+			from := a.position(s.From)
+			to := a.position(s.To)
+			switch {
+			case to-from < minBandWidth:
+				paths.add(series.class, series.markFormat, from)
+			case series.class == "plan": // planned starts are drawn as an outline
+				paths.add(series.class, "M%d 3H%dM%d 9.5H%d", from, to, from, to)
+			default:
+				paths.add(series.class+" many", series.bandFormat, from, to)
+			}
+		}
+	}
+	labels := []string{}
+	for _, kind := range laneSeries {
+		if counts[kind.class] > 0 {
+			labels = append(labels, fmt.Sprintf("%s %s", formatNumber(counts[kind.class]), kind.label))
+		}
+	}
+	svg := paths.render("band", "ok many", "ok", "killed many", "killed", "bad many", "bad",
+		"skip many", "skip", "run many", "run", "plan")
+	return timelineLane{Job: lane.Job, Paths: svg, Description: strings.Join(labels, ", ")}
+}
+
+// Legend returns a sample of each mark in the lanes, with its meaning.
+func (*timelineData) Legend() template.HTML {
+	const key = `<span><svg class="chart" viewBox="0 0 16 22" aria-hidden="true">` +
+		`<path class="%s" d="%s"/><path class="base" d="M0 11H16"/></svg>%s</span> `
+	var b strings.Builder
+	for _, series := range laneSeries {
+		fmt.Fprintf(&b, key, series.class, fmt.Sprintf(series.markFormat, 8), series.label)
+	}
+	fmt.Fprintf(&b, key, "band", "M0 0H16V22H0z", "maintenance or paused")
+	return template.HTML(b.String()) //nolint:gosec // only constants
+}
+
+// axisLabel is a label on the time axis of the Timeline page.
+type axisLabel struct {
+	Text  string
+	IsDay bool
+	IsNow bool
+}
+
+// maxWeekdayAxisLength is the longest time axis that uses weekday names as labels. A longer axis uses dates.
+const maxWeekdayAxisLength = 9 * 24 * time.Hour
+
+// axisLabels returns evenly spaced labels for the time axis: one per day, per two hours or per hour, depending on the
+// length of the period.
+func (p *page) axisLabels(from, to time.Time) (labels []axisLabel) {
+	step := 2 * time.Hour
+	length := to.Sub(from)
+	switch {
+	case length > maxWeekdayAxisLength:
+		return dateAxisLabels(from.In(p.zone), to)
+	case length > 48*time.Hour:
+		step = 24 * time.Hour
+	case length < 20*time.Hour:
+		step = time.Hour
+	}
+	isDaily := step == 24*time.Hour
+
+	for at := from.In(p.zone); at.Before(to); at = at.Add(step) {
+		containsNow := !p.now.Before(at) && p.now.Before(at.Add(step))
+		beginsNewDay := len(labels) > 0 && at.Hour() < int(step.Hours())
+		switch {
+		case containsNow && !isDaily:
+			labels = append(labels, axisLabel{Text: "now", IsNow: true})
+		case beginsNewDay || isDaily:
+			labels = append(labels, axisLabel{Text: at.Format("Mon"), IsDay: true})
+		default:
+			labels = append(labels, axisLabel{Text: at.Format("15:04")})
+		}
+	}
+	return labels
+}
+
+// dateAxisLabels returns one label per day. At most six of them have a date, and the others are blank to make room.
+func dateAxisLabels(from, to time.Time) []axisLabel {
+	const day = 24 * time.Hour
+	const maxDates = 6
+	days := int((to.Sub(from) + day - 1) / day) // rounded up
+	// Phones hide every second label, so the dates must be an even number of days apart.
+	daysPerDate := 2 * (days/(2*maxDates) + 1)
+	labels := make([]axisLabel, days)
+	for i := 0; i+daysPerDate <= days; i += daysPerDate {
+		labels[i] = axisLabel{Text: from.AddDate(0, 0, i).Format("2\u00a0Jan"), IsDay: true}
+	}
+	return labels
+}

@@ -1,0 +1,159 @@
+package ui
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+// renderTimeout limits how long it may take to render a page.
+const renderTimeout = 10 * time.Second
+
+// A snapshot is reused for minSnapshotLifetime, or for renderCostFactor times its slowest rendering if that is longer.
+// This keeps expensive pages from using all of a node's CPU.
+const (
+	minSnapshotLifetime = time.Second
+	renderCostFactor    = 4
+)
+
+// maxCachedViews limits the number of views that a node caches.
+const maxCachedViews = 500
+
+// snapshotCache holds the newest snapshot of the cluster state, which page requests share.
+type snapshotCache struct {
+	mu      sync.Mutex
+	current *stateSnapshot
+}
+
+// stateSnapshot is the cluster state at one moment, with a cache of the pages rendered from it. Requests share it, so
+// that a page is rendered once for many users, and different pages can reuse expensive computations.
+type stateSnapshot struct {
+	createdAt time.Time
+	future[*summary.Summarizer]
+
+	mu            sync.Mutex // guards the fields below
+	views         map[string]*future[*renderedView]
+	slowestRender time.Duration
+}
+
+// get returns a snapshot of the cluster state whose Raft index is at least minIndex. It calls readState if the cached
+// snapshot is missing or expired.
+func (c *snapshotCache) get(
+	ctx context.Context, minIndex uint64, readState func(context.Context) (*summary.Summarizer, error),
+) (*stateSnapshot, error) {
+	for {
+		c.mu.Lock()
+		snap := c.current
+		if snap == nil || snap.isExpired(minIndex) {
+			snap = &stateSnapshot{
+				createdAt: time.Now(),
+				future:    future[*summary.Summarizer]{done: make(chan struct{})},
+				views:     map[string]*future[*renderedView]{},
+			}
+			c.current = snap
+			c.mu.Unlock()
+			time.AfterFunc(2*renderTimeout, func() { c.evict(snap) })
+			_, err := snap.compute(ctx, readState)
+			return snap, err
+		}
+		c.mu.Unlock()
+
+		// Another request may still be reading the state. If the result turns out to be too old, try again.
+		state, err := snap.wait(ctx)
+		if err != nil || state.View.Index() >= minIndex {
+			return snap, err
+		}
+	}
+}
+
+// evict removes snap from the cache, unless a newer snapshot has replaced it. This lets the garbage collector free the
+// outdated state that snap refers to.
+func (c *snapshotCache) evict(snap *stateSnapshot) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.current == snap {
+		c.current = nil
+	}
+}
+
+// isExpired reports whether the snapshot must be replaced: reading it failed, it is too old, or its Raft index is below
+// minIndex. A snapshot that is still being read is not expired.
+func (s *stateSnapshot) isExpired(minIndex uint64) bool {
+	select {
+	case <-s.done:
+	default:
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// Slow pages extend the lifetime, so that rendering them can't use all of the node's CPU.
+	extended := min(renderCostFactor*s.slowestRender, renderTimeout)
+	lifetime := max(minSnapshotLifetime, extended)
+	return s.err != nil || s.value.View.Index() < minIndex || time.Since(s.createdAt) >= lifetime
+}
+
+// getOrRenderView returns the page that is cached under key. If there is none, it calls render and caches the result.
+func (s *stateSnapshot) getOrRenderView(
+	ctx context.Context, key string, render func(context.Context) (*renderedView, error),
+) (*renderedView, error) {
+	s.mu.Lock()
+	entry := s.views[key]
+	if entry != nil && !entry.failed() {
+		s.mu.Unlock()
+		return entry.wait(ctx)
+	}
+	if len(s.views) >= maxCachedViews {
+		clear(s.views)
+	}
+	entry = &future[*renderedView]{done: make(chan struct{})}
+	s.views[key] = entry
+	s.mu.Unlock()
+	start := time.Now()
+	defer func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.slowestRender = max(s.slowestRender, time.Since(start))
+	}()
+	return entry.compute(ctx, render)
+}
+
+// future is a value that the first caller computes while later callers wait for it.
+type future[T any] struct {
+	done  chan struct{}
+	value T
+	err   error
+}
+
+// compute calls build and stores the result. It ignores the cancellation of ctx, because other requests may be waiting
+// for the result.
+func (f *future[T]) compute(ctx context.Context, build func(context.Context) (T, error)) (T, error) {
+	defer close(f.done)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), renderTimeout)
+	defer cancel()
+	f.err = errors.New("building the page failed unexpectedly")
+	f.value, f.err = build(ctx)
+	return f.value, f.err
+}
+
+func (f *future[T]) wait(ctx context.Context) (T, error) {
+	select {
+	case <-f.done:
+		return f.value, f.err
+	case <-ctx.Done():
+		var zero T
+		return zero, ctx.Err()
+	}
+}
+
+// failed reports whether the computation has finished with an error, and must therefore be repeated.
+func (f *future[T]) failed() bool {
+	select {
+	case <-f.done:
+		return f.err != nil
+	default:
+		return false
+	}
+}
