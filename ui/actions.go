@@ -13,6 +13,9 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
+// This file handles the forms that change something, such as starting a job. Each form has a formAction, which
+// formHandler wraps with the steps that all forms share.
+
 // maxFormBytes limits the body of a form. It is large enough for the names of 10,000 machines.
 const maxFormBytes = 1 << 20
 
@@ -46,7 +49,7 @@ func (u *UI) formHandler(need server.Need, action formAction, errorPage ...pageB
 	})
 }
 
-// rejectedForm holds the error for a form that the API rejected, and the values that the user submitted.
+// rejectedForm holds the values of a form that the API rejected, and the reason for the rejection.
 type rejectedForm struct {
 	api.Problem
 	Form url.Values
@@ -63,8 +66,8 @@ func (p *page) SubmittedValue(field string) string {
 	return p.Rejected.Form.Get(field)
 }
 
-// renderRejectedForm sends a page that shows the submitted form and why it was rejected. If the page can't be built, it
-// returns rejectErr.
+// renderRejectedForm shows the submitted form again, with rejectErr as the reason for its rejection. If the form's page
+// can't be built, it sends nothing and returns rejectErr.
 func (u *UI) renderRejectedForm(
 	w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest, build pageBuilder, rejectErr error,
 ) error {
@@ -126,18 +129,20 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 	return runURL(id), nil
 }
 
-// idempotencyKey returns a key that prevents a second run when a Start form is submitted twice. The key differs for
-// each user, because several users may receive the same cached form.
+// idempotencyKey returns the key that prevents a second run when a Start form is submitted twice. It returns "" if the
+// form has no key.
 func idempotencyKey(pageReq *server.PageRequest, r *http.Request, job string) string {
 	key := r.PostFormValue("key")
 	if key == "" {
 		return ""
 	}
+	// Several users may receive the same cached form, so make the key unique to the user and the job.
 	sum := sha256.Sum256([]byte(key + "\n" + pageReq.Caller().Name + "\n" + job))
 	return "ui-" + hex.EncodeToString(sum[:])
 }
 
-// parameterFieldPrefix is the prefix of the form fields that hold job parameters.
+// parameterFieldPrefix marks the form fields that hold job parameters. For example, the field "set-color" holds the
+// parameter "color".
 const parameterFieldPrefix = "set-"
 
 // parseJobParameters returns the job parameters of a submitted form. It returns nil if there are none, so that a rerun
@@ -184,7 +189,7 @@ func acknowledgeJobFailure(ctx context.Context, pageReq *server.PageRequest, r *
 	return jobURL(job), err
 }
 
-// readFormPeriod parses the start and end that a user entered in the form to begin maintenance or to pause a job.
+// readFormPeriod parses the start and end that the user entered for a maintenance window or a job's pause.
 func readFormPeriod(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (maintenancePeriod, error) {
 	state, err := pageReq.Summarizer(ctx)
 	if err != nil {

@@ -11,9 +11,9 @@ type activityData struct {
 	queryFilters
 	api.Activity
 	Headline string
-	Kinds    []filterLink
-	OlderURL string // next page; empty if there is none
-	Unknown  []unknownNameNote
+	Kinds    []filterLink      // links that filter by kind of action
+	OlderURL string            // URL of the next page, or "" if there is none
+	Unknown  []unknownNameNote // notes about filter values that match nothing
 }
 
 func buildActivityPage(_ context.Context, p *page) (string, any, error) {
@@ -22,6 +22,7 @@ func buildActivityPage(_ context.Context, p *page) (string, any, error) {
 	if data.Activity, err = p.pageReq.Activity(p.state, data.Values); err != nil {
 		return "", nil, err
 	}
+
 	kinds := []string{ // pairs of label and value
 		"All", "",
 		"Starts", api.ActionStart,
@@ -35,10 +36,12 @@ func buildActivityPage(_ context.Context, p *page) (string, any, error) {
 		kinds = append(kinds, "Tokens", api.ActionToken)
 	}
 	data.Kinds = data.filterLinks("kind", data.Get("kind"), kinds...)
+
 	data.Unknown = data.unknownNameNotes(unknownNamesExceptGroup(data.Notes))
 	if data.NextCursor != "" {
 		data.OlderURL = data.URLWith("cursor", data.NextCursor)
 	}
+
 	if data.HasAny("person") {
 		data.Headline = "What " + abbreviateCommand(data.Get("person")) + " did"
 	}

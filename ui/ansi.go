@@ -10,6 +10,12 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// Commands write their output for a terminal, with ANSI escape sequences for colors and cursor movement. This file
+// converts such output to safe HTML. For example, "\x1b[31mfailed\x1b[0m" becomes <span class="c1">failed</span>.
+//
+// Output is converted in chunks as it arrives, so a chunk may end in the middle of a character or a sequence. Output
+// may also have gaps, where bytes were dropped to save space.
+
 // ansiRenderer converts a command's terminal output to HTML. It escapes text, turns color codes into CSS classes, and
 // drops other control sequences. The current style carries over from one chunk to the next.
 type ansiRenderer struct{ style textStyle }
@@ -21,7 +27,8 @@ const (
 	asciiDelete = 0x7f
 )
 
-// maxEscapeLen limits how many bytes are held back while waiting for the end of a control sequence.
+// maxEscapeLen is the maximum length in bytes of an incomplete escape sequence that is kept for the next chunk of
+// output.
 const maxEscapeLen = 512
 
 // renderWithGaps appends the HTML for a chunk of output to b, and returns the number of bytes consumed. The chunk
@@ -57,6 +64,7 @@ func (a *ansiRenderer) renderWithGaps(
 // render appends the HTML for a chunk of output to b, and returns the number of bytes consumed. An incomplete character
 // or control sequence at the end is left for the next call, unless isLastChunk is true.
 func (a *ansiRenderer) render(b *bytes.Buffer, text []byte, isLastChunk bool) int {
+	// Styled text goes into a span, which is opened only when there is text to write.
 	inSpan := false
 	closeSpan := func() {
 		if inSpan {
@@ -72,8 +80,10 @@ func (a *ansiRenderer) render(b *bytes.Buffer, text []byte, isLastChunk bool) in
 		}
 		b.WriteString(s)
 	}
+
 	i := 0
 	for i < len(text) {
+		// Copy a stretch of plain text in one step.
 		plainEnd := i
 		for plainEnd < len(text) && isPlainASCII(text[plainEnd]) {
 			plainEnd++
@@ -83,6 +93,7 @@ func (a *ansiRenderer) render(b *bytes.Buffer, text []byte, isLastChunk bool) in
 			i = plainEnd
 			continue
 		}
+
 		c := text[i]
 		switch {
 		case c == asciiEscape:
@@ -95,13 +106,13 @@ func (a *ansiRenderer) render(b *bytes.Buffer, text []byte, isLastChunk bool) in
 				closeSpan()
 				a.style.applySGR(codes)
 			}
-			i += max(n, 1)
+			i += max(n, 1) // if the sequence never ends, skip only its escape character
 		case c == '\r':
 			if i+1 == len(text) && !isLastChunk {
-				return i
+				return i // the next chunk may begin with "\n"
 			}
 			if i+1 < len(text) && text[i+1] != '\n' {
-				write("\n") // a terminal would overwrite the line
+				write("\n") // a terminal would overwrite the line, but the page keeps both versions
 			}
 			i++
 		case c < ' ':
@@ -125,8 +136,8 @@ func (a *ansiRenderer) render(b *bytes.Buffer, text []byte, isLastChunk bool) in
 	return i
 }
 
-// parseEscape parses the control sequence at the start of text. It returns the sequence's length, or 0 if it is
-// incomplete. If the sequence sets the style (SGR), it also returns the codes.
+// parseEscape parses the escape sequence at the start of text. n is the sequence's length, or 0 if it is incomplete.
+// codes holds the sequence's parameters if it sets the text style, and is nil otherwise.
 func parseEscape(text []byte) (n int, codes []int) {
 	if len(text) < 2 {
 		return 0, nil
@@ -144,7 +155,7 @@ func parseEscape(text []byte) (n int, codes []int) {
 				return n, nil // a control character aborted the sequence
 			}
 		}
-	case ']', 'P', '_', '^', 'X': // a string for the terminal itself, ended by BEL or ESC \
+	case ']', 'P', '_', '^', 'X': // text for the terminal itself, such as a window title, ended by BEL or "ESC \"
 		for n = 2; n < len(text); n++ {
 			if text[n] == asciiBell {
 				return n + 1, nil
@@ -156,7 +167,7 @@ func parseEscape(text []byte) (n int, codes []int) {
 				return n, nil
 			}
 		}
-	case '(', ')', '#', '%':
+	case '(', ')', '#', '%': // three bytes long, for example to select a character set
 		if len(text) > 2 {
 			return 3, nil
 		}
@@ -166,7 +177,8 @@ func parseEscape(text []byte) (n int, codes []int) {
 	return 0, nil
 }
 
-// mayEndMidLine reports whether the output so far may lack a final newline. text is the latest chunk of output.
+// mayEndMidLine reports whether the last line of the output so far might be unfinished. text is the latest chunk of the
+// output, and may be empty.
 func mayEndMidLine(text []byte, hasEarlierOutput bool) bool {
 	if len(text) == 0 {
 		// The last byte of the earlier output is unknown.
@@ -181,8 +193,8 @@ func isPlainASCII(c byte) bool {
 	return isPrintable || c == '\n' || c == '\t'
 }
 
-// isUnsafeControl reports whether r is a C1 or bidirectional control character. Such characters would change how
-// other characters are displayed.
+// isUnsafeControl reports whether r is a non-ASCII control character that could change how other text is displayed, for
+// example by reversing its direction.
 func isUnsafeControl(r rune) bool {
 	isC1 := r >= 0x80 && r < 0xa0
 	isBidiOverride := r >= 0x202a && r <= 0x202e

@@ -6,6 +6,10 @@ import (
 	"strings"
 )
 
+// A command sets its text style with SGR (Select Graphic Rendition) escape sequences. Each one is a list of numeric
+// codes. For example, "\x1b[1;31m" has the codes 1 (bold) and 31 (red). Pages show only the 16 basic colors, so other
+// colors are replaced by the nearest of those.
+
 // textStyle is the color and emphasis of a command's output at some position.
 type textStyle struct {
 	foreground, background                  int
@@ -20,8 +24,8 @@ const (
 	lastColor        = 16
 )
 
-// String encodes the style for use in a URL, so that a resumed output stream continues in the same style.
-// parseTextStyle decodes it.
+// String encodes the style as "foreground.background.flags", such as "2.0.1". A browser sends this text back when it
+// resumes a stream of output, so that the output continues in the same style.
 func (s textStyle) String() string {
 	flags := 0
 	for i, on := range []bool{s.bold, s.faint, s.italic, s.underline, s.inverse} {
@@ -32,6 +36,7 @@ func (s textStyle) String() string {
 	return fmt.Sprintf("%d.%d.%d", s.foreground, s.background, flags)
 }
 
+// parseTextStyle decodes the result of [textStyle.String]. It returns the default style if text is invalid.
 func parseTextStyle(text string) textStyle {
 	const allFlags = 1<<5 - 1 // the largest valid value of any field
 	var fields [3]int         // foreground, background, flags
@@ -75,6 +80,8 @@ func (s textStyle) cssClasses() string {
 	return strings.Join(classes, " ")
 }
 
+// parseSGRCodes parses the parameters of an SGR sequence, such as "1;31". An empty list means code 0, which resets the
+// style. The result is never nil.
 func parseSGRCodes(text string) []int {
 	codes := []int{}
 	isSeparator := func(r rune) bool { return r == ';' || r == ':' }
@@ -91,46 +98,47 @@ func parseSGRCodes(text string) []int {
 	return codes
 }
 
+// applySGR changes the style according to the codes of an SGR sequence. It ignores unknown codes.
 func (s *textStyle) applySGR(codes []int) {
 	for i := 0; i < len(codes); i++ {
-		c := codes[i]
+		code := codes[i]
 		switch {
-		case c == 0:
+		case code == 0:
 			*s = textStyle{}
-		case c == 1:
+		case code == 1:
 			s.bold = true
-		case c == 2:
+		case code == 2:
 			s.faint = true
-		case c == 3:
+		case code == 3:
 			s.italic = true
-		case c == 4:
+		case code == 4:
 			s.underline = true
-		case c == 7:
+		case code == 7:
 			s.inverse = true
-		case c == 22:
+		case code == 22:
 			s.bold, s.faint = false, false
-		case c == 23:
+		case code == 23:
 			s.italic = false
-		case c == 24:
+		case code == 24:
 			s.underline = false
-		case c == 27:
+		case code == 27:
 			s.inverse = false
-		case c >= 30 && c <= 37:
-			s.foreground = firstNormalColor + c - 30
-		case c >= 90 && c <= 97:
-			s.foreground = firstBrightColor + c - 90
-		case c == 39:
+		case code >= 30 && code <= 37:
+			s.foreground = firstNormalColor + code - 30
+		case code >= 90 && code <= 97:
+			s.foreground = firstBrightColor + code - 90
+		case code == 39:
 			s.foreground = defaultColor
-		case c >= 40 && c <= 47:
-			s.background = firstNormalColor + c - 40
-		case c >= 100 && c <= 107:
-			s.background = firstBrightColor + c - 100
-		case c == 49:
+		case code >= 40 && code <= 47:
+			s.background = firstNormalColor + code - 40
+		case code >= 100 && code <= 107:
+			s.background = firstBrightColor + code - 100
+		case code == 49:
 			s.background = defaultColor
-		case c == 38 || c == 48:
+		case code == 38 || code == 48: // the following codes describe the color
 			color, n := parseExtendedColor(codes[i+1:])
 			i += n
-			if c == 38 {
+			if code == 38 {
 				s.foreground = color
 			} else {
 				s.background = color

@@ -36,11 +36,12 @@ func groupRetries(all []api.JobStart) []startWithRetries {
 
 // scheduledRetry is a retry that is scheduled but has not started.
 type scheduledRetry struct {
-	Number int // the first run is 1
+	Number int // the attempt's number: 2 for the first retry, because the original run is 1
 	At     api.Time
 }
 
-// NextAttempt returns the upcoming retry, or nil if none is scheduled. All attempts of a run return the same retry.
+// NextAttempt returns the upcoming retry of the run, or nil if none is scheduled. If the run has already been retried,
+// it returns the retry that follows the latest attempt.
 func (r *runData) NextAttempt() *scheduledRetry {
 	last := r.Detail.Run.Retry
 	if n := len(r.Detail.Attempts); n > 0 {
@@ -63,8 +64,8 @@ func isRetryPending(attempt *api.Attempt) bool { return attempt != nil && attemp
 // SuccessfulRetryOf returns the ID of the retry of the given run that succeeded, or "" if there is none.
 func (p *page) SuccessfulRetryOf(runID string) string { return p.state.SuccessfulRetryOf(runID) }
 
-// RetrySuccessText returns a note for the failure message m, such as "retry succeeded for 2 of 5". It counts only the
-// runs in m.Examples. It returns "" if no retry succeeded.
+// RetrySuccessText says how many of the runs that failed with the message m succeeded on a retry, such as "retry
+// succeeded for 2 of 5". It returns "" if none did.
 func (p *page) RetrySuccessText(m api.Message) string {
 	count := 0
 	for _, example := range m.Examples {
@@ -77,7 +78,7 @@ func (p *page) RetrySuccessText(m api.Message) string {
 		return ""
 	case m.Runs == 1:
 		return "retry succeeded"
-	case m.Runs > len(m.Examples):
+	case m.Runs > len(m.Examples): // only the example runs were checked
 		return "retry succeeded for " + formatNumber(count) + " of the last " + formatNumber(len(m.Examples))
 	default:
 		return "retry succeeded for " + formatNumber(count) + " of " + formatNumber(m.Runs)

@@ -5,8 +5,11 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// CatchUpRuns looks up the catch-up runs whose IDs are listed in status, skipping those that are no longer in the
-// history. A catch-up run executes a job on machines that its scheduled run did not reach.
+// A job can be configured to catch up: if machines are unreachable during a scheduled run, the cluster waits for them
+// to return, and then runs the job on them. That later run is a catch-up run.
+
+// CatchUpRuns returns the runs that made up for a scheduled run on the machines that it missed. It omits runs that are
+// no longer in the history.
 func (p *page) CatchUpRuns(status *api.CatchUpStatus) (runs []api.Run) {
 	for _, id := range status.Runs {
 		if r, ok := p.state.View.RunByID(id); ok {
@@ -16,6 +19,6 @@ func (p *page) CatchUpRuns(status *api.CatchUpStatus) (runs []api.Run) {
 	return runs
 }
 
-// CanCancelCatchUp reports whether the page offers the "Stop waiting" button. After a run has finished, the cluster may
-// wait to run the job on machines that were unreachable. The button cancels that wait.
+// CanCancelCatchUp reports whether the run has finished, but the cluster is still waiting to run the job on machines
+// that were unreachable. The page then offers a "Stop waiting" button.
 func (r *runData) CanCancelCatchUp() bool { return r.Final && r.Detail.Run.CatchUpStatus.IsWaiting() }

@@ -9,10 +9,12 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Charts are SVG. The x coordinate is a position or a minute, so no page needs a style attribute. Successes are drawn
-// above the baseline, failures and kills below it, and skipped starts on it.
+// This file draws small bar charts of job starts as SVG. Successes rise above a horizontal baseline, and failures and
+// kills hang below it. Colors come from CSS classes, because pages may not use style attributes.
+//
+// Each bar is a line in SVG path syntax: "M2 8" moves to x=2, y=8, then "V2" draws to y=2, or "v6" draws 6 units down.
 
-// svgPaths collects the SVG path data of a chart by CSS class.
+// svgPaths collects the shapes of a chart. It maps each CSS class to the SVG path data that is drawn with that class.
 type svgPaths map[string]*strings.Builder
 
 func (p svgPaths) add(class, format string, args ...any) {
@@ -33,8 +35,8 @@ func (p svgPaths) render(classes ...string) template.HTML {
 	return template.HTML(b.String()) //nolint:gosec // only numbers and constant class names
 }
 
-// chartClass returns the CSS class that charts use for a start in the given state. The state "no-targets" is drawn as a
-// failure, or as a skipped start if didNotRun is true.
+// chartClass returns the CSS class with which charts draw a job start in the given state: "ok", "run", "bad", "killed"
+// or "skip". didNotRun is [api.RunSummary.DidNotRun].
 func chartClass(state string, didNotRun bool) string {
 	class := stateClass(state)
 	switch {

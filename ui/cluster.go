@@ -26,6 +26,7 @@ func buildClusterPage(ctx context.Context, p *page) (string, any, error) {
 	if data.Cluster, err = p.pageReq.Cluster(ctx); err != nil {
 		return "", nil, err
 	}
+
 	health, err := p.pageReq.Health(ctx)
 	if err != nil {
 		return "", nil, err
@@ -35,6 +36,7 @@ func buildClusterPage(ctx context.Context, p *page) (string, any, error) {
 			data.Checks = append(data.Checks, c)
 		}
 	}
+
 	data.Config = p.state.Config(ctx)
 	for _, problem := range data.Config.Problems {
 		if problem.Level == "error" {
@@ -44,6 +46,7 @@ func buildClusterPage(ctx context.Context, p *page) (string, any, error) {
 	if data.Config.Source == api.SourcePushed {
 		data.DifferingNodes = nodesWithOtherConfig(&data.Cluster, data.Config.Digest)
 	}
+
 	data.Headline = p.clusterHeadline(&data.Cluster)
 	p.Title = data.Headline
 	return "cluster", data, nil
@@ -67,7 +70,7 @@ func (p *page) clusterHeadline(c *api.Cluster) string {
 		prefix = "Healthy: "
 	}
 	switch {
-	case c.Forming != "":
+	case c.Forming != "": // holds the reason why the node is not a member
 		return "This node is not part of a cluster"
 	case c.Leader == "":
 		return "There is no leader"
@@ -80,7 +83,7 @@ func (p *page) clusterHeadline(c *api.Cluster) string {
 	}
 }
 
-// SignedMillis formats milliseconds with a plus or minus sign. It returns "" for nil.
+// SignedMillis formats a number of milliseconds with its sign, such as "+12 ms". It returns "" if millis is nil.
 func (p *page) SignedMillis(millis *int64) string {
 	switch {
 	case millis == nil:
@@ -97,7 +100,7 @@ func (p *page) LeaderSince(c *clusterData) api.Time {
 	if c.LedMillis == nil {
 		return 0
 	}
-	return p.Frame.Now - api.Time(*c.LedMillis)
+	return p.Frame.Now - api.Time(*c.LedMillis) // LedMillis is how long the node has been the leader
 }
 
 func transferLeadership(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {

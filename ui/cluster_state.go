@@ -11,7 +11,11 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// downNodes returns the names of the members that don't respond to gossip.
+// An open page refreshes when the Raft index changes. But some facts on a page aren't replicated, such as which nodes
+// are down, so they can change while the index stays the same. The node therefore encodes those facts as a string, the
+// "cluster state", and the page also refreshes when that string changes.
+
+// downNodes returns the names of the cluster members that no longer respond.
 func downNodes(members []api.Member) (names []string) {
 	for _, m := range members {
 		if m.Seen == "gone" {
@@ -34,23 +38,24 @@ func (p *page) DownNodesText() string {
 	return joinNames(names, len(names), maxNames) + " are down"
 }
 
-// encodeClusterState returns a string that an open page uses to detect changes in the cluster's health. It encodes the
-// leader, the nodes that are down and the number of configuration errors. These facts aren't replicated, so they can
-// change while the Raft index stays the same.
+// encodeClusterState combines the leader's name, the nodes that are down and the number of configuration errors into
+// one string. An open page refreshes when this string changes.
 func encodeClusterState(leader string, members []api.Member, configErrors int) string {
 	return url.Values{"leader": {leader}, "down": downNodes(members), "errors": {strconv.Itoa(configErrors)}}.Encode()
 }
 
-// clusterStateLifetime is how long live streams reuse the cluster state.
+// clusterStateLifetime is how long a clusterStateCache keeps its value.
 const clusterStateLifetime = 250 * time.Millisecond
 
-// clusterStateCache caches the result of encodeClusterState. All of a node's event streams to browsers share it.
+// clusterStateCache caches the result of encodeClusterState, so that the node computes it once for all connected
+// browsers.
 type clusterStateCache struct {
 	mu     sync.Mutex
 	state  string
 	readAt time.Time
 }
 
+// get returns the encoded cluster state, and recomputes it first if it has expired.
 func (c *clusterStateCache) get(ctx context.Context, pageReq *server.PageRequest) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

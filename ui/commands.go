@@ -22,8 +22,8 @@ func buildExecRunsPage(ctx context.Context, p *page) (string, any, error) {
 // HasExecRuns reports whether the history has any runs of spctl exec.
 func (p *page) HasExecRuns() bool { return p.state.HasExecRuns() }
 
-// isExecPseudoJob reports whether job is "exec", the placeholder job name for runs of spctl exec. It returns false if a
-// real job has that name.
+// isExecPseudoJob reports whether the job name stands for the one-off commands of "spctl exec". Their runs are listed
+// under the name "exec", unless a real job has that name.
 func (p *page) isExecPseudoJob(job string) bool {
 	_, isRealJob := p.state.View.Job(job)
 	return job == saltpeter.ExecJob && !isRealJob

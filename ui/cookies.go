@@ -23,8 +23,8 @@ func setLastWriteRaftIndex(w http.ResponseWriter, index uint64) {
 	setCookie(w, "seen", strconv.FormatUint(index, 10), 10*time.Second)
 }
 
-// lastWriteRaftIndex returns the lowest Raft index that a page may be rendered from. It is the index of this browser's
-// last change on any node, so that users see their own writes.
+// lastWriteRaftIndex returns the Raft index of the latest change that this browser made, or 0 if there is no recent
+// one. Pages must show the state at that index or later, so that users see their own changes on any node.
 func lastWriteRaftIndex(r *http.Request) uint64 {
 	n, err := strconv.ParseUint(cookieValue(r, "seen"), 10, 64)
 	if err != nil {
@@ -33,6 +33,7 @@ func lastWriteRaftIndex(r *http.Request) uint64 {
 	return n
 }
 
+// setCookie sets one of the UI's cookies. An empty value deletes the cookie.
 func setCookie(w http.ResponseWriter, name, value string, maxAge time.Duration) {
 	c := &http.Cookie{
 		Name:     "ui_" + name,
@@ -48,6 +49,7 @@ func setCookie(w http.ResponseWriter, name, value string, maxAge time.Duration) 
 	http.SetCookie(w, c)
 }
 
+// cookieValue returns the value of one of the UI's cookies, or "" if it is missing or invalid.
 func cookieValue(r *http.Request, name string) string {
 	c, err := r.Cookie("ui_" + name)
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// requirePermission returns a handler that calls handle only if the user has the given permission. If the check or the
-// call fails, it responds with the error.
+// requirePermission returns a handler that calls handle only if the user has the given permission. If the user lacks
+// it, or if handle fails, the handler responds with the error.
 func (u *UI) requirePermission(
 	need server.Need, handle func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error,
 ) http.HandlerFunc {
@@ -28,8 +28,7 @@ func (u *UI) requirePermission(
 	}
 }
 
-// sendError responds to a request that was rejected, or that failed before a page was rendered. Users who are not
-// signed in are redirected to the sign-in page.
+// sendError responds with an error page. If the user only needs to sign in, it redirects to the sign-in page instead.
 func (u *UI) sendError(w http.ResponseWriter, r *http.Request, err error) {
 	problem := api.NewProblem(err)
 	problem.RequestID = w.Header().Get("X-Request-Id")
@@ -44,11 +43,14 @@ func (u *UI) sendError(w http.ResponseWriter, r *http.Request, err error) {
 	u.sendStandalonePage(w, r, problem.Status, problem.Title, "problem", problem)
 }
 
-// sendStandalonePage renders and sends a page that needs no data from the cluster.
-func (u *UI) sendStandalonePage(w http.ResponseWriter, r *http.Request, status int, title, name string, data any) {
+// sendStandalonePage renders and sends a page that needs no data from the cluster, such as an error page.
+func (u *UI) sendStandalonePage(
+	w http.ResponseWriter, r *http.Request, status int, title, templateName string, data any,
+) {
 	var content, html bytes.Buffer
 	p := &page{Title: title, Data: data, r: r, zone: browserZone(r), now: time.Now()}
-	err := templates().ExecuteTemplate(&content, name, p)
+	// Render the content, and then the HTML document around it.
+	err := templates().ExecuteTemplate(&content, templateName, p)
 	if err == nil {
 		p.Main = template.HTML(content.String()) //nolint:gosec // rendered by a template
 		err = templates().ExecuteTemplate(&html, "standalone", p)

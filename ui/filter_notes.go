@@ -11,18 +11,22 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
-// unknownNameNote is the template data for a name in a filter that matches nothing.
+// A user who misspells a name, such as a job's, would get an empty list or a bare 404 page. This file builds the notes
+// that say which name is unknown, and that link to similar names.
+
+// unknownNameNote tells the user that a name in a filter, such as a misspelled job name, matches nothing.
 type unknownNameNote struct {
-	Message     string // empty if the page's headline says it
+	Message     string // empty if the page's headline already reports the name
 	Suggestions []filterLink
 }
 
-// unknownNameNotes returns a note for each name in the page's filters that matches nothing. A note suggests similar
-// names. Each suggestion links to the current page, with the suggested name in place of the unknown one.
+// unknownNameNotes returns a note for each unknown name in the page's filters. Each note suggests similar names, as
+// links to the current page with the name corrected.
 func (f queryFilters) unknownNameNotes(unknown []api.UnknownName) (notes []unknownNameNote) {
 	for _, u := range unknown {
 		note := unknownNameNote{Message: capitalize(u.Message)}
 		for _, suggestion := range u.Suggestions {
+			// A filter may list several names. Replace only the unknown one.
 			value := suggestion
 			names := summary.SplitNames(f.Get(u.Filter))
 			if i := slices.Index(names, u.Name); i >= 0 {
@@ -36,8 +40,8 @@ func (f queryFilters) unknownNameNotes(unknown []api.UnknownName) (notes []unkno
 	return notes
 }
 
-// unknownNamesExceptGroup returns the filter values that match nothing, such as a misspelled job name. It omits an
-// unknown job group, which every page already reports. notes may be nil.
+// unknownNamesExceptGroup returns the unknown names that notes reports, such as a misspelled job name. It leaves out an
+// unknown job group, because every page already has a note about that. notes may be nil.
 func unknownNamesExceptGroup(notes *api.FilterNotes) []api.UnknownName {
 	if notes == nil {
 		return nil
@@ -62,19 +66,19 @@ func (p *page) findUnknownGroup(ctx context.Context) []unknownNameNote {
 // unknownNameData is the template data of the page for a job or machine that doesn't exist.
 type unknownNameData struct {
 	Notes []unknownNameNote
-	List  filterLink // leads to the names that do exist
+	List  filterLink // link to the list of all jobs or machines
 }
 
-// buildUnknownNamePage builds the 404 page for a job or machine that doesn't exist. The page suggests similar names
-// from known. urlFor returns the URL for each suggestion. list is a link such as "All jobs".
+// buildUnknownNamePage builds the 404 page for a job or machine that doesn't exist. The page suggests the knownNames
+// that resemble name, and urlFor returns the URL of each. It also shows listLink, such as "All jobs".
 func buildUnknownNamePage(
-	p *page, title, name string, known []string, list filterLink, urlFor func(string) string,
+	p *page, title, name string, knownNames []string, listLink filterLink, urlFor func(string) string,
 ) (string, any, error) {
 	var note unknownNameNote
-	for _, suggestion := range suggest.Similar(name, known) {
+	for _, suggestion := range suggest.Similar(name, knownNames) {
 		note.Suggestions = append(note.Suggestions, filterLink{Label: suggestion, URL: urlFor(suggestion)})
 	}
 	p.Title = title
 	p.errorStatus = http.StatusNotFound
-	return "unknown-name", unknownNameData{Notes: []unknownNameNote{note}, List: list}, nil
+	return "unknown-name", unknownNameData{Notes: []unknownNameNote{note}, List: listLink}, nil
 }

@@ -13,6 +13,7 @@ import (
 // formatNumber formats n with thousands separators, such as "3,209".
 func formatNumber[N int | int64 | uint64](n N) string {
 	text := strconv.FormatInt(int64(n), 10)
+	// Insert commas from the right, but not directly after a minus sign.
 	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
 		text = text[:i] + "," + text[i:]
 	}
@@ -39,7 +40,8 @@ func formatRepeatCount(n int) string {
 	}
 }
 
-// formatMachineLimit describes a number or percentage of a run's machines: "3 machines", "5% of the machines".
+// formatMachineLimit formats a job setting that is a number or a percentage of machines: "3" becomes "3 machines", and
+// "5%" becomes "5% of the machines".
 func formatMachineLimit(text string) string {
 	switch {
 	case text == "1":
@@ -104,9 +106,9 @@ func formatLimits(limits saltpeter.Limits) string {
 		switch {
 		case n == saltpeter.Unlimited:
 			text = "unlimited"
-		case name == saltpeter.LimitCPUs:
+		case name == saltpeter.LimitCPUs: // in thousandths of a CPU
 			text = strconv.FormatFloat(float64(n)/1000, 'f', -1, 64)
-		case name == "cpu":
+		case name == "cpu": // CPU time in seconds
 			text = formatDuration(n * 1000)
 		case name == "nofile" || name == "nproc" || name == "sigpending":
 			text = formatNumber(n)
@@ -118,16 +120,16 @@ func formatLimits(limits saltpeter.Limits) string {
 	return strings.Join(parts, ", ")
 }
 
-// secretSource describes where a machine reads the value of a secret: a pillar key or a file.
+// secretSource describes where a machine reads the value of a secret: a key in Salt's pillar data, or a file.
 func secretSource(s saltpeter.Secret) string {
 	if s.Pillar != "" {
 		return "pillar " + s.Pillar
 	}
-	return s.File + s.EnvFile
+	return s.File + s.EnvFile // only one of them is set
 }
 
-// joinNames lists names for use in a sentence, such as "a, b and 3 more". At most limit names are shown. total is the
-// full count, from which "3 more" is computed.
+// joinNames lists names for use in a sentence, such as "a, b and 3 more". It shows at most limit names. total is the
+// number of names in the complete list, which may be more than len(names).
 func joinNames(names []string, total, limit int) string {
 	shown := firstN(names, limit)
 	rest := total - len(shown)

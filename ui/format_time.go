@@ -14,8 +14,8 @@ const (
 	secondsPerDay    = 24 * secondsPerHour
 )
 
-// formatDuration formats milliseconds in at most two units: "850 ms", "26 s", "14 min 51 s", "1 h 44 min", "3 d". ui.js
-// uses the same format to keep durations counting.
+// formatDuration formats milliseconds in at most two units: "850 ms", "26 s", "14 min 51 s", "1 h 44 min", "3 d". Keep
+// it consistent with ui.js, which updates running durations in the browser.
 func formatDuration(millis int64) string {
 	s := millis / 1000
 	switch {
@@ -80,8 +80,8 @@ func formatTime(at, now time.Time) string {
 	return dayPrefix(at, now) + at.Format(timeLayoutForRange(at, at))
 }
 
-// timeLayoutForRange chooses one time layout for both ends of a period: "15:04" or "15:04:05". Seconds are shown only
-// for scheduled times that fall between full minutes.
+// timeLayoutForRange returns the layout for formatting both ends of a period. It is normally "15:04", and "15:04:05"
+// for a scheduled time that is not on a full minute.
 func timeLayoutForRange(first, last time.Time) string {
 	// A time without a fraction of a second is most likely a scheduled time.
 	areWholeSeconds := first.Nanosecond() == 0 && last.Nanosecond() == 0
@@ -91,7 +91,8 @@ func timeLayoutForRange(first, last time.Time) string {
 	return "15:04"
 }
 
-// dayPrefix returns the weekday or date of at, followed by a space. It returns "" for today.
+// dayPrefix returns the text that precedes a time of day to name its day, such as "Wed " or "3 Nov ". It returns "" for
+// today.
 func dayPrefix(at, now time.Time) string {
 	y, m, d := now.Date()
 	midnight := time.Date(y, m, d, 0, 0, 0, 0, now.Location())
@@ -110,7 +111,8 @@ func dayPrefix(at, now time.Time) string {
 	}
 }
 
-// formatRelativeTime formats the distance from now to at: "in 17 h", "3 min ago". ui.js uses the same format.
+// formatRelativeTime formats a time relative to now: "in 17 h", "3 min ago". Keep it consistent with ui.js, which
+// updates these texts in the browser.
 func formatRelativeTime(at, now time.Time) string {
 	d := at.Sub(now)
 	if d < 0 {

@@ -12,6 +12,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
+// "Go to" is a quick search across the whole UI. The user types a few letters, such as "back", and gets a list of
+// links, called hits: matching pages, jobs, machines and runs, and actions such as "Start backup". The hits for actions
+// are built in goto_actions.go.
+
 // quickSearchData is the template data of the "Go to" page, which lists the matches for a query. The Ctrl-K dialog
 // shows the same list.
 type quickSearchData struct {
@@ -22,7 +26,7 @@ type quickSearchData struct {
 // quickSearchHit is one match on the "Go to" page: a page, job, machine, run, action or search.
 type quickSearchHit struct{ Kind, Text, Detail, URL string }
 
-// pageHits lists the pages that "Go to" can find. Detail holds additional search terms.
+// pageHits lists the pages that the "Go to" search can find. The search matches each page's Text and Detail.
 var pageHits = []quickSearchHit{
 	{"page", "Overview", "failures now", "/ui/"},
 	{"page", "Jobs", "", "/ui/jobs"},
@@ -82,7 +86,8 @@ func buildQuickSearchPage(ctx context.Context, p *page) (string, any, error) {
 	return "goto", &quickSearchData{Query: query, Hits: hits}, nil
 }
 
-// searchNamesOrSimilar searches for text. If that finds nothing, it returns the jobs and machines with similar names.
+// searchNamesOrSimilar finds the jobs, machines and runs that match text. If there are none, it assumes a typing
+// mistake, and returns the jobs and machines with similar names.
 func (p *page) searchNamesOrSimilar(ctx context.Context, text string) (api.Names, error) {
 	names, err := p.state.SearchNames(ctx, text)
 	isFound := len(names.Jobs)+len(names.Machines)+len(names.Runs)+len(names.RemovedJobs) > 0
@@ -117,6 +122,7 @@ func searchHitsForPages(query string) (hits []quickSearchHit) {
 	return hits
 }
 
+// searchHitsForSimilarPages returns the pages whose name the user may have mistyped as query.
 func searchHitsForSimilarPages(query string) []quickSearchHit {
 	return slices.DeleteFunc(slices.Clone(pageHits), func(hit quickSearchHit) bool {
 		return len(suggest.Nearest(query, []string{hit.Text})) == 0
@@ -141,6 +147,7 @@ func (p *page) searchHitsForNames(names *api.Names, query string) (hits []quickS
 	for _, job := range names.RemovedJobs {
 		hits = append(hits, quickSearchHit{Kind: "job", Text: job, Detail: "removed", URL: jobURL(job)})
 	}
+
 	slices.SortStableFunc(hits, func(a, b quickSearchHit) int {
 		return cmp.Compare(nameMatchRank(a.Text, query), nameMatchRank(b.Text, query))
 	})
@@ -199,7 +206,8 @@ func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits [
 	return hits
 }
 
-// countMatches returns how many names match pattern, or 0 if it has no wildcards.
+// countMatches returns how many names match a wildcard pattern such as "db-*". It returns 0 if pattern has no
+// wildcards.
 func countMatches(pattern string, names []string) (n int) {
 	if !saltpeter.IsPattern(pattern) {
 		return 0

@@ -9,7 +9,10 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// actionVerbs are the verbs that a query may start with, as in "kill backup". Only that action is then offered.
+// The "Go to" search (goto.go) returns a list of links, called hits. This file builds the hits that offer an action,
+// such as "Kill backup …". They include only the actions that the user has permission for.
+
+// actionVerbs lists the verbs that a "Go to" query may start with to ask for an action, as in "kill backup".
 var actionVerbs = []string{"start", "pause", "resume", "kill", "stop", "maintenance"}
 
 // anyVerb makes searchHitsForActions offer every kind of action.

@@ -10,11 +10,12 @@ import (
 	"strings"
 )
 
-// The selected group is stored in the "group" parameter of the URL, so a shared link shows the same page to everyone.
-// Templates can ignore the parameter, because addGroupToLinks adds it to the rendered page.
+// A user can filter all pages by one group of jobs. The selected group is stored in the "group" parameter of the URL,
+// so a shared link shows the same page to everyone. Every link must pass that parameter on. Templates don't have to do
+// this, because addGroupToLinks edits the links after the page is rendered.
 
-// These patterns match only markup from templates. In text from users, "<" is escaped, and so is a quote inside an
-// attribute.
+// linkTagPattern finds the HTML tags that can have a URL, and linkAttrPattern finds the URL in such a tag. Text from
+// users can't be mistaken for either, because templates escape "<" and quotes.
 var (
 	linkTagPattern  = regexp.MustCompile(`<(?:a|form|button) [^>]*>`)
 	linkAttrPattern = regexp.MustCompile(` (?:href|action|formaction)="(/ui/[^"]*)"`)
@@ -62,8 +63,8 @@ func appendTagWithGroup(out, tag []byte, group string) []byte {
 	return append(out, tag[urlEnd:]...)
 }
 
-// withGroupParam adds the "group" query parameter, which filters pages by job group, to rawURL. It does nothing if the
-// URL already has one.
+// withGroupParam adds the "group" query parameter, which filters pages by job group, to rawURL. It returns rawURL
+// unchanged if it already has that parameter, or if group is empty.
 func withGroupParam(rawURL, group string) string {
 	page, fragment, hasFragment := strings.Cut(rawURL, "#")
 	path, query, _ := strings.Cut(page, "?")
@@ -98,6 +99,7 @@ func (p *page) IsUnknownGroup() bool {
 	return p.Group != "" && !slices.Contains(p.Frame.Groups, p.Group)
 }
 
+// inGroupPhrase returns a text such as " in group db" for a headline, or "" if no group is selected.
 func inGroupPhrase(group string) string {
 	if group == "" {
 		return ""

@@ -86,7 +86,8 @@ func (p *page) histogramLabels(from, lengthMillis api.Time) (labels []string) {
 	return labels
 }
 
-// MessageChart draws a small chart of one message's counts, over the same period as h.
+// MessageChart draws a small chart of how often one message occurred. counts has one value for each time step of the
+// search.
 func (h *runHistogram) MessageChart(counts []int) template.HTML {
 	const height, minBarHeight = 20, 2
 	paths := svgPaths{}

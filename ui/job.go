@@ -15,15 +15,15 @@ import (
 type jobData struct {
 	api.JobDetail
 	Bars          template.HTML // chart of recent and upcoming starts
-	Width         int
+	Width         int           // width of that chart, in SVG units
 	History       []historyRow
-	NextInJobZone string // next start in the schedule's time zone, if that differs from the user's
-	FailedRun     *api.RunSummary
-	Retrying      *api.RunSummary  // the newest run whose retry is pending
-	Fields        []parameterField // parameters that a manual run may set
-	Choices       startMachineChoices
+	NextInJobZone string              // next start in the schedule's time zone, if that differs from the user's
+	FailedRun     *api.RunSummary     // the last failed run while the job is failing, or nil
+	Retrying      *api.RunSummary     // the newest run whose retry is pending
+	Fields        []parameterField    // parameters that a manual run may set
+	Choices       startMachineChoices // sets of machines that the Start form offers
 	Followers     []string            // jobs that wait for this job's success, directly or through others
-	Warnings      []saltpeter.Problem // about the job in this node's files
+	Warnings      []saltpeter.Problem // problems with the job's definition in this node's configuration files
 }
 
 func buildJobPage(ctx context.Context, p *page) (string, any, error) {
@@ -59,6 +59,7 @@ func buildJobPage(ctx context.Context, p *page) (string, any, error) {
 	if isHourlyOrRarer {
 		data.NextInJobZone = p.formatInZone(detail.Next, detail.Timezone)
 	}
+
 	data.Warnings = p.state.JobWarnings(ctx, name).Warnings
 	data.Fields = p.parameterFields(data)
 	data.Choices = p.machineChoicesForStart(data)
@@ -78,8 +79,8 @@ func (j *jobData) IsBlockedByOverlap() bool {
 	return j.Running != nil && !j.Job.AllowOverlap && j.Job.Overlap == ""
 }
 
-// Summary returns a pointer to the embedded JobSummary, so that the template can pass it to helpers shared with the job
-// list.
+// Summary returns a pointer to the embedded JobSummary. Templates need it for helpers that take a pointer, such as
+// [page.JobState].
 func (j *jobData) Summary() *api.JobSummary { return &j.JobSummary }
 
 // HasNotStartedMachines reports whether some of the failing machines never started the command.
@@ -100,7 +101,7 @@ func (j *jobData) TrendText() string {
 	}
 	text := "Takes " + formatApproxDuration(trend.NowMillis)
 	switch {
-	case trend.SlowerThan != "":
+	case trend.SlowerThan != "": // the job has become clearly slower, so compare with the time when it was fast
 		text += ", " + trend.FasterWhen() + " " + formatApproxDuration(trend.FasterMillis)
 	case trend.MonthAgoMillis != 0:
 		text += ", a month ago " + formatApproxDuration(trend.MonthAgoMillis)
@@ -110,8 +111,8 @@ func (j *jobData) TrendText() string {
 	return text
 }
 
-// formatApproxDuration formats a duration, rounded to whole minutes if it is three minutes or longer. It is meant for
-// comparing durations.
+// formatApproxDuration formats a duration. From three minutes up, it rounds to whole minutes, so that two durations are
+// easy to compare.
 func formatApproxDuration(millis int64) string {
 	if d := time.Duration(millis) * time.Millisecond; d >= 3*time.Minute {
 		return formatDuration(d.Round(time.Minute).Milliseconds())

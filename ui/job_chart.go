@@ -10,6 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// A job's page has an SVG bar chart of its recent and upcoming starts. The chart is 160 units high, with a horizontal
+// baseline in the middle. As always in SVG, y grows downward.
+
 // Layout of the chart of a job's durations, in SVG units.
 const (
 	barWidth     = 24 // includes the space between bars

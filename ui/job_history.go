@@ -7,34 +7,37 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// A job's page has a table of its recent starts, newest first. To keep the table short, a series of similar runs is
+// combined into one row.
+
 // historyRow is one row of a job's history table: either a single start, or several consecutive starts with the same
 // outcome.
 type historyRow struct {
-	Single *startWithRetries
-	Series []startWithRetries
+	Single *startWithRetries  // nil if the row is a series
+	Series []startWithRetries // newest first
 }
 
 // collapseSimilarRuns converts a job's starts to the rows of its history table. Three or more consecutive runs that
 // succeeded, or that failed in the same way, share one row.
-func collapseSimilarRuns(starts []startWithRetries) (entries []historyRow) {
+func collapseSimilarRuns(starts []startWithRetries) (rows []historyRow) {
 	for i := 0; i < len(starts); {
 		end := i
 		for end < len(starts) && canShareHistoryRow(&starts[i], &starts[end]) {
 			end++
 		}
 		if end-i >= 3 {
-			entries = append(entries, historyRow{Series: starts[i:end]})
+			rows = append(rows, historyRow{Series: starts[i:end]})
 			i = end
 			continue
 		}
-		entries = append(entries, historyRow{Single: &starts[i]})
+		rows = append(rows, historyRow{Single: &starts[i]})
 		i++
 	}
-	return entries
+	return rows
 }
 
-// canShareHistoryRow reports whether two runs are similar enough to share a row of the job's history table. Both must
-// have succeeded, or failed in the same way. first is the run that begins the row.
+// canShareHistoryRow reports whether the start s can join the row of the history table that begins with first. Both
+// must have succeeded, or failed in the same way.
 func canShareHistoryRow(first, s *startWithRetries) bool {
 	switch {
 	case s.Skip != nil || s.State != first.State:
@@ -50,13 +53,13 @@ func canShareHistoryRow(first, s *startWithRetries) bool {
 }
 
 // OldestStart returns the start time of the oldest run in a row that combines several runs.
-func (e historyRow) OldestStart() api.Time { return e.Series[len(e.Series)-1].Started }
+func (r historyRow) OldestStart() api.Time { return r.Series[len(r.Series)-1].Started }
 
 // NewestStart returns the start time of the newest run in a row that combines several runs.
-func (e historyRow) NewestStart() api.Time { return e.Series[0].Started }
+func (r historyRow) NewestStart() api.Time { return r.Series[0].Started }
 
-// CommonFailure returns what the failures have in common when the row combines several failed runs. It returns nil if
-// that is unknown.
+// CommonFailure returns the details of the failure that all runs in the row have in common. It returns nil if the
+// details of any run are unknown.
 func (r historyRow) CommonFailure() *api.FirstFailure {
 	var failures []*api.FirstFailure
 	for _, start := range r.Series {
@@ -68,8 +71,8 @@ func (r historyRow) CommonFailure() *api.FirstFailure {
 	return summary.CommonFailure(failures)
 }
 
-// DurationRangeText returns the range of durations for a history table row that combines several runs, such as "12 to
-// 14 min". If any of the runs had to wait before starting, it adds the longest wait.
+// DurationRangeText describes how long the runs in a combined row took, such as "12 to 14 min". If any of them had to
+// wait before starting, it adds the longest wait.
 func (p *page) DurationRangeText(row historyRow) string {
 	var durations []int64
 	var longestWait int64

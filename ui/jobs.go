@@ -20,15 +20,15 @@ var jobStateFilters = []struct{ state, label string }{
 	{"hand", "Manual only"},
 }
 
-// maxListedJobs limits the rows of a job list. Users find the other jobs by searching.
+// maxListedJobs is the maximum number of jobs that a list shows. Users find the other jobs by searching.
 const maxListedJobs = 1000
 
 // jobListData is the template data of the Jobs page.
 type jobListData struct {
 	List       *api.JobList
 	Headline   string
-	Query      string
-	State      string
+	Query      string // the search text
+	State      string // the selected value of jobStateFilters
 	Groups     []jobGroup
 	ShownCount int
 	Filters    []filterLink
@@ -151,12 +151,14 @@ func (p *page) JobState(j *api.JobSummary) string {
 	}
 }
 
-// LatestSuccessOnSubset returns the job's newest run if it was a success on only a subset of the machines. In that
-// case, the job's displayed state still comes from an older run. Otherwise it returns nil.
+// LatestSuccessOnSubset returns the job's newest run if it succeeded but covered only some of the job's machines.
+// Otherwise it returns nil. Such a run doesn't change the job's displayed state.
 func (p *page) LatestSuccessOnSubset(j *api.JobSummary) *api.Start {
 	if j.Running != nil || j.Last == nil || len(j.Recent) == 0 {
 		return nil
 	}
+	// j.Last is the run that determines the job's state. A newer success would have replaced it, unless that success
+	// covered only some machines.
 	newest := &j.Recent[len(j.Recent)-1]
 	if newest.State != "ok" || newest.Run == j.Last.ID || newest.At < j.Last.Started {
 		return nil

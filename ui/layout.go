@@ -11,6 +11,9 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// This file provides the parts that surround the content of every page: the HTML document, the navigation bar, the
+// notice banner, and the links to other nodes.
+
 // IsActiveNavLink reports whether a navigation link points to the section that this page belongs to. The page of a run
 // belongs to the Jobs section.
 func (p *page) IsActiveNavLink(link string) bool {
@@ -31,7 +34,8 @@ func (p *page) LastLeaderContact() api.Time { return p.Frame.Now - api.Time(p.Fr
 // noticeBanner is the banner below the page header. A page shows only the most severe notice.
 type noticeBanner struct{ Class, Label, Text string }
 
-// Notice returns the banner that every page shows, or nil if there is nothing to report.
+// Notice returns the banner that warns of a cluster-wide condition, such as having no leader. It returns nil if there
+// is nothing to report.
 func (p *page) Notice() *noticeBanner {
 	frame := &p.Frame
 	switch {
@@ -46,7 +50,7 @@ func (p *page) Notice() *noticeBanner {
 	case frame.Banner != "":
 		text := "Authentication is off: anyone who can reach this port can start and kill jobs."
 		return &noticeBanner{Class: "warn", Label: "Open", Text: text}
-	case frame.Shadow != nil:
+	case frame.Shadow != nil: // in shadow mode, the cluster only observes while a user migrates to it
 		text := "Another scheduler starts the jobs; this cluster only records when they are due."
 		if groups := frame.Shadow.TakenOver; len(groups) > 0 {
 			const maxNames = 8
@@ -59,13 +63,12 @@ func (p *page) Notice() *noticeBanner {
 	}
 }
 
-// nodeLink is a link to the current page on another node. The browser offers it when the node that served the page
-// stops responding.
+// nodeLink is a link to the current page on another node. The page shows these links if its own node stops responding.
 type nodeLink struct{ Name, URL string }
 
-// linksToOtherNodes returns links to the requested page on the other cluster members. The links use this node's API
-// port, because members don't report theirs.
+// linksToOtherNodes returns a link to the requested page on each of the other cluster members.
 func linksToOtherNodes(r *http.Request, frame *api.Frame) (links []nodeLink) {
+	// Members don't report their API port, so assume that they use the same port as this node.
 	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	if !ok {
 		return nil
@@ -74,6 +77,7 @@ func linksToOtherNodes(r *http.Request, frame *api.Frame) (links []nodeLink) {
 	if r.TLS != nil {
 		pageURL.Scheme = "https"
 	}
+
 	hosts := map[string]string{}
 	for _, m := range frame.Members {
 		hosts[m.Name], _, _ = net.SplitHostPort(m.Address)
@@ -88,12 +92,12 @@ func linksToOtherNodes(r *http.Request, frame *api.Frame) (links []nodeLink) {
 	return links
 }
 
-// htmlDocumentData is the template data for the outer HTML document. It is rendered for each user, whereas the content
-// inside it may be cached and shared.
+// htmlDocumentData is the template data of the HTML document that surrounds a page's content. The document is rendered
+// for each user, while the content may be cached and shared.
 type htmlDocumentData struct {
 	Title        string
-	ETag         string // the view's ETag
-	Index        uint64
+	ETag         string // ETag of the page's content
+	Index        uint64 // Raft index of the state that the content shows
 	ClusterState string // see encodeClusterState
 	AssetVersion string // used in the URLs of static files
 	Who          api.Who

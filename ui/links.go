@@ -6,20 +6,25 @@ import (
 	"strings"
 )
 
+// Pages turn the URLs in plain text, such as a job's description, into links. The hard part is to find where a URL
+// ends: in "(see https://example.com/a).", the closing bracket and the period are not part of it.
+
 // textOrLink is a part of a text: either one link, or the text between links.
 type textOrLink struct {
 	Text   string
 	IsLink bool
 }
 
-// linkPattern matches a URL and any punctuation after it. It matches every scheme, so that "git+https://" is not
-// mistaken for a web link. The URL ends at a space, a double quote, an angle bracket or non-ASCII punctuation.
+// linkPattern matches a URL, including any ASCII punctuation that follows it. It accepts every scheme, so that the
+// "https://" in "git+https://" is not mistaken for a web link.
+//
+// A match ends at a space, a double quote, an angle bracket or non-ASCII punctuation.
 var linkPattern = regexp.MustCompile(
 	`[A-Za-z][A-Za-z0-9+]*://[^\s\pZ\pC\p{Pi}\p{Pf}<>"\x60„…—、。，；：！？（）「」『』【】]+`)
 
 // splitLinks splits text into its http and https links and the text around them.
 func splitLinks(text string) (segments []textOrLink) {
-	emitted := 0 // length of the prefix of text that segments covers
+	emitted := 0 // number of bytes of text that are already in segments
 	for offset := 0; ; {
 		match := linkPattern.FindStringIndex(text[offset:])
 		if match == nil {
@@ -37,6 +42,7 @@ func splitLinks(text string) (segments []textOrLink) {
 		if !isWebLink(link) {
 			continue
 		}
+
 		if start > emitted {
 			segments = append(segments, textOrLink{Text: text[emitted:start]})
 		}
@@ -49,9 +55,10 @@ func splitLinks(text string) (segments []textOrLink) {
 	return segments
 }
 
-// trimLinkEnd strips sentence punctuation from the end of a link, such as the ")." in "(see https://example.com)." It
-// cuts at the first unmatched closing bracket, and then removes trailing punctuation.
+// trimLinkEnd removes the punctuation that belongs to the sentence around a link. For example, "https://example.com)."
+// becomes "https://example.com".
 func trimLinkEnd(link string) string {
+	// Cut at the first closing bracket that has no opening bracket in the link.
 	depth := 0
 	for i, c := range link {
 		switch c {
@@ -68,9 +75,9 @@ func trimLinkEnd(link string) string {
 	return strings.TrimRight(link, ".,:;!?'*([{")
 }
 
-// isWebLink reports whether link is an http or https URL with a host. It checks only the part before the path, because
-// browsers accept paths that url.Parse rejects, such as "/100%".
+// isWebLink reports whether link is an http or https URL with a host.
 func isWebLink(link string) bool {
+	// Parse only the part before the path, because browsers accept paths that url.Parse rejects, such as "/100%".
 	scheme, authority, _ := strings.Cut(link, "://")
 	if end := strings.IndexAny(authority, "/?#"); end >= 0 {
 		authority = authority[:end]

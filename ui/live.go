@@ -18,43 +18,51 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// Each browser keeps one event stream for all its tabs. The stream reports state changes at most once a second, and the
-// script then fetches the view of its page. The stream also carries the output that tabs follow, as HTML, starting at
-// each tab's offset. A browser that loses the connection can therefore resume on any node.
+// Open pages stay up to date through server-sent events. Each browser has one stream for all its tabs, with two events:
+//
+//   - "news" says that the cluster's state has changed. Each page then fetches its content again.
+//   - "piece" carries new output of a command, as HTML, for a tab that is showing that output.
+//
+// The browser says at which offset each output should begin. If it loses the connection, it can resume on any node.
 
 const (
-	minUpdateInterval  = time.Second           // between two state updates
-	minChunkInterval   = 50 * time.Millisecond // between two rounds of output
-	keepAliveInterval  = 15 * time.Second      // longest time without a write
-	writeTimeout       = 30 * time.Second      // for the browser to accept a write
-	maxFollowedOutputs = 32                    // per stream
+	// minUpdateInterval is the shortest time between two "news" events on a stream.
+	minUpdateInterval = time.Second
+	// minChunkInterval is how long a stream pauses after sending, so that it sends new output in batches.
+	minChunkInterval = 50 * time.Millisecond
+	// keepAliveInterval is how long a stream may be idle before it sends a comment to keep the connection open.
+	keepAliveInterval = 15 * time.Second
+	// writeTimeout is how long a stream waits for the browser to accept a write.
+	writeTimeout = 30 * time.Second
+	// maxFollowedOutputs is the maximum number of command outputs that one stream carries.
+	maxFollowedOutputs = 32
 )
 
-// stateUpdate is the payload of the server-sent event "news". The browser compares it with the state that its page
-// shows, to decide whether to refresh.
+// stateUpdate is the payload of the server-sent event "news". The browser refreshes a page if these values show that it
+// is out of date.
 type stateUpdate struct {
-	Index   uint64 `json:"index"`
+	Index   uint64 `json:"index"`   // the node's Raft index
 	Cluster string `json:"cluster"` // see encodeClusterState
 }
 
 // outputChunk is the payload of the server-sent event "piece". It holds the next part of a machine's output as HTML.
 type outputChunk struct {
-	ID    string `json:"id"`
-	Next  int64  `json:"next"`
-	Style string `json:"style"`
+	ID    string `json:"id"`    // the ID that the browser chose for this output
+	Next  int64  `json:"next"`  // offset at which the next chunk begins
+	Style string `json:"style"` // encoded text style at that offset
 	HTML  string `json:"html"`
-	Final bool   `json:"final"`
+	Final bool   `json:"final"` // no more output follows
 }
 
 // streamedMachineOutput tracks one machine's output while it is streamed to a browser tab.
 type streamedMachineOutput struct {
 	id       string
-	offset   int64
+	offset   int64 // offset of the first byte that has not been sent
 	renderer ansiRenderer
 	stored   summary.Output
 	changed  <-chan struct{} // closed when new output arrives after the last read
 	hasMore  bool            // the last read filled its buffer
-	done     bool
+	done     bool            // the last chunk has been sent
 }
 
 // liveStream sends state changes and command output to one browser as server-sent events.
@@ -80,6 +88,7 @@ func (u *UI) serveLiveStream(w http.ResponseWriter, r *http.Request, pageReq *se
 		return err
 	}
 	defer release()
+
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // stops proxies from buffering the stream
 	w.WriteHeader(http.StatusOK)
@@ -102,8 +111,8 @@ func (s *liveStream) run(r *http.Request) {
 	}
 }
 
-// openOutputs opens the command outputs that the browser asks to have streamed. Each "out" query parameter names one,
-// in five newline-separated fields: ID, run, machine, offset and style.
+// openOutputs opens the command outputs that the browser wants to follow. The request has one "out" query parameter for
+// each.
 func (s *liveStream) openOutputs(r *http.Request) error {
 	specs := r.URL.Query()["out"]
 	if len(specs) > maxFollowedOutputs {
@@ -194,6 +203,8 @@ func (s *liveStream) bufferEvent(kind string, v any) {
 	fmt.Fprintf(&s.buf, "event: %s\ndata: %s\n\n", kind, body)
 }
 
+// flush writes the buffered events to the browser, or a keep-alive comment if one is due. It returns false if the write
+// fails.
 func (s *liveStream) flush() bool {
 	if s.buf.Len() == 0 {
 		if time.Since(s.lastSentAt) < keepAliveInterval {
@@ -213,6 +224,7 @@ func (s *liveStream) flush() bool {
 
 // waitForEvents blocks until there may be something to send. It reports whether the stream should continue.
 func (s *liveStream) waitForEvents(r *http.Request) bool {
+	// Always pause first, to limit the rate of events.
 	pause := time.NewTimer(minChunkInterval)
 	defer pause.Stop()
 	select {
@@ -220,6 +232,8 @@ func (s *liveStream) waitForEvents(r *http.Request) bool {
 	case <-r.Context().Done():
 		return false
 	}
+
+	// Wait for new output. State changes are not signaled, so wake up regularly to check for them.
 	poll := time.NewTimer(minUpdateInterval)
 	defer poll.Stop()
 	const browserGone, nodeStopping, pollDue = 0, 1, 2 // indexes into cases

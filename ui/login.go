@@ -13,13 +13,13 @@ import (
 
 // loginData is the template data of the sign-in page.
 type loginData struct {
-	BackURL string // page to return to after signing in
-	Problem *api.Problem
-	SSOURL  string // starts single sign-on; empty if that is not configured
-	Who     *api.Who
+	BackURL string       // page to return to after signing in
+	Problem *api.Problem // why signing in failed, or nil
+	SSOURL  string       // starts single sign-on; empty if that is not configured
+	Who     *api.Who     // the current user, or nil if the visitor has no role
 }
 
-// ssoPathPrefix is the prefix of the single sign-on routes. The API serves them, although they are below /ui/.
+// ssoPathPrefix is the URL prefix for single sign-on. The API serves these URLs, even though they begin with /ui/.
 const ssoPathPrefix = "/ui/oidc"
 
 // ssoURL returns the URL that starts single sign-on and then redirects to returnURL. It returns "" if single sign-on is
@@ -72,8 +72,8 @@ func (u *UI) signOut(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, "/ui/login", http.StatusSeeOther)
 }
 
-// safeRedirectURL returns rawURL if it is a page of the UI other than the sign-in page, and the overview's URL
-// otherwise. This prevents redirects to other sites.
+// safeRedirectURL checks a URL that the browser wants to be redirected to, so that it can't lead to another site. It
+// returns rawURL if that is a page of the UI other than the sign-in page. Otherwise it returns the overview's URL.
 func safeRedirectURL(rawURL string) string {
 	const overviewURL = "/ui/"
 	u, err := url.Parse(rawURL)

@@ -2,6 +2,8 @@ package ui
 
 import "github.com/syscollective/saltpeter/api"
 
+// This file has the template helpers that count a run's machines by result, and that put those counts into words.
+
 // FailedMachinesText describes how many machines of a run failed, such as "on 2 of 5 machines". The text is meant to
 // follow a word such as "failed" or "killed".
 func (p *page) FailedMachinesText(r *api.RunSummary) string {
@@ -13,7 +15,7 @@ func (p *page) FailedMachinesText(r *api.RunSummary) string {
 	switch {
 	case !isOnAllMachines:
 		return describeFailureCounts(counts)
-	case r.Partial: // the job may have more machines
+	case r.Partial: // the run covered only some of the job's machines, so "all" would mislead
 		return "on " + formatCount(r.Machines, "machine", "machines")
 	case r.Machines == 1:
 		return "on its only machine"
@@ -22,8 +24,8 @@ func (p *page) FailedMachinesText(r *api.RunSummary) string {
 	}
 }
 
-// describeFailedMachines returns the text that follows the word "failed". The count failed includes notStarted. For
-// example, (4, 3, 5) gives "on 1 of 5 machines, 3 not started". A total of 0 or 1 is not shown.
+// describeFailedMachines returns a text to follow the word "failed", such as "on 1 of 5 machines, 3 not started". The
+// failed count includes the notStarted machines. The text omits a total of 0 or 1.
 func describeFailedMachines(failed, notStarted, total int) string {
 	return describeFailureCounts(api.FailureCounts{Total: total, Failed: failed - notStarted, NotStarted: notStarted})
 }
@@ -39,17 +41,19 @@ func describeFailureCounts(counts api.FailureCounts) string {
 	return counts.Text(formatShare, formatNumber[int])
 }
 
-// CommandFailureCount returns the number of a run's failed machines, without those that never started the command.
+// CommandFailureCount returns the number of machines that failed in a run, not counting those that never started the
+// command.
 func (*page) CommandFailureCount(r *api.RunSummary) int { return r.Failed - r.NotStarted }
 
 // OKCount returns the number of machines that succeeded in the run.
 func (p *page) OKCount(r *api.RunSummary) int { return r.Finished - r.Failed - r.Ignored - r.Skipped }
 
-// IgnoredMachinesSuffix returns a text such as ", 2 unreachable" for a run's ignored machines, or "" if there are none.
+// IgnoredMachinesSuffix returns a text such as ", 2 unreachable" for the unreachable machines that a run doesn't count
+// as failed. It returns "" if there are none.
 func (p *page) IgnoredMachinesSuffix(r *api.RunSummary) string { return unreachableSuffix(r.Ignored) }
 
-// MachinesNotRunSuffix returns a text such as ", 8 not started, 2 unreachable". Pages append it to the count of
-// successful machines. Without it, users would assume that all other machines failed.
+// MachinesNotRunSuffix returns a text such as ", 8 not started, 2 unreachable". Pages append it to the number of
+// successful machines, so that users don't assume that all the others failed.
 func (p *page) MachinesNotRunSuffix(r *api.RunSummary) string {
 	suffix := skippedSuffix(r.Skipped) + unreachableSuffix(r.Ignored)
 	if r.NotStarted == 0 {

@@ -18,13 +18,14 @@ type machinesData struct {
 	Headline          string
 	Query, State      string
 	Filters           []filterLink
-	Shown, Folded     []api.MachineSummary // Notable, split into visible and collapsed rows
+	Shown, Folded     []api.MachineSummary // the visible and the collapsed rows of the list
 	UnresponsiveCount int                  // machines that don't respond, for any reason
 	Selected          *api.MachineSummary
 	Checks            []api.Check // results of diagnosing Selected
 	Diagnosed         bool
 }
 
+// maxUnfoldedMachines is the number of machines that the Machines page shows before it collapses the rest.
 const maxUnfoldedMachines = 15
 
 // machineStateFilters lists the filters of the Machines page.
@@ -48,6 +49,7 @@ func buildMachinesPage(ctx context.Context, p *page) (string, any, error) {
 	if data.MachineList, err = p.state.Machines(ctx, data.Query, data.State, p.Group); err != nil {
 		return "", nil, err
 	}
+
 	if name := query.Get("machine"); name != "" {
 		m, err := p.state.Machine(ctx, name, p.Group)
 		if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
@@ -66,6 +68,8 @@ func buildMachinesPage(ctx context.Context, p *page) (string, any, error) {
 			data.Diagnosed = true
 		}
 	}
+
+	// The API lists the machines that need attention or match the filter. Collapse only an unfiltered list.
 	data.Shown = data.Notable
 	if data.Query == "" && data.State == "" {
 		data.Shown, data.Folded = splitVisibleAndCollapsed(data.Notable, maxUnfoldedMachines)
@@ -93,8 +97,7 @@ func (m *machinesData) stateFilterLinks() (links []filterLink) {
 	return links
 }
 
-// headline summarizes how many machines respond. Machines in maintenance are counted separately, because no job runs on
-// them to show whether they respond.
+// headline summarizes how many machines respond, as in "1 of 7 machines does not answer".
 func (m *machinesData) headline() string {
 	noun := "machine"
 	if m.Query != "" {
@@ -112,6 +115,7 @@ func (m *machinesData) headline() string {
 	case m.UnresponsiveCount > 1:
 		return formatNumber(m.UnresponsiveCount) + " of " + total + " do not answer"
 	case inMaintenance > 0:
+		// No job runs on a machine in maintenance, so it is unknown whether that machine responds.
 		return formatCount(m.Total-inMaintenance, noun+" answers", noun+"s answer") + ", " +
 			formatCount(inMaintenance, "is", "are") + " in maintenance"
 	case m.Total == 1:
@@ -121,7 +125,8 @@ func (m *machinesData) headline() string {
 	}
 }
 
-// RunsURL returns the URL of the selected machine's runs. The filters are additional pairs of name and value.
+// RunsURL returns the URL that lists the selected machine's runs. filters adds query parameters, as alternating names
+// and values.
 func (m *machinesData) RunsURL(filters ...string) string {
 	return buildURL("/ui/runs", append(filters, "machine", m.Selected.Name)...)
 }

@@ -9,6 +9,10 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// A maintenance window stops jobs from starting. Its scope is "machine", "job", "group" or "all", and its name may be a
+// pattern such as "db-*". Pausing a job creates a special kind of window. This file builds the page that lists the
+// windows, and maintenance_form.go handles the form that begins one.
+
 // maintenanceData is the template data of the Maintenance page, which lists maintenance windows and paused jobs.
 type maintenanceData struct {
 	Headline, Subheading string
@@ -31,6 +35,8 @@ func buildMaintenancePage(ctx context.Context, p *page) (string, any, error) {
 			data.Ended = append(data.Ended, w)
 		}
 	}
+
+	// The headline describes only the active windows, so the planned ones are appended afterward.
 	data.known = p.listNamesByScope(ctx, slices.Concat(data.Current, planned))
 	data.Headline, data.Subheading = p.summarizeMaintenance(data.Current, data.known)
 	data.Current = append(data.Current, planned...)
@@ -50,6 +56,8 @@ func (p *page) summarizeMaintenance(active []api.WindowDetail, known namesByScop
 	if broadest == nil {
 		return capitalize(others), restAsPlanned
 	}
+
+	// The headline names the broadest window, and the subheading counts the others.
 	headline = capitalize(p.MaintenanceScopeText(broadest.Window)) + " is in maintenance"
 	if broadest.Until != 0 {
 		headline += " until " + formatTime(broadest.Until.Time().In(p.zone), p.now)
@@ -128,17 +136,17 @@ func (p *page) MaintenanceScopeText(w api.Window) string {
 	return w.Scope + " " + w.Name
 }
 
-// IsUnknownMachine reports whether the machine name or pattern of the maintenance window w matches no known machine.
-// Machines become known by appearing in a run. Until the first one does, the result is false.
+// IsUnknownMachine reports whether w is a maintenance window for a machine that has never appeared in a run. If no
+// machine has appeared in a run yet, it returns false.
 func (d *maintenanceData) IsUnknownMachine(w api.WindowDetail) bool {
 	return w.Scope == "machine" && len(d.known.namesInWindow(&w.Window)) == 0
 }
 
-// namesByScope holds the sorted names of the machines, groups and jobs, keyed by the scope of a maintenance window.
+// namesByScope maps each scope of maintenance ("machine", "group" or "job") to the sorted names that exist in it.
 type namesByScope map[string][]string
 
-// listNamesByScope returns the names of the existing groups, machines and jobs. To save work, it lists machines only if
-// one of the maintenance windows applies to machines. The same goes for jobs.
+// listNamesByScope returns the names of the existing groups, machines and jobs. To save work, it omits the machines or
+// the jobs if none of the given windows has that scope.
 func (p *page) listNamesByScope(ctx context.Context, windows []api.WindowDetail) namesByScope {
 	usesScope := func(scope string) bool {
 		return slices.ContainsFunc(windows, func(w api.WindowDetail) bool { return w.Scope == scope })
@@ -157,8 +165,7 @@ func (p *page) listNamesByScope(ctx context.Context, windows []api.WindowDetail)
 	return known
 }
 
-// namesInWindow returns the known machines, groups or jobs that the maintenance window w applies to. If no names of
-// that kind are known yet, it returns just w.Name.
+// namesInWindow returns the names of the machines, groups or jobs that the maintenance window w covers.
 func (k namesByScope) namesInWindow(w *api.Window) (covered []string) {
 	names := k[w.Scope]
 	if len(names) == 0 {

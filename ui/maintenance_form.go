@@ -13,19 +13,23 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
+// Beginning maintenance takes two steps. First, the user fills in a form, and the page previews which starts the window
+// would skip. The form's values, called the draft, are in the URL's query. Then the user submits the form. If the draft
+// has changed since the preview, or has warnings that the user hasn't seen, the preview is shown again.
+
 // maintenanceDraft is a maintenance window that the user is still editing. The page previews its impact.
 type maintenanceDraft struct {
-	Scope, Name, From, For, Reason string
+	Scope, Name, From, For, Reason string // the form's fields; For is a duration, an end time or "forever"
 	Impact                         *api.Impact
 	Problem                        string // why the draft is invalid
 	Period                         maintenancePeriod
 	DenyReason                     string      // why the user may not begin it
-	Suggestion                     *filterLink // the same name in another scope, where it matches something
-	WasEdited                      bool        // the user tried to begin it with other fields than those previewed
+	Suggestion                     *filterLink // link to another scope in which Name matches something
+	WasEdited                      bool        // the user changed the form after the preview, and then submitted it
 }
 
-// previewMaintenance reads the maintenance window being edited from the URL's query, and computes which machines and
-// jobs it would affect.
+// previewMaintenance reads the values of the maintenance form from the URL's query. It computes which machines and jobs
+// that window would affect, or why it is invalid.
 func (p *page) previewMaintenance(ctx context.Context) maintenanceDraft {
 	query := p.r.URL.Query()
 	d := maintenanceDraft{
@@ -42,6 +46,8 @@ func (p *page) previewMaintenance(ctx context.Context) maintenanceDraft {
 		d.For = cmp.Or(query.Get("for"), "forever")
 	}
 	d.DenyReason = p.MaintenanceDenyReason(d.Scope, server.SplitWindowNames(p.state.View, d.Scope, d.Name)...)
+
+	// Check the form's values.
 	if err := d.checkScope(); err != nil {
 		d.Problem = describeProblem(api.NewProblem(err))
 		return d
@@ -57,6 +63,8 @@ func (p *page) previewMaintenance(ctx context.Context) maintenanceDraft {
 		d.Problem = describeProblem(api.NewProblem(err))
 		return d
 	}
+
+	// Compute the impact. If the name matches nothing, the user may have chosen the wrong scope.
 	impact, err := p.pageReq.MaintenanceImpactBetween(ctx, d.Scope, d.Name, d.Period.From, d.Period.Until)
 	switch {
 	case err == nil:
@@ -74,6 +82,7 @@ func (p *page) previewMaintenance(ctx context.Context) maintenanceDraft {
 	return d
 }
 
+// beginMaintenance handles the submitted maintenance form.
 func beginMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	d := maintenanceDraft{
 		Scope:  r.PostFormValue("scope"),
@@ -87,6 +96,7 @@ func beginMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.
 		d.WasEdited = true
 		return d.previewURL(), nil
 	}
+
 	period, err := readFormPeriod(ctx, pageReq, r)
 	if err != nil {
 		return "", err
@@ -97,6 +107,7 @@ func beginMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.
 	if d.Scope != "all" && d.Name == "" {
 		return "", saltpeter.Errorf(saltpeter.CodeInvalid, "the name of the %s is missing", d.Scope)
 	}
+
 	impact, err := pageReq.MaintenanceImpactBetween(ctx, d.Scope, d.Name, period.From, period.Until)
 	if err != nil {
 		return "", err
@@ -110,14 +121,15 @@ func beginMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.
 	return "/ui/maintenance", err
 }
 
+// endMaintenance handles the form that ends a maintenance window or a pause.
 func endMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	isPause := r.PostFormValue("pause") == "true"
 	_, err := pageReq.EndWindow(ctx, r.PostFormValue("scope"), r.PostFormValue("name"), isPause)
 	return "/ui/maintenance", err
 }
 
-// MaintenanceDenyReason explains why the user may not begin or end the maintenance windows or pauses with the given
-// names. It returns "" if they may.
+// MaintenanceDenyReason explains why the user may not begin or end maintenance for the named machines, groups or jobs.
+// It returns "" if the user may. The same rules apply to pausing a job.
 func (p *page) MaintenanceDenyReason(scope string, names ...string) string {
 	if !p.HasPermission("maintenance") {
 		return p.DenyReason("maintenance")
@@ -150,8 +162,8 @@ func (p *page) MaintenanceDenyReason(scope string, names ...string) string {
 	return ""
 }
 
-// checkScope returns an error if the user typed names but chose the scope "Everything". That maintenance window would
-// stop far more than the named machines or jobs.
+// checkScope returns an error if the user entered names but chose the scope "Everything". Such a maintenance window
+// would stop all jobs, which the user probably didn't intend.
 func (d maintenanceDraft) checkScope() error {
 	if d.Scope != "all" || d.Name == "" {
 		return nil
@@ -190,9 +202,8 @@ func (d maintenanceDraft) previewURL() string {
 		"reason", d.Reason, "edited", edited) + "#begin"
 }
 
-// PreviewFingerprint identifies the form values that the maintenance preview was computed from. The form submits this
-// key, so the server can detect edits made after the preview. The reason field is left out, because it doesn't affect
-// the preview.
+// PreviewFingerprint encodes the form values that affect the preview of a maintenance window. The form submits it in a
+// hidden field, so that the server can detect edits made after the preview.
 func (d maintenanceDraft) PreviewFingerprint() string {
 	fields := url.Values{"scope": {d.Scope}, "name": {d.Name}, "from": {d.From}, "for": {cmp.Or(d.For, "forever")}}
 	return fields.Encode()

@@ -14,13 +14,14 @@ type notificationsData struct {
 	api.Notifications
 	Headline   string
 	TestResult *api.ChannelTested
-	OutputJobs map[string][]string // by channel: the jobs that name it in notify_output
+	OutputJobs map[string][]string // for each channel, the jobs that send their output to it
 }
 
 func buildNotificationsPage(ctx context.Context, p *page) (string, any, error) {
 	data := &notificationsData{Notifications: p.state.Notifications()}
 	data.OutputJobs = p.outputJobsByChannel()
-	// Notifications about the cluster have no job, and are shown for every group.
+
+	// Keep only the selected group's notifications, and those about the cluster, which have no job.
 	if p.Group != "" {
 		data.Alerts = slices.DeleteFunc(data.Alerts, func(a api.Alert) bool {
 			return a.Job != "" && a.Group != p.Group
@@ -29,6 +30,7 @@ func buildNotificationsPage(ctx context.Context, p *page) (string, any, error) {
 			return n.Job != "" && n.Group != p.Group
 		})
 	}
+
 	data.Headline = notificationsHeadline(data.Channels)
 	p.Title = data.Headline
 
@@ -87,8 +89,7 @@ func (p *page) outputJobsByChannel() map[string][]string {
 	return jobs
 }
 
-// ChannelState returns the state to display for a notification channel: "down", "waiting", "ok" or "idle". "idle" only
-// means that there was no recent delivery, because older notifications are not stored.
+// ChannelState returns the state to display for a notification channel: "down", "waiting", "ok" or "idle".
 func (*page) ChannelState(c *api.Channel) string {
 	switch {
 	case c.Problem != "":
@@ -98,7 +99,7 @@ func (*page) ChannelState(c *api.Channel) string {
 	case c.Last != 0:
 		return "ok"
 	default:
-		return "idle"
+		return "idle" // no recent delivery; older notifications are not stored
 	}
 }
 

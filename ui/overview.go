@@ -14,12 +14,12 @@ import (
 type overviewData struct {
 	*api.Overview
 	Headline                 string
-	NoLeaderText             string       // explains the consequences of having no leader
-	Filters                  []filterLink // periods in which a failure counts as new
-	LastNightURL             string       // lists last night's failures, as spctl report does
-	Problems, FoldedProblems []api.Trouble
-	UnlistedJobs             int // newly failing jobs that belong to no listed problem
-	Skips, FoldedSkips       []api.SkipSummary
+	NoLeaderText             string            // explains the consequences of having no leader
+	Filters                  []filterLink      // periods in which a failure counts as new
+	LastNightURL             string            // lists last night's failures, as spctl report does
+	Problems, FoldedProblems []api.Trouble     // visible and collapsed groups of failing jobs with a common cause
+	UnlistedJobs             int               // newly failing jobs that belong to no listed problem
+	Skips, FoldedSkips       []api.SkipSummary // visible and collapsed skipped starts
 	Chart                    *jobStartsChart
 }
 
@@ -102,17 +102,17 @@ func (p *page) explainMissingLeader(data *overviewData) {
 		"at once; the others wait for their next scheduled time."
 }
 
-// splitVisibleAndCollapsed splits rows into those that are shown and those that are collapsed. It shows up to limit
-// rows, or one more rather than collapse a single row.
-func splitVisibleAndCollapsed[T any](all []T, limit int) (visible, folded []T) {
+// splitVisibleAndCollapsed returns the first limit rows as visible, and the rest as collapsed. If only one row would be
+// collapsed, all rows are visible.
+func splitVisibleAndCollapsed[T any](all []T, limit int) (visible, collapsed []T) {
 	if len(all) <= limit+1 {
 		return all, nil
 	}
 	return all[:limit], all[limit:]
 }
 
-// skippedStartSortKey sorts unexpected skipped starts first. It returns 1 for intended skips, such as those of a paused
-// job, and 0 for all others.
+// skippedStartSortKey returns 1 if the starts were skipped on purpose, for example because the job is paused, and 0
+// otherwise. Sorting by this key puts the unexpected skips first.
 func skippedStartSortKey(s *api.SkipSummary) int {
 	if stateClass(s.Reason) == "wait" {
 		return 1
@@ -159,7 +159,7 @@ func (p *page) HasPermissionOnAnyJob(action string, jobs []api.FailingJob) bool 
 	return slices.ContainsFunc(jobs, func(j api.FailingJob) bool { return p.HasGroupPermission(action, j.Group) })
 }
 
-// JobNames lists the names of the first three jobs, and counts the rest.
+// JobNames lists the first three jobs by name, as in "a, b, c and 2 more".
 func (*page) JobNames(jobs []api.FailingJob) string {
 	const maxNames = 3
 	var names []string
@@ -198,13 +198,14 @@ func (p *page) FailingMachinesText(j api.FailingJob) string {
 		const noTotal = 0
 		return describeFailedMachines(j.Machines, j.NotStarted, noTotal)
 	}
+	// Describe the last run, but count only the machines that are still failing.
 	run.Failed = j.Machines
 	run.NotStarted = j.NotStarted
 	return p.FailedMachinesText(&run)
 }
 
-// IncompleteMessagesNote notes that a job's list of failure messages is incomplete, as in "Messages of 20 of the 50
-// machines." It returns "" if the list covers all failed machines, or none.
+// IncompleteMessagesNote returns a note such as "Messages of 20 of the 50 machines." if the failure messages of only
+// some failed machines were read. Otherwise it returns "".
 func (*page) IncompleteMessagesNote(j api.FailingJob) string {
 	failed := j.Machines - j.NotStarted
 	withMessage := j.Read // number of machines whose message the API has read

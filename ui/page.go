@@ -20,13 +20,13 @@ import (
 // page is the value that templates receive. It holds the data for the page header and, in Data, the data of the
 // specific page. Its exported methods are helpers for the templates.
 type page struct {
-	Title      string // document title, which summarizes the page in a few words
-	NavPath    string // path that selects the current navigation link
-	Frame      api.Frame
-	Group      string // group that all pages are filtered by; "" means all
-	RequestURI string // path and query of this page
-	Data       any
-	Main       template.HTML
+	Title      string        // document title, which summarizes the page in a few words
+	NavPath    string        // path that selects the current navigation link
+	Frame      api.Frame     // the cluster's status, which every page shows
+	Group      string        // group that all pages are filtered by; "" means all
+	RequestURI string        // path and query of this page
+	Data       any           // the data from the pageBuilder
+	Main       template.HTML // the rendered content, for the surrounding template
 	// Rejected is the form whose rejection this page shows. It is nil on all other pages.
 	Rejected *rejectedForm
 	// UnknownGroup explains that Group doesn't exist. It is empty if the group does.
@@ -37,10 +37,11 @@ type page struct {
 	pageReq *server.PageRequest
 	state   *summary.Summarizer // the state that the page shows
 	r       *http.Request
-	zone    *time.Location
+	zone    *time.Location // the user's time zone
 	now     time.Time
 }
 
+// newPage returns an empty page for the request.
 func newPage(r *http.Request, pageReq *server.PageRequest) *page {
 	p := &page{NavPath: r.URL.Path, pageReq: pageReq, r: r, zone: browserZone(r), now: time.Now()}
 	query := r.URL.Query()
@@ -53,7 +54,7 @@ func newPage(r *http.Request, pageReq *server.PageRequest) *page {
 }
 
 // pageBuilder collects the data of a page. It sets p.Title, and returns the name of the template and its data.
-type pageBuilder func(ctx context.Context, p *page) (name string, data any, err error)
+type pageBuilder func(ctx context.Context, p *page) (templateName string, data any, err error)
 
 // renderUncached renders the page's content from the current cluster state, bypassing the cache that requests share.
 func (p *page) renderUncached(build pageBuilder) (v *renderedView, err error) {
@@ -63,12 +64,14 @@ func (p *page) renderUncached(build pageBuilder) (v *renderedView, err error) {
 	return p.render(p.r.Context(), build)
 }
 
-// render renders the part of the page that the browser refreshes while it is open: everything from the page header to
-// the end of the content.
+// render builds and renders the page's view: the navigation bar and the content, without the surrounding HTML document.
+// If build fails, the view normally shows the error.
 func (p *page) render(ctx context.Context, build pageBuilder) (*renderedView, error) {
 	p.Frame = p.state.PageHeaderStatus(ctx, p.Group)
 	p.now = p.Frame.Now.Time().In(p.zone)
-	name, data, err := build(ctx, p)
+
+	// Collect the page's data. If that fails, switch to the error template.
+	templateName, data, err := build(ctx, p)
 	p.UnknownGroup = p.findUnknownGroup(ctx)
 	status := cmp.Or(p.errorStatus, http.StatusOK)
 	if err != nil {
@@ -76,13 +79,15 @@ func (p *page) render(ctx context.Context, build pageBuilder) (*renderedView, er
 			return nil, err
 		}
 		problem := api.NewProblem(err)
-		name = "problem"
+		templateName = "problem"
 		data = problem
 		status = problem.Status
 		p.Title = problem.Title
 	}
+
+	// Render the content, and then the navigation bar and banners around it.
 	var content, viewHTML bytes.Buffer
-	if err := templates().ExecuteTemplate(&content, name, p.WithData(data)); err != nil {
+	if err := templates().ExecuteTemplate(&content, templateName, p.WithData(data)); err != nil {
 		return nil, err
 	}
 	p.Main = template.HTML(content.String()) //nolint:gosec // rendered by a template
@@ -92,18 +97,19 @@ func (p *page) render(ctx context.Context, build pageBuilder) (*renderedView, er
 	return newRenderedView(addGroupToLinks(viewHTML.Bytes(), p.Group), p.Title, status, p.Frame), nil
 }
 
-// These markers enclose text that changes merely because time passes. Such text is excluded from a view's ETag.
+// volatileStart and volatileEnd enclose text that changes merely because time passes. That text doesn't count toward a
+// page's ETag.
 const (
 	volatileStart = "\x01"
 	volatileEnd   = "\x02"
 )
 
-// ExcludeFromETag wraps text in markers that exclude it from the page's ETag. Use it for text that changes on every
-// rendering.
+// ExcludeFromETag marks text that changes as time passes, such as a clock. A change in marked text doesn't change the
+// page's ETag, so it doesn't make the browser download the page again.
 func (p *page) ExcludeFromETag(text string) string { return volatileStart + text + volatileEnd }
 
-// WithData returns a copy of p with its Data field replaced. Nested templates receive such a copy so that they can call
-// the page's methods, which need the user's time zone.
+// WithData returns a copy of p with its Data field replaced. A template passes such a copy to a nested template, which
+// can then use both the data and the page's methods.
 func (p *page) WithData(data any) *page {
 	clone := *p
 	clone.Data = data

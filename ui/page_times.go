@@ -7,6 +7,9 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// This file has the template helpers that show times and durations in the user's time zone. Text that changes as time
+// passes, such as "3 min ago", is enclosed in volatileStart and volatileEnd. That keeps it out of the page's ETag.
+
 // TimeOfDay returns the current time in the user's time zone, such as "15:04:05".
 func (p *page) TimeOfDay() string { return p.now.Format("15:04:05") }
 
@@ -32,7 +35,7 @@ func (p *page) TimeRange(first, last api.Time) string {
 	}
 }
 
-// TimeWithRelative formats t followed by its distance from now, such as "03:00 in 17 h".
+// TimeWithRelative returns an HTML time element that shows t and how far away it is, such as "03:00 in 17 h".
 func (p *page) TimeWithRelative(t api.Time) template.HTML {
 	at := t.Time().In(p.zone)
 	relative := `<small>` + volatileStart + formatRelativeTime(at, p.now) + volatileEnd + `</small>`
@@ -40,7 +43,7 @@ func (p *page) TimeWithRelative(t api.Time) template.HTML {
 	return template.HTML(element) //nolint:gosec // no user input
 }
 
-// ShortTime formats t as a time element, without its distance from now.
+// ShortTime returns an HTML time element that shows t in a short form, such as "Wed 03:00".
 func (p *page) ShortTime(t api.Time) template.HTML {
 	element := `<time datetime="` + formatTimestamp(t) + `">` + formatTime(t.Time().In(p.zone), p.now) + `</time>`
 	return template.HTML(element) //nolint:gosec // no user input
@@ -86,6 +89,8 @@ func slowThresholdMillis(usualMillis int64) int64 { return 2*usualMillis + 10_00
 
 func (p *page) millisSince(t api.Time) int64 { return p.now.UnixMilli() - int64(t) }
 
+// elapsedMillis returns how long a finished run took, or the time since an unfinished run started. For a finished run
+// in the history, it doesn't count the time that the run waited to start.
 func (p *page) elapsedMillis(r *api.RunSummary) int64 {
 	if r.Started == 0 {
 		return 0

@@ -7,12 +7,15 @@ import (
 	"strings"
 )
 
+// A job can have parameters: environment variables that a user may set when starting it manually. Each parameter has a
+// regular expression for its valid values, such as "blue|green". This file builds their fields in the Start form.
+
 // parameterField is the input field for one job parameter in the Start form.
 type parameterField struct {
 	Name, Value string
-	Hint        string // the parameter's description, or else Rule
+	Hint        string // help text, made from the parameter's description and Rule
 	Rule        string // describes the allowed values; empty if any text is allowed
-	Pattern     string // for the pattern attribute; empty if browsers can't check it
+	Pattern     string // JavaScript regular expression for the allowed values; empty if there is no equivalent
 	Required    bool
 }
 
@@ -67,11 +70,13 @@ func allowsEmptyValue(pattern string) bool {
 	return err == nil && re.MatchString("")
 }
 
+// literalChoicePattern matches one alternative of a regular expression if it is plain text, such as "blue".
 var literalChoicePattern = regexp.MustCompile(`^[\w -]+$`)
 
 // anyTextPattern recognizes catch-all regular expressions, such as ".*" and "(?s).+".
 var anyTextPattern = regexp.MustCompile(`^(\(\?[a-zA-Z]+\))?\^?(\.[*+]|\(\.[*+]\))\$?$`)
 
+// mustMatchPrefix begins the description of a regular expression that describePattern can't put into words.
 const mustMatchPrefix = "must match "
 
 // parameterHint combines a job parameter's description and its rule for valid values into a help text, such as "Target

@@ -6,6 +6,9 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
+// Templates use these checks to decide which buttons to offer, and to explain the unavailable ones. The checks only
+// affect what a page shows: the server checks the permission again when a form is submitted.
+
 // HasPermission reports whether the user may perform action: "start", "kill", "maintenance", "diagnose" or "cluster".
 func (p *page) HasPermission(action string) bool {
 	if p.Frame.Leader == "" && action != "diagnose" { // no change can be committed without a leader

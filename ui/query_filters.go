@@ -6,6 +6,9 @@ import (
 	"slices"
 )
 
+// List pages, such as Runs and Activity, keep their filters in the URL's query. This file builds the links and menus
+// that change one filter and keep the others.
+
 // filterLink is a link that selects one value of a filter, such as "Failing" on the Jobs page.
 type filterLink struct {
 	Label, URL string
@@ -24,8 +27,8 @@ type queryFilters struct {
 
 func (p *page) queryFilters() queryFilters { return queryFilters{p.r.URL.Path, p.r.URL.Query()} }
 
-// URLWith returns the current URL with some query parameters replaced, and with paging reset to the first page. params
-// alternates names and values.
+// URLWith returns the current URL with some query parameters replaced. params alternates names and values. The URL
+// leads to the first page of results, unless params sets a cursor.
 func (f queryFilters) URLWith(params ...string) string {
 	query := maps.Clone(f.Values)
 	query.Del("cursor")

@@ -7,7 +7,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// removedJobData is the template data of the page of a removed job that still has runs or planned starts.
+// removedJobData is the template data for a job that was removed, but still has runs or planned starts.
 type removedJobData struct {
 	Planned    []api.PlannedManualStart
 	Starts     []*startWithRetries
@@ -22,10 +22,12 @@ func buildRemovedJobPage(ctx context.Context, p *page, name string, findErr erro
 	if saltpeter.CodeOf(findErr) != saltpeter.CodeNotFound {
 		return "", nil, findErr
 	}
+
 	data := &removedJobData{Planned: p.state.PlannedStarts(name), AllRunsURL: buildURL("/ui/runs", "job", name)}
 	for _, s := range groupRetries(p.state.RecentStartsOfRemovedJob(ctx, name)) {
 		data.Starts = append(data.Starts, &s)
 	}
+
 	if len(data.Planned)+len(data.Starts) == 0 {
 		title := "No job is named " + abbreviateCommand(name)
 		listLink := filterLink{Label: "All jobs", URL: "/ui/jobs"}

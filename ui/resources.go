@@ -13,6 +13,9 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// A resource limits how many runs can use something at once, such as a storage server. It has a number of slots, and a
+// run waits until one is free. A run can also wait for the previous run of its own job.
+
 // resourcesData is the template data of the Resources page, which lists the runs that hold or wait for resource slots.
 type resourcesData struct {
 	Headline string
@@ -42,8 +45,8 @@ func buildResourcesPage(_ context.Context, p *page) (string, any, error) {
 // HasResources reports whether any resources are configured. Other pages mention resources only in that case.
 func (p *page) HasResources() bool { return len(p.state.View.Settings().Resources) > 0 }
 
-// WaitText describes what a run is waiting for. If some machines are already running, it includes the number of waiting
-// machines.
+// WaitText describes what a run is waiting for, such as "waits for storage". If only some machines are waiting, it says
+// how many.
 func (p *page) WaitText(r *api.RunSummary) template.HTML {
 	if r.BlockingRun != "" {
 		link := `<a href="` + html.EscapeString(runURL(r.BlockingRun)) + `">its last run</a>`
@@ -62,7 +65,7 @@ func (p *page) AllUnfinishedAreWaiting(r *api.RunSummary) bool {
 	return r.WaitsFor != "" && r.Waiting == r.Machines-r.Finished
 }
 
-// RunState returns the state to display for a run in lists.
+// RunState returns the state to display for a run in lists. It is "waiting" if all unfinished machines are waiting.
 func (p *page) RunState(r *api.RunSummary) string {
 	if p.AllUnfinishedAreWaiting(r) {
 		return "waiting"
@@ -70,7 +73,8 @@ func (p *page) RunState(r *api.RunSummary) string {
 	return r.State
 }
 
-// WaitMillis returns the [api.RunTimes.Wait] of a run, or 0 if there is no such run.
+// WaitMillis returns how long a run waited before its first machine was launched, for example for a resource. It
+// returns 0 if there is no such run.
 func (p *page) WaitMillis(runID string) int64 {
 	r, ok := p.state.View.RunByID(runID)
 	if !ok {
@@ -79,13 +83,13 @@ func (p *page) WaitMillis(runID string) int64 {
 	return summary.RunTimesOf(r).Wait().Milliseconds()
 }
 
-// describeWaitCause returns the text that follows "waited 3 min", such as "for storage". The real cause of a past wait
-// is not recorded, so it lists the possible causes from the job's configuration. The fallback is "to start". job may be
-// nil.
+// describeWaitCause returns a text to follow "waited 3 min", such as "for storage or its previous run". If it knows no
+// cause, it returns "to start". job may be nil.
 func describeWaitCause(job *saltpeter.Job) string {
 	if job == nil {
 		return "to start"
 	}
+	// The real cause of a past wait is not recorded, so list the causes that the job's configuration allows.
 	causes := slices.Clone(job.Uses)
 	policy := cmp.Or(job.Overlap, job.Queue) // what happens if the job is due while it is still running
 	if policy == "wait" || policy == "replace" {

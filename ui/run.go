@@ -15,23 +15,24 @@ import (
 // runData is the template data of a run's page.
 type runData struct {
 	Detail      *api.RunDetail
-	Query       string
+	Query       string // search text that filters the machines
 	Headline    string
 	OutcomeBar  template.HTML // stacked bar of the machines by outcome
 	Sections    []outcomeSection
 	SaltStates  saltStateList
 	Selected    *machinePanel // the machine whose output is shown
-	Failed      int
-	Killed      int
-	Ignored     int // number of unreachable machines that don't count as failed
-	Unfinished  int // number of machines without an outcome
+	Failed      int           // number of failed machines
+	Killed      int           // number of killed machines
+	Ignored     int           // number of unreachable machines that don't count as failed
+	Unfinished  int           // number of machines without an outcome
 	Started     api.Time
-	WaitMillis  int64 // see page.WaitMillis
-	WaitCause   string
-	Final       bool
+	WaitMillis  int64          // how long the run waited before its first machine was launched
+	WaitCause   string         // what it may have waited for, such as "for storage"
+	Final       bool           // the run has finished
 	Predecessor *saltpeter.Run // the run whose end started this one, or nil
 
-	caughtUp map[string]bool // unreachable machines that a rerun omits
+	// caughtUp holds the machines that were unreachable, but have since run the job late. A rerun omits them.
+	caughtUp map[string]bool
 	examples headlineMachineNames
 }
 
@@ -45,6 +46,7 @@ func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
+
 	data := &runData{
 		Detail:  &detail,
 		Query:   query.Get("q"),
@@ -62,6 +64,7 @@ func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 		data.WaitMillis = p.WaitMillis(run.ID)
 		data.WaitCause = describeWaitCause(job)
 	}
+
 	data.SaltStates = p.listSaltStates(ctx, detail.Run.ID)
 	data.countOutcomes()
 	data.groupByOutcome()
@@ -120,7 +123,7 @@ func (r *runData) LogsCommand() string { return plain.SpctlCommand("logs", r.Det
 func (r *runData) KillCommand() string { return plain.SpctlCommand("kill", r.Detail.Run.ID) }
 
 // RerunMachineCount returns the number of machines that a rerun would include: those that failed, were killed or were
-// unreachable. Machines that have since run the job in a catch-up run are not counted.
+// unreachable. It doesn't count unreachable machines that have since run the job late.
 func (r *runData) RerunMachineCount() int { return r.Failed + r.Killed + r.Ignored - len(r.caughtUp) }
 
 // RerunTargetText describes the machines that a rerun would include: the machine's name if there is only one, and
@@ -140,8 +143,8 @@ func (r *runData) MachinesToRerun() (names []string) {
 	return slices.DeleteFunc(names, func(name string) bool { return r.caughtUp[name] })
 }
 
-// RerunnableMachineGroups groups the failed machines by how they failed, so that the user can rerun one group at a
-// time. It returns nil if all of them failed in the same way.
+// RerunnableMachineGroups returns the groups of failed machines that the user can rerun separately. The machines in a
+// group failed in the same way. If all machines failed in the same way, it returns nil.
 func (r *runData) RerunnableMachineGroups() (groups []api.MachineGroup) {
 	for _, g := range r.Detail.Groups {
 		if r.CanRerunGroup(g) {
@@ -151,7 +154,8 @@ func (r *runData) RerunnableMachineGroups() (groups []api.MachineGroup) {
 	return groups
 }
 
-// CanRerunGroup reports whether the page offers to rerun the job on just the machines in g, which share one result.
+// CanRerunGroup reports whether the page offers to rerun the job on only the machines in g. A group is a set of
+// machines that had the same result.
 func (r *runData) CanRerunGroup(g api.MachineGroup) bool {
 	if g.State == "unreachable" && len(r.caughtUp) > 0 {
 		return false // some of these machines have run the job late, and would run it twice

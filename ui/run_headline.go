@@ -15,7 +15,7 @@ func (r *runData) headline() string {
 	return subject + " " + r.describeState() + unreachableSuffix(r.Ignored)
 }
 
-// describeState returns the part of the headline that follows the job's name.
+// describeState returns the part of the run's headline that follows the job's name, such as "is running on db07".
 func (r *runData) describeState() string {
 	run := &r.Detail.Run
 	hasMachines := run.Counts["total"] > 0
@@ -68,11 +68,11 @@ func (r *runData) describeFailure() string {
 	counts := r.Detail.Run.FailureCounts()
 	failed, notStarted := counts.Failed, counts.NotStarted
 	switch {
-	case failed == 0 && notStarted == 0: // only a retry can fail without a failure of its own
+	case failed == 0 && notStarted == 0: // only a retry can fail although none of its machines did
 		return "failed, because a machine that failed earlier was not retried"
 	case failed == 0:
 		return "was not started on " + r.describeMachines(notStarted)
-	case r.examples.calledOff > 0:
+	case r.examples.canceledCount > 0:
 		return "failed on " + nameOrCountMachines(r.examples.failed, failed) + " and was stopped; " +
 			formatCount(notStarted, "machine was", "machines were") + " not started"
 	case notStarted > 0:
@@ -112,16 +112,18 @@ func nameOrCountMachines(name string, count int) string {
 	return formatCount(count, "machine", "machines")
 }
 
-// headlineMachineNames lets a run's page show a name such as "db07" instead of "1 machine". It holds one machine name
-// for each category, such as failed. The user's search does not affect which machines are chosen.
+// headlineMachineNames holds example machines of a run. Where only one machine is concerned, they let the page say
+// "failed on db07" instead of "failed on 1 machine".
 type headlineMachineNames struct {
-	first  string
-	failed string // failed in another way than by not starting
-	rerun  string // a rerun would include it
-	// calledOff is the number of machines that never started because the run was stopped.
-	calledOff int
+	first  string // the run's first machine
+	failed string // a machine that failed, other than by not starting
+	rerun  string // a machine that a rerun would include
+	// canceledCount is the number of machines that never started because the run was stopped.
+	canceledCount int
 }
 
+// findHeadlineMachineNames picks the example machines from all of the run's machines, even if the page is filtered to
+// show only some. caughtUp holds the machines that a rerun would omit.
 func findHeadlineMachineNames(
 	v summary.View, r *saltpeter.Run, caughtUp map[string]bool,
 ) (examples headlineMachineNames) {
@@ -139,12 +141,13 @@ func findHeadlineMachineNames(
 		}
 		return true
 	})
+
 	if r.Counts[saltpeter.NotStarted] == 0 {
 		return examples
 	}
 	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 		if failure.WasCanceledBeforeStart(&t) {
-			examples.calledOff++
+			examples.canceledCount++
 		}
 		return true
 	})

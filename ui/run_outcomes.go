@@ -2,6 +2,10 @@ package ui
 
 import "github.com/syscollective/saltpeter/api"
 
+// A run's page lists the run's machines in sections by outcome, such as "2 failed" and "14 ok". A stacked bar shows the
+// share of each outcome. The API has already put machines with the same result into groups, so this file only has to
+// sort those groups into sections.
+
 // outcomeSection lists the machines of a run that have the same kind of outcome, such as failed or ok.
 type outcomeSection struct {
 	Class, Title string

@@ -12,8 +12,10 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// maxOutputChunk limits the bytes of command output in a rendered page, and in each live update. The page's JavaScript
-// appends the updates.
+// A run's page has a panel that shows one selected machine and its output. Output can be large, so the panel shows only
+// its last part, with a link to the part before. While the command runs, the browser appends new output (live.go).
+
+// maxOutputChunk is the maximum number of bytes of command output in a rendered page, and in each live update.
 const maxOutputChunk = 64 << 10
 
 // machinePanel is the template data for the selected machine of a run, including its output.
@@ -24,22 +26,24 @@ type machinePanel struct {
 	RawURL     string        // serves the complete output
 	EarlierURL string        // page with the preceding part of the output
 	Dropped    bool          // the run's output was deleted
-	NewLines   *api.NewLines // set if the machine failed and there is a success to compare with
+	NewLines   *api.NewLines // for a failed machine, the lines that its last success didn't print
 
-	NotRestored bool // the reason for Dropped is that a restored backup lacked the output
+	NotRestored bool // the output is gone because the run was restored from a backup that lacked it
 }
 
-// IsOutputMissing reports whether the machine's output was deleted, leaving nothing to show. It returns false for a
-// lost machine that has reconnected, because more output may still arrive.
-func (m *machinePanel) IsOutputMissing() bool { return m.Dropped && m.Stored == 0 && !m.Back }
+// IsOutputMissing reports whether the machine's output was deleted, and no more of it is expected.
+func (m *machinePanel) IsOutputMissing() bool {
+	// Back is true for a lost machine that has reconnected, and may still send output.
+	return m.Dropped && m.Stored == 0 && !m.Back
+}
 
 // renderedOutput is a part of a machine's output, rendered as HTML.
 type renderedOutput struct {
 	HTML              template.HTML
-	From, Next        int64
-	Size              int64
+	From, Next        int64  // offsets of this part's first byte, and of the byte after its last
+	Size              int64  // size of the whole output, in bytes
 	Style             string // encoded text style at offset Next
-	Final             bool
+	Final             bool   // no more output will be appended to this part
 	UnavailableReason string // set if the output can't be read
 }
 
@@ -75,8 +79,8 @@ func (p *page) selectMachine(ctx context.Context, data *runData, runID, requeste
 	return nil
 }
 
-// defaultMachine returns the machine to show when the user has selected none. It is the first one listed, so failed
-// machines are preferred over running ones.
+// defaultMachine returns the machine to show when the user has selected none: the first one in the list, which begins
+// with the failed machines.
 func (r *runData) defaultMachine() string {
 	for _, s := range r.Sections {
 		for _, g := range s.Groups {
@@ -118,8 +122,8 @@ func (p *page) buildMachinePanel(ctx context.Context, run, name string) (*machin
 	return panel, nil
 }
 
-// renderOutputTail renders the last chunk of a machine's output before endOffset as HTML. An endOffset of 0 or beyond
-// the output means the end of the output.
+// renderOutputTail renders the end of a machine's output as HTML, up to maxOutputChunk bytes. If endOffset is positive
+// and within the output, it renders the part that ends there instead.
 func renderOutputTail(stored summary.Output, endOffset int64) (*renderedOutput, error) {
 	final := stored.Final()
 	size := stored.Size()

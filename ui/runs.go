@@ -11,43 +11,56 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// Limits and formats of the Runs page.
+// The Runs page searches the run history, from newest to oldest. It has two views: "list" shows the matching runs, and
+// "messages" groups them by the lines that they printed.
+//
+// A search can take long, so it has a time budget. The first request gets a short budget, and shows what it has found
+// so far. If that doesn't fill the page, the browser repeats the request with the parameter "long", which allows more
+// time.
+
 const (
-	searchBudget     = 150 * time.Millisecond // after this, the page shows how far the search got
-	longSearchBudget = 5 * time.Second        // used when the search continues
+	// searchBudget is how long the Runs page searches before it shows its first results.
+	searchBudget = 150 * time.Millisecond
+	// longSearchBudget is how long the Runs page searches when the browser asks it to continue.
+	longSearchBudget = 5 * time.Second
+
 	maxRunsPerPage   = 100
 	maxMessages      = 50
 	maxListedRunning = 5
-	maxOfferedNames  = 1000               // in the list under the Job or Machine field
-	inputTimeLayout  = "2006-01-02T15:04" // format of datetime-local inputs
+	// maxOfferedNames is the maximum number of names that the search form suggests for a job or a machine.
+	maxOfferedNames = 1000
+
+	// inputTimeLayout is the time format of an HTML datetime-local input.
+	inputTimeLayout = "2006-01-02T15:04"
 )
 
 // beforeHistoryHeadline is the headline shown when the requested period is older than the stored run history.
 const beforeHistoryHeadline = "That is before the history begins"
 
-// runListData is the template data of the Runs page, which lists either runs or their messages.
+// runListData is the template data of the Runs page. The page lists either the matching runs, or the messages that
+// those runs printed.
 type runListData struct {
 	queryFilters
 	Headline               string
-	Since, Until           string // values of the time inputs
+	Since, Until           string // values of the form's time fields
 	PeriodLinks, ViewLinks []filterLink
 	Menus                  []selectMenu
-	Running                []api.Run // longest-running first
+	Running                []api.Run // unfinished runs, longest-running first
 	HasMoreRunning         bool
-	Runs                   []api.FoundRun
-	Messages               *api.Messages
+	Runs                   []api.FoundRun // the results in the "list" view
+	Messages               *api.Messages  // the results in the "messages" view
 	Chart                  *runHistogram
-	End                    api.SearchEnd
-	OlderURL               string // next page; empty if there is none
-	ContinueURL            string // the browser loads it without a click; empty if the search needs no continuation
-	HistoryFrom            api.Time
+	End                    api.SearchEnd // how far back the search got
+	OlderURL               string        // URL of the next page, or "" if there is none
+	ContinueURL            string        // URL that the browser loads automatically to continue the search, or ""
+	HistoryFrom            api.Time      // when the stored history begins
 	Unknown                []unknownNameNote
-	RemovedJobs            []string
-	OtherFailuresURL       string   // set if no run is in the state "failed", but others were unsuccessful
-	JobNames, MachineNames []string // offered in the form
-	Problem                string   // why the search is invalid
-	IsTextInvalid          bool     // Problem is about the search text
-	highlight              *regexp.Regexp
+	RemovedJobs            []string       // jobs in the filter that no longer exist
+	OtherFailuresURL       string         // set if no run is in the state "failed", but others were unsuccessful
+	JobNames, MachineNames []string       // names that the form suggests
+	Problem                string         // why the search is invalid
+	IsTextInvalid          bool           // Problem is about the search text
+	highlight              *regexp.Regexp // matches the search text in output lines
 }
 
 func buildRunListPage(ctx context.Context, p *page) (string, any, error) {
@@ -65,6 +78,8 @@ func buildRunListPage(ctx context.Context, p *page) (string, any, error) {
 		err = data.fillSearchResults(ctx, p, search, view)
 		data.IsTextInvalid = err != nil
 	}
+
+	// An invalid search still shows the form, so that the user can correct it.
 	switch {
 	case saltpeter.CodeOf(err) == saltpeter.CodeInvalid:
 		problem := api.NewProblem(err)
@@ -76,6 +91,7 @@ func buildRunListPage(ctx context.Context, p *page) (string, any, error) {
 	default:
 		data.fillHeadlineAndLinks(ctx, p, search)
 	}
+
 	data.buildFilterControls(view)
 	data.JobNames = firstN(p.state.JobNames(), maxOfferedNames)
 	data.MachineNames = firstN(p.state.MachineNames(ctx), maxOfferedNames)
@@ -109,8 +125,8 @@ func (r *runListData) fillSearchResults(ctx context.Context, p *page, search sum
 	return nil
 }
 
-// listRuns finds the matching runs without reading their output. The first page also lists unfinished runs at the top,
-// however old they are.
+// listRuns finds the runs that match the filters, without reading their output. For the first page, it also collects
+// the unfinished runs, which are shown at the top however old they are.
 func (r *runListData) listRuns(p *page, search summary.Search) {
 	var found []api.Run
 	found, r.End = p.state.Runs(search)
@@ -247,8 +263,8 @@ func (r *runListData) runCount() int {
 // hasMissingOutput reports whether the search covered runs whose output is no longer stored.
 func (r *runListData) hasMissingOutput() bool { return r.End.Missing != (api.MissingOutput{}) }
 
-// UngroupedLineCount returns how many output lines the search left ungrouped because it found too many distinct
-// messages. Runs with missing output are counted elsewhere.
+// UngroupedLineCount returns the number of output lines that belong to no listed message, because the search found too
+// many distinct messages. It doesn't include the runs whose output is missing.
 func (r *runListData) UngroupedLineCount() int {
 	if r.Messages == nil {
 		return 0

@@ -15,12 +15,16 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
+// This file handles the search form of the Runs page. The form's values are in the URL's query, such as
+// "?job=backup&state=failed&since=7d&q=disk+full".
+
 // parseSearch builds the search from the URL's parameters. It also fills in the form's Since and Until fields, and the
 // pattern for highlighting matches.
 func (r *runListData) parseSearch(p *page) (summary.Search, error) {
+	// The API accepts only absolute times, so convert an age such as "7d".
 	query := maps.Clone(r.Values)
-	ago, relative := parseAge(r.Get("since"))
-	if relative {
+	ago, isRelative := parseAge(r.Get("since"))
+	if isRelative {
 		query.Set("since", formatTimestamp(api.TimeOf(p.now.Add(-ago))))
 	}
 	search, err := p.pageReq.ParseSearch(query)
@@ -33,12 +37,13 @@ func (r *runListData) parseSearch(p *page) (summary.Search, error) {
 	}
 
 	since := cmp.Or(search.SinceMillis, search.ActiveSinceMillis)
-	if since != 0 && !relative {
+	if since != 0 && !isRelative {
 		r.Since = time.UnixMilli(since).In(p.zone).Format(inputTimeLayout)
 	}
 	if search.UntilMillis != 0 {
 		r.Until = time.UnixMilli(search.UntilMillis).In(p.zone).Format(inputTimeLayout)
 	}
+
 	pattern := search.Text
 	if !search.Regexp {
 		pattern = regexp.QuoteMeta(search.Text)
@@ -49,7 +54,7 @@ func (r *runListData) parseSearch(p *page) (summary.Search, error) {
 	return search, err
 }
 
-// parseAge parses a relative time, such as "7d" or "1h30m".
+// parseAge parses how long ago something was, such as "7d" or "1h30m". It returns false if text is not a duration.
 func parseAge(text string) (time.Duration, bool) {
 	if age, err := units.ParseDuration(text); err == nil {
 		return age, true
@@ -60,7 +65,8 @@ func parseAge(text string) (time.Duration, bool) {
 	return time.Duration(days) * 24 * time.Hour, inDays && err == nil
 }
 
-// normalizeQuery drops empty parameters, keeps only the first non-empty value of each, and converts local times to UTC.
+// normalizeQuery converts the query of a submitted search form to its canonical form. The result has no empty
+// parameters, only one value for each name, and times in UTC instead of the given zone.
 func normalizeQuery(query url.Values, zone *time.Location) (normalized url.Values, changed bool) {
 	normalized = url.Values{}
 	for name, values := range query {
@@ -78,11 +84,13 @@ func normalizeQuery(query url.Values, zone *time.Location) (normalized url.Value
 
 // buildFilterControls fills in the page's filter links and menus.
 func (r *runListData) buildFilterControls(view string) {
+	// A link such as "24 hours" replaces the whole period, so it must drop the other time parameters.
 	openEnded := queryFilters{r.path, maps.Clone(r.Values)}
 	openEnded.Del("until")
 	openEnded.Del("active_since")
 	currentPeriod := r.Get("since") + r.Get("until") // matches none of the links if "until" is a time
 	r.PeriodLinks = openEnded.filterLinks("since", currentPeriod, "24 hours", "24h", "7 days", "7d", "All", "")
+
 	r.ViewLinks = r.filterLinks("view", view, "List", "list", "By message", "messages")
 	r.Menus = []selectMenu{
 		r.newMenu("Run", "state",

@@ -8,6 +8,9 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// This file has the template helpers for the rows of the Runs page. A row shows either a run, or a message that several
+// runs printed.
+
 // RunURL returns the URL of a run that a search found, with the matching machine selected.
 func (r *runListData) RunURL(f api.FoundRun) string {
 	machine := ""
@@ -47,7 +50,7 @@ func (p *page) RunDurationInList(r api.Run) template.HTML {
 	return p.RunDuration(&api.RunSummary{ID: r.ID, Started: r.Claimed, Ended: r.Ended})
 }
 
-// Highlight escapes line, and wraps up to five matches of the search in mark elements.
+// Highlight converts a line of output to HTML, and highlights up to five matches of the search text.
 func (r *runListData) Highlight(line string) template.HTML {
 	const maxMatches = 5
 	var b strings.Builder
@@ -69,8 +72,8 @@ func (r *runListData) Highlight(line string) template.HTML {
 // placeholderPattern matches the placeholders in a message pattern such as "disk # is full on <machine>".
 var placeholderPattern = regexp.MustCompile(`#|<machine>`)
 
-// SearchPhrase returns a search term for finding other runs with the message m. It picks the message's longest fixed
-// part, such as "is full on" in "disk # is full on <machine>". It returns "" if no part is suitable.
+// SearchPhrase returns a text that the user can search for to find more runs with the message m. It is the longest part
+// without placeholders, such as "is full on" in "disk # is full on <machine>". It returns "" if no part is suitable.
 func (r *runListData) SearchPhrase(m api.Message) (longest string) {
 	// A message may be the recorded reason why a machine ended, such as a timeout. That text is not in the machine's
 	// output, so a search wouldn't find it.

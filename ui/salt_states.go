@@ -9,6 +9,10 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// A job can apply Salt states, which are steps of configuration management such as "this package is installed". The
+// page of such a run lists the states that changed something or failed.
+
+// maxListedSaltStates is the maximum number of Salt states that a run's page lists.
 const (
 	// maxListedSaltStates is how many states a run's page lists.
 	maxListedSaltStates = 100
@@ -35,7 +39,7 @@ func (p *page) listSaltStates(ctx context.Context, run string) saltStateList {
 	return saltStateList{Items: states.Items, Incomplete: !wasFullyRead || hasMore}
 }
 
-// Class returns the CSS class for a state's result.
+// Class returns the CSS class for the result of a Salt state.
 func (saltStateList) Class(result string) string {
 	switch result {
 	case api.StateChanged:
@@ -47,5 +51,5 @@ func (saltStateList) Class(result string) string {
 	}
 }
 
-// Label returns a state's result as the page shows it.
+// Label returns the text to show for the result of a Salt state, such as "would change".
 func (saltStateList) Label(result string) string { return strings.ReplaceAll(result, "-", " ") }

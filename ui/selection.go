@@ -12,6 +12,9 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// On the Overview page, a user can select several failing jobs, and either rerun them all or mark their failures as
+// known. This file builds the page that asks for confirmation, and handles its form.
+
 // bulkActionData is the template data of the page that confirms an action on several failing jobs. The user selects
 // those jobs on the Overview page.
 type bulkActionData struct {
@@ -21,11 +24,12 @@ type bulkActionData struct {
 	NotFailing []string // selected jobs that are not failing
 }
 
+// selectedJob is one job on the page that confirms a bulk action.
 type selectedJob struct {
 	api.JobSummary
-	FailingOn     string
-	Parameters    map[string]string // of the failed run
-	BlockedReason string
+	FailingOn     string            // a text such as "on db1 and db2"
+	Parameters    map[string]string // the job parameters of the failed run
+	BlockedReason string            // why the action is not possible for this job, or ""
 }
 
 // maxSelectedJobs limits the number of jobs in one form.
@@ -41,6 +45,7 @@ func buildBulkActionPage(ctx context.Context, p *page) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
+
 	failing, err := p.allMatchingJobs(ctx, summary.JobFilter{State: "failing"})
 	if err != nil {
 		return "", nil, err
@@ -61,6 +66,7 @@ func buildBulkActionPage(ctx context.Context, p *page) (string, any, error) {
 		}
 		data.Jobs = append(data.Jobs, selected)
 	}
+
 	p.Title = "Mark failures as known"
 	if data.IsRerun {
 		p.Title = "Start jobs again where they failed"
@@ -90,8 +96,8 @@ func (p *page) newSelectedJob(j api.JobSummary, isRerun bool) (selectedJob, erro
 	return selected, nil
 }
 
-// bulkActionBlockedReason explains why the user can't perform an action on the job, or returns "" if they can. isRerun
-// selects the action: true to rerun the job, false to acknowledge its failure.
+// bulkActionBlockedReason explains why the user can't rerun the job or, if isRerun is false, mark its failure as known.
+// It returns "" if nothing prevents the action.
 func (p *page) bulkActionBlockedReason(j *api.JobSummary, isRerun bool) string {
 	action := "maintenance"
 	if isRerun {
@@ -142,9 +148,8 @@ func acknowledgeSelectedFailures(ctx context.Context, pageReq *server.PageReques
 	})
 }
 
-// forEachSelectedJob calls action for every job selected in the form, and continues after a failure. The returned error
-// says how many jobs succeeded and why the others failed. pastVerb, such as "started", names the action in that
-// message.
+// forEachSelectedJob calls action for every job selected in the form, even if some calls fail. If any do, it returns an
+// error such as "started 2 of 3 jobs, but not backup: …". pastVerb is the first word of that message.
 func forEachSelectedJob(r *http.Request, pastVerb string, action func(job string) error) error {
 	names, err := normalizeSelectedJobs(r.PostForm["job"])
 	if err != nil {

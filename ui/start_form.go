@@ -9,7 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// startMachineChoices describes the sets of machines on which the Start dialog offers to run a job.
+// startMachineChoices describes two sets of machines that the Start form offers: all of the job's machines, and those
+// that failed in an earlier run.
 type startMachineChoices struct {
 	MachineCount   int    // how many machines the job has; 0 if that is not known
 	FailedRun      string // the run whose failed machines are offered; empty if there are none
@@ -55,13 +56,13 @@ func (p *page) machineChoicesForStart(j *jobData) startMachineChoices {
 	return choices
 }
 
-// readMachineChoice returns which machines the user chose in a job's Start form:
+// readMachineChoice returns which machines the user chose in a job's Start form. choice is one of:
 //   - "all" or "": all of the job's machines.
-//   - "some": the machines in names.
-//   - "failed": the machines that failed.
+//   - "some": the machines that the user entered, which are returned in names.
+//   - "failed": the machines that failed in an earlier run.
 //   - "alike": one group of machines that failed in the same way.
 //
-// It rejects a contradictory form, so that the job never starts on unintended machines.
+// It returns an error if the form contradicts itself, so that the job never starts on unintended machines.
 func readMachineChoice(r *http.Request) (choice string, names []string, err error) {
 	choice = r.PostFormValue("on")
 	isSeparator := func(c rune) bool { return c == ',' || c <= ' ' }

@@ -1,6 +1,7 @@
 package ui
 
-// stateClass returns the CSS class that draws the icon and color of a state.
+// stateClass returns the CSS class that gives a state its icon and color. The state may be that of a run, a machine, a
+// node or a health check. Callers also use the class as a category: for example, "bad" covers all failures.
 func stateClass(state string) string {
 	switch state {
 	case "ok", "answers", "leads", "follows", "live":
@@ -19,10 +20,10 @@ func stateClass(state string) string {
 	}
 }
 
-// stateLabel returns the text that users see for a state. It merges the internal steps of a launch into "starting" and
-// "running".
+// stateLabel returns the text that users see for a state, such as "no machines" for "no-targets".
 func stateLabel(state string) string {
 	switch state {
+	// Users don't need to tell the internal steps of a launch apart.
 	case "started", "granted":
 		return "running"
 	case "launched", "claimed":

@@ -13,11 +13,11 @@ import (
 //go:embed static
 var staticFS embed.FS
 
-// asset is a static file, with a copy that is compressed on first use.
+// asset is a static file, such as a script or a style sheet.
 type asset struct {
 	contentType string
 	body        []byte
-	gzipped     func() []byte
+	gzipped     func() []byte // returns the compressed body, which is computed on first use
 }
 
 var contentTypes = map[string]string{
@@ -29,7 +29,7 @@ var contentTypes = map[string]string{
 var assets, assetVersion = loadAssets()
 
 func loadAssets() (map[string]asset, string) {
-	all, sum := map[string]asset{}, sha256.New()
+	byName, sum := map[string]asset{}, sha256.New()
 	entries, err := staticFS.ReadDir("static")
 	if err != nil {
 		panic(err) // the files are embedded in the binary
@@ -41,19 +41,20 @@ func loadAssets() (map[string]asset, string) {
 		}
 		sum.Write(body)
 		gzipped := sync.OnceValue(func() []byte { return gzipBytes(body) })
-		all[e.Name()] = asset{contentType: contentTypes[path.Ext(e.Name())], body: body, gzipped: gzipped}
+		byName[e.Name()] = asset{contentType: contentTypes[path.Ext(e.Name())], body: body, gzipped: gzipped}
 	}
-	return all, hex.EncodeToString(sum.Sum(nil)[:6])
+	return byName, hex.EncodeToString(sum.Sum(nil)[:6])
 }
 
-// serveStatic serves a static file. It does so even if the URL names a different asset version, because during an
-// upgrade a mismatched file is better than none.
+// serveStatic serves a static file. Browsers may cache it for a year if the URL has the current assetVersion.
 func serveStatic(w http.ResponseWriter, r *http.Request) {
 	a, ok := assets[r.PathValue("file")]
 	if !ok || a.contentType == "" {
 		http.NotFound(w, r)
 		return
 	}
+
+	// Serve the file even if the URL has another version. During an upgrade, a mismatched file is better than none.
 	h := w.Header()
 	h.Set("Content-Type", a.contentType)
 	h.Set("Vary", "Accept-Encoding")
@@ -61,6 +62,7 @@ func serveStatic(w http.ResponseWriter, r *http.Request) {
 	if r.PathValue("version") == assetVersion {
 		h.Set("Cache-Control", "public, max-age=31536000, immutable")
 	}
+
 	body := a.body
 	if negotiateGzip(w, r) {
 		body = a.gzipped()

@@ -10,15 +10,19 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
+// templateFS holds the template files. They use trim markers ("{{-" and "-}}") to wrap long lines without adding
+// whitespace to the page.
+//
 //go:embed pages/*.html
 var templateFS embed.FS
 
-// templates returns all page templates. They use trim markers to wrap long lines without adding whitespace to the text.
-// They are parsed on first use, so that commands that serve no pages start faster.
+// templates returns the templates of all pages. It parses them on first use, so that commands that serve no pages start
+// faster.
 var templates = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(templateFuncs).ParseFS(templateFS, "pages/*.html"))
 })
 
+// templateFuncs holds the functions that templates can call, in addition to the methods of page.
 var templateFuncs = template.FuncMap{
 	"number":        formatNumber[int],
 	"numberUint64":  formatNumber[uint64],

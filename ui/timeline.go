@@ -30,10 +30,11 @@ type timelineData struct {
 	NowX         int // position of the current time; -1 if it is outside the period
 	Filters      []filterLink
 	Show         string // value of the "show" parameter
-	Since, Until string // values of the parameters
+	Since, Until string // values of the "since" and "until" parameters
 	AllFailedURL string // lists all failed runs of the period
 	AllKilledURL string
 
+	// These fields list the visible failures, the collapsed failures, and the skipped starts.
 	Failures, FoldedFailures, Skips []api.TimelineEvent
 }
 
@@ -58,6 +59,7 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
+
 	data := &timelineData{
 		Timeline: timeline,
 		Query:    query.Get("q"),
@@ -74,6 +76,7 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 	}
 	data.AllFailedURL = runsURL(api.StateUnsuccessful)
 	data.AllKilledURL = runsURL("killed")
+
 	for _, e := range timeline.Events {
 		switch {
 		case !e.Failed:
@@ -84,6 +87,7 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 			data.FoldedFailures = append(data.FoldedFailures, e)
 		}
 	}
+
 	axis := timeAxis{from.UnixMilli(), to.UnixMilli()}
 	if p.now.After(from) && p.now.Before(to) {
 		data.NowX = axis.position(api.TimeOf(p.now))
@@ -92,6 +96,7 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 		data.Lanes = append(data.Lanes, axis.drawLane(&l))
 	}
 	data.Hours = p.axisLabels(from, to)
+
 	data.Headline = p.timelineHeadline(from, to, period, &timeline)
 	if timeline.OK+timeline.Failed == 0 && timeline.HistoryFrom >= api.TimeOf(to) {
 		data.Headline = beforeHistoryHeadline
@@ -100,8 +105,8 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 	return "timeline", data, nil
 }
 
-// timelinePeriodLinks returns the links to the usual periods. The link to last night has absolute times, so that it
-// shows the same night to everyone, on any day.
+// timelinePeriodLinks returns the links that switch the Timeline page to the last 24 hours, last night or the last 7
+// days. period is the kind of period that the page currently shows.
 func (p *page) timelinePeriodLinks(period, search string) []filterLink {
 	defaultURL := buildURL("/ui/timeline", "q", search)
 	weekURL := buildURL("/ui/timeline", "show", periodWeek, "q", search)

@@ -9,11 +9,15 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// laneWidth is the width of a lane in SVG units.
+// The Timeline page draws one horizontal lane for each job, as an SVG image 22 units high. Time runs from left to
+// right. A single start is usually a vertical mark, and many starts close together form a horizontal band. In SVG path
+// syntax, "M5 10V3" is a vertical line from (5, 10) to y=3, and "M5 16H40" is a horizontal line from (5, 16) to x=40.
+
+// laneWidth is the width of a job's row in the timeline, in SVG units.
 const laneWidth = 2880
 
-// minBandWidth is the minimum width of a band on the timeline, in SVG units. Shorter periods are drawn as a single
-// mark.
+// minBandWidth is the width, in SVG units, from which the timeline draws runs as a horizontal band. Anything narrower
+// is drawn as a vertical mark.
 const minBandWidth = 12
 
 // timelineLane is one job's row in the timeline.
@@ -23,7 +27,8 @@ type timelineLane struct {
 	Description string
 }
 
-// laneSeries lists the kinds of marks in a lane. Successes are above the baseline, failures and kills below it.
+// laneSeries lists the kinds of starts that the timeline shows, and how each is drawn. markFormat and bandFormat are
+// formats for SVG path data. Successes are above the baseline, and failures and kills are below it.
 var laneSeries = []struct {
 	class, label           string
 	markFormat, bandFormat string
@@ -48,6 +53,7 @@ func (a timeAxis) position(t api.Time) int {
 	return int(offset * laneWidth / length)
 }
 
+// drawLane draws one job's row of the timeline.
 func (a timeAxis) drawLane(lane *api.Lane) timelineLane {
 	paths := svgPaths{}
 	counts := map[string]int{}
@@ -66,10 +72,10 @@ func (a timeAxis) drawLane(lane *api.Lane) timelineLane {
 
 	// Draw the starts. A span holds one start, or N starts that are too close together to draw separately.
 	for _, series := range laneSeries {
-		for _, s := range series.spans(lane) {
-			counts[series.class] += max(s.N, 1)
-			from := a.position(s.From)
-			to := a.position(s.To)
+		for _, span := range series.spans(lane) {
+			counts[series.class] += max(span.N, 1)
+			from := a.position(span.From)
+			to := a.position(span.To)
 			switch {
 			case to-from < minBandWidth:
 				paths.add(series.class, series.markFormat, from)
@@ -80,18 +86,22 @@ func (a timeAxis) drawLane(lane *api.Lane) timelineLane {
 			}
 		}
 	}
+
+	// Describe the lane in words.
 	labels := []string{}
 	for _, kind := range laneSeries {
 		if counts[kind.class] > 0 {
 			labels = append(labels, fmt.Sprintf("%s %s", formatNumber(counts[kind.class]), kind.label))
 		}
 	}
+
+	// Later classes are painted over earlier ones.
 	svg := paths.render("band", "ok many", "ok", "killed many", "killed", "bad many", "bad",
 		"skip many", "skip", "run many", "run", "plan")
 	return timelineLane{Job: lane.Job, Paths: svg, Description: strings.Join(labels, ", ")}
 }
 
-// Legend returns a sample of each mark in the lanes, with its meaning.
+// Legend returns the timeline's legend, which shows each kind of mark and its meaning.
 func (*timelineData) Legend() template.HTML {
 	const key = `<span><svg class="chart" viewBox="0 0 16 22" aria-hidden="true">` +
 		`<path class="%s" d="%s"/><path class="base" d="M0 11H16"/></svg>%s</span> `

@@ -13,7 +13,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/zones"
 )
 
-// Pages accept the same time formats as spctl, and interpret them in the user's time zone.
+// This file parses the times and periods that users enter in forms and URLs. Pages accept the same formats as spctl,
+// such as "22:00", "sat 22:00" or "2026-12-24 22:00", and interpret them in the user's time zone. A time without a date
+// recurs, so it is first parsed to a units.TimeSpec, and then resolved to one occurrence.
 
 // maintenancePeriod is the period of a maintenance window or pause.
 type maintenancePeriod struct {
@@ -21,26 +23,27 @@ type maintenancePeriod struct {
 	Until api.Time // 0 means until a user ends it
 }
 
-// parseMaintenancePeriod parses a period as "spctl maintenance on" does. The start is a time, or empty for now. The end
-// is a duration, a time, or "forever", which is the default.
+// parseMaintenancePeriod parses the start and end of a maintenance window, as "spctl maintenance on" does. fromText is
+// a time, or empty for now. endText is a duration, a time, or "forever", which is the default.
 func parseMaintenancePeriod(fromText, endText string, now time.Time, zone *time.Location) (maintenancePeriod, error) {
 	fromText = strings.TrimSpace(fromText)
 	if fromText == "" || strings.EqualFold(fromText, "now") {
 		fromText = now.Format(time.RFC3339Nano)
 	}
-	first, err := units.ParseTimeSpec(fromText, now, zone)
+	startSpec, err := units.ParseTimeSpec(fromText, now, zone)
 	if err != nil {
 		return maintenancePeriod{}, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
 			WithHint("write a start such as 22:00, sat 22:00 or 2026-12-24 22:00, or leave it empty to begin now")
 	}
 
-	endZone := cmp.Or(first.Zone(), zone) // if the start names a time zone, that zone also applies to the end
-	start, end, err := resolveStartAndEnd(first, strings.TrimSpace(endText), now, endZone)
+	endZone := cmp.Or(startSpec.Zone(), zone) // if the start names a time zone, that zone also applies to the end
+	start, end, err := resolveStartAndEnd(startSpec, strings.TrimSpace(endText), now, endZone)
 	if err != nil {
 		return maintenancePeriod{}, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
 			WithHint("write a duration such as 2h, a time such as 06:00, tomorrow 06:00, sat 22:00 " +
 				"or 2026-12-24 22:00, or forever")
 	}
+
 	var period maintenancePeriod
 	if start.After(now) {
 		period.From = api.TimeOf(start)
@@ -51,57 +54,60 @@ func parseMaintenancePeriod(fromText, endText string, now time.Time, zone *time.
 	return period, nil
 }
 
-// resolveStartAndEnd computes the start and end of a maintenance window or pause. first is the requested start. text is
-// the requested end: a duration, a time or "forever". For "forever" or "", end is the zero time.
+// resolveStartAndEnd converts the requested start and end of a maintenance window or pause to absolute times. endText
+// is a duration, a time, "forever" or empty. In the last two cases, end is the zero time.
 func resolveStartAndEnd(
-	first units.TimeSpec, text string, now time.Time, zone *time.Location,
+	startSpec units.TimeSpec, endText string, now time.Time, zone *time.Location,
 ) (start, end time.Time, err error) {
-	start = first.NextAfter(now)
+	start = startSpec.NextAfter(now)
 	if start.Before(now) {
 		start = now
 	}
-	if text == "" || strings.EqualFold(text, "forever") {
+	if endText == "" || strings.EqualFold(endText, "forever") {
 		return start, end, nil
 	}
-	if _, err := strconv.ParseFloat(text, 64); err == nil { // a user who types 6 doesn't mean seconds
-		return start, end, fmt.Errorf("%q could be a duration or a time", text)
+
+	// Reject a bare number. It would be read as seconds, which a user who types "6" doesn't mean.
+	if _, err := strconv.ParseFloat(endText, 64); err == nil {
+		return start, end, fmt.Errorf("%q could be a duration or a time", endText)
 	}
-	if length, err := units.ParseDuration(text); err == nil {
+	if length, err := units.ParseDuration(endText); err == nil {
 		end = start.Add(length)
 	} else {
-		last, err := units.ParseTimeSpec(text, now, zone)
+		endSpec, err := units.ParseTimeSpec(endText, now, zone)
 		if err != nil {
 			return start, end, err
 		}
-		start, end = units.ResolveRange(first, last, now)
+		start, end = units.ResolveRange(startSpec, endSpec, now)
 	}
+
 	switch {
 	case !end.After(now):
-		return start, end, fmt.Errorf("%q is not in the future", text)
+		return start, end, fmt.Errorf("%q is not in the future", endText)
 	case !end.After(start):
-		return start, end, fmt.Errorf("%q is not after the start", text)
+		return start, end, fmt.Errorf("%q is not after the start", endText)
 	default:
 		return start, end, nil
 	}
 }
 
-// parseFuturePeriod parses the start and end of an upcoming period. For example, 22:00 to 06:00 is the next night, or
-// the current night if it has begun. If omitted, the start is now and the end is one hour after the start.
+// parseFuturePeriod parses the start and end of an upcoming period. For example, "22:00" to "06:00" is the next night,
+// or the current one if it has begun. An empty from means now, and an empty to means one hour after the start.
 func (p *page) parseFuturePeriod(from, to string) (begin, end time.Time, err error) {
 	from = cmp.Or(from, p.now.Truncate(time.Minute).Format(time.RFC3339))
-	first, err := units.ParseTimeSpec(from, p.now, p.zone)
+	startSpec, err := units.ParseTimeSpec(from, p.now, p.zone)
 	if err != nil {
 		return begin, end, invalidParamError("from", from, "a time such as 02:00 or sat 22:00")
 	}
 	if to == "" {
-		begin = first.NextAfter(p.now).In(p.zone)
+		begin = startSpec.NextAfter(p.now).In(p.zone)
 		return begin, begin.Add(time.Hour), nil
 	}
-	last, err := units.ParseTimeSpec(to, p.now, cmp.Or(first.Zone(), p.zone))
+	endSpec, err := units.ParseTimeSpec(to, p.now, cmp.Or(startSpec.Zone(), p.zone))
 	if err != nil {
 		return begin, end, invalidParamError("to", to, "a time such as 03:00 or sun 06:00")
 	}
-	begin, end = units.ResolveRange(first, last, p.now)
+	begin, end = units.ResolveRange(startSpec, endSpec, p.now)
 	return begin.In(p.zone), end.In(p.zone), nil
 }
 
@@ -120,7 +126,8 @@ func parseAbsolutePeriod(since, until string) (from, to time.Time, err error) {
 	return from, to, nil
 }
 
-// parseDate parses the "date" parameter, and returns the start of that day in the zone that DateParamTimeZone names.
+// parseDate parses the value of the URL's "date" parameter, and returns the start of that day. See
+// [page.DateParamTimeZone] for the time zone.
 func (p *page) parseDate(date string) (time.Time, error) {
 	zone, err := zones.Load(p.DateParamTimeZone())
 	if err != nil {
@@ -133,9 +140,8 @@ func (p *page) parseDate(date string) (time.Time, error) {
 	return day, nil
 }
 
-// DateParamTimeZone returns the name of the time zone for the URL's "date" parameter. The default is the user's zone. A
-// URL with a date can override it with a "zone" parameter. Forms and links add that parameter, so that a shared link
-// shows everyone the same period.
+// DateParamTimeZone returns the name of the time zone in which the URL's "date" parameter is interpreted. If the URL
+// has both a date and a "zone" parameter, it is that zone. Otherwise it is the user's zone.
 func (p *page) DateParamTimeZone() string {
 	// Forms and links put the zone next to the date, so that a shared link shows everyone the same period.
 	query := p.r.URL.Query()

@@ -17,7 +17,8 @@ type upcomingRunsData struct {
 	Headline, Query, Date string
 	From, To              string // as the user typed them
 	Hours                 []hourOfUpcomingRuns
-	// BlockingCollisions skip or delay runs. MachineCollisions are jobs that run on a machine at the same time.
+	// A collision is a predicted conflict between runs. BlockingCollisions cause a start to be skipped or delayed.
+	// MachineCollisions are between jobs that merely run on one machine at the same time.
 	BlockingCollisions, MachineCollisions []api.Collision
 	Filters                               []filterLink
 }
@@ -201,7 +202,7 @@ func (p *page) RunConflictText(c api.Collision) string {
 			machines = " on " + machines
 		}
 		return fmt.Sprintf("They need %s slots of resource %s%s, which has %s. Some will wait.",
-			formatNumber(c.Needed), c.Resource, machines, formatNumber(c.Places))
+			formatNumber(c.Needed), c.Resource, machines, formatNumber(c.Places)) // Places is its number of slots
 	default:
 		return "They run at the same time on " + machines + "."
 	}

@@ -1,10 +1,11 @@
 // Package ui serves a node's web pages. They show the same data as the API, as HTML that works without JavaScript.
 //
 // [Pages] installs a [UI], which routes the requests. For each page, a pageBuilder collects data from a
-// summary.Summarizer, and a template in the pages directory renders it. The result is a view. Views are cached, so each
-// is rendered at most once a second for all users with the same permissions, group and time zone (view.go). A small
-// script keeps open pages up to date (live.go). Users act through forms, which redirect to the page that shows the
-// result (actions.go).
+// summary.Summarizer, and a template in the pages directory renders it. The result is called a view (view.go).
+//
+// Views are cached, so each is rendered at most once a second for all users with the same permissions, group and time
+// zone (view_cache.go). A small script keeps open pages up to date (live.go). Users act through forms, which redirect
+// to the page that shows the result (actions.go).
 //
 // The package starts no goroutines.
 package ui
@@ -131,7 +132,8 @@ func runURL(id string) string { return "/ui/runs/" + pathEscape(id) }
 // pathEscape escapes name for use as one segment of a URL path.
 func pathEscape(name string) string { return api.PathEscape(name) }
 
-// buildURL returns path with a query. params holds pairs of name and value; empty values are omitted.
+// buildURL returns path followed by a query. params alternates the names and values of the query parameters. Parameters
+// with an empty value are omitted.
 func buildURL(path string, params ...string) string {
 	query := url.Values{}
 	for i := 0; i+1 < len(params); i += 2 {

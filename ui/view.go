@@ -16,6 +16,10 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
+// A view is the part of a page that shows the cluster's state: the navigation bar and the content. It has nothing
+// specific to one user, so it can be cached and shared (view_cache.go). When a user opens a page, the view is wrapped
+// in an HTML document. After that, the page's script fetches only the view, and uses its ETag to skip unchanged ones.
+
 // renderedView is the rendered HTML of a page without its user-specific parts, so that it can be cached for several
 // users.
 type renderedView struct {
@@ -24,7 +28,7 @@ type renderedView struct {
 	gzipped []byte // html, compressed
 	etag    string
 	status  int
-	index   uint64 // the view shows the replicated state at this index or later
+	index   uint64 // the view shows the cluster's state at this Raft index or later
 	frame   api.Frame
 }
 
@@ -103,6 +107,8 @@ func (u *UI) sendView(w http.ResponseWriter, r *http.Request, p *page, v *render
 // isScriptRequest reports whether r comes from the JavaScript of an open page, which sets the X-View header.
 func isScriptRequest(r *http.Request) bool { return r.Header.Get("X-View") != "" }
 
+// sendPageFragment sends v without an HTML document around it, for a script that refreshes an open page. The headers
+// carry the values that the script needs besides the HTML, such as the title.
 func (u *UI) sendPageFragment(w http.ResponseWriter, r *http.Request, v *renderedView) {
 	h := w.Header()
 	h.Set("Etag", v.etag)
@@ -138,6 +144,8 @@ func (u *UI) sendFullPage(w http.ResponseWriter, r *http.Request, p *page, v *re
 	if err != nil {
 		return err
 	}
+
+	// Insert the view into the document. The view has already been sanitized.
 	before, after, _ := bytes.Cut(b.Bytes(), []byte(viewPlaceholder))
 	html := slices.Concat(sanitizeControlChars(before), v.html, sanitizeControlChars(after))
 	w.Header().Set("Vary", "Accept-Encoding, Cookie, X-View")
@@ -166,9 +174,10 @@ func (u *UI) writeHTML(w http.ResponseWriter, status int, html []byte) {
 	}
 }
 
-// newRenderedView prepares rendered HTML for serving. It computes the ETag from the title and the HTML, skipping text
-// that page.ExcludeFromETag marked as always changing. The markers themselves are removed.
+// newRenderedView prepares rendered HTML for serving: it sanitizes and compresses the HTML, and computes its ETag.
 func newRenderedView(html []byte, title string, status int, frame api.Frame) *renderedView {
+	// The ETag must not change merely because time passes. So hash only the text outside the markers that
+	// page.ExcludeFromETag adds, and remove the markers themselves.
 	sum := sha256.New()
 	sum.Write([]byte(title))
 	out := make([]byte, 0, len(html))
@@ -183,6 +192,7 @@ func newRenderedView(html []byte, title string, status int, frame api.Frame) *re
 		out = append(out, volatile...)
 		rest = afterVolatile
 	}
+
 	v := &renderedView{
 		title:  title,
 		html:   sanitizeControlChars(out),
@@ -195,8 +205,8 @@ func newRenderedView(html []byte, title string, status int, frame api.Frame) *re
 	return v
 }
 
-// sanitizeControlChars removes control characters from html in place, and replaces bidirectional control characters
-// with U+FFFD. Otherwise untrusted text could use them to disguise the text around it.
+// sanitizeControlChars removes control characters from html, and replaces characters that change the text direction
+// with U+FFFD. Untrusted text could otherwise use them to disguise the text around it. It modifies html in place.
 func sanitizeControlChars(html []byte) []byte {
 	out := html[:0]
 	for i := 0; i < len(html); i++ {

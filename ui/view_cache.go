@@ -9,17 +9,23 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// Many browsers may refresh the same page every second, so rendered pages (views) are cached. The cache holds one
+// snapshot of the cluster state, together with the views that were rendered from it. When the snapshot expires, its
+// views are discarded too. If several requests need the same snapshot or view at once, the first one computes it and
+// the others wait for its result.
+
 // renderTimeout limits how long it may take to render a page.
 const renderTimeout = 10 * time.Second
 
-// A snapshot is reused for minSnapshotLifetime, or for renderCostFactor times its slowest rendering if that is longer.
-// This keeps expensive pages from using all of a node's CPU.
 const (
+	// minSnapshotLifetime is how long page requests normally share one snapshot of the cluster state.
 	minSnapshotLifetime = time.Second
-	renderCostFactor    = 4
+	// renderCostFactor keeps a snapshot for longer if its pages are slow to render. The snapshot's lifetime is then
+	// this multiple of the slowest rendering time.
+	renderCostFactor = 4
 )
 
-// maxCachedViews limits the number of views that a node caches.
+// maxCachedViews limits the number of rendered pages that a node caches.
 const maxCachedViews = 500
 
 // snapshotCache holds the newest snapshot of the cluster state, which page requests share.
@@ -55,6 +61,7 @@ func (c *snapshotCache) get(
 			}
 			c.current = snap
 			c.mu.Unlock()
+			// Free the snapshot even if no later request replaces it.
 			time.AfterFunc(2*renderTimeout, func() { c.evict(snap) })
 			_, err := snap.compute(ctx, readState)
 			return snap, err
@@ -87,6 +94,7 @@ func (s *stateSnapshot) isExpired(minIndex uint64) bool {
 	default:
 		return false
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// Slow pages extend the lifetime, so that rendering them can't use all of the node's CPU.
@@ -105,12 +113,15 @@ func (s *stateSnapshot) getOrRenderView(
 		s.mu.Unlock()
 		return entry.wait(ctx)
 	}
+
 	if len(s.views) >= maxCachedViews {
 		clear(s.views)
 	}
+	// Add an entry before rendering, so that other requests for this view wait for it.
 	entry = &future[*renderedView]{done: make(chan struct{})}
 	s.views[key] = entry
 	s.mu.Unlock()
+
 	start := time.Now()
 	defer func() {
 		s.mu.Lock()
@@ -133,11 +144,12 @@ func (f *future[T]) compute(ctx context.Context, build func(context.Context) (T,
 	defer close(f.done)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), renderTimeout)
 	defer cancel()
-	f.err = errors.New("building the page failed unexpectedly")
+	f.err = errors.New("building the page failed unexpectedly") // waiting callers get this error if build panics
 	f.value, f.err = build(ctx)
 	return f.value, f.err
 }
 
+// wait blocks until the result has been computed, or until ctx is done.
 func (f *future[T]) wait(ctx context.Context) (T, error) {
 	select {
 	case <-f.done:

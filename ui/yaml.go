@@ -10,8 +10,16 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// formatJobYAML converts a job's definition from the API's JSON to YAML, as it is written in the configuration files.
-// The keys keep their original order.
+// A job's page shows the job's definition as YAML, but the API provides it as JSON. This file converts the JSON token
+// by token, which keeps the keys in order. For example, {"command":"ls","uses":["db"]} for the job "list" becomes:
+//
+//	list:
+//	  command: ls
+//	  uses:
+//	    - db
+
+// formatJobYAML converts a job's definition from JSON to the YAML form that the configuration files use. If the JSON is
+// invalid, it is returned unchanged.
 func formatJobYAML(name, definition string) string {
 	d := json.NewDecoder(strings.NewReader(definition))
 	d.UseNumber()
@@ -79,6 +87,8 @@ func writeYAMLField(b *bytes.Buffer, d *json.Decoder, indent string) error {
 	return nil
 }
 
+// formatYAMLScalar formats a JSON string, number, boolean or null as YAML. A string of several lines becomes an
+// indented block.
 func formatYAMLScalar(token json.Token, indent string) string {
 	switch value := token.(type) {
 	case string:
@@ -96,6 +106,7 @@ func formatYAMLScalar(token json.Token, indent string) string {
 // unquotedPattern matches text that YAML reads as a string even without quotes.
 var unquotedPattern = regexp.MustCompile(`^[A-Za-z/_][^\x00-\x1f:#'"{}\[\],&*!|>%@` + "`" + `]*$`)
 
+// yamlString formats text as a YAML string. It adds quotes if YAML might otherwise read it as something else.
 func yamlString(text string) string {
 	switch strings.ToLower(text) {
 	case "true", "false", "yes", "no", "on", "off", "null", "y", "n":
