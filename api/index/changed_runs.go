@@ -33,10 +33,13 @@ func (t *ChangeTracker) Record(index uint64, runs []uint64, allChanged bool) {
 	for _, num := range runs {
 		t.runs[num] = struct{}{}
 	}
-	t.all = t.all || allChanged || len(t.runs) > maxChangedRuns
+	if allChanged || len(t.runs) > maxChangedRuns {
+		t.all = true
+	}
 	if t.all {
 		clear(t.runs)
 	}
+
 	t.index = max(t.index, index)
 	t.lastChange = index
 	t.advanced.Broadcast()

@@ -12,10 +12,15 @@ package index
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/syscollective/saltpeter"
 )
+
+// maxRecent is the number of recent runs in the summary of a job or machine.
+const maxRecent = 20
+
+// fromNewestRun makes View.Runs and View.RunsOfJob start at the newest run, when it is passed as their before argument.
+const fromNewestRun = 0
 
 // View is the part of the replicated state that the index reads.
 type View interface {
@@ -35,7 +40,7 @@ type Index struct {
 	mu           sync.Mutex // guards the following fields; held while summaries are built
 	jobs         map[string]*Job
 	minutes      runsPerMinuteCounter
-	lastIndex    uint64        // index of the view at the last discardStaleSummaries; used only without a tracker
+	lastIndex    uint64        // log index that resetIfStateChanged last saw; used only without a tracker
 	fleetChanges changedRunSet // changes that are not yet applied to fleet
 
 	fleetMu       sync.Mutex // guards the following fields; must be locked before mu
@@ -43,39 +48,36 @@ type Index struct {
 	unloadedBelow uint64 // runs below this number are not in fleet yet; 0 if all are loaded
 }
 
-// changedRunSet is a set of changed runs. It can also represent that every run has changed.
-type changedRunSet struct {
-	runs map[uint64]struct{}
-	all  bool
-}
-
 // New returns an Index that gets the replicated state by calling readView. The tracker tells it which runs have
 // changed. If the tracker is nil, every state change invalidates all cached summaries.
 func New(tracker *ChangeTracker, readView func(context.Context) (View, error)) *Index {
-	return &Index{tracker: tracker, readView: readView, jobs: map[string]*Job{}, fleetChanges: changedRunSet{all: true}}
+	return &Index{
+		tracker:      tracker,
+		readView:     readView,
+		jobs:         map[string]*Job{},
+		fleetChanges: changedRunSet{all: true},
+	}
 }
 
-// discardStaleSummaries drops the cached summaries of jobs whose runs have changed. It returns a view of the state to
-// rebuild them from, which is at least as recent as the given Raft index. x.mu must be held.
+// discardStaleSummaries discards, corrects or marks every summary that a changed run has made out of date. It returns a
+// view of the state, which includes at least the Raft log entry with the given index. x.mu must be held.
 func (x *Index) discardStaleSummaries(ctx context.Context, index uint64) (View, error) {
 	if x.tracker == nil {
-		view, err := x.readView(ctx)
-		if err == nil && view.Index() != x.lastIndex {
-			x.lastIndex = view.Index()
-			x.reset()
-		}
-		return view, err
+		return x.resetIfStateChanged(ctx)
 	}
-	runs, all := x.tracker.takeChanges(index)
+
 	// Read the view after taking the changes. A change in between is then processed twice instead of being missed.
+	changedRuns, allChanged := x.tracker.takeChanges(index)
 	view, err := x.readView(ctx)
-	if all || err != nil {
-		x.reset()
-	}
 	if err != nil {
+		x.reset() // the changes that were just taken are lost
 		return nil, err
 	}
-	for num := range runs {
+	if allChanged {
+		x.reset()
+	}
+
+	for num := range changedRuns {
 		r, ok := view.Run(num)
 		if !ok {
 			continue
@@ -87,11 +89,28 @@ func (x *Index) discardStaleSummaries(ctx context.Context, index uint64) (View, 
 	return view, nil
 }
 
+// resetIfStateChanged returns a view of the state, and discards all summaries if the state has changed since the last
+// call. x.mu must be held.
+func (x *Index) resetIfStateChanged(ctx context.Context) (View, error) {
+	view, err := x.readView(ctx)
+	if err == nil && view.Index() != x.lastIndex {
+		x.lastIndex = view.Index()
+		x.reset()
+	}
+	return view, err
+}
+
 // reset discards all summaries.
 func (x *Index) reset() {
 	clear(x.jobs)
 	x.minutes = runsPerMinuteCounter{}
 	x.fleetChanges = changedRunSet{all: true}
+}
+
+// changedRunSet is a set of changed runs. It can also represent that every run has changed.
+type changedRunSet struct {
+	runs map[uint64]struct{}
+	all  bool
 }
 
 func (c *changedRunSet) add(num uint64) {
@@ -105,64 +124,4 @@ func (c *changedRunSet) add(num uint64) {
 	if len(c.runs) > maxChangedRuns {
 		*c = changedRunSet{all: true}
 	}
-}
-
-// maxRecent is the number of recent runs in the summary of a job or machine.
-const maxRecent = 20
-
-// Job summarizes a job's recent runs.
-type Job struct {
-	Recent []RecentRun // most recent runs, oldest first
-	// InARow is the length of the current streak: the number of consecutive finished runs that all failed, or all did
-	// not fail. Counting stops at MaxInARow.
-	InARow int
-	Usual  time.Duration // median duration of recent successful runs; 0 if unknown
-	// Expected is the duration that forecasts assume for the next run. It is Usual unless the latest runs deviate.
-	Expected time.Duration
-}
-
-// RecentRun is the part of a run that a job's summary stores.
-type RecentRun struct {
-	ID    string
-	At    int64 // scheduled time, or else claim time, in Unix ms
-	Took  int64 // duration in ms; 0 until the run is finished
-	State saltpeter.RunState
-	// Failed reports whether the run counts as a failure of its job; see [IsJobFailure].
-	Failed bool
-	Class  saltpeter.RunClass
-
-	isCatchUp bool
-	isPartial bool // the run was limited to some of the job's machines
-}
-
-// MaxInARow caps Job.InARow, the length of a job's streak of failures or successes.
-const MaxInARow = 100
-
-// Job returns the summary of a job. The summary is at least as recent as the log entry with the given index.
-func (x *Index) Job(ctx context.Context, name string, index uint64) (*Job, error) {
-	jobs, err := x.Jobs(ctx, []string{name}, index)
-	if err != nil {
-		return nil, err
-	}
-	return jobs[0], nil
-}
-
-// Jobs is like Job for several jobs. The summaries are in the order of names.
-func (x *Index) Jobs(ctx context.Context, names []string, index uint64) ([]*Job, error) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	view, err := x.discardStaleSummaries(ctx, index)
-	if err != nil {
-		return nil, err
-	}
-	out := make([]*Job, len(names))
-	for i, name := range names {
-		job := x.jobs[name]
-		if job == nil {
-			job = summarizeJob(view, name)
-			x.jobs[name] = job
-		}
-		out[i] = job
-	}
-	return out, nil
 }

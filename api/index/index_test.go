@@ -196,7 +196,7 @@ func TestIndexDropsMachinesOfDeletedRuns(t *testing.T) {
 
 // After startup, a machine that last ran long ago must appear eventually, and no step may exceed its budget.
 func TestFleetLoadsHistoryInSteps(t *testing.T) {
-	const perStep = resultsPerStep/(runOverhead+1) + 1
+	const perStep = workPerStep/(workPerRun+1) + 1
 	r := &fakeView{index: 1, targets: map[uint64][]saltpeter.Target{}}
 	for num := uint64(1); num <= 2*perStep+1; num++ {
 		run := &saltpeter.Run{Num: num}

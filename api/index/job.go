@@ -2,71 +2,134 @@ package index
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 )
 
+// Job summarizes a job's recent runs.
+type Job struct {
+	Recent []RecentRun // most recent runs, oldest first
+	// InARow is the length of the current streak: the number of consecutive finished runs that all failed, or all did
+	// not fail. Counting stops at MaxInARow.
+	InARow int
+	Usual  time.Duration // median duration of recent successful runs; 0 if unknown
+	// Expected is the duration that forecasts assume for the next run. It is Usual unless the latest runs deviate.
+	Expected time.Duration
+}
+
+// MaxInARow caps Job.InARow, the length of a job's streak of failures or successes.
+const MaxInARow = 100
+
+// RecentRun is the part of a run that a job's summary stores.
+type RecentRun struct {
+	ID    string
+	At    int64 // scheduled time, or else claim time, in Unix ms
+	Took  int64 // duration in ms; 0 until the run is finished
+	State saltpeter.RunState
+	// Failed reports whether the run counts as a failure of its job; see [IsJobFailure].
+	Failed bool
+	Class  saltpeter.RunClass
+
+	isCatchUp bool
+	isPartial bool // the run was limited to some of the job's machines
+}
+
+// Job returns the summary of a job. The summary is at least as recent as the log entry with the given index.
+func (x *Index) Job(ctx context.Context, name string, index uint64) (*Job, error) {
+	jobs, err := x.Jobs(ctx, []string{name}, index)
+	if err != nil {
+		return nil, err
+	}
+	return jobs[0], nil
+}
+
+// Jobs is like Job for several jobs. The summaries are in the order of names.
+func (x *Index) Jobs(ctx context.Context, names []string, index uint64) ([]*Job, error) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	view, err := x.discardStaleSummaries(ctx, index)
+	if err != nil {
+		return nil, err
+	}
+	out := make([]*Job, len(names))
+	for i, name := range names {
+		job := x.jobs[name]
+		if job == nil {
+			job = summarizeJob(view, name)
+			x.jobs[name] = job
+		}
+		out[i] = job
+	}
+	return out, nil
+}
+
 // summarizeJob builds the summary of a job from its most recent runs.
 func summarizeJob(view View, name string) *Job {
 	job := &Job{}
-	lastFailed := false
-	streakEnded := false
-	view.RunsOfJob(name, 0, func(r *saltpeter.Run) bool {
-		if r.Attempt != nil && r.Attempt.Next != "" {
-			return true // the next attempt represents this run too
+	var streak runStreak
+	view.RunsOfJob(name, fromNewestRun, func(r *saltpeter.Run) bool {
+		wasRetried := r.Attempt != nil && r.Attempt.Next != ""
+		if wasRetried {
+			return true // the retry is listed in place of this run
 		}
+
 		if len(job.Recent) < maxRecent {
 			job.Recent = append(job.Recent, toRecentRun(r))
 		}
-		if !streakEnded && r.State.Final() && !r.TriedAgain() {
-			switch {
-			case job.InARow == 0:
-				lastFailed = IsJobFailure(r)
-				job.InARow = 1
-			case IsJobFailure(r) != lastFailed:
-				streakEnded = true
-			default:
-				job.InARow++
-			}
-		}
-		streakMayGrow := !streakEnded && job.InARow < MaxInARow
-		return len(job.Recent) < maxRecent || streakMayGrow
+		streak.addOlderRun(r)
+		return len(job.Recent) < maxRecent || streak.mayGrow()
 	})
+
 	slices.Reverse(job.Recent)
+	job.InARow = streak.length
 	job.Usual = medianDuration(job.Recent)
 	job.Expected = expectedDuration(job.Recent, job.Usual)
 	return job
 }
 
+// runStreak counts how many of a job's latest runs in a row have failed, or have not failed.
+type runStreak struct {
+	length int
+	failed bool // the runs in the streak are failures
+	ended  bool // a run with the other outcome was found
+}
+
+// addOlderRun extends or ends the streak. Runs must be added newest first.
+func (s *runStreak) addOlderRun(r *saltpeter.Run) {
+	hasFinalOutcome := r.State.Final() && !r.TriedAgain()
+	if s.ended || !hasFinalOutcome {
+		return
+	}
+
+	failed := IsJobFailure(r)
+	if s.length > 0 && failed != s.failed {
+		s.ended = true
+		return
+	}
+	s.failed = failed
+	s.length++
+}
+
+func (s *runStreak) mayGrow() bool { return !s.ended && s.length < MaxInARow }
+
 func toRecentRun(r *saltpeter.Run) RecentRun {
-	s := RecentRun{ID: r.ID, At: cmp.Or(r.Tick*1000, r.ClaimedMillis), State: r.State, Failed: IsJobFailure(r)}
-	s.Class = r.Class()
-	s.isCatchUp = r.Cause == saltpeter.CauseCatchUp
-	s.isPartial = len(r.Machines) > 0
+	scheduledMillis := r.Tick * 1000 // 0 if the run was not scheduled
+	recent := RecentRun{
+		ID:        r.ID,
+		At:        cmp.Or(scheduledMillis, r.ClaimedMillis),
+		State:     r.State,
+		Failed:    IsJobFailure(r),
+		Class:     r.Class(),
+		isCatchUp: r.Cause == saltpeter.CauseCatchUp,
+		isPartial: len(r.Machines) > 0,
+	}
 	if r.State.Final() {
-		s.Took = r.EndedMillis - RunStartMillis(r)
+		recent.Took = r.EndedMillis - RunStartMillis(r)
 	}
-	return s
-}
-
-// IsRunFailure reports whether the run state s always means failure. It returns false for RunNoTargets, which is only
-// sometimes a failure. Use [IsJobFailure] to cover that case.
-func IsRunFailure(s saltpeter.RunState) bool {
-	return s == saltpeter.RunFailed || s == saltpeter.RunLaunchFailed
-}
-
-// IsJobFailure reports whether r counts as a failure of its job. Failed runs count, and so do runs whose target
-// expression matched no machine. These runs don't count:
-//   - killed or canceled runs
-//   - runs skipped because their machines were busy or under maintenance
-func IsJobFailure(r *saltpeter.Run) bool {
-	if r.State != saltpeter.RunNoTargets {
-		return IsRunFailure(r.State)
-	}
-	noneMatched := int(r.Counts[saltpeter.Unmatched]) == r.Counts.Total()
-	return noneMatched && len(r.Machines) == 0 && r.EndReason != saltpeter.ReasonCanceled
+	return recent
 }
 
 // medianDuration returns the median duration of the successful runs, or 0 if there are none. It ignores catch-up
@@ -88,21 +151,28 @@ func medianDuration(runs []RecentRun) time.Duration {
 // latestRunCount is how many successful runs in a row it takes to change a job's expected duration.
 const latestRunCount = 3
 
-// expectedDuration predicts how long a job's next run will take. Normally it returns usual. But if the last few
-// successful runs were all slower, or all faster, it returns their median. Catch-up runs and runs limited to some
-// machines are ignored.
+// expectedDuration predicts how long a job's next run will take, given its recent runs and its usual duration. If the
+// last few successful runs were all slower than usual, or all faster, the result is their median. Otherwise it is the
+// usual duration.
 func expectedDuration(runs []RecentRun, usual time.Duration) time.Duration {
 	var latest []time.Duration
 	for _, r := range slices.Backward(runs) {
-		if r.State == saltpeter.RunOK && !r.isCatchUp && !r.isPartial && len(latest) < latestRunCount {
+		ranOnAllMachines := !r.isCatchUp && !r.isPartial
+		if r.State == saltpeter.RunOK && ranOnAllMachines && len(latest) < latestRunCount {
 			latest = append(latest, time.Duration(max(r.Took, 1))*time.Millisecond)
 		}
 	}
-	if len(latest) < latestRunCount || (slices.Min(latest) <= usual && usual <= slices.Max(latest)) {
+	if len(latest) < latestRunCount {
 		return usual
 	}
+
 	slices.Sort(latest)
-	return latest[latestRunCount/2]
+	allSlower := latest[0] > usual
+	allFaster := latest[latestRunCount-1] < usual
+	if allSlower || allFaster {
+		return latest[latestRunCount/2]
+	}
+	return usual
 }
 
 // RunStartMillis returns when a run's first machine was launched, in Unix milliseconds. If no machine was launched, it

@@ -49,10 +49,13 @@ func (x *Index) RunCountsPerMinute(
 	if err != nil {
 		return out, err
 	}
+
 	firstMinute := nowUnix/60 - MinutesBack
 	x.minutes.countNewRuns(view, firstMinute)
 	for key, count := range x.minutes.counts {
-		if i := key.minute - firstMinute; i >= 0 && i <= MinutesBack && includeGroup(key.group) {
+		i := key.minute - firstMinute
+		inLastHour := i >= 0 && i <= MinutesBack
+		if inLastHour && includeGroup(key.group) {
 			out[i].OK += count.OK
 			out[i].Failed += count.Failed
 			out[i].Killed += count.Killed
@@ -67,21 +70,25 @@ func (m *runsPerMinuteCounter) countNewRuns(view View, firstMinute int64) {
 	if m.counts == nil {
 		m.counts = map[minuteAndJobGroup]*MinuteRunCounts{}
 	}
-	newest := uint64(0)
-	if n := len(m.runs); n > 0 {
-		newest = m.runs[n-1].num
-	}
 	oldLen := len(m.runs)
-	view.Runs(0, func(r *saltpeter.Run) bool {
+	var newestCounted uint64
+	if oldLen > 0 {
+		newestCounted = m.runs[oldLen-1].num
+	}
+
+	view.Runs(fromNewestRun, func(r *saltpeter.Run) bool {
 		minute := r.ClaimedMillis / 60_000
-		if r.Num <= newest || minute < firstMinute || len(m.runs)-oldLen == maxCountedRuns {
+		added := len(m.runs) - oldLen
+		if r.Num <= newestCounted || minute < firstMinute || added == maxCountedRuns {
 			return false
 		}
-		m.runs = append(m.runs, countedRun{r.Num, minuteAndJobGroup{minute, r.Group}, r.Class()})
-		m.adjustMinuteCount(&m.runs[len(m.runs)-1], 1)
+		entry := countedRun{num: r.Num, key: minuteAndJobGroup{minute, r.Group}, class: r.Class()}
+		m.runs = append(m.runs, entry)
+		m.adjustMinuteCount(&entry, +1)
 		return true
 	})
-	slices.Reverse(m.runs[oldLen:])
+	slices.Reverse(m.runs[oldLen:]) // the new runs were appended newest first
+
 	m.dropOldRuns(firstMinute)
 }
 
@@ -89,15 +96,22 @@ func (m *runsPerMinuteCounter) countNewRuns(view View, firstMinute int64) {
 // maxCountedRuns remain.
 func (m *runsPerMinuteCounter) dropOldRuns(firstMinute int64) {
 	dropped := 0
-	for dropped < len(m.runs) && (m.runs[dropped].key.minute < firstMinute || len(m.runs)-dropped > maxCountedRuns) {
-		m.adjustMinuteCount(&m.runs[dropped], -1)
+	for dropped < len(m.runs) {
+		oldest := &m.runs[dropped]
+		remaining := len(m.runs) - dropped
+		if oldest.key.minute >= firstMinute && remaining <= maxCountedRuns {
+			break
+		}
+		m.adjustMinuteCount(oldest, -1)
 		dropped++
 	}
+
 	if dropped > len(m.runs)/2 {
 		m.runs = slices.Clone(m.runs[dropped:]) // releases the old array
 	} else {
 		m.runs = m.runs[dropped:]
 	}
+
 	for key := range m.counts {
 		if key.minute < firstMinute {
 			delete(m.counts, key)
@@ -130,15 +144,14 @@ func (m *runsPerMinuteCounter) updateRun(r *saltpeter.Run) {
 	i, found := slices.BinarySearchFunc(m.runs, r.Num, func(entry countedRun, num uint64) int {
 		return cmp.Compare(entry.num, num)
 	})
-	if found {
-		m.updateOutcome(&m.runs[i], r)
+	if !found {
+		return
 	}
-}
 
-func (m *runsPerMinuteCounter) updateOutcome(entry *countedRun, r *saltpeter.Run) {
+	entry := &m.runs[i]
 	if class := r.Class(); class != entry.class {
 		m.adjustMinuteCount(entry, -1)
 		entry.class = class
-		m.adjustMinuteCount(entry, 1)
+		m.adjustMinuteCount(entry, +1)
 	}
 }

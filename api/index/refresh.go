@@ -11,38 +11,48 @@ const refreshInterval = 5 * time.Second
 // loadStepDelay is the pause between two steps of loading the history after startup.
 const loadStepDelay = 125 * time.Millisecond
 
-// RefreshLoop updates the summaries periodically until ctx ends, so that the first reader after a quiet period does not
-// have to wait for a large update.
+// RefreshLoop updates the summaries periodically until ctx ends. Without it, the first reader after a quiet period
+// would have to wait for a large update. It also loads the older runs into the machine summaries, step by step.
 func (x *Index) RefreshLoop(ctx context.Context) error {
 	ticker := time.NewTicker(refreshInterval)
 	defer ticker.Stop()
-	var nextStep <-chan time.Time
-	var refreshedIndex uint64
+
+	var nextLoadStep <-chan time.Time // nil while no step is planned
+	var refreshedIndex uint64         // log index of the last change that the summaries include
 	for {
 		select {
-		case <-nextStep:
-			nextStep = nil
-			if x.loadNextHistoryBatch(ctx) {
-				nextStep = time.After(loadStepDelay)
-			}
-			continue
 		case <-ticker.C:
-			nextStep = time.After(loadStepDelay)
+			nextLoadStep = time.After(loadStepDelay)
+
+			lastChange, _ := x.tracker.LastChange()
+			if lastChange == refreshedIndex {
+				continue
+			}
+			refreshedIndex = lastChange
+			if err := x.refresh(ctx); err != nil {
+				// Try again at the next tick. Readers get the error from their own calls.
+				refreshedIndex = 0
+			}
+
+		case <-nextLoadStep:
+			nextLoadStep = nil
+			if runsRemain := x.loadNextHistoryBatch(ctx); runsRemain {
+				nextLoadStep = time.After(loadStepDelay)
+			}
+
 		case <-ctx.Done():
 			return nil
 		}
-		last, _ := x.tracker.LastChange()
-		if last == refreshedIndex {
-			continue
-		}
-		refreshedIndex = last
-		_, err := x.RunCountsPerMinute(ctx, time.Now().Unix(), 0, func(string) bool { return false })
-		if err == nil {
-			err = x.ForEachMachine(ctx, 0, func(*Machine) {})
-		}
-		// Try again at the next tick. Readers get the error from their own calls.
-		if err != nil {
-			refreshedIndex = 0
-		}
 	}
+}
+
+// refresh updates the counts per minute and the machine summaries. Reading them is what updates them, so refresh reads
+// both and ignores the results.
+func (x *Index) refresh(ctx context.Context) error {
+	const anyIndex = 0 // don't wait for a particular log entry
+	noGroups := func(string) bool { return false }
+	if _, err := x.RunCountsPerMinute(ctx, time.Now().Unix(), anyIndex, noGroups); err != nil {
+		return err
+	}
+	return x.ForEachMachine(ctx, anyIndex, func(*Machine) {})
 }

@@ -1,0 +1,104 @@
+package index
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// Machine summarizes a machine's recent results.
+type Machine struct {
+	Name    string
+	Results []MachineResult // most recent results, oldest first
+	Failed  []MachineResult // most recent failures, oldest first
+	Heard   int64           // last recorded message from the machine's wrapper, in Unix ms; 0 if none
+	Version string          // version of that wrapper
+	Host    string
+}
+
+// MachineResult is the outcome, or the current state, of one run on one machine.
+type MachineResult struct {
+	Run       uint64
+	Began, At int64 // start and end in Unix ms; At is 0 until there is an outcome
+	State     saltpeter.TargetState
+	EndReason saltpeter.EndReason
+	Target    uint32
+}
+
+// recordResult adds or updates the machine's result in run r.
+func (m *Machine) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
+	res := MachineResult{
+		Run:       r.Num,
+		Target:    t.Ref.Target,
+		Began:     cmp.Or(t.StartedMillis, t.LaunchedMillis, r.ClaimedMillis),
+		At:        t.EndedMillis,
+		State:     t.State,
+		EndReason: t.EndReason,
+	}
+	m.Results = putResult(m.Results, res)
+	if IsFailure(t.State) {
+		m.Failed = putResult(m.Failed, res)
+	} else {
+		m.Failed = removeResult(m.Failed, res.Run) // the run may have been recorded as a failure before
+	}
+
+	// Results arrive in any order. Keep the wrapper version and host name of the newest report.
+	seen := lastSeenMillis(t)
+	if seen != 0 && seen >= m.Heard {
+		m.Heard = seen
+		m.Version = cmp.Or(t.WrapperVersion, m.Version)
+		m.Host = cmp.Or(t.Host, m.Host)
+	}
+}
+
+func (m *Machine) lastRunNumber() uint64 { return m.Results[len(m.Results)-1].Run }
+
+// lastSeenMillis returns when t's machine last reported during the run, in Unix milliseconds. When a machine goes
+// silent, the cluster assumes a result for it. An assumed result does not count as a report.
+func lastSeenMillis(t *saltpeter.Target) int64 {
+	at := max(t.GrantedMillis, t.StartedMillis)
+	switch t.State {
+	case saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut:
+		if !t.Presumed {
+			return max(at, t.EndedMillis)
+		}
+	}
+	return at
+}
+
+// putResult adds res to a list that is sorted by run number, or replaces the earlier result of the same run. The list
+// keeps only the newest maxRecent results.
+func putResult(list []MachineResult, res MachineResult) []MachineResult {
+	i, found := findResult(list, res.Run)
+	if found {
+		list[i] = res
+		return list
+	}
+
+	if len(list) >= maxRecent {
+		if i == 0 {
+			return list // res is older than every result in the full list
+		}
+		list = slices.Delete(list, 0, 1) // drop the oldest result to make room
+		i--
+	}
+	return slices.Insert(list, i, res)
+}
+
+// removeResult removes the result of a run, if there is one, from a list that is sorted by run number.
+func removeResult(list []MachineResult, runNum uint64) []MachineResult {
+	i, found := findResult(list, runNum)
+	if !found {
+		return list
+	}
+	return slices.Delete(list, i, i+1)
+}
+
+// findResult returns the position of a run's result in a list that is sorted by run number. If the result is not found,
+// the position is where it would be inserted.
+func findResult(list []MachineResult, runNum uint64) (position int, found bool) {
+	return slices.BinarySearchFunc(list, runNum, func(res MachineResult, num uint64) int {
+		return cmp.Compare(res.Run, num)
+	})
+}
