@@ -27,7 +27,8 @@ func (n *Node) AddRunAwaitingMachines(job string, machines ...string) *saltpeter
 		})
 	}
 	n.updateState(func(state *fakeState) {
-		state.awaited[job] = awaitedMachines{run.Num, machines, tick.Add(state.jobs[job].Job.CatchUp).UnixMilli()}
+		deadline := tick.Add(state.jobs[job].Job.CatchUp)
+		state.awaited[job] = awaitedMachines{run: run.Num, machines: machines, untilMillis: deadline.UnixMilli()}
 	})
 	return run
 }
@@ -49,6 +50,20 @@ func (n *Node) AddCatchUpRun(scheduled *saltpeter.Run, machine string) *saltpete
 	return run
 }
 
+// AddRunIgnoringMachine adds a scheduled run from five hours ago on two machines. Machine web-1 has the given state.
+// Machine web-2 was unreachable, and the run ignores it instead of counting it as failed.
+func (n *Node) AddRunIgnoringMachine(job string, state saltpeter.TargetState) *saltpeter.Run {
+	run := n.AddRunAwaitingMachines(job, "web-1", "web-2")
+	n.UpdateTarget(run.Num, 0, func(t *saltpeter.Target) { t.State = state })
+	n.UpdateRun(run.Num, func(r *saltpeter.Run) {
+		r.Ignored = 1
+		if state == saltpeter.OK {
+			r.State = saltpeter.RunOK
+		}
+	})
+	return run
+}
+
 // stopAwaitingMachines stops waiting for the machines that were unreachable in run number num, so that they no longer
 // run the job late. It reports whether the job was waiting for them.
 func (n *Node) stopAwaitingMachines(num uint64) (wasWaiting bool) {
@@ -63,29 +78,17 @@ func (n *Node) stopAwaitingMachines(num uint64) (wasWaiting bool) {
 }
 
 func (v *fakeStateView) AwaitedMachines(run *saltpeter.Run, nowMillis int64) ([]string, int64) {
-	if a := v.awaited[run.Job]; a.run == run.Num && nowMillis <= a.untilMillis {
-		return a.machines, a.untilMillis
+	awaited := v.awaited[run.Job]
+	if awaited.run == run.Num && nowMillis <= awaited.untilMillis {
+		return awaited.machines, awaited.untilMillis
 	}
 	return nil, 0
 }
 
 func (v *fakeStateView) CatchUpEndText(run *saltpeter.Run, nowMillis int64) string {
-	if machines, _ := v.AwaitedMachines(run, nowMillis); len(machines) == 0 && run.KilledBy != "" {
+	machines, _ := v.AwaitedMachines(run, nowMillis)
+	if len(machines) == 0 && run.KilledBy != "" {
 		return run.KilledBy + " killed " + run.ID
 	}
 	return ""
-}
-
-// AddRunIgnoringMachine adds a scheduled run from five hours ago on two machines. Machine web-1 has the given state.
-// Machine web-2 was unreachable, and the run ignores it instead of counting it as failed.
-func (n *Node) AddRunIgnoringMachine(job string, state saltpeter.TargetState) *saltpeter.Run {
-	run := n.AddRunAwaitingMachines(job, "web-1", "web-2")
-	n.UpdateTarget(run.Num, 0, func(t *saltpeter.Target) { t.State = state })
-	n.UpdateRun(run.Num, func(r *saltpeter.Run) {
-		r.Ignored = 1
-		if state == saltpeter.OK {
-			r.State = saltpeter.RunOK
-		}
-	})
-	return run
 }

@@ -34,7 +34,10 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 		Settings: true,
 	}
 	out.Keys = map[string][]string{"backup_databases": {"command", "timeout"}, "saltpeter_config": {"history_age"}}
-	if push.From != out.Revision && (!push.DryRun || push.From != 0) {
+
+	// The files must be based on the active revision. A dry run may leave the revision out.
+	skipRevisionCheck := push.DryRun && push.From == 0
+	if !skipRevisionCheck && push.From != out.Revision {
 		return out, saltpeter.Errorf(saltpeter.CodeConflict,
 			"revision %d is in force, and these files were made from revision %d", out.Revision, push.From)
 	}
@@ -54,12 +57,15 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 // UseFiles implements server.Node. It simulates switching from a configuration that was pushed through the API back to
 // the node's own files. It reports a fixed set of changes.
 func (n *Node) UseFiles(ctx context.Context, actor saltpeter.Actor, _ uint64, dryRun bool) (api.FilesRead, error) {
-	result, err := n.Reload(ctx, actor, false)
+	const force = false
+	result, err := n.Reload(ctx, actor, force)
 	if err != nil {
 		return result, err
 	}
 	result.Changes = &api.ConfigChanges{
-		Added: []string{}, Changed: []string{"backup_databases"}, Removed: []string{"fresh"},
+		Added:   []string{},
+		Changed: []string{"backup_databases"},
+		Removed: []string{"fresh"},
 	}
 	if !dryRun {
 		n.updateState(func(state *fakeState) {

@@ -7,9 +7,7 @@ package apitest
 
 import (
 	"context"
-	"io"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -62,53 +60,67 @@ type fakeState struct {
 	tokens       []saltpeter.Token
 }
 
-type storedOutput struct {
-	data []byte
-	gaps []saltpeter.OutputGap
-}
-
 // New returns the leader of a single-node cluster that has no jobs and requires no authentication.
 func New() *Node {
+	return &Node{
+		state:      initialState(),
+		status:     initialStatus(),
+		changed:    make(chan struct{}),
+		runIDByKey: map[string]string{},
+	}
+}
+
+func initialState() fakeState {
 	settings := saltpeter.DefaultSettings()
 	settings.Auth = "none"
 	settings.Launcher = saltpeter.LauncherLocal
-	n := &Node{
-		changed: make(chan struct{}), runIDByKey: map[string]string{},
-		state: fakeState{
-			index:    1,
-			epoch:    1,
-			settings: settings,
-			jobs:     map[string]saltpeter.JobStatus{},
-			targets:  map[uint64][]saltpeter.Target{},
-			outputs:  map[saltpeter.TargetRef]*storedOutput{},
-			skips:    map[string][]saltpeter.Skip{},
-			revision: saltpeter.Revision{
-				Number: 7, Millis: fixedNow.Add(-2 * time.Hour).UnixMilli(), Actor: "sp-1", FilesDigest: "9f2c",
-			},
-			planned:    map[string]saltpeter.PlannedStart{},
-			plansByKey: map[string]saltpeter.PlannedStart{},
-			awaited:    map[string]awaitedMachines{},
+	return fakeState{
+		index:    1,
+		epoch:    1,
+		settings: settings,
+		revision: saltpeter.Revision{
+			Number:      7,
+			Millis:      fromNow(-2 * time.Hour).UnixMilli(),
+			Actor:       "sp-1",
+			FilesDigest: "9f2c",
 		},
-		status: summary.NodeStatus{
-			Name: "sp-1", ID: "11111111-2222-3333-4444-555555555555", Version: "0.1.0", Role: "leader", Leader: "sp-1",
-			Term: 3, Commit: 1, Applied: 1, Started: fixedNow.Add(-26 * time.Hour),
-			Members: []api.Member{
-				{
-					Name:    "sp-1",
-					ID:      "11111111-2222-3333-4444-555555555555",
-					Address: "127.0.0.1:8890",
-					Voter:   true,
-					Leader:  true,
-					Version: "0.1.0",
-				},
-			},
-		},
+		jobs:       map[string]saltpeter.JobStatus{},
+		targets:    map[uint64][]saltpeter.Target{},
+		outputs:    map[saltpeter.TargetRef]*storedOutput{},
+		skips:      map[string][]saltpeter.Skip{},
+		planned:    map[string]saltpeter.PlannedStart{},
+		plansByKey: map[string]saltpeter.PlannedStart{},
+		awaited:    map[string]awaitedMachines{},
 	}
-	return n
+}
+
+func initialStatus() summary.NodeStatus {
+	self := api.Member{
+		Name:    "sp-1",
+		ID:      "11111111-2222-3333-4444-555555555555",
+		Address: "127.0.0.1:8890",
+		Voter:   true,
+		Leader:  true,
+		Version: "0.1.0",
+	}
+	return summary.NodeStatus{
+		Name:    self.Name,
+		ID:      self.ID,
+		Version: self.Version,
+		Role:    "leader",
+		Leader:  self.Name,
+		Term:    3,
+		Commit:  1,
+		Applied: 1,
+		Started: fromNow(-26 * time.Hour),
+		Members: []api.Member{self},
+	}
 }
 
 // Now returns the node's fixed time.
 func (n *Node) Now() time.Time { return fixedNow }
+
+func fromNow(d time.Duration) time.Time { return fixedNow.Add(d) }
 
 // updateState applies f to the replicated state, advances the index, and wakes the goroutines that wait for a change.
 func (n *Node) updateState(f func(*fakeState)) {
@@ -177,14 +189,14 @@ func (n *Node) AddJob(name string, f func(*saltpeter.JobStatus)) {
 	n.updateState(func(state *fakeState) { state.jobs[name] = status })
 }
 
+// RemoveJob removes a job from the configuration. Its runs and planned starts stay.
+func (n *Node) RemoveJob(name string) {
+	n.updateState(func(state *fakeState) { delete(state.jobs, name) })
+}
+
 // AddSkips appends skips to the job's history.
 func (n *Node) AddSkips(job string, skips ...saltpeter.Skip) {
 	n.updateState(func(state *fakeState) { state.skips[job] = append(state.skips[job], skips...) })
-}
-
-// AddWindow adds a maintenance window or pause directly, as the configuration files would.
-func (n *Node) AddWindow(w saltpeter.Window) {
-	n.updateState(func(state *fakeState) { state.windows = append(state.windows, w) })
 }
 
 // SetReaders sets the delivery progress that the node reports for each consumer of the change feed.
@@ -199,196 +211,6 @@ func (n *Node) SetAlerts(alerts []saltpeter.JobAlert, events ...saltpeter.Event)
 		state.alertEvents = events
 	})
 }
-
-// AddRun adds a run of the job that was scheduled for the given time. Its machines start in the waiting state.
-func (n *Node) AddRun(job string, tick time.Time, machines ...string) *saltpeter.Run {
-	var run *saltpeter.Run
-	n.updateState(func(state *fakeState) {
-		run = state.createRun(job, tick.Unix())
-		run.Tick = tick.Unix()
-		run.Actor = "schedule"
-		run.Origin = "node sp-1"
-		run.Cause = "tick"
-		run.ClaimedMillis = tick.UnixMilli() + 3
-		state.addTargets(run, machines)
-	})
-	return run
-}
-
-func (s *fakeState) createRun(job string, unixSeconds int64) *saltpeter.Run {
-	run := &saltpeter.Run{
-		Num: uint64(len(s.runs) + 1), ID: job + "_" + strconv.FormatInt(unixSeconds, 10), Job: job, Term: 3,
-		Digest: s.jobs[job].Digest, Group: "main",
-	}
-	s.runs = append(s.runs, run)
-	return run
-}
-
-func (s *fakeState) addTargets(run *saltpeter.Run, machines []string) {
-	for i, m := range machines {
-		ref := saltpeter.TargetRef{Run: run.Num, Target: uint32(i)}
-		s.targets[run.Num] = append(s.targets[run.Num], saltpeter.Target{Ref: ref, Machine: m})
-		s.outputs[ref] = &storedOutput{}
-	}
-	if len(machines) > 0 {
-		run.State = saltpeter.RunRunning
-		run.Counts[saltpeter.Waiting] = uint32(len(machines))
-	}
-}
-
-// AddTargets adds machines to the existing run with the given number.
-func (n *Node) AddTargets(num uint64, machines ...string) {
-	n.updateRun(num, func(state *fakeState, run *saltpeter.Run) { state.addTargets(run, machines) })
-}
-
-// updateRun applies f to a copy of the run and its targets, so that existing views don't change.
-func (n *Node) updateRun(num uint64, f func(*fakeState, *saltpeter.Run)) {
-	n.updateState(func(state *fakeState) {
-		run := *state.runs[num-1]
-		state.runs = slices.Clone(state.runs)
-		state.runs[num-1] = &run
-		state.targets[num] = slices.Clone(state.targets[num])
-		f(state, &run)
-	})
-}
-
-// UpdateTarget applies f to one machine's state in a run, and then recomputes the run's counts and state. num is the
-// run's number, and index is the machine's position in the run.
-func (n *Node) UpdateTarget(num uint64, index int, f func(*saltpeter.Target)) {
-	n.updateRun(num, func(state *fakeState, run *saltpeter.Run) {
-		f(&state.targets[num][index])
-		run.Counts = saltpeter.Counts{}
-		for _, t := range state.targets[num] {
-			run.Counts[t.State]++
-			if t.StartedMillis != 0 && run.StartedMillis == 0 {
-				run.StartedMillis = t.StartedMillis
-			}
-		}
-		if run.Counts.Unfinished() > 0 {
-			return
-		}
-		run.State = saltpeter.RunFailed
-		for _, t := range state.targets[num] {
-			run.EndedMillis = max(run.EndedMillis, t.EndedMillis)
-		}
-		if int(run.Counts[saltpeter.OK]) == run.Counts.Counted() {
-			run.State = saltpeter.RunOK
-		}
-		if run.KilledBy != "" {
-			run.State = saltpeter.RunKilled
-		}
-	})
-}
-
-// UpdateRun applies f to the run with number num.
-func (n *Node) UpdateRun(num uint64, f func(*saltpeter.Run)) {
-	n.updateRun(num, func(_ *fakeState, run *saltpeter.Run) { f(run) })
-}
-
-// EndRun finishes a run that has no machines, with the given state and text.
-func (n *Node) EndRun(num uint64, state saltpeter.RunState, text string) {
-	n.updateRun(num, func(_ *fakeState, run *saltpeter.Run) {
-		run.State = state
-		run.Text = text
-		run.EndedMillis = fixedNow.UnixMilli()
-	})
-}
-
-// AppendOutput appends data to the output of one machine in a run. num is the run's number, and index is the machine's
-// position in the run.
-func (n *Node) AppendOutput(num uint64, index int, data []byte) {
-	n.UpdateTarget(num, index, func(t *saltpeter.Target) { t.Stored += uint64(len(data)) })
-	n.updateState(func(state *fakeState) {
-		out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
-		out.data = append(out.data, data...)
-	})
-}
-
-// AddOutputGap records that the given number of bytes are missing at the current end of one machine's output. num is
-// the run's number, and index is the machine's position in the run.
-func (n *Node) AddOutputGap(num uint64, index int, bytes uint64) {
-	n.UpdateTarget(num, index, func(t *saltpeter.Target) { t.LeftOut += bytes })
-	n.updateState(func(state *fakeState) {
-		out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
-		out.gaps = append(out.gaps, saltpeter.OutputGap{Offset: int64(len(out.data)), Bytes: bytes})
-	})
-}
-
-// DropOutput deletes the output of run number num. By default, the output appears to have been deleted by the retention
-// limits. If notRestored is true, it appears to have been missing from a restored backup.
-func (n *Node) DropOutput(num uint64, notRestored bool) {
-	var machines int
-	n.UpdateRun(num, func(r *saltpeter.Run) {
-		r.OutputDropped = true
-		r.OutputNotRestored = notRestored
-		machines = r.Counts.Total()
-	})
-	for index := range machines {
-		gap := saltpeter.OutputGap{Dropped: true, NotRestored: notRestored}
-		n.UpdateTarget(num, index, func(t *saltpeter.Target) {
-			t.LeftOut += t.Stored
-			t.Stored = 0
-			gap.Bytes = t.LeftOut
-		})
-		n.updateState(func(state *fakeState) {
-			out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
-			out.data, out.gaps = nil, nil
-			if gap.Bytes > 0 {
-				out.gaps = []saltpeter.OutputGap{gap}
-			}
-		})
-	}
-}
-
-// AddEvents appends events to the change feed and assigns their numbers.
-func (n *Node) AddEvents(events ...saltpeter.Event) {
-	n.updateState(func(state *fakeState) {
-		for _, e := range events {
-			e.Seq = uint64(len(state.events)) + 1
-			state.events = append(state.events, e)
-		}
-	})
-}
-
-// DropEvents deletes the events with numbers below first.
-func (n *Node) DropEvents(first uint64) {
-	n.updateState(func(state *fakeState) { state.firstEvent = first })
-}
-
-// BeginEpoch starts a new event history (epoch) with an empty change feed, as a restore from backup does.
-func (n *Node) BeginEpoch() {
-	n.updateState(func(state *fakeState) {
-		state.epoch++
-		state.events = nil
-		state.firstEvent = 0
-	})
-}
-
-// Events implements server.Node.
-func (n *Node) Events() summary.Feed { return fakeFeed{n} }
-
-type fakeFeed struct{ node *Node }
-
-func (f fakeFeed) Bounds() (first, next uint64) {
-	f.node.mu.Lock()
-	defer f.node.mu.Unlock()
-	return max(f.node.state.firstEvent, 1), uint64(len(f.node.state.events)) + 1
-}
-
-func (f fakeFeed) Events(from uint64, yield func(saltpeter.Event) bool) error {
-	f.node.mu.Lock()
-	events := f.node.state.events
-	first := max(from, f.node.state.firstEvent, 1)
-	f.node.mu.Unlock()
-	for _, e := range events {
-		if e.Seq >= first && !yield(e) {
-			break
-		}
-	}
-	return nil
-}
-
-func (f fakeFeed) Moved() <-chan struct{} { return f.node.Changed() }
 
 // Contact implements server.Node.
 func (n *Node) Contact() summary.LeaderContact {
@@ -423,53 +245,3 @@ func (n *Node) Source(job string, _ saltpeter.Digest) string {
 	defer n.mu.Unlock()
 	return n.state.jobs[job].Job.Source
 }
-
-// Output implements server.Node.
-func (n *Node) Output(_ context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.state.outputs[ref] == nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "no output of run %d, target %d", ref.Run, ref.Target)
-	}
-	return &outputReader{n, ref}, nil
-}
-
-type outputReader struct {
-	node *Node
-	ref  saltpeter.TargetRef
-}
-
-func (r *outputReader) ReadAt(p []byte, off int64) (int, error) {
-	r.node.mu.Lock()
-	defer r.node.mu.Unlock()
-	data := r.node.state.outputs[r.ref].data
-	if off >= int64(len(data)) {
-		return 0, io.EOF
-	}
-	n := copy(p, data[off:])
-	if n < len(p) {
-		return n, io.EOF
-	}
-	return n, nil
-}
-
-func (r *outputReader) Size() int64 {
-	r.node.mu.Lock()
-	defer r.node.mu.Unlock()
-	return int64(len(r.node.state.outputs[r.ref].data))
-}
-
-func (r *outputReader) Gaps() []saltpeter.OutputGap {
-	r.node.mu.Lock()
-	defer r.node.mu.Unlock()
-	return slices.Clone(r.node.state.outputs[r.ref].gaps)
-}
-
-func (r *outputReader) Final() bool {
-	r.node.mu.Lock()
-	defer r.node.mu.Unlock()
-	t := r.node.state.targets[r.ref.Run][r.ref.Target]
-	return t.State.Final() && !t.Back
-}
-
-func (r *outputReader) More() <-chan struct{} { return r.node.Changed() }

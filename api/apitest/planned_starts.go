@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strconv"
 
 	"github.com/syscollective/saltpeter"
 )
@@ -27,10 +26,15 @@ func (n *Node) PlanStart(_ context.Context, actor saltpeter.Actor, req saltpeter
 		case req.At <= fixedNow.Unix():
 			err = saltpeter.Errorf(saltpeter.CodeInvalid, "not planned: the time is in the past")
 		default:
-			id = req.Job + "_" + strconv.FormatInt(req.At, 10)
+			id = formatRunID(req.Job, req.At)
 			p := saltpeter.PlannedStart{
-				ID: id, State: saltpeter.StartPlanned, Request: req, Group: job.Job.Group, Actor: actor.Name,
-				Origin: actor.Origin, PlannedMillis: fixedNow.UnixMilli(),
+				ID:            id,
+				State:         saltpeter.StartPlanned,
+				Request:       req,
+				Group:         job.Job.Group,
+				Actor:         actor.Name,
+				Origin:        actor.Origin,
+				PlannedMillis: fixedNow.UnixMilli(),
 			}
 			state.planned[id] = p
 			if req.Key != "" {
@@ -59,22 +63,6 @@ func (n *Node) CancelPlannedStart(_ context.Context, actor saltpeter.Actor, id s
 	return err
 }
 
-// RevokeToken implements server.Node.
-func (n *Node) RevokeToken(ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error) {
-	token, err := n.RevokeTokenKeepingStarts(ctx, actor, hash)
-	if err != nil {
-		return token, err
-	}
-	n.updateState(func(state *fakeState) {
-		for id, p := range state.planned {
-			if p.State == saltpeter.StartPlanned && p.Actor == token.Name {
-				state.dropPlannedStart(id, saltpeter.StartCanceled, "the token "+token.Name+" was revoked")
-			}
-		}
-	})
-	return token, nil
-}
-
 func (s *fakeState) dropPlannedStart(id, state, reason string) {
 	p := s.planned[id]
 	p.State = state
@@ -94,16 +82,11 @@ func (n *Node) RunPlannedStart(id string) (run *saltpeter.Run) {
 		p := state.planned[id]
 		delete(state.planned, id)
 		run = state.createManualRun(saltpeter.Actor{Name: p.Actor, Origin: p.Origin}, &p.Request, p.Request.At)
-		run.ClaimedMillis = p.Request.At*1000 + 3
+		run.ClaimedMillis = p.Request.At*1000 + claimDelayMillis
 		run.PlannedMillis = p.PlannedMillis
 		run.PlannedFor = p.Request.At
 	})
 	return run
-}
-
-// RemoveJob removes a job from the configuration. Its runs and planned starts stay.
-func (n *Node) RemoveJob(name string) {
-	n.updateState(func(state *fakeState) { delete(state.jobs, name) })
 }
 
 // HasIdempotencyKey reports whether a planned start was requested with the given idempotency key. This fake ignores the
@@ -120,7 +103,8 @@ func (v *fakeStateView) PlannedStart(id string) (saltpeter.PlannedStart, bool) {
 
 func (v *fakeStateView) PlannedStarts(job string) (list []saltpeter.PlannedStart) {
 	for _, p := range v.planned {
-		if p.State == saltpeter.StartPlanned && (job == "" || p.Request.Job == job) {
+		matchesJob := job == "" || p.Request.Job == job
+		if matchesJob && p.State == saltpeter.StartPlanned {
 			list = append(list, p)
 		}
 	}

@@ -17,6 +17,18 @@ import (
 //   - a maintenance window from the configuration files
 func SampleNode() *Node {
 	n := New()
+	n.addSampleJobs()
+	n.addSampleWindow()
+	n.addSampleSkips()
+	n.addSampleRuns()
+	n.state.droppedEarly = 3
+	n.setSampleRevisions()
+	n.addSampleEvents()
+	n.setSampleStatus()
+	return n
+}
+
+func (n *Node) addSampleJobs() {
 	n.AddJob("backup_databases", func(s *saltpeter.JobStatus) {
 		s.Job.Group = "db"
 		s.Job.Command = "/usr/local/bin/backup --all"
@@ -31,30 +43,29 @@ func SampleNode() *Node {
 		s.Job.Written = []byte(`{"hour":2,"min":0}`)
 		s.Skipped = 12
 	})
+
 	n.AddJob("cache/warm ☃ 100%", func(s *saltpeter.JobStatus) {
 		s.Job.Schedule.Sec = "*/10"
 		s.Job.Schedule.Min = "*"
 	})
-	n.AddJob("rotate_certs", func(s *saltpeter.JobStatus) {
-		s.Job.Group = "infra"
-		s.Job.Schedule.Year = "2020"
-		s.Paused = &saltpeter.Window{
-			Scope:      saltpeter.ScopeJob,
-			Name:       "rotate_certs",
-			Pause:      true,
-			FromMillis: fixedNow.Add(-time.Hour).UnixMilli(),
-			Actor:      "mira",
-			Reason:     "CA moves",
-		}
-	})
-	n.AddWindow(saltpeter.Window{
+
+	pause := saltpeter.Window{
 		Scope:      saltpeter.ScopeJob,
 		Name:       "rotate_certs",
 		Pause:      true,
-		FromMillis: fixedNow.Add(-time.Hour).UnixMilli(),
+		FromMillis: fromNow(-time.Hour).UnixMilli(),
 		Actor:      "mira",
 		Reason:     "CA moves",
+	}
+	n.AddJob("rotate_certs", func(s *saltpeter.JobStatus) {
+		s.Job.Group = "infra"
+		s.Job.Schedule.Year = "2020" // in the past, so the job is never due
+		s.Paused = &pause
 	})
+	n.AddWindow(pause)
+}
+
+func (n *Node) addSampleWindow() {
 	n.AddWindow(saltpeter.Window{
 		Scope:      saltpeter.ScopeMachine,
 		Name:       "server01",
@@ -62,6 +73,9 @@ func SampleNode() *Node {
 		FromMillis: fixedNow.Add(-2 * time.Hour).UnixMilli(),
 		Actor:      "sp-1",
 	})
+}
+
+func (n *Node) addSampleSkips() {
 	n.AddSkips("backup_databases",
 		saltpeter.Skip{
 			Reason: saltpeter.SkipMaintenance,
@@ -77,8 +91,71 @@ func SampleNode() *Node {
 			Count:  3,
 			Detail: "backup_databases_1795410000",
 		})
-	n.addSampleRuns()
-	n.state.droppedEarly = 3
+}
+
+func (n *Node) addSampleRuns() {
+	// An old run that succeeded.
+	start := fromNow(-29 * time.Hour)
+	old := n.AddRun("backup_databases", start, "db07")
+	n.UpdateTarget(old.Num, 0, finishAs(saltpeter.OK, 0, start, time.Minute))
+
+	// A run that succeeded on one machine, failed on the second, and did not reach the third.
+	const db07, db19, db33 = 0, 1, 2 // positions in the run
+	start = fromNow(-5 * time.Hour)
+	failed := n.AddRun("backup_databases", start, "db07", "db19", "db33")
+	n.AppendOutput(failed.Num, db07, []byte("dumping users\ndone\n"))
+	n.AppendOutput(failed.Num, db19, []byte("tar: No space left on device\n"))
+	n.AddOutputGap(failed.Num, db19, 3<<20)
+	n.UpdateTarget(failed.Num, db07, finishAs(saltpeter.OK, 0, start, 42*time.Second))
+	n.UpdateTarget(failed.Num, db19, finishAs(saltpeter.Failed, 28, start, 11*time.Second))
+	n.UpdateTarget(failed.Num, db33, func(t *saltpeter.Target) {
+		t.State = saltpeter.Unreachable
+		t.Code = 255
+		t.Text = "no answer in 20 s"
+		t.LaunchedMillis = start.UnixMilli()
+		t.EndedMillis = start.Add(20 * time.Second).UnixMilli()
+	})
+
+	// A run that matched no machines.
+	noTargets := n.AddRun("rotate_certs", fromNow(-2*time.Hour))
+	n.EndRun(noTargets.Num, saltpeter.RunNoTargets, "nothing matched")
+
+	// A run with binary output, and with job and machine names that need escaping.
+	start = fromNow(-10 * time.Second)
+	binary := n.AddRun("cache/warm ☃ 100%", start, "web/1 ü%2F")
+	n.AppendOutput(binary.Num, 0, []byte{0, 0xff, '\n', 0x1b})
+	n.UpdateTarget(binary.Num, 0, finishAs(saltpeter.OK, 0, start, 3*time.Second))
+
+	// A run in progress. The first machine has started, and the second is still waiting.
+	start = fromNow(-5 * time.Second)
+	running := n.AddRun("cache/warm ☃ 100%", start, "web/1 ü%2F", "web2")
+	n.UpdateTarget(running.Num, 0, func(t *saltpeter.Target) {
+		t.State = saltpeter.Started
+		t.Launch = saltpeter.LaunchIDAt(start)
+		t.LaunchedMillis = start.UnixMilli()
+		t.GrantedMillis = start.UnixMilli() + 100
+		t.StartedMillis = start.UnixMilli() + 200
+		t.Host = "web1"
+		t.BootID = "b00t"
+		t.WrapperVersion = "0.1.0"
+	})
+	n.AppendOutput(running.Num, 0, []byte("warming\n"))
+}
+
+// finishAs returns an update for [Node.UpdateTarget] that gives a machine its result and its times.
+func finishAs(
+	state saltpeter.TargetState, exitCode int, launched time.Time, duration time.Duration,
+) func(*saltpeter.Target) {
+	return func(t *saltpeter.Target) {
+		t.State = state
+		t.Code = exitCode
+		t.LaunchedMillis = launched.UnixMilli()
+		t.StartedMillis = launched.UnixMilli() + 200
+		t.EndedMillis = launched.Add(duration).UnixMilli()
+	}
+}
+
+func (n *Node) setSampleRevisions() {
 	n.state.history = []saltpeter.PastRevision{
 		{
 			Number:      6,
@@ -99,6 +176,9 @@ func SampleNode() *Node {
 			Removed:     2,
 		},
 	}
+}
+
+func (n *Node) addSampleEvents() {
 	n.AddEvents(
 		saltpeter.Event{
 			Millis: fromNow(-5 * time.Hour).UnixMilli(),
@@ -133,6 +213,9 @@ func SampleNode() *Node {
 			Actor:  "mira",
 		},
 	)
+}
+
+func (n *Node) setSampleStatus() {
 	n.SetStatus(func(s *summary.NodeStatus) {
 		s.Feed = api.FeedInfo{First: 801, Next: 950, Dropped: 800}
 		s.Problems = []saltpeter.Problem{
@@ -146,77 +229,5 @@ func SampleNode() *Node {
 				Hint:    "write */5",
 			},
 		}
-	})
-	return n
-}
-
-func fromNow(d time.Duration) time.Time { return fixedNow.Add(d) }
-
-func (n *Node) addSampleRuns() {
-	old := n.AddRun("backup_databases", fromNow(-29*time.Hour), "db07")
-	n.finishTarget(old.Num, 0, saltpeter.OK, 0, fromNow(-29*time.Hour), time.Minute)
-	failed := n.AddRun("backup_databases", fromNow(-5*time.Hour), "db07", "db19", "db33")
-	n.AppendOutput(failed.Num, 0, []byte("dumping users\ndone\n"))
-	n.AppendOutput(failed.Num, 1, []byte("tar: No space left on device\n"))
-	n.AddOutputGap(failed.Num, 1, 3<<20)
-	n.finishTarget(failed.Num, 0, saltpeter.OK, 0, fromNow(-5*time.Hour), 42*time.Second)
-	n.finishTarget(failed.Num, 1, saltpeter.Failed, 28, fromNow(-5*time.Hour), 11*time.Second)
-	n.UpdateTarget(failed.Num, 2, func(t *saltpeter.Target) {
-		t.State = saltpeter.Unreachable
-		t.Code = 255
-		t.Text = "no answer in 20 s"
-		t.LaunchedMillis = fromNow(-5 * time.Hour).UnixMilli()
-		t.EndedMillis = fromNow(-5*time.Hour + 20*time.Second).UnixMilli()
-	})
-	noTargets := n.AddRun("rotate_certs", fromNow(-2*time.Hour))
-	n.EndRun(noTargets.Num, saltpeter.RunNoTargets, "nothing matched")
-	binary := n.AddRun("cache/warm ☃ 100%", fromNow(-10*time.Second), "web/1 ü%2F")
-	n.AppendOutput(binary.Num, 0, []byte{0, 0xff, '\n', 0x1b})
-	n.finishTarget(binary.Num, 0, saltpeter.OK, 0, fromNow(-10*time.Second), 3*time.Second)
-	running := n.AddRun("cache/warm ☃ 100%", fromNow(-5*time.Second), "web/1 ü%2F", "web2")
-	n.UpdateTarget(running.Num, 0, func(t *saltpeter.Target) {
-		t.State = saltpeter.Started
-		t.Launch = saltpeter.LaunchIDAt(fromNow(-5 * time.Second))
-		t.LaunchedMillis = fromNow(-5 * time.Second).UnixMilli()
-		t.GrantedMillis = fromNow(-4900 * time.Millisecond).UnixMilli()
-		t.StartedMillis = fromNow(-4800 * time.Millisecond).UnixMilli()
-		t.Host = "web1"
-		t.BootID = "b00t"
-		t.WrapperVersion = "0.1.0"
-	})
-	n.AppendOutput(running.Num, 0, []byte("warming\n"))
-}
-
-// finishTarget is like FinishTarget, but takes the machine's launch time and duration instead of using the current
-// time.
-func (n *Node) finishTarget(
-	num uint64, index int, state saltpeter.TargetState, code int, from time.Time, duration time.Duration,
-) {
-	n.UpdateTarget(num, index, func(t *saltpeter.Target) {
-		t.State = state
-		t.Code = code
-		t.LaunchedMillis = from.UnixMilli()
-		t.StartedMillis = from.UnixMilli() + 200
-		t.EndedMillis = from.Add(duration).UnixMilli()
-	})
-}
-
-// FinishTarget makes one machine of a run finish now, with the given state and exit code. num is the run's number, and
-// index is the machine's position in the run.
-func (n *Node) FinishTarget(num uint64, index int, state saltpeter.TargetState, code int) {
-	n.UpdateTarget(num, index, func(t *saltpeter.Target) {
-		t.State = state
-		t.Code = code
-		t.EndedMillis = fixedNow.UnixMilli()
-	})
-}
-
-// StartTarget marks one machine of a run as started at the current time. num is the run's number, and index is the
-// machine's position in the run.
-func (n *Node) StartTarget(num uint64, index int) {
-	n.UpdateTarget(num, index, func(t *saltpeter.Target) {
-		t.State = saltpeter.Started
-		t.LaunchedMillis = fixedNow.UnixMilli()
-		t.StartedMillis = fixedNow.UnixMilli()
 	})
 }

@@ -13,20 +13,24 @@ func (n *Node) AddStateRuns() (older, newer *saltpeter.Run) {
 		s.Job.Function = "state.apply"
 		s.Job.Command = "salt-call state.apply"
 	})
-	finish := func(r *saltpeter.Run, target, code int, output string) {
-		state := saltpeter.OK
-		if code != 0 {
-			state = saltpeter.Failed
-		}
-		n.AppendOutput(r.Num, target, []byte(output))
-		n.FinishTarget(r.Num, target, state, code)
+	succeed := func(r *saltpeter.Run, position int, output string) {
+		n.AppendOutput(r.Num, position, []byte(output))
+		n.FinishTarget(r.Num, position, saltpeter.OK, 0)
 	}
+	fail := func(r *saltpeter.Run, position, exitCode int, output string) {
+		n.AppendOutput(r.Num, position, []byte(output))
+		n.FinishTarget(r.Num, position, saltpeter.Failed, exitCode)
+	}
+
 	older = n.AddRun("highstate", n.Now().Add(-2*time.Hour), "web-1")
-	finish(older, 0, 0, "changed file.managed vhost-1\nchanged file.managed vhost-2\n")
+	succeed(older, 0, "changed file.managed vhost-1\nchanged file.managed vhost-2\n")
+
+	const web2, web1, web3 = 0, 1, 2 // positions in the newer run
 	newer = n.AddRun("highstate", n.Now().Add(-time.Hour), "web-2", "web-1", "web-3")
-	finish(newer, 0, 2, "changed file.managed vhost-1\n1 state not run because others failed\n"+
+	fail(newer, web2, 2, "changed file.managed vhost-1\n"+
+		"1 state not run because others failed\n"+
 		"failed service.running nginx: Job for <nginx>.service failed\n")
-	finish(newer, 1, 0, "changed file.managed vhost-1\n")
-	finish(newer, 2, 1, "error: Rendering SLS 'base:site' failed\n")
+	succeed(newer, web1, "changed file.managed vhost-1\n")
+	fail(newer, web3, 1, "error: Rendering SLS 'base:site' failed\n")
 	return older, newer
 }

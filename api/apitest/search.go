@@ -4,35 +4,57 @@ import (
 	"bytes"
 	"context"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-// Scan implements server.Node. It reports every line as printed two seconds after its command started.
-func (n *Node) Scan(ctx context.Context, s *grep.ScanRequest) (int, error) {
-	for run := s.MaxRun; s.OnProgress(run) && run > 0 && ctx.Err() == nil; run-- {
-		if run < s.MinRun || !s.WantsRun(run) {
+// Scan implements server.Node. It searches the stored output for matching lines, newest run first.
+func (n *Node) Scan(ctx context.Context, req *grep.ScanRequest) (int, error) {
+	for run := req.MaxRun; ; run-- {
+		// OnProgress comes first, because it expects a last call with 0.
+		keepGoing := req.OnProgress(run)
+		if !keepGoing || run == 0 || ctx.Err() != nil {
+			return 0, ctx.Err()
+		}
+		if run < req.MinRun || !req.WantsRun(run) {
 			continue
 		}
-		for _, out := range n.outputsOf(run) {
-			for line := range bytes.Lines(out.Text) {
-				out.Text = bytes.TrimSuffix(line, []byte("\n"))
-				if s.Matcher.May(line) && s.Matcher.Match(out.Text) {
-					s.OnMatch(out)
-				}
-				out.Order[1]++
-			}
+		for _, output := range n.outputsOf(run) {
+			reportMatchingLines(req, output)
 		}
 	}
-	return 0, ctx.Err()
 }
 
-// outputsOf returns one grep.MatchedLine for each machine of a run. The line holds that machine's entire output.
-func (n *Node) outputsOf(run uint64) (outputs []grep.MatchedLine) {
+// reportMatchingLines calls req.OnMatch for each line of one machine's output that matches the search.
+func reportMatchingLines(req *grep.ScanRequest, output machineOutput) {
+	var lineNumber uint64
+	for line := range bytes.Lines(output.data) {
+		text := bytes.TrimSuffix(line, []byte("\n"))
+		if req.Matcher.May(line) && req.Matcher.Match(text) { // May is a quick check that rules out most lines
+			req.OnMatch(grep.MatchedLine{
+				Ref:      output.ref,
+				AtMillis: 2000, // the fake stores no times, so every line is printed two seconds after the start
+				Order:    [2]uint64{0, lineNumber},
+				Text:     text,
+			})
+		}
+		lineNumber++
+	}
+}
+
+// machineOutput is everything that one machine printed in a run.
+type machineOutput struct {
+	ref  saltpeter.TargetRef
+	data []byte
+}
+
+// outputsOf returns the output of each machine in a run.
+func (n *Node) outputsOf(run uint64) (outputs []machineOutput) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, t := range n.state.targets[run] {
 		if out := n.state.outputs[t.Ref]; out != nil {
-			outputs = append(outputs, grep.MatchedLine{Ref: t.Ref, AtMillis: 2000, Text: out.data})
+			outputs = append(outputs, machineOutput{ref: t.Ref, data: out.data})
 		}
 	}
 	return outputs

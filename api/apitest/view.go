@@ -1,11 +1,24 @@
 package apitest
 
 import (
+	"cmp"
+	"context"
 	"maps"
 	"slices"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/summary"
 )
+
+// Read implements server.Node.
+func (n *Node) Read(_ context.Context, stale bool) (summary.View, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.injectedErr != nil && !stale {
+		return nil, n.injectedErr
+	}
+	return n.state.newSnapshot(), nil
+}
 
 // fakeStateView implements summary.View.
 type fakeStateView struct{ fakeState }
@@ -61,12 +74,14 @@ func (v *fakeStateView) Token(hash saltpeter.Digest) (saltpeter.Token, bool) {
 func (v *fakeStateView) Job(name string) (saltpeter.JobStatus, bool) {
 	j, ok := v.jobs[name]
 	for _, r := range v.runs {
-		if r.Job == name {
-			j.LastRun = r
-		}
-		if r.Job != name || !r.State.Final() {
+		if r.Job != name {
 			continue
 		}
+		j.LastRun = r
+		if !r.State.Final() {
+			continue
+		}
+
 		// A successful run on other machines doesn't clear an open failure.
 		if len(j.FailsOn) == 0 || r.State != saltpeter.RunOK {
 			j.LastEnd = r
@@ -80,7 +95,11 @@ func (v *fakeStateView) Job(name string) (saltpeter.JobStatus, bool) {
 
 func (v *fakeStateView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
 	for _, name := range slices.Sorted(maps.Keys(v.jobs)) {
-		if j, ok := v.Job(name); ok && name > after && !yield(j) {
+		job, ok := v.Job(name)
+		if !ok || name <= after {
+			continue
+		}
+		if !yield(job) {
 			return
 		}
 	}
@@ -125,14 +144,20 @@ func (v *fakeStateView) RunByID(id string) (*saltpeter.Run, bool) {
 
 func (v *fakeStateView) Runs(before uint64, yield func(*saltpeter.Run) bool) {
 	for _, r := range slices.Backward(v.runs) {
-		if (before == 0 || r.Num < before) && !yield(r) {
+		inRange := before == 0 || r.Num < before
+		if inRange && !yield(r) {
 			return
 		}
 	}
 }
 
 func (v *fakeStateView) RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool) {
-	v.Runs(before, func(r *saltpeter.Run) bool { return r.Job != job || yield(r) })
+	v.Runs(before, func(r *saltpeter.Run) bool {
+		if r.Job != job {
+			return true
+		}
+		return yield(r)
+	})
 }
 
 func (v *fakeStateView) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
@@ -144,7 +169,10 @@ func (v *fakeStateView) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Ru
 			return yield(r, nil)
 		}
 		t, ok := v.FindTarget(r.Num, f.Machine)
-		return !ok || yield(r, &t)
+		if !ok {
+			return true
+		}
+		return yield(r, &t)
 	})
 }
 
@@ -164,7 +192,12 @@ func (v *fakeStateView) HistoryFrom(job string) int64 {
 	if len(v.runs) == 0 {
 		return 0
 	}
-	return v.runs[max(0, slices.IndexFunc(v.runs, func(r *saltpeter.Run) bool { return r.Job == job }))].ClaimedMillis
+	for _, r := range v.runs {
+		if r.Job == job {
+			return r.ClaimedMillis
+		}
+	}
+	return v.runs[0].ClaimedMillis // the job has no runs, or no job was named
 }
 
 func (v *fakeStateView) LastSkips(job string, since int64, minCount int) []saltpeter.Skip {
@@ -184,11 +217,17 @@ func (v *fakeStateView) Unfinished(yield func(*saltpeter.Run) bool) {
 }
 
 func (v *fakeStateView) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
-	runs := slices.DeleteFunc(slices.Clone(v.runs), func(r *saltpeter.Run) bool {
-		return r.Attempt == nil || r.Attempt.RetryMillis == 0
+	var awaitingRetry []*saltpeter.Run
+	for _, r := range v.runs {
+		if r.Attempt != nil && r.Attempt.RetryMillis != 0 {
+			awaitingRetry = append(awaitingRetry, r)
+		}
+	}
+	slices.SortFunc(awaitingRetry, func(a, b *saltpeter.Run) int {
+		return cmp.Compare(a.Attempt.RetryMillis, b.Attempt.RetryMillis)
 	})
-	slices.SortFunc(runs, func(a, b *saltpeter.Run) int { return int(a.Attempt.RetryMillis - b.Attempt.RetryMillis) })
-	for _, r := range runs {
+
+	for _, r := range awaitingRetry {
 		if r.Attempt.RetryMillis > nowMillis || len(due) == limit {
 			return due, r.Attempt.RetryMillis
 		}

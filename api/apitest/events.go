@@ -1,0 +1,56 @@
+package apitest
+
+import (
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+// AddEvents appends events to the change feed and assigns their numbers.
+func (n *Node) AddEvents(events ...saltpeter.Event) {
+	n.updateState(func(state *fakeState) {
+		for _, e := range events {
+			e.Seq = uint64(len(state.events)) + 1
+			state.events = append(state.events, e)
+		}
+	})
+}
+
+// DropEvents deletes the events with numbers below first.
+func (n *Node) DropEvents(first uint64) {
+	n.updateState(func(state *fakeState) { state.firstEvent = first })
+}
+
+// BeginEpoch starts a new event history (epoch) with an empty change feed, as a restore from backup does.
+func (n *Node) BeginEpoch() {
+	n.updateState(func(state *fakeState) {
+		state.epoch++
+		state.events = nil
+		state.firstEvent = 0
+	})
+}
+
+// Events implements server.Node.
+func (n *Node) Events() summary.Feed { return fakeFeed{n} }
+
+type fakeFeed struct{ node *Node }
+
+func (f fakeFeed) Bounds() (first, next uint64) {
+	f.node.mu.Lock()
+	defer f.node.mu.Unlock()
+	return max(f.node.state.firstEvent, 1), uint64(len(f.node.state.events)) + 1
+}
+
+func (f fakeFeed) Events(from uint64, yield func(saltpeter.Event) bool) error {
+	f.node.mu.Lock()
+	events := f.node.state.events
+	first := max(from, f.node.state.firstEvent, 1)
+	f.node.mu.Unlock()
+	for _, e := range events {
+		if e.Seq >= first && !yield(e) {
+			break
+		}
+	}
+	return nil
+}
+
+func (f fakeFeed) Moved() <-chan struct{} { return f.node.Changed() }

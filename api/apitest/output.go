@@ -1,0 +1,111 @@
+package apitest
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+type storedOutput struct {
+	data []byte
+	gaps []saltpeter.OutputGap
+}
+
+// AppendOutput appends data to the output of one machine in a run. num is the run's number, and index is the machine's
+// position in the run.
+func (n *Node) AppendOutput(num uint64, index int, data []byte) {
+	n.UpdateTarget(num, index, func(t *saltpeter.Target) { t.Stored += uint64(len(data)) })
+	n.updateState(func(state *fakeState) {
+		out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
+		out.data = append(out.data, data...)
+	})
+}
+
+// AddOutputGap records that the given number of bytes are missing at the current end of one machine's output. num is
+// the run's number, and index is the machine's position in the run.
+func (n *Node) AddOutputGap(num uint64, index int, bytes uint64) {
+	n.UpdateTarget(num, index, func(t *saltpeter.Target) { t.LeftOut += bytes })
+	n.updateState(func(state *fakeState) {
+		out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
+		out.gaps = append(out.gaps, saltpeter.OutputGap{Offset: int64(len(out.data)), Bytes: bytes})
+	})
+}
+
+// DropOutput deletes the output of run number num. By default, the output appears to have been deleted by the retention
+// limits. If notRestored is true, it appears to have been missing from a restored backup.
+func (n *Node) DropOutput(num uint64, notRestored bool) {
+	var machines int
+	n.UpdateRun(num, func(r *saltpeter.Run) {
+		r.OutputDropped = true
+		r.OutputNotRestored = notRestored
+		machines = r.Counts.Total()
+	})
+	for index := range machines {
+		gap := saltpeter.OutputGap{Dropped: true, NotRestored: notRestored}
+		n.UpdateTarget(num, index, func(t *saltpeter.Target) {
+			t.LeftOut += t.Stored
+			t.Stored = 0
+			gap.Bytes = t.LeftOut
+		})
+		n.updateState(func(state *fakeState) {
+			out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
+			out.data, out.gaps = nil, nil
+			if gap.Bytes > 0 {
+				out.gaps = []saltpeter.OutputGap{gap}
+			}
+		})
+	}
+}
+
+// Output implements server.Node.
+func (n *Node) Output(_ context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.state.outputs[ref] == nil {
+		return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "no output of run %d, target %d", ref.Run, ref.Target)
+	}
+	return &outputReader{n, ref}, nil
+}
+
+type outputReader struct {
+	node *Node
+	ref  saltpeter.TargetRef
+}
+
+func (r *outputReader) ReadAt(p []byte, off int64) (int, error) {
+	r.node.mu.Lock()
+	defer r.node.mu.Unlock()
+	data := r.node.state.outputs[r.ref].data
+	if off >= int64(len(data)) {
+		return 0, io.EOF
+	}
+	n := copy(p, data[off:])
+	if n < len(p) {
+		return n, io.EOF
+	}
+	return n, nil
+}
+
+func (r *outputReader) Size() int64 {
+	r.node.mu.Lock()
+	defer r.node.mu.Unlock()
+	return int64(len(r.node.state.outputs[r.ref].data))
+}
+
+func (r *outputReader) Gaps() []saltpeter.OutputGap {
+	r.node.mu.Lock()
+	defer r.node.mu.Unlock()
+	return slices.Clone(r.node.state.outputs[r.ref].gaps)
+}
+
+func (r *outputReader) Final() bool {
+	r.node.mu.Lock()
+	defer r.node.mu.Unlock()
+	t := r.node.state.targets[r.ref.Run][r.ref.Target]
+	return t.State.Final() && !t.Back
+}
+
+func (r *outputReader) More() <-chan struct{} { return r.node.Changed() }

@@ -1,0 +1,156 @@
+package apitest
+
+import (
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// claimDelayMillis is how long after its due time the fake node creates (claims) a run.
+const claimDelayMillis = 3
+
+// AddRun adds a run of the job that was scheduled for the given time. Its machines start in the waiting state.
+func (n *Node) AddRun(job string, tick time.Time, machines ...string) *saltpeter.Run {
+	var run *saltpeter.Run
+	n.updateState(func(state *fakeState) {
+		run = state.createRun(job, tick.Unix())
+		run.Tick = tick.Unix()
+		run.Actor = "schedule"
+		run.Origin = "node sp-1"
+		run.Cause = saltpeter.CauseTick
+		run.ClaimedMillis = tick.UnixMilli() + claimDelayMillis
+		state.addTargets(run, machines)
+	})
+	return run
+}
+
+func (s *fakeState) createRun(job string, unixSeconds int64) *saltpeter.Run {
+	run := &saltpeter.Run{
+		Num:    uint64(len(s.runs) + 1),
+		ID:     formatRunID(job, unixSeconds),
+		Job:    job,
+		Group:  "main",
+		Digest: s.jobs[job].Digest,
+		Term:   3,
+	}
+	s.runs = append(s.runs, run)
+	return run
+}
+
+func formatRunID(job string, unixSeconds int64) string {
+	return job + "_" + strconv.FormatInt(unixSeconds, 10)
+}
+
+// AddTargets adds machines to the existing run with the given number.
+func (n *Node) AddTargets(num uint64, machines ...string) {
+	n.updateRun(num, func(state *fakeState, run *saltpeter.Run) { state.addTargets(run, machines) })
+}
+
+func (s *fakeState) addTargets(run *saltpeter.Run, machines []string) {
+	for i, m := range machines {
+		ref := saltpeter.TargetRef{Run: run.Num, Target: uint32(i)}
+		s.targets[run.Num] = append(s.targets[run.Num], saltpeter.Target{Ref: ref, Machine: m})
+		s.outputs[ref] = &storedOutput{}
+	}
+	if len(machines) > 0 {
+		run.State = saltpeter.RunRunning
+		run.Counts[saltpeter.Waiting] = uint32(len(machines))
+	}
+}
+
+// UpdateRun applies f to the run with number num.
+func (n *Node) UpdateRun(num uint64, f func(*saltpeter.Run)) {
+	n.updateRun(num, func(_ *fakeState, run *saltpeter.Run) { f(run) })
+}
+
+// updateRun applies f to a copy of the run and its targets, so that existing views don't change.
+func (n *Node) updateRun(num uint64, f func(*fakeState, *saltpeter.Run)) {
+	n.updateState(func(state *fakeState) {
+		run := *state.runs[num-1]
+		state.runs = slices.Clone(state.runs)
+		state.runs[num-1] = &run
+		state.targets[num] = slices.Clone(state.targets[num])
+		f(state, &run)
+	})
+}
+
+// UpdateTarget applies f to the machine at the given position in a run. It then recomputes the run's counts and state.
+func (n *Node) UpdateTarget(num uint64, index int, f func(*saltpeter.Target)) {
+	n.updateRun(num, func(state *fakeState, run *saltpeter.Run) {
+		f(&state.targets[num][index])
+		recomputeRun(run, state.targets[num])
+	})
+}
+
+// recomputeRun derives a run's counts, times and state from its machines.
+func recomputeRun(run *saltpeter.Run, targets []saltpeter.Target) {
+	run.Counts = saltpeter.Counts{}
+	for _, t := range targets {
+		run.Counts[t.State]++
+		if t.StartedMillis != 0 && run.StartedMillis == 0 {
+			run.StartedMillis = t.StartedMillis
+		}
+	}
+	if run.Counts.Unfinished() > 0 {
+		return
+	}
+
+	// All machines have a result, so the run has ended.
+	for _, t := range targets {
+		run.EndedMillis = max(run.EndedMillis, t.EndedMillis)
+	}
+	switch {
+	case run.KilledBy != "":
+		run.State = saltpeter.RunKilled
+	case int(run.Counts[saltpeter.OK]) == run.Counts.Counted():
+		run.State = saltpeter.RunOK
+	default:
+		run.State = saltpeter.RunFailed
+	}
+}
+
+// StartTarget marks one machine of a run as started at the current time. num is the run's number, and index is the
+// machine's position in the run.
+func (n *Node) StartTarget(num uint64, index int) {
+	n.UpdateTarget(num, index, func(t *saltpeter.Target) {
+		t.State = saltpeter.Started
+		t.LaunchedMillis = fixedNow.UnixMilli()
+		t.StartedMillis = fixedNow.UnixMilli()
+	})
+}
+
+// FinishTarget makes one machine of a run finish now, with the given state and exit code. num is the run's number, and
+// index is the machine's position in the run.
+func (n *Node) FinishTarget(num uint64, index int, state saltpeter.TargetState, code int) {
+	n.UpdateTarget(num, index, func(t *saltpeter.Target) {
+		t.State = state
+		t.Code = code
+		t.EndedMillis = fixedNow.UnixMilli()
+	})
+}
+
+// EndRun finishes a run that has no machines, with the given state and text.
+func (n *Node) EndRun(num uint64, state saltpeter.RunState, text string) {
+	n.updateRun(num, func(_ *fakeState, run *saltpeter.Run) {
+		run.State = state
+		run.Text = text
+		run.EndedMillis = fixedNow.UnixMilli()
+	})
+}
+
+// BlockOnResource makes one run wait for a resource. The resource has a single slot, and holder is the run that
+// occupies it.
+func (n *Node) BlockOnResource(run *saltpeter.Run, holder *saltpeter.Run, resource string) {
+	n.updateState(func(state *fakeState) {
+		state.waitReasons = map[uint64]string{run.Num: resource + " (2nd in line)"}
+		state.resources = []saltpeter.ResourceUse{{
+			Name:     resource,
+			Resource: saltpeter.Resource{Most: 1},
+			Used:     1,
+			Holders:  []saltpeter.SlotUsage{{Run: holder.ID, Job: holder.Job, Machines: 1}},
+			Waiting:  []saltpeter.SlotUsage{{Run: run.ID, Job: run.Job, Machines: 2}},
+		}}
+	})
+}

@@ -1,0 +1,65 @@
+package apitest
+
+import (
+	"context"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// PutToken implements server.Node.
+func (n *Node) PutToken(_ context.Context, actor saltpeter.Actor, t saltpeter.Token) (saltpeter.Token, error) {
+	if err := n.recordWrite(actor); err != nil {
+		return t, err
+	}
+	var err error
+	n.updateState(func(state *fakeState) {
+		usesName := func(other saltpeter.Token) bool { return other.Name == t.Name && other.RevokedMillis == 0 }
+		if slices.ContainsFunc(state.tokens, usesName) {
+			err = saltpeter.Errorf(saltpeter.CodeConflict, "token %q already exists", t.Name)
+			return
+		}
+		t.Actor = actor.Name
+		t.Origin = actor.Origin
+		t.CreatedMillis = fixedNow.UnixMilli()
+		state.tokens = append(slices.Clone(state.tokens), t)
+	})
+	return t, err
+}
+
+// RevokeToken implements server.Node.
+func (n *Node) RevokeToken(ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error) {
+	token, err := n.RevokeTokenKeepingStarts(ctx, actor, hash)
+	if err != nil {
+		return token, err
+	}
+	n.updateState(func(state *fakeState) {
+		for id, p := range state.planned {
+			if p.State == saltpeter.StartPlanned && p.Actor == token.Name {
+				state.dropPlannedStart(id, saltpeter.StartCanceled, "the token "+token.Name+" was revoked")
+			}
+		}
+	})
+	return token, nil
+}
+
+// RevokeTokenKeepingStarts implements server.Node.
+func (n *Node) RevokeTokenKeepingStarts(
+	_ context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
+) (saltpeter.Token, error) {
+	if err := n.recordWrite(actor); err != nil {
+		return saltpeter.Token{}, err
+	}
+	var out saltpeter.Token
+	n.updateState(func(state *fakeState) {
+		state.tokens = slices.Clone(state.tokens)
+		for i := range state.tokens {
+			if t := &state.tokens[i]; t.Hash == hash {
+				t.RevokedMillis = fixedNow.UnixMilli()
+				t.RevokedBy = actor.Name
+				out = *t
+			}
+		}
+	})
+	return out, nil
+}
