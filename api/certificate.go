@@ -17,6 +17,12 @@ type Certificate struct {
 	Problem string `json:"problem,omitempty"`
 }
 
+// TLSFiles holds the paths of the certificate and key for the API port. Without them, the port serves plain HTTP.
+type TLSFiles struct {
+	Cert string // PEM file with the certificate and its chain
+	Key  string // PEM file with the private key
+}
+
 // CertificateHint is the hint that is shown with every certificate problem.
 const CertificateHint = "renew the files that api_tls_cert and api_tls_key name; no restart is needed"
 
@@ -26,20 +32,6 @@ const (
 	// shortLivedCertThreshold is the lifetime below which a certificate is assumed to be renewed automatically.
 	shortLivedCertThreshold = 60 * 24 * time.Hour
 )
-
-// expiryWarningPeriodFor returns how long before cert expires the warnings should begin.
-//
-// Short-lived certificates from a CA are usually renewed automatically. Their warning period is only a tenth of their
-// lifetime, so that the renewal comes first. All other certificates get expiryWarningPeriod. That includes self-signed
-// ones, which are probably renewed manually.
-func expiryWarningPeriodFor(cert *x509.Certificate) time.Duration {
-	lifetime := cert.NotAfter.Sub(cert.NotBefore)
-	selfSigned := bytes.Equal(cert.RawIssuer, cert.RawSubject)
-	if lifetime < shortLivedCertThreshold && !selfSigned {
-		return lifetime / 10
-	}
-	return expiryWarningPeriod
-}
 
 // Check loads the certificate and key files, and returns the certificate's status. Use it when no running server has
 // loaded the files.
@@ -57,8 +49,9 @@ func CertificateOf(pair *tls.Certificate, now time.Time) Certificate {
 	if pair == nil {
 		return Certificate{Level: LevelFail}
 	}
-	first, label := firstCertToExpire(pair)
-	expiry := first.NotAfter
+
+	cert, label := firstCertToExpire(pair)
+	expiry := cert.NotAfter
 	status := Certificate{Until: TimeOf(expiry)}
 	switch {
 	case now.After(expiry):
@@ -67,21 +60,28 @@ func CertificateOf(pair *tls.Certificate, now time.Time) Certificate {
 	case now.Before(pair.Leaf.NotBefore):
 		status.Level = LevelFail
 		status.Problem = fmt.Sprintf("%s isn't valid before %s", label, formatUTC(pair.Leaf.NotBefore))
-	case expiry.Sub(now) < expiryWarningPeriodFor(first):
+	case expiry.Sub(now) < expiryWarningPeriodFor(cert):
 		status.Level = LevelWarn
 		status.Problem = fmt.Sprintf("%s expires on %s", label, formatUTC(expiry))
 	}
 	return status
 }
 
-func formatUTC(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
+// firstCertToExpire returns whichever expires first: the server's own certificate (the leaf), or its issuer's. Clients
+// need both to be valid. The label names the returned certificate in messages.
+func firstCertToExpire(pair *tls.Certificate) (cert *x509.Certificate, label string) {
+	issuer := findIssuer(pair)
+	if issuer != nil && issuer.NotAfter.Before(pair.Leaf.NotAfter) {
+		return issuer, fmt.Sprintf("the intermediate certificate %q", issuer.Subject.CommonName)
+	}
+	return pair.Leaf, "the certificate"
+}
 
-// firstCertToExpire returns the leaf certificate or its issuer's certificate, whichever expires first, because clients
-// need both to be valid. If the chain does not include the issuer, it returns the leaf. The label names the returned
-// certificate in messages.
-func firstCertToExpire(pair *tls.Certificate) (first *x509.Certificate, label string) {
+// findIssuer returns the certificate in pair's chain that signed the leaf, or nil if there is none. If there are
+// several, it returns the one that expires last.
+func findIssuer(pair *tls.Certificate) *x509.Certificate {
 	var issuer *x509.Certificate
-	for _, raw := range pair.Certificate[1:] {
+	for _, raw := range pair.Certificate[1:] { // the first one is the leaf
 		candidate, err := x509.ParseCertificate(raw)
 		if err != nil || pair.Leaf.CheckSignatureFrom(candidate) != nil {
 			continue
@@ -90,14 +90,21 @@ func firstCertToExpire(pair *tls.Certificate) (first *x509.Certificate, label st
 			issuer = candidate
 		}
 	}
-	if issuer != nil && issuer.NotAfter.Before(pair.Leaf.NotAfter) {
-		return issuer, fmt.Sprintf("the intermediate certificate %q", issuer.Subject.CommonName)
-	}
-	return pair.Leaf, "the certificate"
+	return issuer
 }
 
-// TLSFiles holds the paths of the certificate and key for the API port. Without them, the port serves plain HTTP.
-type TLSFiles struct {
-	Cert string // PEM file with the certificate and its chain
-	Key  string // PEM file with the private key
+// expiryWarningPeriodFor returns how long before cert expires the warnings should begin.
+//
+// Short-lived certificates from a CA are usually renewed automatically. Their warning period is only a tenth of their
+// lifetime, so that the renewal comes first. All other certificates get expiryWarningPeriod. That includes self-signed
+// ones, which are probably renewed manually.
+func expiryWarningPeriodFor(cert *x509.Certificate) time.Duration {
+	lifetime := cert.NotAfter.Sub(cert.NotBefore)
+	selfSigned := bytes.Equal(cert.RawIssuer, cert.RawSubject)
+	if lifetime < shortLivedCertThreshold && !selfSigned {
+		return lifetime / 10
+	}
+	return expiryWarningPeriod
 }
+
+func formatUTC(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }

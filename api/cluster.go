@@ -14,6 +14,10 @@ const (
 	ClockShown = time.Second
 )
 
+// LeaderWait is how long a node waits for a leader before it responds that there is none. It is longer than an election
+// takes, and shorter than a client's timeout.
+const LeaderWait = 5 * time.Second
+
 // Cluster is the status of the cluster, as seen by the responding node.
 type Cluster struct {
 	ID string `json:"id"`
@@ -57,6 +61,21 @@ type Schedules struct {
 	LagMillis *int64 `json:"lag_p99_ms"`
 }
 
+// Member is a node of the cluster, as seen by another node.
+type Member struct {
+	Name    string `json:"name"`
+	ID      string `json:"id"`
+	Address string `json:"address"` // address of the node-to-node port
+	Voter   bool   `json:"voter"`
+	Leader  bool   `json:"leader"`
+	Version string `json:"version,omitempty"`
+	// ConfigDigest is the digest of the member's own configuration files.
+	ConfigDigest string `json:"config_digest,omitempty"`
+	// Seen is the member's state according to gossip: "alive", "gone", or empty if unknown. It is available without a
+	// leader, and is only informational.
+	Seen string `json:"seen,omitempty"`
+}
+
 // ClusterMember is a [Member] together with the status that it reports about itself.
 type ClusterMember struct {
 	Member
@@ -85,32 +104,6 @@ type ClusterMember struct {
 	Wrappers *int `json:"wrappers"`
 }
 
-// Health is the result of a cluster's health checks.
-type Health struct {
-	Healthy bool    `json:"healthy"` // true if no check failed, even if there are warnings
-	Checks  []Check `json:"checks"`  // most severe first
-}
-
-// Values of [Check.Level].
-const (
-	LevelOK   = "ok"
-	LevelWarn = "warn"
-	LevelFail = "fail"
-)
-
-// Check is the result of one health check.
-type Check struct {
-	Level string `json:"level"` // "ok", "warn" or "fail"
-	// Check is the name of the check.
-	Check string `json:"check"`
-	// Node is the node that the result applies to. It is empty if the result applies to the whole cluster.
-	Node string `json:"node,omitempty"`
-	// Machine is the machine that the result applies to, if any.
-	Machine string `json:"machine,omitempty"`
-	Text    string `json:"text"`           // description of the finding
-	Hint    string `json:"hint,omitempty"` // suggested fix
-}
-
 // ClusterBegun is the response to creating a new cluster.
 type ClusterBegun struct {
 	ID      string `json:"id"`
@@ -132,23 +125,4 @@ type Transferred struct {
 	Term uint64 `json:"term"`
 	// Millis is the time from the request until the new leader was known, in milliseconds.
 	Millis int64 `json:"ms"`
-}
-
-// LeaderWait is how long a node waits for a leader before it responds that there is none. It is longer than an election
-// takes, and shorter than a client's timeout.
-const LeaderWait = 5 * time.Second
-
-// Member is a node of the cluster, as seen by another node.
-type Member struct {
-	Name    string `json:"name"`
-	ID      string `json:"id"`
-	Address string `json:"address"` // address of the node-to-node port
-	Voter   bool   `json:"voter"`
-	Leader  bool   `json:"leader"`
-	Version string `json:"version,omitempty"`
-	// ConfigDigest is the digest of the member's own configuration files.
-	ConfigDigest string `json:"config_digest,omitempty"`
-	// Seen is the member's state according to gossip: "alive", "gone", or empty if unknown. It is available without a
-	// leader, and is only informational.
-	Seen string `json:"seen,omitempty"`
 }

@@ -9,6 +9,9 @@ import (
 // signalExitCodeBase is the offset of exit codes that stand for signals. A command killed by signal N exits with 128+N.
 const signalExitCodeBase = 128
 
+// noSignal is the signal number that means that no signal was recorded.
+const noSignal = 0
+
 // signalDescriptions describes the signals that commonly end a command, by their numbers on Linux.
 var signalDescriptions = map[int]string{
 	1:  "SIGHUP",
@@ -27,24 +30,27 @@ var signalDescriptions = map[int]string{
 	25: "SIGXFSZ, a file size limit",
 }
 
-// SignalText names the signal that ended a failed command. It returns "" if nothing points to a signal.
-//
-// Pass 0 for signal if none was recorded. SignalText then guesses from the exit code: 143 means "probably SIGTERM".
-// This is only a guess, because a command can exit with any code.
+// SignalText names the signal that ended a failed command. If no signal was recorded, pass 0, and SignalText guesses
+// from the exit code: 143 means "probably SIGTERM". It returns "" if the exit code suggests no signal either.
 func SignalText(code, signal int) string {
-	const rebootExitCode = signalExitCodeBase + 9 // also recorded for a command that a reboot interrupted
-	switch {
-	case signalDescriptions[signal] != "":
-		return signalDescriptions[signal]
-	case signal != 0:
-		return fmt.Sprintf("signal %d", signal)
-	case code == rebootExitCode:
-		return "probably SIGKILL, often out of memory or a reboot"
-	case signalDescriptions[code-signalExitCodeBase] != "":
-		return "probably " + signalDescriptions[code-signalExitCodeBase]
-	default:
-		return ""
+	if description, ok := signalDescriptions[signal]; ok {
+		return description
 	}
+	if signal != noSignal {
+		return fmt.Sprintf("signal %d", signal)
+	}
+
+	// The rest is only a guess, because a command can exit with any code.
+	const sigkill = 9
+	guess := code - signalExitCodeBase
+	if guess == sigkill {
+		// The same exit code is recorded for a command that a reboot interrupted.
+		return "probably SIGKILL, often out of memory or a reboot"
+	}
+	if description, ok := signalDescriptions[guess]; ok {
+		return "probably " + description
+	}
+	return ""
 }
 
 // ExitCodeText describes the exit code of a failed command, such as "exit code 143 (probably SIGTERM)". See
@@ -65,9 +71,9 @@ func FailureText(state string, code int, message string) string {
 	case state != saltpeter.Failed.String():
 		return message
 	case message == "":
-		return ExitCodeText(code, 0)
-	case SignalText(code, 0) != "":
-		return ExitCodeText(code, 0) + ": " + message
+		return ExitCodeText(code, noSignal)
+	case SignalText(code, noSignal) != "":
+		return ExitCodeText(code, noSignal) + ": " + message
 	default:
 		return message
 	}

@@ -34,7 +34,10 @@ func (r *Run) FailureCounts() FailureCounts {
 // FailureCounts returns the counts that describe the run's result.
 func (r *RunSummary) FailureCounts() FailureCounts {
 	counts := FailureCounts{
-		Total: r.Machines, Failed: r.Failed - r.NotStarted, NotStarted: r.NotStarted, Skipped: r.Skipped,
+		Total:      r.Machines,
+		Failed:     r.Failed - r.NotStarted,
+		NotStarted: r.NotStarted,
+		Skipped:    r.Skipped,
 	}
 	if r.State == saltpeter.RunKilled.String() {
 		counts.Killed = r.Killed

@@ -2,7 +2,6 @@ package api
 
 import (
 	"encoding/json"
-	"strings"
 
 	"github.com/syscollective/saltpeter"
 )
@@ -139,22 +138,6 @@ func (j *Job) StartInMaintenance(at Time) *Planned {
 	return nil
 }
 
-// NextStarts lists a job's next scheduled times.
-type NextStarts struct {
-	Never bool     `json:"never"` // true if the schedule has no future times
-	Next  []Time   `json:"next"`
-	Off   []DayOff `json:"off,omitempty"`
-}
-
-// DayOff is a day on which a job does not run although its schedule matches, because an exception such as a calendar
-// excludes the day.
-type DayOff struct {
-	Day string `json:"day"` // the date, in the job's time zone
-	// For is the reason for the exclusion: a calendar name, the date itself, or a recurrence such as "every 2 weeks
-	// from 2026-01-10".
-	For string `json:"for"`
-}
-
 // JobRetry is a job's policy for retrying on the machines where a run failed.
 type JobRetry struct {
 	// Times is the maximum number of retries.
@@ -163,31 +146,6 @@ type JobRetry struct {
 	Delay float64 `json:"delay"`
 	// Lost reports whether to retry also on machines with an assumed result, where the command may still be running.
 	Lost bool `json:"lost"`
-}
-
-// Skip is a series of consecutive scheduled starts that were skipped for the same reason. It records the scheduled
-// times of the first and the last start.
-type Skip struct {
-	Reason string `json:"reason"`
-	First  Time   `json:"first"`
-	Last   Time   `json:"last"`
-	Count  uint64 `json:"count"`
-	Detail string `json:"detail,omitempty"`
-	// BlockingRun is the ID of the earlier run that was still active. It is set only for the reason "overlap".
-	BlockingRun string `json:"blocking_run,omitempty"`
-	// PlannedStart is the ID of the planned start that was skipped. It is empty for other kinds of start.
-	PlannedStart string `json:"planned_start,omitempty"`
-}
-
-// HasText reports whether a name matches a search text. The text may be a substring of the name or a wildcard pattern.
-func HasText(name, text string) bool {
-	return strings.Contains(name, text) || (saltpeter.IsPattern(text) && saltpeter.MatchPattern(text, name))
-}
-
-// JobHasText reports whether a job's name or description matches a search text. The name is matched with [HasText],
-// which allows wildcards. The description is matched by substring, ignoring case.
-func JobHasText(name, description, text string) bool {
-	return HasText(name, text) || strings.Contains(strings.ToLower(description), strings.ToLower(text))
 }
 
 // Schedule specifies when a job is due.
@@ -206,4 +164,20 @@ type Schedule struct {
 	Every string `json:"every,omitempty"`
 	// Except lists the calendar names and dates on which the job is not due.
 	Except []string `json:"except,omitempty"`
+}
+
+// NextStarts lists a job's next scheduled times.
+type NextStarts struct {
+	Never bool     `json:"never"` // true if the schedule has no future times
+	Next  []Time   `json:"next"`
+	Off   []DayOff `json:"off,omitempty"`
+}
+
+// DayOff is a day on which a job does not run although its schedule matches, because an exception such as a calendar
+// excludes the day.
+type DayOff struct {
+	Day string `json:"day"` // the date, in the job's time zone
+	// For is the reason for the exclusion: a calendar name, the date itself, or a recurrence such as "every 2 weeks
+	// from 2026-01-10".
+	For string `json:"for"`
 }

@@ -1,5 +1,11 @@
 package api
 
+import (
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+)
+
 // Names lists the jobs, machines and runs that match the text that a user typed. Each list is short and has the best
 // matches first.
 type Names struct {
@@ -20,4 +26,15 @@ type NamedJob struct {
 	Paused  bool   `json:"paused"`
 	// Description is the first line of the job's description, truncated if it is long.
 	Description string `json:"description,omitempty"`
+}
+
+// HasText reports whether a name matches a search text. The text may be a substring of the name or a wildcard pattern.
+func HasText(name, text string) bool {
+	return strings.Contains(name, text) || (saltpeter.IsPattern(text) && saltpeter.MatchPattern(text, name))
+}
+
+// JobHasText reports whether a job's name or description matches a search text. The name is matched with [HasText],
+// which allows wildcards. The description is matched by substring, ignoring case.
+func JobHasText(name, description, text string) bool {
+	return HasText(name, text) || strings.Contains(strings.ToLower(description), strings.ToLower(text))
 }

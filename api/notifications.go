@@ -77,6 +77,22 @@ type Notification struct {
 	NotTold []string `json:"not_told,omitempty"`
 }
 
+// Told returns the names of the channels to which the notification was delivered.
+func (n *Notification) Told() []string {
+	return slices.DeleteFunc(slices.Clone(n.Channels), func(name string) bool {
+		return slices.Contains(n.Waiting, name) || slices.Contains(n.NotTold, name)
+	})
+}
+
+// OverText says why the alert ended: "ok again", or "removed" if the job was removed. A job's recovery always names the
+// successful run, so an empty n.Run means removal.
+func (n *Notification) OverText() string {
+	if n.Job != "" && n.Run == "" {
+		return "removed"
+	}
+	return "ok again"
+}
+
 // ChannelTest is the result of one node's attempt to send a test message to a channel. Problem is empty on success.
 type ChannelTest struct {
 	Node    string `json:"node"`
@@ -89,13 +105,6 @@ type ChannelTested struct {
 	Nodes   []ChannelTest `json:"nodes"`
 }
 
-// Told returns the names of the channels to which the notification was delivered.
-func (n *Notification) Told() []string {
-	return slices.DeleteFunc(slices.Clone(n.Channels), func(name string) bool {
-		return slices.Contains(n.Waiting, name) || slices.Contains(n.NotTold, name)
-	})
-}
-
 // Masked returns only the scheme and host of a URL, because the rest may be a secret.
 func Masked(address string) string {
 	u, err := url.Parse(address)
@@ -103,13 +112,4 @@ func Masked(address string) string {
 		return "…"
 	}
 	return u.Scheme + "://" + u.Host + "/…"
-}
-
-// OverText says why the alert ended: "ok again", or "removed" if the job was removed. A job's recovery always names the
-// successful run, so an empty n.Run means removal.
-func (n *Notification) OverText() string {
-	if n.Job != "" && n.Run == "" {
-		return "removed"
-	}
-	return "ok again"
 }

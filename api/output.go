@@ -3,6 +3,7 @@ package api
 import (
 	"bytes"
 	"fmt"
+	"slices"
 
 	"github.com/syscollective/saltpeter"
 )
@@ -36,22 +37,23 @@ type Stretch struct {
 	Remark string
 }
 
-// Stretches splits a chunk of output at each gap, a place where bytes are missing. This keeps the text before and after
-// a gap from being read as one line. chunkOffset is the chunk's byte offset in the whole output.
+// Stretches splits a chunk of output at its gaps, the places where bytes are missing. chunkOffset is the chunk's byte
+// offset in the whole output, and isLastChunk is true if no more output follows.
 //
-// A gap at the very end of the chunk is left for the next chunk, unless isLastChunk is true.
+// Without the split, the text before and after a gap would look like one line.
 func Stretches(text []byte, chunkOffset int64, gaps []saltpeter.OutputGap, isLastChunk bool) (parts []Stretch) {
+	rest, restOffset := text, chunkOffset
 	for _, gap := range gaps {
-		n := gap.Offset - chunkOffset
-		inside := n >= 0 && n < int64(len(text))
-		atEndOfOutput := isLastChunk && n == int64(len(text))
+		pos := gap.Offset - restOffset
+		inside := pos >= 0 && pos < int64(len(rest))
+		// A gap at the very end of a chunk belongs to the next chunk, if there is one.
+		atEndOfOutput := isLastChunk && pos == int64(len(rest))
 		if inside || atEndOfOutput {
-			parts = append(parts, Stretch{text[:n:n], gap.Bytes, gap.Placeholder()})
-			text = text[n:]
-			chunkOffset = gap.Offset
+			parts = append(parts, Stretch{Text: slices.Clip(rest[:pos]), LeftOut: gap.Bytes, Remark: gap.Placeholder()})
+			rest, restOffset = rest[pos:], gap.Offset
 		}
 	}
-	return append(parts, Stretch{Text: text})
+	return append(parts, Stretch{Text: rest})
 }
 
 // Marked returns a chunk of output with a marker line inserted at each gap. The marker says how many bytes are missing.

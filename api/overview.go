@@ -2,18 +2,6 @@ package api
 
 import "github.com/syscollective/saltpeter/internal/units"
 
-// Minutes holds per-minute counts of job starts, from one hour ago to one hour ahead. Each slice has one element for
-// each minute, including the current one.
-type Minutes struct {
-	From    Time  `json:"from"`    // start of the first minute
-	OK      []int `json:"ok"`      // runs that were created in each minute and did not fail, including unfinished ones
-	Failed  []int `json:"failed"`  // runs that were created in each minute and failed
-	Skipped []int `json:"skipped"` // skipped starts in each minute, as in [Timeline.Skipped]
-	Planned []int `json:"planned"` // upcoming starts in each minute
-	// Killed counts the killed runs, which OK includes. It is omitted if there are none.
-	Killed []int `json:"killed,omitempty"`
-}
-
 // Overview summarizes the state of the jobs: failures, skipped starts, unfinished runs and upcoming starts.
 type Overview struct {
 	Jobs int `json:"jobs"`
@@ -41,6 +29,18 @@ type Overview struct {
 	// Maintenance lists the active maintenance windows, excluding pauses.
 	Maintenance []Window `json:"maintenance"`
 	Triage      Triage   `json:"triage"`
+}
+
+// Minutes holds per-minute counts of job starts, from one hour ago to one hour ahead. Each slice has one element for
+// each minute, including the current one.
+type Minutes struct {
+	From    Time  `json:"from"`    // start of the first minute
+	OK      []int `json:"ok"`      // runs that were created in each minute and did not fail, including unfinished ones
+	Failed  []int `json:"failed"`  // runs that were created in each minute and failed
+	Skipped []int `json:"skipped"` // skipped starts in each minute, as in [Timeline.Skipped]
+	Planned []int `json:"planned"` // upcoming starts in each minute
+	// Killed counts the killed runs, which OK includes. It is omitted if there are none.
+	Killed []int `json:"killed,omitempty"`
 }
 
 // Planned is an upcoming start of a job.

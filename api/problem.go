@@ -8,29 +8,6 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// httpErrorsByCode maps each error code to its HTTP representation. It is the only such mapping.
-var httpErrorsByCode = map[saltpeter.ErrorCode]struct {
-	status    int
-	title     string
-	retryable bool // the same request may succeed a moment later, on this node or another
-}{
-	saltpeter.CodeInvalid:  {http.StatusBadRequest, "The request is not valid", false},
-	saltpeter.CodeNotFound: {http.StatusNotFound, "Not found", false},
-	saltpeter.CodeConflict: {http.StatusConflict, "The request conflicts with the current state", false},
-	saltpeter.CodeMismatch: {
-		http.StatusUnprocessableEntity, "The idempotency key belongs to another request", false,
-	},
-	saltpeter.CodeUnauthenticated: {http.StatusUnauthorized, "Not authenticated", false},
-	saltpeter.CodeForbidden:       {http.StatusForbidden, "Forbidden", false},
-	saltpeter.CodeTooLarge:        {http.StatusRequestEntityTooLarge, "The request is too large", false},
-	saltpeter.CodeTooMany:         {http.StatusTooManyRequests, "Too many requests", true},
-	saltpeter.CodeNoLeader:        {http.StatusServiceUnavailable, "The cluster has no leader", true},
-	saltpeter.CodeUnavailable:     {http.StatusServiceUnavailable, "The node can't serve this now", true},
-	saltpeter.CodeTimeout:         {http.StatusGatewayTimeout, "The request took too long", true},
-	saltpeter.CodeConfig:          {http.StatusUnprocessableEntity, "The configuration is not valid", false},
-	saltpeter.CodeInternal:        {http.StatusInternalServerError, "Internal error", false},
-}
-
 // Problem is the body of an error response. It follows RFC 9457, and adds an error code, a hint, a retryable flag and a
 // list of details.
 type Problem struct {
@@ -57,22 +34,36 @@ type ProblemDetail struct {
 	Hint    string `json:"hint,omitempty"`
 }
 
+// httpErrorsByCode gives the HTTP status and the title for each error code. No other code chooses a status for an error
+// code.
+var httpErrorsByCode = map[saltpeter.ErrorCode]struct {
+	status int
+	title  string
+}{
+	saltpeter.CodeInvalid:         {http.StatusBadRequest, "The request is not valid"},
+	saltpeter.CodeNotFound:        {http.StatusNotFound, "Not found"},
+	saltpeter.CodeConflict:        {http.StatusConflict, "The request conflicts with the current state"},
+	saltpeter.CodeMismatch:        {http.StatusUnprocessableEntity, "The idempotency key belongs to another request"},
+	saltpeter.CodeUnauthenticated: {http.StatusUnauthorized, "Not authenticated"},
+	saltpeter.CodeForbidden:       {http.StatusForbidden, "Forbidden"},
+	saltpeter.CodeTooLarge:        {http.StatusRequestEntityTooLarge, "The request is too large"},
+	saltpeter.CodeTooMany:         {http.StatusTooManyRequests, "Too many requests"},
+	saltpeter.CodeNoLeader:        {http.StatusServiceUnavailable, "The cluster has no leader"},
+	saltpeter.CodeUnavailable:     {http.StatusServiceUnavailable, "The node can't serve this now"},
+	saltpeter.CodeTimeout:         {http.StatusGatewayTimeout, "The request took too long"},
+	saltpeter.CodeConfig:          {http.StatusUnprocessableEntity, "The configuration is not valid"},
+	saltpeter.CodeInternal:        {http.StatusInternalServerError, "Internal error"},
+}
+
 // NewProblem converts err to its public form. An error without a code is reported as an internal error, and its text is
 // hidden.
 func NewProblem(err error) Problem {
-	apiErr, ok := errors.AsType[*saltpeter.Error](err)
-	if !ok {
-		if errors.Is(err, context.DeadlineExceeded) {
-			apiErr = saltpeter.Errorf(saltpeter.CodeTimeout, "no answer in time")
-		} else {
-			apiErr = saltpeter.Errorf(saltpeter.CodeInternal, "internal error").
-				WithHint("search the node's log for the request id")
-		}
-	}
+	apiErr := toPublicError(err)
 	httpErr, ok := httpErrorsByCode[apiErr.Code]
 	if !ok {
 		httpErr = httpErrorsByCode[saltpeter.CodeInternal]
 	}
+
 	p := Problem{
 		Type:      "urn:saltpeter:error:" + string(apiErr.Code),
 		Title:     httpErr.title,
@@ -80,7 +71,7 @@ func NewProblem(err error) Problem {
 		Detail:    apiErr.Message,
 		Code:      apiErr.Code,
 		Hint:      apiErr.Hint,
-		Retryable: httpErr.retryable,
+		Retryable: Retryable(apiErr.Code),
 	}
 	for _, d := range apiErr.Problems {
 		p.Errors = append(p.Errors, ProblemDetail{
@@ -88,6 +79,19 @@ func NewProblem(err error) Problem {
 		})
 	}
 	return p
+}
+
+// toPublicError returns the [saltpeter.Error] in err's chain. If there is none, it returns a generic error that doesn't
+// reveal err's text.
+func toPublicError(err error) *saltpeter.Error {
+	if apiErr, ok := errors.AsType[*saltpeter.Error](err); ok {
+		return apiErr
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return saltpeter.Errorf(saltpeter.CodeTimeout, "no answer in time")
+	}
+	return saltpeter.Errorf(saltpeter.CodeInternal, "internal error").
+		WithHint("search the node's log for the request id")
 }
 
 // Err converts the problem back to an error that a client can show. It is the inverse of [NewProblem].
@@ -107,6 +111,13 @@ func (p Problem) Err() *saltpeter.Error {
 // LookFirst is the error hint for a write request that may or may not have taken effect.
 const LookFirst = "the request may have taken effect: check before you retry"
 
-// Retryable reports whether a request that failed with the given error code may succeed a moment later. A request that
-// failed with CodeTimeout may already have taken effect.
-func Retryable(code saltpeter.ErrorCode) bool { return httpErrorsByCode[code].retryable }
+// Retryable reports whether a request that failed with the given error code may succeed a moment later, on the same
+// node or another. A request that failed with CodeTimeout may already have taken effect.
+func Retryable(code saltpeter.ErrorCode) bool {
+	switch code {
+	case saltpeter.CodeTooMany, saltpeter.CodeNoLeader, saltpeter.CodeUnavailable, saltpeter.CodeTimeout:
+		return true
+	default:
+		return false
+	}
+}

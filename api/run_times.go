@@ -15,10 +15,11 @@ func (r *Run) Times() RunTimes { return RunTimes{r.Claimed, r.Started, r.Ended} 
 // Wait returns how long the run waited before its first machine was launched, for example for a resource. It returns 0
 // if the launch was not delayed, or if no machine was launched.
 func (t RunTimes) Wait() time.Duration {
-	if wait := time.Duration(t.Started-t.Claimed) * time.Millisecond; wait >= minReportedWait {
-		return wait
+	wait := time.Duration(t.Started-t.Claimed) * time.Millisecond
+	if wait < minReportedWait {
+		return 0
 	}
-	return 0
+	return wait
 }
 
 // Duration returns how long a finished run took. Like a job's usual duration, it excludes [RunTimes.Wait].

@@ -1,10 +1,6 @@
 package api
 
-import (
-	"strings"
-
-	"github.com/syscollective/saltpeter"
-)
+import "github.com/syscollective/saltpeter"
 
 // Run is one execution of a job.
 type Run struct {
@@ -83,6 +79,12 @@ const (
 	JobRemoved = "removed"
 )
 
+// Final reports whether the run is finished.
+func (r *Run) Final() bool {
+	s, ok := saltpeter.ParseRunState(r.State)
+	return ok && s.Final()
+}
+
 // UsesOldDefinition reports whether the run is unfinished, and its job was edited or removed after it was created.
 func (r *Run) UsesOldDefinition() bool { return r.JobChange != "" && !r.Final() }
 
@@ -100,62 +102,6 @@ func (r *Run) JobChangeText() string {
 		return ""
 	}
 }
-
-// ExecRequest is what a user asked for when starting a one-off command. See [ExecBody].
-type ExecRequest struct {
-	Command    string   `json:"command"` // complete, unlike [Run.Command]
-	Targets    []string `json:"targets"`
-	TargetType string   `json:"target_type"`
-	// User and Cwd are omitted if the request left them to the wrapper.
-	User string `json:"user,omitempty"`
-	Cwd  string `json:"cwd,omitempty"`
-	// EnvNames lists the variables that were set. Their values may be passwords, and viewers can read runs.
-	EnvNames []string `json:"env_names,omitempty"`
-	Timeout  float64  `json:"timeout"` // in seconds
-	// AtOnce is the number of machines that run the command at the same time. It is omitted if all do.
-	AtOnce int `json:"at_once,omitempty"`
-}
-
-// TargetsText returns the targets as one comma-separated string, as a user would type them. It puts the target type in
-// front, unless the type is "glob" or "list".
-func (e *ExecRequest) TargetsText() string {
-	text := strings.Join(e.Targets, ",")
-	if e.TargetType == "glob" || e.TargetType == "list" {
-		return text
-	}
-	return e.TargetType + " " + text
-}
-
-// Attempt describes a run's place in a chain that consists of an original run and its automatic retries. The last run
-// in the chain decides the overall result.
-type Attempt struct {
-	Number int    `json:"number"` // 0 for the first run, 1 for the first retry, and so on
-	First  string `json:"first"`  // ID of the first run in the chain
-	// At is when the failed machines will be retried. It is null if no retry is pending.
-	At      Time   `json:"at"`
-	Next    string `json:"next,omitempty"`    // ID of the run that retried this one
-	Dropped string `json:"dropped,omitempty"` // the reason why the retry was dropped
-	// BlockedBy is "paused" or "maintenance" if that covers the job at the time At. The retry is then dropped.
-	BlockedBy string `json:"blocked_by,omitempty"`
-}
-
-// BlockedText says why the pending retry won't start, or returns "" if nothing prevents it.
-func (a *Attempt) BlockedText() string {
-	switch a.BlockedBy {
-	case "":
-		return ""
-	case saltpeter.SkipPaused.String():
-		return "will be dropped, because the job is paused then"
-	default:
-		return "will be dropped, because the job is in maintenance then"
-	}
-}
-
-// TriedAgain reports whether the run was or will be retried, so that a later run decides the result.
-func (r *Run) TriedAgain() bool { return r.Retry != nil && (r.Retry.At != 0 || r.Retry.Next != "") }
-
-// AwaitsRetry reports whether the run failed, and its retry has not started yet.
-func (r *Run) AwaitsRetry() bool { return r.Retry != nil && r.Retry.At != 0 }
 
 // CountsAsFailed reports whether the run has ended without success and should be treated as a failure. It returns false
 // for these unsuccessful runs:
@@ -182,12 +128,6 @@ func (r *Run) class() saltpeter.RunClass {
 		run.EndReason = saltpeter.ReasonCanceled
 	}
 	return run.Class()
-}
-
-// Final reports whether the run is finished.
-func (r *Run) Final() bool {
-	s, ok := saltpeter.ParseRunState(r.State)
-	return ok && s.Final()
 }
 
 // Killed is the response to a kill request.

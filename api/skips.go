@@ -1,5 +1,26 @@
 package api
 
+// Skip is a series of consecutive scheduled starts that were skipped for the same reason. It records the scheduled
+// times of the first and the last start.
+type Skip struct {
+	Reason string `json:"reason"`
+	First  Time   `json:"first"`
+	Last   Time   `json:"last"`
+	Count  uint64 `json:"count"`
+	Detail string `json:"detail,omitempty"`
+	// BlockingRun is the ID of the earlier run that was still active. It is set only for the reason "overlap".
+	BlockingRun string `json:"blocking_run,omitempty"`
+	// PlannedStart is the ID of the planned start that was skipped. It is empty for other kinds of start.
+	PlannedStart string `json:"planned_start,omitempty"`
+}
+
+// JobSkip is a series of consecutive starts of one job that were skipped for the same reason.
+type JobSkip struct {
+	Job   string `json:"job"`
+	Group string `json:"group"`
+	Skip
+}
+
 // SkipSummary summarizes the starts of one or more jobs that were skipped for the same reason.
 type SkipSummary struct {
 	Reason   string   `json:"reason"`
@@ -17,11 +38,4 @@ type SkipSummary struct {
 	Detail string      `json:"detail,omitempty"`
 	// AtLeast is true if there were too many starts to count, so that older ones may be missing.
 	AtLeast bool `json:"at_least,omitempty"`
-}
-
-// JobSkip is a series of consecutive starts of one job that were skipped for the same reason.
-type JobSkip struct {
-	Job   string `json:"job"`
-	Group string `json:"group"`
-	Skip
 }

@@ -4,23 +4,6 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Reader reports how far the cluster's events have been delivered to one destination, such as an Elasticsearch server.
-type Reader struct {
-	Name   string `json:"name"`   // "elasticsearch" or "opensearch"
-	Next   uint64 `json:"next"`   // number of the first undelivered event
-	Behind uint64 `json:"behind"` // count of undelivered events
-	Oldest Time   `json:"oldest"` // time of the oldest undelivered event, or null if there is none
-	Moved  Time   `json:"moved"`  // when delivery last made progress
-	// Refused is the number of events that the destination rejected permanently.
-	Refused uint64 `json:"refused"`
-	Refusal string `json:"refusal,omitempty"` // the reason for the last rejection
-	// Dropped is the number of events that were deleted because of feed_total before they were delivered.
-	Dropped uint64 `json:"dropped"`
-	// Problem explains why delivery is stuck, and Since is when that began. Problem is empty if delivery works.
-	Problem string `json:"problem,omitempty"`
-	Since   Time   `json:"problem_since"`
-}
-
 // Status is the responding node's view of itself, its cluster and the replicated state.
 type Status struct {
 	Node    NodeInfo    `json:"node"`
@@ -58,12 +41,6 @@ type Status struct {
 	Retention []string `json:"retention,omitempty"`
 	// Certificate is the status of the responding node's API certificate. It is omitted if the API does not use TLS.
 	Certificate *Certificate `json:"certificate,omitempty"`
-}
-
-// Shadow reports that the cluster is in shadow mode: another scheduler still starts the jobs, and this cluster only
-// records when they are due.
-type Shadow struct {
-	TakenOver []string `json:"taken_over"` // the groups whose jobs this cluster already starts itself
 }
 
 // NodeInfo describes the responding node.
@@ -153,22 +130,31 @@ type FeedInfo struct {
 	Dropped uint64 `json:"dropped"` // count of events deleted because of feed_total
 }
 
+// Reader reports how far the cluster's events have been delivered to one destination, such as an Elasticsearch server.
+type Reader struct {
+	Name   string `json:"name"`   // "elasticsearch" or "opensearch"
+	Next   uint64 `json:"next"`   // number of the first undelivered event
+	Behind uint64 `json:"behind"` // count of undelivered events
+	Oldest Time   `json:"oldest"` // time of the oldest undelivered event, or null if there is none
+	Moved  Time   `json:"moved"`  // when delivery last made progress
+	// Refused is the number of events that the destination rejected permanently.
+	Refused uint64 `json:"refused"`
+	Refusal string `json:"refusal,omitempty"` // the reason for the last rejection
+	// Dropped is the number of events that were deleted because of feed_total before they were delivered.
+	Dropped uint64 `json:"dropped"`
+	// Problem explains why delivery is stuck, and Since is when that began. Problem is empty if delivery works.
+	Problem string `json:"problem,omitempty"`
+	Since   Time   `json:"problem_since"`
+}
+
+// Shadow reports that the cluster is in shadow mode: another scheduler still starts the jobs, and this cluster only
+// records when they are due.
+type Shadow struct {
+	TakenOver []string `json:"taken_over"` // the groups whose jobs this cluster already starts itself
+}
+
 // Version holds the software version and the API version of a node.
 type Version struct {
 	Version string `json:"version"`
 	API     string `json:"api"`
 }
-
-// SourceOf returns [SourcePushed] if a user pushed the revision, or an empty string if it came from a node's files.
-func SourceOf(r *saltpeter.Revision) string {
-	if r.Pushed {
-		return SourcePushed
-	}
-	return ""
-}
-
-// The sources of a configuration: a node's files, or a push by a user.
-const (
-	SourceFiles  = "files"
-	SourcePushed = "pushed"
-)

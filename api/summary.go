@@ -1,21 +1,5 @@
 package api
 
-// KnownJob is the response when a user acknowledges a job's failure as a known problem, or withdraws that
-// acknowledgement.
-type KnownJob struct {
-	Job   string `json:"job"`
-	Known *Known `json:"known"` // null if the failure is not marked as known
-}
-
-// FirstFailure describes the first machine on which a run failed. Machine is empty if the run failed as a whole.
-type FirstFailure struct {
-	Machine string `json:"machine"`
-	State   string `json:"state"`
-	Code    int    `json:"code"`
-	// Line is the line of the machine's output that explains the failure, or else the recorded reason.
-	Line string `json:"line"`
-}
-
 // JobSummary describes a job's state and recent results.
 type JobSummary struct {
 	Name  string `json:"name"`
@@ -61,6 +45,13 @@ type Known struct {
 	By     string `json:"by"`
 	Remark string `json:"remark"`
 	Since  Time   `json:"since"`
+}
+
+// KnownJob is the response when a user acknowledges a job's failure as a known problem, or withdraws that
+// acknowledgement.
+type KnownJob struct {
+	Job   string `json:"job"`
+	Known *Known `json:"known"` // null if the failure is not marked as known
 }
 
 // Start is a brief record of a run or of a skipped start.
@@ -117,4 +108,13 @@ type RunSummary struct {
 	CommandScope string `json:"command_scope,omitempty"`
 	// Partial reports whether the run was limited to some of the job's machines.
 	Partial bool `json:"partial,omitempty"`
+}
+
+// FirstFailure describes the first machine on which a run failed. Machine is empty if the run failed as a whole.
+type FirstFailure struct {
+	Machine string `json:"machine"`
+	State   string `json:"state"`
+	Code    int    `json:"code"`
+	// Line is the line of the machine's output that explains the failure, or else the recorded reason.
+	Line string `json:"line"`
 }

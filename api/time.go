@@ -12,15 +12,24 @@ import (
 // Duration is a duration in a request body. In JSON it is either a number of seconds or a string such as "5m" or "2h".
 type Duration time.Duration
 
+// MarshalJSON encodes d as a string of whole milliseconds. The minimum is "1ms".
+func (d Duration) MarshalJSON() ([]byte, error) {
+	millis := max(time.Duration(d).Milliseconds(), 1)
+	return fmt.Appendf(nil, `"%dms"`, millis), nil
+}
+
 // UnmarshalJSON decodes a number of seconds or a duration string.
 func (d *Duration) UnmarshalJSON(b []byte) error {
 	var seconds float64
+	isNumber := json.Unmarshal(b, &seconds) == nil
+
 	var text string
-	if json.Unmarshal(b, &seconds) == nil {
-		text = string(b)
+	if isNumber {
+		text = string(b) // ParseDuration reads a bare number as seconds
 	} else if err := json.Unmarshal(b, &text); err != nil {
 		return errors.New(`want a duration: seconds as a number, or text like "5m", "2h"`)
 	}
+
 	parsed, err := units.ParseDuration(text)
 	*d = Duration(parsed)
 	return err
@@ -40,10 +49,16 @@ func (t Time) MarshalJSON() ([]byte, error) {
 	if t == 0 {
 		return []byte("null"), nil
 	}
+
 	// Formatting with time.RFC3339 is far faster than with any other layout, so the milliseconds are added separately.
-	b := t.Time().AppendFormat(append(make([]byte, 0, 26), '"'), time.RFC3339)
+	b := make([]byte, 0, len(`"2006-01-02T15:04:05.000Z"`))
+	b = append(b, '"')
+	b = t.Time().AppendFormat(b, time.RFC3339)
+	b = b[:len(b)-len("Z")]
+
 	ms := t.Time().Nanosecond() / 1e6
-	return append(b[:len(b)-1], '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10), 'Z', '"'), nil
+	b = append(b, '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10))
+	return append(b, `Z"`...), nil
 }
 
 // UnmarshalJSON decodes any RFC 3339 string, or null.
@@ -62,9 +77,4 @@ func (t *Time) UnmarshalJSON(b []byte) error {
 	}
 	*t = TimeOf(parsed)
 	return nil
-}
-
-// MarshalJSON encodes d as a string of whole milliseconds. The minimum is "1ms".
-func (d Duration) MarshalJSON() ([]byte, error) {
-	return fmt.Appendf(nil, `"%dms"`, max(time.Duration(d).Milliseconds(), 1)), nil
 }

@@ -11,11 +11,12 @@ const Banner = "authentication is off (auth: none): anyone who can reach this po
 
 // A token's secret is "sp_" followed by 240 random bits, encoded as 48 letters and digits.
 const (
-	secretPrefix = "sp_"
-	secretBytes  = 30
+	secretPrefix   = "sp_"
+	secretBytes    = 30
+	secretAlphabet = "abcdefghijklmnopqrstuvwxyz234567"
 )
 
-var secretEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
+var secretEncoding = base32.NewEncoding(secretAlphabet).WithPadding(base32.NoPadding)
 
 // NewSecret generates a random token secret.
 func NewSecret() string {
@@ -30,11 +31,12 @@ func IsSecret(text string) bool {
 	if !ok || len(rest) != secretEncoding.EncodedLen(secretBytes) {
 		return false
 	}
-	return !strings.ContainsFunc(rest, func(c rune) bool {
-		isLetter := c >= 'a' && c <= 'z'
-		isDigit := c >= '2' && c <= '7'
-		return !isLetter && !isDigit
-	})
+	for _, c := range rest {
+		if !strings.ContainsRune(secretAlphabet, c) {
+			return false
+		}
+	}
+	return true
 }
 
 // Token describes an API token. Secret is set only in the response that creates the token.

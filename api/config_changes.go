@@ -1,0 +1,67 @@
+package api
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// ConfigChanges lists how a set of files differs from the active configuration.
+type ConfigChanges struct {
+	// Added, Changed and Removed list job names.
+	Added       []string `json:"added"`
+	Changed     []string `json:"changed"`
+	Removed     []string `json:"removed"`
+	Settings    bool     `json:"settings"`    // true if saltpeter_config differs
+	Maintenance bool     `json:"maintenance"` // true if saltpeter_maintenance differs
+	// LeftOut is the number of jobs omitted from the lists to keep the response small.
+	LeftOut int `json:"left_out,omitempty"`
+	// Deletes estimates how much stored history the lowered limits will delete once history_delay has passed.
+	Deletes Deletion `json:"deletes,omitzero"`
+}
+
+// Empty reports whether nothing would change.
+func (c *ConfigChanges) Empty() bool {
+	return len(c.Added)+len(c.Changed)+len(c.Removed) == 0 && !c.Settings && !c.Maintenance
+}
+
+// maxJobsNamed limits how many job names [ConfigChanges.String] lists for each kind of change.
+const maxJobsNamed = 5
+
+// String returns a summary for users, such as "add a, b; change c, saltpeter_config; remove d".
+func (c *ConfigChanges) String() string {
+	changed := shortenJobNames(c.Changed)
+	if c.Settings {
+		changed = append(changed, "saltpeter_config")
+	}
+	if c.Maintenance {
+		changed = append(changed, "saltpeter_maintenance")
+	}
+
+	var parts []string
+	addPart := func(verb string, names []string) {
+		if len(names) > 0 {
+			parts = append(parts, verb+" "+strings.Join(names, ", "))
+		}
+	}
+	addPart("add", shortenJobNames(c.Added))
+	addPart("change", changed)
+	addPart("remove", shortenJobNames(c.Removed))
+	if c.LeftOut > 0 {
+		parts = append(parts, fmt.Sprintf("and %d more", c.LeftOut))
+	}
+
+	if len(parts) == 0 {
+		return "change nothing"
+	}
+	return strings.Join(parts, "; ")
+}
+
+// shortenJobNames returns a copy of the first maxJobsNamed names. An entry such as "3 more" replaces the rest.
+func shortenJobNames(names []string) []string {
+	if len(names) <= maxJobsNamed {
+		return slices.Clone(names)
+	}
+	shown := slices.Clone(names[:maxJobsNamed])
+	return append(shown, fmt.Sprintf("%d more", len(names)-maxJobsNamed))
+}

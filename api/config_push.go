@@ -1,0 +1,34 @@
+package api
+
+import "github.com/syscollective/saltpeter"
+
+// ConfigPush is a user's request to activate a set of configuration files.
+type ConfigPush struct {
+	Files  []ConfigFile
+	From   uint64 // the revision that the files are based on, or 0 if none was active
+	DryRun bool
+}
+
+// ConfigFile is the name and content of one file of a configuration directory.
+type ConfigFile struct {
+	Name string `json:"name"` // such as "jobs.yaml"
+	Text string `json:"text,omitempty"`
+	// Data replaces Text for content that is not UTF-8. It is base64-encoded in JSON.
+	Data []byte `json:"data,omitempty"`
+}
+
+// ConfigPushed is the result of a configuration push, or of its dry run.
+type ConfigPushed struct {
+	// InForce reports whether the pushed files are active now.
+	InForce bool `json:"in_force"`
+	Valid   bool `json:"valid"` // true if the files have no errors
+	// Revision is the active revision. If the pushed files were not activated, this is the revision that the files were
+	// compared with.
+	Revision uint64              `json:"revision"`
+	Jobs     int                 `json:"jobs"` // number of jobs in the files
+	Problems []saltpeter.Problem `json:"problems"`
+	Changes  *ConfigChanges      `json:"changes"` // null if the files have errors
+	// Keys maps each changed job's name to the keys whose values change. Changed settings are listed under
+	// "saltpeter_config".
+	Keys map[string][]string `json:"keys,omitempty"`
+}

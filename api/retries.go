@@ -1,0 +1,34 @@
+package api
+
+import "github.com/syscollective/saltpeter"
+
+// Attempt describes a run's place in a chain that consists of an original run and its automatic retries. The last run
+// in the chain decides the overall result.
+type Attempt struct {
+	Number int    `json:"number"` // 0 for the first run, 1 for the first retry, and so on
+	First  string `json:"first"`  // ID of the first run in the chain
+	// At is when the failed machines will be retried. It is null if no retry is pending.
+	At      Time   `json:"at"`
+	Next    string `json:"next,omitempty"`    // ID of the run that retried this one
+	Dropped string `json:"dropped,omitempty"` // the reason why the retry was dropped
+	// BlockedBy is "paused" or "maintenance" if that covers the job at the time At. The retry is then dropped.
+	BlockedBy string `json:"blocked_by,omitempty"`
+}
+
+// BlockedText says why the pending retry won't start, or returns "" if nothing prevents it.
+func (a *Attempt) BlockedText() string {
+	switch a.BlockedBy {
+	case "":
+		return ""
+	case saltpeter.SkipPaused.String():
+		return "will be dropped, because the job is paused then"
+	default:
+		return "will be dropped, because the job is in maintenance then"
+	}
+}
+
+// TriedAgain reports whether the run was or will be retried, so that a later run decides the result.
+func (r *Run) TriedAgain() bool { return r.Retry != nil && (r.Retry.At != 0 || r.Retry.Next != "") }
+
+// AwaitsRetry reports whether the run failed, and its retry has not started yet.
+func (r *Run) AwaitsRetry() bool { return r.Retry != nil && r.Retry.At != 0 }
