@@ -5,15 +5,15 @@ type Action struct {
 	Time Time `json:"time"`
 	// Kind is one of the values in [ActionKinds].
 	Kind string `json:"kind"`
-	// Person is the user's name, or empty if it was not recorded. For a configuration that became active because a
-	// node's files changed, Person is the node's name.
+	// Person is the user's name, or empty if it was not recorded. If a node activated its changed configuration files
+	// automatically, Person is the node's name.
 	Person string `json:"person"`
 	// Verb and Subject form a sentence together with Person, such as "mira" "paused" "backup".
 	Verb    string `json:"verb"`
 	Subject string `json:"subject"`
-	// CommandScope follows Subject if that is a one-off command. See [RunSummary.CommandScope].
+	// CommandScope is set if Subject is a one-off command. It says where and as whom the command ran.
 	CommandScope string `json:"command_scope,omitempty"`
-	// More is the number of other subjects that the same request affected.
+	// More is the number of subjects besides Subject that the same request affected.
 	More int `json:"more,omitempty"`
 	// Note is the user's reason, or details about the action.
 	Note string `json:"note,omitempty"`
@@ -23,7 +23,7 @@ type Action struct {
 	Run   string `json:"run,omitempty"`
 }
 
-// Values of [Action.Kind].
+// These are the values of [Action.Kind].
 const (
 	ActionStart       = "start"
 	ActionKill        = "kill"
@@ -44,9 +44,9 @@ type Activity struct {
 	Items []Action `json:"items"`
 	// NextCursor requests the next page, with older actions. It is empty on the last page.
 	NextCursor string `json:"next_cursor"`
-	// EventsFrom is the time before which pauses, maintenance windows and known failures may be missing from the log,
-	// because the replicated state drops them a day after they end. It is null if all events since the cluster was
-	// created were read.
+	// EventsFrom is how far back the cluster's events were read. Earlier pauses, maintenance windows and known failures
+	// may be missing from the log, because the replicated state drops them a day after they end. It is null if all
+	// events since the cluster was created were read.
 	EventsFrom Time `json:"events_from"`
 	// Notes reports unknown names in the filters.
 	Notes *FilterNotes `json:"notes,omitempty"`

@@ -6,8 +6,8 @@ import (
 	"errors"
 )
 
-// Request bodies. The server decodes them, package client sends them, and /api/v1/openapi.json describes them. An
-// omitted key counts as not set.
+// These types are the bodies of API requests. The server decodes them, package client sends them, and
+// /api/v1/openapi.json describes them. An omitted key counts as not set.
 type (
 	// StartBody is the request to start a manual run of a job.
 	StartBody struct {
@@ -25,6 +25,7 @@ type (
 		// At plans the start for a later time. The response is then a [StartAccepted] instead of a [Run].
 		At *Time `json:"at,omitempty"`
 	}
+
 	// ExecBody is the request to run a one-off command that belongs to no job, as spctl exec does.
 	ExecBody struct {
 		Command string   `json:"command"`
@@ -39,11 +40,15 @@ type (
 		AtOnce int    `json:"at_once,omitempty"`
 		Note   string `json:"note,omitempty"`
 	}
-	// MachinesBody selects machines of a run. Omitting Machines selects all of them. An empty list is rejected.
+
+	// MachinesBody is the request to kill a run on the listed machines. If Machines is omitted, the run is killed on
+	// all of them. An empty list is rejected.
 	MachinesBody struct {
 		Machines []string `json:"machines,omitzero"`
 	}
-	// DoctorBody is the request to diagnose problems between the node, Salt and machines.
+
+	// DoctorBody is the request to check whether the node can reach machines through Salt. The response is a
+	// [Diagnosis].
 	DoctorBody struct {
 		Machines []string `json:"machines,omitempty"`
 		// All checks every machine and reports only problems. It can't be combined with Machines.
@@ -51,6 +56,7 @@ type (
 		// After continues a diagnosis of all machines. Pass [Diagnosis.Next] from the previous response.
 		After string `json:"after,omitempty"`
 	}
+
 	// PauseBody is the request to pause a job. If the body has neither a duration ("for") nor an end time ("until"),
 	// the job stays paused until a user resumes it.
 	PauseBody struct {
@@ -58,6 +64,7 @@ type (
 		For    Duration `json:"for,omitempty"`
 		Until  Time     `json:"until,omitempty"`
 	}
+
 	// MaintenanceBody is the request to set a maintenance window. It must have exactly one of the keys "for", "until"
 	// and "forever". If the key "from" is omitted, the window starts immediately.
 	MaintenanceBody struct {
@@ -65,6 +72,7 @@ type (
 		From    Time `json:"from,omitempty"`
 		Forever bool `json:"forever,omitempty"`
 	}
+
 	// ExplainBody is the request to explain a schedule expression and list its next scheduled times.
 	ExplainBody struct {
 		Expr string `json:"expr"`
@@ -77,11 +85,13 @@ type (
 		// N is the number of scheduled times to list, from 1 to 1000. The default is 10.
 		N int `json:"n,omitempty"`
 	}
+
 	// TargetsBody is the request to list the machines that a target expression matches. TargetType defaults to "glob".
 	TargetsBody struct {
 		TargetType string   `json:"target_type,omitempty"`
 		Targets    []string `json:"targets"`
 	}
+
 	// TokenBody is the request to create an API token.
 	TokenBody struct {
 		Name string `json:"name"`
@@ -91,28 +101,35 @@ type (
 		// Expires is the token's lifetime. If it is omitted, the token never expires.
 		Expires Duration `json:"expires,omitempty"`
 	}
-	// KnownBody is the request to mark a job's failure as known, with an optional remark.
+
+	// KnownBody is the request to acknowledge a job's failure as a known problem, with an optional remark.
 	KnownBody struct {
 		Remark string `json:"remark,omitempty"`
 	}
-	// PushBody is the request to activate the given configuration files instead of the nodes' own files.
+
+	// PushBody is the request to push a configuration: to upload files and activate them. They then apply instead of
+	// the files on the nodes' disks.
 	PushBody struct {
 		Files ConfigFiles `json:"files"`
-		// From is the revision that the files are based on. Only a dry run may omit it.
+		// From is the configuration revision that the files are based on. Only a dry run may omit it.
 		From   *uint64 `json:"from,omitempty"`
 		DryRun bool    `json:"dry_run,omitempty"`
 	}
-	// BackBody is the request to switch from a pushed configuration back to the nodes' own files.
+
+	// BackBody is the request to stop using a configuration that a user uploaded (pushed), and to go back to the files
+	// on the nodes' disks.
 	BackBody struct {
 		// From is the pushed revision to replace. If a different revision is active, nothing changes.
 		From   uint64 `json:"from,omitempty"`
 		DryRun bool   `json:"dry_run,omitempty"`
 	}
+
 	// ForceBody is the request body of operations that have a safety check. Force overrides the check.
 	ForceBody struct {
 		Force bool `json:"force,omitempty"`
 	}
-	// ToBody is the request to transfer leadership to another node. If it names no node, the most up-to-date member is
+
+	// ToBody is the request to transfer leadership to another node. If To is empty, the most up-to-date member is
 	// chosen.
 	ToBody struct {
 		To string `json:"to,omitempty"`
@@ -127,6 +144,7 @@ type ConfigFiles []ConfigFile
 func (f *ConfigFiles) UnmarshalJSON(b []byte) error {
 	dec := json.NewDecoder(bytes.NewReader(b))
 	dec.DisallowUnknownFields()
+	// The conversion to a plain slice keeps Decode from calling this method again.
 	if dec.Decode((*[]ConfigFile)(f)) != nil {
 		return errors.New("want a list of files, each with name and text (or data, in base64)")
 	}

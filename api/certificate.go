@@ -27,14 +27,14 @@ type TLSFiles struct {
 const CertificateHint = "renew the files that api_tls_cert and api_tls_key name; no restart is needed"
 
 const (
-	// expiryWarningPeriod is how long before a certificate's expiry the warning normally starts.
+	// expiryWarningPeriod is how long before a certificate expires users are normally warned.
 	expiryWarningPeriod = 21 * 24 * time.Hour
 	// shortLivedCertThreshold is the lifetime below which a certificate is assumed to be renewed automatically.
 	shortLivedCertThreshold = 60 * 24 * time.Hour
 )
 
-// Check loads the certificate and key files, and returns the certificate's status. Use it when no running server has
-// loaded the files.
+// Check loads the certificate and key files, and returns the certificate's status. If the files are already loaded, use
+// [CertificateOf].
 func (f TLSFiles) Check(now time.Time) Certificate {
 	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
 	if err != nil {
@@ -94,13 +94,12 @@ func findIssuer(pair *tls.Certificate) *x509.Certificate {
 }
 
 // expiryWarningPeriodFor returns how long before cert expires the warnings should begin.
-//
-// Short-lived certificates from a CA are usually renewed automatically. Their warning period is only a tenth of their
-// lifetime, so that the renewal comes first. All other certificates get expiryWarningPeriod. That includes self-signed
-// ones, which are probably renewed manually.
 func expiryWarningPeriodFor(cert *x509.Certificate) time.Duration {
 	lifetime := cert.NotAfter.Sub(cert.NotBefore)
 	selfSigned := bytes.Equal(cert.RawIssuer, cert.RawSubject)
+
+	// A short-lived certificate from a CA is usually renewed automatically. Warn late, so that the renewal comes first.
+	// A self-signed certificate is probably renewed by hand, so it gets the normal period.
 	if lifetime < shortLivedCertThreshold && !selfSigned {
 		return lifetime / 10
 	}

@@ -4,18 +4,17 @@ import (
 	"time"
 )
 
-// Thresholds for a healthy cluster member.
+// These are the thresholds for a healthy cluster member.
 const (
 	// HealthyLag is how many log entries a member may be behind the leader and still count as healthy. Lag matters
 	// because a member can't help to commit new entries until it has caught up.
 	HealthyLag = 256
-	// ClockShown is the threshold for showing clock skew to users. Skew is the difference between a member's clock and
-	// the leader's.
+	// ClockShown is how far a member's clock may differ from the leader's before users are warned.
 	ClockShown = time.Second
 )
 
-// LeaderWait is how long a node waits for a leader before it responds that there is none. It is longer than an election
-// takes, and shorter than a client's timeout.
+// LeaderWait is how long a request waits for the cluster to have a leader before it fails. It is longer than an
+// election takes, and shorter than a client's timeout.
 const LeaderWait = 5 * time.Second
 
 // Cluster is the status of the cluster, as seen by the responding node.
@@ -23,21 +22,21 @@ type Cluster struct {
 	ID string `json:"id"`
 	// Leader is the leader's name, or empty if no leader is known.
 	Leader string `json:"leader"`
-	Term   uint64 `json:"term"`
+	Term   uint64 `json:"term"` // Raft's leadership number, higher for each new leader
 	// Healthy reports whether there is a leader, and every member responds, is a voter and has caught up.
 	Healthy bool `json:"healthy"`
-	// CanLose is the number of additional voters that may fail without stopping jobs from starting.
+	// CanLose is how many more voters can fail before the cluster stops starting jobs.
 	CanLose int             `json:"can_lose"`
 	Voters  int             `json:"voters"`
 	Members []ClusterMember `json:"members"`
 	// Forming explains why the responding node is not a working member of a cluster. It is empty if the node is one.
 	Forming string `json:"forming,omitempty"`
-	// Faults lists problems with the cluster itself, as seen by the responding node: another cluster starts the same
-	// jobs, or the node's own address is not confirmed.
+	// Faults lists problems with the cluster itself. There are two kinds: another cluster starts the same jobs, or the
+	// responding node can't take part in elections because its address is not confirmed.
 	Faults []string `json:"faults,omitempty"`
 	// ConfigDigest is the digest of the active configuration files.
 	ConfigDigest string `json:"config_digest,omitempty"`
-	// ConfigSource is "pushed" if a user pushed the active configuration, and empty if it came from a node's files.
+	// ConfigSource is "pushed" if a user uploaded the active configuration, and empty if it came from a node's files.
 	ConfigSource string `json:"config_source,omitempty"`
 	// LedMillis is how long the current leader has been leading, in milliseconds. It is null if the leader did not
 	// report it.
@@ -56,8 +55,8 @@ type Schedules struct {
 	// leader did not report them.
 	Next    *Time  `json:"next"`
 	NextJob string `json:"next_job,omitempty"`
-	// LagMillis is the delay from a run's scheduled time until the leader claims (creates) the run, in milliseconds.
-	// The value is the 99th percentile of the leader's last 1,000 claims, or null if this leader has claimed no runs.
+	// LagMillis is the delay from a run's scheduled time until the leader creates the run, in milliseconds. The value
+	// is the 99th percentile of the last 1,000 runs that this leader created, or null if it has created none.
 	LagMillis *int64 `json:"lag_p99_ms"`
 }
 
@@ -71,8 +70,8 @@ type Member struct {
 	Version string `json:"version,omitempty"`
 	// ConfigDigest is the digest of the member's own configuration files.
 	ConfigDigest string `json:"config_digest,omitempty"`
-	// Seen is the member's state according to gossip: "alive", "gone", or empty if unknown. It is available without a
-	// leader, and is only informational.
+	// Seen is "alive", "gone", or empty if unknown. It comes from gossip, the status messages that nodes exchange
+	// directly, so it is available without a leader. It is only informational.
 	Seen string `json:"seen,omitempty"`
 }
 
@@ -81,26 +80,28 @@ type ClusterMember struct {
 	Member
 	State string `json:"state"` // "leader", "follower", "candidate" or "unreachable"
 	Self  bool   `json:"self"`  // true for the responding node
-	// Problem explains why a member that is up can't be reached: it has a different cluster key.
+	// Problem is set if the member is up, but can't be reached because it has a different cluster key.
 	Problem string `json:"problem,omitempty"`
 	// Applied is the index of the last log entry that the member applied, or null if the member did not report it.
 	Applied *uint64 `json:"applied"`
 	// ContactMillis is the time since the member's last contact with the leader, in milliseconds. It is null for the
 	// leader, or if unknown.
 	ContactMillis *int64 `json:"contact_ms"`
-	// ClockMillis is how far the member's clock is ahead, in milliseconds, or null if unknown.
+	// ClockMillis is how far the member's clock is ahead, in milliseconds. It is negative if the clock is behind, and
+	// null if unknown.
 	ClockMillis *int64 `json:"clock_ms"`
 	// Lag is the number of log entries that the leader has applied and this member has not. It is null for the leader,
 	// or if unknown.
 	Lag *int64 `json:"lag"`
-	// GoneSince is when an unreachable member was seen to leave. It is null if no node saw it leave.
+	// GoneSince is when an unreachable member left the cluster. It is null if no node saw it leave.
 	GoneSince Time `json:"gone_since"`
 	// SeenAddress is the address that the member advertises through gossip.
 	SeenAddress string `json:"seen_address,omitempty"`
 	// DiskUsed is the usage of the file system that holds the member's data directory, in percent. It is null if the
 	// member did not report it.
 	DiskUsed *int `json:"disk_used"`
-	// Wrappers is the number of wrapper connections to the member, or null if the member did not report it.
+	// Wrappers is the number of connections to the member from wrappers, the programs that run commands on machines. It
+	// is null if the member did not report it.
 	Wrappers *int `json:"wrappers"`
 }
 

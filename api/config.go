@@ -8,6 +8,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
+// A cluster has one active configuration, and each version of it is a revision. It normally comes from the files on one
+// node's disk. A user can also upload (push) a set of files. The nodes' own files then don't apply until a user
+// switches back to them.
+
 // Revision is a current or past version of the active configuration.
 type Revision struct {
 	Revision uint64 `json:"revision"`
@@ -23,8 +27,8 @@ type Revision struct {
 	Added   int `json:"added"`
 	Changed int `json:"changed"`
 	Removed int `json:"removed"`
-	// By is the user who activated the node's files. It is empty if the files were activated automatically after a
-	// change.
+	// By is the user who activated the node's files. It is empty if the files were activated automatically because they
+	// changed.
 	By string `json:"by,omitempty"`
 }
 
@@ -55,8 +59,8 @@ func (r *Revision) ChangesText() string {
 // configuration files of the node that responded.
 type ConfigDetail struct {
 	ConfigInfo
-	// Texts has one entry for each of Problems. It shows the problem with the offending line, as spctl config check
-	// prints it.
+	// Texts has one entry for each problem in [ConfigInfo.Problems]. An entry shows the problem and the offending line,
+	// as "spctl config check" prints them.
 	Texts   []string   `json:"texts"`
 	History []Revision `json:"history"` // newest first; at most 20
 }
@@ -82,13 +86,16 @@ type NodeFiles struct {
 	Same   *bool  `json:"same"` // null if the node has not reported its files yet
 }
 
-// The sources of a configuration: a node's files, or a push by a user.
+// These are the values of [ConfigSource.Source].
 const (
-	SourceFiles  = "files"
+	// SourceFiles means that the configuration came from the files on a node's disk.
+	SourceFiles = "files"
+	// SourcePushed means that a user uploaded the configuration.
 	SourcePushed = "pushed"
 )
 
-// SourceOf returns [SourcePushed] if a user pushed the revision, or an empty string if it came from a node's files.
+// SourceOf returns [SourcePushed] if a user uploaded the configuration revision r. It returns "" if r came from a
+// node's files.
 func SourceOf(r *saltpeter.Revision) string {
 	if r.Pushed {
 		return SourcePushed
@@ -96,14 +103,15 @@ func SourceOf(r *saltpeter.Revision) string {
 	return ""
 }
 
-// JobWarnings lists the configuration warnings about one job. They come from the responding node's own files. Errors
-// are not included.
+// JobWarnings lists the warnings about one job in the responding node's configuration files. It does not list errors.
 type JobWarnings struct {
-	// Warnings has up to 20 entries. If there is no such job, it includes notes, which say why the entry is not a job.
+	// Warnings has up to 20 entries. If no active job has the requested name, it also has notes that explain why that
+	// part of the files defines no job.
 	Warnings []saltpeter.Problem `json:"warnings"`
 }
 
-// Reloaded is the response to a configuration reload: a [FilesRead] and the revision that is active now.
+// Reloaded is the response to a configuration reload. It reports the result of reading the files, and the revision that
+// is active now.
 type Reloaded struct {
 	FilesRead
 	Revision uint64 `json:"revision"`
@@ -111,7 +119,7 @@ type Reloaded struct {
 	Jobs     int    `json:"jobs"`
 }
 
-// FilesRead is the result of a request that makes the leader read its configuration files.
+// FilesRead is the result of asking the leader to read and activate its configuration files.
 type FilesRead struct {
 	// Node is the name of the leader, whose files were read.
 	Node string `json:"node"`
@@ -121,15 +129,14 @@ type FilesRead struct {
 	// Here describes the responding node's own files. It is set only if they differ from the active ones.
 	Here   *OwnFiles `json:"here,omitempty"`
 	Digest string    `json:"digest,omitempty"`
-	// Changes lists how the leader's files differ from the pushed ones. Both Changes and Others are set when switching
-	// back from a pushed configuration.
+	// Changes and Others are set only when a user switches back from a pushed configuration. Changes lists how the
+	// leader's files differ from the pushed ones.
 	Changes *ConfigChanges `json:"changes,omitempty"`
 	// Others names the nodes whose files differ from the leader's.
 	Others []string `json:"others,omitempty"`
 }
 
-// OwnFiles lists what would change if the configuration files on a node's disk were activated. It is used only when
-// those files differ from the cluster's active configuration.
+// OwnFiles describes how the configuration files on one node's disk differ from the cluster's active configuration.
 type OwnFiles struct {
 	Node string `json:"node"`
 	// Valid reports whether the files have no errors. If they have errors, the changes are unknown.

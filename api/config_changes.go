@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// ConfigChanges lists how a set of files differs from the active configuration.
+// ConfigChanges lists how a set of configuration files differs from the active configuration.
 type ConfigChanges struct {
 	// Added, Changed and Removed list job names.
 	Added       []string `json:"added"`
@@ -16,11 +16,12 @@ type ConfigChanges struct {
 	Maintenance bool     `json:"maintenance"` // true if saltpeter_maintenance differs
 	// LeftOut is the number of jobs omitted from the lists to keep the response small.
 	LeftOut int `json:"left_out,omitempty"`
-	// Deletes estimates how much stored history the lowered limits will delete once history_delay has passed.
+	// Deletes is set if the files lower the limits on stored history. It estimates how much history will be deleted.
+	// The deletion happens after the time set by history_delay.
 	Deletes Deletion `json:"deletes,omitzero"`
 }
 
-// Empty reports whether nothing would change.
+// Empty reports whether the files are equivalent to the active configuration, so that nothing would change.
 func (c *ConfigChanges) Empty() bool {
 	return len(c.Added)+len(c.Changed)+len(c.Removed) == 0 && !c.Settings && !c.Maintenance
 }

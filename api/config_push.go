@@ -2,7 +2,7 @@ package api
 
 import "github.com/syscollective/saltpeter"
 
-// ConfigPush is a user's request to activate a set of configuration files.
+// ConfigPush is a user's request to upload (push) a set of configuration files and activate them.
 type ConfigPush struct {
 	Files  []ConfigFile
 	From   uint64 // the revision that the files are based on, or 0 if none was active
@@ -17,13 +17,13 @@ type ConfigFile struct {
 	Data []byte `json:"data,omitempty"`
 }
 
-// ConfigPushed is the result of a configuration push, or of its dry run.
+// ConfigPushed is the response to a [ConfigPush], including a dry run.
 type ConfigPushed struct {
 	// InForce reports whether the pushed files are active now.
 	InForce bool `json:"in_force"`
 	Valid   bool `json:"valid"` // true if the files have no errors
-	// Revision is the active revision. If the pushed files were not activated, this is the revision that the files were
-	// compared with.
+	// Revision is the number of the revision that is active now. If the pushed files were not activated, Changes is
+	// relative to this revision.
 	Revision uint64              `json:"revision"`
 	Jobs     int                 `json:"jobs"` // number of jobs in the files
 	Problems []saltpeter.Problem `json:"problems"`

@@ -6,7 +6,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// Deletion estimates how many past runs, and how much of their output, a change would delete.
+// Deletion estimates how many past runs, and how much of their output, would be deleted to meet the limits on stored
+// history.
 type Deletion struct {
 	Runs   int   `json:"runs"`
 	Output int64 `json:"output"` // in bytes

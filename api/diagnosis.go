@@ -1,21 +1,23 @@
 package api
 
-// Diagnosis is the result of checking whether a node can reach machines through Salt. The fields other than [Health]
-// are for paging. They are set only if the request was for all machines, not for named ones.
+// Diagnosis is the result of checking whether a node can reach machines through Salt.
 type Diagnosis struct {
 	Health
+
+	// A check of all machines may take several requests. The following fields are set only for such a check.
+
 	Machines int `json:"machines,omitempty"` // number of machines checked for this response
-	Total    int `json:"total,omitempty"`    // number of all machines
-	// Next continues the diagnosis when it is passed as [DoctorBody.After]. It is omitted in the last response.
+	Total    int `json:"total,omitempty"`    // total number of machines
+	// Next is the value to pass as [DoctorBody.After] in the next request. It is omitted in the last response.
 	Next string `json:"next,omitempty"`
 }
 
-// Matched lists the machines that a target expression matches.
+// Matched lists the machines that a Salt target expression, such as "web-*", matches.
 type Matched struct {
 	TargetType string   `json:"target_type"`
 	Targets    []string `json:"targets"`
 	Launcher   string   `json:"launcher"` // "salt" or "local"
-	// Pinged reports whether the machines were pinged, so that [MatchedMachine.Up] is set.
+	// Pinged reports whether the machines were pinged. Only then is [MatchedMachine.Up] set.
 	Pinged bool `json:"pinged"`
 	// Failed lists the errors of Salt masters that could not evaluate the expression.
 	Failed   []string         `json:"failed,omitempty"`

@@ -11,6 +11,13 @@
 //   - A string field that refers to a run holds the run's ID.
 //   - The "responding node" is the node that served the request.
 //
+// A few terms appear in many types:
+//
+//   - A start is an occasion on which a job is due or requested. It either becomes a run or is skipped.
+//   - A node is a server of the Saltpeter cluster. A machine is a host that runs the jobs' commands.
+//   - The wrapper is the program that runs a command on a machine and reports its output and result.
+//   - Names such as output_limit are keys in the configuration files.
+//
 // New JSON keys may be added at any time, but existing keys are never renamed or removed. The type names are also the
 // schema names in /api/v1/openapi.json.
 package api

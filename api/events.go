@@ -1,9 +1,10 @@
 package api
 
-// Event is the JSON form of an event in the change feed. Fields that don't apply to its type are omitted.
+// Event is the JSON form of an event in the change feed, the cluster's ordered stream of events. Fields that don't
+// apply to the event's type are omitted.
 type Event struct {
-	// ID consists of the cluster's epoch, which changes when a backup is restored, and the event's number in that
-	// epoch. Send it as Last-Event-ID to resume the stream.
+	// ID consists of the cluster's epoch and the event's number in that epoch. A new epoch begins when a backup is
+	// restored. To resume the stream after this event, send ID in the Last-Event-ID header.
 	ID      string `json:"id"`
 	Type    string `json:"type"`
 	Time    Time   `json:"time"`
@@ -18,20 +19,21 @@ type Event struct {
 	OK      *int   `json:"ok,omitempty"`
 	Counted *int   `json:"counted,omitempty"`
 	Actor   string `json:"actor,omitempty"`
-	// Again reports whether this is a confirmed result that replaces an assumed one.
+	// Again is true if the event corrects an earlier result, which the cluster had only assumed because the machine was
+	// silent.
 	Again bool   `json:"again,omitempty"`
 	Text  string `json:"text,omitempty"`
-	// Retry is the time at which the run will be retried. It is set only in run-finished events. If there is a retry,
-	// its result is the final one.
+	// Retry is set in a run-finished event if the run will be retried. It is the time of the retry, which then decides
+	// the final result.
 	Retry Time `json:"retry,omitempty"`
-	// Planned is the time for which a start was planned, in start-planned and start-dropped events. Run is then the ID
-	// that the start's run will have, or would have had.
+	// Planned is set in start-planned and start-dropped events. It is the time at which a user wanted the job to start.
+	// Run is then the ID that is reserved for the start's run.
 	Planned Time `json:"planned,omitempty"`
 	// Request is the ID of the API request that caused the event.
 	Request string `json:"request_id,omitempty"`
 }
 
-// EventGap is sent in place of events that are no longer stored.
+// EventGap tells a client of the event stream that some of the events it asked for are no longer stored.
 type EventGap struct {
 	Since string `json:"since"` // the event ID that the client sent
 	Next  string `json:"next"`  // the event ID after which the stream resumes

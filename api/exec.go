@@ -7,10 +7,11 @@ type ExecRequest struct {
 	Command    string   `json:"command"` // complete, unlike [Run.Command]
 	Targets    []string `json:"targets"`
 	TargetType string   `json:"target_type"`
-	// User and Cwd are omitted if the request left them to the wrapper.
+	// User and Cwd are omitted if the request did not set them, so that the defaults on the machine apply.
 	User string `json:"user,omitempty"`
 	Cwd  string `json:"cwd,omitempty"`
-	// EnvNames lists the variables that were set. Their values may be passwords, and viewers can read runs.
+	// EnvNames names the environment variables that were set. Their values are left out, because they may be passwords
+	// and any viewer can read a run.
 	EnvNames []string `json:"env_names,omitempty"`
 	Timeout  float64  `json:"timeout"` // in seconds
 	// AtOnce is the number of machines that run the command at the same time. It is omitted if all do.

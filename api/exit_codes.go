@@ -6,10 +6,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// signalExitCodeBase is the offset of exit codes that stand for signals. A command killed by signal N exits with 128+N.
+// signalExitCodeBase is added to a signal's number to form an exit code: a command killed by signal N exits with 128+N.
 const signalExitCodeBase = 128
 
-// noSignal is the signal number that means that no signal was recorded.
+// noSignal stands in for a signal number when no signal was recorded.
 const noSignal = 0
 
 // signalDescriptions describes the signals that commonly end a command, by their numbers on Linux.
@@ -62,10 +62,8 @@ func ExitCodeText(code, signal int) string {
 	return fmt.Sprintf("exit code %d", code)
 }
 
-// FailureText returns the text to show for a machine's failure. Normally that is just message. The state "failed" has
-// two special cases:
-//   - If message is empty, the text describes the exit code.
-//   - If the exit code suggests a signal, the text has both the exit code and message.
+// FailureText returns the text to show for a machine's failure, given the machine's state, exit code and error message.
+// For a command that failed, the text includes the exit code if the message is empty or the code suggests a signal.
 func FailureText(state string, code int, message string) string {
 	switch {
 	case state != saltpeter.Failed.String():

@@ -14,8 +14,9 @@ type FailureCounts struct {
 	Skipped int
 }
 
-// FailureCounts returns the counts that describe the run's result.
+// FailureCounts counts the machines on which the run did not succeed.
 func (r *Run) FailureCounts() FailureCounts {
+	// r.Counts["counted"] is the number of machines that decide the result. Those that did not succeed count as failed.
 	summary := RunSummary{
 		State:      r.State,
 		Machines:   r.Counts["total"],
@@ -31,8 +32,9 @@ func (r *Run) FailureCounts() FailureCounts {
 	return summary.FailureCounts()
 }
 
-// FailureCounts returns the counts that describe the run's result.
+// FailureCounts counts the machines on which the run did not succeed.
 func (r *RunSummary) FailureCounts() FailureCounts {
+	// r.Failed includes the machines that did not start or were killed. Subtract those that get their own count.
 	counts := FailureCounts{
 		Total:      r.Machines,
 		Failed:     r.Failed - r.NotStarted,
@@ -46,11 +48,10 @@ func (r *RunSummary) FailureCounts() FailureCounts {
 	return counts
 }
 
-// Text formats the counts, such as "on 1 of 6, 4 not started". The text is meant to follow the word "failed" or
-// "killed". It is empty if Failed, Killed and NotStarted are all 0.
+// Text formats the counts to follow the word "failed" or "killed", as in "on 1 of 6, 4 not started". It returns "" if
+// Failed, Killed and NotStarted are all 0.
 //
-// NotStarted and Skipped are shown separately, so that users don't mistake them for failures or successes. formatShare
-// formats the first count ("1 of 6"), and formatNumber formats the rest.
+// formatShare formats the first count ("1 of 6"), and formatNumber formats the others.
 func (c FailureCounts) Text(formatShare func(count, total int) string, formatNumber func(int) string) string {
 	suffix := func(count int, label string) string {
 		if count == 0 {
@@ -58,8 +59,11 @@ func (c FailureCounts) Text(formatShare func(count, total int) string, formatNum
 		}
 		return ", " + formatNumber(count) + " " + label
 	}
+
+	// Show the machines that didn't run the command separately, so that users don't take them for failed or successful.
 	skipped := suffix(c.Skipped, "skipped")
 	notRun := suffix(c.NotStarted, "not started") + skipped
+
 	switch {
 	case c.Killed > 0:
 		return "on " + formatShare(c.Killed, c.Total) + suffix(c.Failed, "failed") + notRun

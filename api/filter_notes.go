@@ -2,18 +2,18 @@ package api
 
 // FilterNotes explains why a filtered list may have fewer results than expected. For example, a job name in the filter
 // may be mistyped. Responses omit the notes if there is nothing to explain.
-//
-// Only the first page has notes about names. If that page has results, only filters that list several names are
-// checked.
 type FilterNotes struct {
-	// Unknown lists up to 10 names and patterns from the filters that match nothing, so they may be mistyped.
+	// Unknown lists up to 10 names and patterns in the filters that match nothing, and so may be mistyped.
+	//
+	// Names are checked only for the first page of a list. If that page has results, a filter with a single name is not
+	// checked.
 	Unknown []UnknownName `json:"unknown,omitempty"`
 	// RemovedJobs lists the jobs named in the filter that are no longer in the configuration. Their runs are kept.
 	RemovedJobs []string `json:"removed_jobs,omitempty"`
 	// HistoryFrom is when the history begins. It is set only on the last page of a list of runs, and only if the
 	// requested period begins earlier.
 	HistoryFrom Time `json:"history_from,omitempty"`
-	// OtherFailures is true if a list of runs in the state "failed" is empty, but [StateUnsuccessful] would find some.
+	// OtherFailures is true if the state filter "failed" found no runs, but the broader [StateUnsuccessful] would.
 	OtherFailures bool `json:"other_failures,omitempty"`
 }
 

@@ -4,7 +4,8 @@ package api
 // it, or if it appears in the run history.
 type FleetMachine struct {
 	Machine string `json:"machine"`
-	// Heard is the time of the last recorded report from the machine's wrapper, or null if there is none.
+	// Heard is the time of the last recorded report from the machine's wrapper, the program that runs commands there.
+	// It is null if there is no report.
 	Heard   Time   `json:"heard"`
 	Run     string `json:"run,omitempty"`     // the machine's most recent run
 	State   string `json:"state,omitempty"`   // the machine's state in Run

@@ -6,7 +6,7 @@ type Health struct {
 	Checks  []Check `json:"checks"`  // most severe first
 }
 
-// Values of [Check.Level].
+// These are the values of [Check.Level].
 const (
 	LevelOK   = "ok"
 	LevelWarn = "warn"

@@ -8,11 +8,11 @@ type RunCounts struct {
 	// NextCursor is set if there were too many runs for one response. Repeat the request with it, and add up the
 	// counts.
 	NextCursor string `json:"next_cursor"`
-	// HistoryFrom is when the history begins. If the filter names a job, it refers to that job's history. It is null if
-	// no runs are stored.
+	// HistoryFrom is when the stored history begins. If the filter names a job, it is when that job's history begins.
+	// It is null if no runs are stored.
 	HistoryFrom Time `json:"history_from"`
-	// Shorter lists the jobs whose own history begins later than HistoryFrom, because they reached the limit on stored
-	// runs or skips. It maps each job's name to the start of its history.
+	// Shorter has the jobs whose history begins later than HistoryFrom, because they reached the limit on stored runs
+	// or skips. It maps each job's name to the start of its history.
 	Shorter map[string]Time `json:"shorter"`
 	// Notes reports unknown names in the filters.
 	Notes *FilterNotes `json:"notes,omitempty"`
@@ -23,30 +23,33 @@ type RunCounts struct {
 type Trend struct {
 	// LastOK is the last successful run, however old it is. It is null if there is none.
 	LastOK *RunSummary `json:"last_ok"`
-	// LastOKPartial reports whether LastOK ran on only some machines, and was no success of the job as a whole.
+	// LastOKPartial is true if LastOK ran on only some machines, and did not count as a success of the whole job.
 	LastOKPartial bool `json:"last_ok_partial,omitempty"`
 	// NowMillis, WeekAgoMillis and MonthAgoMillis are the job's usual duration now, one week ago and four weeks ago.
 	NowMillis      int64 `json:"now_ms"`
 	WeekAgoMillis  int64 `json:"week_ago_ms"`
 	MonthAgoMillis int64 `json:"month_ago_ms"`
-	// SlowerThan is "month" if the job takes clearly longer now than it did two, three or four weeks ago, and "week" if
-	// that is true only of one week ago. Otherwise it is empty.
+	// SlowerThan says whether the job takes clearly longer now than it used to:
+	//   - "month" if it is slower than it was two, three or four weeks ago
+	//   - "week" if it is only slower than it was one week ago
+	//   - empty otherwise
 	SlowerThan string `json:"slower_than"`
-	// FasterWeeksAgo is the earliest of those weeks in which the job was clearly faster, and FasterMillis is its usual
-	// duration then. Both are omitted if SlowerThan is empty.
+	// FasterWeeksAgo is how many weeks ago, from 1 to 4, the job was clearly faster. If several weeks qualify, it is
+	// the earliest. FasterMillis is the usual duration in that week. Both are omitted if SlowerThan is empty.
 	FasterWeeksAgo int   `json:"faster_weeks_ago,omitempty"`
 	FasterMillis   int64 `json:"faster_ms,omitempty"`
 }
 
-// FasterWhen says when a job that has become slower was faster, such as "3 weeks ago".
+// FasterWhen says how long ago the job was clearly faster than it is now, such as "3 weeks ago" or "a month ago".
 func (t *Trend) FasterWhen() string {
 	if t.FasterWeeksAgo == 2 || t.FasterWeeksAgo == 3 {
 		return strconv.Itoa(t.FasterWeeksAgo) + " weeks ago"
 	}
-	return "a " + t.SlowerThan + " ago"
+	return "a " + t.SlowerThan + " ago" // "a week ago" or "a month ago"
 }
 
-// MachineRanking lists the machines on which runs failed. Machines that fail while the others succeed come first.
+// MachineRanking ranks the machines on which runs failed. A machine ranks higher if it fails in runs that succeed on
+// the other machines.
 type MachineRanking struct {
 	Machines []RankedMachine `json:"machines"`
 	// Total is the number of machines with a failure, including those beyond the requested limit.
@@ -58,7 +61,7 @@ type MachineRanking struct {
 	Notes *FilterNotes `json:"notes,omitempty"`
 }
 
-// RankedMachine counts the runs that failed on one machine.
+// RankedMachine is one entry in a [MachineRanking]: a machine and the counts of its failed runs.
 type RankedMachine struct {
 	Rank    int    `json:"rank"` // starts at 1
 	Machine string `json:"machine"`
@@ -78,12 +81,12 @@ type JobFailures struct {
 	FailureCount
 }
 
-// FailureCount counts the runs that failed on one machine. Failures include timeouts, commands that did not start, and
-// runs in which the machine was lost or unreachable.
+// FailureCount counts the runs that failed on one machine. A timeout counts as a failure. So does a command that did
+// not start, or a machine that was lost or unreachable.
 type FailureCount struct {
 	Failed int `json:"failed"`
 	// Alone is the number of runs that failed on this machine but succeeded on at least 90% of their other machines.
 	Alone   int    `json:"alone"`
 	LastRun string `json:"last_run"` // the most recent failed run
-	Last    Time   `json:"last"`     // when LastRun was claimed
+	Last    Time   `json:"last"`     // when LastRun was created
 }

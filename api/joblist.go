@@ -19,12 +19,13 @@ type JobDetail struct {
 	Starts []JobStart `json:"starts"`
 	// Upcoming lists the next 5 scheduled times that won't be skipped.
 	Upcoming []Time `json:"upcoming"`
-	// Off lists the next 5 days, up to a year ahead, that match the schedule but are excluded by its exceptions.
+	// Off lists the next 5 days, up to a year ahead, on which an exception such as a calendar keeps the job from
+	// running.
 	Off []DayOff `json:"off,omitempty"`
 	// FailingMachines lists up to 10 machines on which the job has failed and not succeeded since. The longest failure
 	// streak comes first.
 	FailingMachines []FailingMachine `json:"failing_machines"`
-	// FailingCount is the total number of failing machines. Above 200 it is a lower bound.
+	// FailingCount is the total number of failing machines. If it is above 200, the real number may be higher.
 	FailingCount int `json:"failing_count"`
 	// Definition is the job as written in the configuration files, converted to JSON.
 	Definition string `json:"definition"`
@@ -41,8 +42,8 @@ type JobStart struct {
 type FailingMachine struct {
 	Machine string `json:"machine"`
 	State   string `json:"state"`
-	// Line is the last line of the machine's output in that run, or else the reason for the failure.
+	// Line is the last line of the machine's output in the failed run, or else the reason for the failure.
 	Line   string `json:"line"`
 	InARow int    `json:"in_a_row"` // number of consecutive runs that failed on this machine
-	Of     int    `json:"of"`       // number of recent runs that were checked
+	Of     int    `json:"of"`       // number of recent runs that were checked to compute InARow
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Job is the definition and current status of an active job. All durations are in seconds.
+// Job is the definition and current status of a job in the active configuration. All durations are in seconds.
 type Job struct {
 	Name  string `json:"name"`
 	Group string `json:"group"`
@@ -14,33 +14,35 @@ type Job struct {
 	Description string `json:"description,omitempty"`
 
 	Schedule Schedule `json:"schedule"`
-	// Next is the next start that won't be skipped because of a pause or maintenance window. It is null if none is
-	// known.
+	// Next is the next scheduled start that won't be skipped because of a pause or maintenance window. It is null if
+	// none is known.
 	Next  Time `json:"next"`
 	Never bool `json:"never"` // true if the schedule has no future times
-	// NextPlanned is the time of the first planned start that is not expected to be skipped. Next ignores such starts.
+	// NextPlanned is like Next, but for planned starts: manual starts that users requested for a later time.
 	NextPlanned Time `json:"next_planned,omitempty"`
 	// PlannedStarts lists the pending planned starts, earliest first. It is set only when a single job is requested.
 	PlannedStarts []PlannedManualStart `json:"planned_starts,omitempty"`
-	// StartsInMaintenance lists those of the next five scheduled starts that have machines in maintenance. If Never is
-	// true, an entry without a time describes a start right now. It is set only when a single job is requested.
+	// StartsInMaintenance lists the scheduled starts, among the next five, at which some of the job's machines will be
+	// in maintenance. If Never is true, an entry without a time describes what a start right now would find. The list
+	// is set only when a single job is requested.
 	StartsInMaintenance []Planned `json:"starts_in_maintenance,omitempty"`
-	// CatchUp is how long after a scheduled time an unreachable machine may still run the job.
+	// CatchUp is how long after a scheduled time a machine that was unreachable may still run the job late.
 	CatchUp float64 `json:"catch_up,omitempty"`
-	// CatchUpStatus is set while machines are awaited, and only when a single job is requested.
+	// CatchUpStatus is set while the job waits for unreachable machines, and only when a single job is requested.
 	CatchUpStatus *CatchUpStatus `json:"catch_up_status,omitempty"`
 	// Paused is the job's pause, or null if the job is not paused.
 	Paused *Window `json:"paused"`
 
 	Command string `json:"command"`
-	// Function is the Salt function that the job calls, with its arguments. Command then shows the equivalent
-	// salt-call.
-	Function   string            `json:"function,omitempty"`
-	User       string            `json:"user"`
-	Cwd        string            `json:"cwd"`
-	Env        map[string]string `json:"env,omitempty"`
-	Targets    []string          `json:"targets"`
-	TargetType string            `json:"target_type"`
+	// Function is set if the job calls a Salt function, and holds its name and arguments. Command then shows the
+	// equivalent salt-call command line.
+	Function string            `json:"function,omitempty"`
+	User     string            `json:"user"`
+	Cwd      string            `json:"cwd"`
+	Env      map[string]string `json:"env,omitempty"`
+
+	Targets    []string `json:"targets"`
+	TargetType string   `json:"target_type"`
 	// NumberOfTargets is how many of the matching machines each run uses. Zero means all of them.
 	NumberOfTargets int `json:"number_of_targets"`
 	// Batch is the batch size, such as "10" or "25%". Empty means all machines at once.
@@ -50,13 +52,16 @@ type Job struct {
 	Unreachable string `json:"unreachable,omitempty"`
 	// Success is the share of machines that must succeed for the run to succeed. Empty means all of them.
 	Success string `json:"success,omitempty"`
+
 	// After names the job whose success starts this job.
 	After string `json:"after,omitempty"`
 	// AfterAll names several jobs. This job starts once each of them has succeeded since this job last started.
 	AfterAll []string `json:"after_all,omitempty"`
 	// AfterFailure names the job whose failure starts this job.
 	AfterFailure string `json:"after_failure,omitempty"`
-	// Parameters maps each variable that a manual run may set to the pattern that its value must match.
+
+	// Parameters has the environment variables that a manual run may set. It maps each name to the pattern that the
+	// value must match.
 	Parameters map[string]string `json:"parameters,omitempty"`
 	// ParameterDescriptions maps some of the parameters to a line of text that explains them.
 	ParameterDescriptions map[string]string `json:"parameter_descriptions,omitempty"`
@@ -65,58 +70,73 @@ type Job struct {
 	// Limits holds the command's resource limits, as bytes, seconds or counts. The "cpus" limit is in thousandths of a
 	// CPU, and -1 means unlimited.
 	Limits saltpeter.Limits `json:"limits,omitempty"`
-	// Uses names the resources that the job needs a slot of.
+
+	// Uses names the shared resources that the job needs. A resource limits how many commands run at the same time.
 	Uses []string `json:"uses,omitempty"`
-	// StartWithin is how long a run or a machine may wait for its turn. Zero means no limit.
+	// StartWithin is how long a run or a machine may wait for its turn to start. Zero means no limit.
 	StartWithin float64 `json:"start_within,omitempty"`
 	// Retry is the retry policy. It is omitted if failed runs are never retried.
 	Retry *JobRetry `json:"retry,omitempty"`
+
 	// Timeout is how long the command may run. Zero means no limit.
-	Timeout      float64 `json:"timeout"`
-	SoftTimeout  float64 `json:"soft_timeout"`
-	KillGrace    float64 `json:"kill_grace"`
+	Timeout float64 `json:"timeout"`
+	// SoftTimeout is how long the command may run before a warning is logged. Zero means no warning.
+	SoftTimeout float64 `json:"soft_timeout"`
+	// KillGrace is the time between SIGTERM and SIGKILL.
+	KillGrace float64 `json:"kill_grace"`
+	// MisfireGrace is how late a missed start may still be made, for example after the cluster was down.
 	MisfireGrace float64 `json:"misfire_grace"`
-	AllowOverlap bool    `json:"allow_overlap"`
+
+	// AllowOverlap reports whether runs of the job may be in progress at the same time.
+	AllowOverlap bool `json:"allow_overlap"`
 	// Overlap specifies what happens if the job is due while its previous run is still in progress. With "machine",
 	// only the machines that are still busy are skipped. With "wait" or "replace", the new run is queued.
 	Overlap string `json:"overlap,omitempty"`
-	// Splay is the time over which the machines' starts are spread.
+	// Splay is the length of the period over which the machines' starts are spread.
 	Splay float64 `json:"splay,omitempty"`
 	// StopAfter is the number or share of failed machines after which no further batches are started.
 	StopAfter string `json:"stop_after_failures,omitempty"`
+
 	// OutputLimit is the maximum stored output for each machine, in bytes.
-	OutputLimit int64  `json:"output_limit"`
-	UseWrapper  bool   `json:"use_wrapper"`
-	Start       string `json:"start"`
+	OutputLimit int64 `json:"output_limit"`
+	// UseWrapper is true if Saltpeter's wrapper program runs the command, and false if Salt runs it directly.
+	UseWrapper bool `json:"use_wrapper"`
+	// Start says how the wrapper gets the command. See [saltpeter.StartClaim].
+	Start string `json:"start"`
 	// Shell is "cmd", "powershell" or "pwsh". Empty means /bin/sh.
 	Shell string `json:"shell,omitempty"`
+
 	// Notify names the channels that receive notifications about the job.
 	Notify []string `json:"notify,omitempty"`
 	// NotifyOutput names the channels that receive the output of the job's successful machines.
 	NotifyOutput []string `json:"notify_output,omitempty"`
 	// NotifyAfter is the number of consecutive failures that triggers a notification. Zero means the first failure.
-	NotifyAfter  int     `json:"notify_after,omitempty"`
+	NotifyAfter int `json:"notify_after,omitempty"`
+	// FinishWithin is how long after its scheduled time the job may be unfinished before users are notified.
 	FinishWithin float64 `json:"finish_within,omitempty"`
-	HeartbeatURL string  `json:"heartbeat_url,omitempty"`
+	// HeartbeatURL is called after each success of the job.
+	HeartbeatURL string `json:"heartbeat_url,omitempty"`
 
 	// AfterMissing names the jobs in AfterAll that must still succeed before this job starts.
 	AfterMissing []string `json:"after_missing,omitempty"`
 
-	// Active is the number of runs that count as in progress for the overlap check.
+	// Active is the number of runs in progress that a new run would overlap with.
 	Active int `json:"active"`
 	// LastRun is the newest run, or null if the history has none.
 	LastRun *Run `json:"last_run"`
-	// LastEnd is the finished run that determines the job's status. If the newest run was killed or had no machines,
-	// LastEnd is the newest run. Otherwise, while the job is failing, LastEnd is the newest failed run.
+	// LastEnd is the finished run that determines the job's status. While the job is failing, that is the newest failed
+	// run. But if the newest run was killed or had no machines, LastEnd is that run.
 	LastEnd *Run `json:"last_end"`
 	// FailsOn names up to 200 machines on which the job has failed and not succeeded since.
 	FailsOn []string `json:"fails_on,omitempty"`
-	// FailsElsewhere names the machines in FailsOn that did not fail in LastEnd, as after a rerun on only some of them.
+	// FailsElsewhere names the machines in FailsOn that did not fail in LastEnd. This happens when LastEnd was a rerun
+	// on only some of the failing machines.
 	FailsElsewhere []string `json:"fails_elsewhere,omitempty"`
-	// Known is set if a user marked the job's failure as known.
+	// Known is set if a user acknowledged the job's failure as a known problem.
 	Known *Known `json:"known,omitempty"`
 	// Skipped is the total number of skipped starts.
 	Skipped uint64 `json:"skipped"`
+
 	// Digest identifies this version of the definition, and Revision is the configuration revision that introduced it.
 	Digest   string `json:"digest"`
 	Revision uint64 `json:"revision"`
@@ -127,8 +147,8 @@ type Job struct {
 	Written json.RawMessage `json:"written,omitempty"`
 }
 
-// StartInMaintenance looks up the start at the given time in j.StartsInMaintenance, which lists upcoming starts with
-// machines under maintenance. It returns nil if the start is not listed.
+// StartInMaintenance returns the job's upcoming start at the given time, if some of the job's machines will be in
+// maintenance then. It returns nil if j.StartsInMaintenance has no such start.
 func (j *Job) StartInMaintenance(at Time) *Planned {
 	for i := range j.StartsInMaintenance {
 		if j.StartsInMaintenance[i].At == at {
@@ -144,15 +164,15 @@ type JobRetry struct {
 	Times int `json:"times"`
 	// Delay is the time between the end of the failed run and the retry, in seconds.
 	Delay float64 `json:"delay"`
-	// Lost reports whether to retry also on machines with an assumed result, where the command may still be running.
+	// Lost reports whether to retry also on machines that went silent. The command may still be running there.
 	Lost bool `json:"lost"`
 }
 
-// Schedule specifies when a job is due.
+// Schedule specifies when a job is due to run.
 type Schedule struct {
 	// Expr has seven fields: second, minute, hour, day of month, month, day of week and year.
 	Expr string `json:"expr"`
-	// Written is the short form of the schedule, if the job was defined with one.
+	// Written is the schedule as the user wrote it, if the job's definition uses a short form.
 	Written  string `json:"written,omitempty"`
 	Timezone string `json:"timezone"`
 	// DayMatch specifies how the day of the month and the day of the week combine: "and" or "or".
@@ -173,8 +193,7 @@ type NextStarts struct {
 	Off   []DayOff `json:"off,omitempty"`
 }
 
-// DayOff is a day on which a job does not run although its schedule matches, because an exception such as a calendar
-// excludes the day.
+// DayOff is a day on which a scheduled job does not run, because an exception such as a calendar excludes the day.
 type DayOff struct {
 	Day string `json:"day"` // the date, in the job's time zone
 	// For is the reason for the exclusion: a calendar name, the date itself, or a recurrence such as "every 2 weeks

@@ -3,11 +3,11 @@ package api
 // MachineList summarizes all machines that appear in the run history.
 type MachineList struct {
 	Total int `json:"total"` // number of machines that match the query
-	// Counts maps each state to the number of machines in it. In addition, "failed" counts machines with a recent
-	// failure, and "old" counts machines whose wrapper version differs from the responding node's version.
+	// Counts maps each [MachineSummary.State] to the number of machines in it. It has two more keys: "failed" counts
+	// the machines with a recent failure, and "old" counts those for which [MachineSummary.Old] is true.
 	Counts map[string]int `json:"counts"`
-	// Notable lists up to 200 machines that need attention or match the state filter. Machines that fail while the
-	// others succeed come first.
+	// Notable lists up to 200 machines that need attention or match the state filter. Machines that fail in runs that
+	// succeed elsewhere come first.
 	Notable []MachineSummary `json:"notable"`
 	// NotableCount is the total number of notable machines, including those that are not listed.
 	NotableCount int `json:"notable_count"`
@@ -32,9 +32,10 @@ type MachineSummary struct {
 	// Failed7d is the number of runs that failed on this machine in the last 7 days. It includes runs that were stopped
 	// before they reached the machine.
 	Failed7d int `json:"failed_7d"`
-	// Failures has the details of those failed runs. It is null if there are none.
+	// Failures has the details of the runs that Failed7d counts. It is null if there are none.
 	Failures *RankedMachine `json:"failures"`
-	// Heard is the time of the last report from the machine's wrapper, or null if it never reported.
+	// Heard is the time of the last report from the machine's wrapper, the program that runs commands there. It is null
+	// if the wrapper never reported.
 	Heard   Time   `json:"heard"`
 	Version string `json:"version"` // the wrapper's version
 	// Old reports whether the wrapper's version differs from the responding node's version.

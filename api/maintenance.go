@@ -1,7 +1,7 @@
 package api
 
-// Window is a maintenance window or a job's pause. While it is active, it blocks starts for the jobs or machines that
-// it covers.
+// Window is a maintenance window, or the pause of one job. While it is active, the jobs that it covers don't start, and
+// runs skip the machines that it covers.
 type Window struct {
 	// Scope is "all", "group", "job" or "machine".
 	Scope string `json:"scope"`
@@ -34,7 +34,7 @@ type Maintenance struct {
 type Lifted struct {
 	// Lifted is the number of windows that were ended.
 	Lifted int `json:"lifted"`
-	// Active lists the windows that still apply to the requested scope and name, because they are defined in the
-	// configuration files or have a broader pattern.
+	// Active lists the windows that still cover the requested scope and name. They were not ended because they come
+	// from the configuration files, or have a broader pattern.
 	Active []Window `json:"active"`
 }

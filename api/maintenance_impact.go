@@ -4,14 +4,14 @@ package api
 type Impact struct {
 	// Jobs is the number of jobs that are due during the window.
 	Jobs int `json:"jobs"`
-	// Starts is the number of starts that would be skipped, entirely or on the covered machines. For a window without
-	// an end, it counts one day.
+	// Starts is the number of starts that would be skipped, entirely or on the covered machines. If the window has no
+	// end, only its first day is counted.
 	Starts int `json:"starts"`
 	// First is the time of the earliest affected start, and FirstJob is its job. They are null and empty if there is
 	// none.
 	First    Time   `json:"first"`
 	FirstJob string `json:"first_job"`
-	// Running is the number of covered runs that are in progress. They are allowed to finish.
+	// Running is the number of runs in progress that the window covers. They are allowed to finish.
 	Running int `json:"running"`
 
 	// Next lists each job's first start during the window, earliest first. It has at most 200 entries.
@@ -28,15 +28,15 @@ type WindowDetail struct {
 	Window
 	// Jobs is the number of jobs that the window affects.
 	Jobs int `json:"jobs"`
-	// Machines is the number of machines that the window names, or of known machines that its pattern matches.
+	// Machines is the number of machines that the window covers. For a pattern, only known machines are counted.
 	Machines    int  `json:"machines"`
 	Skipped     int  `json:"skipped"`      // number of starts skipped so far
 	Running     int  `json:"running"`      // number of covered runs that are still in progress
 	NextSkipped Time `json:"next_skipped"` // time of the next start that will be skipped, or null
 }
 
-// Covers describes the machines, jobs and runs that a new maintenance window affects. It reflects only the moment when
-// the window is set: a window with a wildcard pattern also affects matching jobs and machines that are added later.
+// Covers describes the machines, jobs and runs that a maintenance window affects at the moment when it is set. A window
+// with a wildcard pattern may affect more later, when matching jobs or machines are added.
 type Covers struct {
 	Machines int `json:"machines"` // number of known machines that are covered
 	Jobs     int `json:"jobs"`     // number of jobs that are due during the window

@@ -1,21 +1,23 @@
 package api
 
-// Message is a group of output lines that are equal apart from numbers, IDs, addresses, times and the machine's own
-// name.
+// Message is a group of output lines that say the same thing. The lines may differ in numbers, IDs, addresses, times
+// and the name of the machine that printed them.
 type Message struct {
-	// Pattern is the common text, with "#" and "<machine>" in place of the ignored parts. It is empty for machines that
-	// printed nothing.
+	// Pattern is the common text, with "#" and "<machine>" in place of the parts that may differ. It is empty for
+	// machines that printed nothing.
 	Pattern string `json:"pattern"`
-	// Text is what all the lines say. Where they differ, it has the values, as in "HTTP [503 ×5 | 401]", or "[…]".
+	// Text is the message for display. Where the lines differ, it lists their values in brackets, as in "HTTP [503 ×5 |
+	// 401]", or it just has "[…]".
 	Text     string      `json:"text"`
 	Examples []FoundLine `json:"examples"` // one line from each of the five newest runs
-	Lines    int         `json:"lines"`
-	Runs     int         `json:"runs"`
-	Machines int         `json:"machines"`
-	Jobs     int         `json:"jobs"`
-	JobNames []string    `json:"job_names"` // the ten jobs that printed the message most recently
-	First    Time        `json:"first"`
-	Last     Time        `json:"last"`
+	// Lines is the number of lines in the group. Runs, Machines and Jobs count where they were printed.
+	Lines    int      `json:"lines"`
+	Runs     int      `json:"runs"`
+	Machines int      `json:"machines"`
+	Jobs     int      `json:"jobs"`
+	JobNames []string `json:"job_names"` // the ten jobs that printed the message most recently
+	First    Time     `json:"first"`
+	Last     Time     `json:"last"`
 	// Chart counts the runs with this message in each time step. See [Messages.ChartFrom].
 	Chart []int `json:"chart"`
 }
@@ -35,7 +37,8 @@ type Messages struct {
 	// Ungrouped is the number of lines that belong to no message, because there were too many distinct messages or the
 	// output is missing.
 	Ungrouped int `json:"ungrouped"`
-	// UngroupedMissing is the part of Ungrouped that belongs to the runs counted in [SearchEnd.Missing].
+	// UngroupedMissing is how many of the Ungrouped lines belong to runs whose output is no longer stored. See
+	// [SearchEnd.Missing].
 	UngroupedMissing int `json:"ungrouped_missing"`
 	SearchEnd
 }

@@ -6,19 +6,18 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Names lists the jobs, machines and runs that match the text that a user typed. Each list is short and has the best
-// matches first.
+// Names lists the jobs, machines and runs that match a search text. Each list is short and has the best matches first.
 type Names struct {
 	Jobs     []NamedJob `json:"jobs"`
 	Machines []string   `json:"machines"`
-	// Runs lists the run whose ID is the text, the unfinished runs of matching jobs, and the last run of the best
-	// matching job.
+	// Runs lists three kinds of run: the run whose ID equals the search text, the unfinished runs of matching jobs, and
+	// the last run of the job that matches best.
 	Runs []RunSummary `json:"runs"`
 	// RemovedJobs lists matching jobs that are no longer in the configuration, but still have runs.
 	RemovedJobs []string `json:"removed_jobs,omitempty"`
 }
 
-// NamedJob is a job whose name, command or description matches the text that a user typed.
+// NamedJob is a job whose name, command or description matches a search text.
 type NamedJob struct {
 	Name    string `json:"name"`
 	Group   string `json:"group"`

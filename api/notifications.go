@@ -23,30 +23,31 @@ type Heartbeat struct {
 	Problem string `json:"problem"`
 }
 
-// Channel is the delivery status of a notification channel.
+// Channel is the delivery status of a notification channel: a named destination for messages, such as a webhook.
 type Channel struct {
 	Name string `json:"name"`
 	// Kind is "webhook", "email" or "alertmanager".
 	Kind string `json:"kind"`
 	// To lists the destination hosts or email addresses. It is empty if each node reads the destination from a file or
-	// variable.
+	// an environment variable.
 	To string `json:"to"`
-	// Last is the time of the event in the newest delivered notification.
+	// Last is when the event happened that the channel most recently delivered a notification about.
 	Last Time `json:"last"`
 	// Waiting is the number of recent notifications that are not delivered yet.
 	Waiting int `json:"waiting"`
 	// Problem explains why deliveries are failing, and Since is when that began. Problem is empty if the channel works.
 	Problem string `json:"problem,omitempty"`
 	Since   Time   `json:"problem_since"`
-	// Refused is the number of notifications that were abandoned, because the receiver rejected them or they were a day
-	// old.
+	// Refused is the number of abandoned notifications. A notification is abandoned if the receiver rejects it, or if
+	// it is still undelivered after a day.
 	Refused uint64 `json:"refused"`
 	// Refusal is the reason why the last abandoned notification was not delivered.
 	Refusal string `json:"refusal,omitempty"`
-	// RefusedAt is when a notification was last abandoned. It is null if, at that time, some nodes were too old to
-	// record this field.
+	// RefusedAt is when a notification was last abandoned. It is null if some nodes then ran an old version that
+	// doesn't record this time.
 	RefusedAt Time `json:"refused_at"`
-	// Dropped is the number of events that were deleted because of feed_total before the channel read them.
+	// Dropped is the number of events that were deleted before the channel read them, because the stored events reached
+	// the size limit feed_total.
 	Dropped uint64 `json:"dropped"`
 }
 
@@ -63,9 +64,10 @@ type Alert struct {
 	Channels []string `json:"channels"`
 }
 
-// Notification describes a message to users, and its delivery status on each channel. Most notifications come in pairs:
-// one when an alert is raised, and one when it ends. The kinds "output" and "start-dropped" report one-time events, so
-// they have no second notification.
+// Notification describes a message to users, and its delivery status on each channel.
+//
+// An alert causes one notification when it is raised, and another when it ends. A one-time event (the kind "output" or
+// "start-dropped") causes only one.
 type Notification struct {
 	Time Time `json:"time"`
 	// Over is true if the alert ended, and false if it was raised.
@@ -84,9 +86,9 @@ func (n *Notification) Told() []string {
 	})
 }
 
-// OverText says why the alert ended: "ok again", or "removed" if the job was removed. A job's recovery always names the
-// successful run, so an empty n.Run means removal.
+// OverText says why the alert ended: "removed" if its job was removed, and otherwise "ok again".
 func (n *Notification) OverText() string {
+	// When a job recovers, the notification always names the successful run. Without a run, the job was removed.
 	if n.Job != "" && n.Run == "" {
 		return "removed"
 	}
@@ -105,7 +107,7 @@ type ChannelTested struct {
 	Nodes   []ChannelTest `json:"nodes"`
 }
 
-// Masked returns only the scheme and host of a URL, because the rest may be a secret.
+// Masked shortens a URL to its scheme and host for display, because the rest may be a secret.
 func Masked(address string) string {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" {

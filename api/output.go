@@ -16,7 +16,7 @@ type OutputPiece struct {
 	Offset int64 `json:"offset"`
 	Next   int64 `json:"next_offset"`
 	Size   int64 `json:"size"` // total number of bytes stored so far
-	// Final reports whether the output is complete, so that no more will be stored.
+	// Final is true if the output is complete: nothing more will be added to it.
 	Final bool `json:"final"`
 	// LeftOut is the number of bytes that exceeded output_limit or are no longer stored. Gaps has their positions.
 	LeftOut uint64 `json:"left_out"`
@@ -28,7 +28,7 @@ type OutputPiece struct {
 	Data     string `json:"data"`
 }
 
-// Stretch is a contiguous part of a machine's output, together with the gap that follows it.
+// Stretch is a contiguous part of a machine's output. It also describes the gap (the missing bytes) after it, if any.
 type Stretch struct {
 	Text []byte
 	// LeftOut is the number of bytes that are missing after Text, or 0 if no gap follows.
@@ -56,8 +56,8 @@ func Stretches(text []byte, chunkOffset int64, gaps []saltpeter.OutputGap, isLas
 	return append(parts, Stretch{Text: rest})
 }
 
-// Marked returns a chunk of output with a marker line inserted at each gap. The marker says how many bytes are missing.
-// The parameters are the same as for [Stretches].
+// Marked returns a chunk of output with a marker line at each gap, a place where bytes are missing. The marker says how
+// many. The parameters are the same as for [Stretches].
 func Marked(text []byte, chunkOffset int64, gaps []saltpeter.OutputGap, isLastChunk bool) []byte {
 	var out []byte
 	for _, part := range Stretches(text, chunkOffset, gaps, isLastChunk) {
@@ -65,6 +65,8 @@ func Marked(text []byte, chunkOffset int64, gaps []saltpeter.OutputGap, isLastCh
 		if part.LeftOut == 0 {
 			continue
 		}
+
+		// Put the marker on a line of its own. An earlier chunk may have ended in the middle of a line.
 		endsMidLine := len(out) > 0 && !bytes.HasSuffix(out, []byte("\n"))
 		followsEarlierChunk := len(out) == 0 && chunkOffset > 0
 		if endsMidLine || followsEarlierChunk {

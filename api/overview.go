@@ -39,7 +39,7 @@ type Minutes struct {
 	Failed  []int `json:"failed"`  // runs that were created in each minute and failed
 	Skipped []int `json:"skipped"` // skipped starts in each minute, as in [Timeline.Skipped]
 	Planned []int `json:"planned"` // upcoming starts in each minute
-	// Killed counts the killed runs, which OK includes. It is omitted if there are none.
+	// Killed counts the killed runs in each minute. OK includes them too. Killed is omitted if there are none.
 	Killed []int `json:"killed,omitempty"`
 }
 
@@ -48,16 +48,18 @@ type Planned struct {
 	Job   string `json:"job"`
 	Group string `json:"group"`
 	At    Time   `json:"at"`
-	// Machines is the number of machines that the start names, or else that of the job's last full run. It is 0 if the
-	// job's targets were edited since that run.
+	// Machines is how many machines the start is expected to use. If the start names no machines, the number comes from
+	// the job's last run on all of its machines. It is 0 if the job's targets were edited since that run.
 	Machines int `json:"machines"`
-	// InMaintenance is how many of those machines will be in maintenance. It is set in a [Plan] and an [Overview].
+	// InMaintenance is how many of Machines will be in maintenance. It is set in a [Plan], in an [Overview] and in
+	// [Job.StartsInMaintenance].
 	InMaintenance int `json:"in_maintenance,omitempty"`
-	// PlannedStart is set if a user planned this start.
+	// PlannedStart is set if a user requested this start.
 	PlannedStart *PlannedManualStart `json:"planned_start,omitempty"`
 }
 
-// MaintenanceText describes how maintenance of machines affects the start. It returns "" if it doesn't.
+// MaintenanceText says how many machines the start will skip because they are in maintenance. It returns "" if there
+// are none.
 func (p *Planned) MaintenanceText() string {
 	switch p.InMaintenance {
 	case 0:

@@ -5,6 +5,7 @@ type Page[T any] struct {
 	Items      []T    `json:"items"`
 	NextCursor string `json:"next_cursor"`
 	Index      uint64 `json:"index"` // log index of the replicated state that was read
-	// Notes is set only in lists of jobs, runs, skips and planned starts, and never in the response to a long poll.
+	// Notes explains why the filters may have found less than expected. It is set only in lists of jobs, runs, skips
+	// and planned starts. It is never set for a long poll, a request that waits for a change.
 	Notes *FilterNotes `json:"notes,omitempty"`
 }

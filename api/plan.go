@@ -1,13 +1,14 @@
 package api
 
-// Plan is a forecast of the runs in a period. It assumes that every run succeeds and takes as long as it has lately.
+// Plan is a forecast of the runs in a period. It assumes that every run succeeds, and takes as long as its job's recent
+// runs did.
 type Plan struct {
 	From Time `json:"from"`
 	To   Time `json:"to"`
-	// Jobs is the number of jobs that start at least once, including frequent jobs.
+	// Jobs is the number of jobs that start at least once, including those in Frequent.
 	Jobs int `json:"jobs"`
 	// Blocked is the number of jobs that are due, but whose starts are all skipped because of a maintenance window or
-	// pause. It includes jobs that follow such a job.
+	// pause. It includes the jobs that only start after a blocked job.
 	Blocked int `json:"blocked"`
 	// Hours divides the period into hours, counted from its start. Hours that are already over are omitted.
 	Hours []PlanHour `json:"hours"`
@@ -21,14 +22,14 @@ type Plan struct {
 	Maintenance []Window `json:"maintenance"`
 	// Incomplete reports whether there were too many starts or machines to examine all of them. A shorter period helps.
 	Incomplete bool `json:"incomplete"`
-	// Notes reports an unknown group.
+	// Notes is set if the request names a job group that doesn't exist.
 	Notes *FilterNotes `json:"notes,omitempty"`
 }
 
 // PlanHour lists the predicted starts in one hour of a [Plan]. It omits jobs that start too often to be listed.
 type PlanHour struct {
 	From Time `json:"from"`
-	// Starts and Skipped count the starts in this hour that will happen and that will be skipped.
+	// Starts counts the starts in this hour that will happen, and Skipped counts those that will be skipped.
 	Starts  int `json:"starts"`
 	Skipped int `json:"skipped"`
 	// Earlier lists up to 10 runs that start before this hour and will still be running when it begins.
@@ -45,15 +46,16 @@ type PlannedStart struct {
 	UsualMillis int64 `json:"usual_ms"` // the expected duration, or 0 if unknown
 	// After names the job whose end triggers this start. If it is set, the start time is an estimate.
 	After string `json:"after,omitempty"`
-	// Skipped is the reason why the start will be skipped: "maintenance", "paused", "overlap" or, if a user planned it,
-	// "changed". It is empty if the start will happen.
+	// Skipped is the reason why the start will be skipped: "maintenance", "paused", "overlap" or "changed". Only a
+	// start that a user planned can have the reason "changed". Skipped is empty if the start will happen.
 	Skipped string `json:"skipped,omitempty"`
-	// BlockedBy is set if the reason in Skipped applies to another job, which this job follows directly or through
-	// others. It names that job. The start time is then the time of that job's skipped start.
+	// BlockedBy names another job whose skipped start prevents this one, because this job runs after it, directly or
+	// indirectly. Skipped and the start time then describe the other job's start.
 	BlockedBy string `json:"blocked_by,omitempty"`
-	// BlockedByMachines reports whether the maintenance covers all machines of BlockedBy, rather than that job itself.
+	// BlockedByMachines is true if the job in BlockedBy is not in maintenance itself, but all of its machines are.
 	BlockedByMachines bool `json:"blocked_by_machines,omitempty"`
-	Collides          bool `json:"collides,omitempty"`
+	// Collides is true if the job's previous run will still be in progress when this start is due.
+	Collides bool `json:"collides,omitempty"`
 	// RetryOf is the ID of the failed run, if this start is its pending retry.
 	RetryOf string `json:"retry_of,omitempty"`
 }
@@ -72,18 +74,21 @@ func (s *PlannedStart) BlockedText() string {
 	}
 }
 
-// FrequentJob is a job that starts too often to be listed in the hours of a [Plan].
+// FrequentJob is a job that starts so often that a [Plan] lists it once, instead of listing each start.
 type FrequentJob struct {
 	Planned            // the job's first start in the period
 	Words       string `json:"words"`    // the schedule in English
 	UsualMillis int64  `json:"usual_ms"` // the expected duration, or 0 if unknown
 }
 
-// Values of [Collision.Kind].
+// These are the values of [Collision.Kind].
 const (
-	CollisionOverrun  = "overrun"  // a run will still be in progress when its job is due again
-	CollisionResource = "resource" // runs need more slots than a resource has
-	CollisionMachine  = "machine"  // runs share a machine for a minute or longer
+	// CollisionOverrun means that a run will still be in progress when its job is due again.
+	CollisionOverrun = "overrun"
+	// CollisionResource means that runs will need more slots than a shared resource has.
+	CollisionResource = "resource"
+	// CollisionMachine means that runs will share a machine for a minute or longer.
+	CollisionMachine = "machine"
 )
 
 // Collision is a conflict between runs, predicted by a [Plan]. There are three kinds:
@@ -102,6 +107,7 @@ type Collision struct {
 	// overrun.
 	Overlap string `json:"overlap,omitempty"`
 
+	// Resource names the shared resource. It is set, with Places and Needed, only for the kind "resource".
 	Resource string `json:"resource,omitempty"`
 	Places   int    `json:"places,omitempty"` // number of slots that the resource has
 	Needed   int    `json:"needed,omitempty"` // number of slots that the runs need

@@ -34,8 +34,7 @@ type ProblemDetail struct {
 	Hint    string `json:"hint,omitempty"`
 }
 
-// httpErrorsByCode gives the HTTP status and the title for each error code. No other code chooses a status for an error
-// code.
+// httpErrorsByCode gives the HTTP status and the title for each error code. This mapping is defined only here.
 var httpErrorsByCode = map[saltpeter.ErrorCode]struct {
 	status int
 	title  string
@@ -55,8 +54,8 @@ var httpErrorsByCode = map[saltpeter.ErrorCode]struct {
 	saltpeter.CodeInternal:        {http.StatusInternalServerError, "Internal error"},
 }
 
-// NewProblem converts err to its public form. An error without a code is reported as an internal error, and its text is
-// hidden.
+// NewProblem converts err to the body of an error response. If err has no error code, its text is hidden, and it is
+// reported as a timeout or an internal error.
 func NewProblem(err error) Problem {
 	apiErr := toPublicError(err)
 	httpErr, ok := httpErrorsByCode[apiErr.Code]
@@ -108,7 +107,7 @@ func (p Problem) Err() *saltpeter.Error {
 	return e
 }
 
-// LookFirst is the error hint for a write request that may or may not have taken effect.
+// LookFirst is the hint that users get when a write request fails, but may have taken effect anyway.
 const LookFirst = "the request may have taken effect: check before you retry"
 
 // Retryable reports whether a request that failed with the given error code may succeed a moment later, on the same

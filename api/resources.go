@@ -13,7 +13,8 @@ type ResourceUse struct {
 	Waiting []PlacesOf `json:"waiting"` // in the order in which free slots are assigned
 }
 
-// PlacesOf reports one run's use of a shared resource: how many of its machines hold a slot, or wait for one.
+// PlacesOf counts the slots of a shared resource that one run holds or waits for. Each of the run's machines needs one
+// slot.
 type PlacesOf struct {
 	Run      string `json:"run"`
 	Job      string `json:"job"`

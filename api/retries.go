@@ -2,8 +2,8 @@ package api
 
 import "github.com/syscollective/saltpeter"
 
-// Attempt describes a run's place in a chain that consists of an original run and its automatic retries. The last run
-// in the chain decides the overall result.
+// Attempt links a run to its automatic retries. The first run and its retries form a chain, and the last run in the
+// chain decides the overall result.
 type Attempt struct {
 	Number int    `json:"number"` // 0 for the first run, 1 for the first retry, and so on
 	First  string `json:"first"`  // ID of the first run in the chain
@@ -11,7 +11,8 @@ type Attempt struct {
 	At      Time   `json:"at"`
 	Next    string `json:"next,omitempty"`    // ID of the run that retried this one
 	Dropped string `json:"dropped,omitempty"` // the reason why the retry was dropped
-	// BlockedBy is "paused" or "maintenance" if that covers the job at the time At. The retry is then dropped.
+	// BlockedBy is "paused" or "maintenance" if the job will be paused or in maintenance when the retry is due. The
+	// retry will then be dropped.
 	BlockedBy string `json:"blocked_by,omitempty"`
 }
 
@@ -27,7 +28,7 @@ func (a *Attempt) BlockedText() string {
 	}
 }
 
-// TriedAgain reports whether the run was or will be retried, so that a later run decides the result.
+// TriedAgain reports whether the run was or will be retried. If so, a later run decides the result.
 func (r *Run) TriedAgain() bool { return r.Retry != nil && (r.Retry.At != 0 || r.Retry.Next != "") }
 
 // AwaitsRetry reports whether the run failed, and its retry has not started yet.

@@ -6,14 +6,14 @@ import "time"
 // as part of the run's duration.
 const minReportedWait = 10 * time.Second
 
-// RunTimes holds a run's three timestamps: its creation, its first launch on a machine, and its end. See [Run].
+// RunTimes holds the times at which a run was created (Claimed), first launched on a machine (Started), and ended.
 type RunTimes struct{ Claimed, Started, Ended Time }
 
-// Times returns the run's times.
+// Times returns when the run was created, started and ended.
 func (r *Run) Times() RunTimes { return RunTimes{r.Claimed, r.Started, r.Ended} }
 
-// Wait returns how long the run waited before its first machine was launched, for example for a resource. It returns 0
-// if the launch was not delayed, or if no machine was launched.
+// Wait returns how long the run had to wait before it launched its first machine, for example because a shared resource
+// was busy. It returns 0 if the wait was short, or if no machine was launched.
 func (t RunTimes) Wait() time.Duration {
 	wait := time.Duration(t.Started-t.Claimed) * time.Millisecond
 	if wait < minReportedWait {
@@ -22,7 +22,8 @@ func (t RunTimes) Wait() time.Duration {
 	return wait
 }
 
-// Duration returns how long a finished run took. Like a job's usual duration, it excludes [RunTimes.Wait].
+// Duration returns how long a finished run took, not counting [RunTimes.Wait]. A job's usual duration excludes that
+// wait too, so the two can be compared.
 func (t RunTimes) Duration() time.Duration {
 	return time.Duration(t.Ended-t.Claimed)*time.Millisecond - t.Wait()
 }

@@ -7,8 +7,8 @@ type RunDetail struct {
 	UsualMillis int64 `json:"usual_ms"`
 	// Job reports whether the run's job still exists.
 	Job bool `json:"job"`
-	// WaitsFor describes the other run or the resources that the run's machines are waiting for. It is empty if they
-	// are not blocked.
+	// WaitsFor describes what the run's machines are waiting for: another run, or shared resources. It is empty if
+	// nothing blocks them.
 	WaitsFor string `json:"waits_for,omitempty"`
 	// BlockingRun is the ID of the other run, if WaitsFor describes a run.
 	BlockingRun string `json:"blocking_run,omitempty"`
@@ -18,7 +18,8 @@ type RunDetail struct {
 	Active int `json:"active"`
 	// Groups lists the failed machines first, then the running, waiting and successful ones.
 	Groups []MachineGroup `json:"groups"`
-	// Timeout and KillGrace are in milliseconds. A Timeout of 0 means no limit.
+	// Timeout is how long the command may run, or 0 for no limit. KillGrace is the time between SIGTERM and SIGKILL.
+	// Both are in milliseconds.
 	Timeout   int64 `json:"timeout_ms"`
 	KillGrace int64 `json:"kill_grace_ms"`
 	// OutputLimit is the maximum stored output for each machine, in bytes.
@@ -27,7 +28,8 @@ type RunDetail struct {
 	// fields are omitted if there was no retry.
 	Attempts []RunSummary `json:"attempts,omitempty"`
 	Together *Together    `json:"together,omitempty"`
-	// Rerun is omitted unless the run has ended, its job still exists, and it failed or was killed on some machine.
+	// Rerun helps a user decide whether to repeat the run. It is set only if the run has ended, its job still exists,
+	// and it failed or was killed on some machine.
 	Rerun *RerunCheck `json:"rerun,omitempty"`
 	// Unread is the number of machines whose output was not read, because that would have taken too long. Repeat the
 	// request to get the rest.
@@ -50,18 +52,20 @@ type MachineGroup struct {
 	Presumed bool     `json:"presumed"`
 	Count    int      `json:"count"`
 	Machines []string `json:"machines"` // names of the first 200 machines
+
 	// Same reports whether the output of all the machines ends with the same text. The comparison ignores each
 	// machine's own name. For machines that did not succeed, it also ignores numbers, IDs and times.
 	Same bool `json:"same"`
 	// Identical is like Same, but ignores only each machine's own name.
 	Identical bool `json:"identical,omitempty"`
-	// Line is the machines' message, in the form of [Message.Text]: the line that explains a failure, the recorded
-	// reason, or the last line. It is empty if they have no message in common.
+	// Line is the message that the machines have in common, in the form of [Message.Text], or empty if there is none.
+	// It is the output line that explains a failure, the reason that the cluster recorded, or the last line of output.
 	Line string `json:"line"`
-	// MoreLines is set for machines that failed in a run of Salt states. It is the number of output lines before Line,
-	// which describe other states. If MoreLinesAtLeast is true, some of the machines may have more.
+	// MoreLines is set for machines that failed while applying Salt states. It counts the output lines before Line,
+	// which describe other states. If MoreLinesAtLeast is true, some of the machines may have more lines.
 	MoreLines        int  `json:"more_lines,omitempty"`
 	MoreLinesAtLeast bool `json:"more_lines_at_least,omitempty"`
+
 	// EndReason is "canceled", "too-late", "restored", "not-matched" or "declined". It is omitted if the state needs no
 	// explanation.
 	EndReason string `json:"end_reason,omitempty"`
@@ -75,7 +79,7 @@ type MachineGroup struct {
 	SilentMillis int64 `json:"silent_ms"`
 }
 
-// NewLines lists the lines in a machine's output that did not appear in the output of the job's last successful run.
+// NewLines lists the lines that a machine printed in a run, but that were not printed in the job's last successful run.
 // The comparison ignores numbers, IDs and times.
 type NewLines struct {
 	// Run and Machine identify the successful output that was used for the comparison. They are empty if the history

@@ -2,7 +2,7 @@ package api
 
 import "github.com/syscollective/saltpeter"
 
-// Run is one execution of a job.
+// Run is one execution of a job, on one or many machines.
 type Run struct {
 	ID string `json:"id"`
 	// Num is the run's cluster-wide number. It is never reused.
@@ -10,6 +10,7 @@ type Run struct {
 	Job   string `json:"job"`
 	Group string `json:"group"`
 	State string `json:"state"`
+
 	// Scheduled is the scheduled time. It is null for a manual run.
 	Scheduled Time `json:"scheduled"`
 	// Claimed is when the run was created.
@@ -20,50 +21,64 @@ type Run struct {
 	Parameters map[string]string `json:"parameters,omitempty"`
 	// Command is the beginning of the command. It is set only for runs of spctl exec.
 	Command string `json:"command,omitempty"`
-	// Exec has the details of a one-off command. Lists omit it.
+	// Exec has the details of a one-off command. It is omitted in lists of runs.
 	Exec *ExecRequest `json:"exec,omitempty"`
-	// Cause is "tick" (on schedule), "misfire" (started late), "manual", "rerun", "retry", "after" (triggered by
-	// another job), "catch-up" (for machines that a scheduled run did not reach) or "exec".
+
+	// Cause says why the run was started:
+	//   - "tick": on schedule
+	//   - "misfire": on schedule, but late
+	//   - "manual" or "rerun": by a user
+	//   - "retry": automatically, after a failure
+	//   - "after": by the end of another job
+	//   - "catch-up": late, for machines that a scheduled run did not reach
+	//   - "exec": as a one-off command
 	Cause string `json:"cause"`
 	// Actor is the user who started the run, or "schedule". Origin is the node, socket or address that the start came
 	// from.
 	Actor  string `json:"actor"`
 	Origin string `json:"origin"`
 	Note   string `json:"note"`
-	// Parent is the run that this run repeats, catches up on or was triggered by.
+	// Parent is the earlier run that led to this one: the run that is repeated, was missed, or triggered this run.
 	Parent string `json:"parent,omitempty"`
 	// Planned is when a user requested the run, if it comes from a [PlannedManualStart].
 	Planned Time `json:"planned,omitempty"`
-	// CatchUpStatus is set if machines are awaited for this run or have caught up on it. Lists omit it.
+	// CatchUpStatus is set if machines missed this run, and may still run the job late or have done so. It is omitted
+	// in lists of runs.
 	CatchUpStatus *CatchUpStatus `json:"catch_up_status,omitempty"`
 	// Retry links the run to its other attempts. It is omitted if no retry is involved.
 	Retry *Attempt `json:"retry,omitempty"`
 	Key   string   `json:"idempotency_key,omitempty"`
 	// Subset names the machines that a manual run was limited to. Empty means all of the job's machines.
 	Subset []string `json:"subset,omitempty"`
-	// Counts maps each state to the number of machines in it. It also has the keys "total", "counted" (finished
-	// machines that decide the result) and "ignored" (unreachable machines that don't).
+
+	// Counts maps each machine state to the number of machines in it. It has three more keys:
+	//   - "total": all machines
+	//   - "counted": the finished machines that decide the run's result
+	//   - "ignored": the unreachable machines that don't count as failed
 	Counts map[string]int `json:"counts"`
-	// Text explains why the run ended without machines. For a job that needs only some machines to succeed, it explains
-	// how the result was decided.
+	// Text is set in two cases. If the run ended without machines, it says why. If the job needs only some machines to
+	// succeed, it says how the result was decided.
 	Text string `json:"text,omitempty"`
 	// EndReason is "replaced", "canceled", "too-late", "job-changed" or "restored". It is omitted if the state needs no
 	// explanation.
 	EndReason string `json:"end_reason,omitempty"`
 	KilledBy  string `json:"killed_by,omitempty"`
-	Killed    Time   `json:"killed"`
-	// KilledAfterEnd reports whether the kill stopped no command, and only canceled a retry or catching up.
+	Killed    Time   `json:"killed"` // when the run was killed, or null
+	// KilledAfterEnd is true if the kill stopped no command, and only canceled a pending retry or catch-up run.
 	KilledAfterEnd bool `json:"killed_after_end,omitempty"`
 	// Back is the number of machines that were assumed lost but are still running the command.
 	Back int `json:"back,omitempty"`
+
 	// Digest identifies the version of the job definition that the run executes.
 	Digest string `json:"digest"`
-	Term   uint64 `json:"term"`
+	Term   uint64 `json:"term"` // Raft term (leadership number) in which the run was created
 	// JobChange is "edited" or "removed" if the job has changed since the run was created. It is set only while the run
-	// is unfinished or has a retry scheduled, and not for a waiting run that will be dropped or updated.
+	// is unfinished or has a retry scheduled. It is not set for a waiting run that will be dropped, or that will get
+	// the new definition.
 	JobChange string `json:"job_change,omitempty"`
 	// WillBeDropped reports whether the run is still waiting to start, but won't start because its job was removed.
 	WillBeDropped bool `json:"will_be_dropped,omitempty"`
+
 	// OutputDropped reports whether the run's output is no longer stored. The output was either deleted to free space
 	// or, if OutputNotRestored is true, missing from a backup.
 	OutputDropped bool `json:"output_dropped,omitempty"`
@@ -85,11 +100,12 @@ func (r *Run) Final() bool {
 	return ok && s.Final()
 }
 
-// UsesOldDefinition reports whether the run is unfinished, and its job was edited or removed after it was created.
+// UsesOldDefinition reports whether the run is unfinished although its job has since been edited or removed. Such a run
+// keeps the definition that it was created with.
 func (r *Run) UsesOldDefinition() bool { return r.JobChange != "" && !r.Final() }
 
-// JobChangeText explains what happens to the run now that its job has been edited or removed. It returns "" if the run
-// is not affected.
+// JobChangeText explains how an edit or the removal of the job affects the run. It returns "" if the run is not
+// affected.
 func (r *Run) JobChangeText() string {
 	switch {
 	case r.WillBeDropped:
@@ -103,22 +119,17 @@ func (r *Run) JobChangeText() string {
 	}
 }
 
-// CountsAsFailed reports whether the run has ended without success and should be treated as a failure. It returns false
-// for these unsuccessful runs:
-//
-//   - a run that is waiting to be retried
-//   - a catch-up run (a late run for machines that missed a scheduled one) whose machines were unavailable again
-//   - a run that was skipped (see [Run.WasSkipped])
+// CountsAsFailed reports whether the run failed or was killed, and is not waiting for a retry. A skipped run doesn't
+// count (see [Run.WasSkipped]). Neither does a late (catch-up) run whose machines were still unavailable.
 func (r *Run) CountsAsFailed() bool { return r.class().IsUnsuccessful() && !r.AwaitsRetry() }
 
-// WasSkipped reports whether the run ended without starting on any machine, for one of these reasons:
-//   - Its machines were busy or under maintenance.
-//   - It was canceled while waiting.
-//
-// r.Text has the reason.
+// WasSkipped reports whether the run was skipped on all machines. That happens when the machines are busy or in
+// maintenance, or when the run is canceled while it waits. r.Text has the reason.
 func (r *Run) WasSkipped() bool { return r.class() == saltpeter.ClassSkipped }
 
+// class returns the category under which reports show the run, such as ok, failed or skipped.
 func (r *Run) class() saltpeter.RunClass {
+	// The rules are in saltpeter.Run.Class. Convert only the fields that it reads.
 	run := saltpeter.Run{Cause: r.Cause}
 	run.State, _ = saltpeter.ParseRunState(r.State) // an unknown state counts as unfinished
 	for _, state := range []saltpeter.TargetState{saltpeter.InMaintenance, saltpeter.Overlapping} {
@@ -134,13 +145,14 @@ func (r *Run) class() saltpeter.RunClass {
 type Killed struct {
 	Run    string `json:"run"`
 	Killed int    `json:"killed"` // number of machines that were marked to be killed
-	// StartCanceled reports whether Run named a planned start, which is now canceled.
+	// StartCanceled is true if Run was only planned for a later time. That planned start is now canceled.
 	StartCanceled bool `json:"start_canceled,omitempty"`
-	// NoLongerAwaited is the number of machines that won't catch up because of the kill.
+	// NoLongerAwaited is the number of unreachable machines that, because of the kill, won't run the job late.
 	NoLongerAwaited int `json:"no_longer_awaited,omitempty"`
 }
 
-// StateUnsuccessful is a value of the state filter. It selects the runs for which [Run.CountsAsFailed] is true.
+// StateUnsuccessful is an extra value for filtering runs by state. It selects the runs for which [Run.CountsAsFailed]
+// is true.
 const StateUnsuccessful = "unsuccessful"
 
 // RunWords returns the names of all run states, as they appear in the API.

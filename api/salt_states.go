@@ -1,11 +1,15 @@
 package api
 
-// The values of [SaltState.Result], from most to least severe.
+// These are the values of [SaltState.Result], from most to least severe.
 const (
-	StateError       = "error" // Salt gave no answer, or applied no states because they didn't compile
-	StateFailed      = "failed"
+	// StateError means that Salt gave no answer, or applied no states because they didn't compile.
+	StateError = "error"
+	// StateFailed means that Salt could not apply the state.
+	StateFailed = "failed"
+	// StateWouldChange means that a test run found that applying the state would change the machine.
 	StateWouldChange = "would-change"
-	StateChanged     = "changed"
+	// StateChanged means that applying the state changed the machine.
+	StateChanged = "changed"
 )
 
 // SaltStateResults returns the values of [SaltState.Result], from most to least severe.
@@ -13,15 +17,16 @@ func SaltStateResults() []string {
 	return []string{StateError, StateFailed, StateWouldChange, StateChanged}
 }
 
-// SaltStates lists the Salt states that changed, would change or failed in a set of runs.
+// SaltStates lists the Salt states that changed, would change or failed in a set of runs. A Salt state is one step of
+// configuring a machine, such as managing a file.
 type SaltStates struct {
 	// Items is sorted by result, most severe first, and then by number of machines.
 	Items []SaltState `json:"items"`
-	// Total is the number of items before the limit was applied.
+	// Total is the number of all items, including those beyond the requested limit.
 	Total int `json:"total"`
 	// Uncounted is the number of output lines that were ignored because there were too many different states.
 	Uncounted int `json:"uncounted"`
-	// Truncated is true if a machine's output exceeded output_limit, so that some of its states may be missing.
+	// Truncated is true if a machine's output exceeded output_limit. Some of that machine's states may then be missing.
 	Truncated bool `json:"truncated"`
 	SearchEnd
 }
@@ -34,13 +39,13 @@ type SaltState struct {
 	ID       string `json:"id"`
 	// Cause explains a failure or an error. It is taken from one machine of the newest run.
 	Cause string `json:"cause,omitempty"`
-	// CauseMachine names that machine if the state also failed with other causes, and is empty otherwise.
+	// CauseMachine names the machine that Cause is from. It is set only if the state also failed with other causes.
 	CauseMachine string   `json:"cause_machine,omitempty"`
 	Machines     []string `json:"machines"` // the first 200 names, sorted
 	MachineCount int      `json:"machine_count"`
 	Jobs         []string `json:"jobs"`
-	Runs         int      `json:"runs"`
-	// First and Last are the start times of the oldest and the newest of those runs. LastRun is the ID of the newest.
+	Runs         int      `json:"runs"` // number of runs in which the state had this result
+	// First and Last are the start times of the oldest and the newest run. LastRun is the ID of the newest.
 	First   Time   `json:"first"`
 	Last    Time   `json:"last"`
 	LastRun string `json:"last_run"`

@@ -27,7 +27,7 @@ type FoundLine struct {
 	Line string `json:"line"`
 }
 
-// SearchEnd reports how far back in the history a search got.
+// SearchEnd reports how far back in the run history a search of the output got, and what it could not read.
 type SearchEnd struct {
 	// Complete reports whether the search reached the oldest run and could read all stored output.
 	Complete bool `json:"complete"`
@@ -38,12 +38,12 @@ type SearchEnd struct {
 	Reached Time `json:"reached"`
 	// Unreadable is the number of damaged output files on the responding node.
 	Unreadable int `json:"unreadable"`
-	// Missing counts the selected runs whose output is no longer stored, within the range that this response covers.
+	// Missing counts the runs that this response would have searched, but whose output is no longer stored.
 	Missing MissingOutput `json:"missing_output"`
 	// HistoryFrom is when the history begins. It is set only on the last page, and only if the requested period begins
 	// earlier.
 	HistoryFrom Time `json:"history_from"`
-	// ShorterJobs is the number of selected jobs whose own history begins later than both the overall history and the
+	// ShorterJobs counts the selected jobs that have a shorter history than the others, too short to cover the
 	// requested period. [RunCounts.Shorter] names them.
 	ShorterJobs int `json:"shorter_jobs"`
 	// Notes reports unknown names in the filters.
@@ -56,5 +56,5 @@ type SearchEnd struct {
 type MissingOutput struct {
 	Deleted     int  `json:"deleted"`      // deleted to free space
 	NotRestored int  `json:"not_restored"` // missing from a restored backup
-	AtLeast     bool `json:"at_least"`     // true if counting stopped early, so that there may be more
+	AtLeast     bool `json:"at_least"`     // true if counting stopped early; there may be more
 }

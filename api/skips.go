@@ -10,11 +10,11 @@ type Skip struct {
 	Detail string `json:"detail,omitempty"`
 	// BlockingRun is the ID of the earlier run that was still active. It is set only for the reason "overlap".
 	BlockingRun string `json:"blocking_run,omitempty"`
-	// PlannedStart is the ID of the planned start that was skipped. It is empty for other kinds of start.
+	// PlannedStart is the ID of the skipped start if a user planned it. Otherwise it is empty.
 	PlannedStart string `json:"planned_start,omitempty"`
 }
 
-// JobSkip is a series of consecutive starts of one job that were skipped for the same reason.
+// JobSkip is a [Skip] together with the job that it belongs to.
 type JobSkip struct {
 	Job   string `json:"job"`
 	Group string `json:"group"`
@@ -36,6 +36,6 @@ type SkipSummary struct {
 	// Run is the earlier run that was still in progress, if the reason is an overlap.
 	Run    *RunSummary `json:"run,omitempty"`
 	Detail string      `json:"detail,omitempty"`
-	// AtLeast is true if there were too many starts to count, so that older ones may be missing.
+	// AtLeast is true if there were too many starts to count them all. Older ones may then be missing.
 	AtLeast bool `json:"at_least,omitempty"`
 }

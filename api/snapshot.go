@@ -16,7 +16,7 @@ type RestoreOptions struct {
 	Foreign bool // also accept a backup from a different cluster
 }
 
-// Restored is the result of a restore, or of its dry run.
+// Restored is the result of restoring a backup, or of a dry run of the restore.
 type Restored struct {
 	DryRun     bool            `json:"dry_run"`
 	Backup     backup.Metadata `json:"backup"`
@@ -26,16 +26,17 @@ type Restored struct {
 	Unfinished int             `json:"unfinished"` // number of runs in progress before the restore
 	// Index is the log index at which the restored state became active. It is 0 for a dry run.
 	Index uint64 `json:"index"`
-	Epoch uint64 `json:"epoch"` // the cluster's current epoch; a restore starts a new one
-	// Ended is the number of machines that were unfinished in the backup, and that the restore therefore ended.
+	Epoch uint64 `json:"epoch"` // number that increases with each restore
+	// Ended counts the machines whose command was unfinished when the backup was made. The restore marks them as ended.
 	Ended int `json:"ended"`
 	// LeftOut is the number of bytes of output that neither the backup nor the cluster has.
 	LeftOut uint64 `json:"left_out"`
 	Members int    `json:"members"`
 	Reached int    `json:"reached"` // number of members that have applied the restore so far
-	// Deletes estimates how much of the backup's history exceeds the limits that are active after the restore. That
-	// history is deleted once history_delay has passed.
+	// Deletes estimates how much of the backup's history will be deleted, because it exceeds the limits that are active
+	// after the restore. The deletion happens after the time set by history_delay.
 	Deletes Deletion `json:"deletes,omitzero"`
-	// Pushed reports whether the backup's configuration was pushed. If so, it stays active instead of the nodes' files.
+	// Pushed reports whether a user had uploaded the configuration in the backup. If so, that configuration stays
+	// active, and the files on the nodes' disks don't apply.
 	Pushed bool `json:"pushed,omitempty"`
 }

@@ -9,28 +9,31 @@ type Status struct {
 	Node    NodeInfo    `json:"node"`
 	Cluster ClusterInfo `json:"cluster"`
 	Version string      `json:"version"`
-	Time    Time        `json:"time"` // the node's current time
-	Index   uint64      `json:"index"`
+	Time    Time        `json:"time"`  // the node's current time
+	Index   uint64      `json:"index"` // log index of the replicated state that was read
 	// Stale reports whether the data comes from the node's local state, because no leader was available to confirm it.
 	Stale  bool   `json:"stale"`
-	Auth   string `json:"auth"`
-	Banner string `json:"banner,omitempty"`
+	Auth   string `json:"auth"`             // the auth setting; "none" if authentication is off
+	Banner string `json:"banner,omitempty"` // see [Banner]
 	// Forming explains why the node is not a working member of a cluster. It is empty if the node is one.
-	Forming  string     `json:"forming,omitempty"`
+	Forming string `json:"forming,omitempty"`
+
 	Launcher Launcher   `json:"launcher"`
 	Config   ConfigInfo `json:"config"`
 	Jobs     JobsInfo   `json:"jobs"`
 	Runs     RunsInfo   `json:"runs"`
 	Feed     FeedInfo   `json:"feed"`
+
 	// Readers lists the destinations that events are delivered to, such as search servers.
 	Readers []Reader `json:"readers"`
 	// Channels lists only the notification channels that currently can't deliver messages. [Notifications] lists all
 	// channels.
 	Channels []Channel `json:"channels,omitempty"`
-	// NotTold lists the channels that abandoned a notification within the last day.
+	// NotTold lists the channels that gave up on delivering a notification within the last day.
 	NotTold []Channel `json:"not_told,omitempty"`
-	// Heartbeats lists the jobs whose heartbeat calls are failing.
+	// Heartbeats lists the jobs for which calling heartbeat_url fails.
 	Heartbeats []Heartbeat `json:"heartbeats,omitempty"`
+
 	// Maintenance lists the active maintenance windows, excluding pauses.
 	Maintenance []Window `json:"maintenance"`
 	// Faults lists problems with the node's process and with its cluster.
@@ -43,7 +46,7 @@ type Status struct {
 	Certificate *Certificate `json:"certificate,omitempty"`
 }
 
-// NodeInfo describes the responding node.
+// NodeInfo describes the node that served the request.
 type NodeInfo struct {
 	Name string `json:"name"`
 	ID   string `json:"id"`
@@ -64,8 +67,8 @@ type ClusterInfo struct {
 	Members []Member `json:"members"`
 }
 
-// Launcher is the status of the component that starts commands on machines, such as Salt. It is empty unless the node
-// is a working cluster member.
+// Launcher is the status of the component that starts commands on machines, such as Salt. It is filled only if the
+// responding node is a working member of a cluster.
 type Launcher struct {
 	Kind    string `json:"kind"`
 	Problem string `json:"problem,omitempty"`
@@ -79,16 +82,16 @@ type SaltMaster struct {
 	// Version is the Salt version. It is empty until the master first responds.
 	Version    string `json:"version"`
 	Problem    string `json:"problem,omitempty"`
-	Notes      string `json:"notes,omitempty"`
-	Since      Time   `json:"since"` // when the master last started or stopped working
+	Notes      string `json:"notes,omitempty"` // warnings, such as a missing permission
+	Since      Time   `json:"since"`           // when the master last started or stopped working
 	PingMillis int64  `json:"ping_ms"`
 	Minions    int    `json:"minions"` // number of accepted minion keys
 	// Silent reports whether the leader gets no response from any minion through this master.
 	Silent bool `json:"silent,omitempty"`
-	// Waiting is the number of the leader's calls, including launches, that are queued because of the master's limits.
-	Waiting int `json:"waiting"`
-	// InFlight is the number of the leader's calls that are in progress. If the leader reports no counts, both InFlight
-	// and Waiting refer to the responding node's own calls.
+	// Waiting counts the calls to the master that are queued because of its limits, and InFlight counts those in
+	// progress. Launches count as calls. These are the leader's calls or, if the leader reports no counts, the
+	// responding node's own.
+	Waiting  int `json:"waiting"`
 	InFlight int `json:"in_flight"`
 }
 
@@ -99,10 +102,10 @@ type ConfigInfo struct {
 	Actor    string `json:"actor"`
 	// Digest is the digest of the files that the active configuration came from.
 	Digest string `json:"digest"`
-	// Source is "pushed" if a user pushed the configuration, and otherwise empty. The nodes' files don't apply while a
-	// pushed configuration is active.
+	// Source is "pushed" if a user uploaded the configuration, and otherwise empty. The nodes' files don't apply while
+	// a pushed configuration is active.
 	Source string `json:"source,omitempty"`
-	// Valid reports whether the node's files have no errors, so that they are active or can become active.
+	// Valid reports whether the node's files have no errors. Only such files can become active.
 	Valid    bool                `json:"valid"`
 	Problems []saltpeter.Problem `json:"problems"`
 }
@@ -117,8 +120,8 @@ type JobsInfo struct {
 type RunsInfo struct {
 	Unfinished int  `json:"unfinished"`
 	Last       *Run `json:"last"` // the newest run of any job, or null
-	// DroppedEarly is the number of runs that were deleted because of history_targets or output_total, earlier than
-	// history_age and history_runs require.
+	// DroppedEarly is the number of runs that were deleted early, to meet the size limits history_targets and
+	// output_total. The settings history_age and history_runs would have kept them longer.
 	DroppedEarly uint64 `json:"dropped_early"`
 }
 
@@ -127,7 +130,7 @@ type RunsInfo struct {
 type FeedInfo struct {
 	First   uint64 `json:"first"`   // number of the oldest stored event
 	Next    uint64 `json:"next"`    // number that the next event will get
-	Dropped uint64 `json:"dropped"` // count of events deleted because of feed_total
+	Dropped uint64 `json:"dropped"` // count of events deleted to meet the size limit feed_total
 }
 
 // Reader reports how far the cluster's events have been delivered to one destination, such as an Elasticsearch server.
@@ -140,15 +143,16 @@ type Reader struct {
 	// Refused is the number of events that the destination rejected permanently.
 	Refused uint64 `json:"refused"`
 	Refusal string `json:"refusal,omitempty"` // the reason for the last rejection
-	// Dropped is the number of events that were deleted because of feed_total before they were delivered.
+	// Dropped is the number of events that were deleted before they were delivered, because the stored events reached
+	// the size limit feed_total.
 	Dropped uint64 `json:"dropped"`
 	// Problem explains why delivery is stuck, and Since is when that began. Problem is empty if delivery works.
 	Problem string `json:"problem,omitempty"`
 	Since   Time   `json:"problem_since"`
 }
 
-// Shadow reports that the cluster is in shadow mode: another scheduler still starts the jobs, and this cluster only
-// records when they are due.
+// Shadow is set while the cluster is in shadow mode. In that mode, another scheduler still starts the jobs, and this
+// cluster only records when they are due.
 type Shadow struct {
 	TakenOver []string `json:"taken_over"` // the groups whose jobs this cluster already starts itself
 }

@@ -6,8 +6,9 @@ type JobSummary struct {
 	Group string `json:"group"`
 	// Description is the first line of the job's description, truncated if it is long.
 	Description string `json:"description,omitempty"`
-	// State is the state of the run in Last. Without one, it is the state of the newest run if that is waiting for its
-	// retry, and otherwise empty.
+
+	// State is the state of the run in Last. If Last is null but the newest run is waiting for its retry, State is that
+	// run's state. Otherwise it is empty.
 	State string `json:"state"`
 	// Last is the last finished run. While the job is failing, it is the last failed run.
 	Last *RunSummary `json:"last"`
@@ -17,18 +18,21 @@ type JobSummary struct {
 	InARow int `json:"in_a_row"`
 	// UsualMillis is the job's usual duration, or 0 if unknown.
 	UsualMillis int64 `json:"usual_ms"`
-	// SlowerThan is as in [Trend]. It is set only in job lists, where it may be a few minutes old.
+	// SlowerThan is "week" or "month" if the job has become clearly slower; see [Trend.SlowerThan]. It is set only in
+	// job lists, where it may be a few minutes old.
 	SlowerThan string `json:"slower_than,omitempty"`
 	// Recent lists the last 20 starts, oldest first, including skipped ones.
 	Recent []Start `json:"recent"`
+
 	// Next is the next start that won't be skipped, or null if none is known.
 	Next     Time   `json:"next"`
 	Words    string `json:"words"`    // the schedule in English
 	Timezone string `json:"timezone"` // the schedule's time zone
 	Expr     string `json:"expr"`     // the schedule expression
-	// NextPlanned is as in [Job].
+	// NextPlanned is like Next, but for manual starts that users requested for a later time.
 	NextPlanned Time `json:"next_planned,omitempty"`
-	// Targets is the number of machines in the last finished run that was not limited to some of the job's machines.
+
+	// Targets is the number of machines in the last finished run. Runs on only some of the job's machines don't count.
 	Targets int     `json:"targets"`
 	Paused  *Window `json:"paused"` // the active pause, or null
 	// Maintenance is the active maintenance window that covers the job, or null.
@@ -47,14 +51,13 @@ type Known struct {
 	Since  Time   `json:"since"`
 }
 
-// KnownJob is the response when a user acknowledges a job's failure as a known problem, or withdraws that
-// acknowledgement.
+// KnownJob is the response to marking a job's failure as a known problem, or to removing that mark.
 type KnownJob struct {
 	Job   string `json:"job"`
 	Known *Known `json:"known"` // null if the failure is not marked as known
 }
 
-// Start is a brief record of a run or of a skipped start.
+// Start is a brief record of one start of a job. The start either became a run or was skipped.
 type Start struct {
 	At     Time   `json:"at"`
 	State  string `json:"state"` // the run's state, or "skipped"
@@ -70,16 +73,18 @@ type RunSummary struct {
 	Job   string `json:"job"`
 	Group string `json:"group"`
 	State string `json:"state"`
-	// Started is the scheduled time or, for a run without one, the time of the claim.
-	Started  Time   `json:"started"`
-	Ended    Time   `json:"ended"`
-	Cause    string `json:"cause"`
-	Actor    string `json:"actor"`
-	Note     string `json:"note,omitempty"`
-	Machines int    `json:"machines"`
-	Finished int    `json:"finished"` // number of machines that have a result
-	Failed   int    `json:"failed"`   // number of machines that count as failed
-	// NotStarted is how many of the failed machines never started the command, as after stop_after_failures.
+	// Started is the scheduled time. For a run that was not scheduled, it is when the run was created.
+	Started Time   `json:"started"`
+	Ended   Time   `json:"ended"`
+	Cause   string `json:"cause"`
+	Actor   string `json:"actor"`
+	Note    string `json:"note,omitempty"`
+
+	Machines int `json:"machines"`
+	Finished int `json:"finished"` // number of machines that have a result
+	Failed   int `json:"failed"`   // number of machines that count as failed
+	// NotStarted is how many of the failed machines never started the command, for example because stop_after_failures
+	// ended the run early.
 	NotStarted int `json:"not_started,omitempty"`
 	// Killed is how many of the failed machines were killed.
 	Killed int `json:"killed,omitempty"`
@@ -87,24 +92,27 @@ type RunSummary struct {
 	Ignored int `json:"ignored,omitempty"`
 	// Skipped is the number of machines that took no part in the run, for example because of maintenance.
 	Skipped int `json:"skipped,omitempty"`
-	// DidNotRun is true if the state is "no-targets" but the run is no failure: it was skipped (see [Run.WasSkipped]),
-	// or it is a catch-up run whose machines were unavailable again.
+	// DidNotRun is true if the run has the state "no-targets", but is not a failure. Either it was skipped (see
+	// [Run.WasSkipped]), or it is a late (catch-up) run whose machines were still unavailable.
 	DidNotRun bool `json:"did_not_run,omitempty"`
+
 	// UsualMillis is the job's usual duration, or 0 if unknown.
 	UsualMillis int64         `json:"usual_ms"`
 	First       *FirstFailure `json:"first,omitempty"`
 	// Retry links the run to its other attempts. It is omitted if no retry is involved.
 	Retry *Attempt `json:"retry,omitempty"`
-	// WaitsFor describes the other run or the resources that the run's machines are waiting for. It is empty if they
-	// are not blocked.
+
+	// WaitsFor describes what the run's machines are waiting for: another run, or shared resources. It is empty if
+	// nothing blocks them.
 	WaitsFor string `json:"waits_for,omitempty"`
 	// BlockingRun is the ID of the other run, if WaitsFor describes a run.
 	BlockingRun string `json:"blocking_run,omitempty"`
 	// Waiting is the number of machines that are blocked as described in WaitsFor.
 	Waiting int `json:"waiting,omitempty"`
+
 	// Command is the beginning of the command. It is set only for runs of spctl exec.
 	Command string `json:"command,omitempty"`
-	// CommandScope says where and as whom that command ran, such as "on web-* (2 machines) as nobody in /tmp".
+	// CommandScope says where and as whom Command ran, such as "on web-* (2 machines) as nobody in /tmp".
 	CommandScope string `json:"command_scope,omitempty"`
 	// Partial reports whether the run was limited to some of the job's machines.
 	Partial bool `json:"partial,omitempty"`

@@ -12,7 +12,8 @@ import (
 // Duration is a duration in a request body. In JSON it is either a number of seconds or a string such as "5m" or "2h".
 type Duration time.Duration
 
-// MarshalJSON encodes d as a string of whole milliseconds. The minimum is "1ms".
+// MarshalJSON encodes d as a string of whole milliseconds, such as "1500ms". Anything shorter than a millisecond
+// becomes "1ms".
 func (d Duration) MarshalJSON() ([]byte, error) {
 	millis := max(time.Duration(d).Milliseconds(), 1)
 	return fmt.Appendf(nil, `"%dms"`, millis), nil

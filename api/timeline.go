@@ -1,6 +1,8 @@
 package api
 
-// Timeline summarizes the past and planned starts of jobs in a period.
+// Timeline summarizes the past and planned starts of jobs in a period, for a chart with one row (lane) per job.
+//
+// A job is troubled if it has a failed run, a killed run or a skipped start in the period.
 type Timeline struct {
 	OK      int `json:"ok"`      // number of runs that did not fail
 	Failed  int `json:"failed"`  // number of runs that failed, could not be launched or found no machine
@@ -9,18 +11,19 @@ type Timeline struct {
 	Killed int `json:"killed,omitempty"`
 	// Running is the number of unfinished runs. The OK count includes them.
 	Running int `json:"running,omitempty"`
-	// Lanes has one entry for each job with a failed or killed run or a skipped start, most recent problem first. A
-	// search adds the other matching jobs. There are at most 60 lanes.
+
+	// Lanes has one entry for each troubled job, most recent problem first. If the request has a search text, the other
+	// matching jobs get a lane too. There are at most 60 lanes.
 	Lanes []Lane   `json:"lanes"`
-	Calm  []string `json:"calm"`  // jobs that ran, without a failed or killed run or skipped start
-	Quiet int      `json:"quiet"` // number of jobs without a start
+	Calm  []string `json:"calm"`  // names of the jobs that ran and are not troubled
+	Quiet int      `json:"quiet"` // number of jobs without a start in the period so far
 	// Events lists up to 200 groups of failed runs or skipped starts, newest first.
 	Events []TimelineEvent `json:"events"`
 
 	// Later is the number of jobs that have not started yet but will start during the period. The Quiet count includes
 	// them.
 	Later int `json:"later"`
-	// Troubled is the number of jobs with a failed or killed run or a skipped start, including those without a lane.
+	// Troubled is the number of troubled jobs, including those without a lane.
 	Troubled int `json:"troubled"`
 	// Unlisted is the number of failed runs and skipped starts that Events omits.
 	Unlisted int `json:"unlisted"`
@@ -47,12 +50,12 @@ type Lane struct {
 	Killed  []Span `json:"killed,omitempty"`
 }
 
-// Span is a time range in a [Lane]. It represents one run, start or maintenance window, or several that are too close
-// together to be drawn separately.
+// Span is a time range in a [Lane]. It stands for one run, start or maintenance window. Several of them share one Span
+// if they are too close together to be drawn separately.
 type Span struct {
 	From Time `json:"from"`
 	To   Time `json:"to"`
-	N    int  `json:"n"`
+	N    int  `json:"n"` // number of runs, starts or windows in the span
 }
 
 // TimelineEvent is a group of similar failed runs, or of similar skipped starts.
@@ -61,16 +64,16 @@ type TimelineEvent struct {
 	State    string   `json:"state"`
 	First    Time     `json:"first"`
 	Last     Time     `json:"last"`
-	N        int      `json:"n"`
+	N        int      `json:"n"`    // number of runs or starts
 	Jobs     []string `json:"jobs"` // at most 20 job names
 	JobCount int      `json:"job_count"`
 	// Run is the newest of the failed runs, or the run that caused an overlap.
 	Run string `json:"run,omitempty"`
-	// Line is the most frequent failure message of each run, in the form of [Message.Text]. It begins with the machine
-	// if there is only one, or with the number of machines if there is only one run. For runs whose machines were
-	// all under maintenance, it says so.
+	// Line is the runs' main failure message, in the form of [Message.Text]. If only one machine failed, Line begins
+	// with its name. Otherwise, if there is only one run, Line begins with the number of machines. If all machines were
+	// in maintenance, Line says that instead.
 	Line string `json:"line,omitempty"`
-	// OtherMessages is the largest number of further messages in one of the runs.
+	// OtherMessages is how many messages besides Line a single run had, at most.
 	OtherMessages int     `json:"other_messages,omitempty"`
 	Failed        bool    `json:"failed,omitempty"` // true for failed runs, false for skipped starts
 	Window        *Window `json:"window,omitempty"`

@@ -52,8 +52,8 @@ type Token struct {
 	Expires Time   `json:"expires"` // null if the token never expires
 	Revoked Time   `json:"revoked"`
 	Secret  string `json:"token,omitempty"`
-	// CanceledStarts is set only in the response that revokes the token. It counts the planned starts that this
-	// canceled.
+	// CanceledStarts is set only in the response that revokes the token. Revoking a token cancels the future starts
+	// that were planned with it, and CanceledStarts counts them.
 	CanceledStarts int `json:"canceled_starts,omitempty"`
 }
 

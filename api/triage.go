@@ -6,8 +6,8 @@ type Triage struct {
 	// Problems groups the new failures by common cause, largest group first. It covers at most 300 jobs.
 	Problems []Trouble `json:"problems"`
 	NewJobs  int       `json:"new_jobs"` // number of jobs with a new failure
-	// Old lists up to 100 jobs: first those whose failure is not new, then those whose failure is marked as known.
-	// OldJobs is their total number.
+	// Old lists up to 100 of the other failing jobs. Jobs whose failure began earlier come first, followed by those
+	// whose failure a user marked as known. OldJobs is their total number.
 	Old     []FailingJob `json:"old"`
 	OldJobs int          `json:"old_jobs"`
 	// Known is the number of jobs in OldJobs whose failure a user marked as known.
@@ -16,8 +16,10 @@ type Triage struct {
 
 // Trouble is a group of one or more failing jobs with a common cause.
 type Trouble struct {
-	// Kind is "machine" if the failures of several jobs point to the same machine, "message" if several jobs fail with
-	// the same message, and otherwise "job".
+	// Kind says what the jobs have in common:
+	//   - "machine": their failures point to the same machine
+	//   - "message": they fail with the same message
+	//   - "job": nothing, because the group is a single job
 	Kind    string       `json:"kind"`
 	Machine string       `json:"machine,omitempty"`
 	Only    bool         `json:"only,omitempty"`    // true if the jobs fail on no machine other than Machine
@@ -40,7 +42,8 @@ type FailingJob struct {
 	Machines int         `json:"machines"` // number of machines on which the job still fails
 	Recent   []Start     `json:"recent"`
 	Known    *Known      `json:"known"`
-	// NotStarted is how many of the failing machines never started the command, as after stop_after_failures.
+	// NotStarted is how many of the failing machines never started the command, for example because stop_after_failures
+	// ended the run early.
 	NotStarted int `json:"not_started,omitempty"`
 	// FailsElsewhere reports whether the job still fails on machines that did not fail in Last.
 	FailsElsewhere bool `json:"fails_elsewhere,omitempty"`
@@ -57,6 +60,6 @@ type MachineLine struct {
 	State   string `json:"state"`
 	Machine string `json:"machine"` // the first machine with this message
 	Count   int    `json:"count"`
-	// Run is the run in which Machine failed. It is omitted if that is [FailingJob.Last].
+	// Run is the run in which Machine failed. It is omitted if that is the job's last failed run.
 	Run string `json:"run,omitempty"`
 }

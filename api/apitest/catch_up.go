@@ -6,17 +6,19 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// awaitedMachines lists the machines that were unreachable in a scheduled run. They may still run the job late (catch
-// up) until untilMillis.
+// A machine that is unreachable misses a scheduled run. If the job has the catch_up setting, it then waits for (awaits)
+// the machine for a limited time. A machine that comes back in time runs the job late, in a catch-up run. The methods
+// in this file set up these situations.
+
+// awaitedMachines lists the machines that missed a scheduled run. They may still run the job late, until untilMillis.
 type awaitedMachines struct {
 	run         uint64
 	machines    []string
 	untilMillis int64
 }
 
-// AddRunAwaitingMachines adds a scheduled run from five hours ago, in which the given machines were unreachable. The
-// job then waits for them to come back and run it late. The wait ends at the scheduled time plus the job's CatchUp
-// duration.
+// AddRunAwaitingMachines adds a run that was scheduled five hours ago, and that the given machines missed because they
+// were unreachable. They may run the job late until the job's CatchUp duration has passed since the scheduled time.
 func (n *Node) AddRunAwaitingMachines(job string, machines ...string) *saltpeter.Run {
 	tick := fromNow(-5 * time.Hour)
 	run := n.AddRun(job, tick, machines...)
@@ -38,7 +40,7 @@ func (n *Node) AddRunAwaitingMachines(job string, machines ...string) *saltpeter
 func (n *Node) AddCatchUpRun(scheduled *saltpeter.Run, machine string) *saltpeter.Run {
 	run := n.AddRun(scheduled.Job, fromNow(-time.Hour), machine)
 	n.UpdateRun(run.Num, func(r *saltpeter.Run) {
-		r.Tick = 0
+		r.Tick = 0 // a catch-up run has no scheduled time
 		r.Cause = saltpeter.CauseCatchUp
 		r.Parent = scheduled.ID
 		r.Machines = []string{machine}
@@ -64,13 +66,13 @@ func (n *Node) AddRunIgnoringMachine(job string, state saltpeter.TargetState) *s
 	return run
 }
 
-// stopAwaitingMachines stops waiting for the machines that were unreachable in run number num, so that they no longer
-// run the job late. It reports whether the job was waiting for them.
-func (n *Node) stopAwaitingMachines(num uint64) (wasWaiting bool) {
+// stopAwaitingMachines keeps the machines that missed the given run from running the job late. It reports whether the
+// job was waiting for any.
+func (n *Node) stopAwaitingMachines(runNum uint64) (wasWaiting bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	job := n.state.runs[num-1].Job
-	wasWaiting = n.state.awaited[job].run == num
+	job := n.state.runs[runNum-1].Job
+	wasWaiting = n.state.awaited[job].run == runNum
 	if wasWaiting {
 		delete(n.state.awaited, job)
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// PushConfig implements server.Node. A file whose text contains "broken" causes a configuration error. All other files
-// produce the same fixed set of changes.
+// PushConfig implements server.Node. It simulates uploading configuration files. If a file contains the word "broken",
+// it reports a configuration error. Otherwise it always reports the same changes.
 func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.ConfigPush) (api.ConfigPushed, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return api.ConfigPushed{}, err
@@ -18,6 +18,7 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 	n.mu.Lock()
 	out := api.ConfigPushed{Revision: n.state.revision.Number}
 	n.mu.Unlock()
+
 	isBroken := func(f api.ConfigFile) bool { return strings.Contains(f.Text, "broken") }
 	if i := slices.IndexFunc(push.Files, isBroken); i >= 0 {
 		out.Problems = []saltpeter.Problem{
@@ -25,6 +26,7 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 		}
 		return out, nil
 	}
+
 	out.Valid = true
 	out.Jobs = 3
 	out.Changes = &api.ConfigChanges{
@@ -41,6 +43,7 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 		return out, saltpeter.Errorf(saltpeter.CodeConflict,
 			"revision %d is in force, and these files were made from revision %d", out.Revision, push.From)
 	}
+
 	if !push.DryRun {
 		out.InForce = true
 		n.updateState(func(state *fakeState) {
@@ -54,8 +57,8 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 	return out, nil
 }
 
-// UseFiles implements server.Node. It simulates switching from a configuration that was pushed through the API back to
-// the node's own files. It reports a fixed set of changes.
+// UseFiles implements server.Node. It simulates switching from an uploaded configuration back to the node's own files,
+// and always reports the same changes.
 func (n *Node) UseFiles(ctx context.Context, actor saltpeter.Actor, _ uint64, dryRun bool) (api.FilesRead, error) {
 	const force = false
 	result, err := n.Reload(ctx, actor, force)

@@ -5,7 +5,7 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// AddEvents appends events to the change feed and assigns their numbers.
+// AddEvents appends events to the change feed, the cluster's stream of events, and assigns their numbers.
 func (n *Node) AddEvents(events ...saltpeter.Event) {
 	n.updateState(func(state *fakeState) {
 		for _, e := range events {
@@ -15,12 +15,12 @@ func (n *Node) AddEvents(events ...saltpeter.Event) {
 	})
 }
 
-// DropEvents deletes the events with numbers below first.
+// DropEvents deletes the events whose number is less than first.
 func (n *Node) DropEvents(first uint64) {
 	n.updateState(func(state *fakeState) { state.firstEvent = first })
 }
 
-// BeginEpoch starts a new event history (epoch) with an empty change feed, as a restore from backup does.
+// BeginEpoch deletes all events and increases the epoch number, as restoring a backup does.
 func (n *Node) BeginEpoch() {
 	n.updateState(func(state *fakeState) {
 		state.epoch++
@@ -29,9 +29,10 @@ func (n *Node) BeginEpoch() {
 	})
 }
 
-// Events implements server.Node.
+// Events implements server.Node. It returns a feed of the events that were added with AddEvents.
 func (n *Node) Events() summary.Feed { return fakeFeed{n} }
 
+// fakeFeed implements summary.Feed.
 type fakeFeed struct{ node *Node }
 
 func (f fakeFeed) Bounds() (first, next uint64) {

@@ -24,6 +24,7 @@ func AssertGolden(t *testing.T, name string, got []byte) {
 		}
 		return
 	}
+
 	want, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatalf("%v (write it with -update)", err)

@@ -12,7 +12,8 @@ func (n *Node) AddWindow(w saltpeter.Window) {
 	n.updateState(func(state *fakeState) { state.windows = append(state.windows, w) })
 }
 
-// SetWindow implements server.Node.
+// SetWindow implements server.Node. It adds a maintenance window or pause, and replaces an earlier one with the same
+// scope and name. Windows from the configuration files are never replaced.
 func (n *Node) SetWindow(_ context.Context, actor saltpeter.Actor, w saltpeter.Window) (saltpeter.Window, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return w, err
@@ -30,7 +31,7 @@ func (n *Node) SetWindow(_ context.Context, actor saltpeter.Actor, w saltpeter.W
 	return w, nil
 }
 
-// SetWindows implements server.Node.
+// SetWindows implements server.Node. It adds the maintenance windows, and replaces none.
 func (n *Node) SetWindows(
 	_ context.Context, actor saltpeter.Actor, windows []saltpeter.Window,
 ) ([]saltpeter.Window, error) {
@@ -41,7 +42,8 @@ func (n *Node) SetWindows(
 	return windows, nil
 }
 
-// LiftWindow implements server.Node.
+// LiftWindow implements server.Node. It ends the matching maintenance windows or pauses, and returns how many it ended.
+// Windows from the configuration files stay.
 func (n *Node) LiftWindow(
 	_ context.Context, actor saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
 ) (int, error) {

@@ -19,15 +19,15 @@ import (
 // fixedNow is the time that every Node's clock returns.
 var fixedNow = time.Date(2026, 11, 23, 7, 5, 0, 0, time.UTC)
 
-// Node is an in-memory fake that implements server.Node.
+// Node is a fake cluster node for tests. It implements server.Node, and keeps its state in memory.
 type Node struct {
 	mu          sync.Mutex
 	state       fakeState
-	changed     chan struct{}
+	changed     chan struct{} // closed and replaced at each change of state
 	status      summary.NodeStatus
-	injectedErr error // returned by consistent reads and by all writes
-	runIDByKey  map[string]string
-	actors      []saltpeter.Actor
+	injectedErr error             // returned by consistent reads and by all writes
+	runIDByKey  map[string]string // IDs of manual runs, keyed by idempotency key
+	actors      []saltpeter.Actor // who made each write
 }
 
 // fakeState is the fake node's replicated state.
@@ -44,7 +44,7 @@ type fakeState struct {
 	windows  []saltpeter.Window
 
 	planned    map[string]saltpeter.PlannedStart // keyed by ID
-	plansByKey map[string]saltpeter.PlannedStart // as they were planned, keyed by idempotency key
+	plansByKey map[string]saltpeter.PlannedStart // planned starts as first requested, keyed by idempotency key
 	awaited    map[string]awaitedMachines        // keyed by job
 
 	resources   []saltpeter.ResourceUse
@@ -120,6 +120,7 @@ func initialStatus() summary.NodeStatus {
 // Now returns the node's fixed time.
 func (n *Node) Now() time.Time { return fixedNow }
 
+// fromNow returns the fixed current time plus d.
 func fromNow(d time.Duration) time.Time { return fixedNow.Add(d) }
 
 // updateState applies f to the replicated state, advances the index, and wakes the goroutines that wait for a change.
@@ -152,14 +153,15 @@ func (n *Node) SetStatus(f func(*summary.NodeStatus)) {
 	f(&n.status)
 }
 
-// InjectError makes consistent reads and all writes fail with err. A nil err restores normal operation.
+// InjectError makes all writes fail with err, and all reads that don't accept stale data. A nil err restores normal
+// operation.
 func (n *Node) InjectError(err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.injectedErr = err
 }
 
-// Actors returns the actor of each write so far, in order.
+// Actors returns who made each write request so far, in order.
 func (n *Node) Actors() []saltpeter.Actor {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -194,17 +196,18 @@ func (n *Node) RemoveJob(name string) {
 	n.updateState(func(state *fakeState) { delete(state.jobs, name) })
 }
 
-// AddSkips appends skips to the job's history.
+// AddSkips adds records of skipped starts to the job's history.
 func (n *Node) AddSkips(job string, skips ...saltpeter.Skip) {
 	n.updateState(func(state *fakeState) { state.skips[job] = append(state.skips[job], skips...) })
 }
 
-// SetReaders sets the delivery progress that the node reports for each consumer of the change feed.
+// SetReaders sets the destinations of the cluster's events, such as notification channels, with their delivery
+// progress.
 func (n *Node) SetReaders(readers ...saltpeter.FeedReader) {
 	n.updateState(func(state *fakeState) { state.readers = readers })
 }
 
-// SetAlerts sets the open alerts, and the recent events that users are notified about.
+// SetAlerts sets the open alerts, and the recent events that caused notifications.
 func (n *Node) SetAlerts(alerts []saltpeter.JobAlert, events ...saltpeter.Event) {
 	n.updateState(func(state *fakeState) {
 		state.alerts = alerts
@@ -212,7 +215,7 @@ func (n *Node) SetAlerts(alerts []saltpeter.JobAlert, events ...saltpeter.Event)
 	})
 }
 
-// Contact implements server.Node.
+// Contact implements server.Node. It always reports that the last contact with the leader was 40 ms ago.
 func (n *Node) Contact() summary.LeaderContact {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -225,21 +228,21 @@ func (n *Node) Contact() summary.LeaderContact {
 	}
 }
 
-// Changed implements server.Node.
+// Changed implements server.Node. It returns a channel that is closed at the next change of the state.
 func (n *Node) Changed() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.changed
 }
 
-// Status implements server.Node.
+// Status implements server.Node. It returns the status that tests can change with SetStatus.
 func (n *Node) Status(context.Context) summary.NodeStatus {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.status
 }
 
-// Source implements server.Node.
+// Source implements server.Node. It returns where the job is defined, such as "main.yaml:1".
 func (n *Node) Source(job string, _ saltpeter.Digest) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -14,44 +14,45 @@ type storedOutput struct {
 	gaps []saltpeter.OutputGap
 }
 
-// AppendOutput appends data to the output of one machine in a run. num is the run's number, and index is the machine's
-// position in the run.
-func (n *Node) AppendOutput(num uint64, index int, data []byte) {
-	n.UpdateTarget(num, index, func(t *saltpeter.Target) { t.Stored += uint64(len(data)) })
+// AppendOutput appends data to the output of the machine at the given position in a run.
+func (n *Node) AppendOutput(runNum uint64, position int, data []byte) {
+	n.UpdateTarget(runNum, position, func(t *saltpeter.Target) { t.Stored += uint64(len(data)) })
 	n.updateState(func(state *fakeState) {
-		out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
+		out := state.outputs[saltpeter.TargetRef{Run: runNum, Target: uint32(position)}]
 		out.data = append(out.data, data...)
 	})
 }
 
-// AddOutputGap records that the given number of bytes are missing at the current end of one machine's output. num is
-// the run's number, and index is the machine's position in the run.
-func (n *Node) AddOutputGap(num uint64, index int, bytes uint64) {
-	n.UpdateTarget(num, index, func(t *saltpeter.Target) { t.LeftOut += bytes })
+// AddOutputGap records that some bytes are missing at the current end of a machine's output. The machine is identified
+// by its position in the run.
+func (n *Node) AddOutputGap(runNum uint64, position int, bytes uint64) {
+	n.UpdateTarget(runNum, position, func(t *saltpeter.Target) { t.LeftOut += bytes })
 	n.updateState(func(state *fakeState) {
-		out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
+		out := state.outputs[saltpeter.TargetRef{Run: runNum, Target: uint32(position)}]
 		out.gaps = append(out.gaps, saltpeter.OutputGap{Offset: int64(len(out.data)), Bytes: bytes})
 	})
 }
 
-// DropOutput deletes the output of run number num. By default, the output appears to have been deleted by the retention
-// limits. If notRestored is true, it appears to have been missing from a restored backup.
-func (n *Node) DropOutput(num uint64, notRestored bool) {
+// DropOutput deletes a run's output. If notRestored is true, the output appears to have been missing from a restored
+// backup. Otherwise it appears to have been deleted to free space.
+func (n *Node) DropOutput(runNum uint64, notRestored bool) {
 	var machines int
-	n.UpdateRun(num, func(r *saltpeter.Run) {
+	n.UpdateRun(runNum, func(r *saltpeter.Run) {
 		r.OutputDropped = true
 		r.OutputNotRestored = notRestored
 		machines = r.Counts.Total()
 	})
-	for index := range machines {
+
+	// Replace each machine's output with one gap of the same size.
+	for position := range machines {
 		gap := saltpeter.OutputGap{Dropped: true, NotRestored: notRestored}
-		n.UpdateTarget(num, index, func(t *saltpeter.Target) {
+		n.UpdateTarget(runNum, position, func(t *saltpeter.Target) {
 			t.LeftOut += t.Stored
 			t.Stored = 0
 			gap.Bytes = t.LeftOut
 		})
 		n.updateState(func(state *fakeState) {
-			out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
+			out := state.outputs[saltpeter.TargetRef{Run: runNum, Target: uint32(position)}]
 			out.data, out.gaps = nil, nil
 			if gap.Bytes > 0 {
 				out.gaps = []saltpeter.OutputGap{gap}
@@ -60,7 +61,7 @@ func (n *Node) DropOutput(num uint64, notRestored bool) {
 	}
 }
 
-// Output implements server.Node.
+// Output implements server.Node. It returns a reader for one machine's output, which also sees later additions.
 func (n *Node) Output(_ context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -70,6 +71,7 @@ func (n *Node) Output(_ context.Context, ref saltpeter.TargetRef) (summary.Outpu
 	return &outputReader{n, ref}, nil
 }
 
+// outputReader implements summary.Output for one machine's output in a run.
 type outputReader struct {
 	node *Node
 	ref  saltpeter.TargetRef
@@ -105,6 +107,7 @@ func (r *outputReader) Final() bool {
 	r.node.mu.Lock()
 	defer r.node.mu.Unlock()
 	t := r.node.state.targets[r.ref.Run][r.ref.Target]
+	// Back means that the machine was assumed lost, but has reconnected and may print more.
 	return t.State.Final() && !t.Back
 }
 

@@ -8,7 +8,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// PlanStart implements server.Node.
+// PlanStart implements server.Node. It stores a manual start for a later time. The start happens only when a test calls
+// RunPlannedStart.
 func (n *Node) PlanStart(_ context.Context, actor saltpeter.Actor, req saltpeter.StartRequest) (id string, err error) {
 	if err := n.recordWrite(actor); err != nil {
 		return "", err
@@ -45,14 +46,15 @@ func (n *Node) PlanStart(_ context.Context, actor saltpeter.Actor, req saltpeter
 	return id, err
 }
 
-// CancelPlannedStart implements server.Node.
+// CancelPlannedStart implements server.Node. It cancels a manual start that was planned for a later time. Canceling it
+// again does nothing.
 func (n *Node) CancelPlannedStart(_ context.Context, actor saltpeter.Actor, id string) (err error) {
 	if err := n.recordWrite(actor); err != nil {
 		return err
 	}
 	n.updateState(func(state *fakeState) {
 		switch p := state.planned[id]; p.State {
-		case "":
+		case "": // not in the map
 			err = saltpeter.Errorf(saltpeter.CodeNotFound, "there is no planned start %s", id)
 		case saltpeter.StartSkipped:
 			err = saltpeter.Errorf(saltpeter.CodeConflict, "the planned start %s was already skipped: %s", id, p.Text)
@@ -63,6 +65,7 @@ func (n *Node) CancelPlannedStart(_ context.Context, actor saltpeter.Actor, id s
 	return err
 }
 
+// dropPlannedStart ends a planned start without a run. state is StartSkipped or StartCanceled.
 func (s *fakeState) dropPlannedStart(id, state, reason string) {
 	p := s.planned[id]
 	p.State = state

@@ -43,9 +43,9 @@ func formatRunID(job string, unixSeconds int64) string {
 	return job + "_" + strconv.FormatInt(unixSeconds, 10)
 }
 
-// AddTargets adds machines to the existing run with the given number.
-func (n *Node) AddTargets(num uint64, machines ...string) {
-	n.updateRun(num, func(state *fakeState, run *saltpeter.Run) { state.addTargets(run, machines) })
+// AddTargets adds machines to a run that has none yet.
+func (n *Node) AddTargets(runNum uint64, machines ...string) {
+	n.updateRun(runNum, func(state *fakeState, run *saltpeter.Run) { state.addTargets(run, machines) })
 }
 
 func (s *fakeState) addTargets(run *saltpeter.Run, machines []string) {
@@ -60,27 +60,28 @@ func (s *fakeState) addTargets(run *saltpeter.Run, machines []string) {
 	}
 }
 
-// UpdateRun applies f to the run with number num.
-func (n *Node) UpdateRun(num uint64, f func(*saltpeter.Run)) {
-	n.updateRun(num, func(_ *fakeState, run *saltpeter.Run) { f(run) })
+// UpdateRun applies f to the run with the given number.
+func (n *Node) UpdateRun(runNum uint64, f func(*saltpeter.Run)) {
+	n.updateRun(runNum, func(_ *fakeState, run *saltpeter.Run) { f(run) })
 }
 
-// updateRun applies f to a copy of the run and its targets, so that existing views don't change.
-func (n *Node) updateRun(num uint64, f func(*fakeState, *saltpeter.Run)) {
+// updateRun replaces a run and its targets with copies, and applies f to them. Views that were returned earlier keep
+// the originals.
+func (n *Node) updateRun(runNum uint64, f func(*fakeState, *saltpeter.Run)) {
 	n.updateState(func(state *fakeState) {
-		run := *state.runs[num-1]
+		run := *state.runs[runNum-1]
 		state.runs = slices.Clone(state.runs)
-		state.runs[num-1] = &run
-		state.targets[num] = slices.Clone(state.targets[num])
+		state.runs[runNum-1] = &run
+		state.targets[runNum] = slices.Clone(state.targets[runNum])
 		f(state, &run)
 	})
 }
 
 // UpdateTarget applies f to the machine at the given position in a run. It then recomputes the run's counts and state.
-func (n *Node) UpdateTarget(num uint64, index int, f func(*saltpeter.Target)) {
-	n.updateRun(num, func(state *fakeState, run *saltpeter.Run) {
-		f(&state.targets[num][index])
-		recomputeRun(run, state.targets[num])
+func (n *Node) UpdateTarget(runNum uint64, position int, f func(*saltpeter.Target)) {
+	n.updateRun(runNum, func(state *fakeState, run *saltpeter.Run) {
+		f(&state.targets[runNum][position])
+		recomputeRun(run, state.targets[runNum])
 	})
 }
 
@@ -111,37 +112,34 @@ func recomputeRun(run *saltpeter.Run, targets []saltpeter.Target) {
 	}
 }
 
-// StartTarget marks one machine of a run as started at the current time. num is the run's number, and index is the
-// machine's position in the run.
-func (n *Node) StartTarget(num uint64, index int) {
-	n.UpdateTarget(num, index, func(t *saltpeter.Target) {
+// StartTarget marks the machine at the given position in a run as started now.
+func (n *Node) StartTarget(runNum uint64, position int) {
+	n.UpdateTarget(runNum, position, func(t *saltpeter.Target) {
 		t.State = saltpeter.Started
 		t.LaunchedMillis = fixedNow.UnixMilli()
 		t.StartedMillis = fixedNow.UnixMilli()
 	})
 }
 
-// FinishTarget makes one machine of a run finish now, with the given state and exit code. num is the run's number, and
-// index is the machine's position in the run.
-func (n *Node) FinishTarget(num uint64, index int, state saltpeter.TargetState, code int) {
-	n.UpdateTarget(num, index, func(t *saltpeter.Target) {
+// FinishTarget marks the machine at the given position in a run as finished now, with the given state and exit code.
+func (n *Node) FinishTarget(runNum uint64, position int, state saltpeter.TargetState, code int) {
+	n.UpdateTarget(runNum, position, func(t *saltpeter.Target) {
 		t.State = state
 		t.Code = code
 		t.EndedMillis = fixedNow.UnixMilli()
 	})
 }
 
-// EndRun finishes a run that has no machines, with the given state and text.
-func (n *Node) EndRun(num uint64, state saltpeter.RunState, text string) {
-	n.updateRun(num, func(_ *fakeState, run *saltpeter.Run) {
+// EndRun finishes a run that has no machines. text explains why it ended.
+func (n *Node) EndRun(runNum uint64, state saltpeter.RunState, text string) {
+	n.updateRun(runNum, func(_ *fakeState, run *saltpeter.Run) {
 		run.State = state
 		run.Text = text
 		run.EndedMillis = fixedNow.UnixMilli()
 	})
 }
 
-// BlockOnResource makes one run wait for a resource. The resource has a single slot, and holder is the run that
-// occupies it.
+// BlockOnResource makes a run wait for a shared resource with a single slot. holder is the run that occupies the slot.
 func (n *Node) BlockOnResource(run *saltpeter.Run, holder *saltpeter.Run, resource string) {
 	n.updateState(func(state *fakeState) {
 		state.waitReasons = map[uint64]string{run.Num: resource + " (2nd in line)"}

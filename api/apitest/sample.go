@@ -21,7 +21,7 @@ func SampleNode() *Node {
 	n.addSampleWindow()
 	n.addSampleSkips()
 	n.addSampleRuns()
-	n.state.droppedEarly = 3
+	n.state.droppedEarly = 3 // runs that were deleted to meet the size limits
 	n.setSampleRevisions()
 	n.addSampleEvents()
 	n.setSampleStatus()

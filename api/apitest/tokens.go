@@ -7,7 +7,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// PutToken implements server.Node.
+// PutToken implements server.Node. It stores a new API token, unless an unrevoked token has the same name.
 func (n *Node) PutToken(_ context.Context, actor saltpeter.Actor, t saltpeter.Token) (saltpeter.Token, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return t, err
@@ -27,7 +27,7 @@ func (n *Node) PutToken(_ context.Context, actor saltpeter.Actor, t saltpeter.To
 	return t, err
 }
 
-// RevokeToken implements server.Node.
+// RevokeToken implements server.Node. It revokes a token, and cancels the starts that were planned with it.
 func (n *Node) RevokeToken(ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error) {
 	token, err := n.RevokeTokenKeepingStarts(ctx, actor, hash)
 	if err != nil {
@@ -43,7 +43,7 @@ func (n *Node) RevokeToken(ctx context.Context, actor saltpeter.Actor, hash salt
 	return token, nil
 }
 
-// RevokeTokenKeepingStarts implements server.Node.
+// RevokeTokenKeepingStarts implements server.Node. It revokes a token, but keeps the starts that were planned with it.
 func (n *Node) RevokeTokenKeepingStarts(
 	_ context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
 ) (saltpeter.Token, error) {

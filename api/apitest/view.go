@@ -10,7 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// Read implements server.Node.
+// Read implements server.Node. It returns a snapshot of the state. It fails with the error set by InjectError, unless
+// the caller accepts stale data.
 func (n *Node) Read(_ context.Context, stale bool) (summary.View, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -20,7 +21,7 @@ func (n *Node) Read(_ context.Context, stale bool) (summary.View, error) {
 	return n.state.newSnapshot(), nil
 }
 
-// fakeStateView implements summary.View.
+// fakeStateView is a snapshot of the fake node's state. It implements summary.View, which documents its methods.
 type fakeStateView struct{ fakeState }
 
 // newSnapshot returns a snapshot of the current replicated state.
@@ -71,6 +72,7 @@ func (v *fakeStateView) Token(hash saltpeter.Digest) (saltpeter.Token, bool) {
 	return saltpeter.Token{}, false
 }
 
+// Job returns a job's status. The fake doesn't store the job's last runs in the status, so Job looks them up.
 func (v *fakeStateView) Job(name string) (saltpeter.JobStatus, bool) {
 	j, ok := v.jobs[name]
 	for _, r := range v.runs {
@@ -82,7 +84,7 @@ func (v *fakeStateView) Job(name string) (saltpeter.JobStatus, bool) {
 			continue
 		}
 
-		// A successful run on other machines doesn't clear an open failure.
+		// While the job still fails on some machines, a success on others doesn't change its status.
 		if len(j.FailsOn) == 0 || r.State != saltpeter.RunOK {
 			j.LastEnd = r
 		}
@@ -90,7 +92,7 @@ func (v *fakeStateView) Job(name string) (saltpeter.JobStatus, bool) {
 			j.LastFail = r.Num
 		}
 	}
-	return j, ok && !j.Job.OneOff
+	return j, ok && !j.Job.OneOff // Exec stores one-off commands as jobs, but they are not listed
 }
 
 func (v *fakeStateView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {

@@ -8,7 +8,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// recordWrite records the actor of a write, and returns the injected error, if any.
+// recordWrite records who made a write request. It returns the error set by InjectError, if any.
 func (n *Node) recordWrite(actor saltpeter.Actor) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -16,8 +16,8 @@ func (n *Node) recordWrite(actor saltpeter.Actor) error {
 	return n.injectedErr
 }
 
-// Reload implements server.Node. It reports the configuration files as activated, unless the node's status lists a
-// configuration error and force is false.
+// Reload implements server.Node. It reads no files, and just reports that they are active. To make it report a failure,
+// add a configuration error with SetStatus. With force, such errors are ignored.
 func (n *Node) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (api.FilesRead, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return api.FilesRead{}, err
@@ -30,7 +30,7 @@ func (n *Node) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (a
 	return api.FilesRead{Node: status.Leader, InForce: !hasError, Problems: status.Problems}, nil
 }
 
-// MarkKnown implements server.Node.
+// MarkKnown implements server.Node. It marks a job's failure as a known problem, or removes the mark.
 func (n *Node) MarkKnown(_ context.Context, actor saltpeter.Actor, job, remark string, unmark bool) error {
 	if err := n.recordWrite(actor); err != nil {
 		return err
@@ -55,7 +55,8 @@ func (n *Node) TestChannel(_ context.Context, actor saltpeter.Actor, _ string) (
 	return results, n.recordWrite(actor)
 }
 
-// Start implements server.Node. If the request names machines, they become the run's targets immediately.
+// Start implements server.Node. It creates a manual run on the machines that the request names. If the request names
+// none, the run has no machines until a test calls AddTargets.
 func (n *Node) Start(_ context.Context, actor saltpeter.Actor, req saltpeter.StartRequest) (*saltpeter.Run, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return nil, err
@@ -85,7 +86,8 @@ func (n *Node) Start(_ context.Context, actor saltpeter.Actor, req saltpeter.Sta
 	return run, err
 }
 
-// firstUnusedSecond returns the first Unix second, from now on, that is not in the ID of one of the job's runs.
+// firstUnusedSecond returns the Unix time for the ID of a job's new run: now, or the next second that gives an unused
+// ID.
 func (s *fakeState) firstUnusedSecond(job string) int64 {
 	view := s.newSnapshot()
 	for second := fixedNow.Unix(); ; second++ {
@@ -110,8 +112,8 @@ func (s *fakeState) createManualRun(actor saltpeter.Actor, req *saltpeter.StartR
 	return run
 }
 
-// Exec implements server.Node. It stores def as a job and starts it. Each call replaces the definition that the
-// previous command stored.
+// Exec implements server.Node. It runs a one-off command by storing def as a job and starting that job. The job
+// replaces an earlier one of the same name.
 func (n *Node) Exec(
 	ctx context.Context, actor saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest,
 ) (*saltpeter.Run, error) {
@@ -129,29 +131,31 @@ func (n *Node) Exec(
 	return run, nil
 }
 
-// Kill implements server.Node. Waiting machines end immediately, and the others are marked as being killed.
-func (n *Node) Kill(_ context.Context, actor saltpeter.Actor, num uint64, machines []string) (int, error) {
+// Kill implements server.Node. Machines that are still waiting to start end immediately. The other unfinished machines
+// are only marked as being killed.
+func (n *Node) Kill(_ context.Context, actor saltpeter.Actor, runNum uint64, machines []string) (int, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return 0, err
 	}
 
-	positions := n.unfinishedTargets(num, machines)
+	positions := n.unfinishedTargets(runNum, machines)
 	wholeRun := len(machines) == 0
 	stoppedWaiting := false
 	if wholeRun {
-		stoppedWaiting = n.stopAwaitingMachines(num)
+		// Killing a whole run also keeps the machines that missed it from running the job late.
+		stoppedWaiting = n.stopAwaitingMachines(runNum)
 	}
 	if len(positions) == 0 && !stoppedWaiting {
 		return 0, saltpeter.Errorf(saltpeter.CodeConflict, "the run is finished").
 			WithHint("there is nothing left to kill")
 	}
 
-	n.updateRun(num, func(_ *fakeState, run *saltpeter.Run) {
+	n.updateRun(runNum, func(_ *fakeState, run *saltpeter.Run) {
 		run.KilledBy = actor.Name
 		run.KilledMillis = fixedNow.UnixMilli()
 	})
 	for _, i := range positions {
-		n.UpdateTarget(num, i, func(t *saltpeter.Target) {
+		n.UpdateTarget(runNum, i, func(t *saltpeter.Target) {
 			t.Killing = true
 			if t.State == saltpeter.Waiting {
 				t.State = saltpeter.Killed
@@ -165,10 +169,10 @@ func (n *Node) Kill(_ context.Context, actor saltpeter.Actor, num uint64, machin
 
 // unfinishedTargets returns the positions in a run of the named machines that have no result yet. An empty list names
 // all of the run's machines.
-func (n *Node) unfinishedTargets(num uint64, machines []string) (positions []int) {
+func (n *Node) unfinishedTargets(runNum uint64, machines []string) (positions []int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for i, t := range n.state.targets[num] {
+	for i, t := range n.state.targets[runNum] {
 		isNamed := len(machines) == 0 || slices.Contains(machines, t.Machine)
 		if isNamed && !t.State.Final() {
 			positions = append(positions, i)

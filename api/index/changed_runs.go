@@ -2,22 +2,22 @@ package index
 
 import "sync"
 
-// maxChangedRuns limits how many changed runs are tracked individually. Beyond it, everything counts as changed.
+// maxChangedRuns limits how many changed runs are tracked one by one. If more change, all runs count as changed.
 const maxChangedRuns = 100_000
 
-// ChangeTracker records which runs have changed in the replicated state, so that an [Index] can update just their
-// summaries.
+// ChangeTracker records which runs have changed in the replicated state. An [Index] uses it to update only the
+// summaries that these runs affect.
 type ChangeTracker struct {
-	mu         sync.Mutex // guards what follows
-	advanced   *sync.Cond
-	index      uint64        // index of the newest entry seen
-	lastChange uint64        // index of the newest entry that changed something
-	changed    chan struct{} // closed at the next change; nil if there are no waiters
-	runs       map[uint64]struct{}
-	all        bool
+	mu         sync.Mutex          // guards what follows
+	advanced   *sync.Cond          // signaled when index may have grown
+	index      uint64              // index of the newest Raft log entry that was applied
+	lastChange uint64              // index of the newest entry that changed something
+	changed    chan struct{}       // closed at the next change; nil if there are no waiters
+	runs       map[uint64]struct{} // numbers of the runs that changed since the last takeChanges
+	all        bool                // any run may have changed; runs is then empty
 }
 
-// NewChangeTracker returns a ChangeTracker in which everything counts as changed, as it must after startup.
+// NewChangeTracker returns a ChangeTracker in which all runs count as changed, because no summaries exist yet.
 func NewChangeTracker() *ChangeTracker {
 	t := &ChangeTracker{runs: map[uint64]struct{}{}, all: true}
 	t.advanced = sync.NewCond(&t.mu)
@@ -30,6 +30,7 @@ func NewChangeTracker() *ChangeTracker {
 func (t *ChangeTracker) Record(index uint64, runs []uint64, allChanged bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	for _, num := range runs {
 		t.runs[num] = struct{}{}
 	}
@@ -49,8 +50,8 @@ func (t *ChangeTracker) Record(index uint64, runs []uint64, allChanged bool) {
 	}
 }
 
-// Advance records that the Raft log entry with the given index was applied and changed nothing. An example is the no-op
-// (barrier) entry that a consistent read writes to the log.
+// Advance records that the Raft log entry with the given index was applied, but changed nothing. An example is the
+// empty entry that a consistent read adds to the log.
 func (t *ChangeTracker) Advance(index uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -58,8 +59,8 @@ func (t *ChangeTracker) Advance(index uint64) {
 	t.advanced.Broadcast()
 }
 
-// LastChange returns the index of the newest entry that changed something, and a channel that is closed at the next
-// change.
+// LastChange returns the index of the newest Raft log entry that changed the state. It also returns a channel that is
+// closed at the next change.
 func (t *ChangeTracker) LastChange() (index uint64, next <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -69,16 +70,17 @@ func (t *ChangeTracker) LastChange() (index uint64, next <-chan struct{}) {
 	return t.lastChange, t.changed
 }
 
-// takeChanges returns and clears the set of changed runs. If all is true, any run may have changed.
-//
-// It first waits until the tracker has recorded the Raft log entry with the given index. The wait is needed because
-// readers can see an entry's effect shortly before the tracker records it.
+// takeChanges waits until the tracker has recorded the Raft log entry with the given index. It then returns and clears
+// the set of changed runs. If all is true, any run may have changed.
 func (t *ChangeTracker) takeChanges(index uint64) (runs map[uint64]struct{}, all bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
+	// A reader can see an entry's effect shortly before the tracker records the entry.
 	for t.index < index {
 		t.advanced.Wait()
 	}
+
 	runs, all = t.runs, t.all
 	t.runs, t.all = map[uint64]struct{}{}, false
 	return runs, all

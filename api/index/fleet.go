@@ -9,17 +9,21 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// The index keeps a summary of each machine in Index.fleet. Every read first brings the summaries up to date: it adds
+// the results of the runs that have changed since the last read. After startup, the older runs are loaded in the
+// background (see fleet_history.go).
+
 // maxMachines limits how many machines have a summary. Those that ran most recently are kept.
 const maxMachines = 100_000
 
-// ForEachMachine calls yield with the summary of each machine in the stored run history, in no particular order. The
-// summary is valid only during the call.
+// ForEachMachine calls yield with the summary of each machine in the run history, in no particular order. A summary is
+// valid only during the call. It is at least as recent as the Raft log index minIndex.
 //
-// After startup, machines that last ran long ago are missing until RefreshLoop has loaded the whole history.
-func (x *Index) ForEachMachine(ctx context.Context, index uint64, yield func(*Machine)) error {
+// After startup, machines that last ran long ago are missing until [Index.RefreshLoop] has loaded the whole history.
+func (x *Index) ForEachMachine(ctx context.Context, minIndex uint64, yield func(*Machine)) error {
 	x.fleetMu.Lock()
 	defer x.fleetMu.Unlock()
-	if err := x.updateMachineSummaries(ctx, index); err != nil {
+	if err := x.updateMachineSummaries(ctx, minIndex); err != nil {
 		return err
 	}
 	for _, m := range x.fleet {
@@ -28,12 +32,12 @@ func (x *Index) ForEachMachine(ctx context.Context, index uint64, yield func(*Ma
 	return nil
 }
 
-// Machine calls yield with the summary of the named machine, if the machine is known. The summary is valid only during
-// the call. See [Index.ForEachMachine] for which machines are known.
-func (x *Index) Machine(ctx context.Context, name string, index uint64, yield func(*Machine)) error {
+// Machine is like [Index.ForEachMachine], but only for the named machine. It doesn't call yield if the machine has no
+// summary.
+func (x *Index) Machine(ctx context.Context, name string, minIndex uint64, yield func(*Machine)) error {
 	x.fleetMu.Lock()
 	defer x.fleetMu.Unlock()
-	if err := x.updateMachineSummaries(ctx, index); err != nil {
+	if err := x.updateMachineSummaries(ctx, minIndex); err != nil {
 		return err
 	}
 	if m := x.fleet[name]; m != nil {
@@ -42,10 +46,12 @@ func (x *Index) Machine(ctx context.Context, name string, index uint64, yield fu
 	return nil
 }
 
-// updateMachineSummaries applies the recorded changes to the summaries of all machines. x.fleetMu must be held.
-func (x *Index) updateMachineSummaries(ctx context.Context, index uint64) error {
+// updateMachineSummaries makes the summaries of all machines at least as recent as the Raft log index minIndex.
+// x.fleetMu must be held.
+func (x *Index) updateMachineSummaries(ctx context.Context, minIndex uint64) error {
+	// Take the set of runs that have changed since the last update.
 	x.mu.Lock()
-	view, err := x.discardStaleSummaries(ctx, index)
+	view, err := x.discardStaleSummaries(ctx, minIndex)
 	if err != nil {
 		x.mu.Unlock()
 		return err
@@ -60,6 +66,8 @@ func (x *Index) updateMachineSummaries(ctx context.Context, index uint64) error 
 		x.unloadedBelow = 0
 		x.loadOlderRuns(view)
 	}
+
+	// Record the results of all machines in each changed run, oldest run first.
 	for _, num := range slices.Sorted(maps.Keys(changes.runs)) {
 		r, ok := view.Run(num)
 		if !ok {
@@ -76,14 +84,13 @@ func (x *Index) updateMachineSummaries(ctx context.Context, index uint64) error 
 	return nil
 }
 
-// recordResult adds the result t of run r to the summary of t's machine. x.fleetMu must be held.
-//
-// A user may request a machine that is not among the job's targets. Its result is ignored, because the name may be a
-// typo.
+// recordResult adds one machine's result t in run r to that machine's summary. x.fleetMu must be held.
 func (x *Index) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
+	// Ignore a machine that a user asked for, but that is not among the job's targets. The name may be a typo.
 	if t.WasRequestedButUnmatched() {
 		return
 	}
+
 	m := x.fleet[t.Machine]
 	if m == nil {
 		m = &Machine{Name: t.Machine, Results: make([]MachineResult, 0, maxRecent)}

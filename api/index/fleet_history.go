@@ -103,8 +103,8 @@ func (f *olderResultFilter) neededTargets(view View, runNum uint64) []uint32 {
 	return f.needed
 }
 
-// hasRoomForOlderResult reports whether an older result would add anything to m's summary. It may fill up m.Results or
-// m.Failed, or provide the missing time of the machine's last report.
+// hasRoomForOlderResult reports whether a result with the given state would add anything to m, if it is older than the
+// results that m already has.
 func (m *Machine) hasRoomForOlderResult(state saltpeter.TargetState) bool {
 	if len(m.Results) < maxRecent {
 		return true
@@ -112,5 +112,6 @@ func (m *Machine) hasRoomForOlderResult(state saltpeter.TargetState) bool {
 	if len(m.Failed) < maxRecent && IsFailure(state) {
 		return true
 	}
+	// A success shows when the machine last reported, if that is still unknown.
 	return m.Heard == 0 && state == saltpeter.OK
 }

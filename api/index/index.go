@@ -16,19 +16,23 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxRecent is the number of recent runs in the summary of a job or machine.
+// maxRecent limits how many recent runs the summary of a job or machine holds.
 const maxRecent = 20
 
-// fromNewestRun makes View.Runs and View.RunsOfJob start at the newest run, when it is passed as their before argument.
+// fromNewestRun tells View.Runs and View.RunsOfJob to start at the newest run.
 const fromNewestRun = 0
 
 // View is the part of the replicated state that the index reads.
 type View interface {
+	// Index returns the index of the last Raft log entry that the view includes.
 	Index() uint64
 	Run(num uint64) (*saltpeter.Run, bool)
+	// Runs and RunsOfJob yield the runs whose number is less than before, newest first.
 	Runs(before uint64, yield func(*saltpeter.Run) bool)
 	RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool)
+	// Outcomes yields the position, name and state of each machine in a run. It is much faster than TargetsOf.
 	Outcomes(run uint64, yield func(target uint32, machine string, state saltpeter.TargetState) bool)
+	// TargetsOf yields the full result of each machine in a run, starting at the position from.
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
 }
 
@@ -37,19 +41,19 @@ type Index struct {
 	tracker  *ChangeTracker
 	readView func(context.Context) (View, error) // returns the current replicated state
 
-	mu           sync.Mutex // guards the following fields; held while summaries are built
-	jobs         map[string]*Job
+	mu           sync.Mutex      // guards the following fields; held while summaries are built
+	jobs         map[string]*Job // keyed by job name; a summary is built when it is first read
 	minutes      runsPerMinuteCounter
 	lastIndex    uint64        // log index that resetIfStateChanged last saw; used only without a tracker
 	fleetChanges changedRunSet // changes that are not yet applied to fleet
 
-	fleetMu       sync.Mutex // guards the following fields; must be locked before mu
-	fleet         map[string]*Machine
-	unloadedBelow uint64 // runs below this number are not in fleet yet; 0 if all are loaded
+	fleetMu       sync.Mutex          // guards the following fields; must be locked before mu
+	fleet         map[string]*Machine // summaries of all machines, keyed by name
+	unloadedBelow uint64              // runs below this number are not in fleet yet; 0 if all are loaded
 }
 
-// New returns an Index that gets the replicated state by calling readView. The tracker tells it which runs have
-// changed. If the tracker is nil, every state change invalidates all cached summaries.
+// New returns an Index that gets the replicated state by calling readView. The tracker tells the Index which runs have
+// changed. If the tracker is nil, the Index discards all summaries whenever the state changes.
 func New(tracker *ChangeTracker, readView func(context.Context) (View, error)) *Index {
 	return &Index{
 		tracker:      tracker,
@@ -59,18 +63,18 @@ func New(tracker *ChangeTracker, readView func(context.Context) (View, error)) *
 	}
 }
 
-// discardStaleSummaries discards, corrects or marks every summary that a changed run has made out of date. It returns a
-// view of the state, which includes at least the Raft log entry with the given index. x.mu must be held.
-func (x *Index) discardStaleSummaries(ctx context.Context, index uint64) (View, error) {
+// discardStaleSummaries invalidates the summaries whose runs have changed, and returns a view of the state to rebuild
+// them from. The view is at least as recent as the Raft log index minIndex. x.mu must be held.
+func (x *Index) discardStaleSummaries(ctx context.Context, minIndex uint64) (View, error) {
 	if x.tracker == nil {
 		return x.resetIfStateChanged(ctx)
 	}
 
 	// Read the view after taking the changes. A change in between is then processed twice instead of being missed.
-	changedRuns, allChanged := x.tracker.takeChanges(index)
+	changedRuns, allChanged := x.tracker.takeChanges(minIndex)
 	view, err := x.readView(ctx)
 	if err != nil {
-		x.reset() // the changes that were just taken are lost
+		x.reset() // the changes can't be applied, and the tracker has forgotten them
 		return nil, err
 	}
 	if allChanged {
@@ -82,9 +86,9 @@ func (x *Index) discardStaleSummaries(ctx context.Context, index uint64) (View, 
 		if !ok {
 			continue
 		}
-		delete(x.jobs, r.Job)
-		x.minutes.updateRun(r)
-		x.fleetChanges.add(num)
+		delete(x.jobs, r.Job)   // rebuilt when the job is next read
+		x.minutes.updateRun(r)  // corrected right away
+		x.fleetChanges.add(num) // applied when a machine is next read
 	}
 	return view, nil
 }
@@ -107,7 +111,7 @@ func (x *Index) reset() {
 	x.fleetChanges = changedRunSet{all: true}
 }
 
-// changedRunSet is a set of changed runs. It can also represent that every run has changed.
+// changedRunSet holds the numbers of changed runs. If all is true, every run counts as changed.
 type changedRunSet struct {
 	runs map[uint64]struct{}
 	all  bool

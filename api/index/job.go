@@ -16,7 +16,8 @@ type Job struct {
 	// not fail. Counting stops at MaxInARow.
 	InARow int
 	Usual  time.Duration // median duration of recent successful runs; 0 if unknown
-	// Expected is the duration that forecasts assume for the next run. It is Usual unless the latest runs deviate.
+	// Expected is the duration that forecasts assume for the next run. It equals Usual, unless the latest runs were all
+	// slower or all faster.
 	Expected time.Duration
 }
 
@@ -26,34 +27,35 @@ const MaxInARow = 100
 // RecentRun is the part of a run that a job's summary stores.
 type RecentRun struct {
 	ID    string
-	At    int64 // scheduled time, or else claim time, in Unix ms
+	At    int64 // scheduled time, or else creation time, in Unix ms
 	Took  int64 // duration in ms; 0 until the run is finished
 	State saltpeter.RunState
 	// Failed reports whether the run counts as a failure of its job; see [IsJobFailure].
 	Failed bool
 	Class  saltpeter.RunClass
 
-	isCatchUp bool
+	isCatchUp bool // the run was a late one, for machines that missed a scheduled run
 	isPartial bool // the run was limited to some of the job's machines
 }
 
-// Job returns the summary of a job. The summary is at least as recent as the log entry with the given index.
-func (x *Index) Job(ctx context.Context, name string, index uint64) (*Job, error) {
-	jobs, err := x.Jobs(ctx, []string{name}, index)
+// Job returns the summary of a job. The summary is at least as recent as the Raft log index minIndex.
+func (x *Index) Job(ctx context.Context, name string, minIndex uint64) (*Job, error) {
+	jobs, err := x.Jobs(ctx, []string{name}, minIndex)
 	if err != nil {
 		return nil, err
 	}
 	return jobs[0], nil
 }
 
-// Jobs is like Job for several jobs. The summaries are in the order of names.
-func (x *Index) Jobs(ctx context.Context, names []string, index uint64) ([]*Job, error) {
+// Jobs is like [Index.Job] for several jobs. It returns the summaries in the same order as names.
+func (x *Index) Jobs(ctx context.Context, names []string, minIndex uint64) ([]*Job, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	view, err := x.discardStaleSummaries(ctx, index)
+	view, err := x.discardStaleSummaries(ctx, minIndex)
 	if err != nil {
 		return nil, err
 	}
+
 	out := make([]*Job, len(names))
 	for i, name := range names {
 		job := x.jobs[name]
@@ -132,13 +134,13 @@ func toRecentRun(r *saltpeter.Run) RecentRun {
 	return recent
 }
 
-// medianDuration returns the median duration of the successful runs, or 0 if there are none. It ignores catch-up
-// runs, which have few machines and can outnumber the scheduled ones.
+// medianDuration returns the median duration of the successful runs, or 0 if there are none.
 func medianDuration(runs []RecentRun) time.Duration {
 	var durations []int64
 	for _, r := range runs {
+		// Catch-up runs would distort the median: they have few machines, and can outnumber the scheduled runs.
 		if r.State == saltpeter.RunOK && !r.isCatchUp {
-			durations = append(durations, max(r.Took, 1))
+			durations = append(durations, max(r.Took, 1)) // 0 would mean unknown
 		}
 	}
 	if len(durations) == 0 {
@@ -148,7 +150,8 @@ func medianDuration(runs []RecentRun) time.Duration {
 	return time.Duration(durations[len(durations)/2]) * time.Millisecond
 }
 
-// latestRunCount is how many successful runs in a row it takes to change a job's expected duration.
+// latestRunCount is how many successful runs in a row must be slower, or faster, than usual to change a job's expected
+// duration.
 const latestRunCount = 3
 
 // expectedDuration predicts how long a job's next run will take, given its recent runs and its usual duration. If the

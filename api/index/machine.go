@@ -12,18 +12,18 @@ type Machine struct {
 	Name    string
 	Results []MachineResult // most recent results, oldest first
 	Failed  []MachineResult // most recent failures, oldest first
-	Heard   int64           // last recorded message from the machine's wrapper, in Unix ms; 0 if none
-	Version string          // version of that wrapper
-	Host    string
+	Heard   int64           // when the machine last reported, in Unix ms; 0 if never
+	Version string          // version of the wrapper, the program that sent the report
+	Host    string          // host name that the wrapper reported
 }
 
 // MachineResult is the outcome, or the current state, of one run on one machine.
 type MachineResult struct {
-	Run       uint64
-	Began, At int64 // start and end in Unix ms; At is 0 until there is an outcome
+	Run       uint64 // the run's number
+	Began, At int64  // start and end in Unix ms; At is 0 until there is an outcome
 	State     saltpeter.TargetState
 	EndReason saltpeter.EndReason
-	Target    uint32
+	Target    uint32 // the machine's position in the run
 }
 
 // recordResult adds or updates the machine's result in run r.
@@ -54,12 +54,12 @@ func (m *Machine) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 
 func (m *Machine) lastRunNumber() uint64 { return m.Results[len(m.Results)-1].Run }
 
-// lastSeenMillis returns when t's machine last reported during the run, in Unix milliseconds. When a machine goes
-// silent, the cluster assumes a result for it. An assumed result does not count as a report.
+// lastSeenMillis returns when t's machine last reported during the run, in Unix milliseconds, or 0 if it never did.
 func lastSeenMillis(t *saltpeter.Target) int64 {
 	at := max(t.GrantedMillis, t.StartedMillis)
 	switch t.State {
 	case saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut:
+		// The cluster assumes a result for a machine that goes silent. Such a result is not a report.
 		if !t.Presumed {
 			return max(at, t.EndedMillis)
 		}

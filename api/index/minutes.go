@@ -8,14 +8,18 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// MinutesBack is the number of whole minutes before the current one for which runs are counted.
+// The index counts the runs of the last hour by minute, for a chart. Recounting them on each read would be slow, so the
+// counts are updated in place. A new run is added, a changed run is moved to the count for its new outcome, and a run
+// that is over an hour old is subtracted.
+
+// MinutesBack is how many minutes into the past the run counts reach, not counting the current minute.
 const MinutesBack = 60
 
-// maxCountedRuns limits the number of runs that are counted. The newest ones are kept.
+// maxCountedRuns limits how many runs the counts per minute include. If there are more, the oldest are left out.
 const maxCountedRuns = 500_000
 
-// MinuteRunCounts counts the runs that were created in one minute. OK includes unfinished and killed runs. Skipped
-// counts the runs whose machines were all under maintenance.
+// MinuteRunCounts counts the runs that were created in one minute, by outcome. OK includes unfinished and killed runs.
+// Skipped counts the runs that were skipped on all machines, for example because of maintenance.
 type MinuteRunCounts struct{ OK, Failed, Killed, Skipped int }
 
 // runsPerMinuteCounter counts the runs of the last hour, by job group and by minute of creation.
@@ -29,23 +33,24 @@ type minuteAndJobGroup struct {
 	group  string
 }
 
-// countedRun remembers the minute, job group and outcome under which a run was counted, so that the count can be
-// corrected later.
+// countedRun remembers which count includes a run. When the run changes or becomes too old, it is subtracted from that
+// count.
 type countedRun struct {
 	num   uint64
 	key   minuteAndJobGroup
 	class saltpeter.RunClass
 }
 
-// RunCountsPerMinute returns the run counts for each minute of the last hour. The last element is the minute that
-// contains nowUnix, a time in seconds. Only the job groups accepted by includeGroup are counted.
+// RunCountsPerMinute returns the run counts for each minute of the last hour, oldest first. nowUnix is the current time
+// in seconds. A run is counted only if includeGroup accepts its job's group. The counts are at least as recent as the
+// Raft log index minIndex.
 func (x *Index) RunCountsPerMinute(
-	ctx context.Context, nowUnix int64, index uint64, includeGroup func(group string) bool,
+	ctx context.Context, nowUnix int64, minIndex uint64, includeGroup func(group string) bool,
 ) ([MinutesBack + 1]MinuteRunCounts, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	var out [MinutesBack + 1]MinuteRunCounts
-	view, err := x.discardStaleSummaries(ctx, index)
+	view, err := x.discardStaleSummaries(ctx, minIndex)
 	if err != nil {
 		return out, err
 	}
@@ -119,6 +124,7 @@ func (m *runsPerMinuteCounter) dropOldRuns(firstMinute int64) {
 	}
 }
 
+// adjustMinuteCount adds delta to the count for the entry's minute, job group and outcome.
 func (m *runsPerMinuteCounter) adjustMinuteCount(entry *countedRun, delta int) {
 	count := m.counts[entry.key]
 	if count == nil {
@@ -135,7 +141,8 @@ func (m *runsPerMinuteCounter) adjustMinuteCount(entry *countedRun, delta int) {
 		count.Failed += delta
 	case saltpeter.ClassSkipped:
 		count.Skipped += delta
-	case saltpeter.ClassEmptyCatchUp: // not counted
+	case saltpeter.ClassEmptyCatchUp:
+		// A late run whose machines were still unavailable is not counted.
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 // refreshInterval is how often the summaries are updated in the background.
 const refreshInterval = 5 * time.Second
 
-// loadStepDelay is the pause between two steps of loading the history after startup.
+// loadStepDelay is the pause between two steps of loading older runs after startup. It lets readers get their turn.
 const loadStepDelay = 125 * time.Millisecond
 
 // RefreshLoop updates the summaries periodically until ctx ends. Without it, the first reader after a quiet period
