@@ -233,7 +233,7 @@ func TestCutScheduleMatchesCron(t *testing.T) {
 		for i, spec := range timeFieldSpecs {
 			fields[i] = randomField(spec)
 		}
-		s, _, err := cutSchedule(strings.Join(fields[:], " ") + " x")
+		s, _, err := cutStandardSchedule(strings.Join(fields[:], " ") + " x")
 		if err != nil {
 			t.Fatalf("%v: %v", fields, err)
 		}

@@ -21,7 +21,11 @@ func (h *HostCronSetup) mayHaveResourceLimits(user string) bool {
 		if domain == user {
 			return true
 		}
-		return user != "root" && user != "" && strings.ContainsAny(domain[:1], "*@%:")
+		if user == "root" || user == "" {
+			return false
+		}
+		// The wildcard (*), a group (@ or %) or a range of IDs (:) may include any other user.
+		return strings.ContainsAny(domain[:1], "*@%:")
 	})
 }
 
@@ -52,11 +56,12 @@ func lostPAMSettingsNotes(entries []cronEntry) (notes []Note) {
 		})
 	}
 	if len(users) > 0 {
+		exampleUser := slices.Sorted(maps.Keys(users))[0]
 		notes = append(notes, Note{
 			Text: fmt.Sprintf(
 				"cron applied the limits in /etc/security/limits.conf%s, and sp_wrapper doesn't: to keep them, "+
 					"leave out user, and write command: runuser -u %s -- sh -c '…'",
-				formatNamesInParens(users), slices.Sorted(maps.Keys(users))[0]),
+				formatNamesInParens(users), exampleUser),
 		})
 	}
 	return notes

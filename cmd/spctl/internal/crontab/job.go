@@ -38,40 +38,46 @@ type Job struct {
 	originalCommand string
 }
 
-// mergeEntries converts crontab entries to jobs. Identical entries on several machines become one job. The jobs' names
-// avoid those in reservedNames.
+// mergeEntries converts crontab entries to jobs. Identical entries on several machines become one job. No job gets a
+// name that is in reservedNames.
 func mergeEntries(entries []cronEntry, reservedNames []string) (jobs []Job, notes []Note) {
-	index := map[string]int{}
+	jobIndexByKey := map[string]int{}
+	for i := range entries {
+		e := &entries[i]
+		key := fmt.Sprintf("%q", []any{e.schedule.expr, e.schedule.dayMatch, e.zone, e.user, e.command, e.env})
+		jobIndex, found := jobIndexByKey[key]
+		if !found {
+			jobIndexByKey[key] = len(jobs)
+			jobs = append(jobs, e.toJob())
+			continue
+		}
+
+		job := &jobs[jobIndex]
+		if slices.Contains(job.Machines, e.source.Machine) {
+			notes = append(notes, Note{
+				Source: e.source.Name,
+				Line:   e.line,
+				Text:   "is identical to " + job.Origins[0] + "; merged into one job",
+			})
+			continue
+		}
+		job.Machines = append(job.Machines, e.source.Machine)
+		job.Origins = append(job.Origins, e.position())
+	}
+
 	names := usedJobNames{}
 	for _, name := range reservedNames {
 		names[name] = true
 	}
-	for i := range entries {
-		e := &entries[i]
-		key := fmt.Sprintf("%q", []any{e.schedule.expr, e.schedule.dayMatch, e.zone, e.user, e.command, e.env})
-		if jobIndex, ok := index[key]; ok {
-			j := &jobs[jobIndex]
-			if slices.Contains(j.Machines, e.source.Machine) {
-				notes = append(notes, Note{
-					Source: e.source.Name,
-					Line:   e.line,
-					Text:   "is identical to " + j.Origins[0] + "; merged into one job",
-				})
-				continue
-			}
-			j.Machines = append(j.Machines, e.source.Machine)
-			j.Origins = append(j.Origins, e.position())
-			continue
-		}
-		index[key] = len(jobs)
-		jobs = append(jobs, e.toJob())
-	}
 	for i := range jobs {
-		slices.Sort(jobs[i].Machines)
-		if len(jobs[i].Machines) > 1 || strings.ContainsAny(jobs[i].Machines[0], "*?[") {
-			jobs[i].Overlap = saltpeter.OverlapMachine // under cron, a busy machine held up no other
+		job := &jobs[i]
+		slices.Sort(job.Machines)
+		mayHaveSeveralMachines := len(job.Machines) > 1 || strings.ContainsAny(job.Machines[0], "*?[")
+		if mayHaveSeveralMachines {
+			// As under cron, a machine that is still running the job must not hold up the others.
+			job.Overlap = saltpeter.OverlapMachine
 		}
-		jobs[i].Name = names.reserveNameFor(jobs[i].originalCommand)
+		job.Name = names.reserveNameFor(job.originalCommand)
 	}
 	return jobs, notes
 }
@@ -112,11 +118,13 @@ func (e *cronEntry) toJob() Job {
 // file's header.
 const maxDescriptionLines = 3
 
-// isDescription reports whether the comment above a crontab line is suitable as the job's description. It rejects a
-// long comment. It also rejects one with an assignment, which may be a commented-out password, because descriptions are
-// visible to all users.
+// isDescription reports whether the comment above a crontab line is suitable as the job's description.
 func isDescription(comment []string) bool {
-	return len(comment) <= maxDescriptionLines && !slices.ContainsFunc(comment, assignmentPattern.MatchString)
+	if len(comment) > maxDescriptionLines {
+		return false
+	}
+	// An assignment may be a commented-out password, and every user can see descriptions.
+	return !slices.ContainsFunc(comment, assignmentPattern.MatchString)
 }
 
 // assignmentPattern matches an assignment to a variable or a long option, but not a parameter in a URL.

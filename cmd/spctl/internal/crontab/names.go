@@ -36,16 +36,20 @@ type usedJobNames map[string]bool
 
 // reserveNameFor derives an unused job name from a shell command, adds the name to the set and returns it.
 func (n usedJobNames) reserveNameFor(command string) string {
-	parts := jobNameWordsFromCommand(command)
-	name := "job"
-	if len(parts) > 0 {
-		name = parts[0]
+	words := jobNameWordsFromCommand(command)
+	if len(words) == 0 {
+		return ReserveUniqueName(n, "job")
 	}
-	for _, part := range parts[min(1, len(parts)):] {
-		if !n[name] || len(name)+1+len(part) > maxNameLength {
+
+	// Use only as many words as it takes to get an unused name.
+	name := words[0]
+	for _, word := range words[1:] {
+		isUsed := n[name]
+		longerName := name + "-" + word
+		if !isUsed || len(longerName) > maxNameLength {
 			break
 		}
-		name += "-" + part
+		name = longerName
 	}
 	return ReserveUniqueName(n, name)
 }
@@ -63,49 +67,61 @@ func ReserveUniqueName(usedNames map[string]bool, baseName string) string {
 
 // jobNameWordsFromCommand returns the words of a shell command that are suitable for a job name, most descriptive
 // first.
-func jobNameWordsFromCommand(command string) (parts []string) {
+func jobNameWordsFromCommand(command string) (words []string) {
 	script, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(command), "")
 	if err != nil {
 		return nil
 	}
+
+	// Use the first program call that has suitable words. Ignore the calls inside $(...).
 	syntax.Walk(script, func(node syntax.Node) bool {
 		if _, isSubstitution := node.(*syntax.CmdSubst); isSubstitution {
 			return false
 		}
-		if call, ok := node.(*syntax.CallExpr); ok && len(parts) == 0 {
-			parts = jobNameWordsFromCall(call)
+		if call, ok := node.(*syntax.CallExpr); ok && len(words) == 0 {
+			words = jobNameWordsFromCall(call)
 		}
-		return len(parts) == 0
+		return len(words) == 0
 	})
-	return parts
+	return words
 }
 
 // jobNameWordsFromCall returns the words of one program call that are suitable for a job name. It returns nil for setup
 // commands such as cd.
-func jobNameWordsFromCall(call *syntax.CallExpr) (parts []string) {
+func jobNameWordsFromCall(call *syntax.CallExpr) (words []string) {
 	var args []string
 	for _, w := range call.Args {
 		args = append(args, literalText(w))
 	}
-	if len(args) == 0 || (args[0] != "" && slices.Contains(setupCommands, path.Base(args[0]))) {
+	if len(args) == 0 {
 		return nil
 	}
+	program := args[0]
+	if program != "" && slices.Contains(setupCommands, path.Base(program)) {
+		return nil
+	}
+
 	for _, arg := range args {
+		if arg == "" || arg[0] == '-' || strings.ContainsAny(arg, "=*") {
+			continue // options, assignments and globs make poor names
+		}
 		base, _, _ := strings.Cut(path.Base(arg), "@")
 		for _, extension := range []string{".sh", ".py", ".php", ".pl"} {
 			base = strings.TrimSuffix(base, extension)
 		}
-		if arg == "" || arg[0] == '-' || strings.ContainsAny(arg, "=*") || slices.Contains(commandRunners, base) {
+		if slices.Contains(commandRunners, base) {
 			continue
 		}
 		if slug := slugify(base); slug != "" {
-			parts = append(parts, slug)
+			words = append(words, slug)
 		}
 	}
-	if len(parts) > 1 && slices.Contains(genericPrograms, parts[0]) {
-		parts = append([]string{parts[0] + "-" + parts[1]}, parts[2:]...)
+
+	if len(words) > 1 && slices.Contains(genericPrograms, words[0]) {
+		programWithArgument := words[0] + "-" + words[1]
+		words = append([]string{programWithArgument}, words[2:]...)
 	}
-	return parts
+	return words
 }
 
 // literalText returns the unquoted literal parts of w, without its quoted strings and expansions.

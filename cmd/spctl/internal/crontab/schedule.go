@@ -33,6 +33,16 @@ var timeFieldSpecs = [5]timeFieldSpec{
 	{"day of week", 0, 7, "sunmontuewedthufrisatsun"},
 }
 
+// The positions of the two day fields among the five time fields.
+const (
+	dayOfMonthIndex = 2
+	dayOfWeekIndex  = 4
+)
+
+func (f timeFieldSpec) isDayOfMonth() bool { return f == timeFieldSpecs[dayOfMonthIndex] }
+
+func (f timeFieldSpec) isDayOfWeek() bool { return f == timeFieldSpecs[dayOfWeekIndex] }
+
 // macros maps cron's schedule macros to their equivalents in Saltpeter.
 var macros = map[string]string{
 	"@yearly":       "@yearly",
@@ -49,14 +59,15 @@ var macros = map[string]string{
 // extensions: random times, and a leading dash, which turns off logging for the line.
 func (r *crontabParser) cutSchedule(body string) (s schedule, rest string, err error) {
 	body = strings.TrimPrefix(body, "-")
-	if r.flavor != Debian || !r.flavorCertain {
+	if !r.isCertainlyDebian() {
 		body = resolveRandomTimes(body)
 	}
-	return cutSchedule(body)
+	return cutStandardSchedule(body)
 }
 
-// cutSchedule parses the schedule at the start of a line and returns the rest of the line.
-func cutSchedule(body string) (s schedule, rest string, err error) {
+// cutStandardSchedule parses the five time fields or the macro at the start of a crontab line. It also returns the
+// rest of the line.
+func cutStandardSchedule(body string) (s schedule, rest string, err error) {
 	if strings.HasPrefix(body, "@") {
 		word, rest, _ := cutWord(body)
 		text, ok := macros[word]
@@ -86,21 +97,24 @@ func cutSchedule(body string) (s schedule, rest string, err error) {
 	return s, rest, nil
 }
 
-// setDayMatch sets how the day-of-month and day-of-week fields are combined, following cron's rule. If either field
-// begins with a star, a day must match both. Otherwise, matching one is enough.
+// setDayMatch decides whether a day must match both the day of the month and the day of the week, or just one of them.
+// body is the crontab line, and fields are its time fields in Saltpeter's syntax.
 func (s *schedule) setDayMatch(body string, fields [5]string) {
-	if fields[2] == "*" || fields[4] == "*" {
+	if fields[dayOfMonthIndex] == "*" || fields[dayOfWeekIndex] == "*" {
 		return
 	}
+
+	// Cron requires both if either field is written with a leading star, as in */2.
 	original := strings.Fields(body)
-	if strings.HasPrefix(original[2], "*") || strings.HasPrefix(original[4], "*") {
+	dayOfMonth, dayOfWeek := original[dayOfMonthIndex], original[dayOfWeekIndex]
+	if strings.HasPrefix(dayOfMonth, "*") || strings.HasPrefix(dayOfWeek, "*") {
 		s.dayMatch = "and"
 		return
 	}
 	s.dayMatch = "or"
 	s.dayMatchNote = fmt.Sprintf(
 		"runs on days that match either the day of month (%s) or the day of week (%s), as under cron: "+
-			"day_match: and would require both", original[2], original[4])
+			"day_match: and would require both", dayOfMonth, dayOfWeek)
 }
 
 // translate converts a field to Saltpeter's syntax. A field that Saltpeter supports is only lowercased. Any other field
@@ -149,7 +163,8 @@ func (f timeFieldSpec) parseValueSet(field string) (set uint64, err error) {
 			}
 		}
 		if hasStep {
-			if stepSize, err = strconv.Atoi(step); err != nil || stepSize < 1 || !isRange {
+			stepSize, err = strconv.Atoi(step)
+			if err != nil || stepSize < 1 || !isRange {
 				return 0, fmt.Errorf("the step in %q must follow a range and be greater than 0", item)
 			}
 		}
@@ -163,10 +178,15 @@ func (f timeFieldSpec) parseValueSet(field string) (set uint64, err error) {
 	return set, nil
 }
 
+// parseValue parses one value of the field, which is a number or a name such as "jan".
 func (f timeFieldSpec) parseValue(text string) (int, error) {
-	if i := strings.Index(f.names, text); len(text) == 3 && i >= 0 && i%3 == 0 {
-		return f.low + i/3, nil
+	const nameLength = 3
+	offset := strings.Index(f.names, text)
+	isName := len(text) == nameLength && offset >= 0 && offset%nameLength == 0
+	if isName {
+		return f.low + offset/nameLength, nil
 	}
+
 	n, err := strconv.Atoi(text)
 	if err != nil || n < f.low || n > f.high || text[0] == '+' {
 		return 0, fmt.Errorf("%q is not between %d and %d", text, f.low, f.high)
@@ -176,26 +196,31 @@ func (f timeFieldSpec) parseValue(text string) (int, error) {
 
 // formatValueSet formats a bit set as a comma-separated list, using ranges for consecutive values.
 func (f timeFieldSpec) formatValueSet(set uint64) string {
-	if f.names != "" && f.high == 7 && set&(1<<7) != 0 { // Sunday is both 0 and 7
-		set = set&^(1<<7) | 1
-	}
+	has := func(value int) bool { return set&(1<<value) != 0 }
+
+	// Sunday is both 0 and 7. Always write it as 0.
 	high := f.high
-	if high == 7 {
+	if f.isDayOfWeek() {
 		high = 6
+		if has(7) {
+			set &^= 1 << 7
+			set |= 1 << 0
+		}
 	}
 	if bits.OnesCount64(set) == high-f.low+1 {
 		return "*"
 	}
+
 	var parts []string
 	for v := f.low; v <= high; v++ {
-		if set&(1<<v) == 0 {
+		if !has(v) {
 			continue
 		}
 		end := v
-		for end < high && set&(1<<(end+1)) != 0 {
+		for end < high && has(end+1) {
 			end++
 		}
-		if end > v+1 {
+		if end > v+1 { // three or more consecutive values
 			parts = append(parts, fmt.Sprintf("%d-%d", v, end))
 			v = end
 			continue

@@ -57,22 +57,30 @@ func (r *crontabParser) detectUserColumn(lines []string) bool {
 	case slices.Contains(spoolDirs, dir):
 		return false
 	}
-	withUser, withoutUser := 0, 0
-	hasUnknown := false
+	return r.mostLinesHaveUser(lines)
+}
+
+// mostLinesHaveUser reports whether more of the crontab's lines seem to have a user column than to lack one. It adds a
+// note if the lines disagree, or if none of them is clear.
+func (r *crontabParser) mostLinesHaveUser(lines []string) bool {
+	var withUser, withoutUser, unclear int
 	for _, line := range lines {
-		if _, rest, err := r.cutSchedule(strings.TrimSpace(line)); err == nil {
-			switch guessUserColumn(rest) {
-			case columnPresent:
-				withUser++
-			case columnAbsent:
-				withoutUser++
-			case columnUnknown:
-				hasUnknown = true
-			}
+		_, rest, err := r.cutSchedule(strings.TrimSpace(line))
+		if err != nil {
+			continue
+		}
+		switch guessUserColumn(rest) {
+		case columnPresent:
+			withUser++
+		case columnAbsent:
+			withoutUser++
+		case columnUnknown:
+			unclear++
 		}
 	}
-	if hasUnknown && withUser == 0 && withoutUser == 0 {
-		r.addNote(0, false,
+
+	if unclear > 0 && withUser == 0 && withoutUser == 0 {
+		r.addNote(wholeFile,
 			"the word after the schedule could be a user or a program: assuming a program; "+
 				"use --system or --personal to choose")
 	}
@@ -81,7 +89,7 @@ func (r *crontabParser) detectUserColumn(lines []string) bool {
 		if withUser > withoutUser {
 			majority = "all"
 		}
-		r.addNote(0, false,
+		r.addNote(wholeFile,
 			"some lines seem to name a user and others don't: assuming %s do; use --system or --personal to choose",
 			majority)
 	}
@@ -120,16 +128,19 @@ func guessUserColumn(afterSchedule string) userColumnGuess {
 func (r *crontabParser) checkUserColumn(line int, afterSchedule string) bool {
 	first, afterFirst, _ := cutWord(afterSchedule)
 	second, _, _ := cutWord(afterFirst)
-	isProgram := slices.Contains(commonPrograms, first) && !slices.Contains(commonUsers, first)
-	mayBeUser := !isProgram || slices.Contains(programsLikeUsers, first)
-	hasOption := strings.HasPrefix(second, "-") && !cronFlagPattern.MatchString(second)
-	isCommand := !accountPattern.MatchString(first) || !mayBeUser || hasOption
-	if first != "" && isCommand && !slices.Contains(commonUsers, first) {
-		r.addNote(line, true, "the user is missing: add one, such as root, between the schedule and %q", first)
+	if first == "" || slices.Contains(commonUsers, first) {
+		return true
+	}
+
+	isProgram := slices.Contains(commonPrograms, first)
+	isOnlyProgram := isProgram && !slices.Contains(programsLikeUsers, first)
+	isFollowedByOption := strings.HasPrefix(second, "-") && !cronFlagPattern.MatchString(second)
+	if isOnlyProgram || isFollowedByOption || !accountPattern.MatchString(first) {
+		r.addSkipNote(line, "the user is missing: add one, such as root, between the schedule and %q", first)
 		return false
 	}
 	if isProgram {
-		r.addNote(line, false, "%q is read as the user; if it is the command, add a user before it", first)
+		r.addNote(line, "%q is read as the user; if it is the command, add a user before it", first)
 	}
 	return true
 }

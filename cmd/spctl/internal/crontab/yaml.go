@@ -70,13 +70,14 @@ func (j *Job) yamlNode() *yaml.Node {
 		add("targets", list)
 		add("target_type", stringNode("list"))
 	}
-	command := stringNode(j.Command)
-	if strings.Contains(j.Command, "\n") {
-		command.Style = yaml.LiteralStyle
-	}
+
 	if j.Function != "" {
 		add("function", stringNode(j.Function))
 	} else {
+		command := stringNode(j.Command)
+		if strings.Contains(j.Command, "\n") {
+			command.Style = yaml.LiteralStyle
+		}
 		add("command", command)
 	}
 	addIfSet("user", j.User)

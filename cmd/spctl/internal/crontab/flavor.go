@@ -1,0 +1,80 @@
+package crontab
+
+import (
+	"strings"
+)
+
+// The cron implementations on Linux, also called flavors. They differ in how they read crontabs.
+const (
+	// Debian is the cron implementation of Debian and Ubuntu.
+	Debian = "debian"
+	// Cronie is the cron implementation of Red Hat, SUSE and Arch.
+	Cronie = "cronie"
+)
+
+// detectCronFlavor determines which cron implementation the crontab was written for. It sets r.flavor and
+// r.flavorCertain.
+func (r *crontabParser) detectCronFlavor(lines []string) {
+	// The user's choice comes first, and then the cron that is installed on the crontab's machine.
+	r.flavor = r.opts.Cron
+	r.flavorCertain = true
+	if r.flavor == "" && InCronDir(r.src.Path) && r.src.Host != nil {
+		r.flavor = r.src.Host.Cron
+	}
+	if r.flavor != "" {
+		return
+	}
+
+	// Syntax that only cronie and OpenBSD support also settles the question.
+	for _, line := range lines {
+		if usesCronieSyntax(strings.TrimSpace(line)) {
+			r.flavor = Cronie
+			return
+		}
+	}
+
+	r.flavor = r.opts.Guess
+	r.flavorCertain = false
+}
+
+func (r *crontabParser) isCertainlyDebian() bool { return r.flavor == Debian && r.flavorCertain }
+
+// usesCronieSyntax reports whether line has a feature that Debian's cron lacks: RANDOM_DELAY, flags before the
+// command, or a random time.
+func usesCronieSyntax(line string) bool {
+	if strings.HasPrefix(line, "RANDOM_DELAY") {
+		return true
+	}
+	_, rest, err := cutStandardSchedule(resolveRandomTimes(line))
+	if err != nil {
+		return false
+	}
+	_, afterUser, _ := cutWord(rest)
+	hasFlagsAfterUser := guessUserColumn(rest) == columnPresent && flagsPattern.MatchString(afterUser)
+	if flagsPattern.MatchString(rest) || hasFlagsAfterUser {
+		return true
+	}
+	scheduleText := line[:len(line)-len(rest)]
+	return strings.Contains(scheduleText, "~")
+}
+
+const debianHint = " (if this crontab is from Debian or Ubuntu: --cron debian)"
+
+// cronFlavorHint returns advice, to be appended to a message, on choosing between Debian's cron and cronie with --cron.
+// It returns "" if the crontab's implementation is known for certain.
+func (r *crontabParser) cronFlavorHint() string {
+	switch {
+	case r.flavorCertain:
+		return ""
+	case r.flavor == Debian:
+		return " (if this crontab is from Red Hat, SUSE or Arch: --cron cronie)"
+	}
+	return debianHint
+}
+
+func (r *crontabParser) cronFlavorName() string {
+	if r.flavor == Debian {
+		return "Debian's cron"
+	}
+	return "cron"
+}

@@ -1,0 +1,233 @@
+package crontab
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// A crontab consists of comments, variable assignments and jobs:
+//
+//	MAILTO=ops
+//	# Nightly backup
+//	30 2 * * * root /usr/local/bin/backup
+//
+// Only system crontabs, such as /etc/crontab, have the user column ("root" above).
+
+// crontabParser holds the state for parsing one crontab.
+type crontabParser struct {
+	src           *Source
+	opts          Options
+	flavor        string // the cron implementation: Debian, Cronie, or empty if unknown
+	flavorCertain bool   // false if flavor is only a guess
+	hasUserColumn bool   // true if each line has a user name between the schedule and the command
+
+	// The lines read so far set these fields, and the next job inherits them.
+	zone    string
+	env     []Variable
+	comment []string
+
+	entries        []cronEntry
+	notes          []Note
+	reportedMailTo []string // MAILTO values that already have a note
+}
+
+// cronEntry is a parsed crontab line that cron would run.
+type cronEntry struct {
+	source          *Source
+	line            int
+	comment         []string
+	schedule        schedule
+	zone            string
+	user            string
+	command         string
+	originalCommand string // the command as written in the crontab, used to name the job
+	env             []Variable
+}
+
+// parseFile parses the crontab into r.entries and r.notes. A file that cron would ignore yields no entries.
+func (r *crontabParser) parseFile() {
+	if r.src.IsDir {
+		r.addSkipNote(wholeFile, "is a subdirectory: pass it as an argument to import its files")
+		return
+	}
+	r.parseLines()
+
+	// If cron ignores the file, the notes about its lines don't matter. One note says why its jobs are missing.
+	if reason := r.whyCronIgnoresFile(); reason != "" {
+		hadJobs := len(r.entries) > 0
+		r.entries, r.notes = nil, nil
+		if hadJobs {
+			r.addSkipNote(wholeFile, "%s ignores this file: %s%s", r.cronFlavorName(), reason, r.cronFlavorHint())
+		}
+	}
+}
+
+// parseLines parses the crontab's lines into r.entries and r.notes.
+func (r *crontabParser) parseLines() {
+	text := strings.TrimPrefix(string(r.src.Text), "\ufeff") // remove a byte order mark
+	if !utf8.ValidString(text) {
+		r.addSkipNote(wholeFile, "is not UTF-8 text: convert it first (iconv -f latin1 -t utf-8)")
+		return
+	}
+	lines := strings.Split(text, "\n")
+	r.detectCronFlavor(lines)
+	r.hasUserColumn = r.detectUserColumn(lines)
+
+	for i, line := range lines {
+		lineNumber := i + 1
+		body := strings.TrimLeft(strings.TrimRight(line, "\r \t"), " \t")
+		if body == "" {
+			r.comment = nil
+			continue
+		}
+		if body[0] == '#' {
+			r.readComment(body)
+			continue
+		}
+		if name, value, ok := parseAssignment(body); ok {
+			r.setVariable(lineNumber, name, value)
+			r.comment = nil
+			continue
+		}
+
+		// If the file ends with a newline, the last element of lines is empty and never gets here.
+		if i == len(lines)-1 {
+			if r.src.InCronDir && r.flavor == Cronie {
+				r.addSkipNote(lineNumber, "has no final newline, so cron ignores it")
+				continue
+			}
+			r.addNote(lineNumber, "has no final newline, so cron ignored it; it was imported anyway")
+		}
+		r.readEntry(lineNumber, body)
+		r.comment = nil
+	}
+}
+
+// readComment saves a comment line for the job below it. It skips commented-out jobs and column headers such as "m h
+// dom mon dow".
+func (r *crontabParser) readComment(body string) {
+	text := strings.TrimSpace(strings.TrimLeft(body, "#"))
+	lower := strings.ToLower(text)
+	isColumnHeader := strings.Contains(lower, "dom") && strings.Contains(lower, "dow")
+	_, _, err := r.cutSchedule(text)
+	isDisabledJob := err == nil
+	if isDisabledJob || text == "" || isColumnHeader {
+		return
+	}
+	r.comment = append(r.comment, text)
+}
+
+// readEntry parses a line that begins with a schedule. It adds an entry, or a note that explains why the line was
+// skipped.
+func (r *crontabParser) readEntry(line int, body string) {
+	sched, rest, err := r.cutSchedule(body)
+	if err != nil {
+		r.addSkipNote(line, "%v%s", err, unfilledPlaceholderHint(body))
+		return
+	}
+	scheduleText := body[:len(body)-len(rest)]
+	if strings.Contains(scheduleText, "~") {
+		r.addNote(line,
+			"has a random time (~), now fixed at %s; use splay to spread starts across machines", sched.expr)
+	}
+	e := cronEntry{
+		source:   r.src,
+		line:     line,
+		comment:  r.comment,
+		schedule: sched,
+		zone:     r.zone,
+		user:     r.defaultUser(),
+		env:      slices.Clone(r.env),
+	}
+	if r.hasUserColumn {
+		if !r.checkUserColumn(line, rest) {
+			return
+		}
+		var found bool
+		e.user, rest, found = cutWord(rest)
+		if !found {
+			r.addSkipNote(line, "has no command after the user %q", e.user)
+			return
+		}
+	}
+	rest, ok := r.cutCommandFlags(line, rest)
+	if !ok {
+		return
+	}
+	if rest == "" {
+		r.addSkipNote(line, "has no command")
+		return
+	}
+	if sched.dayMatchNote != "" {
+		r.addNote(line, "%s", sched.dayMatchNote)
+	}
+	if !r.convertCommand(&e, rest) {
+		return
+	}
+	r.entries = append(r.entries, e)
+}
+
+// unfilledPlaceholderHint returns a suffix for an error message if the line contains a template placeholder, such as {{
+// name }}. Otherwise it returns "".
+func unfilledPlaceholderHint(body string) string {
+	if strings.Contains(body, "{{") || strings.Contains(body, "{%") || strings.Contains(body, "<%") {
+		return ": a template placeholder was not filled in"
+	}
+	return ""
+}
+
+// cutWord splits text at its first run of spaces and tabs. If there is none, it returns text, "" and false.
+func cutWord(text string) (word, rest string, found bool) {
+	i := strings.IndexAny(text, " \t")
+	if i < 0 {
+		return text, "", false
+	}
+	return text[:i], strings.TrimLeft(text[i:], " \t"), true
+}
+
+// flagsPattern matches the flags that cronie and OpenBSD's cron accept before a command.
+var flagsPattern = regexp.MustCompile(`^-[nqs]+(?:[ \t]+|$)`)
+
+// cutCommandFlags removes cronie's flags, such as -n, from the start of a command, and adds a note about them. ok is
+// false if the flags kept cron from running the command.
+func (r *crontabParser) cutCommandFlags(line int, rest string) (command string, ok bool) {
+	letters := ""
+	for {
+		flag := flagsPattern.FindString(rest)
+		if flag == "" {
+			break
+		}
+		letters += strings.TrimSpace(strings.TrimPrefix(flag, "-"))
+		rest = rest[len(flag):]
+	}
+	if letters == "" {
+		return rest, true
+	}
+
+	switch {
+	case r.isCertainlyDebian():
+		r.addSkipNote(line, "never worked: Debian's cron treats -%s as the command", letters)
+		return "", false
+	case strings.Contains(letters, "n"):
+		r.addNote(line, "-%s is dropped: it only stops cron from sending mail after a success", letters)
+	default:
+		r.addNote(line, "-%s is dropped: a job never runs twice at once, and every run is recorded", letters)
+	}
+	return rest, true
+}
+
+// wholeFile is the line number of a note that applies to the whole crontab.
+const wholeFile = 0
+
+// addNote adds a warning about a line of the crontab.
+func (r *crontabParser) addNote(line int, format string, args ...any) {
+	r.notes = append(r.notes, Note{Source: r.src.Name, Line: line, Text: fmt.Sprintf(format, args...)})
+}
+
+// addSkipNote adds a note that explains why a line of the crontab doesn't become a job.
+func (r *crontabParser) addSkipNote(line int, format string, args ...any) {
+	r.notes = append(r.notes, Note{Source: r.src.Name, Line: line, Skipped: true, Text: fmt.Sprintf(format, args...)})
+}
