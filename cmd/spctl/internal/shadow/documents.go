@@ -51,36 +51,28 @@ type searchPage struct {
 // ReadFromSearchServer reads the Python Saltpeter's log entries from an Elasticsearch or OpenSearch server, starting at
 // the given time. It returns an error if there are none.
 func ReadFromSearchServer(ctx context.Context, server SearchServer, since time.Time) (*RunLog, error) {
-	types := slices.Sorted(maps.Keys(kindByMsgType))
-	query := map[string]any{
-		"size":    pageSize,
-		"sort":    []string{"_doc"},
-		"_source": []string{"job_name", "job_instance", "@timestamp", "msg_type"},
-		"query": map[string]any{"bool": map[string]any{"filter": []any{
-			map[string]any{
-				"range": map[string]any{"@timestamp": map[string]any{"gte": since.UTC().Format(time.RFC3339)}},
-			},
-			map[string]any{"terms": map[string]any{"msg_type": types}},
-		}}},
-	}
-	page, err := server.request(ctx, http.MethodPost,
-		"/"+url.PathEscape(server.Index)+"-*/_search?scroll=1m&ignore_unavailable=true", query)
+	// The scroll API returns the results in pages. Each page has the ID with which to request the next one.
+	searchPath := "/" + url.PathEscape(server.Index) + "-*/_search?scroll=1m&ignore_unavailable=true"
+	page, err := server.request(ctx, http.MethodPost, searchPath, logEntryQuery(since))
 	records := &RunLog{}
 	for err == nil && len(page.Hits.Hits) > 0 {
 		for i := range page.Hits.Hits {
 			doc := &page.Hits.Hits[i].Source
 			records.add(doc.Job, LogEntry{Kind: kindByMsgType[doc.Type], Run: doc.Run, At: doc.At})
 		}
-		page, err = server.request(ctx, http.MethodPost, "/_search/scroll",
-			map[string]any{"scroll": "1m", "scroll_id": page.ScrollID})
+		nextPage := map[string]any{"scroll": "1m", "scroll_id": page.ScrollID}
+		page, err = server.request(ctx, http.MethodPost, "/_search/scroll", nextPage)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the old documents: %w", err)
 	}
+
+	// Release the search on the server.
 	if page.ScrollID != "" {
 		body := map[string]any{"scroll_id": page.ScrollID}
 		_, _ = server.request(ctx, http.MethodDelete, "/_search/scroll", body) //nolint:errcheck // it expires anyway
 	}
+
 	if len(records.Jobs) == 0 {
 		return nil, fmt.Errorf("the indices %s-* have no documents since %s",
 			server.Index, since.UTC().Format(time.RFC3339))
@@ -89,14 +81,27 @@ func ReadFromSearchServer(ctx context.Context, server SearchServer, since time.T
 	return records, nil
 }
 
+// logEntryQuery returns the body of a search for the log entries since the given time.
+func logEntryQuery(since time.Time) map[string]any {
+	type object = map[string]any
+	timeFilter := object{"range": object{"@timestamp": object{"gte": since.UTC().Format(time.RFC3339)}}}
+	typeFilter := object{"terms": object{"msg_type": slices.Sorted(maps.Keys(kindByMsgType))}}
+	return object{
+		"size":    pageSize,
+		"sort":    []string{"_doc"}, // index order, which is the cheapest
+		"_source": []string{"job_name", "job_instance", "@timestamp", "msg_type"},
+		"query":   object{"bool": object{"filter": []any{timeFilter, typeFilter}}},
+	}
+}
+
 // request sends body to the server as JSON and decodes the response.
 func (s *SearchServer) request(ctx context.Context, method, path string, body any) (*searchPage, error) {
 	reqBody, err := json.Marshal(body)
 	if err != nil {
 		return nil, err
 	}
-	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(s.Address, "/")+path,
-		bytes.NewReader(reqBody))
+	endpoint := strings.TrimSuffix(s.Address, "/") + path
+	req, err := http.NewRequestWithContext(ctx, method, endpoint, bytes.NewReader(reqBody))
 	if err != nil {
 		return nil, errors.New("invalid search server address") // omit err, which may contain the password
 	}

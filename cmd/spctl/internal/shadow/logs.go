@@ -93,41 +93,53 @@ func (r *RunLog) readLog(path string, since time.Time) error {
 	}
 }
 
-// parseLogLine parses one line of a job's log. It returns false if the line is not one of the Python Saltpeter's own
-// messages about a run, such as its start. An entry without its own timestamp gets lastTime, the time of the previous
-// entry.
+// parseLogLine parses one line of a job's log. It returns false for a line that is not an entry of this job, such as
+// command output. lastTime is the time of the previous entry, or zero if there is none.
 func parseLogLine(job string, line []byte, lastTime time.Time) (LogEntry, bool) {
-	text, isHeader := bytes.CutSuffix(bytes.TrimRight(line, "\r\n"), []byte(" ################"))
-	if !isHeader {
-		run, hasPrefix := strings.CutPrefix(string(bytes.TrimRight(line, "\r\n")), "!!!!!! No targets matched for ")
-		run, hasSuffix := strings.CutSuffix(run, " !!!!!!")
-		ok := hasPrefix && hasSuffix && isRunID(job, run) && !lastTime.IsZero()
-		return LogEntry{Kind: NoTargets, Run: run, At: lastTime}, ok
+	const headerSuffix = " ################"
+	text := string(bytes.TrimRight(line, "\r\n"))
+
+	if message, found := cutAround(text, "###### Starting ", headerSuffix); found {
+		run, at, hasTime := cutTime(message)
+		kind := Started
+		if !isRunID(job, run) { // the line may have the form "RUN on MACHINE"
+			kind = Launched
+			run, _, _ = cutLast(run, " on ")
+		}
+		return LogEntry{Kind: kind, Run: run, At: at}, hasTime && isRunID(job, run)
 	}
-	for _, form := range [...]struct {
-		prefix string
-		kind   LogEntryKind
-	}{{"###### Starting ", Started}, {"###### Overlap detected on ", Overlapped}} {
-		rest, ok := strings.CutPrefix(string(text), form.prefix)
-		atIndex := strings.LastIndex(rest, " at ")
-		if !ok || atIndex < 0 {
-			continue
-		}
-		e := LogEntry{Kind: form.kind, Run: rest[:atIndex]}
-		var err error
-		if e.At, err = time.Parse(pythonTimeLayout, rest[atIndex+4:]); err != nil {
-			return e, false
-		}
-		if !isRunID(job, e.Run) { // the line may have the form "RUN on MACHINE"
-			onIndex := strings.LastIndex(e.Run, " on ")
-			if onIndex < 0 || e.Kind != Started {
-				return e, false
-			}
-			e.Kind, e.Run = Launched, e.Run[:onIndex]
-		}
-		return e, isRunID(job, e.Run)
+	if message, found := cutAround(text, "###### Overlap detected on ", headerSuffix); found {
+		run, at, hasTime := cutTime(message)
+		return LogEntry{Kind: Overlapped, Run: run, At: at}, hasTime && isRunID(job, run)
+	}
+	if run, found := cutAround(text, "!!!!!! No targets matched for ", " !!!!!!"); found {
+		// This line has no time of its own, so it gets the time of the previous entry.
+		return LogEntry{Kind: NoTargets, Run: run, At: lastTime}, !lastTime.IsZero() && isRunID(job, run)
 	}
 	return LogEntry{}, false
+}
+
+// cutTime splits a log message of the form "SUBJECT at TIME".
+func cutTime(message string) (subject string, at time.Time, ok bool) {
+	subject, timeText, found := cutLast(message, " at ")
+	at, err := time.Parse(pythonTimeLayout, timeText)
+	return subject, at, found && err == nil
+}
+
+// cutAround returns the part of text between prefix and suffix, and reports whether text has both.
+func cutAround(text, prefix, suffix string) (middle string, found bool) {
+	middle, hasPrefix := strings.CutPrefix(text, prefix)
+	middle, hasSuffix := strings.CutSuffix(middle, suffix)
+	return middle, hasPrefix && hasSuffix
+}
+
+// cutLast is like strings.Cut, but splits text at the last occurrence of sep.
+func cutLast(text, sep string) (before, after string, found bool) {
+	i := strings.LastIndex(text, sep)
+	if i < 0 {
+		return text, "", false
+	}
+	return text[:i], text[i+len(sep):], true
 }
 
 // isRunID reports whether text is a run ID of the given job: the job's name, an underscore and digits.

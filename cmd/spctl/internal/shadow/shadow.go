@@ -9,61 +9,6 @@ import (
 	"time"
 )
 
-// LogEntryKind is the type of event that the Python Saltpeter logged.
-type LogEntryKind uint8
-
-// The kinds of entries.
-const (
-	Started    LogEntryKind = iota + 1 // a run started
-	Launched                           // a run was launched on one machine
-	Overlapped                         // the previous run was still running at a scheduled time
-	NoTargets                          // the run reached no machine
-)
-
-// LogEntry is one event that the Python Saltpeter, this program's predecessor, logged for a job.
-type LogEntry struct {
-	Kind LogEntryKind
-	Run  string // run ID, "<job>_<unix seconds>"; runs that start in the same second share it
-	At   time.Time
-}
-
-// RunLog holds the log entries of the Python Saltpeter, this program's predecessor, by job name. Each job's entries
-// are sorted by time.
-type RunLog struct {
-	Jobs        map[string][]LogEntry
-	First, Last time.Time // times of the earliest and latest entry of any job
-}
-
-func (r *RunLog) add(job string, e LogEntry) {
-	if r.Jobs == nil {
-		r.Jobs = map[string][]LogEntry{}
-	}
-	r.Jobs[job] = append(r.Jobs[job], e)
-}
-
-func (r *RunLog) sort() {
-	for _, entries := range r.Jobs {
-		slices.SortStableFunc(entries, func(a, b LogEntry) int { return a.At.Compare(b.At) })
-	}
-	r.updateTimeRange()
-}
-
-// updateTimeRange sets r.First and r.Last from the entries, which must be sorted.
-func (r *RunLog) updateTimeRange() {
-	r.First, r.Last = time.Time{}, time.Time{}
-	for _, entries := range r.Jobs {
-		if len(entries) == 0 {
-			continue
-		}
-		if first := entries[0].At; r.First.IsZero() || first.Before(r.First) {
-			r.First = first
-		}
-		if last := entries[len(entries)-1].At; last.After(r.Last) {
-			r.Last = last
-		}
-	}
-}
-
 // ResponsibleScheduler identifies the scheduler that was responsible for starting a job at a scheduled time.
 type ResponsibleScheduler uint8
 
@@ -159,7 +104,12 @@ type tickWithRuns struct {
 
 func (t *tickWithRuns) dueTime() time.Time { return time.Unix(t.At, 0) }
 
-// Compare reports how the Python Saltpeter handled the scheduled starts of one job. Both slices must be sorted by time.
+func (t *tickWithRuns) startDelay(run *pythonRun) time.Duration {
+	return run.startedAt.Sub(t.dueTime())
+}
+
+// Compare reports how the Python Saltpeter handled the scheduled starts of one job. dueTicks and entries must be sorted
+// by time.
 func Compare(job string, dueTicks []ScheduledStart, entries []LogEntry, opts Options) Result {
 	ticks := make([]tickWithRuns, len(dueTicks))
 	for i := range dueTicks {
@@ -167,11 +117,15 @@ func Compare(job string, dueTicks []ScheduledStart, entries []LogEntry, opts Opt
 	}
 	assignEntriesToTicks(ticks, entries)
 	reassignLateRuns(ticks)
+
 	var result Result
+	earliest := opts.Begin.Add(-maxClockSkew)
 	for i := range ticks {
-		if dueAt := ticks[i].dueTime(); !dueAt.Before(opts.Begin.Add(-maxClockSkew)) && !dueAt.After(opts.Until) {
-			result.evaluateTick(job, i, &ticks[i], &opts)
+		dueAt := ticks[i].dueTime()
+		if dueAt.Before(earliest) || dueAt.After(opts.Until) {
+			continue
 		}
+		result.evaluateTick(job, i, &ticks[i], &opts)
 	}
 	return result
 }
@@ -181,7 +135,7 @@ func Compare(job string, dueTicks []ScheduledStart, entries []LogEntry, opts Opt
 func assignEntriesToTicks(ticks []tickWithRuns, entries []LogEntry) {
 	var lastRun *pythonRun
 	for _, e := range entries {
-		i := sort.Search(len(ticks), func(i int) bool { return ticks[i].dueTime().After(e.At.Add(maxClockSkew)) }) - 1
+		tick := lastTickAtOrBefore(ticks, e.At.Add(maxClockSkew))
 		belongsToLastRun := lastRun != nil && lastRun.id == e.Run
 		switch {
 		case e.Kind == NoTargets && belongsToLastRun:
@@ -192,13 +146,22 @@ func assignEntriesToTicks(ticks []tickWithRuns, entries []LogEntry) {
 			}
 		case e.Kind == Started:
 			lastRun = &pythonRun{id: e.Run, startedAt: e.At}
-			if i >= 0 {
-				ticks[i].runs = append(ticks[i].runs, lastRun)
+			if tick != nil {
+				tick.runs = append(tick.runs, lastRun)
 			}
-		case e.Kind == Overlapped && i >= 0:
-			ticks[i].overlapped = true
+		case e.Kind == Overlapped && tick != nil:
+			tick.overlapped = true
 		}
 	}
+}
+
+// lastTickAtOrBefore returns the latest of the sorted ticks that is due at or before t, or nil if there is none.
+func lastTickAtOrBefore(ticks []tickWithRuns, t time.Time) *tickWithRuns {
+	next := sort.Search(len(ticks), func(i int) bool { return ticks[i].dueTime().After(t) })
+	if next == 0 {
+		return nil
+	}
+	return &ticks[next-1]
 }
 
 // reassignLateRuns corrects runs that started so late that they were assigned to the next scheduled time (tick). For
@@ -207,18 +170,65 @@ func reassignLateRuns(ticks []tickWithRuns) {
 	for i := 1; i < len(ticks); i++ {
 		tick, previous := &ticks[i], &ticks[i-1]
 		previousMissed := previous.Owner == OwnerPython && len(previous.runs) == 0 && !previous.overlapped
-		if previousMissed && len(tick.runs) > 1 && tick.runs[0].startedAt.Sub(previous.dueTime()) <= maxStartDelay {
-			previous.runs = tick.runs[:1:1]
+		hasExtraRun := len(tick.runs) > 1
+		if previousMissed && hasExtraRun && previous.startDelay(tick.runs[0]) <= maxStartDelay {
+			previous.runs = slices.Clip(tick.runs[:1])
 			tick.runs = tick.runs[1:]
 		}
+	}
+}
+
+// evaluateTick classifies one scheduled start as on time, missed, late or duplicated, and updates the counters and
+// findings.
+func (r *Result) evaluateTick(job string, tickIndex int, tick *tickWithRuns, opts *Options) {
+	const noDelay = 0
+	report := func(what string, late time.Duration) {
+		dueAt := tick.dueTime().UTC()
+		r.addFinding(Finding{
+			Job: job, What: what, Times: 1, First: dueAt, Last: dueAt, Late: late.Seconds(), lastTickIndex: tickIndex,
+		})
+	}
+	for i, run := range tick.runs {
+		delay := tick.startDelay(run)
+		longAfterFirstRun := i > 0 && run.startedAt.Sub(tick.runs[0].startedAt) > duplicateWindow
+		switch {
+		case tick.Owner == OwnerCluster && delay <= duplicateWindow:
+			report(StartedByBoth, noDelay)
+		case tick.Owner != OwnerPython || delay > maxStartDelay || longAfterFirstRun:
+			report(Manual, delay)
+		case i > 0:
+			report(Duplicate, noDelay)
+		}
+	}
+	if tick.Owner != OwnerPython {
+		return
+	}
+	r.Due++
+	started := len(tick.runs) > 0 && tick.startDelay(tick.runs[0]) <= maxStartDelay
+	switch {
+	case started:
+		r.Started++
+		run := tick.runs[0]
+		if late := run.commandStartTime().Sub(tick.dueTime()); late > opts.LateAfter {
+			report(Late, late)
+		}
+		if run.noTargets {
+			report(NoMachine, noDelay)
+		}
+	case tick.overlapped:
+		r.Overlapped++
+	case tick.dueTime().After(opts.End):
+		r.Unknown++
+	default:
+		report(Missed, noDelay)
 	}
 }
 
 // addFinding records a problem in the result. If the same problem was found at the same or the preceding scheduled
 // start, the two are merged into one finding.
 func (r *Result) addFinding(f Finding) {
-	for i := range r.Findings {
-		previous := &r.Findings[len(r.Findings)-1-i]
+	for i := len(r.Findings) - 1; i >= 0; i-- {
+		previous := &r.Findings[i]
 		if previous.lastTickIndex < f.lastTickIndex-1 {
 			break
 		}
@@ -231,51 +241,6 @@ func (r *Result) addFinding(f Finding) {
 		}
 	}
 	r.Findings = append(r.Findings, f)
-}
-
-// evaluateTick classifies one scheduled start as on time, missed, late or duplicated, and updates the counters and
-// findings.
-func (r *Result) evaluateTick(job string, tickIndex int, tick *tickWithRuns, opts *Options) {
-	report := func(what string, late time.Duration) {
-		dueAt := tick.dueTime().UTC()
-		r.addFinding(Finding{
-			Job: job, What: what, Times: 1, First: dueAt, Last: dueAt, Late: late.Seconds(), lastTickIndex: tickIndex,
-		})
-	}
-	for i, run := range tick.runs {
-		delay := run.startedAt.Sub(tick.dueTime())
-		longAfterFirstRun := i > 0 && run.startedAt.Sub(tick.runs[0].startedAt) > duplicateWindow
-		switch {
-		case tick.Owner == OwnerCluster && delay <= duplicateWindow:
-			report(StartedByBoth, 0)
-		case tick.Owner != OwnerPython || delay > maxStartDelay || longAfterFirstRun:
-			report(Manual, delay)
-		case i > 0:
-			report(Duplicate, 0)
-		}
-	}
-	if tick.Owner != OwnerPython {
-		return
-	}
-	r.Due++
-	started := len(tick.runs) > 0 && tick.runs[0].startedAt.Sub(tick.dueTime()) <= maxStartDelay
-	switch {
-	case started:
-		r.Started++
-		run := tick.runs[0]
-		if late := run.commandStartTime().Sub(tick.dueTime()); late > opts.LateAfter {
-			report(Late, late)
-		}
-		if run.noTargets {
-			report(NoMachine, 0)
-		}
-	case tick.overlapped:
-		r.Overlapped++
-	case tick.dueTime().After(opts.End):
-		r.Unknown++
-	default:
-		report(Missed, 0)
-	}
 }
 
 // CountProblem returns how many times the given problem occurred.
@@ -296,13 +261,4 @@ func (r *Result) MaxDelay() (longest time.Duration) {
 		}
 	}
 	return longest
-}
-
-// DeleteFunc removes the entries for which shouldDrop returns true. For example, callers remove this cluster's own
-// entries, since both schedulers can write to the same logs.
-func (r *RunLog) DeleteFunc(shouldDrop func(job string, e *LogEntry) bool) {
-	for job, entries := range r.Jobs {
-		r.Jobs[job] = slices.DeleteFunc(entries, func(e LogEntry) bool { return shouldDrop(job, &e) })
-	}
-	r.updateTimeRange()
 }
