@@ -7,8 +7,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// abortsScheduler reports whether the schedule entry v makes Salt's scheduler raise an exception on every pass over the
-// schedule. Salt then never reaches the entries after v, even if v is disabled.
+// abortsScheduler reports whether the schedule entry v is certain to make Salt's scheduler raise an exception. Salt
+// then never reaches the entries after v, even if v is disabled.
 func abortsScheduler(v any) bool {
 	fields, ok := asMap(v)
 	if !ok {
@@ -27,55 +27,70 @@ func abortsScheduler(v any) bool {
 	return isTruthy(fields["splay"]) && isUnusableSplay(fields["splay"])
 }
 
-// hasUnparsableValue reports whether this package fails to parse the entry's function name, times or splay. Salt may
-// fail on the same value, as it does on a time with a zone. Its scheduler then skips all later entries.
+// hasUnparsableValue reports whether the importer can't parse the entry's function name, times or splay (random delay).
+// Such a value may also make Salt's scheduler raise an exception. A time with a zone is one example.
 func (e *scheduleEntry) hasUnparsableValue() bool {
-	probe := &scheduleEntry{fields: e.fields} // collects the differences, which aren't reported
-	if slices.ContainsFunc(functionKeys, func(key string) bool { return e.has(key) && isNotText(e.fields[key]) }) {
-		return true
+	for _, key := range functionKeys {
+		if e.has(key) && isNotText(e.fields[key]) {
+			return true
+		}
 	}
+
+	// Parsing adds warnings to an entry. Parse a copy, so that e doesn't get them twice.
+	probe := &scheduleEntry{fields: e.fields}
 	kind, err := probe.readScheduleKind()
 	if err != nil {
 		return false // Salt skips the entry
 	}
-	if kind == kindInterval && e.hasNonNumericInterval() {
+	var hasBadTime bool
+	switch kind {
+	case kindInterval:
+		hasBadTime = e.hasNonNumericInterval()
+	case kindWhen:
+		hasBadTime = e.hasUnparsableWhenKey()
+	case kindCron, kindOnce:
+		hasBadTime = probe.readTimings(&startPlan{kind: kind}) != nil
+	}
+	if hasBadTime {
 		return true
 	}
-	if kind == kindWhen && e.hasUnparsableWhenKey() {
-		return true
-	}
-	if (kind == kindCron || kind == kindOnce) && probe.readTimings(&startPlan{kind: kind}) != nil {
-		return true
-	}
-	if _, _, err := parseSplay(e.fields["splay"]); err != nil && isTruthy(e.fields["splay"]) {
-		return true
+
+	if splay := e.fields["splay"]; isTruthy(splay) {
+		if _, _, err := parseSplay(splay); err != nil {
+			return true
+		}
 	}
 	return slices.ContainsFunc(filterKeys, e.hasUnparsableFilter)
 }
 
+// hasUnparsableFilter reports whether the entry has the given filter key, such as "range", with an invalid time.
 func (e *scheduleEntry) hasUnparsableFilter(key string) bool {
 	if key == "after" || key == "until" {
 		_, err := parseAfterOrUntil(key, e.fields[key])
 		return e.has(key) && err != nil
 	}
+	if !isTruthy(e.fields[key]) {
+		return false
+	}
+
 	span, _ := asMap(e.fields[key])
-	return isTruthy(e.fields[key]) && slices.ContainsFunc([]any{span["start"], span["end"]}, func(v any) bool {
-		text, _ := v.(string)
-		_, ok := parseTimeOfDay(text)
-		return !ok
-	})
+	start, _ := span["start"].(string)
+	end, _ := span["end"].(string)
+	_, startOK := parseTimeOfDay(start)
+	_, endOK := parseTimeOfDay(end)
+	return !startOK || !endOK
 }
 
-func isNotText(v any) bool {
-	_, ok := v.(string)
-	return !ok
-}
-
+// hasNonNumericInterval reports whether an interval key such as "minutes" is null, or is text that is not an integer.
 func (e *scheduleEntry) hasNonNumericInterval() bool {
 	return slices.ContainsFunc(intervalUnits, func(unit intervalUnit) bool {
 		v, present := e.fields[unit.key]
+		if v == nil {
+			return present
+		}
+		_, isText := v.(string)
 		_, isNumber := toInteger(v)
-		return present && !isNumber && (v == nil || !isNotText(v))
+		return isText && !isNumber
 	})
 }
 
@@ -91,10 +106,12 @@ func (e *scheduleEntry) filterHasNonStringTime() bool {
 	})
 }
 
+// isUnusableSplay reports whether Salt's scheduler fails on v as an entry's "splay" (random delay).
 func isUnusableSplay(v any) bool {
 	bounds, isRange := asMap(v)
 	if !isRange {
-		return !isNotText(v)
+		_, isText := v.(string)
+		return isText
 	}
 	start, startOK := toInteger(bounds["start"])
 	end, endOK := toInteger(bounds["end"])
@@ -110,59 +127,64 @@ func (r *sourceReader) entryOrder() (names []string) {
 	var document struct {
 		Schedule yaml.Node `yaml:"schedule"`
 	}
-	if yaml.Unmarshal(r.src.Text, &document) != nil || document.Schedule.Kind != yaml.MappingNode {
+	err := yaml.Unmarshal(r.src.Text, &document)
+	if err != nil || document.Schedule.Kind != yaml.MappingNode {
 		return nil
 	}
-	for pair := range slices.Chunk(document.Schedule.Content, 2) {
+	for pair := range slices.Chunk(document.Schedule.Content, 2) { // each pair is a key and its value
 		names = append(names, pair[0].Value)
 	}
 	return names
 }
 
-// markUnreachedEntries excludes entries that Salt never reaches from the import, by setting their obstacle field.
-//
-// Salt's scheduler stops at the first entry that raises an exception. faulty lists the entries that raise one. If the
-// order of the entries is unknown, nothing is excluded, and the remaining entries get a warning.
+// markUnreachedEntries excludes entries from the import if Salt's scheduler never reaches them. faulty names the
+// entries that make the scheduler raise an exception, and it stops at the first of those.
 func (r *sourceReader) markUnreachedEntries(entries []*scheduleEntry, faulty []string) {
 	if len(faulty) == 0 {
 		return
 	}
+
 	order := r.entryOrder()
-	first := slices.IndexFunc(order, func(name string) bool { return slices.Contains(faulty, name) })
+	firstFaulty := slices.IndexFunc(order, func(name string) bool { return slices.Contains(faulty, name) })
 	for _, e := range entries {
+		if slices.Contains(faulty, e.name) {
+			continue // a faulty entry is rejected for its own error
+		}
 		switch {
-		case slices.Contains(faulty, e.name): // has its own reason
-		case first < 0:
+		case firstFaulty < 0: // the order is unknown, so the entry only gets a warning
 			e.addDifference("Salt's scheduler fails on %s and skips the entries after it: check that this one ran",
 				faulty[0])
-		case slices.Index(order, e.name) > first:
+		case slices.Index(order, e.name) > firstFaulty:
 			e.obstacle = fmt.Errorf("the scheduler fails on %s before it reaches this entry, but a minion that "+
-				"already had it still runs it until it restarts: check whether you need it", order[first])
+				"already had it still runs it until it restarts: check whether you need it", order[firstFaulty])
 		}
 	}
 }
 
 const mayBlockAdvice = "and then skip the entries after it: check that this one ran"
 
-// warnAboutBlockedEntries adds a warning to entries that Salt may never reach. Salt's scheduler stops at the first
-// entry that raises an exception. The entries in faulty are certain to raise one, and the entries in unreadable might.
-//
-// Entries that follow a faulty entry in the same file are left to markUnreachedEntries.
+// warnAboutBlockedEntries adds a warning to entries that Salt's scheduler may never reach, because an earlier entry
+// stops it. faulty names the entries that are certain to stop it, and unreadable names those that might.
 func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty, unreadable []string) {
+	// Salt merges the files in an unknown order, so any entry of another file may come later.
 	if blockers := slices.Concat(faulty, unreadable); len(blockers) > 0 {
-		r.warnAboutAbortingEntry(blockers[0], func(e *scheduleEntry) bool { return e.src.Name != r.src.Name })
+		isInOtherFile := func(e *scheduleEntry) bool { return e.src.Name != r.src.Name }
+		r.warnAboutAbortingEntry(blockers[0], isInOtherFile)
 	}
+
+	// Within this file, markUnreachedEntries handles the entries after a faulty one. That leaves the unreadable ones.
 	if len(unreadable) == 0 {
 		return
 	}
 	order := r.entryOrder()
-	first := slices.IndexFunc(order, func(name string) bool { return slices.Contains(unreadable, name) })
+	firstUnreadable := slices.IndexFunc(order, func(name string) bool { return slices.Contains(unreadable, name) })
+	isOrderKnown := firstUnreadable >= 0
 	for _, e := range entries {
 		switch {
-		case first < 0 && len(faulty) == 0:
+		case !isOrderKnown && len(faulty) == 0:
 			e.addDifference("Salt's scheduler may fail on %s %s", unreadable[0], mayBlockAdvice)
-		case first >= 0 && slices.Index(order, e.name) > first:
-			e.addDifference("Salt's scheduler may fail on %s %s", order[first], mayBlockAdvice)
+		case isOrderKnown && slices.Index(order, e.name) > firstUnreadable:
+			e.addDifference("Salt's scheduler may fail on %s %s", order[firstUnreadable], mayBlockAdvice)
 		}
 	}
 }

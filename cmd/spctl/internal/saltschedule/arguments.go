@@ -23,23 +23,26 @@ var (
 	shellSafeWord = regexp.MustCompile(`^[A-Za-z0-9_./:@%+,=-]+$`)
 )
 
-// formatCall formats a Salt function call as shell-quoted arguments for salt-call or salt-run. The function receives
-// exactly the given args and kwargs.
+// formatCall formats a Salt function call as shell-quoted arguments for salt-call or salt-run. The quoting ensures that
+// the function receives exactly the given args and kwargs.
 func formatCall(function string, args []any, kwargs map[string]any) (string, error) {
 	if err := checkArguments(args, kwargs); err != nil {
 		return "", err
 	}
-	var words []string
+
+	var positional []string
 	for _, arg := range args {
-		words = append(words, shellQuote(formatArgument(arg)))
+		positional = append(positional, shellQuote(formatArgument(arg)))
 	}
-	if slices.ContainsFunc(words, func(word string) bool { return word[0] == '-' }) {
-		words = slices.Insert(words, 0, "--") // a negative number is not an option
+	words := []string{function}
+	if slices.ContainsFunc(positional, func(word string) bool { return word[0] == '-' }) {
+		words = append(words, "--") // keeps Salt from reading a negative number as an option
 	}
+	words = append(words, positional...)
 	for _, name := range sortedKeys(kwargs) {
 		words = append(words, shellQuote(name+"="+formatArgument(kwargs[name])))
 	}
-	return strings.Join(slices.Insert(words, 0, function), " "), nil
+	return strings.Join(words, " "), nil
 }
 
 // checkArguments returns an error if Salt's command line can't express one of the arguments.
@@ -87,30 +90,38 @@ func isKeywordArgument(arg any) bool {
 	return keywordArgument.MatchString(text)
 }
 
-func findUnsupportedValue(v any) (unsupportedValue, bool) {
-	children, _ := v.([]any)
-	if m, ok := v.(*orderedMap); ok {
-		for _, key := range m.keys {
-			children = append(children, key, m.values[key])
+// findUnsupportedValue returns the first unsupportedValue in v. It searches lists and mappings at any depth.
+func findUnsupportedValue(v any) (value unsupportedValue, found bool) {
+	var children []any
+	switch v := v.(type) {
+	case unsupportedValue:
+		return v, true
+	case []any:
+		children = v
+	case *orderedMap:
+		for _, key := range v.keys {
+			children = append(children, key, v.values[key])
 		}
 	}
+
 	for _, child := range children {
 		if value, found := findUnsupportedValue(child); found {
 			return value, true
 		}
 	}
-	value, found := v.(unsupportedValue)
-	return value, found
+	return "", false
 }
 
 // formatArgument formats v for Salt's command line, which parses each argument as YAML.
 func formatArgument(v any) string {
 	text, _ := v.(string)
-	_, isKeyword := yamlWords[text]
-	if plainText.MatchString(text) && !isKeyword && text != "None" && !strings.HasSuffix(text, ":") {
+	_, isYAMLWord := yamlWords[text]
+	hasSpecialMeaning := isYAMLWord || text == "None" || strings.HasSuffix(text, ":")
+	if plainText.MatchString(text) && !hasSpecialMeaning {
 		return text
 	}
-	// Salt doesn't remove the quotes from text that contains a literal #.
+
+	// Escape each #, because Salt doesn't remove the quotes from text that contains a literal one.
 	return strings.ReplaceAll(formatValue(v), "#", `\x23`)
 }
 

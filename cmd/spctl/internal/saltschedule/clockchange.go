@@ -21,25 +21,31 @@ func (e *scheduleEntry) warnAboutClockChanges(p *startPlan) {
 	}
 }
 
-// startsDuringClockChange reports whether a start in t can fall into an hour that is skipped or repeated for daylight
-// saving time. It allows for the splay (random delay). For repeating starts, it looks twelve months ahead. For a single
-// date, it looks at the surrounding days.
+// startsDuringClockChange reports whether one of t's starts can fall into an hour that a daylight saving change skips
+// or repeats. It takes the job's splay (random delay) into account.
 func (p *startPlan) startsDuringClockChange(t scheduleTiming) bool {
+	// For repeating starts, look twelve months ahead. For a single date, look at the surrounding days.
 	from := p.now
 	to := p.now.AddDate(1, 0, 0)
 	if !t.date.IsZero() {
 		from = addSeconds(t.date, -day)
 		to = addSeconds(t.date, 2*day)
 	}
+
 	for {
-		_, change := from.In(p.location).ZoneBounds()
+		_, change := from.In(p.location).ZoneBounds() // zero if the clocks never change again
 		if !change.After(from) || change.After(to) {
 			return false
 		}
+
+		// The splay can delay an earlier start into the skipped or repeated times, so widen the range by the splay.
 		start, length := skippedOrRepeatedTimes(change)
-		// Count from the earliest start whose splay reaches the range.
-		first := secondOfDay(start) - p.splay
-		isAffected := func(at int) bool { return (at-first+day)%day < p.splay+length }
+		rangeStart := secondOfDay(start) - p.splay
+		rangeLength := p.splay + length
+		isAffected := func(at int) bool {
+			sinceRangeStart := (at - rangeStart + day) % day
+			return sinceRangeStart < rangeLength
+		}
 		if length > 0 && slices.ContainsFunc(t.times, isAffected) {
 			return true
 		}
@@ -47,10 +53,12 @@ func (p *startPlan) startsDuringClockChange(t scheduleTiming) bool {
 	}
 }
 
-// skippedOrRepeatedTimes returns the local times that a daylight saving change skips or repeats. For example, if clocks
-// jump from 02:00 to 03:00, start is 02:00 and length is 3600 seconds. start is a local clock reading, labeled as UTC.
+// skippedOrRepeatedTimes returns the range of local times that a daylight saving change skips or repeats. For example,
+// if clocks jump from 02:00 to 03:00, start is 02:00 and length is 3600 seconds. start is in UTC, but shows the time
+// that a local clock would show.
 func skippedOrRepeatedTimes(change time.Time) (start time.Time, length int) {
-	_, before := addSeconds(change, -1).Zone()
-	_, after := change.Zone()
-	return addSeconds(change.UTC(), min(before, after)), max(before, after) - min(before, after)
+	_, offsetBefore := addSeconds(change, -1).Zone()
+	_, offsetAfter := change.Zone()
+	smaller, larger := min(offsetBefore, offsetAfter), max(offsetBefore, offsetAfter)
+	return addSeconds(change.UTC(), smaller), larger - smaller
 }

@@ -132,10 +132,7 @@ func (c *stateFileValidator) checkState(id, name string, v any) error {
 	return checkStateFunctions(module, functions)
 }
 
-// checkStateFunctions returns an error unless a state has exactly one function name.
-//
-// Salt reads any plain string in a state as a function name, even a mistyped argument such as "- password abc". To
-// avoid revealing a secret, the error quotes only the first word.
+// checkStateFunctions returns an error unless a Salt state has exactly one function name.
 func checkStateFunctions(module string, functions []string) error {
 	switch {
 	case len(functions) == 0 && (module == "require" || module == "watch"):
@@ -143,10 +140,15 @@ func checkStateFunctions(module string, functions []string) error {
 	case len(functions) == 0:
 		return fmt.Errorf("%s has no function", module)
 	}
-	word, _, hasSpace := strings.Cut(strings.TrimSpace(functions[len(functions)-1]), " ")
+
+	// Salt reads any plain string in a state as a function name, even a mistyped argument such as "- password abc".
+	last := strings.TrimSpace(functions[len(functions)-1])
+	word, _, hasSpace := strings.Cut(last, " ")
 	if len(functions) == 1 && !hasSpace {
 		return nil
 	}
+
+	// The text after a space, "=" or ":" could be a secret, so the error omits it.
 	word, _, _ = strings.Cut(strings.ReplaceAll(word, "=", ":"), ":")
 	return fmt.Errorf("%.40q is taken for a function of %s: write an argument as - name: value", word, module)
 }
@@ -219,9 +221,4 @@ func parseRequisite(v any) (ref stateReference, err error) {
 		return ref, errors.New("names several states" + since3008Suffix)
 	}
 	return ref, nil
-}
-
-func isList(v any) bool {
-	_, ok := v.([]any)
-	return ok
 }

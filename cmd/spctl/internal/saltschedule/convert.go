@@ -32,9 +32,8 @@ var unsupportedKeyNotes = map[string]string{
 	"return_kwargs":        returnerNote,
 }
 
-// convertEntry converts a Salt schedule entry to a job, or to several jobs if one job's schedule can't express its
-// times. It records a warning for each way in which the jobs behave differently from the entry. If it returns an error,
-// it has added nothing to c.
+// convertEntry converts a Salt schedule entry to a job, and records how the job behaves differently. The entry becomes
+// several jobs if one schedule can't express all its times. After an error, c is unchanged.
 func (c *converter) convertEntry(e *scheduleEntry) error {
 	if err := e.checkEnabled(); err != nil {
 		return err
@@ -45,7 +44,9 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 	if err := e.checkNotEncrypted(); err != nil {
 		return err
 	}
-	template, err := e.buildCommand()
+
+	// Work out what to run, and when.
+	job, err := e.buildCommand()
 	if err != nil {
 		return err
 	}
@@ -57,21 +58,15 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 	if err != nil {
 		return err
 	}
-	c.addJobs(e, template, plan, schedules)
-	e.warnIfNotLinux(cmp.Or(template.Command, template.Function))
+	c.addJobs(e, job, plan, schedules)
+
+	e.warnIfNotLinux(cmp.Or(job.Command, job.Function))
 	e.warnAboutSecrets()
-	e.warnAboutChangedArguments(template)
+	e.warnAboutChangedArguments(job)
 	e.warnAboutUnsupportedKeys()
 	e.warnAboutConcurrentRuns(len(schedules))
 	c.converted = append(c.converted, e)
-	c.counts.add(e, plan, len(schedules))
-	if function, _, _ := strings.Cut(template.Function, " "); !e.hasDetailsFromAllMinions() &&
-		isUnknownSaltFunction(function) {
-		c.counts.uncheckedFunctions = append(c.counts.uncheckedFunctions, function)
-	}
-	if template.Command != "" && !e.master {
-		c.counts.withCommand += len(schedules)
-	}
+	c.counts.add(e, job, plan, len(schedules))
 	return nil
 }
 

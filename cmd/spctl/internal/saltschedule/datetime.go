@@ -22,20 +22,26 @@ var timeOfDayPattern = regexp.MustCompile(`(?i)^ *(\d{1,2})(?::([0-5]\d)(?::([0-
 
 // parseTimeOfDay parses a time such as 17:00 or 5pm into seconds since midnight. It rejects a bare number, which Salt
 // reads as a day of the month.
-func parseTimeOfDay(text string) (int, bool) {
+func parseTimeOfDay(text string) (seconds int, ok bool) {
 	match := timeOfDayPattern.FindStringSubmatch(text)
-	if match == nil || (match[2] == "" && match[4] == "") {
+	if match == nil {
 		return 0, false
 	}
-	h, _ := strconv.Atoi(match[1])
-	m, _ := strconv.Atoi("0" + match[2])
-	s, _ := strconv.Atoi("0" + match[3])
-	if match[4] != "" {
+	hourText, minuteText, secondText, amOrPM := match[1], match[2], match[3], match[4]
+	if minuteText == "" && amOrPM == "" {
+		return 0, false
+	}
+
+	// The pattern has checked the digits. The leading "0" turns an omitted part into zero.
+	h, _ := strconv.Atoi(hourText)
+	m, _ := strconv.Atoi("0" + minuteText)
+	s, _ := strconv.Atoi("0" + secondText)
+	if amOrPM != "" {
 		if h > 12 {
 			return 0, false
 		}
 		h %= 12
-		if strings.EqualFold(match[4], "pm") {
+		if strings.EqualFold(amOrPM, "pm") {
 			h += 12
 		}
 	}
@@ -51,12 +57,14 @@ func parseDateTime(text string) (time.Time, bool) {
 	if match == nil {
 		return time.Time{}, false
 	}
-	at, ok := parseTimeOfDay(match[2])
-	if !ok && match[2] != "" {
+	dateText, timeText := match[1], match[2]
+	at, ok := parseTimeOfDay(timeText)
+	if timeText != "" && !ok {
 		return time.Time{}, false
 	}
+
 	for _, layout := range []string{"2006-1-2", "2006/1/2", "1/2/2006", "2/1/2006"} {
-		if date, err := time.Parse(layout, match[1]); err == nil {
+		if date, err := time.Parse(layout, dateText); err == nil {
 			return addSeconds(date, at), true
 		}
 	}
@@ -108,7 +116,8 @@ func parseWithFormat(text, format string) (time.Time, bool) {
 		return time.Time{}, false
 	}
 	at, err := time.Parse(strings.Join(layouts, " "), strings.Join(values[1:], " "))
-	return at, err == nil && at.Year() > 0
+	hasYear := at.Year() > 0
+	return at, err == nil && hasYear
 }
 
 // isAmbiguousFormat reports whether a strptime format has %I (12-hour clock) without %p (AM or PM), or the reverse.

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -15,60 +13,90 @@ import (
 // lastScheduleDay is the last day that a job's schedule can express.
 const lastScheduleDay = "2099-12-31"
 
-// jobSchedule is the schedule of a converted job.
+// jobSchedule holds the settings that say when a converted job starts.
 type jobSchedule struct {
-	expr, dayMatch, every, except string
+	expr     string // the cron expression
+	dayMatch string // "or" if a day has to match only one of the expression's two day fields
+	every    string // limits the starts to certain days, such as "3 days from 2026-12-24"
+	except   string // a range of dates without starts, such as "2027-01-01..2099-12-31"
 }
 
 // toJobSchedules converts the plan to job schedules that together cover all its start times. It omits schedules that
 // have no start left in the future, and returns an error if none remains.
 func (p *startPlan) toJobSchedules() (schedules []jobSchedule, err error) {
+	// p.now is a wall-clock time that is stored as UTC. Convert it back to the real time.
 	now := time.Date(p.now.Year(), p.now.Month(), p.now.Day(), 0, 0, secondOfDay(p.now), 0, p.location)
+
 	for _, t := range p.timings {
-		if cmp.Or(t.date, p.firstDay).Format(time.DateOnly) > lastScheduleDay {
+		firstDay := cmp.Or(t.date, p.firstDay)
+		if firstDay.Format(time.DateOnly) > lastScheduleDay {
 			return nil, errors.New("starts after " + lastScheduleDay + ", which is the last day that a job can have")
 		}
 		for _, block := range splitIntoCronBlocks(t.times) {
 			s := p.buildJobSchedule(t, block)
-			_, compiled, err := cronexpr.Parse(s.expr,
-				cronexpr.Options{Location: p.location, Or: s.dayMatch == "or", Every: s.every, Except: s.except})
+			opts := cronexpr.Options{Location: p.location, Or: s.dayMatch == "or", Every: s.every, Except: s.except}
+			_, compiled, err := cronexpr.Parse(s.expr, opts)
 			if err != nil {
 				return nil, err
 			}
-			if !compiled.IsNeverDueAfter(now) {
-				schedules = append(schedules, s)
+			if compiled.IsNeverDueAfter(now) {
+				continue
 			}
+			schedules = append(schedules, s)
 		}
 	}
+
 	if len(schedules) == 0 {
 		return nil, errors.New("has no start left in the future")
 	}
 	return schedules, nil
 }
 
+// buildJobSchedule returns the schedule that starts a job on the days of t, at the times of day in block.
 func (p *startPlan) buildJobSchedule(t scheduleTiming, block cronTimeBlock) (s jobSchedule) {
-	seconds := secondField.format(block.seconds, p.wildcards)
-	s.expr = minuteField.format(block.minutes, p.wildcards) + " " + hourField.format(block.hours, p.wildcards)
+	seconds := p.formatTimeField(secondField, block.seconds)
+	minutes := p.formatTimeField(minuteField, block.minutes)
+	hours := p.formatTimeField(hourField, block.hours)
+
+	// A single date needs all seven fields, from the second to the year.
 	if !t.date.IsZero() {
-		s.expr = fmt.Sprintf("%s %s %d %d * %d", seconds, s.expr, t.date.Day(), t.date.Month(), t.date.Year())
+		year, month, dayOfMonth := t.date.Date()
+		s.expr = fmt.Sprintf("%s %s %s %d %d * %d", seconds, minutes, hours, dayOfMonth, month, year)
 		return s
 	}
+
+	s.expr = strings.Join([]string{minutes, hours, t.dom, t.month, t.dow}, " ")
 	if seconds != "0" {
 		s.expr = seconds + " " + s.expr
 	}
-	s.expr += " " + t.dom + " " + t.month + " " + t.dow
 	if t.dom != "*" && t.dow != "*" {
 		s.dayMatch = "or"
 	}
+
+	// "every" expresses both an interval of several days and a first day.
 	if p.interval > day {
-		s.every = fmt.Sprintf("%d days from %s", p.interval/day, cmp.Or(p.firstDay, p.now).Format(time.DateOnly))
+		firstDay := cmp.Or(p.firstDay, p.now)
+		s.every = fmt.Sprintf("%d days from %s", p.interval/day, firstDay.Format(time.DateOnly))
 	} else if !p.firstDay.IsZero() {
 		s.every = "1 day from " + p.firstDay.Format(time.DateOnly)
 	}
-	if end := addSeconds(p.lastDay, day).Format(time.DateOnly); !p.lastDay.IsZero() && end <= lastScheduleDay {
-		s.except = end + ".." + lastScheduleDay
+
+	// "except" expresses a last day, by excluding all later days.
+	if !p.lastDay.IsZero() {
+		firstExcluded := addSeconds(p.lastDay, day).Format(time.DateOnly)
+		if firstExcluded <= lastScheduleDay {
+			s.except = firstExcluded + ".." + lastScheduleDay
+		}
 	}
 	return s
+}
+
+// formatTimeField formats the second, minute or hour field of a job's cron expression.
+func (p *startPlan) formatTimeField(field cronField, values []int) string {
+	if p.wildcards {
+		return field.formatWithWildcards(values)
+	}
+	return field.format(values)
 }
 
 // cronTimeBlock is a set of times of day that a single cron expression can express: every combination of its hours,
@@ -90,63 +118,24 @@ func splitIntoCronBlocks(times []int) []cronTimeBlock {
 	return mergeCronBlocks(perHour, func(b *cronTimeBlock) *[]int { return &b.hours })
 }
 
-// mergeCronBlocks merges the blocks that differ only in the given field.
+// mergeCronBlocks merges the blocks that differ in only one field. The function field selects that field, such as the
+// minutes.
 func mergeCronBlocks(blocks []cronTimeBlock, field func(*cronTimeBlock) *[]int) (merged []cronTimeBlock) {
-	index := make(map[string]int)
+	indexByKey := make(map[string]int)
 	for _, block := range blocks {
-		rest := block
-		*field(&rest) = nil
-		key := fmt.Sprint(rest)
-		if _, found := index[key]; !found {
-			index[key] = len(merged)
-			merged = append(merged, rest)
+		// Blocks belong together if they are equal once the field is cleared.
+		cleared := block
+		*field(&cleared) = nil
+		key := fmt.Sprint(cleared)
+		i, found := indexByKey[key]
+		if !found {
+			i = len(merged)
+			indexByKey[key] = i
+			merged = append(merged, cleared)
 		}
-		values := field(&merged[index[key]])
+
+		values := field(&merged[i])
 		*values = append(*values, *field(&block)...)
 	}
 	return merged
-}
-
-// format formats sorted values as a cron field. It uses "*" and "*/n" only if wildcards is true.
-func (f cronField) format(values []int, wildcards bool) string {
-	step := commonStep(values)
-	coversField := step > 0 && values[0] == f.low && len(values)*step == f.size()
-	switch {
-	case wildcards && coversField && step == 1:
-		return "*"
-	case wildcards && coversField:
-		return "*/" + strconv.Itoa(step)
-	case step > 1 && len(values) > 4:
-		return fmt.Sprintf("%d-%d/%d", values[0], slices.Max(values), step)
-	}
-	return formatRanges(values)
-}
-
-// commonStep returns the distance between consecutive values, or 0 if it varies or there are fewer than two.
-func commonStep(values []int) (step int) {
-	for i := 1; i < len(values); i++ {
-		if i > 1 && values[i]-values[i-1] != step {
-			return 0
-		}
-		step = values[i] - values[i-1]
-	}
-	return step
-}
-
-// formatRanges formats a sorted list of numbers as a cron field, using ranges for consecutive values.
-func formatRanges(list []int) string {
-	var parts []string
-	for i := 0; i < len(list); {
-		j := i
-		for j+1 < len(list) && list[j+1] == list[j]+1 {
-			j++
-		}
-		part := strconv.Itoa(list[i])
-		if j > i {
-			part += "-" + strconv.Itoa(list[j])
-		}
-		parts = append(parts, part)
-		i = j + 1
-	}
-	return strings.Join(parts, ",")
 }

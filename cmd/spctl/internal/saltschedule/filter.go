@@ -11,19 +11,42 @@ import (
 // result of the previous one, so only the last key that an entry has takes effect.
 var filterKeys = []string{"range", "skip_during_range", "until", "after"}
 
-// startFilter represents a key of a Salt entry that excludes start times, such as "range" or "until". It excludes
+// startFilter limits when a Salt entry may start. It comes from a key such as "range" or "until". A filter excludes
 // either a part of each day, or everything before or after a date. The zero value excludes nothing.
 type startFilter struct {
-	key string
-	// If daily is true, starts are allowed from "from" up to but not including "to", or at all other times if outside
-	// is true. Salt includes the end, but its clock has always passed the full second when it checks.
-	daily, outside bool
-	from, to       int
-	after, until   time.Time
+	key string // the entry's key that defines the filter
+
+	// daily is true if the filter excludes a part of each day. The allowed part is called its window.
+	daily bool
+	// from and to define a range of each day, in seconds since midnight. The range doesn't include its end. Salt does
+	// include the end, but its clock is always a fraction of a second past it when it checks.
+	from, to int
+	// outside is true if starts are allowed outside the daily range, and false if they are allowed inside it.
+	outside bool
+
+	// after and until are the dates at which starts begin and cease to be allowed. Zero means no limit.
+	after, until time.Time
 }
 
-func (f *startFilter) allows(at int) bool {
-	return !f.daily || (f.from <= at && at < f.to) != f.outside
+// allowsTimeOfDay reports whether the filter allows a start at the given number of seconds since midnight.
+func (f *startFilter) allowsTimeOfDay(at int) bool {
+	if !f.daily {
+		return true
+	}
+	isInside := f.from <= at && at < f.to
+	if f.outside {
+		return !isInside
+	}
+	return isInside
+}
+
+// allowsDate reports whether the filter's dates allow a start at the given time, even if it is delayed by splay
+// seconds.
+func (f *startFilter) allowsDate(at time.Time, splay int) bool {
+	if at.Before(f.after) {
+		return false
+	}
+	return f.until.IsZero() || addSeconds(at, splay).Before(f.until)
 }
 
 // dailyWindowStart returns when a daily filter begins to allow starts, in seconds since midnight.
@@ -46,28 +69,36 @@ func (f *startFilter) secondsUntilWindowEnd(at int) int {
 	return f.to - at
 }
 
-// readFilter parses the entry's keys that exclude start times, such as "range" and "until". If several are set, the
-// last one in filterKeys wins, as in Salt. Any invalid key is an error, because Salt then doesn't run the entry.
+// readFilter returns the filter that limits the entry's start times, such as its "range" or "until" key. It returns an
+// error if any such key is invalid, because Salt then doesn't run the entry.
 func (e *scheduleEntry) readFilter(now time.Time) (effective startFilter, err error) {
 	if e.has("skip_explicit") {
 		return effective, errors.New("has skip_explicit, which can't be carried over: see except in spctl help jobs")
 	}
-	keys := slices.DeleteFunc(slices.Clone(filterKeys), func(key string) bool {
-		return !e.has(key) || (key == "skip_during_range" && !isTruthy(e.fields[key]))
-	})
-	for i, key := range keys {
+
+	var keys []string
+	for _, key := range filterKeys {
+		isTurnedOff := key == "skip_during_range" && !isTruthy(e.fields[key])
+		if e.has(key) && !isTurnedOff {
+			keys = append(keys, key)
+		}
+	}
+
+	// As in Salt, every key must be valid, but only the last one takes effect.
+	for _, key := range keys {
 		if effective, err = e.parseFilter(key); err != nil {
 			return effective, err
 		}
-		if last := len(keys) - 1; i < last {
-			e.addDifference("Salt ignores %q because there is also %q, and so does the job", key, keys[last])
+		if lastKey := keys[len(keys)-1]; key != lastKey {
+			e.addDifference("Salt ignores %q because there is also %q, and so does the job", key, lastKey)
 		}
 	}
+
 	if !effective.until.IsZero() && !effective.until.After(now) {
 		return effective, fmt.Errorf("until %v has passed, so Salt doesn't run it", e.fields["until"])
 	}
 	if effective.after.Before(now) {
-		effective.after = time.Time{}
+		effective.after = time.Time{} // a date in the past no longer excludes anything
 	}
 	return effective, nil
 }
@@ -105,12 +136,19 @@ func parseAfterOrUntil(key string, v any) (f startFilter, err error) {
 	if err != nil {
 		return f, err
 	}
+
+	// "until" allows the range from midnight to the given time, and "after" allows the rest of the day.
 	if at, ok := parseTimeOfDay(text); ok {
-		return startFilter{key: key, daily: at > 0 || key == "until", outside: key == "after", to: at}, nil
+		if key == "until" {
+			return startFilter{key: key, daily: true, to: at}, nil
+		}
+		excludesAnything := at > 0
+		return startFilter{key: key, daily: excludesAnything, outside: true, to: at}, nil
 	}
+
 	date, ok := parseDateTime(text)
 	switch {
-	case !ok || date.Year() < 2:
+	case !ok || date.Year() < 2: // Go's zero time is in the year 1, and would mean no limit
 		return f, fmt.Errorf("%s: %q is not a time such as 2026-12-24 15:04", key, text)
 	case key == "after":
 		return startFilter{key: key, after: date}, nil
@@ -121,68 +159,81 @@ func parseAfterOrUntil(key string, v any) (f startFilter, err error) {
 // applyFilter removes the starts that the plan's filter excludes. It also shortens the splay (random delay), so that no
 // remaining start is delayed into an excluded period.
 func (e *scheduleEntry) applyFilter(p *startPlan) error {
-	excluded, fittingSplay := p.removeExcludedTimes()
-	if len(p.timings) == 0 && p.filter.key == "skip_during_range" && isTruthy(e.fields["run_after_skip_range"]) {
-		return errors.New("skip_during_range excludes all its times, but with run_after_skip_range, Salt runs it " +
-			"when the range ends: write that time in a new schedule")
+	removedAny, longestSplay := p.removeExcludedTimes()
+	if len(p.timings) == 0 {
+		switch {
+		case p.filter.key == "skip_during_range" && isTruthy(e.fields["run_after_skip_range"]):
+			return errors.New("skip_during_range excludes all its times, but with run_after_skip_range, Salt runs it " +
+				"when the range ends: write that time in a new schedule")
+		case p.kind == kindCron && isTruthy(e.fields["splay"]):
+			return fmt.Errorf("%s excludes all its times; with splay, Salt only made up for them later", p.filter.key)
+		case removedAny:
+			return fmt.Errorf("%s excludes all its times", p.filter.key)
+		}
 	}
-	if len(p.timings) == 0 && p.kind == kindCron && isTruthy(e.fields["splay"]) {
-		return fmt.Errorf("%s excludes all its times; with splay, Salt only made up for them later", p.filter.key)
-	}
-	if len(p.timings) == 0 && excluded {
-		return fmt.Errorf("%s excludes all its times", p.filter.key)
-	}
-	splayReachesRange := p.filter.daily && fittingSplay <= p.splay
+
+	// Under Salt, the filter also excludes starts that the splay delays too far, and starts before the "after" date.
+	splayLeavesWindow := p.filter.daily && longestSplay <= p.splay
 	waitsForAfter := !p.filter.after.IsZero() && len(p.repeatingTimes()) > 0
-	if err := e.checkSplayWithTimeFilter(p, excluded || splayReachesRange || waitsForAfter); err != nil {
-		return err
+	if removedAny || splayLeavesWindow || waitsForAfter {
+		if err := e.checkSplayWithTimeFilter(p); err != nil {
+			return err
+		}
 	}
-	e.shortenSplay(p, fittingSplay)
+
+	e.shortenSplay(p, longestSplay)
 	if times := p.repeatingTimes(); len(times) > 0 {
-		e.setFirstAndLastDay(p, times[0], slices.Max(times)+p.splay)
+		earliest, latest := times[0], slices.Max(times)+p.splay
+		e.setFirstAndLastDay(p, earliest, latest)
 	}
 	return nil
 }
 
-// removeExcludedTimes applies the plan's filter to its start times, and reports whether any were removed. fittingSplay
-// is the number of seconds by which every remaining start can be delayed and still pass the filter.
-func (p *startPlan) removeExcludedTimes() (excluded bool, fittingSplay int) {
-	fittingSplay = maxSplay
+// removeExcludedTimes removes the start times that the plan's filter excludes. longestSplay is the longest delay, in
+// seconds, that keeps every remaining start within the times of day that the filter allows.
+func (p *startPlan) removeExcludedTimes() (removedAny bool, longestSplay int) {
+	longestSplay = maxSplay
 	for i := range p.timings {
 		t := &p.timings[i]
-		allowed := slices.DeleteFunc(slices.Clone(t.times), func(at int) bool {
-			return !p.filter.allows(at) || (!t.date.IsZero() && !p.filter.allowsDate(addSeconds(t.date, at), p.splay))
-		})
-		excluded = excluded || len(allowed) < len(t.times)
+		var allowed []int
+		for _, at := range t.times {
+			// Only one-time starts are checked against the dates. setFirstAndLastDay handles the repeating ones.
+			isDateAllowed := t.date.IsZero() || p.filter.allowsDate(addSeconds(t.date, at), p.splay)
+			if !isDateAllowed || !p.filter.allowsTimeOfDay(at) {
+				removedAny = true
+				continue
+			}
+			allowed = append(allowed, at)
+			longestSplay = min(longestSplay, p.filter.secondsUntilWindowEnd(at))
+		}
 		t.times = allowed
-		for _, at := range allowed {
-			fittingSplay = min(fittingSplay, p.filter.secondsUntilWindowEnd(at))
-		}
 	}
+
 	p.timings = slices.DeleteFunc(p.timings, func(t scheduleTiming) bool { return len(t.times) == 0 })
-	return excluded, fittingSplay
+	return removedAny, longestSplay
 }
 
-func (f *startFilter) allowsDate(at time.Time, splay int) bool {
-	return !at.Before(f.after) && (f.until.IsZero() || addSeconds(at, splay).Before(f.until))
-}
-
-// setFirstAndLastDay sets the plan's first and last day from the entry's "after" and "until" keys. A job's schedule
-// covers only whole days, so a partly covered day is dropped with a warning.
-//
-// earliest and latest are the first and last daily start time, in seconds since midnight.
+// setFirstAndLastDay sets the plan's first and last day from the entry's "after" and "until" keys. earliest and latest
+// are the first and last start time of each day, in seconds since midnight.
 func (e *scheduleEntry) setFirstAndLastDay(p *startPlan, earliest, latest int) {
-	const difference = "%s falls between its starts on %s, so the job doesn't run on that day"
+	// A job's schedule covers only whole days. If only some of a day's starts are allowed, that day is dropped.
+	const droppedDayWarning = "%s falls between its starts on %s, so the job doesn't run on that day"
+
 	if after := p.filter.after; !after.IsZero() {
+		// Find the first day whose earliest start is at or after the limit.
 		p.firstDay = startOfDay(addSeconds(after, day-earliest-1))
-		if previous := addSeconds(p.firstDay, -day); !addSeconds(previous, latest).Before(after) {
-			e.addDifference(difference, "after", previous.Format(time.DateOnly))
+		dayBefore := addSeconds(p.firstDay, -day)
+		if !addSeconds(dayBefore, latest).Before(after) {
+			e.addDifference(droppedDayWarning, "after", dayBefore.Format(time.DateOnly))
 		}
 	}
+
 	if until := p.filter.until; !until.IsZero() {
+		// Find the last day whose latest start is before the limit.
 		p.lastDay = startOfDay(addSeconds(until, -latest-1))
-		if next := addSeconds(p.lastDay, day); addSeconds(next, earliest).Before(until) {
-			e.addDifference(difference, "until", next.Format(time.DateOnly))
+		dayAfter := addSeconds(p.lastDay, day)
+		if addSeconds(dayAfter, earliest).Before(until) {
+			e.addDifference(droppedDayWarning, "until", dayAfter.Format(time.DateOnly))
 		}
 	}
 }

@@ -9,24 +9,28 @@ import (
 
 // warnIfRunsPerDayDiffer warns if the job runs more or less often than the Salt entry did. It checks only entries that
 // have both an interval and a daily time window.
-//
-// A rounded interval always gets this warning, even if the number of runs is the same. The user would otherwise infer a
-// wrong number from the new interval.
 func (e *scheduleEntry) warnIfRunsPerDayDiffer(p *startPlan) {
 	if p.kind != kindInterval || !p.filter.daily {
 		return
 	}
-	interval, _ := e.saltInterval() // readInterval has checked it
+
+	// Count the starts per day, or per interval if the job's interval is several days.
 	days := max(p.interval/day, 1)
+	interval, _ := e.saltInterval() // readInterval has checked it
 	fewest, most, dependsOnStartup := e.saltStartsPerDay(interval, p.filter)
-	salt := formatStartCount(fewest * float64(days))
-	if upper := formatStartCount(most * float64(days)); upper != salt {
-		salt += " to " + upper
+	saltStarts := formatStartCount(fewest * float64(days))
+	if upper := formatStartCount(most * float64(days)); upper != saltStarts {
+		saltStarts += " to " + upper
 	}
 	jobStarts := len(p.repeatingTimes())
-	if salt == strconv.Itoa(jobStarts) && interval == p.interval {
+
+	// A rounded interval gets the warning even if the counts agree. Otherwise the user would infer a wrong count from
+	// the new interval.
+	isRounded := interval != p.interval
+	if saltStarts == strconv.Itoa(jobStarts) && !isRounded {
 		return
 	}
+
 	period := "per day"
 	if days > 1 {
 		period = "per " + units.FormatCount(days, "day")
@@ -39,40 +43,55 @@ func (e *scheduleEntry) warnIfRunsPerDayDiffer(p *startPlan) {
 		cause = ", depending on when the minion started"
 	}
 	e.addDifference("with %s, Salt's runs %s averaged %s%s; the job has %d",
-		p.filter.key, period, salt, cause, jobStarts)
+		p.filter.key, period, saltStarts, cause, jobStarts)
 }
 
 // saltStartsPerDay estimates how often per day Salt runs an entry with the given interval and the daily time window f.
 // The average can differ between minions, so the result is a range. dependsOnStartup is true if the minion's startup
 // time affects the average.
-//
-// Salt normally drops a start outside the window. With a "range" filter or a splay, it postpones the start instead.
 func (e *scheduleEntry) saltStartsPerDay(interval int, f startFilter) (fewest, most float64, dependsOnStartup bool) {
-	allowed := f.secondsUntilWindowEnd(f.dailyWindowStart() % day)
+	windowLength := f.secondsUntilWindowEnd(f.dailyWindowStart() % day)
+
+	// With a splay or a "range" key, Salt postpones a start outside the window until the window opens.
 	if isTruthy(e.fields["splay"]) {
-		start, end, _ := parseSplay(e.fields["splay"]) // applySplay has checked it
-		return startsPerDayIfPostponed(interval+end, allowed), startsPerDayIfPostponed(interval+start, allowed), false
+		minDelay, maxDelay, _ := parseSplay(e.fields["splay"]) // applySplay has checked it
+		fewest = startsPerDayIfPostponed(interval+maxDelay, windowLength)
+		most = startsPerDayIfPostponed(interval+minDelay, windowLength)
+		return fewest, most, false
 	}
 	if f.key == "range" {
-		starts := startsPerDayIfPostponed(interval, allowed)
+		starts := startsPerDayIfPostponed(interval, windowLength)
 		return starts, starts, false
 	}
-	// Over one cycle of days, the entry is due once at each of these evenly spaced times of day.
+
+	// Otherwise Salt drops such a start. The times of day at which the entry is due are evenly spaced, and repeat after
+	// a cycle of days. For example, an interval of 9 hours reaches every third hour of the day once in 3 days.
 	spacing := greatestCommonDivisor(interval, day)
 	cycleDays := float64(interval / spacing)
-	perCycle := float64(allowed) / float64(spacing)
-	return math.Floor(perCycle) / cycleDays, math.Ceil(perCycle) / cycleDays, allowed%spacing != 0
+
+	// The minion's startup shifts those times. That decides whether one more of them fits into the window.
+	startsPerCycle := float64(windowLength) / float64(spacing)
+	fewest = math.Floor(startsPerCycle) / cycleDays
+	most = math.Ceil(startsPerCycle) / cycleDays
+	return fewest, most, windowLength%spacing != 0
 }
 
-// startsPerDayIfPostponed returns the average number of daily starts for an interval within a daily time window. It
-// assumes that a start outside the window is postponed until the window opens. allowed is the window's length. Both
-// arguments are in seconds.
-func startsPerDayIfPostponed(interval, allowed int) float64 {
+// startsPerDayIfPostponed returns the average number of starts per day, for an entry that runs at an interval within a
+// daily time window. It assumes that a start outside the window is postponed until the window opens. Both arguments are
+// in seconds.
+func startsPerDayIfPostponed(interval, windowLength int) float64 {
+	// Begin with a start at the window's opening. Count until another start falls on the opening or is postponed to
+	// it. From there on, the pattern repeats.
 	starts := 1
-	for at := interval; at%day != 0 && at%day < allowed; at += interval {
+	for {
+		sinceOpening := (starts * interval) % day
+		if sinceOpening == 0 || sinceOpening >= windowLength {
+			break
+		}
 		starts++
 	}
-	return float64(starts) / math.Ceil(float64(starts*interval)/day)
+	days := math.Ceil(float64(starts*interval) / day)
+	return float64(starts) / days
 }
 
 func greatestCommonDivisor(a, b int) int {

@@ -54,37 +54,47 @@ var runnerFunctions = map[string][]string{
 		orchestrate_show_sls orchestrate_single pause resume rm_pause set_pause sls soft_kill`),
 	"test": strings.Fields("arg get_opts metasyntactic raw_arg sleep stdout_print stream"),
 	"pkg":  {"list_upgrades"},
-	"cmd":  nil, "cp": nil, "cron": nil, "disk": nil, "file": nil, "grains": nil, "schedule": nil, "service": nil,
+
+	"cmd": nil, "cp": nil, "cron": nil, "disk": nil, "file": nil, "grains": nil, "schedule": nil, "service": nil,
 	"status": nil, "sys": nil, "system": nil, "user": nil,
 }
 
-// checkMinionFunction returns an error if function is known not to exist in Salt. If its module looks like a
-// misspelling of "state", it only adds a warning, because that could be a custom module.
+// checkMinionFunction returns an error if a minion is known to lack the Salt function. A name that only looks
+// misspelled gets a warning.
 func (e *scheduleEntry) checkMinionFunction(function string) error {
+	// This list isn't needed if the minions have reported which functions they lack.
 	if slices.Contains(stateOnlyFunctions, function) && !e.hasDetailsFromAllMinions() {
 		return fmt.Errorf("%s is a state, not a function, so Salt doesn't run it: see state.single", function)
 	}
+
 	module, name, _ := strings.Cut(function, ".")
-	known := slices.Contains(stateFunctions, name)
-	if module == "state" && !known && !runnerName.MatchString(function) {
+	isStateFunction := slices.Contains(stateFunctions, name)
+	if module == "state" {
+		if isStateFunction || runnerName.MatchString(function) {
+			return nil
+		}
 		return fmt.Errorf("%s doesn't exist, so Salt doesn't run it%s", function,
 			suggestFunction(module, name, stateFunctions))
 	}
-	if module != "state" && known && len(suggest.Nearest(module, []string{"state"})) > 0 {
+
+	// A name such as stat.apply is probably a typo, but it could belong to a custom module.
+	if isStateFunction && len(suggest.Nearest(module, []string{"state"})) > 0 {
 		e.addDifference("check that %s exists: did you mean state.%s?", function, name)
 	}
 	return nil
 }
 
-// checkRunnerFunction checks that function is a Salt runner, a function that a master can run. It accepts any function
-// of an unknown module.
+// checkRunnerFunction returns an error if function is known not to be a Salt runner, which is a function that runs on
+// a master. It accepts any function of an unknown module.
 func checkRunnerFunction(function string) error {
 	module, name, _ := strings.Cut(function, ".")
-	runners, known := runnerFunctions[module]
-	if module == "saltutil" {
-		known = !strings.HasPrefix(name, "sync_") // all its runners start with sync_
-	}
-	if !known || slices.Contains(runners, name) {
+	runners, isKnownModule := runnerFunctions[module]
+	switch {
+	case module == "saltutil":
+		if strings.HasPrefix(name, "sync_") { // all runners of this module start with sync_
+			return nil
+		}
+	case !isKnownModule || slices.Contains(runners, name):
 		return nil
 	}
 	return fmt.Errorf("%s is not one of Salt's runners, so a master doesn't run it unless you added that runner%s",

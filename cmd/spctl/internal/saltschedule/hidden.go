@@ -12,12 +12,14 @@ import (
 // MinionDetailsTemplate is a Jinja template that outputs a minion's [MinionScheduleDetails] as JSON. The minion renders
 // it with Salt's slsutil.renderer. This keeps the arguments of schedule entries out of the master's job cache.
 const MinionDetailsTemplate = `{% set names = [] %}` +
+	// Read the minion's configuration files, and collect the names of the entries that have sdb:// arguments.
 	`{% set dropins = salt['file.join'](salt['file.dirname'](opts.conf_file), opts.default_include) %}` +
 	`{% for file in [opts.conf_file] + salt['file.find'](dropins) if salt['file.file_exists'](file) %}` +
 	`{% set schedule = (salt['file.read'](file) | load_yaml or {}).get('schedule') or {} %}` +
 	`{% for name, entry in schedule.items() if entry is mapping %}` +
 	`{% if 'sdb://' in [entry.get('args'), entry.get('kwargs')] | string %}{% do names.append(name | string) %}` +
 	`{% endif %}{% endfor %}{% endfor %}` +
+	// Go through the schedule to collect the order of the entries, the missing functions and the omitted keys.
 	`{% set hidden = {} %}{% set order = [] %}{% set missing = [] %}` +
 	`{% for schedule in [pillar.get('schedule'), opts.get('schedule')] if schedule is mapping %}` +
 	`{% do order.extend(schedule | map('string')) %}` +
@@ -29,9 +31,11 @@ const MinionDetailsTemplate = `{% set names = [] %}` +
 	`{% for key in ['args', 'kwargs', 'when', 'cron', 'once'] if key in entry and entry[key] is none %}` +
 	`{% do keys.update({key: none}) %}{% endfor %}` +
 	`{% do hidden.update({name | string: keys}) %}{% endfor %}{% endfor %}` +
+	// Collect the named times. The pillar overrides the grains.
 	`{% set whens = {} %}{% for source in [grains, pillar] if source.get('whens') is mapping %}` +
 	`{% for name, time in source['whens'].items() if name is string and time is string %}` +
 	`{% do whens.update({name: time}) %}{% endfor %}{% endfor %}` +
+	// Print the result.
 	`{{ {'entries': names, 'pillar_failed': '_errors' in pillar, 'hidden': hidden, 'order': order, ` +
 	`'whens': whens, 'missing': missing, 'commands': {'blacklist': salt['config.get']('cmd_blacklist_glob'), ` +
 	`'whitelist': salt['config.get']('cmd_whitelist_glob')}} | tojson }}`
@@ -51,7 +55,8 @@ type MinionScheduleDetails struct {
 
 // checkRunnable returns an error if the minion can't run the entry.
 func (h MinionScheduleDetails) checkRunnable(e *scheduleEntry) error {
-	if function, _ := e.fields["function"].(string); slices.Contains(h.MissingFunctions, function) {
+	function, _ := e.fields["function"].(string)
+	if slices.Contains(h.MissingFunctions, function) {
 		return fmt.Errorf("the function %s is not available, so Salt doesn't run it", function)
 	}
 	return h.Commands.check(e)
@@ -70,11 +75,15 @@ func (h MinionScheduleDetails) restoreOmittedFields(schedule map[string]any) {
 	}
 }
 
-// hasDetailsFromAllMinions reports whether every minion with this entry has supplied the details that schedule.list
-// omits.
+// hasDetailsFromAllMinions reports whether every minion that has this entry has supplied its [MinionScheduleDetails].
+// It is false for an entry that names no minions.
 func (e *scheduleEntry) hasDetailsFromAllMinions() bool {
-	isUnchecked := func(minion string) bool { return e.src.Hidden[minion].Fields == nil }
-	return len(e.targets.minions) > 0 && !slices.ContainsFunc(e.targets.minions, isUnchecked)
+	for _, minion := range e.targets.minions {
+		if e.src.Hidden[minion].Fields == nil {
+			return false
+		}
+	}
+	return len(e.targets.minions) > 0
 }
 
 // dropSDBEntries removes the entries that have sdb:// arguments from a minion's schedule, and adds a note for each.

@@ -20,18 +20,21 @@ var (
 // reverseConditionKeys are the keys with which one Salt state adds a condition or arguments to another state.
 var reverseConditionKeys = []string{"onchanges_in", "onfail_in", "prereq_in", "use_in"}
 
-// findIndirectScheduleEdits excludes entries from the import if a state in document changes them indirectly. A state
-// can do that in two ways:
-//   - It calls a function such as schedule.delete. This also adds a note and sets hasCall.
-//   - It refers to the entry's state with a key such as onchanges_in.
+// findIndirectScheduleEdits looks for Salt states in document that change schedule entries indirectly, and excludes
+// those entries from the import. hasCall is true if a state calls a function such as schedule.delete.
 func (r *sourceReader) findIndirectScheduleEdits(document map[string]any) (hasCall bool) {
 	for _, id := range sortedKeys(document) {
 		declaration, _ := asMap(document[id])
 		for _, key := range sortedKeys(declaration) {
 			items, _ := declaration[key].([]any)
 			r.readReverseRequisites(id, items)
+
 			module, _, _ := strings.Cut(key, ".")
-			if (module == "module" || module == "cmd") && r.findScheduleEditCalls(id, items) {
+			canCallFunctions := module == "module" || module == "cmd" // as in module.run and cmd.run
+			if !canCallFunctions {
+				continue
+			}
+			if r.findScheduleEditCalls(id, items) {
 				hasCall = true
 			}
 		}
@@ -51,7 +54,8 @@ func (r *sourceReader) findScheduleEditCalls(id string, items []any) bool {
 		r.addSkipNote("%s", reason)
 		r.addOverride(reason, func(e *scheduleEntry) bool {
 			isNamed := slices.Contains(words, e.name) || strings.Contains(text, formatValue(e.name))
-			return isNamed || function == "purge" || function == "disable"
+			affectsAllEntries := function == "purge" || function == "disable"
+			return isNamed || affectsAllEntries
 		})
 	}
 	return len(calls) > 0
@@ -68,7 +72,7 @@ func (r *sourceReader) readReverseRequisites(id string, items []any) {
 			}
 			reason := fmt.Sprintf("names it in %s of %s: import the result, with --minions", key, id)
 			r.addOverride(reason, func(e *scheduleEntry) bool {
-				return e.stateID != "" && slices.ContainsFunc(asList(argument[key]), e.matchesRequisite)
+				return e.isFromState() && slices.ContainsFunc(asList(argument[key]), e.matchesRequisite)
 			})
 		}
 	}
@@ -83,13 +87,15 @@ func (e *scheduleEntry) matchesRequisite(v any) bool {
 	}
 	for module, target := range requisite {
 		glob := fmt.Sprint(target)
-		matchesID, _ := path.Match(glob, e.stateID)
-		matchesName, _ := path.Match(glob, e.name)
-		if module == "sls" {
+		switch module {
+		case "sls": // refers to all states of a file
 			return matchesSLS(glob, e.src.Name)
-		}
-		if (module == "schedule" || module == "id") && (matchesID || matchesName) {
-			return true
+		case "schedule", "id":
+			matchesID, _ := path.Match(glob, e.stateID)
+			matchesName, _ := path.Match(glob, e.name)
+			if matchesID || matchesName {
+				return true
+			}
 		}
 	}
 	return false

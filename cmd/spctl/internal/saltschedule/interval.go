@@ -32,7 +32,8 @@ func (e *scheduleEntry) saltInterval() (interval int, err error) {
 		if !ok {
 			return 0, fmt.Errorf("%s: %s is not a usable number", unit.key, formatValue(e.fields[unit.key]))
 		}
-		if written, isFloat := e.fields[unit.key].(float64); isFloat && written != float64(n) {
+		written, isFloat := e.fields[unit.key].(float64)
+		if isFloat && written != float64(n) {
 			e.addDifference("Salt reads %s: %v as %d, and so does the job", unit.key, written, n)
 		}
 		interval += n * unit.length
@@ -49,9 +50,7 @@ func (e *scheduleEntry) saltInterval() (interval int, err error) {
 	return interval, nil
 }
 
-// readInterval converts the entry's interval to fixed times of day, and stores them in p. If the entry has a daily time
-// window, the times are counted from its opening. This mimics Salt, which runs an overdue entry as soon as the window
-// opens.
+// readInterval converts the entry's interval, such as "minutes: 15", to fixed times of day, and stores them in p.
 func (e *scheduleEntry) readInterval(p *startPlan) error {
 	interval, err := e.saltInterval()
 	if err != nil {
@@ -65,8 +64,12 @@ func (e *scheduleEntry) readInterval(p *startPlan) error {
 	if e.master && interval < minute {
 		e.addDifference("a master checks its schedule only every loop_interval, so by default it ran every 1m")
 	}
+
+	// Salt runs an overdue entry as soon as its daily time window opens. So align the starts with the window's opening,
+	// or with midnight if there is no window.
+	firstStart := p.filter.dailyWindowStart() % p.interval
 	var times []int
-	for at := p.filter.dailyWindowStart() % p.interval; at < day; at += p.interval {
+	for at := firstStart; at < day; at += p.interval {
 		times = append(times, at)
 	}
 	p.timings = []scheduleTiming{dailyTiming(times)}
@@ -78,13 +81,22 @@ func (e *scheduleEntry) readInterval(p *startPlan) error {
 // evenly divides a minute, an hour or a day.
 func nearestRegularInterval(interval int) (best int) {
 	if interval >= day {
-		return (interval + day/2) / day * day
+		days := (interval + day/2) / day
+		return days * day
 	}
-	distance := func(candidate int) float64 { return math.Abs(math.Log(float64(candidate) / float64(interval))) }
+
+	// Compare by ratio, so that half the interval is as far off as twice the interval.
+	distance := func(candidate int) float64 {
+		ratio := float64(candidate) / float64(interval)
+		return math.Abs(math.Log(ratio))
+	}
+
+	// Try the seconds that divide a minute, the minutes that divide an hour, and the hours that divide a day.
+	scales := []struct{ unit, period int }{{1, minute}, {minute, hour}, {hour, day}}
 	best = day
-	for _, cycle := range [][2]int{{1, minute}, {minute, hour}, {hour, day}} {
-		for candidate := cycle[0]; candidate < cycle[1]; candidate += cycle[0] {
-			if cycle[1]%candidate == 0 && distance(candidate) < distance(best) {
+	for _, scale := range scales {
+		for candidate := scale.unit; candidate < scale.period; candidate += scale.unit {
+			if scale.period%candidate == 0 && distance(candidate) < distance(best) {
 				best = candidate
 			}
 		}

@@ -13,9 +13,11 @@ func parseJSON(text []byte) (documents []any, err error) {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	for {
 		var raw json.RawMessage // Decode checks the syntax and limits the nesting
-		if err := decoder.Decode(&raw); errors.Is(err, io.EOF) {
+		err := decoder.Decode(&raw)
+		if errors.Is(err, io.EOF) {
 			return documents, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return documents, fmt.Errorf("JSON document %d: %w", len(documents)+1, err)
 		}
 		tokens := json.NewDecoder(bytes.NewReader(raw))

@@ -54,7 +54,8 @@ func asMap(v any) (map[string]any, bool) {
 
 // asTextKeyedMap returns v as a Go map. It returns false unless v is a mapping with only string keys.
 func asTextKeyedMap(v any) (map[string]any, bool) {
-	if m, ok := v.(*orderedMap); !ok || slices.ContainsFunc(m.keys, isNotText) {
+	m, ok := v.(*orderedMap)
+	if !ok || slices.ContainsFunc(m.keys, isNotText) {
 		return nil, false
 	}
 	return asMap(v)
@@ -87,3 +88,16 @@ func findNestedKeys(v any, matches func(key string, value any) bool) (keys []str
 }
 
 func sortedKeys(m map[string]any) []string { return slices.Sorted(maps.Keys(m)) }
+
+// asList returns v if it is a list, or else a list that contains v.
+func asList(v any) []any {
+	if list, ok := v.([]any); ok {
+		return list
+	}
+	return []any{v}
+}
+
+func isList(v any) bool {
+	_, ok := v.([]any)
+	return ok
+}

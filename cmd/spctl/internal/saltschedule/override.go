@@ -20,26 +20,28 @@ type entryOverride struct {
 	warnOnly bool
 }
 
-// addOverride excludes entries from the import because the current file disables or changes them. affects selects the
-// entries. It is applied only to entries that may share a minion with the file.
+// addOverride excludes entries from the import, because the current file disables or changes them. An entry is excluded
+// if affects returns true for it, and if it may run on one of the file's minions.
 //
-// reason is shown after the file's name, so it must start with a verb, as in "disables it".
+// The user sees reason after the file's name, so it must start with a verb, as in "disables it".
 func (r *sourceReader) addOverride(reason string, affects func(*scheduleEntry) bool) {
-	if r.listed {
-		return // a response describes only its own minion
-	}
-	r.overrides = append(r.overrides, entryOverride{
-		targets: parseTargets(r.src.Targets), master: r.master, reason: r.src.Name + " " + reason, affects: affects,
-	})
+	r.recordOverride(entryOverride{reason: reason, affects: affects})
 }
 
-// addWarning warns that the current file may affect some entries, which are still imported. affects selects the
-// entries. reason is shown after the file's name, so it must start with a verb.
+// addWarning is like addOverride, but the affected entries are still imported. They only get reason as a warning.
 func (r *sourceReader) addWarning(reason string, affects func(*scheduleEntry) bool) {
-	if !r.listed {
-		r.addOverride(reason, affects)
-		r.overrides[len(r.overrides)-1].warnOnly = true
+	r.recordOverride(entryOverride{reason: reason, affects: affects, warnOnly: true})
+}
+
+// recordOverride completes o with the name and the minions of the current file, and adds it to r.overrides.
+func (r *sourceReader) recordOverride(o entryOverride) {
+	if r.listed {
+		return // a minion's response to schedule.list can't affect other sources
 	}
+	o.targets = parseTargets(r.src.Targets)
+	o.master = r.master
+	o.reason = r.src.Name + " " + o.reason
+	r.overrides = append(r.overrides, o)
 }
 
 // warnAboutInheritedKeys warns if a file sets a default, such as "splay", for the whole schedule. Salt applies the
@@ -50,11 +52,16 @@ func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntrie
 		if !hasEntries && !r.listed {
 			r.addSkipNote("%s: Salt applies it to the entries of other files, but the import doesn't", key)
 		}
-		r.addWarning("sets "+key+" for the whole schedule"+mergeAdvice+"; this job ignores it",
-			func(e *scheduleEntry) bool {
-				_, isInherited := e.inherited[key]
-				return !e.has(key) || (isInherited && formatValue(e.fields[key]) != formatValue(inherited[key]))
-			})
+
+		// The default matters to an entry that lacks the key, or that inherits a different value in its own file.
+		affects := func(e *scheduleEntry) bool {
+			if !e.has(key) {
+				return true
+			}
+			_, isInherited := e.inherited[key]
+			return isInherited && formatValue(e.fields[key]) != formatValue(inherited[key])
+		}
+		r.addWarning("sets "+key+" for the whole schedule"+mergeAdvice+"; this job ignores it", affects)
 	}
 }
 
@@ -63,12 +70,16 @@ func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntrie
 // For any other kind of file, it does nothing.
 func (r *sourceReader) excludeMainFileIfDropIn() {
 	mainFile, isDropIn := strings.CutSuffix(filepath.Dir(r.src.Name), ".d")
-	if isDropIn && r.src.Rendered {
+	if isDropIn && r.isConfigFile() {
 		r.addOverride("replaces this file's whole schedule, so Salt doesn't run it",
 			func(e *scheduleEntry) bool { return filepath.Clean(e.src.Name) == mainFile })
 	}
 }
 
+// anyEntry selects every entry, for an override that affects the whole schedule.
+func anyEntry(*scheduleEntry) bool { return true }
+
+// entryNameMatcher returns a function that selects the entries with the given name.
 func entryNameMatcher(name string) func(*scheduleEntry) bool {
 	return func(e *scheduleEntry) bool { return e.name == name }
 }
@@ -76,13 +87,14 @@ func entryNameMatcher(name string) func(*scheduleEntry) bool {
 // readMinionBlackout handles the pillar setting minion_blackout, which blocks all but a few functions on a minion.
 // Entries that call a blocked function are excluded from the import.
 func (r *sourceReader) readMinionBlackout(document map[string]any) {
-	if r.src.Rendered || !isTruthy(document["minion_blackout"]) {
+	if r.isConfigFile() || !isTruthy(document["minion_blackout"]) {
 		return
 	}
 	allowed, _ := document["minion_blackout_whitelist"].([]any)
 	r.addOverride("sets minion_blackout, so Salt doesn't run it", func(e *scheduleEntry) bool {
 		call, _ := e.readFunctionCall()
-		return call.function != "saltutil.refresh_pillar" && !slices.Contains(allowed, any(call.function))
+		isAllowed := call.function == "saltutil.refresh_pillar" || slices.Contains(allowed, any(call.function))
+		return !isAllowed
 	})
 }
 
@@ -131,14 +143,12 @@ func (c *converter) dropOverriddenEntries(entries []*scheduleEntry, overrides []
 	return kept
 }
 
-// checkOverrides returns an error if the entry is overridden or has a conflicting definition. definitions holds all
-// entries with the same name.
-//
-// Two different definitions conflict if they apply to the same minion. If it is unclear whether they do, the entry only
-// gets a warning.
+// checkOverrides returns an error if one of the overrides excludes the entry, or if the entry conflicts with another
+// definition. definitions holds all entries with the same name.
 func (e *scheduleEntry) checkOverrides(overrides []entryOverride, definitions []*scheduleEntry) error {
 	for _, o := range overrides {
-		if o.master != e.master || !o.affects(e) || !o.targets.mayOverlap(e.targets) {
+		applies := o.master == e.master && o.affects(e) && o.targets.mayOverlap(e.targets)
+		if !applies {
 			continue
 		}
 		if !o.warnOnly {
@@ -148,11 +158,15 @@ func (e *scheduleEntry) checkOverrides(overrides []entryOverride, definitions []
 			e.addDifference("%s", o.reason)
 		}
 	}
+
+	// Two different definitions conflict if they apply to the same minion. If that is unclear, only add a warning.
 	for _, other := range definitions {
-		if other.master != e.master || !other.targets.mayOverlap(e.targets) || other.mergeKey() == e.mergeKey() {
+		mayShareMinion := other.master == e.master && other.targets.mayOverlap(e.targets)
+		if !mayShareMinion || other.mergeKey() == e.mergeKey() {
 			continue
 		}
-		if e.targets.matchesAll() || other.targets.matchesAll() || e.src.Targets == other.src.Targets {
+		sharesMinion := e.targets.matchesAll() || other.targets.matchesAll() || e.src.Targets == other.src.Targets
+		if sharesMinion {
 			return fmt.Errorf("%s defines it differently%s", other.src.Name, mergeAdvice)
 		}
 		e.addDifference("%s defines it differently: a minion that matches both targets ran one merged entry, "+

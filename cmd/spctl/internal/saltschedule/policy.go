@@ -34,13 +34,15 @@ func (p commandPolicy) check(e *scheduleEntry) error {
 	return nil
 }
 
-// matchesAnyGlob reports whether one of the globs matches command. If globs is a string instead of a list, each of its
-// characters is a glob, as in Salt.
+// matchesAnyGlob reports whether command matches one of the globs. globs is the value of a Salt setting, and should be
+// a list of strings.
 func matchesAnyGlob(globs any, command string) bool {
 	list, _ := globs.([]any)
-	text, _ := globs.(string)
-	for _, char := range text {
-		list = append(list, string(char))
+	if text, isText := globs.(string); isText {
+		// Salt iterates over a string too, so each of its characters is a glob.
+		for _, char := range text {
+			list = append(list, string(char))
+		}
 	}
 	return slices.ContainsFunc(list, func(v any) bool {
 		glob, isText := v.(string)

@@ -16,34 +16,44 @@ var (
 	ciphertextPattern  = regexp.MustCompile(`-----BEGIN PGP MESSAGE-----|NACL\[`)
 )
 
-// rendererShebang describes the line, such as #!jinja|yaml, with which an SLS file chooses its renderers.
+// rendererShebang describes the first line of a Salt file, such as #!jinja|yaml, which selects the file's renderers.
 type rendererShebang struct {
-	text                   string // empty if the file has no such line
-	supported, jinja, json bool
+	text      string // the text after #!, or empty if the file has no such line
+	supported bool   // the importer can read a file with these renderers
+	jinja     bool   // Salt treats the file as a Jinja template
+	json      bool   // Salt parses the file as JSON instead of YAML
 }
 
-// cutRendererShebang parses the line, such as #!jinja|yaml, with which an SLS file selects its renderers. It also
-// returns the file's text with that line left blank. A file without such a line gets the default renderers.
-func cutRendererShebang(text []byte) (rendererShebang, []byte) {
-	if !bytes.HasPrefix(text, []byte("#!")) || bytes.HasPrefix(text, []byte("#!/")) {
-		return rendererShebang{supported: true, jinja: true}, text
+// defaultRenderers describes a file without a #! line, which Salt renders with Jinja and parses as YAML.
+var defaultRenderers = rendererShebang{supported: true, jinja: true}
+
+// cutRendererShebang parses a Salt file's first line if it selects renderers, as #!jinja|yaml does. rest is the file's
+// text with that line left blank. A file without such a line gets the default renderers.
+func cutRendererShebang(text []byte) (shebang rendererShebang, rest []byte) {
+	namesInterpreter := bytes.HasPrefix(text, []byte("#!/"))
+	if !bytes.HasPrefix(text, []byte("#!")) || namesInterpreter {
+		return defaultRenderers, text
 	}
-	first, _, _ := bytes.Cut(text, []byte("\n"))
-	line := rendererShebang{text: strings.TrimSpace(string(first[2:]))}
-	if m := supportedRenderers.FindStringSubmatch(rendererSeparator.ReplaceAllString(line.text, "|")); m != nil {
-		line.supported = true
-		line.jinja = m[1] != "" || m[3] != ""
-		line.json = m[2] == "json"
+
+	firstLine, _, _ := bytes.Cut(text, []byte("\n"))
+	shebang.text = strings.TrimSpace(string(firstLine[len("#!"):]))
+	pipeline := rendererSeparator.ReplaceAllString(shebang.text, "|")
+	if match := supportedRenderers.FindStringSubmatch(pipeline); match != nil {
+		jinjaPrefix, format, jinjaSuffix := match[1], match[2], match[3]
+		shebang.supported = true
+		shebang.jinja = jinjaPrefix != "" || jinjaSuffix != ""
+		shebang.json = format == "json"
 	}
-	return line, text[len(first):]
+	return shebang, text[len(firstLine):]
 }
 
-// checkNotEncrypted returns an error if the entry contains ciphertext. The file's own renderers don't matter, because
-// decryption can also be configured on the master.
-//
-// Entries from schedule.list always pass, because any decryption has already happened.
+// checkNotEncrypted returns an error if the entry contains an encrypted value.
 func (e *scheduleEntry) checkNotEncrypted() error {
-	if !e.listed && ciphertextPattern.MatchString(newSortedMap(e.fields).String()) {
+	if e.listed {
+		return nil // Salt has already decrypted the values
+	}
+	// Check even if the file doesn't select a renderer such as gpg. Decryption can also be configured on the master.
+	if ciphertextPattern.MatchString(newSortedMap(e.fields).String()) {
 		return errors.New("has an encrypted value: import it with --minions, and move that value to the job's secrets")
 	}
 	return nil

@@ -17,9 +17,10 @@ const maxRepeatedNotes = 3
 // recordSkippedEntry records why an entry doesn't become a job.
 func (c *converter) recordSkippedEntry(e *scheduleEntry, reason error) {
 	text := e.name + ": " + reason.Error()
-	if minions := sortedUnique(e.targets.minions); len(minions) > maxNamedMinions {
-		text += fmt.Sprintf(" (on %s and %d more)", strings.Join(minions[:maxNamedMinions], ", "),
-			len(minions)-maxNamedMinions)
+	minions := sortedUnique(e.targets.minions)
+	if len(minions) > maxNamedMinions {
+		named, others := minions[:maxNamedMinions], minions[maxNamedMinions:]
+		text += fmt.Sprintf(" (on %s and %d more)", strings.Join(named, ", "), len(others))
 	} else if len(minions) > 0 {
 		text += " (on " + strings.Join(minions, ", ") + ")"
 	}
@@ -37,18 +38,21 @@ func (c *converter) differenceNotes() (notes []crontab.Note) {
 			entryNames[key] = append(entryNames[key], e.name)
 		}
 	}
+
+	// Keep the order of the entries. A shared note appears where its first entry would.
+	hasSharedNote := make(map[difference]bool)
 	for _, e := range c.converted {
 		for _, text := range e.differences {
 			key := difference{e.src.Name, text}
-			names, isPending := entryNames[key]
+			if hasSharedNote[key] {
+				continue
+			}
 			subject := e.name
-			if len(names) > maxRepeatedNotes {
+			if names := entryNames[key]; len(names) > maxRepeatedNotes {
 				subject = strings.Join(sortedUnique(names), ", ")
-				delete(entryNames, key)
+				hasSharedNote[key] = true
 			}
-			if isPending {
-				notes = append(notes, crontab.Note{Source: key.source, Text: subject + ": " + text})
-			}
+			notes = append(notes, crontab.Note{Source: key.source, Text: subject + ": " + text})
 		}
 	}
 	return notes

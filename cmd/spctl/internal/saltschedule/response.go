@@ -3,7 +3,6 @@ package saltschedule
 import (
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 )
 
@@ -16,7 +15,8 @@ func (r *sourceReader) readMinionResponses(document map[string]any) {
 	for _, minion := range sortedKeys(document) {
 		schedule, ok := parseScheduleListResponse(document[minion])
 		response, _ := asMap(document[minion])
-		_, r.keysSorted = document[minion].(string)
+		_, isText := document[minion].(string)
+		r.keysSorted = isText // Salt sorts the keys when it formats a schedule as YAML text
 		r.hidden = r.src.Hidden[minion]
 		if r.hidden.PillarFailed {
 			r.addSkipNote("%s: its pillar has errors, so its entries are missing: fix it and import again", minion)
@@ -26,7 +26,7 @@ func (r *sourceReader) readMinionResponses(document map[string]any) {
 			r.addSkipNote(`%s: is not a top-level "schedule" key`, minion) // the value could be a secret
 		case !ok:
 			r.addSkipNote("%s: %s", minion, describeResponse(document[minion]))
-		case !r.keysSorted && !r.isScheduleListResponse(schedule):
+		case !isText && !r.isScheduleListResponse(schedule):
 			r.warnAboutNestedSchedule(minion, response, schedule)
 		case isTruthy(response["minion_blackout"]) && response["schedule"] != nil:
 			r.addSkipNote("%s: its pillar sets minion_blackout, so Salt runs only whitelisted functions", minion)
@@ -46,16 +46,16 @@ func (r *sourceReader) responseTargets(minion string, responseCount int) targetS
 	return targetSet{minions: []string{minion}}
 }
 
-// warnAboutNestedSchedule adds a note that Salt ignores a schedule because it is nested under key. parent is the value
-// of key.
-//
-// The output of pillar.items looks the same, with a minion's ID as the key. If the file could be that output, the note
-// says so.
+// warnAboutNestedSchedule adds a note that Salt ignores a schedule, because it is nested under key instead of being at
+// the top level. parent is the value of key.
 func (r *sourceReader) warnAboutNestedSchedule(key string, parent, schedule map[string]any) {
-	if _, hasScheduleKey := lookUpScheduleKey(parent); r.src.SaltFile || !hasScheduleKey {
+	_, hasScheduleKey := lookUpScheduleKey(parent)
+	if r.src.SaltFile || !hasScheduleKey {
 		r.warnAboutMisplacedEntries(key+": ", schedule)
 		return
 	}
+
+	// The file could also be the output of pillar.items, which nests each pillar under a minion's ID.
 	r.addSkipNote("%s: if this is a minion in the output of pillar.items, use --minions, or --out=json; "+
 		`in a pillar file, Salt runs only a top-level "schedule" key`, key)
 }
@@ -100,43 +100,51 @@ func describeResponse(v any) string {
 
 // parseScheduleListResponse returns the schedule in one minion's response to schedule.list. The response is either a
 // mapping or a string that contains YAML.
-func parseScheduleListResponse(v any) (map[string]any, bool) {
-	if text, ok := v.(string); ok {
+func parseScheduleListResponse(v any) (schedule map[string]any, ok bool) {
+	if text, isText := v.(string); isText {
 		documents, err := parseYAML([]byte(text))
 		if err != nil || len(documents) != 1 || !strings.HasPrefix(text, "schedule:") {
 			return nil, false
 		}
 		v = documents[0]
 	}
-	m, ok := asMap(v)
+	response, ok := asMap(v)
 	if !ok {
 		return nil, false
 	}
-	if schedule, ok := findSchedule(m); ok {
+	if schedule, ok := findSchedule(response); ok {
 		return schedule, true
 	}
-	for key := range m {
-		if key != "enabled" && !slices.Contains(inheritedKeys, key) && (key != "schedule" || m[key] != nil) {
+
+	// The response has no entries. It is a valid, empty schedule unless it contains something unexpected.
+	for key, value := range response {
+		isEmptySchedule := key == "schedule" && value == nil
+		if !isEmptySchedule && !isScheduleSetting(key) {
 			return nil, false
 		}
 	}
-	return nil, true // the minion's schedule is empty
+	return nil, true
 }
 
-// undoScheduleListChanges restores an entry that Salt's schedule.list has altered for display. Some changes, such as
-// sorted keys, can't be undone and cause a warning. listed is the entry as schedule.list printed it.
-func (r *sourceReader) undoScheduleListChanges(e *scheduleEntry, listed map[string]any) {
-	// schedule.list adds "enabled" to each entry that lacks it, and then removes the keys whose value is null.
-	if _, hasSaved := listed["saved"]; (hasSaved || r.src.Listed) && !e.has("enabled") {
+// undoScheduleListChanges restores an entry that Salt's schedule.list has altered for display. It adds a warning for
+// each change that it can't undo. printed holds the entry's keys as schedule.list printed them.
+func (r *sourceReader) undoScheduleListChanges(e *scheduleEntry, printed map[string]any) {
+	// schedule.list adds "enabled" to each entry that lacks it, and then removes the keys whose value is null. So if
+	// "enabled" is missing, it was null.
+	_, hasSaved := printed["saved"] // a key that schedule.list adds
+	isCertainlyListed := hasSaved || r.src.Listed
+	if isCertainlyListed && !e.has("enabled") {
 		e.fields["enabled"] = nil
 	}
+
 	if r.keysSorted && e.hasMultiKeyMappingArgument() {
 		e.addDifference("schedule.list sorted the keys in its arguments: if their order matters, use --minions")
 	}
+
 	call, _ := e.readFunctionCall()
 	delete(call.kwargs, "env") // the names of variables are always text
-	keys := findNestedKeys([]any{call.args, newSortedMap(call.kwargs)},
-		func(key string, _ any) bool { return convertedKey.MatchString(key) })
+	arguments := []any{call.args, newSortedMap(call.kwargs)}
+	keys := findNestedKeys(arguments, func(key string, _ any) bool { return convertedKey.MatchString(key) })
 	if len(keys) > 0 && r.isJSON && !r.keysSorted {
 		e.addDifference("JSON turns all keys into text: if %q in its arguments had no quotes, remove them in the job",
 			keys[0])

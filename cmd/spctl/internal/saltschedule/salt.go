@@ -61,6 +61,9 @@ func (e *scheduleEntry) has(key string) bool {
 	return ok
 }
 
+// isFromState reports whether a schedule.present state defines the entry.
+func (e *scheduleEntry) isFromState() bool { return e.stateID != "" }
+
 // addDifference records a warning about one way in which the converted job behaves differently from the Salt entry. It
 // is shown only if the entry is converted.
 func (e *scheduleEntry) addDifference(format string, args ...any) {
@@ -95,7 +98,10 @@ func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note, err
 		overrides = append(overrides, r.overrides...)
 		c.notes = append(c.notes, r.notes...)
 	}
-	for _, e := range mergeEntries(c.dropOverriddenEntries(entries, overrides)) {
+
+	// One file can disable or change the entries of another, so convert only after all files have been read.
+	entries = c.dropOverriddenEntries(entries, overrides)
+	for _, e := range mergeEntries(entries) {
 		if err := c.convertEntry(e); err != nil {
 			c.recordSkippedEntry(e, err)
 		}

@@ -32,10 +32,12 @@ var (
 // resolveScalar returns a scalar's value as Salt reads it. Dates remain text.
 func resolveScalar(node *yaml.Node) any {
 	text := node.Value
-	if node.Style&yaml.TaggedStyle != 0 && node.Tag != "!!str" {
+	hasTag := node.Style&yaml.TaggedStyle != 0
+	if hasTag && node.Tag != "!!str" {
 		return unsupportedValue(node.Tag + " " + text)
 	}
-	if node.Style != 0 {
+	isPlain := node.Style == 0 // not quoted, not a block and not tagged
+	if !isPlain {
 		return text
 	}
 	if value, ok := yamlWords[text]; ok {
@@ -58,8 +60,9 @@ func resolveScalar(node *yaml.Node) any {
 // resolveInteger parses a YAML integer the way Salt does. A leading zero means octal only if the number has a sign, so
 // 0640 is decimal and -0640 is octal.
 func resolveInteger(text string) any {
-	base := 0
-	if strings.Trim(text, "0123456789") == "" {
+	base := 0 // ParseInt infers the base from a prefix such as 0x or 0
+	hasOnlyDigits := strings.Trim(text, "0123456789") == ""
+	if hasOnlyDigits {
 		base = 10
 	}
 	n, err := strconv.ParseInt(text, base, 64)
@@ -129,4 +132,9 @@ func toInteger(v any) (int, bool) {
 		return 0, false
 	}
 	return int(f), math.Abs(f) < maxInteger
+}
+
+func isNotText(v any) bool {
+	_, ok := v.(string)
+	return !ok
 }

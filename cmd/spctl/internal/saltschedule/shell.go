@@ -11,8 +11,17 @@ import (
 var (
 	// bashSyntax matches bash features that a POSIX parser takes for ordinary words.
 	bashSyntax = regexp.MustCompile(strings.Join([]string{
-		`&>|\$['"\[]|\{\S*(,|\.\.)\S*\}|\s==\s|\[\^|\+=|~[-+]`, // operators, quotes and patterns
-		`(^|[\s;&|(])\(\(|\w\[\S*\]=|/dev/(tcp|udp)/|\becho\s.*\\`,
+		`&>`,                 // redirection of both outputs
+		`\$['"\[]`,           // $'text', $"text" and $[1+2]
+		`\{\S*(,|\.\.)\S*\}`, // {a,b} and {1..3}
+		`\s==\s`,             // [ a == b ]
+		`\[\^`,               // the glob [^a]
+		`\+=`,                // name+=value
+		`~[-+]`,              // the directories ~- and ~+
+		`(^|[\s;&|(])\(\(`,   // ((i++))
+		`\w\[\S*\]=`,         // array[0]=value
+		`/dev/(tcp|udp)/`,    // redirection to a socket
+		`\becho\s.*\\`,       // echo with a backslash
 	}, "|"))
 	// bashVariable matches the variables that bash sets, and other shells don't.
 	bashVariable = regexp.MustCompile(`^(S?RANDOM|PIPESTATUS|BASH.*|HOSTNAME|(HOST|OS|MACH)TYPE|E?UID|GROUPS|SECONDS|` +
@@ -79,7 +88,8 @@ func isPortableShellSyntax(node syntax.Node, command string) bool {
 	case *syntax.ParamExp:
 		return node.Param != nil && !bashVariable.MatchString(node.Param.Value)
 	case *syntax.ArithmExp:
-		text := command[node.Pos().Offset():min(int(node.End().Offset()), len(command))]
+		end := min(int(node.End().Offset()), len(command))
+		text := command[node.Pos().Offset():end]
 		usesBashVariable := slices.ContainsFunc(shellWord.FindAllString(text, -1), bashVariable.MatchString)
 		return portableArithmetic.MatchString(text) && !usesBashVariable
 	case *syntax.CmdSubst:
@@ -97,11 +107,18 @@ func isPortableShellCommand(words []*syntax.Word) bool {
 	if options == nil {
 		return false
 	}
+
+	// For these builtins, the words after the first argument are text, or belong to another program.
+	onlyFirstIsOption := name == "echo" || name == "exec" || name == "command"
 	arguments := words[1:]
-	if name == "echo" || name == "exec" || name == "command" { // later words are text, or belong to another program
-		arguments = arguments[:min(len(arguments), 1)]
+	if onlyFirstIsOption && len(arguments) > 1 {
+		arguments = arguments[:1]
 	}
-	return !slices.ContainsFunc(arguments, func(word *syntax.Word) bool {
-		return strings.HasPrefix(word.Lit(), "-") && !options.MatchString(word.Lit())
-	})
+	for _, argument := range arguments {
+		text := argument.Lit()
+		if strings.HasPrefix(text, "-") && !options.MatchString(text) {
+			return false
+		}
+	}
+	return true
 }

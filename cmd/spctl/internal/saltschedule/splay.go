@@ -23,72 +23,90 @@ const longSplaySuffix = "a machine's delay, which is the same in every run, so s
 
 // parseSplay parses an entry's "splay", a random delay, into its minimum and maximum in seconds. v is either a number,
 // or a mapping with "start" and "end". The caller handles values that turn the splay off, such as nil.
-func parseSplay(v any) (start, end int, err error) {
+func parseSplay(v any) (minDelay, maxDelay int, err error) {
 	bounds, isRange := asMap(v)
 	if !isRange {
 		bounds = map[string]any{"start": int64(0), "end": v}
 	}
-	from, fromOK := bounds["start"].(int64)
-	to, toOK := bounds["end"].(int64)
-	if !fromOK || !toOK || from < 0 || from > to || to > maxInterval {
+	start, startOK := bounds["start"].(int64)
+	end, endOK := bounds["end"].(int64)
+	isValid := startOK && endOK && 0 <= start && start <= end && end <= maxInterval
+	if !isValid {
 		return 0, 0, fmt.Errorf("splay: %s is neither a number of seconds nor a start and a later end", formatValue(v))
 	}
-	return int(from), int(to), nil
+	return int(start), int(end), nil
 }
 
-// applySplay sets the plan's splay, the random delay of each start. Salt's splay can have a minimum, but a job's can't.
-// For "cron" and "when" entries, the minimum is therefore added to the start times.
+// applySplay sets the plan's splay, the random delay of each start, from the entry's "splay" key. It warns where the
+// job's delay works differently from Salt's.
 func (e *scheduleEntry) applySplay(p *startPlan) error {
 	if !isTruthy(e.fields["splay"]) {
 		if p.interval >= minIntervalForSplay && !e.master {
-			p.splay = min(p.interval/4, maxDefaultSplay) / minute * minute
+			splay := min(p.interval/4, maxDefaultSplay)
+			p.splay = splay - splay%minute // round down to whole minutes
 		}
 		return nil
 	}
-	start, end, err := parseSplay(e.fields["splay"])
-	switch {
-	case err != nil:
+	minDelay, maxDelay, err := parseSplay(e.fields["splay"])
+	if err != nil {
 		return err
-	case p.kind == kindOnce:
+	}
+
+	switch p.kind {
+	case kindOnce:
 		e.addDifference(`Salt ignores "splay" because there is also "once", and so does the job`)
 		return nil
-	case p.kind == kindInterval:
-		interval, _ := e.saltInterval() // readInterval has checked it
-		p.splay = end
-		job := "runs every " + formatSeconds(p.interval)
-		if p.splay >= p.interval {
-			job = "is due every " + formatSeconds(p.interval) + ", but skips the times that pass during " +
-				longSplaySuffix
-		}
-		e.addDifference("Salt added the splay to each interval, so it ran every %s to %s; the job %s",
-			formatSeconds(interval+start), formatSeconds(interval+end), job)
+	case kindInterval:
+		e.applyIntervalSplay(p, minDelay, maxDelay)
 		return nil
 	}
-	p.splay = end - start
-	if gap := p.shortestGap(); end >= gap {
-		job := "doesn't"
-		if p.splay >= gap {
-			job = "skips those that pass during " + longSplaySuffix
-		}
-		e.addDifference("Salt skipped the times that passed while it waited for the splay; the job %s", job)
-	}
-	return p.delayStarts(start)
+	return e.applyFixedTimeSplay(p, minDelay, maxDelay)
 }
 
-// shortestGap returns a lower bound for the time between two starts.
-func (p *startPlan) shortestGap() int {
-	times := p.repeatingTimes()
-	for _, t := range p.timings {
-		if !t.date.IsZero() {
-			times = append(times, t.times...)
+// applyIntervalSplay sets the splay (random delay) for an entry that runs at an interval.
+func (e *scheduleEntry) applyIntervalSplay(p *startPlan, minDelay, maxDelay int) {
+	p.splay = maxDelay
+
+	jobBehavior := "runs every " + formatSeconds(p.interval)
+	if p.splay >= p.interval {
+		jobBehavior = "is due every " + formatSeconds(p.interval) + ", but skips the times that pass during " +
+			longSplaySuffix
+	}
+	interval, _ := e.saltInterval() // readInterval has checked it
+	e.addDifference("Salt added the splay to each interval, so it ran every %s to %s; the job %s",
+		formatSeconds(interval+minDelay), formatSeconds(interval+maxDelay), jobBehavior)
+}
+
+// applyFixedTimeSplay sets the splay (random delay) for a "cron" or "when" entry. A job's splay can't have a minimum,
+// so minDelay is added to the start times instead.
+func (e *scheduleEntry) applyFixedTimeSplay(p *startPlan, minDelay, maxDelay int) error {
+	p.splay = maxDelay - minDelay
+
+	if gap := p.shortestGap(); maxDelay >= gap {
+		jobBehavior := "doesn't"
+		if p.splay >= gap {
+			jobBehavior = "skips those that pass during " + longSplaySuffix
 		}
+		e.addDifference("Salt skipped the times that passed while it waited for the splay; the job %s", jobBehavior)
+	}
+	return p.delayStarts(minDelay)
+}
+
+// shortestGap returns the shortest time between two of the plan's starts, in seconds. It treats every start as a daily
+// one, so the real gap may be longer.
+func (p *startPlan) shortestGap() int {
+	var times []int
+	for _, t := range p.timings {
+		times = append(times, t.times...)
 	}
 	times = sortedUnique(times)
-	gap := day
-	for i := range times {
-		if len(times) > 1 {
-			gap = min(gap, (times[(i+1)%len(times)]-times[i]+day)%day)
-		}
+	if len(times) < 2 {
+		return day
+	}
+
+	gap := times[0] + day - times[len(times)-1] // the gap across midnight
+	for i := 1; i < len(times); i++ {
+		gap = min(gap, times[i]-times[i-1])
 	}
 	return gap
 }
@@ -109,16 +127,14 @@ func (p *startPlan) delayStarts(seconds int) error {
 	return nil
 }
 
-// checkSplayWithTimeFilter reports a Salt quirk that affects entries with both a splay (random delay) and a time
-// filter. When the filter excludes a start, Salt keeps that start pending:
-//   - A "cron" entry runs as soon as the filter allows. This causes a warning.
-//   - A "when" entry never runs again. This causes an error.
-//
-// skipsStarts is true if the filter excludes at least one start.
-func (e *scheduleEntry) checkSplayWithTimeFilter(p *startPlan, skipsStarts bool) error {
-	if !skipsStarts || !isTruthy(e.fields["splay"]) {
+// checkSplayWithTimeFilter handles a Salt quirk in entries that have a splay (random delay). Call it only if the
+// entry's time filter excludes a start. It returns an error if Salt then stops running the entry.
+func (e *scheduleEntry) checkSplayWithTimeFilter(p *startPlan) error {
+	if !isTruthy(e.fields["splay"]) {
 		return nil
 	}
+
+	// With a splay, Salt keeps an excluded start pending instead of dropping it.
 	switch p.kind {
 	case kindWhen:
 		return fmt.Errorf("has when and splay, so Salt stops running it once %s has excluded a start", p.filter.key)

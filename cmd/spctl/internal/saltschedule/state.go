@@ -137,7 +137,7 @@ func (r *sourceReader) readExtendSection(v any) {
 	extended, _ := asMap(v)
 	for _, id := range sortedKeys(extended) {
 		r.addOverride("changes it with extend: import the result, with --minions", func(e *scheduleEntry) bool {
-			return e.stateID != "" && (e.stateID == id || e.name == id)
+			return e.isFromState() && (e.stateID == id || e.name == id)
 		})
 	}
 }
@@ -154,7 +154,8 @@ func (r *sourceReader) readExcludeSection(v any) {
 		id, hasID := excluded["id"]
 		sls, _ := excluded["sls"].(string)
 		r.addOverride("excludes it", func(e *scheduleEntry) bool {
-			return e.stateID != "" && ((hasID && e.stateID == fmt.Sprint(id)) || matchesSLS(sls, e.src.Name))
+			matchesID := hasID && e.stateID == fmt.Sprint(id)
+			return e.isFromState() && (matchesID || matchesSLS(sls, e.src.Name))
 		})
 	}
 }
@@ -163,7 +164,8 @@ func (r *sourceReader) readExcludeSection(v any) {
 // last component ("cron*"), because the root directory of the states is unknown.
 func matchesSLS(glob, file string) bool {
 	name := path.Base(strings.TrimSuffix(strings.TrimSuffix(file, ".sls"), "/init"))
-	matches, _ := path.Match(glob[strings.LastIndex(glob, ".")+1:], name)
+	lastComponent := glob[strings.LastIndex(glob, ".")+1:]
+	matches, _ := path.Match(lastComponent, name)
 	return matches
 }
 

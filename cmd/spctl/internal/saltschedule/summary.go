@@ -8,36 +8,52 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// jobCountsByWarning holds the number of affected jobs for each common warning. These warnings are shown once per
-// import, instead of once per job.
+// jobCountsByWarning counts the jobs that each common warning applies to. Such a warning is shown once per import,
+// instead of once per job.
 type jobCountsByWarning struct {
-	onAllMachines, fromScheduleList, withoutZone, withInterval, withDefaultSplay, withCommand int
-	mayHaveSecrets, mayHaveHiddenFields                                                       int
+	onAllMachines       int // jobs that target all machines, because their file names no minions
+	fromScheduleList    int // jobs that target the minions named in the output of schedule.list
+	mayHaveHiddenFields int // jobs whose entry may have keys that schedule.list omitted
+	mayHaveSecrets      int // jobs whose arguments may contain decrypted secrets
+	withoutZone         int // jobs whose time zone is unknown
+	withInterval        int // jobs whose entry ran at an interval, and not at fixed times
+	withDefaultSplay    int // jobs with a splay (random delay) that their entry didn't have
+	withCommand         int // jobs that run a shell command directly, and not through cmd.run
 
-	uncheckedFunctions []string // one for each entry
+	// uncheckedFunctions are the Salt functions that may not exist on the minions. It can contain duplicates.
+	uncheckedFunctions []string
 }
 
-func (n *jobCountsByWarning) add(e *scheduleEntry, plan *startPlan, jobs int) {
+// add counts the jobs that e was converted to. They all have the command or function of job.
+func (n *jobCountsByWarning) add(e *scheduleEntry, job crontab.Job, plan *startPlan, jobCount int) {
 	if e.targets.defaulted {
-		n.onAllMachines += jobs
+		n.onAllMachines += jobCount
 	}
 	if len(e.targets.minions) > 0 {
-		n.fromScheduleList += jobs
+		n.fromScheduleList += jobCount
 	}
 	if e.listed && !e.hasDetailsFromAllMinions() {
-		n.mayHaveHiddenFields += jobs
+		n.mayHaveHiddenFields += jobCount
 	}
 	if e.mayHaveDecryptedArguments() {
-		n.mayHaveSecrets += jobs
+		n.mayHaveSecrets += jobCount
 	}
 	if e.src.Zone == "" {
-		n.withoutZone += jobs
+		n.withoutZone += jobCount
 	}
 	if plan.kind == kindInterval {
-		n.withInterval += jobs
+		n.withInterval += jobCount
 	}
 	if plan.splay > 0 && !isTruthy(e.fields["splay"]) {
-		n.withDefaultSplay += jobs
+		n.withDefaultSplay += jobCount
+	}
+	if job.Command != "" && !e.master {
+		n.withCommand += jobCount
+	}
+
+	function, _, _ := strings.Cut(job.Function, " ")
+	if !e.hasDetailsFromAllMinions() && isUnknownSaltFunction(function) {
+		n.uncheckedFunctions = append(n.uncheckedFunctions, function)
 	}
 }
 

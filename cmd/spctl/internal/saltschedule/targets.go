@@ -27,7 +27,8 @@ func checkTargets(text string) error {
 	words := strings.Fields(text)
 	isOperator := func(word string) bool { return slices.Contains([]string{"and", "or", "not", "(", ")"}, word) }
 	lacksOperator := len(words) > 1 && !slices.ContainsFunc(words, isOperator)
-	if lacksOperator || (strings.Contains(text, "{") && !strings.Contains(text, "@")) {
+	hasShellBraces := strings.Contains(text, "{") && !strings.Contains(text, "@") // a term with @ may be a regexp
+	if lacksOperator || hasShellBraces {
 		return fmt.Errorf("the targets %q match no minion: write web-1,web-2, or join terms with or; "+
 			"for a space in a term, write ?", text)
 	}
@@ -58,9 +59,14 @@ func (t *targetSet) matchesAll() bool { return slices.Contains(t.expressions, "*
 // mayOverlap reports whether the two sets could have a minion in common. It compares only their target expressions, and
 // ignores minions listed by ID.
 func (t *targetSet) mayOverlap(other targetSet) bool {
-	return slices.ContainsFunc(t.expressions, func(a string) bool {
-		return slices.ContainsFunc(other.expressions, func(b string) bool { return mayMatchSameMinion(a, b) })
-	})
+	for _, a := range t.expressions {
+		for _, b := range other.expressions {
+			if mayMatchSameMinion(a, b) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // mayMatchSameMinion reports whether one minion could match both target expressions. It returns true when in doubt,
@@ -69,13 +75,18 @@ func mayMatchSameMinion(a, b string) bool {
 	if isCompound(a) || isCompound(b) {
 		return true
 	}
+
+	// If one of the two is a plain name, make it b, and match it against a.
 	if isPattern(b) {
 		a, b = b, a
 	}
-	if !isPattern(b) && !strings.ContainsAny(a+b, `[\/`) { // path.Match differs from Python on these
+	differsFromPython := strings.ContainsAny(a+b, `[\/`) // path.Match treats these characters differently
+	if !isPattern(b) && !differsFromPython {
 		matches, _ := path.Match(a, b)
 		return matches
 	}
+
+	// Otherwise, compare only the text before the first wildcard.
 	prefixA, prefixB := wildcardTail.ReplaceAllString(a, ""), wildcardTail.ReplaceAllString(b, "")
 	return strings.HasPrefix(prefixA, prefixB) || strings.HasPrefix(prefixB, prefixA)
 }

@@ -2,7 +2,6 @@ package saltschedule
 
 import (
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/cronexpr"
@@ -67,18 +66,29 @@ func (e *scheduleEntry) planStarts(now time.Time) (p *startPlan, err error) {
 	if p.filter, err = e.readFilter(p.now); err != nil {
 		return nil, err
 	}
-	for _, step := range []func(*startPlan) error{e.readTimings, e.applySplay, e.applyFilter} {
-		if err := step(p); err != nil {
-			return nil, err
-		}
+
+	if err := e.readTimings(p); err != nil {
+		return nil, err
+	}
+	if err := e.applySplay(p); err != nil {
+		return nil, err
+	}
+	if err := e.applyFilter(p); err != nil {
+		return nil, err
 	}
 	e.warnIfRunsPerDayDiffer(p)
 	e.warnAboutClockChanges(p)
 	return p, nil
 }
 
+// readScheduleKind returns how the entry gives its times: kindInterval, kindCron, kindWhen or kindOnce.
 func (e *scheduleEntry) readScheduleKind() (string, error) {
-	kinds := slices.DeleteFunc([]string{kindCron, kindWhen, kindOnce}, func(key string) bool { return !e.has(key) })
+	var kinds []string
+	for _, key := range []string{kindCron, kindWhen, kindOnce} {
+		if e.has(key) {
+			kinds = append(kinds, key)
+		}
+	}
 	switch {
 	case len(kinds) > 1:
 		return "", errors.New("has both " + kinds[0] + " and " + kinds[1] + ", so Salt doesn't run it")

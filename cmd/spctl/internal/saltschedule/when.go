@@ -4,17 +4,20 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
-// parseWhen converts the value of Salt's "when" key, which is one time or a list of times. Weekdays with the same times
-// share a timing.
+// parseWhen converts the value of Salt's "when" key, which is one time or a list of times. A time can be daily
+// ("17:00"), weekly ("Monday 17:00") or on a single date ("2026-12-24 17:00").
 func parseWhen(v any) (timings []scheduleTiming, err error) {
-	var weekdayTimes [7][]int
+	var weekdayTimes [7][]int // the sorted times of day for each weekday, starting with Sunday
+	var dates []time.Time
 	for _, item := range asList(v) {
 		text, err := requireTimeString("when", item)
 		if err != nil {
 			return nil, err
 		}
+
 		weekdays, clock := cutWeekday(text)
 		if at, ok := parseTimeOfDay(clock); ok {
 			for _, weekday := range weekdays {
@@ -22,33 +25,90 @@ func parseWhen(v any) (timings []scheduleTiming, err error) {
 			}
 			continue
 		}
+
 		date, ok := parseDateTime(text)
 		if !ok {
 			return nil, fmt.Errorf("when: %q is not a time in a form that the import reads, such as Monday 15:00; "+
 				"if it is a name from whens, write that time instead", text)
 		}
-		if !slices.ContainsFunc(timings, func(t scheduleTiming) bool {
-			return addSeconds(t.date, t.times[0]).Equal(date)
-		}) {
+		if !slices.ContainsFunc(dates, date.Equal) {
+			dates = append(dates, date)
+		}
+	}
+
+	timings = weeklyTimings(weekdayTimes)
+	for _, date := range dates {
+		isCoveredByWeeklyTime := slices.Contains(weekdayTimes[date.Weekday()], secondOfDay(date))
+		if !isCoveredByWeeklyTime {
 			timings = append(timings, singleStartTiming(date))
 		}
 	}
-	timings = slices.DeleteFunc(timings, func(t scheduleTiming) bool {
-		return slices.Contains(weekdayTimes[t.date.Weekday()], t.times[0])
-	})
-	return append(weeklyTimings(weekdayTimes), timings...), nil
+	return timings, nil
 }
 
-// resolveNamedTimes replaces each named time in the entries' "when" keys with the time that it stands for. Salt defines
-// these names in "whens", which is either a pillar key or a grain in the minion's configuration.
+// cutWeekday splits text such as "Monday 17:00". Without a weekday, it returns all seven and the whole text.
+func cutWeekday(text string) (weekdays []int, rest string) {
+	first, rest, _ := strings.Cut(strings.TrimSpace(text), " ")
+	first = strings.ToLower(strings.TrimSuffix(first, ","))
+	for weekday, name := range strings.Fields("sunday monday tuesday wednesday thursday friday saturday") {
+		if first == name || first == name[:3] {
+			return []int{weekday}, rest
+		}
+	}
+	return dowField.expand("*"), text
+}
+
+// weeklyTimings converts the start times of each weekday to timings. Weekdays with the same times share one timing.
+func weeklyTimings(weekdayTimes [7][]int) (timings []scheduleTiming) {
+	for weekday, times := range weekdayTimes {
+		hasSameTimes := func(other []int) bool { return slices.Equal(other, times) }
+		isCoveredByEarlierDay := slices.ContainsFunc(weekdayTimes[:weekday], hasSameTimes)
+		if len(times) == 0 || isCoveredByEarlierDay {
+			continue
+		}
+
+		var dayNames []string
+		for i, other := range weekdayTimes {
+			if hasSameTimes(other) {
+				dayNames = append(dayNames, dowField.names[i])
+			}
+		}
+		t := dailyTiming(times)
+		if len(dayNames) < len(weekdayTimes) {
+			t.dow = strings.Join(dayNames, ",")
+		}
+		timings = append(timings, t)
+	}
+	return timings
+}
+
+// hasUnparsableWhenKey reports whether the entry's "when" key contains a time that can't be parsed.
+func (e *scheduleEntry) hasUnparsableWhenKey() bool {
+	return slices.ContainsFunc(asList(e.fields["when"]), func(item any) bool {
+		// Text without digits, such as "lunch", is a named time. Even an undefined name is harmless to other entries.
+		text, isText := item.(string)
+		if isText && !strings.ContainsAny(text, "0123456789") {
+			return false
+		}
+		_, err := parseWhen(item)
+		return err != nil
+	})
+}
+
+// resolveNamedTimes replaces each named time in the schedule, such as "when: tea time", with the time that the name
+// stands for. document is the mapping that contains the schedule.
 func (r *sourceReader) resolveNamedTimes(document, schedule map[string]any) {
 	if r.master {
 		return
 	}
-	if r.src.Rendered && !r.listed {
-		document, _ = asMap(document["grains"])
+
+	// The names are defined under "whens". That key is at the top of a pillar, or under "grains" in a minion's
+	// configuration. The output of schedule.list lacks it, but the minion may have reported the names separately.
+	parent := document
+	if r.isConfigFile() && !r.listed {
+		parent, _ = asMap(document["grains"])
 	}
-	whens, ok := asMap(document["whens"])
+	whens, ok := asMap(parent["whens"])
 	if !ok {
 		whens = r.hidden.Whens
 	}
@@ -67,52 +127,6 @@ func (r *sourceReader) resolveNamedTimes(document, schedule map[string]any) {
 			}
 		}
 	}
-}
-
-// hasUnparsableWhenKey reports whether the entry's "when" key contains a time that can't be parsed.
-//
-// A string without digits, such as "lunch", is accepted as a name from Salt's "whens" setting. Even an undefined name
-// is harmless to other entries.
-func (e *scheduleEntry) hasUnparsableWhenKey() bool {
-	return slices.ContainsFunc(asList(e.fields["when"]), func(item any) bool {
-		text, isText := item.(string)
-		_, err := parseWhen(item)
-		return err != nil && (!isText || strings.ContainsAny(text, "0123456789"))
-	})
-}
-
-// cutWeekday splits text such as "Monday 17:00". Without a weekday, it returns all seven and the whole text.
-func cutWeekday(text string) (weekdays []int, rest string) {
-	first, rest, _ := strings.Cut(strings.TrimSpace(text), " ")
-	first = strings.ToLower(strings.TrimSuffix(first, ","))
-	for weekday, name := range strings.Fields("sunday monday tuesday wednesday thursday friday saturday") {
-		if first == name || first == name[:3] {
-			return []int{weekday}, rest
-		}
-	}
-	return dowField.expand("*"), text
-}
-
-func weeklyTimings(weekdayTimes [7][]int) (timings []scheduleTiming) {
-	for first, times := range weekdayTimes {
-		var weekdays []int
-		var names []string
-		for weekday, other := range weekdayTimes {
-			if slices.Equal(other, times) {
-				weekdays = append(weekdays, weekday)
-				names = append(names, dowField.names[weekday])
-			}
-		}
-		if len(times) == 0 || weekdays[0] != first {
-			continue
-		}
-		t := dailyTiming(times)
-		if len(names) < len(weekdayTimes) {
-			t.dow = strings.Join(names, ",")
-		}
-		timings = append(timings, t)
-	}
-	return timings
 }
 
 // parseOnceKey parses the entry's "once" key, the date and time of its only run. The entry's "once_fmt" key gives the

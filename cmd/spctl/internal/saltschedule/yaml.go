@@ -53,9 +53,11 @@ func parseYAML(text []byte) (documents []any, err error) {
 	var r yamlResolver
 	for {
 		var node yaml.Node
-		if err := decoder.Decode(&node); errors.Is(err, io.EOF) {
+		err := decoder.Decode(&node)
+		if errors.Is(err, io.EOF) {
 			return documents, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, explainSyntaxError(err, text)
 		}
 		document, err := r.resolve(node.Content[0], 0)
@@ -67,11 +69,13 @@ func parseYAML(text []byte) (documents []any, err error) {
 }
 
 // yamlResolver converts YAML nodes to values.
-type yamlResolver struct{ values int }
+type yamlResolver struct {
+	valueCount int // the number of values converted so far
+}
 
 func (r *yamlResolver) resolve(node *yaml.Node, depth int) (any, error) {
-	r.values++
-	if r.values > maxYAMLValues || depth > maxYAMLDepth {
+	r.valueCount++
+	if r.valueCount > maxYAMLValues || depth > maxYAMLDepth {
 		return nil, fmt.Errorf("line %d: too many or too deeply nested values", node.Line)
 	}
 	switch node.Kind {
@@ -102,20 +106,21 @@ func (r *yamlResolver) resolveMapping(node *yaml.Node, depth int) (any, error) {
 	m := newOrderedMap()
 	var merges []any
 	for pair := range slices.Chunk(node.Content, 2) {
-		value, err := r.resolve(pair[1], depth+1)
+		keyNode, valueNode := pair[0], pair[1]
+		value, err := r.resolve(valueNode, depth+1)
 		if err != nil {
 			return nil, err
 		}
-		if pair[0].Kind != yaml.ScalarNode {
-			return nil, fmt.Errorf("line %d: a key must be a scalar", pair[0].Line)
+		if keyNode.Kind != yaml.ScalarNode {
+			return nil, fmt.Errorf("line %d: a key must be a scalar", keyNode.Line)
 		}
-		if pair[0].Tag == "!!merge" {
+		if keyNode.Tag == "!!merge" {
 			merges = append(merges, asList(value)...)
 			continue
 		}
-		key := resolveScalar(pair[0])
+		key := resolveScalar(keyNode)
 		if m.has(key) {
-			return nil, fmt.Errorf("line %d: duplicate key %q", pair[0].Line, pair[0].Value)
+			return nil, fmt.Errorf("line %d: duplicate key %q", keyNode.Line, keyNode.Value)
 		}
 		m.set(key, value)
 	}
@@ -127,12 +132,4 @@ func (r *yamlResolver) resolveMapping(node *yaml.Node, depth int) (any, error) {
 		m.addDefaults(defaults)
 	}
 	return m, nil
-}
-
-// asList returns v if it is a list, or else a list that contains v.
-func asList(v any) []any {
-	if list, ok := v.([]any); ok {
-		return list
-	}
-	return []any{v}
 }

@@ -1,0 +1,115 @@
+package saltschedule
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"regexp"
+	"strings"
+
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
+)
+
+// This file converts a call of cmd.run, or of a similar Salt function, to a job that runs the command itself:
+//
+//	function: cmd.run              command: backup --all
+//	args: [backup --all]     =>    user: postgres
+//	kwargs: {runas: postgres}
+
+// shellFunctions are the Salt functions that run a shell command. Where possible, the converted job runs that command
+// directly.
+var shellFunctions = []string{"cmd.run", "cmd.run_all", "cmd.shell", "cmd.run_stdout", "cmd.run_stderr", "cmd.retcode"}
+
+var variableName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
+
+// moveCommandToKeyword turns the only positional argument of a function such as cmd.run into the keyword argument cmd.
+// Salt's command line would otherwise mistake a command that starts with NAME= for a keyword argument.
+func (c *saltFunctionCall) moveCommandToKeyword() error {
+	if len(c.args) > 0 && c.kwargs["cmd"] != nil {
+		return fmt.Errorf("%s has a command in both args and kwargs, so Salt doesn't run it", c.function)
+	}
+	if len(c.args) == 1 {
+		c.kwargs["cmd"] = c.args[0]
+		c.args = nil
+	}
+	if len(c.args) == 0 && !isTruthy(c.kwargs["cmd"]) {
+		return fmt.Errorf("%s has no command in its args", c.function)
+	}
+	return nil
+}
+
+// checkShellOptions returns an error if a function such as cmd.run has an option that makes Salt fail before it starts
+// the command.
+func (c *saltFunctionCall) checkShellOptions() error {
+	if timeout, _ := c.kwargs["timeout"].(string); timeout != "" {
+		return errors.New("its timeout is text instead of a number, so Salt doesn't run the command")
+	}
+	if c.kwargs["shell"] == true {
+		return errors.New("its shell is True instead of a path, so Salt doesn't run the command")
+	}
+	return nil
+}
+
+// shellCommand converts a call of a function such as cmd.run to a job that runs the shell command directly. It returns
+// false if the call has arguments that a job can't express.
+func (c *saltFunctionCall) shellCommand() (job crontab.Job, ok bool) {
+	for name, v := range c.kwargs {
+		text, isText := v.(string)
+		switch name {
+		case "cmd":
+			job.Command = text
+			ok = strings.TrimSpace(text) != "" && !strings.Contains(text, "\x00")
+		case "runas":
+			job.User = text
+			ok = isText
+		case "cwd":
+			job.Cwd = text
+			ok = path.IsAbs(text)
+		case "env":
+			job.Env, ok = readEnvironment(v)
+		case "timeout":
+			job.Timeout, ok = readTimeout(v)
+		case "shell":
+			ok = text == "/bin/sh"
+		case "stateful":
+			ok = true // an argument of the cmd states, which the functions ignore
+		case "python_shell":
+			ok = v == true
+		default:
+			ok = false
+		}
+		if !ok {
+			return job, false
+		}
+	}
+	return job, len(c.args) == 0
+}
+
+// readTimeout converts v, the timeout argument of a function such as cmd.run, to a job's timeout. If v means no
+// timeout, such as 0 or nil, the result is "". Any other v must be a whole number of seconds, or ok is false.
+func readTimeout(v any) (timeout string, ok bool) {
+	if !isTruthy(v) {
+		return "", true
+	}
+	seconds, ok := v.(int64)
+	if !ok || seconds < 0 || seconds > maxInterval {
+		return "", false
+	}
+	return formatSeconds(int(seconds)), true
+}
+
+// readEnvironment converts v, the env argument of a function such as cmd.run, to a job's variables. It returns false
+// unless v maps variable names to strings or integers. Other values are rejected because Python formats them
+// differently from Go, such as True for true.
+func readEnvironment(v any) (env []crontab.Variable, ok bool) {
+	variables, ok := asTextKeyedMap(v)
+	for _, name := range sortedKeys(variables) {
+		_, isText := variables[name].(string)
+		_, isInteger := variables[name].(int64)
+		if !variableName.MatchString(name) || (!isText && !isInteger) {
+			return nil, false
+		}
+		env = append(env, crontab.Variable{Name: name, Value: fmt.Sprint(variables[name])})
+	}
+	return env, ok
+}

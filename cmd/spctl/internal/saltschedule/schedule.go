@@ -1,0 +1,133 @@
+package saltschedule
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// A Salt schedule maps names to entries. A few keys, such as "splay" here, are settings for all entries instead:
+//
+//	schedule:
+//	  splay: 30
+//	  highstate:
+//	    function: state.apply
+//	    hours: 1
+
+// inheritedKeys are the keys that can be set directly under "schedule", as defaults for all entries.
+var inheritedKeys = []string{"splay", "skip_during_range", "skip_function"}
+
+// internalEntry matches the names of the entries that Salt adds for itself.
+var internalEntry = regexp.MustCompile(
+	`^__(mine_interval|master_alive.*|master_failback|proxy_keepalive|ping_master|update_grains)$`)
+
+// readSchedule adds the entries of a schedule to r.entries, sorted by name. It omits Salt's internal entries.
+func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) {
+	if enabled, ok := schedule["enabled"]; ok && !isTruthy(enabled) {
+		expression, _ := targets.toJobTargets()
+		r.addSkipNote("%s: the whole schedule is disabled", strings.Join(expression, ", "))
+		r.addOverride("disables the whole schedule"+mergeAdvice, anyEntry)
+		return
+	}
+
+	var entries []*scheduleEntry
+	var faulty []string     // names of the entries on which Salt's scheduler is certain to fail
+	var unreadable []string // names of the entries on which it may fail
+	for _, name := range sortedKeys(schedule) {
+		if isScheduleSetting(name) || internalEntry.MatchString(name) {
+			continue
+		}
+		isFaulty := abortsScheduler(schedule[name])
+		if isFaulty {
+			faulty = append(faulty, name)
+		}
+		ownFields, ok := asMap(schedule[name])
+		if !ok {
+			r.addSkipNote("%s: is not a mapping, so Salt doesn't run it", name)
+			r.addOverride("replaces it"+mergeAdvice, entryNameMatcher(name))
+			continue
+		}
+
+		e := &scheduleEntry{src: r.src, name: name, targets: targets, master: r.master, listed: r.listed}
+		e.setFields(ownFields, schedule)
+		if r.listed {
+			r.undoScheduleListChanges(e, ownFields)
+		}
+		if !isFaulty && e.hasUnparsableValue() {
+			unreadable = append(unreadable, name)
+		}
+		e.obstacle = r.hidden.checkRunnable(e)
+		r.excludeNameIfUnrunnable(e)
+		entries = append(entries, e)
+	}
+
+	hasEntries := len(entries) > 0
+	r.warnAboutInheritedKeys(schedule, hasEntries)
+	r.warnAboutBlockedEntries(entries, faulty, unreadable)
+	r.markUnreachedEntries(entries, faulty)
+	r.entries = append(r.entries, entries...)
+}
+
+// isScheduleSetting reports whether a key directly under "schedule" is a setting for all entries, and not the name of
+// an entry.
+func isScheduleSetting(key string) bool {
+	return key == "enabled" || slices.Contains(inheritedKeys, key)
+}
+
+// setFields sets the entry's fields to ownFields, plus those defaults of the schedule that ownFields doesn't override.
+func (e *scheduleEntry) setFields(ownFields, schedule map[string]any) {
+	e.inherited = inheritedFields(schedule)
+	for key := range ownFields {
+		delete(e.inherited, key)
+	}
+
+	e.fields = maps.Clone(e.inherited)
+	maps.Copy(e.fields, ownFields)
+	delete(e.fields, "saved") // added by schedule.list, and can differ between minions that have the same entry
+}
+
+func inheritedFields(schedule map[string]any) map[string]any {
+	fields := make(map[string]any)
+	for _, key := range inheritedKeys {
+		if isTruthy(schedule[key]) {
+			fields[key] = schedule[key]
+		}
+	}
+	// schedule.list mistakes the whole schedule's splay for an entry, and replaces its keys with "enabled". The entries
+	// in that list already have their own copy of the splay.
+	if splay, _ := asMap(fields["splay"]); splay["enabled"] != nil {
+		delete(fields, "splay")
+	}
+	return fields
+}
+
+// findSchedule returns the Salt schedule in a mapping: the value of its "schedule" key, or else the mapping itself if
+// it contains jobs. It returns false if there is no schedule.
+func findSchedule(m map[string]any) (map[string]any, bool) {
+	if inner, ok := lookUpScheduleKey(m); ok {
+		return inner, true
+	}
+	for _, v := range m {
+		if job, _ := asMap(v); job["function"] != nil {
+			return m, true
+		}
+	}
+	return nil, false
+}
+
+// lookUpScheduleKey returns the schedule under m's "schedule" key. It returns false if the value is not a mapping, or
+// is a single entry that happens to be named "schedule".
+func lookUpScheduleKey(m map[string]any) (map[string]any, bool) {
+	inner, ok := asMap(m["schedule"])
+	return inner, ok && inner["function"] == nil
+}
+
+// warnAboutMisplacedEntries reports entries that are not where Salt looks for them.
+func (r *sourceReader) warnAboutMisplacedEntries(prefix string, schedule map[string]any) {
+	for _, name := range sortedKeys(schedule) {
+		if fields, _ := asMap(schedule[name]); fields["function"] != nil {
+			r.addSkipNote(`%s%s: is not below a top-level "schedule" key, so Salt doesn't run it`, prefix, name)
+		}
+	}
+}
