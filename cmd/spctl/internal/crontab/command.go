@@ -9,7 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/script"
 )
 
-// defaultShells are the SHELL values that need no conversion, because Saltpeter uses that shell anyway.
+// defaultShells are the values of SHELL that mean /bin/sh. Saltpeter uses that shell anyway, so they need no
+// conversion.
 var defaultShells = []string{"", "/bin/sh", "/usr/bin/sh", "sh"}
 
 // convertCommand converts text, the command part of a crontab line, to a plain shell command and stores it in e. It
@@ -69,8 +70,8 @@ func (e *cronEntry) shell() (name string) {
 	return name
 }
 
-// cutStdin splits a crontab command into the command proper and its standard input. As in cron, the first unescaped %
-// separates the two, and each further one becomes a newline.
+// cutStdin splits a crontab command into the shell command and its standard input. As in cron, the first unescaped %
+// separates the two, and each further % becomes a newline.
 func cutStdin(text string) (command, input string, hasInput bool) {
 	var commandBuf, inputBuf strings.Builder
 	current := &commandBuf

@@ -18,10 +18,12 @@ type Source struct {
 	// Name is the name shown in notes. It is the path, prefixed with the machine if several machines are read.
 	Name string
 	// Path is the file's path on its machine. It is used to decide whether the lines have a user column.
-	Path    string
+	Path string
+	// Machine is the name of the machine that runs the crontab, or a glob that matches several.
 	Machine string
 	// Zone is the IANA name of the machine's time zone. Empty means UTC.
 	Zone string
+	// Text is the file's content.
 	Text []byte
 	// InCronDir is true if the file is in a directory that cron reads, or in a copy of such a directory. Cron ignores
 	// some files there, such as backup copies.
@@ -44,8 +46,8 @@ type Options struct {
 	// System declares that the lines have a user column, as in /etc/crontab. Personal declares that they have none. If
 	// neither field is true, the format is detected.
 	System, Personal bool
-	// Cron is the cron implementation, Debian or Cronie. If it is empty, it is detected from the machine or from
-	// cronie-only syntax. The Guess field names the implementation to assume if detection fails.
+	// Cron is the cron implementation, Debian or Cronie. If Cron is empty, the implementation is detected from the
+	// machine or from the crontab's syntax. Guess is the implementation to assume if that fails.
 	Cron, Guess string
 	// ReservedNames lists job names that are already in use. New jobs get other names.
 	ReservedNames []string
@@ -55,7 +57,7 @@ type Options struct {
 type Note struct {
 	Source  string `json:"source"`         // empty if the note applies to all sources
 	Line    int    `json:"line,omitempty"` // 0 if the note applies to the whole file
-	Skipped bool   `json:"left_out"`       // the line or file was not converted to a job
+	Skipped bool   `json:"left_out"`       // true if the line or file was not converted to a job
 	Text    string `json:"text"`
 }
 

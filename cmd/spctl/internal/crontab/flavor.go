@@ -39,8 +39,8 @@ func (r *crontabParser) detectCronFlavor(lines []string) {
 
 func (r *crontabParser) isCertainlyDebian() bool { return r.flavor == Debian && r.flavorCertain }
 
-// usesCronieSyntax reports whether line has a feature that Debian's cron lacks: RANDOM_DELAY, flags before the
-// command, or a random time.
+// usesCronieSyntax reports whether a crontab line uses a feature that cronie has and Debian's cron lacks. Those are the
+// RANDOM_DELAY variable, flags such as -n before the command, and random times such as 0~30.
 func usesCronieSyntax(line string) bool {
 	if strings.HasPrefix(line, "RANDOM_DELAY") {
 		return true
@@ -60,8 +60,8 @@ func usesCronieSyntax(line string) bool {
 
 const debianHint = " (if this crontab is from Debian or Ubuntu: --cron debian)"
 
-// cronFlavorHint returns advice, to be appended to a message, on choosing between Debian's cron and cronie with --cron.
-// It returns "" if the crontab's implementation is known for certain.
+// cronFlavorHint returns a hint to append to a message, which tells the user how to select another cron implementation
+// with --cron. It returns "" if the crontab's implementation is known for certain.
 func (r *crontabParser) cronFlavorHint() string {
 	switch {
 	case r.flavorCertain:

@@ -9,9 +9,10 @@ import (
 
 // HostCronSetup describes the parts of a machine's cron setup that are outside its crontabs.
 type HostCronSetup struct {
-	Cron      string   // Debian or Cronie
+	Cron      string   // the installed cron implementation: Debian or Cronie
 	Variables []string // names of the variables in /etc/environment and /etc/default/locale
-	// LimitedUsers lists the domains in /etc/security/limits.conf: users, @groups, or * for all users except root.
+	// LimitedUsers holds the first column ("domain") of /etc/security/limits.conf, which says whom each limit applies
+	// to: a user, an @group, or * for all users except root.
 	LimitedUsers []string
 }
 
@@ -29,11 +30,11 @@ func (h *HostCronSetup) mayHaveResourceLimits(user string) bool {
 	})
 }
 
-// lostPAMSettingsNotes returns notes about the environment variables and resource limits that cron applied through PAM.
-// The converted jobs don't get them.
+// lostPAMSettingsNotes returns notes about settings that the converted jobs lose. Cron gives its jobs environment
+// variables and resource limits through PAM, the system's login framework, but Saltpeter doesn't.
 func lostPAMSettingsNotes(entries []cronEntry) (notes []Note) {
-	variables := map[string]bool{}
-	users := map[string]bool{}
+	lostVariables := map[string]bool{}
+	limitedUsers := map[string]bool{}
 	for i := range entries {
 		e := &entries[i]
 		host := e.source.Host
@@ -42,26 +43,27 @@ func lostPAMSettingsNotes(entries []cronEntry) (notes []Note) {
 		}
 		for _, name := range host.Variables {
 			if !slices.ContainsFunc(e.env, func(v Variable) bool { return v.Name == name }) {
-				variables[name] = true
+				lostVariables[name] = true
 			}
 		}
 		if host.mayHaveResourceLimits(e.user) {
-			users[e.user] = true
+			limitedUsers[e.user] = true
 		}
 	}
-	if len(variables) > 0 {
+
+	if len(lostVariables) > 0 {
 		notes = append(notes, Note{
 			Text: "cron also gave its jobs the variables in /etc/environment and /etc/default/locale" +
-				formatNamesInParens(variables) + ": add the ones a job needs to its env",
+				formatNamesInParens(lostVariables) + ": add the ones a job needs to its env",
 		})
 	}
-	if len(users) > 0 {
-		exampleUser := slices.Sorted(maps.Keys(users))[0]
+	if len(limitedUsers) > 0 {
+		exampleUser := slices.Sorted(maps.Keys(limitedUsers))[0]
 		notes = append(notes, Note{
 			Text: fmt.Sprintf(
 				"cron applied the limits in /etc/security/limits.conf%s, and sp_wrapper doesn't: to keep them, "+
 					"leave out user, and write command: runuser -u %s -- sh -c '…'",
-				formatNamesInParens(users), exampleUser),
+				formatNamesInParens(limitedUsers), exampleUser),
 		})
 	}
 	return notes

@@ -12,7 +12,7 @@ import (
 type FileAttributes struct {
 	Owner string
 	Mode  uint32 // permission bits
-	Links int
+	Links int    // number of hard links
 }
 
 // InCronDir reports whether file is /etc/crontab or is in a directory from which cron reads crontabs.
@@ -21,6 +21,7 @@ func InCronDir(file string) bool {
 	return file == "/etc/crontab" || path.Clean(dir) == "/etc/cron.d" || slices.Contains(spoolDirs, path.Clean(dir))
 }
 
+// debianFileNamePattern matches the file names that Debian's cron accepts in /etc/cron.d.
 var debianFileNamePattern = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
 
 // whyCronIgnoresFile returns the reason why cron would ignore the crontab file. It returns "" if cron would read the
@@ -56,8 +57,8 @@ func (r *crontabParser) isHiddenOrBackupFile(name string) bool {
 	return r.flavor != Cronie && strings.Contains(name, ".dpkg-")
 }
 
-// insecureFileReason returns why cron would reject the file's owner, mode or link count, or "" if cron would accept
-// them.
+// insecureFileReason returns why cron would reject the file as insecure, based on its owner, permissions and hard
+// links. It returns "" if cron would accept the file, or if those attributes are unknown.
 func (r *crontabParser) insecureFileReason() string {
 	attrs := r.src.Attributes
 	if attrs == nil {

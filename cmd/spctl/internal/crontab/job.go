@@ -11,17 +11,18 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// Job is a converted job, ready to be written to a configuration file.
+// Job is a converted job, ready to be written to a configuration file. Most fields hold the job setting of the same
+// name.
 type Job struct {
 	Name        string
 	File        string // name of the output file, without an extension
 	Description string
-	Comment     []string
+	Comment     []string // comment lines to write above the job
 	Origins     []string // positions of the source lines, such as "/etc/crontab:3"
 	Schedule    string
 	DayMatch    string
 	Timezone    string
-	Machines    []string
+	Machines    []string // the job's targets
 	Command     string
 	User        string
 	Cwd         string
@@ -31,11 +32,11 @@ type Job struct {
 	Except      string
 	Overlap     string
 	Timeout     string // empty means no limit
-	Function    string // replaces Command
+	Function    string // a Salt function call to run instead of Command
 	// TargetType is the job's target_type. Empty means a glob if Machines has one item, and otherwise a list.
 	TargetType string
 
-	originalCommand string
+	originalCommand string // the command as written in the crontab, used to name the job
 }
 
 // mergeEntries converts crontab entries to jobs. Identical entries on several machines become one job. No job gets a
@@ -101,6 +102,7 @@ func (e *cronEntry) toJob() Job {
 		j.Description = plain.MultiLine(strings.Join(e.comment, "\n"))
 		j.Comment = nil
 	}
+
 	for _, v := range e.env {
 		switch {
 		case v.Name == "SHELL" && slices.Contains(defaultShells, v.Value):
@@ -114,8 +116,8 @@ func (e *cronEntry) toJob() Job {
 	return j
 }
 
-// maxDescriptionLines is the length of the longest comment that becomes a description. A longer one is usually the
-// file's header.
+// maxDescriptionLines is the most lines that a crontab comment can have and still become a job's description. A longer
+// comment is usually the file's header.
 const maxDescriptionLines = 3
 
 // isDescription reports whether the comment above a crontab line is suitable as the job's description.
@@ -127,7 +129,7 @@ func isDescription(comment []string) bool {
 	return !slices.ContainsFunc(comment, assignmentPattern.MatchString)
 }
 
-// assignmentPattern matches an assignment to a variable or a long option, but not a parameter in a URL.
+// assignmentPattern matches text such as "NAME=" or "--option=". It doesn't match a parameter in a URL.
 var assignmentPattern = regexp.MustCompile(`(^|\s)[\w"'-]+\s*=`)
 
 // outputFileName returns the name of the file for a crontab's jobs. It is the base name of the crontab's path, without

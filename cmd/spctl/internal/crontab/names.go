@@ -9,13 +9,17 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
+// Crontab lines have no names, so each job is named after its command. For example, the job for
+// "cd /srv && nice ./backup.sh daily" is named "backup", or "backup-daily" if that name is already in use.
+
 // setupCommands are shell commands that only prepare for a later command on the same line, so a job is never named
 // after them.
 var setupCommands = []string{
 	"cd", "test", "[", "true", ":", "exec", "eval", "export", "source", ".", "set", "sleep",
 }
 
-// commandRunners are programs that run another command or script. A job is named after what they run, not after them.
+// commandRunners are programs that run another command or script, as sudo and python do. They are left out of job
+// names.
 var commandRunners = []string{
 	"sh", "bash", "dash", "ksh", "zsh", "env", "nice", "ionice", "timeout", "flock", "sudo", "su", "runuser",
 	"setsid", "nohup", "chronic", "time", "python", "python2", "python3", "perl", "php", "ruby", "node", "java",

@@ -24,7 +24,7 @@ type crontabParser struct {
 	flavorCertain bool   // false if flavor is only a guess
 	hasUserColumn bool   // true if each line has a user name between the schedule and the command
 
-	// The lines read so far set these fields, and the next job inherits them.
+	// zone, env and comment come from the lines read so far, and apply to the next job.
 	zone    string
 	env     []Variable
 	comment []string
@@ -38,7 +38,7 @@ type crontabParser struct {
 type cronEntry struct {
 	source          *Source
 	line            int
-	comment         []string
+	comment         []string // the comment lines directly above the entry
 	schedule        schedule
 	zone            string
 	user            string
@@ -106,8 +106,8 @@ func (r *crontabParser) parseLines() {
 	}
 }
 
-// readComment saves a comment line for the job below it. It skips commented-out jobs and column headers such as "m h
-// dom mon dow".
+// readComment saves a comment line for the job below it. It skips commented-out jobs, and column headers such as
+// "m h dom mon dow".
 func (r *crontabParser) readComment(body string) {
 	text := strings.TrimSpace(strings.TrimLeft(body, "#"))
 	lower := strings.ToLower(text)
@@ -133,6 +133,7 @@ func (r *crontabParser) readEntry(line int, body string) {
 		r.addNote(line,
 			"has a random time (~), now fixed at %s; use splay to spread starts across machines", sched.expr)
 	}
+
 	e := cronEntry{
 		source:   r.src,
 		line:     line,
@@ -153,6 +154,7 @@ func (r *crontabParser) readEntry(line int, body string) {
 			return
 		}
 	}
+
 	rest, ok := r.cutCommandFlags(line, rest)
 	if !ok {
 		return
@@ -170,8 +172,8 @@ func (r *crontabParser) readEntry(line int, body string) {
 	r.entries = append(r.entries, e)
 }
 
-// unfilledPlaceholderHint returns a suffix for an error message if the line contains a template placeholder, such as {{
-// name }}. Otherwise it returns "".
+// unfilledPlaceholderHint returns a hint to append to an error message if the line contains a template placeholder,
+// such as {{ name }}. Otherwise it returns "".
 func unfilledPlaceholderHint(body string) string {
 	if strings.Contains(body, "{{") || strings.Contains(body, "{%") || strings.Contains(body, "<%") {
 		return ": a template placeholder was not filled in"

@@ -14,7 +14,7 @@ import (
 // schedule is the schedule of a crontab line, converted to Saltpeter's syntax.
 type schedule struct {
 	expr         string // five fields or a macro
-	dayMatch     string // the job's day_match, set if both day fields are restricted
+	dayMatch     string // the job's day_match, "and" or "or"; empty if one of the two day fields is "*"
 	dayMatchNote string // a note for the user about dayMatch, or empty
 }
 
@@ -55,8 +55,8 @@ var macros = map[string]string{
 	"@every_minute": "* * * * *",
 }
 
-// cutSchedule parses the schedule at the start of a line and returns the rest of the line. It also handles cronie's
-// extensions: random times, and a leading dash, which turns off logging for the line.
+// cutSchedule parses the schedule at the start of a crontab line and returns the rest of the line. It also accepts two
+// extensions of cronie, Red Hat's cron: random times such as 0~30, and a leading dash, which turns off logging.
 func (r *crontabParser) cutSchedule(body string) (s schedule, rest string, err error) {
 	body = strings.TrimPrefix(body, "-")
 	if !r.isCertainlyDebian() {
@@ -79,6 +79,7 @@ func cutStandardSchedule(body string) (s schedule, rest string, err error) {
 		}
 		return schedule{expr: text}, rest, nil
 	}
+
 	var fields [5]string
 	rest = body
 	for i, spec := range timeFieldSpecs {
@@ -117,8 +118,8 @@ func (s *schedule) setDayMatch(body string, fields [5]string) {
 			"day_match: and would require both", dayOfMonth, dayOfWeek)
 }
 
-// translate converts a field to Saltpeter's syntax. A field that Saltpeter supports is only lowercased. Any other field
-// is expanded to the list of values that it selects under cron.
+// translate converts a cron field to Saltpeter's syntax. If Saltpeter accepts the field, it is only lowercased.
+// Otherwise it is rewritten as the list of values that it selects under cron.
 func (f timeFieldSpec) translate(field string) (string, error) {
 	set, err := f.parseValueSet(strings.ToLower(field))
 	if err != nil {
@@ -133,13 +134,15 @@ func (f timeFieldSpec) translate(field string) (string, error) {
 // isSupported reports whether Saltpeter's schedule parser accepts the cron field. An accepted field has the same
 // meaning as under cron.
 func (f timeFieldSpec) isSupported(field string) bool {
+	// Parse a schedule in which all other fields are "*".
 	fields := []string{"*", "*", "*", "*", "*"}
 	fields[slices.Index(timeFieldSpecs[:], f)] = field
 	_, _, err := cronexpr.Parse(strings.Join(fields, " "), cronexpr.Options{})
 	return err == nil
 }
 
-// parseValueSet parses a time field the way cron does. It returns a bit set of the selected values.
+// parseValueSet parses a time field, such as "1,10-30/5", the way cron does. Bit n of the result is set if the field
+// selects the value n.
 func (f timeFieldSpec) parseValueSet(field string) (set uint64, err error) {
 	for item := range strings.SplitSeq(field, ",") {
 		span, step, hasStep := strings.Cut(item, "/")
@@ -152,6 +155,7 @@ func (f timeFieldSpec) parseValueSet(field string) (set uint64, err error) {
 			last = strconv.Itoa(f.high)
 			isRange = true
 		}
+
 		from, err := f.parseValue(first)
 		if err != nil {
 			return 0, err
@@ -171,6 +175,7 @@ func (f timeFieldSpec) parseValueSet(field string) (set uint64, err error) {
 		if from > to {
 			return 0, fmt.Errorf("the range %q goes backwards", span)
 		}
+
 		for v := from; v <= to; v += stepSize {
 			set |= 1 << v
 		}

@@ -7,6 +7,13 @@ import (
 	"strings"
 )
 
+// A system crontab has a user column between the schedule and the command, and a personal crontab doesn't:
+//
+//	30 2 * * * root /usr/local/bin/backup
+//	30 2 * * * /usr/local/bin/backup
+//
+// A copied file doesn't show which kind it is, so the importer may have to guess from the words after the schedule.
+
 // spoolDirs are the directories that hold personal crontabs. Each file there is named after its user.
 var spoolDirs = []string{"/var/spool/cron", "/var/spool/cron/crontabs", "/var/spool/cron/tabs", "/var/cron/tabs"}
 
@@ -19,7 +26,8 @@ var commonUsers = []string{
 	"tomcat", "rabbitmq", "kafka", "asterisk", "ntp", "puppet", "salt", "ansible", "vagrant", "app",
 }
 
-// commonPrograms are programs and shell keywords that often begin a command. They are never treated as user names.
+// commonPrograms are programs and shell keywords that often begin a command. A line that has one of them directly after
+// its schedule probably has no user column.
 var commonPrograms = []string{
 	"sh", "bash", "dash", "ksh", "zsh", "fish", "env", "cd", "test", "true", "false", "echo", "printf", "exec",
 	"eval", "export", "source", "set", "if", "for", "while", "until", "case", "time", "nice", "ionice", "chrt",
@@ -36,12 +44,14 @@ var commonPrograms = []string{
 // programsLikeUsers are common program names that can also be user names.
 var programsLikeUsers = []string{"test", "node", "java", "ruby", "docker", "podman", "service", "rsync", "wp", "logger"}
 
-// accountPattern matches everything that could be an account, including DOMAIN\user, user@domain and BSD's user:group.
+// accountPattern matches any word that could be the name of an account, including DOMAIN\user, user@domain and BSD's
+// user:group.
 var accountPattern = regexp.MustCompile(`^[\pL\d_][\pL\d_.@:\\/-]*\$?$`)
 
 // cronFlagPattern matches the options that some crons accept between the user and the command.
 var cronFlagPattern = regexp.MustCompile(`^-[nqs]$`)
 
+// userNamePattern matches a conventional Unix user name.
 var userNamePattern = regexp.MustCompile(`^[a-z_][a-z0-9_-]{0,31}$`)
 
 // detectUserColumn reports whether the crontab has a user name between the schedule and the command. It checks the

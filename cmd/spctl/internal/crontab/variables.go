@@ -44,12 +44,14 @@ func cutVariableName(body string) (name, rest string, ok bool) {
 
 func isQuote(c byte) bool { return c == '"' || c == '\'' }
 
-// setVariable applies a variable assignment to the lines below it.
+// setVariable handles a variable assignment in a crontab. An ordinary variable is passed to the jobs below it. A
+// variable that configures cron itself is converted, or dropped with a note.
 func (r *crontabParser) setVariable(line int, name, value string) {
 	if _, comment, found := strings.Cut(value, " #"); found {
 		r.addNote(line, "%s ends with what looks like a comment (#%s): it is part of the value, as under cron",
 			name, comment)
 	}
+
 	switch name {
 	case "CRON_TZ":
 		r.setZone(line, value)
@@ -80,7 +82,7 @@ func (r *crontabParser) setVariable(line int, name, value string) {
 
 // setZone applies a CRON_TZ assignment, which sets the time zone of the crontab lines below it.
 func (r *crontabParser) setZone(line int, value string) {
-	// Debian's cron ignores CRON_TZ. If Debian is only a guess, the job ignores it only if the user has chosen a zone.
+	// Debian's cron ignores CRON_TZ. But if Debian is only a guess, honor CRON_TZ unless the user has chosen a zone.
 	userChoseZone := r.opts.Zone != ""
 	if r.flavor == Debian && (r.flavorCertain || userChoseZone) {
 		r.addNote(line,
@@ -88,6 +90,7 @@ func (r *crontabParser) setZone(line int, value string) {
 			value, cmp.Or(r.zone, "UTC"), r.cronFlavorHint())
 		return
 	}
+
 	if _, err := cronexpr.LoadLocation(value); err != nil {
 		r.addNote(line, "CRON_TZ: there is no time zone %q; the jobs below stay in %s",
 			value, cmp.Or(r.zone, "UTC"))

@@ -16,6 +16,8 @@ func EncodeYAML(jobs []Job) ([]byte, error) {
 		if i > 0 {
 			out.WriteByte('\n')
 		}
+
+		// Encode each job separately, so that a blank line can go between jobs.
 		key := stringNode(jobs[i].Name)
 		key.HeadComment = jobs[i].yamlComment()
 		enc := yaml.NewEncoder(&out)
@@ -50,6 +52,7 @@ func (j *Job) yamlNode() *yaml.Node {
 			add(key, stringNode(value))
 		}
 	}
+
 	addIfSet("description", j.Description)
 	scheduleNode := stringNode(j.Schedule)
 	scheduleNode.Style = yaml.SingleQuotedStyle
@@ -59,6 +62,7 @@ func (j *Job) yamlNode() *yaml.Node {
 	addIfSet("day_match", j.DayMatch)
 	addIfSet("splay", j.Splay)
 	addIfSet("timezone", j.Timezone)
+
 	if len(j.Machines) == 1 {
 		add("targets", stringNode(j.Machines[0]))
 		addIfSet("target_type", j.TargetType)
@@ -89,6 +93,7 @@ func (j *Job) yamlNode() *yaml.Node {
 		}
 		add("env", env)
 	}
+
 	addIfSet("overlap", j.Overlap)
 	timeout := &yaml.Node{Kind: yaml.ScalarNode, Value: "0", LineComment: "# no limit, as before the import"}
 	if j.Timeout != "" {

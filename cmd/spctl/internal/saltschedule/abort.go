@@ -7,6 +7,11 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
+// Salt's scheduler goes through the entries in order, and stops at the first one that raises an exception. One bad
+// entry therefore keeps all later entries from running, and the import must not silently turn those into active jobs.
+// An entry is "faulty" if it is certain to raise an exception. It is "unreadable" if the importer can't parse it, and
+// so can't tell.
+
 // abortsScheduler reports whether the schedule entry v is certain to make Salt's scheduler raise an exception. Salt
 // then never reaches the entries after v, even if v is disabled.
 func abortsScheduler(v any) bool {
@@ -94,8 +99,8 @@ func (e *scheduleEntry) hasNonNumericInterval() bool {
 	})
 }
 
-// filterHasNonStringTime reports whether a time in one of the entry's filters, such as "range" or "until", is missing
-// or is not a string. For example, YAML reads an unquoted 17:00 as a number.
+// filterHasNonStringTime reports whether a key such as "range" or "until" has a time that is missing or is not a
+// string. For example, YAML reads an unquoted 17:00 as a number.
 func (e *scheduleEntry) filterHasNonStringTime() bool {
 	return slices.ContainsFunc(filterKeys, func(key string) bool {
 		if key == "after" || key == "until" {
@@ -119,11 +124,13 @@ func isUnusableSplay(v any) bool {
 }
 
 // entryOrder returns the names of the current schedule's entries, in the order in which Salt evaluates them. It returns
-// nil if the order is unknown. For a file, this is the order of the keys under the top-level "schedule" key.
+// nil if the order is unknown.
 func (r *sourceReader) entryOrder() (names []string) {
-	if r.listed {
-		return r.hidden.Order
+	if r.fromScheduleList {
+		return r.minionDetails.Order
 	}
+
+	// For a file, use the order of the keys under the top-level "schedule" key.
 	var document struct {
 		Schedule yaml.Node `yaml:"schedule"`
 	}
@@ -189,8 +196,8 @@ func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty,
 	}
 }
 
-// warnAboutAbortingEntry warns that Salt's scheduler may fail on the named entry, and skip all later entries. affects
-// selects the entries that get the warning.
+// warnAboutAbortingEntry warns that Salt's scheduler may fail on the named entry and then skip all later entries. The
+// warning goes to each entry for which affects returns true.
 func (r *sourceReader) warnAboutAbortingEntry(name string, affects func(*scheduleEntry) bool) {
 	r.addWarning("has "+name+", on which Salt's scheduler may fail "+mayBlockAdvice, affects)
 }

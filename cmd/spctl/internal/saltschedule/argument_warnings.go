@@ -62,6 +62,8 @@ func (e *scheduleEntry) warnAboutChangedArguments(job crontab.Job) {
 	if scheduleChange.MatchString(call.function) {
 		e.addDifference("%s changes Salt's schedule, and has no effect on jobs", call.function)
 	}
+
+	// The remaining warnings are about functions such as cmd.run.
 	if !strings.HasPrefix(call.function, "cmd.") {
 		return
 	}

@@ -10,11 +10,14 @@ import (
 	"strings"
 )
 
+// A job gives its Salt function call as a command line, such as "state.apply web test=true". The arguments are parsed
+// twice: they are split as a shell would, and then Salt reads each one as YAML. This file quotes them for both steps.
+
 var (
 	// keywordName matches the names that Salt's command line accepts in NAME=VALUE.
 	keywordName = regexp.MustCompile(`^[\pL_][\pL\pN_.-]*$`)
-	// keywordArgument matches an argument that salt-call interprets as NAME=VALUE. Quotes can't prevent this
-	// interpretation, because salt-call checks again after removing them.
+	// keywordArgument matches an argument that salt-call reads as NAME=VALUE. Quoting the argument doesn't help,
+	// because salt-call checks again after it removes the quotes.
 	keywordArgument = regexp.MustCompile(`^[\pL_][\pL\pN_.-]*=([^=\n].*)?\n?$`)
 	// plainText matches strings that need no YAML quotes on Salt's command line. The caller must still check for YAML
 	// keywords, such as "true".
@@ -69,8 +72,8 @@ func checkArguments(args []any, kwargs map[string]any) error {
 	return nil
 }
 
-// hasMultiKeyMappingArgument reports whether an argument of the entry's function, other than env, contains a mapping
-// with several keys. The order of those keys may matter.
+// hasMultiKeyMappingArgument reports whether the entry passes its function a mapping with several keys, whose order may
+// matter. It ignores the "env" argument.
 func (e *scheduleEntry) hasMultiKeyMappingArgument() bool {
 	call, _ := e.readFunctionCall()
 	delete(call.kwargs, "env")

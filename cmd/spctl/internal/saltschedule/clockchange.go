@@ -6,7 +6,7 @@ import (
 )
 
 // warnAboutClockChanges adds a warning if the entry starts in an hour that a daylight saving change skips or repeats.
-// Salt compares wall-clock times without a zone, so in that hour it behaves differently from the converted job.
+// Salt compares local times without their zone, so it handles that hour differently from the converted job.
 func (e *scheduleEntry) warnAboutClockChanges(p *startPlan) {
 	if p.kind == kindInterval || !slices.ContainsFunc(p.timings, p.startsDuringClockChange) {
 		return
@@ -15,7 +15,7 @@ func (e *scheduleEntry) warnAboutClockChanges(p *startPlan) {
 	case p.kind != kindCron:
 		e.addDifference("in the hour of a clock change, Salt ran it twice, or skipped it and sometimes all later " +
 			"times; the job runs once")
-	case p.wildcards || isTruthy(e.fields["splay"]) || p.filter.daily:
+	case p.useWildcards || isTruthy(e.fields["splay"]) || p.filter.daily:
 		e.addDifference("in the hour of a clock change, Salt made up for one skipped start and repeated none; " +
 			"for the job, see spctl jobs explain")
 	}

@@ -22,8 +22,9 @@ var shellFunctions = []string{"cmd.run", "cmd.run_all", "cmd.shell", "cmd.run_st
 
 var variableName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
 
-// moveCommandToKeyword turns the only positional argument of a function such as cmd.run into the keyword argument cmd.
-// Salt's command line would otherwise mistake a command that starts with NAME= for a keyword argument.
+// moveCommandToKeyword rewrites a call such as "cmd.run COMMAND" to "cmd.run cmd=COMMAND". On Salt's command line, a
+// command that starts with NAME= would otherwise be mistaken for a keyword argument. It returns an error if the call
+// has no command, or two.
 func (c *saltFunctionCall) moveCommandToKeyword() error {
 	if len(c.args) > 0 && c.kwargs["cmd"] != nil {
 		return fmt.Errorf("%s has a command in both args and kwargs, so Salt doesn't run it", c.function)
@@ -50,8 +51,8 @@ func (c *saltFunctionCall) checkShellOptions() error {
 	return nil
 }
 
-// shellCommand converts a call of a function such as cmd.run to a job that runs the shell command directly. It returns
-// false if the call has arguments that a job can't express.
+// shellCommand returns a job that runs the call's shell command directly, without a Salt function such as cmd.run. ok
+// is false if the call has arguments that a job can't express.
 func (c *saltFunctionCall) shellCommand() (job crontab.Job, ok bool) {
 	for name, v := range c.kwargs {
 		text, isText := v.(string)
@@ -72,7 +73,7 @@ func (c *saltFunctionCall) shellCommand() (job crontab.Job, ok bool) {
 		case "shell":
 			ok = text == "/bin/sh"
 		case "stateful":
-			ok = true // an argument of the cmd states, which the functions ignore
+			ok = true // Salt's functions ignore this argument, which is meant for states
 		case "python_shell":
 			ok = v == true
 		default:
@@ -85,8 +86,8 @@ func (c *saltFunctionCall) shellCommand() (job crontab.Job, ok bool) {
 	return job, len(c.args) == 0
 }
 
-// readTimeout converts v, the timeout argument of a function such as cmd.run, to a job's timeout. If v means no
-// timeout, such as 0 or nil, the result is "". Any other v must be a whole number of seconds, or ok is false.
+// readTimeout converts the "timeout" argument of a function such as cmd.run to a job's timeout. It returns "" for a
+// value that means no timeout, such as 0 or nil. ok is false for any other value but a whole number of seconds.
 func readTimeout(v any) (timeout string, ok bool) {
 	if !isTruthy(v) {
 		return "", true
@@ -98,12 +99,12 @@ func readTimeout(v any) (timeout string, ok bool) {
 	return formatSeconds(int(seconds)), true
 }
 
-// readEnvironment converts v, the env argument of a function such as cmd.run, to a job's variables. It returns false
-// unless v maps variable names to strings or integers. Other values are rejected because Python formats them
-// differently from Go, such as True for true.
+// readEnvironment converts the "env" argument of a function such as cmd.run to a job's variables. ok is false unless v
+// maps variable names to strings or integers.
 func readEnvironment(v any) (env []crontab.Variable, ok bool) {
 	variables, ok := asTextKeyedMap(v)
 	for _, name := range sortedKeys(variables) {
+		// Python formats other types differently from Go. For example, it writes true as True.
 		_, isText := variables[name].(string)
 		_, isInteger := variables[name].(int64)
 		if !variableName.MatchString(name) || (!isText && !isInteger) {

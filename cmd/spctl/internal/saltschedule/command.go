@@ -12,10 +12,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/saltstate"
 )
 
-// maskedValue is what Salt's pillar.items prints in place of every string, since Salt 3008.
+// maskedValue is the placeholder that Salt's pillar.items prints instead of each string, since Salt 3008.
 const maskedValue = "**********"
 
-// functionKeys are the keys that can name an entry's function. The last one wins.
+// functionKeys are the keys that can name a schedule entry's function. If an entry has several, Salt uses the one that
+// is last in this list.
 var functionKeys = []string{"fun", "func", "function"}
 
 var (
@@ -31,8 +32,8 @@ type saltFunctionCall struct {
 	kwargs   map[string]any
 }
 
-// buildCommand returns a partial job that says only what to run. That is either a Salt function call, or a shell
-// command with options such as its user, working directory and environment.
+// buildCommand returns a job in which only the fields about what to run are set. The job either calls a Salt function,
+// or runs a shell command with options such as a user and a working directory.
 func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 	call, err := e.readFunctionCall()
 	if err != nil {
@@ -41,6 +42,7 @@ func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 	if e.master {
 		return e.buildRunnerCommand(call)
 	}
+
 	if runnerName.MatchString(call.function) {
 		advice := call.function + " looks like a runner: if this is a master's file, pass --master and MINION=FILE"
 		if e.targets.matchesAll() {
@@ -51,6 +53,8 @@ func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 	if err := e.checkMinionFunction(call.function); err != nil {
 		return job, err
 	}
+
+	// For a function such as cmd.run, run the command directly if that gives the same result.
 	if slices.Contains(shellFunctions, call.function) {
 		if err := call.moveCommandToKeyword(); err != nil {
 			return job, err
@@ -66,6 +70,8 @@ func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 			return shellJob, nil
 		}
 	}
+
+	// In all other cases, the job calls the Salt function.
 	if (saltstate.CallArgs{call.function}).AppliesStates() {
 		call.moveStateOptionsToKeywords()
 		e.adjustStateRunArguments(call)
@@ -74,13 +80,14 @@ func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 	return job, err
 }
 
+// readFunctionCall returns the function that the entry calls, with its arguments. The caller may modify call.kwargs.
 func (e *scheduleEntry) readFunctionCall() (call saltFunctionCall, err error) {
 	for _, key := range functionKeys {
 		if e.has(key) {
 			call.function, _ = e.fields[key].(string)
 		}
 	}
-	if e.listed && !slices.ContainsFunc(functionKeys, e.has) {
+	if e.fromScheduleList && !slices.ContainsFunc(functionKeys, e.has) {
 		return call, errors.New("has no function in schedule.list, which hides fun and func: " +
 			"if it has one of those, Salt runs it, so import its file")
 	}
@@ -97,6 +104,7 @@ func (e *scheduleEntry) readFunctionCall() (call saltFunctionCall, err error) {
 	if !functionName.MatchString(call.function) {
 		return call, fmt.Errorf("the function %q is not module.name, so Salt doesn't run it", call.function)
 	}
+
 	args, ok := e.fields["args"].([]any)
 	if !ok && e.has("args") {
 		return call, errors.New("args is not a list, so Salt fails or passes each character separately")
@@ -105,13 +113,17 @@ func (e *scheduleEntry) readFunctionCall() (call saltFunctionCall, err error) {
 	if !ok && e.has("kwargs") {
 		return call, errors.New("kwargs is not a mapping of names, so Salt doesn't run it")
 	}
+
 	call.args = args
 	call.kwargs = make(map[string]any)
 	maps.Copy(call.kwargs, kwargs)
+	// Keywords that start with __pub_ are Salt's own metadata about a call.
 	maps.DeleteFunc(call.kwargs, func(name string, _ any) bool { return strings.HasPrefix(name, "__pub_") })
 	return call, nil
 }
 
+// buildRunnerCommand is like buildCommand, but for an entry of a Salt master. Such an entry calls a runner, which the
+// job starts with salt-run.
 func (e *scheduleEntry) buildRunnerCommand(call saltFunctionCall) (job crontab.Job, err error) {
 	if e.targets.matchesAll() {
 		return job, errors.New("is a master's entry, so it must not run on all machines: " +
@@ -153,6 +165,7 @@ func (c *saltFunctionCall) moveStateOptionsToKeywords() {
 	c.args = c.args[:signature.required]
 }
 
+// adjustStateRunArguments handles the "queue" and "test" arguments of a function such as state.apply.
 func (e *scheduleEntry) adjustStateRunArguments(call saltFunctionCall) {
 	if call.kwargs["queue"] == true {
 		delete(call.kwargs, "queue") // the job always waits for other state runs

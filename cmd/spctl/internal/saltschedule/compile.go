@@ -9,6 +9,14 @@ import (
 
 // This file finds the structural errors for which Salt's state compiler refuses a whole file, so that none of its
 // states run. The reference is verify_high and BaseHighState.render_state in salt/state.py.
+//
+// These are the parts of a state file:
+//
+//	highstate:            # an ID, with at most one state per module
+//	  schedule.present:   # a state, as module.function
+//	    - hours: 1        # an argument
+//	    - require:        # a requisite, which is a dependency on other states
+//	      - pkg: salt     # another state, as module: ID
 
 // checkedRequisites are the requisites (dependencies between states) that every Salt version checks for syntax errors.
 var checkedRequisites = []string{"require", "watch", "prereq", "onchanges"}
@@ -28,7 +36,7 @@ type stateReference struct{ module, id string }
 
 // stateFileValidator checks the states of one file.
 type stateFileValidator struct {
-	requisites map[stateReference][]stateReference // those seen so far, by the state that has them
+	requisites map[stateReference][]stateReference // the dependencies of each state checked so far
 }
 
 // checkStateFile returns the first error that keeps Salt from compiling a state file.
@@ -46,6 +54,8 @@ func checkStateFile(file *orderedMap) error {
 	return nil
 }
 
+// checkTopLevelKey returns an error if Salt can't compile v, the value of a top-level key in a state file. The key is
+// either a section such as "include", or the ID of some states.
 func (c *stateFileValidator) checkTopLevelKey(key string, v any) error {
 	switch key {
 	case "include", "exclude":
@@ -56,6 +66,8 @@ func (c *stateFileValidator) checkTopLevelKey(key string, v any) error {
 	case "extend":
 		return checkExtendSection(v)
 	}
+
+	// A state without arguments can be written as "ID: module.function".
 	if short, _ := v.(string); strings.Contains(short, ".") {
 		return c.checkState(key, short, []any{})
 	}
@@ -63,7 +75,7 @@ func (c *stateFileValidator) checkTopLevelKey(key string, v any) error {
 	if !ok {
 		return errors.New("is not a mapping of states")
 	}
-	if strings.HasPrefix(key, "__") {
+	if strings.HasPrefix(key, "__") { // Salt skips such keys
 		return nil
 	}
 	return c.checkDeclarations(key, declarations)
@@ -104,8 +116,8 @@ func (c *stateFileValidator) checkDeclarations(id string, declarations *orderedM
 	return nil
 }
 
-// checkState returns an error if Salt can't compile one state. v is the state's argument list. name is either
-// "module.function", or just "module" if the function is an item of that list.
+// checkState returns an error if Salt can't compile one state. name is the state's key, such as "schedule.present",
+// and v is its argument list.
 func (c *stateFileValidator) checkState(id, name string, v any) error {
 	if v == nil {
 		return fmt.Errorf("%s has a colon but no arguments", name)
@@ -114,6 +126,8 @@ func (c *stateFileValidator) checkState(id, name string, v any) error {
 	if !ok {
 		return fmt.Errorf("the arguments of %s are not a list: start each with a dash", name)
 	}
+
+	// The function is either part of the name, or a plain string in the argument list.
 	module, function, hasFunction := strings.Cut(name, ".")
 	var functions []string
 	if hasFunction {
@@ -173,6 +187,8 @@ func (c *stateFileValidator) checkArgument(state stateReference, argument *order
 	return nil
 }
 
+// checkRequisites returns an error if Salt can't compile a requisite of the given state. key is the requisite's name,
+// such as "require", and argument is the mapping that contains it.
 func (c *stateFileValidator) checkRequisites(state stateReference, key string, argument *orderedMap) error {
 	items, ok := argument.values[key].([]any)
 	if !ok {
@@ -186,6 +202,8 @@ func (c *stateFileValidator) checkRequisites(state stateReference, key string, a
 		if err != nil {
 			return fmt.Errorf("an item of %s %w", key, err)
 		}
+
+		// Reject two states that depend on each other. Only the requisites in checkedRequisites are checked for that.
 		if !slices.Contains(checkedRequisites, key) {
 			continue
 		}

@@ -22,7 +22,7 @@ var handledKeys = []string{
 
 const returnerNote = "results went to a returner; Saltpeter keeps them, and can write them to a search server"
 
-// unsupportedKeyNotes holds the note to show for each well-known key that can't be converted.
+// unsupportedKeyNotes maps the keys of a Salt schedule entry that can't be converted to the warning for each.
 var unsupportedKeyNotes = map[string]string{
 	"run_on_start":         "it also ran when the minion started: use a systemd unit for that",
 	"run_after_skip_range": "it also ran after each skipped range; the job doesn't",
@@ -70,6 +70,7 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 	return nil
 }
 
+// addJobs adds one job for each of the schedules. They are all copies of job, which says what to run.
 func (c *converter) addJobs(e *scheduleEntry, job crontab.Job, plan *startPlan, schedules []jobSchedule) {
 	job.File = "salt-schedule"
 	job.Origins = []string{e.src.Name + ": " + e.name}
@@ -80,6 +81,7 @@ func (c *converter) addJobs(e *scheduleEntry, job crontab.Job, plan *startPlan, 
 	if plan.splay > 0 {
 		job.Splay = formatSeconds(plan.splay)
 	}
+
 	for _, s := range schedules {
 		job.Name = c.reserveJobName(e.name)
 		job.Schedule = s.expr
@@ -90,8 +92,8 @@ func (c *converter) addJobs(e *scheduleEntry, job crontab.Job, plan *startPlan, 
 	}
 }
 
-// findDescription returns the value of the "description" key in the entry, or else in the entry's metadata. Salt
-// accepts the key in both places and ignores it.
+// findDescription returns the entry's description, or "" if it has none. Salt ignores the "description" key, but
+// accepts it both in the entry and in the entry's metadata.
 func (e *scheduleEntry) findDescription() string {
 	metadata, _ := asMap(e.fields["metadata"])
 	inEntry, _ := e.fields["description"].(string)
@@ -99,8 +101,10 @@ func (e *scheduleEntry) findDescription() string {
 	return plain.MultiLine(cmp.Or(inEntry, inMetadata))
 }
 
+// checkEnabled returns an error if the entry is disabled. It adds a warning if "enabled" is a string such as "false",
+// which Salt treats as true.
 func (e *scheduleEntry) checkEnabled() error {
-	if e.listed && e.fields["enabled"] == false {
+	if e.fromScheduleList && e.fields["enabled"] == false {
 		return errors.New("is disabled, unless it has enabled: 'false' in quotes, which Salt lists alike but runs")
 	}
 	if e.has("enabled") && !isTruthy(e.fields["enabled"]) {
@@ -134,7 +138,8 @@ func (e *scheduleEntry) warnAboutUnsupportedKeys() {
 	}
 }
 
-// resemblesEnabledKey reports whether key, which Salt ignores, was probably meant to switch the entry on or off.
+// resemblesEnabledKey reports whether key looks like an attempt to switch an entry on or off, as "disabled" does. Salt
+// honors only the exact key "enabled".
 func resemblesEnabledKey(key string) bool {
 	return slices.Contains([]string{"enable", "enabled", "disable", "disabled", "active"}, strings.ToLower(key))
 }
@@ -151,6 +156,8 @@ func (e *scheduleEntry) describeIgnoredKey(key string) string {
 	return text
 }
 
+// warnAboutConcurrentRuns warns if the conversion changes how many runs of the entry can be active at once. jobCount is
+// the number of jobs that the entry became.
 func (e *scheduleEntry) warnAboutConcurrentRuns(jobCount int) {
 	maxRunning, _ := toInteger(e.fields["maxrunning"])
 	switch {
@@ -170,7 +177,7 @@ var invalidNameChars = regexp.MustCompile(`[^\pL\pN._-]+`)
 // reserveJobName derives a valid, unused job name from saltName and marks it as used.
 func (c *converter) reserveJobName(saltName string) string {
 	base := strings.Trim(invalidNameChars.ReplaceAllString(saltName, "-"), "-.")
-	if strings.HasPrefix(base, "saltpeter_") { // the prefix of the configuration's sections
+	if strings.HasPrefix(base, "saltpeter_") { // this prefix is reserved for sections of the configuration
 		base = "salt-" + base
 	}
 	if saltpeter.CheckJobName(base) != nil {

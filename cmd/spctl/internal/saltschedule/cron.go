@@ -10,6 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
+// Salt evaluates an entry's "cron" key with Python's croniter library. Croniter takes the usual five fields, and the
+// seconds as an optional sixth field. For example, "30 2 * * mon 15" means 02:30:15 on Mondays.
+
 var cronMacros = map[string]string{
 	"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@weekly": "0 0 * * 0",
 	"@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *",
@@ -55,12 +58,12 @@ func (e *scheduleEntry) readCron(p *startPlan) error {
 	}
 
 	p.timings = []scheduleTiming{t}
-	p.wildcards = minutes[0] == '*' || hours[0] == '*' || seconds[0] == '*'
+	p.useWildcards = minutes[0] == '*' || hours[0] == '*' || seconds[0] == '*'
 	return nil
 }
 
-// triggersCroniterMarchBug reports whether a schedule with these days and months triggers a bug in croniter 2, Salt's
-// cron library. For example, with the days 1 and 31, croniter treats February 31 as March 3, and so misses March 1.
+// triggersCroniterMarchBug reports whether Salt's cron library, croniter 2, misses a start in early March with these
+// days and months. For example, with the days 1 and 31, it treats February 31 as March 3, and so misses March 1.
 func triggersCroniterMarchBug(days, months []int) bool {
 	for _, februaryLength := range []int{28, 29} {
 		// The bug needs a day beyond the end of February, and no start on February's last day.
@@ -129,8 +132,8 @@ func convertDaysOfMonth(text string, mayBeWildcard bool) string {
 	return domField.formatDays(domField.expand(text), mayBeWildcard)
 }
 
-// dayOfMonthOccurs reports whether any of t's days of the month exists in any of t's months. It is false for February
-// 30, for example. Salt's croniter library fails on such an expression, even if the day of the week would match.
+// dayOfMonthOccurs reports whether t's days of the month and its months combine to at least one real date. February 30
+// is not one, for example. Salt fails on a cron expression without such a date, even if its day of the week matches.
 func dayOfMonthOccurs(t scheduleTiming) bool {
 	_, schedule, err := cronexpr.Parse("0 0 "+t.dom+" "+t.month+" *", cronexpr.Options{})
 	return err == nil && !schedule.IsNeverDueAfter(time.Unix(0, 0))

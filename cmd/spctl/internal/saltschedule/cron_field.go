@@ -11,8 +11,8 @@ import (
 
 // cronField describes one field of a cron expression.
 type cronField struct {
-	low, high int
-	names     []string // the names of the values from low on
+	low, high int      // the smallest and the largest value
+	names     []string // the names of the values, such as "jan", starting with the name of low
 }
 
 // The fields of a cron expression. dom is the day of the month, and dow is the day of the week.
@@ -131,7 +131,8 @@ func (f cronField) format(values []int) string {
 	return formatRanges(values)
 }
 
-// commonStep returns the distance between consecutive values, or 0 if it varies or there are fewer than two.
+// commonStep returns the distance between consecutive values. It returns 0 if the distance varies, or if there are
+// fewer than two values.
 func commonStep(values []int) (step int) {
 	for i := 1; i < len(values); i++ {
 		if i > 1 && values[i]-values[i-1] != step {

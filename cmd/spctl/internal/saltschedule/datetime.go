@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// requireTimeString returns v, the value of the given key, as a string. It returns an error if v is not a string,
-// because Salt's scheduler fails on such a time. For example, YAML reads an unquoted 17:00 as a number.
+// requireTimeString returns the time v as a string, or an error that names key if v has another type. For example, YAML
+// reads an unquoted 17:00 as a number, and Salt's scheduler fails on that.
 func requireTimeString(key string, v any) (string, error) {
 	text, ok := v.(string)
 	if !ok {
@@ -50,8 +50,8 @@ func parseTimeOfDay(text string) (seconds int, ok bool) {
 
 var dateTimePattern = regexp.MustCompile(`^([\d/-]+)(?:[T ](.+))?$`)
 
-// parseDateTime parses a date such as 2026-12-24 or 12/24/2026, with an optional time of day. Like Python's dateutil,
-// it reads 01/02/2026 as January 2, and reads the day first only if the first number can't be a month.
+// parseDateTime parses a date such as 2026-12-24 or 12/24/2026, with an optional time of day. Like Salt, it reads
+// 01/02/2026 as January 2, but 13/02/2026 as February 13.
 func parseDateTime(text string) (time.Time, bool) {
 	match := dateTimePattern.FindStringSubmatch(strings.TrimSpace(text))
 	if match == nil {
@@ -86,11 +86,13 @@ var strptimeDirectives = map[string]struct{ pattern, layout string }{
 	"%S": {`[0-5]?\d`, "5"},
 }
 
+// strptimeToken matches one part of a strptime format: a directive such as %Y, white space, or literal text.
 var strptimeToken = regexp.MustCompile(`%.?|\s+|[^%\s]+`)
 
 // parseWithFormat parses text like Python's strptime. It returns false for a directive that it doesn't support, and for
 // a format without a year.
 func parseWithFormat(text, format string) (time.Time, bool) {
+	// Translate the format to a regular expression that captures the value of each directive.
 	var pattern strings.Builder
 	var layouts []string
 	for _, token := range strptimeToken.FindAllString(format, -1) {
@@ -111,6 +113,8 @@ func parseWithFormat(text, format string) (time.Time, bool) {
 	if err != nil || isAmbiguousFormat(format) {
 		return time.Time{}, false
 	}
+
+	// Extract the values, and let time.Parse interpret them.
 	values := compiled.FindStringSubmatch(strings.ToLower(text))
 	if values == nil {
 		return time.Time{}, false

@@ -7,8 +7,8 @@ import (
 	"unicode/utf16"
 )
 
-// decodeText removes a byte order mark, and converts text that has UTF-16's mark to UTF-8. Windows PowerShell writes
-// such files when output is redirected.
+// decodeText returns text as UTF-8 without a byte order mark. It converts text that starts with the byte order mark of
+// UTF-16, which Windows PowerShell writes when it redirects output to a file.
 func decodeText(text []byte) (decoded []byte, isUTF16 bool) {
 	var order binary.ByteOrder
 	switch {
@@ -19,6 +19,7 @@ func decodeText(text []byte) (decoded []byte, isUTF16 bool) {
 	default:
 		return bytes.TrimPrefix(text, []byte("\ufeff")), false
 	}
+
 	var codeUnits []uint16
 	for pair := range slices.Chunk(text[2:], 2) {
 		codeUnits = append(codeUnits, order.Uint16(pair))

@@ -93,19 +93,20 @@ func (p *startPlan) buildJobSchedule(t scheduleTiming, block cronTimeBlock) (s j
 
 // formatTimeField formats the second, minute or hour field of a job's cron expression.
 func (p *startPlan) formatTimeField(field cronField, values []int) string {
-	if p.wildcards {
+	if p.useWildcards {
 		return field.formatWithWildcards(values)
 	}
 	return field.format(values)
 }
 
-// cronTimeBlock is a set of times of day that a single cron expression can express: every combination of its hours,
+// cronTimeBlock is a set of times of day that fits in one cron expression. It contains every combination of its hours,
 // minutes and seconds.
 type cronTimeBlock struct{ hours, minutes, seconds []int }
 
-// splitIntoCronBlocks groups sorted times of day into a small number of blocks, each of which fits in one cron
-// expression.
+// splitIntoCronBlocks groups sorted times of day into a few blocks, each of which fits in one cron expression. For
+// example, 08:00, 09:00 and 17:30 need two blocks: one for "0 8-9" and one for "30 17".
 func splitIntoCronBlocks(times []int) []cronTimeBlock {
+	// Make one block for each minute that has a start.
 	var perMinute []cronTimeBlock
 	for i, at := range times {
 		if i == 0 || at/minute != times[i-1]/minute {
@@ -114,6 +115,8 @@ func splitIntoCronBlocks(times []int) []cronTimeBlock {
 		last := &perMinute[len(perMinute)-1]
 		last.seconds = append(last.seconds, at%minute)
 	}
+
+	// Merge the blocks within each hour, and then across hours.
 	perHour := mergeCronBlocks(perMinute, func(b *cronTimeBlock) *[]int { return &b.minutes })
 	return mergeCronBlocks(perHour, func(b *cronTimeBlock) *[]int { return &b.hours })
 }

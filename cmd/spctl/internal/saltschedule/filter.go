@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// filterKeys are the keys that exclude start times, in the order in which Salt checks them. Each check overwrites the
-// result of the previous one, so only the last key that an entry has takes effect.
+// filterKeys are the keys of a Salt entry that exclude start times, in the order in which Salt checks them. If an entry
+// has several, only the one that is last in this list takes effect.
 var filterKeys = []string{"range", "skip_during_range", "until", "after"}
 
 // startFilter limits when a Salt entry may start. It comes from a key such as "range" or "until". A filter excludes
@@ -49,7 +49,7 @@ func (f *startFilter) allowsDate(at time.Time, splay int) bool {
 	return f.until.IsZero() || addSeconds(at, splay).Before(f.until)
 }
 
-// dailyWindowStart returns when a daily filter begins to allow starts, in seconds since midnight.
+// dailyWindowStart returns the time of day at which a daily filter begins to allow starts, in seconds since midnight.
 func (f *startFilter) dailyWindowStart() int {
 	if f.outside {
 		return f.to
@@ -57,8 +57,8 @@ func (f *startFilter) dailyWindowStart() int {
 	return f.from
 }
 
-// secondsUntilWindowEnd returns the number of seconds from the given time of day until the filter stops allowing
-// starts. The filter must allow a start at that time. If the filter is not daily, the result is maxSplay.
+// secondsUntilWindowEnd returns how many seconds after the time of day "at" the filter stops allowing starts. The
+// filter must allow a start at that time. A filter without a daily window gives maxSplay, the longest possible delay.
 func (f *startFilter) secondsUntilWindowEnd(at int) int {
 	switch {
 	case !f.daily:
@@ -113,6 +113,7 @@ func (e *scheduleEntry) parseFilter(key string) (startFilter, error) {
 	return parseRange(key, e.fields[key])
 }
 
+// parseRange parses the value of an entry's "range" or "skip_during_range" key, such as {start: 8am, end: 5pm}.
 func parseRange(key string, v any) (f startFilter, err error) {
 	span, _ := asMap(v)
 	start, _ := span["start"].(string)
@@ -126,6 +127,7 @@ func parseRange(key string, v any) (f startFilter, err error) {
 	if from >= to {
 		return f, fmt.Errorf("%s from %s to %s doesn't end after its start, so Salt doesn't run it", key, start, end)
 	}
+
 	outside := key == "skip_during_range" || isTruthy(span["invert"])
 	return startFilter{key: key, daily: true, outside: outside, from: from, to: to}, nil
 }

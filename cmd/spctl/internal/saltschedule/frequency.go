@@ -7,6 +7,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
+// An entry can combine an interval with a daily time window, such as every 90 minutes between 08:00 and 17:00. Salt
+// counts the interval from the minion's startup, but a job starts at fixed times of day. The number of runs per day
+// can therefore change. This file estimates Salt's number, so that the user can be warned.
+
 // warnIfRunsPerDayDiffer warns if the job runs more or less often than the Salt entry did. It checks only entries that
 // have both an interval and a daily time window.
 func (e *scheduleEntry) warnIfRunsPerDayDiffer(p *startPlan) {

@@ -8,13 +8,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
-// stateFunctions are the functions of the execution module "state" in Salt 3006 to 3008.
+// stateFunctions are the functions of Salt's "state" module, such as "apply" in state.apply. The list covers Salt 3006
+// to 3008.
 var stateFunctions = strings.Fields(`apply check_request clear_cache clear_request disable enable event get_pauses graph
 	graph_highstate high highstate id_exists list_disabled low orchestrate pause pkg request resume run_request running
 	show_highstate show_low_sls show_lowstate show_sls show_state_usage show_states show_top single sls sls_exists
 	sls_id soft_kill template template_str test top`)
 
-// stateSignatures lists the positional arguments that state functions have in Salt 3006 to 3008.
+// stateSignatures describes the positional arguments of functions such as state.sls: how many are required, and the
+// names of the optional ones that follow. It covers Salt 3006 to 3008.
 var stateSignatures = map[string]struct {
 	required int
 	optional []string
@@ -29,8 +31,8 @@ var stateSignatures = map[string]struct {
 	"state.template_str": {1, []string{"queue"}},
 }
 
-// commonFunctions are frequently scheduled Salt functions that minions have by default. State functions and shell
-// functions are listed separately.
+// commonFunctions are frequently scheduled Salt functions that minions have by default. It omits those that are in
+// stateFunctions or shellFunctions.
 var commonFunctions = strings.Fields(`cmd.script mine.send mine.update pkg.refresh_db pkg.upgrade
 	saltutil.refresh_grains saltutil.refresh_pillar saltutil.sync_all service.reload service.restart system.reboot
 	test.ping`)
@@ -40,8 +42,8 @@ var stateOnlyFunctions = strings.Fields(`archive.extracted cmd.wait cron.absent 
 	file.managed file.recurse file.tidied git.latest module.run pkg.installed pkg.latest pkg.removed pkg.uptodate
 	service.dead service.running user.absent user.present`)
 
-// isUnknownSaltFunction reports whether this package doesn't know the Salt function. Only a minion can then tell
-// whether the function exists. It returns false for an empty name, which means a shell command.
+// isUnknownSaltFunction reports whether the importer can't tell if a Salt function exists. It returns false for an
+// empty name, which belongs to a job that runs a shell command instead.
 func isUnknownSaltFunction(function string) bool {
 	return function != "" && !strings.HasPrefix(function, "state.") &&
 		!slices.Contains(commonFunctions, function) && !slices.Contains(shellFunctions, function)
@@ -101,10 +103,10 @@ func checkRunnerFunction(function string) error {
 		function, suggestFunction(module, name, runners))
 }
 
-// suggestFunction returns a suffix for an error message, such as ": did you mean state.apply?". It suggests the element
-// of names that is most similar to name, and returns "" if none is close.
-func suggestFunction(module, name string, names []string) string {
-	nearest := suggest.Nearest(name, names)
+// suggestFunction returns a hint to append to an error message, such as ": did you mean state.apply?". The hint names
+// the candidate that is most similar to name. It is "" if no candidate is close.
+func suggestFunction(module, name string, candidates []string) string {
+	nearest := suggest.Nearest(name, candidates)
 	if len(nearest) == 0 {
 		return ""
 	}

@@ -5,12 +5,14 @@ import (
 	"slices"
 )
 
-// This file handles what schedule.list hides. It omits dry_run and keys without a value, which can keep an entry from
-// running, and it doesn't show whether a minion can run an entry's function. It also shows the secrets behind the
-// sdb:// values of a minion's configuration as ordinary values.
+// Salt's schedule.list doesn't show everything that the import needs, so each minion is asked for more details:
+//   - schedule.list omits dry_run and keys without a value, although both can keep an entry from running.
+//   - It doesn't show whether the minion can run an entry's function.
+//   - It replaces sdb:// references, which point into a store of secrets, with the secrets themselves.
 
-// MinionDetailsTemplate is a Jinja template that outputs a minion's [MinionScheduleDetails] as JSON. The minion renders
-// it with Salt's slsutil.renderer. This keeps the arguments of schedule entries out of the master's job cache.
+// MinionDetailsTemplate is a Jinja template that outputs a minion's [MinionScheduleDetails] as JSON. The minion itself
+// renders it, with Salt's slsutil.renderer. Only the details are sent back, so the entries' arguments, which may be
+// secret, don't end up in the master's job cache.
 const MinionDetailsTemplate = `{% set names = [] %}` +
 	// Read the minion's configuration files, and collect the names of the entries that have sdb:// arguments.
 	`{% set dropins = salt['file.join'](salt['file.dirname'](opts.conf_file), opts.default_include) %}` +
@@ -43,14 +45,20 @@ const MinionDetailsTemplate = `{% set names = [] %}` +
 // MinionScheduleDetails holds facts about one minion's schedule that the output of Salt's schedule.list doesn't show,
 // such as omitted keys and the order of the entries. The zero value means that nothing is known.
 type MinionScheduleDetails struct {
-	SDBEntries   []string `json:"entries"`       // the entries that have an sdb:// value in their arguments
-	PillarFailed bool     `json:"pillar_failed"` // the pillar has errors, so its entries are missing
-	// Fields holds the omitted keys of each entry, with their values.
-	Fields           map[string]map[string]any `json:"hidden"`
-	Order            []string                  `json:"order"`   // the entries' names, in Salt's order
-	MissingFunctions []string                  `json:"missing"` // the functions that the minion lacks
-	Whens            map[string]any            `json:"whens"`   // named times, from the pillar and grains
-	Commands         commandPolicy             `json:"commands"`
+	// SDBEntries names the entries that have an sdb:// reference in their arguments.
+	SDBEntries []string `json:"entries"`
+	// PillarFailed is true if the minion's pillar has errors. The pillar's entries are then missing.
+	PillarFailed bool `json:"pillar_failed"`
+	// Fields maps each entry's name to the keys that schedule.list omits, with their values.
+	Fields map[string]map[string]any `json:"hidden"`
+	// Order lists the entries' names in the order in which Salt evaluates them.
+	Order []string `json:"order"`
+	// MissingFunctions lists the scheduled functions that the minion lacks.
+	MissingFunctions []string `json:"missing"`
+	// Whens maps the names that an entry's "when" key can use, such as "tea time", to their times.
+	Whens map[string]any `json:"whens"`
+	// Commands limits the shell commands that the minion may run.
+	Commands commandPolicy `json:"commands"`
 }
 
 // checkRunnable returns an error if the minion can't run the entry.
@@ -86,10 +94,10 @@ func (e *scheduleEntry) hasDetailsFromAllMinions() bool {
 	return len(e.targets.minions) > 0
 }
 
-// dropSDBEntries removes the entries that have sdb:// arguments from a minion's schedule, and adds a note for each.
-// Such arguments may refer to secrets, and schedule.list shows their values in clear text.
+// dropSDBEntries removes entries from a minion's schedule if their arguments have an sdb:// reference, and adds a note
+// for each. Such a reference often points to a secret, which Salt's schedule.list shows in clear text.
 func (r *sourceReader) dropSDBEntries(minion string, schedule map[string]any) {
-	for _, name := range r.hidden.SDBEntries {
+	for _, name := range r.minionDetails.SDBEntries {
 		if schedule[name] != nil {
 			r.addSkipNote("%s: %s: has sdb:// arguments, which schedule.list shows in clear text: "+
 				"import the configuration file, and use secrets; see spctl help jobs", minion, name)
@@ -98,9 +106,8 @@ func (r *sourceReader) dropSDBEntries(minion string, schedule map[string]any) {
 	}
 }
 
-// mayHaveDecryptedArguments reports whether the entry's arguments could contain secrets in clear text. Salt's
-// schedule.list prints decrypted pillar values and sdb secrets like any other value. All arguments that come from
-// schedule.list are therefore suspect.
+// mayHaveDecryptedArguments reports whether the entry's arguments could contain secrets in clear text. That is true of
+// any arguments from Salt's schedule.list, which prints decrypted secrets like ordinary values.
 func (e *scheduleEntry) mayHaveDecryptedArguments() bool {
-	return e.listed && (isTruthy(e.fields["args"]) || isTruthy(e.fields["kwargs"]))
+	return e.fromScheduleList && (isTruthy(e.fields["args"]) || isTruthy(e.fields["kwargs"]))
 }

@@ -8,7 +8,9 @@ import (
 	"strings"
 )
 
-// This file handles states that change the schedule without being schedule states.
+// A Salt state can change the schedule without being a schedule state such as schedule.present. It can do so in two
+// ways: by calling a function such as schedule.delete, or by attaching a condition to a schedule state with a key such
+// as onchanges_in. The importer can't predict the result, so it leaves out the affected entries.
 
 var (
 	// scheduleChange matches the functions of Salt's schedule module that add, change or remove entries.
@@ -17,7 +19,8 @@ var (
 	wordSeparators = regexp.MustCompile(`[\s"'\\=:,\[\]{}]+`)
 )
 
-// reverseConditionKeys are the keys with which one Salt state adds a condition or arguments to another state.
+// reverseConditionKeys are the keys with which one Salt state modifies another. Each adds a condition or arguments to
+// the state that it names.
 var reverseConditionKeys = []string{"onchanges_in", "onfail_in", "prereq_in", "use_in"}
 
 // findIndirectScheduleEdits looks for Salt states in document that change schedule entries indirectly, and excludes
@@ -45,9 +48,11 @@ func (r *sourceReader) findIndirectScheduleEdits(document map[string]any) (hasCa
 // findScheduleEditCalls reports whether a state changes Salt's schedule by calling a function such as schedule.delete.
 // If so, it adds a note and excludes the affected entries from the import. items is the state's argument list.
 func (r *sourceReader) findScheduleEditCalls(id string, items []any) bool {
+	// The call can take many forms, so search the whole state as text.
 	text := id + " " + formatValue(items) // a state's ID is its default name
 	calls := scheduleChange.FindAllStringSubmatch(text, -1)
 	words := wordSeparators.Split(text, -1)
+
 	for _, call := range calls {
 		function := call[1]
 		reason := "calls schedule." + function + " in " + id + ": import the result, with --minions"
@@ -61,8 +66,8 @@ func (r *sourceReader) findScheduleEditCalls(id string, items []any) bool {
 	return len(calls) > 0
 }
 
-// readReverseRequisites handles keys such as onchanges_in, with which one Salt state modifies another. It excludes the
-// modified state's entries from the import. id and items are the ID and arguments of the modifying state.
+// readReverseRequisites looks for keys such as onchanges_in, with which one Salt state modifies another. It excludes
+// the entries of the modified state from the import. id and items are the ID and arguments of the state to search.
 func (r *sourceReader) readReverseRequisites(id string, items []any) {
 	for _, item := range items {
 		argument, _ := asMap(item)
@@ -78,8 +83,8 @@ func (r *sourceReader) readReverseRequisites(id string, items []any) {
 	}
 }
 
-// matchesRequisite reports whether the requisite v, such as "schedule: ID" or just "ID", may refer to the Salt state
-// that defines the entry.
+// matchesRequisite reports whether v may refer to the Salt state that defines the entry. v is an item of a requisite (a
+// list of states under a key such as onchanges_in), and has a form such as "schedule: ID" or just "ID".
 func (e *scheduleEntry) matchesRequisite(v any) bool {
 	requisite, ok := asMap(v)
 	if !ok {

@@ -7,12 +7,13 @@ import (
 	"slices"
 )
 
-// maxInterval is the longest interval that a job's "every" can express.
+// maxInterval is the longest interval, in seconds, that a job's "every" setting can express.
 const maxInterval = 1000 * day
 
+// intervalUnit is a key with which a Salt entry gives its interval, such as "minutes".
 type intervalUnit struct {
 	key    string
-	length int
+	length int // the unit's length in seconds
 }
 
 var intervalUnits = []intervalUnit{{"seconds", 1}, {"minutes", minute}, {"hours", hour}, {"days", day}}
@@ -38,6 +39,7 @@ func (e *scheduleEntry) saltInterval() (interval int, err error) {
 		}
 		interval += n * unit.length
 	}
+
 	if interval < 0 {
 		return 0, errors.New("has a negative interval, so Salt runs it nonstop")
 	}
@@ -56,6 +58,7 @@ func (e *scheduleEntry) readInterval(p *startPlan) error {
 	if err != nil {
 		return err
 	}
+
 	p.interval = nearestRegularInterval(interval)
 	if p.interval != interval {
 		e.addDifference("ran every %s; the closest regular schedule runs every %s",
@@ -73,7 +76,7 @@ func (e *scheduleEntry) readInterval(p *startPlan) error {
 		times = append(times, at)
 	}
 	p.timings = []scheduleTiming{dailyTiming(times)}
-	p.wildcards = true
+	p.useWildcards = true
 	return nil
 }
 

@@ -8,7 +8,8 @@ import (
 	"io"
 )
 
-// parseJSON returns the values in text. If one is invalid, it returns those before it and an error.
+// parseJSON parses text as a sequence of JSON values. If a value is invalid, it returns an error together with the
+// values before it.
 func parseJSON(text []byte) (documents []any, err error) {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	for {
@@ -20,6 +21,8 @@ func parseJSON(text []byte) (documents []any, err error) {
 		if err != nil {
 			return documents, fmt.Errorf("JSON document %d: %w", len(documents)+1, err)
 		}
+
+		// Read the value again token by token, to keep the order of its keys.
 		tokens := json.NewDecoder(bytes.NewReader(raw))
 		tokens.UseNumber()
 		documents = append(documents, readJSONValue(tokens))

@@ -29,8 +29,8 @@ func (m *orderedMap) set(key, value any) {
 	m.values[key] = value
 }
 
-// addDefaults copies the keys that m lacks from defaults. It puts them before m's own keys, as Salt does for YAML's
-// merge key (<<).
+// addDefaults copies each key of defaults to m, unless m already has it. The new keys go first, as they do when Salt
+// applies YAML's merge key (<<).
 func (m *orderedMap) addDefaults(defaults *orderedMap) {
 	added := slices.DeleteFunc(slices.Clone(defaults.keys), m.has)
 	for _, key := range added {
@@ -70,7 +70,7 @@ func newSortedMap(m map[string]any) *orderedMap {
 	return sorted
 }
 
-// findNestedKeys returns the keys of all mappings in v, at any depth, for which matches returns true.
+// findNestedKeys searches the mappings in v, at any depth, and returns each key for which matches returns true.
 func findNestedKeys(v any, matches func(key string, value any) bool) (keys []string) {
 	children, _ := v.([]any)
 	if m, ok := v.(*orderedMap); ok {

@@ -8,15 +8,18 @@ import (
 	"strings"
 )
 
-// entryOverride is a setting in a Salt file that disables, removes or changes schedule entries, even in other files.
-// Its effect depends on the order in which Salt merges the files. That order is unknown, so the affected entries are
-// not imported.
+// Salt merges the schedules of all files that apply to a minion, so one file can disable or change the entries of
+// another. The result depends on the order of the files, which the importer doesn't know. While it reads each file, it
+// records such settings as overrides. After the last file, it leaves out the entries that the overrides affect.
+
+// entryOverride is a setting in a Salt file that disables, removes or changes schedule entries, possibly those of other
+// files. The affected entries are not imported, unless warnOnly is set.
 type entryOverride struct {
-	targets targetSet
-	master  bool
-	reason  string
-	affects func(*scheduleEntry) bool
-	// warnOnly keeps the affected entries, and reports the reason as a difference.
+	targets targetSet                 // the minions that the file applies to
+	master  bool                      // true if the file belongs to a Salt master
+	reason  string                    // the explanation for the user
+	affects func(*scheduleEntry) bool // selects the affected entries
+	// warnOnly is true if the affected entries are still imported, with reason as a warning.
 	warnOnly bool
 }
 
@@ -35,7 +38,7 @@ func (r *sourceReader) addWarning(reason string, affects func(*scheduleEntry) bo
 
 // recordOverride completes o with the name and the minions of the current file, and adds it to r.overrides.
 func (r *sourceReader) recordOverride(o entryOverride) {
-	if r.listed {
+	if r.fromScheduleList {
 		return // a minion's response to schedule.list can't affect other sources
 	}
 	o.targets = parseTargets(r.src.Targets)
@@ -49,7 +52,7 @@ func (r *sourceReader) recordOverride(o entryOverride) {
 func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntries bool) {
 	inherited := inheritedFields(schedule)
 	for _, key := range sortedKeys(inherited) {
-		if !hasEntries && !r.listed {
+		if !hasEntries && !r.fromScheduleList {
 			r.addSkipNote("%s: Salt applies it to the entries of other files, but the import doesn't", key)
 		}
 
@@ -65,9 +68,8 @@ func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntrie
 	}
 }
 
-// excludeMainFileIfDropIn handles a drop-in configuration file, such as minion.d/x.conf. In Salt, the schedules of
-// drop-in files replace the schedule in the main file. The main file's entries are therefore excluded from the import.
-// For any other kind of file, it does nothing.
+// excludeMainFileIfDropIn checks whether the current file is a drop-in configuration file, such as minion.d/x.conf. If
+// so, it excludes the entries of the main file ("minion") from the import, because Salt replaces that file's schedule.
 func (r *sourceReader) excludeMainFileIfDropIn() {
 	mainFile, isDropIn := strings.CutSuffix(filepath.Dir(r.src.Name), ".d")
 	if isDropIn && r.isConfigFile() {
@@ -98,9 +100,8 @@ func (r *sourceReader) readMinionBlackout(document map[string]any) {
 	})
 }
 
-// excludeNameIfUnrunnable handles an entry that is disabled, or lacks a time or a function. Salt merges entries by
-// name, so e may disable or change an entry in another file. Entries with the same name are therefore excluded from the
-// import.
+// excludeNameIfUnrunnable excludes all entries with e's name from the import if e is disabled or incomplete. Salt
+// merges entries by name, so such an entry may be meant to disable or change an entry in another file.
 func (r *sourceReader) excludeNameIfUnrunnable(e *scheduleEntry) {
 	switch {
 	case e.isDisabled():
@@ -124,14 +125,16 @@ func (e *scheduleEntry) hasTimeAndFunction() bool {
 // dropOverriddenEntries drops each entry that is disabled, changed or redefined elsewhere, and adds a note about it. It
 // returns the remaining entries.
 func (c *converter) dropOverriddenEntries(entries []*scheduleEntry, overrides []entryOverride) (kept []*scheduleEntry) {
+	// Group the complete, enabled entries by name. The others need no check: Salt has already merged the entries from
+	// schedule.list, and a disabled or incomplete entry is rejected later.
 	definitions := make(map[string][]*scheduleEntry)
 	for _, e := range entries {
-		if !e.listed && e.hasTimeAndFunction() && !e.isDisabled() {
+		if !e.fromScheduleList && e.hasTimeAndFunction() && !e.isDisabled() {
 			definitions[e.name] = append(definitions[e.name], e)
 		}
 	}
+
 	for _, e := range entries {
-		// Responses are already merged, and disabled or incomplete entries have their own reason.
 		if slices.Contains(definitions[e.name], e) {
 			if err := e.checkOverrides(overrides, definitions[e.name]); err != nil {
 				c.recordSkippedEntry(e, err)

@@ -5,10 +5,11 @@ import (
 	"slices"
 )
 
-// osTerm matches the start of an operating system test in a Salt target, such as "G@os:". It skips negated tests, such
-// as "not G@os:".
+// osTerm is a regular expression for the part of a Salt target that selects an operating system, such as "G@os:" in
+// "G@os:Windows". It doesn't match after "not".
 const osTerm = `(?i)(^|\(|\band |\bor )\s*[A-Z]@(os|os_family|osfinger|osfullname|kernel):`
 
+// These patterns recognize the targets and commands that are typical of Windows, or of a Unix other than Linux.
 var (
 	windowsTarget  = regexp.MustCompile(osTerm + `(\S*\W)?(win|microsoft)`)
 	windowsCommand = regexp.MustCompile(`(?i)\b[a-z]:\\|\.(bat|ps1|exe)\b|^(win_\w+|chocolatey)\.|` +

@@ -21,6 +21,7 @@ func (p commandPolicy) check(e *scheduleEntry) error {
 	if !isShellCall {
 		return nil
 	}
+
 	command, _ := call.kwargs["cmd"].(string)
 	if len(call.args) > 0 {
 		command, _ = call.args[0].(string)

@@ -7,10 +7,13 @@ import (
 	"strings"
 )
 
+// Before Salt parses a pillar or state file, it passes the file through renderers, such as the Jinja template engine or
+// GPG decryption. A first line such as #!jinja|yaml|gpg selects them. The importer runs no renderers, so it accepts a
+// file only if they would leave the schedule unchanged.
+
 var (
-	// supportedRenderers matches the Salt renderer pipelines that can be imported, such as "jinja|yaml|gpg". The file
-	// must still be free of Jinja tags and ciphertext. The capture groups are the "jinja|" prefix, the format, and the
-	// older "_jinja" suffix.
+	// supportedRenderers matches the lists of Salt renderers that the importer accepts, such as "jinja|yaml|gpg". It
+	// captures the "jinja|" prefix, the format, and the "_jinja" suffix of the older notation.
 	supportedRenderers = regexp.MustCompile(`^(jinja\|)?(yaml|json)(?:(_jinja)|(?:\|gpg|\|nacl)*)$`)
 	rendererSeparator  = regexp.MustCompile(`\s*\|\s*`)
 	ciphertextPattern  = regexp.MustCompile(`-----BEGIN PGP MESSAGE-----|NACL\[`)
@@ -49,7 +52,7 @@ func cutRendererShebang(text []byte) (shebang rendererShebang, rest []byte) {
 
 // checkNotEncrypted returns an error if the entry contains an encrypted value.
 func (e *scheduleEntry) checkNotEncrypted() error {
-	if e.listed {
+	if e.fromScheduleList {
 		return nil // Salt has already decrypted the values
 	}
 	// Check even if the file doesn't select a renderer such as gpg. Decryption can also be configured on the master.

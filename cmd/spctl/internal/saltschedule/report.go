@@ -10,8 +10,8 @@ import (
 // maxNamedMinions is the maximum number of minions listed in one note.
 const maxNamedMinions = 5
 
-// maxRepeatedNotes is the maximum number of entries that get their own copy of the same warning. Above this limit, the
-// entries share one note.
+// maxRepeatedNotes is how often the same warning may be repeated for different entries. If more entries have that
+// warning, they share one note.
 const maxRepeatedNotes = 3
 
 // recordSkippedEntry records why an entry doesn't become a job.
@@ -30,6 +30,7 @@ func (c *converter) recordSkippedEntry(e *scheduleEntry, reason error) {
 // differenceNotes returns the notes that tell the user how the new jobs behave differently from their Salt entries. If
 // many entries of one source have the same warning, they share one note.
 func (c *converter) differenceNotes() (notes []crontab.Note) {
+	// Find the entries that have each warning.
 	type difference struct{ source, text string }
 	entryNames := make(map[difference][]string)
 	for _, e := range c.converted {

@@ -6,21 +6,29 @@ import (
 	"strings"
 )
 
+// Salt's schedule.list prints the schedules that minions are running. Its output maps each minion's ID to a response,
+// which is either a mapping or, by default, a string that contains YAML:
+//
+//	{"web-1": "schedule:\n  highstate:\n    function: state.apply\n    hours: 1\n"}
+//
+// A pillar file with a wrongly nested schedule has a similar structure, so this file also tells the two apart.
+
 // convertedKey matches JSON keys that may originally have been a number, a boolean or null, such as "80" or "true".
 var convertedKey = regexp.MustCompile(`^(-?(0|[1-9]\d*)(\.\d+)?(e[-+]\d+)?|true|false|null)$`)
 
 // readMinionResponses reads the output of Salt's schedule.list, which maps each minion's ID to its response.
 func (r *sourceReader) readMinionResponses(document map[string]any) {
-	r.listed = true
+	r.fromScheduleList = true
 	for _, minion := range sortedKeys(document) {
 		schedule, ok := parseScheduleListResponse(document[minion])
 		response, _ := asMap(document[minion])
 		_, isText := document[minion].(string)
 		r.keysSorted = isText // Salt sorts the keys when it formats a schedule as YAML text
-		r.hidden = r.src.Hidden[minion]
-		if r.hidden.PillarFailed {
+		r.minionDetails = r.src.Hidden[minion]
+		if r.minionDetails.PillarFailed {
 			r.addSkipNote("%s: its pillar has errors, so its entries are missing: fix it and import again", minion)
 		}
+
 		switch {
 		case !ok && r.src.SaltFile:
 			r.addSkipNote(`%s: is not a top-level "schedule" key`, minion) // the value could be a secret
@@ -32,15 +40,16 @@ func (r *sourceReader) readMinionResponses(document map[string]any) {
 			r.addSkipNote("%s: its pillar sets minion_blackout, so Salt runs only whitelisted functions", minion)
 		default:
 			r.dropSDBEntries(minion, schedule)
-			r.hidden.restoreOmittedFields(schedule)
+			r.minionDetails.restoreOmittedFields(schedule)
 			r.resolveNamedTimes(response, schedule)
 			r.readSchedule(r.responseTargets(minion, len(document)), schedule)
 		}
 	}
 }
 
+// responseTargets returns the minions that one response to schedule.list applies to. minion is the response's key.
 func (r *sourceReader) responseTargets(minion string, responseCount int) targetSet {
-	if minion == "local" && responseCount == 1 { // the output of salt-call
+	if minion == "local" && responseCount == 1 { // salt-call prints "local" instead of the minion's ID
 		return parseTargets(r.src.Targets)
 	}
 	return targetSet{minions: []string{minion}}
@@ -60,8 +69,8 @@ func (r *sourceReader) warnAboutNestedSchedule(key string, parent, schedule map[
 		`in a pillar file, Salt runs only a top-level "schedule" key`, key)
 }
 
-// isScheduleListResponse guesses whether a nested schedule is the output of Salt's schedule.list, rather than a mistake
-// in a pillar. Both have the same structure, so it goes by the file's format, the file's name and the entries' keys.
+// isScheduleListResponse guesses whether a nested schedule is the output of Salt's schedule.list, and not a mistake in
+// a pillar file. The guess is based on the file's format, the file's name and the entries' keys.
 func (r *sourceReader) isScheduleListResponse(schedule map[string]any) bool {
 	if r.isJSON {
 		return !r.src.SaltFile || hasScheduleListKeys(schedule)
@@ -69,8 +78,8 @@ func (r *sourceReader) isScheduleListResponse(schedule map[string]any) bool {
 	return !r.src.SaltFile && hasScheduleListKeys(schedule)
 }
 
-// hasScheduleListKeys reports whether any entry in the schedule has keys that a running minion adds, such as "saved".
-// They suggest that the schedule is the output of schedule.list.
+// hasScheduleListKeys reports whether a schedule looks like the output of Salt's schedule.list. It looks for keys that
+// a running minion adds to its entries, such as "saved".
 func hasScheduleListKeys(schedule map[string]any) bool {
 	for _, v := range schedule {
 		fields, _ := asMap(v)
@@ -82,8 +91,7 @@ func hasScheduleListKeys(schedule map[string]any) bool {
 	return false
 }
 
-// describeResponse explains why a minion's response to schedule.list is skipped. v is a response that contains no
-// schedule.
+// describeResponse returns the note for v, a minion's response to schedule.list that contains no schedule.
 func describeResponse(v any) string {
 	switch v := v.(type) {
 	case nil:

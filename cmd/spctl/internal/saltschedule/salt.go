@@ -3,8 +3,9 @@
 // package reads no files and no clock, and starts no goroutines.
 //
 // Each entry becomes a job that calls the same function with the same arguments, on the same machines and at the same
-// times. A note names each difference, and an entry that Salt would not run is left out. The reference is what
-// salt/utils/schedule.py does, even where Salt's manual says otherwise; integration/salt/schedule compares the two.
+// times. A note names each difference, and an entry that Salt would not run is left out. The package follows Salt's
+// code in salt/utils/schedule.py, even where Salt's manual says otherwise. The tests in integration/salt/schedule
+// compare the converted jobs with that code.
 package saltschedule
 
 import (
@@ -17,42 +18,52 @@ import (
 
 // Source is the YAML or JSON text of one file that contains Salt schedules.
 type Source struct {
-	Name string // the name shown in notes
+	// Name is the name shown in notes.
+	Name string
 	// Targets is a glob or compound expression that selects the minions. Empty means all minions. It is ignored for the
 	// output of salt's schedule.list, which names the minions itself.
-	Targets  string
-	Zone     string // time zone of the schedules; empty means UTC
-	Text     []byte
-	Master   bool // the schedule belongs to a Salt master, so its functions are runners
-	Minion   bool // the schedule belongs to minions, even if the file has keys of a master
-	Rendered bool // Salt reads the text as it is, so braces in it are not Jinja
-	SaltFile bool // the name is that of an SLS or configuration file
-	Listed   bool // the text is known to be the output of schedule.list
+	Targets string
+	// Zone is the time zone of the schedules. Empty means UTC.
+	Zone string
+	// Text is the file's content.
+	Text []byte
+	// Master is true if the schedule belongs to a Salt master. Its functions are then runners, which run on the master.
+	Master bool
+	// Minion is true if the schedule belongs to minions, even if the file has settings that are typical of a master.
+	Minion bool
+	// Rendered is true if the text is not a template, as in a configuration file. Its braces are then not Jinja tags.
+	Rendered bool
+	// SaltFile is true if the file's name shows that it is a pillar, state or configuration file.
+	SaltFile bool
+	// Listed is true if the text is known to be the output of schedule.list.
+	Listed bool
 	// Hidden holds each minion's response to [MinionDetailsTemplate], if the text is the output of schedule.list.
 	Hidden map[string]MinionScheduleDetails
 }
 
 // Options holds the conversion settings that can't be derived from the sources.
 type Options struct {
-	// Today is the current time. It decides which dates have passed, and starts the intervals of several days.
+	// Today is the current time. It decides which dates have passed. An interval of several days is counted from it.
 	Today         time.Time
 	ReservedNames []string // job names that are already in use
 }
 
 // scheduleEntry is one job in a Salt schedule, with the machines that run it.
 type scheduleEntry struct {
-	src     *Source
-	name    string
-	targets targetSet
-	master  bool
-	listed  bool           // the entry is from a response to schedule.list
-	stateID string         // empty unless the entry is from a state
-	fields  map[string]any // includes the keys inherited from the whole schedule
-	// inherited holds those fields that come from the whole schedule.
+	src              *Source
+	name             string
+	targets          targetSet
+	master           bool   // true if the entry belongs to a Salt master
+	fromScheduleList bool   // true if the entry comes from the output of schedule.list
+	stateID          string // the ID of the Salt state that defines the entry, or empty
+
+	// fields holds the entry's keys, such as "function". It includes the schedule's defaults for all entries.
+	fields map[string]any
+	// inherited holds the subset of fields that comes from the schedule's defaults.
 	inherited map[string]any
 	// differences lists how the job differs from the entry. They are reported only if the entry is converted.
 	differences []string
-	// obstacle, if not nil, says what outside the entry keeps Salt from running it.
+	// obstacle is set if something outside the entry keeps Salt from running it, such as a missing function.
 	obstacle error
 }
 
@@ -87,6 +98,7 @@ func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note, err
 	for _, name := range opts.ReservedNames {
 		c.usedNames[name] = true
 	}
+
 	var entries []*scheduleEntry
 	var overrides []entryOverride
 	for _, src := range sources {

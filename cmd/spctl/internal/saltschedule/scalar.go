@@ -10,11 +10,14 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// unsupportedValue is the text of a value that can't be represented, such as !!binary or an integer above 64 bits.
+// unsupportedValue holds the text of a YAML or JSON value that the importer can't represent, such as !!binary data or
+// an integer that needs more than 64 bits.
 type unsupportedValue string
 
-// Salt reads YAML 1.1, in which these words and patterns are not text.
+// Salt reads YAML 1.1, which turns more unquoted values into booleans and numbers than YAML 1.2 does. For example, "no"
+// is false and 17:00 is 1020. The variables below recognize such values.
 var (
+	// yamlWords maps the words that YAML 1.1 reads as null or as a boolean to their values.
 	yamlWords = map[string]any{
 		"": nil, "~": nil, "null": nil, "Null": nil, "NULL": nil,
 		"true": true, "True": true, "TRUE": true, "false": false, "False": false, "FALSE": false,
@@ -29,7 +32,7 @@ var (
 		`[-+]?[0-9][0-9_]*(:[0-5]?[0-9])+\.[0-9_]*|[-+]?[1-9][0-9_]*(:[0-5]?[0-9])+)$`)
 )
 
-// resolveScalar returns a scalar's value as Salt reads it. Dates remain text.
+// resolveScalar converts a YAML scalar to a string, number, boolean or nil, as Salt does. Dates remain strings.
 func resolveScalar(node *yaml.Node) any {
 	text := node.Value
 	hasTag := node.Style&yaml.TaggedStyle != 0
@@ -111,10 +114,11 @@ func isTruthy(v any) bool {
 	return v != nil && v != false && v != "" && v != int64(0) && v != 0.0
 }
 
-// maxInteger keeps the arithmetic on seconds, minutes, hours and days from overflowing.
+// maxInteger limits the numbers that toInteger accepts, so that converting days or hours to seconds can't overflow.
 const maxInteger = 1 << 31
 
-// toInteger converts v like Python's int, which drops fractions. It returns false if that fails or v is too large.
+// toInteger converts a number or a numeric string to an integer. Like Python's int, it drops the fraction of a number.
+// It returns false if v can't be converted or is too large.
 func toInteger(v any) (int, bool) {
 	var f float64
 	switch v := v.(type) {

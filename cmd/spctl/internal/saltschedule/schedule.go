@@ -49,15 +49,17 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 			continue
 		}
 
-		e := &scheduleEntry{src: r.src, name: name, targets: targets, master: r.master, listed: r.listed}
+		e := &scheduleEntry{
+			src: r.src, name: name, targets: targets, master: r.master, fromScheduleList: r.fromScheduleList,
+		}
 		e.setFields(ownFields, schedule)
-		if r.listed {
+		if r.fromScheduleList {
 			r.undoScheduleListChanges(e, ownFields)
 		}
 		if !isFaulty && e.hasUnparsableValue() {
 			unreadable = append(unreadable, name)
 		}
-		e.obstacle = r.hidden.checkRunnable(e)
+		e.obstacle = r.minionDetails.checkRunnable(e)
 		r.excludeNameIfUnrunnable(e)
 		entries = append(entries, e)
 	}
@@ -87,6 +89,7 @@ func (e *scheduleEntry) setFields(ownFields, schedule map[string]any) {
 	delete(e.fields, "saved") // added by schedule.list, and can differ between minions that have the same entry
 }
 
+// inheritedFields returns the defaults, such as "splay", that a schedule sets for all its entries.
 func inheritedFields(schedule map[string]any) map[string]any {
 	fields := make(map[string]any)
 	for _, key := range inheritedKeys {
@@ -94,16 +97,17 @@ func inheritedFields(schedule map[string]any) map[string]any {
 			fields[key] = schedule[key]
 		}
 	}
-	// schedule.list mistakes the whole schedule's splay for an entry, and replaces its keys with "enabled". The entries
-	// in that list already have their own copy of the splay.
+
+	// schedule.list mistakes a default splay for an entry, and prints it as a mapping with the key "enabled". Ignore
+	// that mapping. In the output of schedule.list, each entry already has its own copy of the splay.
 	if splay, _ := asMap(fields["splay"]); splay["enabled"] != nil {
 		delete(fields, "splay")
 	}
 	return fields
 }
 
-// findSchedule returns the Salt schedule in a mapping: the value of its "schedule" key, or else the mapping itself if
-// it contains jobs. It returns false if there is no schedule.
+// findSchedule returns the Salt schedule in m, or false if there is none. The schedule is either the value of m's
+// "schedule" key, or m itself if m directly contains entries.
 func findSchedule(m map[string]any) (map[string]any, bool) {
 	if inner, ok := lookUpScheduleKey(m); ok {
 		return inner, true
@@ -123,7 +127,8 @@ func lookUpScheduleKey(m map[string]any) (map[string]any, bool) {
 	return inner, ok && inner["function"] == nil
 }
 
-// warnAboutMisplacedEntries reports entries that are not where Salt looks for them.
+// warnAboutMisplacedEntries adds a note for each entry of a schedule that is not where Salt looks for it. Each note
+// starts with prefix.
 func (r *sourceReader) warnAboutMisplacedEntries(prefix string, schedule map[string]any) {
 	for _, name := range sortedKeys(schedule) {
 		if fields, _ := asMap(schedule[name]); fields["function"] != nil {

@@ -8,8 +8,12 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
+// Salt runs a command in the minion's shell, which is often Bash, but a job runs it in /bin/sh. A command can therefore
+// become a job's own command only if it is portable, which means that it works the same in both shells. Any other
+// command keeps running through Salt's cmd.run.
+
 var (
-	// bashSyntax matches bash features that a POSIX parser takes for ordinary words.
+	// bashSyntax matches Bash features that a POSIX shell parser can miss, because they look like ordinary words.
 	bashSyntax = regexp.MustCompile(strings.Join([]string{
 		`&>`,                 // redirection of both outputs
 		`\$['"\[]`,           // $'text', $"text" and $[1+2]
@@ -26,9 +30,10 @@ var (
 	// bashVariable matches the variables that bash sets, and other shells don't.
 	bashVariable = regexp.MustCompile(`^(S?RANDOM|PIPESTATUS|BASH.*|HOSTNAME|(HOST|OS|MACH)TYPE|E?UID|GROUPS|SECONDS|` +
 		`EPOCH.*|SHLVL|SHELLOPTS|LINENO|FUNCNAME|DIRSTACK|_|0)$`)
-	// portableArithmetic matches the text of an arithmetic expansion that has only the basic operators, and no ++, --
-	// or **.
+	// portableArithmetic matches a shell expression such as $((a + 1)) if it uses only the basic operators. It rejects
+	// ++, -- and **, for example.
 	portableArithmetic = regexp.MustCompile(`^([-+*]?[\w\s$(){}/%])*$`)
+	// portableDescriptor matches the file descriptors that every shell accepts in a redirection: one digit, or "-".
 	portableDescriptor = regexp.MustCompile(`^[0-9-]$`)
 	shellWord          = regexp.MustCompile(`\w+`)
 )
@@ -39,8 +44,8 @@ var bashBuiltins = strings.Fields(`. : [ [[ alias bg bind break builtin caller c
 	jobs kill let local logout mapfile popd printf pushd pwd read readarray readonly return select set shift shopt
 	source suspend test time times trap true type typeset ulimit umask unalias unset wait`)
 
-// portableOptions maps each portable shell builtin to its portable options. Portable means that all shells behave the
-// same.
+// portableOptions lists the builtins that work the same in all shells. Each maps to a pattern of the options that also
+// work the same.
 var portableOptions = map[string]*regexp.Regexp{
 	":": noOptions, "true": noOptions, "false": noOptions, "break": noOptions, "continue": noOptions, "cd": noOptions,
 	"pwd": noOptions, "exit": noOptions, "export": noOptions, "unset": noOptions, "umask": noOptions, "wait": noOptions,
@@ -57,9 +62,8 @@ var (
 	testOptions = regexp.MustCompile(`^-([bcdefghLnprSstuwxz]|eq|ne|[gl][te]|[no]t|ef)$`)
 )
 
-// mayNeedBash reports whether command might behave differently in /bin/sh than in Bash. It returns true for any
-// unfamiliar use of builtins, file descriptors or arithmetic. A false positive is harmless: the job just keeps running
-// the command through Salt.
+// mayNeedBash reports whether command might behave differently in /bin/sh than in Bash. When in doubt, it returns true.
+// That is harmless, because the job then runs the command through Salt, as before.
 func mayNeedBash(command string) bool {
 	file, err := syntax.NewParser(syntax.Variant(syntax.LangPOSIX)).Parse(strings.NewReader(command), "")
 	if err != nil || bashSyntax.MatchString(command) {
@@ -98,6 +102,8 @@ func isPortableShellSyntax(node syntax.Node, command string) bool {
 	return true
 }
 
+// isPortableShellCommand reports whether a program call works the same in /bin/sh and in Bash. words are the program's
+// name and arguments. Only builtins can differ.
 func isPortableShellCommand(words []*syntax.Word) bool {
 	name := words[0].Lit()
 	if !slices.Contains(bashBuiltins, name) {

@@ -10,6 +10,10 @@ import (
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
 )
 
+// This file works out what kind of input a source is, and passes its content to the matching reader. There are three
+// kinds: a pillar or configuration file with a "schedule" key, a state file with states such as schedule.present, and
+// the output of schedule.list.
+
 // jinjaPattern matches the start of a Jinja tag: {{, {% or {#.
 var jinjaPattern = regexp.MustCompile(`\{[{%#]`)
 
@@ -21,21 +25,27 @@ var masterKeys = []string{
 
 // sourceReader extracts the schedule entries from one file. It records a note for anything that it skips.
 type sourceReader struct {
-	src        *Source // a copy, which the reader completes from the text
-	master     bool
-	isJSON     bool
-	listed     bool                  // the source contains responses to schedule.list
-	keysSorted bool                  // the current response is YAML text, in which Salt has sorted all keys
-	hidden     MinionScheduleDetails // of the current response
-	entries    []*scheduleEntry
-	overrides  []entryOverride
-	notes      []crontab.Note
+	src              *Source // a copy of the source, in which the reader fills in what the text reveals
+	master           bool    // true if the schedule belongs to a Salt master
+	isJSON           bool
+	fromScheduleList bool // true if the source is the output of schedule.list
+
+	// keysSorted and minionDetails describe the minion whose response to schedule.list is being read.
+	keysSorted    bool                  // true if Salt has sorted the keys in the response
+	minionDetails MinionScheduleDetails // the details that the response doesn't show
+
+	entries   []*scheduleEntry
+	overrides []entryOverride
+	notes     []crontab.Note
 }
 
+// read parses the source into r.entries, r.overrides and r.notes. A file that can't be imported usually gets a note.
+// Invalid targets or syntax cause an error.
 func (r *sourceReader) read() error {
 	if err := checkTargets(r.src.Targets); err != nil {
 		return err
 	}
+
 	text, isUTF16 := decodeText(r.src.Text)
 	renderer := defaultRenderers
 	if !r.src.Rendered {
@@ -60,6 +70,8 @@ func (r *sourceReader) read() error {
 	if err != nil {
 		return err
 	}
+
+	// Skip the files that Salt itself can't read.
 	if renderer.json && !isJSON {
 		r.addSkipNote("has the renderer json but is not JSON, so Salt can't read it")
 		return nil
@@ -72,6 +84,7 @@ func (r *sourceReader) read() error {
 		r.addSkipNote("has %d documents, so Salt can't read it", len(documents))
 		return nil
 	}
+
 	if hasJinja {
 		r.addNote("its braces are imported as text: if this file is a template, import the rendered result instead")
 	}
@@ -94,6 +107,7 @@ func (r *sourceReader) readDocuments(documents []any) error {
 	return nil
 }
 
+// readDocument reads the schedule entries in one YAML or JSON document.
 func (r *sourceReader) readDocument(file *orderedMap) {
 	document, _ := asMap(file)
 	if included := document["include"]; isTruthy(included) {
@@ -102,6 +116,8 @@ func (r *sourceReader) readDocument(file *orderedMap) {
 	if isTruthy(document["schedule_returner"]) {
 		r.addNote("schedule_returner: %s", returnerNote)
 	}
+
+	// Record the settings that can disable or change entries, including those of other files.
 	r.readMinionBlackout(document)
 	r.readCommandPolicy(document)
 	r.readExtendSection(document["extend"])
@@ -199,7 +215,8 @@ func isScheduleListOutput(documents []any, isJSON bool) bool {
 	return len(documents) > 0
 }
 
-// locateJinja describes where a file's first Jinja tag is. Salt renders the tags in YAML comments, too.
+// locateJinja describes where a file's first Jinja tag is, as in "{{ in line 3". The tag may be in a YAML comment,
+// because Salt renders those too. The file must contain a tag.
 func locateJinja(file []byte) string {
 	text, _ := decodeText(file)
 	tag := jinjaPattern.FindIndex(text)
@@ -221,8 +238,8 @@ func (r *sourceReader) addNote(format string, args ...any) {
 	r.notes = append(r.notes, crontab.Note{Source: r.src.Name, Text: fmt.Sprintf(format, args...)})
 }
 
-// addUniqueNote adds a note, unless the source already has one with the same text. Use it for a note that the responses
-// of several minions could each cause.
+// addUniqueNote adds a note, unless the source already has one with the same text. This avoids repeating a note for
+// each minion in the output of schedule.list.
 func (r *sourceReader) addUniqueNote(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	if !slices.ContainsFunc(r.notes, func(n crontab.Note) bool { return n.Text == text }) {

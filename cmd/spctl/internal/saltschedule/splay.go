@@ -7,18 +7,17 @@ import (
 )
 
 const (
-	// minIntervalForSplay is the shortest interval that gets a splay (random delay) by default. The splay keeps the
-	// machines from all starting at once. Salt needed none, because each minion counted the interval from its own
-	// startup.
+	// minIntervalForSplay is the shortest interval for which a job gets a splay (random delay) by default. Under Salt,
+	// each minion counted the interval from its own startup. Without a splay, they would now all start at once.
 	minIntervalForSplay = 5 * minute
-	// maxDefaultSplay is the upper limit of the splay that a job gets by default.
+	// maxDefaultSplay is the longest splay (random delay) that a job gets by default, in seconds.
 	maxDefaultSplay = 10 * minute
-	// maxSplay is the longest splay that a job can have.
+	// maxSplay is the longest splay (random delay) that a job can have, in seconds.
 	maxSplay = day
 )
 
-// longSplaySuffix is the shared ending of the warnings that a splay (random delay) is longer than the time between
-// starts.
+// longSplaySuffix ends two warnings. Both say that a job skips starts, because its splay (random delay) is longer than
+// the time between them.
 const longSplaySuffix = "a machine's delay, which is the same in every run, so some machines always run it less often"
 
 // parseSplay parses an entry's "splay", a random delay, into its minimum and maximum in seconds. v is either a number,
@@ -111,7 +110,8 @@ func (p *startPlan) shortestGap() int {
 	return gap
 }
 
-// delayStarts moves all starts to a later time.
+// delayStarts moves all of the plan's starts later by the given number of seconds. It returns an error if a start would
+// cross midnight, unless that start happens every day.
 func (p *startPlan) delayStarts(seconds int) error {
 	for i := range p.timings {
 		t := &p.timings[i]
@@ -145,6 +145,7 @@ func (e *scheduleEntry) checkSplayWithTimeFilter(p *startPlan) error {
 	return nil
 }
 
+// shortenSplay reduces the plan's splay (random delay) to at most limit seconds.
 func (e *scheduleEntry) shortenSplay(p *startPlan, limit int) {
 	if p.splay <= limit {
 		return

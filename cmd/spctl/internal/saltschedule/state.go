@@ -9,6 +9,13 @@ import (
 	"strings"
 )
 
+// A Salt state file can add a schedule entry with a schedule.present state, or remove one with schedule.absent:
+//
+//	highstate:                   # the state's ID, which is also the entry's name by default
+//	  schedule.present:
+//	    - function: state.apply
+//	    - hours: 1
+
 // stateEntryKeys are the arguments that schedule.present copies to the schedule entry.
 var stateEntryKeys = []string{
 	"function", "seconds", "minutes", "hours", "days", "when", "cron", "once", "once_fmt", "splay", "range",
@@ -26,8 +33,8 @@ var stateControlKeys = []string{
 // assumes that those states succeed.
 var stateRequirementKeys = []string{"require", "require_any", "watch", "watch_any"}
 
-// stateConditionKeys are the arguments that make a Salt state's effect unpredictable. Only the minion can evaluate
-// them.
+// stateConditionKeys are the arguments of a Salt state, such as "onlyif", whose effect the importer can't predict. A
+// state that has one is not imported.
 var stateConditionKeys = []string{
 	"onlyif", "unless", "creates", "onchanges", "onchanges_any", "onfail", "onfail_any", "onfail_all", "prereq",
 	"names", "use",
@@ -36,8 +43,8 @@ var stateConditionKeys = []string{
 // saltScheduleState is a Salt state that manages schedule entries, such as schedule.present.
 type saltScheduleState struct {
 	id       string
-	name     string
-	function string // such as "present"
+	name     string // the name of the entry
+	function string // "present", "absent" or "disabled"
 	args     map[string]any
 }
 
@@ -67,12 +74,14 @@ func scheduleStates(document map[string]any) (states []saltScheduleState) {
 	return states
 }
 
-// stateArguments returns the argument list of the state schedule.<function> in declaration, or false if there is no
-// such state. It accepts both of Salt's notations: "schedule.present: [...]" and "schedule: [present, ...]".
+// stateArguments returns the arguments of the state "schedule.<function>", or false if declaration has no such state.
+// declaration holds the states under one ID.
 func stateArguments(declaration map[string]any, function string) ([]any, bool) {
 	if items, ok := declaration["schedule."+function]; ok {
 		return asList(items), true
 	}
+
+	// Salt also accepts the notation "schedule: [present, ...]".
 	items, _ := declaration["schedule"].([]any)
 	return items, slices.Contains(items, any(function))
 }
@@ -80,6 +89,8 @@ func stateArguments(declaration map[string]any, function string) ([]any, bool) {
 // readStates adds the entries of a file's schedule states, unless Salt can't compile the file.
 func (r *sourceReader) readStates(file *orderedMap, states []saltScheduleState) {
 	compileErr := checkStateFile(file)
+
+	// A schedule.absent or schedule.disabled state excludes the entry, in this file and in others.
 	removedBy := make(map[string]string)
 	for _, state := range states {
 		if state.function != "present" {
@@ -94,6 +105,7 @@ func (r *sourceReader) readStates(file *orderedMap, states []saltScheduleState) 
 		}
 		r.addOverride("has a schedule."+removedBy[name]+" state for it"+mergeAdvice, entryNameMatcher(name))
 	}
+
 	for _, state := range states {
 		if compileErr != nil {
 			r.addSkipNote("%s: Salt can't compile this file: %v", state.name, compileErr)
@@ -116,11 +128,13 @@ func (r *sourceReader) readStates(file *orderedMap, states []saltScheduleState) 
 }
 
 // entryNames returns the names of the schedule entries that the state manages. A state with a "names" argument manages
-// several. Each item of that list is either a name, or a mapping from a name to further arguments.
+// several.
 func (s *saltScheduleState) entryNames() (names []string) {
 	if !isTruthy(s.args["names"]) {
 		return []string{s.name}
 	}
+
+	// Each item is either a name, or a mapping from a name to further arguments.
 	for _, item := range asList(s.args["names"]) {
 		if m, ok := asMap(item); ok {
 			names = append(names, sortedKeys(m)...)
@@ -131,19 +145,20 @@ func (s *saltScheduleState) entryNames() (names []string) {
 	return names
 }
 
-// readExtendSection reads a state file's "extend" section, which changes states in other files. Entries defined by a
-// changed state are excluded from the import. As in Salt, states are matched by ID or by name.
+// readExtendSection reads a state file's "extend" section, which changes states in other files. If such a state defines
+// a schedule entry, the entry is excluded from the import.
 func (r *sourceReader) readExtendSection(v any) {
 	extended, _ := asMap(v)
 	for _, id := range sortedKeys(extended) {
 		r.addOverride("changes it with extend: import the result, with --minions", func(e *scheduleEntry) bool {
+			// Salt matches a state by its ID or by its name.
 			return e.isFromState() && (e.stateID == id || e.name == id)
 		})
 	}
 }
 
-// readExcludeSection reads a state file's "exclude" section, which removes states by ID or by SLS name. Entries defined
-// by a removed state are not imported.
+// readExcludeSection reads a state file's "exclude" section, which removes single states or whole files. If a removed
+// state defines a schedule entry, the entry is not imported.
 func (r *sourceReader) readExcludeSection(v any) {
 	items, _ := v.([]any)
 	for _, item := range items {
@@ -160,9 +175,10 @@ func (r *sourceReader) readExcludeSection(v any) {
 	}
 }
 
-// matchesSLS reports whether an SLS glob such as "web.cron*" may refer to the given state file. It compares only the
-// last component ("cron*"), because the root directory of the states is unknown.
+// matchesSLS reports whether glob may refer to the given state file. glob uses Salt's dotted names, in which "web.cron"
+// means web/cron.sls or web/cron/init.sls.
 func matchesSLS(glob, file string) bool {
+	// The root directory of the states is unknown, so compare only the last component.
 	name := path.Base(strings.TrimSuffix(strings.TrimSuffix(file, ".sls"), "/init"))
 	lastComponent := glob[strings.LastIndex(glob, ".")+1:]
 	matches, _ := path.Match(lastComponent, name)
@@ -196,8 +212,8 @@ func (e *scheduleEntry) setStateArguments(state saltScheduleState) error {
 	return e.checkSchedulePresentArgs(state)
 }
 
-// checkSchedulePresentArgs returns an error if Salt's schedule.present state would refuse to add the entry. The general
-// rules for all entries are checked elsewhere.
+// checkSchedulePresentArgs returns an error if Salt's schedule.present state would refuse to add the entry. It checks
+// only the rules that are specific to that state.
 func (e *scheduleEntry) checkSchedulePresentArgs(state saltScheduleState) error {
 	splay, isRange := asMap(e.fields["splay"])
 	switch {

@@ -32,7 +32,7 @@ func (n *jobCountsByWarning) add(e *scheduleEntry, job crontab.Job, plan *startP
 	if len(e.targets.minions) > 0 {
 		n.fromScheduleList += jobCount
 	}
-	if e.listed && !e.hasDetailsFromAllMinions() {
+	if e.fromScheduleList && !e.hasDetailsFromAllMinions() {
 		n.mayHaveHiddenFields += jobCount
 	}
 	if e.mayHaveDecryptedArguments() {
@@ -57,12 +57,14 @@ func (n *jobCountsByWarning) add(e *scheduleEntry, job crontab.Job, plan *startP
 	}
 }
 
+// notes returns one note for each warning that applies to at least one job.
 func (n *jobCountsByWarning) notes() (notes []crontab.Note) {
 	add := func(jobs int, format string) {
 		if jobs > 0 {
 			notes = append(notes, crontab.Note{Text: fmt.Sprintf(format, units.FormatCount(jobs, "job"))})
 		}
 	}
+
 	add(n.onAllMachines,
 		"%s will run on all machines, because the file names no minions: write TARGETS=FILE, or use --minions")
 	add(n.fromScheduleList, "the targets of %s are today's minions: add new minions yourself, or write a pattern")
@@ -78,6 +80,7 @@ func (n *jobCountsByWarning) notes() (notes []crontab.Note) {
 	add(n.withDefaultSplay, "the minions didn't start together under Salt, so splay now spreads the starts of %s")
 	add(n.withCommand, "Salt ran commands in the minion's shell, often bash, with LC_*=C; "+
 		"%s will use /bin/sh and the machine's locale")
+
 	if len(n.uncheckedFunctions) > 0 {
 		notes = append(notes, crontab.Note{Text: "Salt ran only the functions that a minion has: use --minions, " +
 			"or check with sys.list_functions: " + strings.Join(sortedUnique(n.uncheckedFunctions), ", ")})

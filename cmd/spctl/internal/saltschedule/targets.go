@@ -13,12 +13,13 @@ import (
 type targetSet struct {
 	minions     []string // IDs from the output of schedule.list
 	expressions []string // globs or compound expressions
-	defaulted   bool     // the set has all minions because a file had no targets
+	defaulted   bool     // true if the set has all minions because a file had no targets
 }
 
 var compoundPattern = regexp.MustCompile(`^[A-Z].?@|\s`)
 
-// isCompound reports whether expression is a compound expression such as G@os:Debian, and not just a glob.
+// isCompound reports whether a Salt target is a compound expression such as "G@os:Debian and web-*", and not just a
+// glob.
 func isCompound(expression string) bool { return compoundPattern.MatchString(expression) }
 
 // checkTargets returns an error if text lists minions the way a shell would, as in "web-1 web-2" or "web-{1,2}". Salt
@@ -94,20 +95,22 @@ func mayMatchSameMinion(a, b string) bool {
 // wildcardTail matches a glob from its first wildcard to its end.
 var wildcardTail = regexp.MustCompile(`[*?[].*`)
 
-// toJobTargets converts the set to a job's targets and target_type settings. An empty targetType selects the default: a
-// single target is a glob, and several are a list.
+// toJobTargets converts the set to a job's targets and target_type settings. targetType is empty if the default is
+// right, which is a glob for one target and a list for several.
 func (t *targetSet) toJobTargets() (targets []string, targetType string) {
 	all := sortedUnique(slices.Concat(t.minions, t.expressions))
 	switch {
 	case t.matchesAll():
 		return []string{"*"}, ""
 	case len(all) == 1 && len(t.minions) > 0 && isPattern(all[0]):
-		return all, "list"
+		return all, "list" // a minion's ID that would be mistaken for a pattern
 	case len(all) == 1 && isCompound(all[0]):
 		return all, "compound"
 	case len(all) == 1 || !slices.ContainsFunc(t.expressions, isPattern):
 		return all, ""
 	}
+
+	// A list can't contain patterns, so join everything into one compound expression. There, L@ starts a list of IDs.
 	terms := sortedUnique(t.expressions)
 	for i, term := range terms {
 		if strings.Contains(term, " ") {

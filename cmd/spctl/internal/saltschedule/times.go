@@ -8,7 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// Times of day and durations in this package are in seconds. Dates are wall-clock times, stored as UTC.
+// In this package, durations are in seconds, and times of day are in seconds since midnight. A date is a time.Time in
+// UTC that shows the minion's local time; see wallClock.
 const (
 	minute = 60
 	hour   = 60 * minute
@@ -23,26 +24,27 @@ const (
 	kindOnce     = "once"
 )
 
-// startPlan holds the start times of an entry while they are converted.
+// startPlan describes when a Salt entry starts. It is the step between the entry's keys and the schedules of its jobs.
 type startPlan struct {
-	kind     string
+	kind     string    // kindInterval, kindCron, kindWhen or kindOnce
 	now      time.Time // the current wall-clock time in location
 	location *time.Location
 	filter   startFilter
 	timings  []scheduleTiming
-	interval int // for kindInterval, after rounding
-	splay    int
-	// wildcards allows * in the second, minute and hour, which changes how a job treats clock changes.
-	wildcards bool
+	interval int // the interval of a kindInterval entry, rounded to one that a job can express
+	splay    int // the longest random delay of a start
+	// useWildcards is true if the job's second, minute and hour fields may use "*". A job with such a wildcard simply
+	// follows the clock when daylight saving time begins or ends.
+	useWildcards bool
 	// firstDay and lastDay limit the days of the timings that repeat. Each is zero if there is no limit.
 	firstDay, lastDay time.Time
 }
 
-// scheduleTiming is a set of days, with the same start times on each.
+// scheduleTiming is a set of days, together with the start times that apply on each of them.
 type scheduleTiming struct {
-	dom, month, dow string    // cron fields
-	date            time.Time // if not zero, the only day
-	times           []int     // sorted
+	dom, month, dow string    // cron fields for the day of the month, the month and the day of the week
+	date            time.Time // a single day, used instead of the cron fields unless it is zero
+	times           []int     // the start times in seconds since midnight, sorted
 }
 
 func dailyTiming(times []int) scheduleTiming {
@@ -103,6 +105,7 @@ func (e *scheduleEntry) readScheduleKind() (string, error) {
 	return kinds[0], nil
 }
 
+// readTimings parses the entry's start times into p.timings. p.kind selects the keys to read.
 func (e *scheduleEntry) readTimings(p *startPlan) (err error) {
 	switch p.kind {
 	case kindInterval:

@@ -46,7 +46,8 @@ func parseWhen(v any) (timings []scheduleTiming, err error) {
 	return timings, nil
 }
 
-// cutWeekday splits text such as "Monday 17:00". Without a weekday, it returns all seven and the whole text.
+// cutWeekday splits text such as "Monday 17:00" into its weekday (0 is Sunday) and the rest. If text names no weekday,
+// it returns all seven weekdays and the whole text.
 func cutWeekday(text string) (weekdays []int, rest string) {
 	first, rest, _ := strings.Cut(strings.TrimSpace(text), " ")
 	first = strings.ToLower(strings.TrimSuffix(first, ","))
@@ -105,12 +106,12 @@ func (r *sourceReader) resolveNamedTimes(document, schedule map[string]any) {
 	// The names are defined under "whens". That key is at the top of a pillar, or under "grains" in a minion's
 	// configuration. The output of schedule.list lacks it, but the minion may have reported the names separately.
 	parent := document
-	if r.isConfigFile() && !r.listed {
+	if r.isConfigFile() && !r.fromScheduleList {
 		parent, _ = asMap(document["grains"])
 	}
 	whens, ok := asMap(parent["whens"])
 	if !ok {
-		whens = r.hidden.Whens
+		whens = r.minionDetails.Whens
 	}
 	for _, name := range sortedKeys(schedule) {
 		entry, ok := schedule[name].(*orderedMap)

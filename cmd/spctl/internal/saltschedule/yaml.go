@@ -11,19 +11,23 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// maxYAMLValues limits the values in one text, and maxYAMLDepth their nesting. Aliases could make both unbounded.
+// With aliases, a short YAML text can expand without bound. These limits prevent that.
 const (
+	// maxYAMLValues is the most values that one YAML text can expand to.
 	maxYAMLValues = 5_000_000
-	maxYAMLDepth  = 100
+	// maxYAMLDepth is how deeply YAML values can be nested.
+	maxYAMLDepth = 100
 )
 
-// parseDocuments parses a sequence of JSON values, or else of YAML documents. Each value in the result is nil or a
-// bool, int64, float64, string, unsupportedValue, []any or *orderedMap.
+// parseDocuments parses text as a sequence of JSON values. If that fails, it parses text as YAML documents. Each value
+// in the result is nil or a bool, int64, float64, string, unsupportedValue, []any or *orderedMap.
 func parseDocuments(text []byte) (documents []any, isJSON bool, err error) {
 	documents, jsonErr := parseJSON(text)
 	if jsonErr == nil {
 		return documents, true, nil
 	}
+
+	// If text is invalid as YAML too, but begins with valid JSON, the JSON error is the more helpful one.
 	startsAsJSON := len(documents) > 0
 	documents, err = parseYAML(text)
 	if err != nil && startsAsJSON {
@@ -32,7 +36,8 @@ func parseDocuments(text []byte) (documents []any, isJSON bool, err error) {
 	return documents, false, err
 }
 
-// explainSyntaxError adds the likely cause to a YAML error if text has a character that is easy to overlook.
+// explainSyntaxError adds a likely cause to a YAML syntax error. It searches text for mistakes that are easy to
+// overlook, such as indenting with a tab.
 func explainSyntaxError(err error, text []byte) error {
 	for i, line := range strings.Split(string(text), "\n") {
 		switch {
@@ -124,6 +129,8 @@ func (r *yamlResolver) resolveMapping(node *yaml.Node, depth int) (any, error) {
 		}
 		m.set(key, value)
 	}
+
+	// A merge key (<<) supplies defaults, so apply it after the mapping's own keys.
 	for _, merge := range merges {
 		defaults, ok := merge.(*orderedMap)
 		if !ok {

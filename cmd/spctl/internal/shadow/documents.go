@@ -16,7 +16,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
-// SearchServer is an Elasticsearch or OpenSearch server that stores the documents written by the Python Saltpeter.
+// SearchServer is an Elasticsearch or OpenSearch server to which the Python Saltpeter, this program's predecessor,
+// wrote its log entries.
 type SearchServer struct {
 	Address string // URL, which may include a user name and password
 	Index   string // prefix of the index names
@@ -28,12 +29,13 @@ const (
 	maxResponseSize = 64 << 20
 )
 
-// kindByMsgType maps the msg_type of each relevant document to its LogEntryKind. Other documents are not requested.
+// kindByMsgType maps the msg_type field of a search server's document to the kind of log entry. Documents with any
+// other msg_type are not requested.
 var kindByMsgType = map[string]LogEntryKind{
 	"start": Started, "machine_start": Launched, "overlap": Overlapped, "no_machines": NoTargets,
 }
 
-// searchPage is one page of a scrolling search's results.
+// searchPage is one page of search results from Elasticsearch or OpenSearch.
 type searchPage struct {
 	ScrollID string `json:"_scroll_id"`
 	Hits     struct {
@@ -106,14 +108,17 @@ func (s *SearchServer) request(ctx context.Context, method, path string, body an
 		return nil, errors.New("invalid search server address") // omit err, which may contain the password
 	}
 	req.Header.Set("Content-Type", "application/json")
+
 	resp, err := s.Client.Do(req)
 	if err != nil {
+		// Remove the client's wrapping, which repeats the whole URL.
 		if inner := errors.Unwrap(err); inner != nil {
 			err = inner
 		}
 		return nil, fmt.Errorf("%s does not answer: %w", req.URL.Host, bounded.ShortenError(err))
 	}
 	defer resp.Body.Close()
+
 	respBody, err := bounded.ReadAll(resp.Body, maxResponseSize)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", req.URL.Host, bounded.ShortenError(err))

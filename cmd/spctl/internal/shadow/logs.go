@@ -13,28 +13,37 @@ import (
 	"time"
 )
 
+// The Python Saltpeter writes one log file per job, JOB.log. Its own entries are mixed with the output of the job's
+// command. There are four kinds, in which backup_1766404800 is a run ID:
+//
+//	###### Starting backup_1766404800 at TIME ################
+//	###### Starting backup_1766404800 on MACHINE at TIME ################
+//	###### Overlap detected on backup_1766404800 at TIME ################
+//	!!!!!! No targets matched for backup_1766404800 !!!!!!
+
 // pythonTimeLayout is the time format in the Python Saltpeter's logs. A fraction may follow the seconds.
 const pythonTimeLayout = "2006-01-02 15:04:05-07:00"
 
-// maxEntryLength is the length of the longest log line that is parsed as a LogEntry. An entry has only a job name, a
-// machine name and a few words, so longer lines are command output.
+// maxEntryLength is the longest log line, in bytes, that can be a LogEntry. An entry has only a job name, a machine
+// name and a few words, so a longer line must be command output.
 const maxEntryLength = 64 << 10
 
-// ReadLogs reads the Python Saltpeter's job logs in dir, including rotated and compressed ones. It skips files whose
-// last modification is earlier than the given time.
+// ReadLogs reads the Python Saltpeter's job logs in dir, including rotated and compressed ones. It returns the entries
+// from the given time on.
 func ReadLogs(dir string, since time.Time) (*RunLog, error) {
 	paths, err := filepath.Glob(filepath.Join(escapeGlob(dir), "*.log*"))
 	if err != nil {
 		return nil, fmt.Errorf("access %s: %w", dir, err)
 	}
+
 	records := &RunLog{}
-	found := false
+	hasLogs := false
 	for _, path := range paths {
 		info, err := os.Stat(path)
 		if err != nil || !info.Mode().IsRegular() {
 			continue
 		}
-		found = true
+		hasLogs = true
 		if info.ModTime().Before(since) {
 			continue
 		}
@@ -42,7 +51,9 @@ func ReadLogs(dir string, since time.Time) (*RunLog, error) {
 			return nil, fmt.Errorf("read %s: %w", path, err)
 		}
 	}
-	if !found {
+
+	if !hasLogs {
+		// Glob ignores errors, so check whether the directory can be read at all.
 		if _, err := os.ReadDir(dir); err != nil {
 			return nil, fmt.Errorf("read the old job logs: %w", err)
 		}
@@ -57,6 +68,7 @@ func escapeGlob(dir string) string {
 	return strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`).Replace(dir)
 }
 
+// readLog adds the entries of one log file to r, except those before the given time.
 func (r *RunLog) readLog(path string, since time.Time) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -69,8 +81,11 @@ func (r *RunLog) readLog(path string, since time.Time) error {
 			return err
 		}
 	}
+
+	// The file has a name such as JOB.log or JOB.log.2.gz.
 	name := filepath.Base(path)
 	job := name[:strings.LastIndex(name, ".log")]
+
 	lines := bufio.NewReaderSize(in, maxEntryLength)
 	var lastTime time.Time
 	for {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// LogEntryKind is the type of event that the Python Saltpeter logged.
+// LogEntryKind is the type of an event that the Python Saltpeter, this program's predecessor, logged.
 type LogEntryKind uint8
 
 // The kinds of entries.
@@ -48,8 +48,8 @@ func (r *RunLog) sort() {
 	r.updateTimeRange()
 }
 
-// DeleteFunc removes the entries for which shouldDrop returns true. For example, callers remove this cluster's own
-// entries, since both schedulers can write to the same logs.
+// DeleteFunc removes the log entries for which shouldDrop returns true. For example, this cluster can write to the same
+// logs as the Python Saltpeter, so its entries must be removed before a comparison.
 func (r *RunLog) DeleteFunc(shouldDrop func(job string, e *LogEntry) bool) {
 	for job, entries := range r.Jobs {
 		r.Jobs[job] = slices.DeleteFunc(entries, func(e LogEntry) bool { return shouldDrop(job, &e) })

@@ -1,6 +1,9 @@
-// Package shadow compares the ticks (scheduled start times) that a cluster recorded in shadow mode with the runs that
-// the Python Saltpeter started. [ReadLogs] and [ReadFromSearchServer] load the Python Saltpeter's [RunLog] from its job
-// logs or from a search server, and [Compare] returns a [Result] for one job. The package starts no goroutines.
+// Package shadow checks that a cluster would start jobs at the same times as the Python Saltpeter, this program's
+// predecessor. In shadow mode, the cluster only records each job's ticks (scheduled start times), while the Python
+// Saltpeter still runs the job. This package compares those ticks with the runs that the Python Saltpeter logged.
+//
+// [ReadLogs] and [ReadFromSearchServer] load the Python Saltpeter's [RunLog] from its job logs or from a search server,
+// and [Compare] returns a [Result] for one job. The package starts no goroutines.
 package shadow
 
 import (
@@ -14,9 +17,12 @@ type ResponsibleScheduler uint8
 
 // The schedulers that can be responsible for a tick.
 const (
-	OwnerPython  ResponsibleScheduler = iota + 1 // the Python Saltpeter had to start the job
-	OwnerCluster                                 // this cluster started the job
-	OwnerNone                                    // the job was paused or under maintenance, or this cluster was down
+	// OwnerPython means that the Python Saltpeter, this program's predecessor, had to start the job.
+	OwnerPython ResponsibleScheduler = iota + 1
+	// OwnerCluster means that this cluster started the job.
+	OwnerCluster
+	// OwnerNone means that no start was expected: the job was paused or under maintenance, or this cluster was down.
+	OwnerNone
 )
 
 // ScheduledStart is one scheduled start of a job: its time, and the scheduler that was responsible for it.
@@ -29,7 +35,7 @@ type ScheduledStart struct {
 type Options struct {
 	// Until is the time of the last tick to compare. Later ticks are ignored, because their runs may not be logged yet.
 	Until time.Time
-	// Begin and End are the period that the records cover. Nothing is known about ticks outside it.
+	// Begin and End are the period that the logs cover. Nothing is known about ticks outside it.
 	Begin, End time.Time
 	// LateAfter is how long after its tick a run may start without being reported as late.
 	LateAfter time.Duration
@@ -37,19 +43,25 @@ type Options struct {
 
 // The problems that a Finding can report.
 const (
-	Missed        = "missed"     // no run was started
-	Late          = "late"       // the run's machines started long after the tick
-	Duplicate     = "twice"      // a second run was started for the same tick
-	StartedByBoth = "by both"    // this cluster started the job too
-	Manual        = "by hand"    // a run started when none was due
-	NoMachine     = "no machine" // the run reached no machine
+	// Missed means that no run started at a scheduled time.
+	Missed = "missed"
+	// Late means that a run's command started long after the scheduled time.
+	Late = "late"
+	// Duplicate means that a second run started for the same scheduled time.
+	Duplicate = "twice"
+	// StartedByBoth means that both this cluster and the Python Saltpeter started the job.
+	StartedByBoth = "by both"
+	// Manual means that a run started when none was due, probably by hand.
+	Manual = "by hand"
+	// NoMachine means that a run started, but reached no machine.
+	NoMachine = "no machine"
 )
 
 // Finding is a problem with one scheduled start of a job, or the same problem with several consecutive starts.
 type Finding struct {
 	Job   string `json:"job"`
-	What  string `json:"what"`
-	Times int    `json:"times"`
+	What  string `json:"what"`  // the problem, such as Missed
+	Times int    `json:"times"` // how often the problem occurred
 	// First and Last are the times of the first and last affected tick.
 	First time.Time `json:"first"`
 	Last  time.Time `json:"last"`
@@ -61,19 +73,19 @@ type Finding struct {
 
 // Result summarizes how the Python Saltpeter handled the scheduled starts (ticks) of one job.
 type Result struct {
-	Due        int       // ticks at which it had to start the job
-	Started    int       // due ticks at which it did start the job
-	Overlapped int       // due ticks that it skipped because the previous run was still running
-	Unknown    int       // due ticks after the end of the records
+	Due        int       // ticks at which the Python Saltpeter had to start the job
+	Started    int       // due ticks at which the job started
+	Overlapped int       // due ticks that were skipped because the previous run was still running
+	Unknown    int       // due ticks after the end of the logs
 	Findings   []Finding // sorted by time
 }
 
 const (
-	// maxStartDelay is how late a run can start and still count for its scheduled time. It only has to allow for
-	// slowness, because the Python Saltpeter never catches up on missed starts.
+	// maxStartDelay is how late a run can start and still belong to its scheduled time. It can be short, because the
+	// Python Saltpeter never makes up for a missed start later.
 	maxStartDelay = 10 * time.Minute
-	// duplicateWindow is how soon a second run must follow the first to count as a duplicate. After that, it counts as
-	// a manual run.
+	// duplicateWindow is how soon a second run must follow the first to be reported as a duplicate. A later run is
+	// reported as a manual run.
 	duplicateWindow = time.Minute
 	// maxClockSkew is the tolerated difference between the clocks of the two schedulers.
 	maxClockSkew = time.Second
@@ -99,7 +111,7 @@ func (r *pythonRun) commandStartTime() time.Time {
 type tickWithRuns struct {
 	ScheduledStart
 	runs       []*pythonRun
-	overlapped bool
+	overlapped bool // true if the start was skipped, because the previous run was still running
 }
 
 func (t *tickWithRuns) dueTime() time.Time { return time.Unix(t.At, 0) }
@@ -130,8 +142,8 @@ func Compare(job string, dueTicks []ScheduledStart, entries []LogEntry, opts Opt
 	return result
 }
 
-// assignEntriesToTicks attaches each logged run to the latest tick (scheduled start) at or before it. It does the same
-// for starts that were skipped because the job was still running.
+// assignEntriesToTicks assigns each logged run to the latest tick (scheduled start) at or before the run's start. It
+// also marks the ticks that were skipped because the job was still running.
 func assignEntriesToTicks(ticks []tickWithRuns, entries []LogEntry) {
 	var lastRun *pythonRun
 	for _, e := range entries {
@@ -164,8 +176,8 @@ func lastTickAtOrBefore(ticks []tickWithRuns, t time.Time) *tickWithRuns {
 	return &ticks[next-1]
 }
 
-// reassignLateRuns corrects runs that started so late that they were assigned to the next scheduled time (tick). For
-// example, if 10:00 has no run and 10:01 has two, the earlier run moves to 10:00.
+// reassignLateRuns moves a very late run back to the tick (scheduled start) that it was meant for. For example, if
+// 10:00 has no run and 10:01 has two, the earlier run moves to 10:00.
 func reassignLateRuns(ticks []tickWithRuns) {
 	for i := 1; i < len(ticks); i++ {
 		tick, previous := &ticks[i], &ticks[i-1]
@@ -188,6 +200,8 @@ func (r *Result) evaluateTick(job string, tickIndex int, tick *tickWithRuns, opt
 			Job: job, What: what, Times: 1, First: dueAt, Last: dueAt, Late: late.Seconds(), lastTickIndex: tickIndex,
 		})
 	}
+
+	// Report the runs that the schedule doesn't call for.
 	for i, run := range tick.runs {
 		delay := tick.startDelay(run)
 		longAfterFirstRun := i > 0 && run.startedAt.Sub(tick.runs[0].startedAt) > duplicateWindow
@@ -200,6 +214,8 @@ func (r *Result) evaluateTick(job string, tickIndex int, tick *tickWithRuns, opt
 			report(Duplicate, noDelay)
 		}
 	}
+
+	// If the Python Saltpeter had to start the job, check that it did.
 	if tick.Owner != OwnerPython {
 		return
 	}
@@ -224,8 +240,8 @@ func (r *Result) evaluateTick(job string, tickIndex int, tick *tickWithRuns, opt
 	}
 }
 
-// addFinding records a problem in the result. If the same problem was found at the same or the preceding scheduled
-// start, the two are merged into one finding.
+// addFinding adds f to the result. If the same problem was already found at this scheduled start or the one before, it
+// extends that finding instead.
 func (r *Result) addFinding(f Finding) {
 	for i := len(r.Findings) - 1; i >= 0; i-- {
 		previous := &r.Findings[i]
